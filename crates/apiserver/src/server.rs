@@ -123,6 +123,8 @@ pub struct Ready {
     pub address: SocketAddr,
     /// The way to it within this process.
     pub inside: Inside,
+    /// For the informers of this process.
+    pub decoded: cache::DecodedObjects,
     /// The median of the members' clocks.
     pub clock: clock::ClusterClock,
 }
@@ -208,7 +210,8 @@ pub async fn run(
         fairness,
         console_build: config.console.build,
     });
-    let ready = Ready { address, inside: Inside::of(&port), clock: registry.committer.storage().into() };
+    let decoded = registry.caches.decoded.clone();
+    let ready = Ready { address, inside: Inside::of(&port), decoded, clock: registry.committer.storage().into() };
     let draining = registry.caches.draining.clone();
     let stop = async move {
         shutdown.await;

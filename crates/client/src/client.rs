@@ -26,6 +26,7 @@ use transport::{BytesCodec, Line};
 use crate::certificate::ClientCertificate;
 use crate::config::Config;
 use crate::error::Error;
+use crate::handoff::Handoff;
 use crate::resource::Resource;
 use crate::servers::{Server, Servers};
 use crate::warnings::warnings;
@@ -47,6 +48,7 @@ pub struct Client {
     /// Set when discovery has started. `None`: the client keeps to the configured servers.
     discovery: Option<Arc<OnceLock<()>>>,
     warning_handler: fn(&str),
+    pub(crate) handoff: Option<Handoff>,
 }
 
 /// Which objects to list. An empty field excludes none.
@@ -78,7 +80,14 @@ impl Client {
         if let Some(source) = &config.source {
             tokio::spawn(reload::run(Arc::downgrade(&servers), source.clone()));
         }
-        Ok(Client { servers, discovery: config.server_cache.is_some().then(Arc::default), warning_handler: |_| {} })
+        let discovery = config.server_cache.is_some().then(Arc::default);
+        Ok(Client { servers, discovery, warning_handler: |_| {}, handoff: None })
+    }
+
+    /// Its informers reuse the objects that are offered to `handoff`. Those must come from the server that it calls.
+    #[must_use]
+    pub fn with_handoff(self, handoff: Handoff) -> Client {
+        Client { handoff: Some(handoff), ..self }
     }
 
     /// Passes the server's warnings about single writes to `handler`, except those that a method returns.

@@ -18,6 +18,8 @@ use crate::wire::{WatchEvent, WatchResponse};
 /// The annotation of the bookmark that ends the initial objects.
 const INITIAL_EVENTS_END: &str = "k8s.io/initial-events-end";
 
+pub(crate) const ADDED: &str = "ADDED";
+pub(crate) const MODIFIED: &str = "MODIFIED";
 /// The type of the event for an object that is gone, or no longer selected.
 pub(crate) const DELETED: &str = "DELETED";
 
@@ -193,8 +195,8 @@ impl<K: Watched> Watch<K> {
             Error::from_grpc(&self.server().url, tonic::Status::internal(format!("cannot decode an object: {error}")))
         })?;
         match event.r#type.as_str() {
-            "ADDED" => Ok(Event::Added(object)),
-            "MODIFIED" => Ok(Event::Modified(object)),
+            ADDED => Ok(Event::Added(object)),
+            MODIFIED => Ok(Event::Modified(object)),
             DELETED => Ok(Event::Deleted(object)),
             "BOOKMARK" => {
                 let annotations = object.about().map(|metadata| &metadata.annotations);

@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use crate::link::{Link, Shared};
 use crate::metrics::Metrics;
 use crate::model::marks::Labels;
-use crate::model::pod::{Pools, SeenPod, UNFINISHED};
+use crate::model::pod::{Pools, SeenPod, UNFINISHED, is_unfinished};
 use crate::pass::Pass;
 use crate::scheduler::Scheduler;
 use crate::settings::Settings;
@@ -108,7 +108,7 @@ impl Service {
         let recorder =
             Recorder::start(client.clone(), "default-scheduler", holder, Some(fence.clone()), shutdown.clone());
         let pools = Mutex::<Pools>::default();
-        let pods = Builder::of(move |pod: Pod| SeenPod::of(pod, &mut pools.lock()));
+        let pods = Builder::borrowing(move |pod: &Pod| SeenPod::of(pod, &mut pools.lock()), is_unfinished);
         let pods = pods.field_selector(UNFINISHED).start(&client, shutdown.clone());
         let nodes = Builder::<Node, Node>::of(without_images).start(&client, shutdown.clone());
         let labels = |namespace: Namespace| namespace.metadata.unwrap_or_default().labels;

@@ -64,7 +64,7 @@ impl World {
     }
 
     pub fn see_at(&mut self, pod: Pod, now: DateTime<Utc>) {
-        self.scheduler.pod_changed(Arc::new(SeenPod::of(pod, &mut self.pools)), now);
+        self.scheduler.pod_changed(Arc::new(SeenPod::of(&pod, &mut self.pools)), now);
     }
 }
 

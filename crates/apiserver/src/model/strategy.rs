@@ -11,7 +11,28 @@ use crate::model::object::{AnyObject, Object};
 use crate::model::resource::{Decoded, Propagation, Resource};
 
 /// The values of a kind's selectable fields, in the kind's order; what is not set is empty.
-pub type Fields = Box<[Box<str>]>;
+#[derive(Clone)]
+pub struct Fields {
+    /// All values, joined. An allocation for each would double their memory.
+    text: Box<str>,
+    ends: Box<[u32]>,
+}
+
+impl Fields {
+    fn of(values: impl Iterator<Item = String>) -> Fields {
+        let mut text = String::with_capacity(256);
+        let append = |value: String| {
+            text.push_str(&value);
+            text.len() as u32
+        };
+        Fields { ends: values.map(append).collect(), text: text.as_str().into() }
+    }
+
+    pub fn get(&self, index: usize) -> &str {
+        let start = index.checked_sub(1).map_or(0, |previous| self.ends[previous]);
+        &self.text[start as usize..self.ends[index] as usize]
+    }
+}
 
 /// A [`Kind`] whose objects are handed over as [`Object`]s.
 pub(crate) trait Strategy: Send + Sync {
@@ -63,7 +84,7 @@ impl<K: Kind> Strategy for Erased<K> {
 
     fn fields(&self, object: &dyn Object) -> Fields {
         let object = of::<K>(object);
-        K::INFO.fields.iter().map(|name| object.field(name).into_boxed_str()).collect()
+        Fields::of(K::INFO.fields.iter().map(|name| object.field(name)))
     }
 
     fn awaits(&self, object: &dyn Object) -> Vec<String> {

@@ -20,11 +20,11 @@ use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
 
 use crate::error::Error;
-use crate::resource::object_key;
-use crate::watch::{DELETED, Event, Metadata, Unread, Watch, WatchOptions, Watched};
+use crate::watch::{ADDED, DELETED, Event, MODIFIED, Metadata, Unread, Watch, WatchOptions, Watched};
 
 use super::store::Delta;
-use super::{Progress, Shared, Transform, Turn};
+use super::transform::{Kept, Transformer, identify};
+use super::{Progress, Shared, Turn};
 
 const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 /// When so many bytes wait to be read, it is the informer's turn in any case.
@@ -46,19 +46,16 @@ struct Batch<V> {
 }
 
 enum Change<V> {
-    Put { key: String, object: V, revision: i64 },
+    Put(Kept<V>),
     Remove { key: String },
     Bookmark { initial_end: bool },
 }
 
 impl<V> Change<V> {
-    fn of<K: Watched>(event: Event<K>, transform: &Transform<K, V>) -> Self {
+    fn of<K: Watched>(event: Event<K>, transformer: &Transformer<K, V>) -> Self {
         match event {
-            Event::Added(object) | Event::Modified(object) => {
-                let (key, revision) = identify(&*object);
-                Change::Put { key, object: transform(*object), revision }
-            }
-            Event::Deleted(object) => Change::Remove { key: identify(&*object).0 },
+            Event::Added(object) | Event::Modified(object) => Change::Put(transformer.apply(object).0),
+            Event::Deleted(object) => Change::Remove { key: object.about().map(api::meta::key).unwrap_or_default() },
             Event::Bookmark { initial_end } => Change::Bookmark { initial_end },
         }
     }
@@ -76,15 +73,15 @@ pub(super) trait Sink: Send {
 
 struct TypedSink<K, V> {
     shared: Arc<Shared<V>>,
-    transform: Box<Transform<K, V>>,
+    transformer: Arc<Transformer<K, V>>,
     state: State<V>,
 }
 
 pub(super) fn sink<K: Watched, V: Send + Sync + 'static>(
     shared: Arc<Shared<V>>,
-    transform: Box<Transform<K, V>>,
+    transformer: Arc<Transformer<K, V>>,
 ) -> Box<dyn Sink> {
-    Box::new(TypedSink { shared, transform, state: State::Listing(HashMap::new()) })
+    Box::new(TypedSink { shared, transformer, state: State::Listing(HashMap::new()) })
 }
 
 impl<K: Watched, V: Send + Sync + 'static> Sink for TypedSink<K, V> {
@@ -100,7 +97,7 @@ impl<K: Watched, V: Send + Sync + 'static> Sink for TypedSink<K, V> {
     }
 
     fn consume(&mut self, watch: &Watch<Metadata>, unread: Unread) -> Result<(), Error> {
-        take(&self.shared, read(watch, unread, &self.transform)?, &mut self.state);
+        take(&self.shared, read(watch, unread, &self.transformer)?, &mut self.state);
         if let State::Following(revision) = self.state {
             tracing::trace!(revision, checksum = self.shared.store.read().checksum(), "informer advanced");
         }
@@ -235,17 +232,22 @@ async fn gather(watch: &mut Watch<Metadata>, turn: Option<&Turn>) -> (Vec<Unread
 fn read<K: Watched, V>(
     watch: &Watch<Metadata>,
     unread: Unread,
-    transform: &Transform<K, V>,
+    transformer: &Transformer<K, V>,
 ) -> Result<Batch<V>, Error> {
     let response = watch.read(unread)?;
     let mut changes = Vec::with_capacity(response.events.len());
     for event in response.events {
-        if event.r#type != DELETED {
-            changes.push(Change::of(watch.decode(event)?, transform));
-        } else if let Event::Deleted(object) = watch.decode::<Metadata>(event)? {
-            changes.push(Change::Remove { key: identify(&*object).0 });
-        }
+        let known = match event.r#type.as_str() {
+            ADDED | MODIFIED => transformer.take(&event.object).map(Change::Put),
+            DELETED => identify(&event.object).map(|(key, _)| Change::Remove { key }),
+            _ => None,
+        };
+        changes.push(match known {
+            Some(change) => change,
+            None => Change::of(watch.decode(event)?, transformer),
+        });
     }
+    transformer.discard_through(response.revision);
     Ok(Batch { revision: response.revision, changes })
 }
 
@@ -259,7 +261,7 @@ fn take<V: Send + Sync + 'static>(shared: &Shared<V>, batch: Batch<V>, state: &m
     let mut complete = false;
     for change in batch.changes {
         match change {
-            Change::Put { key, object, revision } => {
+            Change::Put(Kept { key, object, revision }) => {
                 buffer.insert(key, (object, revision));
             }
             Change::Remove { key } => {
@@ -287,7 +289,7 @@ fn apply<V: Send + Sync + 'static>(shared: &Shared<V>, batch: Batch<V>) {
         let mut store = shared.store.write();
         for change in batch.changes {
             match change {
-                Change::Put { key, object, revision } => deltas.push(store.put(&key, object, revision)),
+                Change::Put(Kept { key, object, revision }) => deltas.push(store.put(&key, object, revision)),
                 Change::Remove { key } => deltas.extend(store.remove(&key)),
                 Change::Bookmark { .. } => {}
             }
@@ -302,13 +304,6 @@ fn tell<V>(handlers: &[super::Handler<V>], deltas: &[Delta<V>]) {
     for delta in deltas {
         handlers.iter().for_each(|handler| handler(delta));
     }
-}
-
-/// An object's key and its resourceVersion.
-fn identify<K: Watched>(object: &K) -> (String, i64) {
-    object.about().map_or_else(Default::default, |metadata| {
-        (object_key(&metadata.namespace, &metadata.name), metadata.resource_version.parse().unwrap_or_default())
-    })
 }
 
 #[cfg(test)]

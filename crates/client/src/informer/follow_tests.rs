@@ -13,7 +13,7 @@ use transport::Line;
 use super::*;
 use crate::client::Client;
 use crate::config::Config;
-use crate::informer::{Builder, Informer, Shared};
+use crate::informer::{Builder, Informer, Shared, Transform};
 
 fn informer() -> Informer<String> {
     let config = Config { servers: vec!["http://127.0.0.1:1".into()], ..Default::default() };
@@ -35,7 +35,8 @@ fn version(pod: Pod) -> String {
 }
 
 fn batch(revision: i64, events: Vec<Event<Pod>>) -> Batch<String> {
-    Batch { revision, changes: events.into_iter().map(|event| Change::of(event, &version)).collect() }
+    let transformer = Transformer::new(Transform::Consuming(Box::new(version)));
+    Batch { revision, changes: events.into_iter().map(|event| Change::of(event, &transformer)).collect() }
 }
 
 /// What a handler has heard: `+a`, `~a`, `-a`.

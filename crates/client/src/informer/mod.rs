@@ -14,6 +14,7 @@
 mod follow;
 mod progress;
 mod store;
+mod transform;
 
 use std::sync::Arc;
 
@@ -30,8 +31,8 @@ use crate::watch::{self, WatchOptions, Watched};
 pub use progress::Progress;
 use store::Store;
 pub use store::{Delta, IndexFn};
+use transform::{Transform, Transformer};
 
-type Transform<K, V> = dyn Fn(K) -> V + Send + Sync;
 /// Ends when an informer may read what has come.
 pub type Turn = Arc<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
 type Handler<V> = Box<dyn Fn(&Delta<V>) + Send + Sync>;
@@ -69,7 +70,7 @@ pub struct Builder<K, V> {
     /// The cluster version from which objects of this kind can exist.
     since: u32,
     watch: WatchOptions,
-    transform: Box<Transform<K, V>>,
+    transform: Transform<K, V>,
     indices: Vec<(&'static str, IndexFn<V>)>,
     turn: Option<Turn>,
 }
@@ -89,13 +90,22 @@ impl<K: Resource, V: Send + Sync + 'static> Builder<K, V> {
     pub fn of(transform: impl Fn(K) -> V + Send + Sync + 'static) -> Self {
         Builder::of_kind(K::INFO, transform)
     }
+
+    /// The same for a transform that leaves an object from a [`crate::Handoff`] to other informers. `is_selected` should match the watch's
+    /// selectors. It only saves work.
+    pub fn borrowing(transform: impl Fn(&K) -> V + Send + Sync + 'static, is_selected: fn(&K) -> bool) -> Self {
+        Builder::new(K::INFO, Transform::Borrowing { transform: Box::new(transform), is_selected })
+    }
 }
 
 impl<K: Watched, V: Send + Sync + 'static> Builder<K, V> {
     /// The same for a kind that is known by its names alone; its objects are read as `K`, mostly [`crate::watch::Metadata`].
     pub fn of_kind(kind: &KindInfo, transform: impl Fn(K) -> V + Send + Sync + 'static) -> Self {
-        let (path, transform) = (watch::path(kind), Box::new(transform));
-        let since = api::version::of_kind(kind);
+        Builder::new(kind, Transform::Consuming(Box::new(transform)))
+    }
+
+    fn new(kind: &KindInfo, transform: Transform<K, V>) -> Self {
+        let (path, since) = (watch::path(kind), api::version::of_kind(kind));
         Builder { path, since, watch: WatchOptions::default(), transform, indices: Vec::new(), turn: None }
     }
 
@@ -125,7 +135,9 @@ impl<K: Watched, V: Send + Sync + 'static> Builder<K, V> {
     /// Starts following, until `shutdown`. Must be called within a tokio runtime.
     pub fn start(self, client: &Client, shutdown: CancellationToken) -> Informer<V> {
         let shared = Shared::new(client, self.indices);
-        let sink = follow::sink(shared.clone(), self.transform);
+        let transformer = Arc::new(Transformer::new(self.transform));
+        client.handoff.iter().for_each(|handoff| handoff.add(transformer.clone()));
+        let sink = follow::sink(shared.clone(), transformer);
         follow::spawn(sink, shared.progress.clone(), (self.path, self.since), self.watch, self.turn, shutdown);
         Informer { shared }
     }

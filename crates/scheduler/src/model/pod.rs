@@ -20,6 +20,10 @@ const SCHEDULER_NAME: &str = "default-scheduler";
 /// The field selector of the watch: Pods that have ended use no resources.
 pub const UNFINISHED: &str = "status.phase!=Succeeded,status.phase!=Failed";
 
+pub fn is_unfinished(pod: &Pod) -> bool {
+    !pod.status.as_ref().is_some_and(|status| matches!(status.phase.as_str(), "Succeeded" | "Failed"))
+}
+
 pub type Uid = Arc<str>;
 
 /// What a Pod is to the scheduler.
@@ -137,21 +141,21 @@ pub struct Pools {
 }
 
 impl SeenPod {
-    pub fn of(pod: Pod, pools: &mut Pools) -> Self {
+    pub fn of(pod: &Pod, pools: &mut Pools) -> Self {
         let (spec, status) = (pod.spec.as_ref(), pod.status.as_ref());
         let job_deadline = spec.and_then(|spec| time::opt(&spec.job_deadline));
         let deletion = time::opt(&pod.meta().deletion_timestamp);
         Self {
             uid: pod.uid().into(),
             name: pod.name().into(),
-            stage: stage(&pod),
-            class: Class::of(&pod, &mut pools.classes),
-            marks: Marks::of(&pod, &mut pools.marks),
+            stage: stage(pod),
+            class: Class::of(pod, &mut pools.classes),
+            marks: Marks::of(pod, &mut pools.marks),
             priority: spec.and_then(|spec| spec.priority).unwrap_or_default(),
-            preemption_priority: priority::preemption_priority(&pod),
-            may_preempt: priority::may_preempt(&pod),
-            is_preempted: gang_marks::is_preempted(&pod),
-            is_starting: gang_marks::is_starting(&pod),
+            preemption_priority: priority::preemption_priority(pod),
+            may_preempt: priority::may_preempt(pod),
+            is_preempted: gang_marks::is_preempted(pod),
+            is_starting: gang_marks::is_starting(pod),
             size: u32::try_from(pod.encoded_len()).unwrap_or(u32::MAX),
             gang: spec.and_then(|spec| spec.gang.as_ref()).map(|it| gang(pod.namespace(), it, &mut pools.gangs)),
             created: pod.created_at().unwrap_or_default(),
@@ -161,7 +165,7 @@ impl SeenPod {
                 seconds: spec.and_then(|spec| spec.active_deadline_seconds),
                 deadline: earliest(job_deadline, deletion),
             },
-            workload: workload(&pod),
+            workload: workload(pod),
             grace: spec.and_then(|spec| spec.termination_grace_period_seconds).unwrap_or_default(),
             is_storing: status.and_then(api::why::files::storing).is_some(),
         }
@@ -239,7 +243,7 @@ pub fn is_schedulable(spec: &PodSpec) -> bool {
 
 fn stage(pod: &Pod) -> Stage {
     let (Some(spec), status) = (&pod.spec, pod.status.as_ref()) else { return Stage::Apart };
-    if status.is_some_and(|status| matches!(status.phase.as_str(), "Succeeded" | "Failed")) {
+    if !is_unfinished(pod) {
         return Stage::Apart;
     }
     if !spec.node_name.is_empty() {

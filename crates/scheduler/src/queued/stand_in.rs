@@ -125,7 +125,7 @@ impl StandIn {
             created: ask.waiting.since,
             lifetime: Lifetime { seconds: ask.time_limit, deadline: None },
             may_preempt: false,
-            ..SeenPod::of(pod, pools)
+            ..SeenPod::of(&pod, pools)
         };
         let (shape, flavors) = (Arc::clone(&ask.waiting.shape), ask.flavors.clone());
         StandIn { pod: Arc::new(pod), shape, flavors, together: Ok(1), versions: None }

@@ -274,7 +274,7 @@ fn terms_take_no_more_room_together_than_alone() {
     let near = format!(
         r#"{{"affinity": {{"podAffinity": {{"requiredDuringSchedulingIgnoredDuringExecution": [{terms}]}}}}}}"#
     );
-    let class = SeenPod::of(app("p", "web", &near), &mut Pools::default()).class;
+    let class = SeenPod::of(&app("p", "web", &near), &mut Pools::default()).class;
     assert_eq!(class.rules.iter().map(|rule| rule.selections.len()).sum::<usize>(), 2_000);
 }
 

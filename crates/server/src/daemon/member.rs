@@ -104,15 +104,19 @@ impl Member {
             max_cluster_version: self.max_cluster_version,
             metrics: metrics.plane.clone(),
         };
-        let apiserver::Ready { inside, clock, .. } = server.start(components, self.api).await?;
+        let apiserver::Ready { inside, decoded, clock, .. } = server.start(components, self.api).await?;
 
         let kubeconfig = files.as_ref().map(|files| files.path("control-plane.kubeconfig"));
         let remote = remote::config(kubeconfig.as_deref(), vec![url])?;
+        let handoff = client::Handoff::default();
+        let receiver = handoff.clone();
+        decoded.pass_to(move |object, bytes| receiver.offer(object, bytes));
+        let connect = || remote::connect(&remote::within(&remote, &inside)?).map(|it| it.with_handoff(handoff.clone()));
         let holder = format!("{name}-{}", uuid::Uuid::new_v4());
         let link = ::scheduler::Link::default();
         let config = ::controllers::Config {
             link: link.clone(),
-            client: remote::connect(&remote::within(&remote, &inside)?)?,
+            client: connect()?,
             holder: holder.clone(),
             prefer: prefer.clone(),
             node_grace: self.node_grace,
@@ -121,7 +125,7 @@ impl Member {
             ready: None,
         };
         controllers::start(components, config).await?;
-        let client = remote::connect(&remote::within(&remote, &inside)?)?;
+        let client = connect()?;
         let (mode, plane) = (::scheduler::Mode::Member(self.scheduler), metrics.plane.clone());
         let config = ::scheduler::Config { client, holder, prefer, mode, link, metrics: plane, ready: None };
         scheduler::start(components, config).await?;

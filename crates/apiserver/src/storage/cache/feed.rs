@@ -183,7 +183,11 @@ fn apply(caches: &Caches, revision: i64, events: &[Event]) {
         let deleted = event.r#type() == EventType::Delete;
         match entry(kv) {
             Some(Entry::Object(resource, key)) => {
-                let after = if deleted { None } else { read(&keyring, resource, &key, kv) };
+                let after = if deleted {
+                    None
+                } else {
+                    super::stored::read_sharing(&keyring, resource, &key, kv, caches.decoded.0.get())
+                };
                 if !deleted && is_secret(resource) {
                     keyring.count_write();
                 }

@@ -44,6 +44,7 @@ pub use object::CachedObject;
 pub(crate) use queued::Queued;
 pub(crate) use repair::repair;
 pub use side::SideKeys;
+pub use stored::DecodedObjects;
 pub(crate) use stored::{AtRest, is_secret, read};
 pub(crate) use waiting::waits_in;
 pub use watcher::{WatchStream, Watcher};
@@ -67,6 +68,7 @@ pub struct Caches {
     pub(crate) side: SideKeys,
     /// The keys that decrypt Secrets.
     pub(crate) encryption: Encryption,
+    pub(crate) decoded: DecodedObjects,
     /// All kinds have reached this revision.
     revision: watch::Sender<i64>,
     /// Pokes the feed to ask the store for progress.
@@ -90,6 +92,7 @@ impl Caches {
             kinds: crate::model::strategy::resources().iter().map(|_| KindCache::new()).collect(),
             side: SideKeys::default(),
             encryption: Encryption::new(cluster_key),
+            decoded: DecodedObjects::default(),
             revision: watch::Sender::new(0),
             progress: Notify::new(),
             draining: CancellationToken::new(),

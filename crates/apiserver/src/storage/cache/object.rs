@@ -61,11 +61,21 @@ impl CachedObject {
     /// # Errors
     /// When the message is not one of this kind.
     pub fn new(resource: &'static Resource, key: &str, raw: Bytes, revision: i64) -> Result<Self, prost::DecodeError> {
+        Self::with_decoded(resource, key, raw, revision).map(|(cached, _)| cached)
+    }
+
+    /// As [`CachedObject::new`], and also returns what [`CachedObject::decode`] would.
+    pub(super) fn with_decoded(
+        resource: &'static Resource,
+        key: &str,
+        raw: Bytes,
+        revision: i64,
+    ) -> Result<(Self, AnyObject), prost::DecodeError> {
         let mut object = resource.strategy.decode(&raw)?;
         let raw = if super::repair(&mut *object) { object.encode().into() } else { raw };
         let fields = resource.strategy.fields(&*object);
         let awaits = resource.strategy.awaits(&*object).into_boxed_slice();
-        Ok(CachedObject {
+        let cached = CachedObject {
             resource,
             key: key.into(),
             revision,
@@ -77,7 +87,9 @@ impl CachedObject {
             sequence: super::waiting::sequence(&*object),
             at_rest: None,
             json: Mutex::default(),
-        })
+        };
+        object.metadata_mut().resource_version = revision.to_string();
+        Ok((cached, object))
     }
 
     /// Records how it is stored.
@@ -144,7 +156,7 @@ impl CachedObject {
 
     /// The value of a selectable field; `""` when unset.
     pub fn field(&self, name: &str) -> &str {
-        self.resource.info.fields.iter().position(|field| *field == name).map_or("", |index| &self.fields[index])
+        self.resource.info.fields.iter().position(|field| *field == name).map_or("", |index| self.fields.get(index))
     }
 
     /// The objects of its kind and namespace that it still waits for.

@@ -1,6 +1,7 @@
 //! From a value in the store to a cached object: decryption, the envelope, and what becomes of a damaged value.
 
-use std::sync::Arc;
+use std::any::Any;
+use std::sync::{Arc, OnceLock};
 
 use api::kind::Kind;
 use api::status::{self, StatusError};
@@ -11,8 +12,28 @@ use proto::meta_v1::ObjectMeta;
 use proto::mvccpb::KeyValue;
 
 use super::CachedObject;
+use crate::model::object::AnyObject;
 use crate::model::resource::Resource;
 use crate::storage::encryption::Keyring;
+
+type Receiver = Box<dyn Fn(Box<dyn Any>, usize) + Send + Sync>;
+
+/// The objects that the watch cache decodes as they change, except Secrets.
+#[derive(Clone, Default)]
+pub struct DecodedObjects(pub(super) Arc<OnceLock<Receiver>>);
+
+impl DecodedObjects {
+    /// Passes each to `receiver` with its stored size, before any watcher learns of it. Only the first call has an effect.
+    pub fn pass_to(&self, receiver: impl Fn(Box<dyn Any>, usize) + Send + Sync + 'static) {
+        self.0.get_or_init(|| Box::new(receiver));
+    }
+}
+
+impl std::fmt::Debug for DecodedObjects {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("DecodedObjects")
+    }
+}
 
 /// How a Secret is stored, unless in clear text.
 #[derive(Debug)]
@@ -35,15 +56,30 @@ pub(crate) fn read(
     key: &str,
     kv: &KeyValue,
 ) -> Option<Arc<CachedObject>> {
+    read_sharing(keyring, resource, key, kv, None)
+}
+
+/// As [`read`], and passes the decoded object on, unless it is a Secret.
+pub(super) fn read_sharing(
+    keyring: &Keyring,
+    resource: &'static Resource,
+    key: &str,
+    kv: &KeyValue,
+    receiver: Option<&Receiver>,
+) -> Option<Arc<CachedObject>> {
     if !is_secret(resource) {
         let object = decode(resource, key, &kv.value, kv.mod_revision);
         let log =
             |error: &String| tracing::error!(?resource, key, error, "skipping a stored object that cannot be decoded");
-        return object.inspect_err(log).ok().map(Arc::new);
+        let (cached, decoded) = object.inspect_err(log).ok()?;
+        if let Some(receiver) = receiver {
+            receiver(decoded.into_any(), kv.value.len());
+        }
+        return Some(Arc::new(cached));
     }
     let decrypted = keyring.decrypt(&String::from_utf8_lossy(&kv.key), &kv.value).map_err(|error| error.to_string());
     let object = decrypted.and_then(|plaintext| {
-        let object = decode(resource, key, &plaintext.bytes, kv.mod_revision)?;
+        let (object, _) = decode(resource, key, &plaintext.bytes, kv.mod_revision)?;
         Ok(object.stored(plaintext.key.map(AtRest::Encrypted)))
     });
     Some(Arc::new(object.unwrap_or_else(|reason| {
@@ -55,9 +91,14 @@ pub(crate) fn read(
     })))
 }
 
-fn decode(resource: &'static Resource, key: &str, value: &[u8], revision: i64) -> Result<CachedObject, String> {
+fn decode(
+    resource: &'static Resource,
+    key: &str,
+    value: &[u8],
+    revision: i64,
+) -> Result<(CachedObject, AnyObject), String> {
     let raw = api::storage::unwrap(value).map_err(|error| error.to_string())?.raw;
-    CachedObject::new(resource, key, Bytes::copy_from_slice(raw), revision).map_err(|error| error.to_string())
+    CachedObject::with_decoded(resource, key, Bytes::copy_from_slice(raw), revision).map_err(|error| error.to_string())
 }
 
 fn placeholder(resource: &'static Resource, key: &str, revision: i64) -> CachedObject {
