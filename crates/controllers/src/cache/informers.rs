@@ -72,7 +72,8 @@ impl Informers {
     /// They read what comes only in their `turn`.
     pub fn start(client: &Client, shutdown: &CancellationToken, turn: Turn) -> Self {
         let start = Start { client, shutdown, turn };
-        let pods = Builder::<Pod, PodView>::of(PodView::of).index(NODE, |pod| vec![pod.node.clone()]);
+        let pods = Builder::<Pod, PodView>::of(|pod| job_indices::compact(PodView::of(pod)))
+            .index(NODE, |pod| vec![pod.node.clone()]);
         let pods = pods
             .index(UNFINISHED_DELETIONS, |pod| pod.awaits_removal().then(|| pod.node.clone()).into_iter().collect());
         let pods = pods.index(ADDRESSED, |pod| pod.address.iter().map(|_| pod.namespace.clone()).collect());

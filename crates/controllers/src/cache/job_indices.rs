@@ -1,5 +1,8 @@
 //! The indices of the informers that the Job controller reads.
 
+use std::collections::BTreeMap;
+use std::sync::{Arc, LazyLock};
+
 use api::job_state::{CONTROLLER_UID, JOB_NAME, JobState};
 use api::meta::{self, Object};
 use api::proto::batch_v1::{Job, JobDependency, JobDependencyStatus};
@@ -55,6 +58,15 @@ pub fn pods_by_job(pod: &PodView) -> Vec<String> {
     let name = pod.labels.get(JOB_NAME).map_or(NO_JOB, String::as_str);
     let unmanaged = || pod.is_tracked().then(|| meta::key_of(&pod.namespace, name));
     pod.job_key().or_else(unmanaged).into_iter().collect()
+}
+
+/// Drops the labels of a Pod that its Job has counted as succeeded. No selector is matched against it while it has that owner.
+pub fn compact(mut pod: PodView) -> PodView {
+    static NO_LABELS: LazyLock<Arc<BTreeMap<String, String>>> = LazyLock::new(Arc::default);
+    if pod.phase == Phase::Succeeded && !pod.is_tracked() && pod.controller().is_some() && pod.address.is_none() {
+        pod.labels = NO_LABELS.clone();
+    }
+    pod
 }
 
 /// The values of [`FAILED_BY_JOB`].
