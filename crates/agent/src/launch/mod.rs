@@ -4,6 +4,7 @@ pub mod downward;
 pub mod env;
 mod env_file;
 pub mod expand;
+mod image_files;
 pub mod limits;
 pub mod names;
 pub mod security;

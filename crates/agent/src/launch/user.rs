@@ -1,10 +1,9 @@
 //! Whom a container runs as: the Pod's securityContext over the image's user over root.
 
-use std::io::Read;
-
 use images::Image;
 use proto::core_v1::{Container, Pod, PodSpec};
 
+use super::image_files::text;
 use crate::types::spec;
 
 /// Numbers only.
@@ -117,11 +116,8 @@ struct Entry {
     home: String,
 }
 
-/// No such file of an image is read further.
-const FILE_BYTES_MAX: u64 = 1 << 20;
-
 /// Looks a name or number up in the image's own file.
-fn entry(image: &Image, file: &str, wanted: &str) -> Option<Entry> {
+fn entry(image: &Image, file: &'static str, wanted: &str) -> Option<Entry> {
     text(image, file)?.lines().find_map(|line| {
         let mut fields = line.split(':');
         let (name, _, number) = (fields.next()?, fields.next()?, fields.next()?);
@@ -141,13 +137,6 @@ fn memberships(image: &Image, user: &str) -> Vec<u32> {
         fields.get(3)?.split(',').any(|member| member == user).then(|| id(fields[2]))?
     };
     text.lines().filter_map(group).collect()
-}
-
-/// A file of the image, as far as it counts.
-fn text(image: &Image, file: &str) -> Option<String> {
-    let mut text = Vec::new();
-    image.open(file)?.take(FILE_BYTES_MAX).read_to_end(&mut text).ok()?;
-    Some(String::from_utf8_lossy(&text).into_owned())
 }
 
 #[cfg(test)]
