@@ -22,7 +22,7 @@ use spec::Device;
 pub use spec::Edits;
 
 /// The file with the devices of a container, one a line. It is removed when the container has ended.
-const HELD: &str = "devices";
+pub(crate) const HELD: &str = "devices";
 
 /// The devices of this node.
 pub struct Devices {

@@ -11,9 +11,11 @@ use std::sync::Arc;
 
 use images::tree;
 use shim::output::LAST_WORDS;
+use tokio::sync::{oneshot, watch};
 
 use super::programs::Programs;
 use super::{cgroup, last_words};
+use crate::cdi;
 use crate::memory::Memory;
 use crate::types::StartId;
 
@@ -36,6 +38,8 @@ pub struct Trash {
     folder: PathBuf,
     memory: Memory,
     programs: Arc<Programs>,
+    /// A Pod's UID for each of its containers that is being cleared.
+    clearing: watch::Sender<Vec<String>>,
 }
 
 impl Trash {
@@ -45,7 +49,29 @@ impl Trash {
         let left = fs::read_dir(&folder)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<PathBuf>>>()?;
         // One after the other: there may be thousands, and each would need a thread.
         threads::start("trash", move || left.iter().for_each(|path| remove(path)))?;
-        Ok(Trash { folder, memory, programs })
+        Ok(Trash { folder, memory, programs, clearing: watch::Sender::default() })
+    }
+
+    /// As [`clear`], but returns once the exit may be reported. The files are removed meanwhile.
+    pub async fn begin_clearing(&self, dir: PathBuf, id: StartId) {
+        let (trash, (released, is_released)) = (self.clone(), oneshot::channel::<()>());
+        self.clearing.send_modify(|pods| pods.push(id.pod_uid.clone()));
+        threads::blocking(move || {
+            clear_and_tell(&dir, &id, &trash, || drop(released));
+            trash.clearing.send_modify(|pods| {
+                if let Some(index) = pods.iter().position(|uid| *uid == id.pod_uid) {
+                    pods.swap_remove(index);
+                }
+            });
+        });
+        // It ends when the sender is dropped.
+        let _ = is_released.await;
+    }
+
+    /// Waits until none of the Pod's containers is being cleared.
+    pub async fn cleared(&self, pod_uid: &str) {
+        // This fails only without a sender.
+        let _ = self.clearing.subscribe().wait_for(|pods| pods.iter().all(|uid| uid != pod_uid)).await;
     }
 
     fn take(&self, folder: &Path, name: String) -> io::Result<()> {
@@ -66,17 +92,26 @@ fn remove(path: &Path) {
 
 /// Clears a start that has ended. What can't be removed is told and left: it must not keep anybody from the container's end.
 pub fn clear(dir: &Path, id: &StartId, trash: &Trash) {
+    clear_and_tell(dir, id, trash, || ());
+}
+
+/// Calls `released` when the container has no processes and devices left, and its termination message is final.
+fn clear_and_tell(dir: &Path, id: &StartId, trash: &Trash, released: impl FnOnce()) {
     // This link goes last, so that what a crash leaves is removed by the next look at the start.
     let run = dir.join(RUN);
     let Ok(made_from) = fs::read_link(&run) else { return };
     let group = cgroup::remove(id);
-    // Before the files go, because with them the container's devices become free.
+    // Before the container's devices become free.
     if fs::remove_file(run.join(POSTSTOP)).is_ok()
         && let Err(error) = trash.programs.poststop(dir)
     {
         tracing::warn!(pod = id.pod_uid, container = id.container, %error, "a poststop hook failed");
     }
-    let files = clear_files(dir, id, trash);
+    // `clear_files` tries again, and reports an error.
+    let _ = fs::remove_file(dir.join(cdi::HELD));
+    let message = last_words::shorten(dir);
+    released();
+    let files = message.and_then(|()| clear_files(dir, id, trash));
     if let Err(error) =
         group.and(files).and_then(|()| trash.memory.give_back(&made_from)).and_then(|()| fs::remove_file(run))
     {
@@ -100,7 +135,6 @@ pub fn remove_empty(dir: &Path) {
 }
 
 fn clear_files(dir: &Path, id: &StartId, trash: &Trash) -> io::Result<()> {
-    last_words::shorten(dir)?;
     // Nearly always this is all that the overlay leaves. What we can't remove here goes into the trash.
     let mark = dir.join(OVERLAY_MARK);
     let _ = fs::remove_file(&mark);

@@ -4,6 +4,7 @@ mod beginning;
 mod bundle;
 mod cgroup;
 mod devices;
+mod ends;
 mod error;
 pub mod exec;
 mod exits;

@@ -6,24 +6,22 @@
 
 use std::fs;
 use std::io;
-use std::os::fd::{FromRawFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use images::tree;
 use nix::sys::signal::{Signal, kill};
-use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::Pid;
 use proto::core_v1::Pod;
 use shim::spec::{Silence, Spec};
-use shim::{clock, control, process, record, try_lock};
-use tokio::io::unix::AsyncFd;
+use shim::{control, record};
 use tokio::sync::Semaphore;
 
 use super::beginning::Beginning;
+use super::ends::{recover_start, wait_for_end};
 use super::folder::SIDECAR;
-use super::leftovers::{self, Trash};
+use super::leftovers::Trash;
 use super::listing::{is_plain, names};
 use super::mount_points::MountPoints;
 use super::namespaces::{HOLDER, Joined, may_have_init};
@@ -43,8 +41,6 @@ use crate::types::{Exit, Run, StartId};
 const STARTS_AT_ONCE: usize = 16;
 /// A start that takes longer gives its place to another. It may hang.
 const PLACE_FOR: Duration = Duration::from_secs(10);
-/// How often a shim is looked at that has its lock but no start record yet.
-const STARTING_POLL: Duration = Duration::from_millis(20);
 
 pub struct ProcessRuntime {
     pods: PathBuf,
@@ -230,6 +226,7 @@ impl Runtime for ProcessRuntime {
 
     async fn recover(&self, pod: &Pod) -> Result<Vec<(StartId, Run)>, RuntimeError> {
         let uid = pod.metadata.as_ref().map(|metadata| metadata.uid.clone()).unwrap_or_default();
+        self.trash.cleared(&uid).await;
         let mut found = Vec::new();
         for container in names(&self.pod_dir(&uid)?)?.iter().filter(|container| *container != HOLDER) {
             found.extend(self.starts_of(&uid, container).await?);
@@ -251,6 +248,12 @@ impl Runtime for ProcessRuntime {
     }
 
     async fn wait(&self, id: &StartId) -> Exit {
+        let exit = self.exit(id).await;
+        self.trash.cleared(&id.pod_uid).await;
+        exit
+    }
+
+    async fn exit(&self, id: &StartId) -> Exit {
         let mut complaint = Complaint::default();
         loop {
             let ended = match self.start_dir(id) {
@@ -260,7 +263,7 @@ impl Runtime for ProcessRuntime {
             match ended {
                 Ok(exit) => {
                     if let Ok(dir) = self.start_dir(id) {
-                        clear(&dir, id, &self.trash).await;
+                        self.trash.begin_clearing(dir, id.clone()).await;
                     }
                     return exit;
                 }
@@ -312,6 +315,7 @@ impl Runtime for ProcessRuntime {
     }
 
     async fn release(&self, pod_uid: &str) -> Result<(), RuntimeError> {
+        self.trash.cleared(pod_uid).await;
         for (id, run) in self.starts_of(pod_uid, HOLDER).await? {
             if matches!(run, Run::Running { .. }) {
                 self.stop(&id, Duration::ZERO).await;
@@ -322,6 +326,7 @@ impl Runtime for ProcessRuntime {
     }
 
     async fn remove(&self, pod_uid: &str) -> Result<(), RuntimeError> {
+        self.trash.cleared(pod_uid).await;
         let (dir, memory, uid) = (self.pod_dir(pod_uid)?, self.memory.clone(), pod_uid.to_owned());
         let work = move || memory.remove(&uid).and_then(|()| tree::remove(&dir)).map_err(RuntimeError::at(&dir));
         threads::blocking(work).await.expect("removing files does not panic")
@@ -393,104 +398,5 @@ impl Runtime for ProcessRuntime {
             }
         }
         Ok(())
-    }
-}
-
-/// What became of a start that a former agent made; `None`: it was never made.
-async fn recover_start(
-    dir: &Path,
-    id: &StartId,
-    trash: &Trash,
-    settings: Settings,
-) -> Result<Option<Run>, RuntimeError> {
-    let failed = RuntimeError::at(dir);
-    loop {
-        // The lock first: a shim writes its records before it lets go.
-        let lock = try_lock(dir).map_err(&failed)?;
-        if let Some(exit) = exits::read(dir, settings).map_err(&failed)? {
-            clear(dir, id, trash).await;
-            return Ok(Some(Run::Exited(exit.into())));
-        }
-        match (lock, record::Start::read(dir).map_err(&failed)?) {
-            (None, Some(started)) => return Ok(Some(Run::from(&started))),
-            (None, None) => tokio::time::sleep(STARTING_POLL).await,
-            (Some(_), Some(started)) => {
-                let exit = lost(dir, &started).map_err(failed)?;
-                clear(dir, id, trash).await;
-                return Ok(Some(Run::Exited(exit)));
-            }
-            (Some(_), None) => {
-                clear(dir, id, trash).await;
-                tree::remove(dir).map_err(failed)?;
-                return Ok(None);
-            }
-        }
-    }
-}
-
-/// Clears a start that has ended. The kernel may take seconds over its control group; meanwhile this agent has other things to do.
-async fn clear(dir: &Path, id: &StartId, trash: &Trash) {
-    let (dir, id, trash) = (dir.to_owned(), id.clone(), trash.clone());
-    let work = move || leftovers::clear(&dir, &id, &trash);
-    threads::blocking(work).await.expect("moving files does not panic");
-}
-
-/// The end of a container whose exit code nobody saw. Kept, so that it is told alike for ever.
-fn lost(dir: &Path, started: &record::Start) -> io::Result<Exit> {
-    started.kill_abandoned();
-    let (code, signal, reason, message) = match started.is_of_this_boot() {
-        true => {
-            let message = "the container was killed because its shim was killed";
-            (137, libc::SIGKILL, "ContainerStatusUnknown", message)
-        }
-        // As containerd tells it.
-        false => (255, 0, "Unknown", "the node rebooted while the container was running"),
-    };
-    let exit = record::Exit {
-        code,
-        signal,
-        started_ns: started.started_ns,
-        finished_ns: clock::wall_ns(),
-        reason: reason.to_owned(),
-        message: message.to_owned(),
-        usage: record::Usage::default(),
-    };
-    exit.write(dir)?;
-    Ok(exit.into())
-}
-
-/// Sleeps until the shim is gone, and reads what it left.
-async fn wait_for_end(dir: &Path, settings: Settings) -> Result<Exit, RuntimeError> {
-    let failed = RuntimeError::at(dir);
-    let missing = || RuntimeError::Shim { path: dir.to_owned(), problem: "the container was never started".to_owned() };
-    let started = record::Start::read(dir).map_err(&failed)?.ok_or_else(missing)?;
-    if let Some(handle) = open_process(started.shim_pid).map_err(&failed)?
-        // The pid could have become another's before it was opened, but not after.
-        && process::start_of(started.shim_pid) == Some(started.shim_start)
-    {
-        // SAFETY: the descriptor is owned by what is registered, and stays open until that is dropped.
-        let registered = unsafe { AsyncFd::register(handle) };
-        let handle = registered.map_err(|error| failed(error.into()))?;
-        handle.readable().await.map_err(&failed)?.retain_ready();
-        // Takes it off the process table. A shim of a former agent is no child: that fails and changes nothing.
-        let _ = waitpid(Pid::from_raw(started.shim_pid), Some(WaitPidFlag::WNOHANG));
-    }
-    match exits::read(dir, settings).map_err(&failed)? {
-        Some(exit) => Ok(exit.into()),
-        None => lost(dir, &started).map_err(failed),
-    }
-}
-
-/// A descriptor that becomes readable when the process ends; `None`: there is no such process.
-fn open_process(pid: i32) -> io::Result<Option<OwnedFd>> {
-    // SAFETY: no pointers; the new descriptor is ours alone (and close-on-exec by definition).
-    let fd = unsafe { libc::syscall(libc::SYS_pidfd_open, pid, libc::PIDFD_NONBLOCK) };
-    match i32::try_from(fd) {
-        // SAFETY: as above.
-        Ok(fd) if fd >= 0 => Ok(Some(unsafe { OwnedFd::from_raw_fd(fd) })),
-        _ => match io::Error::last_os_error() {
-            error if error.raw_os_error() == Some(libc::ESRCH) => Ok(None),
-            error => Err(error),
-        },
     }
 }

@@ -383,7 +383,7 @@ impl Worker {
         let collector = self.log_collector(index, &id);
         self.ends.push(Box::pin(async move {
             let runtime = &*shared.containers.runtime;
-            let mut exit = runtime.wait(&id).await;
+            let mut exit = runtime.exit(&id).await;
             if let Some(container) = container {
                 last_words::add(&mut exit, runtime, &id, &container).await;
             }
