@@ -69,7 +69,11 @@ impl Case<'_, '_> {
     }
 
     fn allows(&self, policy: &str) -> bool {
-        let [own, other] = [self.demand.job, self.victim.job].map(|job| job.at("status.queue"));
+        self.allows_against(self.victim.job, policy)
+    }
+
+    fn allows_against(&self, victim: &Value, policy: &str) -> bool {
+        let [own, other] = [self.demand.job, victim].map(|job| job.at("status.queue"));
         let priority = |it: &Value| if it["priorityFromClass"] == true { it.number("priority") } else { 0 };
         match self.demand.queue.at("spec.preemption").text(policy) {
             "Any" => true,
@@ -93,8 +97,11 @@ impl Case<'_, '_> {
 
     /// What the preemptor's queue borrows once the preemptor runs.
     fn borrowed_afterwards(&self, own: &Value) -> i64 {
-        self.state.used_at_least(own, self.flavor(), &self.trace.gone_with(self.victim, self.state))
-            - own.quota(self.flavor()).number("nominalQuota")
+        let mut gone = self.trace.gone_with(self.victim, self.state);
+        // A victim in its own queue may have finished before its eviction was written.
+        let finishing = self.trace.finishing_with(self.victim, self.state);
+        gone.extend(finishing.filter(|job| self.allows_against(job, "withinClusterQueue")).map(Object::uid));
+        self.state.used_at_least(own, self.flavor(), &gone) - own.quota(self.flavor()).number("nominalQuota")
             + self.demand.min * self.demand.pod.cpus()
     }
 

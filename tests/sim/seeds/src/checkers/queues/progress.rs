@@ -17,7 +17,7 @@ pub fn check_idle(trace: &Trace, findings: &mut Findings) {
         let (state, deadline) = (trace.state_at(at), trace.deadline(at));
         for Demand { job, .. } in state.demands().filter(|demand| is_eligible(state, demand)) {
             let is_idle = trace.during(at, deadline).iter().all(|state| {
-                let demand = state.demand(state.named("Job", job.name()));
+                let demand = state.demand(state.named("Job", job.name())).map(as_promised);
                 demand.is_some_and(|it| is_eligible(state, &it) && state.fits(&it, Room::AtLeast(&Gone::new())))
             });
             findings.require(!is_idle || !reported.insert(job.uid()), at, job.name(), || {
@@ -25,6 +25,13 @@ pub fn check_idle(trace: &Trace, findings: &mut Findings) {
             });
         }
     }
+}
+
+/// A preemptor stays in the flavor in which its victims are stopping, or they would stop for nothing.
+fn as_promised(demand: Demand) -> Demand {
+    let hold = demand.job.hold();
+    let flavor = if hold.at("preempting") == true { hold.text("flavors.cpu") } else { demand.flavor };
+    Demand { flavor, ..demand }
 }
 
 /// Whether no back-off, stop policy or strict order excludes it.

@@ -190,6 +190,12 @@ impl<'a> Trace<'a> {
         self.chosen_with(victim).flat_map(Victim::uids).chain(state.stopping()).collect()
     }
 
+    /// The Jobs of this state that end as the victim is chosen.
+    pub fn finishing_with(&self, victim: &Victim, state: &State<'a>) -> impl Iterator<Item = &'a Value> {
+        let later = self.state_at(victim.at + LAG);
+        state.all("Job").filter(move |job| later.named("Job", job.name()).is_null())
+    }
+
     /// By when the cluster has reacted to something at this time.
     pub fn deadline(&self, at: Duration) -> Duration {
         let delay = |by: Duration, restart: &Duration| if *restart <= by { by.max(*restart + FAILOVER) } else { by };
