@@ -241,6 +241,7 @@ bench-kubernetes: build
 
 bench: build peers bench-queues bench-week
 	scripts/bench.sh "$(TARGET)/release/raftsman"
+	SERVERS=3 scripts/bench.sh "$(TARGET)/release/raftsman"
 	scripts/bench_fairness.sh "$(TARGET)/release/raftsman"
 	scripts/bench_dns.sh "$(TARGET)/release/raftsman"
 	scripts/bench_files.sh "$(TARGET)/release/raftsman"

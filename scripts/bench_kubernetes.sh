@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs bench.sh before and after bench_kubernetes.py, with the same Jobs, and prints the ratio of the Pod rates. Needs micromamba and Go.
+# Runs bench.sh and bench_kubernetes.py in three pairs, and prints the median ratio of their Pod rates. Needs micromamba and Go.
 #   bench_kubernetes.sh RAFTSMAN
 set -euo pipefail
 raftsman=$(realpath "${1:?usage: bench_kubernetes.sh RAFTSMAN}")
@@ -25,9 +25,10 @@ pod_rate() {
   sed -nE '1s/.* ([0-9]+) Pods\/s.*/\1/p' <<<"$report"
 }
 
-first=$(pod_rate scripts/bench.sh "$raftsman")
-theirs=$(pod_rate scripts/bench_kubernetes.py "$prefix/bin" "$PODS" "$PARALLELISM" "$JOBS")
-second=$(pod_rate scripts/bench.sh "$raftsman")
-third=$(pod_rate scripts/bench.sh "$raftsman")
-ours=$(printf '%s\n' "$first" "$second" "$third" | sort -n | sed -n 2p)
-echo "=> Raftsman $ours Pods/s ($first, $second, $third), Kubernetes $version $theirs Pods/s: $((ours / theirs)) times"
+ratios=()
+for _ in 1 2 3; do
+  ours=$(pod_rate scripts/bench.sh "$raftsman")
+  theirs=$(pod_rate scripts/bench_kubernetes.py "$prefix/bin" "$PODS" "$PARALLELISM" "$JOBS")
+  ratios+=("$((ours / theirs))")
+done
+echo "=> $(printf '%s\n' "${ratios[@]}" | sort -n | sed -n 2p) times the Pod rate of Kubernetes $version (${ratios[*]})"
