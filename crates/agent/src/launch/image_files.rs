@@ -1,4 +1,4 @@
-//! The files of an image that say who its users are. A lookup visits each layer, so it is done once for all Pods of an image.
+//! The files of an image that say who its users are. A lookup visits each layer, so their content is cached.
 
 use std::collections::VecDeque;
 use std::io::Read;

@@ -58,11 +58,14 @@ pub trait Runtime: Send + Sync + 'static {
     /// The end of a start; at once where it has ended already. Cancel-safe.
     async fn wait(&self, id: &StartId) -> Exit;
 
-    /// As [`Runtime::wait`], but the container's files may remain until [`Runtime::release`] returns. Its processes are gone, and its
+    /// As [`Runtime::wait`], but the container's files may remain until [`Runtime::cleared`] returns. Its processes are gone, and its
     /// devices are free.
     async fn exit(&self, id: &StartId) -> Exit {
         self.wait(id).await
     }
+
+    /// Waits until the files of the Pod's exited containers are removed.
+    async fn cleared(&self, _pod_uid: &str) {}
 
     /// Asks a start to end: SIGTERM, and SIGKILL after the grace. Returns at once; a start that has ended stays as it is.
     async fn stop(&self, id: &StartId, grace: Duration);

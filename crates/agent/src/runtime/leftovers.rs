@@ -56,14 +56,8 @@ impl Trash {
     pub async fn begin_clearing(&self, dir: PathBuf, id: StartId) {
         let (trash, (released, is_released)) = (self.clone(), oneshot::channel::<()>());
         self.clearing.send_modify(|pods| pods.push(id.pod_uid.clone()));
-        threads::blocking(move || {
-            clear_and_tell(&dir, &id, &trash, || drop(released));
-            trash.clearing.send_modify(|pods| {
-                if let Some(index) = pods.iter().position(|uid| *uid == id.pod_uid) {
-                    pods.swap_remove(index);
-                }
-            });
-        });
+        let clearing = Clearing { trash, id };
+        threads::blocking(move || clear_and_tell(&dir, &clearing.id, &clearing.trash, || drop(released)));
         // It ends when the sender is dropped.
         let _ = is_released.await;
     }
@@ -81,6 +75,22 @@ impl Trash {
         fs::rename(folder, &place)?;
         threads::blocking(move || remove(&place));
         Ok(())
+    }
+}
+
+/// Removes its entry from [`Trash::clearing`] when dropped.
+struct Clearing {
+    trash: Trash,
+    id: StartId,
+}
+
+impl Drop for Clearing {
+    fn drop(&mut self) {
+        self.trash.clearing.send_modify(|pods| {
+            if let Some(index) = pods.iter().position(|uid| *uid == self.id.pod_uid) {
+                pods.swap_remove(index);
+            }
+        });
     }
 }
 

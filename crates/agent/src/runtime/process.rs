@@ -253,6 +253,10 @@ impl Runtime for ProcessRuntime {
         exit
     }
 
+    async fn cleared(&self, pod_uid: &str) {
+        self.trash.cleared(pod_uid).await;
+    }
+
     async fn exit(&self, id: &StartId) -> Exit {
         let mut complaint = Complaint::default();
         loop {

@@ -153,6 +153,7 @@ impl Sandboxes {
 
     /// Frees the Pod's volumes ahead of the teardown. None of its containers may run.
     pub async fn release_volumes(&self, pod_uid: &str) {
+        self.runtime.cleared(pod_uid).await;
         if let Err(error) = self.volumes.remove(pod_uid).await {
             tracing::debug!(pod = pod_uid, %error, "cannot remove a Pod's volumes; the teardown tries again");
         }

@@ -283,6 +283,25 @@ async fn too_much_memory_ends_a_container_and_says_so() {
 }
 
 #[tokio::test]
+async fn an_exit_frees_the_devices_and_a_release_waits_for_the_files() {
+    let scene = Scene::new("clearing");
+    let launch = Launch {
+        termination_message_path: "/dev/words".into(),
+        ..on_the_node(&["/bin/sh", "-c", "head -c 9000 /dev/zero > /dev/words"])
+    };
+    scene.launch(0, &launch).await.unwrap();
+    // So many that their removal outlasts the exit.
+    (0..2000).for_each(|number| fs::write(scene.file(0, &format!("left-{number}")), "").unwrap());
+    fs::write(scene.file(0, "devices"), "example.com/gpu=0").unwrap();
+    let agent = scene.agent();
+    assert_eq!(agent.exit(&id(0)).await.code, 0);
+    assert!(!scene.file(0, "devices").exists());
+    assert_eq!(fs::metadata(scene.file(0, "termination-log")).unwrap().len(), 4096);
+    agent.release(&uid()).await.unwrap();
+    assert!(!scene.file(0, "run").is_symlink() && !scene.file(0, "left-0").exists());
+}
+
+#[tokio::test]
 async fn a_removed_pod_leaves_nothing() {
     let scene = Scene::new("removed");
     scene.start(0, "exit 0").await;

@@ -1,5 +1,6 @@
 //! A control-plane member: store, API server, controllers and scheduler in one process.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -110,7 +111,8 @@ impl Member {
         let remote = remote::config(kubeconfig.as_deref(), vec![url])?;
         let handoff = client::Handoff::default();
         let receiver = handoff.clone();
-        decoded.pass_to(move |object, bytes| receiver.offer(object, bytes));
+        // A transform that panics must not stop every server's watch cache. Its informer then decodes the object itself.
+        decoded.pass_to(move |object, bytes| drop(catch_unwind(AssertUnwindSafe(|| receiver.offer(object, bytes)))));
         let connect = || remote::connect(&remote::within(&remote, &inside)?).map(|it| it.with_handoff(handoff.clone()));
         let holder = format!("{name}-{}", uuid::Uuid::new_v4());
         let link = ::scheduler::Link::default();
