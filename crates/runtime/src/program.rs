@@ -84,8 +84,9 @@ fn c_strings(texts: &[String]) -> Option<Vec<CString>> {
 /// none of that: few know that they would have to undo it, and the others would never hear that they are to end.
 fn reset_signals() {
     for signal in 1..=libc::SIGRTMAX() {
-        // SAFETY: SIG_DFL is valid for each of them. The kernel and the C library refuse those that nobody may change.
-        unsafe { libc::signal(signal, libc::SIG_DFL) };
+        // The C library refuses to reset its two internal signals, although its `posix_spawn` leaves them ignored.
+        // SAFETY: zeros are the kernel's `sigaction` for SIG_DFL, and its signal set has 8 bytes. It refuses SIGKILL and SIGSTOP.
+        unsafe { libc::syscall(libc::SYS_rt_sigaction, signal, [0_u64; 4].as_ptr(), 0_usize, 8_usize) };
     }
     // SAFETY: the set is made empty before it is used.
     unsafe {

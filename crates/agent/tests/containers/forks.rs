@@ -123,3 +123,11 @@ async fn a_killed_shim_takes_the_init_process_along() {
     }
     assert_eq!(ended(&scene.agent(), 0).await.code, 137);
 }
+
+#[tokio::test]
+async fn a_program_inherits_no_blocked_or_ignored_signal() {
+    let scene = Scene::new("signals");
+    scene.launch(0, &on_the_node(&["/bin/grep", "-cE", r"^Sig(Blk|Ign):\s0+$", "/proc/self/status"])).await.unwrap();
+    ended(&scene.agent(), 0).await;
+    assert_eq!(scene.lines(0), ["2"]);
+}
