@@ -16,7 +16,7 @@ use crate::workload::{Admitted, Id, Waiting};
 /// Kubernetes' default. A workload that stops even faster is not preferred as a victim for it.
 const USUAL_GRACE_SECONDS: i64 = 30;
 /// A Pod that has been granted is expected on its node within this time.
-const DUE_SECONDS: i64 = 5;
+pub(crate) const DUE_SECONDS: i64 = 5;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Victim {
@@ -127,9 +127,10 @@ impl<'a> Occupants<'a> {
         self.engine.holders.iter().filter_map(unused).collect()
     }
 
-    /// How many Pods an array can lose without falling below its minimum.
+    /// How many Pods an array can lose without falling below its minimum. Those that are only expected may never be created.
     pub fn spare(&self, id: &Id) -> i32 {
-        let staying = self.groups[id].iter().filter(|pod| pod.state != Occupancy::Leaving);
+        let staying =
+            self.groups[id].iter().filter(|pod| !matches!(pod.state, Occupancy::Leaving | Occupancy::Expected));
         staying.count() as i32 - self.engine.holders[id].admitted.kept()
     }
 
@@ -160,8 +161,11 @@ impl<'a> Occupants<'a> {
                     admitted.is_some_and(|it| it.min_count > 0 || it.shape.as_ref().is_some_and(|it| it.is_array));
                 let is_premature = is_array && unit.iter().any(is_due);
                 let uids = unit.iter().map(|pod| pod.uid.clone()).collect();
-                let candidate =
-                    Candidate { pods: uids, rank: (ground as u8, priority, grace.max(USUAL_GRACE_SECONDS)), since };
+                // Taking back a grant without Pods destroys no work, unless others have been preempted for it.
+                let is_free =
+                    !is_array && !unit.is_empty() && unit.iter().all(is_due) && !self.engine.starting.contains_key(id);
+                let cost = if is_free { 0 } else { grace.max(USUAL_GRACE_SECONDS) };
+                let candidate = Candidate { pods: uids, rank: (ground as u8, priority, cost), since };
                 victims.push(Victim {
                     candidate,
                     ground,

@@ -10,7 +10,7 @@ use api::time::{self, Instant};
 
 use crate::amount::Totals;
 use crate::balance::Balance;
-use crate::candidates::{Occupants, Victim};
+use crate::candidates::{DUE_SECONDS, Occupants, Victim};
 use crate::fit::Fit;
 use crate::nodes::{Ask, Nodes, Placement};
 use crate::notice::{self, Notice, reason};
@@ -72,6 +72,8 @@ impl Engine {
     /// Admits the preemptors whose victims have stopped, and gives up those whose victims never will. The one with the earliest expected
     /// start goes first, so that a slow victim delays only its own preemptor.
     pub(crate) fn keep_promises(&mut self, pass: &mut Pass, nodes: &mut dyn Nodes) {
+        let lacks_pods = |id: &Id| self.holders.get(id).is_some_and(|it| (nodes.pods(id) as i32) < it.admitted.count);
+        self.starting.retain(|id, until| pass.now < *until && lacks_pods(id));
         let own = self.promises.iter().filter(|(_, promise)| self.queues[&promise.fit.queue].pool == pass.pool);
         let mut own: Vec<(Id, Promise)> = own.map(|(id, promise)| (id.clone(), promise.clone())).collect();
         own.sort_by_key(|(id, promise)| (promise.due, self.waiting[id].order));
@@ -83,6 +85,7 @@ impl Engine {
             let has_quota = Balance::new(self, &fit.queue, None).fits(&fit.amounts(flavors, count));
             if let Some(placement) = has_quota.then(|| nodes.fit(&ask, (count, count), &[])).flatten() {
                 self.grant(&ask, (fit, flavors), &placement, nodes, pass.now);
+                self.starting.insert(id, time::later(pass.now, DUE_SECONDS));
                 continue;
             }
             if !(0..interval).contains(&(pass.now - promise.reviewed).num_seconds()) {

@@ -70,7 +70,8 @@ impl Engine {
     /// Whether these Pods would take room in a ResourceQuota that a preemptor counts on.
     pub(crate) fn crowds_preemptor(&self, ask: &Ask, count: i32, nodes: &dyn Nodes) -> bool {
         let namespace = ask.waiting.shape.namespace();
-        self.promises.values().any(|promise| promise.fit.shape.namespace() == namespace)
+        let starting = self.starting.keys().filter_map(|id| self.holders.get(id)?.admitted.shape.as_ref());
+        self.promises.values().map(|promise| &promise.fit.shape).chain(starting).any(|it| it.namespace() == namespace)
             && !self.fits_namespace(ask, count, std::iter::empty(), nodes)
     }
 }

@@ -28,13 +28,16 @@ impl Engine {
         let mut best = (usize::MAX, Vec::new());
         // They all fitted before, but small Pods may now be spread over the room of a large one. Those left out go first next time.
         for _ in 0..ORDERS {
-            let (placed, left_out): (Vec<_>, Vec<_>) = order.iter().partition(|it| it.keep(&leaving, nodes));
+            let (placed, left_out): (Vec<&Unplaced>, Vec<_>) = order.iter().partition(|it| it.keep(&leaving, nodes));
             if left_out.is_empty() {
                 return;
             }
             order.iter().for_each(|it| it.release(nodes));
             if left_out.len() < best.0 {
-                best = (left_out.len(), order);
+                best = (left_out.len(), order.clone());
+            }
+            if left_out.iter().zip(&order).all(|(one, other)| one.ask.id == other.ask.id) {
+                break;
             }
             order = [left_out, placed].concat();
         }

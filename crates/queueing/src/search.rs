@@ -190,6 +190,7 @@ impl Search<'_> {
             }
             if self.engine.crowds_preemptor(ask, most, self.nodes) {
                 self.findings.lacks_victims = true;
+                self.findings.effort.retry_by(self.engine.starting.values().min().copied());
                 continue;
             }
             match self.nodes.fit(ask, (least, most), &[]) {

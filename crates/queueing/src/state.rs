@@ -72,6 +72,8 @@ pub struct Engine {
     pub(crate) next_serial: u64,
     /// The waiting workloads that have preempted, and so are in no class.
     pub(crate) promises: BTreeMap<Id, Promise>,
+    /// The admitted preemptors whose Pods are not on nodes yet, and until when those are expected.
+    pub(crate) starting: BTreeMap<Id, Instant>,
     pub(crate) stored_holds: Vec<(Id, JobHold)>,
     /// Whether the workloads that an earlier leader has admitted have got their stand-ins.
     pub(crate) has_restored_room: bool,

@@ -228,7 +228,7 @@ impl<'a, 'c> Choice<'a, 'c> {
         let (mut arrays, mut queues) = (BTreeMap::<&Id, i32>::new(), BTreeMap::<&Name, bool>::new());
         for victim in set.iter().map(|index| &self.victims[*index]) {
             let Some((id, holder)) = victim.workload.as_ref().zip(self.holder(victim)) else { continue };
-            if let Some(pods) = victim.pods.filter(|_| holder.admitted.kept() > 0) {
+            if let Some(pods) = victim.pods.filter(|_| holder.admitted.kept() > 0 && !victim.is_premature) {
                 *arrays.entry(id).or_default() += pods;
             }
             if Some(victim.ground) != self.across {

@@ -115,6 +115,12 @@ fn ask(turn: &mut Turn<'_>, state: JobState, work: Work) {
     } else {
         match &snapshot.directive {
             Some(Directive::Grant(grant)) => accept(turn, grant, work),
+            // It would block a StrictFIFO queue, or reserve nodes, only to refuse its grant.
+            Some(Directive::Wait(_)) if room::is_hopeless(turn, pods_together(work)) => {
+                if let Some(obstacle) = room::obstacle(turn, pods_together(work)) {
+                    give_way(turn, &obstacle, work);
+                }
+            }
             Some(Directive::Wait(notice)) => {
                 let is_all = turn.is_unchanged();
                 turn.only_informs = turn.set_condition(QUOTA_RESERVED, false, notice.reason, &notice.message) && is_all;
@@ -152,15 +158,17 @@ fn accept(turn: &mut Turn<'_>, grant: &JobAdmission, work: Work) {
         (Some(Obstacle::Quota(_)), Some(end)) if room::never_fit(turn, pods_together(work)).is_none() => {
             turn.look_at(end)
         }
-        (Some(obstacle), _) => {
-            if let Some(message) = obstacle.message() {
-                if matches!(obstacle, Obstacle::Quota(_)) {
-                    turn.warning(FAILED_CREATE, &format!("Error creating: {message}"));
-                }
-                park(turn, FAILED_CREATE, message, now, work);
-            }
-        }
+        (Some(obstacle), _) => give_way(turn, &obstacle, work),
     }
+}
+
+/// Parks a Job whose Pods would be rejected.
+fn give_way(turn: &mut Turn<'_>, obstacle: &Obstacle, work: Work) {
+    let Some(message) = obstacle.message() else { return };
+    if matches!(obstacle, Obstacle::Quota(_)) {
+        turn.warning(FAILED_CREATE, &format!("Error creating: {message}"));
+    }
+    park(turn, FAILED_CREATE, message, turn.snapshot.now, work);
 }
 
 fn admit(turn: &mut Turn<'_>, admission: JobAdmission) {

@@ -162,6 +162,18 @@ fn a_job_that_cannot_run_is_parked_until_its_cause_may_be_gone() {
 }
 
 #[test]
+fn a_gang_larger_than_its_resource_quota_is_parked_before_its_turn() {
+    for (hard, is_parked) in [(4, true), (8, false)] {
+        let gang = json!({"schedulingPolicy": {"gang": {}}});
+        let mut world = queued(&json!({"parallelism": 8, "completions": 8, "scheduling": gang}));
+        world.pod_quota(hard, 1);
+        world.directive = Some(Directive::Wait(notice("WaitingForQuota")));
+        world.look();
+        assert_eq!(job_demand::parked(&world.job).is_some(), is_parked);
+    }
+}
+
+#[test]
 fn a_parked_gang_learns_whether_the_resource_quota_is_large_enough() {
     let gang = json!({"schedulingPolicy": {"gang": {}}});
     let mut world = queued(&json!({"parallelism": 8, "completions": 8, "scheduling": gang}));

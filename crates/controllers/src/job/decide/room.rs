@@ -68,6 +68,15 @@ pub(super) fn never_fit(turn: &Turn<'_>, pods: usize) -> Option<String> {
     violation.clone().or_else(|| quota::never_fit(quotas, pod_spec(turn)?, pods))
 }
 
+/// Whether a ResourceQuota is too small for so many Pods whatever their grant, whose time limit can change their scopes.
+pub(super) fn is_hopeless(turn: &Turn<'_>, pods: usize) -> bool {
+    let covers_all = |quota: &&ResourceQuota| {
+        quota.spec.as_ref().is_some_and(|it| it.scopes.is_empty() && it.scope_selector.is_none())
+    };
+    let mut quotas = turn.snapshot.limits.quotas.iter().map(Arc::as_ref).filter(covers_all);
+    pod_spec(turn).is_some_and(|spec| quotas.any(|quota| quota::never_fit(&[quota], spec, pods).is_some()))
+}
+
 /// What keeps so many Pods from being created together. Arranges for the Job to be reconciled when that may have changed.
 pub(super) fn obstacle(turn: &mut Turn<'_>, pods: usize) -> Option<Obstacle> {
     if let Some(mut shortage) = shortage(turn, pods) {

@@ -353,6 +353,43 @@ fn a_preemptor_counts_pods_that_the_status_of_its_resource_quota_does_not_show_y
 }
 
 #[test]
+fn a_preemptor_keeps_its_resource_quota_until_its_pods_exist() {
+    let mut lab = lab(1, &[("owner", 8), ("guest", 0)]);
+    let quota = json!({"spec": {"hard": {"pods": "1"}}, "status": {"used": {"pods": "1"}}});
+    lab.queues.ledger.engine.set_resource_quotas("ns", vec![Arc::new(object(&quota))]);
+    lab.run("victim", job("guest", 8, FOREVER));
+    lab.run("mine", job("owner", 4, FOREVER));
+    lab.run("rival", job("guest", 4, FOREVER));
+    let (pod, _) = lab.jobs.get_mut("victim").unwrap().tasks.pop_first().unwrap();
+    lab.world.pod_gone(&pod);
+    lab.reconcile(&"victim".into(), None);
+    lab.stall("last", job("guest", 8, FOREVER));
+    assert_eq!(["mine", "rival"].map(|name| lab.world.cluster.stand_ins_of(name).len()), [1, 0]);
+}
+
+#[test]
+fn a_grant_without_pods_is_taken_back_before_a_pod_is_preempted() {
+    let mut lab = lab(2, &[("owner", 16), ("guest", 0)]);
+    lab.run("running", job("guest", 8, FOREVER));
+    lab.stall("unused", job("guest", 4, FOREVER).gang(2));
+    lab.run("mine", job("owner", 8, FOREVER));
+    assert_eq!(lab.victims(), [""; 0]);
+    assert_eq!(lab.world.cluster.stand_ins_of("mine").len() as i64 + lab.running("mine"), 1);
+}
+
+#[test]
+fn a_pod_that_was_never_created_does_not_count_for_an_arrays_minimum() {
+    let mut lab = lab(1, &[("owner", 8), ("guest", 0)]);
+    let minimum = annotated(json!({"kueue.x-k8s.io/job-min-parallelism": "2"}));
+    lab.run("array", job("guest", 2, FOREVER).pods(9, 3).with(minimum));
+    lab.jobs.get_mut("array").unwrap().tasks.pop_last();
+    lab.change_leader();
+    lab.advance(10);
+    lab.run("mine", job("owner", 4, FOREVER));
+    assert_eq!(lab.victims(), ["array", "array"], "one Pod alone would be replaced at once");
+}
+
+#[test]
 fn a_job_far_behind_many_different_blocked_ones_is_found() {
     let mut lab = lab(2, &[("q", 999)]);
     for number in 0..300 {
