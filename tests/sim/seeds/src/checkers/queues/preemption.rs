@@ -51,9 +51,9 @@ pub fn check_minimal(trace: &Trace, findings: &mut Findings) {
 
 /// Whether another Job got room at the same time, which the state does not show yet.
 fn has_rival(trace: &Trace, victim: &Victim, state: &State, demand: &Demand) -> bool {
-    let later = trace.state_at(victim.at + LAG);
-    let mut others = later.all("Job").filter(|job| job.uid() != demand.job.uid());
-    others.any(|new| {
+    let states = trace.during(victim.at, victim.at + LAG).iter();
+    let jobs = states.flat_map(|later| later.all("Job").map(move |job| (later, job)));
+    jobs.filter(|(_, job)| job.uid() != demand.job.uid()).any(|(later, new)| {
         let old = state.named("Job", new.name());
         let is_newly_bound = |pod: &Value| !pod.node().is_empty() && state.named("Pod", pod.name()).node().is_empty();
         (later.queue_of(new).is_null() && later.pods_of(new).any(is_newly_bound))

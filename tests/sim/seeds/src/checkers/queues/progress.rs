@@ -27,11 +27,13 @@ pub fn check_idle(trace: &Trace, findings: &mut Findings) {
     }
 }
 
-/// A preemptor stays in the flavor in which its victims are stopping, or they would stop for nothing.
+/// A preemptor waits for the flavor and the number of Pods for which its victims are stopping.
 fn as_promised(demand: Demand) -> Demand {
     let hold = demand.job.hold();
-    let flavor = if hold.at("preempting") == true { hold.text("flavors.cpu") } else { demand.flavor };
-    Demand { flavor, ..demand }
+    if hold.at("preempting") != true {
+        return demand;
+    }
+    Demand { flavor: hold.text("flavors.cpu"), min: hold.number("count").min(demand.max), ..demand }
 }
 
 /// Whether no back-off, stop policy or strict order excludes it.
