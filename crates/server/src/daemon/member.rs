@@ -1,6 +1,5 @@
 //! A control-plane member: store, API server, controllers and scheduler in one process.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -105,15 +104,11 @@ impl Member {
             max_cluster_version: self.max_cluster_version,
             metrics: metrics.plane.clone(),
         };
-        let apiserver::Ready { inside, decoded, clock, .. } = server.start(components, self.api).await?;
+        let ready = server.start(components, self.api).await?;
 
         let kubeconfig = files.as_ref().map(|files| files.path("control-plane.kubeconfig"));
         let remote = remote::config(kubeconfig.as_deref(), vec![url])?;
-        let handoff = client::Handoff::default();
-        let receiver = handoff.clone();
-        // A transform that panics must not stop every server's watch cache. Its informer then decodes the object itself.
-        decoded.pass_to(move |object, bytes| drop(catch_unwind(AssertUnwindSafe(|| receiver.offer(object, bytes)))));
-        let connect = || remote::connect(&remote::within(&remote, &inside)?).map(|it| it.with_handoff(handoff.clone()));
+        let connect = remote::connector(&remote, &ready);
         let holder = format!("{name}-{}", uuid::Uuid::new_v4());
         let link = ::scheduler::Link::default();
         let config = ::controllers::Config {
@@ -127,14 +122,13 @@ impl Member {
             ready: None,
         };
         controllers::start(components, config).await?;
-        let client = connect()?;
-        let (mode, plane) = (::scheduler::Mode::Member(self.scheduler), metrics.plane.clone());
+        let (client, mode, plane) = (connect()?, ::scheduler::Mode::Member(self.scheduler), metrics.plane.clone());
         let config = ::scheduler::Config { client, holder, prefer, mode, link, metrics: plane, ready: None };
         scheduler::start(components, config).await?;
         if let (Some(settings), Some(home)) = (self.snapshots, home) {
-            snapshots::start(components, settings, &name, home, clock, &metrics.plane).await?;
+            snapshots::start(components, settings, &name, home, ready.clock, &metrics.plane).await?;
         }
-        Ok(inside)
+        Ok(ready.inside)
     }
 }
 

@@ -1,5 +1,6 @@
 //! How a daemon of its own finds the API servers: agent, controllers, scheduler.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
 use apiserver::Inside;
@@ -58,6 +59,15 @@ pub fn within(config: &Config, server: &Inside) -> Result<Config, Failure> {
     let line = server.line(certificate);
     let line = line.ok_or_else(|| Failure::Failed("cannot parse the client certificate in the kubeconfig".into()))?;
     Ok(Config { line: Some(line), ..config.clone() })
+}
+
+/// Makes clients of the server in this process, whose informers reuse the objects that it decodes.
+pub fn connector(config: &Config, server: &apiserver::Ready) -> impl Fn() -> Result<Client, Failure> + use<> {
+    let (config, inside, handoff) = (config.clone(), server.inside.clone(), client::Handoff::default());
+    let receiver = handoff.clone();
+    // A transform that panics must not stop every server's watch cache. Its informer then decodes the object itself.
+    server.decoded.pass_to(move |object, bytes| drop(catch_unwind(AssertUnwindSafe(|| receiver.offer(object, bytes)))));
+    move || Ok(connect(&within(&config, &inside)?)?.with_handoff(handoff.clone()))
 }
 
 pub fn connect(config: &Config) -> Result<Client, Failure> {

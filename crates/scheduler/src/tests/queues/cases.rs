@@ -368,13 +368,13 @@ fn a_preemptor_keeps_its_resource_quota_until_its_pods_exist() {
 }
 
 #[test]
-fn a_grant_without_pods_is_taken_back_before_a_pod_is_preempted() {
+fn a_grant_without_pods_is_evicted_before_a_running_job() {
     let mut lab = lab(2, &[("owner", 16), ("guest", 0)]);
     lab.run("running", job("guest", 8, FOREVER));
     lab.stall("unused", job("guest", 4, FOREVER).gang(2));
     lab.run("mine", job("owner", 8, FOREVER));
-    assert_eq!(lab.victims(), [""; 0]);
-    assert_eq!(lab.world.cluster.stand_ins_of("mine").len() as i64 + lab.running("mine"), 1);
+    lab.advance(40);
+    assert_eq!((lab.victims().contains(&"running"), lab.running("mine")), (false, 1));
 }
 
 #[test]
