@@ -186,15 +186,20 @@ fn without_ids(text: &str) -> String {
     let words =
         |line: &str| line.split(' ').map(|word| if is_id(word) { "ID" } else { word }).collect::<Vec<_>>().join(" ");
     let line = |line: &str| match serde_json::from_str::<Value>(line) {
-        Ok(mut json) => {
+        Ok(mut json) if json.is_object() => {
             if let Some(header) = json.get_mut("header").and_then(Value::as_object_mut) {
                 header.retain(|name, _| name == "revision");
             }
             json.to_string()
         }
-        Err(_) => words(line),
+        _ => words(line),
     };
     text.lines().filter(|line| !line.contains("RaftTerm")).map(line).collect::<Vec<_>>().join("\n")
+}
+
+#[test]
+fn an_id_that_reads_as_a_number_is_masked_too() {
+    assert_eq!(without_ids("1890a2c3f60d3e2c\n1322568328587778\n1322568328587e12\n4"), "ID\nID\nID\n4");
 }
 
 #[test]
