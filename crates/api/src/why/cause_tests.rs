@@ -65,6 +65,15 @@ fn the_failure_that_exceeds_the_limit_leads_and_oom_kills_follow() {
     assert!(sidecar.next_step.ends_with("--uid u --memory 128Mi --container proxy`."), "{sidecar:?}");
 }
 
+#[test]
+fn a_rule_for_disruptions_is_advised_only_where_it_would_match() {
+    for (reason, is_advised) in [("NodeShutdown", true), ("ContainerStatusUnknown", false), ("Unknown", false)] {
+        let status = json!({"failures": [{"reason": reason, "pods": 1, "decisivePods": 1, "lastTime": at(2)}]});
+        let step = of(&job(json!({}), "BackoffLimitExceeded", status), NOW).next_step;
+        assert_eq!(step.contains("DisruptionTarget"), is_advised, "{reason}: {step}");
+    }
+}
+
 /// The summaries for one group whose Pods have these indexes and last log lines, in the order in which they ended.
 fn summaries(group: Value, logs: &[(u32, &str)]) -> Vec<String> {
     let job = job(json!({}), "FailedIndexes", json!({"failures": [group], "failedIndexes": "3"}));

@@ -248,7 +248,9 @@ pub(super) fn next_step(job: &Job, group: &JobFailure) -> String {
             "Raise the storage limit that the message names, or write less data.".to_owned()
         }
         (reason::EVICTED, _) => format!("See why the node evicted the Pod: {node}. {tolerate}"),
-        (NODE_LOST | reason::NODE_UNREACHABLE | "NodeShutdown" | "ContainerStatusUnknown" | "Unknown", _) => {
+        // After a killed shim or a reboot, the Pod has no DisruptionTarget condition.
+        ("ContainerStatusUnknown" | "Unknown", _) => format!("Check the node and its agent: {node}."),
+        (NODE_LOST | reason::NODE_UNREACHABLE | "NodeShutdown", _) => {
             format!("Check the node and its agent: {node}. {tolerate}")
         }
         // Suspending a work queue after its first success can complete it.
