@@ -47,6 +47,11 @@ expect "the agent's HOME" "$(tr '\0' '\n' <"/proc/$agent/environ" | sed -n 's/^H
 expect "the agent's OOM score" "$(cat "/proc/$agent/oom_score_adj")" -999
 expect "the node's address" "$(kubectl get node n1 -o 'jsonpath={.status.addresses[0].address}')" "$address"
 
+# Both processes are at the root of the container's cgroup namespace, and the memory limit covers them.
+expect "the init process of job run" \
+  "$(raftsman job run --image busybox --memory 64Mi -- cat /proc/1/comm /proc/1/cgroup /proc/self/cgroup /sys/fs/cgroup/memory.max | xargs)" \
+  "raftsman-init 0::/ 0::/ 67108864"
+
 RAFTSMAN_BIN=/usr/local/bin RAFTSMAN_PEERS=/usr/local/bin RAFTSMAN_TEST_PKI=/root/pki RAFTSMAN_TEST_SLOWDOWN=5 \
   /mnt/suites --test-threads 1 --color never containers::limits:: | tee /root/results
 grep -Eq '^test result: ok\. [1-9][0-9]* passed' /root/results || { echo "no test ran"; exit 1; }
