@@ -74,6 +74,15 @@ fn an_aggregated_role_follows_the_roles_that_it_selects() {
     .ok();
     until(&user, "k auth can-i list podtemplates", "yes");
     assert_eq!(admin.get("clusterrole", name)["rules"][0]["resources"], json!(["podtemplates"]));
+    let manifest = json!({
+        "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole", "metadata": {"name": name},
+        "aggregationRule": {"clusterRoleSelectors": [{"matchLabels": {"part-of": name}}]}, "rules": [],
+    });
+    for write in ["apply", "apply --server-side --force-conflicts", "replace"] {
+        let stored =
+            sh(&admin, &format!("echo '{manifest}' | k {write} -f - -o 'jsonpath={{.rules[*].resources[*]}}'"));
+        assert_eq!(stored.ok(), "podtemplates", "{write} must not store the role without its rules");
+    }
     sh(&admin, "k label clusterrole $NS-part part-of-").ok();
     until(&user, "k auth can-i list podtemplates", "no");
 }

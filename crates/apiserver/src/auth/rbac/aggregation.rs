@@ -18,6 +18,11 @@ pub(crate) fn outdated(roles: &[ClusterRole]) -> Vec<ClusterRole> {
         .collect()
 }
 
+/// The rules of `roles[index]`.
+pub(crate) fn rules(index: usize, roles: &[ClusterRole]) -> Vec<PolicyRule> {
+    union(index, roles, &roles.iter().map(|role| selection(role, roles)).collect::<Vec<_>>())
+}
+
 /// The indexes of the roles that `role` selects, selector by selector; `None` if it does not aggregate.
 fn selection(role: &ClusterRole, roles: &[ClusterRole]) -> Option<Vec<usize>> {
     let selectors = role.aggregation_rule.as_ref()?.cluster_role_selectors.iter();

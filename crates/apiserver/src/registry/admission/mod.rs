@@ -9,6 +9,7 @@
 //! Plugins read the watch cache and have no side effects. The chain runs again after a conflict, and a rejection is final only
 //! on a cache that is as new as the store. To add a plugin, implement [`Plugin`] in a file here and list it in [`CHAIN`].
 
+mod aggregation;
 pub(crate) mod cluster_ip;
 mod ephemeral_containers;
 mod escalation;
@@ -50,6 +51,7 @@ const CHAIN: &[&dyn Plugin] = &[
     &ephemeral_containers::EphemeralContainers,
     &network_policy::NetworkPolicyWarnings,
     &escalation::Escalation,
+    &aggregation::Aggregation,
     &cluster_ip::ClusterIp,
     &loopback_endpoints::LoopbackEndpoints,
     &queue::Queue,
