@@ -276,6 +276,7 @@ impl Client {
     ) -> BoxFuture<'a, Result<MetadataMap, Error>> {
         Box::pin(async move {
             let mut throttled = Throttled::default();
+            let (server, mut tokens) = (&mut server.clone(), 0);
             let (asked, answer) = loop {
                 let mut request = tonic::Request::new(message.clone());
                 request.set_timeout(server.call_timeout);
@@ -286,6 +287,7 @@ impl Client {
                 let asked = self.servers.clock.own();
                 match grpc.unary(request, path.clone(), BytesCodec).await {
                     Ok(answer) => break (asked, answer),
+                    Err(status) if reload::await_token(&self.servers, server, &status, tokens).await => tokens += 1,
                     Err(status) => throttled.wait(self.diagnose(server, status).await).await?,
                 }
             };
@@ -323,12 +325,14 @@ impl Client {
     ) -> BoxFuture<'a, Result<tonic::Streaming<Bytes>, Error>> {
         Box::pin(async move {
             let mut throttled = Throttled::default();
+            let (server, mut tokens) = (&mut server.clone(), 0);
             let answers = loop {
                 let mut request = tonic::Request::new(message.clone());
                 server.authorize(&mut request);
                 let mut grpc = ready(server).await.map_err(|status| self.failed(server, status))?;
                 match grpc.server_streaming(request, path.clone(), BytesCodec).await {
                     Ok(answer) => break answer.into_inner(),
+                    Err(status) if reload::await_token(&self.servers, server, &status, tokens).await => tokens += 1,
                     Err(status) => throttled.wait(self.diagnose(server, status).await).await?,
                 }
             };

@@ -10,37 +10,58 @@ use base64::Engine;
 use crate::config::{Config, Identity, Source};
 pub use error::KubeconfigError;
 use merged::{Entry, Merged};
+use plugin::{Issued, Plugin};
 
 mod error;
 mod merged;
+mod plugin;
 #[cfg(test)]
 mod tests;
 
 /// Unsupported settings of a user, and what to do instead.
 const UNSUPPORTED_FOR_USERS: [(&[&str], &str); 3] = [
-    (&["exec", "auth-provider"], "exec and auth-provider plugins do not run; use a client certificate or a token"),
+    (&["auth-provider"], "use `raftsman login`, an exec plugin, a client certificate or a token"),
     (&["username", "password"], "use a client certificate or a token"),
     (&["as", "as-uid", "as-groups", "as-user-extra"], "use that user's own credentials instead of impersonation"),
 ];
 
 /// Merges `paths` and follows `context`, or the current one.
 pub(crate) fn read(paths: &[PathBuf], context: Option<&str>) -> Result<Config, KubeconfigError> {
-    resolve(&Merged::read(paths)?, paths, context)
+    match resolve(&Merged::read(paths)?, paths, context)? {
+        (config, Some(plugin)) => Ok(Config { identity: plugin.run()?.identity, ..config }),
+        (config, None) => Ok(config),
+    }
 }
 
-/// As [`read`], but reuses `parsed` while the kubeconfigs are unchanged. The files that they name are always read.
-pub(crate) fn reread(source: &Source, parsed: &mut Option<Merged>) -> Result<Config, KubeconfigError> {
-    let merged = parsed.take().filter(Merged::is_current).map_or_else(|| Merged::read(&source.paths), Ok)?;
-    resolve(parsed.insert(merged), &source.paths, Some(&source.context))
+/// As [`read`], but reuses what is `known` while the kubeconfigs are unchanged. The files that they name are always read.
+pub(crate) async fn reread(
+    source: &Source,
+    known: &mut Option<(Merged, Option<Issued>)>,
+) -> Result<Config, KubeconfigError> {
+    let current = known.take().filter(|(merged, _)| merged.is_current());
+    let (merged, issued) =
+        known.insert(current.map_or_else(|| Merged::read(&source.paths).map(|merged| (merged, None)), Ok)?);
+    let (config, plugin) = resolve(merged, &source.paths, Some(&source.context))?;
+    let Some(plugin) = plugin else { return Ok(config) };
+    let valid = match issued.take().filter(|issued| chrono::Utc::now() < issued.expires) {
+        Some(valid) => valid,
+        None => plugin.run_quietly().await?,
+    };
+    Ok(Config { identity: issued.insert(valid).identity.clone(), ..config })
 }
 
-fn resolve(merged: &Merged, paths: &[PathBuf], context: Option<&str>) -> Result<Config, KubeconfigError> {
+/// Also returns the plugin that provides the identity. As in kubectl, a token or a certificate takes precedence.
+fn resolve(
+    merged: &Merged,
+    paths: &[PathBuf],
+    context: Option<&str>,
+) -> Result<(Config, Option<Plugin>), KubeconfigError> {
     let context = merged.context(context)?;
     let cluster_name = context.text("cluster")?.ok_or_else(|| context.invalid("does not specify a cluster"))?;
     let cluster = merged.cluster(cluster_name)?;
     let user = context.text("user")?.map(|name| merged.user(name)).transpose()?;
     require_supported(cluster)?;
-    Ok(Config {
+    let config = Config {
         servers: servers(merged, context, cluster)?,
         line: None,
         ca: pem(cluster, "certificate-authority")?,
@@ -53,7 +74,9 @@ fn resolve(merged: &Merged, paths: &[PathBuf], context: Option<&str>) -> Result<
             .all(|path| path.is_file())
             .then(|| Source { paths: paths.to_vec(), context: context.name.clone() }),
         server_cache: None,
-    })
+    };
+    let plugin = user.filter(|user| user.has("exec") && config.identity == Identity::Anonymous).map(Plugin::of);
+    Ok((config, plugin.transpose()?))
 }
 
 fn require_supported(cluster: &Entry) -> Result<(), KubeconfigError> {

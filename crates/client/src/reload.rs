@@ -1,13 +1,35 @@
-//! Follows the credentials in a kubeconfig, so that a renewed certificate or a rotated CA needs no restart.
+//! Follows the credentials in a kubeconfig, so that a renewed certificate or token, or a rotated CA, needs no restart.
 
 use std::sync::Weak;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::config::Source;
 use crate::kubeconfig;
-use crate::servers::Servers;
+use crate::servers::{Server, Servers};
 
 const INTERVAL: Duration = Duration::from_secs(1);
+/// The server's message for a token that a credential plugin may be about to replace.
+const EXPIRED: &str = "the ID token has expired";
+/// How long a call waits for that: the first one, and those of a command that is under way.
+const FIRST_WAIT: Duration = Duration::from_secs(3);
+const WAIT: Duration = Duration::from_secs(120);
+/// With a wrong clock, every new token has expired too.
+const TOKENS_MAX: u32 = 3;
+
+/// If `status` rejects an expired token, gives `server` the next one. Returns whether to send the call again, which was not executed.
+pub(crate) async fn await_token(servers: &Servers, server: &mut Server, status: &tonic::Status, tried: u32) -> bool {
+    if status.code() != tonic::Code::Unauthenticated || status.message() != EXPIRED || tried >= TOKENS_MAX {
+        return false;
+    }
+    let limit = if servers.has_responded.load(Ordering::Relaxed) { WAIT } else { FIRST_WAIT };
+    let mut changes = servers.changes();
+    let replaced =
+        async { while servers.current().authorization == server.authorization && changes.changed().await.is_ok() {} };
+    let is_replaced = tokio::time::timeout(limit, replaced).await.is_ok();
+    server.authorization = servers.current().authorization;
+    is_replaced
+}
 
 /// Runs until the client is dropped. Unusable content is logged once, and the previous credentials stay in use.
 pub(crate) async fn run(servers: Weak<Servers>, source: Source) {
@@ -15,7 +37,7 @@ pub(crate) async fn run(servers: Weak<Servers>, source: Source) {
     loop {
         tokio::time::sleep(INTERVAL).await;
         let Some(servers) = servers.upgrade() else { return };
-        let error = match kubeconfig::reread(&source, &mut parsed) {
+        let error = match kubeconfig::reread(&source, &mut parsed).await {
             Ok(config) => servers.set_credentials(config.ca, config.identity).err().map(|error| error.to_string()),
             Err(error) => Some(error.to_string()),
         };

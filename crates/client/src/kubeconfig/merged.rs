@@ -19,12 +19,13 @@ pub struct Merged {
 }
 
 /// A named cluster, user or context.
+#[derive(Clone)]
 pub struct Entry {
     /// The file that defines it.
     pub file: PathBuf,
     kind: &'static str,
     pub name: String,
-    settings: Value,
+    pub settings: Value,
 }
 
 impl Merged {

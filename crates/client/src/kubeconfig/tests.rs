@@ -86,7 +86,11 @@ fn missing_and_unsupported_settings_are_errors() {
         ("current-context: dev", "", "current-context is not set"),
         ("kind: Config", "kind: Job", "is not a kubeconfig: its kind is \"Job\""),
         ("    token: secret", "\ttoken: secret", "line 23, column 1: found a tab"),
-        ("token: secret", "exec: {command: aws}", "user \"admin\": exec is not supported"),
+        ("token: secret", "exec: {command: aws}", "user \"admin\": exec needs the apiVersion"),
+        ("token: secret", "exec: {apiVersion: client.authentication.k8s.io/v1, command: ./gone}", "cannot be started"),
+        ("token: secret", "exec: {apiVersion: client.authentication.k8s.io/v1, command: 'false'}", "false failed"),
+        ("token: secret", "exec: {apiVersion: client.authentication.k8s.io/v1, command: echo}", "no ExecCredential"),
+        ("token: secret", "auth-provider: {name: oidc}", "auth-provider is not supported"),
         ("token: secret", "as: alice", "as is not supported"),
         ("token: secret", "as-groups: [a]", "as-groups is not supported"),
         ("token: secret", "password: secret", "password is not supported"),
@@ -103,8 +107,8 @@ fn missing_and_unsupported_settings_are_errors() {
     }
 }
 
-#[test]
-fn rereading_follows_the_kubeconfig_and_the_files_that_it_names() {
+#[tokio::test]
+async fn rereading_follows_the_kubeconfig_and_the_files_that_it_names() {
     let directory = tempfile::tempdir().unwrap();
     let source = Source { paths: vec![directory.path().join("config")], context: "dev".into() };
     let mut parsed = None;
@@ -116,6 +120,26 @@ fn rereading_follows_the_kubeconfig_and_the_files_that_it_names() {
         ("token", "two", Some("two")),
     ] {
         std::fs::write(directory.path().join(file), text).unwrap();
-        assert_eq!(reread(&source, &mut parsed).ok().map(token).as_deref(), expected);
+        assert_eq!(reread(&source, &mut parsed).await.ok().map(token).as_deref(), expected);
+    }
+}
+
+#[tokio::test]
+async fn a_plugin_runs_again_only_when_its_token_has_expired() {
+    let directory = tempfile::tempdir().unwrap();
+    let (source, output) = (
+        Source { paths: vec![directory.path().join("config")], context: "dev".into() },
+        directory.path().join("output"),
+    );
+    let exec = format!(
+        "exec: {{apiVersion: client.authentication.k8s.io/v1beta1, command: cat, args: [{output:?}], env: null}}"
+    );
+    std::fs::write(&source.paths[0], TEXT.replace("token: secret", &exec)).unwrap();
+    let mut known = None;
+    for (printed, year, expected) in [("one", 2000, "one"), ("two", 3000, "two"), ("three", 3000, "two")] {
+        let status =
+            serde_json::json!({"status": {"token": printed, "expirationTimestamp": format!("{year}-01-01T00:00:00Z")}});
+        std::fs::write(&output, status.to_string()).unwrap();
+        assert_eq!(token(reread(&source, &mut known).await.unwrap()), expected);
     }
 }
