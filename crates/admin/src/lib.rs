@@ -7,6 +7,7 @@ extern crate exit_code;
 mod certificate;
 mod doctor;
 mod image;
+mod key;
 mod member;
 mod node;
 mod pki;
@@ -25,6 +26,7 @@ pub use status::HELP as STATUS_HELP;
 
 cli::export_commands!(
     certificate::CertificateCommand,
+    key::KeyCommand,
     member::MemberCommand,
     pki::PkiCommand,
     snapshot::SnapshotCommand,

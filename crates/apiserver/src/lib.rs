@@ -28,7 +28,7 @@ pub use frontends::{console, fairness};
 pub use metrics::SharedRegistry;
 pub use server::{Config, Error, Ready, TlsFiles, run};
 pub use services::advertiser::Advertisement;
-pub use services::{blobs, certificates, encryption, join, network, status};
+pub use services::{blobs, certificates, credentials, encryption, join, network, status};
 pub use storage::api_servers::ENDPOINTS;
 pub use storage::client::StoreEndpoint;
 pub use storage::client::clock::ClusterClock;

@@ -6,13 +6,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pki::seal::ClusterKey;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::{JoinError, JoinSet};
 use transport::sni::SniFiles;
 use transport::tls;
 
+use crate::auth::provider::IdentityProvider;
 use crate::auth::{Authenticator, Authorizer, KeyError, ServiceAccountKeys, TokenFile, TokenFileError, audit};
 use crate::frontends::backends::Backends;
 use crate::frontends::connection::{self, Inside, Port};
@@ -29,12 +29,13 @@ use crate::services::gauges::Gauges;
 use crate::services::log_archive::{self, LogArchive};
 use crate::services::network_view::NetworkViews;
 use crate::services::{
-    blobs, bootstrap, encryption, history, network, quota_status, role_aggregation, system_services, token_controller,
-    users, webhooks,
+    blobs, bootstrap, credentials, encryption, history, keys, network, quota_status, role_aggregation, system_services,
+    token_controller, users, webhooks,
 };
 use crate::storage::cache::{self, Caches};
 use crate::storage::client::{ConnectError, Storage, StoreEndpoint, clock, discovery};
 use crate::storage::commit::Committer;
+use crate::storage::records::Records;
 use crate::storage::version::{Outdated, Registration};
 use crate::storage::{compactor, job_record};
 
@@ -53,8 +54,10 @@ pub struct Config {
     pub sa_key: Option<PathBuf>,
     /// The CAs. On a managed server they include the key of service accounts' tokens, and `sa_key` is ignored.
     pub certificates: Arc<Certificates>,
-    /// Seals the keys that the store holds.
-    pub cluster_key: Option<Arc<ClusterKey>>,
+    /// What service account tokens name as their issuer.
+    pub issuer: crate::auth::Issuer,
+    /// The identity provider whose ID tokens are accepted.
+    pub oidc: Option<crate::auth::OidcConfig>,
     /// Whether a new cluster encrypts Secrets from the start, given a cluster key.
     pub encrypt_new_cluster: bool,
     /// The network settings to store at the start.
@@ -237,25 +240,31 @@ fn backends(config: &Config, metrics: &Metrics) -> Result<Backends, Error> {
         config.certificates.trust.set_ca_file(tls.authority()?);
     }
     let keyring = config.certificates.keyring();
-    let keys = Arc::new(match (&keyring, &config.sa_key) {
+    let mut keys = match (&keyring, &config.sa_key) {
         (Some(keyring), _) => {
             let keys = ServiceAccountKeys::default();
-            keys.install(&[keyring.service_account_key()])?;
+            keys.install(&keyring.service_account_keys())?;
             keys
         }
         (None, Some(path)) => ServiceAccountKeys::open(path)?,
         (None, None) => ServiceAccountKeys::ephemeral()?,
-    });
+    };
+    keys.issuer = config.issuer.clone();
+    let keys = Arc::new(keys);
     let tokens = match keyring {
         Some(_) => TokenFile::open_optional(config.tokens.as_deref())?,
         None => TokenFile::open(config.tokens.as_deref())?,
     };
     let storage = Arc::new(Storage::connect(&config.store, metrics.store.clone())?);
-    let caches = Caches::start(storage.clone(), metrics.watches.clone(), config.cluster_key.clone());
+    let caches = Caches::start(storage.clone(), metrics.watches.clone(), config.certificates.cluster_keys().clone());
+    let committer = Committer::new(storage.clone(), metrics.store.clone());
     let authenticator = Arc::new(Authenticator {
         caches: caches.clone(),
         storage: storage.clone(),
         tokens,
+        provider: config.oidc.clone().map(IdentityProvider::new),
+        records: Records::new(caches.clone(), committer.clone()),
+        uses: Arc::default(),
         keys: keys.clone(),
         trust: config.certificates.trust.clone(),
         allow_simulated_nodes: config.allow_simulated_nodes,
@@ -264,7 +273,8 @@ fn backends(config: &Config, metrics: &Metrics) -> Result<Backends, Error> {
     let registry = Arc::new(Registry {
         history: Arc::new(job_record::Records::new(config.history, storage.clone(), history_metrics)),
         caches: caches.clone(),
-        committer: Committer::new(storage, metrics.store.clone()),
+        committer,
+        uses: authenticator.uses.clone(),
         authorizer: Authorizer::new(caches.clone()),
         keys,
         event_lease: EventLease::default(),
@@ -306,10 +316,13 @@ fn spawn_tasks(backends: &Backends, config: &Config) -> JoinSet<()> {
     let roles = registry.authorizer.index().clone();
     tasks.spawn(async move { roles.follow().await });
     tasks.spawn(role_aggregation::run(registry.clone()));
-    tasks.spawn(certificates::run(certificates::Manager {
-        registry: registry.clone(),
-        state: backends.certificates.clone(),
-    }));
+    let manager = certificates::Manager { registry: registry.clone(), state: backends.certificates.clone() };
+    tasks.spawn(certificates::run(manager.clone()));
+    tasks.spawn(keys::cluster::run(manager));
+    tasks.spawn(credentials::Credentials::new(registry, &backends.authenticator).run());
+    if let Some(provider) = &backends.authenticator.provider {
+        tasks.spawn(provider.clone().run());
+    }
     tasks.spawn(network::run(registry.clone()));
     tasks.spawn(quota_status::run(registry.clone()));
     tasks.spawn(token_controller::run(registry.clone()));

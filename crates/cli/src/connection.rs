@@ -127,6 +127,19 @@ impl Connection {
         non_empty(&self.namespace)
     }
 
+    pub(crate) fn context_flag(&self) -> Option<&str> {
+        non_empty(&self.context)
+    }
+
+    /// The kubeconfigs that `login` may edit: the named one, those in `KUBECONFIG`, or kubectl's default.
+    pub(crate) fn files_to_edit(&self) -> Vec<PathBuf> {
+        match (&self.kubeconfig, variable("KUBECONFIG")) {
+            (Some(path), _) => vec![path.clone()],
+            (None, Some(list)) => std::env::split_paths(&list).filter(|path| !path.as_os_str().is_empty()).collect(),
+            (None, None) => variable("HOME").iter().map(|home| Path::new(home).join(".kube/config")).collect(),
+        }
+    }
+
     /// The selected context of the kubeconfig.
     pub fn config(&self) -> Result<Config, Failure> {
         let context = non_empty(&self.context);
@@ -165,7 +178,7 @@ fn non_empty(flag: &Option<String>) -> Option<&str> {
     flag.as_deref().filter(|value| !value.is_empty())
 }
 
-fn variable(name: &str) -> Option<OsString> {
+pub(crate) fn variable(name: &str) -> Option<OsString> {
     std::env::var_os(name).filter(|value| !value.is_empty())
 }
 

@@ -8,6 +8,7 @@ extern crate exit_code;
 
 pub mod completion;
 pub mod connection;
+mod credential;
 mod cron;
 pub mod dispatch;
 pub mod encryption;
@@ -18,6 +19,7 @@ mod interrupt;
 mod job;
 mod join_token;
 mod listing;
+mod login;
 mod name;
 mod node;
 mod pod_stream;
@@ -38,15 +40,18 @@ mod webhook;
 mod workload;
 
 pub use job::progress::Progress;
+pub use login::{HELP as LOGIN_HELP, LogoutArgs};
 pub use recovery_key::AdminConnection;
 pub use ui::{HELP as UI_HELP, UiArgs};
 
 export_commands!(
+    credential::CredentialCommand,
     cron::CronCommand,
     encryption::EncryptionCommand,
     files::FilesCommand,
     job::JobCommand,
     join_token::JoinTokenCommand,
+    login::LoginArgs,
     node::NodeCommand,
     queue::QueueCommand,
     recovery_key::RecoveryKeyCommand,

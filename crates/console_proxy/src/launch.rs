@@ -49,7 +49,7 @@ fn owner(from: SocketAddr, to: SocketAddr) -> Option<u32> {
 }
 
 /// Starts the first program in `$BROWSER` that exists, or else the desktop's default browser. Returns whether one has started.
-pub(super) fn browser(url: &str) -> bool {
+pub fn browser(url: &str) -> bool {
     let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
     let desktop = variable("DISPLAY").or_else(|| variable("WAYLAND_DISPLAY")).map(|_| "xdg-open");
     let listed = variable("BROWSER").unwrap_or_default();

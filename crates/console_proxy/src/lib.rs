@@ -24,7 +24,7 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderValue, StatusCode};
 use tokio::net::TcpListener;
 
-pub use launch::link;
+pub use launch::{browser, link};
 pub use upstream::Upstream;
 
 use exit_code::Failure;

@@ -134,3 +134,23 @@ pub fn make_private_folder(path: &Path) -> Result<(), Error> {
         source,
     })
 }
+
+/// A UTF-8 file of at most 1 MiB that a flag names, without a byte order mark or surrounding whitespace.
+pub fn read_text(path: &Path) -> std::io::Result<String> {
+    const BYTES_MAX: usize = 1 << 20;
+    let text = std::io::read_to_string(fs::File::open(path)?.take(BYTES_MAX as u64 + 1))?;
+    if text.len() > BYTES_MAX {
+        return Err(std::io::Error::other("it is larger than 1 MiB"));
+    }
+    Ok(text.trim_start_matches('\u{feff}').trim().to_owned())
+}
+
+/// The certificates in such a file, in PEM. Keys and comments are left out, so the result can be handed to others.
+pub fn read_certificates(path: &Path) -> std::io::Result<String> {
+    let text = read_text(path)?;
+    let certificates = pki::Info::all_from_pem(&text);
+    if certificates.is_empty() || certificates.len() != text.matches("BEGIN CERTIFICATE-").count() {
+        return Err(std::io::Error::other("expected one or more whole certificates in PEM format"));
+    }
+    Ok(certificates.iter().map(pki::Info::to_pem).collect())
+}

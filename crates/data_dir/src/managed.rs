@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use chrono::{DateTime, Utc};
 use pki::seal::{self, ClusterKey};
-use pki::{Keyring, Subject};
+use pki::{ClusterKeys, Keyring, Subject};
 
 use super::error::Error;
 use super::files::{self, Access};
@@ -66,6 +66,20 @@ pub fn save_keyring(files: &MemberFiles, key: &ClusterKey, keyring: &Keyring) ->
     files::write(&files.path(KEYRING), &keyring.seal(key)?, Access::Owner)
 }
 
+/// Makes `new` the cluster key, also in a `recovery.key` from `--init`. `old` is kept for the snapshots that need it.
+pub fn replace_key(
+    files: &MemberFiles,
+    data_dir: Option<&Path>,
+    old: &ClusterKey,
+    new: &ClusterKey,
+) -> Result<(), Error> {
+    old.write(&files.path(&ClusterKeys::file_name(&old.fingerprint())))?;
+    let recovery = data_dir.map(|directory| directory.join(super::recovery_key::FILE_NAME));
+    let recovery = recovery.filter(|path| ClusterKey::read(path).is_ok_and(|key| key == *old));
+    let mut paths = recovery.into_iter().chain([files.path(seal::FILE_NAME)]);
+    paths.try_for_each(|path| files::write(&path, &new.file_contents(), Access::Owner))
+}
+
 /// Installs `admin.kubeconfig` in `data_dir`. Returns its path if its certificate is new.
 pub fn install_admin(installer: &Installer<'_>, data_dir: &Path, host: &Host) -> Result<Option<PathBuf>, Error> {
     let path = data_dir.join("admin.kubeconfig");
@@ -76,7 +90,9 @@ pub fn install_admin(installer: &Installer<'_>, data_dir: &Path, host: &Host) ->
 pub fn open(files: &MemberFiles) -> Result<Managed, Error> {
     let key = ClusterKey::read(&files.path(seal::FILE_NAME))?;
     let invalid = |name: &str, problem| Error::Invalid { path: files.path(name).display().to_string(), problem };
-    let keyring = Keyring::open(files::read(&files.path(KEYRING))?.as_bytes(), &key).map_err(|error| {
+    // After a crash during a rotation, the previous key may still seal it.
+    let keys = ClusterKeys::read(files.folder())?;
+    let (keyring, _) = Keyring::open_with(files::read(&files.path(KEYRING))?.as_bytes(), &keys).map_err(|error| {
         invalid(KEYRING, format!("{error}; copy {KEYRING} and {} from another server", seal::FILE_NAME))
     })?;
     let host = match std::fs::read(files.path(HOST)) {

@@ -132,7 +132,8 @@ impl Installer<'_> {
                 _ => (Vec::new(), Usage::Client),
             };
             let common_name = format!("raftsman-{file}:{}", host.name);
-            let subject = Subject { common_name: &common_name, group: None, uid: None, hosts: &hosts, usage };
+            let subject =
+                Subject { common_name: &common_name, group: None, uid: None, hosts: &hosts, usage, renews: None };
             let (path, key_path) = (files.path(&format!("{file}.crt")), files.path(&format!("{file}.key")));
             let (certificate, key) =
                 (files::read(&path).unwrap_or_default(), files::read(&key_path).unwrap_or_default());

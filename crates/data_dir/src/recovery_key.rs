@@ -6,7 +6,7 @@ use exit_code::Failure;
 use pki::seal::ClusterKey;
 
 /// The recovery key in a data directory.
-const FILE_NAME: &str = "recovery.key";
+pub(crate) const FILE_NAME: &str = "recovery.key";
 
 /// Writes the recovery key of a new cluster into its data directory. See [`write_new`].
 pub fn write_initial(data_dir: &Path, key: &ClusterKey) -> Result<String, Failure> {

@@ -33,7 +33,17 @@ pub async fn exchange(
     old: &Credentials,
     paths: &[PathBuf],
 ) -> Result<Credentials, RenewError> {
-    let Request { key, csr } = Request::generate()?;
+    exchange_for(Request::generate()?, client, method, old, paths).await
+}
+
+/// The same with a given key.
+pub async fn exchange_for(
+    Request { key, csr }: Request,
+    client: &Client,
+    method: Method,
+    old: &Credentials,
+    paths: &[PathBuf],
+) -> Result<Credentials, RenewError> {
     let signature = pki::prove(&old.key, &csr)?;
     let request = CertificateRenewRequest { certificate: old.certificate.clone(), csr, signature };
     let response = match method {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SerialNumber,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType, SerialNumber,
 };
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
@@ -40,11 +40,13 @@ pub struct Subject<'a> {
     /// DNS names and IP addresses of a server.
     pub hosts: &'a [String],
     pub usage: Usage,
+    /// The certificate by which its holder obtains this one. Revoking either ends both.
+    pub renews: Option<&'a Info>,
 }
 
 impl<'a> Subject<'a> {
     pub fn client(user: &'a str, group: &'a str) -> Self {
-        Subject { common_name: user, group: Some(group), uid: None, hosts: &[], usage: Usage::Client }
+        Subject { common_name: user, group: Some(group), uid: None, hosts: &[], usage: Usage::Client, renews: None }
     }
 }
 
@@ -126,6 +128,9 @@ impl Authority {
         params.distinguished_name.push(DnType::CommonName, subject.common_name);
         if let Some(uid) = subject.uid {
             params.distinguished_name.push(DnType::CustomDnType(UID_OID.to_vec()), uid);
+        }
+        if let Some(old) = subject.renews {
+            params.subject_alt_names.push(SanType::URI(old.original().uri().try_into()?));
         }
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         if subject.usage != Usage::Client {

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use chrono::{DateTime, Utc};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -72,7 +73,7 @@ pub struct Info {
     pub pin: [u8; 32],
     /// How many intermediate CAs may follow this one; `None` if there is no limit.
     pub path_length: Option<u32>,
-    der: Vec<u8>,
+    pub(crate) der: Vec<u8>,
 }
 
 impl Info {
@@ -106,6 +107,11 @@ impl Info {
             path_length: constraints.and_then(|constraints| constraints.value.path_len_constraint),
             der: der.to_vec(),
         })
+    }
+
+    pub fn to_pem(&self) -> String {
+        let lines: String = self.der.chunks(48).map(|line| BASE64_STANDARD.encode(line) + "\n").collect();
+        format!("-----BEGIN CERTIFICATE-----\n{lines}-----END CERTIFICATE-----\n")
     }
 
     pub fn validity(&self) -> Validity {

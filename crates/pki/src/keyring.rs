@@ -9,7 +9,7 @@ use rcgen::KeyPair;
 use serde::{Deserialize, Serialize};
 
 use crate::seal::{ClusterKey, OpenError};
-use crate::{Authority, Error, Lineage, Settings, Subject, new_key};
+use crate::{Authority, ClusterKeys, Error, Lineage, Settings, Subject, Succession, new_key};
 
 const FORMAT: u32 = 1;
 const PURPOSE: &str = "pki/keyring";
@@ -17,6 +17,10 @@ const API_CA: &str = "raftsman-api-ca";
 const STORE_CA: &str = "raftsman-store-ca";
 /// The lifetime in seconds of the certificates from `raftsman pki create`.
 const IMPORTED_LIFETIME: i64 = 365 * 86_400;
+/// Previous service account keys that may still be accepted.
+const SIGNING_KEYS_MAX: usize = 8;
+/// Previous cluster keys whose fingerprints are remembered.
+const CLUSTER_KEYS_MAX: usize = 32;
 
 /// Times are Unix seconds. `Debug` shows no key.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,6 +39,12 @@ pub struct Keyring {
     rotation: Option<Rotation>,
     /// When the present signers took over from their predecessors.
     switched_at: Option<i64>,
+    /// The other service account keys. This and the next field stay empty below cluster version 3.
+    #[serde(default)]
+    signing_keys: Succession,
+    /// The fingerprints of the other cluster keys.
+    #[serde(default)]
+    cluster_keys: Succession,
 }
 
 /// A CA rotation in progress.
@@ -47,6 +57,9 @@ pub struct Rotation {
     pub retire_early: bool,
     /// No step waits for machines that are offline, or for Pods.
     pub force: bool,
+    /// The hash of the only key for which an administrator's certificate of the old CA is renewed.
+    #[serde(default)]
+    pub admin_key: Option<[u8; 32]>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -107,6 +120,8 @@ impl Keyring {
             issued_until: until,
             rotation: None,
             switched_at: None,
+            signing_keys: Succession::default(),
+            cluster_keys: Succession::default(),
         })
     }
 
@@ -126,6 +141,13 @@ impl Keyring {
             OpenError::Corrupt => Error::Corrupt,
         })?;
         serde_json::from_slice(&plain).map_err(|_| Error::Corrupt)
+    }
+
+    /// As [`Keyring::open`], with the one of `keys` that has sealed it. Also returns that key.
+    pub fn open_with(stored: &[u8], keys: &ClusterKeys) -> Result<(Keyring, ClusterKey), Error> {
+        let expected = Keyring::sealed_by(stored)?;
+        let key = keys.best_for(&expected).ok_or(Error::WrongKey { expected, found: "none".to_owned() })?;
+        Ok((Keyring::open(stored, &key)?, key))
     }
 
     /// The fingerprint of the cluster key that opens `stored`.
@@ -153,6 +175,63 @@ impl Keyring {
     /// PKCS#8 PEM.
     pub fn service_account_key(&self) -> &str {
         &self.service_account_key
+    }
+
+    /// The keys whose tokens are accepted. The first one signs.
+    pub fn service_account_keys(&self) -> Vec<&str> {
+        let Succession { next, previous } = &self.signing_keys;
+        let others = next.iter().chain(previous.iter().map(|old| &old.key));
+        std::iter::once(&self.service_account_key).chain(others).map(String::as_str).collect()
+    }
+
+    pub fn signing_keys(&self) -> &Succession {
+        &self.signing_keys
+    }
+
+    pub fn cluster_keys(&self) -> &Succession {
+        &self.cluster_keys
+    }
+
+    /// Adds a service account key that verifies but does not sign yet, unless there is one.
+    pub fn prepare_signing_key(&mut self) -> Result<(), Error> {
+        if self.signing_keys.previous.len() >= SIGNING_KEYS_MAX {
+            let message =
+                format!("{SIGNING_KEYS_MAX} previous keys are still accepted; run `raftsman key retire` first");
+            return Err(Error::Setting(message));
+        }
+        if self.signing_keys.next.is_none() {
+            self.signing_keys.next = Some(new_key()?.serialize_pem());
+            self.generation += 1;
+        }
+        Ok(())
+    }
+
+    /// Makes the prepared key sign.
+    pub fn activate_signing_key(&mut self, now: DateTime<Utc>) {
+        if let Some(next) = self.signing_keys.advance(self.service_account_key.clone(), now.timestamp()) {
+            self.service_account_key = next;
+            self.generation += 1;
+        }
+    }
+
+    /// Discards the previous service account keys.
+    pub fn retire_signing_keys(&mut self) {
+        self.generation += u64::from(!self.signing_keys.previous.is_empty());
+        self.signing_keys.previous.clear();
+    }
+
+    /// Tells the servers which cluster key to obtain.
+    pub fn announce_cluster_key(&mut self, next: &ClusterKey) {
+        self.cluster_keys.next = Some(next.fingerprint());
+        self.generation += 1;
+    }
+
+    /// Notes that the announced key replaces `old`. A prepared service account key is discarded, because `old` has sealed it.
+    pub fn switch_cluster_key(&mut self, old: &ClusterKey, now: DateTime<Utc>) {
+        self.cluster_keys.advance(old.fingerprint(), now.timestamp());
+        self.cluster_keys.previous.truncate(CLUSTER_KEYS_MAX);
+        self.signing_keys.next = None;
+        self.generation += 1;
     }
 
     /// The [`crate::Info::pin`] of the CA that issues the API servers' certificates.
@@ -186,7 +265,8 @@ impl Keyring {
             self.api.stage(api);
             self.store.stage(store);
             let since = now.timestamp();
-            self.rotation = Some(Rotation { phase: Phase::Trusting, since, retire_early: false, force: false });
+            self.rotation =
+                Some(Rotation { phase: Phase::Trusting, since, retire_early: false, force: false, admin_key: None });
             self.generation += 1;
         }
         Ok(())
@@ -198,6 +278,14 @@ impl Keyring {
         let new = Rotation { retire_early: old.retire_early || retire_early, force: old.force || force, ..old };
         if new != old {
             self.rotation = Some(new);
+            self.generation += 1;
+        }
+    }
+
+    /// Sets [`Rotation::admin_key`].
+    pub fn restrict_admins(&mut self, key_hash: [u8; 32]) {
+        if let Some(rotation) = &mut self.rotation {
+            rotation.admin_key = Some(key_hash);
             self.generation += 1;
         }
     }

@@ -8,23 +8,30 @@
 //!
 //! Time is always an argument.
 
+mod ancestry;
 mod authority;
+pub mod exchange;
 mod info;
 pub mod join_token;
+mod key_set;
 mod keyring;
 mod lineage;
 mod request;
 pub mod seal;
 mod settings;
+mod succession;
 #[cfg(test)]
 mod tests;
 
+pub use ancestry::Original;
 pub use authority::{Authority, Identity, Subject, Usage, new_key};
 pub use info::{Info, Validity};
+pub use key_set::ClusterKeys;
 pub use keyring::{Keyring, Phase, PlainKeys, Rotation};
 pub use lineage::{Issuer, Lineage};
 pub use request::{Request, csr_key_hash, is_key_of, prove, verify_proof};
 pub use settings::{Settings, check_lifetime, check_name};
+pub use succession::{Replaced, Succession};
 
 /// The prefix of all certificate state in the store.
 pub const STORE_PREFIX: &str = "/registry/raftsman.io/pki/";

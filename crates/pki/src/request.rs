@@ -24,6 +24,7 @@ static SCHEMES: [(SignatureScheme, &dyn VerificationAlgorithm); 4] = [
 ];
 
 /// A private key and a CSR for it, both PEM.
+#[derive(Clone)]
 pub struct Request {
     pub key: String,
     pub csr: String,

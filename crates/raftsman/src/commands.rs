@@ -57,6 +57,12 @@ pub enum Command {
     /// Open the web console in a browser, signed in
     #[command(after_help = cli::UI_HELP)]
     Ui(cli::UiArgs),
+    /// Sign in at the cluster's identity provider, and write a kubeconfig
+    #[command(after_help = cli::LOGIN_HELP)]
+    Login(cli::LoginArgs),
+    /// End a sign-in from `raftsman login`
+    #[command(after_help = "Example:\n  raftsman logout")]
+    Logout(cli::LogoutArgs),
     /// Check that this machine can run Raftsman, and explain how to fix problems
     Doctor(Box<admin::DoctorArgs>),
     /// List, cordon and drain nodes
@@ -82,6 +88,9 @@ pub enum Command {
     /// Give people access to the cluster, and revoke it
     #[command(subcommand, visible_alias = "users")]
     User(cli::UserCommand),
+    /// List tokens, certificates and sessions with their last use, and revoke them
+    #[command(subcommand, alias = "credentials")]
+    Credential(cli::CredentialCommand),
     /// Send alerts about Jobs and CronJobs to Slack or any URL
     #[command(subcommand, alias = "webhooks")]
     Webhook(cli::WebhookCommand),
@@ -100,6 +109,9 @@ pub enum Command {
     /// Encrypt Secrets at rest, and rotate their key
     #[command(subcommand)]
     Encryption(cli::EncryptionCommand),
+    /// Rotate the cluster key and the service account key
+    #[command(subcommand, alias = "keys")]
+    Key(admin::KeyCommand),
     /// Export the key that a restore needs, and confirm your copy
     #[command(subcommand)]
     RecoveryKey(cli::RecoveryKeyCommand),
@@ -212,6 +224,10 @@ pub fn run(cli: Cli, parse: fn(Vec<OsString>) -> Result<Cli, Failure>) -> Result
         Command::Snapshot(command) => command.run(),
         Command::Bench(command) => command.run(),
         Command::User(command) => command.run(),
+        Command::Login(args) => args.run(),
+        Command::Logout(args) => args.run(),
+        Command::Credential(command) => command.run(),
+        Command::Key(command) => command.run(),
         Command::Webhook(command) => command.run(),
         Command::Volume(command) => command.run(),
         Command::StorageClass(command) => command.run(),

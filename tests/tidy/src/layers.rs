@@ -86,7 +86,8 @@ const SERVICES: Layers = &[
         "users",
         "webhooks",
     ],
-    &["bootstrap", "explain", "join", "network_view", "status"],
+    &["bootstrap", "explain", "join", "keys", "network_view", "status"],
+    &["credentials"],
 ];
 
 const FRONTENDS: Layers = &[
@@ -118,10 +119,12 @@ const CLI: Layers = &[
     &["job", "recovery_key"],
     &[
         "completion",
+        "credential",
         "cron",
         "encryption",
         "generate",
         "join_token",
+        "login",
         "node",
         "queue",
         "storage_class",
@@ -138,7 +141,7 @@ const CLI: Layers = &[
 const ADMIN: Layers = &[
     &["runtime_binary", "store"],
     &["certificate", "doctor", "image", "member", "node", "snapshot", "status"],
-    &["pki"],
+    &["key", "pki"],
 ];
 
 const BENCH: Layers = &[
@@ -164,7 +167,7 @@ const SERVER: Layers = &[&["backup"], &["daemon"]];
 
 const DAEMON: Layers = &[
     &["components", "flags", "host_name", "needs", "process", "ready", "restart", "sizes"],
-    &["dns", "history", "network", "pod_defaults", "registries", "scheduler_flags", "version"],
+    &["dns", "history", "identity", "network", "pod_defaults", "registries", "scheduler_flags", "version"],
     &["data_lock", "dev_console", "known_members", "listen", "snapshots"],
     &["address_change", "metrics", "requests"],
     &["bound_store", "remote"],

@@ -94,6 +94,6 @@ async fn configure(args: ConfigureArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-fn timestamp(seconds: i64) -> String {
+pub fn timestamp(seconds: i64) -> String {
     DateTime::from_timestamp(seconds, 0).map(api::time::rfc3339).unwrap_or_default()
 }

@@ -12,7 +12,7 @@ use data_dir::member::{Host, Installer, LOCAL_API, MemberFiles};
 use data_dir::renew::{self, Method, RenewError};
 use data_dir::{cluster, files, managed};
 use exit_code::Failure;
-use pki::{Keyring, Settings, Subject};
+use pki::{Keyring, Request, Settings, Subject};
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("server").multiple(true)))]
@@ -35,7 +35,7 @@ pub struct RenewArgs {
 
 pub async fn run(args: RenewArgs) -> Result<(), Failure> {
     let Some(directory) = args.pki_dir.clone().or_else(|| args.data_dir.as_ref().map(|data| data.join("pki"))) else {
-        match kubeconfig(&args.connection, true).await? {
+        match kubeconfig(&args.connection, true, Request::generate().map_err(Failure::failed)?).await? {
             Some(info) => {
                 println!("Renewed the certificate of {} until {}", info.common_name, api::time::rfc3339(info.not_after))
             }
@@ -95,7 +95,11 @@ fn require_own(path: &Path, keyring: &Keyring) -> Result<(), Failure> {
 }
 
 /// Updates the CA bundle of the selected kubeconfig, and renews its certificate `always` or if it is due. Returns the new one.
-pub(super) async fn kubeconfig(connection: &Connection, always: bool) -> Result<Option<pki::Info>, Failure> {
+pub(super) async fn kubeconfig(
+    connection: &Connection,
+    always: bool,
+    key: Request,
+) -> Result<Option<pki::Info>, Failure> {
     let config = connection.config()?;
     let (old, paths) = (Credentials::of(&config), config.source.as_ref().map_or(&[][..], |source| &source.paths));
     if let Some(info) = old.info().filter(|info| info.validity().is_expired(Utc::now())) {
@@ -110,7 +114,7 @@ pub(super) async fn kubeconfig(connection: &Connection, always: bool) -> Result<
         renew::trust(&old, checked.ca_bundle, paths)?;
         return Ok(None);
     }
-    match renew::exchange(&client, Method::Renew, &old, paths).await {
+    match renew::exchange_for(key, &client, Method::Renew, &old, paths).await {
         Ok(new) => Ok(new.info()),
         Err(RenewError::Server(error)) => Err(error.into()),
         Err(error) => Err(Failure::failed(error)),

@@ -7,7 +7,8 @@ use cli::connection::Connection;
 use client::Client;
 use exit_code::Failure;
 use pacing::duration;
-use proto::raftsman_v1::{CertificateListResponse, RotateCaRequest};
+use pki::Request;
+use proto::raftsman_v1::{CertificateListResponse, RotateCaRequest, RotateCaResponse};
 use tokio::time::Instant;
 
 use super::{Target, renew, timestamp, wait};
@@ -35,14 +36,18 @@ pub struct RotateArgs {
 pub async fn run(args: RotateArgs) -> Result<(), Failure> {
     let (connection, deadline) = (args.target.connection(), Instant::now() + args.timeout);
     let client = connection.open()?.client;
-    let started = client.rotate_ca(RotateCaRequest { retire_old: false, force: args.force }).await?.started;
+    // A lost copy of the kubeconfig has the same certificate, but not this key.
+    let key = Request::generate().map_err(Failure::failed)?;
+    let admin_csr = if args.retire_old { key.csr.clone() } else { String::new() };
+    let RotateCaResponse { started, admin_restricted } =
+        client.rotate_ca(RotateCaRequest { retire_old: false, force: args.force, admin_csr }).await?;
     println!("{}", if started { "Created new CAs." } else { "Continuing the rotation that is in progress." });
     let again = |failure: Failure| failure.and("run this command again to finish");
     let list = wait::until(&client, deadline, until_signing).await.map_err(again)?;
     println!("The new CAs sign, and the old ones are still trusted.");
 
     // Before the old CA goes, or this command would lock its own user out.
-    let renewed = renew_own(&connection).await;
+    let renewed = renew_own(&connection, &key).await;
     if !args.retire_old {
         if let Err(failure) = renewed {
             eprintln!("Warning: cannot renew your kubeconfig: {failure}");
@@ -59,12 +64,13 @@ pub async fn run(args: RotateArgs) -> Result<(), Failure> {
     renewed.map_err(|failure| failure.and("the old CAs are still trusted, because your kubeconfig was not renewed"))?;
     retire(&connection.open()?.client, args.force, deadline).await?;
     // Drops the old CA from the kubeconfig.
-    renew_own(&connection).await?;
+    renew_own(&connection, &key).await?;
     println!("The old CAs are no longer trusted.\n{TAKE_SNAPSHOT}");
-    if let Some(rotation) = list.rotation.filter(|_| !started) {
+    println!("If a kubeconfig was lost, also revoke it and whatever its holder has created (`raftsman credential`).");
+    if let Some(rotation) = list.rotation.filter(|_| !started || !admin_restricted) {
         let since = timestamp(rotation.since);
         eprintln!(
-            "Warning: certificates issued since {since} remain valid; run this command again to replace their CAs, too"
+            "Warning: certificates issued or renewed since {since} remain valid; run this command again to replace their CAs, too"
         );
     }
     Ok(())
@@ -76,7 +82,7 @@ fn until_signing(list: &CertificateListResponse) -> Option<String> {
 }
 
 async fn retire(client: &Client, force: bool, deadline: Instant) -> Result<(), Failure> {
-    client.rotate_ca(RotateCaRequest { retire_old: true, force }).await?;
+    client.rotate_ca(RotateCaRequest { retire_old: true, force, admin_csr: String::new() }).await?;
     let list =
         wait::until(client, deadline, |list| list.rotation.as_ref().map(|rotation| reasons(&rotation.waiting_for)))
             .await?;
@@ -96,15 +102,15 @@ async fn retire(client: &Client, force: bool, deadline: Instant) -> Result<(), F
     }
 }
 
-async fn renew_own(connection: &Connection) -> Result<(), Failure> {
+async fn renew_own(connection: &Connection, key: &Request) -> Result<(), Failure> {
     for _ in 1..RENEW_ATTEMPTS {
         // The kubeconfig's first server may be a moment behind the one that reported the new phase.
         tokio::time::sleep(Duration::from_secs(1)).await;
-        if renew::kubeconfig(connection, false).await.is_ok() {
+        if renew::kubeconfig(connection, false, key.clone()).await.is_ok() {
             return Ok(());
         }
     }
-    renew::kubeconfig(connection, false).await.map(drop)
+    renew::kubeconfig(connection, false, key.clone()).await.map(drop)
 }
 
 fn reasons(waiting_for: &[String]) -> String {

@@ -17,9 +17,20 @@ pub async fn until(
     deadline: Instant,
     remaining: impl Fn(&CertificateListResponse) -> Option<String>,
 ) -> Result<CertificateListResponse, Failure> {
+    let advice = "the servers carry on by themselves, and `raftsman certificate list` shows the state";
+    poll(deadline, advice, || client.list_certificates(), remaining).await
+}
+
+/// The same for any request. `advice` follows a timeout.
+pub async fn poll<T, F: Future<Output = Result<T, client::Error>>>(
+    deadline: Instant,
+    advice: &str,
+    ask: impl Fn() -> F,
+    remaining: impl Fn(&T) -> Option<String>,
+) -> Result<T, Failure> {
     let (mut missing, mut reported, mut quiet_until) = ("a server".to_owned(), String::new(), Instant::now() + QUIET);
     loop {
-        match tokio::time::timeout_at(deadline.max(Instant::now() + QUIET), client.list_certificates()).await {
+        match tokio::time::timeout_at(deadline.max(Instant::now() + QUIET), ask()).await {
             Ok(Ok(list)) => match remaining(&list) {
                 Some(what) => missing = what,
                 None => return Ok(list),
@@ -29,9 +40,7 @@ pub async fn until(
             Err(_) => {}
         }
         if Instant::now() >= deadline {
-            return Err(Failure::Failed(format!(
-                "timed out waiting for {missing}; the servers carry on by themselves, and `raftsman certificate list` shows the state"
-            )));
+            return Err(Failure::Failed(format!("timed out waiting for {missing}; {advice}")));
         }
         if Instant::now() >= quiet_until && missing != reported {
             eprintln!("Waiting for {missing}");

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use api::meta::Object;
-use apiserver::auth::UserToken;
+use apiserver::auth::{ServiceAccountKeys, UserToken};
+use apiserver::credentials::Revived;
 use apiserver::encryption::{self, DataKeys};
 use apiserver::join::record::{self as join, JoinToken};
 use chrono::{DateTime, Utc};
@@ -52,12 +53,17 @@ struct Credentials {
     nodes: Vec<String>,
     service_account_token_secrets: Vec<String>,
     service_accounts: Vec<String>,
+    /// The client certificates that were in use, apart from those of nodes.
+    certificates: Vec<Token>,
+    /// Console sessions, and users of the identity provider.
+    sign_ins: Vec<Token>,
+    keys: Vec<Token>,
 }
 
 #[derive(Serialize)]
 struct Token {
     id: String,
-    /// The user, or `agent` or `server`.
+    /// The user, `agent` or `server`, or the purpose of a key.
     subject: String,
 }
 
@@ -70,6 +76,7 @@ pub struct Inventory {
     pub data_keys: Option<DataKeys>,
     has_skipped_cas: bool,
     credentials: Credentials,
+    revived: Revived,
     lost_secrets: Vec<String>,
     /// The ServiceAccounts that a Pod or a binding names.
     used_accounts: BTreeSet<String>,
@@ -85,6 +92,7 @@ impl Inventory {
             data_keys: None,
             has_skipped_cas: false,
             credentials,
+            revived: Revived::default(),
             lost_secrets,
             used_accounts,
         }
@@ -128,6 +136,7 @@ impl Inventory {
             }
         }
         self.note_credential(key, value);
+        self.revived.visit(key, value, self.now.timestamp());
         Edit::Keep
     }
 
@@ -141,6 +150,8 @@ impl Inventory {
             self.credentials
                 .join_tokens
                 .extend(valid.map(|token| Token { id: token.id, subject: token.kind.to_string() }));
+        } else if key == pki::KEYRING_KEY {
+            self.note_keys(value);
         } else if let Ok(Some(node)) = decode::<Node>(key.as_bytes(), value) {
             self.credentials.nodes.push(node.name().to_owned());
         } else if let Ok(Some(account)) = decode::<ServiceAccount>(key.as_bytes(), value) {
@@ -155,6 +166,21 @@ impl Inventory {
         } else if let Some(name) = key.strip_prefix(SECRETS).filter(|_| self.is_token_secret(key, value)) {
             self.credentials.service_account_token_secrets.push(name.to_owned());
         }
+    }
+
+    fn note_keys(&mut self, sealed: &[u8]) {
+        let Some((key, Ok(keyring))) = self.mode.candidate().map(|key| (key, pki::Keyring::open(sealed, key))) else {
+            return;
+        };
+        let named = |purpose: &str, id| Token { id, subject: purpose.to_owned() };
+        let signing = keyring
+            .service_account_keys()
+            .into_iter()
+            .map(|pem| named("service-account", ServiceAccountKeys::id_of(pem)));
+        let authorities = pki::Info::all_from_pem(&(keyring.api.bundle() + &keyring.store.bundle()));
+        let authorities = authorities.into_iter().map(|authority| named("CA", authority.common_name));
+        self.credentials.keys =
+            [named("cluster", key.fingerprint())].into_iter().chain(signing).chain(authorities).collect();
     }
 
     fn note_subjects(&mut self, subjects: &[Subject], namespace: &str) {
@@ -175,6 +201,14 @@ impl Inventory {
     pub fn finish(&mut self) {
         let has_new_ca = self.has_new_ca();
         let credentials = &mut self.credentials;
+        for found in self.revived.credentials().filter(|found| !found.user.starts_with("system:node:")) {
+            let token = Token { id: found.id, subject: found.user };
+            if found.r#type != "certificate" {
+                credentials.sign_ins.push(token);
+            } else if credentials.keys.is_empty() || credentials.keys.iter().any(|key| key.id == found.source) {
+                credentials.certificates.push(token);
+            }
+        }
         credentials.user_tokens.sort_by(|a, b| (&a.subject, &a.id).cmp(&(&b.subject, &b.id)));
         // Issued tokens leave no record, and every namespace has this account.
         credentials.service_accounts.retain(|key| !key.ends_with("/default") || self.used_accounts.contains(key));
@@ -183,6 +217,7 @@ impl Inventory {
             credentials.nodes.clear();
         }
         if has_new_ca {
+            credentials.certificates.clear();
             credentials.service_accounts.clear();
             credentials.service_account_token_secrets.clear();
         }
@@ -190,8 +225,16 @@ impl Inventory {
 
     /// Paragraphs for the operator.
     pub fn report(&self) -> Vec<String> {
-        let Credentials { user_tokens, join_tokens, nodes, service_account_token_secrets, service_accounts } =
-            &self.credentials;
+        let Credentials {
+            user_tokens,
+            join_tokens,
+            nodes,
+            service_account_token_secrets,
+            service_accounts,
+            certificates,
+            sign_ins,
+            keys,
+        } = &self.credentials;
         let tokens = |tokens: &[Token]| -> Vec<String> {
             tokens.iter().map(|Token { id, subject }| format!("{id} ({subject})")).collect()
         };
@@ -209,6 +252,9 @@ impl Inventory {
                 "kubectl delete serviceaccount -n NAMESPACE NAME",
                 service_accounts,
             ),
+            section("Other certificates", "raftsman credential revoke ID", &tokens(certificates)),
+            section("Sessions and single sign-on", "raftsman credential revoke ID", &tokens(sign_ins)),
+            section("Keys", "raftsman key rotate`, `raftsman certificate rotate-ca", &tokens(keys)),
         ]
         .concat();
         let mut paragraphs = Vec::new();

@@ -112,7 +112,7 @@ impl<'a> Keys<'a> {
             _ => format!("this snapshot needs recovery key {needed}"),
         };
         Err(Failure::Failed(format!(
-            "{problem}; nothing was restored; pass that key, or any server's cluster.key, with --recovery-key FILE; if it \
+            "{problem}; nothing was restored; pass that key, or any server's cluster.key (after a rotation, cluster-{needed}.key), with --recovery-key FILE; if it \
              is lost, --without-recovery-key restores everything except Secrets and the CA"
         )))
     }
@@ -135,6 +135,11 @@ impl<'a> Keys<'a> {
                 host = Host { name: host.name, ..previous.host };
             }
             None => self.clear_directory(now, notes)?,
+        }
+        // After a rotation it holds a key that the restored cluster does not use.
+        let recovery = self.data_dir.join("recovery.key");
+        if ClusterKey::read(&recovery).is_ok_and(|other| other != *key) {
+            set_aside(&recovery, now, notes)?;
         }
         // A former server keeps its addresses, which its clients know.
         let record = self.data_dir.join(server_record::FILE);

@@ -74,6 +74,7 @@ pub struct Volumes {
     /// Tells one run of the machine from the next.
     boot: String,
     storage: Storage,
+    signer: token::Signer,
 }
 
 /// What a worker knows of its Pod's volumes.
@@ -138,7 +139,7 @@ impl Volumes {
         let memory = Memory::open(data)?;
         let boot = shim::process::boot_id()?;
         let storage = Storage::open(data, client.clone())?;
-        Ok(Volumes { folder, memory, client, boot, storage })
+        Ok(Volumes { folder, memory, client, boot, storage, signer: token::Signer::default() })
     }
 
     /// Deletes the data of released persistent volumes, and reports orphaned ones. Never returns.
@@ -315,7 +316,9 @@ impl Volumes {
         let mut tokens = BTreeMap::new();
         for asked in files::tokens(volume) {
             let before = fs::read_to_string(folder.join(content::CURRENT).join(&asked.path)).unwrap_or_default();
-            let token = if token::is_fresh(&before, self.client.now()) {
+            let token = if token::is_fresh(&before, self.client.now())
+                && !self.signer.supersedes(&self.client, &before).await
+            {
                 before
             } else {
                 let account = &spec(facts.pod).service_account_name;

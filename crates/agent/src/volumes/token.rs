@@ -6,6 +6,11 @@ use chrono::{DateTime, TimeDelta, Utc};
 use proto::authentication_v1::{BoundObjectReference, TokenRequest, TokenRequestSpec};
 use proto::core_v1::{Pod, ServiceAccountTokenProjection};
 use serde::Deserialize;
+use tokio::time::{Duration, Instant};
+
+const SIGNER_CACHED: Duration = Duration::from_secs(15);
+/// A node that is cut off must not hold up its Pods for this.
+const SIGNER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What is asked of the API server. The token ends with the Pod.
 pub fn request(pod: &Pod, token: &ServiceAccountTokenProjection) -> TokenRequest {
@@ -40,6 +45,24 @@ pub fn is_fresh(token: &str, now: DateTime<Utc>) -> bool {
             .checked_add_signed(TimeDelta::try_seconds(life.exp.saturating_sub(life.iat) / 5 * 4)?)
     };
     life.and_then(renew_at).is_some_and(|at| now < at)
+}
+
+/// The ID of the key that signs tokens, and when it was requested. All Pods of a node share it.
+#[derive(Default)]
+pub struct Signer(tokio::sync::Mutex<Option<(Option<String>, Instant)>>);
+
+impl Signer {
+    /// Whether another key signs by now. The token's own key may soon be retired.
+    pub async fn supersedes(&self, client: &client::Client, token: &str) -> bool {
+        let mut known = self.0.lock().await;
+        if known.as_ref().is_none_or(|(_, at)| at.elapsed() >= SIGNER_CACHED) {
+            let issuer = tokio::time::timeout(SIGNER_TIMEOUT, client.token_issuer()).await.ok().and_then(Result::ok);
+            *known = Some((issuer.map(|issuer| issuer.key_id), Instant::now()));
+        }
+        let header = token.split('.').next().and_then(|header| URL_SAFE_NO_PAD.decode(header).ok());
+        let header: serde_json::Value = serde_json::from_slice(&header.unwrap_or_default()).unwrap_or_default();
+        matches!(&*known, Some((Some(id), _)) if header["kid"] != *id)
+    }
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ use proto::rbac_v1::PolicyRule;
 use super::nodes::{self, Agent};
 use super::rbac::{self, Index};
 use super::streams::Permissions;
-use super::{AUTHENTICATED, Attributes, CONTROL_PLANE, Deed, MASTERS, impersonation};
+use super::{AUTHENTICATED, Attributes, CONTROL_PLANE, Deed, MASTERS, audit, impersonation};
 use crate::model::context::Identity;
 use crate::model::resource::Target;
 use crate::storage::cache::{CachedObject, Caches, Filter};
@@ -34,6 +34,7 @@ const PUBLIC: &[&str] = &[
     "/version",
     "/grpc.health.v1.Health",
     "/grpc.reflection.",
+    "/raftsman.v1.CredentialService/GetProvider",
     "/raftsman.v1.JoinService",
     "/raftsman.v1.CertificateService/Readmit",
 ];
@@ -43,6 +44,7 @@ const INFRASTRUCTURE: &[&str] = &[
     "/raftsman.v1.ClusterService",
     "/raftsman.v1.CertificateService/Check",
     "/raftsman.v1.CertificateService/Renew",
+    "/raftsman.v1.KeyService/GetIssuer",
 ];
 
 /// How far a permission goes.
@@ -136,10 +138,13 @@ impl Authorizer {
         if self.reach(identity, asked)?.is_none() {
             return Ok(Decision { allowed: false, reason: self.denial_reason(identity, asked).unwrap_or_default() });
         }
+        Ok(Decision { allowed: true, reason: self.allowed_by(identity, asked) })
+    }
+
+    fn allowed_by(&self, identity: &Identity, asked: &Attributes<'_>) -> String {
         let stored = self.index.policy();
         let by_default = || rbac::defaults::unless_stored(&stored)?.allowed_by(identity, asked);
-        let reason = stored.allowed_by(identity, asked).or_else(by_default).unwrap_or_default();
-        Ok(Decision { allowed: true, reason })
+        stored.allowed_by(identity, asked).or_else(by_default).unwrap_or_default()
     }
 
     /// Whether `identity` holds every verb on every resource, cluster-wide.
@@ -235,9 +240,13 @@ impl Authorizer {
 
     /// Authorizes a request. If it opens a stream that a change of roles could forbid, notes it.
     fn admit(&self, identity: &Identity, asked: &Attributes<'_>) -> Result<Reach, StatusError> {
-        let reach = self.evaluate(identity, asked)?;
+        let reach = self.evaluate(identity, asked).inspect_err(|_| audit::denied())?;
+        let is_built_in = built_in(identity, asked) == Some(reach);
+        let is_complete =
+            !matches!(asked, Attributes::Resource(Deed { namespace: None, .. } | Deed { name: None, .. }));
+        audit::allowed(is_complete, || if is_built_in { String::new() } else { self.allowed_by(identity, asked) });
         if let Attributes::Resource(deed) = asked
-            && (identity.impersonation.is_some() || built_in(identity, asked) != Some(reach))
+            && (identity.impersonation.is_some() || !is_built_in)
         {
             Permissions::note(self, identity, deed, reach);
         }
@@ -357,6 +366,7 @@ fn not_loaded() -> StatusError {
 }
 
 fn refused(identity: &Identity, deed: &Deed<'_>) -> StatusError {
+    audit::denied();
     let resource = match deed.subresource {
         "" => deed.resource.to_string(),
         subresource => format!("{}/{subresource}", deed.resource),

@@ -1,14 +1,17 @@
 //! A client certificate's identity: its common name is the user, its organizations are the groups, and
 //! Kubernetes' UID attribute is the uid.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chrono::{DateTime, Utc};
+use serde::{Deserialize, Serialize};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::pem::Pem;
 
 use super::authenticated;
-use crate::model::context::Identity;
+use super::revocation::{CERTIFICATE, SUBJECT};
+use crate::model::context::{Identity, Proof};
 
 /// The OID of the subject attribute in which Kubernetes carries a uid.
 const UID: &str = "1.3.6.1.4.1.57683.2";
@@ -24,6 +27,35 @@ pub struct Certificate {
     pub issuer: Option<String>,
 }
 
+/// A [`Certificate`] as the store holds it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StoredCertificate {
+    user: String,
+    uid: String,
+    groups: Vec<String>,
+    /// In Unix seconds.
+    pub ends: i64,
+    pub issuer: Option<String>,
+    /// Release 0.2 stored none.
+    #[serde(default)]
+    proof: Proof,
+}
+
+impl From<&Certificate> for StoredCertificate {
+    fn from(certificate: &Certificate) -> Self {
+        let Identity { name: user, uid, groups, proof, .. } = Identity::clone(&certificate.identity);
+        let (ends, issuer) = (certificate.ends.timestamp(), certificate.issuer.clone());
+        StoredCertificate { user, uid, groups, ends, issuer, proof }
+    }
+}
+
+impl From<StoredCertificate> for Certificate {
+    fn from(StoredCertificate { user, uid, groups, ends, issuer, proof }: StoredCertificate) -> Self {
+        let identity = Arc::new(Identity { name: user, uid, groups, ..Identity::default() }.proven_by(proof));
+        Certificate { identity, ends: DateTime::from_timestamp(ends, 0).unwrap_or_default(), issuer }
+    }
+}
+
 impl Certificate {
     /// From its DER form; `None` when it names no user.
     pub fn read(der: &[u8]) -> Option<Self> {
@@ -37,7 +69,29 @@ impl Certificate {
             None => String::new(),
         };
         let issuer = certificate.issuer().iter_common_name().find_map(|name| name.as_str().ok()).map(str::to_owned);
-        Some(Certificate { identity: Arc::new(authenticated(name, uid, groups)), ends, issuer })
+        let identity = authenticated(name, uid, groups).proven_by(Certificate::proof(&pki::Info::from_der(der).ok()?));
+        Some(Certificate { identity: Arc::new(identity), ends, issuer })
+    }
+
+    pub(crate) fn from_pem(pem: &[u8]) -> Option<Self> {
+        Certificate::read(&Pem::iter_from_buffer(pem).flatten().find(|block| block.label == "CERTIFICATE")?.contents)
+    }
+
+    pub(crate) fn proof(info: &pki::Info) -> Proof {
+        let original = info.original();
+        let named = |fingerprint: &String| format!("{CERTIFICATE}{fingerprint}");
+        let (id, listed) = (named(&info.fingerprint()), named(&original.fingerprints[0]));
+        let mut aliases: BTreeSet<String> =
+            info.fingerprints().iter().chain(&original.fingerprints).map(named).collect();
+        aliases.remove(&id);
+        aliases.insert(format!("{SUBJECT}{}", info.common_name));
+        Proof { id, listed, aliases: aliases.into_iter().collect(), issued: original.issued, ..Proof::default() }
+    }
+
+    /// The same identity for this process itself. It neither expires nor can be revoked.
+    pub(crate) fn into_internal(self) -> Self {
+        let identity = Arc::new(Identity { proof: Proof::default(), ..Identity::clone(&self.identity) });
+        Certificate { identity, ends: DateTime::<Utc>::MAX_UTC, issuer: None }
     }
 
     /// Whether its issuer has the name of one of these CAs (PEM).

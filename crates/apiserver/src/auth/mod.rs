@@ -7,8 +7,11 @@ mod certificate;
 pub(crate) mod door;
 pub(crate) mod impersonation;
 mod nodes;
+pub(crate) mod provider;
 pub mod rbac;
+mod refresh;
 pub(crate) mod request_info;
+pub(crate) mod revocation;
 pub(crate) mod service_account;
 pub(crate) mod session;
 mod streams;
@@ -16,6 +19,7 @@ mod subprotocol;
 mod tokens;
 mod trust;
 mod user_token;
+pub(crate) mod uses;
 
 use std::sync::Arc;
 
@@ -26,7 +30,9 @@ pub use attributes::{Attributes, Deed, OWN_GROUP};
 pub(crate) use authorizer::everything;
 pub use authorizer::{Authorizer, Decision, Permit, Rules};
 pub use certificate::Certificate;
-pub use service_account::{Account, Claims, ISSUER, KeyError, Named, ServiceAccountKeys};
+pub(crate) use certificate::StoredCertificate;
+pub use provider::OidcConfig;
+pub use service_account::{Account, Claims, ISSUER, Issuer, KeyError, Named, ServiceAccountKeys};
 pub(crate) use streams::Permissions;
 pub(crate) use subprotocol::authorization;
 pub(crate) use tokens::FileTokens;
@@ -34,10 +40,13 @@ pub use tokens::{TokenFile, TokenFileError};
 pub(crate) use trust::TrustBundle;
 pub use user_token::UserToken;
 
+use self::provider::IdentityProvider;
+use self::refresh::Refresher;
 use self::session::{Origin, Secret};
-use crate::model::context::Identity;
+use crate::model::context::{Identity, Proof};
 use crate::storage::cache::Caches;
 use crate::storage::client::Storage;
+use crate::storage::records::Records;
 
 /// The group of all who showed a valid credential.
 pub const AUTHENTICATED: &str = "system:authenticated";
@@ -64,6 +73,10 @@ pub struct Authenticator {
     pub(crate) storage: Arc<Storage>,
     /// Knows which CA is retired.
     pub(crate) trust: Arc<TrustBundle>,
+    pub(crate) provider: Option<Arc<IdentityProvider>>,
+    /// Where refreshed sessions are written.
+    pub(crate) records: Records,
+    pub(crate) uses: Arc<uses::Uses>,
     /// Whether the identity of simulated nodes is accepted.
     pub allow_simulated_nodes: bool,
 }
@@ -80,6 +93,10 @@ pub struct Credential {
 }
 
 impl Credential {
+    pub(crate) fn bearer(token: &str) -> Credential {
+        Credential { authorization: Some(format!("Bearer {token}")), ..Credential::default() }
+    }
+
     /// Whether there is any.
     pub fn is_shown(&self) -> bool {
         self.authorization.is_some() || self.session.is_some() || self.certificate.is_some()
@@ -90,7 +107,7 @@ impl Credential {
         match (&self.authorization, &self.session) {
             (Some(_), _) => self.bearer_token().map(|token| Origin::Token(token.to_owned())),
             (None, Some(_)) => None,
-            (None, None) => self.certificate.as_deref().map(Origin::of_certificate),
+            (None, None) => self.certificate.as_deref().map(|shown| Origin::Certificate(shown.into())),
         }
     }
 
@@ -107,8 +124,26 @@ impl Authenticator {
     /// # Errors
     /// 401 as [`Authenticator::identify`]; 503 or 504 if the answer depends on a store that is unavailable.
     pub async fn authenticate(&self, credential: &Credential) -> Result<Arc<Identity>, StatusError> {
+        let identity = self.identify_new(credential).await?;
+        self.uses.note(&identity, credential.certificate.as_ref(), self.storage.clock.now().timestamp());
+        Ok(identity)
+    }
+
+    async fn identify_new(&self, credential: &Credential) -> Result<Arc<Identity>, StatusError> {
+        if let (Some(provider), Some(secret)) = (&self.provider, &credential.session) {
+            if !self.caches.ready() {
+                self.caches.consistent().await?;
+            }
+            let (caches, records, now) = (self.caches.clone(), self.records.clone(), self.storage.clock.now());
+            let refresher = Refresher { provider: provider.clone(), caches, records, secret: secret.clone(), now };
+            Box::pin(refresher.keep_fresh()).await?;
+        }
         let ready = self.caches.ready();
-        let identity = self.identify(credential);
+        let mut identity = self.identify(credential);
+        if let (Err(_), Some(provider), Some(token)) = (&identity, &self.provider, credential.bearer_token()) {
+            provider.learn_key(token).await;
+            identity = self.identify(credential);
+        }
         let needs_fresh = match (&identity, credential.bearer_token()) {
             _ if credential.session.is_some() => !ready || identity.is_err(),
             // The store may hold the revocation of a token from the tokens file. Scrapers must work without quorum.
@@ -143,6 +178,7 @@ impl Authenticator {
         if identity.in_group(SIMULATED_NODES) && !self.allow_simulated_nodes {
             return Err(status::unauthorized());
         }
+        revocation::check(&self.caches, &identity.proof)?;
         Ok(identity)
     }
 
@@ -159,18 +195,35 @@ impl Authenticator {
 
     /// Authenticates the credential that a session or sign-in code stands for.
     fn behind(&self, secret: &Secret, now: DateTime<Utc>) -> Result<Arc<Identity>, StatusError> {
-        let origin = secret.find(&self.caches).and_then(|stored| secret.open(&stored, now));
-        if let Some(Origin::Token(token)) = &origin {
-            return self.bearer(token, now).map(Arc::new);
-        }
+        let stored = secret.find(&self.caches).ok_or_else(status::unauthorized)?;
+        revocation::check(&self.caches, &stored.proof)?;
+        let identity = match secret.open(&stored, now).ok_or_else(status::unauthorized)? {
+            Origin::Token(token) => self.bearer(&token, now)?,
+            Origin::Oidc(tokens) => self.bearer(&tokens.id_token, now)?,
+            Origin::Certificate(stored) => self.holder(stored, now).ok_or_else(status::unauthorized)?,
+        };
+        let proof = Proof { session: session::id(&secret.store_key()), ..identity.proof.clone() };
+        Ok(Arc::new(identity.proven_by(proof)))
+    }
+
+    /// Whom a certificate from the store names, if it is still valid apart from revocations.
+    pub(crate) fn holder(&self, stored: StoredCertificate, now: DateTime<Utc>) -> Option<Identity> {
+        let certificate = Certificate::from(stored);
         // No handshake has verified the CA, and `accepts` knows only the one that was retired last.
-        let is_trusted = |it: &Certificate| self.trust.keyring().is_none_or(|keys| it.is_from(&keys.api.bundle()));
-        let certificate =
-            origin.and_then(Origin::into_certificate).filter(|it| self.accepts(it, now) && is_trusted(it));
-        certificate.map(|certificate| certificate.identity).ok_or_else(status::unauthorized)
+        let is_trusted = self.trust.keyring().is_none_or(|keys| certificate.is_from(&keys.api.bundle()));
+        (is_trusted && self.accepts(&certificate, now)).then(|| Arc::unwrap_or_clone(certificate.identity))
+    }
+
+    /// 412 if there is none.
+    pub(crate) fn require_provider(&self) -> Result<&IdentityProvider, StatusError> {
+        let message = "this server has no identity provider; an administrator sets one with --oidc-issuer-url";
+        self.provider.as_deref().ok_or_else(|| status::failure(412, "PreconditionFailed", message))
     }
 
     fn bearer(&self, token: &str, now: DateTime<Utc>) -> Result<Identity, StatusError> {
+        if let Some(provider) = self.provider.as_ref().filter(|provider| provider.config.rules.applies_to(token)) {
+            return provider.identify(token, now.timestamp());
+        }
         let hash = UserToken::hash(token);
         let found = match (UserToken::find(&self.caches, &hash), self.tokens.find(&hash)) {
             (None, None) => return service_account::identify(&self.keys, &self.caches, token, now),

@@ -7,8 +7,6 @@
 //! A session's secret has two halves: a cookie, which scripts cannot read, and a key that the page sends as a header. Cookies
 //! ignore ports, so a web server in a Pod on the same host is sent the cookie, but never the key.
 
-use std::sync::Arc;
-
 use api::browser::COOKIE_PREFIX;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -20,8 +18,9 @@ use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::Certificate;
-use crate::model::context::Identity;
+use super::StoredCertificate;
+use super::revocation::SESSION;
+use crate::model::context::Proof;
 use crate::storage::cache::Caches;
 
 /// The request header with the page's half of a session.
@@ -49,44 +48,32 @@ impl Kind {
 #[serde(rename_all = "camelCase")]
 pub(crate) enum Origin {
     Token(String),
-    /// `ends` is in Unix seconds.
-    Certificate {
-        user: String,
-        uid: String,
-        groups: Vec<String>,
-        ends: i64,
-        issuer: Option<String>,
-    },
-}
-
-impl Origin {
-    pub(super) fn of_certificate(certificate: &Certificate) -> Origin {
-        let Identity { name: user, uid, groups, .. } = Identity::clone(&certificate.identity);
-        Origin::Certificate {
-            user,
-            uid,
-            groups,
-            ends: certificate.ends.timestamp(),
-            issuer: certificate.issuer.clone(),
-        }
-    }
-
-    pub(super) fn into_certificate(self) -> Option<Certificate> {
-        let Origin::Certificate { user, uid, groups, ends, issuer } = self else { return None };
-        let identity = Arc::new(Identity { name: user, uid, groups, ..Identity::default() });
-        Some(Certificate { identity, ends: DateTime::from_timestamp(ends, 0)?, issuer })
-    }
+    Certificate(StoredCertificate),
+    /// A sign-in at the identity provider, which the servers refresh.
+    Oidc(oidc::Tokens),
 }
 
 /// What the store holds of a code or session.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct Stored {
-    /// Whose it is. Only quotas go by this.
+    /// Whose it is. Only quotas and lists go by this, `proof` and `created`.
     pub user: String,
+    pub proof: Proof,
+    pub created: i64,
     /// In Unix seconds.
     pub expires: i64,
     /// The encrypted [`Origin`], in base64.
     pub sealed: String,
+    /// Zero until the first refresh.
+    pub nonce: [u8; 12],
+    /// Until this time, only the server that has set it may refresh.
+    pub refreshing_until: i64,
+}
+
+/// The ID of the session with this store key.
+pub(crate) fn id(store_key: &str) -> String {
+    format!("{SESSION}{:.16}", store_key.rsplit('/').next().unwrap_or_default())
 }
 
 /// A code, or both halves of a session.
@@ -118,18 +105,18 @@ impl Secret {
         format!("{}{}", self.kind.prefix(), hex::encode(self.derive("store key")))
     }
 
-    /// The record for `origin`. Call it only once per secret, because the nonce is fixed.
-    pub(crate) fn seal(&self, origin: &Origin, user: &str, expires: i64) -> Stored {
+    /// Puts `origin` into `record`, whose nonce must not have been used with this secret.
+    pub(crate) fn seal(&self, origin: &Origin, record: Stored) -> Stored {
         let mut bytes = serde_json::to_vec(origin).expect("it has no maps");
-        let (key, nonce) = self.cipher();
-        key.seal_in_place_append_tag(nonce, Aad::from(expires.to_be_bytes()), &mut bytes).expect("it is short");
-        Stored { user: user.to_owned(), expires, sealed: BASE64_STANDARD.encode(bytes) }
+        let (key, nonce) = self.cipher(&record);
+        key.seal_in_place_append_tag(nonce, Aad::from(record.expires.to_be_bytes()), &mut bytes).expect("it is short");
+        Stored { sealed: BASE64_STANDARD.encode(bytes), ..record }
     }
 
     /// `None` if the record has expired or belongs to another secret.
     pub(crate) fn open(&self, stored: &Stored, now: DateTime<Utc>) -> Option<Origin> {
         let mut bytes = BASE64_STANDARD.decode(&stored.sealed).ok().filter(|_| now.timestamp() < stored.expires)?;
-        let (key, nonce) = self.cipher();
+        let (key, nonce) = self.cipher(stored);
         serde_json::from_slice(key.open_in_place(nonce, Aad::from(stored.expires.to_be_bytes()), &mut bytes).ok()?).ok()
     }
 
@@ -138,9 +125,9 @@ impl Secret {
         serde_json::from_slice(&caches.side.get(&self.store_key())?.value).ok()
     }
 
-    fn cipher(&self) -> (LessSafeKey, Nonce) {
+    fn cipher(&self, record: &Stored) -> (LessSafeKey, Nonce) {
         let key = UnboundKey::new(&CHACHA20_POLY1305, &self.derive("encryption key")).expect("it has 32 bytes");
-        (LessSafeKey::new(key), Nonce::assume_unique_for_key([0; 12]))
+        (LessSafeKey::new(key), Nonce::assume_unique_for_key(record.nonce))
     }
 
     fn derive(&self, purpose: &str) -> [u8; 32] {
@@ -184,7 +171,7 @@ mod tests {
     #[test]
     fn a_record_opens_only_with_its_secret_and_until_it_expires() {
         let secret = Secret::session("key", "cookie");
-        let stored = secret.seal(&Origin::Token("token".into()), "ann", 100);
+        let stored = secret.seal(&Origin::Token("token".into()), Stored { expires: 100, ..Stored::default() });
         assert!(matches!(secret.open(&stored, at(99)), Some(Origin::Token(token)) if token == "token"));
         assert!(secret.open(&stored, at(100)).is_none());
         assert!(secret.open(&Stored { expires: 200, ..stored.clone() }, at(99)).is_none());

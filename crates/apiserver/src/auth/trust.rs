@@ -1,9 +1,12 @@
 //! The certificate authorities that this server trusts.
 
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use pki::Keyring;
 use tokio::sync::watch;
+
+use crate::storage::cache::Caches;
 
 /// `services::certificates` keeps it current.
 #[derive(Debug)]
@@ -12,16 +15,27 @@ pub(crate) struct TrustBundle {
     keyring: watch::Sender<Option<Arc<Keyring>>>,
     /// The CA file of a server that is not managed, as it was at the start.
     ca_file: OnceLock<String>,
+    /// The revision of the stored keyring that this server has taken over.
+    pub revision: AtomicI64,
 }
 
 impl TrustBundle {
     pub fn new(keyring: Option<Keyring>) -> Self {
-        TrustBundle { keyring: watch::Sender::new(keyring.map(Arc::new)), ca_file: OnceLock::new() }
+        TrustBundle {
+            keyring: watch::Sender::new(keyring.map(Arc::new)),
+            ca_file: OnceLock::new(),
+            revision: AtomicI64::new(-1),
+        }
     }
 
     /// The newest keyring that this server knows; `None` if the server is not managed.
     pub fn keyring(&self) -> Option<Arc<Keyring>> {
         self.keyring.borrow().clone()
+    }
+
+    /// Whether this server is managed, and uses the keyring that is in the cache.
+    pub fn is_current(&self, caches: &Caches) -> bool {
+        self.revision.load(Ordering::Acquire) == caches.side.revision(pki::KEYRING_KEY)
     }
 
     pub fn subscribe(&self) -> watch::Receiver<Option<Arc<Keyring>>> {

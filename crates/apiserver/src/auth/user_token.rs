@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use super::authenticated;
-use crate::model::context::Identity;
+use super::revocation::TOKEN;
+use crate::model::context::{Identity, Proof};
 use crate::storage::cache::Caches;
 
 /// What the store holds of one token.
@@ -75,6 +76,7 @@ impl UserToken {
     }
 
     pub(super) fn into_identity(self) -> Identity {
-        authenticated(self.user, self.uid, self.groups)
+        let id = format!("{TOKEN}{}", self.id);
+        authenticated(self.user, self.uid, self.groups).proven_by(Proof { listed: id.clone(), id, ..Proof::default() })
     }
 }

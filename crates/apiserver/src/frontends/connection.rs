@@ -15,6 +15,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use api::browser;
+use api::status::StatusError;
 use axum::Router;
 use axum::body::Body;
 use bytes::Bytes;
@@ -30,8 +31,6 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio_io_timeout::TimeoutStream;
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::rustls::pki_types::CertificateDer;
-use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::Instrument;
@@ -215,6 +214,24 @@ impl Port {
         response
     }
 
+    /// Until the cache is filled, a certificate may have been revoked. It then serves only to find out why there is no quorum.
+    async fn authenticate(
+        &self,
+        credential: &Credential,
+        head: &Parts,
+        visitor: &Visitor,
+    ) -> Result<Arc<Identity>, StatusError> {
+        let authenticator = &self.listen.authenticator;
+        if !authenticator.caches.ready()
+            && visitor.certificate.is_some()
+            && visitor.source.is_some()
+            && !is_diagnostic(head)
+        {
+            authenticator.caches.consistent().await?;
+        }
+        authenticator.authenticate(credential).await
+    }
+
     /// Finds out who sends this request, and hands it on.
     async fn dispatch<B>(&self, request: Request<B>, visitor: &Visitor) -> Response<Body>
     where
@@ -232,7 +249,7 @@ impl Port {
         let identity = match (browser::reject_foreign(&head, is_open), credential.is_shown()) {
             (Err(error), _) => Err(error),
             (Ok(()), false) if self.listen.everybody => Ok(Arc::new(Identity::internal())),
-            (Ok(()), _) => self.listen.authenticator.authenticate(&credential).await,
+            (Ok(()), _) => self.authenticate(&credential, &head, visitor).await,
         };
         let record = self.listen.audit.begin(describe, &mut head, identity.as_ref().ok(), visitor.source);
         let identity = match identity {
@@ -247,7 +264,7 @@ impl Port {
         }
         if head.headers.contains_key(UPGRADE) && credential.is_shown() {
             let (authenticator, credential) = (self.listen.authenticator.clone(), credential.clone());
-            head.extensions.insert(Standing { authenticator, credential });
+            head.extensions.insert(Standing { authenticator, credential, identity: identity.clone() });
         }
         let request = Request::from_parts(head, body);
         let serving = self.listen.fairness.serve(&identity, visitor.source, request, &self.listen.router);
@@ -256,6 +273,16 @@ impl Port {
             true => lasting::bound(response, self.listen.authenticator.clone(), credential),
             false => response,
         }
+    }
+}
+
+/// Whether a request reveals no stored object. A renewal is harmless, too: it ends with the certificate that it replaces.
+fn is_diagnostic(head: &Parts) -> bool {
+    let request = describe(&head.method, &head.uri);
+    match request.resource.as_str() {
+        "" => !head.uri.path().starts_with("/ui/"),
+        "clusterstatus" | "certificates" | "members" => request.is_read(),
+        resource => resource == "certificaterenewals",
     }
 }
 
@@ -315,12 +342,8 @@ impl Inside {
     /// A line for the holder of a certificate (PEM), who may do what he may do over the network. The certificate is believed:
     /// this process has read it from its own files. The line does not expire with it. `None`: the certificate can't be read.
     pub fn line(&self, certificate: Option<&[u8]>) -> Option<Line> {
-        let read = |pem| {
-            let certificate = Certificate::read(&CertificateDer::from_pem_slice(pem).ok()?)?;
-            Some(Arc::new(Certificate { ends: chrono::DateTime::<chrono::Utc>::MAX_UTC, issuer: None, ..certificate }))
-        };
         let certificate = match certificate {
-            Some(pem) => Some(read(pem)?),
+            Some(pem) => Some(Arc::new(Certificate::from_pem(pem)?.into_internal())),
             None => None,
         };
         let (port, visitor) = (self.0.clone(), Arc::new(Visitor::new(None, certificate, false)));

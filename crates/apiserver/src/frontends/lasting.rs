@@ -15,12 +15,15 @@ use http_body::{Body as _, Frame, SizeHint};
 use proto::meta_v1::Status;
 use tokio::time::Sleep;
 
-use crate::auth::{Authenticator, Credential, Permissions};
+use crate::auth::{Authenticator, Credential, Permissions, revocation};
+use crate::model::context::Identity;
 
 /// How often the credential of an open answer is looked at.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 /// The same for a console session, whose user expects signing out to take effect at once.
 const SESSION_LOOK_EVERY: Duration = Duration::from_secs(1);
+/// An ID token may last only minutes, and a shell or a copy cannot resume with the next one.
+const OIDC_SESSION: Duration = Duration::from_secs(12 * 3600);
 
 /// Ends the answer when `credential` is good no more.
 pub(crate) fn bound(
@@ -105,12 +108,20 @@ impl http_body::Body for Permitted {
 pub(crate) struct Standing {
     pub authenticator: Arc<Authenticator>,
     pub credential: Credential,
+    pub identity: Arc<Identity>,
 }
 
 impl Standing {
     /// Returns when the credential is good no more.
     pub async fn ended(&self) {
-        while self.authenticator.identify(&self.credential).is_ok() {
+        let (proof, begun) = (&self.identity.proof, tokio::time::Instant::now());
+        let outlasts_token = || {
+            proof.listed.starts_with(revocation::OIDC)
+                && proof.session.is_empty()
+                && begun.elapsed() < OIDC_SESSION
+                && revocation::check(&self.authenticator.caches, proof).is_ok()
+        };
+        while outlasts_token() || self.authenticator.identify(&self.credential).is_ok() {
             tokio::time::sleep(LOOK_EVERY).await;
         }
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use api::status::StatusError;
 use chrono::{DateTime, Utc};
+use serde::{Deserialize, Serialize};
 
 /// The authenticated caller. The faces find it in the request's extensions, where the listener put it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -19,6 +20,25 @@ pub struct Identity {
     pub extra: BTreeMap<String, Vec<String>>,
     /// Set if this identity comes from `Impersonate-*` headers, not from a credential.
     pub impersonation: Option<Arc<Impersonation>>,
+    /// The credential that was shown. Empty for callers within this process.
+    pub proof: Proof,
+}
+
+/// What is known of a credential, without its secret. Times are Unix seconds, and 0 means unknown.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Proof {
+    /// Such as `TOKEN=k3v9x2mq`.
+    pub id: String,
+    /// The ID under which it is listed, together with its renewals. Empty if it is too short-lived for that.
+    pub listed: String,
+    /// Further IDs whose revocation ends it.
+    pub aliases: Vec<String>,
+    /// When the first of its line of renewals was issued.
+    pub issued: i64,
+    /// The ID of the console session through which it was used.
+    #[serde(skip)]
+    pub session: String,
 }
 
 /// How an impersonated identity came about.
@@ -34,6 +54,18 @@ impl Identity {
     /// Whether the caller is a member of `group`.
     pub fn in_group(&self, group: &str) -> bool {
         self.groups.iter().any(|g| g == group)
+    }
+
+    /// Sets the credential, and names it in the attributes that the audit log shows.
+    pub(crate) fn proven_by(mut self, proof: Proof) -> Self {
+        let ids = [
+            ("authentication.kubernetes.io/credential-id", proof.id.as_str()),
+            ("raftsman.io/original-credential-id", if proof.listed == proof.id { "" } else { &proof.listed }),
+            ("raftsman.io/session-id", &proof.session),
+        ];
+        let known = ids.into_iter().filter(|(_, id)| !id.is_empty());
+        self.extra.extend(known.map(|(key, id)| (key.to_owned(), vec![id.to_owned()])));
+        Identity { proof, ..self }
     }
 
     /// The user who showed the credential: the impersonator, if there is one.

@@ -87,6 +87,7 @@ pub struct Registry {
     pub(crate) committer: Committer,
     pub(crate) authorizer: Authorizer,
     pub(crate) keys: Arc<ServiceAccountKeys>,
+    pub(crate) uses: Arc<crate::auth::uses::Uses>,
     pub(crate) event_lease: EventLease,
     pub(crate) write_rate: WriteRate,
     /// What the namespaces with quotas use.

@@ -152,7 +152,7 @@ impl Registry {
         }
         // The token may have been issued or revoked a moment ago, through another server.
         self.caches.consistent().await?;
-        review.status = Some(match self.authenticate(authenticator, spec) {
+        review.status = Some(match self.authenticate(authenticator, spec).await {
             Ok((identity, audiences)) => authn::TokenReviewStatus {
                 authenticated: true,
                 user: Some(user_info(&identity)),
@@ -170,21 +170,20 @@ impl Registry {
         Ok(review)
     }
 
-    fn authenticate(
+    async fn authenticate(
         &self,
         authenticator: &Authenticator,
         spec: &authn::TokenReviewSpec,
     ) -> Result<(Identity, Vec<String>), Rejection> {
         let mut audiences: Vec<&str> = spec.audiences.iter().map(String::as_str).collect();
         if audiences.is_empty() {
-            audiences.push(ISSUER);
+            audiences = self.keys.issuer.audiences();
         }
         match service_account::authenticate(&self.keys, &self.caches, &spec.token, &audiences, self.now()) {
             // Other tokens name no audience. They are meant for the API server alone.
             Err(Rejection::Unknown) if audiences.contains(&ISSUER) => {
-                let credential =
-                    Credential { authorization: Some(format!("Bearer {}", spec.token)), ..Credential::default() };
-                let identity = authenticator.identify(&credential).map_err(|_| Rejection::Unknown)?;
+                let identity = authenticator.authenticate(&Credential::bearer(&spec.token)).await;
+                let identity = identity.map_err(|_| Rejection::Unknown)?;
                 Ok((Identity::clone(&identity), vec![ISSUER.to_string()]))
             }
             result => result,

@@ -9,7 +9,7 @@ use proto::core_v1::Pod;
 use proto::meta_v1::ObjectMeta;
 
 use super::{Freshness, Registry, StatusError, restriction};
-use crate::auth::{Account, Claims, ISSUER, Named, Permit, service_account};
+use crate::auth::{Account, Claims, ISSUER, Named, Permit, audit, revocation, service_account};
 use crate::model::context::RequestContext;
 use crate::model::resource::{self, Target};
 
@@ -54,7 +54,7 @@ impl Registry {
         let audiences = if spec.audiences.is_empty() { vec![ISSUER.to_string()] } else { spec.audiences.clone() };
         let ends = ctx.now + TimeDelta::seconds(life);
         let claims = Claims {
-            iss: ISSUER.to_string(),
+            iss: self.keys.issuer.current(&self.caches).to_owned(),
             sub: service_account::user_name(namespace, name),
             aud: audiences.clone(),
             exp: ends.timestamp(),
@@ -63,6 +63,7 @@ impl Registry {
             account: self.bound(namespace, Named { name: name.to_string(), uid: account.uid() }, &spec)?,
         };
         let token = self.keys.sign(&claims)?;
+        audit::issued(&revocation::jwt_id(&token, &claims.jti));
         let metadata = ObjectMeta {
             namespace: namespace.to_string(),
             name: name.to_string(),

@@ -22,10 +22,10 @@ use crate::registry::{DeleteOptions, Registry};
 use crate::services::reconciler::Reconciler;
 use crate::storage::cache::CachedObject;
 
-const TYPE: &str = "kubernetes.io/service-account-token";
+pub(super) const TYPE: &str = "kubernetes.io/service-account-token";
 const ACCOUNT_NAME: &str = "kubernetes.io/service-account.name";
 const ACCOUNT_UID: &str = "kubernetes.io/service-account.uid";
-const TOKEN: &str = "token";
+pub(super) const TOKEN: &str = "token";
 const CA: &str = "ca.crt";
 /// The first cluster version in which every server accepts these tokens.
 const SINCE: u32 = 2;
@@ -112,7 +112,10 @@ async fn reconcile(registry: &Registry, cached: &CachedObject) -> Result<(), Sta
 }
 
 fn observe(registry: &Registry, cached: &CachedObject) -> Option<Action> {
-    let secret = cached.decode().downcast::<Secret>()?;
+    let mut secret = cached.decode().downcast::<Secret>()?;
+    if has_retired_token(registry, &secret) {
+        secret.data.remove(TOKEN);
+    }
     let namespace = cached.namespace();
     let find = |plural, name: &str| registry.cached(Target { resource: core(registry, plural), namespace, name });
     let account = find("serviceaccounts", secret.annotation(ACCOUNT_NAME)?);
@@ -121,6 +124,15 @@ fn observe(registry: &Registry, cached: &CachedObject) -> Option<Action> {
     let published = find("configmaps", "kube-root-ca.crt").and_then(|map| map.decode().downcast::<ConfigMap>());
     let ca = published.and_then(|mut map| map.data.remove(CA)).unwrap_or_default();
     decide(&secret, account, &ca, registry.now())
+}
+
+/// Whether the token was issued for this Secret by a key that is gone.
+fn has_retired_token(registry: &Registry, secret: &Secret) -> bool {
+    let token = secret.data.get(TOKEN).and_then(|token| str::from_utf8(token).ok()).unwrap_or_default();
+    let is_own = |claims: SecretClaims| secret.annotation(ACCOUNT_UID) == Some(claims.account_uid.as_str());
+    registry.trust.is_current(&registry.caches)
+        && SecretClaims::unverified(token).is_some_and(is_own)
+        && registry.keys.verify(token).is_none()
 }
 
 fn has_token(secret: &Secret) -> bool {

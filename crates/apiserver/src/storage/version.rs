@@ -66,6 +66,19 @@ impl Limits {
     }
 }
 
+/// 412 below cluster version `needed`, read consistently. `what` is the subject of the message.
+pub(crate) async fn require(caches: &Caches, needed: u32, what: &str) -> Result<(), StatusError> {
+    caches.consistent().await?;
+    let version = current(caches);
+    if version < needed {
+        let message = format!(
+            "{what} needs cluster version {needed}, but the cluster is at version {version}; upgrade every server"
+        );
+        return Err(status::failure(412, "PreconditionFailed", message));
+    }
+    Ok(())
+}
+
 /// This API server's registration.
 pub(crate) struct Registration {
     caches: Arc<Caches>,
@@ -139,7 +152,9 @@ impl Registration {
         if version > self.supported {
             return Ok(());
         }
-        let is_registered = self.lease.is_some() && self.caches.side.get(&self.key).is_some();
+        let is_registered = self.lease.is_some()
+            && self.caches.side.get(&self.key).is_some()
+            && crate::storage::cluster_keys::is_announced(&self.caches, self.id());
         let mut raised = version;
         if version < self.supported {
             let store = health::cluster_version(&storage).await.map_err(|failure| unavailable(&failure))?;

@@ -70,12 +70,12 @@ export class Cluster {
   }
 
   /** Starts the server, or starts it again on the same data. */
-  async start(): Promise<void> {
+  async start(...flags: string[]): Promise<void> {
     const listen = Object.entries({ api: 6443, client: 2379, peer: 2380 }).map(
       ([name, port]) => `--listen-${name}=${this.#host}:${port}`,
     );
     const own = [`--data-dir=${this.#data}`, '--name=server', `--advertise-address=${this.#host}`, ...listen];
-    await this.#start('server', ['server', '--init', '--pod-network=false', ...own], /^(ready)/m);
+    await this.#start('server', ['server', '--init', '--pod-network=false', ...own, ...flags], /^(ready)/m);
     this.adminToken ||= this.addUser('alice', '--admin');
     this.#agent = new Agent({ ca: readFileSync(join(this.#data, 'pki/ca.crt')), keepAlive: true, maxSockets: 16 });
   }
@@ -143,6 +143,10 @@ export class Cluster {
     )
       .on('error', failed)
       .end();
+  }
+
+  get url(): string {
+    return this.#api;
   }
 
   /** The CPU time that the server has used, in seconds. */

@@ -18,7 +18,9 @@ use object_store::aws::{self, AmazonS3, AmazonS3Builder, AwsCredential, AwsCrede
 use object_store::client::HttpClient;
 use object_store::path::Path as Key;
 use object_store::prefix::PrefixStore;
-use object_store::{MultipartUpload, ObjectStore, ObjectStoreExt, RetryConfig, StaticCredentialProvider};
+use object_store::{
+    Attribute, Attributes, MultipartUpload, ObjectStore, ObjectStoreExt, RetryConfig, StaticCredentialProvider,
+};
 use sha2::{Digest, Sha256};
 
 pub use self::flags::S3Flags;
@@ -167,6 +169,14 @@ impl Bucket {
             Some(Entry { name: Name::parse(object.location.filename()?)?, bytes: object.size })
         };
         Ok(objects.filter_map(entry).collect())
+    }
+
+    /// Stores a JSON document at `path` below `prefix`.
+    pub async fn put_json(&self, prefix: &S3Url, path: &str, json: String) -> Result<(), Error> {
+        let key: Key = prefix.key.parts().chain(path.split('/').map(Into::into)).collect();
+        let attributes = Attributes::from_iter([(Attribute::ContentType, "application/json")]);
+        let stored = self.0.put_opts(&key, json.into(), attributes.into()).await;
+        stored.map(drop).map_err(|error| prefix.error("upload", &error))
     }
 
     pub(crate) async fn delete(&self, url: &S3Url) -> Result<(), Error> {

@@ -9,7 +9,6 @@ use apiserver::{Advertisement, StoreEndpoint};
 use clap::Args;
 use data_dir::member::MemberFiles;
 use exit_code::Failure;
-use pki::seal::{self, ClusterKey};
 
 use super::components::Components;
 use super::flags::Common;
@@ -183,7 +182,6 @@ impl Apiserver {
         if files.is_none() && !self.requests.sni.is_empty() {
             return Err(Failure::Usage("--tls-sni-cert-key needs TLS; remove it or --insecure".to_owned()));
         }
-        let cluster_key = files.map(|files| ClusterKey::read_if_present(&files.path(seal::FILE_NAME)));
         let config = apiserver::Config {
             store: self.store,
             tls: files.map(|files| apiserver::TlsFiles {
@@ -195,7 +193,8 @@ impl Apiserver {
             console: apiserver::console::Assets { build: console::BUILD, files: console::FILES },
             sa_key: files.map(|files| files.path("sa.key")),
             certificates: self.certificates,
-            cluster_key: cluster_key.transpose().map_err(Failure::failed)?.flatten().map(Arc::new),
+            issuer: self.requests.identity.issuer(),
+            oidc: self.requests.identity.oidc()?,
             encrypt_new_cluster: self.encrypt_new_cluster && self.max_cluster_version != Some(1),
             network: self.network,
             audit: self.requests.audit,

@@ -23,6 +23,7 @@ pub mod flags;
 mod group;
 mod history;
 mod host_name;
+mod identity;
 mod job_files;
 pub mod join;
 pub mod known_members;

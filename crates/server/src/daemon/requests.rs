@@ -34,6 +34,8 @@ pub struct RequestFlags {
     /// for those of its own that the cluster's certificate lacks (repeatable)
     #[arg(long, value_name = "CERT,KEY[:NAME,...]", env = "RAFTSMAN_TLS_SNI_CERT_KEY")]
     tls_sni_cert_key: Vec<SniFiles>,
+    #[command(flatten)]
+    identity: super::identity::IdentityFlags,
 }
 
 /// What the flags mean for the API server.
@@ -43,6 +45,7 @@ pub struct Requests {
     pub fairness: fairness::Config,
     pub history: apiserver::job_record::Config,
     pub sni: Vec<SniFiles>,
+    pub identity: super::identity::IdentityFlags,
 }
 
 impl RequestFlags {
@@ -60,6 +63,7 @@ impl RequestFlags {
             audit,
             fairness: fairness::Config { max_watches: self.max_watches_per_user as usize },
             sni: self.tls_sni_cert_key.clone(),
+            identity: self.identity.clone(),
         }
     }
 }

@@ -2,7 +2,9 @@
 
 mod adoption;
 mod expiry;
+mod keys;
 mod load;
+mod revocation;
 mod rotation;
 mod unmanaged;
 
@@ -15,11 +17,20 @@ use serde_json::Value;
 use tests::certificates::{certificate, client_certificate, now, of_kind, wait_listed};
 use tests::cluster::{Client, job};
 use tests::patience::{seconds, wait_until};
-use tests::process::{raftsman, text};
+use tests::process::{Ran, raftsman, text};
 
 #[track_caller]
 fn assert_contains(text: &str, words: &str) {
     assert!(text.contains(words), "{words:?} is not in:\n{text}");
+}
+
+/// Runs `raftsman` with arguments that are separated by spaces.
+fn run(client: &Client, line: &str) -> Ran {
+    client.raftsman(&line.split(' ').collect::<Vec<_>>())
+}
+
+fn is_admin(client: &Client) -> bool {
+    client.kubectl(&["get", "namespaces"]).code == Some(0)
 }
 
 fn set_identity(kubeconfig: &Path, identity: &Identity) {

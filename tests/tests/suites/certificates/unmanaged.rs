@@ -22,8 +22,14 @@ fn issue(directory: &Path, subject: &Subject<'_>, days: u32) -> Identity {
 
 fn age_api_certificate(directory: &Path, days: u32) {
     let old = certificate(&directory.join("api.crt"));
-    let subject =
-        Subject { common_name: &old.common_name, group: None, uid: None, hosts: &old.names, usage: Usage::Server };
+    let subject = Subject {
+        common_name: &old.common_name,
+        renews: None,
+        group: None,
+        uid: None,
+        hosts: &old.names,
+        usage: Usage::Server,
+    };
     let aged = issue(directory, &subject, days);
     std::fs::write(directory.join("api.crt"), aged.certificate).unwrap();
     std::fs::write(directory.join("api.key"), aged.key).unwrap();

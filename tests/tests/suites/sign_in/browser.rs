@@ -1,14 +1,25 @@
-//! Runs `crates/console/web/e2e/sign-in.test.ts`.
+//! Runs the sign-in tests in `crates/console/web/e2e/`.
 
 use std::process::Command;
 
+use tests::peers::peer;
 use tests::process::{Ran, binary, top};
 use tests::turn::HEAVY;
 
-#[test]
-fn in_chromium_a_session_is_safe_from_foreign_pages_and_neighboring_ports() {
+fn run(file: &str, tests: usize) {
     let _turn = HEAVY.take();
     let mut command = Command::new(top().join("scripts/console.sh"));
-    let report = Ran::run(command.args(["run", "sign-in.test.ts"]).env("RAFTSMAN", binary("raftsman"))).ok();
-    assert!(report.contains("pass 3"), "{report}");
+    command.args(["run", file]).env("RAFTSMAN", binary("raftsman")).env("KUBECTL", peer("kubectl"));
+    let report = Ran::run(&mut command).ok();
+    assert!(report.contains(&format!("pass {tests}")), "{report}");
+}
+
+#[test]
+fn in_chromium_a_session_is_safe_from_foreign_pages_and_neighboring_ports() {
+    run("sign-in.test.ts", 3);
+}
+
+#[test]
+fn single_sign_on_and_workload_identity_work_with_a_real_provider_and_library() {
+    run("oidc.test.ts", 9);
 }

@@ -5,6 +5,7 @@
 mod browser;
 mod files;
 mod proxy;
+mod revocation;
 mod servers;
 mod sessions;
 

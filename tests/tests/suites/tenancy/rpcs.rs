@@ -80,6 +80,8 @@ fn requests(method: &MethodDescriptor, namespace: &str, name: &str) -> Expected 
         | ("CertificateService", "List" | "Configure" | "AllowReadmission" | "RotateCa" | "Adopt")
         | ("EncryptionService", "Get" | "Enable" | "Rotate" | "ConfirmRecoveryKey")
         | ("JoinTokenService", "Create" | "List" | "Revoke")
+        | ("CredentialService", "List" | "Revoke")
+        | ("KeyService", "List" | "RotateClusterKey" | "StepSigningKey")
         | ("MemberService", "List" | "Remove")
         | ("StatusService", "Get")
         | ("UsageService", "GetCursor" | "Add")
@@ -89,6 +91,8 @@ fn requests(method: &MethodDescriptor, namespace: &str, name: &str) -> Expected 
         | ("CertificateService", "Check" | "Renew" | "Readmit")
         | ("ClusterService", "Servers" | "WatchServers")
         | ("JoinService", "JoinNode" | "JoinServer" | "CheckNode")
+        | ("CredentialService", "GetProvider")
+        | ("KeyService", "GetIssuer")
         | ("WatchService", "Progress")
         | ("Health", "Check" | "Watch" | "List")
         | ("ServerReflection", "ServerReflectionInfo") => Open(json!({})),

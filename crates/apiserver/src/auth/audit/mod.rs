@@ -22,7 +22,7 @@ use http::request::Parts;
 
 pub use file::Rotation;
 pub use record::{Record, annotate, dry_run, failed, impersonating, name, target};
-pub(crate) use record::{batch_item, end_batch_item, namespace, pending_item};
+pub(crate) use record::{allowed, batch_item, denied, end_batch_item, issued, namespace, pending_item, revoked};
 
 use crate::model::context::Identity;
 use writer::Writer;

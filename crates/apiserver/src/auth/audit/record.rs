@@ -28,6 +28,7 @@ use crate::model::resource::Target;
 
 /// The annotation by which Pod Security's `audit` mode reports. It is logged for every caller.
 const VIOLATIONS: &str = "pod-security.kubernetes.io/audit-violations";
+const DECISION: &str = "authorization.k8s.io/decision";
 
 tokio::task_local! {
     static CURRENT: Arc<Entry>;
@@ -63,6 +64,9 @@ struct Notes {
     namespace: String,
     annotations: BTreeMap<&'static str, String>,
     is_dry_run: bool,
+    /// The binding that has allowed the request, and whether its namespace and name were known by then.
+    allowed: Option<(String, bool)>,
+    is_denied: bool,
     error: Option<Outcome>,
     /// Each object of the request has its own event.
     is_batch: bool,
@@ -183,7 +187,13 @@ impl Entry {
         }
         let mut annotations: BTreeMap<_, _> = notes.annotations.iter().map(|(key, text)| (*key, &**text)).collect();
         annotations.extend(notes.is_dry_run.then_some(("raftsman.io/dry-run", "true")));
-        annotations.extend((outcome.code == 403).then_some(("authorization.k8s.io/decision", "forbid")));
+        if outcome.code == 403 && (notes.is_denied || notes.allowed.is_none()) {
+            annotations.insert(DECISION, "forbid");
+        } else if let Some((reason, _)) = &notes.allowed {
+            annotations.insert(DECISION, "allow");
+            // Each object of a batch may have another.
+            annotations.extend((!notes.is_batch).then_some(("authorization.k8s.io/reason", reason.as_str())));
+        }
         let user_agent = String::from_utf8_lossy(self.user_agent.as_ref().map_or(&[][..], HeaderValue::as_bytes));
         self.writer.send(&Event {
             kind: "Event",
@@ -310,6 +320,30 @@ pub fn annotate(key: &'static str, value: &str) {
     note(|_, notes| {
         notes.annotations.insert(key, cut(value, TEXT_MAX).to_owned());
     });
+}
+
+/// The authorizer allows the current request. The first reason for a request that `is_complete` counts.
+pub(crate) fn allowed(is_complete: bool, reason: impl FnOnce() -> String) {
+    note(|_, notes| {
+        if !matches!(notes.allowed, Some((_, true))) {
+            notes.allowed = Some((reason(), is_complete));
+        }
+    });
+}
+
+/// The authorizer denies something that the current request has asked for.
+pub(crate) fn denied() {
+    note(|_, notes| notes.is_denied = true);
+}
+
+/// The current request creates the credential with this ID.
+pub(crate) fn issued(id: &str) {
+    annotate("authentication.kubernetes.io/issued-credential-id", id);
+}
+
+/// The current request revokes the credentials with these IDs.
+pub(crate) fn revoked(ids: impl Iterator<Item = String>) {
+    annotate("raftsman.io/revoked-credential-ids", &ids.collect::<Vec<_>>().join(","));
 }
 
 /// The current request fails with `error`.

@@ -157,6 +157,12 @@ rules:
   - {nonResourceURLs: [/healthz, /healthz/*, /livez, /livez/*, /metrics, /readyz, /readyz/*], verbs: [get]}
 ---
 kind: ClusterRole
+metadata: {name: "system:service-account-issuer-discovery"}
+rules:
+- nonResourceURLs: [/.well-known/openid-configuration, /.well-known/openid-configuration/, /openid/v1/jwks, /openid/v1/jwks/]
+  verbs: [get]
+---
+kind: ClusterRole
 metadata: {name: "system:auth-delegator"}
 rules:
   - {apiGroups: [authentication.k8s.io], resources: [tokenreviews], verbs: [create]}
@@ -191,3 +197,8 @@ kind: ClusterRoleBinding
 metadata: {name: "system:monitoring"}
 roleRef: {kind: ClusterRole, name: "system:monitoring"}
 subjects: [{kind: Group, name: "system:monitoring"}]
+---
+kind: ClusterRoleBinding
+metadata: {name: "system:service-account-issuer-discovery"}
+roleRef: {kind: ClusterRole, name: "system:service-account-issuer-discovery"}
+subjects: [{kind: Group, name: "system:serviceaccounts"}]

@@ -1,8 +1,10 @@
 //! The claims of service account tokens, under Kubernetes' names.
 
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 
-/// The issuer of requested tokens, and the API server's own audience.
+/// The default issuer of requested tokens, and the API server's own audience.
 pub const ISSUER: &str = "https://kubernetes.default.svc";
 /// The issuer of tokens that are stored in Secrets.
 pub(super) const SECRET_ISSUER: &str = "kubernetes/serviceaccount";
@@ -12,7 +14,7 @@ const POD_TOKEN_SECONDS: i64 = 3607;
 /// The claims of a token from a TokenRequest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claims {
-    /// [`ISSUER`].
+    /// Only the signature is checked, so that a change of the issuer ends no token.
     pub iss: String,
     /// `system:serviceaccount:NAMESPACE:NAME`.
     pub sub: String,
@@ -81,6 +83,11 @@ pub(crate) struct SecretClaims {
 }
 
 impl SecretClaims {
+    /// What a token claims, whoever has signed it.
+    pub fn unverified(token: &str) -> Option<Self> {
+        serde_json::from_slice(&URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?).ok()
+    }
+
     pub fn new(namespace: &str, secret: &str, account: Named) -> Self {
         SecretClaims {
             iss: SECRET_ISSUER.to_string(),

@@ -1,7 +1,7 @@
 //! The keys that sign and verify service account tokens.
 //!
 //! ```text
-//!  base64url({"alg":"ES256","typ":"JWT"}) . base64url(claims) . base64url(signature)
+//!  base64url({"alg":"ES256","kid":"...","typ":"JWT"}) . base64url(claims) . base64url(signature)
 //! ```
 
 use std::path::{Path, PathBuf};
@@ -16,6 +16,14 @@ use ring::signature::{
     ECDSA_P256_SHA256_FIXED, ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair, UnparsedPublicKey,
 };
 use serde::Serialize;
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+
+use super::Issuer;
+
+/// What precedes a P-256 point in a SubjectPublicKeyInfo.
+const KEY_INFO: &[u8] =
+    b"\x30\x59\x30\x13\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x08\x2a\x86\x48\xce\x3d\x03\x01\x07\x03\x42\x00";
 
 /// A key that cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -47,6 +55,7 @@ pub enum KeyError {
 pub struct ServiceAccountKeys {
     /// The first one signs.
     pairs: RwLock<Arc<[EcdsaKeyPair]>>,
+    pub(crate) issuer: Issuer,
 }
 
 impl ServiceAccountKeys {
@@ -68,7 +77,7 @@ impl ServiceAccountKeys {
     pub fn ephemeral() -> Result<Self, KeyError> {
         let document = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &SystemRandom::new());
         let pair = document.ok().and_then(|document| from_der(document.as_ref())).ok_or(KeyError::Random)?;
-        Ok(ServiceAccountKeys { pairs: RwLock::new(Arc::from([pair])) })
+        Ok(ServiceAccountKeys { pairs: RwLock::new(Arc::from([pair])), ..Self::default() })
     }
 
     /// Replaces all keys by these PKCS#8 PEM texts. The first one signs, and all of them verify.
@@ -86,6 +95,26 @@ impl ServiceAccountKeys {
         !self.pairs.read().is_empty()
     }
 
+    /// The `kid` of a key in PKCS#8 PEM; empty if it is invalid.
+    pub fn id_of(pem: &str) -> String {
+        from_pem(pem).as_ref().map(key_id).unwrap_or_default()
+    }
+
+    /// The `kid` of new tokens.
+    pub(crate) fn signer_id(&self) -> String {
+        self.pairs.read().first().map(key_id).unwrap_or_default()
+    }
+
+    /// The public keys as a JWK Set.
+    pub(crate) fn key_set(&self) -> Value {
+        let describe = |pair: &EcdsaKeyPair| {
+            let (x, y) = pair.public_key().as_ref()[1..].split_at(32);
+            let [x, y] = [x, y].map(|coordinate| URL_SAFE_NO_PAD.encode(coordinate));
+            json!({"use": "sig", "kty": "EC", "kid": key_id(pair), "crv": "P-256", "alg": "ES256", "x": x, "y": y})
+        };
+        json!({"keys": self.pairs.read().iter().map(describe).collect::<Vec<_>>()})
+    }
+
     /// Signs a token with these claims.
     ///
     /// # Errors
@@ -94,7 +123,7 @@ impl ServiceAccountKeys {
         let pairs = self.pairs.read().clone();
         let not_loaded = || status::service_unavailable("the service account signing key is not loaded yet");
         let pair = pairs.first().ok_or_else(not_loaded)?;
-        let header = URL_SAFE_NO_PAD.encode(br#"{"alg":"ES256","typ":"JWT"}"#);
+        let header = URL_SAFE_NO_PAD.encode(json!({"alg": "ES256", "kid": key_id(pair), "typ": "JWT"}).to_string());
         let claims = URL_SAFE_NO_PAD.encode(serde_json::to_vec(claims).map_err(status::internal_error)?);
         let signed = format!("{header}.{claims}");
         let signature = pair.sign(&SystemRandom::new(), signed.as_bytes());
@@ -113,6 +142,11 @@ impl ServiceAccountKeys {
         })?;
         URL_SAFE_NO_PAD.decode(signed.split_once('.')?.1).ok()
     }
+}
+
+/// As in Kubernetes, the hash of the public key.
+fn key_id(pair: &EcdsaKeyPair) -> String {
+    URL_SAFE_NO_PAD.encode(Sha256::new().chain_update(KEY_INFO).chain_update(pair.public_key()).finalize())
 }
 
 fn from_pem(pem: &str) -> Option<EcdsaKeyPair> {

@@ -7,11 +7,13 @@
 //! | [`SecretClaims`] | the token controller, into a Secret | until that Secret or its account is deleted |
 
 mod claims;
+mod issuer;
 mod keys;
 mod validate;
 
 pub(crate) use claims::SecretClaims;
 pub use claims::{Account, Claims, ISSUER, Named};
+pub use issuer::Issuer;
 pub use keys::{KeyError, ServiceAccountKeys};
 pub(crate) use validate::{Rejection, authenticate, identify};
 

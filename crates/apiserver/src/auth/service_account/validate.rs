@@ -8,8 +8,8 @@ use proto::core_v1::Secret;
 
 use super::claims::{Claims, ISSUER, Named, SECRET_ISSUER, SecretClaims};
 use super::{ServiceAccountKeys, groups};
-use crate::auth::authenticated;
-use crate::model::context::Identity;
+use crate::auth::{UserToken, authenticated, revocation};
+use crate::model::context::{Identity, Proof};
 use crate::storage::cache::{CachedObject, Caches};
 
 /// How long a token outlives the `deletionTimestamp` of an object that a finalizer still holds.
@@ -45,7 +45,7 @@ pub(crate) fn identify(
     token: &str,
     now: DateTime<Utc>,
 ) -> Result<Identity, StatusError> {
-    match authenticate(keys, caches, token, &[ISSUER], now) {
+    match authenticate(keys, caches, token, &keys.issuer.audiences(), now) {
         Ok((identity, _)) => Ok(identity),
         Err(Rejection::NotReady) => Err(status::service_unavailable(Rejection::NotReady.to_string())),
         Err(_) => Err(status::unauthorized()),
@@ -76,14 +76,20 @@ pub(crate) fn authenticate(
         caches.kind(resource).get(&key)
     };
     let payload = keys.verify(token).ok_or(Rejection::Unknown)?;
-    if let Some(claims) = serde_json::from_slice::<Claims>(&payload).ok().filter(|claims| claims.iss == ISSUER) {
+    let (identity, audiences) = if let Ok(claims) = serde_json::from_slice::<Claims>(&payload) {
         let audiences = intersect(&claims.aud, audiences)?;
-        return Ok((requested(claims, &lookup, now)?, audiences));
-    }
-    let claims = serde_json::from_slice::<SecretClaims>(&payload).ok().filter(|claims| claims.iss == SECRET_ISSUER);
-    let claims = claims.ok_or(Rejection::Unknown)?;
-    let audiences = intersect(&[ISSUER.to_string()], audiences)?;
-    Ok((stored(claims, token, &lookup)?, audiences))
+        let proof = Proof { id: revocation::jwt_id(token, &claims.jti), ..Proof::default() };
+        (requested(claims, &lookup, now)?.proven_by(proof), audiences)
+    } else {
+        let claims = serde_json::from_slice::<SecretClaims>(&payload).ok().filter(|claims| claims.iss == SECRET_ISSUER);
+        let claims = claims.ok_or(Rejection::Unknown)?;
+        let audiences = intersect(&[ISSUER.to_string()], audiences)?;
+        // Only this very text is valid, and a new token for the same Secret differs only in its signature.
+        let id = format!("{}{}", revocation::JWT_HASH, UserToken::hash(token));
+        (stored(claims, token, &lookup)?.proven_by(Proof { listed: id.clone(), id, ..Proof::default() }), audiences)
+    };
+    revocation::check(caches, &identity.proof).map_err(|_| Rejection::Invalidated)?;
+    Ok((identity, audiences))
 }
 
 fn intersect(has: &[String], wanted: &[&str]) -> Result<Vec<String>, Rejection> {
@@ -133,9 +139,6 @@ fn requested(claims: Claims, lookup: Lookup<'_>, now: DateTime<Utc>) -> Result<I
             add(&format!("{kind}-name"), name);
             add(&format!("{kind}-uid"), uid);
         }
-    }
-    if !claims.jti.is_empty() {
-        add("credential-id", format!("JTI={}", claims.jti));
     }
     Ok(identity)
 }

@@ -58,7 +58,7 @@ mod tests {
     fn records(count: usize, user: impl Fn(usize) -> String) -> Vec<Record<Stored>> {
         let record = |index: usize| Record {
             key: index.to_string(),
-            value: Stored { user: user(index), expires: 100, sealed: String::new() },
+            value: Stored { user: user(index), expires: 100, ..Stored::default() },
             revision: (count - index) as i64,
         };
         (0..count).map(record).collect()

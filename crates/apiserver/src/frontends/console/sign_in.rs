@@ -3,6 +3,7 @@
 //! ```text
 //!  certificate or token --POST code--> code --POST session--> cookie + key --DELETE session--> ended
 //!            \--------------------------------POST session-------^
+//!  POST oidc --> the provider --> its code --POST session--------^
 //! ```
 
 use std::sync::Arc;
@@ -23,7 +24,7 @@ use serde_json::{Value, json};
 
 use super::quota;
 use crate::auth::session::{self, Kind, Origin, Secret, Stored};
-use crate::auth::{AUTHENTICATED, Authenticator, Credential, is_component};
+use crate::auth::{AUTHENTICATED, Authenticator, Credential, is_component, provider};
 use crate::frontends::rest::read_body;
 use crate::frontends::rest_status::error_response;
 use crate::model::context::Identity;
@@ -34,8 +35,13 @@ const CODE_SECONDS: i64 = 10 * 60;
 const SESSION_SECONDS: i64 = 12 * 60 * 60;
 /// Bytes of a request body. Anybody may send one.
 const BODY_MAX: usize = 1024;
+/// The same with an identity provider, whose codes can be long.
+const OIDC_BODY_MAX: usize = 8 << 10;
 /// Bytes of an encrypted credential in the store.
 const SEALED_MAX: usize = 8 << 10;
+const OIDC_SEALED_MAX: usize = 32 << 10;
+/// GET tells whether there is an identity provider, and POST begins a sign-in there.
+const OIDC_PATH: &str = "/ui/auth/oidc";
 
 struct SignIn {
     registry: Arc<Registry>,
@@ -48,6 +54,11 @@ struct SignIn {
 #[serde(deny_unknown_fields)]
 struct NewSession {
     code: Option<String>,
+    /// Set for a code of the identity provider.
+    verifier: Option<String>,
+    /// The console's URL, to which the provider returns.
+    #[serde(default)]
+    redirect: String,
 }
 
 pub(super) fn router(registry: Arc<Registry>, authenticator: Arc<Authenticator>, is_tls: bool) -> Router {
@@ -56,7 +67,10 @@ pub(super) fn router(registry: Arc<Registry>, authenticator: Arc<Authenticator>,
     let create = async |State(this): This, request: Parts, body: Body| respond(this.create(&request, body).await);
     let describe = async |State(this): This, request: Parts| respond(this.describe(&request));
     let end = async |State(this): This, request: Parts| respond(this.end(&request).await);
+    let offered = async |State(this): This| Json(json!({"enabled": this.authenticator.provider.is_some()}));
+    let begin = async |State(this): This, body: Body| respond(this.begin_oidc(body).await);
     Router::new()
+        .route(OIDC_PATH, post(begin).get(offered))
         .route(CODE_PATH, post(code))
         .route(SESSION_PATH, post(create).get(describe).delete(end))
         .with_state(Arc::new(SignIn { registry, authenticator, is_tls }))
@@ -83,9 +97,17 @@ impl SignIn {
     /// A session that the request presents does not authenticate it. It is replaced.
     async fn create(&self, request: &Parts, body: Body) -> Result<Response, StatusError> {
         reject_impersonation(request)?;
-        let (origin, user, mut transaction) = match parse(&read_body(BODY_MAX, body).await?)?.code {
-            Some(code) => self.redeem(&Secret::code(&code)).await?,
-            None => {
+        let limit = if self.authenticator.provider.is_some() { OIDC_BODY_MAX } else { BODY_MAX };
+        let NewSession { code, verifier, redirect } = parse(&read_body(limit, body).await?)?;
+        let (origin, user, mut transaction) = match (code, verifier) {
+            (Some(code), None) => self.redeem(&Secret::code(&code)).await?,
+            (Some(code), Some(verifier)) => {
+                let client = self.authenticator.require_provider()?.client()?;
+                let tokens = client.redeem(code, verifier, &redirect).await.map_err(provider::failed)?;
+                let user = self.authenticator.authenticate(&Credential::bearer(&tokens.id_token)).await?;
+                (Origin::Oidc(tokens), user, Transaction::default())
+            }
+            (None, _) => {
                 let missing = || unauthorized("sign in with a link from `raftsman ui`, or with a token");
                 (origin_of(request).ok_or_else(missing)?, caller(request)?.clone(), Transaction::default())
             }
@@ -105,6 +127,13 @@ impl SignIn {
             self.set_cookie(&mut response, &name, "", 0);
         }
         Ok(response)
+    }
+
+    /// The page keeps the state and the verifier, so any server can complete the sign-in.
+    async fn begin_oidc(&self, body: Body) -> Result<Response, StatusError> {
+        let client = self.authenticator.require_provider()?.client()?;
+        let redirect = parse(&read_body(BODY_MAX, body).await?)?.redirect;
+        Ok(Json(client.authorize(&redirect).map_err(provider::failed)?).into_response())
     }
 
     /// What a code stands for, and the transaction that uses it up.
@@ -131,13 +160,22 @@ impl SignIn {
         }
         let now = self.registry.now().timestamp();
         let expires = now + if secret.kind() == Kind::Code { CODE_SECONDS } else { SESSION_SECONDS };
-        let expires = match origin {
-            Origin::Certificate { ends, .. } => expires.min(*ends),
-            Origin::Token(_) => expires,
+        let (expires, sealed_max) = match origin {
+            Origin::Certificate(certificate) => (expires.min(certificate.ends), SEALED_MAX),
+            Origin::Token(_) => (expires, SEALED_MAX),
+            Origin::Oidc(_) => (expires, OIDC_SEALED_MAX),
         };
-        let stored = secret.seal(origin, &user.name, expires);
-        if stored.sealed.len() > SEALED_MAX {
-            return Err(status::bad_request("this credential is larger than 6 KiB; sign in with a smaller token"));
+        let record =
+            Stored { user: user.name.clone(), proof: user.proof.clone(), created: now, expires, ..Stored::default() };
+        let stored = secret.seal(origin, record);
+        if stored.sealed.len() > sealed_max {
+            let most = (sealed_max / 4 * 3) >> 10;
+            return Err(status::bad_request(format!(
+                "this credential is larger than {most} KiB; sign in with a smaller token"
+            )));
+        }
+        if secret.kind() == Kind::Session {
+            crate::auth::audit::issued(&session::id(&secret.store_key()));
         }
         let records = self.registry.records();
         let all = records.list::<Stored>(secret.kind().prefix()).await?;

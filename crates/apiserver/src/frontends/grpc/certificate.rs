@@ -59,8 +59,7 @@ impl CertificateService for Service {
     }
 
     async fn rotate_ca(&self, request: Request<RotateCaRequest>) -> Result<Response<RotateCaResponse>, Status> {
-        let started = rotation::start(&self.0, request.into_inner()).await.map_err(grpc)?;
-        Ok(Response::new(RotateCaResponse { started }))
+        rotation::start(&self.0, request.into_inner()).await.map(Response::new).map_err(grpc)
     }
 
     async fn adopt(&self, request: Request<AdoptRequest>) -> Result<Response<AdoptResponse>, Status> {

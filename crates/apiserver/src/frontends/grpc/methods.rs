@@ -18,6 +18,8 @@ const OWN: &[(&str, &str, &str, &str)] = &[
     ("Certificate", "List", "list", "certificates"),
     ("Certificate", "RotateCa", "update", "certificateauthorities"),
     ("Commit", "Commit", "create", "commits"),
+    ("Credential", "List", "list", "credentials"),
+    ("Credential", "Revoke", "delete", "credentials"),
     ("Election", "Claim", "update", "claims"),
     ("Election", "Release", "update", "claims"),
     ("Election", "Renew", "update", "claims"),
@@ -39,6 +41,9 @@ const OWN: &[(&str, &str, &str, &str)] = &[
     ("JoinToken", "Create", "create", "jointokens"),
     ("JoinToken", "List", "list", "jointokens"),
     ("JoinToken", "Revoke", "delete", "jointokens"),
+    ("Key", "List", "list", "keys"),
+    ("Key", "RotateClusterKey", "update", "keys"),
+    ("Key", "StepSigningKey", "update", "keys"),
     ("LogArchive", "Upload", "create", "agents"),
     ("LogPeer", "Fetch", "get", "logarchives"),
     ("LogPeer", "List", "list", "logarchives"),
@@ -98,7 +103,10 @@ pub(crate) fn asked(path: &str) -> Attributes<'_> {
         return Attributes::Path { verb: "get", path };
     };
     let deed = match (service, method) {
-        ("Cluster" | "Join" | "Watch", _) | ("Certificate", "Check" | "Readmit" | "Renew") => {
+        ("Cluster" | "Join" | "Watch", _)
+        | ("Certificate", "Check" | "Readmit" | "Renew")
+        | ("Credential", "GetProvider")
+        | ("Key", "GetIssuer") => {
             return Attributes::Path { verb: "get", path };
         }
         ("History", _) | ("Usage", "Get") => of_kind("Job", "Get"),

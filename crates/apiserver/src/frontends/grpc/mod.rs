@@ -5,6 +5,7 @@ mod certificate;
 mod cluster;
 mod commit;
 mod compression;
+mod credential;
 mod election;
 mod encryption;
 mod explain;
@@ -14,6 +15,7 @@ mod health;
 mod history;
 mod incoming;
 mod join;
+mod key;
 mod kinds;
 mod log_archive;
 mod manifest;
@@ -45,9 +47,11 @@ use proto::raftsman_v1::agent_service_server::AgentServiceServer;
 use proto::raftsman_v1::certificate_service_server::CertificateServiceServer;
 use proto::raftsman_v1::cluster_service_server::ClusterServiceServer;
 use proto::raftsman_v1::commit_service_server::CommitServiceServer;
+use proto::raftsman_v1::credential_service_server::CredentialServiceServer;
 use proto::raftsman_v1::election_service_server::ElectionServiceServer;
 use proto::raftsman_v1::encryption_service_server::EncryptionServiceServer;
 use proto::raftsman_v1::history_service_server::HistoryServiceServer;
+use proto::raftsman_v1::key_service_server::KeyServiceServer;
 use proto::raftsman_v1::manifest_service_server::ManifestServiceServer;
 use proto::raftsman_v1::output_service_server::OutputServiceServer;
 use proto::raftsman_v1::review_service_server::ReviewServiceServer;
@@ -64,6 +68,7 @@ use crate::frontends::grpc_status::{self, grpc};
 use crate::model::context::{Identity, RequestContext};
 use crate::registry::{Registry, WriteOptions};
 use crate::services::certificates::{self, Manager};
+use crate::services::credentials::Credentials;
 use crate::services::explain::Explainer;
 use crate::services::join::Joins;
 
@@ -76,8 +81,20 @@ const MESSAGE_MAX: usize = 4 << 20;
 /// Bytes of objects in one message. The rest is for what surrounds them.
 const OBJECTS_MAX: usize = MESSAGE_MAX - (16 << 10);
 
-const MANAGEMENT: [&str; 10] =
-    ["Certificate", "Cluster", "Encryption", "Join", "JoinToken", "Member", "Review", "Status", "User", "Webhook"];
+const MANAGEMENT: [&str; 12] = [
+    "Certificate",
+    "Cluster",
+    "Credential",
+    "Encryption",
+    "Join",
+    "JoinToken",
+    "Key",
+    "Member",
+    "Review",
+    "Status",
+    "User",
+    "Webhook",
+];
 
 /// All gRPC services as routes of the API port.
 ///
@@ -116,7 +133,10 @@ pub(crate) fn router(backends: &Backends) -> Result<Router, tonic_reflection::se
 fn add_management(routes: Routes, backends: &Backends) -> Routes {
     let Backends { registry, authenticator, certificates, api_servers, .. } = backends;
     let manager = Manager { registry: registry.clone(), state: certificates.clone() };
+    let credentials = credential::Service(Credentials::new(registry, authenticator));
     let routes = routes
+        .add_service(CredentialServiceServer::new(credentials).max_decoding_message_size(QUESTION))
+        .add_service(KeyServiceServer::new(key::Service(manager.clone())).max_decoding_message_size(QUESTION))
         .add_service(
             CertificateServiceServer::new(certificate::Service(manager))
                 .max_decoding_message_size(certificates::REQUEST_MAX),

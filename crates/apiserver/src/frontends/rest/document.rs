@@ -50,6 +50,12 @@ pub fn serve(call: &Call, route: &Route) -> Result<Response, StatusError> {
     let found = match route {
         Route::Root => Some(root()),
         Route::Version => Some(version(&call.face.version)),
+        Route::IssuerConfiguration => Some(answer::bytes(
+            200,
+            "application/json",
+            registry.keys.issuer.configuration(&registry.caches).to_string(),
+        )),
+        Route::IssuerKeys => Some(answer::bytes(200, "application/jwk-set+json", registry.keys.key_set().to_string())),
         Route::Metrics => {
             let text = metrics::text(&call.face.metrics);
             let text = text.ok_or_else(|| api::status::internal_error("cannot encode the metrics"))?;
@@ -87,6 +93,7 @@ fn document(call: &Call, name: &str, make: impl FnOnce() -> Option<serde_json::V
 
 fn root() -> Response {
     let paths = [
+        "/.well-known/openid-configuration",
         "/api",
         "/api/v1",
         "/apis",
@@ -95,6 +102,7 @@ fn root() -> Response {
         "/metrics",
         "/openapi/v2",
         "/openapi/v3",
+        "/openid/v1/jwks",
         "/readyz",
         "/version",
     ];

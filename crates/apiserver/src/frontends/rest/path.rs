@@ -48,6 +48,10 @@ pub enum Route {
     OpenApiIndex,
     /// `/openapi/v3/apis/batch/v1`: `apis/batch/v1`.
     OpenApi(String),
+    /// `/.well-known/openid-configuration`
+    IssuerConfiguration,
+    /// `/openid/v1/jwks`
+    IssuerKeys,
     Root,
     Unknown,
 }
@@ -62,6 +66,8 @@ pub fn parse(path: &str) -> Route {
         [""] => Route::Root,
         ["version"] => Route::Version,
         ["healthz" | "livez" | "readyz"] | ["healthz" | "livez" | "readyz", _] => Route::Health,
+        [".well-known", "openid-configuration"] => Route::IssuerConfiguration,
+        ["openid", "v1", "jwks"] => Route::IssuerKeys,
         ["metrics"] => Route::Metrics,
         ["openapi", "v2"] => Route::OpenApiV2,
         ["openapi", "v3"] => Route::OpenApiIndex,

@@ -1,8 +1,10 @@
 //! The keyring in the store: following it, seeding it from the local copy, and changing it.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use api::status::{self, StatusError};
+use pki::seal::ClusterKey;
 use pki::{KEYRING_KEY, Keyring};
 use serde_json::Value;
 
@@ -10,8 +12,14 @@ use super::Manager;
 use crate::storage::records::Update;
 
 /// This server's keyring, or the error for a request that needs one.
-pub(super) fn require(manager: &Manager) -> Result<Arc<Keyring>, StatusError> {
+pub(crate) fn require(manager: &Manager) -> Result<Arc<Keyring>, StatusError> {
     manager.state.keyring().ok_or_else(|| not_managed(manager))
+}
+
+/// 412 while the cluster key is being replaced. The old one may be stolen, so it must seal no new key.
+pub(crate) fn require_settled(keyring: &Keyring) -> Result<(), StatusError> {
+    let message = "the cluster key is still being replaced; `raftsman key list` shows what that waits for";
+    keyring.cluster_keys().next.as_ref().map_or(Ok(()), |_| Err(status::failure(412, "PreconditionFailed", message)))
 }
 
 fn not_managed(manager: &Manager) -> StatusError {
@@ -34,14 +42,17 @@ pub(super) struct Follower {
 impl Follower {
     pub(super) async fn synchronize(&mut self, manager: &Manager) -> Result<(), StatusError> {
         let certificates = &manager.state;
-        let (Some(key), Some(local)) = (&certificates.local.key, certificates.keyring()) else { return Ok(()) };
+        let Some(local) = certificates.keyring() else { return Ok(()) };
         let stored = manager.registry.caches.side.get(KEYRING_KEY);
         let revision = stored.as_ref().map_or(0, |stored| stored.revision);
         if self.seen == Some(revision) {
             return Ok(());
         }
-        match stored.map(|stored| Keyring::open(&stored.value, key)) {
-            Some(Ok(stored)) if stored.generation() >= local.generation() => certificates.trust.follow(&stored),
+        match stored.map(|stored| Keyring::open_with(&stored.value, certificates.cluster_keys())) {
+            Some(Ok((stored, key))) if stored.generation() >= local.generation() => {
+                follow(manager, &stored, &key)?;
+                certificates.trust.revision.store(revision, Ordering::Release);
+            }
             Some(Err(error)) => tracing::error!(
                 "cannot use the CA keys in the store: {error}; this server continues with its own copy, and will miss a CA rotation"
             ),
@@ -54,29 +65,41 @@ impl Follower {
 }
 
 /// Applies `edit` to the newest keyring, and stores the result. `edit` runs again after a conflict.
-pub(super) async fn change<R>(
+pub(crate) async fn change<R>(
     manager: &Manager,
     mut edit: impl FnMut(&mut Keyring) -> Result<R, StatusError>,
 ) -> Result<R, StatusError> {
     let local = require(manager)?;
-    let key = manager.state.local.key.as_ref().ok_or_else(|| not_managed(manager))?;
+    let keys = manager.state.cluster_keys();
+    let own = (Keyring::clone(&local), keys.current().ok_or_else(|| not_managed(manager))?);
     let decide = |stored: Option<Value>| {
-        let stored = stored.map(|stored| Keyring::open(stored.to_string().as_bytes(), key));
+        let stored = stored.map(|stored| Keyring::open_with(stored.to_string().as_bytes(), keys));
         let stored = stored.transpose().map_err(status::internal_error)?;
-        let newest = stored.as_ref().filter(|stored| stored.generation() >= local.generation());
-        let mut keyring = newest.unwrap_or(&local).clone();
+        let newest = stored.as_ref().filter(|(stored, _)| stored.generation() >= local.generation());
+        let (mut keyring, key) = newest.unwrap_or(&own).clone();
         let result = edit(&mut keyring)?;
         let update = match stored {
-            Some(stored) if stored == keyring => Update::Keep,
-            _ => Update::Put(stored_form(&keyring, key)?),
+            Some((stored, _)) if stored == keyring => Update::Keep,
+            _ => Update::Put(stored_form(&keyring, &key)?),
         };
-        Ok((update, (keyring, result)))
+        Ok((update, (keyring, key, result)))
     };
-    let (keyring, result) = manager.registry.records().update(KEYRING_KEY, decide).await?;
-    manager.state.trust.follow(&keyring);
+    let (keyring, key, result) = manager.registry.records().update(KEYRING_KEY, decide).await?;
+    follow(manager, &keyring, &key)?;
     Ok(result)
 }
 
-pub(super) fn stored_form(keyring: &Keyring, key: &pki::seal::ClusterKey) -> Result<Value, StatusError> {
+/// Uses a stored keyring and the key that has sealed it, unless this server has a newer one.
+fn follow(manager: &Manager, keyring: &Keyring, key: &ClusterKey) -> Result<(), StatusError> {
+    let _turn = manager.state.following.lock();
+    if require(manager)?.generation() <= keyring.generation() {
+        manager.registry.keys.install(&keyring.service_account_keys()).map_err(status::internal_error)?;
+        manager.state.cluster_keys().select(key);
+        manager.state.trust.follow(keyring);
+    }
+    Ok(())
+}
+
+pub(crate) fn stored_form(keyring: &Keyring, key: &ClusterKey) -> Result<Value, StatusError> {
     serde_json::from_str(&keyring.seal(key).map_err(status::internal_error)?).map_err(status::internal_error)
 }

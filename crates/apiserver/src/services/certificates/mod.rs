@@ -5,9 +5,9 @@
 //! take each step, so there is no leader.
 
 pub(crate) mod adoption;
-mod keyring;
+pub(super) mod keyring;
 pub(crate) mod list;
-mod overview;
+pub(super) mod overview;
 pub(crate) mod readmission;
 pub mod records;
 pub(crate) mod renewal;
@@ -42,6 +42,7 @@ pub(crate) struct Manager {
 
 /// Runs until it is dropped.
 pub(crate) async fn run(manager: Manager) {
+    manager.state.caches.set(Arc::downgrade(&manager.registry.caches)).ok();
     while manager.registry.caches.consistent().await.is_err() {
         tokio::time::sleep(INTERVAL).await;
     }

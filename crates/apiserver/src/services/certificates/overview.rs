@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use api::status::StatusError;
 use pki::Keyring;
 use proto::core_v1::{Node, Pod};
 
@@ -10,8 +11,9 @@ use super::Manager;
 use super::records::{self, NodeRecord, ServerRecord};
 use crate::model::resource::resource_of;
 use crate::storage::cache::CachedObject;
+use crate::storage::client::{health, unavailable};
 
-pub(super) struct ServerState {
+pub(crate) struct ServerState {
     pub name: String,
     pub live: bool,
     pub record: Option<ServerRecord>,
@@ -61,7 +63,30 @@ pub(super) fn servers(manager: &Manager) -> Vec<ServerState> {
     live.into_iter().map(describe).collect()
 }
 
-pub(super) fn server_record(manager: &Manager, name: &str) -> Option<ServerRecord> {
+/// Reads the store's members for [`servers_and_members`], and returns their names.
+pub(crate) async fn read_members(manager: &Manager) -> Result<Vec<String>, StatusError> {
+    let members =
+        health::member_names(manager.registry.committer.storage()).await.map_err(|failure| unavailable(&failure))?;
+    // The members of an external store are not servers.
+    let are_servers = members.contains(&manager.state.local.name);
+    *manager.state.members.lock() = if are_servers { members.clone() } else { Vec::new() };
+    Ok(members)
+}
+
+/// A member in the middle of its join serves no API yet, but already has its copy of the keyring.
+pub(crate) fn servers_and_members(manager: &Manager) -> Vec<ServerState> {
+    let mut servers = servers(manager);
+    for name in manager.state.members.lock().iter() {
+        if servers.iter().all(|server| server.name != *name) {
+            let record = server_record(manager, name);
+            let name = if name.is_empty() { "a member that has not started".to_owned() } else { name.clone() };
+            servers.push(ServerState { name, live: false, record });
+        }
+    }
+    servers
+}
+
+fn server_record(manager: &Manager, name: &str) -> Option<ServerRecord> {
     let stored = crate::storage::records::get(&manager.registry.caches, &format!("{}{name}", records::SERVERS));
     stored.ok().flatten().map(|stored| stored.value)
 }
@@ -90,21 +115,26 @@ pub(super) fn pods_with_old_ca(manager: &Manager, keyring: &Keyring, nodes: &[No
         (None, None) => switched_at,
     };
     let since: HashMap<&str, i64> = nodes.iter().map(|node| (node.node.name(), knows_since(node))).collect();
+    pods_started_by(manager, |node| since.get(node).copied())
+}
+
+/// The unfinished Pods that had started by the `time` of their node.
+pub(crate) fn pods_started_by(manager: &Manager, time: impl Fn(&str) -> Option<i64>) -> Vec<String> {
     let is_old = |pod: &CachedObject| {
-        let Some(since) = since.get(pod.field("spec.nodeName")) else { return false };
+        let Some(since) = time(pod.field("spec.nodeName")) else { return false };
         if matches!(pod.field("status.phase"), "Succeeded" | "Failed") {
             return false;
         }
         let object = pod.decode();
         let started = object.downcast_ref::<Pod>().and_then(|pod| api::time::opt(&pod.status.as_ref()?.start_time));
-        started.is_some_and(|started| started.timestamp() <= *since)
+        started.is_some_and(|started| started.timestamp() <= since)
     };
     let pods = manager.registry.caches.kind(resource_of::<Pod>()).view("", 0).objects;
     pods.iter().filter(|pod| is_old(pod)).map(|pod| pod.key().to_owned()).collect()
 }
 
 /// The first few names, for a message.
-pub(super) fn some_of(names: &[String]) -> String {
+pub(crate) fn some_of(names: &[String]) -> String {
     const SHOWN: usize = 5;
     match names.len().saturating_sub(SHOWN) {
         0 => names.join(", "),

@@ -43,7 +43,7 @@ pub(crate) async fn allow(manager: &Manager, request: AllowReadmissionRequest) -
 /// Moves a permission that was given without a quorum from this server's directory into the store.
 pub(super) async fn publish_file(manager: &Manager) -> Result<(), StatusError> {
     let local = &manager.state.local;
-    let Some(directory) = local.directory.as_ref().filter(|_| local.key.is_some()) else { return Ok(()) };
+    let Some(directory) = local.directory.as_ref().filter(|_| manager.state.keyring().is_some()) else { return Ok(()) };
     let path = directory.path(READMISSION_FILE);
     let Ok(bytes) = std::fs::read(&path) else { return Ok(()) };
     match serde_json::from_slice::<Readmission>(&bytes) {
@@ -86,6 +86,7 @@ pub(crate) async fn readmit(
         // A revocation that this server has not seen yet must count.
         manager.registry.caches.consistent().await?;
     }
+    renewal::require_unrevoked(manager, &info)?;
     let node = renewal::node_of(manager, name, &info)?;
     let last = overview::node_record(manager, &node).map(|record| record.certificate);
     if !is_last(&info, issuer, last.as_ref()) {

@@ -12,7 +12,7 @@ use proto::raftsman_v1::{CertificateCheckResponse, CertificateRenewRequest, Cert
 use super::Manager;
 use super::records::{self, Held, NodeRecord};
 use super::{keyring, overview};
-use crate::auth::{CONTROL_PLANE, MASTERS, NODES, SIMULATED_NODES};
+use crate::auth::{CONTROL_PLANE, Certificate, MASTERS, NODES, SIMULATED_NODES};
 use crate::model::context::{Identity, RequestContext};
 use crate::model::resource::resource_of;
 use crate::storage::cache::CachedObject;
@@ -69,8 +69,15 @@ pub(crate) fn renew(
     let info = own_certificate(&ctx.identity, &request.certificate)?;
     crate::auth::audit::name(&info.common_name);
     let keyring = keyring::require(manager)?;
-    if verify(&keyring, &info, request)? == Issuer::Retired || info.validity().is_expired(ctx.now) {
+    let issuer = verify(&keyring, &info, request)?;
+    if issuer == Issuer::Retired || info.validity().is_expired(ctx.now) {
         return Err(denied("the certificate has expired, or its CA was retired"));
+    }
+    require_unrevoked(manager, &info)?;
+    let only_key = keyring.rotation().and_then(|rotation| rotation.admin_key);
+    let is_old_admin = issuer == Issuer::Outgoing && info.groups.iter().any(|group| group == MASTERS);
+    if is_old_admin && only_key.is_some() && pki::csr_key_hash(&request.csr).ok() != only_key {
+        return Err(denied("the CA of this certificate is being retired; copy admin.kubeconfig from a server again"));
     }
     issue(manager, &keyring, &info, &request.csr)
 }
@@ -81,7 +88,7 @@ pub(super) fn parse(certificate: &str) -> Result<Info, StatusError> {
 
 /// Checks that the cluster issued the certificate, and that its holder made the request.
 pub(super) fn verify(keyring: &Keyring, info: &Info, request: &CertificateRenewRequest) -> Result<Issuer, StatusError> {
-    let issuer = keyring.api.issuer_of(info);
+    let issuer = keyring.api.issuer_of(info).filter(|_| info.is_canonical());
     let issuer = issuer.ok_or_else(|| denied("the certificate is not from this cluster's current or previous CA"))?;
     if !pki::verify_proof(info, &request.csr, &request.signature) {
         return Err(denied("the request is not signed with the certificate's key"));
@@ -100,18 +107,28 @@ pub(super) fn issue(
     let group = group.ok_or_else(|| {
         denied("only the certificates of nodes, the control plane and administrators can be renewed; use `raftsman user add`")
     })?;
-    let issued = match node_name(old) {
-        Some(name) => keyring.issue_node(csr, name, &node_of(manager, name, old)?.uid(), manager.registry.now()),
-        None => {
-            let subject = Subject { uid: old.uid.as_deref(), ..Subject::client(&old.common_name, group) };
-            keyring.api.signer().sign_request(csr, &subject, keyring.settings().lifetime, manager.registry.now())
-        }
+    let uid = match node_name(old) {
+        Some(name) => Some(node_of(manager, name, old)?.uid()),
+        None => old.uid.clone(),
     };
+    let subject = Subject { uid: uid.as_deref(), renews: Some(old), ..Subject::client(&old.common_name, group) };
+    let now = manager.registry.now();
+    let issued = keyring.api.signer().sign_request(csr, &subject, keyring.settings().lifetime, now);
     let certificate = issued.map_err(|error| match error {
         pki::Error::Csr(_) => status::bad_request(error.to_string()),
         error => status::internal_error(error),
     })?;
+    if let Some(new) = Certificate::from_pem(certificate.as_bytes()).map(Arc::new) {
+        crate::auth::audit::issued(&new.identity.proof.id);
+        // So that it is listed even if its holder never uses it.
+        manager.registry.uses.note(&new.identity, Some(&new), now.timestamp());
+    }
     Ok(CertificateRenewResponse { certificate, ca_bundle: keyring.api.bundle() })
+}
+
+pub(super) fn require_unrevoked(manager: &Manager, info: &Info) -> Result<(), StatusError> {
+    let message = "the certificate was revoked; for a node, delete the Node and join it again with a token";
+    if manager.state.is_revoked(info) { Err(denied(message)) } else { Ok(()) }
 }
 
 pub(super) fn node_name(info: &Info) -> Option<&str> {

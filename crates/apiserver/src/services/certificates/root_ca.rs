@@ -40,7 +40,8 @@ impl Publisher {
     async fn pass(&mut self, manager: &Manager) -> Result<(), StatusError> {
         let registry = &manager.registry;
         if let Some(stored) = registry.caches.side.get(KEYRING_KEY).filter(|stored| stored.revision != self.revision) {
-            let keyring = manager.state.local.key.as_ref().and_then(|key| Keyring::open(&stored.value, key).ok());
+            let keyring =
+                Keyring::open_with(&stored.value, manager.state.cluster_keys()).ok().map(|(keyring, _)| keyring);
             let keyring = keyring.ok_or_else(|| status::internal_error("this server cannot decrypt the keyring"))?;
             *self = Publisher { revision: stored.revision, bundle: keyring.api.bundle(), settled: HashMap::new() };
         }

@@ -7,12 +7,12 @@
 use api::status::{self, StatusError};
 use chrono::DateTime;
 use pki::{Keyring, Phase, Rotation};
-use proto::raftsman_v1::RotateCaRequest;
+use proto::raftsman_v1::{RotateCaRequest, RotateCaResponse};
 
 use super::Manager;
 use super::keyring;
-use super::overview::{self, ServerState, some_of};
-use crate::storage::client::{health, unavailable};
+use super::overview::{self, some_of};
+use crate::storage::version;
 
 /// Seconds that a forced rotation gives Ready nodes to renew. Agents poll at least once a minute.
 const FORCED_GRACE: i64 = 120;
@@ -29,11 +29,15 @@ struct Behind {
     pods: Vec<String>,
 }
 
-/// Starts a rotation, or makes the current one end earlier. Returns whether it is new.
+/// Starts a rotation, or makes the current one end earlier.
 ///
 /// # Errors
 /// 412 if the cluster is not managed, or if Pods depend on the cross-signed certificate that a rotation would replace.
-pub(crate) async fn start(manager: &Manager, request: RotateCaRequest) -> Result<bool, StatusError> {
+pub(crate) async fn start(manager: &Manager, request: RotateCaRequest) -> Result<RotateCaResponse, StatusError> {
+    // Older servers would renew all the same.
+    let admin_restricted = !request.admin_csr.is_empty() && version::current(&manager.registry.caches) >= 3;
+    let admin_key = admin_restricted.then(|| pki::csr_key_hash(&request.admin_csr)).transpose();
+    let admin_key = admin_key.map_err(|error| status::bad_request(error.to_string()))?;
     keyring::change(manager, |keyring| {
         let is_new = keyring.rotation().is_none() && !request.retire_old;
         if is_new && !request.force && keyring.api.can_bridge() {
@@ -48,10 +52,12 @@ pub(crate) async fn start(manager: &Manager, request: RotateCaRequest) -> Result
             }
         }
         if is_new {
+            keyring::require_settled(keyring)?;
             keyring.rotate(manager.registry.now()).map_err(status::internal_error)?;
         }
         keyring.hasten(request.retire_old, request.force);
-        Ok(is_new)
+        admin_key.into_iter().for_each(|key| keyring.restrict_admins(key));
+        Ok(RotateCaResponse { started: is_new, admin_restricted })
     })
     .await
 }
@@ -64,11 +70,7 @@ pub(super) async fn step(manager: &Manager) -> Result<(), StatusError> {
     if awaited_expiry(rotation, manager.registry.now().timestamp()).is_some() {
         return Ok(());
     }
-    let members =
-        health::member_names(manager.registry.committer.storage()).await.map_err(|failure| unavailable(&failure))?;
-    // The members of an external store are not servers.
-    let are_servers = members.contains(&manager.state.local.name);
-    *manager.state.members.lock() = if are_servers { members } else { Vec::new() };
+    overview::read_members(manager).await?;
     if !waiting_for(manager, &seen).is_empty() {
         return Ok(());
     }
@@ -92,15 +94,7 @@ pub(super) async fn step(manager: &Manager) -> Result<(), StatusError> {
 pub(super) fn waiting_for(manager: &Manager, keyring: &Keyring) -> Vec<String> {
     let Some(rotation) = keyring.rotation() else { return Vec::new() };
     let mut behind = Behind::default();
-    let mut servers = overview::servers(manager);
-    // A member in the middle of its join serves no API yet, but already has its copy of the keyring.
-    for name in manager.state.members.lock().iter() {
-        if servers.iter().all(|server| server.name != *name) {
-            let record = overview::server_record(manager, name);
-            let name = if name.is_empty() { "a member that has not started".to_owned() } else { name.clone() };
-            servers.push(ServerState { name, live: false, record });
-        }
-    }
+    let servers = overview::servers_and_members(manager);
     for server in servers.into_iter().filter(|server| !server.has_installed(keyring.generation())) {
         if server.live { &mut behind.servers } else { &mut behind.offline_servers }.push(server.name);
     }
@@ -154,7 +148,7 @@ mod tests {
     const FORCED: (bool, bool) = (true, true);
 
     fn waits(phase: Phase, (retire_early, force): (bool, bool), behind: &Behind, now: i64) -> bool {
-        !decide(Rotation { phase, since: 0, retire_early, force }, behind, now).is_empty()
+        !decide(Rotation { phase, since: 0, retire_early, force, admin_key: None }, behind, now).is_empty()
     }
 
     #[test]

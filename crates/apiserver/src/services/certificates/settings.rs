@@ -35,7 +35,7 @@ pub(super) fn lifetime(seconds: i64) -> Option<Duration> {
 /// Applies `--certificate-lifetime` and `--tls-san` to the cluster.
 pub(super) async fn apply_flags(manager: &Manager) -> Result<(), StatusError> {
     let local = &manager.state.local;
-    if local.key.is_none() || (local.lifetime.is_none() && local.names.is_empty()) {
+    if manager.state.keyring().is_none() || (local.lifetime.is_none() && local.names.is_empty()) {
         return Ok(());
     }
     let request = CertificateConfigureRequest {

@@ -6,24 +6,28 @@
 //! ```
 
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 
 use pki::seal::ClusterKey;
-use pki::{Keyring, PlainKeys};
+use pki::{ClusterKeys, Keyring, PlainKeys};
 use tokio::sync::watch;
 
 use super::records::ServerRecord;
-use crate::auth::TrustBundle;
+use crate::auth::{Certificate, TrustBundle, revocation};
+use crate::storage::cache::Caches;
 
 /// The default is a server without certificates.
 #[derive(Debug)]
 pub struct Certificates {
-    pub(super) local: Local,
+    pub(crate) local: Local,
     pub(crate) trust: Arc<TrustBundle>,
     pub(super) installed: watch::Sender<Option<ServerRecord>>,
     pub(super) adopted: watch::Sender<Option<Arc<Adopted>>>,
     /// The store's members, as of the last attempt at a step of a rotation. One that has not started has an empty name.
     pub(super) members: parking_lot::Mutex<Vec<String>>,
+    /// Held while the server takes over a keyring.
+    pub(super) following: parking_lot::Mutex<()>,
+    pub(super) caches: OnceLock<Weak<Caches>>,
 }
 
 /// What does not change while the server runs.
@@ -31,8 +35,8 @@ pub struct Certificates {
 pub struct Local {
     /// The server's name.
     pub name: String,
-    /// Only on a managed server.
-    pub key: Option<ClusterKey>,
+    /// A rotation changes their content.
+    pub keys: Arc<ClusterKeys>,
     /// The server's files, unless it has none.
     pub directory: Option<Box<dyn Directory>>,
     /// `--certificate-lifetime` and `--tls-san`. They are applied to the cluster's settings once per start.
@@ -70,6 +74,8 @@ impl Certificates {
             installed: watch::Sender::new(None),
             adopted: watch::Sender::new(None),
             members: parking_lot::Mutex::default(),
+            following: parking_lot::Mutex::default(),
+            caches: OnceLock::new(),
         }
     }
 
@@ -78,13 +84,15 @@ impl Certificates {
         self.trust.keyring()
     }
 
-    /// The same in its stored form.
-    pub fn sealed_keyring(&self) -> Option<String> {
-        self.keyring()?.seal(self.local.key.as_ref()?).ok()
+    /// Read the current key after the keyring, so that no keyring is sealed with a key from before it.
+    pub fn cluster_keys(&self) -> &Arc<ClusterKeys> {
+        &self.local.keys
     }
 
-    pub fn cluster_key(&self) -> Option<&ClusterKey> {
-        self.local.key.as_ref()
+    /// Whether a client certificate is known to be revoked.
+    pub fn is_revoked(&self, info: &pki::Info) -> bool {
+        let caches = self.caches.get().and_then(Weak::upgrade);
+        caches.is_some_and(|caches| revocation::check(&caches, &Certificate::proof(info)).is_err())
     }
 
     /// Wakes when the keyring changes.

@@ -42,7 +42,7 @@ pub(crate) async fn enable(registry: &Registry) -> Result<pb::EncryptionState, S
     }
     let (key, now) = (cluster_key(caches)?, registry.now().timestamp());
     change(registry, |old| match old {
-        None => Ok(Update::Put(DataKeys::generate(key, now).over_clear_text())),
+        None => Ok(Update::Put(DataKeys::generate(&key, now).over_clear_text())),
         Some(old) if !old.rewriting && count(caches).unencrypted > 0 => Ok(Update::Put(old.over_clear_text())),
         Some(_) => Ok(Update::Keep),
     })
@@ -55,7 +55,11 @@ pub(crate) async fn rotate(registry: &Registry) -> Result<pb::EncryptionState, S
     change(registry, |old| match old {
         None => Err(refused("encryption is off; turn it on with `raftsman encryption enable`")),
         Some(old) if old.rewriting => Ok(Update::Keep),
-        Some(old) => Ok(Update::Put(old.rotated(cluster_key(&registry.caches)?, now))),
+        Some(old) => {
+            let key = registry.caches.encryption.cluster_keys.find(&old.cluster_key);
+            let key = key.ok_or_else(|| refused("this server lacks the cluster key; use another server"))?;
+            Ok(Update::Put(old.rotated(&key, now)))
+        }
     })
     .await
 }
@@ -74,7 +78,7 @@ async fn change(
     get(registry).await
 }
 
-fn cluster_key(caches: &Caches) -> Result<&ClusterKey, StatusError> {
+fn cluster_key(caches: &Caches) -> Result<ClusterKey, StatusError> {
     caches.encryption.cluster_key().ok_or_else(|| {
         refused(
             "this server has no cluster.key; create one with `raftsman encryption create-key --pki-dir DIR`, copy it \

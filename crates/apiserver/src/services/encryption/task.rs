@@ -38,7 +38,7 @@ async fn try_initialize(registry: &Registry, encrypt_new_cluster: bool) -> Resul
     caches.consistent().await?;
     let is_new = caches.kind(crate::model::strategy::namespaces()).len() == 0;
     if let Some(key) = caches.encryption.cluster_key().filter(|_| is_new && encrypt_new_cluster) {
-        let record = DataKeys::generate(key, registry.now().timestamp()).finished();
+        let record = DataKeys::generate(&key, registry.now().timestamp()).finished();
         // A conflict means that another server, or an earlier start, has done this.
         registry.records().commit(Transaction::default().require(DATA_KEYS, 0).put(DATA_KEYS, &record)).await?;
     }

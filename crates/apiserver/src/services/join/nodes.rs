@@ -9,6 +9,7 @@ use proto::raftsman_v1::{CheckNodeRequest, JoinNodeRequest, JoinNodeResponse};
 
 use super::record::{JoinToken, Reservation};
 use super::{Joins, failpoint, taint, taken};
+use crate::auth::{Certificate, revocation};
 use crate::model::object::AnyObject;
 use crate::model::resource::{Part, Target};
 use crate::registry::WriteOptions;
@@ -41,6 +42,9 @@ impl Joins {
         failpoint("join-node-settled");
         let certificate =
             keyring.issue_node(&request.csr, name, &uid, self.registry.now()).map_err(status::internal_error)?;
+        if let Some(issued) = Certificate::from_pem(certificate.as_bytes()) {
+            crate::auth::audit::issued(&issued.identity.proof.id);
+        }
         tracing::info!(node = name, token = token.id, "a node has joined");
         Ok(JoinNodeResponse { name: name.to_owned(), certificate, ca_bundle: keyring.api.bundle() })
     }
@@ -55,7 +59,9 @@ impl Joins {
         let Applicant { name, key_hash, token, .. } = applicant;
         let existing = self.registry.cached(self.target(name)).map(|node| node.decode());
         if let Some(node) = &existing {
-            if node.metadata().annotations.get(JOIN_KEY) == Some(key_hash) {
+            let is_revoked =
+                || revocation::affects(&self.registry.caches, &format!("system:node:{name}"), token.created);
+            if node.metadata().annotations.get(JOIN_KEY) == Some(key_hash) && !is_revoked() {
                 return Ok(node.metadata().uid.clone());
             }
             if token.node_name.is_none() && !token.is_used_up() {

@@ -30,6 +30,9 @@ pub struct JoinToken {
     pub max_uses: Option<u32>,
     /// Includes the reservations.
     pub uses: u32,
+    /// In Unix seconds; 0 if unknown.
+    #[serde(default)]
+    pub last_used: i64,
     pub node_name: Option<String>,
     pub labels: BTreeMap<String, String>,
     /// Each is `KEY[=VALUE]:EFFECT`.

@@ -11,6 +11,7 @@ use proto::raftsman_v1::{JoinServerRequest, JoinServerResponse};
 
 use super::record::Reservation;
 use super::{Joins, conflict, failpoint, members, taken, tokens, unmanaged};
+use crate::services::certificates::{Manager, keyring};
 use crate::storage::client::{self, unavailable};
 
 /// How long the new server's peer port may take to accept a connection.
@@ -28,8 +29,7 @@ enum Plan {
 
 impl Joins {
     pub(crate) async fn join_server(&self, request: &JoinServerRequest) -> Result<JoinServerResponse, StatusError> {
-        let keyring = self.certificates.sealed_keyring().ok_or_else(unmanaged)?;
-        let cluster_key = self.certificates.cluster_key().ok_or_else(unmanaged)?.to_text();
+        self.keyring()?;
         // Only the holder of a token may wait for the lock. Its reservation is read again afterwards.
         self.authenticate(&request.token, Kind::Server).await?;
         let peer = validate(request, crate::storage::version::current(&self.registry.caches))?;
@@ -47,9 +47,11 @@ impl Joins {
         if earlier.is_none() && token.is_used_up() {
             return Err(tokens::used_up(&token));
         }
+        let manager = Manager { registry: self.registry.clone(), state: self.certificates.clone() };
         let member_id = match plan(&members, earlier.as_ref(), &request.name, &request.peer_url)? {
             Plan::Resume(id) => id,
             Plan::Add { remove } => {
+                keyring::change(&manager, |keyring| keyring::require_settled(keyring)).await?;
                 require_reachable(&peer, &members).await?;
                 let (name, peer_url) = (request.name.clone(), request.peer_url.clone());
                 let wanted = Reservation { holder, name, peer_url, member_id: 0 };
@@ -58,7 +60,10 @@ impl Joins {
             }
         };
         let members = self.members().await?.into_iter().map(members::shown).collect();
-        Ok(JoinServerResponse { member_id, members, cluster_key, keyring })
+        // Only now: a rotation of the cluster key waits for every member.
+        let (keyring, key) = (self.keyring()?, self.certificates.cluster_keys().current().ok_or_else(unmanaged)?);
+        let keyring = keyring.seal(&key).map_err(status::internal_error)?;
+        Ok(JoinServerResponse { member_id, members, cluster_key: key.to_text(), keyring })
     }
 
     async fn remove_leftovers(&self, token: &str, earlier: Reservation, ids: &[u64]) -> Result<(), StatusError> {

@@ -54,6 +54,7 @@ impl Joins {
             expires: (request.ttl_seconds > 0).then_some(now + request.ttl_seconds),
             max_uses: (asked.max_uses > 0).then_some(asked.max_uses),
             uses: 0,
+            last_used: 0,
             node_name: Some(asked.node_name).filter(|name| !name.is_empty()),
             labels: asked.labels,
             taints: asked.taints,
@@ -121,6 +122,7 @@ impl Joins {
     /// Takes a use of the token, or updates the one that the holder has.
     pub(super) async fn reserve(&self, id: &str, reservation: Reservation) -> Result<(), StatusError> {
         let reserve = |token: &mut JoinToken| {
+            token.last_used = self.registry.now().timestamp();
             if token.reserve(reservation.clone()) { Ok(true) } else { Err(used_up(token)) }
         };
         self.change(id, reserve).await

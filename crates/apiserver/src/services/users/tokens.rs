@@ -7,6 +7,7 @@ use proto::raftsman_v1 as pb;
 use rand::RngExt;
 
 use super::{BATCH, SINCE_VERSION};
+use crate::auth::revocation::TOKEN;
 use crate::auth::{Attributes, Deed, MASTERS, MONITORING, UserToken};
 use crate::model::context::RequestContext;
 use crate::registry::Registry;
@@ -65,6 +66,7 @@ pub(crate) async fn create_token(
     }
     let (secret, token) = generate(request, ctx, &mut rand::rng());
     crate::auth::audit::annotate("raftsman.io/token-id", &token.id);
+    crate::auth::audit::issued(&format!("{TOKEN}{}", token.id));
     let is_old = |record: &&Record<UserToken>| record.value.expires.is_some_and(|at| at + KEEP_EXPIRED < token.created);
     let transaction = Transaction::default().put(&UserToken::key(&UserToken::hash(&secret)), &token);
     let transaction = stored.iter().filter(is_old).take(BATCH).fold(transaction, |all, old| all.delete(&old.key));
@@ -101,6 +103,7 @@ pub(crate) async fn revoke_tokens(
     let mut found = unrevoked(registry).await?;
     found
         .retain(|Record { value, .. }| value.user == request.user && (request.id.is_empty() || value.id == request.id));
+    crate::auth::audit::revoked(found.iter().map(|record| format!("{TOKEN}{}", record.value.id)));
     for batch in found.chunks(BATCH) {
         let revoke = |all: Transaction, Record { key, value, .. }: &Record<UserToken>| {
             if value.files.is_empty() {

@@ -9,6 +9,7 @@ use ring::hmac;
 use serde::{Deserialize, Serialize};
 
 use super::headers::Headers;
+use crate::storage::cache::Caches;
 use crate::storage::webhook_event::Webhook;
 
 const PREFIX: &str = "whsec_";
@@ -46,6 +47,19 @@ pub(super) fn key(secret: &str) -> Option<hmac::Key> {
 /// The purpose includes the UID, so sealed credentials cannot be moved to another webhook.
 fn purpose(webhook: &Webhook) -> String {
     format!("webhook {}", webhook.uid)
+}
+
+/// The one of this server's cluster keys that has sealed a webhook.
+pub(super) fn key_of(webhook: &Webhook, caches: &Caches) -> Option<ClusterKey> {
+    let opens = |key: &ClusterKey| webhook.sealed && Credentials::open(webhook, Some(key)).is_ok();
+    caches.encryption.cluster_keys.all().into_iter().find(opens)
+}
+
+/// The webhook sealed with `new`, if another key has sealed it.
+pub(crate) fn resealed(mut webhook: Webhook, caches: &Caches, new: &ClusterKey) -> Option<Webhook> {
+    let old = key_of(&webhook, caches).filter(|old| old != new)?;
+    Credentials::open(&webhook, Some(&old)).ok()?.store(&mut webhook, Some(new));
+    Some(webhook)
 }
 
 impl Credentials {

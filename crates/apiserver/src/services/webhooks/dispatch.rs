@@ -173,7 +173,8 @@ impl Dispatcher {
             if self.receivers.get(&webhook.uid).is_some_and(|known| known.revision == revision) {
                 continue;
             }
-            let sender = Sender::new(&webhook, registry.caches.encryption.cluster_key()).await.map(Arc::new);
+            let key = super::credentials::key_of(&webhook, &registry.caches);
+            let sender = Sender::new(&webhook, key.as_ref()).await.map(Arc::new);
             let mut queue = match self.receivers.remove(&webhook.uid) {
                 Some(known) => known.queue,
                 None => Queue::new(self.statuses.get(&webhook.uid).cloned().unwrap_or_default()),

@@ -5,7 +5,7 @@ use api::status::{self, StatusError, Subject};
 use api::time::{Instant, to_time};
 use proto::raftsman_v1 as pb;
 
-use super::credentials::{self, Credentials};
+use super::credentials::{self, Credentials, key_of};
 use super::headers::{self, Changes};
 use super::outbox::{self, STATUS};
 use super::queue::Status;
@@ -58,7 +58,7 @@ pub(crate) async fn create(
     let generated = request.secret.is_empty().then(credentials::generate_secret);
     credentials.url = request.url;
     credentials.set_secret(generated.as_ref().unwrap_or(&request.secret), webhook.created);
-    credentials.store(&mut webhook, shared_cluster_key(&registry.caches));
+    credentials.store(&mut webhook, shared_cluster_key(&registry.caches).as_ref());
     require_version(&webhook, version)?;
     let add = |old: Option<Webhook>| match old {
         Some(_) => Err(status::already_exists(RESOURCE, name)),
@@ -88,8 +88,8 @@ pub(crate) async fn update(
         secret.into_iter().for_each(|secret| settings::validate_secret(secret, &mut errors));
         settings::apply(&mut webhook.settings, &changes, &mut errors);
         require_valid(name, &errors)?;
-        let own_key = registry.caches.encryption.cluster_key();
-        let opened = Credentials::open(&webhook, own_key);
+        let own_key = key_of(&webhook, &registry.caches);
+        let opened = Credentials::open(&webhook, own_key.as_ref());
         // What is sealed stays sealed, even while some server lacks the key.
         let was_sealed = webhook.sealed && opened.is_ok();
         let mut credentials = match opened {
@@ -109,7 +109,7 @@ pub(crate) async fn update(
             credentials.set_secret(secret, ctx.now.timestamp());
         }
         let cluster_key = if was_sealed { own_key } else { shared_cluster_key(&registry.caches) };
-        credentials.store(&mut webhook, cluster_key);
+        credentials.store(&mut webhook, cluster_key.as_ref());
         require_version(&webhook, version::current(&registry.caches))?;
         Ok((Update::Put(webhook.clone()), webhook))
     };
@@ -153,7 +153,7 @@ pub(crate) async fn test(registry: &Registry, name: &str) -> Result<pb::TestWebh
     let message = format!("The webhook {name} works.");
     let data = Details { reason: "Test".to_owned(), message, ..Details::default() };
     let event = Event::new(EventType::Test, &[&uuid::Uuid::new_v4().to_string()], registry.now(), data);
-    let sent = match Sender::new(&webhook, registry.caches.encryption.cluster_key()).await {
+    let sent = match Sender::new(&webhook, key_of(&webhook, &registry.caches).as_ref()).await {
         Ok(sender) => sender.send(&event, registry.now()).await,
         Err(failure) => Err(failure),
     };

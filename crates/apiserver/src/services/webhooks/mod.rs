@@ -27,5 +27,6 @@ mod settings;
 mod stall;
 mod stuck;
 
+pub(crate) use credentials::resealed;
 pub(crate) use leader::run;
 pub(crate) use metrics::Metrics;

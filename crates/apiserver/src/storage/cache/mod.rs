@@ -30,7 +30,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::status::StatusError;
-use pki::seal::ClusterKey;
+use pki::ClusterKeys;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -85,13 +85,13 @@ pub struct Caches {
 
 impl Caches {
     /// Empty caches, and the task that answers [`Caches::store_revision`]; [`feed`] fills them.
-    pub(crate) fn start(storage: Arc<Storage>, metrics: Watches, cluster_key: Option<Arc<ClusterKey>>) -> Arc<Self> {
+    pub(crate) fn start(storage: Arc<Storage>, metrics: Watches, cluster_keys: Arc<ClusterKeys>) -> Arc<Self> {
         let (asks, inbox) = mpsc::unbounded_channel();
         tokio::spawn(answer_revisions(storage, inbox));
         Arc::new(Caches {
             kinds: crate::model::strategy::resources().iter().map(|_| KindCache::new()).collect(),
             side: SideKeys::default(),
-            encryption: Encryption::new(cluster_key),
+            encryption: Encryption::new(cluster_keys),
             decoded: DecodedObjects::default(),
             revision: watch::Sender::new(0),
             progress: Notify::new(),

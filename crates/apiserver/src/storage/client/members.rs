@@ -82,6 +82,11 @@ pub(crate) async fn defragment_own(storage: &Storage) -> Result<(), Status> {
     Ok(())
 }
 
+/// Whether this process also runs a member of the store.
+pub(crate) fn is_embedded(storage: &Storage) -> bool {
+    storage.endpoints.home_is_here()
+}
+
 async fn list(server: StoreServer) -> Result<(StoreServer, pb::MemberListResponse), Status> {
     let mut cluster = ClusterClient::new(server.line.clone());
     match in_time(TIMEOUT, cluster.member_list(pb::MemberListRequest { linearizable: false })).await {

@@ -7,6 +7,7 @@ pub(crate) mod value;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
+use pki::ClusterKeys;
 use pki::seal::ClusterKey;
 use proto::mvccpb::KeyValue;
 use tokio::sync::Notify;
@@ -18,23 +19,23 @@ pub use value::is_encrypted;
 
 /// This server's keys. The cache's feed keeps them up to date.
 pub(crate) struct Encryption {
-    cluster_key: Option<Arc<ClusterKey>>,
+    pub(crate) cluster_keys: Arc<ClusterKeys>,
     keyring: RwLock<Arc<Keyring>>,
     /// Signalled when this server has changed the data keys, and so is the one to rewrite.
     pub(crate) changed_here: Notify,
 }
 
 impl Encryption {
-    pub(crate) fn new(cluster_key: Option<Arc<ClusterKey>>) -> Self {
+    pub(crate) fn new(cluster_keys: Arc<ClusterKeys>) -> Self {
         Encryption {
-            cluster_key,
+            cluster_keys,
             keyring: RwLock::new(Arc::new(Keyring::new(None, None))),
             changed_here: Notify::new(),
         }
     }
 
-    pub(crate) fn cluster_key(&self) -> Option<&ClusterKey> {
-        self.cluster_key.as_deref()
+    pub(crate) fn cluster_key(&self) -> Option<ClusterKey> {
+        self.cluster_keys.current()
     }
 
     pub(crate) fn keyring(&self) -> Arc<Keyring> {
@@ -44,7 +45,9 @@ impl Encryption {
     /// Opens the stored data keys, `None` if there are none, and uses them from now on.
     pub(crate) fn load(&self, stored: Option<&KeyValue>) -> Arc<Keyring> {
         let stored = stored.map(|kv| (&kv.value[..], kv.mod_revision));
-        let keyring = Arc::new(Keyring::new(stored, self.cluster_key.as_deref()));
+        let record = stored.and_then(|(value, _)| DataKeys::parse(value));
+        let cluster_key = record.and_then(|record| self.cluster_keys.best_for(&record.cluster_key));
+        let keyring = Arc::new(Keyring::new(stored, cluster_key.as_ref()));
         *self.keyring.write() = keyring.clone();
         keyring
     }

@@ -69,6 +69,16 @@ impl DataKeys {
         DataKeys { rewriting: true, ..self }
     }
 
+    /// Seals the data keys with `new`, and adds one that `old` has never sealed.
+    pub(crate) fn resealed(mut self, old: &ClusterKey, new: &ClusterKey, now: i64) -> Self {
+        for key in &mut self.keys {
+            if let Some(bytes) = key.open(old) {
+                key.sealed = STANDARD.encode(new.seal(&purpose(&key.name), &bytes));
+            }
+        }
+        DataKeys { cluster_key: new.fingerprint(), ..self }.rotated(new, now)
+    }
+
     /// Starts a rewrite of Secrets that are in clear text.
     pub(crate) fn over_clear_text(self) -> Self {
         DataKeys { rewriting: true, had_clear_text: true, ..self }

@@ -1,5 +1,6 @@
 <script lang="ts">
   import { ApiError } from '../api/http.ts';
+  import { isOffered, leaveForProvider } from '../api/oidc.ts';
   import Command from '../components/Command.svelte';
   import { printable } from '../lib/text.ts';
   import { session } from '../state/session.svelte.ts';
@@ -8,6 +9,10 @@
   let token = $state('');
   let problem = $state('');
   let busy = false;
+
+  function singleSignOn() {
+    leaveForProvider().catch((error: unknown) => (session.notice = ApiError.from(error).message));
+  }
 
   async function submit(event: SubmitEvent) {
     event.preventDefault();
@@ -38,6 +43,12 @@
     {:else}
       <h1>Sign in</h1>
       {#if session.notice}<p class="notice" role="status" data-tone="warn">{printable(session.notice)}</p>{/if}
+      {#await isOffered() then offered}
+        {#if offered}
+          <button class="button primary" onclick={singleSignOn}>Use single sign-on</button>
+          <p class="or muted">or</p>
+        {/if}
+      {/await}
       <div class="stack">
         <p>Run this in a terminal. It opens the console with the credentials of your kubeconfig.</p>
         <Command text="raftsman ui" />

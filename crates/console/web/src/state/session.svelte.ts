@@ -1,7 +1,9 @@
 // Signing in and out, and what the signed-in user may see.
 import { ApiError, json, KEY_ITEM } from '../api/http.ts';
+import { returnFromProvider } from '../api/oidc.ts';
 import type { Me } from '../api/types.ts';
 import { clock } from './clock.svelte.ts';
+import { router } from './router.svelte.ts';
 
 const SESSION = '/ui/auth/session';
 
@@ -17,7 +19,8 @@ class Session {
   notice = $state('');
   whoami = $state.raw<Whoami>();
   me = $state.raw<Me>();
-  #code: string | undefined;
+  /** A one-time code from a link or from the identity provider. */
+  #grant: object | undefined;
   #retry: ReturnType<typeof setTimeout> | undefined;
 
   /** Signs in with the code in the URL, or continues the session that exists. Keeps trying while no server responds. */
@@ -25,8 +28,14 @@ class Session {
     clearTimeout(this.#retry);
     const code = /^#code=(.+)$/.exec(location.hash)?.[1];
     if (code) {
-      this.#code = code;
+      this.#grant = { code };
       history.replaceState(history.state, '', location.pathname + location.search);
+    }
+    const returned = returnFromProvider();
+    if (returned) {
+      this.#grant = returned.grant;
+      this.notice = returned.refusal ?? '';
+      router.sync();
     }
     try {
       await this.#enter((await this.#redeem()) ?? (await this.#resume()));
@@ -82,16 +91,16 @@ class Session {
 
   /** A link that is opened twice fails here, and the session that it made the first time continues. */
   async #redeem(): Promise<Whoami | undefined> {
-    if (!this.#code) return undefined;
+    if (!this.#grant) return undefined;
     let whoami;
     try {
-      whoami = await this.#create({ code: this.#code });
+      whoami = await this.#create(this.#grant);
     } catch (thrown) {
       const error = ApiError.from(thrown);
       if (error.transient && error.code !== 429) throw error;
       this.notice = error.message;
     }
-    this.#code = undefined;
+    this.#grant = undefined;
     return whoami;
   }
 

@@ -14,7 +14,7 @@ use data_dir::member::{Host, Installer, MemberFiles};
 use data_dir::{Error, cluster, files, managed};
 use exit_code::Failure;
 use pki::seal::{self, ClusterKey};
-use pki::{Keyring, PlainKeys, Settings, Subject};
+use pki::{ClusterKeys, Keyring, PlainKeys, Settings, Subject};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
@@ -45,7 +45,7 @@ pub struct Config {
 
 /// What a server issues its certificates from.
 enum Source {
-    /// The cluster's keyring. The second field is the copy on disk.
+    /// The cluster's keyring. The fields are the copies on disk.
     Managed(ClusterKey, Arc<Keyring>),
     /// The plain keys of `dev`.
     Dev(Arc<Keyring>),
@@ -70,13 +70,13 @@ pub async fn start(components: &mut Components, config: Config) -> Result<Arc<Ce
     let Some(files) = config.files else { return Ok(Arc::default()) };
     let (source, mut host) = open(&files, &config.flags, &config.api_url, !config.kubeconfigs.is_empty())?;
     host.api_url = config.api_url;
-    let (key, keyring) = match &source {
-        Source::Managed(key, keyring) => (Some(key.clone()), Some(Keyring::clone(keyring))),
-        _ => (None, None),
+    let keyring = match &source {
+        Source::Managed(_, keyring) => Some(Keyring::clone(keyring)),
+        _ => None,
     };
     let local = Local {
         name: if config.name.is_empty() { host.name.clone() } else { config.name },
-        key,
+        keys: Arc::new(ClusterKeys::read(files.folder()).map_err(Failure::failed)?),
         directory: Some(Box::new(MemberDirectory(files.clone()))),
         lifetime: config.flags.certificate_lifetime,
         names: config.flags.tls_san,
@@ -194,10 +194,14 @@ impl Renewer {
         if let Source::Managed(key, saved) = &mut self.source
             && saved != keyring
         {
+            if let Some(new) = self.certificates.cluster_keys().current().filter(|new| new != key) {
+                managed::replace_key(&self.files, self.data_dir.as_deref(), key, &new)?;
+                *key = new;
+            }
             managed::save_keyring(&self.files, key, keyring)?;
             *saved = keyring.clone();
         }
-        let installer = Installer { keyring, now: Utc::now(), force: false };
+        let installer = Installer { keyring, now: Utc::now(), force: self.holds_revoked() };
         let mut renewed = installer.member(&self.files, &self.host)?;
         if let Some(data_dir) = &self.data_dir {
             renewed.extend(managed::install_admin(&installer, data_dir, &self.host)?);
@@ -213,6 +217,15 @@ impl Renewer {
             self.installed = keyring.generation();
         }
         Ok(renewed)
+    }
+
+    /// Revoking a lost copy of `admin.kubeconfig` also revokes the original, which must not lock out the server's own users.
+    fn holds_revoked(&self) -> bool {
+        let admin = self.data_dir.as_ref().map(|directory| directory.join("admin.kubeconfig"));
+        let paths =
+            [self.files.path("control-plane.kubeconfig")].into_iter().chain(admin).chain(self.kubeconfigs.clone());
+        let mut held = paths.filter_map(|path| Credentials::read(&path).ok()?.info());
+        held.any(|info| self.certificates.is_revoked(&info))
     }
 
     /// Updates the metrics, warns, and tells the API server what is on disk.
