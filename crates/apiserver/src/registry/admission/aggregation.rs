@@ -1,6 +1,8 @@
 //! Keeps the rules of an aggregated ClusterRole whose manifest is applied again. Otherwise its users would be denied until
 //! `services::role_aggregation` has put them back.
 
+use api::field::Errors;
+use api::kind::Kind;
 use api::meta::Object as _;
 use proto::rbac_v1::ClusterRole;
 
@@ -19,6 +21,12 @@ impl Plugin for Aggregation {
             return Ok(());
         };
         if role.aggregation_rule.is_none() || role.rules.starts_with(&old.rules) {
+            return Ok(());
+        }
+        // Validation comes later, and must still see the rules that it rejects.
+        let mut errors = Errors::new();
+        Kind::validate(role, Some(old), &mut errors);
+        if !errors.is_empty() {
             return Ok(());
         }
         let stored = request.registry.caches.kind(request.target.resource).view("", 0).objects;
