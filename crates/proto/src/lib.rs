@@ -42,7 +42,10 @@ pub const SCHEMA_HEADER: &str = "raftsman-schema-version";
 ///
 /// Version 2 adds writes that pass a store alarm, and the Pod field `requiredNodeFeatures`. Version 3 adds verdicts, and
 /// retries with changes.
-pub const CLUSTER_VERSION: u32 = 3;
+pub const CLUSTER_VERSION: u32 = CLUSTER_VERSION_0_4;
+
+/// The cluster version of release 0.4. It gates everything that a server of release 0.3 would misread.
+pub const CLUSTER_VERSION_0_4: u32 = 4;
 
 /// Response header of the store's `MemberList` and `Status`: the cluster version in effect. Release 0.1 sends none.
 pub const CLUSTER_VERSION_HEADER: &str = "raftsman-cluster-version";
