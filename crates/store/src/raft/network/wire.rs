@@ -68,6 +68,7 @@ pub fn vote_request(request: &VoteRequest<TypeConfig>) -> pb::VoteRequest {
         vote: Some(codec::vote(&request.vote)),
         last: request.last_log_id.as_ref().map(codec::log_id),
         leadership_transfer: request.leadership_transfer,
+        leadership_transfer_from: None,
     }
 }
 
