@@ -346,6 +346,24 @@ pub fn service_unavailable(message: impl Into<String>) -> StatusError {
     failure(503, "ServiceUnavailable", message)
 }
 
+/// The reason of the cause in [`no_quorum`].
+const NO_QUORUM: &str = "NoQuorum";
+
+/// 503 from a server without a quorum. It has not processed the request, so even a write is safe to retry.
+pub fn no_quorum() -> StatusError {
+    let message = "etcdserver: no leader: this server has no quorum and did not process the request";
+    service_unavailable(message).details(StatusDetails {
+        causes: vec![StatusCause { reason: NO_QUORUM.to_owned(), ..StatusCause::default() }],
+        retry_after_seconds: 1,
+        ..StatusDetails::default()
+    })
+}
+
+/// Whether this is [`no_quorum`].
+pub fn is_no_quorum(status: &Status) -> bool {
+    status.details.iter().flat_map(|details| &details.causes).any(|cause| cause.reason == NO_QUORUM)
+}
+
 /// 504: it was not done in time, and may still be.
 pub fn timeout(message: impl fmt::Display, retry_after_seconds: i32) -> StatusError {
     failure(504, "Timeout", format!("Timeout: {message}"))
