@@ -1,10 +1,14 @@
 #!/usr/bin/env bash
 # Checks the scripts and workflows: shellcheck, actionlint, ruff, and mypy for Python outside tests. The files in
-# lint-exempt.txt are older than these checks.
+# lint-exempt.txt are older than these checks. Also checks that the planted bugs apply.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/env.sh
 . scripts/env.sh
+
+for patch in tests/planted/*.patch; do
+  git apply --check "$patch" || { echo "lint.sh: $patch no longer applies; update it to plant the same bug" >&2; exit 1; }
+done
 
 venv="$RAFTSMAN_CACHE/lint"
 pins=(ruff==0.14.0 mypy==1.18.2)
