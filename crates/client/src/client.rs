@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use api::time::Instant;
 use bytes::Bytes;
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use http::uri::PathAndQuery;
 use prost::{DecodeError, Message};
@@ -28,20 +29,23 @@ use crate::config::Config;
 use crate::error::Error;
 use crate::handoff::Handoff;
 use crate::resource::Resource;
-use crate::servers::{Server, Servers};
+use crate::servers::{Abandonment, Server, Servers};
 use crate::warnings::warnings;
-use crate::{discovery, foreign, reload, wire};
+use crate::{commit, discovery, failover, foreign, reload, wire};
 
 /// A list of 10,000 Pods is one message; the server bounds what it sends.
 const MESSAGE_BYTES_MAX: usize = 256 << 20;
 /// How long the first successful call waits for the list of servers.
 const DISCOVERY_WAIT: Duration = Duration::from_secs(1);
+/// How long a call is repeated while no server has a quorum. A restart of a server fits in.
+const QUORUM_WAIT: Duration = Duration::from_secs(10);
+const QUORUM_PAUSE: Duration = Duration::from_millis(500);
 
 /// A handle to the API; clones share its connections.
 ///
-/// A read is tried on each server before it fails, and so is a write that could not even be sent. A write that was sent is
-/// not repeated. If its answer is lost, nobody knows whether it was stored, and the caller must look again. That is why every
-/// write of a controller carries a precondition.
+/// A read is tried on each server before it fails, and so is a write that could not be sent, or was refused for lack of a quorum.
+/// No other write is repeated. If its answer is lost, nobody knows whether it was stored, and the caller must look again. That
+/// is why every write of a controller carries a precondition.
 #[derive(Clone)]
 pub struct Client {
     pub(crate) servers: Arc<Servers>,
@@ -80,6 +84,7 @@ impl Client {
         if let Some(source) = &config.source {
             tokio::spawn(reload::run(Arc::downgrade(&servers), source.clone()));
         }
+        tokio::spawn(failover::run(Arc::downgrade(&servers), servers.failures.subscribe()));
         let discovery = config.server_cache.is_some().then(Arc::default);
         Ok(Client { servers, discovery, warning_handler: |_| {}, handoff: None })
     }
@@ -137,7 +142,8 @@ impl Client {
         self.servers.current()
     }
 
-    /// `failed` does not serve, or not in time: calls go to another one from now on.
+    /// `failed` does not serve, or not in time: calls go to another one from now on. If a probe confirms the failure, its
+    /// streams end, too.
     pub fn move_on(&self, failed: &Server) {
         self.servers.move_on(failed);
     }
@@ -194,14 +200,14 @@ impl Client {
         Ok(response)
     }
 
-    /// A call that is sent once. Where it can't even be sent, the next server is tried.
+    /// A call that is sent once. If a server has certainly not processed it, the next server is tried.
     pub(crate) async fn call<Q: Message, A: Message + Default>(
         &self,
         path: PathAndQuery,
         request: Q,
     ) -> Result<A, Error> {
         let mut response = A::default();
-        self.call_while(path, encode(request), &mut response, Error::is_unsent).await?;
+        self.call_while(path, encode(request), &mut response, Error::is_unprocessed).await?;
         Ok(response)
     }
 
@@ -212,12 +218,12 @@ impl Client {
         request: Q,
     ) -> Result<A, Error> {
         let mut response = A::default();
-        let metadata = self.call_while(path, encode(request), &mut response, Error::is_unsent).await?;
+        let metadata = self.call_while(path, encode(request), &mut response, Error::is_unprocessed).await?;
         warnings(&metadata).iter().for_each(|warning| (self.warning_handler)(warning));
         Ok(response)
     }
 
-    /// Tries server after server, each once, while the failure is one that `again` says yes to.
+    /// Tries the servers in turn while `again` accepts the failure: each once, or for a while if they lack a quorum.
     pub(crate) fn call_while<'a>(
         &'a self,
         path: PathAndQuery,
@@ -226,19 +232,37 @@ impl Client {
         again: fn(&Error) -> bool,
     ) -> BoxFuture<'a, Result<MetadataMap, Error>> {
         Box::pin(async move {
-            let mut earlier = Vec::new();
-            for _ in 1..self.servers.count() {
-                match self.exchange(&self.servers.current(), path.clone(), request.clone(), response).await {
-                    Err(error) if again(&error) => earlier.push(error),
-                    answer => return answer,
+            let (mut earlier, deadline) = (Vec::new(), tokio::time::Instant::now() + QUORUM_WAIT);
+            loop {
+                let server = self.servers.current();
+                // A write may still be connecting, and that failure would prove it safe to repeat. The caller of a Commit
+                // copes with an unknown outcome.
+                let may_abandon = server.responses() > 0 || path == commit::PATH || again(&Error::timeout(&server.url));
+                let error = match self.exchange(&server, path.clone(), request.clone(), response, may_abandon).await {
+                    Err(error) if again(&error) => error,
+                    result => {
+                        if !earlier.is_empty() {
+                            self.servers.save();
+                        }
+                        return result;
+                    }
+                };
+                self.leave(&server, &error).await;
+                if earlier.len() + 1 < self.servers.count() {
+                    earlier.push(error);
+                    continue;
                 }
+                let lacks_quorum = earlier.iter().chain([&error]).any(Error::is_no_quorum);
+                if !lacks_quorum || tokio::time::Instant::now() >= deadline {
+                    return Err(error.after(earlier));
+                }
+                earlier.clear();
+                tokio::time::sleep(QUORUM_PAUSE).await;
             }
-            let last = self.exchange(&self.servers.current(), path, request, response).await;
-            last.map_err(|error| error.after(earlier))
         })
     }
 
-    /// Runs `attempt` on the first server that accepts a connection, starting with the one in use.
+    /// Runs `attempt`, which changes nothing, on the first server that responds and has a quorum, starting with the one in use.
     pub(crate) async fn on_reachable<T, F: Future<Output = Result<T, Error>>>(
         &self,
         attempt: impl Fn(Server) -> F,
@@ -246,12 +270,24 @@ impl Client {
         let mut earlier = Vec::new();
         loop {
             let server = self.servers.current();
-            match attempt(server.clone()).await {
-                Err(error) if error.is_unsent() && earlier.len() + 1 < self.servers.count() => earlier.push(error),
-                result => return result.map_err(|error| error.after(earlier)),
+            let error = match attempt(server.clone()).await {
+                Err(error) if error.is_unreachable() || error.is_no_quorum() => error,
+                result => return result,
+            };
+            self.leave(&server, &error).await;
+            if earlier.len() + 1 >= self.servers.count() {
+                return Err(error.after(earlier));
             }
-            self.servers.move_on(&server);
+            earlier.push(error);
         }
+    }
+
+    /// Moves on from a server. A new client may know no other, so it first asks one without a quorum for the last that it knew.
+    async fn leave(&self, server: &Server, error: &Error) {
+        if error.is_no_quorum() && self.discovery.as_ref().is_some_and(|started| started.get().is_none()) {
+            tokio::time::timeout(DISCOVERY_WAIT, discovery::ask(&self.servers, server).boxed()).await.ok();
+        }
+        self.servers.move_on(server);
     }
 
     /// A call to one server, sent once.
@@ -262,7 +298,7 @@ impl Client {
         request: Q,
     ) -> Result<A, Error> {
         let mut response = A::default();
-        self.exchange(server, path, encode(request), &mut response).await?;
+        self.exchange(server, path, encode(request), &mut response, true).await?;
         Ok(response)
     }
 
@@ -273,6 +309,7 @@ impl Client {
         path: PathAndQuery,
         message: Bytes,
         response: &'a mut dyn Response,
+        may_abandon: bool,
     ) -> BoxFuture<'a, Result<MetadataMap, Error>> {
         Box::pin(async move {
             let mut throttled = Throttled::default();
@@ -285,7 +322,13 @@ impl Client {
                 server.authorize(&mut request);
                 let mut grpc = ready(server).await.map_err(|status| self.failed(server, status))?;
                 let asked = self.servers.clock.own();
-                match grpc.unary(request, path.clone(), BytesCodec).await {
+                let mut abandonment = server.abandonment();
+                let result = tokio::select! {
+                    biased;
+                    result = grpc.unary(request, path.clone(), BytesCodec) => result,
+                    status = abandonment.status(), if may_abandon => Err(status),
+                };
+                match result {
                     Ok(answer) => break (asked, answer),
                     Err(status) if reload::await_token(&self.servers, server, &status, tokens).await => tokens += 1,
                     Err(status) => throttled.wait(self.diagnose(server, status).await).await?,
@@ -296,6 +339,7 @@ impl Client {
             {
                 self.servers.clock.follow(told, asked);
             }
+            server.count_response();
             self.discover().await;
             let (metadata, message, _) = answer.into_parts();
             response.decode_from(message).map_err(|error| self.undecodable(server, &error))?;
@@ -311,8 +355,13 @@ impl Client {
     pub(crate) async fn stream<Q: Message, A>(&self, path: PathAndQuery, request: Q) -> Result<Stream<A>, Error> {
         let (path, message) = (&path, &encode(request));
         self.on_reachable(|server| async move {
-            let answers = self.open_stream(&server, path.clone(), message.clone()).await?;
-            Ok(Stream { client: self.clone(), server, answers, read_as: PhantomData })
+            let mut abandonment = server.abandonment();
+            let answers = tokio::select! {
+                biased;
+                answers = self.open_stream(&server, path.clone(), message.clone()) => answers?,
+                status = abandonment.status() => return Err(self.failed(&server, status)),
+            };
+            Ok(Stream { client: self.clone(), server, answers, abandonment, read_as: PhantomData })
         })
         .await
     }
@@ -328,6 +377,7 @@ impl Client {
             let (server, mut tokens) = (&mut server.clone(), 0);
             let answers = loop {
                 let mut request = tonic::Request::new(message.clone());
+                request.metadata_mut().insert(proto::SCHEMA_HEADER, proto::CLUSTER_VERSION.into());
                 server.authorize(&mut request);
                 let mut grpc = ready(server).await.map_err(|status| self.failed(server, status))?;
                 match grpc.server_streaming(request, path.clone(), BytesCodec).await {
@@ -417,6 +467,7 @@ pub(crate) struct Stream<A> {
     client: Client,
     server: Server,
     answers: tonic::Streaming<Bytes>,
+    abandonment: Abandonment,
     read_as: PhantomData<fn() -> A>,
 }
 
@@ -433,8 +484,12 @@ impl<A: Message + Default> Stream<A> {
 
     /// The same as it came, for [`Stream::read`].
     pub(crate) async fn receive(&mut self) -> Result<Option<Bytes>, Error> {
-        let next = self.answers.message().await;
-        next.map_err(|status| self.client.failed(&self.server, status))
+        let next = tokio::select! {
+            biased;
+            next = self.answers.message() => next,
+            status = self.abandonment.status() => Err(status),
+        };
+        next.inspect(|_| self.server.count_response()).map_err(|status| self.client.failed(&self.server, status))
     }
 
     pub(crate) fn read(&self, message: Bytes) -> Result<A, Error> {

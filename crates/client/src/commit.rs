@@ -245,6 +245,8 @@ impl GroupResult {
     }
 }
 
+pub(crate) const PATH: &str = "/raftsman.v1.CommitService/Commit";
+
 impl Client {
     /// Commits the groups, in as few Commits as the limits allow, and answers for each of them, in order.
     ///
@@ -267,7 +269,7 @@ impl Client {
     async fn commit_once(&self, groups: Vec<wire::Group>, at: Option<Instant>) -> Vec<GroupResult> {
         let count = groups.len();
         let all = |result: GroupResult| vec![result; count];
-        let path = http::uri::PathAndQuery::from_static("/raftsman.v1.CommitService/Commit");
+        let path = http::uri::PathAndQuery::from_static(PATH);
         let server = self.server();
         let fence = groups.first().and_then(|group| group.fence.clone());
         match self

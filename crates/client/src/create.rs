@@ -19,7 +19,7 @@ impl Client {
     pub async fn create_with_warnings<K: Resource>(&self, object: K, dry_run: bool) -> Result<(K, Vec<String>), Error> {
         let request =
             CreateRequest { object: Some(object), dry_run: dry_run.then(|| "All".to_owned()).into_iter().collect() };
-        let retry = if dry_run { Error::is_servers_fault } else { Error::is_unsent };
+        let retry = if dry_run { Error::is_servers_fault } else { Error::is_unprocessed };
         let mut created = K::default();
         let metadata = self.call_while(K::path("Create"), encode(request), &mut created, retry).await?;
         Ok((created, warnings(&metadata)))
@@ -30,7 +30,7 @@ impl Error {
     /// Whether the write that failed with this error can have taken effect anyway.
     pub fn may_have_been_stored(&self) -> bool {
         match self {
-            Error::Api { status } => status.code >= 500,
+            Error::Api { status } => status.code >= 500 && !self.is_no_quorum(),
             _ => self.is_unreachable() && !self.is_unsent(),
         }
     }

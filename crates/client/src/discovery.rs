@@ -1,4 +1,6 @@
 //! Learns of the API servers that the configuration does not name, from `ClusterService`.
+//!
+//! The same stream monitors the server in use: when it breaks, the client probes the servers.
 
 use std::sync::Weak;
 use std::time::Duration;
@@ -13,15 +15,29 @@ use crate::servers::{Server, Servers};
 const RETRY: Duration = Duration::from_secs(1);
 /// The pause after a server has refused the call, as those of release 0.1 do.
 const RETRY_REFUSED: Duration = Duration::from_secs(30);
+/// How often the stream checks that it is on the right connection. Most commands end sooner, and so need no second one.
+const MOVE_CHECK: Duration = Duration::from_secs(1);
 
 /// Follows the list on the server in use until the client is dropped. `answered` is cancelled after the first answer.
 pub(crate) async fn run(servers: Weak<Servers>, answered: CancellationToken) {
-    while let Some(server) = servers.upgrade().map(|servers| servers.current()) {
+    let wanted = || servers.upgrade().map(|all| (all.current(), answered.is_cancelled() && all.count() > 1));
+    while let Some((server, is_monitored)) = wanted() {
+        let config = servers.upgrade().filter(|_| is_monitored).map(|servers| servers.config());
+        let server = config.and_then(|config| server.for_monitoring(&config).ok()).unwrap_or(server);
+        let moved = async {
+            while wanted().is_some_and(|(current, monitor)| current.is(&server) && monitor == is_monitored) {
+                tokio::time::sleep(MOVE_CHECK).await;
+            }
+        };
         let ended = tokio::select! {
             ended = follow(&servers, &server, &answered) => ended,
             () = server.superseded() => continue,
+            () = moved => continue,
         };
         answered.cancel();
+        if let Some(servers) = servers.upgrade().filter(|servers| servers.count() > 1) {
+            servers.failures.send_replace(());
+        }
         let pause = match ended.as_ref().map_err(Status::code) {
             Err(Code::Unimplemented | Code::PermissionDenied | Code::NotFound) => RETRY_REFUSED,
             _ => RETRY,
@@ -42,4 +58,13 @@ async fn follow(servers: &Weak<Servers>, server: &Server, answered: &Cancellatio
         answered.cancel();
     }
     Ok(())
+}
+
+/// Adds the servers that `server` last knew. It needs no quorum for that.
+pub(crate) async fn ask(servers: &Servers, server: &Server) {
+    let mut request = tonic::Request::new(ServersRequest {});
+    server.authorize(&mut request);
+    if let Ok(list) = ClusterServiceClient::new(server.line.clone()).servers(request).await {
+        servers.add(list.into_inner().servers.into_iter().map(|server| server.url));
+    }
 }

@@ -80,6 +80,16 @@ impl Error {
         }
     }
 
+    /// The server has no quorum, and has not processed the request.
+    pub fn is_no_quorum(&self) -> bool {
+        matches!(self, Error::Api { status } if api::status::is_no_quorum(status))
+    }
+
+    /// The request has had no effect, so another server may get it even if it is a write.
+    pub(crate) fn is_unprocessed(&self) -> bool {
+        self.is_unsent() || self.is_no_quorum()
+    }
+
     /// No connection could be made, so nothing was sent.
     pub(crate) fn is_unsent(&self) -> bool {
         let Error::Transport { status, .. } = self else { return false };

@@ -89,7 +89,10 @@ impl Files {
         let mut current = self.server.lock();
         match &*current {
             Some(server) if !server.is_superseded() => Ok(server.clone()),
-            _ => Ok(current.insert(self.connect(&self.client.server())?).clone()),
+            _ => {
+                let preferred = self.client.servers.for_files.lock().clone().filter(|server| !server.is_superseded());
+                Ok(current.insert(self.connect(&preferred.unwrap_or_else(|| self.client.server()))?).clone())
+            }
         }
     }
 
@@ -100,6 +103,7 @@ impl Files {
             let all = self.client.each_server();
             let next = all.iter().rposition(|server| server.url == failed.url).map_or(0, |at| (at + 1) % all.len());
             *current = Some(self.connect(&all[next])?);
+            *self.client.servers.for_files.lock() = Some(all[next].clone());
         }
         Ok(())
     }

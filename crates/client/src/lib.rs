@@ -15,6 +15,7 @@ pub mod election;
 mod encryption;
 pub mod error;
 mod explain;
+mod failover;
 mod file_peers;
 pub mod files;
 mod foreign;

@@ -68,7 +68,7 @@ impl Client {
 
     /// For servers: the runs that the client's server stores itself.
     pub async fn list_peer_logs(&self, request: PeerLogListRequest) -> Result<PeerLogListResponse, Error> {
-        self.read(PathAndQuery::from_static("/raftsman.v1.LogPeerService/List"), request).await
+        self.call_on(&self.server(), PathAndQuery::from_static("/raftsman.v1.LogPeerService/List"), request).await
     }
 
     /// For servers: the stored object of a run, in chunks.

@@ -39,15 +39,16 @@ impl Client {
         let is_plain = !request.rerun && request.changes.as_ref().is_none_or(api::job_changes::is_empty);
         let path = if is_plain { "/raftsman.v1.JobService/Retry" } else { "/raftsman.v1.JobService/RetryWith" };
         let mut created = JobList::default();
-        let metadata =
-            self.call_while(PathAndQuery::from_static(path), encode(request), &mut created, Error::is_unsent).await?;
+        let metadata = self
+            .call_while(PathAndQuery::from_static(path), encode(request), &mut created, Error::is_unprocessed)
+            .await?;
         Ok((created.items, warnings(&metadata)))
     }
 
     /// Starts a manual run of a CronJob, and returns its Job and warnings. Servers before release 0.3 do not implement this.
     pub async fn run_cron_job(&self, request: CronJobRunRequest) -> Result<(Job, Vec<String>), Error> {
         let (path, mut created) = (PathAndQuery::from_static("/raftsman.v1.CronJobService/Run"), Job::default());
-        let metadata = self.call_while(path, encode(request), &mut created, Error::is_unsent).await?;
+        let metadata = self.call_while(path, encode(request), &mut created, Error::is_unprocessed).await?;
         Ok((created, warnings(&metadata)))
     }
 

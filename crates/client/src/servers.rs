@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use api::clock::Clock;
@@ -27,6 +27,9 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// lasts.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(4);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(4);
+/// The same for the one connection that monitors the server in use. Its failure only starts a probe, so it may be impatient.
+const MONITOR_INTERVAL: Duration = Duration::from_secs(1);
+const MONITOR_TIMEOUT: Duration = Duration::from_millis(1500);
 /// How long a call that is no stream may take.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Only a backstop: the server and the keep-alive end an upload that makes no progress.
@@ -48,6 +51,9 @@ pub struct Server {
     pub(crate) progress: Arc<tokio::sync::Mutex<i64>>,
     pub(crate) call_timeout: Duration,
     superseded: CancellationToken,
+    /// Signals that the calls and streams in progress must end.
+    abandoned: watch::Sender<()>,
+    responses: Arc<AtomicU64>,
 }
 
 impl Server {
@@ -62,8 +68,17 @@ impl Server {
             Some(line) => line.clone(),
             None => Line::Network(endpoint(config, url)?.connect_lazy()),
         };
-        let (progress, superseded) = (Arc::default(), CancellationToken::new());
-        Ok(Server { url: url.into(), line, authorization, progress, call_timeout: CALL_TIMEOUT, superseded })
+        let (progress, superseded, abandoned, responses) = Default::default();
+        Ok(Server {
+            url: url.into(),
+            line,
+            authorization,
+            progress,
+            call_timeout: CALL_TIMEOUT,
+            superseded,
+            abandoned,
+            responses,
+        })
     }
 
     /// This server, for an upload over a link that may be slow. A large one gets its own connection, because keep-alive pings and
@@ -75,6 +90,27 @@ impl Server {
             server.line = Line::Network(endpoint.connect_lazy());
         }
         Ok(server)
+    }
+
+    /// This server, over a new connection that breaks soon after the server falls silent.
+    pub(crate) fn for_monitoring(&self, config: &Config) -> Result<Server, Error> {
+        let endpoint = endpoint(config, &self.url)?;
+        let endpoint = endpoint.http2_keep_alive_interval(MONITOR_INTERVAL).keep_alive_timeout(MONITOR_TIMEOUT);
+        Ok(Server { line: Line::Network(endpoint.connect_lazy()), ..self.clone() })
+    }
+
+    /// The number of successful calls and of stream messages since the server was last abandoned.
+    pub(crate) fn responses(&self) -> u64 {
+        self.responses.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn count_response(&self) {
+        self.responses.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// For a call or stream that begins now.
+    pub(crate) fn abandonment(&self) -> Abandonment {
+        Abandonment(self.abandoned.subscribe())
     }
 
     /// Returns when the client makes no more calls on this connection: its credentials have changed, or the server has
@@ -101,11 +137,26 @@ impl Server {
     }
 }
 
+/// Tells a call or stream that the client has abandoned its server; see [`crate::failover`].
+pub(crate) struct Abandonment(watch::Receiver<()>);
+
+impl Abandonment {
+    /// Waits for that, and returns the status with which to end. Cancel-safe.
+    pub(crate) async fn status(&mut self) -> tonic::Status {
+        self.0.changed().await.expect("the caller holds the server");
+        tonic::Status::unavailable("the server has stopped responding")
+    }
+}
+
 /// All servers, and which one is in use. Every call goes to that one: it knows at once what was written through it.
 pub(crate) struct Servers {
     state: Mutex<State>,
     /// Signals a change of the list, or of the connections in it.
     changed: watch::Sender<()>,
+    /// Signals a reason to probe the servers.
+    pub(crate) failures: watch::Sender<()>,
+    /// The server to which a file transfer last failed over. One whose disk hangs still serves all other calls.
+    pub(crate) for_files: Mutex<Option<Server>>,
     /// Goes by what they say.
     pub(crate) clock: Clock,
     /// Whether any call has succeeded.
@@ -130,13 +181,14 @@ impl Servers {
         if let Some(path) = &config.server_cache {
             let cached = server_cache::read(path);
             state.set_learned(&cached);
-            // The configured servers may all be gone, and each would cost a timeout.
-            let preferred = cached.first().filter(|url| !config.servers.contains(url));
-            state.current = preferred.and_then(|url| state.position(url)).unwrap_or(0);
+            // The servers before it may still be down, and each would cost a timeout.
+            state.current = cached.first().and_then(|url| state.position(url)).unwrap_or(0);
         }
         Ok(Servers {
             state: Mutex::new(state),
             changed: watch::Sender::new(()),
+            failures: watch::Sender::new(()),
+            for_files: Mutex::default(),
             clock: Clock::default(),
             has_responded: AtomicBool::new(false),
         })
@@ -167,13 +219,20 @@ impl Servers {
     pub(crate) fn move_on(&self, failed: &Server) {
         let mut state = self.state.lock();
         if state.all.len() > 1 && state.all[state.current].is(failed) {
-            state.current = (state.current + 1) % state.all.len();
-            // During an outage, every call fails over.
-            if state.failover_logged_at.is_none_or(|at| at.elapsed() >= Duration::from_secs(60)) {
-                state.failover_logged_at = Some(Instant::now());
-                tracing::info!(from = %failed.url, to = %state.all[state.current].url, "failing over to another API server");
-            }
+            let next = (state.current + 1) % state.all.len();
+            state.fail_over(next);
+            self.failures.send_replace(());
         }
+    }
+
+    /// Ends the calls and streams on `failed`. If that is the server in use, `working` takes its place.
+    pub(crate) fn abandon(&self, failed: &Server, working: &Server) {
+        let mut state = self.state.lock();
+        if let Some(next) = state.position(&working.url).filter(|_| state.all[state.current].is(failed)) {
+            state.fail_over(next);
+        }
+        failed.responses.store(0, Ordering::Relaxed);
+        failed.abandoned.send_replace(());
     }
 
     /// Replaces all connections if the credentials differ from those in use. After an error nothing has changed.
@@ -185,7 +244,10 @@ impl Servers {
         let config = Config { ca, identity, ..state.config.clone() };
         // An in-process line carries no credentials.
         if config.line.is_none() {
-            let all = state.all.iter().map(|server| Server::new(&config, &server.url)).collect::<Result<_, _>>()?;
+            // Streams stay on the old connections, and must still end when their server is abandoned.
+            let reconnect =
+                |old: &Server| Ok(Server { abandoned: old.abandoned.clone(), ..Server::new(&config, &old.url)? });
+            let all = state.all.iter().map(reconnect).collect::<Result<_, Error>>()?;
             state.replace(all);
         }
         state.config = config;
@@ -196,11 +258,21 @@ impl Servers {
 
     /// The cluster's servers are these. The configured ones stay, because one may be a load balancer.
     pub(crate) fn learn(&self, urls: Vec<String>) {
-        let mut state = self.state.lock();
-        state.set_learned(&urls);
+        self.state.lock().set_learned(&urls);
+        self.changed.send_replace(());
+        self.save();
+    }
+
+    /// Adds the servers of a list that may be outdated.
+    pub(crate) fn add(&self, urls: impl Iterator<Item = String>) {
+        self.learn(self.all().iter().map(|server| server.url.to_string()).chain(urls).collect());
+    }
+
+    /// Records the servers, and which of them is in use, for the next start.
+    pub(crate) fn save(&self) {
+        let state = self.state.lock();
         let (path, cached) = (state.config.server_cache.clone(), state.cached());
         drop(state);
-        self.changed.send_replace(());
         if let Some(Err(error)) = path.as_ref().map(|path| server_cache::write(path, &cached)) {
             tracing::debug!(?path, %error, "cannot save the list of API servers");
         }
@@ -214,6 +286,16 @@ impl Drop for State {
 }
 
 impl State {
+    fn fail_over(&mut self, next: usize) {
+        // During an outage, every call fails over.
+        if self.failover_logged_at.is_none_or(|at| at.elapsed() >= Duration::from_secs(60)) {
+            self.failover_logged_at = Some(Instant::now());
+            let (from, to) = (&self.all[self.current].url, &self.all[next].url);
+            tracing::info!(%from, %to, "failing over to another API server");
+        }
+        self.current = next;
+    }
+
     fn position(&self, url: &str) -> Option<usize> {
         self.all.iter().position(|server| *server.url == *url)
     }
@@ -238,10 +320,10 @@ impl State {
         }
     }
 
-    /// The content of the cache file: the server in use, then the learned ones. Empty if there are none.
+    /// The content of the cache file: the server in use, then the learned ones. Empty if it would add nothing to the configuration.
     fn cached(&self) -> Vec<String> {
         let (current, learned) = (&self.all[self.current], &self.all[self.config.servers.len()..]);
-        let first = (!learned.is_empty()).then_some(current);
+        let first = (self.current > 0 || !learned.is_empty()).then_some(current);
         let others = learned.iter().filter(|server| !server.is(current));
         first.into_iter().chain(others).map(|server| server.url.to_string()).collect()
     }
@@ -334,6 +416,17 @@ mod tests {
         restarted.learn(vec!["http://c:1".into()]);
         assert!(removed.is_superseded());
         assert_eq!(&*restarted.current().url, "http://c:1");
+    }
+
+    #[tokio::test]
+    async fn a_failover_between_configured_servers_is_remembered() {
+        let dir = tempfile::tempdir().unwrap();
+        let server_cache = Some(dir.path().join("servers"));
+        let config = Config { server_cache, ..config(&["http://a:1", "http://b:1", "http://c:1"]) };
+        let servers = Servers::new(&config).unwrap();
+        servers.abandon(&servers.current(), &servers.all()[2]);
+        servers.save();
+        assert_eq!(&*Servers::new(&config).unwrap().current().url, "http://c:1");
     }
 
     #[tokio::test]
