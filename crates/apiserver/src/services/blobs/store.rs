@@ -83,10 +83,14 @@ impl Store {
             Backend::Directory(dir) => directory_id(&dir),
             Backend::Bucket(bucket) => Ok(bucket.id()),
         };
-        Ok(self.id.get_or_try_init(|| blocking(find)).await?)
+        Ok(self.bounded(self.id.get_or_try_init(|| blocking(find))).await??)
     }
 
     pub async fn client(&self) -> Result<Arc<dyn ObjectStore>, Error> {
+        self.bounded(self.open()).await?
+    }
+
+    async fn open(&self) -> Result<Arc<dyn ObjectStore>, Error> {
         let mut current = self.client.lock().await;
         if let Some((client, _)) = current.as_ref().filter(|(_, opened)| opened.elapsed() < REOPEN_AFTER) {
             return Ok(client.clone());

@@ -104,7 +104,8 @@ impl Objects {
 
     /// Returns when the object is durable.
     pub async fn put(&self, directory: &str, name: &str, data: Vec<u8>) -> Result<(), StatusError> {
-        let (key, _turn) = (self.directory(directory)?.join(name), self.writes.acquire().await);
+        let key = self.directory(directory)?.join(name);
+        let _turn = self.store.bounded(self.writes.acquire()).await.map_err(|error| self.failed(error))?;
         self.require_space(data.len() as u64)?;
         self.recorded.lock().insert(directory.to_owned());
         self.store.put(&key, frame(name, data).into()).await.map_err(|error| self.failed(error))
@@ -150,10 +151,10 @@ impl Objects {
         let link = |name: String| async move {
             let (from, to) = (from.clone().join(&*name), to.clone().join(&*name));
             // Not every file system has hard links. The chunk is then sent like any other.
-            self.store.request(client.copy(&from, &to)).await.ok().flatten().map(|()| name)
+            self.store.bounded(client.copy(&from, &to)).await.map(|copied| copied.ok().map(|()| name))
         };
-        let linked: Vec<_> = stream::iter(names).map(link).buffer_unordered(LINKS_AT_ONCE).collect().await;
-        Ok(linked.into_iter().flatten().collect())
+        let linked = stream::iter(names).map(link).buffer_unordered(LINKS_AT_ONCE).try_collect::<Vec<_>>().await;
+        Ok(linked.map_err(|error| self.failed(error))?.into_iter().flatten().collect())
     }
 
     /// Makes every object durable that a listing has shown. Its writer may not have synced the directory yet.
@@ -161,7 +162,8 @@ impl Objects {
         let Some(top) = self.store.directory() else { return Ok(()) };
         let path = top.join(self.directory(directory)?.as_ref());
         let sync = move || path.ancestors().take(2).try_for_each(|path| fs::File::open(path)?.sync_all());
-        store::blocking(sync).await.map_err(|error| self.failed(error.into()))
+        let synced = self.store.bounded(store::blocking(sync)).await.map_err(|error| self.failed(error))?;
+        synced.map_err(|error| self.failed(error.into()))
     }
 
     pub async fn remove(&self, directory: &str) -> Result<(), StatusError> {
