@@ -33,7 +33,7 @@ use crate::services::{
     token_controller, users, webhooks,
 };
 use crate::storage::cache::{self, Caches};
-use crate::storage::client::{ConnectError, Storage, StoreEndpoint, clock, discovery};
+use crate::storage::client::{ConnectError, Storage, StoreEndpoint, clock, discovery, quorum};
 use crate::storage::commit::Committer;
 use crate::storage::records::Records;
 use crate::storage::version::{Outdated, Registration};
@@ -307,6 +307,7 @@ fn spawn_tasks(backends: &Backends, config: &Config) -> JoinSet<()> {
     let storage = registry.committer.storage();
     let mut tasks = JoinSet::new();
     tasks.spawn(discovery::run(storage.clone(), config.store.discover));
+    tasks.spawn(quorum::run(storage.clone()));
     tasks.spawn(clock::run(storage.clone()));
     tasks.spawn(cache::feed(registry.caches.clone(), storage.clone()));
     tasks.spawn(job_record::feed(registry.history.clone()));

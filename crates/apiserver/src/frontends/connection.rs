@@ -28,7 +28,7 @@ use hyper_util::server::conn::auto;
 use hyper_util::server::graceful::GracefulConnection;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 use tokio_io_timeout::TimeoutStream;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
@@ -44,7 +44,9 @@ use crate::frontends::fairness::{Activity, Fairness};
 use crate::frontends::grpc::progress::Connection;
 use crate::frontends::intake::refusal;
 use crate::frontends::lasting::{self, Standing};
+use crate::frontends::quorum_gate::{self, is_diagnostic};
 use crate::model::context::Identity;
+use crate::storage::client::quorum::Quorum;
 
 /// A client has this long for the TLS handshake, and for the head of each request.
 const HEAD: Duration = Duration::from_secs(10);
@@ -52,6 +54,8 @@ const HEAD: Duration = Duration::from_secs(10);
 const STALLED: Duration = Duration::from_secs(600);
 /// A connection on which nobody has shown a credential ends after this.
 const STRANGER: Duration = Duration::from_secs(30);
+/// Without a quorum, a connection is closed this long after a refusal, so that a load balancer can send its client elsewhere.
+const REFUSED: Duration = Duration::from_secs(2);
 /// Streams that one HTTP/2 connection may have open. It is the same for everybody, because the limit is announced before a
 /// request can show a token.
 const STREAMS: u32 = 1024;
@@ -126,6 +130,10 @@ impl Port {
         Arc::new(Port { listen, stop: CancellationToken::new() })
     }
 
+    fn quorum(&self) -> &Quorum {
+        &self.listen.authenticator.storage.quorum
+    }
+
     async fn connect(self: &Arc<Self>, stream: TcpStream) -> Result<(), String> {
         stream.set_nodelay(true).map_err(|error| error.to_string())?;
         let source = stream.peer_addr().map_err(|error| error.to_string())?.ip().to_canonical();
@@ -184,15 +192,23 @@ impl Port {
         C: GracefulConnection<Error: Display>,
     {
         tokio::pin!(serving);
-        let ended = tokio::select! {
-            ended = &mut serving => ended,
-            () = self.stop.cancelled() => {
-                serving.as_mut().graceful_shutdown();
-                serving.await
-            }
-            () = visitor.is_unwanted() => {
-                serving.as_mut().graceful_shutdown();
-                tokio::time::timeout(HEAD, serving).await.unwrap_or(Ok(()))
+        let mut is_closing = false;
+        let ended = loop {
+            tokio::select! {
+                ended = &mut serving => break ended,
+                () = self.stop.cancelled() => {
+                    serving.as_mut().graceful_shutdown();
+                    break serving.await;
+                }
+                () = visitor.is_unwanted() => {
+                    serving.as_mut().graceful_shutdown();
+                    break tokio::time::timeout(HEAD, serving).await.unwrap_or(Ok(()));
+                }
+                // Without a deadline: the quorum may return for a request that is already waiting.
+                () = visitor.stays_refused(self.quorum()), if !is_closing => {
+                    serving.as_mut().graceful_shutdown();
+                    is_closing = true;
+                }
             }
         };
         ended.map_err(|error| error.to_string())
@@ -206,7 +222,13 @@ impl Port {
     {
         let is_http = !is_rpc(request.uri());
         let span = tracing::debug_span!("request", method = %request.method(), path = request.uri().path());
-        let mut response = self.dispatch(request, visitor).instrument(span).await;
+        let (encode, is_exempt) = (quorum_gate::encoder(&request), is_diagnostic(request.method(), request.uri()));
+        let handler = std::pin::pin!(self.dispatch(request, visitor).instrument(span));
+        let response = if is_exempt { Ok(handler.await) } else { quorum_gate::serve(self.quorum(), handler).await };
+        let mut response = response.unwrap_or_else(|error| {
+            visitor.refused.notify_one();
+            encode(error)
+        });
         if is_http {
             browser::add_security_headers(response.headers_mut());
             response.headers_mut().insert(browser::BUILD_HEADER, HeaderValue::from_static(self.listen.console_build));
@@ -225,7 +247,7 @@ impl Port {
         if !authenticator.caches.ready()
             && visitor.certificate.is_some()
             && visitor.source.is_some()
-            && !is_diagnostic(head)
+            && !is_diagnostic(&head.method, &head.uri)
         {
             authenticator.caches.consistent().await?;
         }
@@ -276,16 +298,6 @@ impl Port {
     }
 }
 
-/// Whether a request reveals no stored object. A renewal is harmless, too: it ends with the certificate that it replaces.
-fn is_diagnostic(head: &Parts) -> bool {
-    let request = describe(&head.method, &head.uri);
-    match request.resource.as_str() {
-        "" => !head.uri.path().starts_with("/ui/"),
-        "clusterstatus" | "certificates" | "members" => request.is_read(),
-        resource => resource == "certificaterenewals",
-    }
-}
-
 /// What authenticates a request. A session does not count for RPCs, some of which issue credentials. Nor does it count for signing
 /// in and out, which must also work when it is no longer valid.
 fn credential(head: &mut Parts, visitor: &Visitor) -> Credential {
@@ -305,12 +317,21 @@ struct Visitor {
     connection: Connection,
     /// Whether a good credential was shown.
     known: AtomicBool,
+    /// Signals that a request has failed for lack of a quorum.
+    refused: Notify,
 }
 
 impl Visitor {
     fn new(source: Option<IpAddr>, certificate: Option<Arc<Certificate>>, everybody: bool) -> Self {
         let known = AtomicBool::new(everybody || certificate.is_some());
-        Visitor { source, activity: Activity::default(), certificate, connection: Connection::new(), known }
+        Visitor {
+            source,
+            activity: Activity::default(),
+            certificate,
+            connection: Connection::new(),
+            known,
+            refused: Notify::new(),
+        }
     }
 
     /// Returns when the connection should be closed.
@@ -318,6 +339,16 @@ impl Visitor {
         tokio::select! {
             () = self.stays_unknown() => {}
             () = self.activity.idle() => {}
+        }
+    }
+
+    async fn stays_refused(&self, quorum: &Quorum) {
+        loop {
+            self.refused.notified().await;
+            tokio::time::sleep(REFUSED).await;
+            if quorum.is_lost() {
+                return;
+            }
         }
     }
 

@@ -171,15 +171,15 @@ impl From<StatusError> for Refused {
 
 /// An error in the form of the caller's protocol.
 pub(crate) fn refusal(request: &Parts, error: StatusError) -> http::Response<axum::body::Body> {
-    if is_grpc(request) {
+    if is_grpc(&request.headers) {
         crate::frontends::grpc_status::grpc(error).into_http()
     } else {
         crate::frontends::rest_status::error_response(&error)
     }
 }
 
-fn is_grpc(request: &Parts) -> bool {
-    request.headers.get(CONTENT_TYPE).is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
+pub(crate) fn is_grpc(headers: &http::HeaderMap) -> bool {
+    headers.get(CONTENT_TYPE).is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
 }
 
 impl<B> Bounded<B>

@@ -1,4 +1,5 @@
-//! A streamed response (a watch, a followed log) ends when the credential or the permission that opened it has ended.
+//! A streamed response (a watch, a followed log) ends when the credential or the permission that opened it has ended, or
+//! when the server loses the quorum.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use tokio::time::Sleep;
 
 use crate::auth::{Authenticator, Credential, Permissions, revocation};
 use crate::model::context::Identity;
+use crate::storage::client::quorum::Quorum;
 
 /// How often the credential of an open answer is looked at.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
@@ -44,10 +46,28 @@ pub(crate) async fn while_permitted(handler: impl Future<Output = Response<Body>
     if permissions.is_empty() || response.body().size_hint().exact().is_some() {
         return response;
     }
-    let is_grpc = response.headers().get(CONTENT_TYPE).is_some_and(|of| of.as_bytes().starts_with(b"application/grpc"));
-    let ending = response.extensions().get().copied().unwrap_or(if is_grpc { Ending::Trailers } else { Ending::Abort });
+    let ending = Ending::of(&response);
     let removed = Box::pin(permissions.clone().removed());
     response.map(|body| Body::new(Permitted { open: Some((body, removed)), permissions, ending }))
+}
+
+/// If the response is a stream, it ends when the quorum is lost.
+pub(crate) fn while_quorum(response: Response<Body>, quorum: &Quorum) -> Response<Body> {
+    if response.body().size_hint().exact().is_some() {
+        return response;
+    }
+    let ending = match Ending::of(&response) {
+        Ending::Trailers => Ending::Unavailable,
+        ending => ending,
+    };
+    let quorum = quorum.clone();
+    let lost = Box::pin(async move { quorum.lost().await });
+    response.map(|body| Body::new(WithQuorum { open: Some((body, lost)), ending }))
+}
+
+/// The error of a request or stream that the loss of the quorum interrupts.
+pub(crate) fn quorum_lost() -> StatusError {
+    api::status::service_unavailable("etcdserver: no leader: this server lost the quorum during the request")
 }
 
 /// How a stream reports the error that ends it. A handler can put one into its response's extensions.
@@ -57,21 +77,54 @@ pub(crate) enum Ending {
     Abort,
     /// The status of a gRPC call.
     Trailers,
+    /// UNAVAILABLE without details. gRPC clients of every release resume after that, as after a broken connection.
+    Unavailable,
     /// A last chunk in the stream's own format.
     Chunk(fn(&Status) -> Bytes),
 }
 
 impl Ending {
+    fn of(response: &Response<Body>) -> Ending {
+        let is_grpc =
+            response.headers().get(CONTENT_TYPE).is_some_and(|of| of.as_bytes().starts_with(b"application/grpc"));
+        response.extensions().get().copied().unwrap_or(if is_grpc { Ending::Trailers } else { Ending::Abort })
+    }
+
     fn frame(self, error: StatusError) -> Result<Frame<Bytes>, axum::Error> {
-        match self {
-            Ending::Abort => Err(axum::Error::new(error)),
-            Ending::Chunk(encode) => Ok(Frame::data(encode(error.status()))),
-            Ending::Trailers => {
-                let mut trailers = HeaderMap::new();
-                crate::frontends::grpc_status::grpc(error).add_header(&mut trailers).map_err(axum::Error::new)?;
-                Ok(Frame::trailers(trailers))
-            }
+        let status = match self {
+            Ending::Abort => return Err(axum::Error::new(error)),
+            Ending::Chunk(encode) => return Ok(Frame::data(encode(error.status()))),
+            Ending::Trailers => crate::frontends::grpc_status::grpc(error),
+            Ending::Unavailable => tonic::Status::unavailable(error.message()),
+        };
+        let mut trailers = HeaderMap::new();
+        status.add_header(&mut trailers).map_err(axum::Error::new)?;
+        Ok(Frame::trailers(trailers))
+    }
+}
+
+struct WithQuorum {
+    /// The stream, and the wait for the loss; `None` after it.
+    open: Option<(Body, BoxFuture<'static, ()>)>,
+    ending: Ending,
+}
+
+impl http_body::Body for WithQuorum {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        let this = self.get_mut();
+        let Some((body, lost)) = &mut this.open else { return Poll::Ready(None) };
+        if lost.as_mut().poll(cx).is_pending() {
+            return Pin::new(body).poll_frame(cx);
         }
+        this.open = None;
+        Poll::Ready(Some(this.ending.frame(quorum_lost())))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.open.as_ref().is_none_or(|(body, _)| body.is_end_stream())
     }
 }
 

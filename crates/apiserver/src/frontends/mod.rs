@@ -9,5 +9,6 @@ pub(crate) mod grpc;
 pub(crate) mod grpc_status;
 pub(crate) mod intake;
 pub(crate) mod lasting;
+mod quorum_gate;
 pub(crate) mod rest;
 pub(crate) mod rest_status;

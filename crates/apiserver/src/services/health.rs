@@ -43,6 +43,7 @@ impl Check {
     async fn run(self, registry: &Registry) -> Result<(), String> {
         let caches = &registry.caches;
         match self {
+            Check::Etcd if registry.committer.storage().quorum.is_lost() => Err("no quorum".to_string()),
             Check::Etcd => match tokio::time::timeout(STORE_PATIENCE, caches.store_revision()).await {
                 Ok(answer) => answer.map(|_| ()).map_err(|error| error.message().to_string()),
                 Err(_) => Err(format!("the store has not responded for {} seconds", STORE_PATIENCE.as_secs())),

@@ -6,8 +6,13 @@
 //!     |                                                +-- stream lost: watch again from the revision reached + 1
 //!     +------------- compacted ------------------------+
 //! ```
+//!
+//! A member ends the watch when it has lost the quorum, but not during an election. If no other member can take over, the
+//! quorum counts as lost until the caches have caught up again.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,13 +29,17 @@ use super::side::Side;
 use super::{CachedObject, Caches, is_secret, read};
 use crate::model::keys;
 use crate::model::resource::Resource;
-use crate::storage::client::{self, Storage, StoreServer};
+use crate::storage::client::{self, Storage, StoreServer, quorum};
 use crate::storage::encryption::DATA_KEYS;
 
 /// Keys read at a time while the cache is filled.
 const PAGE: i64 = 2000;
 /// Pause before a lost watch is taken up again.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// How long another member may take to respond after one has reported "no leader". That one has waited for an election already.
+const NO_LEADER_GRACE: Duration = Duration::from_millis(500);
+/// The same after any other failure, such as the death of the leader. An election fits in.
+const ELECTION_GRACE: Duration = Duration::from_secs(5);
 
 /// Why a watch ended.
 enum Ended {
@@ -38,6 +47,8 @@ enum Ended {
     Compacted,
     /// The stream broke: go on from where it was.
     Lost(Status),
+    /// Calls go to another member now.
+    Moved,
 }
 
 /// Fills the caches and follows the store until the caches have no other owner or the task is aborted.
@@ -45,12 +56,17 @@ pub async fn feed(caches: Arc<Caches>, storage: Arc<Storage>) {
     loop {
         if let Err(status) = fill(&caches, &storage).await {
             tracing::warn!(error = %status, "cannot read from the store; retrying");
-            tokio::time::sleep(RETRY_PAUSE).await;
+            reconnect(&storage, NO_LEADER_GRACE).await;
             continue;
         }
+        let (mut server, mut revision) = (storage.server(), caches.revision());
         loop {
-            let server = storage.server();
-            match follow(&caches, &server).await {
+            let ended = tokio::select! {
+                ended = follow(&caches, &server) => ended,
+                () = quorum::moved_from(&storage, &server) => Ended::Moved,
+                never = serve_from(&caches, &storage, revision) => match never {},
+            };
+            let grace = match ended {
                 Ended::Compacted => {
                     tracing::warn!(revision = caches.revision(), "the watch cache fell behind a compaction; relisting");
                     break;
@@ -58,11 +74,30 @@ pub async fn feed(caches: Arc<Caches>, storage: Arc<Storage>) {
                 Ended::Lost(status) => {
                     tracing::warn!(error = %status, revision = caches.revision(), "lost the watch on the store; resuming");
                     storage.move_on(&server);
-                    tokio::time::sleep(RETRY_PAUSE).await;
+                    if client::is_no_leader(&status) { NO_LEADER_GRACE } else { ELECTION_GRACE }
                 }
-            }
+                Ended::Moved => ELECTION_GRACE,
+            };
+            (server, revision) = reconnect(&storage, grace).await;
         }
     }
+}
+
+/// Waits for a member with a quorum, and returns it with the store's revision. After `grace`, the quorum counts as lost.
+async fn reconnect(storage: &Storage, grace: Duration) -> (StoreServer, i64) {
+    let mut found = pin!(async { tokio::join!(quorum::find(storage), tokio::time::sleep(RETRY_PAUSE)).0 });
+    if let Ok(found) = tokio::time::timeout(grace, &mut found).await {
+        return found;
+    }
+    storage.quorum.set_lost(true);
+    found.await
+}
+
+/// Lets requests in again once the caches have `revision`, and so every revocation that they had missed.
+async fn serve_from(caches: &Caches, storage: &Storage, revision: i64) -> Infallible {
+    while caches.reached(revision).await.is_err() {}
+    storage.quorum.set_lost(false);
+    std::future::pending().await
 }
 
 async fn fill(caches: &Caches, storage: &Storage) -> Result<(), Status> {

@@ -1,7 +1,7 @@
 //! The store's members as this API server knows them, and which of them it talks to.
 //!
-//! The first is home: the member of the same process, or the first that the flag names. Whoever fails is left for the
-//! next; who left home comes back when home serves again ([`super::discovery`]).
+//! The first is home: the member of the same process, or the first that the flag names. After a failure, [`super::quorum`]
+//! selects a member that works. Calls return home when home serves again ([`super::discovery`]).
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -91,6 +91,16 @@ struct Known {
     current: usize,
 }
 
+impl Known {
+    fn switch_to(&mut self, index: usize) {
+        if index != self.current {
+            let (from, to) = (&self.servers[self.current].url, &self.servers[index].url);
+            tracing::info!(%from, %to, "failing over to another store member");
+            self.current = index;
+        }
+    }
+}
+
 impl Endpoints {
     /// A line to each; connecting happens at first use.
     pub(super) fn new(config: &StoreEndpoint) -> Result<Self, ConnectError> {
@@ -157,13 +167,22 @@ impl Endpoints {
         self.known.read().current == 0
     }
 
-    /// `failed` does not serve: the next one is in use, unless another caller has moved on already.
+    /// Leaves `failed`, unless another caller has already. Until [`Self::select`], calls go to the member in this process, which
+    /// never makes them wait for a dead connection, or else to the next one.
     pub(super) fn move_on(&self, failed: &StoreServer) {
+        let is_embedded = self.home_is_here();
         let mut known = self.known.write();
-        if known.servers.len() > 1 && known.servers[known.current].url == failed.url {
-            known.current = (known.current + 1) % known.servers.len();
-            let to = &known.servers[known.current].url;
-            tracing::info!(from = %failed.url, %to, "failing over to another store member");
+        if known.servers[known.current].url == failed.url {
+            let next = if is_embedded { 0 } else { (known.current + 1) % known.servers.len() };
+            known.switch_to(next);
+        }
+    }
+
+    /// Sends calls to this member, if it still is one.
+    pub(super) fn select(&self, server: &StoreServer) {
+        let mut known = self.known.write();
+        if let Some(index) = known.servers.iter().position(|known| known.url == server.url) {
+            known.switch_to(index);
         }
     }
 

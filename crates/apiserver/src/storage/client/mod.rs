@@ -1,7 +1,7 @@
 //! The only client of the store: plain etcd v3 over one line per member.
 //!
 //! ```text
-//!  read, grant, keep alive   sent to the next member when one does not answer, until patience ends
+//!  read, grant, keep alive   sent to another member when one does not answer, until patience ends
 //!  write                     the same as long as it is certain that it was not taken (no connection, no leader);
 //!                            once it may have been taken it is never repeated: only the caller can tell what that would do
 //! ```
@@ -14,6 +14,7 @@ mod endpoints;
 pub(crate) mod health;
 pub(crate) mod members;
 pub(crate) mod membership;
+pub(crate) mod quorum;
 
 use std::error::Error as _;
 use std::future::Future;
@@ -29,7 +30,7 @@ use proto::etcdserverpb as pb;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::lease_client::LeaseClient;
 use proto::etcdserverpb::watch_client::WatchClient;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Response, Status};
@@ -55,6 +56,9 @@ pub struct Storage {
     /// Goes by what most members say, once that is known.
     pub(crate) clock: Clock,
     clock_is_known: watch::Sender<bool>,
+    pub(crate) quorum: quorum::Quorum,
+    /// Signals that a call has failed because of its member.
+    failed: Notify,
     metrics: Store,
 }
 
@@ -77,6 +81,8 @@ impl Storage {
             endpoints: Endpoints::new(config)?,
             clock: Clock::default(),
             clock_is_known: watch::Sender::new(false),
+            quorum: quorum::Quorum::default(),
+            failed: Notify::new(),
             metrics,
         })
     }
@@ -91,9 +97,10 @@ impl Storage {
         self.endpoints.current()
     }
 
-    /// `failed` does not serve; the next call goes elsewhere.
+    /// `failed` does not serve; calls go to another member as soon as one proves to work.
     pub(crate) fn move_on(&self, failed: &StoreServer) {
         self.endpoints.move_on(failed);
+        self.failed.notify_one();
     }
 
     /// A linearizable read unless the request says otherwise.
@@ -171,7 +178,7 @@ impl Storage {
                 Err(status) if is_away(&status) => status,
                 other => return other,
             };
-            self.endpoints.move_on(&server);
+            self.move_on(&server);
             let again = match repeat {
                 Repeat::Always => true,
                 Repeat::NotTaken => is_not_taken(&failed),
@@ -246,9 +253,14 @@ fn is_away(status: &Status) -> bool {
 /// etcd's word for what a member without a vote does not serve.
 const LEARNER: &str = "etcdserver: rpc not supported for learner";
 
+/// Whether a member has refused a call, or ended a stream, for lack of a leader. etcd's API identifies errors by their text.
+pub(crate) fn is_no_leader(status: &Status) -> bool {
+    status.message() == "etcdserver: no leader"
+}
+
 /// Whether it is certain that the store has not taken the request: it never left, or nobody was there to propose it.
 fn is_not_taken(status: &Status) -> bool {
-    if matches!(status.message(), "etcdserver: no leader" | LEARNER) {
+    if is_no_leader(status) || status.message() == LEARNER {
         return true;
     }
     let mut source = status.source();

@@ -15,7 +15,7 @@ use super::Records;
 use super::index::Index;
 use super::keys::ROOT;
 use crate::model::keys::end_of;
-use crate::storage::client;
+use crate::storage::client::{self, StoreServer, quorum};
 
 /// Keys in one read while the index is loaded.
 const PAGE: i64 = 2000;
@@ -25,7 +25,12 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 pub(crate) async fn feed(records: Arc<Records>) {
     let mut is_loaded = false;
     loop {
-        let result = if is_loaded { follow(&records).await } else { load(&records).await };
+        let server = records.storage.server();
+        let result = tokio::select! {
+            result = load(&records), if !is_loaded => result,
+            result = follow(&records, &server), if is_loaded => result,
+            () = quorum::moved_from(&records.storage, &server), if is_loaded => continue,
+        };
         match result {
             Ok(()) => is_loaded = !is_loaded,
             Err(status) => {
@@ -62,7 +67,7 @@ async fn load(records: &Records) -> Result<(), Status> {
 }
 
 /// Returns `Ok` when the revision to resume from has been compacted.
-async fn follow(records: &Records) -> Result<(), Status> {
+async fn follow(records: &Records, server: &StoreServer) -> Result<(), Status> {
     let request = |union| pb::WatchRequest { request_union: Some(union) };
     let create = pb::WatchCreateRequest {
         key: Bytes::from_static(ROOT.as_bytes()),
@@ -72,7 +77,7 @@ async fn follow(records: &Records) -> Result<(), Status> {
     };
     let (requests, outbox) = mpsc::channel(4);
     requests.try_send(request(RequestUnion::CreateRequest(create))).expect("a new channel has room");
-    let mut watcher = client::watcher(&records.storage.server());
+    let mut watcher = client::watcher(server);
     let mut responses = watcher.watch(client::needing_leader(ReceiverStream::new(outbox))).await?.into_inner();
     loop {
         let response = tokio::select! {

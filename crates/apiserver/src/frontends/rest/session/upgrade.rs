@@ -20,7 +20,8 @@ use tokio_util::task::TaskTracker;
 use super::super::Call;
 use super::wire::{Framing, Wire};
 use crate::auth::Permissions;
-use crate::frontends::lasting::Standing;
+use crate::frontends::lasting::{Standing, quorum_lost};
+use crate::storage::client::quorum::Quorum;
 
 /// SPDY's name in `Upgrade`, and the header that says what is spoken in it.
 const SPDY: &str = "SPDY/3.1";
@@ -49,6 +50,7 @@ pub struct Upgrade {
     message_max: usize,
     standing: Option<Standing>,
     draining: CancellationToken,
+    quorum: Quorum,
     tasks: TaskTracker,
     place: OwnedSemaphorePermit,
     /// How long the connection outlives its permission.
@@ -98,6 +100,7 @@ impl Upgrade {
             message_max,
             standing,
             draining,
+            quorum: call.registry().committer.storage().quorum.clone(),
             tasks: call.registry().caches.upgraded.clone(),
             place,
             grace: Duration::ZERO,
@@ -113,7 +116,7 @@ impl Upgrade {
         Permissions::current()
     }
 
-    /// Completes when the permission is removed, the credential ends or this server shuts down. The caller then has a few
+    /// Completes when the permission is removed, the credential ends or this server shuts down or loses the quorum. The caller then has a few
     /// seconds to send the error: kubectl takes a SPDY connection that ends without one for a success.
     pub fn interruption(&mut self) -> BoxFuture<'static, StatusError> {
         let (permissions, (interrupt, interrupted)) = (self.enforced_by_caller(), oneshot::channel());
@@ -146,13 +149,13 @@ impl Upgrade {
     }
 
     /// Responds with 101 and gives the connection to `talk`, which is cancelled when the client's credential expires, its
-    /// permission is removed, or this server shuts down.
+    /// permission is removed, or this server shuts down or loses the quorum.
     pub fn accept<F>(self, framing: Framing, talk: impl FnOnce(Wire) -> F + Send + 'static) -> Response
     where
         F: Future<Output = ()> + Send,
     {
         let response = self.handshake.answer();
-        let Upgrade { connection, message_max, standing, draining, tasks, place, interrupt, held, .. } = self;
+        let Upgrade { connection, message_max, standing, draining, quorum, tasks, place, interrupt, held, .. } = self;
         let (permissions, grace) = (Permissions::current(), self.grace);
         tasks.spawn(async move {
             let ended = async {
@@ -165,6 +168,7 @@ impl Upgrade {
                 let error = tokio::select! {
                     () = ended => status::failure(401, "Unauthorized", "the credential has expired or was revoked"),
                     () = draining.cancelled() => status::service_unavailable("the API server is shutting down"),
+                    () = quorum.lost() => quorum_lost(),
                 };
                 if let Some(interrupt) = interrupt {
                     // A session that no longer listens may still be sending its status, such as that the agent was lost.
