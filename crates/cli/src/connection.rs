@@ -165,6 +165,24 @@ pub(crate) fn print_warning(warning: &str) {
     }
 }
 
+/// Whether the servers run, but have no quorum. Pods continue meanwhile, so a command that follows them waits, and says so once.
+pub(crate) fn awaits_quorum(error: &client::Error) -> bool {
+    if error.is_no_quorum() {
+        print_warning("no reachable server has a quorum; waiting for one (`raftsman status` shows the cause)");
+    }
+    error.is_no_quorum()
+}
+
+/// After a revocation, names the servers that have not seen it.
+pub(crate) async fn warn_of_absent_servers(client: &Client) {
+    for server in client.servers().await.unwrap_or_default().iter().filter(|server| !server.live) {
+        print_warning(&format!(
+            "server {} is down or cut off; until it reconnects, it may still accept the revoked credentials for status and metrics",
+            server.name
+        ));
+    }
+}
+
 /// Where the CLI remembers the servers that it has learned of, for this cluster and these configured servers.
 fn server_cache(config: &Config) -> Option<PathBuf> {
     let home = || variable("HOME").map(|home| Path::new(&home).join(".cache"));

@@ -122,6 +122,7 @@ async fn revoke(RevokeArgs { ids, user, unlisted, cluster }: RevokeArgs) -> Resu
             report(&credential);
         }
     }
+    crate::connection::warn_of_absent_servers(&client).await;
     Ok(())
 }
 

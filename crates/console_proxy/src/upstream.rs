@@ -108,8 +108,10 @@ impl Upstream {
                 Ok(response) if is_outdated(&response) => (Error::Outdated(server.url.clone()), true),
                 Ok(response) if matches!(response.status().as_u16(), 503 | 504) => {
                     let cause = response.status().to_string();
+                    let is_unprocessed = response.status() == StatusCode::SERVICE_UNAVAILABLE
+                        && response.headers().contains_key(http::header::RETRY_AFTER);
                     unavailable = Some(response);
-                    (Error::Unreachable { server: server.url.clone(), cause }, repeatable)
+                    (Error::Unreachable { server: server.url.clone(), cause }, repeatable || is_unprocessed)
                 }
                 Ok(response) => return Ok(response),
                 Err(error) => {

@@ -81,6 +81,7 @@ async fn remove_from_namespace(client: &Client, user: &str, namespace: &str) -> 
 async fn revoke_tokens(client: &Client, user: &str, id: &str) -> Result<bool, client::Error> {
     let revoked = client.revoke_user_tokens(user, id).await?;
     revoked.iter().for_each(|token| println!("Revoked token {} of {user}.", token.id));
+    crate::connection::warn_of_absent_servers(client).await;
     Ok(!revoked.is_empty())
 }
 

@@ -10,6 +10,7 @@ use proto::meta_v1::Time;
 use proto::raftsman_v1::{LogRun, OutputChunk, OutputRequest};
 
 use super::console::Writer;
+use crate::connection::awaits_quorum;
 use crate::job::log_cursor::Cursor;
 use crate::workload::delivery::report;
 
@@ -34,6 +35,9 @@ pub struct Outage(Option<Instant>);
 
 impl Outage {
     pub fn tolerates(&mut self, error: &client::Error) -> bool {
+        if awaits_quorum(error) {
+            self.end();
+        }
         is_transient(error) && self.0.get_or_insert_with(Instant::now).elapsed() < OUTAGE_MAX
     }
 
@@ -96,6 +100,10 @@ pub async fn read(
         let now = Utc::now();
         let request = OutputRequest { resume: Some(read.position.clone()), ..read.request.clone() };
         let error = match open(client, request, run.as_ref()).await {
+            // The client has tried every server.
+            Err(error) if !read.request.follow && (error.is_unreachable() || error.is_no_quorum()) => {
+                break Some(error);
+            }
             Err(error) => Some(error),
             Ok(output) => {
                 first_opened.get_or_insert(now);

@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use super::progress::Progress;
 use super::refusal::{self, Stalled};
 use super::tries;
+use crate::connection::awaits_quorum;
 use crate::failures::Failures;
 use crate::report::{ObjectFormat, Report};
 use crate::select::Selection;
@@ -154,7 +155,8 @@ impl Watcher {
         while !self.unfinished.is_empty() {
             match self.watch_once(client).await {
                 Ok(()) => {}
-                Err(error) if error.is_unreachable() => {
+                Err(error) if awaits_quorum(&error) => self.outage = Some((Instant::now(), error.to_string())),
+                Err(error) if error.is_unreachable() || error.is_servers_fault() => {
                     let since = self.outage.as_ref().map_or_else(Instant::now, |(since, _)| *since);
                     if since.elapsed() > OUTAGE_MAX {
                         return Err(error.into());
