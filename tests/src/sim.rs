@@ -145,6 +145,16 @@ impl Machine {
         self.inject(Fault::SlowDisk { max });
     }
 
+    /// Blocks every fsync, including those in progress, until [`Machine::repair_disk`]. Reads and buffered writes still work.
+    pub fn hang_disk(&self) {
+        self.inject(Fault::HangDisk);
+    }
+
+    /// Ends [`Machine::hang_disk`]. The blocked fsyncs succeed within 100 ms.
+    pub fn repair_disk(&self) {
+        self.inject(Fault::RepairDisk);
+    }
+
     /// Delays one in 16 wake-ups of its threads by up to `max`, as an overloaded CPU does. Zero ends the fault.
     pub fn stall_threads(&self, max: Duration) {
         self.inject(Fault::StallThreads { max });

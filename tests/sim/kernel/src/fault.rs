@@ -19,6 +19,8 @@ pub enum Fault {
     HealNetwork,
     ClockOffset { millis: i64 },
     SlowDisk { max: Duration },
+    HangDisk,
+    RepairDisk,
     StallThreads { max: Duration },
     PowerOffAtSync { nth: Option<u32> },
     PowerOff,

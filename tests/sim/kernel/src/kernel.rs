@@ -22,6 +22,8 @@ const EPOCH: u64 = 1_893_456_000 * SECOND;
 /// The limit in real time. Daemons always have timers, so a script that waits forever is no deadlock.
 const DEFAULT_MINUTES: u64 = 15;
 const SYNC: u64 = MILLISECOND;
+/// How often an fsync on a hung disk checks for the repair.
+const HUNG_SYNC_POLL: u64 = 100 * MILLISECOND;
 /// The epoll token of the socket for faults. The others are process IDs.
 const FAULTS: u64 = 0;
 
@@ -150,6 +152,7 @@ impl Kernel {
                     process.syncs.insert(thread, self.disks.version(format!("/proc/{pid}/fd/{fd}").as_ref())?);
                     value = self.world.rng.delay(SYNC + self.world.machines[id].max_sync_delay);
                 }
+                Call::EndSync { .. } if self.world.machines[id].has_hung_disk => value = HUNG_SYNC_POLL,
                 Call::EndSync { thread } => {
                     let version = process.syncs.remove(&thread).ok_or(io::Error::other("no fsync is in progress"))?;
                     self.end_sync(id, version)?;
@@ -228,6 +231,8 @@ impl Kernel {
             }
             Fault::ClockOffset { millis } => world.machines[id].clock_offset = millis * MILLISECOND as i64,
             Fault::SlowDisk { max } => world.machines[id].max_sync_delay = max.as_nanos() as u64,
+            Fault::HangDisk => world.machines[id].has_hung_disk = true,
+            Fault::RepairDisk => world.machines[id].has_hung_disk = false,
             Fault::StallThreads { max } => world.machines[id].max_stall = max.as_nanos() as u64,
             Fault::PowerOffAtSync { nth } => world.machines[id].power_off_at_sync = nth,
             Fault::PowerOff => self.power_off(id)?,

@@ -29,6 +29,7 @@ pub struct Machine {
     pub links: Links,
     pub clock_offset: i64,
     pub max_sync_delay: u64,
+    pub has_hung_disk: bool,
     pub max_stall: u64,
     pub power_off_at_sync: Option<u32>,
 }

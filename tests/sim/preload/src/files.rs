@@ -186,7 +186,9 @@ interpose! {
     fn fsync(fd: c_int) -> c_int {
         let thread = scheduler::current();
         scheduler::sleep(kernel::call(Call::BeginSync { thread, fd }));
-        kernel::call(Call::EndSync { thread });
+        while let delay @ 1.. = kernel::call(Call::EndSync { thread }) {
+            scheduler::sleep(delay);
+        }
         0
     }
 

@@ -58,6 +58,7 @@ pub enum Call {
         thread: usize,
         fd: i32,
     },
+    /// Returns 0, or on a hung disk how long to wait before calling again.
     EndSync {
         thread: usize,
     },
