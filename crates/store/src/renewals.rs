@@ -85,7 +85,11 @@ async fn ask(context: &Context, ids: Vec<i64>) -> Result<Vec<i64>, Status> {
     let ttls = match context.node.leader_calls() {
         Some(calls) => {
             let request = calls.request(RenewLeasesRequest { ids }, CALL_MAX);
-            calls.client().renew_leases(request).await.map_err(status::of_leader)?.into_inner().ttl_seconds
+            let mut client = calls.client();
+            tokio::select! {
+                answer = client.renew_leases(request) => answer.map_err(status::of_leader)?.into_inner().ttl_seconds,
+                () = context.node.leader_replaced(&calls) => return Err(status::no_leader()),
+            }
         }
         None => context.leases.renew(&context.node, &ids).await?,
     };

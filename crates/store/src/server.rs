@@ -373,12 +373,16 @@ async fn try_announce(context: &Context, publish: Publish) -> Result<(), Unanswe
 
 /// Tells `leads` whether this member leads, for as long as it is polled.
 async fn follow_leader(context: &Context, leads: Option<signal::Sender<bool>>) {
-    let mut leadership = context.node.leadership();
+    let (mut leadership, mut quorum) = (context.node.leadership(), context.node.quorum());
     if let Some(leads) = leads {
         loop {
-            let now = leadership.borrow_and_update().leader == Some(context.node.id());
+            let now = context.node.working_leader() == Some(context.node.id());
             leads.send_if_modified(|known| std::mem::replace(known, now) != now);
-            if leadership.changed().await.is_err() {
+            let changed = tokio::select! {
+                changed = leadership.changed() => changed,
+                changed = quorum.changed() => changed,
+            };
+            if changed.is_err() {
                 break;
             }
         }

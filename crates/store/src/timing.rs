@@ -26,7 +26,7 @@ impl Timing {
         Self::HEARTBEATS.contains(&heartbeat).then_some(Self { heartbeat })
     }
 
-    /// The interval between heartbeats. It is also how long the leader waits for the response to one.
+    /// The interval between heartbeats. The leader waits three intervals for the response to one.
     pub fn heartbeat(self) -> Duration {
         self.heartbeat
     }

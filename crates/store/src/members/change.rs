@@ -12,7 +12,7 @@ use tonic::{Response, Status};
 
 use super::rules::{self, Refusal, Standing};
 use super::{peer_urls, version};
-use crate::raft::{Membership, Reshape};
+use crate::raft::{Membership, Reshape, Unanswered};
 use crate::services::{Context, status};
 
 /// A member that answered within this counts as connected.
@@ -23,6 +23,8 @@ const CHANGE_MAX: Duration = Duration::from_secs(10);
 /// The answer of a member that does not lead.
 pub const NOT_LEADER: &str = "etcdserver: not leader";
 const NO_LEADER: &str = "etcdserver: no leader";
+/// How long a replaced leader may still respond. The change itself may have removed it.
+const REPLACED_GRACE: Duration = Duration::from_millis(500);
 /// Pause before the leader is looked for again.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
@@ -35,7 +37,15 @@ pub async fn anywhere(context: &Arc<Context>, wanted: MemberChange) -> Result<Me
         } else if let Some(calls) = context.node.leader_calls() {
             let left = deadline.saturating_duration_since(Instant::now());
             let request = calls.request(wanted.clone(), left);
-            calls.client().change_members(request).await.map(Response::into_inner)
+            let mut client = calls.client();
+            let replaced = async {
+                context.node.leader_replaced(&calls).await;
+                tokio::time::sleep(context.node.timing().scale(REPLACED_GRACE)).await;
+            };
+            tokio::select! {
+                answer = client.change_members(request) => answer.map(Response::into_inner),
+                () = replaced => Err(status::unanswered(Unanswered::Unknown)),
+            }
         } else {
             Err(Status::unavailable(NO_LEADER))
         };

@@ -61,8 +61,8 @@ impl Prober {
         self.slow = if round_trip > timing.heartbeat() { self.slow.saturating_add(1) } else { 0 };
         if self.slow == SLOW_PROBES {
             tracing::warn!(
-                "a round trip to member {} takes {round_trip:.0?}, longer than the heartbeat interval of {:?}, which causes \
-                 elections; raise --heartbeat-interval on every member",
+                "a round trip to member {} takes {round_trip:.0?}, longer than the heartbeat interval of {:?}, which can \
+                 cause elections; raise --heartbeat-interval on every member",
                 response.name,
                 timing.heartbeat()
             );

@@ -48,7 +48,7 @@ impl Collector for Gauges {
 
 fn raft(context: &Context, encoder: &mut DescriptorEncoder) -> fmt::Result {
     let status = context.node.status();
-    let leader = status.leadership.leader;
+    let leader = context.node.working_leader();
     let leads = leader == Some(context.node.id());
     gauge(
         encoder,

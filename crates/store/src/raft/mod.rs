@@ -17,6 +17,7 @@ mod network;
 mod node;
 mod packed;
 mod pending;
+mod quorum;
 pub mod restore;
 mod salvage;
 pub mod state;

@@ -3,6 +3,7 @@
 mod barrier;
 mod forward;
 mod membership;
+mod monitor;
 mod propose;
 mod settings;
 
@@ -14,18 +15,22 @@ use std::time::Duration;
 use openraft::Raft;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
+use parking_lot::Mutex;
 use proto::raftsman_store_v1 as pb;
 use proto::raftsman_store_v1::peer_server::PeerServer;
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 
 use self::barrier::Barrier;
 use self::forward::Forward;
+use self::monitor::Monitor;
 use self::settings::settings;
 use super::log::LogStore;
 use super::network::{Identity, Links, MESSAGE_BYTES_MAX, Network, PeerService};
 use super::pending::Pending;
+use super::quorum::{Detector, QuorumLoss};
 use super::state::{Handle, SnapshotDir, StateMachine};
 use super::types::{Peer, TypeConfig};
 use crate::machine::Failure;
@@ -105,9 +110,45 @@ pub struct Reach {
     raft: Raft<TypeConfig, StateMachine>,
     network: Network,
     leadership: watch::Receiver<Leadership>,
+    /// Notifies only when the detector's verdict changes.
+    quorum: watch::Sender<Detector>,
+    /// True from [`Node::open`] until [`Node::hand_over`].
+    may_lead: Mutex<bool>,
 }
 
 impl Reach {
+    fn detect(&self, update: impl FnOnce(&mut Detector)) {
+        self.quorum.send_if_modified(|detector| {
+            let before = detector.loss();
+            update(detector);
+            detector.loss() != before
+        });
+    }
+
+    fn set_may_lead(&self, may_lead: bool) {
+        *self.may_lead.lock() = may_lead;
+        self.update_candidacy();
+    }
+
+    /// A member starts no election while its disk hangs.
+    fn update_candidacy(&self) {
+        let (may_lead, config) = (self.may_lead.lock(), self.raft.runtime_config());
+        let elect = *may_lead && !self.quorum.borrow().is_disk_hung();
+        if config.is_elect_enabled() != elect {
+            config.elect(elect);
+        }
+    }
+
+    fn heirs(&self) -> Vec<u64> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let Some(replication) = &metrics.replication else { return Vec::new() };
+        let voters = metrics.membership_config.voter_ids().filter(|id| *id != self.id);
+        let mut heirs: Vec<_> = voters.map(|id| (replication.get(&id).copied().flatten(), id)).collect();
+        heirs.sort();
+        heirs.into_iter().rev().map(|(_, id)| id).collect()
+    }
+
     fn leadership_now(&self) -> Leadership {
         *self.leadership.borrow()
     }
@@ -130,6 +171,8 @@ pub struct Node {
     snapshots: SnapshotDir,
     fault: watch::Receiver<Option<String>>,
     metrics: Metrics,
+    /// Aborted when the node is dropped.
+    _monitor: JoinSet<()>,
 }
 
 impl Node {
@@ -139,13 +182,18 @@ impl Node {
         let settings =
             Arc::new(settings(config.snapshot_entries, config.links.timing).validate().map_err(io::Error::other)?);
         let snapshots = config.snapshots.clone();
+        let (activity, steps) = (log.activity(), worker.steps());
         let machine = StateMachine::new(worker, config.snapshots);
         let fault = log.fault();
         let network = Network { identity: config.identity, links: config.links };
         let raft = Raft::new(id, settings, network.clone(), log, machine).await.map_err(io::Error::other)?;
         let leadership = follow(&raft, network.links.clone(), config.metrics.clone());
-        let reach = Arc::new(Reach { id, raft, network, leadership });
+        let quorum = watch::Sender::new(Detector::default());
+        let reach = Arc::new(Reach { id, raft, network, leadership, quorum, may_lead: Mutex::new(false) });
+        let mut monitor = JoinSet::new();
+        monitor.spawn(Monitor { reach: reach.clone(), log: activity, steps }.run());
         Ok(Self {
+            _monitor: monitor,
             barrier: Barrier::start(reach.clone()),
             forward: Forward::new(config.pending.clone()),
             pending: config.pending,
@@ -174,7 +222,7 @@ impl Node {
     pub async fn open(&self) -> Result<(), io::Error> {
         let raft = &self.reach.raft;
         self.reach.network.identity.open();
-        raft.runtime_config().elect(true);
+        self.reach.set_may_lead(true);
         if raft.is_initialized().await.map_err(io::Error::other)? && raft.voter_ids().eq([self.id()]) {
             // Alone, there is nobody to wait for.
             raft.trigger().elect(false).await.map_err(io::Error::other)?;
@@ -199,7 +247,8 @@ impl Node {
 
     /// Raft's calls, for the peer port.
     pub fn service(&self) -> InterceptedService<PeerServer<PeerService>, impl Interceptor + Clone + use<>> {
-        let service = PeerService { raft: self.reach.raft.clone(), snapshots: self.snapshots.clone() };
+        let quorum = self.reach.quorum.subscribe();
+        let service = PeerService { raft: self.reach.raft.clone(), snapshots: self.snapshots.clone(), quorum };
         let server = PeerServer::new(service).max_decoding_message_size(MESSAGE_BYTES_MAX);
         InterceptedService::new(server, self.identity().guard())
     }
@@ -230,6 +279,33 @@ impl Node {
         self.reach.leadership_now().leader == Some(self.id())
     }
 
+    /// Returns when another leader is known than the one that `calls` go to, which may never respond.
+    pub async fn leader_replaced(&self, calls: &LeaderCalls) {
+        let mut leadership = self.leadership();
+        drop(leadership.wait_for(|now| now.leader.is_some_and(|leader| leader != calls.leader)).await);
+    }
+
+    /// Why this member is not part of a working quorum; `None` if it is, or during an ordinary election.
+    pub fn quorum_loss(&self) -> Option<QuorumLoss> {
+        self.reach.quorum.borrow().loss()
+    }
+
+    /// Notifies when [`Node::quorum_loss`] changes.
+    pub fn quorum(&self) -> watch::Receiver<Detector> {
+        self.reach.quorum.subscribe()
+    }
+
+    /// Returns when this member has lost the quorum.
+    pub fn quorum_lost(&self) -> impl Future<Output = ()> + Send + use<> {
+        let mut quorum = self.quorum();
+        async move { drop(quorum.wait_for(|detector| detector.loss().is_some()).await) }
+    }
+
+    /// The leader, unless the quorum is lost. Raft itself keeps the last leader until it hears of an election.
+    pub fn working_leader(&self) -> Option<u64> {
+        self.reach.leadership_now().leader.filter(|_| self.quorum_loss().is_none())
+    }
+
     /// Where raft stands.
     pub fn status(&self) -> Status {
         let metrics = self.reach.raft.metrics();
@@ -250,11 +326,11 @@ impl Node {
     /// Returns when this member can't go on, with the reason.
     pub async fn failed(&self) -> String {
         let mut fault = self.fault.clone();
-        let mut server = self.reach.raft.server_metrics();
+        let mut leadership = self.leadership();
         tokio::select! {
             // Ends with the log's writer, which ends with raft.
             broken = fault.wait_for(Option::is_some) => drop(broken),
-            () = async { while server.changed().await.is_ok() {} } => {}
+            () = async { while leadership.changed().await.is_ok() {} } => {}
         }
         if let Some(text) = &*self.fault.borrow() {
             return format!("cannot write the raft log: {text}");
@@ -278,7 +354,7 @@ impl Node {
 
     /// Leads no more and never again: gives leadership to the voter whose log is most like this member's.
     pub async fn hand_over(&self) {
-        self.reach.raft.runtime_config().elect(false);
+        self.reach.set_may_lead(false);
         for to in self.heirs() {
             match self.transfer_leader(to).await {
                 Ok(()) => return tracing::info!("member {to:x} is now the leader"),
@@ -289,13 +365,7 @@ impl Node {
 
     /// The other voters, the one with the longest log first; none if this member does not lead.
     pub fn heirs(&self) -> Vec<u64> {
-        let metrics = self.reach.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let Some(replication) = &metrics.replication else { return Vec::new() };
-        let voters = metrics.membership_config.voter_ids().filter(|id| *id != self.id());
-        let mut heirs: Vec<_> = voters.map(|id| (replication.get(&id).copied().flatten(), id)).collect();
-        heirs.sort();
-        heirs.into_iter().rev().map(|(_, id)| id).collect()
+        self.reach.heirs()
     }
 
     /// Stops raft; what was acknowledged is on disk.
@@ -307,7 +377,7 @@ impl Node {
 }
 
 /// Follows raft's metrics for term and leader, and where members are, for as long as raft runs. Those of the server change
-/// with these only, while the others change with each entry, several times.
+/// least often: with these, and on a follower with each message from the leader.
 fn follow(raft: &Raft<TypeConfig, StateMachine>, links: Arc<Links>, counts: Metrics) -> watch::Receiver<Leadership> {
     let mut metrics = raft.server_metrics();
     let (changes, follow) = watch::channel(leadership(&metrics.borrow_watched()));

@@ -4,20 +4,17 @@
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
-use axum::http::HeaderMap;
 use axum::middleware::Next;
 use axum::response::Response;
 use tonic::Status;
 
-use super::{Context, status};
+use super::{Context, require_leader};
 
 /// Calls that a learner takes. The range service itself asks for a serializable one.
 const SERVED: [&str; 3] =
     ["/etcdserverpb.Maintenance/Status", "/etcdserverpb.Maintenance/Snapshot", "/etcdserverpb.KV/Range"];
 /// Services of etcd; others (health, reflection) are nobody's data.
 const GUARDED: [&str; 3] = ["/etcdserverpb.", "/v3lockpb.", "/v3electionpb."];
-/// Watches look for the leader for as long as they last, and by themselves.
-const WATCH: &str = "/etcdserverpb.Watch/Watch";
 
 /// The layer over the services' routes.
 pub async fn gate(State(context): State<Arc<Context>>, request: Request, next: Next) -> Response {
@@ -25,19 +22,14 @@ pub async fn gate(State(context): State<Arc<Context>>, request: Request, next: N
     if is_guarded(path) && context.node.is_learner() {
         return learner().into_http();
     }
-    if wants_leader(request.headers()) && path != WATCH && context.node.leadership().borrow().leader.is_none() {
-        return status::no_leader().into_http();
+    if require_leader::is_set(request.headers()) {
+        return require_leader::serve(&context, request, next).await;
     }
     next.run(request).await
 }
 
 fn is_guarded(path: &str) -> bool {
     GUARDED.iter().any(|service| path.starts_with(service)) && !SERVED.contains(&path)
-}
-
-/// Whether the client wants a member that has a leader: etcd's clients say it so.
-pub fn wants_leader(headers: &HeaderMap) -> bool {
-    headers.get("hasleader").is_some_and(|value| value == "true")
 }
 
 /// The refusal of a learner.

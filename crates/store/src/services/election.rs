@@ -17,7 +17,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::kv::put_op;
-use super::{Context, ownership, status};
+use super::{Context, ownership, require_leader, status};
 
 /// Leaders that may wait for an observer.
 const OBSERVED_LEN: usize = 16;
@@ -62,6 +62,7 @@ impl Election for ElectionService {
     type ObserveStream = Leaders;
 
     async fn observe(&self, request: Request<LeaderRequest>) -> Result<Response<Leaders>, Status> {
+        let lost = require_leader::lost(&self.0, request.metadata().as_ref());
         let (leaders, observed) = mpsc::channel(OBSERVED_LEN);
         let (context, name) = (self.0.clone(), request.into_inner().name);
         tokio::spawn(async move {
@@ -70,7 +71,7 @@ impl Election for ElectionService {
                 let _gone = leaders.send(Err(status)).await.is_err();
             }
         });
-        Ok(Response::new(Box::pin(ReceiverStream::new(observed))))
+        Ok(Response::new(Box::pin(require_leader::until(ReceiverStream::new(observed), lost))))
     }
 
     async fn resign(&self, request: Request<ResignRequest>) -> Result<Response<ResignResponse>, Status> {

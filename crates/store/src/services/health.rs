@@ -12,7 +12,7 @@ use proto::etcdserverpb::{AlarmType, RangeRequest};
 use tonic::Status;
 
 use super::frames::is_grpc;
-use super::{CLUSTER_VERSION, Context, ETCD_VERSION};
+use super::{CLUSTER_VERSION, Context, ETCD_VERSION, status};
 
 type Answer = ([(header::HeaderName, &'static str); 1], String);
 /// A query's parameters, in order; one may come several times.
@@ -70,7 +70,7 @@ async fn etcd_health(State(context): State<Arc<Context>>, Query(query): Paramete
     let local = asked("serializable", "true");
     let reason = match alarm {
         Some(name) => format!("ALARM {name}"),
-        None if !local && context.node.status().leadership.leader.is_none() => "RAFT NO LEADER".into(),
+        None if !local && context.node.working_leader().is_none() => "RAFT NO LEADER".into(),
         None => match Check::read(&context, local).await {
             Ok(()) => return json(r#"{"health":"true","reason":""}"#.into()).into_response(),
             Err(error) => format!("RANGE ERROR:{error}"),
@@ -92,7 +92,12 @@ impl Check {
 
     async fn read(context: &Context, serializable: bool) -> Result<(), String> {
         if !serializable {
-            context.read_barrier().await.map_err(|status| status.message().to_owned())?;
+            let passed = tokio::select! {
+                biased;
+                () = context.node.quorum_lost() => Err(status::no_leader()),
+                passed = context.read_barrier() => passed,
+            };
+            passed.map_err(|status| status.message().to_owned())?;
         }
         let any = RangeRequest { key: [0].to_vec().into(), keys_only: true, limit: 1, ..Default::default() };
         // Beside the refusal of a member that is accused of damage, which has a check of its own.

@@ -11,7 +11,7 @@ use proto::etcdserverpb::{
 use proto::raftsman_store_v1::command::Action;
 use tonic::{Request, Response, Status};
 
-use super::{Context, admission, check_size, status};
+use super::{Context, admission, check_size, require_leader, status};
 use crate::machine::{Reply, check};
 
 /// The KV service.
@@ -92,6 +92,7 @@ impl Kv for KvService {
     }
 
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
+        let lost = require_leader::lost(&self.0, request.metadata().as_ref());
         let action = if self.0.passes_alarm(&request) { Action::EssentialTxn } else { Action::Txn };
         let request = request.into_inner();
         self.0.metrics.txns.inc();
@@ -100,7 +101,7 @@ impl Kv for KvService {
         if !request.success.iter().chain(&request.failure).all(reads) {
             check_size(&request)?;
         }
-        if let Some(mut response) = self.read_only(&request).await? {
+        if let Some(mut response) = require_leader::unless(self.read_only(&request), lost).await? {
             self.0.sign(&mut response.header);
             return Ok(Response::new(response));
         }

@@ -15,7 +15,7 @@ use proto::raftsman_store_v1::command::Action;
 use proto::raftsman_store_v1::{LeaseRemainingRequest, LeaseRevoke};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{Context, status};
+use super::{Context, require_leader, status};
 use crate::machine::{Failure, Reply};
 use crate::raft::Unanswered;
 
@@ -79,10 +79,11 @@ impl Lease for LeaseService {
         &self,
         request: Request<Streaming<LeaseKeepAliveRequest>>,
     ) -> Result<Response<KeepAlives>, Status> {
+        let lost = require_leader::lost(&self.0, request.metadata().as_ref());
         let context = self.0.clone();
         let answers = request.into_inner().map(move |request| keep_alive(context.clone(), request));
         let answers = answers.buffered(KEEP_ALIVES_MAX);
-        Ok(Response::new(Box::pin(answers)))
+        Ok(Response::new(Box::pin(require_leader::until(answers, lost))))
     }
 
     async fn lease_time_to_live(
@@ -125,8 +126,15 @@ async fn keep_alive(
 
 /// What the leader says that a lease has left, in seconds; `None` where it has not begun to count.
 async fn remaining(context: &Context, id: i64) -> Result<Option<i64>, Status> {
-    let Some(calls) = context.node.leader_calls() else { return Ok(context.leases.remaining(id)) };
-    let request = calls.request(LeaseRemainingRequest { id }, REMAINING_MAX);
-    let answer = calls.client().lease_time_to_live(request).await.map_err(status::of_leader)?;
-    Ok(answer.into_inner().remaining_seconds)
+    while let Some(calls) = context.node.leader_calls() {
+        let (mut client, request) = (calls.client(), calls.request(LeaseRemainingRequest { id }, REMAINING_MAX));
+        tokio::select! {
+            answer = client.lease_time_to_live(request) => {
+                return Ok(answer.map_err(status::of_leader)?.into_inner().remaining_seconds);
+            }
+            // The barrier also fails if Raft has stopped.
+            () = context.node.leader_replaced(&calls) => context.read_barrier().await?,
+        }
+    }
+    Ok(context.leases.remaining(id))
 }

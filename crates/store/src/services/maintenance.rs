@@ -14,7 +14,7 @@ use proto::raftsman_store_v1::command::Action;
 use tonic::{Request, Response, Status};
 
 use super::backup::{self, Blobs};
-use super::{CLUSTER_VERSION, Context, ETCD_VERSION, status};
+use super::{CLUSTER_VERSION, Context, ETCD_VERSION, require_leader, status};
 use crate::machine::Reply;
 
 /// What the hash of a store without any record is told as: in JSON, a zero would be no field at all.
@@ -26,9 +26,10 @@ pub struct MaintenanceService(pub Arc<Context>);
 #[tonic::async_trait]
 impl Maintenance for MaintenanceService {
     async fn alarm(&self, request: Request<AlarmRequest>) -> Result<Response<AlarmResponse>, Status> {
+        let lost = require_leader::lost(&self.0, request.metadata().as_ref());
         let request = request.into_inner();
         if request.action() == AlarmAction::Get {
-            self.0.read_barrier().await?;
+            require_leader::unless(self.0.read_barrier(), lost).await?;
             // As etcd: those of every member, whichever is asked for.
             let wanted = |(_, kind): &&(u64, i32)| request.alarm == 0 || *kind == request.alarm;
             let group = self.0.view.shared().group.read();
@@ -47,12 +48,12 @@ impl Maintenance for MaintenanceService {
     }
 
     async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
-        let raft = self.0.node.status();
+        let (leader, raft) = (self.0.node.working_leader(), self.0.node.status());
         let context = self.0.clone();
         let sizes = threads::blocking(move || context.view.disk().sizes());
         let (db_size, db_size_in_use) = sizes.await.map_err(|_| status::stopped())?;
         let mut errors = Vec::new();
-        if raft.leadership.leader.is_none() {
+        if leader.is_none() {
             errors.push("etcdserver: no leader".to_owned());
         }
         let alarms = self.0.view.shared().group.read().alarms.clone();
@@ -67,7 +68,7 @@ impl Maintenance for MaintenanceService {
             header: self.0.header_now(),
             version: ETCD_VERSION.into(),
             db_size,
-            leader: raft.leadership.leader.unwrap_or(0),
+            leader: leader.unwrap_or(0),
             raft_index: raft.last_index,
             raft_term: raft.leadership.term,
             raft_applied_index: raft.applied_index,

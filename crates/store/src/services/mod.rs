@@ -14,6 +14,7 @@ mod lock;
 mod maintenance;
 mod ownership;
 mod reflection;
+mod require_leader;
 pub mod status;
 mod watch;
 

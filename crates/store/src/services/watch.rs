@@ -5,7 +5,6 @@ use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll};
-use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::{FutureExt, Stream, StreamExt};
@@ -21,13 +20,10 @@ use tonic::server::{Grpc, NamedService, StreamingService};
 use tonic::{Request, Response, Status, Streaming};
 use tower::Service;
 
-use super::admission::wants_leader;
-use super::{Context, status};
+use super::{Context, require_leader, status};
 use crate::machine::Failure;
 use crate::watch::{self, StreamHandle};
 
-/// How long there may be no leader before streams that require one end: three elections.
-const LEADERLESS_MAX: Duration = Duration::from_millis(2400);
 /// The only method.
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 
@@ -77,7 +73,7 @@ impl StreamingService<WatchRequest> for WatchService {
 
 impl WatchService {
     fn watch(&self, request: Request<Streaming<WatchRequest>>) -> Responses {
-        let needs_leader = wants_leader(request.metadata().as_ref());
+        let lost = require_leader::lost(&self.0, request.metadata().as_ref());
         let (stream, responses) = self.0.hub.open();
         // A client that has nothing more to ask is told the events of its watches as before: they end with the responses.
         let stream = Arc::new(stream);
@@ -95,20 +91,13 @@ impl WatchService {
             }
             futures::stream::iter(response.fragments())
         });
-        let context = self.0.clone();
         let end = async move {
-            let lost = async {
-                match needs_leader {
-                    true => leader_lost(context).await,
-                    false => std::future::pending().await,
-                }
-            };
             tokio::select! {
                 Ok(status) = failure => status,
                 status = lost => status,
             }
         };
-        Box::pin(until(responses, end))
+        Box::pin(require_leader::until(responses.map(Ok), end))
     }
 }
 
@@ -168,37 +157,4 @@ async fn serve(stream: Arc<StreamHandle>, mut requests: Streaming<WatchRequest>,
             None => {}
         }
     }
-}
-
-/// Returns when there has been no leader for too long.
-async fn leader_lost(context: Arc<Context>) -> Status {
-    let mut leadership = context.node.leadership();
-    loop {
-        if leadership.wait_for(|now| now.leader.is_none()).await.is_err() {
-            return status::stopped();
-        }
-        let found = leadership.wait_for(|now| now.leader.is_some());
-        match tokio::time::timeout(context.node.timing().scale(LEADERLESS_MAX), found).await {
-            Ok(Ok(_)) => {}
-            Ok(Err(_)) => return status::stopped(),
-            Err(_) => return status::no_leader(),
-        }
-    }
-}
-
-/// The stream until it ends, or up to the error that `end` comes to.
-fn until<T: Send>(
-    stream: impl Stream<Item = T> + Send,
-    end: impl Future<Output = Status> + Send,
-) -> impl Stream<Item = Result<T, Status>> + Send {
-    let end = Box::pin(end.into_stream().map(Err));
-    let both = (Box::pin(stream), Some(end));
-    futures::stream::unfold(both, |(mut stream, end)| async {
-        let mut end = end?;
-        tokio::select! {
-            biased;
-            item = stream.next() => Some((Ok(item?), (stream, Some(end)))),
-            Some(error) = end.next() => Some((error, (stream, None))),
-        }
-    })
 }

@@ -21,3 +21,4 @@ mod writer;
 
 pub use open::{OpenError, found, open};
 pub use storage::LogStore;
+pub use writer::Activity;

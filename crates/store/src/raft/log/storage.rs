@@ -14,7 +14,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use super::OpenError;
 use super::backend::{Backend, Marks, Write};
 use super::tail::Tail;
-use super::writer::{self, Done, Fault, Task};
+use super::writer::{self, Activity, Done, Fault, Task};
 use crate::metrics::Metrics;
 use crate::raft::Threads;
 use crate::raft::codec;
@@ -30,6 +30,7 @@ pub struct LogStore {
     /// Room in the queue, in KiB.
     room: Arc<Semaphore>,
     fault: Fault,
+    activity: Activity,
     /// Ends with the queue.
     _writer: Threads,
 }
@@ -52,14 +53,20 @@ impl LogStore {
         let tail = Arc::new(Mutex::new(Tail::new(marks, last)));
         let (queue, tasks) = mpsc::channel(writer::QUEUE_LEN);
         let fault = watch::Sender::new(None);
-        let writer = writer::start(backend.clone(), tail.clone(), tasks, fault.clone(), metrics)?;
+        let activity = Activity::default();
+        let writer = writer::start(backend.clone(), tail.clone(), tasks, fault.clone(), activity.clone(), metrics)?;
         let room = Arc::new(Semaphore::new(writer::QUEUE_KIB as usize));
-        Ok(Self { reader: LogReader { backend, tail }, queue, room, fault, _writer: [writer].into() })
+        Ok(Self { reader: LogReader { backend, tail }, queue, room, fault, activity, _writer: [writer].into() })
     }
 
     /// Becomes the text of the first failure of the disk.
     pub fn fault(&self) -> watch::Receiver<Option<String>> {
         self.fault.subscribe()
+    }
+
+    /// Shows whether a write is in progress.
+    pub fn activity(&self) -> Activity {
+        self.activity.clone()
     }
 
     /// Makes sure that the log is `member`'s, before raft uses it: a directory must not be put together of two.

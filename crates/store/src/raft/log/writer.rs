@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use openraft::storage::IOFlushed;
@@ -50,18 +51,43 @@ impl Done {
 /// The first failure of the disk; empty while there is none.
 pub type Fault = watch::Sender<Option<String>>;
 
+/// Counts the starts and the ends of writes, so that it is odd during one.
+#[derive(Clone, Default)]
+pub struct Activity(Arc<AtomicU64>);
+
+impl Activity {
+    /// Identifies the write in progress.
+    pub fn current_write(&self) -> Option<u64> {
+        Some(self.0.load(Ordering::Relaxed)).filter(|count| count % 2 == 1)
+    }
+
+    fn during(&self, write: impl FnOnce()) {
+        self.0.fetch_add(1, Ordering::Relaxed);
+        write();
+        self.0.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
 /// Starts the thread; it ends when the queue's sender is gone.
 pub fn start(
     backend: Arc<dyn Backend>,
     tail: Arc<Mutex<Tail>>,
     queue: mpsc::Receiver<Task>,
     fault: Fault,
+    activity: Activity,
     metrics: Metrics,
 ) -> io::Result<std::thread::JoinHandle<()>> {
-    threads::start("raft-log", move || run(&*backend, &tail, queue, &fault, &metrics))
+    threads::start("raft-log", move || run(&*backend, &tail, queue, &fault, &activity, &metrics))
 }
 
-fn run(backend: &dyn Backend, tail: &Mutex<Tail>, mut queue: mpsc::Receiver<Task>, fault: &Fault, metrics: &Metrics) {
+fn run(
+    backend: &dyn Backend,
+    tail: &Mutex<Tail>,
+    mut queue: mpsc::Receiver<Task>,
+    fault: &Fault,
+    activity: &Activity,
+    metrics: &Metrics,
+) {
     let mut tasks = Vec::new();
     while let Some(first) = queue.blocking_recv() {
         tasks.push(first);
@@ -70,7 +96,7 @@ fn run(backend: &dyn Backend, tail: &Mutex<Tail>, mut queue: mpsc::Receiver<Task
         {
             tasks.push(task);
         }
-        write(backend, tail, std::mem::take(&mut tasks), fault, metrics);
+        activity.during(|| write(backend, tail, std::mem::take(&mut tasks), fault, metrics));
     }
     let committed = tail.lock().unnoted_commit(None);
     if let Some(committed) = committed

@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::{Stream, StreamExt};
@@ -10,16 +11,14 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkV2};
 use proto::raftsman_store_v1 as pb;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status, Streaming};
 
-use super::inflight::{Inflight, Pause};
-use super::{Identity, MESSAGE_BYTES_MAX, transfer, wire};
+use super::{Identity, Lane, MESSAGE_BYTES_MAX, transfer, wire};
 use crate::failpoint::delaypoint;
 use crate::raft::state::SnapshotFolder;
 use crate::raft::types::TypeConfig;
@@ -30,6 +29,9 @@ const OPEN_MAX: Duration = Duration::from_secs(2);
 /// How long requests of a stream may stay without any answer: longer than a slow disk's fsync, since what is sent
 /// again makes a slow disk slower. A member that is gone is noticed earlier, by its connection's pings.
 const STALL_MAX: Duration = Duration::from_secs(5);
+/// The timeout of a heartbeat, in multiples of openraft's `soft_ttl`. One is three quarters of the heartbeat interval,
+/// which is less than the round trip that we allow. Four are still less than the shortest election timeout.
+const HEARTBEAT_TTLS: u32 = 4;
 /// For a member that cannot be reached. It is short, so that a restarted member is found quickly.
 const RETRY: pacing::Backoff = pacing::Backoff::new(Duration::from_millis(50), Duration::from_millis(400));
 
@@ -40,16 +42,26 @@ pub struct PeerClient {
     name: String,
     calls: pb::peer_client::PeerClient<Channel>,
     timing: Timing,
+    lane: Lane,
 }
 
 type Response<T> = Result<tonic::Response<T>, Status>;
-type AppendResult = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
+type AppendResult = Result<openraft::raft::AppendResult<TypeConfig>, RPCError<TypeConfig>>;
+/// The number of a stream's requests that have no response yet.
+type Inflight = Arc<AtomicUsize>;
 
 impl PeerClient {
     /// The way to `target` over `channel`.
-    pub fn new(identity: Arc<Identity>, target: u64, name: String, channel: Channel, timing: Timing) -> Self {
+    pub fn new(
+        identity: Arc<Identity>,
+        target: u64,
+        name: String,
+        channel: Channel,
+        timing: Timing,
+        lane: Lane,
+    ) -> Self {
         let calls = pb::peer_client::PeerClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
-        Self { identity, target, name, calls, timing }
+        Self { identity, target, name, calls, timing, lane }
     }
 
     fn request<T>(&self, message: T) -> Request<T> {
@@ -81,7 +93,11 @@ impl PeerClient {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static,
     {
         let waiting = Inflight::default();
-        let requests = waiting.clone().track(input).then(|request| async move {
+        let sent = waiting.clone();
+        let input = input.inspect(move |_| {
+            sent.fetch_add(1, Ordering::Relaxed);
+        });
+        let requests = input.then(|request| async move {
             delaypoint!("send-append");
             wire::append_request(&request)
         });
@@ -107,25 +123,15 @@ fn answers(
     responses: Streaming<pb::AppendResponse>,
     waiting: Inflight,
 ) -> BoxStream<'static, AppendResult> {
-    let next = move |state: Option<(Streaming<pb::AppendResponse>, Option<Pause>)>| {
-        let (name, waiting) = (name.clone(), waiting.clone());
-        async move {
-            let (mut responses, pause) = state?;
-            drop(pause);
-            let mut matched = None;
-            loop {
-                let response = next_answer(&mut responses, &waiting).await.transpose()?;
-                match response.and_then(|response| wire::read_append_response(&response)) {
-                    Ok(Ok(matching)) => matched = matched.max(matching),
-                    last => return Some((last.map_err(|status| failure(&name, &status)), None)),
-                }
-                if let Some(pause) = waiting.acknowledge(matched) {
-                    return Some((Ok(Ok(matched)), Some((responses, Some(pause)))));
-                }
-            }
+    Box::pin(futures::stream::unfold(Some((name, responses, waiting)), |state| async move {
+        let (name, mut responses, waiting) = state?;
+        let response = next_answer(&mut responses, &waiting).await.transpose()?;
+        waiting.fetch_sub(1, Ordering::Relaxed);
+        match response.and_then(|response| wire::read_append_response(&response)) {
+            Ok(Ok(matching)) => Some((Ok(Ok(matching)), Some((name, responses, waiting)))),
+            last => Some((last.map_err(|status| failure(&name, &status)), None)),
         }
-    };
-    Box::pin(futures::stream::unfold(Some((responses, None)), next))
+    }))
 }
 
 /// The next answer. Fails if requests waited a whole period without one.
@@ -137,7 +143,7 @@ async fn next_answer(
     loop {
         match tokio::time::timeout(STALL_MAX, responses.message()).await {
             Ok(answer) => return answer,
-            Err(_) if waiting.is_empty() => stalled = false,
+            Err(_) if waiting.load(Ordering::Relaxed) == 0 => stalled = false,
             Err(_) if stalled => {
                 return Err(Status::deadline_exceeded("the member accepts entries but does not respond"));
             }
@@ -150,35 +156,38 @@ async fn next_answer(
 impl RaftNetworkV2<TypeConfig> for PeerClient {
     type SnapshotData = SnapshotFolder;
 
-    async fn append_entries(
-        &mut self,
-        rpc: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let one = Box::pin(futures::stream::once(std::future::ready(rpc)));
-        let answer = self.stream_append(one, option).await?.next().await;
-        match answer {
-            Some(result) => Ok(result?.into()),
-            None => Err(failure(&self.name, &Status::unavailable("the member closed the stream without a response"))),
-        }
+    async fn append_entries(&mut self, rpc: AppendEntriesRequest<TypeConfig>, option: RPCOption) -> AppendResult {
+        let call = async {
+            let (responses, waiting) = self.open(futures::stream::iter([rpc])).await?;
+            // Read to its end, because dropping an open stream resets it.
+            let answers: Vec<_> = answers(self.name.clone(), responses, waiting).collect().await;
+            let closed = || Status::unavailable("the member closed the stream without a response");
+            self.read(answers.into_iter().next().ok_or_else(closed))?
+        };
+        let answer = tokio::time::timeout(option.soft_ttl() * HEARTBEAT_TTLS, call).await;
+        self.read(answer.map_err(|_| Status::deadline_exceeded("request timed out")))?
     }
 
     /// One call for many requests, which are sent on without waiting for the answers to those before.
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
-        _option: RPCOption,
+        option: RPCOption,
     ) -> BoxFuture<'s, Result<BoxStream<'s, AppendResult>, RPCError<TypeConfig>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         Box::pin(async move {
             let mut input = input;
-            // openraft pauses after a failure when the next request is taken from it, so take one before connecting.
             let Some(first) = input.next().await else {
                 let nothing: BoxStream<'s, AppendResult> = Box::pin(futures::stream::empty());
                 return Ok(nothing);
             };
+            if self.lane == Lane::Heartbeat {
+                // openraft never cancels a heartbeat, and sends the next one only when this one has ended.
+                let answer = self.append_entries(first, option).await;
+                return Ok(futures::stream::iter([answer]).boxed());
+            }
             let input = futures::stream::iter([first]).chain(input);
             let (responses, waiting) = self.open(input).await?;
             let answers: BoxStream<'s, AppendResult> = answers(self.name.clone(), responses, waiting);

@@ -6,7 +6,6 @@
 
 mod client;
 mod identity;
-mod inflight;
 mod link;
 mod service;
 mod transfer;
@@ -41,6 +40,7 @@ impl Network {
             peer.name.clone(),
             self.links.channel(target, peer, lane),
             self.links.timing,
+            lane,
         )
     }
 }

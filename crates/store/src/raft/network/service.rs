@@ -3,23 +3,38 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
-use futures::{Stream, StreamExt};
+use futures::future::OptionFuture;
+use futures::{FutureExt, Stream, StreamExt};
 use openraft::Raft;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
 use proto::raftsman_store_v1 as pb;
 use proto::raftsman_store_v1::peer_server::Peer;
+use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::wire;
 use crate::raft::codec;
+use crate::raft::quorum::Detector;
 use crate::raft::state::{self, SnapshotDir, StateMachine};
-use crate::raft::types::TypeConfig;
+use crate::raft::types::{TypeConfig, Vote};
 
 /// The peer service. Whether a call is for this member was checked before.
 pub struct PeerService {
     pub raft: Raft<TypeConfig, StateMachine>,
     pub snapshots: SnapshotDir,
+    pub quorum: watch::Receiver<Detector>,
+}
+
+impl PeerService {
+    fn own_vote(&self) -> Vote {
+        self.raft.metrics().borrow_watched().vote
+    }
+}
+
+/// Waits while the disk hangs. Otherwise each retry of the leader would leave more data or another thread waiting for it.
+async fn disk_works(mut quorum: watch::Receiver<Detector>) {
+    drop(quorum.wait_for(|detector| !detector.is_disk_hung()).await);
 }
 
 fn stopped(error: impl std::fmt::Display) -> Status {
@@ -44,6 +59,11 @@ impl Peer for PeerService {
             let request = request.map_err(|status| *noted.lock() = Some(status)).ok();
             std::future::ready(request)
         });
+        let quorum = self.quorum.clone();
+        let requests = requests.then(move |request| {
+            let disk = (!request.entries.is_empty()).then(|| disk_works(quorum.clone()));
+            OptionFuture::from(disk).map(|_| request)
+        });
         let responses = self.raft.stream_append(requests).map(|result| match result {
             Ok(result) => Ok(wire::append_response(&result)),
             Err(fatal) => Err(stopped(fatal)),
@@ -54,13 +74,13 @@ impl Peer for PeerService {
     }
 
     async fn vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteResponse>, Status> {
-        let request = wire::read_vote_request(request.get_ref())?;
+        let request = wire::read_vote_request(request.get_ref(), self.own_vote())?;
         let response = self.raft.vote(request).await.map_err(stopped)?;
         Ok(Response::new(wire::vote_response(&response)))
     }
 
     async fn pre_vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteResponse>, Status> {
-        let request = wire::read_vote_request(request.get_ref())?;
+        let request = wire::read_vote_request(request.get_ref(), self.own_vote())?;
         let response = self.raft.pre_vote(request).await.map_err(stopped)?;
         Ok(Response::new(wire::vote_response(&response)))
     }
@@ -82,11 +102,12 @@ impl Peer for PeerService {
         let mut frames = request.into_inner();
         let first = frames.message().await?.ok_or_else(|| Status::invalid_argument("raftsman: empty snapshot"))?;
         let vote = wire::read_vote(first.vote.as_ref())?;
-        let known = self.raft.metrics().borrow_watched().vote;
+        let known = self.own_vote();
         if known > vote {
             // Of a leader that is none any more; it need not send all of it to learn that.
             return Ok(Response::new(pb::SnapshotResponse { vote: Some(codec::vote(&known)) }));
         }
+        disk_works(self.quorum.clone()).await;
         let pieces = frames.map(|frame| frame.map(|frame| frame.data).map_err(std::io::Error::other));
         let received = state::receive(&self.snapshots, Box::pin(pieces)).await;
         let (meta, snapshot) = received.map_err(|error| Status::data_loss(format!("raftsman: {error}")))?;

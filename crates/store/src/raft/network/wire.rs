@@ -2,7 +2,7 @@
 //! raft is refused with words.
 
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderRequest, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest, VoteResponse,
 };
 use proto::raftsman_store_v1 as pb;
 use tonic::Status;
@@ -44,22 +44,23 @@ pub fn read_append_request(request: pb::AppendRequest) -> Result<AppendEntriesRe
     })
 }
 
-pub fn append_response(result: &StreamAppendResult<TypeConfig>) -> pb::AppendResponse {
+pub fn append_response(result: &AppendResult<TypeConfig>) -> pb::AppendResponse {
     use pb::append_response::Result as Answer;
     let answer = match result {
         Ok(id) => Answer::Matching(pb::Matching { id: id.as_ref().map(codec::log_id) }),
-        Err(StreamAppendError::Conflict(id)) => Answer::Conflict(codec::log_id(id)),
-        Err(StreamAppendError::HigherVote(vote)) => Answer::HigherVote(codec::vote(vote)),
+        Err(AppendError::Conflict { log_id, .. }) => Answer::Conflict(codec::log_id(log_id)),
+        Err(AppendError::HigherVote(vote)) => Answer::HigherVote(codec::vote(vote)),
     };
     pb::AppendResponse { result: Some(answer) }
 }
 
-pub fn read_append_response(response: &pb::AppendResponse) -> Result<StreamAppendResult<TypeConfig>, Status> {
+pub fn read_append_response(response: &pb::AppendResponse) -> Result<AppendResult<TypeConfig>, Status> {
     use pb::append_response::Result as Answer;
     Ok(match response.result.as_ref().ok_or_else(|| lacks("result"))? {
         Answer::Matching(matching) => Ok(matching.id.as_ref().map(codec::read_log_id)),
-        Answer::Conflict(id) => Err(StreamAppendError::Conflict(codec::read_log_id(id))),
-        Answer::HigherVote(vote) => Err(StreamAppendError::HigherVote(codec::read_vote(vote))),
+        // No hint is sent. An empty one would mean that the member's log is empty.
+        Answer::Conflict(id) => Err(AppendError::Conflict { log_id: codec::read_log_id(id), hint: None }),
+        Answer::HigherVote(vote) => Err(AppendError::HigherVote(codec::read_vote(vote))),
     })
 }
 
@@ -67,15 +68,19 @@ pub fn vote_request(request: &VoteRequest<TypeConfig>) -> pb::VoteRequest {
     pb::VoteRequest {
         vote: Some(codec::vote(&request.vote)),
         last: request.last_log_id.as_ref().map(codec::log_id),
-        leadership_transfer: request.leadership_transfer,
-        leadership_transfer_from: None,
+        leadership_transfer: request.leadership_transfer_from.is_some(),
+        leadership_transfer_from: request.leadership_transfer_from.as_ref().map(codec::vote),
     }
 }
 
-pub fn read_vote_request(request: &pb::VoteRequest) -> Result<VoteRequest<TypeConfig>, Status> {
+/// A member before release 0.4 does not say which leader started a transfer. It is the leader of the previous term, so
+/// the receiver's `own` vote stands in if it is for that leader.
+pub fn read_vote_request(request: &pb::VoteRequest, own: Vote) -> Result<VoteRequest<TypeConfig>, Status> {
     let last = request.last.as_ref().map(codec::read_log_id);
-    let mut read = VoteRequest::new(read_vote(request.vote.as_ref())?, last);
-    read.leadership_transfer = request.leadership_transfer;
+    let mut read = VoteRequest::<TypeConfig>::new(read_vote(request.vote.as_ref())?, last);
+    let follows_previous = own.committed && read.vote.leader_id.term.checked_sub(1) == Some(own.leader_id.term);
+    let implied = (request.leadership_transfer && follows_previous).then_some(own);
+    read.leadership_transfer_from = request.leadership_transfer_from.as_ref().map(codec::read_vote).or(implied);
     Ok(read)
 }
 
@@ -112,16 +117,29 @@ mod tests {
     use super::*;
     use crate::raft::types::LogId;
 
-    /// Without the transfer flag in field 3, a member of release 0.2 refuses its vote until the leader's lease expires.
+    const ELECTION: [u8; 12] = [0x0a, 4, 0x08, 5, 0x10, 7, 0x12, 4, 0x08, 4, 0x10, 9];
+    const TRANSFER_FLAG: [u8; 2] = [0x18, 1];
+
+    fn read(bytes: &[u8], own: Vote) -> VoteRequest<TypeConfig> {
+        read_vote_request(&pb::VoteRequest::decode(bytes).unwrap(), own).unwrap()
+    }
+
+    /// Without the transfer flag in field 3, a member of release 0.3 refuses its vote until the leader's lease expires.
     #[test]
-    fn vote_requests_are_encoded_as_in_release_0_2() {
-        let election = [0x0a, 4, 0x08, 5, 0x10, 7, 0x12, 4, 0x08, 4, 0x10, 9];
-        let transfer = [&election[..], &[0x18, 1]].concat();
-        for (leadership_transfer, bytes) in [(false, &election[..]), (true, &transfer)] {
+    fn vote_requests_keep_the_fields_of_release_0_3() {
+        let transfer = [&ELECTION[..], &TRANSFER_FLAG, &[0x22, 6, 0x08, 4, 0x10, 2, 0x18, 1]].concat();
+        for (leadership_transfer_from, bytes) in [(None, &ELECTION[..]), (Some(Vote::new_committed(4, 2)), &transfer)] {
             let last_log_id = Some(LogId::new_term_index(4, 9));
-            let request = VoteRequest { vote: Vote::new(5, 7), last_log_id, leadership_transfer };
+            let request = VoteRequest { vote: Vote::new(5, 7), last_log_id, leadership_transfer_from };
             assert_eq!(vote_request(&request).encode_to_vec(), bytes);
-            assert_eq!(read_vote_request(&pb::VoteRequest::decode(bytes).unwrap()).unwrap(), request);
+            assert_eq!(read(bytes, Vote::new_committed(4, 3)), request);
         }
+    }
+
+    #[test]
+    fn a_transfer_of_release_0_3_overrides_only_the_lease_of_the_previous_term() {
+        let from = |own| read(&[&ELECTION[..], &TRANSFER_FLAG].concat(), own).leadership_transfer_from;
+        assert_eq!(from(Vote::new_committed(4, 2)), Some(Vote::new_committed(4, 2)));
+        assert_eq!([Vote::new(4, 2), Vote::new_committed(3, 2), Vote::new_committed(5, 2)].map(from), [None; 3]);
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use openraft::ReadPolicy;
 use openraft::errors::{LinearizableReadError, RaftError};
-use openraft::raft::linearizable_read::{Linearizer, ReadLogId};
+use openraft::raft::linearizable_read::Linearizer;
 use proto::raftsman_store_v1::ReadIndexRequest;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -84,8 +84,7 @@ async fn run(reach: Arc<Reach>, mut queue: mpsc::Receiver<Reader>) {
     let mut readers: Vec<Reader> = Vec::new();
     while queue.recv_many(&mut readers, WAITING_MAX).await > 0 {
         while !readers.is_empty() {
-            let round = tokio::time::timeout(round_max(&reach), round(&reach, &mut readers)).await;
-            match round.unwrap_or(Err(Unanswered::TimedOut)) {
+            match confirm(&reach, &mut readers).await {
                 Ok(id) => serve(&reach, &mut readers, id),
                 Err(Unanswered::Stopped) => readers.drain(..).for_each(|reader| reader.tell(Err(Unanswered::Stopped))),
                 Err(error) => {
@@ -123,6 +122,21 @@ fn refuse(readers: &mut Vec<Reader>, error: Unanswered) {
     readers.extract_if(.., over).for_each(|reader| reader.tell(Err(error)));
 }
 
+/// Runs a round for the quorum detector alone.
+pub async fn probe(reach: &Reach) {
+    if let Err(error) = confirm(reach, &mut Vec::new()).await {
+        tracing::trace!("cannot confirm the quorum: {error}");
+    }
+}
+
+/// Runs a round within its time limit, and reports a success to the quorum detector.
+async fn confirm(reach: &Reach, readers: &mut Vec<Reader>) -> Result<LogId, Unanswered> {
+    let id =
+        tokio::time::timeout(round_max(reach), round(reach, readers)).await.map_err(|_| Unanswered::TimedOut)??;
+    reach.detect(|detector| detector.confirm(id.index));
+    Ok(id)
+}
+
 /// One question to the group.
 async fn round(reach: &Reach, readers: &mut Vec<Reader>) -> Result<LogId, Unanswered> {
     let now = reach.leadership_now();
@@ -158,7 +172,8 @@ async fn ask_leader(calls: &LeaderCalls, timeout: Duration) -> Result<LogId, Una
 }
 
 async fn applied(reach: &Reach, id: LogId) -> Result<(), Unanswered> {
-    let linearizer = Linearizer::new(reach.id, ReadLogId::from_log_id(id), None);
+    // `id` is already the later of the leader's first entry and its last committed one.
+    let linearizer = Linearizer::new(reach.id, id, None, None);
     match linearizer.try_await_ready(&reach.raft, Some(READ_TIMEOUT)).await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(_)) => Err(Unanswered::TimedOut),

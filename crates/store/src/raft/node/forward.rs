@@ -25,7 +25,7 @@ const BATCH_BYTES: usize = 1 << 20;
 #[derive(Clone)]
 pub struct LeaderCalls {
     identity: Arc<Identity>,
-    leader: u64,
+    pub(super) leader: u64,
     channel: Channel,
 }
 

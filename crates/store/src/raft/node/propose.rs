@@ -87,9 +87,13 @@ impl Node {
         if leader == self.id() {
             return self.attempt_here(term, number, command).await;
         }
-        let waiting = self.pending.wait(number, term);
-        self.forward.send((leader, term), || self.reach.calls(leader), number, command).await;
-        waiting.outcome().await
+        let mut outcome = std::pin::pin!(self.pending.wait(number, term).outcome());
+        tokio::select! {
+            biased;
+            () = self.forward.send((leader, term), || self.reach.calls(leader), number, command) => outcome.await,
+            // The queue to a leader that is gone may be full.
+            outcome = &mut outcome => outcome,
+        }
     }
 
     /// Proposes on this member, as the leader of `term`.

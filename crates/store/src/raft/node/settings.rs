@@ -19,8 +19,7 @@ pub fn settings(snapshot_entries: u64, timing: Timing) -> Config {
         heartbeat_interval: heartbeat,
         election_timeout_min: 4 * heartbeat,
         election_timeout_max: 8 * heartbeat,
-        // A leader that resumes its term after a restart may have acknowledged, through its followers, entries
-        // that its own log lost: it would write others in their place.
+        // Otherwise a restarted leader would start an election before `Node::open`.
         enable_leader_restore: Some(false),
         enable_pre_vote: Some(true),
         // A member asks its peers before it may take part; see `Node::open`.
@@ -42,13 +41,14 @@ pub fn settings(snapshot_entries: u64, timing: Timing) -> Config {
 mod tests {
     use super::*;
 
-    /// openraft's default for a restarted leader loses acknowledged writes, that for pre-vote grants blindly.
+    /// By openraft's defaults, a restarted leader campaigns before its identity is checked, and there is no pre-vote.
     #[test]
     fn settings_are_the_safe_ones() {
         let settings = settings(0, Timing::default()).validate().unwrap();
         assert_eq!(settings.enable_leader_restore, Some(false));
         assert_eq!(settings.enable_pre_vote, Some(true));
         assert!(settings.quorum_loss_probe_interval.unwrap() >= 2 * settings.election_timeout_max);
+        assert_eq!(settings.enable_relaxed_read, None);
         assert_eq!(settings.allow_log_reversion, None);
     }
 

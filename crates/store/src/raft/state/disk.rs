@@ -215,6 +215,11 @@ impl RocksDisk {
         Ok(())
     }
 
+    /// Whether a memtable is being flushed, so that a write may have to wait for the disk. All families flush together.
+    pub fn is_flushing(&self) -> bool {
+        !matches!(self.db().property_int_value(rocksdb::properties::NUM_IMMUTABLE_MEM_TABLE), Ok(Some(0)))
+    }
+
     /// Bytes of all files, and of what is alive in them, for `Status`.
     pub fn sizes(&self) -> (i64, i64) {
         let db = self.db();

@@ -3,6 +3,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use openraft::EntryPayload;
@@ -45,6 +46,7 @@ impl Feed for Unwatched {
 pub struct Handle {
     worker: Arc<Mutex<Worker>>,
     disk: Arc<RocksDisk>,
+    steps: Arc<AtomicU64>,
 }
 
 type Committed = Vec<(Entry, Option<Responder>)>;
@@ -58,8 +60,15 @@ impl Handle {
         pending: Arc<Pending>,
         metrics: Metrics,
     ) -> Self {
-        let worker = Worker { machine, disk: disk.clone(), feed: Box::new(feed), pending, metrics };
-        Self { worker: Arc::new(Mutex::new(worker)), disk }
+        let steps = Arc::<AtomicU64>::default();
+        let worker =
+            Worker { machine, disk: disk.clone(), feed: Box::new(feed), pending, metrics, steps: steps.clone() };
+        Self { worker: Arc::new(Mutex::new(worker)), disk, steps }
+    }
+
+    /// Counts the entries that were processed, also within a batch.
+    pub fn steps(&self) -> Arc<AtomicU64> {
+        self.steps.clone()
     }
 
     /// The database.
@@ -70,6 +79,7 @@ impl Handle {
     /// Applies committed entries; their responders are answered.
     pub async fn apply(&self, entries: Committed) -> io::Result<()> {
         let applied = if is_brief(&entries)
+            && !self.disk.is_flushing()
             && let Some(mut worker) = self.worker.try_lock()
             && worker.machine.shared().writable()
         {
@@ -115,6 +125,7 @@ struct Worker {
     feed: Box<dyn Feed>,
     pending: Arc<Pending>,
     metrics: Metrics,
+    steps: Arc<AtomicU64>,
 }
 
 impl Worker {
@@ -125,6 +136,7 @@ impl Worker {
         for (entry, responder) in entries {
             let number = self.own_number(&entry);
             let outcome = self.step(entry)?;
+            self.steps.fetch_add(1, Ordering::Relaxed);
             events.extend(outcome.events);
             replies.extend(number.map(|number| (number, outcome.reply)));
             responders.extend(responder);

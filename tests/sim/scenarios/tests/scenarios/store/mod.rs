@@ -4,3 +4,4 @@ mod failover;
 mod failpoints;
 mod members;
 mod partitions;
+mod quorum_loss;
