@@ -1,4 +1,7 @@
-//! Reads the fields of API objects in JSON. An absent object or field is `null`, and reads as empty or zero.
+//! Reads the fields of API objects in JSON. An absent object or field is `null`, and reads as empty or zero. A path that
+//! no schema has is a panic, because a misspelled field would otherwise read as absent.
+
+mod schema;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -202,6 +205,10 @@ pub trait Object {
 
 impl Object for Value {
     fn at(&self, path: &str) -> &Value {
-        path.split_terminator('.').fold(self, |value, field| &value[field])
+        let found = path.split_terminator('.').fold(self, |value, field| &value[field]);
+        if found.is_null() {
+            schema::assert_known(path);
+        }
+        found
     }
 }
