@@ -12,6 +12,7 @@ use nix::sys::time::TimeValLike;
 use tests::process::binary;
 use tests::sim::{self, Summary};
 
+use crate::checkers::coverage::Coverage;
 use crate::checkers::queues;
 use crate::plan::{FIRST_QUEUE_SEED, Plan};
 use crate::record::Violation;
@@ -32,7 +33,7 @@ pub struct Replay {
     /// The most runs to spend on shrinking
     #[arg(long, default_value_t = 40)]
     shrink_runs: usize,
-    /// Print the whole timeline, also if the seed passes
+    /// Print the whole timeline and the checkers' counts, also if the seed passes
     #[arg(long)]
     timeline: bool,
     /// Run it twice, and compare the traces
@@ -155,6 +156,7 @@ impl Replay {
         let mut outcome = Outcome::checked(&chosen, self.twice);
         if self.timeline {
             println!("{}", outcome.report.timeline.join("\n"));
+            print!("{}", Coverage::of([(self.seed, &outcome.report)]));
         }
         println!("{outcome}");
         outcome.report.violations.iter().take(VIOLATIONS_SHOWN).skip(1).for_each(|violation| println!("  {violation}"));
@@ -184,7 +186,7 @@ impl Replay {
 }
 
 impl Campaign {
-    /// Returns whether at least one seed ran, and all passed.
+    /// Returns whether at least one seed ran, all passed, and no checker went without cases in a long campaign.
     pub fn run(&self) -> bool {
         let (next, has_failed, started) = (AtomicU64::new(0), AtomicBool::new(false), Instant::now());
         let run_next = || {
@@ -206,12 +208,17 @@ impl Campaign {
             let workers: Vec<_> = (0..self.jobs.get()).map(|_| threads.spawn(work)).collect();
             workers.into_iter().flat_map(|worker| worker.join().expect("a worker does not panic")).collect()
         });
-        summarize(&outcomes);
-        !outcomes.is_empty() && !has_failed.into_inner()
+        let coverage = Coverage::of(outcomes.iter().map(|outcome| (outcome.seed, &outcome.report)));
+        summarize(&outcomes, &coverage);
+        let unused = coverage.unused_checkers();
+        if !unused.is_empty() {
+            println!("FAILED: these checkers judged no case: {}", unused.join(", "));
+        }
+        !outcomes.is_empty() && unused.is_empty() && !has_failed.into_inner()
     }
 }
 
-fn summarize(outcomes: &[Outcome]) {
+fn summarize(outcomes: &[Outcome], coverage: &Coverage) {
     let table = |title: &str, counts: fn(&Report) -> &Counts| {
         let mut sums = Counts::new();
         for (name, count) in outcomes.iter().flat_map(|outcome| counts(&outcome.report)) {
@@ -222,7 +229,7 @@ fn summarize(outcomes: &[Outcome]) {
     };
     table("faults", |report| &report.faults);
     table("effects", |report| &report.effects);
-    table("checks", |report| &report.checked);
+    print!("\n{coverage}");
     let simulated: Duration = outcomes.iter().map(|outcome| outcome.summary.simulated).sum();
     println!("\n{} seeds, {} simulated seconds, {:.1} CPU seconds", outcomes.len(), simulated.as_secs(), cpu_seconds());
     let failed = outcomes.iter().filter(|outcome| !outcome.report.violations.is_empty());

@@ -11,13 +11,16 @@ pub fn check(record: &Record, findings: &mut Findings) {
     for entry in &record.journal {
         let Event::Acknowledged { started, is_deletion, response } = &entry.event else { continue };
         if *is_deletion {
+            if findings.exempts(*started < last.started, "deletion before a restore") {
+                continue;
+            }
             let uid = response.at("details.uid").as_str().unwrap_or(response.uid());
             let kept = last
                 .last
                 .values()
                 .map(|stored| json(stored))
                 .find(|it| it.at("metadata.uid") == uid && !it.is_deleting());
-            let holds = kept.is_none() || *started < last.started;
+            let holds = kept.is_none();
             findings.require(holds, entry.at, kept.map_or("", Object::name), || "its deletion is lost".to_owned());
             continue;
         }
@@ -28,7 +31,10 @@ pub fn check(record: &Record, findings: &mut Findings) {
                 .branches
                 .windows(2)
                 .any(|it| (it[0].last_revision() + 1..it[1].initial_revision).contains(&revision));
-            let holds = is_unobserved || record.branches.iter().any(|branch| contains(branch, object, revision));
+            if findings.exempts(is_unobserved, "unobserved before a restore") {
+                continue;
+            }
+            let holds = record.branches.iter().any(|branch| contains(branch, object, revision));
             findings.require(holds, entry.at, object.name(), || format!("its write at revision {revision} is lost"));
         }
     }

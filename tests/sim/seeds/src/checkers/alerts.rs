@@ -15,14 +15,19 @@ pub fn check(record: &Record, findings: &mut Findings) {
         replay(branch, |step| check_enqueued(step, findings));
     }
     // A restore discards the events after its snapshot.
-    let Some(branch) = record.branches.last().filter(|_| !may_have_expired(record)) else { return };
+    let Some(branch) = record.branches.last() else { return };
     let written = branch.changes().filter_map(|(_, change)| Some((&change.key, change.after.as_ref()?)));
     for (key, stored) in branch.initial.iter().chain(written) {
         let Some(event) = outbox_event(key, stored) else { continue };
         let may_be_redundant = event["type"] == "failed" && event.has("data.rootCause") || event.has("data.wasBlocked");
+        if findings.exempts(may_have_expired(record), "clock jump beyond the retention")
+            || findings.exempts(may_be_redundant, "has a root cause")
+        {
+            continue;
+        }
         let delivers =
             |it: &Event| matches!(it, Event::Delivery { body, accepted: true, .. } if body["id"] == event["id"]);
-        let holds = may_be_redundant || record.journal.iter().any(|entry| delivers(&entry.event));
+        let holds = record.journal.iter().any(|entry| delivers(&entry.event));
         findings.require(holds, branch.ended, key, || format!("never delivered: {event}"));
     }
 }
@@ -36,20 +41,28 @@ fn check_enqueued(step: &Step, findings: &mut Findings) {
     let events: Vec<Value> = step.changes.iter().filter_map(|it| outbox_event(&it.key, it.after.as_ref()?)).collect();
     // A server that has seen an object's previous version has also seen what was written before that.
     let is_watched = |write: &Write| write.old_revision > webhook.revision;
-    for job in step.writes("Job").filter(|job| is_watched(job) && job.finishes_job()) {
+    for job in step.writes("Job").filter(|job| job.finishes_job()) {
+        if findings.exempts(!is_watched(&job), "webhook just added") {
+            continue;
+        }
         // Whether it was needed depends on the Jobs before it.
         if job.new.condition("Failed").is_some_and(|failed| failed["reason"] == "DependencyFailed") {
+            findings.exempt("has a root cause");
             continue;
         }
         let expected = usize::from(job.new.result() == Some("Failed") && !job.new.is_cancelled());
         let sent = events.iter().filter(|it| it["type"] == "failed" && it.text("data.jobUid") == job.new.uid()).count();
         findings.require(sent == expected, step.at, job.key, || format!("{sent} failed events instead of {expected}"));
     }
-    for cron_job in step.writes("CronJob").filter(is_watched) {
+    for cron_job in step.writes("CronJob") {
         let lost = cron_job.increase("status.counts.missed") + cron_job.increase("status.counts.skipped");
         let old = cron_job.old;
         let settled = old.time("status.settledTime").or(old.time("status.lastScheduleTime"));
-        if lost > 0 && !old.is_suspended() && old.time("status.resumedTime") <= settled {
+        let was_suspended = old.is_suspended() || old.time("status.resumedTime") > settled;
+        if lost > 0
+            && !findings.exempts(!is_watched(&cron_job), "webhook just added")
+            && !findings.exempts(was_suspended, "missed while suspended")
+        {
             let own = events.iter().filter(|it| it["type"] == "missed" && it.text("data.cronJobUid") == old.uid());
             let sent: i64 = own.map(|event| event.number("data.count")).sum();
             findings.require(sent == lost, step.at, cron_job.key, || format!("{sent} of {lost} missed runs reported"));

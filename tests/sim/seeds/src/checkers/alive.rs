@@ -18,7 +18,11 @@ pub fn check(record: &Record, findings: &mut Findings) {
     for run in &record.runs {
         let earlier = runs.entry(&run.pod_uid).or_default();
         let conflict = earlier.iter().find(|first| repeats(first, run) && !is_rolled_back(record, first, run));
-        findings.require(conflict.is_none(), run.started, &run.pod_uid, || format!("{run:?} repeats {conflict:?}"));
+        if conflict.is_none() && earlier.iter().any(|first| repeats(first, run)) {
+            findings.exempt("repeated after a restore");
+        } else {
+            findings.require(conflict.is_none(), run.started, &run.pod_uid, || format!("{run:?} repeats {conflict:?}"));
+        }
         earlier.push(run);
     }
     for branch in &record.branches {
@@ -29,13 +33,18 @@ pub fn check(record: &Record, findings: &mut Findings) {
             }
             let state = change.after::<Pod>().map_or("removed", phase);
             let runs = runs.get(uid(pod)).map_or(&[][..], Vec::as_slice);
-            findings.require(state != "Succeeded" || !runs.is_empty(), revision.at, &change.key, || {
-                "it has succeeded without running".to_owned()
-            });
+            if state == "Succeeded" {
+                findings.require(!runs.is_empty(), revision.at, &change.key, || {
+                    "it has succeeded without running".to_owned()
+                });
+            }
             for run in runs.iter().filter(|run| run.started < branch.ended) {
                 let has_ended = run.ended.is_some_and(|ended| ended <= revision.at);
-                let is_allowed = has_ended || record.journal.iter().any(|entry| ends_on_resume(run, entry));
-                findings.require(is_allowed, revision.at, &change.key, || format!("it is {state}, but alive: {run:?}"));
+                let was_paused = !has_ended && record.journal.iter().any(|entry| ends_on_resume(run, entry));
+                if findings.exempts(was_paused, "paused host") {
+                    continue;
+                }
+                findings.require(has_ended, revision.at, &change.key, || format!("it is {state}, but alive: {run:?}"));
             }
         }
     }

@@ -8,6 +8,12 @@ use proto::core_v1::Pod;
 use crate::record::{Branch, CacheSample, Findings, Record, Stored};
 
 pub fn check(record: &Record, findings: &mut Findings) {
+    for sample in &record.caches {
+        let has = |branch: &Branch| (branch.initial_revision..=branch.last_revision()).contains(&sample.revision);
+        if !record.branches.iter().any(has) {
+            findings.exempt("unobserved revision");
+        }
+    }
     for branch in &record.branches {
         let (mut histories, known) = (BTreeMap::new(), branch.initial_revision..=branch.last_revision());
         for sample @ CacheSample { cache, resource, revision, checksum, due, .. } in &record.caches {

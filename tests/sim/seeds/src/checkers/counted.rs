@@ -78,7 +78,16 @@ fn check_counters(step: &Step, job: Write, pods: &[&Value], findings: &mut Findi
     let bounds = |rule: fn(&Value, &Value) -> [bool; 2]| {
         [0, 1].map(|bound| pods.iter().copied().filter(|pod| rule(pod, job.new)[bound]).collect::<Vec<_>>())
     };
+    let (mut successes, completions) = (bounds(success), job.new.number("spec.completions"));
+    let failures = bounds(failure);
+    (successes[0].len()..successes[1].len()).for_each(|_| findings.exempt("success that need not count"));
+    (failures[0].len()..failures[1].len()).for_each(|_| findings.exempt("failure that need not count"));
+    successes[0].retain(|_| !findings.exempts(may_restart(step, job, pods), "success in a restarting gang"));
     let mut require = |holds: bool, field: &str| {
+        // Most writes of a Job release no Pod and change no counter, and so are not cases.
+        if holds && pods.is_empty() {
+            return;
+        }
         findings.require(holds, step.at, job.key, || {
             let pods: Vec<_> = pods.iter().map(|pod| (pod.name(), pod.text("status.phase"))).collect();
             format!("{field} went from {} to {} with the release of {pods:?}", job.old.at(field), job.new.at(field))
@@ -86,9 +95,7 @@ fn check_counters(step: &Step, job: Write, pods: &[&Value], findings: &mut Findi
     };
     let is_within =
         |field, [must, may]: &[Vec<&Value>; 2]| (must.len() as i64..=may.len() as i64).contains(&job.increase(field));
-    require(is_within("status.failed", &bounds(failure)), "status.failed");
-    let (mut successes, completions) = (bounds(success), job.new.number("spec.completions"));
-    successes[0].retain(|_| !may_restart(step, job, pods));
+    require(is_within("status.failed", &failures), "status.failed");
     let is_indexed = job.new.text("spec.completionMode") == "Indexed";
     if is_indexed {
         let [old, new] = [job.old, job.new].map(|job| job.indexes("status.completedIndexes"));

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
+use super::lost_runs::LostRuns;
 use super::replay::{Step, Write, json, replay};
 use crate::object::Object;
 use crate::record::{Event, Findings, Record};
@@ -14,29 +15,39 @@ type Versions<'a> = BTreeMap<&'a str, Vec<&'a Value>>;
 pub fn check(record: &Record, findings: &mut Findings) {
     // They outlast a restore, because a snapshot can hold the recorded result of a Job that was deleted before it.
     let mut versions = Versions::new();
+    let mut lost = LostRuns::default();
     for (restores, branch) in record.branches.iter().enumerate() {
         for job in branch.initial.values().filter(|stored| stored.kind == "Job").map(|stored| json(stored)) {
             versions.entry(job.original_name()).or_default().push(job);
         }
+        lost.restore(branch);
         let mut dependents = BTreeMap::new();
         replay(branch, |step| {
-            step.created("Pod").for_each(|pod| check_start(step, pod, &versions, findings));
+            step.created("Pod").for_each(|pod| check_start(step, pod, &versions, &lost, findings));
+            lost.follow(step);
             for job in step.writes("Job") {
                 let failure =
                     job.new.condition("FailureTarget").filter(|_| job.old.condition("FailureTarget").is_none());
                 if let Some(failure) = failure.filter(|failure| failure["reason"] == "DependencyFailed") {
-                    let has_cause = job.new.list("spec.dependsOn").iter().any(|on| {
+                    let all = || job.new.list("spec.dependsOn").iter();
+                    let has_cause = all().any(|on| can_fail(on, of(&versions, on), false));
+                    let may_be_lost = |on: &Value| {
                         can_fail(on, of(&versions, on), restores > 0 || is_deleted_by_user(record, source(on)))
-                    });
-                    findings.require(has_cause, step.at, job.key, || format!("untrue: {}", failure["message"]));
+                    };
+                    if has_cause || !findings.exempts(all().any(may_be_lost), "result lost by a restore or deletion") {
+                        findings.require(has_cause, step.at, job.key, || format!("untrue: {}", failure["message"]));
+                    }
                 }
                 if job.finishes_job() && job.old.has_finalizer("raftsman.io/dependents") {
                     dependents.insert(job.new.uid(), waiting_for(step, job.new));
                 }
                 if let Some(before) = dependents.get(job.old.uid()).filter(|_| job.new.is_null()) {
                     let is_retried = versions[job.old.original_name()].iter().any(|it| it.uid() != job.old.uid());
-                    let holds = is_retried || waiting_for(step, job.old).iter().all(|name| !before.contains(name));
-                    findings.require(holds, step.at, job.key, || format!("removed before {before:?} had its result"));
+                    if !findings.exempts(is_retried, "upstream Job retried") {
+                        let holds = waiting_for(step, job.old).iter().all(|name| !before.contains(name));
+                        findings
+                            .require(holds, step.at, job.key, || format!("removed before {before:?} had its result"));
+                    }
                 }
                 check_run_recorded(record, step, job, findings);
                 versions.entry(job.new.original_name()).or_default().push(job.new);
@@ -61,9 +72,9 @@ fn check_run_recorded(record: &Record, step: &Step, job: Write, findings: &mut F
         && (job.new.is_null() || job.new.is_deleting())
         && !job.old.is_deleting()
         && let Some(cron_job) = step.all("CronJob").find(|it| it.uid() == job.old.owner())
+        && !findings.exempts(is_deleted_by_user(record, cron_job.name()), "deleted by a user")
     {
-        let holds = cron_job.list("status.active").iter().all(|active| active["name"] != job.old.name())
-            || is_deleted_by_user(record, cron_job.name());
+        let holds = cron_job.list("status.active").iter().all(|active| active["name"] != job.old.name());
         findings.require(holds, step.at, job.key, || "deleted before its CronJob had its result".to_owned());
     }
 }
@@ -87,18 +98,25 @@ fn can_fail(dependency: &Value, upstream: &[&Value], may_be_lost: bool) -> bool 
         || (dependency["condition"] == "IndexComplete" && (may_be_lost || upstream.iter().any(lacks_index)))
 }
 
-fn check_start(step: &Step, pod: Write, versions: &Versions, findings: &mut Findings) {
+fn check_start(step: &Step, pod: Write, versions: &Versions, lost: &LostRuns, findings: &mut Findings) {
     let Some(job) = step.job_of(pod.new) else { return };
     for on in job.list("spec.dependsOn") {
         let index = pod.new.completion_index().filter(|_| on["condition"] == "IndexComplete");
-        let expected: Vec<String> =
+        let mut expected: Vec<String> =
             of(versions, on).iter().filter_map(|upstream| output(upstream, on, index)).collect();
+        if let Some(run) = lost.meeting(job, on) {
+            // Its CronJob may have recorded the outputs that it had by then.
+            expected.extend([String::new(), outputs(run, None)]);
+        }
         findings.require(!expected.is_empty(), step.at, pod.key, || format!("created before {on} was met"));
         let name = source(on);
         let got = pod.new.annotation(&format!("output.raftsman.io/{name}")).text("");
         let is_left_out =
             got.is_empty() && job.list("status.conditions").iter().any(|it| it["reason"] == "OutputLeftOut");
-        let holds = is_left_out || expected.iter().any(|output| output == got);
+        if findings.exempts(is_left_out, "output left out") {
+            continue;
+        }
+        let holds = expected.iter().any(|output| output == got);
         findings
             .require(holds, step.at, pod.key, || format!("got {got:?} from {name} instead of {:?}", expected.last()));
     }
@@ -111,9 +129,13 @@ fn output(upstream: &Value, dependency: &Value, index: Option<i64>) -> Option<St
         Some(index) => upstream.indexes("status.completedIndexes").contains(&index),
         None => upstream.meets(dependency),
     };
+    is_met.then(|| outputs(upstream, index))
+}
+
+fn outputs(upstream: &Value, index: Option<i64>) -> String {
     let outputs = upstream.list("status.outputs").iter().map(|output| (output.number("index"), output.text("text")));
     let outputs: BTreeMap<i64, &str> = outputs.filter(|(own, _)| index.is_none_or(|index| index == *own)).collect();
-    is_met.then(|| Vec::from_iter(outputs.into_values()).join("\n"))
+    Vec::from_iter(outputs.into_values()).join("\n")
 }
 
 #[cfg(test)]

@@ -5,6 +5,10 @@ use crate::record::{FencedWrite, Findings, Record};
 pub fn check(record: &Record, findings: &mut Findings) {
     for FencedWrite { server, lock, epoch, revision } in &record.fenced_writes {
         let key = format!("/registry/raftsman.io/claims/{lock}");
+        let is_observed = record.branches.iter().any(|branch| branch.revision(*revision).is_some());
+        if findings.exempts(!is_observed, "unobserved revision") {
+            continue;
+        }
         for branch in &record.branches {
             let Some(written) = branch.revision(*revision) else { continue };
             let held = branch.value_at(&key, *revision).map(|stored| stored.revision);

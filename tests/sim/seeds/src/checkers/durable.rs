@@ -22,13 +22,21 @@ pub fn check(record: &Record, findings: &mut Findings) {
             };
             let found = written.get(&(key, value)).map_or(&[][..], Vec::as_slice);
             let acknowledged = response.as_ref().filter(|response| response.wrote).map(|response| response.revision);
-            let is_kept = acknowledged.is_none_or(|revision| found.contains(&revision) || is_rolled_back(revision));
+            if findings.exempts(value.is_none() && acknowledged.is_none(), "deletion without a known effect") {
+                continue;
+            }
+            let is_kept = acknowledged.is_none_or(|revision| {
+                found.contains(&revision) || findings.exempts(is_rolled_back(revision), "unobserved before a restore")
+            });
             let allowed = usize::from(response.is_none() || acknowledged.is_some());
             findings.require(is_kept && (value.is_none() || found.len() <= allowed), *sent, key, || {
                 format!("{member} acknowledged {request:?} at {acknowledged:?}, and the history has it at {found:?}")
             });
         }
-        for content in branch.contents.iter().filter(|content| content.revision <= branch.last_revision()) {
+        for content in &branch.contents {
+            if findings.exempts(content.revision > branch.last_revision(), "unobserved revision") {
+                continue;
+            }
             check_content(branch, content, findings);
         }
     }

@@ -19,12 +19,17 @@ pub fn check(record: &Record, findings: &mut Findings) {
             {
                 // A server that has seen the Job's previous version has also seen what was written before that.
                 let is_enabled = step.raw(VERSION).is_some_and(|it| it.bytes != b"1" && it.revision < job.old_revision);
-                if let Some(namespace) = namespaces().find(|it| is_enabled && it.name() == job.old.namespace()) {
+                if findings.exempts(!is_enabled, "cluster version 1 or just rewritten") {
+                    continue;
+                }
+                if let Some(namespace) = namespaces().find(|it| it.name() == job.old.namespace()) {
                     let recorded =
                         step.raw(&format!("{HISTORY}{}/jobs/{}", namespace.uid(), job.old.uid())).map(result);
                     let expected = job.new.result().filter(|_| !job.new.is_cancelled()).unwrap_or("Cancelled");
                     let holds = recorded.as_deref() == Some(expected);
                     findings.require(holds, step.at, job.key, || format!("{expected}, but recorded as {recorded:?}"));
+                } else {
+                    findings.exempt("namespace deleted");
                 }
             }
             for change in step.changes {
@@ -37,7 +42,10 @@ pub fn check(record: &Record, findings: &mut Findings) {
                     (None, _) => {
                         step.writes("Job").any(|job| job.old.uid() == uid && (job.finishes_job() || job.new.is_null()))
                     }
-                    (_, None) => may_have_expired(record) || namespaces().all(|it| it.uid() != namespace),
+                    (_, None) if findings.exempts(may_have_expired(record), "clock jump beyond the retention") => {
+                        continue;
+                    }
+                    (_, None) => namespaces().all(|it| it.uid() != namespace),
                     _ => old == new,
                 };
                 findings

@@ -21,7 +21,7 @@ pub fn check(record: &Record, findings: &mut Findings) {
                 });
             }
             let due = healed.unwrap_or_default().max(*renewed) + *ttl + EXPIRY_MARGIN;
-            if due < last.ended {
+            if !findings.exempts(due >= last.ended, "expiry due after the end") {
                 findings.require(!last.last.contains_key(key), due, key, || {
                     format!("it has not expired, although it was last renewed for {ttl:?} at {renewed:.3?}")
                 });

@@ -24,7 +24,7 @@ pub fn check(record: &Record, findings: &mut Findings) {
                 format!("{member} ran {request:?} on revision {read}, after revision {newest} was known")
             });
             // The last revisions before a restore may have reached no watch.
-            if read > branch.last_revision() {
+            if findings.exempts(read > branch.last_revision(), "unobserved revision") {
                 continue;
             }
             let stored = branch.value_at(key, read).map(|stored| (stored.revision, stored.bytes.clone()));

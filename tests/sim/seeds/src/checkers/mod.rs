@@ -5,6 +5,7 @@ mod alerts;
 mod alive;
 mod caches;
 mod counted;
+pub mod coverage;
 mod dependencies;
 mod deposed;
 mod deserved;
@@ -12,9 +13,11 @@ mod durable;
 mod history;
 mod leases;
 mod linearizable;
+mod lost_runs;
 mod members;
 mod night;
 mod placement;
+mod progress;
 pub mod queues;
 mod quiescence;
 mod quotas;
@@ -61,8 +64,22 @@ const CHECKERS: &[(&str, Checker)] = &[
     ("alerts", alerts::check),
     ("deserved", deserved::check),
     ("views", views::check),
+    ("progress", progress::check),
     ("quiescence", quiescence::check),
 ];
+
+/// Queue seeds have no workload for these.
+const NOT_IN_QUEUE_SEEDS: [&str; 5] = ["dependencies", "schedules", "alerts", "deserved", "progress"];
+
+/// The checkers that a long campaign of this kind of seeds must give cases to.
+pub fn applicable(to_queue_seeds: bool) -> Vec<&'static str> {
+    let general = CHECKERS.iter().map(|(name, _)| *name);
+    if to_queue_seeds {
+        general.filter(|name| !NOT_IN_QUEUE_SEEDS.contains(name)).chain(queues::names()).collect()
+    } else {
+        general.collect()
+    }
+}
 
 pub fn check(record: &Record) -> Vec<Findings> {
     let run = |&(checker, check): &(&'static str, Checker)| {

@@ -8,10 +8,12 @@ use serde_json::Value;
 
 use super::replay::{Step, Write, clock_errors, replay};
 use crate::object::{Object, unix_time};
-use crate::record::Record;
+use crate::record::{Findings, Record};
 
 pub const FAILURES: [&str; 3] = ["Failed", "Blocked", "Replaced"];
 const VERSION: &str = "/registry/raftsman.io/version";
+/// In seconds. Beyond this, the servers discard what they have dated in the future, and may repeat an alert.
+const SKEW_MAX: i64 = 300;
 
 /// A revision, and its true Unix time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -89,10 +91,16 @@ pub struct Night<'a> {
 }
 
 impl<'a> Night<'a> {
-    /// `None` after a restore, which undoes results that have been reported.
-    pub fn of(record: &'a Record) -> Option<Night<'a>> {
-        let [branch] = &record.branches[..] else { return None };
+    /// `None` after a restore, which undoes results that have been reported, and after a large clock step.
+    pub fn of(record: &'a Record, findings: &mut Findings) -> Option<Night<'a>> {
+        let [branch] = &record.branches[..] else {
+            findings.exempt("whole run: restore");
+            return None;
+        };
         let (behind, ahead) = clock_errors(record, Duration::MAX);
+        if findings.exempts(behind + ahead >= SKEW_MAX, "whole run: clock skew") {
+            return None;
+        }
         let mut night = Night { skew: behind + ahead, ..Night::default() };
         replay(branch, |step| {
             step.writes("CronJob").for_each(|write| night.follow_cron_job(step, write));
@@ -246,7 +254,7 @@ pub mod fixtures {
 
     use super::super::replay::fixtures::object;
     use super::*;
-    use crate::record::{Branch, Event, Findings, Stored};
+    use crate::record::{Branch, Event, Stored};
 
     /// A record that grows by one second with each write.
     pub struct Script(pub Record);

@@ -28,8 +28,11 @@ pub fn check(record: &Record, findings: &mut Findings) {
                 findings
                     .require(used <= cpus, step.at, pod.key, || format!("{node} has Pods for {used} of {cpus} CPUs"));
                 let (bound, needed) = (members[pod.new.text(GANG)], pod.new.number("spec.gang.minCount"));
-                findings
-                    .require(bound >= needed, step.at, pod.key, || format!("bound with {bound} of {needed} members"));
+                if needed > 0 {
+                    findings.require(bound >= needed, step.at, pod.key, || {
+                        format!("bound with {bound} of {needed} members")
+                    });
+                }
             }
         });
     }

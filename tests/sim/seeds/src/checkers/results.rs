@@ -24,6 +24,7 @@ pub fn check(record: &Record, findings: &mut Findings) {
                 ] {
                     let (holds, problem) = match (job.old.condition(end), job.new.condition(end)) {
                         (None, None) => continue,
+                        (None, Some(new)) if end == "FailureTarget" && is_exempt(job.new, new, findings) => continue,
                         (None, Some(new)) => {
                             (is_justified(record, step.at, job.new, end, new.text("reason")), "has no cause")
                         }
@@ -41,6 +42,12 @@ pub fn check(record: &Record, findings: &mut Findings) {
     }
 }
 
+fn is_exempt(job: &Value, failure: &Value, findings: &mut Findings) -> bool {
+    let restarts = job.text("spec.template.spec.restartPolicy") == "OnFailure";
+    findings.exempts(restarts && failure["reason"] == "BackoffLimitExceeded", "container restarts count as failures")
+        || findings.exempts(failure["reason"] == "DependencyFailed", "left to the dependencies checker")
+}
+
 fn is_justified(record: &Record, at: Duration, job: &Value, condition: &str, reason: &str) -> bool {
     let (succeeded, failed) = (job.number("status.succeeded"), job.number("status.failed"));
     let (completed, lost) = (job.indexes("status.completedIndexes"), job.indexes("status.failedIndexes").len() as i64);
@@ -53,9 +60,7 @@ fn is_justified(record: &Record, at: Duration, job: &Value, condition: &str, rea
         (_, "SuccessPolicy") => job.list("spec.successPolicy.rules").iter().any(|rule| {
             done >= rule.number("succeededCount") && rule.indexes("succeededIndexes").is_subset(&completed)
         }),
-        (_, "BackoffLimitExceeded") => {
-            failed > job.number("spec.backoffLimit") || job.text("spec.template.spec.restartPolicy") == "OnFailure"
-        }
+        (_, "BackoffLimitExceeded") => failed > job.number("spec.backoffLimit"),
         (_, "FailedIndexes") => lost > 0 && done + lost >= job.number("spec.completions"),
         (_, "MaxFailedIndexesExceeded") => lost > job.number("spec.maxFailedIndexes"),
         (_, "PodFailurePolicy") => failed > 0 && job.has("spec.podFailurePolicy"),
@@ -68,8 +73,7 @@ fn is_justified(record: &Record, at: Duration, job: &Value, condition: &str, rea
             limits.into_iter().flatten().any(|(start, limit)| start + limit <= latest)
         }
         (_, "Cancelled") => record.journal.iter().any(|entry| cancels(&entry.event, job.name(), at)),
-        // `dependencies` checks it.
-        _ => reason == "DependencyFailed",
+        _ => false,
     }
 }
 

@@ -29,7 +29,10 @@ pub fn check(record: &Record, findings: &mut Findings) {
                     let is_gap = |it: &Value| {
                         is_set_back(it) && it.list("status.runs").iter().all(|run| run["name"] != job.new.name())
                     };
-                    let holds = cron_job.is_some_and(|cron_job| earlier.is_none() || is_gap(cron_job));
+                    if findings.exempts(earlier.is_some() && cron_job.is_some_and(is_gap), "clock set back") {
+                        continue;
+                    }
+                    let holds = cron_job.is_some() && earlier.is_none();
                     findings.require(holds, step.at, job.key, || {
                         "started twice, or not recorded in its CronJob".to_owned()
                     });
@@ -47,7 +50,7 @@ fn run_of(job: &Value) -> Option<(&str, i64)> {
 }
 
 /// No time up to this one will start.
-fn settled(cron_job: &Value) -> i64 {
+pub fn settled(cron_job: &Value) -> i64 {
     let fields = ["status.settledTime", "status.lastScheduleTime", "metadata.creationTimestamp"];
     fields.iter().find_map(|field| cron_job.time(field)).expect("an object has a creation time")
 }
@@ -79,15 +82,27 @@ fn check_progress(step: &Step, write: Write, latest_clock: i64, findings: &mut F
     let passed = ((settled(new) - first).div_euclid(period) + 1).max(0);
     let time_of = |job: &Value| run_of(job).filter(|run| run.0 == new.uid()).map(|run| run.1);
     let created: Vec<i64> = step.created("Job").filter_map(|job| time_of(job.new)).collect();
+    if [passed, started, skipped, missed] == [0; 4] && created.is_empty() {
+        return;
+    }
+    // After the clock was set back, times that had passed before are not counted again.
+    let catches_up = is_set_back(old) && Some(settled(new)) == old.time("status.lastScheduleTime");
+    let may_recount = is_set_back(old) && created.is_empty();
+    if catches_up || may_recount {
+        findings.exempt("clock set back");
+    }
+    let gives_up = skipped + missed > 0 && !findings.exempts(old["spec"] != new["spec"], "given up by an edit");
     let mut require = |holds: bool, problem: &str| {
         findings.require(holds, step.at, write.key, || {
             format!("{problem}: of {passed} times from {first}, {started} started, {skipped} skipped, {missed} missed; Jobs for {created:?}")
         });
     };
-    // After the clock was set back, times that had passed before are not counted again.
-    let catches_up = is_set_back(old) && Some(settled(new)) == old.time("status.lastScheduleTime");
-    require(started + skipped + missed == passed || catches_up, "miscounted");
-    require(started == created.len() as i64 || (is_set_back(old) && created.is_empty()), "miscounted starts");
+    if !catches_up {
+        require(started + skipped + missed == passed, "miscounted");
+    }
+    if !may_recount {
+        require(started == created.len() as i64, "miscounted starts");
+    }
     for time in &created {
         require((first..=settled(new)).contains(time) && (time - first) % period == 0, "started off schedule");
         require(*time <= latest_clock && !old.is_suspended(), "started early or while suspended");
@@ -100,7 +115,7 @@ fn check_progress(step: &Step, write: Write, latest_clock: i64, findings: &mut F
             "exceeded the concurrency limit",
         );
     }
-    if skipped + missed > 0 && old["spec"] == new["spec"] {
+    if gives_up {
         let delay = latest_clock - (first + (skipped + missed - 1) * period);
         let never_waits = old.text("spec.catchUp") == "None";
         let deadline =

@@ -26,6 +26,7 @@ struct Account {
 pub fn check(record: &Record, findings: &mut Findings) {
     // A restore undoes records, and brings back Pods that have ended.
     let Some(branch) = record.branches.first() else { return };
+    record.branches.iter().skip(1).for_each(|_| findings.exempt("whole branch: restore"));
     let has_faults = record.journal.iter().any(|entry| matches!(entry.event, Event::Fault { .. }));
     let group = |namespace: &str, queue: &str| format!("{namespace}/{}", if has_faults { "*" } else { queue });
     let (behind, ahead) = clock_errors(record, branch.ended);
@@ -57,7 +58,8 @@ pub fn check(record: &Record, findings: &mut Findings) {
         }
     }
     for (group, Account { used, recorded, tolerance }) in accounts {
-        let holds = recorded <= used + tolerance && (!is_complete || recorded >= used - tolerance);
+        let may_be_low = findings.exempts(!is_complete, "lower bound: faults or recent Pods");
+        let holds = recorded <= used + tolerance && (may_be_low || recorded >= used - tolerance);
         findings.require(holds, branch.ended, &group, || {
             format!("used {used:.1} CPU-seconds, but {recorded:.1} are recorded")
         });

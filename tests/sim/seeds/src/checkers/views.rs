@@ -13,15 +13,14 @@ pub fn check(record: &Record, findings: &mut Findings) {
             views.entry(uid).or_default().push((source, verdict));
         }
     }
-    // After a clock step of minutes, the product ignores the runs that it dated in the future.
-    let Some(night) = Night::of(record).filter(|night| night.skew < 300) else { return };
+    let Some(night) = Night::of(record, findings) else { return };
     let ended = record.branches[0].ended;
     for (uid, mut shown) in views {
         let gauge =
             shown.iter().position(|(source, _)| *source == "last_run_failed").map(|index| shown.remove(index).1);
         let verdict = shown[0].1;
         let (object, is_true) = if let Some(run) = night.run(uid) {
-            (run.job, run.may_be(&[verdict]) || run.ended.is_none())
+            (run.job, run.ended.map(|_| run.may_be(&[verdict])))
         } else if let Some(cron_job) = night.cron_jobs.get(uid) {
             let is_failing = FAILURES.contains(&verdict);
             let was_limited = || record.branches[0].changes().any(|(_, change)| change.key.ends_with("/no-jobs"));
@@ -29,14 +28,19 @@ pub fn check(record: &Record, findings: &mut Findings) {
             findings.require(gauge.unwrap_or("0") == expected, ended, cron_job.object.name(), || {
                 format!("last_run_failed is {gauge:?}, but the verdict is {verdict:?}")
             });
-            let fits = || night.is_failing(uid, i64::MAX).is_none_or(|truth| truth == is_failing);
-            (cron_job.object, if verdict == "Rejected" { was_limited() } else { fits() })
+            let fits = || night.is_failing(uid, i64::MAX).map(|truth| truth == is_failing);
+            (cron_job.object, if verdict == "Rejected" { Some(was_limited()) } else { fits() })
         } else {
+            findings.exempt("unknown Job or CronJob");
             continue;
         };
         findings.require(shown.iter().all(|(_, other)| *other == verdict), ended, object.name(), || {
             format!("views differ: {shown:?}")
         });
+        let Some(is_true) = is_true else {
+            findings.exempt("unfinished, or a race decides the verdict");
+            continue;
+        };
         findings.require(is_true, ended, object.name(), || {
             let runs = night.runs_of(uid).chain(night.run(uid)).map(|run| (run.job.name(), &run.verdicts));
             format!("{shown:?} does not fit what ran: {:?}", Vec::from_iter(runs))

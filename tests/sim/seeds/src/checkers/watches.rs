@@ -12,6 +12,8 @@ pub fn check(record: &Record, findings: &mut Findings) {
     for branch in &record.branches {
         for Watch { member, opened, prefix, from, through, events, progress } in &branch.watches {
             let time = |number| branch.revision(number).map_or(*opened, |revision| revision.at.max(*opened));
+            let unobserved = events.iter().filter_map(write).filter(|write| write.0 > branch.last_revision());
+            unobserved.for_each(|_| findings.exempt("unobserved revision"));
             let mut delivered = events.iter().filter_map(write).filter(|write| write.0 <= branch.last_revision());
             let mut expected = branch.changes().filter_map(|(revision, change)| {
                 let is_watched = (from..=through).contains(&&revision.number) && change.key.starts_with(prefix);

@@ -9,12 +9,15 @@ use crate::record::Findings;
 
 pub fn check(night: &Night, inbox: &Inbox, findings: &mut Findings) {
     for run in &night.runs {
-        if run.must_be(&FAILURES) && inbox.watches(run, "failed") {
+        if run.may_be(&FAILURES)
+            && inbox.watches(run, "failed", findings)
+            && !findings.exempts(!run.must_be(&FAILURES), "a race decides the verdict")
+        {
             let is_told = |root: &Root| inbox.alerts.iter().any(|it| it.accepted.is_some() && reports(it, *root));
             let holds = inbox.about("failed", run).is_some() || run.roots.iter().any(is_told);
             inbox.require_sent(findings, holds, run.job, &format!("an alert: {:?} by {:?}", run.verdicts, run.roots));
         }
-        if run.must_be(&["Succeeded"]) && inbox.watches(run, "succeeded") {
+        if run.must_be(&["Succeeded"]) && inbox.watches(run, "succeeded", findings) {
             inbox.require_sent(findings, inbox.about("succeeded", run).is_some(), run.job, "its success");
         }
     }
@@ -34,7 +37,10 @@ pub fn check(night: &Night, inbox: &Inbox, findings: &mut Findings) {
     for alert in inbox.all("missed") {
         let was_started = |run: &Run| run.is_scheduled() && run.time().is_some_and(|time| covers(alert, time / 1_000));
         // After the clock was set back, a time can come twice.
-        let holds = night.skew > 0 || !night.runs_of(alert.data().text("cronJobUid")).any(was_started);
+        if findings.exempts(night.skew > 0, "missed time under clock skew") {
+            continue;
+        }
+        let holds = !night.runs_of(alert.data().text("cronJobUid")).any(was_started);
         inbox.require_true(findings, holds, alert, "one of its times had a run");
     }
 }

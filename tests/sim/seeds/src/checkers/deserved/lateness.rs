@@ -16,9 +16,10 @@ pub const REPORTED_WITHIN: i64 = 45;
 pub fn check(night: &Night, inbox: &Inbox, healed: i64, findings: &mut Findings) {
     let limit = inbox.settings.number("startWithinSeconds");
     let alerts = || inbox.all("late").chain(inbox.all("stuck"));
-    for run in night.runs.iter().filter(|run| never_starts(run.job) && inbox.watches(run, "stuck")) {
+    for run in night.runs.iter().filter(|run| never_starts(run.job)) {
         let since = healed.max(inbox.added.second).max(run.created.second + limit) + night.skew;
-        if run.ended.is_none_or(|ended| ended.second > since + REPORTED_WITHIN) {
+        let is_brief = run.ended.is_some_and(|ended| ended.second <= since + REPORTED_WITHIN);
+        if inbox.watches(run, "stuck", findings) && !findings.exempts(is_brief, "ended before an alert was due") {
             let holds = alerts().any(|alert| alert.accepted.is_some() && is_about(alert.data(), run.job));
             inbox.require_sent(findings, holds, run.job, "an alert that it cannot start");
         }

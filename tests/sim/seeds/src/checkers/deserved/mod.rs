@@ -20,8 +20,6 @@ use crate::object::{Object, unix_time};
 use crate::record::{Event, Findings, Record};
 
 const WEBHOOKS: &str = "/registry/raftsman.io/webhooks/";
-/// Beyond this, the servers discard what they have noted as being from the future, and may repeat an alert.
-const SKEW_MAX: i64 = 300;
 
 /// An event that a webhook was sent, once or several times.
 struct Alert<'a> {
@@ -62,10 +60,10 @@ impl<'a> Inbox<'a> {
     }
 
     /// Whether the end of this run must have been checked against the webhook.
-    fn watches(&self, run: &Run, kind: &str) -> bool {
+    fn watches(&self, run: &Run, kind: &str, findings: &mut Findings) -> bool {
         self.settings.list("events").iter().any(|it| it == kind)
             && self.selects(run.job)
-            && run.last_open > self.added.revision
+            && !findings.exempts(run.last_open <= self.added.revision, "Job last written before the webhook")
     }
 
     fn all(&self, kind: &'static str) -> impl Iterator<Item = &Alert<'a>> {
@@ -90,16 +88,16 @@ impl<'a> Inbox<'a> {
 }
 
 pub fn check(record: &Record, findings: &mut Findings) {
-    let Some(night) = Night::of(record).filter(|night| night.skew < SKEW_MAX) else { return };
+    let Some(night) = Night::of(record, findings) else { return };
     let healed = record.journal.iter().rfind(|entry| entry.event == Event::Healed).map(|entry| unix_time(entry.at));
-    for inbox in inboxes(record) {
+    for inbox in inboxes(record, findings) {
         failures::check(&night, &inbox, findings);
         recoveries::check(&night, &inbox, findings);
         lateness::check(&night, &inbox, healed.unwrap_or_default(), findings);
     }
 }
 
-fn inboxes(record: &Record) -> Vec<Inbox<'_>> {
+fn inboxes<'a>(record: &'a Record, findings: &mut Findings) -> Vec<Inbox<'a>> {
     let (branch, mut inboxes, mut written) = (&record.branches[0], Vec::new(), BTreeMap::new());
     for (revision, change) in branch.changes().filter(|(_, change)| change.before.is_none()) {
         let (Some(stored), moment) =
@@ -124,7 +122,10 @@ fn inboxes(record: &Record) -> Vec<Inbox<'_>> {
         let Event::Delivery { webhook, body, accepted } = &entry.event else { continue };
         let Some(inbox) = inboxes.iter_mut().find(|inbox| inbox.name == *webhook) else { continue };
         // It may have been written after the last revision that was observed.
-        let Some(&(written, at)) = written.get(body.text("id")) else { continue };
+        let Some(&(written, at)) = written.get(body.text("id")) else {
+            findings.exempt("unobserved revision");
+            continue;
+        };
         let accepted = accepted.then_some(position);
         match inbox.alerts.iter_mut().find(|alert| alert.body["id"] == body["id"]) {
             Some(known) => known.accepted = known.accepted.or(accepted),

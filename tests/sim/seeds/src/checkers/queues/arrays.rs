@@ -17,7 +17,10 @@ pub fn check(trace: &Trace, findings: &mut Findings) {
         });
         // Its controller may not have seen the start yet.
         let is_overdue = job.text("status.waiting.reason") == "PodsReadyTimeout";
-        if !(is_overdue || job.is_null() || job.is_stopping() || is_users_doing) {
+        let is_exempt = findings.exempts(is_overdue, "start timed out")
+            || findings.exempts(job.is_null() || job.is_stopping(), "whole Job stopped")
+            || findings.exempts(is_users_doing, "outside change");
+        if !is_exempt {
             findings.require(times.pod.condition("DisruptionTarget").is_some(), at, times.key, || {
                 "its array has stopped it, although it is no victim".to_owned()
             });

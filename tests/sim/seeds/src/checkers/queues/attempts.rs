@@ -17,10 +17,13 @@ pub fn check(trace: &Trace, findings: &mut Findings) {
             format!("starts beside {:?} of the previous attempt", survivor.map(|it| it.pod.name()))
         });
     }
-    // After a restore, the Pods may belong to the previous branch.
-    for (key, stored) in trace.branch.last.iter().filter(|_| trace.record.branches.len() == 1) {
+    for (key, stored) in &trace.branch.last {
         let job = json(stored);
         if job.restarts_whole() && job.has("status.queue") && job.result() == Some("Complete") {
+            // The Pods may belong to the previous branch.
+            if findings.exempts(trace.record.branches.len() > 1, "restore") {
+                continue;
+            }
             let (good, bad): (Vec<_>, Vec<_>) =
                 members(job.uid()).partition(|it| it.pod.text("status.phase") == "Succeeded");
             let ranks = good.iter().filter(|it| bad.iter().all(|failed| failed.created < it.created)).count() as i64;

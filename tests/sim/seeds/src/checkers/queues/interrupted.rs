@@ -26,6 +26,7 @@ pub fn check(trace: &Trace, findings: &mut Findings) {
             if job.old.condition("FailureTarget").is_some()
                 || job.new.condition("FailureTarget").is_some_and(has_other_cause)
             {
+                interrupted.iter().for_each(|_| findings.exempt("Job fails for another reason"));
                 continue;
             }
             let counted = job.increase("status.failed") + job.increase("status.succeeded");

@@ -10,10 +10,10 @@ use crate::record::Findings;
 
 pub fn check(trace: &Trace, findings: &mut Findings) {
     let seconds = |value: &Value| value.as_u64().map(Duration::from_secs);
-    for times in trace.pods.values().filter(|it| trace.is_exact && it.job.has("status.queue")) {
+    for times in trace.pods.values().filter(|it| it.job.has("status.queue")) {
         let (job, queue) = (times.job, trace.state_at(times.created).queue_of(times.job));
         let mut require = |due: Duration, grace: Duration, limit: &str| {
-            if times.ended + Duration::from_secs(1) >= due {
+            if times.ended + Duration::from_secs(1) >= due && !findings.exempts(!trace.is_exact, "faults") {
                 let deadline = trace.deadline(trace.deadline(due) + grace - REACTION);
                 findings.require(times.ended <= deadline, deadline, times.key, || {
                     format!("holds quota until {:.1?}, beyond its {limit}", times.ended)

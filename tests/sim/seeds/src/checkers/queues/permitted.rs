@@ -15,6 +15,9 @@ const FIRST_BACK_OFF_SECONDS: i64 = 10;
 
 pub fn check(trace: &Trace, findings: &mut Findings) {
     for victim in &trace.victims {
+        if !trace.is_exact {
+            findings.exempt("usage and time: faults");
+        }
         findings.require(preemptors(trace, victim).next().is_some(), victim.at, victim.key, || {
             "no waiting workload may preempt it".to_owned()
         });

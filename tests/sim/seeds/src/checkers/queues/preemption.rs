@@ -15,12 +15,16 @@ fn beneficiaries<'t, 'a>(
     trace: &'t Trace<'a>,
     victim: &'t Victim<'a>,
 ) -> impl Iterator<Item = (&'t State<'a>, Demand<'a>)> {
-    // A fault can come between the writes of one decision. The preemptor must then fit at least an empty cluster.
-    let is_complete = trace.is_exact && !trace.has_restart(victim.at.saturating_sub(LAG), victim.at + LAG);
+    let is_complete = is_complete(trace, victim);
     preemptors(trace, victim).filter(move |(state, demand)| {
         let gone = trace.gone_with(victim, state);
         state.fits(demand, if is_complete { Room::AtMost(&gone) } else { Room::Empty })
     })
+}
+
+/// A fault can come between the writes of one decision. The preemptor must then fit at least an empty cluster.
+fn is_complete(trace: &Trace, victim: &Victim) -> bool {
+    trace.is_exact && !trace.has_restart(victim.at.saturating_sub(LAG), victim.at + LAG)
 }
 
 fn names<'t, 'a: 't>(found: impl Iterator<Item = (&'t State<'a>, Demand<'a>)>) -> BTreeSet<&'a str> {
@@ -28,7 +32,13 @@ fn names<'t, 'a: 't>(found: impl Iterator<Item = (&'t State<'a>, Demand<'a>)>) -
 }
 
 pub fn check_sufficient(trace: &Trace, findings: &mut Findings) {
-    for victim in trace.victims.iter().filter(|victim| preemptors(trace, victim).next().is_some()) {
+    for victim in &trace.victims {
+        if findings.exempts(preemptors(trace, victim).next().is_none(), "no preemptor") {
+            continue;
+        }
+        if !is_complete(trace, victim) {
+            findings.exempt("current room: faults");
+        }
         findings.require(beneficiaries(trace, victim).next().is_some(), victim.at, victim.key, || {
             format!("its preemption makes room for none of {:?}", names(preemptors(trace, victim)))
         });
@@ -37,9 +47,13 @@ pub fn check_sufficient(trace: &Trace, findings: &mut Findings) {
 
 /// Pods that are already stopping count as gone, so this also finds a second set of victims, such as a new leader's.
 pub fn check_minimal(trace: &Trace, findings: &mut Findings) {
-    for victim in trace.victims.iter().filter(|_| trace.is_exact) {
+    for victim in &trace.victims {
+        if findings.exempts(!trace.is_exact, "faults") {
+            continue;
+        }
         let found: Vec<_> = beneficiaries(trace, victim).collect();
-        if found.is_empty() || found.iter().all(|(state, demand)| has_rival(trace, victim, state, demand)) {
+        let have_rivals = found.iter().all(|(state, demand)| has_rival(trace, victim, state, demand));
+        if findings.exempts(found.is_empty(), "no preemptor") || findings.exempts(have_rivals, "concurrent admission") {
             continue;
         }
         let is_needed = found.iter().any(|(state, demand)| needs(trace, victim, state, demand));
@@ -81,11 +95,14 @@ fn needs<'a>(trace: &Trace<'a>, victim: &Victim<'a>, state: &State<'a>, demand: 
 }
 
 pub fn check_starts(trace: &Trace, findings: &mut Findings) {
-    for victim in trace.victims.iter().filter(|_| trace.is_exact) {
+    for victim in &trace.victims {
+        if findings.exempts(!trace.is_exact, "faults") {
+            continue;
+        }
         let (waiting, state) = (names(beneficiaries(trace, victim)), trace.state_at(victim.at));
         let ends = trace.gone_with(victim, state).into_iter().filter_map(|uid| Some(trace.pods.get(uid)?.ended));
         let deadline = trace.deadline(ends.fold(victim.at, Ord::max));
-        if waiting.is_empty() {
+        if findings.exempts(waiting.is_empty(), "no preemptor") {
             continue;
         }
         // A more urgent Job that has arrived since may take the room.
@@ -107,7 +124,9 @@ pub fn check_starts(trace: &Trace, findings: &mut Findings) {
         // Its own time limit, its own eviction or the failure of one of its Pods may have come first.
         let is_excused = trace.during(victim.at, deadline).iter().any(has_stopped);
         if !has_started
-            && (is_excused || deadline > trace.branch.ended || trace.has_outside_change(victim.at, deadline))
+            && (findings.exempts(is_excused, "preemptor stopped")
+                || findings.exempts(deadline > trace.branch.ended, "due after the end")
+                || findings.exempts(trace.has_outside_change(victim.at, deadline), "outside change"))
         {
             continue;
         }

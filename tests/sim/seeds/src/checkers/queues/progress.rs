@@ -12,10 +12,16 @@ use crate::record::Findings;
 
 /// Checks each waiting Job once a second.
 pub fn check_idle(trace: &Trace, findings: &mut Findings) {
+    if findings.exempts(!trace.is_exact, "whole branch: faults") {
+        return;
+    }
     let mut reported = BTreeSet::new();
-    for at in trace.seconds().filter(|at| trace.is_exact && trace.deadline(*at) <= trace.branch.ended) {
+    for at in trace.seconds().filter(|at| trace.deadline(*at) <= trace.branch.ended) {
         let (state, deadline) = (trace.state_at(at), trace.deadline(at));
-        for Demand { job, .. } in state.demands().filter(|demand| is_eligible(state, demand)) {
+        for demand @ Demand { job, .. } in state.demands().filter(|demand| !demand.queue.is_null()) {
+            if findings.exempts(!is_eligible(state, &demand), "back-off, stop policy, strict order or orphans") {
+                continue;
+            }
             let is_idle = trace.during(at, deadline).iter().all(|state| {
                 let demand = state.demand(state.named("Job", job.name())).map(as_promised);
                 demand.is_some_and(|it| is_eligible(state, &it) && state.fits(&it, Room::AtLeast(&Gone::new())))
@@ -54,12 +60,12 @@ fn is_eligible(state: &State, &Demand { job, queue, .. }: &Demand) -> bool {
 
 pub fn check_finishes(trace: &Trace, findings: &mut Findings) {
     if !trace.record.branches.last().is_some_and(|last| std::ptr::eq(last, trace.branch)) {
-        return;
+        return findings.exempt("whole branch: restore");
     }
     let (end, state) = (trace.branch.ended, trace.state_at(trace.branch.ended));
     for (key, stored) in &trace.branch.last {
         let job = json(stored);
-        if job.has("status.queue") && !job.is_cancelled() {
+        if job.has("status.queue") && !findings.exempts(job.is_cancelled(), "cancelled") {
             findings.require(job.result().is_some() || !state.is_feasible(job), end, key, || {
                 format!("could run, but has not finished: {}", job["status"])
             });

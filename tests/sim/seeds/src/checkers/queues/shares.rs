@@ -14,7 +14,10 @@ const MEASURED_AT_LEAST: usize = 20;
 const TOLERANCE: f64 = 0.1;
 
 pub fn check(trace: &Trace, findings: &mut Findings) {
-    let states = trace.seconds().filter(|_| trace.is_exact).map(|at| trace.state_at(at));
+    if findings.exempts(!trace.is_exact, "whole branch: faults") {
+        return;
+    }
+    let states = trace.seconds().map(|at| trace.state_at(at));
     let samples: Vec<_> = states.map(|state| (busy(state), state)).collect();
     for period in samples.chunk_by(|a, b| a.0 == b.0).filter(|it| it.len() >= WARM_UP + MEASURED_AT_LEAST) {
         let (names, last) = &period[period.len() - 1];

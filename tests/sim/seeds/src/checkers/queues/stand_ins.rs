@@ -13,12 +13,12 @@ const SHORTAGE_GRACE: Duration = Duration::from_secs(3);
 
 pub fn check(trace: &Trace, findings: &mut Findings) {
     for times in trace.pods.values().filter(|it| it.job.admitted_pods() > 0) {
-        let problem = problem(trace, times);
+        let problem = problem(trace, times, findings);
         findings.require(problem.is_none(), times.created, times.key, || problem.unwrap_or_default());
     }
 }
 
-fn problem(trace: &Trace, times: &PodTimes) -> Option<String> {
+fn problem(trace: &Trace, times: &PodTimes, findings: &mut Findings) -> Option<String> {
     let PodTimes { pod, job, created, .. } = *times;
     let (state, placed) = (trace.state_at(created), times.bound.unwrap_or(times.ended));
     if pod.cpus() != job.number("status.queue.admission.requests.cpu") {
@@ -43,7 +43,11 @@ fn problem(trace: &Trace, times: &PodTimes) -> Option<String> {
         is_urgent && it.created <= decided && it.bound.unwrap_or(it.ended) >= granted
     });
     let waits_for_peers = state.runs_in_waves(&state.whole(first.job), job.flavor());
-    if !trace.is_exact || trace.has_outside_change(granted, decided) || is_overtaken || waits_for_peers {
+    if findings.exempts(!trace.is_exact, "binding: faults")
+        || findings.exempts(trace.has_outside_change(granted, decided), "binding: outside change")
+        || findings.exempts(is_overtaken, "binding: overtaken")
+        || findings.exempts(waits_for_peers, "binding: runs in waves")
+    {
         return None;
     }
     match times.unschedulable {
