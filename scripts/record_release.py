@@ -7,9 +7,9 @@
 BIN_DIR holds the release's binaries. `record` needs root and openssl; both need `make peers`. The files are:
 
     interface.txt   commands, flags, variables, config keys, RPCs, message fields, REST resources and metrics
-    dev.tar.gz      the directory of a killed `raftsman dev`: store, PKI, tokens, logs of finished Pods
+    dev.tar.gz      the directory of a killed `raftsman dev`: store, PKI, tokens, logs of finished Pods, uploads and results
     dev.snapshot    a snapshot of it
-    dev.json        its objects as the release served them, and its hash
+    dev.json        its objects as the release served them, its hash, and a valid and a revoked token
     cluster.tar.gz  three killed store members: a purged log, kept snapshots, a replaced member, unapplied entries
     cluster.json    etcdctl commands, and what the release returned for them
 
@@ -18,6 +18,7 @@ fixtures protect nothing.
 """
 
 import base64
+import hashlib
 import json
 import os
 import re
@@ -98,7 +99,7 @@ class Dev:
     """A running `raftsman dev` and its clients."""
 
     def __init__(self, raftsman: Path, data: Path, *flags: str) -> None:
-        self.data, self.pki = data, data / "pki"
+        self.raftsman, self.data, self.pki = raftsman, data, data / "pki"
         self.process = start(raftsman, "dev", "--data-dir", data, "--listen-api=127.0.0.1:0", "--listen-client=127.0.0.1:0", *flags)
         self.urls = ready(self.process)
         self.token = (data / "admin.token").read_text().strip()
@@ -114,6 +115,9 @@ class Dev:
         request = urllib.request.Request(self.urls[port] + path, json.dumps(body).encode() if body else None, headers)
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=context))
         return str(opener.open(request, timeout=30).read(), "utf-8")
+
+    def cli(self, *args: object) -> str:
+        return run("env", f"KUBECONFIG={self.data}/admin.kubeconfig", self.raftsman, *args).stdout
 
     def get(self, path: str) -> Any:
         return json.loads(self.request(path))
@@ -256,9 +260,7 @@ def interface(raftsman: Path, work: Path) -> str:
 
 def extend_certificates(data: Path, work: Path) -> None:
     """Signs every certificate again for 100 years, with its subject, key and extensions."""
-    keys = {"ca": data / "pki/ca.key", "store-ca": work / "store-ca.key"}
-    # `dev` does not keep this key.
-    run("openssl", "ecparam", "-genkey", "-name", "prime256v1", "-noout", "-out", keys["store-ca"])
+    keys = {name: data / f"pki/{name}.key" for name in ["ca", "store-ca"]}
 
     def sign(pem: str, *flags: object) -> str:
         return run("openssl", "x509", "-days", 36500, *flags, input=pem).stdout
@@ -290,8 +292,30 @@ def pack(directory: Path, archive: Path) -> None:
     run("tar", "--sparse", "--exclude=ballast", "--exclude=LOG", "-czf", archive, "-C", directory, ".")
 
 
+def store_files(dev: Dev, work: Path) -> None:
+    """Runs a queued Job with an upload, a result and a time limit."""
+    script = work / "answer.sh"
+    script.write_text("echo 42 > answer\n")
+    dev.cli("queue", "create", "serial", "-n", "team", "--jobs=1", "--max-run-time=1h")
+    flags = ["--name=files", "--image=busybox", "--queue=serial", "--task-timeout=10m", f"--upload={script}", "--collect=answer"]
+    dev.cli("job", "run", "-n", "team", *flags, "--", "sh", script.name)
+
+
+def store_credentials(dev: Dev) -> dict[str, str]:
+    """Returns two tokens that never expire, of which one is revoked."""
+
+    def token(name: str) -> str:
+        metadata = {"name": name, "annotations": {"kubernetes.io/service-account.name": "robot"}}
+        path = dev.create("/api/v1/namespaces/team/secrets", name, metadata=metadata, type="kubernetes.io/service-account-token")
+        return base64.b64decode(eventually(lambda: dev.get(path).get("data", {}).get("token"))).decode()
+
+    tokens = {name: token(name) for name in ["valid", "revoked"]}
+    dev.cli("credential", "revoke", f"SHA256={hashlib.sha256(tokens['revoked'].encode()).hexdigest()}")
+    return tokens
+
+
 def record_dev(raftsman: Path, work: Path, out: Path) -> None:
-    dev = Dev(raftsman, work / "dev", "--node-name=n1")
+    dev = Dev(raftsman, work / "dev", "--node-name=n1", "--files-min-free=0", "--files-retention=3650d", "--history-retention=3650d")
     core, batch = "/api/v1/namespaces/team", "/apis/batch/v1/namespaces/team"
 
     def job(name: str, spec: object) -> str:
@@ -312,9 +336,14 @@ def record_dev(raftsman: Path, work: Path, out: Path) -> None:
         failed := job("failed", job_spec("echo broken; exit 3", backoffLimit=0)),
         held := job("held", job_spec("echo $WORD", secret, suspend=True)),
         job("waiting", job_spec("true", dependsOn=[{"name": "done"}, {"name": "held"}])),
+        blocked := job("blocked", job_spec("true", dependsOn=[{"name": "failed"}])),
+        files := f"{batch}/jobs/files",
     ]
-    for path, condition in [(done, "Complete"), (failed, "Failed"), (held, "Suspended")]:
+    store_files(dev, work)
+    tokens = store_credentials(dev)
+    for path, condition in [(files, "Complete"), (blocked, "Failed"), (done, "Complete"), (failed, "Failed"), (held, "Suspended")]:
         dev.wait(path, condition)
+    eventually(lambda: "team" in dev.cli("usage", "-A", "--by=namespace", "-o=csv"))
     time.sleep(3)
     paths += [f"{core}/pods/{pod['metadata']['name']}" for pod in dev.get(f"{core}/pods")["items"]]
     objects = {path: dev.get(path) for path in paths}
@@ -325,6 +354,7 @@ def record_dev(raftsman: Path, work: Path, out: Path) -> None:
     hashed = json.loads(run(PEERS / "etcdctl", *dev.store_flags, "--endpoints", dev.urls["client"], "endpoint", "hashkv", "-w=json").stdout)
     hashed = hashed[0]["HashKV"]
     expected = {"objects": objects, "last": {last: dev.get(last)}, "revision": hashed["header"]["revision"], "hash": hashed["hash"]}
+    expected["tokens"] = tokens
     kill(dev.process)
     extend_certificates(dev.data, work)
     (out / "dev.json").write_text(json.dumps(expected, indent=1) + "\n")

@@ -22,7 +22,9 @@ use tests::small_disk::SmallDisk;
 use tests::store_client::{block_on, limited};
 
 const HELD: [&str; 2] = ["--max-cluster-version", "1"];
-const CLUSTER_VERSIONS: [(&str, u32); 2] = [("0.1.0", 1), ("0.2.0", 2)];
+const CLUSTER_VERSIONS: [(&str, u32); 3] = [("0.1.0", 1), ("0.2.0", 2), ("0.3.0", 3)];
+/// The store format at this build's cluster version.
+const FORMAT: u32 = 6;
 
 fn released() -> Option<PathBuf> {
     std::env::var_os("RAFTSMAN_RELEASED").map(|dir| PathBuf::from(dir).join("raftsman"))
@@ -145,7 +147,9 @@ fn three_servers_and_an_agent_are_upgraded_under_running_jobs() {
     members.wait_listed(0, "clusterVersion", &json!(vec![proto::CLUSTER_VERSION; 3]));
     until_ok(|| create_new_job(&client));
     until_ok(collect);
-    if released().is_some() {
+    if old_version >= 3 {
+        client.wait_for_job("collect", "Complete", seconds(60));
+    } else if released().is_some() {
         client.wait_for("job", "collect", seconds(60), |job| job["status"].to_string().contains("required features"));
     }
     if old == "0.1.0" {
@@ -286,7 +290,8 @@ fn there_is_no_way_back(members: &mut Members) {
     let before = files(&store);
     launch_old(members, 2, "new");
     let refused = refusal(members, 2);
-    assert!(refused.contains(if released().is_some() { "has format 5" } else { "cannot be lowered" }), "{refused}");
+    let too_new = format!("has format {FORMAT}");
+    assert!(refused.contains(if released().is_some() { &too_new } else { "cannot be lowered" }), "{refused}");
     assert!(files(&store) == before, "the data was changed");
     if let Some(old) = released() {
         let mut save = Command::new(old);
@@ -294,7 +299,7 @@ fn there_is_no_way_back(members: &mut Members) {
             .arg(members.folder().join("old.snap"))
             .arg("--data-dir")
             .arg(members.data_dir(2));
-        assert!(Ran::run(&mut save).fails(1).contains("has format 5"));
+        assert!(Ran::run(&mut save).fails(1).contains(&too_new));
     }
 
     until_ok(|| members.member(&[0], &["remove", "c"]));
@@ -306,7 +311,7 @@ fn there_is_no_way_back(members: &mut Members) {
     members.set_binary(2, None);
     members.launch_as(2, "existing", &[], &[]);
     members.wait_ready(2);
-    assert!(fs::read_to_string(store.join("member.json")).unwrap().contains(r#""format": 5"#));
+    assert!(fs::read_to_string(store.join("member.json")).unwrap().contains(&format!(r#""format": {FORMAT}"#)));
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::path::Path;
 use serde_json::Value;
 use tests::cluster::{Client, Daemon};
 use tests::patience::{eventually, seconds};
-use tests::process::Ran;
+use tests::process::{Ran, assert_has};
 use tests::turn::{HEAVY, LIGHT};
 
 use super::{RELEASES, etcdctl, expected, fixture, hash, raftsman, text, unpack};
@@ -15,7 +15,9 @@ use super::{RELEASES, etcdctl, expected, fixture, hash, raftsman, text, unpack};
 fn dev(dir: &Path, data: &Path) -> (Daemon, Client) {
     let args =
         ["dev", "--data-dir", text(data), "--node-name=n1", "--listen-api=127.0.0.1:0", "--listen-client=127.0.0.1:0"];
-    (Daemon::start(dir, "dev", &args), Client::at(data, "team"))
+    // The fixtures age.
+    let retention = ["--files-retention=3650d", "--history-retention=3650d", "--files-min-free=0"];
+    (Daemon::start(dir, "dev", &[&args[..], &retention].concat()), Client::at(data, "team"))
 }
 
 /// Every field that the release served has the same value. There may be new ones.
@@ -61,6 +63,35 @@ fn a_dev_directory_opens_and_its_work_goes_on() {
         assert_eq!(client.kubectl(&["logs", "job/failed"]).ok(), "broken\n", "{release}");
         client.kubectl(&["create", "job", "by-hand", "--from=cronjob/nightly"]).ok();
         client.wait_for_job("by-hand", "Complete", seconds(60));
+    }
+}
+
+#[test]
+fn uploads_results_and_revocations_are_kept() {
+    let _turn = LIGHT.take();
+    // Release 0.3.0 is the first that stores them.
+    for release in &RELEASES[3..] {
+        let dir = tempfile::tempdir().unwrap();
+        let (data, expected) = (dir.path().join("data"), expected(release, "dev.json"));
+        unpack(release, "dev.tar.gz", &data);
+        // The node must fetch the upload from the server.
+        fs::remove_dir_all(data.join("agent")).unwrap();
+        let (_daemon, client) = dev(dir.path(), &data);
+        let get_as =
+            |token: &str| client.kubectl_as(expected["tokens"][token].as_str().unwrap(), &["get", "--raw=/api"]);
+        get_as("valid").ok();
+        assert_has(&get_as("revoked").fails(1), &["You must be logged in"]);
+
+        let answer = |job: &str| {
+            client.raftsman(&["job", "download", job, text(&dir.path().join(job))]).ok();
+            fs::read_to_string(dir.path().join(job).join("answer")).unwrap()
+        };
+        assert_eq!(answer("files"), "42\n");
+        assert_has(&client.raftsman(&["job", "history"]).ok(), &["files", "blocked"]);
+        let rerun = client.raftsman(&["job", "retry", "files", "--rerun", "-o", "name"]).ok();
+        let (_, rerun) = rerun.trim().split_once('/').unwrap();
+        client.wait_for_job(rerun, "Complete", seconds(120));
+        assert_eq!(answer(rerun), "42\n");
     }
 }
 

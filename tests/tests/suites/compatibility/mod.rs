@@ -18,7 +18,7 @@ use tests::process::{Ran, binary, top};
 
 /// The release with store format 1.
 const FIRST: &str = "e33d259";
-const RELEASES: [&str; 3] = [FIRST, "d2052af", "5b3836f"];
+const RELEASES: [&str; 4] = [FIRST, "d2052af", "5b3836f", "5b7a147"];
 
 fn fixture(release: &str, name: &str) -> PathBuf {
     top().join("tests/fixtures/releases").join(release).join(name)

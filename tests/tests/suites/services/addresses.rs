@@ -51,11 +51,9 @@ fn a_cluster_ip_is_unique_immutable_and_released() {
 #[test]
 fn services_of_cluster_version_1_get_addresses_after_the_upgrade() {
     let mut members = Members::prepare(Setup { count: 1, ..Setup::of(Program::Server) });
-    // The binaries of release 0.1.0, if they are given.
     let released = std::env::var_os("RAFTSMAN_RELEASED").map(|dir| std::path::PathBuf::from(dir).join("raftsman"));
-    let flags: &[&str] = if released.is_some() { &[] } else { &["--max-cluster-version", "1"] };
     members.set_binary(0, released);
-    members.launch_as(0, "new", flags, &[]);
+    members.launch_as(0, "new", &["--max-cluster-version", "1"], &[]);
     members.wait_ready(0);
     let client = members.admin(0, "default");
     let foreign = service("foreign", json!({"clusterIP": "192.0.2.1"}));

@@ -1,4 +1,5 @@
-//! A rolling upgrade from cluster version 2 under admitted, waiting, parked and preempting Jobs.
+//! A rolling upgrade under admitted, waiting, parked and preempting Jobs, from the last release's cluster version or else
+//! from version 2.
 
 use std::fs;
 use std::path::Path;
@@ -12,7 +13,7 @@ use tests::queue_audit::{Audit, Limit};
 use tests::queue_fixture::{Fixture, Manifest, job};
 use tests::queues::wait_held;
 
-use super::{make_leader, released, upgrade};
+use super::{make_leader, old_release, released, upgrade};
 
 /// With all that each queue can borrow.
 const LIMITS: [(&str, Limit); 5] = [
@@ -42,8 +43,8 @@ fn submit(lab: &Fixture, busy: &Fixture, shared: &Path) {
     lab.queue("create lender --cpu 10m --cohort lab");
     lab.queue("create parked --cpu 10m");
     lab.start(lasting(shared, "array", "sweep").indexed(5, 3));
-    // The last release preempts the newest Job, whereas this one prefers a shorter grace period.
-    let spared_grace = if released().is_some() { 3 } else { 3600 };
+    // Release 0.2.0 preempts the newest Job, whereas later ones prefer a shorter grace period.
+    let spared_grace = if old_release().0 == "0.2.0" { 3 } else { 3600 };
     lab.start(lasting(shared, "spared", "ranked").stops_after(spared_grace));
     lab.start(lasting(shared, "victim", "ranked").stops_after(3600));
     lab.submit(lasting(shared, "waiting", "ranked"));
@@ -67,9 +68,10 @@ fn assert_undisturbed(lab: &Fixture, busy: &Fixture) {
 #[test]
 fn queues_are_upgraded_without_restarting_a_job() {
     let mut members = Members::prepare(Setup { nodes: vec!["n1".into()], ..Setup::of(Program::Server) });
+    let version = old_release().1.max(2).to_string();
     for index in 0..3 {
         members.set_binary(index, released());
-        members.launch_as(index, "new", &["--max-cluster-version", "2"], &[]);
+        members.launch_as(index, "new", &["--max-cluster-version", &version], &[]);
     }
     (0..3).for_each(|index| members.wait_ready(index));
     members.wait_for_cluster_version();
@@ -101,7 +103,7 @@ fn queues_are_upgraded_without_restarting_a_job() {
     lab.start(lasting(shared, "owner", "lender"));
     fs::remove_file(shared.join("victim")).unwrap();
     lab.runs(&["array", "array", "owner", "spared", "urgent"]);
-    // Before the parked Job runs, because the last release has evicted it each time that it found no node.
+    // Before the parked Job runs, because release 0.2.0 has evicted it each time that it found no node.
     assert_eq!(lab.victims(), ["array", "victim"]);
     lab.patch("node", "n1", &json!({"metadata": {"labels": {"disk": "fast"}}}));
     lab.runs(&["array", "array", "owner", "parked", "spared", "urgent"]);
