@@ -1,9 +1,11 @@
 # make demo            run a Job on a temporary cluster
+# make demo-cluster    kill the leader of three servers under a Job and a CronJob; KEEP=1 keeps them, DOCKER=0 avoids Docker
 # make build           build the release executable
 # make dist            build the tarball, the .deb and SHA256SUMS into dist/
 # make images          build the image of deploy/docker-compose.yml
 # make test            run all tests
 # make test-quick      run the unit and component tests that need no root, Go, Docker or browser
+# make test-failover   run only the tests of leader changes, partitions and outages
 # make sim SEED=n      replay one seed of the simulation, and shrink it if it fails
 # make sim             run seeds on an optimized build: MINUTES=10 FROM=1 TWICE=0
 # make sim-planted     check that the simulation finds the bugs in tests/planted
@@ -18,6 +20,7 @@
 # make peers           build the real clients and servers that tests use
 # make bench           measure Jobs, CronJobs, the store against etcd, and containers against Docker
 # make bench-queues    measure backlogs, reservations, and real processes against Slurm and HyperQueue; part of make bench
+# make bench-failover  measure the pause in task starts when the leader fails; part of make bench
 # make bench-week      simulate a week of a shared GPU cluster; part of make bench
 # make bench-kubernetes  measure Jobs against tuned Kubernetes; needs micromamba
 # make test-install    run a Job from the tarball, from the .deb in an emulated Debian, and from cargo install
@@ -54,11 +57,11 @@ export PROPTEST_RNG_SEED ?= 1
 export CARGO_TARGET_DIR ?= $(RAFTSMAN_CACHE)/target
 export TIMEFORMAT := took %0lR, and %0lU of user CPU time
 TARGET := $(CARGO_TARGET_DIR)
-LAST_RELEASE := 5b3836f
+LAST_RELEASE := 5b7a147
 # Releases link our own build of RocksDB, which runs on older systems than conda-forge's.
 RELEASE := ROCKSDB_LIB_DIR="$(RAFTSMAN_CACHE)/rocksdb"
 
-.PHONY: help console screenshots test-console demo build dist test test-quick sim sim-planted durations python test-install test-upgrade test-chaos test-queues test-files test-network test-cgroup2 test-nfs test-dns-outage test-ecosystem test-rbac test-pod-security test-certificates test-s3 docs verify verify-rust verify-others audit fix bench bench-queues bench-week bench-kubernetes peers images rocksdb invalidate
+.PHONY: help console screenshots test-console demo demo-cluster build dist test test-failover test-quick sim sim-planted durations python test-install test-upgrade test-chaos test-queues test-files test-network test-cgroup2 test-nfs test-dns-outage test-ecosystem test-rbac test-pod-security test-certificates test-s3 docs verify verify-rust verify-others audit fix bench bench-failover bench-queues bench-week bench-kubernetes peers images rocksdb invalidate
 
 help:
 	@grep '^# make' Makefile | cut -c3-
@@ -92,11 +95,27 @@ demo: rocksdb
 	scripts/needs.sh demo & cargo build --locked --workspace --bin raftsman; wait $$!
 	@scripts/demo.sh "$(TARGET)/debug/raftsman"
 
+demo-cluster: rocksdb
+	@scripts/needs.sh demo-cluster
+	@scripts/grpcurl.sh >/dev/null
+	cargo build --locked --workspace --bin raftsman
+	@scripts/demo_cluster.sh "$(TARGET)/debug/raftsman"
+
 test: rocksdb python
 	@scripts/run_tests.py all
 
 test-quick: rocksdb python
 	@scripts/run_tests.py quick
+
+# A test is selected if its path contains one of these.
+FAILOVER_TESTS := failover fails_over cut_off outage control_plane:: partitions:: store_kills:: store::members:: \
+  a_new_leader leader_is_killed leader_change without_a_quorum files::servers:: old_and_new_members
+
+test-failover: rocksdb peers python
+	@scripts/needs.sh test
+	cargo build --locked --workspace --bins
+	cargo test --locked --workspace --no-fail-fast --test scenarios --test suites -- $(FAILOVER_TESTS)
+	cargo test --locked --workspace --test suites -- docker::containers
 
 # A replay reuses the build of `make test`. Only many seeds repay the optimized build.
 sim: PROFILE = $(if $(SEED),dev,sim)
@@ -233,13 +252,17 @@ bench-queues: build
 	scripts/bench_queue.sh "$(TARGET)/release/raftsman"
 	scripts/bench_processes.sh "$(TARGET)/release/raftsman"
 
+bench-failover: build
+	@scripts/needs.sh failover
+	scripts/bench_failover.sh "$(TARGET)/release/raftsman"
+
 bench-week: rocksdb
 	RAFTSMAN_WEEK_HOURS=168 cargo test --locked --release -p scheduler --lib a_week_of_a_research_cluster -- --nocapture
 
 bench-kubernetes: build
 	scripts/bench_kubernetes.sh "$(TARGET)/release/raftsman"
 
-bench: build peers bench-queues bench-week
+bench: build peers bench-failover bench-queues bench-week
 	scripts/bench.sh "$(TARGET)/release/raftsman"
 	SERVERS=3 scripts/bench.sh "$(TARGET)/release/raftsman"
 	scripts/bench_fairness.sh "$(TARGET)/release/raftsman"

@@ -5,7 +5,8 @@
 #                                       and admin.key. DIR defaults to the current directory
 #   compose-host.sh address [DIR]       prints HOST:PORT of a server that is ready, for grpcurl and kubectl, which take only one
 #
-# Run it with the same COMPOSE_PROJECT_NAME and RAFTSMAN_PORT_* as `up`.
+# Run it with the same COMPOSE_PROJECT_NAME and RAFTSMAN_PORT_* as `up`. If RAFTSMAN_ADMIN_KUBECONFIG is set, `credentials`
+# reads that file instead of the one in a container.
 set -euo pipefail
 dir="${2:-.}"
 addresses=("127.0.0.1:${RAFTSMAN_PORT_A:-6443}" "127.0.0.1:${RAFTSMAN_PORT_B:-6444}" "127.0.0.1:${RAFTSMAN_PORT_C:-6445}")
@@ -37,9 +38,13 @@ credentials() {
   for file in admin.kubeconfig ca.crt admin.crt admin.key; do
     [ ! -e "$dir/$file" ] || fail "$dir/$file exists; remove it, or name another directory"
   done
-  for server in server-a server-b server-c; do
-    original=$(compose exec -T "$server" cat /var/lib/raftsman/admin.kubeconfig </dev/null) && break
-  done
+  if [ -n "${RAFTSMAN_ADMIN_KUBECONFIG:-}" ]; then
+    original=$(<"$RAFTSMAN_ADMIN_KUBECONFIG")
+  else
+    for server in server-a server-b server-c; do
+      original=$(compose exec -T "$server" cat /var/lib/raftsman/admin.kubeconfig </dev/null) && break
+    done
+  fi
   [ -n "$(field client-key)" ] || fail "no server has a kubeconfig; start the cluster, and wait until it is ready"
   umask 077
   mkdir -p "$dir"

@@ -29,7 +29,7 @@ x-agent: &agent
   command: ["agent"]
   restart: unless-stopped
   # The agent creates mounts and cgroups for its own containers. With cgroup v2 (/sys/fs/cgroup/cgroup.controllers exists),
-  # Docker exposes the host's cgroups only with "default-cgroupns-mode": "host" in its daemon.json.
+  # add docker-compose.cgroup2.yml, or set "default-cgroupns-mode": "host" in Docker's daemon.json.
   # NET_ADMIN and forwarding are for the Pod network, which stays inside the container's network namespace.
   cap_add: [SYS_ADMIN, NET_ADMIN]
   sysctls: {net.ipv4.ip_forward: 1}

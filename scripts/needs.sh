@@ -2,6 +2,9 @@
 # What building and the examples need beside Rust: installed where we may (Debian, root), told exactly otherwise.
 #   needs.sh build   a C++ compiler and libclang, for RocksDB; libseccomp, for containers; jemalloc, the allocator
 #   needs.sh demo    perl with a big-number library that computes pi(2000), for deploy/examples/pi.yaml
+#   needs.sh demo-cluster  jq and curl; where a Docker engine runs, also Compose and debootstrap
+#   needs.sh go      any Go, for scripts/grpcurl.sh
+#   needs.sh failover  ip, nft and curl, for scripts/bench_failover.sh
 #   needs.sh test    python with venv, for the suite of the Python client; docker, for that of the containers; ip, to cut
 #                    networks; a registry with skopeo and busybox, for that of the images; strace, for the store's benchmark;
 #                    jq and curl, for the guides; musl-gcc, for its resolver; the system's Python, for Pods;
@@ -49,6 +52,18 @@ demo() {
   perl -MMath::BigInt::GMP -Mbignum=bpi -e 1 2>/dev/null || want libmath-bigint-gmp-perl
 }
 
+demo_cluster() {
+  command -v jq >/dev/null || want jq
+  command -v curl >/dev/null || want curl
+  [ "${DOCKER:-1}" != 0 ] || return 0
+  timeout 20 docker ps >/dev/null 2>&1 || return 0
+  { command -v docker-compose || docker compose version; } >/dev/null 2>&1 || want docker-compose
+  # Optional: images.sh needs it where no registry is reachable.
+  if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
+    command -v debootstrap >/dev/null || want debootstrap
+  fi
+}
+
 containers() {
   { command -v dockerd || docker info; } >/dev/null 2>&1 || want docker.io
   command -v docker-compose >/dev/null || want docker-compose
@@ -74,12 +89,15 @@ case "${1:-}" in
   browser) browser; venv ;;
   build) build ;;
   demo) build; demo ;;
+  demo-cluster) demo_cluster ;;
+  go) command -v go >/dev/null || packages+=(golang-go ca-certificates) ;;
+  failover) command -v ip >/dev/null || want iproute2; command -v nft >/dev/null || want nftables; command -v curl >/dev/null || want curl ;;
   test) build; demo; browser; containers; [ -d /usr/lib/postgresql ] || want postgresql; registry; command -v ip >/dev/null || want iproute2; command -v nft >/dev/null || want nftables; command -v iptables >/dev/null || want iptables; command -v strace >/dev/null || want strace; command -v openssl >/dev/null || want openssl; command -v jq >/dev/null || want jq; command -v musl-gcc >/dev/null || want musl-tools; has_library libmpich.so || want libmpich-dev; command -v curl >/dev/null || want curl; [ -x /usr/bin/python3 ] || want python3; venv ;;
   ecosystem) venv; command -v ip >/dev/null || want iproute2; command -v nft >/dev/null || want nftables; command -v curl >/dev/null || want curl; command -v javac >/dev/null || want default-jdk-headless; command -v mvn >/dev/null || want maven; command -v npm >/dev/null || want npm ;;
   python) venv ;;
   verify) command -v shellcheck >/dev/null || want shellcheck; venv ;;
   images) build; containers ;;
-  *) echo "usage: needs.sh build|demo|test|browser|python|verify|ecosystem|images" >&2; exit 2 ;;
+  *) echo "usage: needs.sh build|demo|demo-cluster|go|failover|test|browser|python|verify|ecosystem|images" >&2; exit 2 ;;
 esac
 
 [ ${#packages[@]} -gt 0 ] || exit 0

@@ -23,5 +23,5 @@ completion fish fish/vendor_completions.d/raftsman.fish
 
 # The same layout as in the repository, so that the manual's links work.
 mkdir -p "$out/share/doc/raftsman"
-cp -r --parents --no-preserve=mode ./*.md LICENSE NOTICE docs proto deploy/{examples,host,systemd,grafana.json,prometheus.yml,alerts.yml,mixin-rules.yml,docker-compose.yml} \
+cp -r --parents --no-preserve=mode ./*.md LICENSE NOTICE docs proto deploy/{examples,host,systemd,grafana.json,prometheus.yml,alerts.yml,mixin-rules.yml,docker-compose*.yml} \
   "$out/share/doc/raftsman"

@@ -1,4 +1,5 @@
 //! The cluster of deploy/docker-compose.yml, whose containers are killed, stopped and started while Jobs run.
+//! The script of `make demo-cluster` starts it, and the failover tutorial removes it.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
@@ -14,7 +15,7 @@ use tests::docker::Docker;
 use tests::exposition::scrape;
 use tests::patience::{eventually, until_ok};
 use tests::peers::peer;
-use tests::process::{Ran, binary, free_port, top};
+use tests::process::{Ran, assert_has, binary, free_port, top};
 
 const SERVERS: [&str; 3] = ["server-a", "server-b", "server-c"];
 const AGENTS: [&str; 3] = ["agent-1", "agent-2", "agent-3"];
@@ -43,7 +44,7 @@ struct Composed {
 }
 
 impl Composed {
-    /// Packs the image of the binaries under test and brings everything up.
+    /// Packs the image of the binaries under test, and runs the demo, which leaves the cluster up.
     fn up() -> Composed {
         let docker = Docker::get();
         let begun = Instant::now();
@@ -61,7 +62,13 @@ impl Composed {
             steps: RefCell::default(),
         };
         composed.say("the image is made");
-        composed.compose(&["up", "--detach"]).ok();
+        let mut demo = Command::new(top().join("scripts/demo_cluster.sh"));
+        demo.arg(binary("raftsman")).env("RAFTSMAN_DEMO_NAME", &composed.project).env("TMPDIR", composed.folder.path());
+        let printed = composed.in_project(demo.env("KEEP", "1").env("DOCKER", "1")).ok();
+        assert_has(&printed, &["with deploy/docker-compose.yml"]);
+        assert_has(&printed, &crate::manual::failover_demo::VERIFIED);
+        composed.say("the demo has run");
+        composed.compose(&[&["start"], &SERVERS[..]].concat()).ok();
         eventually(SOON, || composed.host("credentials"));
         composed
     }
@@ -77,6 +84,14 @@ impl Composed {
     }
 
     fn in_project(&self, command: &mut Command) -> Ran {
+        self.select_project(command);
+        Ran::run(command)
+    }
+
+    fn select_project(&self, command: &mut Command) {
+        // The tutorial's shell inherits no variables.
+        command.envs(std::env::var_os("DOCKER_HOST").map(|host| ("DOCKER_HOST", host)));
+        self.docker.point(command);
         command.env("COMPOSE_PROJECT_NAME", &self.project);
         command.env("RAFTSMAN_IMAGE", &self.project);
         // Debug builds on a loaded machine need longer than the default for a round trip.
@@ -84,13 +99,11 @@ impl Composed {
         for (name, port) in ["RAFTSMAN_PORT_A", "RAFTSMAN_PORT_B", "RAFTSMAN_PORT_C"].iter().zip(self.ports) {
             command.env(name, port.to_string());
         }
-        Ran::run(command)
     }
 
     /// The output of `deploy/compose-host.sh`.
     fn host(&self, verb: &str) -> Result<String, String> {
         let mut command = Command::new(top().join("deploy/compose-host.sh"));
-        self.docker.point(&mut command);
         let ran = self.in_project(command.arg(verb).arg(self.folder.path()));
         if ran.code == Some(0) { Ok(ran.stdout.trim().to_owned()) } else { Err(format!("{ran}")) }
     }
@@ -328,6 +341,16 @@ fn an_agent_is_stopped_and_started(cluster: &Composed) {
     three_nodes_are_ready(cluster);
 }
 
+fn the_tutorial_runs(cluster: &Composed) {
+    // It uses the same names and files as the demo.
+    cluster.kubectl(&["delete", "cronjob/ticks", "job/tasks", "--cascade=foreground", "--ignore-not-found"]);
+    for agent in AGENTS {
+        cluster.compose(&["exec", "-T", agent, "rm", "-rf", "/var/tmp/starts"]).ok();
+    }
+    crate::manual::run_failover_tutorial(|shell| cluster.select_project(shell));
+    cluster.say("the tutorial has run");
+}
+
 #[test]
 fn containers_come_and_go_while_jobs_run() {
     let cluster = Composed::up();
@@ -348,6 +371,7 @@ fn containers_come_and_go_while_jobs_run() {
     an_agent_is_stopped_and_started(&cluster);
     let status = cluster.compose(&["exec", "-T", SERVERS[0], "raftsman", "status"]).stdout;
     assert!(status.contains("used by 3 of 3 nodes") && !status.contains("does not work"), "{status}");
+    the_tutorial_runs(&cluster);
 }
 
 /// What `make images` would build for those who have docker alone is not built here (it compiles everything); but that it

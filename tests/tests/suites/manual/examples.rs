@@ -24,9 +24,20 @@ const TIMEOUT_SECONDS: &str = "400";
 const ANY_PORT: &str = "127.0.0.1:0";
 /// This page listens on a fixed port, so it runs in a network namespace, where it starts its cluster as the quickstart does.
 const ISOLATED: &str = "docs/guides/database.md";
+/// The `docker` suite runs this page on its cluster.
+const FAILOVER_TUTORIAL: &str = "docs/tutorials/failover.md";
+
+/// `configure` selects the Docker engine and the Compose project.
+pub fn run_failover_tutorial(configure: impl FnOnce(&mut Command)) {
+    assert_none(&run_with(&Page::read(FAILOVER_TUTORIAL), ANY_PORT, |shell| configure(shell.current_dir(top()))));
+}
 
 /// Returns the page's problems. `listen_api` is for a cluster that the page starts.
 fn run(page: &Page, listen_api: &str) -> Vec<String> {
+    run_with(page, listen_api, |_| {})
+}
+
+fn run_with(page: &Page, listen_api: &str, configure: impl FnOnce(&mut Command)) -> Vec<String> {
     let _turn = LIGHT.take();
     let scripts: Vec<&Block> = page.blocks.iter().filter(|block| block.language == "sh").collect();
     if scripts.is_empty() {
@@ -43,8 +54,9 @@ fn run(page: &Page, listen_api: &str) -> Vec<String> {
     fs::write(home.join("page.sh"), format!("{PRELUDE}{script}")).unwrap();
 
     let mut command = shell(home, listen_api, is_isolated);
-    let starts_cluster =
-        scripts.iter().flat_map(|block| block.text.lines()).any(|line| line.starts_with("raftsman dev"));
+    configure(&mut command);
+    let starts_cluster = page.path == FAILOVER_TUTORIAL
+        || scripts.iter().flat_map(|block| block.text.lines()).any(|line| line.starts_with("raftsman dev"));
     let cluster = (!starts_cluster && !is_isolated).then(|| Cluster::start(&[]));
     if let Some(cluster) = &cluster {
         fs::create_dir_all(home.join(".local/state")).unwrap();
@@ -87,7 +99,7 @@ fn shell(home: &Path, listen_api: &str, is_isolated: bool) -> Command {
     fs::create_dir(home.join("work")).unwrap();
     let mut command = Command::new("timeout");
     command.args(["--kill-after=10", TIMEOUT_SECONDS]).args(is_isolated.then(|| top().join("scripts/netns.sh")));
-    command.args(["bash", "-euo", "pipefail", "../page.sh"]);
+    command.args(["bash", "-euo", "pipefail"]).arg(home.join("page.sh"));
     command.current_dir(home.join("work")).env_clear().env("PATH", path).env("HOME", home).env("TZ", "UTC");
     command.envs([(IMAGE_ROOT, "*=/"), EVICTION_HARD]);
     command.envs([("RAFTSMAN_LISTEN_API", listen_api), ("RAFTSMAN_LISTEN_CLIENT", ANY_PORT)]);
@@ -99,7 +111,7 @@ fn is_tested(page: &Page) -> bool {
     let has_script = page.blocks.iter().any(|block| block.language == "sh");
     page.path == "docs/quickstart.md"
         || page.path.starts_with("docs/guides/")
-        || (page.path.starts_with("docs/tutorials/") && has_script)
+        || (page.path.starts_with("docs/tutorials/") && has_script && page.path != FAILOVER_TUTORIAL)
 }
 
 #[test]
@@ -121,6 +133,18 @@ fn the_run_section_of_the_readme_runs() {
     let mut readme = Page::read("README.md");
     readme.blocks.retain(|block| block.section == "run");
     assert_none(&run(&readme, ANY_PORT));
+}
+
+#[test]
+fn the_readme_shows_why_the_cluster_did_not_start() {
+    let taken = TcpListener::bind(ANY_PORT).unwrap();
+    let address = taken.local_addr().unwrap().to_string();
+    let mut readme = Page::read("README.md");
+    readme.blocks.retain(|block| block.section == "run");
+    // Without a kubeconfig, kubectl would try localhost:8080.
+    readme.blocks[0].text.insert_str(0, "kubectl() { false; }\n");
+    let problems = run(&readme, &address).concat();
+    assert!(problems.contains(&address), "{problems}");
 }
 
 #[test]

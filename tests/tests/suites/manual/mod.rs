@@ -12,9 +12,12 @@
 
 mod commands;
 mod examples;
+pub mod failover_demo;
 mod links;
 mod output;
 mod page;
+
+pub use examples::run_failover_tutorial;
 
 #[track_caller]
 fn assert_none(problems: &[String]) {
