@@ -24,6 +24,7 @@ mod console;
 mod containers;
 mod control_plane;
 mod crontab;
+mod cut_off;
 mod debug;
 mod disks;
 mod dns;

@@ -2,6 +2,7 @@
 
 mod cron_kills;
 mod cron_once;
+mod cut_off;
 mod frozen_leader;
 mod job_kills;
 mod leadership;

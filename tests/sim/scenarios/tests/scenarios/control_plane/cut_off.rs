@@ -1,0 +1,163 @@
+//! One server fails for good, while nodes and users may still reach it.
+
+use std::path::Path;
+use std::process::Command;
+use std::sync::mpsc::TryRecvError;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+use tests::cluster::{Client, Daemon};
+use tests::connection::{Lines, Request};
+use tests::members::Members;
+use tests::patience::{eventually, seconds};
+use tests::process::{Ran, assert_has, binary};
+use tests::sim::{Machine, heal_network, scenario};
+use tests::simulated;
+
+/// Three servers, and a node that uses the one with every leadership.
+struct Cluster {
+    members: Members,
+    leader: usize,
+    followers: [usize; 2],
+    node: Machine,
+    _agent: Daemon,
+}
+
+impl Cluster {
+    fn start() -> Cluster {
+        let mut members = simulated::prepare(3);
+        (0..3).for_each(|index| members.launch(index));
+        (0..3).for_each(|index| members.wait_ready(index));
+        members.wait_for_cluster_version();
+        let leader = members.leader_with(&["controllers", "scheduler"]);
+        let (directory, mut command) = (members.folder().join("node"), Command::new(binary("raftsman")));
+        command.args(["agent", "--runtime", "simulated", "--node-name", "n", "--server", &members.api_url(leader)]);
+        command.arg("--kubeconfig").arg(members.pki().join("simulated.kubeconfig")).arg("--data-dir").arg(&directory);
+        let mut agent = Daemon::launch(members.folder(), "agent", command);
+        agent.wait_ready();
+        let followers = [1, 2].map(|offset| (leader + offset) % 3);
+        Cluster { members, leader, followers, node: Machine::at(directory), _agent: agent }
+    }
+
+    fn admin(&self, server: usize) -> Client {
+        self.members.admin(server, "default")
+    }
+
+    fn cut(&self, server: usize, other: &Machine) {
+        self.members.machine(server).block_to(other);
+        other.block_to(&self.members.machine(server));
+    }
+
+    fn cut_off(&self, server: usize) {
+        (0..3).filter(|other| *other != server).for_each(|other| self.cut(server, &self.members.machine(other)));
+    }
+
+    /// The CLI, with a kubeconfig that names only this server.
+    fn cli(&self, server: usize, args: &[&str]) -> Command {
+        let mut command = Command::new(binary("raftsman"));
+        command.args(args).env("KUBECONFIG", self.admin(server).kubeconfig());
+        command.env("XDG_CACHE_HOME", self.members.folder().join("cache"));
+        command
+    }
+
+    fn watch(&self, server: usize) -> Lines {
+        let lines = Request::get("/api/v1/namespaces?watch=true&fieldSelector=metadata.name%3Ddefault")
+            .stream(Path::new(&self.admin(server).kubeconfig()));
+        lines.receiver.recv_timeout(seconds(1)).unwrap();
+        lines
+    }
+}
+
+/// After `fault`, the node starts and finishes a task within `limit`, and stops a cancelled one. A waiting CLI sees the result.
+fn work_goes_on(limit: Duration, fault: fn(&Cluster)) {
+    scenario(|| {
+        let cluster = Cluster::start();
+        let client = cluster.admin(cluster.followers[0]);
+        let succeeded = |job: &Value| job["status"]["succeeded"].as_u64().unwrap_or(0);
+        client.create(&simulated::job("long", "run=1h", json!({})));
+        client.create(&simulated::job("serial", "run=200ms", json!({"completions": 14})));
+        let mut waiting = cluster.cli(cluster.leader, &["job", "watch", "serial", "--timeout", "30s"]);
+        let waiting = std::thread::spawn(move || Ran::run(&mut waiting));
+        let watch = cluster.watch(cluster.followers[1]);
+        client.wait_for("job", "serial", seconds(20), |job| succeeded(job) >= 10);
+
+        let begun = Instant::now();
+        fault(&cluster);
+        client.wait_for("job", "serial", seconds(30), |job| succeeded(job) >= 12);
+        assert!(begun.elapsed() < limit, "work resumed after {:?}", begun.elapsed());
+        waiting.join().unwrap().ok();
+        assert_eq!(client.list("pod", "job-name=serial").len(), 14);
+        Ran::run(&mut cluster.cli(cluster.leader, &["job", "cancel", "long"])).ok();
+        client.wait_for_pods("long", seconds(5), <[Value]>::is_empty);
+        assert_eq!(watch.receiver.try_recv(), Err(TryRecvError::Empty), "the election has ended a stream");
+    });
+}
+
+#[test]
+fn work_goes_on_when_the_leader_is_cut_off() {
+    work_goes_on(seconds(5), |cluster| cluster.cut_off(cluster.leader));
+}
+
+#[test]
+fn work_goes_on_when_the_leader_is_unplugged() {
+    work_goes_on(seconds(5), |cluster| {
+        cluster.cut_off(cluster.leader);
+        cluster.cut(cluster.leader, &cluster.node);
+        cluster.cut(cluster.leader, &Machine::script());
+    });
+}
+
+#[test]
+fn work_goes_on_when_the_leaders_disk_hangs() {
+    work_goes_on(seconds(15), |cluster| cluster.members.machine(cluster.leader).hang_disk());
+}
+
+#[test]
+fn a_server_serves_while_it_reaches_a_quorum_and_refuses_otherwise() {
+    scenario(|| {
+        let cluster = Cluster::start();
+        let server = cluster.followers[0];
+        let (client, watch) = (cluster.admin(server), cluster.watch(server));
+        cluster.cut(server, &cluster.members.machine(cluster.leader));
+        sleep(seconds(5));
+        client.create(&simulated::job("relayed", "run=1s", json!({})));
+        client.wait_for_job("relayed", "Complete", seconds(5));
+        assert_eq!(watch.receiver.try_recv(), Err(TryRecvError::Empty));
+
+        cluster.cut_off(server);
+        let end: Value = serde_json::from_slice(&watch.receiver.recv_timeout(seconds(20)).unwrap()).unwrap();
+        assert_eq!((&end["type"], &end["object"]["code"]), (&json!("ERROR"), &json!(503)));
+        assert!(client.get_raw("/readyz").is_err());
+        assert_has(&client.get_raw("/metrics").unwrap(), &["apiserver_resource_objects"]);
+
+        // This CLI has never run, so it learns of the other servers from the one that refuses its write.
+        Ran::run(&mut cluster.cli(server, &["job", "run", "-d", "--name", "moved", "--image", "none", "--", "true"]))
+            .ok();
+        let begun = Instant::now();
+        assert_has(&Ran::run(&mut cluster.cli(server, &["job", "list"])).ok(), &["moved"]);
+        assert!(begun.elapsed() < Duration::from_millis(400), "the failover was not remembered");
+
+        heal_network();
+        let cached = eventually(seconds(10), || Ok(client.get_raw("/apis/batch/v1/jobs?resourceVersion=0")?));
+        assert!(cached.contains("moved"), "the server served before it had caught up");
+    });
+}
+
+#[test]
+fn without_any_quorum_pods_run_on_and_the_cli_waits() {
+    scenario(|| {
+        let cluster = Cluster::start();
+        let client = cluster.admin(cluster.leader);
+        client.create(&simulated::job("work", "run=6s", json!({"backoffLimit": 0})));
+        let mut waiting = cluster.cli(cluster.leader, &["job", "watch", "work", "--timeout", "40s"]);
+        let waiting = std::thread::spawn(move || Ran::run(&mut waiting));
+        sleep(seconds(1));
+        cluster.followers.iter().for_each(|server| cluster.cut_off(*server));
+        sleep(seconds(8));
+        heal_network();
+        let waited = waiting.join().unwrap();
+        assert_has(&waited.stderr, &["no reachable server has a quorum"]);
+        waited.ok();
+    });
+}
