@@ -14,13 +14,13 @@ use tests::sim;
 use crate::endpoints::{Endpoints, Node, Server};
 use crate::host::{Host, Role};
 use crate::observe::LOG_FILTER;
-use crate::plan::Settings;
+use crate::plan::{NODES_SERVER, Settings, Victim};
 use crate::record::{Event, Journal};
 use crate::workload::contention::NODES;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long after the last fault a daemon may take to be ready, or a command to succeed.
-const RECOVERY: Duration = Duration::from_secs(90);
+pub const RECOVERY: Duration = Duration::from_secs(90);
 
 /// The cluster did not recover. The journal has the details.
 pub struct Stuck;
@@ -138,7 +138,10 @@ impl Cluster {
         self.server_token.get_or_init(|| raftsman(&create).ok());
         founders[1..].iter().try_for_each(|index| self.join(*index))?;
         let token = std::fs::read_to_string(self.host(0).data_dir.join("agent.token")).expect("--init writes it");
-        let flags = format!("--join {} --token {token}", self.list(&founders, |host| host.url(6443)));
+        // An agent uses a random one of these, and learns of the others.
+        let shares_server = self.settings.endless.is_some_and(|fault| fault.victim == Victim::NodesServer);
+        let configured = if shares_server { vec![NODES_SERVER] } else { founders };
+        let flags = format!("--join {} --token {token}", self.list(&configured, |host| host.url(6443)));
         self.all().rev().take(self.settings.nodes).for_each(|index| self.launch(index, Role::Node, &flags));
         self.wait_all_ready()
     }
@@ -191,7 +194,11 @@ impl Cluster {
     }
 
     pub fn wait_ready(&self, index: usize) -> Result<(), Stuck> {
-        if wait_until(self.deadline.saturating_sub(sim::now()), || self.host(index).is_ready()) {
+        self.wait_ready_within(index, self.deadline.saturating_sub(sim::now()))
+    }
+
+    pub fn wait_ready_within(&self, index: usize, limit: Duration) -> Result<(), Stuck> {
+        if wait_until(limit, || self.host(index).is_ready()) {
             return Ok(());
         }
         let host = self.host(index);
@@ -200,8 +207,14 @@ impl Cluster {
     }
 
     pub fn wait_all_ready(&self) -> Result<(), Stuck> {
+        self.wait_ready_except(&[])
+    }
+
+    pub fn wait_ready_except(&self, faulty: &[usize]) -> Result<(), Stuck> {
         self.publish();
-        self.all().filter(|index| self.host(*index).is_in_use()).try_for_each(|index| self.wait_ready(index))
+        self.all()
+            .filter(|index| self.host(*index).is_in_use() && !faulty.contains(index))
+            .try_for_each(|index| self.wait_ready(index))
     }
 
     /// Runs a command through each member in turn until it succeeds, or until an error in `done` shows that an earlier

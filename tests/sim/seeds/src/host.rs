@@ -12,10 +12,12 @@ use tests::patience::seconds;
 use tests::process::binary;
 use tests::sim::{self, Machine};
 
-use crate::record::{Event, Journal};
+use crate::record::{Event, Health, Journal};
 
 /// Long enough for a write to time out and then commit.
 pub const DISK_STALL: Duration = Duration::from_secs(20);
+/// The largest clock offset of a healthy machine.
+const HEALTHY_OFFSET_MILLIS: i64 = 5_000;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub enum Role {
@@ -33,12 +35,30 @@ pub enum Role {
 pub enum Condition {
     Paused,
     SlowDisk(Duration),
+    HungDisk,
     FreeSpace(u64),
     Stalls(Duration),
     ClockOffset(i64),
-    Blocked(Machine),
+    /// Toward the host with this name.
+    Blocked(String),
+    /// In both directions, from the machine of the users and the observer.
+    CutFromUsers,
     Delayed(Machine, Duration),
     PowerLossAtSync(u32),
+}
+
+impl Condition {
+    fn is_unhealthy(&self) -> bool {
+        match self {
+            Condition::Blocked(_) | Condition::PowerLossAtSync(_) => false,
+            Condition::ClockOffset(millis) => millis.abs() > HEALTHY_OFFSET_MILLIS,
+            _ => true,
+        }
+    }
+
+    fn stalls_disk(&self) -> bool {
+        [Condition::SlowDisk(DISK_STALL), Condition::HungDisk].contains(self)
+    }
 }
 
 #[derive(Default)]
@@ -56,6 +76,10 @@ pub struct Host {
     journal: Journal,
     conditions: Vec<Condition>,
     down_until: Duration,
+    /// An fsync that began on a slow disk may last until then.
+    slow_until: Duration,
+    /// As last recorded.
+    health: Health,
     process: Option<Process>,
 }
 
@@ -107,9 +131,33 @@ impl Host {
             && stdout().lines().any(|line| line.starts_with("ready"))
     }
 
+    pub fn health(&self) -> &Health {
+        &self.health
+    }
+
+    fn record_health(&mut self) {
+        let blocked = self.conditions.iter().filter_map(|condition| match condition {
+            Condition::Blocked(to) => Some(to.clone()),
+            _ => None,
+        });
+        let health = Health {
+            is_member: matches!(self.role, Role::Joining | Role::Server | Role::Leaving),
+            is_healthy: matches!(self.role, Role::Server | Role::Node)
+                && self.process.as_ref().is_some_and(|process| !process.is_stopping)
+                && !self.conditions.iter().any(Condition::is_unhealthy)
+                && sim::now() >= self.slow_until,
+            blocked: blocked.collect(),
+        };
+        if health != self.health {
+            self.health = health.clone();
+            self.journal.add(Event::Health { machine: self.name.clone(), health });
+        }
+    }
+
     /// Notices the daemon's end, and starts it if it should run.
     pub fn supervise(&mut self, env: &[(&str, String)]) {
         self.reap();
+        self.record_health();
         let is_held = sim::now() < self.down_until || self.conditions.contains(&Condition::Paused);
         if self.is_running() || is_held || !self.is_in_use() {
             return;
@@ -120,8 +168,9 @@ impl Host {
         let log_start = fs::metadata(self.log_path()).map_or(0, |log| log.len() as usize);
         let daemon = Daemon::launch(self.data_dir.parent().expect("it is in the root"), &self.name, command);
         let had_full_disk = self.conditions.iter().any(|condition| matches!(condition, Condition::FreeSpace(_)));
-        let had_stalled_disk = self.conditions.contains(&Condition::SlowDisk(DISK_STALL));
+        let had_stalled_disk = self.conditions.iter().any(Condition::stalls_disk);
         self.process = Some(Process { daemon, log_start, is_stopping: false, had_full_disk, had_stalled_disk });
+        self.record_health();
     }
 
     fn reap(&mut self) {
@@ -134,6 +183,7 @@ impl Host {
         let process = self.process.take()?;
         self.exits += 1;
         self.journal.add(Event::Exited { machine: self.name.clone() });
+        self.record_health();
         Some(process)
     }
 
@@ -194,20 +244,22 @@ impl Host {
             process.is_stopping = true;
             process.daemon.signal(SIGTERM);
         }
+        self.record_health();
     }
 
     pub fn add(&mut self, condition: &Condition) {
         self.conditions.push(condition.clone());
+        self.process.iter_mut().for_each(|process| process.had_stalled_disk |= condition.stalls_disk());
         self.apply(condition, true);
+        self.record_health();
     }
 
     /// If faults of one kind overlap, the newest that remains takes effect again.
     pub fn remove(&mut self, condition: &Condition) {
         let index = self.conditions.iter().position(|other| other == condition).expect("it was added");
         let overlaps = |other: &Condition| match (condition, other) {
-            (Condition::Blocked(a), Condition::Blocked(b)) | (Condition::Delayed(a, _), Condition::Delayed(b, _)) => {
-                a == b
-            }
+            (Condition::Blocked(a), Condition::Blocked(b)) => a == b,
+            (Condition::Delayed(a, _), Condition::Delayed(b, _)) => a == b,
             _ => std::mem::discriminant(condition) == std::mem::discriminant(other),
         };
         match (0..self.conditions.len()).rfind(|other| *other != index && overlaps(&self.conditions[*other])) {
@@ -215,20 +267,22 @@ impl Host {
             None => self.apply(condition, false),
         }
         self.reap();
-        self.conditions.remove(index);
+        if let Condition::SlowDisk(max) = self.conditions.remove(index) {
+            self.slow_until = self.slow_until.max(sim::now() + max);
+        }
     }
 
     fn apply(&mut self, condition: &Condition, is_on: bool) {
         let (sim, machine, factor) = (self.machine(), self.name.clone(), u32::from(is_on));
+        let set_link = if is_on { Machine::block_to } else { Machine::unblock_to };
         match *condition {
             Condition::Paused => {
                 self.process.iter().for_each(|process| process.daemon.signal(if is_on { SIGSTOP } else { SIGCONT }));
                 self.journal.add(if is_on { Event::Paused { machine } } else { Event::Resumed { machine } });
             }
-            Condition::SlowDisk(max) => {
-                self.process.iter_mut().for_each(|process| process.had_stalled_disk |= max == DISK_STALL);
-                sim.slow_disk(max * factor);
-            }
+            Condition::SlowDisk(max) => sim.slow_disk(max * factor),
+            Condition::HungDisk if is_on => sim.hang_disk(),
+            Condition::HungDisk => sim.repair_disk(),
             Condition::FreeSpace(bytes) => {
                 self.process.iter_mut().for_each(|process| process.had_full_disk = true);
                 sim.set_free_space(is_on.then_some(bytes));
@@ -239,8 +293,11 @@ impl Host {
                 self.journal.add(Event::ClockOffset { machine, millis });
                 sim.set_clock_offset(millis);
             }
-            Condition::Blocked(ref to) if is_on => sim.block_to(to),
-            Condition::Blocked(ref to) => sim.unblock_to(to),
+            Condition::Blocked(ref to) => set_link(&sim, &Machine::at(self.data_dir.with_file_name(to))),
+            Condition::CutFromUsers => {
+                set_link(&sim, &Machine::script());
+                set_link(&Machine::script(), &sim);
+            }
             Condition::Delayed(ref to, max) => sim.delay_to(to, max * factor),
             Condition::PowerLossAtSync(nth) => sim.power_off_at_sync(is_on.then_some(nth)),
         }

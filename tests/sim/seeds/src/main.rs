@@ -9,6 +9,7 @@ mod host;
 mod object;
 mod observe;
 mod plan;
+mod probe;
 mod record;
 mod run;
 mod shrink;

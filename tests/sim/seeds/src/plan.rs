@@ -11,6 +11,8 @@ use crate::workload::{self, Action, contention};
 
 /// The seeds from this one on stress queues.
 pub const FIRST_QUEUE_SEED: u64 = 1_000_000;
+/// The index of [`Victim::NodesServer`]. The first server starts as the leader, so this one is a follower.
+pub const NODES_SERVER: usize = 1;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Plan {
@@ -32,6 +34,56 @@ pub struct Settings {
     /// Until then, the cluster version is held at 1.
     pub upgrade_at: Option<Duration>,
     pub queues: Option<QueueSeed>,
+    pub endless: Option<Endless>,
+    /// Whether the work for the checker `progress` runs.
+    pub has_probes: bool,
+}
+
+/// A fault of one server that lasts until all work has settled. It is not a step, so shrinking keeps it.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Endless {
+    pub kind: EndlessKind,
+    pub victim: Victim,
+    pub at: Duration,
+    /// Whether temporary faults happen too.
+    pub has_bursts: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub enum EndlessKind {
+    /// Nodes and users still reach it.
+    CutFromPeers,
+    /// If it is the leader itself, it loses the link to one follower.
+    CutFromLeader,
+    Pause,
+    /// It runs on, but nothing reaches it.
+    Unplugged,
+    HungDisk,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Victim {
+    /// The one that all nodes use from their start.
+    NodesServer,
+    /// Raft's leader, which usually also runs the controllers.
+    Leader,
+    /// The holder of the controllers' lock, just after Raft's leadership has moved to another server.
+    Controllers,
+    Follower,
+}
+
+impl Endless {
+    /// The seeds that end in 7 or 9 have one. Each hundred has every kind with every victim.
+    fn of_seed(seed: u64, rng: &mut Dice) -> Option<Endless> {
+        use EndlessKind::{CutFromLeader, CutFromPeers, HungDisk, Pause, Unplugged};
+        let index = (seed % 100 / 10 * 2) as usize + [7, 9].iter().position(|digit| seed % 10 == *digit)?;
+        Some(Endless {
+            kind: [CutFromPeers, CutFromLeader, Pause, Unplugged, HungDisk][index % 5],
+            victim: [Victim::NodesServer, Victim::Leader, Victim::Controllers, Victim::Follower][index / 5],
+            at: rng.millis(5_000..12_000),
+            has_bursts: seed / 100 % 2 == 1,
+        })
+    }
 }
 
 /// Several invariants of queues are exact only without faults or outside changes, so most queue seeds lack one or both.
@@ -124,7 +176,8 @@ impl Plan {
     pub fn generate(seed: u64) -> Plan {
         // Hashed, because the sequences of consecutive seeds are correlated.
         let rng = &mut Dice::seeded(Dice::seeded(seed).roll(1 << 31) ^ seed);
-        let settings = if seed < FIRST_QUEUE_SEED { Settings::generate(rng) } else { Settings::of_queue_seed(seed) };
+        let mut settings =
+            if seed < FIRST_QUEUE_SEED { Settings::generate(seed, rng) } else { Settings::of_queue_seed(seed) };
         let Settings { duration, nodes, queues, .. } = settings;
         let mut faults = if matches!(queues, None | Some(Faults)) { all_faults(rng, &settings) } else { Vec::new() };
         // The registration of an old API server outlasts it by 15 s.
@@ -138,6 +191,9 @@ impl Plan {
         if queues == Some(Failover) {
             faults = failovers(rng, &actions);
         }
+        // A restore undoes work, and a short-lived certificate can expire in an outage and lock a healthy node out.
+        settings.has_probes &=
+            settings.certificate_lifetime.is_none() && faults.iter().all(|(_, fault)| fault.kind != Restore);
         let mut steps: Vec<_> = faults.into_iter().map(|(at, fault)| (at, Step::Fault(fault))).collect();
         steps.extend(actions.into_iter().map(|(at, action)| (at, Step::Action(action))));
         steps.sort_by_key(|(at, _)| *at);
@@ -164,8 +220,10 @@ impl fmt::Display for Plan {
 }
 
 impl Settings {
-    fn generate(rng: &mut Dice) -> Settings {
+    fn generate(seed: u64, rng: &mut Dice) -> Settings {
+        let endless = Endless::of_seed(seed, rng);
         let (nodes, duration) = match rng.roll(15) {
+            _ if endless.is_some() => (pick(rng, &[2, 3]), seconds(40)),
             0..3 => (0, seconds(40)),
             3 => (3, LONG),
             _ => (pick(rng, &[2, 3]), seconds(40 + rng.roll(21))),
@@ -176,9 +234,11 @@ impl Settings {
             nodes,
             snapshot_count: pick(rng, &[50, 100, 200, 500]),
             worker_threads: pick(rng, &[1, 2]),
-            certificate_lifetime: (nodes > 0 && rng.roll(6) == 0).then_some(duration),
-            upgrade_at: (rng.roll(8) == 0).then(|| rng.millis(3_000..12_000)),
+            certificate_lifetime: (nodes > 0 && endless.is_none() && rng.roll(6) == 0).then_some(duration),
+            upgrade_at: (endless.is_none() && rng.roll(8) == 0).then(|| rng.millis(3_000..12_000)),
             queues: None,
+            endless,
+            has_probes: nodes > 0,
         }
     }
 
@@ -196,11 +256,17 @@ impl Settings {
             certificate_lifetime: None,
             upgrade_at: None,
             queues: Some(kind),
+            endless: None,
+            has_probes: false,
         }
     }
 }
 
 fn all_faults(rng: &mut Dice, settings: &Settings) -> Vec<(Duration, Fault)> {
+    // The single faults include operations that wait for every server.
+    if let Some(endless) = settings.endless {
+        return if endless.has_bursts { bursts(rng, settings) } else { Vec::new() };
+    }
     let (mut faults, singles) = (bursts(rng, settings), single_faults(rng, settings));
     // A member can fall behind only while the others have a quorum.
     for (start, _) in singles.iter().filter(|(_, fault)| fault.kind == Lag) {
@@ -305,5 +371,17 @@ mod tests {
         assert!(any(|s| s.nodes == 0) && any(|s| s.servers == 5) && any(|s| s.duration == LONG));
         assert!(any(|s| s.certificate_lifetime.is_some()) && any(|s| s.upgrade_at.is_some()));
         assert_eq!(plans[0], Plan::generate(1));
+    }
+
+    #[test]
+    fn one_seed_in_five_has_an_endless_fault_in_every_combination() {
+        let mut combinations = std::collections::BTreeSet::new();
+        for Plan { settings, steps, .. } in (400_000..400_200).map(Plan::generate) {
+            let Some(Endless { kind, victim, .. }) = settings.endless else { continue };
+            let has_faults = steps.iter().any(|(_, step)| matches!(step, Step::Fault(_)));
+            assert!(settings.has_probes && combinations.insert((kind as u8, victim as u8, has_faults)));
+        }
+        assert_eq!(combinations.len(), 40);
+        assert_eq!(Plan::generate(FIRST_QUEUE_SEED + 7).settings.endless, None);
     }
 }

@@ -1,10 +1,11 @@
 //! What happened in a run: the only input of the checkers. All times are true time (`tests::sim::now`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use crate::probe::Probe;
 pub use crate::stored::{Change, State, Stored};
 
 #[derive(Default)]
@@ -195,6 +196,17 @@ pub struct CacheSample {
     pub due: i64,
 }
 
+/// What the faults have left of a machine.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Health {
+    /// Whether the quorum may count it. That includes a server that is joining or leaving.
+    pub is_member: bool,
+    /// Its daemon runs, and no fault but a partition or a small clock offset affects it.
+    pub is_healthy: bool,
+    /// The machines that its packets do not reach.
+    pub blocked: BTreeSet<String>,
+}
+
 #[derive(Clone, Debug)]
 pub struct Entry {
     pub at: Duration,
@@ -232,8 +244,21 @@ pub enum Event {
     Resumed {
         machine: String,
     },
-    /// All faults have ended.
+    /// Its health has changed.
+    Health {
+        machine: String,
+        health: Health,
+    },
+    /// All faults have ended, except an endless one.
     Healed,
+    /// The users have stopped waiting for their work under an endless fault.
+    Settled {
+        is_at_rest: bool,
+    },
+    /// The endless fault was removed, so that its server can be inspected.
+    Repaired,
+    /// A probe's command has ended.
+    Probe(Probe),
     /// A user's action has returned. After an error it may still have had an effect.
     Action {
         verb: String,
@@ -294,10 +319,25 @@ impl fmt::Display for Violation {
 pub struct Findings {
     pub checker: &'static str,
     pub checked: u64,
+    /// The cases that it did not judge, by reason.
+    pub exempted: BTreeMap<&'static str, u64>,
     pub violations: Vec<Violation>,
 }
 
 impl Findings {
+    /// Counts one case that is not judged.
+    pub fn exempt(&mut self, reason: &'static str) {
+        *self.exempted.entry(reason).or_default() += 1;
+    }
+
+    /// Counts an exemption if it `applies`, and returns whether it does.
+    pub fn exempts(&mut self, applies: bool, reason: &'static str) -> bool {
+        if applies {
+            self.exempt(reason);
+        }
+        applies
+    }
+
     /// Counts one check, and records a violation unless it `holds`.
     pub fn require(&mut self, holds: bool, at: Duration, object: &str, message: impl FnOnce() -> String) {
         self.checked += 1;

@@ -2,19 +2,26 @@
 
 use std::collections::BTreeMap;
 use std::thread::{scope, sleep};
+use std::time::Duration;
 
 use proto::core_v1;
 use serde::{Deserialize, Serialize};
+use tests::dice::Dice;
 use tests::sim;
 
-use crate::cluster::{Cluster, Stuck};
+use crate::cluster::{Cluster, RECOVERY, Stuck};
+use crate::faults::endless::EndlessFault;
 use crate::faults::{self, operations};
 use crate::observe::Observer;
 use crate::plan::{Plan, Step};
+use crate::probe::PROGRESS_WITHIN;
 use crate::record::{Event, Record, Violation};
 use crate::workload::Workload;
+use crate::workload::probes::{Prober, SHORT_RUN};
 use crate::{checkers, timeline};
 
+/// After the repair of an endless fault, the requests that it has held back may create more work for this long.
+const HELD_REQUESTS: Duration = Duration::from_secs(12);
 /// Effects that only the daemons' logs show.
 const LOGGED: [(&str, &str); 8] = [
     ("Raft snapshot built", "spawned building snapshot task"),
@@ -36,6 +43,8 @@ pub struct Report {
     pub faults: Counts,
     pub effects: Counts,
     pub checked: Counts,
+    /// By checker and reason.
+    pub exempted: BTreeMap<String, Counts>,
     pub timeline: Vec<String>,
 }
 
@@ -51,6 +60,8 @@ pub fn run(plan: &Plan) -> Report {
     let (mut report, logs) = (Report::default(), logs());
     for findings in checkers::check(&record) {
         report.checked.insert(findings.checker.to_owned(), findings.checked);
+        let exempted = findings.exempted.into_iter().map(|(reason, count)| (reason.to_owned(), count));
+        report.exempted.insert(findings.checker.to_owned(), exempted.collect());
         report.violations.extend(findings.violations);
     }
     report.violations.sort_by_key(|violation| violation.at);
@@ -81,28 +92,24 @@ fn exercise(plan: &Plan, cluster: &Cluster) -> Record {
     let Cluster { endpoints, journal, settings, .. } = cluster;
     let observer = Observer::start(endpoints.clone(), journal.clone(), plan.seed);
     let workload = (settings.nodes > 0).then(|| Workload::start(endpoints.clone(), journal.clone()));
-    let started = sim::now();
-    let sleep_until = |at| sleep(std::time::Duration::saturating_sub(started + at, sim::now()));
-    // A step that gets stuck has recorded why, so its result is not needed.
-    scope(|threads| {
-        if let Some(at) = settings.upgrade_at {
-            threads.spawn(move || {
-                sleep_until(at);
-                operations::upgrade(cluster)
-            });
-        }
-        for (at, step) in &plan.steps {
-            sleep_until(*at);
-            match step {
-                Step::Fault(fault) => drop(threads.spawn(|| faults::inject(cluster, &observer, fault))),
-                Step::Action(action) => workload.iter().for_each(|users| users.perform(action)),
-            }
-        }
-        sleep_until(settings.duration);
+    let prober = workload.as_ref().filter(|_| settings.has_probes).map(|workload| {
+        workload.prepare_probes();
+        Prober::new(cluster, &observer)
     });
-    journal.add(Event::Healed);
-    if let (Ok(()), Some(workload)) = (recover(cluster), &workload) {
-        workload.settle();
+    let endless = scope(|threads| {
+        let probes = prober.as_ref().map(|prober| threads.spawn(|| run_probes(plan, cluster, &observer, prober)));
+        run_steps(plan, cluster, &observer, workload.as_ref());
+        journal.add(Event::Healed);
+        probes.and_then(|thread| thread.join().expect("a panic ends the process"))
+    });
+    let recovered = match endless.zip(workload.as_ref()) {
+        Some((fault, workload)) => settle_and_repair(cluster, workload, fault),
+        None => recover(cluster),
+    };
+    if let (Ok(()), Some(workload)) = (recovered, &workload) {
+        if workload.settle(Vec::new()) {
+            workload.read_verdicts();
+        }
         if settings.queues.is_some() {
             sleep(checkers::RECORDED_WITHIN);
         }
@@ -120,6 +127,69 @@ fn exercise(plan: &Plan, cluster: &Cluster) -> Record {
     let later = journal.entries().into_iter().skip(observed);
     record.journal.extend(later.filter(|entry| matches!(entry.event, Event::Broken { .. })));
     record
+}
+
+fn run_steps(plan: &Plan, cluster: &Cluster, observer: &Observer, workload: Option<&Workload>) {
+    let started = sim::now();
+    let sleep_until = |at| sleep(Duration::saturating_sub(started + at, sim::now()));
+    // A step that gets stuck has recorded why, so its result is not needed.
+    scope(|threads| {
+        if let Some(at) = plan.settings.upgrade_at {
+            threads.spawn(move || {
+                sleep_until(at);
+                operations::upgrade(cluster)
+            });
+        }
+        for (at, step) in &plan.steps {
+            sleep_until(*at);
+            match step {
+                Step::Fault(fault) => drop(threads.spawn(|| faults::inject(cluster, observer, fault))),
+                Step::Action(action) => workload.iter().for_each(|users| users.perform(action)),
+            }
+        }
+        sleep_until(plan.settings.duration);
+    });
+}
+
+/// Runs one round of probes at a random time, or three around an endless fault, which it begins and returns.
+fn run_probes<'a>(
+    plan: &Plan,
+    cluster: &'a Cluster,
+    observer: &'a Observer,
+    prober: &Prober,
+) -> Option<EndlessFault<'a>> {
+    let rng = &mut Dice::seeded(plan.seed);
+    let Some(endless) = plan.settings.endless else {
+        sleep(rng.millis(0..(plan.settings.duration - SHORT_RUN).as_millis() as u64));
+        prober.round("probe", faults::worst_server(cluster));
+        return None;
+    };
+    sleep(endless.at - SHORT_RUN / 2);
+    let mut fault = EndlessFault::choose(cluster, observer, endless, rng);
+    let first = fault.host;
+    scope(|threads| {
+        // Its Pods run and its commands wait when the fault begins.
+        threads.spawn(move || prober.round("before", first));
+        sleep(SHORT_RUN / 2);
+        fault.begin(rng);
+        sleep(rng.millis(10..1_500));
+        threads.spawn(move || prober.round("onset", first));
+        // From then on, every command must succeed at its first attempt.
+        sleep(PROGRESS_WITHIN);
+        prober.round("after", first);
+    });
+    Some(fault)
+}
+
+fn settle_and_repair(cluster: &Cluster, workload: &Workload, fault: EndlessFault) -> Result<(), Stuck> {
+    let faulty = fault.affected();
+    if cluster.wait_ready_except(&faulty).is_ok() {
+        let is_at_rest = workload.settle(faulty.iter().map(|index| cluster.server(*index).name).collect());
+        cluster.journal.add(Event::Settled { is_at_rest });
+    }
+    fault.repair();
+    sleep(HELD_REQUESTS);
+    faulty.into_iter().try_for_each(|index| cluster.wait_ready_within(index, RECOVERY))
 }
 
 fn recover(cluster: &Cluster) -> Result<(), Stuck> {

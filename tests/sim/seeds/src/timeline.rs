@@ -12,14 +12,23 @@ const WRITES_SHOWN: usize = 6;
 pub fn lines(record: &Record, violations: &[Violation], shows_queues: bool) -> Vec<String> {
     let mut lines = Vec::new();
     for entry in &record.journal {
-        lines.push(match &entry.event {
+        let line = match &entry.event {
             Event::Fault { kind, detail } => (entry.at, format!("fault   {kind}: {}", detail.trim_end())),
-            Event::Healed => (entry.at, "        all faults have ended".to_owned()),
+            Event::Healed => (entry.at, "        all temporary faults have ended".to_owned()),
+            Event::Repaired => (entry.at, "        the endless fault is repaired".to_owned()),
+            Event::Probe(probe) => {
+                let command = probe.verb.command();
+                let failures = probe.failures.iter();
+                lines.extend(failures.map(|it| (it.during.end, format!("probe   {command} fails: {}", it.error))));
+                let (outcome, took) = (if probe.is_done { "done" } else { "given up" }, entry.at - probe.started);
+                (probe.started, format!("probe   {command} {} ({outcome} after {took:.1?})", probe.jobs.join(" ")))
+            }
             Event::Action { verb, object, started, error, .. } => {
                 (*started, format!("user    {verb} {object}{}", if error.is_some() { " (failed)" } else { "" }))
             }
             _ => continue,
-        });
+        };
+        lines.push(line);
     }
     for branch in &record.branches {
         let mut term = 0;

@@ -1,5 +1,6 @@
 //! Injects one fault, waits, and ends it. Each runs on a thread of its own, so faults overlap.
 
+pub mod endless;
 pub mod operations;
 mod raft;
 
@@ -47,6 +48,16 @@ pub fn inject(cluster: &Cluster, observer: &Observer, fault: &Fault) -> Result<(
     } else {
         Injection { cluster, observer, hosts, lasts: fault.lasts }.run(fault.kind, rng)
     }
+}
+
+/// The server with the worst fault, or else the leader, which most faults hit.
+pub fn worst_server(cluster: &Cluster) -> usize {
+    let leader = raft::leader(cluster, Duration::ZERO);
+    let severity = |index: &usize| {
+        let host = cluster.host(*index);
+        (!host.health().is_healthy, host.health().blocked.len(), Some(*index) == leader)
+    };
+    cluster.members().into_iter().max_by_key(severity).expect("a cluster has members")
 }
 
 /// While there is no leader, a random server stands in for it.
@@ -188,7 +199,7 @@ impl Injection<'_> {
 
     fn cut(&self, is_cut: impl Fn(usize, usize) -> bool) -> Conditions {
         let links = self.links().filter(|(from, to)| is_cut(*from, *to));
-        links.map(|(from, to)| (from, Condition::Blocked(self.cluster.host(to).machine()))).collect()
+        links.map(|(from, to)| (from, Condition::Blocked(self.cluster.host(to).name.clone()))).collect()
     }
 
     /// Fills the disks twice, because a member responds by releasing its reserved space.

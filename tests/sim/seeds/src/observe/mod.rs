@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use tonic::Status;
 
 use crate::endpoints::{Endpoints, Server};
-use crate::record::{Branch, Event, Journal, Record, Violation};
+use crate::record::{Branch, Event, Journal, Record, Stored, Violation};
 pub use logs::LOG_FILTER;
 use member::{Member, Shared};
 
@@ -58,6 +58,11 @@ impl Observer {
         self.shared.lock().branch.last_revision()
     }
 
+    /// A key's newest recorded value.
+    pub fn value(&self, key: &str) -> Option<Arc<Stored>> {
+        self.shared.lock().branch.last.get(key).cloned()
+    }
+
     /// Call it when all old servers have ended.
     pub fn before_restore(&self) {
         // Their last events are still in flight.
@@ -72,7 +77,12 @@ impl Observer {
 
     /// All faults must have ended.
     pub fn finish(self) -> Record {
-        let healed = self.journal.entries().iter().rfind(|entry| entry.event == Event::Healed).map(|entry| entry.at);
+        let healed = self
+            .journal
+            .entries()
+            .iter()
+            .rfind(|entry| matches!(entry.event, Event::Healed | Event::Repaired))
+            .map(|entry| entry.at);
         self.shared.lock().is_ending = true;
         std::thread::sleep((healed.unwrap_or_default() + RECONNECT).saturating_sub(now()));
         let (due, servers) = (self.revision(), self.endpoints.servers());

@@ -3,6 +3,7 @@
 mod action;
 pub mod contention;
 mod generate;
+pub mod probes;
 mod receiver;
 mod settle;
 mod user;
@@ -29,9 +30,14 @@ pub struct Workload {
 impl Workload {
     pub fn start(endpoints: Endpoints, journal: Journal) -> Workload {
         let receiver = Receiver::start(journal.clone());
-        let user = User { endpoints, journal, receiver, requests: 0.into(), retries: true.into() };
+        let user =
+            User { endpoints, journal, receiver, requests: 0.into(), retries: true.into(), avoided: Mutex::default() };
         user.perform(&Action::Create(vec![generate::manifest("Namespace", "", generate::TEAM, serde_json::json!({}))]));
         Workload { user: Arc::new(user), actions: Mutex::default(), has_webhook: false.into() }
+    }
+
+    pub fn prepare_probes(&self) {
+        self.user.try_perform(&probes::setup()).expect("no fault has begun");
     }
 
     /// Returns at once, so that an unreachable server does not delay later actions. The outcome goes to the journal.
@@ -41,19 +47,23 @@ impl Workload {
         self.actions.lock().expect("no holder panics").push(thread::spawn(move || user.perform(&action)));
     }
 
-    /// Lets all work end, waits for that, and reads the verdicts. All faults must have been healed.
-    pub fn settle(&self) {
+    /// Lets all work end, and returns whether it has. All servers but the `faulty` ones must be healthy.
+    pub fn settle(&self, faulty: Vec<String>) -> bool {
+        *self.user.avoided.lock().expect("no holder panics") = faulty;
         self.user.retries.store(false, Ordering::Relaxed);
         for action in self.actions.lock().expect("no holder panics").drain(..) {
             action.join().expect("the action does not panic");
         }
         self.user.receiver.respond_with(200);
-        if settle::settle(&self.user, self.has_webhook.load(Ordering::Relaxed)) {
-            self.user.retries.store(true, Ordering::Relaxed);
-            if let Err(failure) = views::read(&self.user) {
-                let problem = format!("cannot read the verdicts: {failure}");
-                self.user.journal.add(Event::Broken { machine: "the user".to_owned(), problem });
-            }
+        settle::settle(&self.user, self.has_webhook.load(Ordering::Relaxed))
+    }
+
+    /// All work must have ended.
+    pub fn read_verdicts(&self) {
+        self.user.retries.store(true, Ordering::Relaxed);
+        if let Err(failure) = views::read(&self.user) {
+            let problem = format!("cannot read the verdicts: {failure}");
+            self.user.journal.add(Event::Broken { machine: "the user".to_owned(), problem });
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::mpsc;
+use std::sync::{Mutex, mpsc};
 use std::thread;
 use std::time::Duration;
 
@@ -15,6 +15,7 @@ use super::action::{Action, Target};
 use super::receiver::Receiver;
 use crate::endpoints::Endpoints;
 use crate::object::Object;
+use crate::probe;
 use crate::record::{Event, Journal};
 
 const ATTEMPTS: usize = 20;
@@ -35,6 +36,8 @@ pub struct User {
     pub requests: AtomicUsize,
     /// Whether a request with an unknown outcome is sent again.
     pub retries: AtomicBool,
+    /// The names of the servers that get no requests.
+    pub avoided: Mutex<Vec<String>>,
 }
 
 impl User {
@@ -45,7 +48,7 @@ impl User {
         self.journal.add(Event::Action { verb: verb.to_owned(), object: object.to_owned(), started, error });
     }
 
-    fn try_perform(&self, action: &Action) -> Result<(), Failure> {
+    pub fn try_perform(&self, action: &Action) -> Result<(), Failure> {
         match action {
             Action::Create(objects) => objects.iter().try_for_each(|object| {
                 self.write("POST", &format!("{}?fieldValidation=Strict", Target::of(object).collection()), object)
@@ -79,7 +82,8 @@ impl User {
 
     fn drain(&self, node: &str) -> Result<(), Failure> {
         self.try_perform(&Action::Patch(Target::new("Node", "", node), json!({"unschedulable": true})))?;
-        let pods = self.list("Pod")?;
+        let mut pods = self.list("Pod")?;
+        pods.retain(|pod| pod.namespace() != probe::NAMESPACE);
         pods.iter().filter(|pod| pod.text("spec.nodeName") == node && pod.is_live()).try_for_each(|pod| {
             let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod.name()}});
             self.write("POST", &format!("{}/eviction", self.path(&Target::of(pod))?), &eviction)
@@ -157,7 +161,8 @@ impl User {
         let first = self.requests.fetch_add(1, Ordering::Relaxed);
         let mut result = Err(Failure::Unknown("no server has a kubeconfig".to_owned()));
         for attempt in first..first + ATTEMPTS {
-            let (servers, call, (sender, receiver)) = (self.endpoints.servers(), call.clone(), mpsc::channel());
+            let (mut servers, call, (sender, receiver)) = (self.endpoints.servers(), call.clone(), mpsc::channel());
+            servers.retain(|server| !self.avoided.lock().expect("no holder panics").contains(&server.name));
             let client = servers[attempt % servers.len()].admin.clone();
             if Path::new(&client.kubeconfig()).exists() {
                 thread::spawn(move || sender.send(call(&client)));
