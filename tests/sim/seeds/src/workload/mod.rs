@@ -49,13 +49,14 @@ impl Workload {
 
     /// Lets all work end, and returns whether it has. All servers but the `faulty` ones must be healthy.
     pub fn settle(&self, faulty: Vec<String>) -> bool {
+        let is_under_fault = !faulty.is_empty();
         *self.user.avoided.lock().expect("no holder panics") = faulty;
         self.user.retries.store(false, Ordering::Relaxed);
         for action in self.actions.lock().expect("no holder panics").drain(..) {
             action.join().expect("the action does not panic");
         }
         self.user.receiver.respond_with(200);
-        settle::settle(&self.user, self.has_webhook.load(Ordering::Relaxed))
+        settle::settle(&self.user, self.has_webhook.load(Ordering::Relaxed), is_under_fault)
     }
 
     /// All work must have ended.

@@ -14,6 +14,8 @@ use crate::record::Event;
 
 /// A timer can be late by the five minutes of clock skew that the controllers tolerate.
 const STALL_TIMEOUT: Duration = Duration::from_secs(400);
+/// Under an endless fault, if no clock has been wrong. It outlasts the other waits below.
+const SHORT_STALL_TIMEOUT: Duration = Duration::from_secs(150);
 const TIMEOUT: Duration = Duration::from_secs(1_200);
 /// Listing Pods is expensive, so it waits until all Jobs have ended, or have been unchanged for this long.
 const LIST_PODS_AFTER: Duration = Duration::from_secs(60);
@@ -23,9 +25,11 @@ const AWAIT_ALERTS: Duration = Duration::from_secs(REPORTED_WITHIN as u64 + 15);
 const LONG_BACK_OFF: i64 = 4;
 
 /// Returns whether all has come to rest. The checkers report what is left after a timeout.
-pub fn settle(user: &User, has_webhook: bool) -> bool {
+pub fn settle(user: &User, has_webhook: bool, is_under_fault: bool) -> bool {
     let (started, mut progressed, mut before) = (Instant::now(), Instant::now(), None);
-    while started.elapsed() < TIMEOUT && progressed.elapsed() < STALL_TIMEOUT {
+    let had_skew = user.journal.entries().iter().any(|entry| matches!(entry.event, Event::ClockOffset { .. }));
+    let stall_timeout = if is_under_fault && !had_skew { SHORT_STALL_TIMEOUT } else { STALL_TIMEOUT };
+    while started.elapsed() < TIMEOUT && progressed.elapsed() < stall_timeout {
         let pending =
             poll(user, progressed.elapsed() > LIST_PODS_AFTER, has_webhook && started.elapsed() < AWAIT_ALERTS).ok();
         if pending != before {
