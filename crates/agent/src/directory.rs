@@ -6,6 +6,7 @@
 //! | `id` | random; tells this directory from an empty one at the same path |
 //! | `lease` | the last renewal of the node's Lease; see `shim::renewal` |
 //! | `network-problem` | for `raftsman doctor`; see `node::network_problem` |
+//! | `network-view` | the last network view; may be missing; see `cluster_view::journal` |
 //! | `probes-enforced` | empty; without it, failed network probes only warn |
 //! | `servers` | the API servers that the agent has learned of; may be missing |
 //! | `simulated/` | recorded runs of simulated containers; see `runtime::simulated` |

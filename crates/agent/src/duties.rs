@@ -1,17 +1,19 @@
 //! The tasks of a node before and after it has registered, and the end of its containers when they do not outlive the agent.
 
 use std::collections::HashMap;
+use std::io;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use client::{Client, Recorder};
-use shim::clock::boot_ns;
+use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::connectivity;
 use crate::containers::Containers;
+use crate::directory;
 use crate::events::Teller;
 use crate::log_spool::{LogSpool, Uploader};
 use crate::monitor::quota;
@@ -21,50 +23,72 @@ use crate::node::allocation::Allocation;
 use crate::node::heartbeat::Heartbeat;
 use crate::node::holder::NameInUse;
 use crate::node::residents::Residents;
-use crate::pods::Pods;
+use crate::pods::{Pods, fallback};
 use crate::report::Reporter;
 use crate::requests;
 use crate::runtime::{self, Runtime};
-use crate::sandbox::{Drain, DrainState};
 use crate::shared::Shared;
 use crate::silence::Renewals;
 use crate::types::NodeFacts;
 
 /// How long containers have when they end with the process.
 const END_GRACE: Duration = Duration::from_secs(5);
-const FENCE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Awaits `registration`, and meanwhile resets the connections of fenced Pods, which have no workers yet.
-pub async fn fence_during<T>(registration: impl Future<Output = T>, containers: &Containers, lease_file: &Path) -> T {
-    let (registered, standing) = (&CancellationToken::new(), Renewals::resume(lease_file).standing());
-    let fence = |uid: String| async move {
-        let after = Drain::open(&containers.sandboxes, &uid).fenced_after();
-        // A reset is not cancel-safe, so only the wait ends with the registration.
-        while registered.run_until_cancelled(tokio::time::sleep(FENCE_INTERVAL)).await.is_some() {
-            let has_expired = after.and_then(|after| standing.left(after, boot_ns())) == Some(Duration::ZERO);
-            if has_expired || registered.run_until_cancelled(containers.were_fenced(&uid)).await == Some(true) {
-                return Drain::run(&containers.sandboxes, &uid, || Some(DrainState::Fenced)).await;
-            }
-        }
-    };
-    let fences: Vec<_> = containers.sandboxes.network.pods().into_iter().map(fence).collect();
-    let register = async {
-        let _cancel = registered.clone().drop_guard();
-        registration.await
-    };
-    tokio::join!(register, futures::future::join_all(fences)).0
+pub struct Registration<'a> {
+    pub heartbeat: Heartbeat<'a>,
+    pub data_dir: &'a Path,
+    /// Signalled once the nodes are registered.
+    pub ready: Option<oneshot::Sender<()>>,
 }
 
-/// Runs everything that a registered node does, until another agent takes it over.
+impl Registration<'_> {
+    /// Acquires the Lease, and runs `duties` while it holds it. `unknown` are the UIDs of the Pods without a checkpoint.
+    async fn hold(
+        mut self,
+        shared: &Shared,
+        unknown: &[String],
+        duties: impl Future<Output = ()>,
+    ) -> io::Result<NameInUse> {
+        let (registered, lease_file) = (CancellationToken::new(), self.data_dir.join(directory::RENEWAL_FILE));
+        let fallbacks: Vec<_> = unknown.iter().map(|uid| fallback::supervise(shared, uid, &registered)).collect();
+        let acquire = async {
+            let _cancel = registered.clone().drop_guard();
+            self.heartbeat.acquire().await
+        };
+        if let (Err(refused), _) = tokio::join!(acquire, futures::future::join_all(fallbacks)) {
+            return Ok(refused);
+        }
+        shim::renewal::drop_stale(&lease_file)?;
+        if let Some(at) = self.heartbeat.took_over_at() {
+            shared.took_over_at.get_or_init(|| at);
+        }
+        // The receiver may have been dropped.
+        let _ = self.ready.map(|ready| ready.send(()));
+        let replaced = alongside(self.heartbeat.keep(&lease_file, &shared.renewals), duties).await;
+        directory::disown(self.data_dir);
+        Ok(replaced)
+    }
+}
+
+/// Runs `background` until `main` has finished.
+async fn alongside<T>(main: impl Future<Output = T>, background: impl Future<Output = ()>) -> T {
+    let mut main = std::pin::pin!(main);
+    tokio::select! {
+        output = &mut main => output,
+        () = background => main.await,
+    }
+}
+
+/// Runs everything that a node does, until another agent turns out to hold it.
 pub async fn run(
     client: &Client,
     identity: &Identity,
     facts: NodeFacts,
     (containers, logs): (Containers, Arc<Uploader>),
     (watcher, probes): (Watcher, connectivity::Config),
-    (heartbeat, lease_file): (Heartbeat<'_>, &Path),
+    registration: Registration<'_>,
     token: &CancellationToken,
-) -> NameInUse {
+) -> io::Result<NameInUse> {
     let (runtime, images, sandboxes) =
         (containers.runtime.clone(), containers.images.clone(), containers.sandboxes.clone());
     let host = identity.names.first().cloned().unwrap_or_default();
@@ -73,7 +97,6 @@ pub async fn run(
     let reporter = Arc::new(Reporter::default());
     let facts = Arc::new(facts);
     let nodes: HashMap<_, _> = identity.names.iter().map(|name| (name.clone(), facts.clone())).collect();
-    let renewals = Arc::new(Renewals::resume(lease_file));
     let shared = Arc::new(Shared {
         client: client.clone(),
         allocation: Allocation::new(&identity.names, identity.allocatable),
@@ -81,35 +104,36 @@ pub async fn run(
         reporter: reporter.clone(),
         logs: logs.clone(),
         teller: Teller { recorder: recorder.clone() },
-        renewals: renewals.clone(),
+        renewals: Arc::new(Renewals::resume(&registration.data_dir.join(directory::RENEWAL_FILE))),
         residents: Arc::new(Residents::default()),
         node: identity.state.clone(),
-        took_over_at: heartbeat.took_over_at(),
-        metrics: heartbeat.metrics().clone(),
+        took_over_at: OnceLock::new(),
+        metrics: registration.heartbeat.metrics().clone(),
     });
     let (events, node) = (shared.clone(), host.clone());
     let warn = move |reason: &'static str, message: &str| events.teller.node(&node, true, reason, message.to_owned());
     let follow_network = watcher.follow_network();
     // In a task of its own, so that busy duties cannot make a probe time out.
     let _probes = AbortOnDropHandle::new(tokio::spawn(connectivity::run(probes, host.clone(), shared.clone())));
-    let duties = async {
+    // Before any worker, which would spool its runs again.
+    logs.spool.unblock(LogSpool::load).await;
+    let mut pods = Pods::new(client.clone(), shared.clone(), nodes);
+    let unknown = pods.resume().await;
+    let local = async {
+        tokio::join!(sandboxes.run_network(&unknown, warn), follow_network, quota::run(&shared));
+    };
+    let registered = async {
         tokio::join!(
             reporter.run(client.clone()),
-            Pods::new(client.clone(), shared.clone(), nodes).run(),
+            pods.run(),
             requests::serve(client, &identity.names, runtime, sandboxes.clone(), logs.spool.clone()),
             logs.run(),
-            sandboxes.run(recorder, warn),
-            follow_network,
+            sandboxes.run(recorder),
             images.keep_clean(),
             watcher.run(&host, &shared),
-            quota::run(&shared),
         );
-        std::future::pending().await
     };
-    tokio::select! {
-        replaced = heartbeat.keep(lease_file, &renewals) => replaced,
-        never = duties => never,
-    }
+    alongside(Box::pin(registration.hold(&shared, &unknown, Box::pin(registered))), Box::pin(local)).await
 }
 
 /// Stops the containers of all Pods, so that the next agent reports them as disrupted.

@@ -16,6 +16,7 @@
 //! It dials out only. Whatever must survive it lies in its runtime's records, so it may be killed and started anew at any time.
 
 pub mod cdi;
+mod checksum;
 pub mod cluster_view;
 mod complaint;
 mod connectivity;
@@ -180,17 +181,15 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
         Containers { runtime: runtime.clone(), client: client.clone(), images, sandboxes: sandboxes.clone() };
     let claimant =
         Claimant::new(id, &config.data_dir, &lease_file, &identity.ip, config.is_embedded).map_err(failed)?;
-    let mut heartbeat = Heartbeat::new(&client, &identity, claimant, metrics, config.lease_failed);
+    let heartbeat = Heartbeat::new(&client, &identity, claimant, metrics, config.lease_failed);
     let serve = async {
-        // Nothing is run for a node that does not exist, or that is another agent's.
-        duties::fence_during(Box::pin(heartbeat.acquire()), &containers, &lease_file).await?;
-        shim::renewal::drop_stale(&lease_file).map_err(failed)?;
-        // The receiver may have been dropped.
-        let _ = config.ready.map(|ready| ready.send(()));
-        let (services, lease) = ((containers, logs.clone()), (heartbeat, &*lease_file));
-        let replaced = duties::run(&client, &identity, facts, services, (watcher, probes), lease, &token).await;
-        directory::disown(&config.data_dir);
-        Err(Error::from(replaced))
+        let services = (containers, logs.clone());
+        let registration = duties::Registration { heartbeat, data_dir: &config.data_dir, ready: config.ready };
+        match Box::pin(duties::run(&client, &identity, facts, services, (watcher, probes), registration, &token)).await
+        {
+            Ok(refused) => Err(Error::from(refused)),
+            Err(error) => Err(failed(error)),
+        }
     };
     let served = tokio::select! {
         served = serve => served,

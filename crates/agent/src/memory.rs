@@ -1,4 +1,4 @@
-//! One piece of the machine's memory for what no disk may have: Secrets, tokens, and variables of containers. It has a folder for each Pod.
+//! One piece of the machine's memory for what no disk may have: Secrets, tokens, variables and Pod specs. It has a folder for each Pod.
 //!
 //! ```text
 //!  DATA/volumes/UID/NAME               ──▶ DATA/memory/UID/NAME/                   a volume with Secrets or tokens
@@ -49,6 +49,12 @@ impl Memory {
             }
         }
         make_in(&self.0.join(pod_uid), name)
+    }
+
+    /// The directory that [`Memory::take`] has created, if it exists.
+    pub fn find(&self, pod_uid: &str, name: &str) -> Option<PathBuf> {
+        let mut parents = [self.0.join(pod_uid), in_dev_shm(pod_uid)].into_iter();
+        Some(parents.find(|parent| require_own(parent).is_ok())?.join(name)).filter(|directory| directory.exists())
     }
 
     /// Removes one of the folders.

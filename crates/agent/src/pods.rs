@@ -5,6 +5,8 @@
 //! A watch that ends is never resumed: the Pods are listed again. The store may have been restored in between, and a revision from
 //! before a restore can mean anything after it.
 
+mod cleanup;
+pub mod fallback;
 mod ports;
 
 use std::collections::{HashMap, HashSet};
@@ -19,15 +21,13 @@ use futures::FutureExt;
 use proto::core_v1::Pod;
 use tokio::task::JoinSet;
 
-use crate::complaint::{Complaint, Throttle};
-use crate::log_spool::LogSpool;
+use crate::complaint::Throttle;
 use crate::report::PodName;
-use crate::runtime;
-use crate::sandbox::{Drain, DrainState};
 use crate::shared::Shared;
 use crate::types::{NodeFacts, is_terminal, spec};
 use crate::worker::mailbox::{Mailbox, News};
 use crate::worker::{self, Finished};
+use cleanup::clear_away;
 use ports::Ports;
 
 const RETRY: Duration = Duration::from_millis(500);
@@ -44,6 +44,8 @@ enum Entry {
 /// What a worker begins with.
 enum Origin {
     Event(Box<Pod>),
+    /// The Pod as the previous agent last knew it.
+    Checkpoint(Box<Pod>),
     /// An earlier worker has finished the Pod, so an event could be stale and run it again. The Pod is read from the API.
     Read(Name),
 }
@@ -84,6 +86,29 @@ impl Pods {
             warnings,
             ports,
         }
+    }
+
+    /// Starts a worker for each Pod that has a checkpoint. Returns the UIDs of the other Pods that have left something here.
+    pub async fn resume(&mut self) -> Vec<String> {
+        let (shared, mut unknown) = (self.shared.clone(), Vec::new());
+        let containers = &shared.containers;
+        // The first list reads them again, and reports an error.
+        for uid in
+            containers.recorded().await.unwrap_or_else(|_| containers.sandboxes.network.pods().into_iter().collect())
+        {
+            let pod = containers.runtime.checkpoint(&uid);
+            match pod.and_then(|pod| Some((self.nodes.get(&spec(&pod).node_name)?.clone(), pod))) {
+                Some((node, pod)) => {
+                    containers.sandboxes.observe(&pod);
+                    self.spawn(uid, node, Origin::Checkpoint(Box::new(pod)));
+                }
+                None => unknown.push(uid),
+            }
+        }
+        if !self.entries.is_empty() {
+            tracing::info!(pods = self.entries.len(), "supervising Pods from their checkpoints");
+        }
+        unknown
     }
 
     /// Follows the API until it is cancelled.
@@ -209,9 +234,10 @@ impl Pods {
         let mailbox = Mailbox::default();
         self.entries.insert(uid.clone(), Entry::Working(mailbox.clone()));
         let (shared, client, ports) = (self.shared.clone(), self.client.clone(), self.ports.clone());
+        let is_checkpoint = matches!(origin, Origin::Checkpoint(_));
         let (name, first) = match origin {
             Origin::Read(name) => (name, None),
-            Origin::Event(pod) => {
+            Origin::Event(pod) | Origin::Checkpoint(pod) => {
                 if !shared.containers.runtime.is_simulated() && is_new(&pod) {
                     shared.teller.unsupported(&pod, &api::warnings::ignored(spec(&pod)));
                 }
@@ -221,25 +247,27 @@ impl Pods {
                 if !is_new(&pod) && !has_ended(&pod) {
                     ports.hold(&pod, shared.containers.sandboxes.is_attached(&uid));
                 }
-                (name(&pod), Some((pod, seat)))
+                (name(&pod), Some((pod, seat, is_checkpoint)))
             }
         };
         self.workers.spawn(async move {
             // Boxed: the task's memory is that of its largest moment otherwise.
-            let run = |(pod, seat): (Box<Pod>, _)| {
-                Box::pin(worker::run(shared.clone(), node.clone(), *pod, mailbox.clone(), seat))
+            let run = |(pod, seat, is_checkpoint): (Box<Pod>, _, _)| {
+                Box::pin(worker::run(shared.clone(), node.clone(), *pod, mailbox.clone(), seat, is_checkpoint))
             };
             let again = || {
                 Box::pin(async {
                     let pod = as_it_is(&client, &name, &uid).await?;
                     let seat = shared.seat(&uid, &pod);
                     shared.allocation.add(&pod);
-                    Some((Box::new(pod), seat))
+                    Some((Box::new(pod), seat, false))
                 })
             };
             let first = if first.is_some() { first } else { again().await };
             let first = match first {
-                Some((pod, seat)) => Box::pin(admit(pod, &ports, &mailbox, &shared)).await.map(|pod| (pod, seat)),
+                Some((pod, seat, _)) => {
+                    Box::pin(admit(pod, &ports, &mailbox, &shared)).await.map(|pod| (pod, seat, is_checkpoint))
+                }
                 None => None,
             };
             let finished = match first {
@@ -426,49 +454,6 @@ async fn finished_and_deleted(client: &Client, nodes: String) -> Result<Vec<Pod>
         }
     }
     Ok(found)
-}
-
-/// Grace of containers whose Pod was removed while nobody looked.
-const ORPHAN_GRACE: Duration = Duration::from_secs(10);
-
-/// Before another attempt to remove what a Pod has left.
-const REMOVE_AGAIN: Duration = Duration::from_secs(10);
-
-/// Ends what runs of a Pod that is no more, and removes all that it has left. Nobody else would, so it is tried until it is done.
-async fn clear_away(shared: &Shared, uid: &str) {
-    let (containers, mut complaint) = (&shared.containers, Complaint::default());
-    loop {
-        spool_logs(shared, uid, LogSpool::collect_pod).await;
-        let cleared = match runtime::end(&*containers.runtime, uid, ORPHAN_GRACE).await {
-            Ok(()) => {
-                spool_logs(shared, uid, LogSpool::release_pod).await;
-                drain_orphan(shared, uid).await;
-                containers.forget(uid).await
-            }
-            Err(error) => Err(error.into()),
-        };
-        let Err(error) = cleared else { return };
-        if complaint.is_new(&error) {
-            tracing::warn!(%error, "cannot clean up after a deleted Pod; retrying");
-        }
-        tokio::time::sleep(REMOVE_AGAIN).await;
-    }
-}
-
-/// For a Pod that was deleted while no agent ran. Any other has been drained by its worker.
-async fn drain_orphan(shared: &Shared, uid: &str) {
-    let containers = &shared.containers;
-    if containers.sandboxes.is_attached(uid) {
-        let is_fenced = containers.were_fenced(uid).await;
-        Drain::run(&containers.sandboxes, uid, || is_fenced.then_some(DrainState::Fenced)).await;
-    }
-}
-
-async fn spool_logs(shared: &Shared, uid: &str, step: fn(&LogSpool, &str)) {
-    if !shared.containers.runtime.is_simulated() {
-        let uid = uid.to_owned();
-        shared.logs.spool.unblock(move |spool| step(spool, &uid)).await;
-    }
 }
 
 fn uid(pod: &Pod) -> String {

@@ -1,6 +1,6 @@
 //! The node's services that workers, probes and the resource monitor all use.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use chrono::{DateTime, Utc};
 use client::Client;
@@ -31,7 +31,7 @@ pub struct Shared {
     pub residents: Arc<Residents>,
     pub node: watch::Receiver<State>,
     /// When this data directory took the node over from another agent, if it ever did.
-    pub took_over_at: Option<DateTime<Utc>>,
+    pub took_over_at: OnceLock<DateTime<Utc>>,
 }
 
 impl Shared {

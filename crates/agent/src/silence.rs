@@ -60,6 +60,11 @@ impl Standing {
         self.listed == self.tenure() && self.left(after, now_ns).is_some_and(|left| left > Duration::ZERO)
     }
 
+    /// Whether the Pods are listed, and no other agent can have taken the node over.
+    pub fn is_exclusive(&self, now_ns: u64) -> bool {
+        self.may_begin(Some(EXCLUSIVE), now_ns)
+    }
+
     /// How long a container may still live that ends `after` a renewal; `None`: this process knows of no renewal, and the shims
     /// know better.
     pub fn left(&self, after: Duration, now_ns: u64) -> Option<Duration> {
@@ -89,7 +94,10 @@ impl Renewals {
     /// Goes on from what an agent before this one has noted. One that is killed and comes back soon lapses nothing, so what its
     /// shims were about to start may begin.
     pub fn resume(lease: &Path) -> Renewals {
-        let standing = Standing { last: Renewal::read(lease), listed: 0 };
+        // The clock of an earlier boot means nothing. Its file stays until the Lease is acquired, as evidence of the holder.
+        let (line, boot) = (shim::disk::read_text(lease).unwrap_or_default(), shim::process::boot_id());
+        let last = Renewal::read(lease).filter(|_| boot.is_ok_and(|boot| line.contains(&boot)));
+        let standing = Standing { last, listed: 0 };
         Renewals { standing: watch::Sender::new(standing), ..Renewals::default() }
     }
 
@@ -230,6 +238,8 @@ mod tests {
         assert!(!next.standing().may_begin(AFTER, boot_ns()), "it has to list its Pods first");
         next.renewed(&lease, sent + S).unwrap();
         assert_eq!(next.standing().tenure(), sent);
+        std::fs::write(&lease, "100 earlier-boot 100 100 100\n").unwrap();
+        assert_eq!(Renewals::resume(&lease).standing(), Standing::default());
         assert_eq!(Renewals::resume(Path::new("/no/such/lease")).standing(), Standing::default());
     }
 

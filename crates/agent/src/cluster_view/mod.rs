@@ -2,10 +2,13 @@
 //!
 //! During an outage the last view stays in place, so routes, rules and DNS stay as they are.
 
+mod journal;
 mod state;
 mod variables;
 mod view;
 
+use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +16,7 @@ use client::Client;
 use pacing::Backoff;
 use tokio::sync::watch;
 
+use journal::Journal;
 use state::State;
 pub use variables::{API_HOST, service_variables};
 pub use view::{Address, Endpoint, Node, Port, ProbePeer, Protocol, Service, Slice, View};
@@ -36,6 +40,7 @@ pub struct Subscriber {
     client: Client,
     node: String,
     channels: Arc<Channels>,
+    journal: Journal,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -47,10 +52,12 @@ enum Error {
 }
 
 impl ClusterView {
-    pub fn new(client: Client, node: String) -> (ClusterView, Subscriber) {
-        let view = ClusterView::with(None, false);
-        let subscriber = Subscriber { client, node, channels: view.0.clone() };
-        (view, subscriber)
+    /// With `restore`, it begins with the last view of the previous agent.
+    pub fn open(client: Client, node: String, data_dir: &Path, restore: bool) -> io::Result<(ClusterView, Subscriber)> {
+        let journal = Journal::new(data_dir)?;
+        let view = ClusterView::with(restore.then(|| journal.restore()).flatten().map(Arc::new), false);
+        let subscriber = Subscriber { client, node, channels: view.0.clone(), journal };
+        Ok((view, subscriber))
     }
 
     /// A handle that never has a view, for simulated nodes.
@@ -88,7 +95,7 @@ impl ClusterView {
 
 impl Subscriber {
     /// Never returns.
-    pub async fn run(self) {
+    pub async fn run(mut self) {
         let (mut backoff, mut is_reported) = (RETRY, false);
         loop {
             let mut has_view = false;
@@ -121,16 +128,20 @@ impl Subscriber {
         self.client.cluster_version().await.is_ok_and(|version| version < 2)
     }
 
-    /// Follows one stream to its end.
-    async fn follow(&self, has_view: &mut bool) -> Result<(), Error> {
+    /// Follows one stream to its end, or until the journal needs the snapshot of a new one.
+    async fn follow(&mut self, has_view: &mut bool) -> Result<(), Error> {
         let mut stream = self.client.network_view(&self.node).await?;
         let mut state = State::default();
         while let Some(update) = stream.next().await? {
             // An old server's error arrives in place of the first message.
             self.channels.unsupported.send_if_modified(std::mem::take);
+            self.journal.record(&update).await;
             if let Some(view) = state.apply(update)? {
                 self.channels.view.send_replace(Some(Arc::new(view.clone())));
                 *has_view = true;
+                if self.journal.is_full() {
+                    break;
+                }
             }
         }
         Ok(())

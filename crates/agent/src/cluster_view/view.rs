@@ -97,6 +97,14 @@ pub struct Endpoint {
 }
 
 impl View {
+    /// The revision of a view from the journal. It reaches no Pod's, so a new Pod waits for a server's view.
+    pub(super) const RESTORED: i64 = 0;
+
+    /// Whether an earlier agent received it, so that it may be outdated.
+    pub fn is_restored(&self) -> bool {
+        self.revision == View::RESTORED
+    }
+
     pub fn service(&self, namespace: &str, name: &str) -> Option<&Arc<Service>> {
         self.services.get(&api::meta::key_of(namespace, name))
     }

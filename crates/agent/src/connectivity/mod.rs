@@ -77,7 +77,7 @@ pub async fn run(config: Config, node: String, shared: Arc<Shared>) {
         return;
     }
     // The firewall starts then.
-    shared.renewals.first_list().await;
+    shared.containers.sandboxes.until_observed().await;
     let (mut states, mut complaint) = (shared.containers.sandboxes.network_state(), Complaint::default());
     states.mark_changed();
     let mut monitor = Monitor { config, node, shared, prober: None, history: History::default(), problem: None };

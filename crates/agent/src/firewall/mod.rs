@@ -143,6 +143,13 @@ pub fn check() -> Result<(), String> {
     nft::check().and_then(|()| sysctls::check()).map_err(|error| error.to_string())
 }
 
+/// Waits until the kernel has none of our rules.
+pub async fn until_flushed() {
+    while !threads::blocking(kernel::is_flushed).await.unwrap_or(false) {
+        tokio::time::sleep(sync::CHECK_INTERVAL).await;
+    }
+}
+
 /// The warnings that an agent would give about the host's other firewalls. Changes nothing, and blocks.
 pub fn check_host(settings: &api::network::Settings) -> Vec<String> {
     host_firewall::inspect(settings, false).warnings.into_iter().collect()

@@ -17,7 +17,7 @@ use crate::cluster_view::View;
 use crate::types::REPAIRED;
 
 /// How often we check whether another program has changed nftables.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Changes that no Pod waits for are collected for at least this long.
 const COALESCE: Duration = Duration::from_millis(20);
 const RETRY_DELAY: Duration = Duration::from_secs(1);

@@ -158,7 +158,7 @@ impl LogSpool {
     }
 
     /// Reads the entries that an earlier agent left. Blocking.
-    pub(super) fn load(&self) {
+    pub fn load(&self) {
         for name in names(&self.dir).unwrap_or_default() {
             let (dir, _files) = (self.dir.join(name), self.files.lock());
             match entry::description(&dir).and_then(|run| Entry::read(&dir, run).ok()?) {

@@ -52,7 +52,6 @@ impl Uploader {
 
     /// Never ends.
     pub async fn run(&self) {
-        self.spool.unblock(LogSpool::load).await;
         tokio::join!(self.keep_uploading(), self.keep_trimming());
     }
 

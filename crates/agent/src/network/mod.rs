@@ -28,6 +28,7 @@ mod veth;
 use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -56,6 +57,8 @@ pub struct Network {
     reconciler: Mutex<Reconciler>,
     state: watch::Sender<State>,
     problems: Mutex<Problems>,
+    /// The links and routes follow a restored view, whose subnet may no longer be this node's.
+    is_restored: AtomicBool,
 }
 
 #[derive(Default)]
@@ -78,6 +81,7 @@ impl Network {
             reconciler: Mutex::new(reconciler),
             state,
             problems: Mutex::default(),
+            is_restored: AtomicBool::new(false),
         }))
     }
 
@@ -91,10 +95,17 @@ impl Network {
             let was_on = self.state.borrow().node.is_some() || !self.pods().is_empty();
             let default = current.as_ref().map_or(was_on, |view| view.settings.pod_network);
             let mode = Mode::of(self.options.enabled.unwrap_or(default));
-            self.publish(|state| state.mode = Some(mode));
+            // A restored view is for repairs only, and decides nothing for new Pods.
+            let is_restored = current.as_ref().is_some_and(|view| view.is_restored());
+            if is_restored {
+                self.is_restored.store(true, Ordering::SeqCst);
+            } else {
+                self.publish(|state| state.mode = Some(mode));
+            }
             let wanted = current.clone();
             let outcome = self.reconcile(move |reconciler| reconciler.step(mode, wanted)).await;
             self.note(outcome.err().map(|error| error.to_string()));
+            self.is_restored.store(is_restored, Ordering::SeqCst);
             let warnings = std::mem::take(&mut self.reconciler.lock().warnings);
             for (reason, message) in warnings {
                 tracing::warn!(reason, "{message}");
@@ -102,7 +113,7 @@ impl Network {
             }
             sleep(PACE).await;
             let differs = |next: &Option<Arc<View>>| match (&current, next) {
-                (Some(current), Some(next)) => !reconciler::is_same(current, next),
+                (Some(current), Some(next)) => is_restored != next.is_restored() || !reconciler::is_same(current, next),
                 (current, next) => current.is_some() != next.is_some(),
             };
             if timeout(TICK, views.wait_for(differs)).await.is_ok_and(|changed| changed.is_err()) {
@@ -125,7 +136,10 @@ impl Network {
     pub async fn set_up(self: &Arc<Self>, uid: &str) -> Result<Attachment, Error> {
         let deadline = Instant::now() + READY_WITHIN;
         loop {
-            let outcome = self.for_pod(uid, Attachments::attach).await;
+            let outcome = match self.is_restored.load(Ordering::SeqCst) {
+                true => Err(Error::NotReady(None)),
+                false => self.for_pod(uid, Attachments::attach).await,
+            };
             if !matches!(outcome, Err(Error::NotReady(_))) {
                 return outcome;
             }

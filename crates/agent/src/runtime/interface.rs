@@ -89,7 +89,13 @@ pub trait Runtime: Send + Sync + 'static {
         None
     }
 
-    /// Ends what only holds a Pod's containers together. None of them may run.
+    /// Keeps the Pod for the next agent, until [`Runtime::release`] or a reboot. It syncs nothing.
+    fn save_checkpoint(&self, pod: &Pod) -> io::Result<()>;
+
+    /// What [`Runtime::save_checkpoint`] has kept, if it is intact.
+    fn checkpoint(&self, pod_uid: &str) -> Option<Pod>;
+
+    /// Ends what only holds a Pod's containers together, and drops its checkpoint. None of them may run.
     async fn release(&self, _pod_uid: &str) -> Result<(), RuntimeError> {
         Ok(())
     }

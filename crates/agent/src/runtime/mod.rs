@@ -3,6 +3,7 @@
 mod beginning;
 mod bundle;
 mod cgroup;
+mod checkpoint;
 mod devices;
 mod ends;
 mod error;

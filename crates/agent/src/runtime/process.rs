@@ -6,6 +6,7 @@
 
 use std::fs;
 use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,8 +27,9 @@ use super::listing::{is_plain, names};
 use super::mount_points::MountPoints;
 use super::namespaces::{HOLDER, Joined, may_have_init};
 use super::programs::Programs;
-use super::{Deadline, Runtime, RuntimeError, Settings, Start, Usage, cgroup, exec, exits, own_files};
+use super::{Deadline, Runtime, RuntimeError, Settings, Start, Usage, cgroup, checkpoint, exec, exits, own_files};
 use crate::cdi::Devices;
+use crate::checksum::Checksum;
 use crate::complaint::Complaint;
 use crate::folders;
 use crate::launch::Launch;
@@ -35,7 +37,7 @@ use crate::launch::limits::Limits;
 use crate::launch::security::Security;
 use crate::launch::sharing::{Circle, Pinned, Sharing};
 use crate::memory::Memory;
-use crate::types::{Exit, Run, StartId};
+use crate::types::{Exit, Run, StartId, uid};
 
 /// Starts wait for the disk twice; more of them at once only queue there.
 const STARTS_AT_ONCE: usize = 16;
@@ -50,6 +52,7 @@ pub struct ProcessRuntime {
     mount_points: MountPoints,
     starts: Semaphore,
     memory: Memory,
+    checksum: Checksum,
     trash: Trash,
     settings: Settings,
 }
@@ -76,6 +79,7 @@ impl ProcessRuntime {
             mount_points,
             starts,
             memory,
+            checksum: Checksum::of(data).map_err(RuntimeError::at(data))?,
             trash,
             settings: Settings::DEFAULT,
         })
@@ -318,6 +322,24 @@ impl Runtime for ProcessRuntime {
         fs::read_to_string(self.start_dir(id).ok()?.join(SIDECAR)).ok()?.parse().ok()
     }
 
+    /// In memory, because a spec can hold credentials: in variables, arguments, annotations and the headers of probes.
+    fn save_checkpoint(&self, pod: &Pod) -> io::Result<()> {
+        let on_disk = self.pod_dir(uid(pod)).map_err(io::Error::other)?;
+        let directory = match self.memory.find(uid(pod), checkpoint::NAME) {
+            Some(directory) => directory,
+            None => {
+                // First, because cleanup finds a Pod by its directory on disk.
+                fs::DirBuilder::new().recursive(true).mode(0o700).create(on_disk)?;
+                self.memory.take(uid(pod), checkpoint::NAME)?
+            }
+        };
+        checkpoint::write(&directory, &self.checksum, pod)
+    }
+
+    fn checkpoint(&self, pod_uid: &str) -> Option<Pod> {
+        checkpoint::read(&self.memory.find(pod_uid, checkpoint::NAME)?, &self.checksum)
+    }
+
     async fn release(&self, pod_uid: &str) -> Result<(), RuntimeError> {
         self.trash.cleared(pod_uid).await;
         for (id, run) in self.starts_of(pod_uid, HOLDER).await? {
@@ -326,7 +348,10 @@ impl Runtime for ProcessRuntime {
                 self.wait(&id).await;
             }
         }
-        Ok(())
+        let Some(directory) = self.memory.find(pod_uid, checkpoint::NAME) else { return Ok(()) };
+        let memory = self.memory.clone();
+        let work = move || memory.give_back(&directory).map_err(RuntimeError::at(&directory));
+        threads::blocking(work).await.expect("removing files does not panic")
     }
 
     async fn remove(&self, pod_uid: &str) -> Result<(), RuntimeError> {

@@ -24,24 +24,46 @@ impl Sandboxes {
         pending().await
     }
 
-    /// The background work of a registered node. `warn` records a Warning event on the Node. Never returns.
-    pub async fn run(
+    /// Keeps the Pod network and the firewall in place, which needs no API server. `unknown` are the UIDs of the Pods that
+    /// have not been observed. `warn` records a Warning event on the Node.
+    pub async fn run_network(
         &self,
-        recorder: Option<Recorder>,
+        unknown: &[String],
         warn: impl Fn(&'static str, &str) + Clone + Send + Sync + 'static,
     ) {
+        if self.runtime.is_simulated() {
+            return;
+        }
+        tokio::join!(
+            self.resume_firewall(unknown),
+            self.network.clone().run(self.view.clone(), warn.clone()),
+            self.run_firewall(warn),
+            self.report_firewall(),
+        );
+    }
+
+    /// Lets the firewall work from a restored view. That isolates unknown Pods, so it waits while the old table serves one.
+    async fn resume_firewall(&self, unknown: &[String]) {
+        if !self.view.current().is_some_and(|view| view.is_restored()) {
+            return;
+        }
+        if unknown.iter().any(|uid| self.is_attached(uid) && !self.runtime.processes(uid).is_empty()) {
+            tokio::select! {
+                () = firewall::until_flushed() => {}
+                () = self.until_observed() => {}
+            }
+        }
+        self.all_observed();
+    }
+
+    /// The background work of a registered node. Never returns.
+    pub async fn run(&self, recorder: Option<Recorder>) {
         let subscriber = self.subscriber.lock().take();
         let Some(subscriber) = subscriber else { return pending().await };
         // In a task of its own, so that it cannot delay the Lease.
         let files = self.files.clone();
         let _files = AbortOnDropHandle::new(tokio::spawn(async move { files.run().await }));
-        tokio::join!(
-            subscriber.run(),
-            self.network.clone().run(self.view.clone(), warn.clone()),
-            self.run_firewall(warn),
-            self.report_firewall(),
-            self.volumes.run(&self.node_name, recorder),
-        );
+        tokio::join!(subscriber.run(), self.volumes.run(&self.node_name, recorder),);
     }
 
     /// The table exists exactly while the node's network does. An agent that never had one leaves nftables alone.
@@ -51,7 +73,7 @@ impl Sandboxes {
             let current = state.borrow_and_update().node;
             let keep = async {
                 let Some(NodeNetwork { subnet, gateway, .. }) = current else { return pending().await };
-                self.is_listed.subscribe().wait_for(|is_listed| *is_listed).await.expect("the sender is in self");
+                self.until_observed().await;
                 let settings = firewall::Settings { node: self.node_name.clone(), pod_cidr: subnet, gateway };
                 self.firewall.run(settings, Box::new(warn.clone())).await;
             };
@@ -77,8 +99,8 @@ impl Sandboxes {
         }
     }
 
-    /// Removes all namespaces, mounts, links and rules, and ends the DNS process. No container may run, and [`Sandboxes::run`] and
-    /// [`Sandboxes::serve_dns`] must have been dropped. Volumes on disk stay for the Pods that restart.
+    /// Removes all namespaces, mounts, links and rules, and ends the DNS process. No container may run, and the background work
+    /// above must have been dropped. Volumes on disk stay for the Pods that restart.
     pub async fn shut_down(&self) -> Result<(), Error> {
         if self.runtime.is_simulated() {
             return Ok(());

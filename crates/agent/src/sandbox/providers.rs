@@ -57,13 +57,9 @@ impl Sandboxes {
     /// Reads what an earlier agent has left. It changes nothing outside the data directory.
     pub fn open(config: Config<'_>, runtime: Arc<dyn Runtime>, client: &Client) -> io::Result<Sandboxes> {
         let Config { data_dir, node_name, node_ip, max_pods, network: mut options, dns, runtime_program } = config;
-        let (view, subscriber) = if runtime.is_simulated() {
+        if runtime.is_simulated() {
             options.enabled = Some(false);
-            (ClusterView::unavailable(), None)
-        } else {
-            let (view, subscriber) = ClusterView::new(client.clone(), node_name.clone());
-            (view, Some(subscriber))
-        };
+        }
         let network = Network::open(network::Config {
             options,
             data_dir: data_dir.to_owned(),
@@ -73,6 +69,13 @@ impl Sandboxes {
             resolv_conf: dns.resolv_conf.clone(),
             prerequisite: firewall::check,
         })?;
+        let (view, subscriber) = if runtime.is_simulated() {
+            (ClusterView::unavailable(), None)
+        } else {
+            let has_network = network.state().borrow().node.is_some() || !network.pods().is_empty();
+            let (view, subscriber) = ClusterView::open(client.clone(), node_name.clone(), data_dir, has_network)?;
+            (view, Some(subscriber))
+        };
         Ok(Sandboxes {
             node_name,
             runtime,
@@ -133,6 +136,11 @@ impl Sandboxes {
             }
         }
         self.is_listed.send_replace(true);
+    }
+
+    /// Waits for [`Sandboxes::all_observed`].
+    pub async fn until_observed(&self) {
+        self.is_listed.subscribe().wait_for(|is_listed| *is_listed).await.expect("the sender is in self");
     }
 
     /// Connects to a port of the Pod's `localhost`. `None`: the Pod uses the node's network.

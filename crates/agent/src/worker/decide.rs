@@ -184,6 +184,19 @@ pub fn overdue(pod: &Pod, lives: &[Life], circumstances: Circumstances) -> Optio
     deadlines.find(|(at, _)| circumstances.now >= *at).map(|(_, overdue)| overdue)
 }
 
+/// When a Pod finished, if that was before an `activeDeadlineSeconds` that has passed since, as during an outage. Storing
+/// results counts toward the deadline.
+pub fn finished_in_time(pod: &Pod, lives: &[Life], circumstances: Circumstances) -> Option<DateTime<Utc>> {
+    let is_late = |now| overdue(pod, lives, Circumstances { now, ..circumstances }) == Some(Overdue::End);
+    let has_reason = pod.status.as_ref().is_some_and(|status| !status.reason.is_empty());
+    if !is_late(circumstances.now) || has_reason || api::files::collected(spec(pod)).is_some() {
+        return None;
+    }
+    let has_failed = members(spec(pod)).any(|it| it.role == Role::Init && failed_for_good(it, &lives[it.index]));
+    let is_over = (has_failed || all_main_are_done(pod, lives)) && !lives.iter().any(Life::is_running);
+    lives.iter().filter_map(Life::exit).map(|exit| exit.finished_at).max().filter(|at| is_over && !is_late(*at))
+}
+
 fn deadlines(pod: &Pod, lives: &[Life], since: DateTime<Utc>) -> impl Iterator<Item = (DateTime<Utc>, Overdue)> {
     let has_begun = members(spec(pod)).any(|member| member.role != Role::Ephemeral && lives[member.index].starts > 0);
     let to_start = spec(pod).start_deadline_seconds.filter(|_| !has_begun);

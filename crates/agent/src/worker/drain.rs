@@ -64,6 +64,7 @@ impl Worker {
             if let Ok(news) = tokio::time::timeout(delay, self.mailbox.take()).await {
                 self.hear(news);
             }
+            self.catch_up().await;
             next = drain.step(self.fencing()).await?;
         }
         Ok(())

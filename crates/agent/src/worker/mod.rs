@@ -20,6 +20,7 @@ mod ephemeral;
 mod files;
 pub mod life;
 pub mod mailbox;
+mod provisional;
 mod recovery;
 mod start;
 pub mod status;
@@ -53,13 +54,16 @@ use crate::silence::{Short, Standing, start_window};
 use crate::types::{EVICTED, Exit, Health, Member, NodeFacts, Run, StartId, is_terminal, members, spec};
 use decide::{Circumstances, Plan, Silence, Step, decide, grace_of};
 use life::{DISRUPTION, Life, TURNED_OUT};
-use mailbox::Mailbox;
+use mailbox::{Mailbox, News};
 
 /// After the deadline by which the shims end what runs on a silent node, before the agent does so too.
 const AFTER_SHIMS: Duration = Duration::from_secs(2);
 
 /// How long the status of a Pod's only container is held back after its start, in case it ends at once.
 const QUICK_END: Duration = Duration::from_millis(20);
+
+/// The grace period of a Pod that was removed while no agent watched it.
+pub const ORPHAN_GRACE: Duration = Duration::from_secs(10);
 
 type End = Pin<Box<dyn Future<Output = (usize, Exit)> + Send>>;
 
@@ -97,6 +101,10 @@ struct Worker {
     /// The API has shown the Pod as started on this node, so an agent that takes the node over would not start it again.
     is_accepted: bool,
     gone: bool,
+    /// See [`provisional`].
+    is_provisional: bool,
+    /// Set from just before the first start until the final status.
+    keeps_checkpoint: bool,
     /// How long its containers may live after a renewal of the node's lease; `None`: for ever.
     ends_after: Option<Duration>,
     /// How long before that they get their stop signal.
@@ -106,18 +114,26 @@ struct Worker {
     seat: Option<Seat>,
 }
 
-/// Runs a Pod to its end.
+/// Runs a Pod to its end. `is_provisional`: `pod` is from a checkpoint.
 pub async fn run(
     shared: Arc<Shared>,
     node: Arc<NodeFacts>,
     mut pod: Pod,
     mailbox: Mailbox,
     seat: Option<Seat>,
+    mut is_provisional: bool,
 ) -> Finished {
-    // An agent that was paused and replaced still receives Pods. It must neither start them nor report them as lost.
-    shared.renewals.exclusive().await;
-    shared.containers.take_in(&mut pod);
-    ephemeral::append(pod.spec.get_or_insert_default(), &[]);
+    if is_provisional && shared.containers.runtime.recover(&pod).await.is_ok_and(|runs| runs.is_empty()) {
+        // Nothing has started, so the Pod is treated as new.
+        let News::Changed(listed) = mailbox.take().await else { return Finished::Gone };
+        (pod, is_provisional) = (*listed, false);
+    }
+    if !is_provisional {
+        // An agent that was paused and replaced still receives Pods. It must neither start them nor report them as lost.
+        shared.renewals.exclusive().await;
+        shared.containers.take_in(&mut pod);
+        ephemeral::append(pod.spec.get_or_insert_default(), &[]);
+    }
     let metadata = pod.metadata.clone().unwrap_or_default();
     let name = PodName { namespace: metadata.namespace, name: metadata.name, uid: metadata.uid };
     let lives = vec![Life::default(); members(spec(&pod)).count()];
@@ -142,7 +158,9 @@ pub async fn run(
         exited_at: None,
         reported: None,
         must_report: false,
-        is_accepted: started.is_some(),
+        is_accepted: started.is_some() && !is_provisional,
+        is_provisional,
+        keeps_checkpoint: false,
         gone: false,
         ends_after,
         fence_grace,
@@ -151,24 +169,21 @@ pub async fn run(
     };
     worker.recover().await;
     worker.check_in();
+    worker.keeps_checkpoint = !worker.has_ended() && worker.lives.iter().any(|life| life.starts > 0);
     worker.work().await
 }
 
 impl Worker {
     async fn work(&mut self) -> Finished {
         loop {
-            // Whoever permits a start has put the news of all Pods into the mailboxes before. So the news are read after it.
-            let standing = self.shared.renewals.standing();
-            while let Some(news) = self.mailbox.try_take() {
-                self.hear(news);
-            }
+            let standing = self.catch_up().await;
             let plan = decide(&self.pod, &self.lives, self.circumstances(standing));
             for step in &plan.steps {
                 if !self.carry_out(step, &plan, standing.tenure()).await {
                     break;
                 }
             }
-            self.take_ended();
+            let has_exits = self.take_ended();
             if plan.steps.iter().any(|step| matches!(step, Step::Start { .. })) {
                 // Its outcome decides what comes next.
                 self.report_when_it_matters();
@@ -181,6 +196,10 @@ impl Worker {
                     self.release_files().await;
                     Box::pin(self.drain()).await;
                 }
+                if self.is_provisional {
+                    self.shared.renewals.exclusive().await;
+                    continue;
+                }
                 if api::files::collected(spec(&self.pod)).is_some() {
                     Box::pin(self.store_results()).await;
                 }
@@ -191,6 +210,10 @@ impl Worker {
             }
             let mut node_ip = self.node.ip.subscribe();
             self.report(false);
+            if has_exits {
+                // The plan is outdated, and without a server no status update comes back to wake the worker.
+                continue;
+            }
             tokio::select! {
                 () = self.sleep(&plan) => {}
                 _ = node_ip.changed() => {}
@@ -210,18 +233,23 @@ impl Worker {
     }
 
     fn start_window(&self) -> Option<Duration> {
-        start_window(self.ends_after.map(|after| after.saturating_sub(self.fence_grace)), self.is_accepted)
+        start_window(
+            self.ends_after.map(|after| after.saturating_sub(self.fence_grace)),
+            self.is_accepted && !self.is_provisional,
+        )
     }
 
     fn has_ended(&self) -> bool {
         self.pod.status.as_ref().is_some_and(|status| is_terminal(&status.phase))
     }
 
-    /// Everything that has ended by now.
-    fn take_ended(&mut self) {
+    /// Takes the exits that are ready, and returns whether there were any.
+    fn take_ended(&mut self) -> bool {
+        let running = self.ends.len();
         while let Some(Some((index, exit))) = futures::FutureExt::now_or_never(self.ends.next()) {
             self.ended(index, exit);
         }
+        self.ends.len() < running
     }
 
     /// Saves the write of `Running`, which every watcher of the Pod would decode, if the final status follows anyway.
@@ -271,6 +299,7 @@ impl Worker {
             () = alarm => {}
             (id, health) = self.checks.next() => self.found_out(&id, health),
             () = self.shared.renewals.permit(window), if plan.held => {}
+            () = self.shared.renewals.exclusive(), if self.is_provisional => {}
             upkeep = self.sandbox.keep(&facts), if !is_evicted => match upkeep {
                 Upkeep::Evict(why) => {
                     self.shared.metrics.evicted(EMPTY_DIR_LIMIT);

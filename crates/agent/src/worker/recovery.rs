@@ -36,17 +36,8 @@ impl Worker {
             self.lives[member.index].earlier = reported.and_then(|status| status.ended_runs);
         }
         self.adopt(found).await;
-        let mut is_unrecorded = vec![false; self.lives.len()];
-        for reported in life::reported(&self.pod, self.shared.containers.runtime.name(), Utc::now()) {
-            let life = &mut self.lives[reported.index];
-            if let (0, Some((starts, exit))) = (life.starts, reported.ran) {
-                // It ran, and its records are gone: to run it again would be to run it twice.
-                life.starts = starts - 1;
-                life.started(Run::Exited(exit));
-                is_unrecorded[reported.index] = true;
-            }
-            life.failures = life.failures.max(reported.failures);
-        }
+        let is_unrecorded =
+            self.adopt_reported(life::reported(&self.pod, self.shared.containers.runtime.name(), Utc::now()));
         if self.has_ended() || (self.shared.containers.runtime.is_simulated() && self.outcome_file().is_none()) {
             return;
         }
@@ -72,6 +63,22 @@ impl Worker {
         let is_older = |index: usize| is_unrecorded[index] || self.is_older_than_boot(index);
         let older: Vec<bool> = (0..self.lives.len()).map(is_older).collect();
         after_reboot(&self.pod, &mut self.lives, |index| older[index]);
+    }
+
+    /// Returns which containers only the status shows as started.
+    pub(super) fn adopt_reported(&mut self, containers: Vec<life::Reported>) -> Vec<bool> {
+        let mut is_unrecorded = vec![false; self.lives.len()];
+        for reported in containers {
+            let life = &mut self.lives[reported.index];
+            if let (0, Some((starts, exit))) = (life.starts, reported.ran) {
+                // It ran, and its records are gone: to run it again would be to run it twice.
+                life.starts = starts - 1;
+                life.started(Run::Exited(exit));
+                is_unrecorded[reported.index] = true;
+            }
+            life.failures = life.failures.max(reported.failures);
+        }
+        is_unrecorded
     }
 
     async fn read_records(&mut self) -> Vec<(StartId, Run)> {
@@ -123,10 +130,10 @@ impl Worker {
 
     /// A Pod that was started before this agent took the node over may still run on a machine that is only partitioned. Waits
     /// until that machine has fenced it, because any report would let its Job replace it. Returns whether this is such a Pod.
-    async fn await_fencing(&mut self) -> bool {
+    pub(super) async fn await_fencing(&mut self) -> bool {
         // `startTime` is rounded down to seconds.
         let is_earlier = |at: &DateTime<Utc>| self.is_accepted && self.since + TimeDelta::seconds(1) <= *at;
-        let Some(took_over_at) = self.shared.took_over_at.filter(is_earlier) else { return false };
+        let Some(took_over_at) = self.shared.took_over_at.get().copied().filter(is_earlier) else { return false };
         let runtime = &self.shared.containers.runtime;
         if self.has_ended() || runtime.is_simulated() || !runtime.processes(&self.name.uid).is_empty() {
             return false;

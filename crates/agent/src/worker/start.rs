@@ -127,6 +127,9 @@ impl Worker {
             }
             Err(cannot) => return self.block(index, cannot.reason, cannot.message),
         };
+        // Before the start, so that no container ever runs without a checkpoint.
+        let is_first = !std::mem::replace(&mut self.keeps_checkpoint, true);
+        self.save_checkpoint();
         let start = Start {
             id: &id,
             pod: &self.pod,
@@ -138,7 +141,14 @@ impl Worker {
                 self.track_log(&id).await;
                 self.started(index, id, image, run);
             }
-            Err(error) => self.block(index, "RunContainerError", error.to_string()),
+            Err(error) => {
+                if is_first {
+                    self.keeps_checkpoint = false;
+                    // The teardown tries again, and reports a failure.
+                    let _ = self.shared.containers.runtime.release(&self.name.uid).await;
+                }
+                self.block(index, "RunContainerError", error.to_string());
+            }
         }
     }
 

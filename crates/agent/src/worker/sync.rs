@@ -12,7 +12,7 @@ use tokio::sync::oneshot::Receiver;
 
 use super::life::{self, Life};
 use super::mailbox::News;
-use super::{Finished, Worker, ephemeral, status};
+use super::{Finished, ORPHAN_GRACE, Worker, decide, ephemeral, status};
 use crate::node::residents::Notice;
 use crate::report::Answer;
 use crate::sandbox::Sandboxes;
@@ -34,24 +34,30 @@ impl Worker {
                 let metadata = self.pod.metadata.get_or_insert_default();
                 metadata.deletion_timestamp.get_or_insert_with(|| api::time::to_time(Utc::now()));
                 // Also when it had been given a longer grace before.
-                let grace = metadata.deletion_grace_period_seconds.unwrap_or(REMOVED_GRACE_S);
-                metadata.deletion_grace_period_seconds = Some(grace.min(REMOVED_GRACE_S));
+                let most = if self.is_provisional { ORPHAN_GRACE.as_secs().cast_signed() } else { REMOVED_GRACE_S };
+                let grace = metadata.deletion_grace_period_seconds.unwrap_or(most);
+                metadata.deletion_grace_period_seconds = Some(grace.min(most));
             }
         }
+        self.save_checkpoint();
     }
 
     fn update(&mut self, mut pod: Pod) {
         self.shared.containers.take_in(&mut pod);
         ephemeral::append(pod.spec.get_or_insert_default(), &spec(&self.pod).ephemeral_containers);
         self.lives.resize(members(spec(&pod)).count(), Life::default());
+        if self.is_provisional {
+            self.reconcile_checkpoint(&pod);
+        }
         // Another start time would be that of an agent that has taken the node over.
         let started = pod.status.as_ref().and_then(|status| api::time::opt(&status.start_time));
         self.is_accepted |= started.is_some_and(|at| at.timestamp() == self.since.timestamp());
         let stored = self.mailbox.take_relisted().then(|| pod.status.clone());
-        let is_ahead = self.reported.is_some() || self.has_ended();
+        let is_ahead = self.reported.is_some() || self.has_ended() || self.is_provisional;
         life::keep_own_status(self.pod.status.take(), &mut pod, is_ahead);
         self.must_report |= stored.is_some_and(|stored| stored != pod.status);
-        let was_stopping = self.is_ending() && self.lives.iter().any(|life| life.stop_by.is_some());
+        let was_stopping =
+            self.is_ending() && (self.is_provisional || self.lives.iter().any(|life| life.stop_by.is_some()));
         self.pod = pod;
         if was_stopping && !self.is_ending() && !self.has_ended() {
             // Its containers have had their stop signal, so an exit code of 0 no longer means that the work is done.
@@ -74,7 +80,14 @@ impl Worker {
         self.metrics.set_running(self.lives.iter().filter(|life| life.is_running()).count());
         let mut circumstances = self.circumstances(self.shared.renewals.standing());
         circumstances.now = self.exited_at.unwrap_or(circumstances.now);
+        circumstances.now =
+            decide::finished_in_time(&self.pod, &self.lives, circumstances).unwrap_or(circumstances.now);
         let status = status::status(&self.pod, &self.lives, self.sandbox.status(), circumstances, over, &self.node);
+        if self.is_provisional {
+            self.pod.status = Some(status);
+            self.save_checkpoint();
+            return None;
+        }
         let mut hasher = DefaultHasher::new();
         status.encode_to_vec().hash(&mut hasher);
         let hash = hasher.finish();
@@ -83,11 +96,13 @@ impl Worker {
         }
         (self.reported, self.must_report) = (Some(hash), false);
         self.pod.status = Some(status.clone());
+        self.save_checkpoint();
         Some(self.shared.reporter.status(&self.name, status))
     }
 
     /// The last status, and the removal of a deleted Pod; `None`: something else came to be done first.
     pub(super) async fn finish(&mut self) -> Option<Finished> {
+        self.keeps_checkpoint = false;
         if self.gone {
             return Some(Finished::Gone);
         }

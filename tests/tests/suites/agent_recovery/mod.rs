@@ -5,6 +5,7 @@ mod admission;
 mod disk;
 mod identity;
 mod log_spool;
+mod outage;
 mod releases;
 mod restore;
 

@@ -14,6 +14,11 @@ const ANNOTATION: &str = "raftsman.io/simulate";
 const LOG_ANNOTATION: &str = "raftsman.io/simulate-log";
 const INDEX_ANNOTATION: &str = "batch.kubernetes.io/job-completion-index";
 
+/// Whether simulated containers depend on this annotation.
+pub fn is_used(key: &str) -> bool {
+    [ANNOTATION, LOG_ANNOTATION, INDEX_ANNOTATION].contains(&key)
+}
+
 /// What the annotation says.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Simulation {

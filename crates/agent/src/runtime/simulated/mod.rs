@@ -21,9 +21,10 @@ use shim::renewal::Renewal;
 use tokio::sync::Notify;
 
 use super::listing::{is_plain, names};
-use super::{Runtime, RuntimeError, Start};
+use super::{Runtime, RuntimeError, Start, checkpoint};
+use crate::checksum::Checksum;
 use crate::directory::RENEWAL_FILE;
-use crate::types::{Exit, Run, StartId, container_statuses};
+use crate::types::{Exit, Run, StartId, container_statuses, uid};
 pub use annotation::log;
 use container::Container;
 
@@ -86,6 +87,7 @@ fn now() -> Duration {
 pub struct SimulatedRuntime {
     records: PathBuf,
     lease: PathBuf,
+    checksum: Checksum,
     /// By Pod UID.
     pods: Mutex<HashMap<String, Vec<Arc<Supervisor>>>>,
 }
@@ -94,7 +96,8 @@ impl SimulatedRuntime {
     /// Continues the recorded runs. Must be called within a tokio runtime.
     pub fn open(data_dir: &Path) -> Result<SimulatedRuntime, RuntimeError> {
         let (records, lease) = (data_dir.join("simulated"), data_dir.join(RENEWAL_FILE));
-        let runtime = SimulatedRuntime { records, lease, pods: Mutex::default() };
+        let checksum = Checksum::of(data_dir).map_err(RuntimeError::at(data_dir))?;
+        let runtime = SimulatedRuntime { records, lease, checksum, pods: Mutex::default() };
         for pod_uid in names(&runtime.records)? {
             runtime.load(&pod_uid).map_err(RuntimeError::at(&runtime.records.join(&pod_uid)))?;
         }
@@ -110,7 +113,7 @@ impl SimulatedRuntime {
             let supervisor = self.add(id, serde_json::from_slice(&fs::read(&path)?)?)?;
             // Before the next renewal hides that the Lease had expired.
             supervisor.advance(&self.lease, None);
-            // The Pod has no worker until the node has registered.
+            // A Pod without a checkpoint has no worker until the node has registered.
             let lease = self.lease.clone();
             tokio::spawn(async move { supervisor.wait(&lease).await });
         }
@@ -207,6 +210,32 @@ impl Runtime for SimulatedRuntime {
         if let Some(supervisor) = self.find(id) {
             supervisor.advance(&self.lease, Some(grace));
         }
+    }
+
+    /// Only for recorded runs. It is on disk, so it omits what may hold credentials.
+    fn save_checkpoint(&self, pod: &Pod) -> io::Result<()> {
+        let Some(directory) = self.directory(uid(pod)) else { return Ok(()) };
+        let mut pod = pod.clone();
+        pod.metadata.get_or_insert_default().annotations.retain(|key, _| annotation::is_used(key));
+        let spec = pod.spec.get_or_insert_default();
+        for it in spec.init_containers.iter_mut().chain(&mut spec.containers) {
+            (it.command, it.args, it.env, it.lifecycle) = Default::default();
+            (it.startup_probe, it.readiness_probe, it.liveness_probe) = Default::default();
+        }
+        for it in spec.ephemeral_containers.iter_mut().filter_map(|it| it.ephemeral_container_common.as_mut()) {
+            (it.command, it.args, it.env) = Default::default();
+        }
+        checkpoint::write(&directory, &self.checksum, &pod)
+    }
+
+    fn checkpoint(&self, pod_uid: &str) -> Option<Pod> {
+        checkpoint::read(&self.directory(pod_uid)?, &self.checksum)
+    }
+
+    async fn release(&self, pod_uid: &str) -> Result<(), RuntimeError> {
+        // A file that stays is removed with the Pod.
+        let _ = self.directory(pod_uid).map(|directory| fs::remove_file(directory.join(checkpoint::NAME)));
+        Ok(())
     }
 
     async fn remove(&self, pod_uid: &str) -> Result<(), RuntimeError> {

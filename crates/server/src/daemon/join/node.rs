@@ -158,7 +158,10 @@ impl Membership {
                  delete node {name})"
             )));
         }
-        if let Some(problem) = self.refresh(credential, standing, token).await {
+        // During an outage this would only delay the supervision of running Pods. `watch` does it when the Lease fails.
+        if standing != Standing::Unknown
+            && let Some(problem) = self.refresh(credential, standing, token).await
+        {
             tracing::warn!("{problem}");
         }
         Ok(())

@@ -1,5 +1,6 @@
 //! Joins, snapshots, certificates, clocks and disks.
 
+mod agent_outage;
 mod alarms;
 mod certificates;
 mod clocks;
