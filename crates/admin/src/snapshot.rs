@@ -22,7 +22,7 @@ use server::backup::s3::S3Flags;
 use store::backup::{self, Info};
 use tempfile::NamedTempFile;
 
-use super::store::{StoreConnection, refused};
+use super::store::{StoreConnection, refused, serves_reads};
 use source::Source;
 
 #[derive(Debug, Subcommand)]
@@ -99,6 +99,12 @@ async fn save(args: &SaveArgs) -> Result<Info, Failure> {
         }
         None => {
             let session = args.store.open().await?;
+            if !serves_reads(&session.channel, false).await {
+                eprintln!(
+                    "warning: no quorum confirms that this member is up to date, so the snapshot may lack recent writes; \
+                     if other servers run, save one there"
+                );
+            }
             let mut client = MaintenanceClient::new(session.channel).max_decoding_message_size(usize::MAX);
             let mut parts = client.snapshot(SnapshotRequest {}).await.map_err(refused)?.into_inner();
             while let Some(part) = parts.message().await.map_err(refused)? {

@@ -6,10 +6,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use client::Client;
 use data_dir::{default_data_dir, files, server_record};
 use exit_code::{Failure, cause};
-use proto::etcdserverpb::StatusRequest;
+use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use proto::etcdserverpb::{RangeRequest, StatusRequest};
+use proto::raftsman_v1::ClusterStatus;
 use server::StoreFlags;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Code, Status};
@@ -20,6 +23,8 @@ const DEFAULT_ENDPOINT: &str = "https://127.0.0.1:2379";
 const SERVER_DATA_DIR: &str = "/var/lib/raftsman";
 /// How long a member may take to answer for the first time.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
+/// How long a member may take for a request that needs a quorum. An election fits in.
+pub const QUORUM_TIMEOUT: Duration = Duration::from_secs(4);
 /// A member that falls silent later is noticed after both together. etcd takes pings every five seconds at most.
 const PING_EVERY: Duration = Duration::from_secs(10);
 const PING_MAX: Duration = Duration::from_secs(5);
@@ -90,8 +95,8 @@ impl StoreConnection {
         let read = |path: PathBuf| {
             files::read(&path).map_err(|error| {
                 Failure::Failed(format!(
-                    "{error}; specify a member's PKI directory with --pki-dir, or set --store-ca, --store-cert and \
-                     --store-key"
+                    "{error}; the store takes no kubeconfig, so specify a member's PKI directory with --pki-dir, or \
+                     set --store-ca, --store-cert and --store-key"
                 ))
             })
         };
@@ -159,6 +164,30 @@ async fn connect(url: &str, tls: Option<&ClientTlsConfig>, within: Duration) -> 
         Ok(connected) => connected,
         Err(_) => Err(silent(format!("no response within {} s", within.as_secs()))),
     }
+}
+
+/// Whether the member serves a read in time. Unless that is `serializable`, it then has a quorum and has caught up.
+pub async fn serves_reads(channel: &Channel, serializable: bool) -> bool {
+    let read = RangeRequest { key: "health".into(), count_only: true, serializable, ..Default::default() };
+    matches!(tokio::time::timeout(QUORUM_TIMEOUT, KvClient::new(channel.clone()).range(read)).await, Ok(Ok(_)))
+}
+
+/// The store's state, through the API. A server that is cut off reports no quorum although the others may have one, so they are
+/// asked, too.
+pub async fn best_status(client: &Client) -> Result<ClusterStatus, Failure> {
+    let status = client.cluster_status().await?;
+    for _ in 1..client.each_server().len() {
+        if status.quorum {
+            break;
+        }
+        client.move_on(&client.server());
+        if let Ok(other) = client.cluster_status().await
+            && other.quorum
+        {
+            return Ok(other);
+        }
+    }
+    Ok(status)
 }
 
 /// The end of a broken connection; the store's own refusals begin otherwise.

@@ -282,9 +282,9 @@ impl Client {
         }
     }
 
-    /// Moves on from a server. A new client may know no other, so it first asks one without a quorum for the last that it knew.
+    /// Moves on from a server. A new client may know no other, so it first asks one that still responds for the last that it knew.
     async fn leave(&self, server: &Server, error: &Error) {
-        if error.is_no_quorum() && self.discovery.as_ref().is_some_and(|started| started.get().is_none()) {
+        if !error.is_unreachable() && self.discovery.as_ref().is_some_and(|started| started.get().is_none()) {
             tokio::time::timeout(DISCOVERY_WAIT, discovery::ask(&self.servers, server).boxed()).await.ok();
         }
         self.servers.move_on(server);

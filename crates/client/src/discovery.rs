@@ -34,6 +34,12 @@ pub(crate) async fn run(servers: Weak<Servers>, answered: CancellationToken) {
             () = server.superseded() => continue,
             () = moved => continue,
         };
+        // A server without a quorum refuses the stream.
+        if let Some(servers) = servers.upgrade().filter(|_| !answered.is_cancelled())
+            && ended.as_ref().is_err_and(|status| status.code() == Code::Unavailable)
+        {
+            tokio::time::timeout(RETRY, ask(&servers, &server)).await.ok();
+        }
         answered.cancel();
         if let Some(servers) = servers.upgrade().filter(|servers| servers.count() > 1) {
             servers.failures.send_replace(());

@@ -1,25 +1,19 @@
 //! `raftsman member list`. Each member is asked for its own state, so the list also works without a quorum.
 
-use std::time::Duration;
-
 use clap::Args;
 use cli::print::{self, Format, Output, Table};
 use exit_code::Failure;
 use futures::future::join_all;
 use proto::etcdserverpb::cluster_client::ClusterClient;
-use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use proto::etcdserverpb::{Member, MemberListRequest, RangeRequest, ResponseHeader, StatusRequest, StatusResponse};
+use proto::etcdserverpb::{Member, MemberListRequest, ResponseHeader, StatusRequest, StatusResponse};
 use proto::raftsman_v1::{MemberHealth, StoreMember};
 use serde_json::json;
 use tokio::time::timeout;
 use tonic::transport::Channel;
 
 use super::target::AnyTarget;
-use crate::store::{StoreSession, refused};
-
-/// How long a member may take for a request that needs a quorum. An election fits in.
-const QUORUM_TIMEOUT: Duration = Duration::from_secs(4);
+use crate::store::{QUORUM_TIMEOUT, StoreSession, best_status, refused, serves_reads};
 
 #[derive(Debug, Args)]
 pub struct ListArgs {
@@ -68,7 +62,8 @@ pub async fn run(args: ListArgs) -> Result<(), Failure> {
         format @ (Format::Table | Format::Wide) => print!("{}", table(&rows, format == Format::Wide)),
     }
     if !confirmed && !rows.iter().any(|row| row.state.as_ref().is_ok_and(|state| state.serves)) {
-        let advice = "start the unreachable members, or restore a snapshot";
+        let advice = "check on the unreachable members, which may have one without this machine; start them, or restore a \
+                      snapshot if they are lost";
         return Err(Failure::Failed(format!("the cluster has no quorum, so this list may be outdated; {advice}")));
     }
     let failing = rows.iter().filter(|row| row.health() != "healthy" || !row.alarms(&rows).is_empty());
@@ -81,7 +76,7 @@ pub async fn run(args: ListArgs) -> Result<(), Failure> {
 
 /// An API server asks the members. Without a quorum it cannot tell their peer URLs.
 async fn through_api(client: &client::Client) -> Result<(Vec<Row>, bool), Failure> {
-    let status = client.cluster_status().await?;
+    let status = best_status(client).await?;
     let members = if status.quorum { client.list_members().await? } else { Vec::new() };
     Ok((status.members.into_iter().map(|health| Row::of(health, &members)).collect(), status.quorum))
 }
@@ -98,9 +93,7 @@ async fn members(channel: &Channel) -> Result<(Vec<Member>, bool), Failure> {
 async fn state(session: &StoreSession, member: &Member) -> Result<State, String> {
     let channel = session.at(&member.client_urls).await.map_err(|failure| failure.to_string())?;
     // A learner serves only serializable reads.
-    let read =
-        RangeRequest { key: "health".into(), count_only: true, serializable: member.is_learner, ..Default::default() };
-    let serves = matches!(timeout(QUORUM_TIMEOUT, KvClient::new(channel.clone()).range(read)).await, Ok(Ok(_)));
+    let serves = serves_reads(&channel, member.is_learner).await;
     let response = timeout(QUORUM_TIMEOUT, MaintenanceClient::new(channel).status(StatusRequest {})).await;
     let response = response.map_err(|_| "no response")?.map_err(|status| status.message().to_owned())?;
     let header = |name: &str| Some(response.metadata().get(name)?.to_str().ok()?.to_owned());

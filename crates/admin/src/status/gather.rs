@@ -9,11 +9,11 @@ use client::Client;
 use data_dir::member::MemberFiles;
 use data_dir::server_record::Record;
 use exit_code::Failure;
-use proto::raftsman_v1::ClusterStatus;
 use server::known_members::{self, KnownMember};
 
 use super::report::{Certificate, Facts};
 use super::{StatusArgs, clocks};
+use crate::store::best_status;
 
 const DEFAULT_STORE: &str = "https://127.0.0.1:2379";
 /// For the requests that follow a response, which the server answers from its cache.
@@ -123,23 +123,6 @@ async fn from_api(client: &Client, facts: &mut Facts) -> Result<(), Failure> {
         facts.ca_rotation = list.rotation;
     }
     Ok(())
-}
-
-/// A server that is cut off reports no quorum although the others may have one, so they are asked, too.
-async fn best_status(client: &Client) -> Result<ClusterStatus, Failure> {
-    let status = client.cluster_status().await?;
-    for _ in 1..client.each_server().len() {
-        if status.quorum {
-            break;
-        }
-        client.move_on(&client.server());
-        if let Ok(other) = client.cluster_status().await
-            && other.quorum
-        {
-            return Ok(other);
-        }
-    }
-    Ok(status)
 }
 
 async fn detail<T>(request: impl Future<Output = Result<T, client::Error>>) -> Result<T, String> {

@@ -145,6 +145,32 @@ fn a_server_serves_while_it_reaches_a_quorum_and_refuses_otherwise() {
 }
 
 #[test]
+fn commands_that_know_only_a_cut_off_server_find_the_quorum() {
+    scenario(|| {
+        let cluster = Cluster::start();
+        let (members, server) = (&cluster.members, cluster.followers[0]);
+        let uncached = |args: &[&str]| {
+            Ran::run(cluster.cli(server, args).env("XDG_CACHE_HOME", members.folder().join(args.join("-"))))
+        };
+        cluster.admin(server).create(&simulated::job("long", "run=1h", json!({})));
+        cluster.cut_off(server);
+        // The server accepts this command's first read, and then notices the loss.
+        uncached(&["job", "cancel", "long"]).ok();
+        assert_has(&uncached(&["member", "list"]).ok(), &["leader"]);
+        let status: Value = serde_json::from_str(&uncached(&["status", "-o", "json"]).stdout).unwrap();
+        assert_eq!(status["quorum"], true, "{status}");
+
+        for (member, is_outdated) in [(server, true), (cluster.leader, false)] {
+            let mut save = cluster.cli(member, &["snapshot", "save", "--store-endpoints", &members.client_url(member)]);
+            save.arg("--pki-dir").arg(members.pki().join("a")).arg(members.folder().join(format!("{member}.snap")));
+            let saved = Ran::run(&mut save);
+            assert_eq!(saved.stderr.contains("may lack recent writes"), is_outdated, "{}", saved.stderr);
+            saved.ok();
+        }
+    });
+}
+
+#[test]
 fn without_any_quorum_pods_run_on_and_the_cli_waits() {
     scenario(|| {
         let cluster = Cluster::start();
