@@ -72,7 +72,7 @@ pub struct GroupFlags {
     #[arg(long, value_name = "ENTRIES", env = "RAFTSMAN_SNAPSHOT_COUNT", default_value_t = 0)]
     snapshot_count: u64,
     /// Interval of Raft heartbeats, from 20ms to 1s (a bare number is milliseconds); it must exceed the round trip between members. Elections start after
-    /// 4 to 8 intervals [default: 100ms]
+    /// 12 to 16 intervals [default: 100ms]
     #[arg(long, value_name = "DURATION", env = "RAFTSMAN_HEARTBEAT_INTERVAL", value_parser = timing)]
     heartbeat_interval: Option<store::Timing>,
     #[command(flatten)]
