@@ -36,7 +36,7 @@ const TABLES: &[(&str, Layers)] = &[
 ];
 
 const AGENT: Layers = &[
-    &["types", "complaint", "directory", "folders", "memory", "netlink"],
+    &["types", "checksum", "complaint", "directory", "folders", "memory", "netlink"],
     &["launch", "metrics", "cdi", "silence", "conntrack"],
     &["runtime", "sources"],
     &["cluster_view"],
@@ -95,7 +95,7 @@ const FRONTENDS: Layers = &[
     &["grpc", "intake", "lasting"],
     &["rest"],
     &["console", "describe"],
-    &["fairness"],
+    &["fairness", "quorum_gate"],
     &["connection"],
 ];
 

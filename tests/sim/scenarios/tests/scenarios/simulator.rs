@@ -68,6 +68,20 @@ fn a_power_loss_drops_only_unsynced_writes() {
 }
 
 #[test]
+fn a_hung_disk_blocks_an_fsync_until_its_repair() {
+    scenario(|| {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        Machine::script().hang_disk();
+        let sync = std::thread::spawn(move || file.as_file().sync_all().unwrap());
+        sleep(seconds(60));
+        assert!(!sync.is_finished());
+        Machine::script().repair_disk();
+        sleep(Duration::from_millis(110));
+        assert!(sync.is_finished());
+    });
+}
+
+#[test]
 fn delays_and_clock_offsets_reach_the_server() {
     scenario(|| {
         let (cluster, machine) = cluster();

@@ -82,7 +82,7 @@ impl Script {
     }
 
     #[track_caller]
-    fn is_exempt(self, reason: &str) {
+    fn assert_exempt(self, reason: &str) {
         let findings = self.findings();
         assert!(findings.violations.is_empty() && findings.exempted.contains_key(reason), "{findings:?}");
     }
@@ -102,7 +102,7 @@ fn a_job_starts_finishes_and_is_cancelled_in_time() {
     cut_off().run(11, Some(40)).remove(20, "j").remove(40, "p").passes(2);
     cut_off().run(11, Some(41)).remove(20, "j").remove(41, "p").fails("cancelled Pod");
     cut_off().run(11, None).remove(20, "j").fails("cancelled Pod");
-    cut_off().job(10, "").remove(30, "j").is_exempt("withdrawn before it was due");
+    cut_off().job(10, "").remove(30, "j").assert_exempt("withdrawn before it was due");
     cut_off().job(10, "").remove(31, "j").fails("its start on n");
 }
 
@@ -110,7 +110,7 @@ fn a_job_starts_finishes_and_is_cancelled_in_time() {
 fn a_healthy_node_must_reach_a_healthy_and_connected_majority() {
     let late = |machine, is_healthy, blocked| cut_off().health(6, machine, is_healthy, blocked).run(100, None);
     for (machine, is_healthy, blocked) in [("b", false, ""), ("b", true, "c"), ("n", false, ""), ("n", true, "bc")] {
-        late(machine, is_healthy, blocked).is_exempt(NO_WINDOW);
+        late(machine, is_healthy, blocked).assert_exempt(NO_WINDOW);
     }
     for (machine, is_healthy, blocked) in [("a", false, ""), ("a", true, "b"), ("b", true, "n"), ("n", true, "ab")] {
         late(machine, is_healthy, blocked).fails("its start on n");
@@ -130,7 +130,7 @@ fn only_an_outage_may_fail_a_job() {
     let failed =
         |script: Script| script.run(11, Some(12)).job(13, "Failed").command(Verb::Watch, [10, 13], false, true);
     failed(cut_off()).fails("has failed on the healthy node");
-    failed(cut_off().health(12, "n", false, "")).is_exempt("an awaited job failed");
+    failed(cut_off().health(12, "n", false, "")).assert_exempt("an awaited job failed");
 }
 
 #[test]
@@ -145,7 +145,7 @@ fn a_cron_job_fires_until_it_is_suspended() {
     ticks(cut_off(), 45, 81).fails("never came");
     ticks(offset(-2_000), 47, 80).passes(1);
     ticks(offset(-2_000), 48, 80).fails("its next run");
-    ticks(offset(-60_000), 90, 100).is_exempt("a clock has jumped");
+    ticks(offset(-60_000), 90, 100).assert_exempt("a clock has jumped");
 }
 
 #[test]
@@ -157,16 +157,16 @@ fn a_waiting_command_survives_a_fault_and_ends_with_its_job() {
         finished().command(verb, [10, 100], false, false).fails("never came");
         finished().command(verb, [10, 20], true, false).fails("without doing its work");
         finished().command(verb, [10, 20], false, true).fails("has failed");
-        finished().health(15, "b", false, "").command(verb, [10, 20], false, true).is_exempt(NO_WINDOW);
+        finished().health(15, "b", false, "").command(verb, [10, 20], false, true).assert_exempt(NO_WINDOW);
     }
-    finished().health(15, "n", false, "").command(Verb::Follow, [10, 20], false, true).is_exempt(NO_WINDOW);
+    finished().health(15, "n", false, "").command(Verb::Follow, [10, 20], false, true).assert_exempt(NO_WINDOW);
     finished().health(15, "n", false, "").command(Verb::Watch, [10, 20], false, true).fails("has failed");
 }
 
 #[test]
 fn a_write_may_need_repeating_only_soon_after_a_fault() {
     let submit = |during| cut_off().run(11, None).command(Verb::Submit, during, true, true);
-    submit([6, 26]).is_exempt("a write was repeated after a new fault");
+    submit([6, 26]).assert_exempt("a write was repeated after a new fault");
     submit([6, 27]).fails("the end of `job submit`");
     submit([26, 27]).fails("has failed");
     cut_off().command(Verb::Submit, [6, 7], true, false).fails("without doing its work");
