@@ -110,6 +110,14 @@ test('a backfill creates nothing before its preview is confirmed', async () => {
   await button('Create 87 Jobs').waitFor();
   await requireAccessible();
   assert.equal((await cluster.api<{ items: [] }>('GET', '/apis/batch/v1/jobs')).items.length, 3);
+  // The next request has five minutes less, as on a slow server. An abort would cut the backfill short.
+  await page.evaluate(() => {
+    const timeout = AbortSignal.timeout.bind(AbortSignal);
+    AbortSignal.timeout = (milliseconds) => {
+      AbortSignal.timeout = timeout;
+      return timeout(Math.max(1000, milliseconds - 300_000));
+    };
+  });
   await activate(page, button('Create 87 Jobs'));
   await legend(/^Failed 1 Blocked 1 Succeeded 88$/);
 

@@ -61,8 +61,8 @@ export async function request(url: string, init: RequestInit = {}): Promise<Resp
   throw new ApiError(response.status, status?.message ?? `The server responded with status ${response.status}.`);
 }
 
-export async function json<T>(url: string, init: RequestInit = {}): Promise<T> {
-  const signal = AbortSignal.any([AbortSignal.timeout(TIMEOUT), ...(init.signal ? [init.signal] : [])]);
+export async function json<T>(url: string, init: RequestInit = {}, timeout = TIMEOUT): Promise<T> {
+  const signal = AbortSignal.any([AbortSignal.timeout(timeout), ...(init.signal ? [init.signal] : [])]);
   try {
     return (await (await request(url, { ...init, signal })).json()) as T;
   } catch (error) {
@@ -70,9 +70,9 @@ export async function json<T>(url: string, init: RequestInit = {}): Promise<T> {
   }
 }
 
-export function post<T>(url: string, body?: object): Promise<T> {
+export function post<T>(url: string, body?: object, timeout = TIMEOUT): Promise<T> {
   const content = body && { headers: { 'Content-Type': 'application/json' }, body: JSON.stringify(body) };
-  return json(url, { method: 'POST', ...content });
+  return json(url, { method: 'POST', ...content }, timeout);
 }
 
 /** Saves a response as a file. A plain link could not send the session key. */

@@ -15,6 +15,9 @@
 
   const props: { ns: string; name: string; steps: Step[]; span?: Span; onclose: () => void } = $props();
 
+  /** The server creates up to 5,000 Jobs one by one, and stops if the request is aborted. */
+  const CREATE_TIMEOUT = 30 * 60_000;
+
   const { ns, name, steps, span } = untrack(() => props);
   const [now, names] = [clock.now, steps.map((step) => step.name)];
   let chosen = $state(names);
@@ -47,10 +50,8 @@
     if (running || !sent) return;
     [running, error] = [true, ''];
     try {
-      const result = await post<BackfillResult>(withParams('/ui/api/actions/backfill', { ns, name }), {
-        ...sent,
-        dryRun,
-      });
+      const url = withParams('/ui/api/actions/backfill', { ns, name });
+      const result = await post<BackfillResult>(url, { ...sent, dryRun }, dryRun ? undefined : CREATE_TIMEOUT);
       if (dryRun) previewed = { request: sent, result };
       else {
         const warnings = result.warnings
