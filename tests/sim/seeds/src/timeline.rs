@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use crate::checkers::{Write, replay};
+use crate::checkers::{Write, json, replay};
 use crate::object::Object;
 use crate::record::{Event, Record, Violation};
 
@@ -50,8 +50,12 @@ pub fn lines(record: &Record, violations: &[Violation], shows_queues: bool) -> V
         let changes = record.branches.iter().flat_map(|branch| branch.changes());
         let writes: Vec<_> = changes.filter(|(revision, change)| revision.at <= *at && change.key == *object).collect();
         for (revision, change) in &writes[writes.len().saturating_sub(WRITES_SHOWN)..] {
-            let verb = if change.after.is_some() { "writes" } else { "deletes" };
-            lines.push((revision.at, format!("store   revision {} {verb} {object}", revision.number)));
+            let text = match &change.after {
+                Some(stored) if stored.kind.is_empty() => format!("writes {object}"),
+                Some(stored) => format!("writes {object} with status {}", json(stored).at("status")),
+                None => format!("deletes {object}"),
+            };
+            lines.push((revision.at, format!("store   revision {} {text}", revision.number)));
         }
     }
     for Violation { checker, at, object, message } in violations.iter().take(if shows_queues { usize::MAX } else { 1 })

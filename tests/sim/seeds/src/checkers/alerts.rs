@@ -1,6 +1,8 @@
 //! Each failed Job and each missed run gets its outbox entry in the same revision, and each entry is delivered. `deserved`
 //! checks which events there should be, and which of them a known root cause makes redundant.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 
 use super::replay::{Step, Write, may_have_expired, replay};
@@ -11,8 +13,13 @@ const WEBHOOK: &str = "/registry/raftsman.io/webhooks/alerts";
 const OUTBOX: &str = "/raftsman.io/webhooks/outbox/";
 
 pub fn check(record: &Record, findings: &mut Findings) {
+    let mut completed = BTreeSet::new();
     for branch in &record.branches {
-        replay(branch, |step| check_enqueued(step, findings));
+        replay(branch, |step| {
+            let jobs = step.writes("Job").map(|job| job.new);
+            completed.extend(jobs.filter(|job| job.result() == Some("Complete")).map(Object::uid));
+            check_enqueued(step, &completed, findings);
+        });
     }
     // A restore discards the events after its snapshot.
     let Some(branch) = record.branches.last() else { return };
@@ -36,7 +43,15 @@ pub fn outbox_event(key: &str, stored: &Stored) -> Option<Value> {
     key.starts_with(OUTBOX).then(|| serde_json::from_slice::<Value>(&stored.bytes).expect("it is JSON")["event"].take())
 }
 
-fn check_enqueued(step: &Step, findings: &mut Findings) {
+/// The indexes of a Job fail without a Pod if they follow a failure handler that was not needed.
+fn is_skipped(job: &Value, completed: &BTreeSet<&str>) -> bool {
+    job.list("spec.dependsOn").iter().any(|on| on["condition"] == "IndexComplete")
+        && job.number("status.failed") == 0
+        && job.text("status.rootCause.verdict") == "Succeeded"
+        && completed.contains(job.text("status.rootCause.uid"))
+}
+
+fn check_enqueued(step: &Step, completed: &BTreeSet<&str>, findings: &mut Findings) {
     let Some(webhook) = step.raw(WEBHOOK) else { return };
     let events: Vec<Value> = step.changes.iter().filter_map(|it| outbox_event(&it.key, it.after.as_ref()?)).collect();
     // A server that has seen an object's previous version has also seen what was written before that.
@@ -50,7 +65,8 @@ fn check_enqueued(step: &Step, findings: &mut Findings) {
             findings.exempt("has a root cause");
             continue;
         }
-        let expected = usize::from(job.new.result() == Some("Failed") && !job.new.is_cancelled());
+        let has_failed = job.new.result() == Some("Failed") && !job.new.is_cancelled();
+        let expected = usize::from(has_failed && !is_skipped(job.new, completed));
         let sent = events.iter().filter(|it| it["type"] == "failed" && it.text("data.jobUid") == job.new.uid()).count();
         findings.require(sent == expected, step.at, job.key, || format!("{sent} failed events instead of {expected}"));
     }
@@ -72,6 +88,7 @@ fn check_enqueued(step: &Step, findings: &mut Findings) {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
 
     use crate::checkers::replay::fixtures::*;
 
@@ -79,5 +96,33 @@ mod tests {
     fn a_failed_job_must_have_an_event() {
         let webhook = (super::WEBHOOK.to_owned(), Some(super::Stored::default()));
         assert_last_violates(super::check, [webhook, job("j", "Admitted"), job("j", "Failed")], "0 failed events");
+    }
+
+    #[test]
+    fn only_indexes_that_follow_an_unneeded_handler_fail_without_an_event() {
+        let follower = |name, condition: &str, root: &str, verdict: &str, failed_pods: i32| {
+            let spec = json!({"dependsOn": [{"name": "handler", "condition": condition}]});
+            let conditions = json!([{"type": "Failed", "status": "True", "reason": "FailedIndexes"}]);
+            let root = json!({"uid": root, "verdict": verdict});
+            let status = json!({"conditions": conditions, "rootCause": root, "failed": failed_pods});
+            object("Job", name, "", json!({"spec": spec, "status": status}))
+        };
+        for unreported in [
+            follower("j", "IndexComplete", "running", "Succeeded", 0),
+            follower("j", "IndexComplete", "done", "Failed", 0),
+            follower("j", "IndexComplete", "done", "Succeeded", 1),
+            follower("j", "Finished", "done", "Succeeded", 0),
+        ] {
+            let writes = [
+                (super::WEBHOOK.to_owned(), Some(super::Stored::default())),
+                job("done", "Complete"),
+                job("running", "Admitted"),
+                job("skipped", "Admitted"),
+                follower("skipped", "IndexComplete", "done", "Succeeded", 0),
+                job("j", "Admitted"),
+                unreported,
+            ];
+            assert_last_violates(super::check, writes, "0 failed events");
+        }
     }
 }

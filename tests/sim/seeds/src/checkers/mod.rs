@@ -33,7 +33,7 @@ mod watches;
 
 pub use deserved::{REPORTED_WITHIN, is_about, never_starts};
 pub use quiescence::leftover;
-pub use replay::{Write, replay};
+pub use replay::{Write, json, replay};
 pub use usage::RECORDED_WITHIN;
 
 use crate::record::{Findings, Record};
