@@ -11,7 +11,7 @@ use api::time::{self, Instant};
 use api::verdict::Verdict;
 use api::{clock, condition, cron_gaps, cron_lateness, cron_run, dependency, duration, why};
 use chrono::TimeDelta;
-use proto::batch_v1::{CronJob, Job};
+use proto::batch_v1::{CronJob, Job, JobStatus};
 use serde::{Deserialize, Serialize};
 
 use super::stall;
@@ -167,7 +167,7 @@ impl<'a> Run<'a> {
             return Some(self.details("StartedLate", &format!("started {} late", duration::human(delay)), now));
         }
         let status = self.job.status.as_ref();
-        let has_run = status.is_some_and(|status| status.succeeded > 0 || status.failed > 0);
+        let has_run = status.is_some_and(|status| may_have_run(status, self.ready + limit));
         let is_stuck = || !status.is_some_and(job_state::has_started) || why::state(self.job, now) == JobState::Waiting;
         let due = if self.ready > self.created { self.ready } else { due };
         (is_new(due) && self.is_open() && now - self.ready > limit && !has_run && is_stuck())
@@ -183,9 +183,22 @@ impl<'a> Run<'a> {
     }
 }
 
+/// Whether a waiting Job may have been interrupted, rather than unable to start by `threshold`.
+fn may_have_run(status: &JobStatus, threshold: Instant) -> bool {
+    let follows_a_run = status.waiting.as_ref().is_some_and(|waiting| match waiting.reason.as_str() {
+        why::reason::CRASH_LOOP | api::files::STORING | why::unsent_data::DRAINING => true,
+        // A Pod that had not started was reported at the threshold, with another reason.
+        why::reason::NODE_UNREACHABLE => time::opt(&waiting.since) > Some(threshold),
+        _ => false,
+    });
+    // Of a preempted Pod only its usage remains, and that is unknown until the Pod has stopped.
+    let was_measured = status.usage.is_some_and(|usage| usage.peak_memory_bytes > 0 || usage.cpu_milliseconds > 0);
+    follows_a_run || was_measured || status.terminating > Some(0) || status.succeeded > 0 || status.failed > 0
+}
+
 #[cfg(test)]
 mod tests {
-    use proto::batch_v1::{JobStatus, JobWaiting};
+    use proto::batch_v1::{JobUsage, JobWaiting};
 
     use super::*;
     use crate::storage::webhook_event::fixtures::{at, cron_job};
@@ -230,6 +243,32 @@ mod tests {
         let waiting = JobWaiting { reason: "Unschedulable".into(), pods: 1, ..Default::default() };
         job.status.get_or_insert_default().waiting = Some(waiting);
         assert_eq!(events(&cron_job, &[job], HOUR..2 * HOUR), ["3910 NotStarted", "4210 NotFinished"]);
+    }
+
+    #[test]
+    fn an_interrupted_run_has_started() {
+        let (cron_job, job) = started(HOUR, HOUR);
+        let running = job.status.clone().unwrap();
+        let waiting = |reason: &str, second| {
+            let since = Some(time::to_time(at(second)));
+            let waiting = JobWaiting { reason: reason.into(), pods: 1, since, ..Default::default() };
+            JobStatus { waiting: Some(waiting), ..running.clone() }
+        };
+        let usage = Some(JobUsage { cpu_milliseconds: 5, ..Default::default() });
+        for (status, expected) in [
+            (waiting("CrashLoopBackOff", HOUR), 0),
+            (waiting("StoringFiles", HOUR), 0),
+            (waiting("DrainingConnections", HOUR), 0),
+            (waiting("NodeUnreachable", HOUR + 900), 0),
+            (JobStatus { active: 0, terminating: Some(1), ..running.clone() }, 0),
+            (JobStatus { usage, ..waiting("Unschedulable", HOUR + 900) }, 0),
+            (waiting("Unschedulable", HOUR + 900), 1),
+            (waiting("NodeUnreachable", HOUR + 60), 1),
+            (waiting("FetchingFiles", HOUR), 1),
+        ] {
+            let jobs = [Job { status: Some(status), ..job.clone() }];
+            assert_eq!(events(&cron_job, &jobs, HOUR + 900..2 * HOUR).len(), expected, "{:?}", jobs[0].status);
+        }
     }
 
     #[test]
