@@ -44,6 +44,10 @@ impl Journal {
         }
     }
 
+    pub fn discard(&self) {
+        fs::remove_file(&self.path).ok();
+    }
+
     /// Whether it is time for a new snapshot.
     pub fn is_full(&self) -> bool {
         self.bytes_left == Some(0)

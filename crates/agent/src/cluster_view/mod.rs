@@ -52,10 +52,14 @@ enum Error {
 }
 
 impl ClusterView {
-    /// With `restore`, it begins with the last view of the previous agent.
+    /// With `restore`, it begins with the last view of the previous agent. Otherwise that view is discarded.
     pub fn open(client: Client, node: String, data_dir: &Path, restore: bool) -> io::Result<(ClusterView, Subscriber)> {
         let journal = Journal::new(data_dir)?;
-        let view = ClusterView::with(restore.then(|| journal.restore()).flatten().map(Arc::new), false);
+        let restored = restore.then(|| journal.restore()).flatten();
+        if restored.is_none() {
+            journal.discard();
+        }
+        let view = ClusterView::with(restored.map(Arc::new), false);
         let subscriber = Subscriber { client, node, channels: view.0.clone(), journal };
         Ok((view, subscriber))
     }

@@ -40,6 +40,7 @@ pub use crate::types::{Attachment, NodeNetwork};
 use attachments::Attachments;
 pub use error::Error;
 pub use host::{check_host, check_kernel, reset, settings_in_place};
+pub use owner::{address_in_use, kept_journal};
 pub use probe_link::ProbeLink;
 use reconciler::Reconciler;
 pub use state::{Config, Mode, Options, State};

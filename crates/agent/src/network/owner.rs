@@ -4,7 +4,8 @@
 //! is stopped.
 
 use std::fmt;
-use std::fs::{DirBuilder, File, TryLockError};
+use std::fs::{self, DirBuilder, File, TryLockError};
+use std::io::Write;
 use std::net::Ipv4Addr;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
@@ -20,6 +21,8 @@ use crate::types::NodeNetwork;
 /// In the agent's data directory. It exists once the agent has tried to set the Pod network up.
 pub const DIRECTORY: &str = "network";
 const LOCK: &str = "lock";
+/// The content of the lock. An agent before release 0.4 empties it.
+const KEEPS_JOURNAL: &[u8] = b"journal\n";
 /// An alias has at most 255 bytes, of which the other fields take up to 80.
 const PATH_BYTES: usize = 170;
 
@@ -101,7 +104,22 @@ pub fn hold(data_dir: &Path) -> Result<File, Error> {
     let directory = data_dir.join(DIRECTORY);
     let created = DirBuilder::new().recursive(true).mode(0o700).create(&directory);
     let lock = created.and_then(|()| File::create(directory.join(LOCK)));
-    lock.and_then(|lock| lock.lock().map(|()| lock)).context(format_args!("lock {}", directory.display()))
+    let mut lock =
+        lock.and_then(|lock| lock.lock().map(|()| lock)).context(format_args!("lock {}", directory.display()))?;
+    // After a failure, the next agent merely waits for a server's view.
+    let _ = lock.write_all(KEEPS_JOURNAL);
+    Ok(lock)
+}
+
+/// Whether the last agent that held the network kept the journal of its view. After a rollback, that journal is outdated.
+pub fn kept_journal(data_dir: &Path) -> bool {
+    fs::read(data_dir.join(DIRECTORY).join(LOCK)).is_ok_and(|content| content == KEEPS_JOURNAL)
+}
+
+/// The node's address in the Pod network that an earlier agent has left.
+pub fn address_in_use(data_dir: &Path) -> Option<Ipv4Addr> {
+    let mut host = data_dir.join(DIRECTORY).exists().then(Rtnetlink::open)?.ok()?;
+    Marker::read(&mut host).ok()?.filter(|marker| marker.is_of(data_dir))?.local
 }
 
 /// Fails if the network is that of another agent which runs or has Pods. An abandoned one may be taken over.

@@ -23,12 +23,20 @@ pub struct AddressTracker {
 
 impl AddressTracker {
     /// A node that `is_joined` must be reachable by others, even if it reaches its own server on loopback.
-    pub fn new(explicit: Option<IpAddr>, servers: &[String], is_joined: bool) -> AddressTracker {
-        let current = explicit.unwrap_or_else(|| match address::detect(servers) {
+    /// The `previous` agent's address stays as long as it would have without the restart.
+    pub fn new(
+        explicit: Option<IpAddr>,
+        previous: Option<IpAddr>,
+        servers: &[String],
+        is_joined: bool,
+    ) -> AddressTracker {
+        let follows = explicit.is_none() && (is_joined || !address::is_one_machine(servers));
+        let kept = previous.filter(|ip| follows && address::is_own(*ip));
+        let kept = kept.filter(|_| choose(kept, &address::toward(servers)) == kept);
+        let current = explicit.or(kept).unwrap_or_else(|| match address::detect(servers) {
             found if found.is_loopback() && is_joined => address::of_this_machine().unwrap_or(found),
             found => found,
         });
-        let follows = explicit.is_none() && (is_joined || !address::is_one_machine(servers));
         let is_present = address::is_own(current);
         AddressTracker {
             current,
@@ -108,12 +116,21 @@ mod tests {
         assert_eq!([choose(Some(old), &[new]), choose(None, &[new, ipv6])], [Some(new); 2]);
     }
 
+    #[test]
+    fn a_restart_keeps_the_address_while_the_servers_do_not_resolve() {
+        // Without a port, the lookup fails before it sends a query.
+        let start = |previous| AddressTracker::new(None, Some(previous), &["https://server".into()], true).current();
+        let [own, removed] = ["127.0.0.2", "203.0.113.77"].map(|ip| ip.parse().unwrap());
+        assert_eq!(start(own), own);
+        assert_ne!(start(removed), removed);
+    }
+
     #[tokio::test]
     async fn a_cluster_on_loopback_and_an_explicit_address_stay() {
         let servers = ["https://127.0.0.1:6443".to_owned()];
-        assert!(AddressTracker::new(None, &servers, false).check(true).await.is_loopback());
+        assert!(AddressTracker::new(None, None, &servers, false).check(true).await.is_loopback());
         let foreign = "203.0.113.77".parse().unwrap();
-        let mut tracker = AddressTracker::new(Some(foreign), &servers, true);
+        let mut tracker = AddressTracker::new(Some(foreign), None, &servers, true);
         assert_eq!(tracker.check(true).await, foreign);
         assert!(
             tracker.problem().is_some_and(|problem| !problem.is_unavailable && problem.message.contains("--node-ip"))

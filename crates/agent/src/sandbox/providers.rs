@@ -60,6 +60,8 @@ impl Sandboxes {
         if runtime.is_simulated() {
             options.enabled = Some(false);
         }
+        // Before this agent holds the network.
+        let kept_journal = network::kept_journal(data_dir);
         let network = Network::open(network::Config {
             options,
             data_dir: data_dir.to_owned(),
@@ -73,7 +75,8 @@ impl Sandboxes {
             (ClusterView::unavailable(), None)
         } else {
             let has_network = network.state().borrow().node.is_some() || !network.pods().is_empty();
-            let (view, subscriber) = ClusterView::open(client.clone(), node_name.clone(), data_dir, has_network)?;
+            let (view, subscriber) =
+                ClusterView::open(client.clone(), node_name.clone(), data_dir, has_network && kept_journal)?;
             (view, Some(subscriber))
         };
         Ok(Sandboxes {
