@@ -138,7 +138,7 @@ test-upgrade: rocksdb peers
 	scripts/released.sh $(LAST_RELEASE)
 	cargo build --locked --workspace --bins
 	RAFTSMAN_RELEASED="$(RAFTSMAN_CACHE)/released/$(LAST_RELEASE)" \
-	  cargo test --locked --workspace --test suites -- --nocapture are_upgraded old_and_new_members cut_off::its
+	  cargo test --locked --workspace --test suites -- --nocapture are_upgraded old_and_new_members cut_off::its without_a_checkpoint
 
 audit:
 	scripts/audit.sh

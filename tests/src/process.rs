@@ -62,6 +62,11 @@ impl std::fmt::Display for Ran {
     }
 }
 
+/// The executable of the last release, in `make test-upgrade`.
+pub fn released() -> Option<PathBuf> {
+    std::env::var_os("RAFTSMAN_RELEASED").map(|dir| PathBuf::from(dir).join("raftsman"))
+}
+
 /// Where the binaries of this build lie: beside the test binary's folder, or where RAFTSMAN_BIN says.
 pub fn binary(name: &str) -> PathBuf {
     let folder = std::env::var_os("RAFTSMAN_BIN").map_or_else(

@@ -5,14 +5,13 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 use std::io::{BufRead, BufReader};
-use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 use serde_json::Value;
 use tests::cluster::job;
 use tests::members::{Members, Program, Setup};
 use tests::patience::{eventually, seconds};
-use tests::process::{assert_has, binary, text};
+use tests::process::{assert_has, binary, released, text};
 
 /// Starts a command, and waits for its first line.
 fn streaming(mut command: Command) -> Child {
@@ -26,8 +25,7 @@ fn streaming(mut command: Command) -> Child {
 fn its_node_moves_and_its_user_is_refused() {
     let members = Members::start_with(Setup { nodes: vec!["n".into()], network: true, ..Setup::of(Program::Server) });
     members.wait_for_cluster_version();
-    let released = std::env::var_os("RAFTSMAN_RELEASED").map(|dir| PathBuf::from(dir).join("raftsman"));
-    let _agent = members.start_agent("n", Command::new(released.unwrap_or_else(|| binary("raftsman"))));
+    let _agent = members.start_agent("n", Command::new(released().unwrap_or_else(|| binary("raftsman"))));
     let (cut_off, healthy) = (members.admin(0, "default"), members.admin(1, "default"));
     let (kubeconfig, server) = (members.folder().join("alice.kubeconfig"), members.api_url(0));
     cut_off.raftsman(&["user", "add", "alice", "--role", "edit", "--out", text(&kubeconfig)]).ok();

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster, Daemon, job};
 use tests::members::{Members, Program, Setup};
 use tests::patience::{eventually, seconds, until_ok};
-use tests::process::{Ran, binary};
+use tests::process::{Ran, binary, released};
 use tests::small_disk::SmallDisk;
 use tests::store_client::{block_on, limited};
 
@@ -25,10 +25,6 @@ const HELD: [&str; 2] = ["--max-cluster-version", "1"];
 const CLUSTER_VERSIONS: [(&str, u32); 3] = [("0.1.0", 1), ("0.2.0", 2), ("0.3.0", 3)];
 /// The store format at this build's cluster version.
 const FORMAT: u32 = 6;
-
-fn released() -> Option<PathBuf> {
-    std::env::var_os("RAFTSMAN_RELEASED").map(|dir| PathBuf::from(dir).join("raftsman"))
-}
 
 /// The release that the old members run, and the highest cluster version that they support.
 fn old_release() -> (String, u32) {

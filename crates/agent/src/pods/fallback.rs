@@ -49,7 +49,7 @@ async fn stop_sidecars(runtime: &dyn Runtime, uid: &str) {
         if !has_shim(runtime, uid) {
             return;
         }
-        if has_succeeded(runtime, uid).await == Some(true)
+        if has_finished(runtime, uid).await == Some(true)
             && let Err(error) = runtime::end(runtime, uid, GRACE).await
         {
             return tracing::warn!(pod = uid, %error, "cannot stop the sidecars of a finished Pod");
@@ -63,20 +63,21 @@ fn has_shim(runtime: &dyn Runtime, uid: &str) -> bool {
     containers.iter().filter_map(|name| runtime.running(uid, name)).any(|run| matches!(shim::try_lock(&run), Ok(None)))
 }
 
-/// Whether the main containers of a Job's Pod have succeeded. Only the description of a log tells them from init containers.
-async fn has_succeeded(runtime: &dyn Runtime, uid: &str) -> Option<bool> {
+/// Whether a Job's Pod has only sidecars left, after its main containers have exited or another container has failed. Only the
+/// description of a log tells main containers from init containers.
+async fn has_finished(runtime: &dyn Runtime, uid: &str) -> Option<bool> {
     let metadata = Some(ObjectMeta { uid: uid.to_owned(), ..ObjectMeta::default() });
     let runs = runtime.recover(&Pod { metadata, ..Pod::default() }).await.ok()?;
-    let mut has_main = false;
+    let mut is_over = false;
     for (id, run) in runs.iter().filter(|(id, _)| runtime.latest(uid, &id.container) == Some(id.number)) {
         let directory = runtime.output(id)?;
         let description = [LOG_RUN, LOG_RUN_DONE].iter().find_map(|name| fs::read(directory.join(name)).ok())?;
         let is_main = !LogRun::decode(&*description).ok().filter(|log| log.pod_uid == uid)?.init;
         match run {
             Run::Running { .. } if runtime.sidecar_index(id).is_some() => {}
-            Run::Exited(exit) if !is_main || exit.is_success() => has_main |= is_main,
+            Run::Exited(exit) => is_over |= is_main || !exit.is_success(),
             _ => return Some(false),
         }
     }
-    Some(has_main)
+    Some(is_over)
 }

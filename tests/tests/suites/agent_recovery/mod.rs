@@ -10,7 +10,7 @@ mod releases;
 mod restore;
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::{Value, json};
@@ -38,7 +38,11 @@ impl Site {
 
     /// Starts an agent of n1 on this data directory, without waiting for it.
     fn launch(&self, directory: &str, flags: &[&str]) -> Daemon {
-        let mut command = Command::new(binary("raftsman"));
+        self.launch_binary(&binary("raftsman"), directory, flags)
+    }
+
+    fn launch_binary(&self, raftsman: &Path, directory: &str, flags: &[&str]) -> Daemon {
+        let mut command = Command::new(raftsman);
         command.args(["agent", "--node-name", "n1", "--server", &self.members.api_url(0)]).args(flags);
         command.arg("--kubeconfig").arg(self.members.pki().join("node-n1.kubeconfig"));
         command.arg("--data-dir").arg(self.path(directory));

@@ -51,7 +51,7 @@ fn a_cluster_ip_is_unique_immutable_and_released() {
 #[test]
 fn services_of_cluster_version_1_get_addresses_after_the_upgrade() {
     let mut members = Members::prepare(Setup { count: 1, ..Setup::of(Program::Server) });
-    let released = std::env::var_os("RAFTSMAN_RELEASED").map(|dir| std::path::PathBuf::from(dir).join("raftsman"));
+    let released = tests::process::released();
     members.set_binary(0, released);
     members.launch_as(0, "new", &["--max-cluster-version", "1"], &[]);
     members.wait_ready(0);
