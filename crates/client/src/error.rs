@@ -114,7 +114,9 @@ impl Error {
         let earlier = attempts.iter().position(|error| !error.is_absence()).unwrap_or(0);
         let leading = if self.is_absence() { earlier } else { attempts.len() };
         attempts.push(self);
-        let mut error = attempts.remove(leading);
+        // A server that is cut off must not hide the error of one that has a quorum.
+        let served = attempts.iter().position(|error| matches!(error, Error::Api { .. }) && !error.is_no_quorum());
+        let mut error = attempts.remove(served.filter(|_| attempts[leading].is_no_quorum()).unwrap_or(leading));
         if let Error::Transport { status, .. } = &mut error {
             for other in attempts {
                 status.metadata_mut().append_bin(ALSO_TRIED, MetadataValue::from_bytes(other.to_string().as_bytes()));
@@ -238,6 +240,15 @@ mod tests {
         let error = Error::from_grpc("x", tonic::Status::failed_precondition("not yours"));
         assert!(error.is_conflict() && !error.is_unreachable());
         assert_eq!(error.to_string(), "not yours");
+    }
+
+    #[test]
+    fn a_server_without_a_quorum_hides_no_other_error() {
+        let api = |error: api::status::StatusError| Error::Api { status: error.status().clone().into() };
+        let (cut_off, busy) = (|| api(api::status::no_quorum()), api(api::status::service_unavailable("busy")));
+        let broken = || Error::from_grpc("x", tonic::Status::unavailable("reset"));
+        assert_eq!(cut_off().after(vec![broken(), busy]).to_string(), "busy");
+        assert!(cut_off().after(vec![broken(), cut_off()]).is_no_quorum());
     }
 
     #[test]
