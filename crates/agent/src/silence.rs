@@ -95,8 +95,7 @@ impl Renewals {
     /// shims were about to start may begin.
     pub fn resume(lease: &Path) -> Renewals {
         // The clock of an earlier boot means nothing. Its file stays until the Lease is acquired, as evidence of the holder.
-        let (line, boot) = (shim::disk::read_text(lease).unwrap_or_default(), shim::process::boot_id());
-        let last = Renewal::read(lease).filter(|_| boot.is_ok_and(|boot| line.contains(&boot)));
+        let last = Renewal::read(lease).filter(|_| shim::renewal::is_stale(lease).is_ok_and(|is_stale| !is_stale));
         let standing = Standing { last, listed: 0 };
         Renewals { standing: watch::Sender::new(standing), ..Renewals::default() }
     }

@@ -61,13 +61,17 @@ impl Renewal {
     }
 }
 
+/// Whether the file exists, but holds no renewal of this boot.
+pub fn is_stale(lease: &Path) -> io::Result<bool> {
+    match read_text(lease) {
+        Ok(line) => Ok(line.split_ascii_whitespace().nth(1) != Some(boot_id()?.as_str())),
+        Err(error) => Ok(error.kind() != io::ErrorKind::NotFound),
+    }
+}
+
 /// Removes a renewal of an earlier boot: its clock has nothing to do with this one's.
 pub fn drop_stale(lease: &Path) -> io::Result<()> {
-    match read_text(lease) {
-        Ok(line) if line.split_ascii_whitespace().nth(1) == Some(boot_id()?.as_str()) => Ok(()),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        _ => fs::remove_file(lease),
-    }
+    if is_stale(lease)? { fs::remove_file(lease) } else { Ok(()) }
 }
 
 #[cfg(test)]
