@@ -1,5 +1,6 @@
 //! The calls of `FileService`. The crate `transfer` builds uploads and downloads from them.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,13 +12,16 @@ use proto::raftsman_v1::{
     ListFilesRequest, ListFilesResponse, ListResultsRequest, ListResultsResponse, PutChunkRequest, PutChunkResponse,
     ReadChunkRequest,
 };
+use tokio::time::timeout;
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::servers::Server;
+use crate::servers::{Abandonment, Server};
 
 /// Enough for eight chunks at once at 20 kB/s. The keep-alive detects a dead connection much sooner.
 const CALL_TIMEOUT: Duration = Duration::from_secs(900);
+/// Only the server in use is monitored. While a call to another one is pending, the servers are probed this often.
+const PROBE_EVERY: Duration = Duration::from_secs(3);
 
 /// Moves bundles over a connection of its own, so that Lease renewals never wait behind them. Clones share it.
 ///
@@ -25,13 +29,14 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(900);
 #[derive(Clone)]
 pub struct Files {
     client: Client,
-    server: Arc<Mutex<Option<Server>>>,
+    /// Its keep-alive is patient, so it is dropped when the client abandons its server, also while it is idle.
+    connection: Arc<Mutex<Option<(Server, Abandonment)>>>,
 }
 
 impl Client {
     /// A new connection for bundles, which is opened by its first call.
     pub fn files(&self) -> Files {
-        Files { client: self.clone(), server: Arc::default() }
+        Files { client: self.clone(), connection: Arc::default() }
     }
 
     /// One page of a Job's results.
@@ -78,7 +83,14 @@ impl Files {
 
     async fn call<Q: Message, A: Message + Default>(&self, path: &'static str, request: Q) -> Result<A, Error> {
         let server = self.current()?;
-        let response = self.client.call_on(&server, PathAndQuery::from_static(path), request).await;
+        let mut call = pin!(self.client.call_on(&server, PathAndQuery::from_static(path), request));
+        let response = loop {
+            match timeout(PROBE_EVERY, &mut call).await {
+                Ok(response) => break response,
+                Err(_) if self.client.server().url == server.url => {}
+                Err(_) => self.client.servers.failures.send_replace(()),
+            }
+        };
         if response.as_ref().is_err_and(is_server_failure) {
             self.leave(&server)?;
         }
@@ -86,20 +98,20 @@ impl Files {
     }
 
     fn current(&self) -> Result<Server, Error> {
-        let mut current = self.server.lock();
+        let mut current = self.connection.lock();
         match &*current {
-            Some(server) if !server.is_superseded() => Ok(server.clone()),
+            Some((server, abandonment)) if !server.is_superseded() && !abandonment.has_happened() => Ok(server.clone()),
             _ => {
                 let preferred = self.client.servers.for_files.lock().clone().filter(|server| !server.is_superseded());
-                Ok(current.insert(self.connect(&preferred.unwrap_or_else(|| self.client.server()))?).clone())
+                Ok(current.insert(self.connect(&preferred.unwrap_or_else(|| self.client.server()))?).0.clone())
             }
         }
     }
 
     /// Calls that fail together cause one failover.
     fn leave(&self, failed: &Server) -> Result<(), Error> {
-        let mut current = self.server.lock();
-        if current.as_ref().is_some_and(|server| server.is(failed)) {
+        let mut current = self.connection.lock();
+        if current.as_ref().is_some_and(|(server, _)| server.is(failed)) {
             let all = self.client.each_server();
             let next = all.iter().rposition(|server| server.url == failed.url).map_or(0, |at| (at + 1) % all.len());
             *current = Some(self.connect(&all[next])?);
@@ -108,12 +120,12 @@ impl Files {
         Ok(())
     }
 
-    fn connect(&self, server: &Server) -> Result<Server, Error> {
+    fn connect(&self, server: &Server) -> Result<(Server, Abandonment), Error> {
         let mut own = server.for_upload(&self.client.servers.config(), usize::MAX)?;
         // `Server::is` compares this pointer. With a new one, a failure here does not move the client's other calls.
         own.url = Arc::from(&*server.url);
         own.call_timeout = CALL_TIMEOUT;
-        Ok(own)
+        Ok((own, server.abandonment()))
     }
 }
 

@@ -141,6 +141,10 @@ impl Server {
 pub(crate) struct Abandonment(watch::Receiver<()>);
 
 impl Abandonment {
+    pub(crate) fn has_happened(&self) -> bool {
+        self.0.has_changed().unwrap_or(true)
+    }
+
     /// Waits for that, and returns the status with which to end. Cancel-safe.
     pub(crate) async fn status(&mut self) -> tonic::Status {
         self.0.changed().await.expect("the caller holds the server");
@@ -231,6 +235,8 @@ impl Servers {
         if let Some(next) = state.position(&working.url).filter(|_| state.all[state.current].is(failed)) {
             state.fail_over(next);
         }
+        drop(state);
+        self.for_files.lock().take_if(|server| server.url == failed.url);
         failed.responses.store(0, Ordering::Relaxed);
         failed.abandoned.send_replace(());
     }
