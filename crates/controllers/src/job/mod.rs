@@ -18,6 +18,7 @@ mod waiters;
 use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use api::job_demand;
 use api::job_state::JobState;
@@ -27,6 +28,7 @@ use api::proto::meta_v1::Status;
 use api::time::Instant;
 use client::commit::{GROUP_OPS_ETCD, GROUP_OPS_MAX};
 use client::{EventDraft, WorkQueue};
+use parking_lot::Mutex;
 
 pub use decide::{Snapshot, decide};
 
@@ -66,6 +68,7 @@ pub struct JobController {
     reservations: QuotaReservations,
     /// How many writes a group may have: what our own store takes, until the API says that it has another.
     group_max: AtomicUsize,
+    took_over_at: Mutex<Option<std::time::Instant>>,
 }
 
 impl JobController {
@@ -88,6 +91,7 @@ impl JobController {
             stalls,
             reservations,
             group_max,
+            took_over_at: Mutex::default(),
         }
     }
 
@@ -155,6 +159,7 @@ impl Controller for JobController {
         let directive = api::queue::of_job(&job).and_then(|_| self.directives.get(job.uid(), job.resource_version()));
         let snapshot = Snapshot {
             now,
+            leading_for: self.took_over_at.lock().map_or(Duration::MAX, |at| at.elapsed()),
             seed,
             group_max,
             limits: self.limits(key, &job, directive.as_ref()),
@@ -184,6 +189,10 @@ impl Controller for JobController {
         let misses_run = job.decoded().is_some_and(|job| observe::misses_run(&self.informers.jobs, job));
         let footing = if misses_run { Footing::on_absence } else { Footing::in_doubt };
         Some(footing(&job.resource_version))
+    }
+
+    fn took_over(&self) {
+        *self.took_over_at.lock() = Some(std::time::Instant::now());
     }
 
     fn refused(&self, key: &str, status: &Status, creating: bool) -> Option<EventDraft> {

@@ -42,7 +42,7 @@ pub(super) struct Ended<'a> {
     pub pod: &'a PodView,
     pub outcome: Outcome,
     /// `None` if it is unknown, or comes from a wrong clock.
-    finished: Option<Instant>,
+    pub finished: Option<Instant>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -71,6 +71,8 @@ mod golden_tests;
 #[cfg(test)]
 mod interruption_tests;
 #[cfg(test)]
+mod late_report_tests;
+#[cfg(test)]
 mod property_tests;
 #[cfg(test)]
 mod queue_tests;
@@ -113,6 +115,8 @@ pub use waiting::NodeProblems;
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     pub now: Instant,
+    /// For how long this controller has been the leader.
+    pub leading_for: Duration,
     /// Random; names of new Pods are drawn from it.
     pub seed: u64,
     /// How many writes a group may have.
@@ -286,6 +290,7 @@ fn judge_end(turn: &mut Turn<'_>, gate: &Gate, pods: &Pods<'_>, all: &Ledger) ->
     let end = verdict::judge(&Facts {
         spec,
         now: turn.snapshot.now,
+        leading_for: turn.snapshot.leading_for,
         started: turn.started(),
         stops_pods: spec.suspend == Some(true) && !turn.is_paused_by_restore(),
         has_lost_workers: job_demand::has_lost_workers(&turn.status),
@@ -320,7 +325,9 @@ fn watch_deadlines(turn: &mut Turn<'_>, state: JobState) {
     let execution = execution.into_iter().chain(job_demand::run_deadline(&turn.status)).min();
     let execution = execution.filter(|_| state == JobState::Running).map(|at| (at - now).to_std().unwrap_or_default());
     if let Some(left) = active.into_iter().chain(execution).min() {
-        turn.look_again(left);
+        // A deadline that has passed may be waiting for the nodes' reports.
+        let reports = verdict::REPORTS_WITHIN.saturating_sub(turn.snapshot.leading_for);
+        turn.look_again(if left.is_zero() { reports } else { left });
     }
 }
 

@@ -1,4 +1,5 @@
-//! Whether a Job is done, and how: the first of [`RULES`] that holds decides. They have Kubernetes' order.
+//! Whether a Job is done, and how: the first of [`RULES`] that holds decides. They have Kubernetes' order. Unlike there, a Job
+//! that finished in time does not fail because that is seen late.
 
 use std::time::Duration;
 
@@ -8,16 +9,21 @@ use api::proto::batch_v1::JobSpec;
 use api::time::Instant;
 use chrono::TimeDelta;
 
-use super::fate::Pods;
+use super::fate::{Outcome, Pods};
 use super::gate::Gate;
 use super::ledger::Ledger;
 use super::policy;
-use crate::cache::pod_view::sum;
+use crate::cache::pod_view::{Phase, sum};
+
+/// How long nodes need after an outage to report the Pods that ended during it.
+pub(super) const REPORTS_WITHIN: Duration = Duration::from_secs(10);
 
 /// All that the rules look at.
 pub(super) struct Facts<'a> {
     pub spec: &'a JobSpec,
     pub now: Instant,
+    /// For how long this controller has been the leader.
+    pub leading_for: Duration,
     /// Since when it runs; `None`: it has not started, is suspended, or starts with this turn.
     pub started: Option<Instant>,
     /// It is suspended in a way that ends its active Pods.
@@ -96,18 +102,34 @@ fn past_backoff_limit(facts: &Facts<'_>) -> Option<End> {
 }
 
 fn past_deadline(facts: &Facts<'_>) -> Option<End> {
-    let left = time_left(facts.spec, facts.started?, facts.now)?;
-    fails("DeadlineExceeded", "Job was active longer than specified deadline").filter(|_| left.is_zero())
+    let deadline = facts.started?.checked_add_signed(TimeDelta::try_seconds(facts.spec.active_deadline_seconds?)?)?;
+    fails("DeadlineExceeded", "Job was active longer than specified deadline").filter(|_| has_missed(facts, deadline))
 }
 
 fn past_execution_time(facts: &Facts<'_>) -> Option<End> {
     let message = "Job was admitted for longer than its label kueue.x-k8s.io/max-exec-time-seconds allows";
-    facts.execution_deadline.filter(|deadline| *deadline <= facts.now).and_then(|_| fails("DeadlineExceeded", message))
+    facts.execution_deadline.filter(|at| has_missed(facts, *at)).and_then(|_| fails("DeadlineExceeded", message))
 }
 
 fn past_run_limit(facts: &Facts<'_>) -> Option<End> {
-    let (_, seconds) = facts.run_limit.filter(|(deadline, _)| *deadline <= facts.now)?;
+    let (_, seconds) = facts.run_limit.filter(|(deadline, _)| has_missed(facts, *deadline))?;
     fails("DeadlineExceeded", format!("{} ({seconds}s)", api::job_demand::RUN_LIMIT_EXCEEDED))
+}
+
+/// Whether a deadline has passed, and the Job's Pods had not done its work by then.
+fn has_missed(facts: &Facts<'_>, deadline: Instant) -> bool {
+    let Ok(overdue) = (facts.now - deadline).to_std() else { return false };
+    let Pods { ended, active, .. } = facts.pods;
+    if !ended.iter().all(|it| it.outcome == Outcome::Succeeded && it.finished.is_some_and(|at| at < deadline)) {
+        return true;
+    }
+    let has_finished = !ended.is_empty() && success_policy(facts).or_else(|| completions_reached(facts)).is_some();
+    // If the deadline passed during an outage, the Pods that seem to run may have ended long before it.
+    let awaits_reports = overdue > facts.leading_for && facts.leading_for < REPORTS_WITHIN;
+    let running = active.iter().filter(|pod| pod.phase == Phase::Running).count();
+    let needed = facts.spec.completions.or(facts.spec.parallelism).unwrap_or(1) - facts.all.succeeded();
+    let may_have_finished = running >= usize::try_from(needed).unwrap_or_default().max(1);
+    !(has_finished || (awaits_reports && may_have_finished))
 }
 
 /// What is left of activeDeadlineSeconds; `None`: there is no deadline. One that no clock can hold is far away.

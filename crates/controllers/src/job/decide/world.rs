@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::indexes::INDEXED;
 use api::meta::Object;
@@ -26,6 +27,8 @@ use crate::runtime::rejected::Rejected;
 #[derive(Clone)]
 pub(super) struct World {
     pub now: Instant,
+    /// `None`: for ever.
+    pub leading_since: Option<Instant>,
     pub job: Job,
     pub pods: BTreeMap<String, PodView>,
     pub parents: BTreeMap<String, Arc<Job>>,
@@ -35,7 +38,7 @@ pub(super) struct World {
     pub cluster_version: u32,
     pub directive: Option<Directive>,
     pub limits: Limits,
-    pub stalls: BTreeMap<String, std::time::Duration>,
+    pub stalls: BTreeMap<String, Duration>,
     /// The spec of the latest Pod.
     pub last_spec: PodSpec,
     /// The names of all Pods that were ever created, in order.
@@ -67,6 +70,7 @@ impl World {
         let (pods, parents) = (BTreeMap::new(), BTreeMap::new());
         World {
             now,
+            leading_since: None,
             job,
             pods,
             parents,
@@ -143,6 +147,7 @@ impl World {
         };
         Snapshot {
             now: self.now,
+            leading_for: self.leading_since.map_or(Duration::MAX, |since| (self.now - since).to_std().unwrap()),
             seed: self.seed,
             group_max: GROUP_OPS_ETCD,
             job: Arc::new(self.job.clone()),

@@ -6,6 +6,7 @@ use std::sync::mpsc::TryRecvError;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use proto::raftsman_v1::BundleRef;
 use serde_json::{Value, json};
 use tests::cluster::{Client, Daemon};
 use tests::connection::{Lines, Request};
@@ -14,6 +15,7 @@ use tests::patience::{eventually, seconds};
 use tests::process::{Ran, assert_has, binary};
 use tests::sim::{Machine, heal_network, scenario};
 use tests::simulated;
+use tests::store_client::block_on;
 
 /// Three servers, and a node that uses the one with every leadership.
 struct Cluster {
@@ -166,6 +168,59 @@ fn commands_that_know_only_a_cut_off_server_find_the_quorum() {
             let saved = Ran::run(&mut save);
             assert_eq!(saved.stderr.contains("may lack recent writes"), is_outdated, "{}", saved.stderr);
             saved.ok();
+        }
+    });
+}
+
+#[test]
+fn an_idle_file_connection_leaves_a_frozen_server() {
+    scenario(|| {
+        let cluster = Cluster::start();
+        let members = &cluster.members;
+        // A transfer uses the client's server, unless it has failed over by itself.
+        for failovers in [0, 1] {
+            let kubeconfig = Path::new(&cluster.admin(0).kubeconfig()).to_owned();
+            let mut config = client::Config::from_kubeconfig(&kubeconfig).unwrap();
+            config.servers = (0..3).map(|index| members.api_url(index)).collect();
+            config.server_cache = Some(members.folder().join(format!("servers-{failovers}")));
+            block_on(async {
+                let client = client::Client::connect(&config).unwrap();
+                let (files, missing) = (client.files(), BundleRef::default);
+                client.cluster_version().await.unwrap();
+                (0..failovers).for_each(|_| files.fail_over().unwrap());
+                assert!(!files.index(missing()).await.unwrap_err().is_unreachable());
+
+                members.freeze(failovers);
+                tokio::time::sleep(seconds(10)).await;
+                let begun = Instant::now();
+                while client::files::is_temporary(&files.index(missing()).await.unwrap_err()) {}
+                assert!(begun.elapsed() < seconds(if failovers == 0 { 1 } else { 5 }), "{:?}", begun.elapsed());
+                members.thaw(failovers);
+                tokio::time::sleep(seconds(10)).await;
+            });
+        }
+    });
+}
+
+#[test]
+fn a_job_that_finishes_in_time_during_an_outage_completes() {
+    scenario(|| {
+        let cluster = Cluster::start();
+        let client = cluster.admin(cluster.leader);
+        for (name, run) in [("in-time", "run=5s"), ("late", "run=25s"), ("hangs", "run=1h")] {
+            client.create(&simulated::job(name, run, json!({"activeDeadlineSeconds": 20})));
+            client.wait_for("job", name, seconds(5), |job| job["status"]["ready"] == 1);
+        }
+        cluster.node.isolate();
+        cluster.followers.iter().for_each(|server| cluster.cut_off(*server));
+        sleep(seconds(30));
+        heal_network();
+        // The controllers are back before the node.
+        cluster.node.isolate();
+        sleep(seconds(6));
+        heal_network();
+        for (name, result) in [("in-time", "Complete"), ("late", "Failed"), ("hangs", "Failed")] {
+            client.wait_for_job(name, result, seconds(45));
         }
     });
 }
