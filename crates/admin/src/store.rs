@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::Args;
 use client::Client;
-use data_dir::{default_data_dir, files, server_record};
+use data_dir::{default_data_dir, server_record};
 use exit_code::{Failure, cause};
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
@@ -93,10 +93,11 @@ impl StoreConnection {
         };
         let path = |named: &Option<PathBuf>, name: &str| named.clone().unwrap_or_else(|| folder.join(name));
         let read = |path: PathBuf| {
-            files::read(&path).map_err(|error| {
+            std::fs::read_to_string(&path).map_err(|error| {
                 Failure::Failed(format!(
-                    "{error}; the store takes no kubeconfig, so specify a member's PKI directory with --pki-dir, or \
-                     set --store-ca, --store-cert and --store-key"
+                    "cannot read {}: {error}; the store takes no kubeconfig, so run this on a server, specify a \
+                     member's PKI directory with --pki-dir, or set --store-ca, --store-cert and --store-key",
+                    path.display()
                 ))
             })
         };
