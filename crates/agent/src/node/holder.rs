@@ -111,13 +111,24 @@ impl NameInUse {
 pub enum History {
     #[default]
     Unseen,
-    /// Another agent's, with this renewal, first seen at `since` on the boot clock.
-    Foreign { renewed_at: Option<DateTime<Utc>>, since: Duration },
+    /// Another agent's, with this renewal, first seen at `since` on the boot clock. `has_advanced`: an earlier one was seen.
+    Foreign { renewed_at: Option<DateTime<Utc>>, since: Duration, has_advanced: bool },
     /// This process has renewed it, last in this revision.
     Held { renewed_at: Option<DateTime<Utc>>, revision: i64 },
 }
 
 impl History {
+    /// Records a Lease that this process has to wait for.
+    pub fn wait(&mut self, seen: Observation) {
+        let stored = seen.lease.and_then(renewed_at);
+        let has_advanced = match *self {
+            History::Foreign { renewed_at, .. } if seen.lease.is_none() || renewed_at == stored => return,
+            History::Foreign { renewed_at, .. } => stored > renewed_at,
+            History::Unseen | History::Held { .. } => false,
+        };
+        *self = History::Foreign { renewed_at: stored, since: seen.boot, has_advanced };
+    }
+
     /// The control plane was unavailable until `boot`. The holder could not renew either, so the wait starts again.
     pub fn interrupt(&mut self, boot: Duration) {
         if let History::Foreign { since, .. } = self {
@@ -171,7 +182,11 @@ pub fn judge(claimant: &Claimant, history: History, seen: Observation) -> Verdic
             if is_stale { Verdict::Renew } else { Verdict::Refuse }
         }
         History::Unseen if claimant.succeeds(lease, age) => Verdict::Renew,
-        History::Foreign { renewed_at, .. } if renewed > renewed_at => Verdict::Refuse,
+        History::Foreign { renewed_at, has_advanced, .. } if renewed > renewed_at => {
+            // A renewal from before a reboot can be committed after it. The compare-and-swap lets only one through.
+            let may_be_own = !has_advanced && claimant.matches(lease, HOST, &claimant.host);
+            if may_be_own { Verdict::Wait } else { Verdict::Refuse }
+        }
         // A restore has brought back an earlier renewal, which does not show that its agent is alive.
         History::Foreign { renewed_at, .. } if renewed < renewed_at => Verdict::Wait,
         History::Foreign { since, .. } if claimant.succeeds(lease, seen.boot.saturating_sub(since)) => Verdict::Renew,
@@ -231,13 +246,12 @@ mod tests {
     #[test]
     fn a_rebooted_agent_resumes_once_a_live_original_would_have_renewed() {
         let (holder, own) = (|| Some(agent("id", "boot", "host")), agent("id", "next boot", "host"));
-        let (unchanged, renewed) = (lease(holder(), 0), lease(holder(), 10));
-        let watching = History::Foreign { renewed_at: at(0), since: Duration::from_secs(1) };
+        let unchanged = lease(holder(), 0);
+        let watching = History::Foreign { renewed_at: at(0), since: Duration::from_secs(1), has_advanced: false };
         for (history, lease, now, verdict) in [
             (History::Unseen, &unchanged, 15, Renew),
             (watching, &unchanged, 15, Wait),
             (watching, &unchanged, 16, Renew),
-            (watching, &renewed, 11, Refuse),
             (watching, &lease(holder(), -10), 16, Wait),
         ] {
             assert_eq!(judge(&own, history, seen(Some(lease), now)), verdict, "{history:?} at {now}");
@@ -245,9 +259,21 @@ mod tests {
     }
 
     #[test]
+    fn a_renewal_that_commits_after_a_reboot_is_not_a_second_agent() {
+        let (renewal, own) = (|at| lease(Some(agent("id", "boot", "host")), at), agent("id", "next boot", "host"));
+        let mut history = History::Unseen;
+        for (renewed, now) in [(0, 11), (10, 14), (10, 28)] {
+            let lease = renewal(renewed);
+            assert_eq!(judge(&own, history, seen(Some(&lease), now)), Wait, "at {now}");
+            history.wait(seen(Some(&lease), now));
+        }
+        assert_eq!([10, 20].map(|renewed| judge(&own, history, seen(Some(&renewal(renewed)), 29))), [Renew, Refuse]);
+    }
+
+    #[test]
     fn an_outage_does_not_expire_a_foreign_lease() {
         let (own, held) = (agent("a", "b", "h"), lease(Some(agent("x", "y", "z")), 0));
-        let mut history = History::Foreign { renewed_at: at(0), since: Duration::from_secs(1) };
+        let mut history = History::Foreign { renewed_at: at(0), since: Duration::from_secs(1), has_advanced: false };
         history.interrupt(Duration::from_secs(300));
         assert_eq!([301, 340].map(|now| judge(&own, history, seen(Some(&held), now))), [Wait, TakeOver]);
     }
@@ -264,7 +290,7 @@ mod tests {
     #[test]
     fn a_foreign_lease_is_taken_only_after_it_has_expired() {
         let (own, other) = (agent("a", "b", "h"), || Some(agent("x", "y", "z")));
-        let watching = History::Foreign { renewed_at: at(0), since: Duration::from_secs(5) };
+        let watching = History::Foreign { renewed_at: at(0), since: Duration::from_secs(5), has_advanced: false };
         let (unchanged, renewed) = (lease(other(), 0), lease(other(), 10));
         for (lease, now, verdict) in [
             (Some(&unchanged), 44, Wait),

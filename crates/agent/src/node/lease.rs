@@ -170,11 +170,8 @@ impl Kept {
                 );
                 (self.took_over_at, self.transitions) = (Some(seen.now), transitions.saturating_add(1));
             }
-            (Verdict::Wait, history) => {
-                let is_known = matches!(history, History::Foreign { renewed_at, .. } if seen.lease.is_none() || renewed_at == stored);
-                if !is_known {
-                    self.history = History::Foreign { renewed_at: stored, since: seen.boot };
-                }
+            (Verdict::Wait, _) => {
+                self.history.wait(seen);
                 let (name, seconds) = (&self.name, DURATION.as_secs());
                 let waiting = format!(
                     "another agent holds node {name}, or this host has just rebooted; waiting up to {seconds} s"
