@@ -9,6 +9,7 @@ use tests::dice::{Dice, rounds};
 use tests::history::expect_kept;
 use tests::members::{Members, Program, Setup};
 use tests::netns::Network;
+use tests::patience::{eventually, seconds};
 use tests::traffic::{Profile, Traffic};
 
 /// Of each kind of fault.
@@ -16,6 +17,8 @@ const ROUNDS: usize = 1;
 /// How long a fault lasts: several elections.
 const FAULT: Duration = Duration::from_millis(3000);
 const CALM: Duration = Duration::from_millis(1500);
+/// The traffic goes on after each fault until it has had this many.
+const WRITES_MIN: u64 = 35;
 
 fn start() -> Members {
     let flags = vec!["--snapshot-count".to_owned(), "300".to_owned()];
@@ -54,13 +57,16 @@ fn histories_hold_over_partitions_delays_and_losses() {
             std::thread::sleep(FAULT);
             members.network().heal();
             std::thread::sleep(CALM);
+            eventually(seconds(60), || match traffic.acknowledged() - before {
+                writes if writes >= WRITES_MIN => Ok(()),
+                writes => Err(format!("{what}: only {writes} writes were acknowledged")),
+            });
             traffic.pause();
             let lost = members.network().dropped() - dropped;
             println!("{what}: {} writes acknowledged, {lost} packets lost", traffic.acknowledged() - before);
             assert!(lost > 0 || what.starts_with("packets take"), "{what}: the fault hit nothing");
         }
     }
-    assert!(traffic.acknowledged() > 200, "only {} writes were acknowledged", traffic.acknowledged());
     let history = traffic.finish();
     println!("{}", expect_kept(&history));
     println!("all members hold the same: hash {:08x}", members.agree());
