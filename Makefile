@@ -15,7 +15,7 @@
 # make docs            regenerate the CLI, metrics and gRPC references
 # make durations       measure the suites' long tests again, which start first
 # make test-s3         test the log archive against SeaweedFS
-# make console         rebuild the web console in crates/console/dist; needs Node
+# make console         rebuild the web console in crates/control_plane/console/dist; needs Node
 # make screenshots     save every view of the console, with sample data, to dist/screenshots
 # make peers           build the real clients and servers that tests use
 # make bench           measure Jobs, CronJobs, the store against etcd, and containers against Docker
@@ -200,13 +200,13 @@ test-ecosystem: rocksdb peers
 test-rbac: rocksdb
 	scripts/peers.sh etcd kube-apiserver
 	mkdir -p "$(TARGET)"
-	python3 crates/apiserver/tests/oracle/rbac.py 5000 >"$(TARGET)/rbac.jsonl"
+	python3 crates/control_plane/apiserver/tests/oracle/rbac.py 5000 >"$(TARGET)/rbac.jsonl"
 	RAFTSMAN_RECORDED_RBAC="$(abspath $(TARGET))/rbac.jsonl" cargo test --locked --workspace --test suite -- --nocapture oracle::rbac
 
 test-pod-security: rocksdb
 	scripts/peers.sh etcd kube-apiserver
 	mkdir -p "$(TARGET)"
-	python3 crates/apiserver/tests/oracle/pod_security.py 5000 >"$(TARGET)/pod-security.jsonl"
+	python3 crates/control_plane/apiserver/tests/oracle/pod_security.py 5000 >"$(TARGET)/pod-security.jsonl"
 	RAFTSMAN_RECORDED_POD_SECURITY="$(abspath $(TARGET))/pod-security.jsonl" \
 		cargo test --locked --workspace --test suite -- --nocapture oracle::pod_security
 

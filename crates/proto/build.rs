@@ -9,6 +9,8 @@ mod descriptor;
 mod json;
 #[path = "build/schema.rs"]
 mod schema;
+#[path = "build/unary.rs"]
+mod unary;
 
 use prost::Message;
 use std::path::{Path, PathBuf};
@@ -42,6 +44,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .include_file("modules.rs")
         .compile_fds_with_config(set, config)?;
 
+    unary::redirect(&pool, &out)?;
     std::fs::write(out.join("codec.rs"), codec::generate(&pool, &out)?)?;
     std::fs::write(out.join("json.rs"), json::generate(&pool))?;
     std::fs::write(out.join("schema.rs"), schema::generate(&pool))?;

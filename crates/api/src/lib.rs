@@ -86,7 +86,7 @@ pub use kinds::job::state as job_state;
 /// What dependents need of a finished Job.
 pub use kinds::job::summary as job_summary;
 pub use kinds::node::readiness as node_readiness;
-pub use kinds::pod::default_tolerations;
+pub use kinds::pod::{default_tolerations, spec as pod_spec};
 /// The messages themselves, for crates that depend on this one only.
 pub use proto;
 /// How a run went.

@@ -22,7 +22,8 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataMap;
 
-use transport::{BytesCodec, Line};
+use proto::BytesCodec;
+use transport::Line;
 
 use crate::certificate::ClientCertificate;
 use crate::config::Config;

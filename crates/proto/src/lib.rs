@@ -1,15 +1,18 @@
 //! Everything generated from `proto/`: messages, services, descriptors and the Kubernetes JSON of the kinds.
 
+mod bytes_codec;
 mod codec;
 pub mod json;
 pub mod quantity;
 pub mod schema;
+mod unary;
 
 #[allow(clippy::all, missing_docs)]
 mod generated {
     include!(concat!(env!("OUT_DIR"), "/modules.rs"));
 }
 
+pub use bytes_codec::BytesCodec;
 pub use generated::{authpb, etcdserverpb, k8s, mvccpb, raftsman, v3electionpb, v3lockpb};
 pub use k8s::io::api::authentication::v1 as authentication_v1;
 pub use k8s::io::api::authorization::v1 as authorization_v1;

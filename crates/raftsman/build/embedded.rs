@@ -8,8 +8,15 @@ use std::process::Command;
 use crate::{cargo_var, find_library};
 
 /// What the helpers are built from, relative to this package.
-const INPUTS: [&str; 6] =
-    ["../atomic_file", "../file_tree", "../shim", "../runtime", "../../Cargo.toml", "../../Cargo.lock"];
+const INPUTS: [&str; 7] = [
+    "../libraries/atomic_file",
+    "../libraries/file_tree",
+    "../node/shim",
+    "../node/runtime",
+    "../../patches",
+    "../../Cargo.toml",
+    "../../Cargo.lock",
+];
 
 /// Sets `RAFTSMAN_HELPERS`, for the compilation of this package, to the directory that has the binary.
 pub fn build() {

@@ -1,4 +1,4 @@
-//! Pod Security admission, with real clients and containers. `crates/apiserver/tests/oracle/` compares the checks with Kubernetes.
+//! Pod Security admission, with real clients and containers. `crates/control_plane/apiserver/tests/oracle/` compares the checks with Kubernetes.
 
 use std::process::Command;
 

@@ -15,9 +15,12 @@ type Layers = &'static [&'static [&'static str]];
 const TABLES: &[(&str, Layers)] = &[
     // docs/internals/agent.md
     ("agent", AGENT),
+    ("agent_network", AGENT_NETWORK),
     // docs/internals/api-server.md
     ("apiserver", APISERVER),
-    ("apiserver/storage", STORAGE),
+    ("apiserver_core", APISERVER_CORE),
+    ("apiserver_core/storage", STORAGE),
+    ("apiserver_files", &[&["blobs"], &["files", "log_archive"]]),
     ("apiserver/services", SERVICES),
     ("apiserver/frontends", FRONTENDS),
     // docs/internals/controllers.md
@@ -36,11 +39,10 @@ const TABLES: &[(&str, Layers)] = &[
 ];
 
 const AGENT: Layers = &[
-    &["types", "checksum", "complaint", "directory", "folders", "memory", "netlink"],
-    &["launch", "metrics", "cdi", "silence", "conntrack"],
+    &["types", "directory", "folders", "memory"],
+    &["launch", "metrics", "cdi", "silence"],
     &["runtime", "sources"],
-    &["cluster_view"],
-    &["firewall", "dns", "network", "volumes"],
+    &["volumes"],
     &["files"],
     &["sandbox"],
     &["containers", "events", "report", "node", "log_spool"],
@@ -51,30 +53,32 @@ const AGENT: Layers = &[
     &["duties"],
 ];
 
-const APISERVER: Layers =
-    &[&["model"], &["metrics"], &["storage"], &["auth"], &["registry"], &["services"], &["frontends"], &["server"]];
+const AGENT_NETWORK: Layers =
+    &[&["types", "hostname", "netlink"], &["conntrack", "cluster_view"], &["firewall", "dns", "network"]];
+
+const APISERVER: Layers = &[&["registry"], &["services"], &["frontends"], &["server"]];
+
+const APISERVER_CORE: Layers =
+    &[&["model"], &["metrics"], &["storage"], &["auth", "agents"], &["job_lookup", "reconciler"]];
 
 const STORAGE: Layers = &[
     &["client", "encryption"],
     &["cache", "commit", "compactor"],
-    &["election", "job_record", "node_volumes", "records", "secrets", "usage", "webhook_event"],
-    &["api_servers", "network"],
+    &["election", "job_record", "node_volumes", "records", "secrets", "usage"],
+    &["api_servers", "handles", "network"],
     &["cluster_keys"],
     &["version"],
 ];
 
 const SERVICES: Layers = &[
-    &["reconciler"],
-    &["blobs", "history"],
+    &["history"],
     &[
         "advertiser",
         "certificates",
         "cron_runs",
         "encryption",
-        "files",
         "gauges",
         "health",
-        "log_archive",
         "network",
         "pipeline",
         "queues",
@@ -84,7 +88,6 @@ const SERVICES: Layers = &[
         "token_controller",
         "usage",
         "users",
-        "webhooks",
     ],
     &["bootstrap", "explain", "join", "keys", "network_view", "status"],
     &["credentials"],
@@ -199,7 +202,8 @@ const SCHEDULER: Layers = &[
 ];
 
 fn graph_of(name: &str) -> Graph {
-    let prefix = format!("crates/{name}/src/");
+    let path = crate::crates::table().into_iter().find(|row| row.name() == name).unwrap().path;
+    let prefix = format!("crates/{path}/src/");
     let own = |(path, text): (String, String)| Some((path.strip_prefix(&prefix)?.to_owned(), text));
     let graph = Graph::new(&sources().into_iter().filter_map(own).collect());
     assert!(graph.imports().next().is_some(), "the imports of {name} were not found");
@@ -251,7 +255,9 @@ fn imports_point_to_lower_layers() {
 
 #[test]
 fn the_agents_files_do_not_import_each_other_in_a_cycle() {
-    report("imports of the agent that are part of a cycle", &graph_of("agent").cyclic());
+    for name in ["agent", "agent_network"] {
+        report("imports of the agent that are part of a cycle", &graph_of(name).cyclic());
+    }
 }
 
 #[cfg(test)]

@@ -3,127 +3,16 @@
 #![cfg(test)]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use source::{Source, functions};
 
+mod crates;
 mod imports;
 mod layers;
 mod reference;
 mod source;
-
-/// Crates that any other may depend on.
-const UTILITIES: [&str; 4] = ["atomic_file", "pacing", "threads", "http_client"];
-
-/// Crates and what of ours each may depend on: the table of ARCHITECTURE.md.
-const EDGES: &[(&str, &[&str])] = &[
-    ("atomic_file", &[]),
-    ("pacing", &[]),
-    ("threads", &[]),
-    ("http_client", &[]),
-    ("proto", &[]),
-    ("api", &["proto"]),
-    ("transport", &[]),
-    ("manifest", &[]),
-    ("pki", &[]),
-    ("oidc", &[]),
-    ("console", &[]),
-    ("store", &["proto", "transport"]),
-    ("bundle", &["proto"]),
-    ("file_tree", &[]),
-    ("transfer", &["proto", "api", "client", "bundle", "file_tree"]),
-    ("container_log", &["proto", "api", "shim"]),
-    ("apiserver", &["proto", "api", "transport", "manifest", "pki", "oidc", "container_log", "queueing", "bundle"]),
-    ("client", &["proto", "api", "transport", "manifest"]),
-    ("queueing", &["api"]),
-    ("scheduler", &["api", "client", "queueing"]),
-    ("controllers", &["api", "client", "queueing", "scheduler"]),
-    ("agent", &["proto", "api", "client", "shim", "images", "container_log", "transfer"]),
-    ("shim", &[]),
-    ("images", &[]),
-    ("runtime", &["file_tree", "shim"]),
-    ("exit_code", &["api", "client"]),
-    ("data_dir", &["proto", "api", "manifest", "pki", "client", "exit_code"]),
-    ("console_proxy", &["proto", "api", "client", "exit_code"]),
-    (
-        "server",
-        &[
-            "proto",
-            "api",
-            "transport",
-            "pki",
-            "oidc",
-            "store",
-            "apiserver",
-            "client",
-            "controllers",
-            "scheduler",
-            "agent",
-            "images",
-            "console",
-            "exit_code",
-            "data_dir",
-            "console_proxy",
-        ],
-    ),
-    (
-        "cli",
-        &[
-            "proto",
-            "api",
-            "manifest",
-            "pki",
-            "oidc",
-            "client",
-            "exit_code",
-            "data_dir",
-            "console_proxy",
-            "file_tree",
-            "transfer",
-        ],
-    ),
-    (
-        "admin",
-        &[
-            "proto",
-            "api",
-            "pki",
-            "store",
-            "apiserver",
-            "client",
-            "agent",
-            "images",
-            "exit_code",
-            "data_dir",
-            "server",
-            "cli",
-        ],
-    ),
-    ("bench", &["proto", "api", "apiserver", "client", "exit_code", "data_dir", "cli"]),
-    ("raftsman", &["agent", "exit_code", "server", "cli", "admin", "bench"]),
-    (
-        "tests",
-        &[
-            "proto",
-            "api",
-            "store",
-            "apiserver",
-            "client",
-            "controllers",
-            "scheduler",
-            "agent",
-            "shim",
-            "raftsman",
-            "pki",
-        ],
-    ),
-];
-
-/// The API server's own tests start a real store; its code knows only etcd's protocol. The store's take ports as all tests do.
-/// The manifest reader's tests run the pinned kubectl.
-const TESTS_ONLY: [(&str, &str); 3] = [("apiserver", "store"), ("store", "tests"), ("manifest", "tests")];
 
 /// Lines of a file, without its tests.
 const FILE_LINES_MAX: usize = 500;
@@ -166,92 +55,11 @@ fn report(what: &str, wrong: &[String]) {
 }
 
 #[test]
-fn crates_depend_only_downwards() {
-    let members: BTreeSet<&str> = EDGES.iter().map(|(name, _)| *name).collect();
-    let mut wrong = Vec::new();
-    for &(name, may) in EDGES {
-        let folder = if name == "tests" { root().join(name) } else { root().join("crates").join(name) };
-        let manifest: toml::Table = fs::read_to_string(folder.join("Cargo.toml")).unwrap().parse().unwrap();
-        assert_eq!(manifest["package"]["name"].as_str(), Some(name));
-        for section in ["dependencies", "build-dependencies", "dev-dependencies"] {
-            let Some(table) = manifest.get(section).and_then(toml::Value::as_table) else { continue };
-            for dependency in table.keys().map(String::as_str) {
-                let tests_only = section == "dev-dependencies" && TESTS_ONLY.contains(&(name, dependency));
-                let is_utility = UTILITIES.contains(&dependency) && !UTILITIES.contains(&name);
-                if members.contains(dependency) && !may.contains(&dependency) && !tests_only && !is_utility {
-                    wrong.push(format!("{name} -> {dependency}"));
-                }
-                if ["openraft", "rocksdb"].contains(&dependency) && name != "store" {
-                    wrong.push(format!("{name} -> {dependency}: that lives in store only"));
-                }
-            }
-        }
-    }
-    let listed = fs::read_dir(root().join("crates")).unwrap().count() + 1;
-    assert_eq!(listed, EDGES.len(), "a crate is missing in this table");
-    report("crates that may not depend on each other do", &wrong);
-}
-
-/// `crates_depend_only_downwards` checks the manifests against `EDGES`, so this follows the table.
-#[test]
-fn the_cli_links_no_server_crate() {
-    const SERVER_CRATES: [&str; 6] = ["store", "apiserver", "controllers", "scheduler", "agent", "server"];
-    let (mut paths, mut wrong) = (vec![vec!["cli"]], Vec::new());
-    while let Some(path) = paths.pop() {
-        let (name, dependencies) = EDGES.iter().find(|(name, _)| path.last() == Some(name)).unwrap();
-        if SERVER_CRATES.contains(name) {
-            wrong.push(path.join(" -> "));
-        } else {
-            paths.extend(
-                dependencies.iter().filter(|next| !path.contains(next)).map(|next| [&path[..], &[next]].concat()),
-            );
-        }
-    }
-    report("paths from cli to a server crate; a command that needs one belongs in admin", &wrong);
-}
-
-#[test]
-fn every_dependency_is_named() {
-    /// What only the code names that the build makes.
-    const GENERATED: [&str; 4] = ["bytes", "prost-types", "tonic", "tonic-prost"];
-    let mut wrong = Vec::new();
-    for folder in
-        fs::read_dir(root().join("crates")).unwrap().map(|entry| entry.unwrap().path()).chain([root().join("tests")])
-    {
-        let mut files = Vec::new();
-        collect(&folder, &mut files);
-        let code: Vec<Source> = files.iter().map(|(_, text)| Source::new(text)).collect();
-        let manifest: toml::Table = fs::read_to_string(folder.join("Cargo.toml")).unwrap().parse().unwrap();
-        for section in ["dependencies", "build-dependencies", "dev-dependencies"] {
-            let Some(table) = manifest.get(section).and_then(toml::Value::as_table) else { continue };
-            let unnamed = |name: &&String| !code.iter().any(|source| source.code().contains(&name.replace('-', "_")));
-            let generated = |name: &&String| folder.ends_with("proto") && GENERATED.contains(&name.as_str());
-            let idle = table.keys().filter(unnamed).filter(|name| !generated(name));
-            wrong.extend(idle.map(|name| format!("{}: {name}", folder.display())));
-        }
-    }
-    report("dependencies that no source file names", &wrong);
-}
-
-/// `make build` and `cargo install` select only the package `raftsman`, so they do not get the features of `tests`.
-#[test]
-fn only_tests_enable_failpoints() {
-    let crates = fs::read_dir(root().join("crates")).unwrap().map(|entry| entry.unwrap().path());
-    let enables = |directory: &PathBuf| {
-        let manifest: toml::Table = fs::read_to_string(directory.join("Cargo.toml")).unwrap().parse().unwrap();
-        let manifest = manifest.get("workspace").and_then(toml::Value::as_table).unwrap_or(&manifest);
-        manifest.get("dependencies").and_then(|all| all.get("fail")?.get("features")).is_some()
-    };
-    let wrong: Vec<_> = crates.chain([root()]).filter(enables).map(|path| path.display().to_string()).collect();
-    report("manifests that put failpoints into release builds", &wrong);
-}
-
-#[test]
 fn openraft_stays_in_its_room() {
     let wrong: Vec<String> = sources()
         .into_iter()
         .filter(|(path, _)| path.starts_with("crates/") && path.contains("/src/"))
-        .filter(|(path, _)| !path.starts_with("crates/store/src/raft/"))
+        .filter(|(path, _)| !path.starts_with("crates/control_plane/store/src/raft/"))
         .filter(|(_, text)| Source::new(text).code().contains("openraft"))
         .map(|(path, _)| path)
         .collect();

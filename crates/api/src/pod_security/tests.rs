@@ -1,4 +1,4 @@
-//! What the comparison with kube-apiserver (`crates/apiserver/tests/oracle/pod_security.rs`) cannot cover.
+//! What the comparison with kube-apiserver (`crates/control_plane/apiserver/tests/oracle/pod_security.rs`) cannot cover.
 
 use proto::core_v1::Pod;
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! Runs the browser tests in `crates/console/web/e2e/`. Each file starts a cluster of its own.
+//! Runs the browser tests in `crates/control_plane/console/web/e2e/`. Each file starts a cluster of its own.
 
 use std::process::Command;
 

@@ -1,4 +1,4 @@
-//! RBAC with the real executable and real clients. `crates/apiserver/tests/oracle/rbac.rs` compares decisions with Kubernetes.
+//! RBAC with the real executable and real clients. `crates/control_plane/apiserver/tests/oracle/rbac.rs` compares decisions with Kubernetes.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 

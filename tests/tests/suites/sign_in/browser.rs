@@ -1,4 +1,4 @@
-//! Runs the sign-in tests in `crates/console/web/e2e/`.
+//! Runs the sign-in tests in `crates/control_plane/console/web/e2e/`.
 
 use std::process::Command;
 

@@ -13,7 +13,7 @@ fn every_file_is_served_with_its_type_compressed_or_not_and_revalidated() {
     let build = index.header("raftsman-build");
     assert!(index.body.contains(&format!("content=\"{build}\"")) && build.len() == 16, "{index:?}");
 
-    let dist = top().join("crates/console/dist");
+    let dist = top().join("crates/control_plane/console/dist");
     for entry in walkdir::WalkDir::new(&dist).into_iter().map(Result::unwrap).filter(|entry| entry.path().is_file()) {
         let path = format!("/ui/{}", entry.path().strip_prefix(&dist).unwrap().display());
         let (plain, gzipped) = (site.get(&path), site.request(&path, &["--compressed"]));

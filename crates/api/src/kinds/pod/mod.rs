@@ -23,6 +23,12 @@ const NOT_READY: &str = "node.kubernetes.io/not-ready";
 /// Seconds that a Pod gets to end where its spec says nothing.
 const DEFAULT_GRACE: i64 = 30;
 
+/// The Pod's spec; an absent one is empty.
+pub fn spec(pod: &Pod) -> &PodSpec {
+    static EMPTY: std::sync::LazyLock<PodSpec> = std::sync::LazyLock::new(PodSpec::default);
+    pod.spec.as_ref().unwrap_or(&EMPTY)
+}
+
 /// A subresource over which bytes go in both directions.
 const fn session(name: &'static str, kind: &'static str) -> Subresource {
     Subresource { name, group_version: None, kind, verbs: &["create", "get"] }

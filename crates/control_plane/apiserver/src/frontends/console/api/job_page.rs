@@ -1,0 +1,210 @@
+//! `GET /ui/rows/job`: one Job with its attempts, Pods and Events, live or from its record.
+
+use std::cmp::Reverse;
+use std::collections::HashSet;
+use std::time::{Duration, Instant};
+
+use api::meta::{Object, key_of};
+use api::status::StatusError;
+use api::{dependency, files, indexes, job_record, retry, time, verdict};
+use apiserver_files::log_archive::Runs;
+use proto::batch_v1::Job;
+use proto::core_v1::{Event, Pod};
+use proto::raftsman_v1::{HistoryListRequest, LogRunFilter};
+use serde_json::{Value, json};
+
+use super::call::{Call, Subject, decode, derived_prefix, millis, non_empty};
+use super::graph;
+use super::jobs::{self, JobSummary};
+use super::pods::{self, PodSummary};
+use super::summaries::Table;
+use crate::services::history;
+use crate::services::queues::Places;
+
+const ATTEMPTS_MAX: usize = 20;
+const EVENTS_MAX: usize = 20;
+const POD_EVENTS_MAX: usize = 30;
+const CONTAINERS_MAX: usize = 20;
+/// Bounds an Event, because the page is sent again with every change.
+const TEXT_BYTES_MAX: usize = 2048;
+/// The runs that are read from the archive to show deleted Pods.
+const RUNS_MAX: u32 = 2000;
+const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(5);
+const ARCHIVE_REFRESH: Duration = Duration::from_secs(10);
+
+/// What a stream remembers between updates.
+#[derive(Default)]
+pub(super) struct JobPage {
+    archived: ArchivedPods,
+    deleted_jobs: graph::DeletedJobs,
+}
+
+/// The deleted Pods of the Job, as the log archive last listed them.
+#[derive(Default)]
+struct ArchivedPods {
+    /// The Job's UID, and when to list them again.
+    listed: Option<(String, Instant)>,
+    pods: Vec<PodSummary>,
+    notice: String,
+}
+
+impl ArchivedPods {
+    async fn refresh(&mut self, call: &Call, job: &Job) {
+        match &self.listed {
+            Some((uid, at)) if uid == job.uid() && Instant::now() < *at => return,
+            Some((uid, _)) if uid == job.uid() => {}
+            _ => self.pods.clear(),
+        }
+        let list = |failed| {
+            let runs =
+                Runs { filter: LogRunFilter { failed, ..Default::default() }, limit: RUNS_MAX, ..Runs::default() };
+            call.sources.archive.list(&call.ctx, job, runs)
+        };
+        let listing = async {
+            let mut page = list(false).await?;
+            if !page.next_page.is_empty() {
+                let seen: HashSet<String> = page.runs.iter().map(|run| run.pod.clone()).collect();
+                page.runs.extend(list(true).await?.runs.into_iter().filter(|run| !seen.contains(&run.pod)));
+                page.warnings.push(format!("only the first {RUNS_MAX} container runs and failed ones are listed"));
+            }
+            Ok::<_, StatusError>(page)
+        };
+        let begun = Instant::now();
+        let problems = match tokio::time::timeout(ARCHIVE_TIMEOUT, listing).await {
+            Ok(Ok(page)) => {
+                self.pods = pods::deleted(&page.runs);
+                page.warnings.join("; ")
+            }
+            Ok(Err(error)) => error.message().to_owned(),
+            Err(_) => "the log archive did not respond".to_owned(),
+        };
+        self.notice = if problems.is_empty() { problems } else { format!("Deleted Pods may be missing: {problems}") };
+        self.listed = Some((job.uid().to_owned(), Instant::now() + ARCHIVE_REFRESH.max(begun.elapsed() * 20)));
+    }
+}
+
+pub(super) async fn compute(
+    call: &Call,
+    job_table: &Table<JobSummary>,
+    pod_table: &Table<PodSummary>,
+    JobPage { archived, deleted_jobs }: &mut JobPage,
+) -> Result<Value, StatusError> {
+    call.params.require_states(&pods::STATES)?;
+    let Subject { job, cut } = call.subject().await?;
+    let (namespace, spec, is_deleted) = (job.namespace(), job.spec.as_ref(), cut.is_some());
+    let may_read_logs = call.may::<Pod>("get", "log", namespace, "");
+    let is_awaited = || call.may_list::<Job>(namespace) && has_dependents(call, job_table, &job);
+    let live_row = || jobs::placed_row(call, &job, &mut Places::new(call.registry(), &call.ctx));
+    let mut page = json!({
+        "job": if is_deleted { jobs::row(call, &job, true) } else { live_row() },
+        "nextStep": verdict::explain(&job, call.ctx.now).next_step,
+        "createdBy": non_empty(&job_record::started_by(&job)),
+        "parallelism": spec.and_then(|spec| spec.parallelism),
+        "backoffLimit": spec.and_then(|spec| spec.backoff_limit),
+        "indexed": spec.is_some_and(indexes::is_indexed),
+        "containers": containers(&job),
+        "hasGraph": !dependency::of(&job).is_empty() || is_awaited(),
+        "collects": files::results_id(&job).is_some(),
+        "mayReadLogs": may_read_logs,
+        "cut": cut.unwrap_or_default(),
+    });
+    page["attempts"] = attempts(call, &job).await?;
+    if call.params.graph {
+        page["graph"] = graph::compute(call, &job, job_table, deleted_jobs).await?;
+    }
+    if !call.may_list::<Pod>(namespace) {
+        page["events"] = json!(events(call, &job, &job.key(), &[]));
+        return Ok(page);
+    }
+    // With a selector of its own, a Job may have adopted Pods of any name.
+    let is_manual = spec.and_then(|spec| spec.manual_selector) == Some(true);
+    let prefix = if is_manual { key_of(namespace, "") } else { derived_prefix(namespace, job.name()) };
+    let snapshot = pod_table.snapshot(call);
+    let mut all: Vec<&PodSummary> = snapshot.prefixed(&prefix).iter().map(|entry| entry.summary(call)).collect();
+    all.retain(|pod| pod.job.as_ref().is_some_and(|(_, uid)| &**uid == job.uid()));
+    let counted = job.status.as_ref().map_or(0, |status| status.succeeded.saturating_add(status.failed));
+    if may_read_logs && (is_deleted || usize::try_from(counted).is_ok_and(|counted| counted > all.len())) {
+        archived.refresh(call, &job).await;
+        let live: HashSet<&str> = all.iter().copied().map(|pod| &*pod.name).collect();
+        all.extend(archived.pods.iter().filter(|pod| !live.contains(&*pod.name)));
+        page["notice"] = json!(non_empty(&archived.notice));
+    }
+    page["events"] = json!(events(call, &job, &prefix, &all));
+    page["strip"] = pods::strip(&all, call.ctx.now.timestamp_millis()).unwrap_or_default();
+    page["pods"] = pods::window(all, &call.params);
+    Ok(page)
+}
+
+fn has_dependents(call: &Call, table: &Table<JobSummary>, job: &Job) -> bool {
+    let (snapshot, name) = (table.snapshot(call), retry::known_as(job));
+    let neighbours = snapshot.prefixed(&key_of(job.namespace(), ""));
+    neighbours.iter().any(|other| other.summary(call).depends_on.iter().any(|on| on == name))
+}
+
+fn shortened(text: &str) -> String {
+    let kept = api::meta::cut(text, TEXT_BYTES_MAX);
+    if kept.len() < text.len() { format!("{kept}...") } else { text.to_owned() }
+}
+
+fn containers(job: &Job) -> Vec<&str> {
+    let pod = job.spec.as_ref().and_then(|spec| spec.template.as_ref()?.spec.as_ref());
+    let all = pod.into_iter().flat_map(|pod| pod.init_containers.iter().chain(&pod.containers));
+    all.take(CONTAINERS_MAX).map(|container| container.name.as_str()).collect()
+}
+
+/// The Jobs that have had this Job's original name, and their retries.
+async fn attempts(call: &Call, job: &Job) -> Result<Value, StatusError> {
+    let (namespace, first) = (job.namespace(), retry::known_as(job));
+    let mut others = jobs::live_retries(call, namespace, first);
+    others.extend(call.live_job(namespace, first, ""));
+    let request = HistoryListRequest {
+        namespace: namespace.to_owned(),
+        name: first.to_owned(),
+        limit: ATTEMPTS_MAX as u32,
+        ..HistoryListRequest::default()
+    };
+    match history::list(call.registry(), &call.ctx, &request).await {
+        Ok(page) => others.extend(page.records.into_iter().filter_map(|record| record.job)),
+        Err(error) if error.code() == 403 => {}
+        Err(error) => return Err(error),
+    }
+    let mut seen = HashSet::from([job.uid().to_owned()]);
+    others.retain(|other| seen.insert(other.uid().to_owned()) && call.may::<Job>("get", "", namespace, other.name()));
+    others.sort_by_key(retry::order);
+    let mut all: Vec<&Job> = others.iter().rev().take(ATTEMPTS_MAX - 1).chain([job]).collect();
+    all.sort_by_key(|attempt| {
+        (retry::order(attempt), api::job_state::ended_at(attempt).ok_or(()), attempt.uid().to_owned())
+    });
+    Ok(all.into_iter().map(|attempt| jobs::recorded_row(call, attempt)).collect())
+}
+
+/// The latest Events of the Job, and of these `pods`, whose keys begin with `prefix`.
+fn events(call: &Call, job: &Job, prefix: &str, pods: &[&PodSummary]) -> Option<Vec<Value>> {
+    call.may_list::<Event>(job.namespace()).then_some(())?;
+    // An Event's name begins with that of its object.
+    let mut own = call.cache::<Event>().prefixed(&format!("{}.", job.key()));
+    own.retain(|event| event.field("involvedObject.uid") == job.uid());
+    own.sort_by_key(|event| Reverse(event.revision()));
+    own.truncate(EVENTS_MAX);
+    let names: HashSet<&str> = pods.iter().map(|pod| &*pod.name).collect();
+    let mut all = call.cache::<Event>().prefixed(prefix);
+    all.retain(|event| {
+        event.field("involvedObject.kind") == "Pod" && names.contains(event.field("involvedObject.name"))
+    });
+    all.sort_by_cached_key(|event| (event.field("type") != "Warning", Reverse(event.revision())));
+    all.truncate(POD_EVENTS_MAX);
+    all.append(&mut own);
+    all.sort_by_key(|event| Reverse(event.revision()));
+    let row = |event: Event| {
+        let precise = event.event_time.as_ref().and_then(time::from_micro_time).map(|at| at.timestamp_millis());
+        json!({
+            "time": millis(&event.last_timestamp).or(precise).or(millis(&event.meta().creation_timestamp)),
+            "pod": event.involved_object.as_ref().filter(|object| object.kind == "Pod").map(|pod| &pod.name),
+            "warning": event.r#type == "Warning",
+            "reason": shortened(&event.reason),
+            "message": shortened(&event.message),
+            "count": event.count.max(1),
+        })
+    };
+    Some(all.iter().map(|event| row(decode(event))).collect())
+}

@@ -1,0 +1,222 @@
+//! The console's private endpoints. `crates/control_plane/console/web/src/api/types.ts` is their contract.
+//!
+//! ```text
+//!  watch cache --> summaries.rs --> jobs, job_page, crons, nodes, queues -> live.rs --> GET  /ui/rows/KIND
+//!  history -> pipeline.rs -------/
+//!  log archive --> logs.rs, download.rs, explanation.rs ------------------------------> GET  /ui/api/...
+//!  files -------> results.rs ---------------------------------------------------------> both of these
+//!  registry   <--  actions.rs, runs.rs <----------------------------------------------- POST /ui/api/actions/...
+//! ```
+//!
+//! Nothing here has a permission of its own: `call.rs` authorizes each read like the equivalent list or get.
+
+mod actions;
+mod call;
+mod crons;
+mod download;
+mod explanation;
+mod graph;
+mod job_page;
+mod jobs;
+mod live;
+mod log_lines;
+mod logs;
+mod manifest;
+mod nodes;
+mod params;
+mod pipeline;
+mod pods;
+mod queues;
+mod results;
+mod runs;
+mod summaries;
+mod usage;
+mod verdicts;
+mod window;
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use api::status::{self, StatusError};
+use apiserver_core::auth::OWN_GROUP;
+use apiserver_core::metrics::{self, Requests};
+use apiserver_core::model::context::RequestContext;
+use axum::body::Body;
+use axum::extract::State;
+use axum::response::Response;
+use axum::routing::any;
+use axum::{Extension, Router};
+use call::{Call, Sources};
+use http::{Method, Uri};
+use live::View;
+use params::Params;
+use proto::batch_v1::{CronJob, Job};
+use proto::core_v1::Node;
+use proto::kueue_v1beta2::LocalQueue;
+use serde_json::{Value, json};
+use tracing::Instrument;
+
+use crate::frontends::backends::Backends;
+use crate::services::explain::Explainer;
+
+/// The routes that return a stream of changes, each with its name in metrics.
+const WATCHES: [(&str, &str); 10] = [
+    ("/ui/rows/jobs", "jobs"),
+    ("/ui/rows/history", "history"),
+    ("/ui/rows/job", "job"),
+    ("/ui/rows/results", "results"),
+    ("/ui/rows/crons", "crons"),
+    ("/ui/rows/pipeline", "pipeline"),
+    ("/ui/rows/nodes", "nodes"),
+    ("/ui/rows/queues", "queues"),
+    ("/ui/rows/queue", "queue"),
+    ("/ui/api/logs", "logs"),
+];
+const GETS: [(&str, &str); 6] = [
+    ("/ui/api/me", "me"),
+    ("/ui/api/explain", "explain"),
+    ("/ui/api/spec", "spec"),
+    ("/ui/api/usage", "usage"),
+    ("/ui/api/download", "download"),
+    ("/ui/api/result", "result"),
+];
+const ACTIONS: &str = "/ui/api/actions/";
+
+#[derive(Clone)]
+struct Server {
+    sources: Arc<Sources>,
+    summaries: Arc<Summaries>,
+    downloads: Arc<results::Downloads>,
+    requests: Requests,
+}
+
+/// The tables that all open consoles share.
+#[derive(Default)]
+struct Summaries {
+    jobs: summaries::Table<jobs::JobSummary>,
+    pods: summaries::Table<pods::PodSummary>,
+    crons: summaries::Table<crons::CronSummary>,
+    nodes: summaries::Table<nodes::NodeSummary>,
+}
+
+/// Requests must carry an authenticated [`RequestContext`] in their extensions.
+pub(crate) fn router(backends: &Backends, requests: Requests) -> Router {
+    let (registry, archive) = (backends.registry.clone(), backends.log_archive.clone());
+    let explainer = Explainer::new(registry.clone(), archive.clone());
+    let (files, version) = (backends.files.clone(), backends.version.clone());
+    let server = Server {
+        sources: Arc::new(Sources { registry, archive, files, explainer, version }),
+        summaries: Arc::default(),
+        downloads: Arc::default(),
+        requests,
+    };
+    let paths = WATCHES.iter().chain(&GETS).map(|(path, _)| *path).chain(["/ui/api/actions/{action}"]);
+    paths.fold(Router::new(), |router, path| router.route(path, any(handle))).with_state(server)
+}
+
+async fn handle(
+    State(server): State<Server>,
+    Extension(ctx): Extension<RequestContext>,
+    method: Method,
+    uri: Uri,
+    body: Body,
+) -> Response {
+    let find =
+        |routes: &[(&str, &'static str)]| routes.iter().find(|(path, _)| *path == uri.path()).map(|route| route.1);
+    let (verb, route) = match (find(&WATCHES), find(&GETS)) {
+        (Some(route), _) => ("WATCH", route),
+        (_, Some(route)) => ("GET", route),
+        _ => ("POST", "actions"),
+    };
+    let (begun, inflight) = (Instant::now(), server.requests.begin(verb));
+    let allowed = if verb == "POST" { Method::POST } else { Method::GET };
+    let response = if method == allowed {
+        serve(&server, ctx, route, &uri, body).instrument(tracing::debug_span!("console", route)).await
+    } else {
+        Err(status::method_not_allowed())
+    };
+    let response = response.unwrap_or_else(|error| crate::frontends::rest_status::error_response(&error));
+    drop(inflight);
+    let counted = metrics::Call { verb, group: OWN_GROUP, version: "v1", resource: "console", subresource: route };
+    server.requests.answered(counted, response.status(), begun.elapsed());
+    response
+}
+
+async fn serve(
+    server: &Server,
+    ctx: RequestContext,
+    route: &str,
+    uri: &Uri,
+    body: Body,
+) -> Result<Response, StatusError> {
+    let call = Call::new(server.sources.clone(), ctx, Params::parse(uri)?);
+    let caches = &call.registry().caches;
+    if !caches.ready() || !call.params.follow {
+        caches.consistent().await?;
+    }
+    let view = match route {
+        "me" => return Ok(live::single(me(&call))),
+        "explain" => return explanation::get(&call).await.map(live::single),
+        "spec" => return manifest::get(&call).await.map(live::single),
+        "usage" => return usage::get(&call).await.map(live::single),
+        "logs" => return logs::serve(call).await,
+        "download" => return download::serve(call).await,
+        "result" => return results::download(call, &server.downloads).await,
+        "actions" => {
+            return actions::perform(&call, uri.path().trim_start_matches(ACTIONS), body).await.map(live::single);
+        }
+        "jobs" => Page::Jobs,
+        "history" => Page::History,
+        "job" => Page::Job(job_page::JobPage::default()),
+        "results" => Page::Results,
+        "crons" => Page::Crons,
+        "pipeline" => Page::Pipeline,
+        "queues" => Page::Queues,
+        "queue" => Page::Queue,
+        _ => Page::Nodes,
+    };
+    live::serve(call, (server.summaries.clone(), view)).await
+}
+
+/// A live view, with what it remembers between updates.
+enum Page {
+    Jobs,
+    History,
+    Job(job_page::JobPage),
+    Results,
+    Crons,
+    Pipeline,
+    Nodes,
+    Queues,
+    Queue,
+}
+
+impl View for (Arc<Summaries>, Page) {
+    async fn compute(&mut self, call: &Call) -> Result<Value, StatusError> {
+        let (tables, page) = self;
+        match page {
+            Page::Jobs => jobs::window(call, &tables.jobs),
+            Page::History => jobs::history(call).await,
+            Page::Job(page) => job_page::compute(call, &tables.jobs, &tables.pods, page).await,
+            Page::Results => results::window(call).await,
+            Page::Crons => crons::window(call, &tables.crons, &tables.jobs),
+            Page::Pipeline => pipeline::compute(call).await,
+            Page::Nodes => nodes::window(call, &tables.nodes, &tables.pods),
+            Page::Queues => queues::window(call),
+            Page::Queue => queues::page(call),
+        }
+    }
+}
+
+fn me(call: &Call) -> Value {
+    let mut namespaces = call.all_namespaces();
+    namespaces.retain(|namespace| call.may_list::<Job>(namespace) || call.may_list::<CronJob>(namespace));
+    json!({
+        "user": call.ctx.identity.name,
+        "version": call.sources.version,
+        "now": call.ctx.now.timestamp_millis(),
+        "namespaces": namespaces,
+        "nodes": call.may_list::<Node>(""),
+        "queues": call.scope::<LocalQueue>("").is_ok(),
+    })
+}

@@ -1,0 +1,116 @@
+//! The actions that create Jobs. Each authorizes the caller before it reads the body.
+
+use api::meta::Object;
+use api::retry;
+use api::status::{self, StatusError};
+use api::time::{self, Instant};
+use apiserver_core::auth::audit;
+use axum::body::Body;
+use proto::batch_v1::Job;
+use proto::raftsman_v1::{BackfillRequest, BackfillStep, CronJobRunRequest, JobChanges};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use super::call::{Call, millis, options, target};
+use super::params::Params;
+use crate::frontends::rest::{CHANGES_BODY_MAX, Changes, read_body};
+use crate::services::cron_runs;
+
+/// The notes about single runs that a backfill shows.
+const NOTES_MAX: usize = 3;
+/// The times that it names for each CronJob.
+const TIMES_MAX: usize = 4;
+
+async fn read<T: DeserializeOwned + Default>(body: Body) -> Result<T, StatusError> {
+    let bytes = read_body(CHANGES_BODY_MAX, body).await?;
+    if bytes.is_empty() {
+        return Ok(T::default());
+    }
+    serde_json::from_slice(&bytes).map_err(|error| status::bad_request(format!("invalid request body: {error}")))
+}
+
+fn created(job: &Job, message: &str, warnings: &[String]) -> Value {
+    json!({"message": message, "warnings": warnings, "job": {"ns": job.namespace(), "name": job.name(), "uid": job.uid()}})
+}
+
+fn authorize_creation(call: &Call) -> Result<(), StatusError> {
+    call.params.require_object(true)?;
+    call.registry().permit(&call.ctx, "create", target::<Job>(&call.params.namespace, ""), "").map(drop)
+}
+
+pub(super) async fn retry(call: &Call, body: Body, rerun: bool) -> Result<Value, StatusError> {
+    let (Params { name, uid, .. }, permit) = (&call.params, call.permit::<Job>("create", "retry")?);
+    let changes = JobChanges::from(read::<Changes>(body).await?);
+    let retried = call.registry().retry_with(&call.ctx, permit, uid, &changes, rerun, &options()).await?;
+    let jobs = retried.jobs.items;
+    let job = jobs.first().ok_or_else(|| status::internal_error("the retry created no Job"))?;
+    let dependents = match jobs.len() - 1 {
+        0 => String::new(),
+        1 => ", with 1 Job that depends on it".to_owned(),
+        count => format!(", with {count} Jobs that depend on it"),
+    };
+    let verb = if rerun { "runs again" } else { "is retried" };
+    let mut result = created(job, &format!("Job {name} {verb} as {}{dependents}.", job.name()), &retried.warnings);
+    result["retried"] = jobs.iter().map(retry::known_as).collect();
+    Ok(result)
+}
+
+pub(super) async fn run(call: &Call, body: Body) -> Result<Value, StatusError> {
+    authorize_creation(call)?;
+    let Params { namespace, name, uid, .. } = call.params.clone();
+    let changes = Some(read::<Changes>(body).await?.into());
+    let request = CronJobRunRequest { namespace, name, uid, changes, ..CronJobRunRequest::default() };
+    let (job, warnings) = cron_runs::run(call.registry(), &call.ctx, &request, &options()).await?;
+    Ok(created(&job, &format!("Job {} was created.", job.name()), &warnings))
+}
+
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+struct Backfill {
+    cron_jobs: Vec<String>,
+    from: i64,
+    to: i64,
+    parallel: u32,
+    skip_succeeded: bool,
+    dry_run: bool,
+}
+
+pub(super) async fn backfill(call: &Call, body: Body) -> Result<Value, StatusError> {
+    authorize_creation(call)?;
+    let Backfill { cron_jobs, from, to, parallel, skip_succeeded, dry_run } = read(body).await?;
+    if dry_run {
+        audit::dry_run();
+    }
+    let text = |at| Instant::from_timestamp_millis(at).map_or_else(|| at.to_string(), time::rfc3339);
+    let request = BackfillRequest {
+        namespace: call.params.namespace.clone(),
+        cron_jobs,
+        from: text(from),
+        to: text(to),
+        parallelism: parallel,
+        skip_succeeded,
+        dry_run: Vec::from_iter(dry_run.then(|| "All".to_owned())),
+    };
+    let response = cron_runs::backfill(call.registry(), &call.ctx, &request).await?;
+    let runs = response.steps.iter().flat_map(|step| &step.runs);
+    let mut notes = runs.map(|run| &run.message).filter(|note| !note.is_empty());
+    let mut warnings: Vec<String> = response.warnings.iter().chain(notes.by_ref().take(NOTES_MAX)).cloned().collect();
+    warnings.extend(
+        Some(notes.count()).filter(|more| *more > 0).map(|more| format!("{more} more such notes are not shown")),
+    );
+    Ok(json!({"steps": response.steps.iter().map(summary).collect::<Value>(), "warnings": warnings}))
+}
+
+fn summary(step: &BackfillStep) -> Value {
+    let with = |states: &'static [&str]| step.runs.iter().filter(move |run| states.contains(&run.state.as_str()));
+    let created = with(&["Created", "Retried"]);
+    json!({
+        "name": step.cron_job,
+        "times": created.clone().take(TIMES_MAX).map(|run| millis(&run.scheduled_time)).collect::<Value>(),
+        "created": created.count(),
+        "existing": with(&["Exists"]).count(),
+        "failed": with(&["Failed"]).count(),
+        "skipped": with(&["Succeeded"]).count(),
+    })
+}

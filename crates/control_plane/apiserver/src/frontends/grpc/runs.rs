@@ -1,0 +1,62 @@
+//! The RPCs that create Jobs for their caller: retries, manual runs and backfills.
+
+use apiserver_core::model::resource::Resource;
+use bytes::Bytes;
+use prost::Message;
+use proto::raftsman_v1 as pb;
+use tonic::{Request, Response, Status};
+
+use super::kinds::decoded;
+use super::{context, dry_run, namespace, warnings};
+use crate::frontends::grpc_status::grpc;
+use crate::registry::{Registry, WriteOptions};
+use crate::services::cron_runs;
+
+fn options(asked: &[String]) -> Result<WriteOptions, Status> {
+    Ok(WriteOptions { dry_run: dry_run(asked)?, ..WriteOptions::default() })
+}
+
+/// `Retry` and `RetryWith`.
+pub(super) async fn retry(
+    registry: &Registry,
+    resource: &'static Resource,
+    method: &str,
+    request: Request<Bytes>,
+) -> Result<Response<Bytes>, Status> {
+    let ctx = context(request.extensions());
+    // The first four fields of both requests are the same.
+    let mut asked: pb::JobRetryWithRequest = decoded(request.into_inner())?;
+    if method == "Retry" {
+        (asked.changes, asked.rerun) = (None, false);
+    }
+    let (target, options) = (namespace::target(resource, &asked.namespace, &asked.name), options(&asked.dry_run)?);
+    let permit = registry.permit(&ctx, "create", target, "retry").map_err(grpc)?;
+    let changes = asked.changes.unwrap_or_default();
+    let retried = registry.retry_with(&ctx, permit, &asked.uid, &changes, asked.rerun, &options).await.map_err(grpc)?;
+    warnings::attach(Ok(retried.jobs.encode_to_vec().into()), &retried.warnings)
+}
+
+pub(super) async fn run(
+    registry: &Registry,
+    resource: &'static Resource,
+    request: Request<Bytes>,
+) -> Result<Response<Bytes>, Status> {
+    let ctx = context(request.extensions());
+    let mut asked: pb::CronJobRunRequest = decoded(request.into_inner())?;
+    asked.namespace = namespace::of_object(resource, &asked.namespace).to_owned();
+    let (job, warnings) = cron_runs::run(registry, &ctx, &asked, &options(&asked.dry_run)?).await.map_err(grpc)?;
+    warnings::attach(Ok(job.encode_to_vec().into()), &warnings)
+}
+
+pub(super) async fn backfill(
+    registry: &Registry,
+    resource: &'static Resource,
+    request: Request<Bytes>,
+) -> Result<Response<Bytes>, Status> {
+    let ctx = context(request.extensions());
+    let mut asked: pb::BackfillRequest = decoded(request.into_inner())?;
+    asked.namespace = namespace::of_object(resource, &asked.namespace).to_owned();
+    dry_run(&asked.dry_run)?;
+    let response = cron_runs::backfill(registry, &ctx, &asked).await.map_err(grpc)?;
+    warnings::attach(Ok(response.encode_to_vec().into()), &response.warnings)
+}

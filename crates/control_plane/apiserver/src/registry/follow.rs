@@ -1,0 +1,155 @@
+//! Following one Job to its end.
+
+use std::sync::Arc;
+
+use api::job_state::{self, JobState};
+use api::meta::Object;
+use api::selector::FieldSelector;
+use api::{retry, status};
+use apiserver_core::auth::Permit;
+use apiserver_core::model::context::RequestContext;
+use apiserver_core::model::resource::{Resource, Target};
+use apiserver_core::storage::cache::{CachedObject, Caches, EventType, Filter, WatchItem, WatchStream, Watcher};
+use futures::StreamExt;
+use futures::stream::BoxStream;
+use proto::batch_v1::Job;
+
+use super::{Registry, StatusError};
+
+/// One step of a followed Job.
+pub(crate) enum Followed {
+    /// The Job's current state. The caller stops at a finished one.
+    State(Box<Job>),
+    /// The Job of this name was deleted before it was seen to finish.
+    Deleted(String),
+}
+
+impl Registry {
+    /// The states of the permit's Job, or of its latest retry. The stream ends when the server stops. A deleted Job has
+    /// one state, from the history.
+    ///
+    /// # Errors
+    /// 403, 404, and the store's errors.
+    pub(crate) async fn follow(
+        &self,
+        ctx: &RequestContext,
+        permit: Permit<'_>,
+    ) -> Result<BoxStream<'static, Followed>, StatusError> {
+        let Target { resource, namespace, name } = permit.target();
+        // A retry has another name, so the permission must cover the namespace.
+        let all = Filter { namespace: namespace.to_owned(), ..Filter::default() };
+        self.authorizer.require_all(&ctx.identity, &permit, &all)?;
+        // The watch starts before the Job is read, so it sees a Job finish that is deleted right after.
+        let position = self.caches.consistent().await?;
+        let Some(job) = self.latest_attempt(permit.target()) else {
+            let end =
+                self.recorded_end(ctx, permit.target()).await?.ok_or_else(|| status::not_found(resource.info, name))?;
+            return Ok(futures::stream::iter([end]).boxed());
+        };
+        let meta = job.metadata.clone().unwrap_or_default();
+        let filter = Filter { fields: Some(FieldSelector::equal("metadata.name", &meta.name)), ..all };
+        let follower = Follower {
+            changes: Watcher::after(self.caches.clone(), resource, filter.clone(), position).into_stream(),
+            caches: self.caches.clone(),
+            resource,
+            filter,
+            seen: meta.resource_version.parse().unwrap_or_default(),
+            name: meta.name,
+            uid: meta.uid,
+        };
+        let later = futures::stream::unfold(follower, |mut follower| async move {
+            let next = follower.next().await?;
+            Some((next, follower))
+        });
+        Ok(futures::stream::iter([Followed::State(Box::new(job))]).chain(later).boxed())
+    }
+
+    /// How the latest attempt of a deleted Job ended, if the caller may read its record.
+    async fn recorded_end(&self, ctx: &RequestContext, target: Target<'_>) -> Result<Option<Followed>, StatusError> {
+        self.history.reached(self.caches.revision()).await?;
+        let Some(namespace) = self.namespace_uid(target.namespace) else { return Ok(None) };
+        let may_get = |name: &str| self.authorizer.permit(&ctx.identity, "get", Target { name, ..target }, "").is_ok();
+        let entry = self.latest_entry(&namespace, target.name, "", ctx.now).filter(|entry| may_get(&entry.name));
+        let Some(entry) = entry else { return Ok(None) };
+        let job = self.history.read_whole(&namespace, &entry).await?.and_then(|record| record.job);
+        Ok(job.map(|job| {
+            let failed = job.status.as_ref().and_then(|status| JobState::Failed.condition(status));
+            let deletion = job_state::end_by_deletion(&job, ctx.now);
+            if failed.is_some_and(|failed| failed.reason == job_state::REPLACED || failed.message == deletion.message) {
+                Followed::Deleted(job.name().to_owned())
+            } else {
+                Followed::State(Box::new(job))
+            }
+        }))
+    }
+
+    fn latest_attempt(&self, target: Target<'_>) -> Option<Job> {
+        let named = self.cached(target).map(|found| job(&found));
+        let first = named.as_ref().map_or(target.name, retry::known_as);
+        // The name of a retry means that retry, unless it has failed too.
+        if first != target.name && named.as_ref().is_some_and(|job| JobState::of(job) != JobState::Failed) {
+            return named;
+        }
+        let others = self.caches.kind(target.resource).view(target.namespace, 0).objects;
+        let retries = others.iter().filter(|other| other.field("status.retryOf") == first);
+        let retries: Vec<Job> = retries.map(|retry| job(retry)).collect();
+        retry::latest(named.as_ref(), retries.iter().collect(), None).cloned()
+    }
+}
+
+struct Follower {
+    caches: Arc<Caches>,
+    resource: &'static Resource,
+    filter: Filter,
+    changes: WatchStream,
+    name: String,
+    uid: String,
+    /// The revision of the last state that was returned.
+    seen: i64,
+}
+
+impl Follower {
+    /// Returns `None` when the server stops.
+    async fn next(&mut self) -> Option<Followed> {
+        loop {
+            let events = match self.changes.next().await? {
+                WatchItem::Events { events, .. } => events,
+                WatchItem::Error(_) => return Some(self.restart()),
+                _ => continue,
+            };
+            let mut latest = None;
+            for event in events.iter().filter(|event| event.object.revision() > self.seen) {
+                let job = Box::new(job(&event.object));
+                if JobState::of(&job).is_finished() {
+                    return Some(Followed::State(job));
+                }
+                if event.event_type == EventType::Deleted {
+                    return Some(Followed::Deleted(self.name.clone()));
+                }
+                latest = Some((event.object.revision(), job));
+            }
+            if let Some((revision, job)) = latest {
+                self.seen = revision;
+                return Some(Followed::State(job));
+            }
+        }
+    }
+
+    /// Continues from the current state, after the watch fell behind.
+    fn restart(&mut self) -> Followed {
+        let position = self.caches.revision();
+        self.changes = Watcher::after(self.caches.clone(), self.resource, self.filter.clone(), position).into_stream();
+        let current = self.caches.kind(self.resource).get(&api::meta::key_of(&self.filter.namespace, &self.name));
+        match current.filter(|current| current.uid() == self.uid) {
+            Some(current) => {
+                self.seen = current.revision();
+                Followed::State(Box::new(job(&current)))
+            }
+            None => Followed::Deleted(self.name.clone()),
+        }
+    }
+}
+
+fn job(cached: &CachedObject) -> Job {
+    cached.decode().downcast().expect("only Jobs are followed")
+}

@@ -1,0 +1,196 @@
+//! The Jobs of a retry that exist only in the history.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use api::job_record::{self, COMPLETE};
+use api::meta::Object;
+use api::time::Instant;
+use api::verdict::Verdict;
+use api::{cron_run, retry, status};
+use apiserver_core::model::context::RequestContext;
+use apiserver_core::model::resource::{Target, resource_of};
+use apiserver_core::storage::job_record::index::Entry;
+use chrono::TimeDelta;
+use proto::batch_v1::{CronJob, Job};
+use proto::meta_v1::OwnerReference;
+
+use crate::registry::{Registry, StatusError};
+
+/// The records that are searched for followers.
+const SEARCHED_MAX: usize = 20_000;
+/// The deleted followers that one retry brings back. A transaction has a limit.
+const RESTORED_MAX: usize = 100;
+/// The Jobs that a warning names.
+const NAMED_MAX: usize = 5;
+/// Allows for clocks that differ between servers.
+const SKEW: TimeDelta = TimeDelta::minutes(1);
+
+/// Why a deleted follower does not run again.
+#[derive(Debug, thiserror::Error)]
+enum LeftOut {
+    #[error("one retry restores at most {RESTORED_MAX} deleted Jobs")]
+    TooMany,
+    #[error("you may not read their records")]
+    Forbidden,
+    #[error("they were cancelled")]
+    Cancelled,
+    #[error("their CronJobs no longer exist")]
+    Orphaned,
+    #[error("their records are incomplete")]
+    Incomplete,
+}
+
+impl Registry {
+    /// The latest attempt of a deleted Job, from the history.
+    pub(super) async fn recorded(
+        &self,
+        ctx: &RequestContext,
+        target: Target<'_>,
+        uid: &str,
+        warnings: &mut Vec<String>,
+    ) -> Result<Job, StatusError> {
+        let not_found = move || status::not_found(target.resource.info, target.name);
+        let namespace_uid = self.namespace_uid(target.namespace).ok_or_else(not_found)?;
+        let latest = self.latest_entry(&namespace_uid, target.name, uid, ctx.now).ok_or_else(not_found)?;
+        let target = Target { name: &latest.name, ..target };
+        self.permit(ctx, "get", target, "")?;
+        if let Some(live) = self.cached(target).filter(|live| live.uid() == *latest.uid) {
+            return Ok(live.decode().downcast::<Job>().unwrap_or_default());
+        }
+        let record = self.history.read_whole(&namespace_uid, &latest).await?.ok_or_else(not_found)?;
+        if job_record::loses_progress(&record) && record.result != COMPLETE {
+            let name = &latest.name;
+            warnings
+                .push(format!("the record of Job {name} was cut, so its retry repeats some work that had succeeded"));
+        }
+        let job =
+            job_record::for_retry(record).map_err(|why| status::conflict(target.resource.info, &latest.name, &why))?;
+        Ok(self.without_gone_owners(job))
+    }
+
+    pub(in crate::registry) fn latest_entry(
+        &self,
+        namespace_uid: &str,
+        name: &str,
+        uid: &str,
+        now: Instant,
+    ) -> Option<Arc<Entry>> {
+        let named = self.history.entry(namespace_uid, name, uid, now)?;
+        self.history.index().namespace(namespace_uid).map(|all| all.latest_attempt(&named).clone())
+    }
+
+    /// The deleted run of a CronJob that has blocked `job` and has not been repaired, so that it would block a retry too.
+    pub(super) fn deleted_root_cause(&self, job: &Job, jobs: &[Job], now: Instant) -> Option<String> {
+        let root = job.status.as_ref()?.root_cause.as_ref().filter(|root| !root.cron_job.is_empty())?;
+        let latest = self.latest_entry(&self.namespace_uid(job.namespace())?, &root.job, "", now)?;
+        let name = known_as(&latest);
+        (latest.result != COMPLETE && jobs.iter().all(|job| retry::known_as(job) != name)).then(|| name.to_owned())
+    }
+
+    /// Adds the deleted Jobs that run again with `start` to `jobs`. Returns warnings about those that are left out.
+    pub(super) async fn restore_followers(
+        &self,
+        ctx: &RequestContext,
+        start: &Job,
+        jobs: &mut Vec<Job>,
+        rerun: bool,
+    ) -> Result<Vec<String>, StatusError> {
+        let Some(namespace_uid) = self.namespace_uid(start.namespace()).map(Arc::<str>::from) else {
+            return Ok(Vec::new());
+        };
+        let mut entries = threads::in_place(|| self.candidates(&namespace_uid, start, jobs, ctx.now));
+        let mut warnings = Vec::new();
+        if entries.len() > SEARCHED_MAX {
+            entries.truncate(SEARCHED_MAX);
+            warnings.push(format!("only {SEARCHED_MAX} records of the history were searched for deleted dependents"));
+        }
+        let located: Vec<_> = entries.iter().map(|entry| (namespace_uid.clone(), entry.clone())).collect();
+        let deleted: Vec<Job> = self.history.read(&located).await?.into_iter().filter_map(|it| it.job).collect();
+        let followers = threads::in_place(|| retry::deleted_followers(start, jobs, &deleted, rerun));
+        let entries: HashMap<&str, &Entry> = entries.iter().map(|entry| (&*entry.uid, &**entry)).collect();
+        let followers: Vec<&Entry> = followers.iter().filter_map(|job| entries.get(job.uid()).copied()).collect();
+        let mut left_out: Vec<(String, Vec<&str>)> = Vec::new();
+        for (position, entry) in followers.into_iter().enumerate() {
+            let restored = match position {
+                ..RESTORED_MAX => self.restore(ctx, (start.namespace(), &namespace_uid), entry).await?,
+                _ => Err(LeftOut::TooMany),
+            };
+            match restored.map_err(|why| why.to_string()) {
+                Ok(job) => jobs.push(job),
+                Err(why) => match left_out.iter_mut().find(|(known, _)| *known == why) {
+                    Some((_, names)) => names.push(&entry.name),
+                    None => left_out.push((why, vec![&entry.name])),
+                },
+            }
+        }
+        warnings.extend(left_out.into_iter().map(|(why, names)| {
+            let (count, named) = (names.len(), names[..names.len().min(NAMED_MAX)].join(", "));
+            let more = if count > NAMED_MAX { format!(" and {} more", count - NAMED_MAX) } else { String::new() };
+            format!("these deleted dependents, and what follows them, are not run again, because {why}: {named}{more}")
+        }));
+        Ok(warnings)
+    }
+
+    /// The newest record of each name that has no Job and may follow `start`, the most likely first.
+    fn candidates(&self, namespace_uid: &str, start: &Job, jobs: &[Job], now: Instant) -> Vec<Arc<Entry>> {
+        let live: HashSet<&str> = jobs.iter().flat_map(|job| [job.name(), retry::known_as(job)]).collect();
+        let cron_jobs = self.caches.kind(resource_of::<CronJob>()).view(start.namespace(), 0).objects;
+        let cron_jobs = cron_jobs.iter().filter_map(|cron_job| cron_job.decode().downcast::<CronJob>());
+        let waits = |cron_job: &CronJob| !api::dependency::of(&cron_run::unnamed(cron_job)).is_empty();
+        let independent: HashSet<String> = cron_jobs.filter(|it| !waits(it)).map(|it| it.name().to_owned()).collect();
+        // Followers of a scheduled time may have failed long before it was backfilled.
+        let created = start.created_at().unwrap_or_default() - SKEW;
+        let scheduled = cron_run::scheduled_time(start).map_or(created, |at| (at - SKEW).min(created));
+        let since = scheduled.max(self.history.cutoff(now));
+        let index = self.history.index();
+        let mut newest: HashMap<&str, &Arc<Entry>> = HashMap::new();
+        for entry in index.namespace(namespace_uid).iter().flat_map(|all| all.records.values()) {
+            if entry.end >= since && !live.contains(known_as(entry)) && !independent.contains(&*entry.cron_job) {
+                newest.entry(known_as(entry)).and_modify(|known| *known = entry.max(known)).or_insert(entry);
+            }
+        }
+        let mut entries: Vec<Arc<Entry>> = newest.into_values().cloned().collect();
+        let distance = |entry: &Entry| entry.end - if entry.end >= created { created } else { scheduled };
+        entries.sort_by_cached_key(|entry| (distance(entry), entry.revision, entry.uid.clone()));
+        entries
+    }
+
+    async fn restore(
+        &self,
+        ctx: &RequestContext,
+        (namespace, namespace_uid): (&str, &str),
+        entry: &Entry,
+    ) -> Result<Result<Job, LeftOut>, StatusError> {
+        let target = Target { resource: resource_of::<Job>(), namespace, name: &entry.name };
+        if self.authorizer.permit(&ctx.identity, "get", target, "").is_err() {
+            return Ok(Err(LeftOut::Forbidden));
+        }
+        if entry.verdict == Verdict::Cancelled {
+            return Ok(Err(LeftOut::Cancelled));
+        }
+        let record = self.history.read_whole(namespace_uid, entry).await?;
+        let job = record.and_then(|record| job_record::for_retry(record).ok()).ok_or(LeftOut::Incomplete);
+        let is_orphaned = |job: &Job| !entry.cron_job.is_empty() && job.controller().is_none();
+        let job = job.map(|job| self.without_gone_owners(job));
+        Ok(job.and_then(|job| if is_orphaned(&job) { Err(LeftOut::Orphaned) } else { Ok(job) }))
+    }
+
+    /// With such an owner, the garbage collector would delete the retry at once.
+    fn without_gone_owners(&self, mut job: Job) -> Job {
+        let meta = job.metadata.get_or_insert_default();
+        meta.owner_references.retain(|owner| !self.is_gone(&meta.namespace, owner));
+        job
+    }
+
+    fn is_gone(&self, namespace: &str, owner: &OwnerReference) -> bool {
+        let mut kinds = self.resources().iter();
+        let resource = kinds.find(|one| one.info.kind == owner.kind && one.info.api_version() == owner.api_version);
+        let current = resource.map(|resource| self.cached(Target { resource, namespace, name: &owner.name }));
+        current.is_some_and(|current| current.is_none_or(|current| current.uid() != owner.uid))
+    }
+}
+
+fn known_as(entry: &Entry) -> &str {
+    if entry.retry_of.is_empty() { &entry.name } else { &entry.retry_of }
+}

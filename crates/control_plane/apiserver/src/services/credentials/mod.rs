@@ -1,0 +1,28 @@
+//! One list of all credentials with their last use, and their revocation.
+
+mod last_use;
+mod list;
+mod revoke;
+
+use std::sync::Arc;
+
+use apiserver_core::auth::Authenticator;
+pub use list::Revived;
+
+use crate::registry::Registry;
+
+/// Older servers would ignore a revocation.
+const SINCE: u32 = 3;
+/// Keys per Txn. etcd allows 128 operations.
+const BATCH: usize = 50;
+
+pub(crate) struct Credentials {
+    registry: Arc<Registry>,
+    pub authenticator: Arc<Authenticator>,
+}
+
+impl Credentials {
+    pub fn new(registry: &Arc<Registry>, authenticator: &Arc<Authenticator>) -> Self {
+        Credentials { registry: registry.clone(), authenticator: authenticator.clone() }
+    }
+}

@@ -1,0 +1,172 @@
+//! The data behind `raftsman status`.
+//!
+//! Everything is read from one member of the store with serializable reads, not from the cache. So it works without a quorum,
+//! and the CLI can run the same code against the store while no API server responds.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use api::kind::Kind;
+use api::meta::Object;
+use api::network::{self, SETTINGS_KEY, Settings};
+use api::status::StatusError;
+use apiserver_core::metrics::Metrics;
+use apiserver_core::model::keys;
+use apiserver_core::storage::client::{Storage, StoreEndpoint, StoreServer, members, unavailable};
+use apiserver_core::storage::encryption::{DATA_KEYS, DataKeys};
+use apiserver_core::storage::records;
+use bytes::Bytes;
+use prost::Message;
+use proto::coordination_v1::Lease;
+use proto::core_v1::Node;
+use proto::etcdserverpb::RangeRequest;
+use proto::etcdserverpb::kv_client::KvClient;
+use proto::mvccpb::KeyValue;
+use proto::raftsman_v1::{ClusterStatus, EncryptionState, NodeHealth, RecoveryKeyState};
+use serde::de::DeserializeOwned;
+use tonic::Status;
+
+use crate::registry::Registry;
+use crate::services::encryption::{self, PROGRESS, RECOVERY_KEY, manage, recovery};
+
+const SNAPSHOT_RECORDS: &str = "/registry/raftsman.io/snapshots/status/";
+/// Keys read under one prefix.
+const KEYS_MAX: i64 = 10_000;
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The status as this API server sees it.
+pub(crate) async fn get(registry: &Registry) -> Result<ClusterStatus, StatusError> {
+    let mut status = collect(registry.committer.storage()).await.map_err(|error| unavailable(&error))?;
+    if let Some(encryption) = status.encryption.as_mut().filter(|_| registry.caches.ready()) {
+        encryption.secrets = Some(encryption::manage::count(&registry.caches));
+    }
+    status.lost_files = apiserver_files::files::lost(registry);
+    Ok(status)
+}
+
+/// The status without an API server. It lacks the counts of Secrets.
+///
+/// # Errors
+/// The credentials cannot be read, or no member responds.
+pub async fn from_store(endpoint: &StoreEndpoint) -> Result<ClusterStatus, Status> {
+    let metrics = Metrics::register(&mut prometheus_client::registry::Registry::default());
+    let storage = Storage::connect(endpoint, metrics.store).map_err(|error| Status::unavailable(error.to_string()))?;
+    collect(&storage).await
+}
+
+async fn collect(storage: &Storage) -> Result<ClusterStatus, Status> {
+    let members = members::probe(storage).await?;
+    let responding = members.iter().filter(|member| member.server.is_some());
+    let newest = responding.max_by_key(|member| (member.has_quorum(), member.health.revision));
+    let store = Reader(newest.and_then(|member| member.server.as_ref()));
+    let (nodes, encryption, recovery_key, snapshots, network, node_clocks) = tokio::join!(
+        store.nodes(),
+        store.encryption(),
+        store.recovery_key(),
+        store.under(SNAPSHOT_RECORDS),
+        store.network_settings(),
+        store.node_clocks()
+    );
+    // Nodes measure their offset from the cluster's time, which only an API server knows.
+    let node_clocks = node_clocks.ok().filter(|_| storage.told_time().is_some()).unwrap_or_default();
+    let ready = nodes.iter().flatten().filter(|node| node.ready == "True");
+
+    let mut status = ClusterStatus {
+        quorum: members.iter().any(members::Member::has_quorum),
+        time: storage.clock.now().timestamp(),
+        member_clock_offsets: members
+            .iter()
+            .filter_map(|one| Some((one.health.name.clone(), one.clock_offset?)))
+            .collect(),
+        node_clock_offsets: ready.filter_map(|node| Some((node.name.clone(), *node_clocks.get(&node.name)?))).collect(),
+        members: members.into_iter().map(|member| member.health).collect(),
+        ..ClusterStatus::default()
+    };
+    let errors = [
+        ("nodes", nodes.map(|nodes| status.nodes = nodes)),
+        ("encryption", encryption.map(|state| status.encryption = Some(state))),
+        ("recoveryKey", recovery_key.map(|state| status.recovery_key = state)),
+        ("network", network.map(|settings| status.network_settings = settings)),
+        ("backup", snapshots.map(|kvs| status.snapshot_records = kvs.iter().map(|kv| kv.value.to_vec()).collect())),
+    ];
+    for (section, error) in errors {
+        status.unavailable.extend(error.err().map(|error| (section.to_owned(), error.message().to_owned())));
+    }
+    Ok(status)
+}
+
+/// Reads from one member.
+struct Reader<'a>(Option<&'a StoreServer>);
+
+impl Reader<'_> {
+    async fn nodes(&self) -> Result<Vec<NodeHealth>, StatusError> {
+        let prefix = api::storage::range_prefix(api::storage::DEFAULT_PREFIX, Node::INFO, "");
+        let decode = |kv: &KeyValue| Node::decode(api::storage::unwrap(&kv.value).ok()?.raw).ok();
+        Ok(self.under(&prefix).await?.iter().filter_map(decode).map(node_health).collect())
+    }
+
+    async fn node_clocks(&self) -> Result<BTreeMap<String, i64>, StatusError> {
+        let prefix = api::storage::range_prefix(api::storage::DEFAULT_PREFIX, Lease::INFO, "kube-node-lease");
+        let offset = |kv: &KeyValue| {
+            let lease = Lease::decode(api::storage::unwrap(&kv.value).ok()?.raw).ok()?;
+            Some((lease.name().to_owned(), lease.annotation(api::clock::OFFSET_ANNOTATION)?.parse().ok()?))
+        };
+        Ok(self.under(&prefix).await?.iter().filter_map(offset).collect())
+    }
+
+    async fn network_settings(&self) -> Result<Vec<u8>, StatusError> {
+        let settings = self.record::<Settings>(SETTINGS_KEY).await?.unwrap_or_default();
+        Ok(serde_json::to_vec(&settings).expect("the settings have no maps"))
+    }
+
+    async fn encryption(&self) -> Result<EncryptionState, StatusError> {
+        Ok(manage::describe(self.record(DATA_KEYS).await?, self.record(PROGRESS).await.ok().flatten()))
+    }
+
+    /// A restore needs the cluster key if that seals the data keys or the CAs.
+    async fn recovery_key(&self) -> Result<Option<RecoveryKeyState>, StatusError> {
+        let fingerprint = match self.record::<DataKeys>(DATA_KEYS).await {
+            Ok(Some(data_keys)) => Some(data_keys.cluster_key),
+            _ => self.value(pki::KEYRING_KEY).await?.and_then(|keyring| pki::Keyring::sealed_by(&keyring).ok()),
+        };
+        let confirmation = self.record(RECOVERY_KEY).await?;
+        Ok(fingerprint.map(|fingerprint| recovery::describe(fingerprint, confirmation)))
+    }
+
+    async fn record<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, StatusError> {
+        self.value(key).await?.map(|value| records::decode(key, &value)).transpose()
+    }
+
+    async fn value(&self, key: &str) -> Result<Option<Bytes>, StatusError> {
+        Ok(self.range(key, Bytes::new()).await?.pop().map(|kv| kv.value))
+    }
+
+    async fn under(&self, prefix: &str) -> Result<Vec<KeyValue>, StatusError> {
+        self.range(prefix, keys::end_of(prefix)).await
+    }
+
+    async fn range(&self, key: &str, range_end: Bytes) -> Result<Vec<KeyValue>, StatusError> {
+        let server = self.0.ok_or_else(|| api::status::service_unavailable("no member of the store responds"))?;
+        let key = Bytes::copy_from_slice(key.as_bytes());
+        let request = RangeRequest { key, range_end, limit: KEYS_MAX, serializable: true, ..RangeRequest::default() };
+        let mut kv = KvClient::new(server.line.clone()).max_decoding_message_size(usize::MAX);
+        let response = apiserver_core::storage::client::in_time(READ_TIMEOUT, kv.range(request)).await;
+        response.map(|response| response.kvs).map_err(|error| unavailable(&error))
+    }
+}
+
+fn node_health(node: Node) -> NodeHealth {
+    let pod_network = network::has_pod_network(&node);
+    let network_problem = network::problem(&node).map(|problem| problem.message.clone()).unwrap_or_default();
+    let status = node.status.unwrap_or_default();
+    let (ready, others): (Vec<_>, Vec<_>) = status.conditions.into_iter().partition(|one| one.r#type == "Ready");
+    NodeHealth {
+        name: node.metadata.unwrap_or_default().name,
+        ready: ready.into_iter().next().map_or_else(|| "Unknown".to_owned(), |ready| ready.status),
+        unschedulable: node.spec.is_some_and(|spec| spec.unschedulable),
+        conditions: others.into_iter().filter(|one| one.status == "True").map(|one| one.r#type).collect(),
+        version: status.node_info.unwrap_or_default().kubelet_version,
+        pod_network,
+        network_problem,
+    }
+}

@@ -1,0 +1,175 @@
+//! Opens a container's log at its agent. The response to the client starts only once the agent has accepted the request, so that
+//! a refusal is an error with a status code.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use api::meta::Object;
+use api::status::{self, StatusError};
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use futures::stream::{self, BoxStream};
+use prost::Message;
+use proto::core_v1::Pod;
+use proto::raftsman_v1::{AgentOutputRequest, LogRun, OutputChunk, OutputRequest, server_message};
+
+use super::log_request::{self, Source};
+use super::{Agents, BEGIN_MAX, Piece, WINDOW};
+
+/// An agent without `output_chunks` sends nothing while a followed container is silent. It has this long to refuse.
+const OLD_AGENT_REFUSES_WITHIN: Duration = Duration::from_secs(2);
+
+/// How a client learns of a gap that appears after the log was opened.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LaterWarnings {
+    /// From `OutputChunk.warning`.
+    Separate,
+    /// From a line in the log.
+    Inline,
+}
+
+/// An open log.
+pub struct Logs {
+    /// Has no data. Its warning says what is known to be missing.
+    pub opening: OutputChunk,
+    /// Ends with an error if the log is cut off.
+    pub chunks: BoxStream<'static, Result<OutputChunk, StatusError>>,
+}
+
+/// Where the logs of a Job's Pods remain after their node has lost them.
+pub trait Archive: Send + Sync {
+    /// `None`: it does not have the run.
+    fn open<'a>(
+        &'a self,
+        run: &'a LogRun,
+        request: OutputRequest,
+        warnings: LaterWarnings,
+    ) -> BoxFuture<'a, Result<Option<Logs>, StatusError>>;
+}
+
+impl Agents {
+    /// Makes [`Agents::read_logs`] fall back to `archive`. Only the first call has an effect.
+    pub fn fall_back_to(&self, archive: &Arc<impl Archive + 'static>) {
+        let archive = Arc::downgrade(archive);
+        self.archive.set(archive).ok();
+    }
+
+    /// Opens the log of a container of `pod`, on its node or else in the archive.
+    ///
+    /// # Errors
+    /// 400 for a run that has not started, 410 for a deleted log, 503 when the node's agent is not connected here, and 504 when
+    /// it does not respond.
+    pub async fn read_logs(
+        &self,
+        node: &str,
+        pod: &Pod,
+        mut request: OutputRequest,
+        warnings: LaterWarnings,
+    ) -> Result<Logs, StatusError> {
+        let is_resumed = request.resume.as_ref().is_some_and(|position| !position.is_empty());
+        match log_request::source(pod, &request) {
+            Ok(Source::Latest) => {}
+            // Older agents know only `previous`.
+            Ok(Source::Run { number, is_latest }) => (request.run, request.previous) = (Some(number), !is_latest),
+            _ if is_resumed => {}
+            Ok(Source::Empty) => return Ok(Logs { opening: OutputChunk::default(), chunks: stream::empty().boxed() }),
+            Err(error) => return self.read_archived(pod, request, warnings, error).await,
+        }
+        match self.open_logs(node, pod.uid(), request.clone(), warnings).await {
+            Ok(logs) => Ok(logs),
+            // The agent knows that there is no run, and the status knows why.
+            Err(error) if error.code() == 400 && error.message().contains("is waiting to start") => {
+                Err(log_request::not_started(pod, &request))
+            }
+            Err(error) => self.read_archived(pod, request, warnings, error).await,
+        }
+    }
+
+    /// Returns `error`, which is why the node did not serve the log, unless the archive has it.
+    async fn read_archived(
+        &self,
+        pod: &Pod,
+        request: OutputRequest,
+        warnings: LaterWarnings,
+        error: StatusError,
+    ) -> Result<Logs, StatusError> {
+        let archive = self.archive.get().and_then(Weak::upgrade).filter(|_| matches!(error.code(), 410 | 500..));
+        let number = log_request::run_number(pod, &request);
+        let run = number.and_then(|number| api::log_run::of(pod, &request.container, number));
+        let Some((archive, run)) = archive.zip(run) else { return Err(error) };
+        // A node that has just failed to respond is not asked again.
+        let run = LogRun { archived: error.code() != 410, ..run };
+        match archive.open(&run, OutputRequest { run: number, ..request }, warnings).await {
+            Ok(logs) => logs.ok_or(error),
+            Err(cause) => Err(status::failure(cause.code(), cause.reason(), format!("{error}, and {cause}"))),
+        }
+    }
+
+    /// Opens a log on a node. The caller has made sure that the Pod of this UID may be read.
+    pub async fn open_logs(
+        &self,
+        node: &str,
+        pod_uid: &str,
+        request: OutputRequest,
+        warnings: LaterWarnings,
+    ) -> Result<Logs, StatusError> {
+        let agent = self.agent(node)?;
+        let chunks = agent.output_chunks.load(Ordering::Relaxed);
+        let may_be_silent = !chunks && request.follow;
+        let message = server_message::Message::ReadOutput(AgentOutputRequest {
+            node: node.to_owned(),
+            pod_uid: pod_uid.to_owned(),
+            request: Some(request),
+            window: WINDOW,
+            chunks,
+            inline_warnings: warnings == LaterWarnings::Inline,
+        });
+        let answer = Self::ask_agent(agent, node, message).await?.answer;
+        let mut rest = answer.map(move |piece| decode(piece?, chunks)).fuse();
+        let timeout = if may_be_silent { OLD_AGENT_REFUSES_WITHIN } else { BEGIN_MAX };
+        let mut first = match tokio::time::timeout(timeout, rest.next()).await {
+            Ok(first) => first.transpose()?,
+            Err(_) if may_be_silent => None,
+            Err(_) => return Err(status::timeout(format!("the agent of node {node} did not respond"), 0)),
+        };
+        let opening = first.take_if(|_| chunks).unwrap_or_default();
+        Ok(Logs { opening, chunks: stream::iter(first.map(Ok)).chain(rest).boxed() })
+    }
+}
+
+fn decode(piece: Piece, is_chunk: bool) -> Result<OutputChunk, StatusError> {
+    if is_chunk {
+        return OutputChunk::decode(piece.data).map_err(status::internal_error);
+    }
+    Ok(OutputChunk { data: piece.data.into(), ..OutputChunk::default() })
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::raftsman_v1::{AgentMessage, End, agent_message};
+    use tokio::sync::mpsc;
+
+    use super::*;
+
+    /// Follows a log at an agent that has not announced `output_chunks`, sends `reply`, and then disconnects.
+    async fn from_old_agent(reply: agent_message::Message) -> Result<Vec<Result<Vec<u8>, u16>>, StatusError> {
+        let (agents, pod) = (Agents::default(), Pod::default());
+        let (to_agent, mut outbox) = mpsc::channel(4);
+        let agent = agents.connect(&["n".to_owned()], to_agent);
+        let request = OutputRequest { follow: true, ..OutputRequest::default() };
+        let (logs, ()) = tokio::join!(agents.read_logs("n", &pod, request, LaterWarnings::Inline), async move {
+            let id = outbox.recv().await.expect("a request").id;
+            agent.receive(AgentMessage { id, message: Some(reply) });
+        });
+        Ok(logs?.chunks.map(|chunk| chunk.map(|chunk| chunk.data).map_err(|error| error.code())).collect().await)
+    }
+
+    #[tokio::test]
+    async fn an_old_agent_sends_plain_text_and_its_refusal_is_an_error() {
+        let text = from_old_agent(agent_message::Message::Output(b"line\n".to_vec())).await;
+        assert_eq!(text.expect("accepted"), [Ok(b"line\n".to_vec()), Err(503)]);
+        let end = End { status: Some(status::bad_request("no").into_status()) };
+        assert_eq!(from_old_agent(agent_message::Message::End(end)).await.expect_err("refused").code(), 400);
+    }
+}

@@ -1,0 +1,118 @@
+//! The OpenID Connect provider. One background task fetches its keys, so only its own tokens ever wait for it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::status::{self, StatusError};
+use oidc::{KeySet, Provider, Registration, Rejection, Rules};
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::authenticated;
+use super::revocation::{OIDC, jwt_id};
+use crate::model::context::{Identity, Proof};
+
+/// A key that the provider has withdrawn is accepted for this long.
+const FETCH_EVERY: Duration = Duration::from_secs(300);
+const RETRY: Duration = Duration::from_secs(10);
+/// Anybody can cause a fetch with a made-up token.
+const PAUSE: Duration = Duration::from_secs(2);
+/// How long a request waits for a fetch.
+const WAIT: Duration = Duration::from_secs(8);
+
+/// The `--oidc-*` flags.
+#[derive(Clone, Debug)]
+pub struct OidcConfig {
+    /// How to reach the provider.
+    pub registration: Registration,
+    /// Which tokens to accept.
+    pub rules: Rules,
+}
+
+#[derive(Default)]
+struct Fetched {
+    /// The last success. It stays in use through an outage.
+    known: Option<(Arc<Provider>, Arc<KeySet>)>,
+    /// When the last finished attempt began.
+    attempted: Option<Instant>,
+}
+
+pub struct IdentityProvider {
+    pub config: OidcConfig,
+    fetched: watch::Sender<Fetched>,
+    wanted: Notify,
+}
+
+impl IdentityProvider {
+    pub fn new(config: OidcConfig) -> Arc<Self> {
+        Arc::new(IdentityProvider { config, fetched: watch::Sender::default(), wanted: Notify::new() })
+    }
+
+    /// Runs until it is dropped.
+    pub async fn run(self: Arc<Self>) {
+        let mut logged = None;
+        loop {
+            let begun = Instant::now();
+            let result = self.fetch().await;
+            let error = result.as_ref().err().map(ToString::to_string);
+            match &error {
+                _ if error == logged => {}
+                Some(error) => tracing::warn!("{error}; other credentials are not affected"),
+                None => tracing::info!("the identity provider is reachable again"),
+            }
+            logged = error;
+            self.fetched
+                .send_modify(|old| *old = Fetched { known: result.ok().or(old.known.take()), attempted: Some(begun) });
+            sleep(PAUSE).await;
+            timeout(if logged.is_some() { RETRY } else { FETCH_EVERY }, self.wanted.notified()).await.ok();
+        }
+    }
+
+    async fn fetch(&self) -> Result<(Arc<Provider>, Arc<KeySet>), oidc::Error> {
+        let provider = Provider::discover(&self.config.registration).await?;
+        let keys = provider.keys().await?;
+        Ok((Arc::new(provider), Arc::new(keys)))
+    }
+
+    fn known(&self) -> Result<(Arc<Provider>, Arc<KeySet>), StatusError> {
+        let message = "this server has not reached the identity provider yet; its log says why";
+        self.fetched.borrow().known.clone().ok_or_else(|| status::service_unavailable(message))
+    }
+
+    /// 503 before the first fetch.
+    pub fn client(&self) -> Result<Arc<Provider>, StatusError> {
+        Ok(self.known()?.0)
+    }
+
+    /// Fetches the keys again if none of them has signed `token`: the provider may have rotated them. Returns false if the token is
+    /// the provider's and its key stays unknown.
+    pub async fn learn_key(&self, token: &str) -> bool {
+        let rules = &self.config.rules;
+        let is_known =
+            || self.known().is_ok_and(|(_, keys)| rules.verify(&keys, token, 0) != Err(Rejection::Signature));
+        if rules.applies_to(token) && !is_known() {
+            let (asked, mut fetched) = (Some(Instant::now()), self.fetched.subscribe());
+            self.wanted.notify_one();
+            timeout(WAIT, fetched.wait_for(|fetched| fetched.attempted >= asked)).await.ok();
+            return is_known();
+        }
+        true
+    }
+
+    /// 401 with the reason, or 503 before the first fetch.
+    pub fn identify(&self, token: &str, now: i64) -> Result<Identity, StatusError> {
+        let user = self.config.rules.verify(&self.known()?.1, token, now);
+        let user = user.map_err(|rejection| status::failure(401, "Unauthorized", rejection.to_string()))?;
+        let (id, listed) = (jwt_id(token, &user.token_id), format!("{OIDC}{}", user.name));
+        let proof = Proof { id, aliases: vec![listed.clone()], listed, issued: user.authenticated, ..Proof::default() };
+        Ok(authenticated(user.name, String::new(), user.groups).proven_by(proof))
+    }
+}
+
+/// A failure of the provider as a response.
+pub fn failed(error: oidc::Error) -> StatusError {
+    match error {
+        oidc::Error::Refused(_) => status::failure(401, "Unauthorized", error.to_string()),
+        oidc::Error::Unavailable(_) => status::service_unavailable(error.to_string()),
+    }
+}

@@ -1,0 +1,126 @@
+//! The store's record of an upload or of a Pod's results. Their bytes never enter the store.
+//!
+//! ```text
+//!  /registry/raftsman.io/files/NAMESPACE_UID/sha256:HEX                   an upload
+//!  /registry/raftsman.io/files/NAMESPACE_UID/RESULTS_ID/INDEX/POD_UID     the results of a Pod
+//! ```
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+pub const PREFIX: &str = "/registry/raftsman.io/files/";
+/// Why nothing can be uploaded or collected.
+pub const NO_STORE: &str = "no server stores files; start the servers with --files DIR or --files s3://BUCKET";
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum State {
+    /// Its space is reserved, and nobody can read it.
+    #[default]
+    Open,
+    Sealed,
+    /// Sealed, and the result of its index.
+    Counted,
+    /// A sealed upload that no new object may name, while a server checks that nothing does.
+    Deleting,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Bundle {
+    pub state: State,
+    pub digest: String,
+    /// The size of the tar archive.
+    pub bytes: u64,
+    /// Where servers keep its objects. It is random, so that removing a deleted bundle cannot hit a new upload of the same files.
+    pub directory: String,
+    /// The directories of earlier uploads, from which equal chunks are linked.
+    pub bases: Vec<String>,
+    /// Of the upload, or of the Job.
+    pub name: String,
+    /// The user who uploaded it, or the node that ran the Pod.
+    pub creator: String,
+    /// When it was last begun or sealed, in Unix milliseconds.
+    pub time: i64,
+    pub pod: String,
+    /// The node knew that the Pod had not succeeded.
+    pub partial: bool,
+    /// When a server first saw that nothing names this upload.
+    pub unused_since: Option<i64>,
+    /// No server has one of its objects.
+    pub lost: bool,
+}
+
+pub fn key(namespace_uid: &str, id: &str) -> String {
+    format!("{PREFIX}{namespace_uid}/{id}")
+}
+
+/// The namespace UID and the ID in a key.
+pub fn split_key(key: &str) -> (&str, &str) {
+    key.strip_prefix(PREFIX).and_then(|rest| rest.split_once('/')).unwrap_or_default()
+}
+
+/// The parts of a bundle's ID.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Id<'a> {
+    /// What objects name: the digest of an upload, or a Job's `resultsId`.
+    pub group: &'a str,
+    pub index: Option<u32>,
+    /// `None` for an upload.
+    pub pod_uid: Option<&'a str>,
+}
+
+impl<'a> Id<'a> {
+    pub fn parse(id: &'a str) -> Self {
+        let mut parts = id.splitn(3, '/');
+        let group = parts.next().unwrap_or_default();
+        Id { group, index: parts.next().and_then(|index| index.parse().ok()), pod_uid: parts.next() }
+    }
+
+    pub fn of_key(key: &'a str) -> Self {
+        Id::parse(split_key(key).1)
+    }
+
+    pub fn is_upload(&self) -> bool {
+        self.pod_uid.is_none()
+    }
+}
+
+/// What some bundles take.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Usage {
+    pub bytes: u64,
+    pub bundles: u64,
+    pub lost: u64,
+}
+
+/// The usage of all bundles, which the watch cache keeps current.
+#[derive(Clone, Debug, Default)]
+pub struct Usages {
+    pub total: Usage,
+    /// By namespace UID.
+    pub namespaces: BTreeMap<String, Usage>,
+}
+
+impl Usages {
+    pub fn of(&self, namespace_uid: &str) -> Usage {
+        self.namespaces.get(namespace_uid).copied().unwrap_or_default()
+    }
+
+    /// Counts the change of one record.
+    pub fn replace(&mut self, key: &str, old: Option<&[u8]>, new: Option<&[u8]>) {
+        let usage = |value: Option<&[u8]>| match value.and_then(|value| serde_json::from_slice::<Bundle>(value).ok()) {
+            Some(bundle) => Usage { bytes: bundle.bytes, bundles: 1, lost: bundle.lost.into() },
+            None => Usage::default(),
+        };
+        let (old, new, (namespace, _)) = (usage(old), usage(new), split_key(key));
+        for sum in [&mut self.total, self.namespaces.entry(namespace.to_owned()).or_default()] {
+            sum.bytes = sum.bytes.wrapping_add(new.bytes).wrapping_sub(old.bytes);
+            sum.bundles = sum.bundles + new.bundles - old.bundles;
+            sum.lost = sum.lost + new.lost - old.lost;
+        }
+        if self.of(namespace).bundles == 0 {
+            self.namespaces.remove(namespace);
+        }
+    }
+}

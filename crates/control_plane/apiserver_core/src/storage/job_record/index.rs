@@ -1,0 +1,344 @@
+//! What filters and retention need to know of each record. The records themselves stay in the store.
+
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+
+use api::job_record::{CANCELLED, RESULTS};
+use api::meta::Object;
+use api::time::{self, Instant};
+use api::verdict::{self, Verdict};
+use chrono::TimeDelta;
+use prost::Message;
+use proto::batch_v1::{JobUsage, JobVerdict};
+use proto::meta_v1::PartialObjectMetadata;
+use proto::mvccpb::KeyValue;
+use proto::raftsman_v1::JobRecord;
+
+use super::keys::{self, Key};
+
+/// What a key costs beside its bytes, in this index and in the store's. So the size limit also bounds memory.
+const KEY_OVERHEAD: usize = 256;
+
+/// One record. Entries sort from the oldest to the newest.
+#[derive(Clone, Debug, Default)]
+pub struct Entry {
+    pub end: Instant,
+    /// The revision that created the record. It orders Jobs that ended in the same second.
+    pub revision: i64,
+    pub uid: Arc<str>,
+    pub name: Box<str>,
+    pub retry_of: Box<str>,
+    pub cron_job: Box<str>,
+    pub result: &'static str,
+    pub start: Option<Instant>,
+    pub template: Option<Arc<str>>,
+    pub bytes: u32,
+    pub verdict: Verdict,
+    /// The cause of the verdict, in one word and in one line.
+    pub reason: Box<str>,
+    pub message: Box<str>,
+    pub root_cause: Option<Box<JobVerdict>>,
+    /// Of a CronJob's run.
+    pub scheduled: Option<Instant>,
+    pub run_time: Option<TimeDelta>,
+    /// Those that the record itself has.
+    pub labels: Box<[(String, String)]>,
+    pub usage: Option<JobUsage>,
+    pub changes: Box<[String]>,
+}
+
+impl Ord for Entry {
+    fn cmp(&self, other: &Entry) -> Ordering {
+        (self.end, self.revision, &self.uid).cmp(&(other.end, other.revision, &other.uid))
+    }
+}
+
+impl PartialOrd for Entry {
+    fn partial_cmp(&self, other: &Entry) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Entry {
+    fn eq(&self, other: &Entry) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
+impl Eq for Entry {}
+
+/// A template, and who refers to it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Template {
+    /// Its mod_revision; 0 if it is not stored.
+    pub revision: i64,
+    pub bytes: u32,
+    pub references: u32,
+    /// No record has released it after this revision.
+    pub released: i64,
+}
+
+/// The history of one namespace.
+#[derive(Debug, Default)]
+pub struct Namespace {
+    /// Empty until it has a record.
+    pub name: String,
+    /// By Job UID.
+    pub records: HashMap<Arc<str>, Arc<Entry>>,
+    /// By CronJob name.
+    pub runs: HashMap<Box<str>, BTreeSet<Arc<Entry>>>,
+    /// By hash.
+    pub templates: HashMap<Arc<str>, Template>,
+    /// The labels that did not fit into a record, by the hash of the template that has them.
+    pub labels: HashMap<Arc<str>, BTreeMap<String, String>>,
+}
+
+/// The history of all namespaces.
+#[derive(Debug, Default)]
+pub struct Index {
+    /// By namespace UID.
+    pub namespaces: HashMap<Arc<str>, Namespace>,
+    /// The size of all records and templates, as it counts against the limit.
+    pub bytes: u64,
+    pub records: usize,
+}
+
+/// The size of a key and its value, as it counts against the limit.
+pub(super) fn size(key: &[u8], value: &[u8]) -> u32 {
+    u32::try_from(key.len() + value.len() + KEY_OVERHEAD).unwrap_or(u32::MAX)
+}
+
+impl Index {
+    pub fn namespace(&self, uid: &str) -> Option<&Namespace> {
+        self.namespaces.get(uid)
+    }
+
+    /// Applies a put or a deletion that was seen at `revision`.
+    pub(super) fn apply(&mut self, kv: &KeyValue, is_deleted: bool, revision: i64) {
+        let Some(key) = keys::parse(&kv.key) else { return };
+        let (Key::Record { namespace: namespace_uid, .. } | Key::Template { namespace: namespace_uid, .. }) = key;
+        let namespace = self.namespaces.entry(namespace_uid.into()).or_default();
+        let added = if is_deleted { 0 } else { size(&kv.key, &kv.value) };
+        let before = namespace.records.len();
+        let removed = match key {
+            Key::Record { uid, .. } => {
+                let removed = namespace.remove(uid, revision);
+                if !is_deleted {
+                    namespace.insert(uid, kv);
+                }
+                removed
+            }
+            Key::Template { hash, .. } => {
+                let new = Template { released: revision, ..Template::default() };
+                let template = namespace.templates.entry(hash.into()).or_insert(new);
+                template.revision = if is_deleted { 0 } else { kv.mod_revision };
+                let removed = std::mem::replace(&mut template.bytes, added);
+                namespace.forget_if_gone(hash);
+                let metadata = PartialObjectMetadata::decode(&kv.value[..]).unwrap_or_default().metadata;
+                match metadata.map(|metadata| metadata.labels).filter(|labels| !is_deleted && !labels.is_empty()) {
+                    Some(labels) => namespace.labels.insert(hash.into(), labels),
+                    None => namespace.labels.remove(hash),
+                };
+                removed
+            }
+        };
+        self.records = self.records + namespace.records.len() - before;
+        self.bytes = self.bytes + u64::from(added) - u64::from(removed);
+        if namespace.records.is_empty() && namespace.templates.is_empty() {
+            self.namespaces.remove(namespace_uid);
+        }
+    }
+}
+
+impl Namespace {
+    /// The Job of this name with this UID or, if `uid` is empty, the newest one.
+    pub fn find(&self, name: &str, uid: &str) -> Option<&Arc<Entry>> {
+        if uid.is_empty() {
+            return self.records.values().filter(|entry| *entry.name == *name).max();
+        }
+        self.records.get(uid).filter(|entry| *entry.name == *name)
+    }
+
+    /// The newest retry that followed `entry`, before the name was used for another Job; else `entry` itself.
+    pub fn latest_attempt<'a>(&'a self, entry: &'a Arc<Entry>) -> &'a Arc<Entry> {
+        let first = if entry.retry_of.is_empty() { &entry.name } else { &entry.retry_of };
+        let later = || self.records.values().filter(|other| *other > entry);
+        let reused = later().filter(|other| other.name == *first).min();
+        later()
+            .filter(|other| other.retry_of == *first && reused.is_none_or(|reused| *other < reused))
+            .max()
+            .unwrap_or(entry)
+    }
+
+    /// A record that cannot be decoded counts as expired, so the pruner deletes it.
+    fn insert(&mut self, uid: &str, kv: &KeyValue) {
+        let record = JobRecord::decode(&kv.value[..]).unwrap_or_default();
+        let job = record.job.unwrap_or_default();
+        if self.name.is_empty() {
+            job.namespace().clone_into(&mut self.name);
+        }
+        let hash = Some(record.template_hash).filter(|hash| !hash.is_empty());
+        let template = hash.map(|hash| {
+            let template = self.templates.entry(hash.into());
+            // All records of a template share one copy of its hash.
+            let hash = template.key().clone();
+            template.or_default().references += 1;
+            hash
+        });
+        let status = job.status.as_ref();
+        let end = time::opt(&record.end_time).unwrap_or_default();
+        let why = api::why::of(&job, end);
+        let entry = Arc::new(Entry {
+            end,
+            verdict: Verdict::of(&job, end),
+            reason: why.reason.into(),
+            message: why.line.into(),
+            root_cause: verdict::root_cause(&job).cloned().map(Box::new),
+            scheduled: verdict::scheduled_time(&job),
+            run_time: api::job_state::run_time(&job, end),
+            labels: job.meta().labels.clone().into_iter().collect(),
+            usage: status.and_then(|status| status.usage),
+            changes: status.map(|status| status.changes.clone()).unwrap_or_default().into(),
+            revision: kv.create_revision,
+            uid: uid.into(),
+            name: job.name().into(),
+            retry_of: status.map_or("", |status| &status.retry_of).into(),
+            cron_job: record.cron_job.into(),
+            result: RESULTS.into_iter().find(|result| *result == record.result).unwrap_or(CANCELLED),
+            start: status.and_then(|status| time::opt(&status.start_time)),
+            template,
+            bytes: size(&kv.key, &kv.value),
+        });
+        if !entry.cron_job.is_empty() {
+            self.runs.entry(entry.cron_job.clone()).or_default().insert(entry.clone());
+        }
+        self.records.insert(entry.uid.clone(), entry);
+    }
+
+    /// Returns the bytes that it had.
+    fn remove(&mut self, uid: &str, revision: i64) -> u32 {
+        let Some(entry) = self.records.remove(uid) else { return 0 };
+        if let Some(runs) = self.runs.get_mut(&entry.cron_job) {
+            runs.remove(&entry);
+            if runs.is_empty() {
+                self.runs.remove(&entry.cron_job);
+            }
+        }
+        if let Some(hash) = &entry.template
+            && let Some(template) = self.templates.get_mut(hash)
+        {
+            template.references -= 1;
+            template.released = revision;
+            self.forget_if_gone(hash);
+        }
+        entry.bytes
+    }
+
+    fn forget_if_gone(&mut self, hash: &str) {
+        if self.templates.get(hash).is_some_and(|template| template.revision == 0 && template.references == 0) {
+            self.templates.remove(hash);
+        }
+    }
+}
+
+impl Template {
+    /// The mod_revision under which a new record may refer to this template without writing it.
+    pub fn reusable(&self) -> Option<i64> {
+        (self.revision > 0 && self.references > 0).then_some(self.revision)
+    }
+
+    /// What the pruner does with it, under the condition that its mod_revision has not changed.
+    ///
+    /// A Commit in flight may have seen the template while it had references, and compares its mod_revision. So the pruner
+    /// first rewrites the template, which makes all such Commits conflict, and deletes it only if none got in before.
+    pub fn collection(&self) -> Option<Collection> {
+        let step = if self.revision > self.released { Collection::Delete } else { Collection::Rewrite };
+        (self.revision > 0 && self.references == 0).then_some(step)
+    }
+}
+
+/// The two steps in which an unused template is collected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Collection {
+    Rewrite,
+    Delete,
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use proto::batch_v1::{Job, JobStatus};
+    use proto::meta_v1::ObjectMeta;
+
+    use super::*;
+
+    fn record(uid: &str, name: &str, retry_of: &str, revision: i64) -> KeyValue {
+        let job = Job {
+            metadata: Some(ObjectMeta { name: name.into(), ..Default::default() }),
+            status: Some(JobStatus { retry_of: retry_of.into(), ..Default::default() }),
+            spec: None,
+        };
+        let record =
+            JobRecord { job: Some(job), template_hash: "h".into(), cron_job: "c".into(), ..Default::default() };
+        let (key, value) = (keys::record("n", uid).into(), record.encode_to_vec().into());
+        KeyValue { key, value, create_revision: revision, mod_revision: revision, ..Default::default() }
+    }
+
+    fn template(revision: i64) -> KeyValue {
+        KeyValue { key: keys::template("n", "h").into(), mod_revision: revision, ..Default::default() }
+    }
+
+    #[test]
+    fn retries_belong_to_the_job_that_had_the_name_then() {
+        let mut index = Index::default();
+        let attempts = [("a", ""), ("a-r1", "a"), ("a-r2", "a"), ("a", ""), ("a-r1", "a"), ("a", "")];
+        for (revision, (name, retry_of)) in (1..).zip(attempts) {
+            index.apply(&record(&revision.to_string(), name, retry_of, revision), false, revision);
+        }
+        let namespace = index.namespace("n").unwrap();
+        let latest = |name, uid| namespace.latest_attempt(namespace.find(name, uid).unwrap()).revision;
+        assert_eq!([latest("a", "1"), latest("a-r1", "2"), latest("a", "4"), latest("a", "")], [3, 3, 5, 6]);
+        assert!(namespace.find("a-r1", "1").is_none(), "the UID belongs to another name");
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+        /// Writers and the pruner decide on one revision and commit at any later one. The index stands for the store.
+        #[test]
+        fn no_record_ever_loses_its_template(steps in prop::collection::vec((0..5u8, any::<usize>()), 0..120)) {
+            let mut index = Index::default();
+            let state = |index: &Index| index.namespace("n").and_then(|all| all.templates.get("h")).copied().unwrap_or_default();
+            let (mut writers, mut pruners, mut stored) = (Vec::new(), Vec::new(), Vec::new());
+            for (revision, (step, choice)) in (1..).zip(steps) {
+                let now = state(&index);
+                match step {
+                    0 if writers.len() < 2 => writers.push(now.reusable()),
+                    1 if !writers.is_empty() => {
+                        let seen: Option<i64> = writers.swap_remove(choice % writers.len());
+                        if seen.is_none() {
+                            index.apply(&template(revision), false, revision);
+                        }
+                        if seen.is_none_or(|seen| seen == now.revision) {
+                            stored.push(record(&revision.to_string(), "a", "", revision));
+                            index.apply(&stored[stored.len() - 1], false, revision);
+                        }
+                    }
+                    2 => stored.drain(..).for_each(|record| index.apply(&record, true, revision)),
+                    3 => pruners.extend(now.collection().map(|step| (step, now.revision))),
+                    4 if !pruners.is_empty() => {
+                        let (step, seen) = pruners.swap_remove(choice % pruners.len());
+                        if seen == now.revision {
+                            index.apply(&template(revision), step == Collection::Delete, revision);
+                        }
+                    }
+                    _ => {}
+                }
+                prop_assert!(stored.is_empty() || state(&index).revision > 0);
+                let bytes: u32 = stored.iter().map(|kv| size(&kv.key, &kv.value)).sum();
+                prop_assert_eq!((index.records, index.bytes), (stored.len(), u64::from(bytes + state(&index).bytes)));
+            }
+        }
+    }
+}

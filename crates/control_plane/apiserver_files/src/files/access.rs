@@ -1,0 +1,95 @@
+//! Who may use which bundle. Users need a permission on `files` in its namespace. A node reads only what its Pods name, and
+//! writes only its Pods' results.
+
+use api::meta::Object;
+use api::status::{self, StatusError};
+use api::{files, indexes, names};
+use apiserver_core::auth::{Attributes, Deed, OWN_GROUP, audit};
+use apiserver_core::job_lookup;
+use apiserver_core::model::context::RequestContext;
+use apiserver_core::model::resource::{Target, pods};
+use proto::core_v1::Pod;
+use proto::raftsman_v1::ResultSource;
+
+use super::service::{Files, SUBJECT};
+
+impl Files {
+    /// `name` is a digest or a Job's `resultsId`, or empty.
+    pub(super) fn authorize(
+        &self,
+        ctx: &RequestContext,
+        verb: &str,
+        namespace: &str,
+        name: &str,
+    ) -> Result<(), StatusError> {
+        let deed = Deed {
+            namespace: Some(namespace),
+            name: Some(name),
+            ..Deed::cluster_wide(verb, OWN_GROUP, files::RESOURCE)
+        };
+        audit::namespace(namespace);
+        audit::name(name);
+        self.authorizer.authorize(&ctx.identity, &Attributes::Resource(deed))
+    }
+
+    /// Checks that the caller is the agent of `node`, or of any node if that is `None`.
+    pub(super) fn require_agent(&self, ctx: &RequestContext, node: Option<&str>) -> Result<(), StatusError> {
+        // To the authorizer, an empty name also means any node.
+        if node == Some("") {
+            return Err(status::forbidden(SUBJECT, "", "only the agent of a Pod's node may do this"));
+        }
+        let deed = Deed { name: node, ..Deed::cluster_wide("create", OWN_GROUP, "agents") };
+        self.authorizer.authorize(&ctx.identity, &Attributes::Resource(deed))
+    }
+
+    pub(super) fn require_reader(
+        &self,
+        ctx: &RequestContext,
+        namespace: &str,
+        name: &str,
+        pod: &str,
+    ) -> Result<(), StatusError> {
+        self.authorize(ctx, "get", namespace, name).or_else(|denied| {
+            let spec = self.pod(namespace, pod).and_then(|pod| pod.spec).unwrap_or_default();
+            let is_named = files::uploads(&spec).chain(files::inputs(&spec)).any(|used| used == name);
+            if is_named && self.require_agent(ctx, Some(&spec.node_name)).is_ok() { Ok(()) } else { Err(denied) }
+        })
+    }
+
+    /// The ID of the bundle in which the caller may store this Pod's results.
+    ///
+    /// The Pod of a partial result may be gone. As for logs, the Job's UID then vouches for it, which only its nodes know.
+    pub(super) async fn result_id(
+        &self,
+        ctx: &RequestContext,
+        namespace: &str,
+        source: &ResultSource,
+    ) -> Result<String, StatusError> {
+        self.require_agent(ctx, Some(&source.node))?;
+        let has_uids = [&source.job_uid, &source.pod_uid].iter().all(|uid| names::dns_label(uid).is_empty());
+        if !has_uids || !names::dns_subdomain(&source.pod).is_empty() {
+            return Err(status::bad_request("a result needs a valid Pod name, Pod UID and Job UID"));
+        }
+        let job = job_lookup::find_unchecked(&self.handles, namespace, &source.job, &source.job_uid).await?;
+        let Some(results_id) = job.as_ref().and_then(|found| files::results_id(&found.job)) else {
+            return Err(status::failure(404, "NotFound", "the Pod's Job has been deleted, or collects no files"));
+        };
+        match self.pod(namespace, &source.pod).filter(|pod| pod.uid() == source.pod_uid) {
+            Some(pod) if !is_described(&pod, source) => {
+                Err(status::forbidden(SUBJECT, "", "the Pod has another node, Job or index"))
+            }
+            None if !source.partial => Err(status::not_found(pods().info, &source.pod)),
+            _ => Ok(files::result_bundle(results_id, source.index, &source.pod_uid)),
+        }
+    }
+
+    fn pod(&self, namespace: &str, name: &str) -> Option<Pod> {
+        self.handles.cached(Target { resource: pods(), namespace, name })?.decode().downcast()
+    }
+}
+
+fn is_described(pod: &Pod, source: &ResultSource) -> bool {
+    pod.spec.as_ref().is_some_and(|spec| spec.node_name == source.node)
+        && pod.controller().is_some_and(|job| job.uid == source.job_uid)
+        && pod.annotation(indexes::INDEX).and_then(|index| index.parse().ok()) == source.index
+}

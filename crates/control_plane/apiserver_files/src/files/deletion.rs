@@ -1,0 +1,160 @@
+//! Deletes records: on request, when they expire, and with their namespace.
+//!
+//! An object that names an upload may be on its way into the store, so an upload goes in two steps:
+//!
+//! 1. Its record is rewritten as `Deleting`. Every write that has seen the earlier revision now conflicts, and is rejected.
+//! 2. The users are searched again. Without any the record is deleted, and otherwise it is `Sealed` again.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use api::status::{self, StatusError};
+use apiserver_core::model::bundle::{Bundle, Id, State};
+use apiserver_core::model::context::RequestContext;
+use apiserver_core::model::strategy;
+use apiserver_core::reconciler::Reconciler;
+use apiserver_core::storage::job_record::BATCH;
+use apiserver_core::storage::records::{Record, Transaction};
+use proto::raftsman_v1::DeleteFilesRequest;
+use tokio::time::Instant;
+
+use super::retention::{self, Action};
+use super::service::{Files, Namespace, SUBJECT, namespaces};
+use super::uses::{User, Uses};
+
+const INTERVAL_MIN: Duration = Duration::from_secs(1);
+const INTERVAL_MAX: Duration = Duration::from_secs(3600);
+const RETRY_AFTER: Duration = Duration::from_secs(10);
+/// How often a request tries again because a record has changed.
+const ATTEMPTS: usize = 3;
+
+pub(super) async fn run(files: &Files) {
+    let interval = (files.config.max_age / 10).clamp(INTERVAL_MIN, INTERVAL_MAX);
+    let changes = files.handles.caches.kind(strategy::namespaces()).subscribe();
+    let mut reconciler = Reconciler::new("delete expired files", RETRY_AFTER).on_change(changes).resync(interval);
+    files.started().await;
+    let mut due = Instant::now();
+    loop {
+        let started = Instant::now();
+        if reconciler.pass(files.sweep(started >= due)).await && started >= due {
+            due = started + interval;
+        }
+    }
+}
+
+/// The user that keeps `id` from being deleted.
+fn blocker<'a>(uses: &'a Uses, id: &str, force: bool) -> Option<&'a User> {
+    uses.users.get(id).filter(|user| !(force && user.is_finished))
+}
+
+impl Files {
+    /// Returns the bytes that were deleted.
+    pub async fn delete(&self, ctx: &RequestContext, request: &DeleteFilesRequest) -> Result<u64, StatusError> {
+        let DeleteFilesRequest { namespace, id, force } = request;
+        self.authorize(ctx, "delete", namespace, id)?;
+        self.handles.caches.consistent().await?;
+        let namespace = self.namespace(namespace)?;
+        let stored = || {
+            Vec::from_iter(self.records(&namespace.uid, id).into_iter().filter(|it| Id::of_key(&it.key).group == id))
+        };
+        let mut records = stored();
+        if records.is_empty() {
+            return Err(status::not_found(SUBJECT, id));
+        }
+        let bytes = records.iter().map(|record| record.value.bytes).sum();
+        for _ in 0..ATTEMPTS {
+            if let Some(User { name, is_finished }) = blocker(&Uses::find(&self.handles, &namespace).await?, id, *force)
+            {
+                let cause = match is_finished {
+                    true => format!("a retry of {name} would need it; use --force to delete it anyway"),
+                    false => format!("{name} uses it; delete that first, or wait until it has finished"),
+                };
+                return Err(status::conflict(SUBJECT, id, &cause));
+            }
+            self.delete_records(&namespace, records, *force).await?;
+            records = stored();
+            if records.is_empty() {
+                return Ok(bytes);
+            }
+        }
+        Err(status::conflict(SUBJECT, id, "it is being written; try again"))
+    }
+
+    /// Deletes records, unless they have changed or an object has begun to name them.
+    pub(super) async fn delete_records(
+        &self,
+        namespace: &Namespace,
+        records: Vec<Record<Bundle>>,
+        force: bool,
+    ) -> Result<(), StatusError> {
+        let (mut due, mut marked) = (Vec::new(), Vec::new());
+        for record in records {
+            match record.value.state {
+                State::Sealed if Id::of_key(&record.key).is_upload() => {
+                    marked.extend(
+                        self.rewrite(&record, Bundle { state: State::Deleting, ..record.value.clone() }).await?,
+                    );
+                }
+                State::Deleting => marked.push(record),
+                _ => due.push(record),
+            }
+        }
+        if !marked.is_empty() {
+            self.handles.caches.consistent().await?;
+            let uses = Uses::find(&self.handles, namespace).await?;
+            for record in marked {
+                match blocker(&uses, Id::of_key(&record.key).group, force) {
+                    Some(_) => self.mark(&record, None).await?,
+                    None => due.push(record),
+                }
+            }
+        }
+        self.erase(&due).await
+    }
+
+    async fn mark(&self, upload: &Record<Bundle>, unused_since: Option<i64>) -> Result<(), StatusError> {
+        self.rewrite(upload, Bundle { state: State::Sealed, unused_since, ..upload.value.clone() }).await.map(drop)
+    }
+
+    async fn erase(&self, records: &[Record<Bundle>]) -> Result<(), StatusError> {
+        for batch in records.chunks(BATCH) {
+            let deletion =
+                batch.iter().fold(Transaction::default(), |all, it| all.require(&it.key, it.revision).delete(&it.key));
+            self.handles.records().commit(deletion).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the records of deleted namespaces and, if `is_expiry_due`, those that have expired.
+    async fn sweep(&self, is_expiry_due: bool) -> Result<(), StatusError> {
+        let mut with_files: BTreeSet<String> =
+            self.handles.caches.side.files.borrow().namespaces.keys().cloned().collect();
+        if with_files.is_empty() {
+            return Ok(());
+        }
+        self.handles.caches.consistent().await?;
+        for namespace in namespaces(&self.handles) {
+            if with_files.remove(&namespace.uid) && is_expiry_due {
+                self.expire(&namespace).await?;
+            }
+        }
+        for deleted in with_files {
+            self.erase(&self.records(&deleted, "")).await?;
+        }
+        Ok(())
+    }
+
+    async fn expire(&self, namespace: &Namespace) -> Result<(), StatusError> {
+        // The records first: one that is counted meanwhile then has another revision, and is not deleted.
+        let records = self.records(&namespace.uid, "");
+        let uses = Uses::find(&self.handles, namespace).await?;
+        let (max_age, mut due) = (i64::try_from(self.config.max_age.as_millis()).unwrap_or(i64::MAX), Vec::new());
+        for (record, action) in retention::expire(&records, &uses, max_age, self.now()) {
+            match action {
+                Action::Delete => due.push(record.clone()),
+                Action::Mark(unused_since) => self.mark(record, unused_since).await?,
+            }
+        }
+        self.delete_records(namespace, due, false).await
+    }
+}

@@ -1,0 +1,196 @@
+//! Lists a Job's results, a namespace's files, and what has been lost.
+
+use api::indexes::{Indexes, is_indexed};
+use api::meta::{self, Object};
+use api::status::{self, StatusError};
+use api::{files, job_record, retry, time};
+use apiserver_core::job_lookup;
+use apiserver_core::model::bundle::{self, Bundle, Id, State, split_key};
+use apiserver_core::model::context::RequestContext;
+use apiserver_core::model::resource::resource_of;
+use apiserver_core::storage::handles::Handles;
+use apiserver_core::storage::records::{self, Record};
+use proto::batch_v1::Job;
+use proto::meta_v1::Time;
+use proto::raftsman_v1::{
+    ListFilesRequest, ListFilesResponse, ListResultsRequest, ListResultsResponse, StoredFiles, TaskResult,
+};
+
+use super::retention::{best, groups};
+use super::service::{Files, namespaces};
+use super::uses::Uses;
+
+const PAGE: usize = 2000;
+/// The lost uploads and results that the cluster's status names.
+const LOST_MAX: usize = 100;
+/// The name of a retry starts with at least this much of its Job's name.
+const RETRY_PREFIX: usize = 24;
+
+fn time_of(bundle: &Bundle) -> Option<Time> {
+    chrono::DateTime::from_timestamp_millis(bundle.time).map(time::to_time)
+}
+
+fn task_result(Record { key, value, .. }: &Record<Bundle>) -> TaskResult {
+    TaskResult {
+        id: split_key(key).1.to_owned(),
+        digest: value.digest.clone(),
+        index: Id::of_key(key).index,
+        partial: value.state != State::Counted,
+        bytes: value.bytes,
+        pod: value.pod.clone(),
+        time: time_of(value),
+    }
+}
+
+fn stored_files(group: &[Record<Bundle>], uses: &Uses) -> StoredFiles {
+    let Record { key, value, .. } = group.iter().max_by_key(|record| record.value.time).expect("no group is empty");
+    let id = Id::of_key(key);
+    let kind = match value.state {
+        _ if !id.is_upload() => "Results",
+        State::Open => "UnfinishedUpload",
+        _ => "Upload",
+    };
+    StoredFiles {
+        id: id.group.to_owned(),
+        r#type: kind.to_owned(),
+        // A retry's name is longer than that of its Job.
+        name: group
+            .iter()
+            .map(|record| &record.value.name)
+            .min_by_key(|name| name.len())
+            .unwrap_or(&value.name)
+            .clone(),
+        bytes: group.iter().map(|record| record.value.bytes).sum(),
+        created_by: if id.is_upload() { value.creator.clone() } else { String::new() },
+        time: time_of(value),
+        used_by: uses.users.get(id.group).map(|user| user.name.clone()).unwrap_or_default(),
+        lost: group.iter().any(|record| record.value.lost),
+    }
+}
+
+/// The first page of `items`, and the token of the item after it.
+fn page<T>(mut items: impl Iterator<Item = T>, token: impl Fn(T) -> String) -> (Vec<T>, String) {
+    (items.by_ref().take(PAGE).collect(), items.next().map(token).unwrap_or_default())
+}
+
+/// The uploads and results whose data no server has, as `NAMESPACE/NAME (ID)`.
+pub fn lost(handles: &Handles) -> Vec<String> {
+    let mut lost = Vec::new();
+    for namespace in namespaces(handles) {
+        if handles.caches.side.files.borrow().of(&namespace.uid).lost > 0 {
+            let records = threads::in_place(|| records::list(&handles.caches, &bundle::key(&namespace.uid, "")));
+            let items = groups(&records).map(|group| stored_files(group, &Uses::default())).filter(|item| item.lost);
+            lost.extend(items.map(|item| format!("{}/{} ({})", namespace.name, item.name, item.id)));
+        }
+    }
+    lost.truncate(LOST_MAX);
+    lost
+}
+
+impl Files {
+    pub async fn list(
+        &self,
+        ctx: &RequestContext,
+        request: &ListFilesRequest,
+    ) -> Result<ListFilesResponse, StatusError> {
+        self.authorize(ctx, "list", &request.namespace, "")?;
+        self.handles.caches.consistent().await?;
+        let namespace = self.namespace(&request.namespace)?;
+        let (records, uses) = (self.records(&namespace.uid, ""), Uses::find(&self.handles, &namespace).await?);
+        let items = groups(&records).map(|group| stored_files(group, &uses)).filter(|item| item.id >= request.page);
+        let (items, next_page) = page(items, |item| item.id);
+        let used_bytes = records.iter().map(|record| record.value.bytes).sum();
+        Ok(ListFilesResponse { items, next_page, used_bytes, limit_bytes: self.quota(&namespace.name) })
+    }
+
+    pub async fn list_results(
+        &self,
+        ctx: &RequestContext,
+        request: &ListResultsRequest,
+    ) -> Result<ListResultsResponse, StatusError> {
+        let ListResultsRequest { namespace, results_id, indexes, .. } = request;
+        self.handles.caches.consistent().await?;
+        self.require_reader(ctx, namespace, results_id, &request.pod)?;
+        // The Job is read before the records, so each success that it has counted has its result by then.
+        let response = match results_id.as_str() {
+            "" => match self.meant(ctx, request).await {
+                Err(error) if error.is_not_found() => self.without_record(request).ok_or(error)?,
+                job => describe(&job?)?,
+            },
+            id => ListResultsResponse { results_id: id.to_owned(), ..Default::default() },
+        };
+        let wanted =
+            Some(indexes).filter(|text| !text.is_empty()).map(|text| Indexes::parse(text, i32::MAX)).transpose();
+        let wanted = wanted.map_err(|problem| status::bad_request(format!("indexes: {problem}")))?;
+        let first = Some(&request.page).filter(|page| !page.is_empty()).map(|page| page.parse::<u32>()).transpose();
+        let first = first.map_err(|_| status::bad_request("page must be the next_page of an earlier response"))?;
+        let prefix = match wanted.as_ref().filter(|wanted| wanted.len() == 1) {
+            // Each Pod of an array that waits index by index asks for one.
+            Some(one) => files::result_bundle(&response.results_id, one.iter().next().map(i32::cast_unsigned), ""),
+            None => format!("{}/", response.results_id),
+        };
+        let is_wanted = |index: Option<u32>| {
+            let is_in = |wanted: &Indexes| index.is_some_and(|index| wanted.contains(index.cast_signed()));
+            index >= first && wanted.as_ref().is_none_or(is_in)
+        };
+        // Only the records of this page are decoded.
+        let entries = self.handles.caches.side.entries(&bundle::key(&self.namespace(namespace)?.uid, &prefix));
+        let tasks = entries.chunk_by(|a, b| Id::of_key(&a.0).index == Id::of_key(&b.0).index);
+        let results = tasks.filter(|task| is_wanted(Id::of_key(&task[0].0).index)).filter_map(|task| {
+            let records = task.iter().filter_map(|(key, _)| records::get(&self.handles.caches, key).ok()?);
+            best(&Vec::from_iter(records)).map(task_result)
+        });
+        let (results, next_page) = page(results, |next| next.index.unwrap_or_default().to_string());
+        Ok(ListResultsResponse { results, next_page, ..response })
+    }
+
+    /// The latest results that a Job of this name has stored. They can outlive its record.
+    fn without_record(&self, request: &ListResultsRequest) -> Option<ListResultsResponse> {
+        let records = self.records(&self.namespace(&request.namespace).ok()?.uid, &request.uid);
+        let named = records.iter().filter(|it| it.value.name == request.job && !Id::of_key(&it.key).is_upload());
+        let results_id = Id::of_key(&named.max_by_key(|record| record.value.time)?.key).group;
+        let ids = records.iter().map(|record| Id::of_key(&record.key)).filter(|id| id.group == results_id);
+        Some(ListResultsResponse {
+            results_id: results_id.to_owned(),
+            job: request.job.clone(),
+            job_result: "Unknown".to_owned(),
+            completions: ids.filter_map(|id| id.index).max().map(|last| last.saturating_add(1)),
+            ..Default::default()
+        })
+    }
+
+    /// The named Job, or its latest retry. Either may have been deleted.
+    async fn meant(&self, ctx: &RequestContext, request: &ListResultsRequest) -> Result<Job, StatusError> {
+        let (handles, ListResultsRequest { namespace, job: name, uid, .. }) = (&self.handles, request);
+        let found = job_lookup::find(handles, &self.authorizer, ctx, namespace, name, uid).await?;
+        if !uid.is_empty() {
+            return Ok(found.job);
+        }
+        let prefix = format!("{namespace}/{}", meta::cut(name, RETRY_PREFIX));
+        let live = handles.caches.kind(resource_of::<Job>()).prefixed(&prefix);
+        let live = live.iter().filter(|job| job.name().contains("-r")).filter_map(|job| job.decode().downcast::<Job>());
+        let mut retries: Vec<Job> = live.collect();
+        job_lookup::catch_up(handles).await?;
+        let recorded = handles.history.index().namespace(&found.namespace_uid).and_then(|all| {
+            Some((found.namespace_uid.as_str().into(), all.latest_attempt(all.records.get(found.job.uid())?).clone()))
+        });
+        retries.extend(handles.history.read(recorded.as_slice()).await?.into_iter().filter_map(|record| record.job));
+        let retries = retries.iter().filter(|job| retry::known_as(job) == name && job.name() != name).collect();
+        Ok(retry::latest(Some(&found.job), retries, None).unwrap_or(&found.job).clone())
+    }
+}
+
+fn describe(job: &Job) -> Result<ListResultsResponse, StatusError> {
+    let Some(results_id) = files::results_id(job) else {
+        return Err(status::bad_request(format!("Job {} collects no files; run it with --collect PATH", job.name())));
+    };
+    let indexed = job.spec.as_ref().filter(|spec| is_indexed(spec));
+    Ok(ListResultsResponse {
+        results_id: results_id.to_owned(),
+        job: job.name().to_owned(),
+        job_result: job_record::result(job).unwrap_or_default().to_owned(),
+        completions: indexed.and_then(|spec| spec.completions).map(i32::cast_unsigned),
+        succeeded: job.status.as_ref().map_or(0, |status| status.succeeded.cast_unsigned()),
+        ..Default::default()
+    })
+}

@@ -1,0 +1,39 @@
+//! Files for Jobs: stores uploads and results as bundles. `docs/internals/files.md` has the design.
+//!
+//! ```text
+//!  CLI, agent ──write──▶ record in the store, chunks on this server ──Seal──▶ a second server ──mirror──▶ all others
+//!  CLI, agent ◀──read─── this server, or else any other
+//!                        retention deletes records, and each mirror then removes its copy
+//! ```
+
+mod access;
+mod deletion;
+mod list;
+mod metrics;
+mod mirror;
+mod objects;
+mod read;
+mod replica;
+mod retention;
+mod room;
+mod service;
+mod uses;
+mod write;
+
+use std::sync::Arc;
+
+use apiserver_core::model::keys::FILE_STORES;
+pub use list::lost;
+pub use service::Files;
+
+use crate::blobs::holders;
+
+/// Advertises this server's store, keeps it complete and applies the retention, until it is dropped.
+pub async fn run(files: Arc<Files>) {
+    let store = files.objects.as_ref().map(|objects| &objects.store);
+    tokio::join!(holders::run(&files.handles, FILE_STORES, &files.config, store), async {
+        if let Some(objects) = &files.objects {
+            tokio::join!(mirror::run(&files, objects), deletion::run(&files));
+        }
+    });
+}

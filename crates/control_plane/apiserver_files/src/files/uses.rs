@@ -1,0 +1,120 @@
+//! Finds the objects and history records that need a namespace's uploads and results.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use api::job_record::COMPLETE;
+use api::job_state::JOB_TRACKING;
+use api::job_state::JobState;
+use api::status::StatusError;
+use api::{cron_records, files, meta};
+use apiserver_core::model::object::Object;
+use apiserver_core::model::resource::resource_of;
+use apiserver_core::model::workload::Workload;
+use apiserver_core::storage::handles::Handles;
+use apiserver_core::storage::job_record::BATCH;
+use proto::batch_v1::{CronJob, Job};
+use proto::core_v1::{Pod, PodTemplate};
+
+use super::service::Namespace;
+
+/// An object that needs an upload or a Job's results.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct User {
+    /// Such as "CronJob nightly".
+    pub name: String,
+    /// It has finished, so only a retry would need them.
+    pub is_finished: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Uses {
+    /// By digest or `resultsId`: one user, and an unfinished one if there is any.
+    pub users: BTreeMap<String, User>,
+    /// The UIDs of Pods that their Job may still count as a success.
+    pub uncounted: BTreeSet<String>,
+}
+
+impl Uses {
+    /// Covers everything that the cache has at the call.
+    pub async fn find(handles: &Handles, namespace: &Namespace) -> Result<Uses, StatusError> {
+        let mut uses = Uses::default();
+        // In the order in which they pass their files on, so that none is missed while it does.
+        for resource in
+            [resource_of::<PodTemplate>(), resource_of::<CronJob>(), resource_of::<Job>(), resource_of::<Pod>()]
+        {
+            let objects = handles.caches.kind(resource).view(&namespace.name, 0).objects;
+            threads::in_place(|| objects.iter().for_each(|object| uses.add_live(&*object.decode())));
+        }
+        handles.history.reached(handles.caches.revision()).await?;
+        uses.add_history(handles, namespace.uid.as_str().into()).await?;
+        Ok(uses)
+    }
+
+    fn add_live(&mut self, object: &dyn Object) {
+        let (metadata, job) = (object.metadata(), object.downcast_ref::<Job>());
+        let phase = object.downcast_ref::<Pod>().map(|pod| pod.status.as_ref().map_or("", |status| &status.phase));
+        let is_finished =
+            matches!(phase, Some("Succeeded" | "Failed")) || job.is_some_and(|job| JobState::of(job).is_finished());
+        let user = User { name: format!("{} {}", object.kind().kind, metadata.name), is_finished };
+        self.add_spec(object, &user);
+        if let Some(job) = job.filter(|job| JobState::of(job) != JobState::Complete) {
+            self.add_results(job, &user);
+        }
+        // A more frequent CronJob reads the latest run of a rare one.
+        let runs =
+            object.downcast_ref::<CronJob>().and_then(|it| it.status.as_ref()).into_iter().flat_map(|it| &it.runs);
+        let latest = runs
+            .filter(|run| run.result == COMPLETE && run.manual_time.is_none())
+            .max_by_key(|run| cron_records::time_of(run));
+        if let Some(summary) = latest.and_then(|run| run.summary.as_ref()) {
+            self.add(&summary.results_id, &User { is_finished: true, ..user });
+        }
+        if phase.is_some_and(|phase| phase != "Failed") && meta::has_finalizer(metadata, JOB_TRACKING) {
+            self.uncounted.insert(metadata.uid.clone());
+        }
+    }
+
+    async fn add_history(&mut self, handles: &Handles, namespace_uid: Arc<str>) -> Result<(), StatusError> {
+        let (mut templates, mut unsuccessful) = (BTreeMap::new(), Vec::new());
+        for entry in handles.history.index().namespace(&namespace_uid).iter().flat_map(|all| all.records.values()) {
+            templates.extend(entry.template.clone().map(|hash| (hash, entry.clone())));
+            if entry.result != COMPLETE {
+                unsuccessful.push((namespace_uid.clone(), entry.clone()));
+            }
+        }
+        let user = |name: &str| User { name: format!("Job {name} (history)"), is_finished: true };
+        let (hashes, entries): (Vec<_>, Vec<_>) = templates.into_iter().unzip();
+        for (hashes, entries) in hashes.chunks(BATCH).zip(entries.chunks(BATCH)) {
+            for (template, entry) in
+                handles.history.templates_by_hash(&namespace_uid, hashes).await?.iter().zip(entries)
+            {
+                self.add_spec(template, &user(&entry.name));
+            }
+        }
+        for batch in unsuccessful.chunks(BATCH) {
+            for job in handles.history.read(batch).await?.into_iter().filter_map(|record| record.job) {
+                self.add_results(&job, &user(&Object::metadata(&job).name));
+            }
+        }
+        Ok(())
+    }
+
+    fn add_spec(&mut self, object: &dyn Object, user: &User) {
+        let Some(Workload { spec, .. }) = Workload::of(object) else { return };
+        let inputs = files::inputs(spec).filter(|_| !user.is_finished);
+        files::uploads(spec).chain(inputs).for_each(|id| self.add(id, user));
+    }
+
+    /// A Job that runs or is retried needs its own results so far, and those of its dependencies.
+    fn add_results(&mut self, job: &Job, user: &User) {
+        let inputs = job.status.iter().flat_map(|status| &status.dependencies).map(|known| known.results_id.as_str());
+        inputs.chain(files::results_id(job)).filter(|id| !id.is_empty()).for_each(|id| self.add(id, user));
+    }
+
+    fn add(&mut self, id: &str, user: &User) {
+        if self.users.get(id).is_none_or(|known| known.is_finished && !user.is_finished) {
+            self.users.insert(id.to_owned(), user.clone());
+        }
+    }
+}

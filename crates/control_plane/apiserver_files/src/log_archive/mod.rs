@@ -1,0 +1,35 @@
+//! The log archive: keeps the logs of Jobs' containers after their Pods and nodes are gone. No log goes through Raft.
+//!
+//! ```text
+//!  agent ──upload──▶ store (a directory of this server, or a bucket) ◀── retention
+//!                      ▲ also through the other servers, which `holders` lists
+//!  client ──list, read─┤
+//!                      ▼
+//!                    nodes (logs of existing Pods, and runs that are not uploaded yet)
+//! ```
+
+pub mod list;
+mod metrics;
+pub mod name;
+mod read;
+mod retention;
+mod sources;
+mod store;
+mod upload;
+
+use std::sync::Arc;
+
+use apiserver_core::model::keys::LOG_ARCHIVES;
+pub use list::Runs;
+pub use sources::LogArchive;
+
+use crate::blobs::holders;
+
+/// Advertises this server's part of the archive and applies the retention, until it is dropped.
+pub async fn run(archive: Arc<LogArchive>) {
+    tokio::join!(holders::run(&archive.handles, LOG_ARCHIVES, &archive.config, archive.store.as_deref()), async {
+        if let Some(store) = &archive.store {
+            retention::run(&archive.handles, &archive.config, store, &archive.metrics).await;
+        }
+    });
+}

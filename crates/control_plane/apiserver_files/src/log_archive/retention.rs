@@ -1,0 +1,263 @@
+//! Deletes archived logs: with their namespace, by age, and to stay within the size limit and above the free space floor.
+//!
+//! Servers that share a bucket all sweep it. They choose the same objects, and deleting twice is harmless.
+
+use std::collections::{BTreeMap, BinaryHeap, HashSet};
+use std::path::Path;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use api::status::StatusError;
+use api::time::Instant;
+use apiserver_core::reconciler::Reconciler;
+use apiserver_core::storage::handles::Handles;
+use futures::TryStreamExt;
+use futures::stream::{BoxStream, FuturesUnordered};
+use object_store::ObjectMeta;
+use object_store::path::Path as Key;
+use parking_lot::Mutex;
+
+use super::metrics::Metrics;
+use super::name;
+use super::store::{self, Store, charge};
+use crate::blobs::Config;
+use crate::blobs::store::cluster_prefix;
+
+const INTERVAL_MAX: Duration = Duration::from_secs(3600);
+/// The least time between two sweeps.
+const PAUSE: Duration = Duration::from_secs(1);
+/// The same after the bucket has refused a deletion, because a lock lasts for days.
+const PAUSE_WHEN_LOCKED: Duration = Duration::from_secs(300);
+const RETRY_AFTER: Duration = Duration::from_secs(10);
+const DELETIONS_AT_ONCE: usize = 8;
+
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    #[error(transparent)]
+    Store(#[from] store::Error),
+    #[error(transparent)]
+    Api(#[from] StatusError),
+}
+
+/// The objects of one Job.
+#[derive(Clone, Copy, Debug, Default)]
+struct Usage {
+    bytes: u64,
+    newest: Instant,
+}
+
+/// By namespace UID and Job UID.
+type Usages = BTreeMap<String, BTreeMap<String, Usage>>;
+
+pub async fn run(handles: &Handles, config: &Config, store: &Store, metrics: &Metrics) {
+    let mut namespaces = handles.caches.kind(apiserver_core::model::strategy::namespaces()).subscribe();
+    let interval = (config.max_age / 10).min(INTERVAL_MAX);
+    let (mut due, mut is_full) = (tokio::time::Instant::now(), false);
+    let mut reconciler = Reconciler::new("delete expired logs from the log archive", RETRY_AFTER);
+    loop {
+        namespaces.mark_unchanged();
+        let started = tokio::time::Instant::now();
+        let refusal = Mutex::new(None);
+        let pass = async {
+            let Ok(cluster) = cluster_prefix(handles) else { return Ok(()) };
+            let sweep = Sweep { handles, config, store, metrics, cluster, refusal: &refusal };
+            sweep.delete_namespaces().await?;
+            if is_full || started >= due {
+                (due, is_full) = (started, false);
+                return sweep.apply_limits().await.map(|()| due += interval);
+            }
+            Ok(())
+        };
+        if reconciler.attempt(pass).await.is_none() {
+            continue;
+        }
+        if let Some(error) = refusal.into_inner() {
+            tracing::warn!(%error, "keeping archived logs that are locked, or that need s3:DeleteObject");
+            tokio::time::sleep(PAUSE_WHEN_LOCKED.min(interval)).await;
+        }
+        // A large archive that stays full must not keep a CPU busy.
+        tokio::time::sleep(PAUSE.max(started.elapsed() * 2)).await;
+        tokio::select! {
+            () = tokio::time::sleep_until(due) => {}
+            () = store.is_full.notified() => is_full = true,
+            _ = namespaces.changed() => {}
+        }
+    }
+}
+
+struct Sweep<'a> {
+    handles: &'a Handles,
+    config: &'a Config,
+    store: &'a Store,
+    metrics: &'a Metrics,
+    cluster: Key,
+    /// The last deletion that the bucket has refused. The sweep continues with the other objects.
+    refusal: &'a Mutex<Option<store::Error>>,
+}
+
+impl Sweep<'_> {
+    async fn delete_namespaces(&self) -> Result<(), Error> {
+        let listed = self.store.client().await?.list_with_delimiter(Some(&self.cluster)).await;
+        let prefixes = listed.map_err(|error| self.store.error(&error))?.common_prefixes;
+        if prefixes.is_empty() {
+            return Ok(());
+        }
+        // After the listing, so a namespace that has logs in it and is missing here has been deleted.
+        self.handles.caches.consistent().await?;
+        let namespaces = self.handles.caches.kind(apiserver_core::model::strategy::namespaces()).view("", 0).objects;
+        let existing: HashSet<String> = namespaces.iter().map(|namespace| namespace.uid()).collect();
+        for prefix in &prefixes {
+            if prefix.filename().is_some_and(|uid| !existing.contains(uid)) {
+                self.visit(prefix, |_| Some("namespace")).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn apply_limits(&self) -> Result<(), Error> {
+        if let Some(dir) = self.store.directory().map(|dir| dir.join(self.cluster.as_ref())) {
+            threads::blocking(move || remove_interrupted_writes(&dir, 2)).await.ok();
+        }
+        let (usages, expired) = (Mutex::new(Usages::new()), self.handles.now() - self.config.max_age);
+        let before = self.store.bytes.load(Ordering::Relaxed);
+        let deleted = self.visit(&self.cluster, |object| {
+            let parts: Vec<_> = object.location.parts().collect();
+            let [_, namespace, job, _] = &parts[..] else { return None };
+            if object.last_modified < expired {
+                return Some("age");
+            }
+            let mut usages = usages.lock();
+            let usage = usages.entry(namespace.as_ref().into()).or_default().entry(job.as_ref().into()).or_default();
+            *usage = Usage { bytes: usage.bytes + charge(object.size), newest: usage.newest.max(object.last_modified) };
+            None
+        });
+        let (before, usages) = (before.saturating_sub(deleted.await?), usages.into_inner());
+        let bytes = usages.values().flat_map(BTreeMap::values).map(|usage| usage.bytes).sum();
+        // Keeps the uploads during the listing.
+        self.adjust(|current| current.saturating_sub(before) + bytes);
+        let Some((excess, reason)) = excess(self.config, bytes, self.store.free_bytes()) else { return Ok(()) };
+        for (namespace, job, mut left) in choose(&usages, excess) {
+            let objects = self.logs(&self.cluster.clone().join(namespace).join(job)).await?;
+            let mut objects: Vec<_> = objects.try_collect().await.map_err(|error| self.store.error(&error))?;
+            objects.sort_by_key(|object| std::cmp::Reverse(object.last_modified));
+            while let Some(oldest) = objects.pop().filter(|_| left > 0) {
+                left = left.saturating_sub(self.delete(oldest, reason).await?);
+            }
+        }
+        Ok(())
+    }
+
+    async fn logs(&self, prefix: &Key) -> Result<BoxStream<'static, object_store::Result<ObjectMeta>>, Error> {
+        let objects = self.store.client().await?.list(Some(prefix));
+        Ok(Box::pin(objects.try_filter(|object| std::future::ready(name::of_log(&object.location).is_some()))))
+    }
+
+    /// Deletes the logs under `prefix` for which `decide` returns a reason, and returns their size.
+    async fn visit(&self, prefix: &Key, decide: impl Fn(&ObjectMeta) -> Option<&'static str>) -> Result<u64, Error> {
+        let mut objects = self.logs(prefix).await?;
+        let (mut deletions, mut bytes) = (FuturesUnordered::new(), 0);
+        while let Some(object) = objects.try_next().await.map_err(|error| self.store.error(&error))? {
+            let Some(reason) = decide(&object) else { continue };
+            deletions.push(self.delete(object, reason));
+            if deletions.len() == DELETIONS_AT_ONCE {
+                while let Some(freed) = deletions.try_next().await? {
+                    bytes += freed;
+                }
+            }
+        }
+        while let Some(freed) = deletions.try_next().await? {
+            bytes += freed;
+        }
+        Ok(bytes)
+    }
+
+    async fn delete(&self, object: ObjectMeta, reason: &'static str) -> Result<u64, store::Error> {
+        match self.store.delete(&object.location).await {
+            Err(error @ store::Error::Undeletable(_)) => {
+                *self.refusal.lock() = Some(error);
+                return Ok(0);
+            }
+            deleted => deleted?,
+        }
+        self.metrics.deleted(reason).inc();
+        self.adjust(|bytes| bytes.saturating_sub(charge(object.size)));
+        Ok(charge(object.size))
+    }
+
+    fn adjust(&self, change: impl Fn(u64) -> u64) {
+        self.store.bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |bytes| Some(change(bytes))).ok();
+        self.metrics.bytes.set(self.store.bytes.load(Ordering::Relaxed).try_into().unwrap_or(i64::MAX));
+    }
+}
+
+/// How many bytes to delete from an archive of this size, and why. It makes room beyond the limit, so that sweeps stay rare.
+fn excess(config: &Config, bytes: u64, free_bytes: Option<u64>) -> Option<(u64, &'static str)> {
+    let over_size = (bytes > config.max_bytes).then(|| (bytes - config.max_bytes / 10 * 9, "size"));
+    let wanted_free = config.min_free_bytes.saturating_add(container_log::packed::UPLOAD_BYTES_MAX as u64);
+    let missing = free_bytes.map_or(0, |free| wanted_free.saturating_sub(free));
+    // If something else has filled the disk, deleting every log would not even make room for new ones.
+    let over_disk = (missing > 0 && missing < bytes).then(|| (missing + (bytes - missing) / 10, "disk"));
+    over_size.max(over_disk)
+}
+
+/// The namespace, the Job and the bytes to delete from it. It takes the oldest Job of the namespace that uses the most, so one
+/// tenant's flood does not push out the logs of the others.
+fn choose(usages: &Usages, mut excess: u64) -> Vec<(&str, &str, u64)> {
+    let mut namespaces = BinaryHeap::new();
+    for (namespace, jobs) in usages {
+        let mut jobs: Vec<_> = jobs.iter().map(|(job, usage)| (usage.newest, job.as_str(), usage.bytes)).collect();
+        jobs.sort_unstable_by(|a, b| b.cmp(a));
+        namespaces.push((jobs.iter().map(|job| job.2).sum::<u64>(), namespace.as_str(), jobs));
+    }
+    let mut chosen = Vec::new();
+    while let Some((total, namespace, mut jobs)) = namespaces.pop().filter(|_| excess > 0) {
+        let Some((_, job, bytes)) = jobs.pop() else { continue };
+        chosen.push((namespace, job, bytes.min(excess)));
+        excess = excess.saturating_sub(bytes);
+        namespaces.push((total - bytes, namespace, jobs));
+    }
+    chosen
+}
+
+/// Removes the temporary files (`NAME#N`) that a crash has left `depth` directories below `dir`. Listings do not show them.
+fn remove_interrupted_writes(dir: &Path, depth: u32) {
+    for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
+        let age = || entry.metadata().ok()?.modified().ok()?.elapsed().ok();
+        if depth > 0 {
+            remove_interrupted_writes(&entry.path(), depth - 1);
+        } else if entry.file_name().to_string_lossy().contains('#') && age() > Some(INTERVAL_MAX) {
+            std::fs::remove_file(entry.path()).ok();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_largest_namespace_loses_its_oldest_jobs() {
+        let job = |name: &str, bytes, second| {
+            (name.to_owned(), Usage { bytes, newest: Instant::from_timestamp(second, 0).unwrap() })
+        };
+        let usages = Usages::from([
+            ("flood".into(), [job("c", 40, 7), job("a", 40, 9), job("b", 40, 8)].into()),
+            ("quiet".into(), [job("nightly", 50, 1)].into()),
+        ]);
+        assert_eq!(choose(&usages, 50), [("flood", "c", 40), ("flood", "b", 10)]);
+        assert_eq!(choose(&usages, 90)[2], ("quiet", "nightly", 10));
+        assert_eq!(choose(&usages, u64::MAX).len(), 4);
+    }
+
+    #[test]
+    fn a_disk_that_something_else_has_filled_does_not_empty_the_archive() {
+        const GIB: u64 = 1 << 30;
+        let config = Config { max_bytes: 10 * GIB, min_free_bytes: 2 * GIB, ..Config::default() };
+        assert_eq!(excess(&config, 10 * GIB, Some(3 * GIB)), None);
+        assert_eq!(excess(&config, 11 * GIB, None), Some((2 * GIB, "size")));
+        assert!(
+            matches!(excess(&config, 5 * GIB, Some(GIB)), Some((bytes, "disk")) if (GIB..2 * GIB).contains(&bytes))
+        );
+        assert_eq!(excess(&config, GIB / 2, Some(GIB)), None);
+    }
+}

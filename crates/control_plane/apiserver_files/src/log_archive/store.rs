@@ -1,0 +1,128 @@
+//! The directory or bucket of one server. An object is a length-delimited `LogRun` followed by a `PackedLog`.
+
+use std::ops::Deref;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use container_log::packed::UPLOAD_BYTES_MAX;
+use futures::StreamExt;
+use object_store::path::Path as Key;
+use object_store::{ObjectStore, ObjectStoreExt};
+use prost::Message;
+use proto::raftsman_v1::{LogRun, PackedLog, PeerLogListRequest, PeerLogListResponse};
+use tokio::sync::Notify;
+
+use super::name;
+use crate::blobs::Backend;
+pub use crate::blobs::store::Error;
+use crate::blobs::store::Store as Blobs;
+
+/// More than the largest valid `LogRun`.
+const HEADER_BYTES: u64 = 2048;
+const READS_AT_ONCE: usize = 32;
+/// What a small file takes on a disk.
+const BLOCK_BYTES: u64 = 4096;
+
+pub struct Store {
+    blobs: Blobs,
+    /// The size at the last sweep, plus this server's uploads since.
+    pub bytes: AtomicU64,
+    /// Wakes the retention.
+    pub is_full: Notify,
+}
+
+impl Deref for Store {
+    type Target = Blobs;
+
+    fn deref(&self) -> &Blobs {
+        &self.blobs
+    }
+}
+
+/// The size with which an object counts.
+pub fn charge(bytes: u64) -> u64 {
+    bytes.next_multiple_of(BLOCK_BYTES)
+}
+
+pub fn encode(run: &LogRun, log: &PackedLog) -> Bytes {
+    let mut object = run.encode_length_delimited_to_vec();
+    object.extend(log.encode_to_vec());
+    object.into()
+}
+
+pub fn decode(mut object: &[u8]) -> Result<(LogRun, PackedLog), prost::DecodeError> {
+    Ok((LogRun::decode_length_delimited(&mut object)?, PackedLog::decode(object)?))
+}
+
+impl Store {
+    pub fn new(backend: Backend) -> Store {
+        Store { blobs: Blobs::new(backend), bytes: AtomicU64::new(0), is_full: Notify::new() }
+    }
+
+    /// The bytes that can be written to a directory's file system; `None` for a bucket.
+    pub fn free_bytes(&self) -> Option<u64> {
+        self.disk().map(|disk| disk.free)
+    }
+
+    /// Returns when the object is durable.
+    pub async fn put(&self, job: &Key, run: &LogRun, object: Bytes) -> Result<(), Error> {
+        let bytes = object.len() as u64;
+        self.blobs.put(&job.clone().join(name::object(run)), object).await?;
+        self.bytes.fetch_add(charge(bytes), Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// The object of a run, if it is here.
+    pub async fn fetch(&self, job: &Key, run: &LogRun) -> Result<Option<Bytes>, Error> {
+        for name in name::candidates(run) {
+            if let Some(object) = self.get(&job.clone().join(name), UPLOAD_BYTES_MAX as u64).await? {
+                return Ok(Some(object));
+            }
+        }
+        Ok(None)
+    }
+
+    /// A page of a Job's runs.
+    pub async fn list(&self, job: &Key, request: &PeerLogListRequest) -> Result<PeerLogListResponse, Error> {
+        let (client, filter) = (self.client().await?, request.filter.clone().unwrap_or_default());
+        let limit = request.limit.max(1) as usize;
+        // Only the first keys are kept, however many objects the Job has.
+        let (mut objects, mut first) = (client.list(Some(job)), std::collections::BTreeMap::new());
+        while let Some(object) = self.bounded(objects.next()).await? {
+            let location = object.map_err(|error| self.error(&error))?.location;
+            let key = name::of_log(&location).and_then(|object| name::select(object, &filter));
+            if let Some(key) = key.filter(|key| *key > request.after.as_str()).map(str::to_owned) {
+                first.insert(key, location);
+            }
+            if first.len() > limit + 1 {
+                first.pop_last();
+            }
+        }
+        let mut response = PeerLogListResponse::default();
+        if first.len() > limit {
+            first.pop_last();
+            response.last = first.last_key_value().map(|(key, _)| key.clone()).unwrap_or_default();
+        }
+        let reads: Vec<_> = first.into_values().map(|key| self.header(&client, key)).collect();
+        let (mut headers, mut damaged) = (futures::stream::iter(reads).buffered(READS_AT_ONCE), 0);
+        while let Some(header) = headers.next().await {
+            match header {
+                Ok(run) => response.runs.extend(run),
+                Err(error @ Error::Damaged(_)) => {
+                    tracing::warn!(%error, "skipping an archived log");
+                    damaged += 1;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        response.warnings.extend((damaged > 0).then(|| format!("{damaged} archived log(s) are damaged")));
+        Ok(response)
+    }
+
+    async fn header(&self, client: &Arc<dyn ObjectStore>, key: Key) -> Result<Option<LogRun>, Error> {
+        let Some(bytes) = self.request(client.get_range(&key, 0..HEADER_BYTES)).await? else { return Ok(None) };
+        let run = LogRun::decode_length_delimited(bytes).ok();
+        run.filter(|run| key.filename() == Some(name::object(run).as_str())).map(Some).ok_or(Error::Damaged(key))
+    }
+}

@@ -1,0 +1,277 @@
+//! Which root causes a webhook has been told about, so that each gets one alert. Pure.
+//!
+//! A blocked Job cannot know whether its root cause raised an alert: that may have been cancelled, filtered out, or older than the
+//! webhook. So every blocked Job writes an event, and the delivering server decides from the alerts that it has really queued.
+//!
+//! | Key, after the webhook's UID | An alert has said that |
+//! |---|---|
+//! | `ended/NAMESPACE/JOB_UID` | this Job has ended without success |
+//! | `missed/NAMESPACE/CRONJOB/SECOND` | the times from that second up to `until` have no Job |
+//! | `waits/NAMESPACE/...` | a Job, the runs of a CronJob, or all Jobs with one obstacle made no progress up to `until` |
+//! | `open/NAMESPACE/SUBJECT` | this Job or CronJob has failed, so it gets its `recovered` even if it was blocked |
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::time::{self, Instant};
+use api::verdict::{MESSAGE_MAX, Verdict};
+use serde::{Deserialize, Serialize};
+
+use crate::webhook_event::{Details, Event, EventType, Root, id};
+
+/// `open` notes of all webhooks together, and likewise the others. Beyond that the oldest go, and their causes may be reported again.
+const NOTES_MAX: usize = 20_000;
+/// Longer than the interval of a monthly CronJob.
+const RETENTION_SECONDS: i64 = 35 * 86_400;
+
+/// Times are in seconds since 1970.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Note {
+    written: i64,
+    until: i64,
+    /// The event that was sent for it. A new leader that reads that event again must send it again.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    event: String,
+}
+
+#[derive(Default)]
+pub(super) struct Causes {
+    notes: BTreeMap<String, Note>,
+    /// The keys whose stored value is outdated.
+    dirty: BTreeSet<String>,
+}
+
+fn seconds(text: Option<&String>) -> Option<i64> {
+    Some(time::parse_rfc3339(text?)?.timestamp())
+}
+
+/// Identifies a root cause within a namespace. Jobs that cannot start for the same reason have the same one.
+pub(super) fn key(namespace: &str, root: &Root) -> String {
+    match (Verdict::parse(&root.verdict), seconds(root.scheduled_time.as_ref())) {
+        (Some(Verdict::Waiting), _) => {
+            // A stored verdict has only the beginning of its message.
+            let words = api::meta::cut(&root.message, MESSAGE_MAX / 2).split(' ');
+            // Counts of nodes, such as `0/3`, change while the obstacle stays.
+            let obstacle: String = words.filter(|word| word.contains(char::is_alphabetic)).collect();
+            format!("waits/{namespace}/obstacle/{}", id(&[&root.reason, &obstacle]))
+        }
+        (Some(Verdict::Running), _) => format!("waits/{namespace}/job/{}", root.job_uid),
+        _ if !root.job_uid.is_empty() => format!("ended/{namespace}/{}", root.job_uid),
+        (_, Some(second)) => format!("missed/{namespace}/{}/{second:020}", root.cron_job),
+        (_, None) => format!("waits/{namespace}/name/{}", root.job),
+    }
+}
+
+/// One Job's wait is reported once, even if the wording of its obstacle changes.
+fn stuck_key(namespace: &str, root: &Root) -> String {
+    format!("waits/{namespace}/stuck/{}", root.job_uid)
+}
+
+/// The part of a note's key after the webhook.
+fn class(key: &str) -> &str {
+    key.split('/').nth(1).unwrap_or_default()
+}
+
+/// The root cause that an event reports: the one that it names, or else its own Job.
+fn root_of(data: &Details) -> Root {
+    data.root_cause.clone().unwrap_or_else(|| Root {
+        verdict: data.verdict.clone(),
+        job: data.job.clone(),
+        job_uid: data.job_uid.clone(),
+        cron_job: data.cron_job.clone(),
+        scheduled_time: data.scheduled_time.clone(),
+        reason: data.reason.clone(),
+        message: data.message.clone(),
+    })
+}
+
+impl Causes {
+    pub fn new(notes: BTreeMap<String, Note>) -> Causes {
+        Causes { notes, dirty: BTreeSet::new() }
+    }
+
+    /// Whether this webhook gets the event. If it does, the event's root cause counts as reported.
+    pub fn admit(&mut self, webhook: &str, event: &Event) -> bool {
+        let (data, at) = (&event.data, seconds(Some(&event.timestamp)).unwrap_or_default());
+        let (namespace, subject) = data.subject();
+        let open = format!("{webhook}/open/{namespace}/{subject}");
+        let note = Note { written: at, until: at, event: event.id.clone() };
+        let root = root_of(data);
+        let own = format!("{webhook}/{}", key(namespace, &root));
+        match event.r#type {
+            EventType::Failed if data.root_cause.is_some() => {
+                if let Some(known) = self.ended(webhook, namespace, &root) {
+                    return known.event == event.id;
+                }
+                self.note_end(webhook, namespace, &root, note.clone());
+                self.set(open, Note { event: String::new(), ..note });
+            }
+            EventType::Failed => {
+                self.note_end(webhook, namespace, &root, note.clone());
+                // Otherwise its recovery needs no note.
+                if !data.cron_job.is_empty() || data.verdict == Verdict::Blocked.word() {
+                    self.set(open, Note { event: String::new(), ..note });
+                }
+            }
+            EventType::Recovered => match self.notes.get(&open).map(|known| known.event.as_str()) {
+                Some("") => self.set(open, note),
+                sent => return !data.was_blocked || sent == Some(&event.id),
+            },
+            EventType::Missed => {
+                self.set(own, Note { until: seconds(data.last_scheduled_time.as_ref()).unwrap_or_default(), ..note });
+            }
+            EventType::Late | EventType::Stuck if data.root_cause.is_some() && class(&own) == "missed" => {
+                self.note_end(webhook, namespace, &root, note);
+            }
+            EventType::Late if data.root_cause.is_none() && data.reason == "StartedLate" => {}
+            EventType::Late if data.root_cause.is_none() => {
+                self.set(format!("{webhook}/waits/{namespace}/cronjob/{}", data.cron_job), note);
+            }
+            EventType::Late | EventType::Stuck => {
+                if root.verdict == Verdict::Waiting.word() {
+                    self.set(format!("{webhook}/{}", stuck_key(namespace, &root)), note.clone());
+                }
+                self.set(own, note);
+            }
+            EventType::Succeeded | EventType::Test => {}
+        }
+        true
+    }
+
+    /// Whether the webhook knows of a root cause that arose at `began`.
+    pub fn covers(&self, webhook: &str, namespace: &str, root: &Root, began: Instant) -> bool {
+        let until = |key: String| self.notes.get(&format!("{webhook}/{key}")).map(|note| note.until);
+        let own = key(namespace, root);
+        // A run that has ended needs an alert for that, even if it was late before.
+        let may_be_late = !root.cron_job.is_empty() && !own.starts_with("ended/");
+        let late = until(format!("waits/{namespace}/cronjob/{}", root.cron_job)).filter(|_| may_be_late);
+        let stuck = until(stuck_key(namespace, root)).filter(|_| root.verdict == Verdict::Waiting.word());
+        self.ended(webhook, namespace, root).is_some() || late.max(stuck).max(until(own)) >= Some(began.timestamp())
+    }
+
+    /// The note that says that the root cause has ended, or never began.
+    fn ended(&self, webhook: &str, namespace: &str, root: &Root) -> Option<&Note> {
+        if !root.job_uid.is_empty() {
+            return self.notes.get(&format!("{webhook}/ended/{namespace}/{}", root.job_uid));
+        }
+        let (second, prefix) =
+            (seconds(root.scheduled_time.as_ref())?, format!("{webhook}/missed/{namespace}/{}/", root.cron_job));
+        let mut earlier = self.notes.range(prefix.clone()..=format!("{prefix}{second:020}")).map(|(_, note)| note);
+        earlier.rfind(|note| second <= note.until)
+    }
+
+    fn note_end(&mut self, webhook: &str, namespace: &str, root: &Root, note: Note) {
+        match seconds(root.scheduled_time.as_ref()) {
+            _ if !root.job_uid.is_empty() => self.set(format!("{webhook}/ended/{namespace}/{}", root.job_uid), note),
+            Some(until) => self.set(format!("{webhook}/{}", key(namespace, root)), Note { until, ..note }),
+            None => {}
+        }
+    }
+
+    fn set(&mut self, key: String, note: Note) {
+        if self.notes.get(&key) != Some(&note) {
+            self.dirty.insert(key.clone());
+            self.notes.insert(key, note);
+        }
+    }
+
+    /// Drops the notes that have expired, are too many, or belong to a webhook that was removed.
+    pub fn prune(&mut self, exists: impl Fn(&str) -> bool, now: Instant) {
+        let cutoff = |is_open: bool| {
+            let notes = self.notes.iter().filter(|(key, _)| (class(key) == "open") == is_open);
+            let mut times: Vec<i64> = notes.map(|(_, note)| note.written).collect();
+            let oldest_kept = times.len().checked_sub(NOTES_MAX).map(|surplus| *times.select_nth_unstable(surplus).1);
+            oldest_kept.unwrap_or_default().max(now.timestamp() - RETENTION_SECONDS)
+        };
+        // A note from before the clock was set back would mute alerts until then.
+        let kept = [false, true].map(|is_open| cutoff(is_open)..=(now + api::clock::SKEW_MAX).timestamp());
+        let is_due = |key: &String, note: &mut Note| {
+            !kept[usize::from(class(key) == "open")].contains(&note.written)
+                || key.split_once('/').is_none_or(|(webhook, _)| !exists(webhook))
+        };
+        self.dirty.extend(self.notes.extract_if(.., is_due).map(|(key, _)| key));
+    }
+
+    /// The keys to store or delete. Call [`Causes::mark_written`] once that has succeeded.
+    pub fn changes(&self) -> impl Iterator<Item = (&String, Option<&Note>)> {
+        self.dirty.iter().map(|key| (key, self.notes.get(key)))
+    }
+
+    pub fn mark_written(&mut self) {
+        self.dirty.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::webhook_event::fixtures::at;
+
+    fn event(r#type: EventType, job: &str, root_cause: Option<Root>) -> Event {
+        let data = Details { namespace: "n".into(), job: job.into(), job_uid: job.into(), ..Details::default() };
+        let was_blocked = r#type == EventType::Recovered;
+        Event::new(r#type, &[job], at(100), Details { root_cause, was_blocked, ..data })
+    }
+
+    fn job(uid: &str, verdict: Verdict) -> Root {
+        Root { verdict: verdict.to_string(), job: uid.into(), job_uid: uid.into(), ..Root::default() }
+    }
+
+    fn run(second: i64) -> Root {
+        let scheduled_time = Some(time::rfc3339(at(second)));
+        Root { verdict: "Missed".into(), cron_job: "c".into(), scheduled_time, ..Root::default() }
+    }
+
+    #[test]
+    fn a_root_cause_gets_one_alert_and_only_the_job_that_raised_it_recovers() {
+        let (mut causes, root) = (Causes::default(), Some(job("a", Verdict::Failed)));
+        assert!(causes.admit("told", &event(EventType::Failed, "a", None)));
+        for (webhook, expected) in [("told", [false, false]), ("filtered", [true, false])] {
+            for (r#type, root) in [(EventType::Failed, &root), (EventType::Recovered, &None)] {
+                // The second round is that of a new leader.
+                for _ in 0..2 {
+                    assert_eq!(
+                        ["b", "c"].map(|job| causes.admit(webhook, &event(r#type, job, root.clone()))),
+                        expected
+                    );
+                }
+            }
+        }
+        causes.prune(|webhook| webhook == "told", at(200));
+        assert_eq!(causes.notes.keys().collect::<Vec<_>>(), ["told/ended/n/a"]);
+    }
+
+    #[test]
+    fn obstacles_differ_by_their_names_but_not_by_counts() {
+        let key = |message: &str| key("n", &Root { message: message.into(), ..job("a", Verdict::Waiting) });
+        assert_ne!(key(r#"secret "db1" not found"#), key(r#"secret "db2" not found"#));
+        assert_eq!(key("0/3 nodes are available: 3 node(s)"), key("0/4 nodes are available: 4 node(s)"));
+    }
+
+    #[test]
+    fn a_missed_event_covers_exactly_its_times() {
+        let (mut causes, mut missed) = (Causes::default(), event(EventType::Missed, "", None));
+        missed.data.cron_job = "c".into();
+        (missed.data.scheduled_time, missed.data.last_scheduled_time) =
+            (run(10).scheduled_time, run(30).scheduled_time);
+        assert!(causes.admit("w", &missed));
+        let is_sent =
+            |second: i64| causes.admit("w", &event(EventType::Failed, &second.to_string(), Some(run(second))));
+        assert_eq!([0, 10, 30, 40].map(is_sent), [true, false, false, true]);
+    }
+
+    #[test]
+    fn an_alert_for_a_late_run_does_not_cover_its_cancellation() {
+        let (mut causes, mut late) = (Causes::default(), event(EventType::Late, "a", None));
+        late.data.cron_job = "c".into();
+        assert!(causes.admit("w", &late));
+        let covers = |verdict: Verdict, second| {
+            let root = Root { verdict: verdict.to_string(), job_uid: "a".into(), ..run(second) };
+            causes.covers("w", "n", &root, at(second))
+        };
+        assert_eq!([covers(Verdict::Running, 50), covers(Verdict::Running, 150)], [true, false]);
+        assert!(!covers(Verdict::Cancelled, 50));
+        let backfill = Root { verdict: "Waiting".into(), job_uid: "b".into(), ..run(50) };
+        assert!(!causes.covers("w", "n", &backfill, at(150)), "it began after the alert");
+    }
+}

@@ -1,0 +1,259 @@
+//! What keeps a Job from starting, if it needs a person: an obstacle of its own, or an upstream run. Pure.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use api::dependency::{self, STATE_WAITING};
+use api::job_state::{JobState, ended_at};
+use api::meta::Object;
+use api::schedule::{self, Schedule};
+use api::time::{self, Instant};
+use api::verdict::{self, Verdict};
+use api::why::{self, reason};
+use api::{condition, cron_records, cron_run, placement};
+use chrono::TimeDelta;
+use proto::batch_v1::{CronJob, Job, JobDependency, JobVerdict};
+
+use crate::webhook_event::is_suspended;
+
+/// Upstream Jobs that are examined for one Job. Those that are nearer to a root cause report it too.
+const UPSTREAM_MAX: usize = 32;
+/// How long a Job without a schedule waits for a running Job before that counts as never ending.
+const WAIT_MAX: TimeDelta = TimeDelta::hours(24);
+/// Reasons for waiting that end by themselves, or that somebody has asked for.
+const HARMLESS: [&str; 15] = [
+    reason::BACK_OFF,
+    reason::CRASH_LOOP,
+    reason::CONTAINER_CREATING,
+    reason::NODE_UNREACHABLE,
+    reason::SCHEDULING_GATED,
+    reason::WAITING_FOR_QUOTA,
+    reason::WAITING_FOR_NODES,
+    reason::WAITING_FOR_PREEMPTED,
+    reason::PENDING_EVALUATION,
+    reason::QUEUE_STOPPED,
+    reason::INADMISSIBLE,
+    reason::PREEMPTED,
+    "WaitingForResources",
+    why::unsent_data::DRAINING,
+    "",
+];
+/// A scheduler's message with one of these words means that the nodes are busy.
+const BUSY: [&str; 7] =
+    ["Insufficient ", "Too many pods", "free ports", "affinity rules", "topology spread", "reserved", "making room"];
+
+/// The other objects of a namespace.
+pub(super) trait Namespace {
+    /// The Job that a name means for a dependent Job that was created at `asked`.
+    fn job(&self, name: &str, asked: Option<Instant>) -> Option<Arc<Job>>;
+    fn cron_job(&self, name: &str) -> Option<Arc<CronJob>>;
+    /// The longest of the CronJob's recent successful runs.
+    fn longest_run(&self, cron_job: &str) -> Option<TimeDelta>;
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Stall {
+    /// The Job itself, or an upstream run.
+    pub root: JobVerdict,
+    /// When the root cause arose. An earlier alert was about something else.
+    pub began: Instant,
+    /// From when the wait counts against the threshold. It can be in the future.
+    pub since: Instant,
+}
+
+impl Stall {
+    fn new(root: JobVerdict, began: Instant) -> Stall {
+        Stall { root, began, since: began }
+    }
+}
+
+/// Whether the Job waits for dependencies and has nothing else to do.
+pub(super) fn awaits_dependencies(job: &Job) -> bool {
+    job.status.as_ref().is_some_and(|status| {
+        let mut open = status.dependencies.iter().filter(|known| !dependency::is_settled(known));
+        open.any(|known| known.state == STATE_WAITING || (status.active == 0 && status.waiting.is_none()))
+    })
+}
+
+/// The root causes that keep a Job from starting. `cron_job` is its own.
+pub(super) fn find(job: &Job, cron_job: Option<&CronJob>, namespace: &dyn Namespace, now: Instant) -> Vec<Stall> {
+    let Some(created) = job.created_at().filter(|_| is_open(job)) else { return Vec::new() };
+    if !awaits_dependencies(job) {
+        return obstacle(job, now).map(|since| Stall::new(verdict::of(job, now), since)).into_iter().collect();
+    }
+    let schedule = cron_job.filter(|_| !cron_run::is_by_user(job)).and_then(|cron_job| Schedule::of(cron_job).ok());
+    let overdue = schedule.and_then(|schedule| schedule.next_after(created)).unwrap_or(created + WAIT_MAX);
+    let (mut stalls, mut seen, mut next) = (Vec::new(), BTreeSet::new(), VecDeque::from_iter(awaited(job)));
+    while let Some((on, asked)) = next.pop_front().filter(|_| seen.len() < UPSTREAM_MAX) {
+        if !seen.insert(on.name.clone()) {
+            continue;
+        }
+        let stall = match namespace.job(&on.name, asked) {
+            Some(parent) if is_open(&parent) && awaits_dependencies(&parent) => {
+                next.extend(awaited(&parent));
+                None
+            }
+            Some(parent) => Some(of_parent(&on, &parent, overdue, namespace, now)),
+            None => of_absent(&on, namespace.cron_job(&on.cron_job).as_deref(), created, now),
+        };
+        // A handler that waits for a failure which did not happen is not needed.
+        let stall = stall.filter(|stall| Verdict::stored(&stall.root) != Verdict::Succeeded);
+        stalls.extend(stall.map(|stall| Stall { since: stall.since.max(created), ..stall }));
+    }
+    stalls
+}
+
+fn is_open(job: &Job) -> bool {
+    matches!(JobState::of(job), JobState::Waiting | JobState::Running)
+}
+
+fn awaited(job: &Job) -> impl Iterator<Item = (JobDependency, Option<Instant>)> + use<> {
+    let (names, created) = (dependency::awaited(job), job.created_at());
+    dependency::of(job).into_iter().filter(move |on| names.contains(&on.name)).map(move |on| (on, created))
+}
+
+fn of_parent(on: &JobDependency, parent: &Job, overdue: Instant, namespace: &dyn Namespace, now: Instant) -> Stall {
+    let mut root = verdict::passed_on(on, Some(parent), now);
+    let deleted = || time::opt(&parent.meta().deletion_timestamp);
+    if let Some(since) = ended_at(parent).or_else(deleted).or_else(|| obstacle(parent, now)) {
+        return Stall::new(root, since);
+    }
+    // It is queued, suspended or running, and may take its time.
+    Verdict::Running.word().clone_into(&mut root.verdict);
+    let (began, usual) = (parent.created_at().unwrap_or(now), namespace.longest_run(&root.cron_job));
+    Stall { since: usual.map_or(overdue, |time| overdue.max(began + time * 2)), began, root }
+}
+
+/// For a dependency without a Job. `None` if its run has just begun.
+fn of_absent(on: &JobDependency, cron_job: Option<&CronJob>, asked: Instant, now: Instant) -> Option<Stall> {
+    let Some(cron_job) = cron_job else {
+        return Some(Stall::new(verdict::passed_on(on, None, now), asked));
+    };
+    if let Some(ended) = cron_records::recall(cron_job, &on.name) {
+        let mut records = cron_job.status.iter().flat_map(|status| &status.runs);
+        let since = records.find(|run| run.name == on.name).and_then(|run| time::opt(&run.finish_time));
+        return Some(Stall::new(verdict::passed_on(on, Some(&ended), now), since.unwrap_or(asked)));
+    }
+    let due = cron_run::time_of(cron_job, &on.name).filter(|at| Some(*at) > schedule::settled(cron_job))?;
+    let mut root = cron_records::absent(cron_job, &on.name);
+    if root.reason == cron_records::NOT_FOUND {
+        let why = if is_suspended(cron_job) { "its CronJob is suspended" } else { "its Job has not been created" };
+        why.clone_into(&mut root.message);
+    }
+    Some(Stall::new(root, due + schedule::jitter(cron_job)))
+}
+
+/// Since when no Pod of the Job can start, for a reason that will not pass by itself.
+fn obstacle(job: &Job, now: Instant) -> Option<Instant> {
+    let status = job.status.as_ref().filter(|_| is_open(job) && why::state(job, now) == JobState::Waiting)?;
+    let reserved = condition::find(&status.conditions, condition::QUOTA_RESERVED).filter(|it| it.status == "False");
+    let ((reason, message), since) = match (&status.waiting, reserved) {
+        (Some(waiting), _) => ((&waiting.reason, &waiting.message), &waiting.since),
+        (None, Some(queued)) => ((&queued.reason, &queued.message), &queued.last_transition_time),
+        (None, None) => return None,
+    };
+    let is_harmless = match reason.as_str() {
+        reason::UNSCHEDULABLE => {
+            // A queue has another reason for busy nodes.
+            let is_busy = reserved.is_none() && BUSY.iter().any(|words| message.contains(words));
+            is_busy && !placement::never_fits(message)
+        }
+        reason::FAILED_CREATE => message.contains("exceeded quota") && !exceeds_whole_quota(message),
+        api::files::FETCHING | api::files::STORING => !message.starts_with(why::files::RETRYING),
+        other => HARMLESS.contains(&other),
+    };
+    // Each requeue replaces the Pods, but the obstacle stays the same.
+    let requeued = condition::find(&status.conditions, queueing::REQUEUED).filter(|_| reason != reason::FAILED_CREATE);
+    time::opt(requeued.map_or(since, |first| &first.last_transition_time)).or(job.created_at()).filter(|_| !is_harmless)
+}
+
+/// Whether a ResourceQuota's message says that one request is above the limit, so that waiting does not help.
+fn exceeds_whole_quota(message: &str) -> bool {
+    let amounts = |label: &str| {
+        let list = message.split_once(label).and_then(|(_, rest)| rest.split(", ").next()).unwrap_or_default();
+        list.split(',').filter_map(|pair| api::quantity::Quantity::parse(pair.split_once('=')?.1).ok())
+    };
+    message.contains(api::quota::REQUESTED_BY_GANG)
+        || amounts("requested: ").zip(amounts("limited: ")).any(|(requested, limit)| requested > limit)
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::batch_v1::{JobDependencyStatus, JobSpec, JobStatus, JobWaiting};
+
+    use super::*;
+    use crate::webhook_event::fixtures::{at, finished, metadata};
+
+    impl Namespace for Vec<Job> {
+        fn job(&self, name: &str, _: Option<Instant>) -> Option<Arc<Job>> {
+            self.iter().find(|job| job.name() == name).cloned().map(Arc::new)
+        }
+
+        fn cron_job(&self, _: &str) -> Option<Arc<CronJob>> {
+            None
+        }
+
+        fn longest_run(&self, _: &str) -> Option<TimeDelta> {
+            None
+        }
+    }
+
+    fn job(name: &str, status: JobStatus) -> Job {
+        Job { metadata: metadata(name, 0), spec: Some(JobSpec::default()), status: Some(status) }
+    }
+
+    fn after(name: &str, other: &str) -> Job {
+        let known = JobDependencyStatus { name: other.into(), state: STATE_WAITING.into(), ..Default::default() };
+        let mut job = job(name, JobStatus { dependencies: vec![known], ..JobStatus::default() });
+        job.spec.get_or_insert_default().depends_on = vec![JobDependency { name: other.into(), ..Default::default() }];
+        job
+    }
+
+    fn waiting(reason: &str, message: &str) -> Job {
+        let (reason, message, since) = (reason.into(), message.into(), Some(time::to_time(at(7))));
+        let waiting = Some(JobWaiting { reason, message, since, pods: 1, until: None });
+        job("a", JobStatus { waiting, active: 1, ..JobStatus::default() })
+    }
+
+    #[test]
+    fn the_root_cause_of_a_chain_decides_when_the_wait_counts() {
+        for (root, expected) in [
+            (None, Some(("Missed", 0))),
+            (Some(finished("a", "Failed", "Cancelled", 5)), Some(("Cancelled", 5))),
+            (Some(finished("a", "Complete", "", 5)), None),
+            (Some(waiting("CreateContainerConfigError", "no secret")), Some(("Waiting", 7))),
+            (Some(waiting(reason::UNSCHEDULABLE, "1 Insufficient cpu.")), Some(("Running", 86_400))),
+            (Some(job("a", JobStatus { active: 1, ..JobStatus::default() })), Some(("Running", 86_400))),
+        ] {
+            let jobs: Vec<Job> = root.into_iter().chain([after("b", "a")]).collect();
+            let stalls = find(&after("c", "b"), None, &jobs, at(10));
+            let found: Vec<_> = stalls.iter().map(|it| (&*it.root.job, &*it.root.verdict, it.since)).collect();
+            assert_eq!(found, Vec::from_iter(expected.map(|(verdict, since)| ("a", verdict, at(since)))));
+        }
+    }
+
+    #[test]
+    fn requeueing_does_not_restart_the_wait() {
+        let mut job = waiting(reason::IMAGE_PULL, "");
+        job.status.get_or_insert_default().conditions.push(condition::job(queueing::REQUEUED, true, "", "", at(2)));
+        assert_eq!(obstacle(&job, at(10)), Some(at(2)));
+    }
+
+    #[test]
+    fn a_busy_cluster_is_no_obstacle() {
+        let quota = |requested| format!("exceeded quota: q, requested: cpu={requested}, used: cpu=3, limited: cpu=4");
+        let too_large = format!("1 Insufficient cpu. {}", placement::NEVER_FITS);
+        for (reason, message, expected) in [
+            (reason::UNSCHEDULABLE, "1 Insufficient cpu.", false),
+            (reason::UNSCHEDULABLE, &too_large, true),
+            (reason::UNSCHEDULABLE, "1 node(s) didn't match Pod's node affinity/selector.", true),
+            (reason::FAILED_CREATE, &quota("2"), false),
+            (reason::FAILED_CREATE, &quota("4500m"), true),
+            (reason::WAITING_FOR_NODES, "1 Insufficient cpu.", false),
+            (reason::IMAGE_PULL, "", true),
+            (reason::BACK_OFF, "", false),
+        ] {
+            assert_eq!(obstacle(&waiting(reason, message), at(10)).is_some(), expected, "{reason} {message}");
+        }
+    }
+}

@@ -1,0 +1,10 @@
+//! Backoff, rate limits and the text form of durations. Time and randomness are arguments.
+
+mod backoff;
+mod complaint;
+pub mod duration;
+mod token_bucket;
+
+pub use backoff::Backoff;
+pub use complaint::{Complaint, Throttle};
+pub use token_bucket::{Rate, Timestamp, TokenBucket};

@@ -1,0 +1,315 @@
+//! The runs that wait for upload, and the bound on them.
+
+use std::collections::HashMap;
+use std::fs;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Instant;
+
+use images::tree::Size;
+use pacing::Throttle;
+use parking_lot::Mutex;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::registry::Registry;
+use proto::raftsman_v1::{LogRun, PendingLogs};
+use tokio::sync::Notify;
+
+use super::entry::{self, Entry};
+use super::metrics::Metrics;
+use crate::runtime::listing::{is_plain, names};
+use crate::types::{Exit, StartId};
+
+pub struct LogSpool {
+    dir: PathBuf,
+    pods: PathBuf,
+    bytes_max: u64,
+    /// Held while one entry's files change, and only on blocking threads.
+    files: Mutex<()>,
+    state: Mutex<State>,
+    pub(super) added: Notify,
+    pub(super) metrics: Metrics,
+}
+
+#[derive(Default)]
+struct State {
+    /// Runs of Jobs' Pods that have not ended.
+    running: HashMap<StartId, LogRun>,
+    entries: HashMap<StartId, Entry>,
+    weight: u64,
+    /// The entries that an earlier agent left have been read.
+    is_loaded: bool,
+    warnings: Throttle,
+}
+
+impl LogSpool {
+    /// `bytes_max` bounds the logs that only the spool still has.
+    pub fn new(data_dir: &Path, bytes_max: u64, registry: &mut Registry) -> Arc<LogSpool> {
+        let (dir, pods, metrics) = (data_dir.join("log-spool"), data_dir.join("pods"), Metrics::register(registry));
+        let (files, state, added) = Default::default();
+        Arc::new(LogSpool { dir, pods, bytes_max, files, state, added, metrics })
+    }
+
+    /// Runs one of the methods that block on a thread of its own.
+    pub async fn unblock<T: Send + 'static>(self: &Arc<Self>, work: impl FnOnce(&LogSpool) -> T + Send + 'static) -> T {
+        let spool = self.clone();
+        threads::blocking(move || work(&spool)).await.expect("handling the spool's files does not panic")
+    }
+
+    fn run_dir(&self, id: &StartId) -> PathBuf {
+        self.pods.join(&id.pod_uid).join(&id.container).join(id.number.to_string())
+    }
+
+    fn entry_dir(&self, id: &StartId) -> PathBuf {
+        self.dir.join(format!("{}.{}.{}", id.pod_uid, id.container, id.number))
+    }
+
+    /// Notes a run that has started, or that an earlier agent started. Blocking.
+    pub fn track(&self, run: LogRun) {
+        let (id, _files) = (entry::id_of(&run), self.files.lock());
+        let dir = self.run_dir(&id);
+        if entry::is_done(&dir) {
+            return;
+        }
+        // On a full disk, the description in memory serves until the agent restarts.
+        if entry::description(&dir).is_none() && entry::describe(&dir, &run).is_err() {
+            tracing::debug!(pod = run.pod, "cannot write the description of a container's log");
+        }
+        self.take(&id, run);
+    }
+
+    /// Spools a run if it has ended, and if [`LogSpool::track`] was called for it by any agent. Blocking.
+    pub fn collect(&self, id: &StartId) {
+        let (dir, _files) = (self.run_dir(id), self.files.lock());
+        let tracked = self.state.lock().running.get(id).cloned();
+        if let Some(run) = tracked.or_else(|| entry::description(&dir).filter(|_| !entry::is_done(&dir))) {
+            self.take(id, run);
+        }
+    }
+
+    /// The same for all runs of a Pod. Blocking.
+    pub fn collect_pod(&self, pod_uid: &str) {
+        self.runs_of(pod_uid).iter().for_each(|id| self.collect(id));
+    }
+
+    /// The same for all Pods. Blocking.
+    pub fn collect_all(&self) {
+        names(&self.pods).unwrap_or_default().iter().for_each(|uid| self.collect_pod(uid));
+    }
+
+    /// The last step before a deleted Pod's directory is removed. Blocking.
+    pub fn release_pod(&self, pod_uid: &str) {
+        for id in self.runs_of(pod_uid) {
+            self.collect(&id);
+            // Now, because a rename after the upload could disturb the removal.
+            let _files = self.files.lock();
+            entry::mark_done(&self.run_dir(&id));
+        }
+        self.state.lock().running.retain(|id, _| id.pod_uid != pod_uid);
+    }
+
+    fn runs_of(&self, pod_uid: &str) -> Vec<StartId> {
+        let (pod, mut runs) = (self.pods.join(pod_uid), Vec::new());
+        for container in names(&pod).unwrap_or_default() {
+            let numbers = names(&pod.join(&container)).unwrap_or_default();
+            let id = |number| StartId { pod_uid: pod_uid.to_owned(), container: container.clone(), number };
+            runs.extend(numbers.iter().filter_map(|name| name.parse().ok()).map(id));
+        }
+        runs
+    }
+
+    /// The caller holds `files`.
+    fn take(&self, id: &StartId, run: LogRun) {
+        if self.holds(id) {
+            return;
+        }
+        match Entry::read(&self.run_dir(id), run.clone()) {
+            Ok(None) => drop(self.state.lock().running.insert(id.clone(), run)),
+            Ok(Some(mut entry)) => {
+                // The log is then uploaded from the Pod's directory, if that lasts long enough.
+                if let Err(error) = entry.link(self.entry_dir(id)) {
+                    tracing::debug!(pod = run.pod, %error, "cannot link a container's log into the spool");
+                    self.remove_files(&self.entry_dir(id));
+                }
+                self.insert(entry);
+            }
+            Err(error) => {
+                self.state.lock().running.remove(id);
+                entry::mark_done(&self.run_dir(id));
+                self.count_error(&error);
+            }
+        }
+    }
+
+    /// Spools a run that had no shim: it could not be created, or it is simulated. `log` is in the shim's format. Blocking.
+    pub fn add(&self, run: LogRun, exit: &Exit, log: &[u8]) {
+        if !is_plain(&run.pod_uid) || !is_plain(&run.container) {
+            return;
+        }
+        let (dir, _files) = (self.entry_dir(&entry::id_of(&run)), self.files.lock());
+        match entry::write(&dir, &run, exit, log).and_then(|()| Entry::read(&dir, run)) {
+            Ok(entry) => entry.into_iter().for_each(|entry| self.insert(entry)),
+            Err(error) => {
+                self.remove_files(&dir);
+                self.count_error(&error);
+            }
+        }
+    }
+
+    /// Reads the entries that an earlier agent left. Blocking.
+    pub fn load(&self) {
+        for name in names(&self.dir).unwrap_or_default() {
+            let (dir, _files) = (self.dir.join(name), self.files.lock());
+            match entry::description(&dir).and_then(|run| Entry::read(&dir, run).ok()?) {
+                Some(entry) => self.insert(entry),
+                // It has been uploaded since the listing.
+                None if !dir.exists() => {}
+                None => {
+                    // Otherwise the Pod's directory still has the log, or it was uploaded.
+                    if fs::metadata(dir.join("exit")).is_ok_and(|exit| exit.nlink() == 1) {
+                        self.count_error(&io::Error::other(format!("{} is damaged", dir.display())));
+                    }
+                    self.remove_files(&dir);
+                }
+            }
+        }
+        self.state.lock().is_loaded = true;
+    }
+
+    /// Moves the run from `running` to `entries` in one step, so that [`LogSpool::pending`] never misses it.
+    fn insert(&self, entry: Entry) {
+        let mut state = self.state.lock();
+        state.running.remove(&entry.id());
+        state.weight += entry.weight();
+        self.metrics.bytes.inc_by(entry.size.bytes.cast_signed());
+        if let Some(replaced) = state.entries.insert(entry.id(), entry) {
+            self.subtract(&mut state, &replaced);
+        }
+        self.metrics.runs.set(state.entries.len() as i64);
+        self.added.notify_one();
+    }
+
+    fn subtract(&self, state: &mut State, entry: &Entry) {
+        state.weight -= entry.weight();
+        self.metrics.bytes.dec_by(entry.size.bytes.cast_signed());
+        self.metrics.runs.set(state.entries.len() as i64);
+    }
+
+    /// Forgets a run that was uploaded or is dropped. Returns whether it was there. Blocking.
+    pub(super) fn remove(&self, id: &StartId) -> bool {
+        let _files = self.files.lock();
+        let mut state = self.state.lock();
+        let Some(entry) = state.entries.remove(id) else { return false };
+        self.subtract(&mut state, &entry);
+        drop(state);
+        entry::mark_done(&self.run_dir(id));
+        self.remove_files(&self.entry_dir(id));
+        true
+    }
+
+    fn remove_files(&self, dir: &Path) {
+        // First, so that a crash leaves an incomplete entry and not a shortened log.
+        let _ = fs::remove_file(dir.join("exit"));
+        if let Err(error) = fs::remove_dir_all(dir)
+            && dir.exists()
+            && self.state.lock().warnings.allows(Instant::now())
+        {
+            tracing::warn!(path = %dir.display(), %error, "cannot remove a log from the spool");
+        }
+    }
+
+    /// Up to `count` entries to upload next: the oldest, but those that have failed more often come later.
+    pub(super) fn next(&self, count: usize) -> Vec<Entry> {
+        let state = self.state.lock();
+        let mut entries: Vec<&Entry> = state.entries.values().collect();
+        entries.sort_unstable_by_key(|entry| (entry.attempts, entry.finished_ns));
+        entries.into_iter().take(count).cloned().collect()
+    }
+
+    pub(super) fn note_attempt(&self, id: &StartId) {
+        if let Some(entry) = self.state.lock().entries.get_mut(id) {
+            entry.attempts = entry.attempts.saturating_add(1);
+        }
+    }
+
+    pub fn holds(&self, id: &StartId) -> bool {
+        self.state.lock().entries.contains_key(id)
+    }
+
+    /// The directory with the log of a run that waits for upload.
+    pub fn find(&self, namespace: &str, id: &StartId) -> Option<PathBuf> {
+        let state = self.state.lock();
+        state.entries.get(id).filter(|entry| entry.run.namespace == namespace).map(|entry| entry.dir.clone())
+    }
+
+    /// Up to `count` runs of a Job that are running here or wait for upload.
+    pub fn pending(&self, namespace: &str, job_uid: &str, count: usize) -> PendingLogs {
+        let state = self.state.lock();
+        let all = state.running.values().chain(state.entries.values().map(|entry| &entry.run));
+        let mut matching = all.filter(|run| run.job_uid == job_uid && run.namespace == namespace);
+        let runs = matching.by_ref().take(count).cloned().collect();
+        PendingLogs { runs, truncated: matching.next().is_some() || !state.is_loaded }
+    }
+
+    pub(super) fn may_be_full(&self) -> bool {
+        self.state.lock().weight > self.bytes_max
+    }
+
+    /// Drops entries until those that only the spool has are within its bound. Blocking.
+    pub(super) fn trim(&self) {
+        let orphans: Vec<Entry> = self.in_drop_order().into_iter().filter(|entry| self.frees_space(entry)).collect();
+        let mut excess = orphans.iter().map(Entry::weight).sum::<u64>().saturating_sub(self.bytes_max);
+        let mut dropped = 0;
+        for entry in &orphans {
+            if excess == 0 {
+                break;
+            }
+            excess = excess.saturating_sub(entry.weight());
+            dropped += u64::from(self.remove(&entry.id()));
+        }
+        self.count_drops(dropped, &self.metrics.dropped_for_size, "the spool is full; see --log-spool-size");
+    }
+
+    /// Under disk pressure: drops entries of this much, first those that only the spool has. Returns what that has freed. The
+    /// logs of the others can then be reclaimed from their Pods' directories. Blocking.
+    pub fn shed(&self, needed: Size) -> Size {
+        let (orphans, shared): (Vec<_>, Vec<_>) =
+            self.in_drop_order().into_iter().partition(|entry| self.frees_space(entry));
+        let (mut total, mut freed, mut dropped) = (Size::default(), Size::default(), 0);
+        for (position, entry) in orphans.iter().chain(&shared).enumerate() {
+            if total.bytes >= needed.bytes && total.files >= needed.files {
+                break;
+            }
+            dropped += u64::from(self.remove(&entry.id()));
+            total = Size { bytes: total.bytes + entry.size.bytes, files: total.files + entry.size.files };
+            if position < orphans.len() {
+                freed = total;
+            }
+        }
+        self.count_drops(dropped, &self.metrics.dropped_for_disk, "the node is short of disk space");
+        freed
+    }
+
+    fn frees_space(&self, entry: &Entry) -> bool {
+        entry.dir.starts_with(&self.dir) && entry.is_orphan()
+    }
+
+    /// The logs of failed runs are the ones that get read, so they go last.
+    fn in_drop_order(&self) -> Vec<Entry> {
+        let mut entries: Vec<Entry> = self.state.lock().entries.values().cloned().collect();
+        entries.sort_unstable_by_key(|entry| (!entry.is_success, entry.finished_ns));
+        entries
+    }
+
+    pub(super) fn count_error(&self, error: &io::Error) {
+        self.count_drops(1, &self.metrics.dropped_for_error, &error.to_string());
+    }
+
+    fn count_drops(&self, runs: u64, counter: &Counter, cause: &str) {
+        counter.inc_by(runs);
+        if runs > 0 && self.state.lock().warnings.allows(Instant::now()) {
+            tracing::warn!(total = counter.get(), cause, "dropped container logs that were not archived");
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! Holds back a Pod's containers until its files are fetched, and its success until its results are sealed.
+
+use std::ops::ControlFlow::{self, Break, Continue};
+use std::time::Duration;
+
+use api::condition;
+use api::files::{COLLECT_FAILED, FETCHING, STORED_CONDITION, STORING, UNAVAILABLE};
+use chrono::{DateTime, Utc};
+use images::Image;
+use proto::core_v1::{PodCondition, PodStatus};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::decide::{Plan, overdue};
+use super::life::Blocked;
+use super::transfers::{Fetch, MESSAGE_MAX, Throttled};
+use super::{Worker, status};
+use crate::files::{Error, Owner};
+use crate::launch::user_of;
+use crate::types::spec;
+
+/// A shorter transfer costs no status update.
+const TICK: Duration = Duration::from_secs(1);
+
+impl Worker {
+    /// Starts the fetch, once. It follows the first image pull, because the image may name the user who owns the files.
+    pub(super) fn start_fetch(&mut self, image: &Image) {
+        let (containers, spec) = (&self.shared.containers, spec(&self.pod));
+        if !matches!(self.fetch, Fetch::NotStarted) || containers.runtime.is_simulated() || !api::files::is_used(spec) {
+            return;
+        }
+        let user = spec.containers.first().and_then(|main| user_of(spec, main, image).ok()).unwrap_or_default();
+        let fs_group = spec.security_context.as_ref().and_then(|context| u32::try_from(context.fs_group?).ok());
+        let owner = Owner { uid: user.uid, gid: fs_group.unwrap_or(user.gid), is_fs_group: fs_group.is_some() };
+        let (has_started, progress) = (self.lives.iter().any(|life| life.starts > 0), Throttled::default());
+        let (sandboxes, pod, status) = (containers.sandboxes.clone(), self.pod.clone(), progress.status.clone());
+        let task = threads::spawn(async move { sandboxes.files.set_up(&pod, owner, has_started, &status).await });
+        self.fetch = Fetch::Running(Box::new((AbortOnDropHandle::new(task), progress)));
+    }
+
+    /// Waits for a running fetch. `Break`: it has failed, or the plan may be outdated.
+    pub(super) async fn await_fetch(&mut self, plan: &Plan) -> ControlFlow<()> {
+        let mut running = match std::mem::replace(&mut self.fetch, Fetch::Done) {
+            Fetch::Running(running) => running,
+            other => {
+                self.fetch = other;
+                return Continue(());
+            }
+        };
+        let result = loop {
+            tokio::select! {
+                result = &mut running.0 => break result.expect("fetching files does not panic"),
+                () = self.sleep(plan) => {
+                    self.fetch = Fetch::Running(running);
+                    return Break(());
+                }
+                () = tokio::time::sleep(TICK) => {
+                    self.set_waiting(Some((FETCHING, running.1.message())));
+                    self.report(false);
+                }
+            }
+        };
+        self.set_waiting(None);
+        let Err(error) = result else { return Continue(()) };
+        let message = api::text::line(&error.to_string(), MESSAGE_MAX);
+        self.set_waiting(Some((UNAVAILABLE, message.clone())));
+        self.fail(UNAVAILABLE, message);
+        Break(())
+    }
+
+    fn set_waiting(&mut self, why: Option<(&str, String)>) {
+        let until = DateTime::UNIX_EPOCH;
+        let blocked = why.map(|(reason, message)| Blocked { reason: reason.to_owned(), message, until });
+        self.lives.iter_mut().filter(|life| !life.is_running()).for_each(|life| life.blocked.clone_from(&blocked));
+    }
+
+    /// All containers have exited for good. Frees the files ahead of the drain, unless results are to be stored.
+    pub(super) async fn release_files(&mut self) {
+        if let Fetch::Running(running) = std::mem::take(&mut self.fetch) {
+            running.0.abort();
+            // It must not add a volume after the release.
+            let _ = running.0.await;
+        }
+        if !status::have_containers_succeeded(&self.pod, &self.lives) {
+            // The teardown tries again, and reports a failure.
+            let _ = self.shared.containers.sandboxes.files.release(&self.name.uid);
+        }
+    }
+
+    /// Stores the results of a Pod that would otherwise succeed. Unless this sets the condition to True, the Pod fails.
+    pub(super) async fn store_results(&mut self) {
+        let result = self.await_seal().await;
+        let conditions = &mut self.pod.status.get_or_insert_default().conditions;
+        conditions.retain(|known| known.r#type != STORED_CONDITION || known.reason != STORING);
+        match result {
+            None => {}
+            Some(Ok(warnings)) => {
+                let warnings = api::text::line(&warnings, MESSAGE_MAX);
+                if !warnings.is_empty() {
+                    self.shared.teller.of_pod(&self.pod, "CollectWarning", &warnings);
+                }
+                self.set_stored("True", "", warnings);
+            }
+            Some(Err(error)) => {
+                let message = api::text::line(&error.to_string(), MESSAGE_MAX);
+                self.set_stored("False", COLLECT_FAILED, message.clone());
+                self.fail(COLLECT_FAILED, message);
+            }
+        }
+    }
+
+    /// `None`: the Pod has ended, or fails for another reason.
+    async fn await_seal(&mut self) -> Option<Result<String, Error>> {
+        let (shared, pod, mut progress) = (self.shared.clone(), self.pod.clone(), Throttled::default());
+        let status = progress.status.clone();
+        let mut storing = Box::pin(shared.containers.sandboxes.files.store(&pod, &status));
+        while !self.has_ended() && !self.is_ending() && status::have_containers_succeeded(&self.pod, &self.lives) {
+            let circumstances = self.circumstances(shared.renewals.standing());
+            if overdue(&self.pod, &self.lives, circumstances).is_some() {
+                self.exited_at = Some(circumstances.now);
+                break;
+            }
+            if shared.containers.runtime.is_simulated() {
+                return Some(Err(Error::Rejected("a simulated node has no files to collect".to_owned())));
+            }
+            tokio::select! {
+                result = &mut storing => return Some(result),
+                news = self.mailbox.take() => self.hear(news),
+                () = tokio::time::sleep(TICK) => {
+                    self.set_stored("False", STORING, progress.message());
+                    self.report(false);
+                }
+            }
+        }
+        None
+    }
+
+    fn set_stored(&mut self, status: &str, reason: &str, message: String) {
+        let (r#type, status, reason) = (STORED_CONDITION.to_owned(), status.to_owned(), reason.to_owned());
+        let stored = PodCondition { r#type, status, reason, message, ..PodCondition::default() };
+        condition::set(&mut self.pod.status.get_or_insert_default().conditions, stored, Utc::now());
+    }
+
+    pub(super) fn fail(&mut self, reason: &str, message: String) {
+        self.shared.teller.of_pod(&self.pod, reason, &message);
+        self.conclude(PodStatus {
+            phase: "Failed".to_owned(),
+            reason: reason.to_owned(),
+            message,
+            ..Default::default()
+        });
+    }
+}

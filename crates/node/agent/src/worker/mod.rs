@@ -1,0 +1,432 @@
+//! One task per Pod, the only one that starts, stops and reports its containers.
+//!
+//! ```text
+//!   mailbox (newest Pod) ──┐
+//!   ends of containers  ───┼──▶ decide ──▶ sandbox, start, stop ──▶ status, when it changed ──▶ sleep
+//!   time                ───┘
+//!                        over: drain ──▶ seal results ──▶ last status stored ──▶ deleted? remove the object ──▶ the worker ends
+//! ```
+//!
+//! What happened before this process began comes from the runtime's records, so a worker does not know whether it is the
+//! Pod's first.
+
+mod admit;
+mod archive;
+pub mod backoff;
+pub mod conditions;
+pub mod decide;
+mod drain;
+mod ephemeral;
+mod files;
+pub mod life;
+pub mod mailbox;
+mod provisional;
+mod recovery;
+mod start;
+pub mod status;
+mod stop;
+mod sync;
+mod transfers;
+
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_network::dns;
+use api::silence::{ends_after, fence_grace};
+use chrono::{DateTime, TimeDelta, Utc};
+use decide::{Circumstances, Plan, Silence, Step, decide, grace_of};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use life::{DISRUPTION, Life, TURNED_OUT};
+use mailbox::{Mailbox, News};
+use proto::core_v1::{Pod, PodCondition};
+use shim::clock::boot_ns;
+
+use crate::health::{self, Check, Checks};
+use crate::launch::downward::Facts;
+use crate::metrics::{EMPTY_DIR_LIMIT, PodMetrics};
+use crate::node::eviction;
+use crate::node::residents::{Notice, Seat};
+use crate::report::PodName;
+use crate::runtime::last_words;
+use crate::sandbox::{Sandbox, Upkeep};
+use crate::shared::Shared;
+use crate::silence::{Short, Standing, start_window};
+use crate::types::{EVICTED, Exit, Health, Member, NodeFacts, Run, StartId, is_terminal, members, spec};
+
+/// After the deadline by which the shims end what runs on a silent node, before the agent does so too.
+const AFTER_SHIMS: Duration = Duration::from_secs(2);
+
+/// How long the status of a Pod's only container is held back after its start, in case it ends at once.
+const QUICK_END: Duration = Duration::from_millis(20);
+
+/// The grace period of a Pod that was removed while no agent watched it.
+pub const ORPHAN_GRACE: Duration = Duration::from_secs(10);
+
+type End = Pin<Box<dyn Future<Output = (usize, Exit)> + Send>>;
+
+/// How a worker ended.
+#[derive(Debug, PartialEq)]
+pub enum Finished {
+    /// The Pod's last status is stored; its object may stay for long.
+    Reported,
+    /// The Pod's object is gone. What it has left is still there.
+    Gone,
+}
+
+struct Worker {
+    shared: Arc<Shared>,
+    node: Arc<NodeFacts>,
+    mailbox: Mailbox,
+    name: PodName,
+    /// As last heard of, but with the status as last reported: that is what the next one builds on.
+    pod: Pod,
+    lives: Vec<Life>,
+    sandbox: Sandbox,
+    fetch: transfers::Fetch,
+    checks: Checks,
+    metrics: PodMetrics,
+    ends: FuturesUnordered<End>,
+    since: DateTime<Utc>,
+    /// See [`Circumstances::stopping_since`].
+    stopping_since: Option<Duration>,
+    /// When the last container had exited for good. The drain that follows does not count toward `activeDeadlineSeconds`.
+    exited_at: Option<DateTime<Utc>>,
+    /// A hash of the status last reported: equal ones are not sent again.
+    reported: Option<u64>,
+    /// The API lacks the current status, although it may have been reported before.
+    must_report: bool,
+    /// The API has shown the Pod as started on this node, so an agent that takes the node over would not start it again.
+    is_accepted: bool,
+    gone: bool,
+    /// See [`provisional`].
+    is_provisional: bool,
+    /// Set from just before the first start until the final status.
+    keeps_checkpoint: bool,
+    /// How long its containers may live after a renewal of the node's lease; `None`: for ever.
+    ends_after: Option<Duration>,
+    /// How long before that they get their stop signal.
+    fence_grace: Duration,
+    _short: Option<Short>,
+    /// `None`: the runtime is simulated.
+    seat: Option<Seat>,
+}
+
+/// Runs a Pod to its end. `is_provisional`: `pod` is from a checkpoint.
+pub async fn run(
+    shared: Arc<Shared>,
+    node: Arc<NodeFacts>,
+    mut pod: Pod,
+    mailbox: Mailbox,
+    seat: Option<Seat>,
+    mut is_provisional: bool,
+) -> Finished {
+    if is_provisional && shared.containers.runtime.recover(&pod).await.is_ok_and(|runs| runs.is_empty()) {
+        // Nothing has started, so the Pod is treated as new.
+        let News::Changed(listed) = mailbox.take().await else { return Finished::Gone };
+        (pod, is_provisional) = (*listed, false);
+    }
+    if !is_provisional {
+        // An agent that was paused and replaced still receives Pods. It must neither start them nor report them as lost.
+        shared.renewals.exclusive().await;
+        shared.containers.take_in(&mut pod);
+        ephemeral::append(pod.spec.get_or_insert_default(), &[]);
+    }
+    let metadata = pod.metadata.clone().unwrap_or_default();
+    let name = PodName { namespace: metadata.namespace, name: metadata.name, uid: metadata.uid };
+    let lives = vec![Life::default(); members(spec(&pod)).count()];
+    let started = pod.status.as_ref().and_then(|status| api::time::opt(&status.start_time));
+    let ends_after = ends_after(&spec(&pod).tolerations);
+    let fence_grace = fence_grace(&spec(&pod).tolerations, grace_of(&pod).to_std().unwrap_or_default());
+    let _short = shared.renewals.take_in(ends_after.map(|after| after.saturating_sub(fence_grace)));
+    let mut worker = Worker {
+        metrics: PodMetrics::new(shared.metrics.clone()),
+        sandbox: Sandbox::new(shared.containers.sandboxes.clone()),
+        shared,
+        node,
+        mailbox,
+        name,
+        pod,
+        lives,
+        checks: Checks::default(),
+        fetch: transfers::Fetch::NotStarted,
+        ends: FuturesUnordered::new(),
+        since: started.unwrap_or_else(Utc::now),
+        stopping_since: None,
+        exited_at: None,
+        reported: None,
+        must_report: false,
+        is_accepted: started.is_some() && !is_provisional,
+        is_provisional,
+        keeps_checkpoint: false,
+        gone: false,
+        ends_after,
+        fence_grace,
+        _short,
+        seat,
+    };
+    worker.recover().await;
+    worker.check_in();
+    worker.keeps_checkpoint = !worker.has_ended() && worker.lives.iter().any(|life| life.starts > 0);
+    worker.work().await
+}
+
+impl Worker {
+    async fn work(&mut self) -> Finished {
+        loop {
+            let standing = self.catch_up().await;
+            let plan = decide(&self.pod, &self.lives, self.circumstances(standing));
+            for step in &plan.steps {
+                if !self.carry_out(step, &plan, standing.tenure()).await {
+                    break;
+                }
+            }
+            let has_exits = self.take_ended();
+            if plan.steps.iter().any(|step| matches!(step, Step::Start { .. })) {
+                // Its outcome decides what comes next.
+                self.report_when_it_matters();
+                self.wait_for_quick_end().await;
+                continue;
+            }
+            if plan.over {
+                self.shared.allocation.release(&self.name.uid);
+                if self.exited_at.is_none() && !self.shared.containers.runtime.is_simulated() {
+                    self.release_files().await;
+                    Box::pin(self.drain()).await;
+                }
+                if self.is_provisional {
+                    self.shared.renewals.exclusive().await;
+                    continue;
+                }
+                if api::files::collected(spec(&self.pod)).is_some() {
+                    Box::pin(self.store_results()).await;
+                }
+                if let Some(finished) = self.finish().await {
+                    return finished;
+                }
+                continue;
+            }
+            let mut node_ip = self.node.ip.subscribe();
+            self.report(false);
+            if has_exits {
+                // The plan is outdated, and without a server no status update comes back to wake the worker.
+                continue;
+            }
+            tokio::select! {
+                () = self.sleep(&plan) => {}
+                _ = node_ip.changed() => {}
+            }
+        }
+    }
+
+    fn circumstances(&self, standing: Standing) -> Circumstances {
+        let (now, boot_ns) = (Utc::now(), boot_ns());
+        let boot = Duration::from_nanos(boot_ns);
+        let left = self.ends_after.and_then(|after| standing.left(after.saturating_add(AFTER_SHIMS), boot_ns));
+        let silence = Silence {
+            may_begin: standing.may_begin(self.start_window(), boot_ns),
+            ends_at: left.and_then(|left| now.checked_add_signed(TimeDelta::from_std(left).ok()?)),
+        };
+        Circumstances { now, boot, since: self.since, stopping_since: self.stopping_since, silence }
+    }
+
+    fn start_window(&self) -> Option<Duration> {
+        start_window(
+            self.ends_after.map(|after| after.saturating_sub(self.fence_grace)),
+            self.is_accepted && !self.is_provisional,
+        )
+    }
+
+    fn has_ended(&self) -> bool {
+        self.pod.status.as_ref().is_some_and(|status| is_terminal(&status.phase))
+    }
+
+    /// Takes the exits that are ready, and returns whether there were any.
+    fn take_ended(&mut self) -> bool {
+        let running = self.ends.len();
+        while let Some(Some((index, exit))) = futures::FutureExt::now_or_never(self.ends.next()) {
+            self.ended(index, exit);
+        }
+        self.ends.len() < running
+    }
+
+    /// Saves the write of `Running`, which every watcher of the Pod would decode, if the final status follows anyway.
+    async fn wait_for_quick_end(&mut self) {
+        if self.lives.len() == 1
+            && let Ok(Some((index, exit))) = tokio::time::timeout(QUICK_END, self.ends.next()).await
+        {
+            self.ended(index, exit);
+        }
+    }
+
+    fn ended(&mut self, index: usize, mut exit: Exit) {
+        let life = &self.lives[index];
+        if let Some(condemned) = life.health.condemned.filter(|_| life.stop_by.is_some()) {
+            condemned.cause.word().clone_into(&mut exit.failed_check);
+        }
+        let member = self.member(index);
+        self.shared.metrics.exited(member.role, &exit);
+        let is_delayed = backoff::restart_at(self.lives[index].crashes, &exit) > exit.finished_at;
+        if member.restarts_after(&exit) && is_delayed && !self.is_ending() {
+            self.shared.teller.back_off(&self.pod, member.container);
+        }
+        let name = member.container.name.clone();
+        self.checks.end(&name);
+        self.lives[index].current = Some(Run::Exited(exit));
+        self.lives[index].stop_by = None;
+    }
+
+    fn is_ending(&self) -> bool {
+        self.pod.metadata.as_ref().is_some_and(|metadata| metadata.deletion_timestamp.is_some())
+    }
+
+    async fn sleep(&mut self, plan: &Plan) {
+        let until = plan.wake_at.map(|at| (at - Utc::now()).to_std().unwrap_or_default());
+        let alarm = async {
+            match until {
+                Some(left) => tokio::time::sleep(left).await,
+                None => std::future::pending().await,
+            }
+        };
+        let window = self.start_window();
+        let facts = Facts { pod: &self.pod, node: &self.node };
+        let is_evicted = self.pod.status.as_ref().is_some_and(|status| status.reason == EVICTED);
+        tokio::select! {
+            news = self.mailbox.take() => self.hear(news),
+            Some((index, exit)) = self.ends.next(), if !self.ends.is_empty() => self.ended(index, exit),
+            () = alarm => {}
+            (id, health) = self.checks.next() => self.found_out(&id, health),
+            () = self.shared.renewals.permit(window), if plan.held => {}
+            () = self.shared.renewals.exclusive(), if self.is_provisional => {}
+            upkeep = self.sandbox.keep(&facts), if !is_evicted => match upkeep {
+                Upkeep::Evict(why) => {
+                    self.shared.metrics.evicted(EMPTY_DIR_LIMIT);
+                    self.evict(why);
+                }
+                Upkeep::Hosts(text) => {
+                    if let Err(error) = self.shared.containers.runtime.rewrite(&self.name.uid, dns::HOSTS, &text) {
+                        tracing::warn!(%error, "cannot update /etc/hosts of a Pod's containers");
+                    }
+                }
+            },
+            notice = notice(&mut self.seat), if !is_evicted => self.leave(notice),
+        }
+    }
+
+    /// The Pod has to go. Its status says so from now on, so that another agent goes on with it.
+    fn evict(&mut self, why: String) {
+        self.shared.teller.evicted(&self.pod, &why);
+        let status = self.pod.status.get_or_insert_default();
+        (status.reason, status.message) = (EVICTED.to_owned(), why);
+    }
+
+    fn leave(&mut self, Notice { why, for_the_node }: Notice) {
+        if for_the_node {
+            self.disrupt(&why);
+        }
+        self.evict(why);
+    }
+
+    /// Sets the condition by which a Job's podFailurePolicy tells this end from a fault of the program.
+    fn disrupt(&mut self, why: &str) {
+        let status = self.pod.status.get_or_insert_default();
+        status.conditions.retain(|condition| condition.r#type != DISRUPTION);
+        status.conditions.push(PodCondition {
+            r#type: DISRUPTION.to_owned(),
+            status: "True".to_owned(),
+            reason: TURNED_OUT.to_owned(),
+            message: why.to_owned(),
+            last_transition_time: Some(api::time::to_time(Utc::now())),
+            ..PodCondition::default()
+        });
+    }
+
+    /// A node that is short of something takes no Pod that is new to it. The scheduler may not have known.
+    fn check_in(&mut self) {
+        if self.lives.iter().any(|life| life.starts > 0) {
+            return self.shared.allocation.adopt(&self.name.uid);
+        }
+        let is_new = !self.has_ended() && self.seat.is_some();
+        let refusal = is_new.then(|| eviction::refusal(&self.pod, &self.shared.node.borrow().pressures)).flatten();
+        if let Some(why) = refusal {
+            self.evict(why);
+        }
+    }
+
+    /// `false`: something has happened meanwhile, and the rest of the plan may be wrong.
+    async fn carry_out(&mut self, step: &Step, plan: &Plan, tenure: u64) -> bool {
+        match step {
+            Step::Start { index } => return self.start(*index, plan, tenure).await,
+            Step::Warn { index } => Box::pin(self.warn(*index)).await,
+            Step::Stop { index, grace } => self.stop(*index, grace.to_std().unwrap_or_default()).await,
+        }
+        true
+    }
+
+    fn member(&self, index: usize) -> Member<'_> {
+        members(spec(&self.pod)).nth(index).expect("a Pod's containers keep their positions")
+    }
+
+    fn start_id(&self, index: usize, number: u32) -> StartId {
+        let container = self.member(index).container.name.clone();
+        StartId { pod_uid: self.name.uid.clone(), container, number }
+    }
+
+    /// Begins with the hooks and probes of a running container. `known` is what a former agent has found out.
+    fn look_after(&mut self, index: usize, id: StartId, known: Option<Health>) {
+        let is_needed = health::is_needed(self.member(index).container);
+        if !is_needed || self.shared.containers.runtime.is_simulated() {
+            self.lives[index].health = Health::GOOD;
+            return;
+        }
+        self.lives[index].health = known.unwrap_or_default();
+        let check = self.check(index, id);
+        self.checks.begin(check, known);
+    }
+
+    fn check(&self, index: usize, id: StartId) -> Check {
+        let started_at = match &self.lives[index].current {
+            Some(Run::Running { started_at }) => *started_at,
+            _ => Utc::now(),
+        };
+        let (shared, pod, container) = (self.shared.clone(), self.pod.clone(), self.member(index).container.clone());
+        let ip = self.sandbox.ip(&Facts { pod: &self.pod, node: &self.node });
+        Check { shared, pod, container, id, ip, started_at }
+    }
+
+    fn found_out(&mut self, id: &StartId, health: Health) {
+        let index = members(spec(&self.pod)).position(|member| member.container.name == id.container);
+        let life = index.and_then(|index| self.lives.get_mut(index));
+        // It may be news of a start that has ended since.
+        if let Some(life) = life.filter(|life| life.starts == id.number + 1) {
+            life.health = health;
+        }
+    }
+
+    fn listen(&mut self, index: usize, id: StartId) {
+        let shared = self.shared.clone();
+        // Of thousands of simulated ones it would be too much memory, and they say nothing.
+        let container = (!shared.containers.runtime.is_simulated()).then(|| self.member(index).container.clone());
+        let collector = self.log_collector(index, &id);
+        self.ends.push(Box::pin(async move {
+            let runtime = &*shared.containers.runtime;
+            let mut exit = runtime.exit(&id).await;
+            if let Some(container) = container {
+                last_words::add(&mut exit, runtime, &id, &container).await;
+            }
+            if let Some((collector, exit)) = collector.map(|collector| (collector, exit.clone())) {
+                Box::pin(shared.logs.spool.unblock(move |spool| collector.collect(spool, &exit))).await;
+            }
+            (index, exit)
+        }));
+    }
+}
+
+async fn notice(seat: &mut Option<Seat>) -> Notice {
+    match seat {
+        Some(seat) => seat.notice().await,
+        None => std::future::pending().await,
+    }
+}
