@@ -2,6 +2,7 @@
 
 use proto::meta_v1::Time;
 
+use crate::cause::Diagnosis;
 use crate::time::{Instant, to_time};
 
 /// The condition that says whether a queued Job holds quota, and if not, why.
@@ -90,7 +91,19 @@ pub fn job(kind: &str, status: bool, reason: &str, message: &str, now: Instant) 
         last_transition_time: Some(to_time(now)),
         reason: reason.to_string(),
         message: message.to_string(),
+        causes: Vec::new(),
     }
+}
+
+/// Like [`job`], with typed causes.
+pub fn diagnosed(
+    kind: &str,
+    status: bool,
+    reason: &str,
+    why: &Diagnosis,
+    now: Instant,
+) -> proto::batch_v1::JobCondition {
+    proto::batch_v1::JobCondition { causes: why.stored(), ..job(kind, status, reason, &why.message, now) }
 }
 
 #[cfg(test)]

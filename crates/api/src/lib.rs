@@ -4,7 +4,9 @@
 //! scheduler and the agent all decide with these functions, so a rule is written once.
 
 pub mod accounting;
+pub mod advice;
 pub mod browser;
+pub mod cause;
 pub mod clock;
 pub mod cluster_dns;
 pub mod columns;

@@ -1,10 +1,15 @@
-//! What the scheduler adds to Kubernetes' text in a Pod's `PodScheduled` message, and how other components read it.
+//! What the scheduler adds to Kubernetes' text in a Pod's `PodScheduled` message.
+//!
+//! The functions that read a message are for objects without typed causes. [`Diagnosed`] reads both.
 
 use std::fmt;
 
 use chrono::{DateTime, Utc};
+use proto::batch_v1::JobWaiting;
 
+use crate::cause::{Cause, CauseType, Diagnosed, Diagnosis};
 use crate::time;
+use crate::why::reason::UNSCHEDULABLE;
 
 /// Ends the message of a Pod or gang that waiting cannot help. Cordons and `node.kubernetes.io/` taints are temporary, so
 /// they never cause it. Neither does a cluster without nodes.
@@ -25,15 +30,24 @@ pub const FULL_OF_VOLUMES: &str = "is short of disk space and holds the volumes 
 const RESERVED: &str = "Reserved node ";
 const START_KNOWN: &str = "expected to start by ";
 
-/// Whether a `PodScheduled` message ends with [`NEVER_FITS`].
-pub fn never_fits(message: &str) -> bool {
-    message.ends_with(NEVER_FITS)
+fn read(message: &str) -> Diagnosis {
+    JobWaiting { reason: UNSCHEDULABLE.to_owned(), message: message.to_owned(), ..JobWaiting::default() }.diagnosis()
 }
 
-/// Whether the message of a queued Job that fits no usable node blames nodes that are cordoned, not ready or yet to join.
+/// Whether a `PodScheduled` message ends with [`NEVER_FITS`].
+pub fn never_fits(message: &str) -> bool {
+    read(message).has(CauseType::NeverFits)
+}
+
+/// [`lacks_usable_nodes`] for a message alone.
 pub fn awaits_usable_nodes(message: &str) -> bool {
-    let temporary = ["were unschedulable", "untolerated taint", "no nodes available"];
-    !never_fits(message) && temporary.iter().any(|words| message.contains(words))
+    lacks_usable_nodes(&read(message))
+}
+
+/// Whether a queued Job that fits no usable node waits for nodes that are cordoned, not ready or yet to join.
+pub fn lacks_usable_nodes(why: &Diagnosis) -> bool {
+    !why.has(CauseType::NeverFits)
+        && why.has_any(&[CauseType::Cordoned, CauseType::UntoleratedTaint, CauseType::NoNodes])
 }
 
 /// The nodes that a waiting Pod or its gang has reserved. Displayed as the last sentence of its message.
@@ -59,15 +73,22 @@ impl fmt::Display for Reservation {
     }
 }
 
+impl Reservation {
+    pub fn of(why: &Diagnosis) -> Option<Reservation> {
+        let Cause { name, count, time, .. } = why.find(CauseType::Reservation)?;
+        Some(Reservation { node: name.clone(), other_nodes: usize::try_from(*count).ok()?, start: time::opt(time) })
+    }
+}
+
+impl From<Reservation> for Cause {
+    fn from(Reservation { node, other_nodes, start }: Reservation) -> Cause {
+        Cause { name: node, time: start.map(time::to_time), ..CauseType::Reservation.counted(other_nodes) }
+    }
+}
+
 /// The reservation that a `PodScheduled` message announces.
 pub fn reservation(message: &str) -> Option<Reservation> {
-    let (nodes, start) = message.rsplit_once(RESERVED)?.1.strip_suffix('.')?.split_once("; ")?;
-    let (node, other_nodes) = match nodes.split_once(" and ") {
-        Some((node, more)) => (node, more.strip_suffix(" more")?.parse().ok()?),
-        None => (nodes, 0),
-    };
-    let start = start.strip_prefix(START_KNOWN).and_then(time::parse_rfc3339);
-    Some(Reservation { node: node.to_owned(), other_nodes, start })
+    Reservation::of(&read(message))
 }
 
 #[cfg(test)]

@@ -64,6 +64,7 @@ impl Write {
     /// Deletes by name; preconditions lie in the options.
     pub fn delete(kind: &'static KindInfo, namespace: &str, name: &str, options: DeleteOptions) -> Write {
         let delete = wire::Delete {
+            disruption_causes: Vec::new(),
             resource: kind.group_resource(),
             namespace: namespace.to_owned(),
             name: name.to_owned(),
@@ -81,6 +82,15 @@ impl Write {
             delete.disruption = Some(Disruption { reason: reason.to_owned(), message: message.to_owned() });
         }
         self
+    }
+
+    /// Like [`Write::because`], with typed causes.
+    #[must_use]
+    pub fn diagnosed(mut self, reason: &str, why: &api::cause::Diagnosis) -> Write {
+        if let Op::Delete(delete) = &mut self.op {
+            delete.disruption_causes = why.stored();
+        }
+        self.because(reason, &why.message)
     }
 
     /// Removes a finalizer without sending the object. Of the metadata, namespace, name, uid and resourceVersion are used.

@@ -44,7 +44,7 @@ pub const SCHEMA_HEADER: &str = "raftsman-schema-version";
 /// The highest cluster version that this release supports. Release 0.1 supports version 1.
 ///
 /// Version 2 adds writes that pass a store alarm, and the Pod field `requiredNodeFeatures`. Version 3 adds verdicts, and
-/// retries with changes.
+/// retries with changes. Version 4 adds typed causes.
 pub const CLUSTER_VERSION: u32 = CLUSTER_VERSION_0_4;
 
 /// The cluster version of release 0.4. It gates everything that a server of release 0.3 would misread.

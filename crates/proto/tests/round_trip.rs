@@ -110,6 +110,11 @@ fn survives<T: Message + Json + Clone>(value: &T) {
 /// Fields that are Raftsman's own or newer than the crate that we compare with.
 const NEWER: &[&str] = &[
     "JobSpec.dependsOn",
+    "JobCondition.causes",
+    "PodCondition.causes",
+    "PodStatus.causes",
+    "ContainerStateWaiting.causes",
+    "ContainerStateTerminated.causes",
     "JobSpec.startDeadlineSeconds",
     "JobSpec.keepFailedPods",
     "JobSpec.scheduling",

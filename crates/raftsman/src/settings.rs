@@ -19,6 +19,7 @@ use std::path::{Path, PathBuf};
 use clap::builder::StyledStr;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, FromArgMatches};
+use cli::connection::Connection;
 use exit_code::Failure;
 
 use crate::commands::{self, Cli};
@@ -50,7 +51,24 @@ pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, Failure> {
     let usage = |error| Failure::Clap(Box::new(hints::add(error, &command, &args)));
     let matches = matches.map_err(usage)?;
     hints::reject_trailing_words(&command, &args, &matches)?;
+    if takes_connection(&command, subcommands(&matches)) {
+        exit_code::output::set_scope(Connection::scope(&matches), |words| {
+            takes_connection(&commands::command(), words.iter().copied())
+        });
+    }
     Ok(Cli { warnings, ..Cli::from_arg_matches(&matches).map_err(usage)? })
+}
+
+fn subcommands(matches: &ArgMatches) -> impl Iterator<Item = &str> {
+    std::iter::successors(matches.subcommand(), |(_, inner)| inner.subcommand()).map(|(name, _)| name)
+}
+
+/// Whether the command that `words` begin with has the global options.
+fn takes_connection<'a>(mut command: &Command, mut words: impl Iterator<Item = &'a str>) -> bool {
+    while let Some(inner) = words.next().and_then(|word| command.find_subcommand(word)) {
+        command = inner;
+    }
+    !command.has_subcommands() && Connection::is_used_by(command)
 }
 
 fn reads_file(subcommand: &Command) -> bool {

@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 
 use proto::core_v1::{Container, PodSpec, ResourceQuota, ResourceQuotaSpec, ResourceQuotaStatus};
 
+use crate::cause::{CauseType, Diagnosis};
 use crate::meta::Object;
 use crate::quantity::Quantity;
 use crate::resources::{Amounts, parse_amounts};
@@ -26,6 +27,20 @@ pub enum Rejection {
     Exceeded { quota: String, requested: String, used: String, limited: String },
     #[error("failed quota: {quota}: must specify {missing}")]
     Unspecified { quota: String, missing: String },
+}
+
+impl Rejection {
+    pub fn diagnosis(&self) -> Diagnosis {
+        let Rejection::Exceeded { quota, requested, limited, .. } = self else {
+            return Diagnosis::new(self.to_string(), CauseType::QuotaUnspecified);
+        };
+        // Both are lists of `RESOURCE=AMOUNT`, in the same order.
+        let amounts =
+            |list: &str| Vec::from_iter(list.split(',').map(|it| Quantity::parse(it.split_once('=')?.1).ok()));
+        let is_too_small = amounts(requested).into_iter().zip(amounts(limited)).any(|(wanted, limit)| wanted > limit);
+        let why = Diagnosis::new(self.to_string(), CauseType::QuotaExceeded.named(quota));
+        if is_too_small { why.with(CauseType::QuotaTooSmall) } else { why }
+    }
 }
 
 fn amount(amounts: &Amounts, name: &str) -> Quantity {
@@ -161,15 +176,23 @@ pub const REQUESTED_BY_GANG: &str = "requested by the whole gang";
 
 /// Why the quotas would reject `pods` Pods that must start together even in an empty namespace.
 pub fn never_fit<Q: Borrow<ResourceQuota>>(quotas: &[Q], admitted: &PodSpec, pods: usize) -> Option<String> {
+    too_small(quotas, admitted, pods).map(|why| why.message)
+}
+
+/// [`never_fit`] with its causes.
+pub fn too_small<Q: Borrow<ResourceQuota>>(quotas: &[Q], admitted: &PodSpec, pods: usize) -> Option<Diagnosis> {
     let (usage, times) = (Usage::of_pod(admitted, false), i64::try_from(pods).unwrap_or(i64::MAX));
     quotas.iter().map(Borrow::borrow).find_map(|quota: &ResourceQuota| {
         let (name, spec) = (quota.name(), quota.spec.as_ref().filter(|spec| usage.is_in(spec))?);
         let all = usage.charged_to(spec).into_iter().map(|(name, amount)| (name, amount.times(times))).collect();
         match check_specified(name, spec, admitted).and_then(|()| check(name, spec, &Amounts::new(), &all)).err()? {
             Rejection::Exceeded { requested, limited, .. } if pods > 1 => {
-                Some(format!("exceeded quota: {name}, {REQUESTED_BY_GANG}: {requested}, limited: {limited}"))
+                let message = format!("exceeded quota: {name}, {REQUESTED_BY_GANG}: {requested}, limited: {limited}");
+                Some(
+                    Diagnosis::new(message, CauseType::QuotaExceeded.named(name)).with(CauseType::QuotaTooSmallForGang),
+                )
             }
-            rejection => Some(rejection.to_string()),
+            rejection => Some(rejection.diagnosis()),
         }
     })
 }

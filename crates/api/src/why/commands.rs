@@ -1,33 +1,37 @@
-//! The commands that next steps suggest, in backticks. Each selects one Job by its UID, because a name can be used again and
+//! The `job` commands that next steps suggest. Each selects one Job by its UID, because a name can be used again and
 //! otherwise means the latest retry.
 
 use proto::batch_v1::{Job, JobFailure, JobVerdict};
 
 use super::pod_spec;
+use crate::advice::Command;
 use crate::job_state::{CONTROLLER_UID, JobState};
 use crate::meta::Object;
-use crate::quantity::Quantity;
 use crate::time;
 
 /// A `raftsman job` command. `flags` is empty or starts with a space. An empty `uid` selects the Job by its name.
 pub fn for_job(verb: &str, namespace: &str, (name, uid): (&str, &str), flags: &str) -> String {
-    let uid = if uid.is_empty() { String::new() } else { format!(" --uid {uid}") };
-    format!("`raftsman job {verb} {name} -n {namespace}{uid}{flags}`")
+    command(verb, namespace, (name, uid)).words(flags.trim_start()).to_string()
 }
 
-pub(super) fn retry(job: &Job, flags: &str) -> String {
-    for_job("retry", job.namespace(), (job.name(), job.uid()), flags)
+pub(super) fn command(verb: &str, namespace: &str, (name, uid): (&str, &str)) -> Command {
+    let command = Command::new("raftsman job").arg(verb).arg(name).flag("-n", namespace);
+    command.option("--uid", Some(uid).filter(|uid| !uid.is_empty()))
 }
 
-pub(super) fn logs(job: &Job) -> String {
-    for_job("logs", job.namespace(), (job.name(), job.uid()), "")
+pub(super) fn retry(job: &Job) -> Command {
+    command("retry", job.namespace(), (job.name(), job.uid()))
+}
+
+pub(super) fn logs(job: &Job) -> Command {
+    command("logs", job.namespace(), (job.name(), job.uid()))
 }
 
 /// The logs of a group's container. In an array, those of the index that failed for good.
-pub(super) fn logs_of(job: &Job, group: &JobFailure) -> String {
-    let container = container(job, group).map(|name| format!(" -c {name}")).unwrap_or_default();
-    let index = group.last_index.filter(|_| group.decisive_pods > 0).map(|index| format!(" --index {index}"));
-    for_job("logs", job.namespace(), (&format!("{}{container}", job.name()), job.uid()), &index.unwrap_or_default())
+pub(super) fn logs_of(job: &Job, group: &JobFailure) -> Command {
+    let logs = Command::new("raftsman job logs").arg(job.name()).option("-c", container(job, group));
+    let logs = logs.flag("-n", job.namespace()).option("--uid", Some(job.uid()).filter(|uid| !uid.is_empty()));
+    logs.option("--index", group.last_index.filter(|_| group.decisive_pods > 0))
 }
 
 /// The group's container, unless it is known to be the only one.
@@ -37,18 +41,18 @@ pub(super) fn container<'a>(job: &Job, group: &'a JobFailure) -> Option<&'a str>
 }
 
 /// For `suspend` and `resume`, which apply only to a Job that has not finished. Its name is unambiguous until then.
-pub(super) fn steer(job: &Job, verb: &str) -> String {
-    for_job(verb, job.namespace(), (job.name(), ""), "")
+pub(super) fn steer(job: &Job, verb: &str) -> Command {
+    command(verb, job.namespace(), (job.name(), ""))
 }
 
 /// Repeats the scheduled time of a CronJob's run. `None` if the run has none.
-pub(super) fn backfill(namespace: &str, run: &JobVerdict) -> Option<String> {
+pub(super) fn backfill(namespace: &str, run: &JobVerdict) -> Option<Command> {
     let at = time::rfc3339(time::opt(&run.scheduled_time).filter(|_| !run.cron_job.is_empty())?);
-    Some(format!("`raftsman cron backfill {} -n {namespace} --from {at} --to {at}`", run.cron_job))
+    Some(Command::on("raftsman cron backfill", &run.cron_job, namespace).flag("--from", &at).flag("--to", &at))
 }
 
-/// kubectl's arguments that select the Job's Pods. `None` once it has finished, because they may be gone.
-pub(super) fn select_pods(job: &Job) -> Option<String> {
+/// A kubectl command that selects the Job's Pods. `None` once it has finished, because they may be gone.
+pub(super) fn on_pods(words: &'static str, job: &Job) -> Option<Command> {
     let selector =
         job.spec.as_ref().filter(|spec| spec.manual_selector == Some(true)).and_then(|it| it.selector.as_ref());
     let labels = match selector {
@@ -56,22 +60,12 @@ pub(super) fn select_pods(job: &Job) -> Option<String> {
         None => vec![format!("{CONTROLLER_UID}={}", job.uid())],
     };
     let is_usable = !labels.is_empty() && !JobState::of(job).is_finished();
-    is_usable.then(|| format!("-l {} -n {}", labels.join(","), job.namespace()))
+    is_usable.then(|| Command::new(words).flag("-l", labels.join(",")).flag("-n", job.namespace()))
 }
 
 /// A sentence, with a leading space, that points to the events of the Job's Pods while they exist.
 pub(super) fn see_events(job: &Job) -> String {
-    let see = |pods| format!(" See the Pods' events: `kubectl describe pods {pods}`.");
-    select_pods(job).map(see).unwrap_or_default()
-}
-
-pub(super) fn memory_flag(bytes: i64) -> String {
-    format!(" --memory {}", Quantity::bytes(bytes))
-}
-
-/// Twice the deadline that has passed.
-pub(super) fn longer_timeout_flag(seconds: i64) -> String {
-    format!(" --timeout {}", doubled(seconds))
+    on_pods("kubectl describe pods", job).map(|pods| format!(" See the Pods' events: {pods}.")).unwrap_or_default()
 }
 
 /// Twice as long, as the value of a flag.

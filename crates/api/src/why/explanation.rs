@@ -12,7 +12,8 @@ use proto::raftsman_v1::{FailureGroup, JobExplanation};
 
 pub use super::explanation_json::to_json;
 pub use super::log_tail::LogTail;
-use super::{Cause, REASON_MAX, STEP_MAX, TEXT_MAX, failure, pod, queue, reason, verdict, waiting, with_lead};
+use super::{Finding, REASON_MAX, STEP_MAX, TEXT_MAX, failure, pod, queue, reason, verdict, waiting, with_lead};
+use crate::cause::{self, Diagnosed, Diagnosis};
 use crate::indexes::Indexes;
 use crate::job_state::{self, JobState};
 use crate::meta::Object;
@@ -51,12 +52,12 @@ pub fn of(job: &Job, now: Instant, mut evidence: Vec<Evidence>) -> JobExplanatio
     groups.sort_by_key(|group| group.failure.as_ref().map(|failure| failure::rank(job, failure)));
     let lead = groups.iter().find_map(|group| {
         let cause = group.failure.as_ref().filter(|cause| !failure::is_consequence(cause))?;
-        Some(Cause::new(&cause.reason, &group.summary, &group.next_step))
+        Some(Finding::new(&cause.reason, &group.summary, &group.next_step).because(&cause.diagnosis()))
     });
-    let mut why = with_lead(job, now, lead);
+    let (mut why, causes) = with_lead(job, now, lead);
     let status = job.status.as_ref();
     let is_unseen = why.state == JobState::Running && status.is_none_or(|status| status.start_time.is_none());
-    if is_unseen && why.line.is_empty() && job.created_at().is_some_and(|created| now - created > UNSEEN_AFTER) {
+    if is_unseen && why.reason.is_empty() && job.created_at().is_some_and(|created| now - created > UNSEEN_AFTER) {
         (why.state, why.reason) = (JobState::Waiting, "NotReconciled".to_owned());
         why.line = "waits for the Job controller, which has not seen it yet".to_owned();
         why.next_step = "Check that the controllers run: `raftsman status`.".to_owned();
@@ -71,6 +72,7 @@ pub fn of(job: &Job, now: Instant, mut evidence: Vec<Evidence>) -> JobExplanatio
         reason: why.reason,
         message: why.line,
         next_step: why.next_step,
+        causes,
         condition_reason: condition.map(|it| text::line(&it.reason, REASON_MAX)).unwrap_or_default(),
         failures: groups,
         usage: status.and_then(|status| status.usage),
@@ -86,6 +88,7 @@ pub fn of(job: &Job, now: Instant, mut evidence: Vec<Evidence>) -> JobExplanatio
 /// Whoever may write a Job's status can put any text there.
 fn printable(verdict: &JobVerdict) -> JobVerdict {
     let mut copy = verdict.clone();
+    copy.causes = cause::bounded(&copy.causes, cause::BYTES_MAX);
     let JobVerdict { verdict, job, uid, cron_job, reason, message, .. } = &mut copy;
     for field in [verdict, job, uid, cron_job, reason, message] {
         *field = text::line(field, TEXT_MAX);
@@ -122,9 +125,8 @@ pub fn add_running_pods(explained: &mut JobExplanation, job: &Job, pods: &[Pod])
             _ => "the Pod fails when its other containers have exited",
         };
         let note = format!("{}; {then}", incident(job, group));
-        if explained.message.is_empty() {
-            (explained.reason, explained.message) = (group.reason.clone(), note);
-            explained.next_step = text::line(&failure::next_step(job, group), STEP_MAX);
+        if explained.reason.is_empty() {
+            set(explained, failure::finding(job, group, note));
         } else if !explained.message.contains(&failure::describe(group)) {
             explained.notes.push(note);
         }
@@ -149,16 +151,27 @@ fn mark_decisive(job: &Job, evidence: &mut [Evidence]) {
     }
 }
 
-/// Replaces the cause of a Job that waits for quota with a newer one than its condition has.
+/// [`set_queue_diagnosis`] for a message without typed causes.
 pub fn set_queue_cause(explained: &mut JobExplanation, job: &Job, reason: &str, message: &str) {
+    let why = crate::condition::job("", false, reason, message, Instant::default()).diagnosis();
+    set_queue_diagnosis(explained, job, reason, &why);
+}
+
+/// Replaces the cause of a Job that waits for quota with a newer one than its condition has.
+pub fn set_queue_diagnosis(explained: &mut JobExplanation, job: &Job, reason: &str, why: &Diagnosis) {
     let Some(place) = crate::queue::of_job(job) else { return };
-    let cause = match reason {
-        reason::UNSCHEDULABLE => waiting::unstartable(job, reason, message),
-        _ => queue::waiting(job, place, reason, message),
+    let found = match reason {
+        reason::UNSCHEDULABLE => waiting::unstartable(job, reason, why),
+        _ => queue::waiting(job, place, reason, why),
     };
-    explained.reason = text::line(&cause.reason, REASON_MAX);
-    explained.message = text::line(&cause.line, TEXT_MAX);
-    explained.next_step = text::line(&cause.next_step, STEP_MAX);
+    set(explained, found);
+}
+
+fn set(explained: &mut JobExplanation, found: Finding) {
+    explained.reason = text::line(&found.reason, REASON_MAX);
+    explained.message = text::line(&found.line, TEXT_MAX);
+    explained.next_step = text::line(&found.next_step, STEP_MAX);
+    explained.causes = cause::bounded(&found.causes, cause::BYTES_MAX);
 }
 
 fn split(job: &Job, evidence: &Evidence, total: i32) -> Vec<FailureGroup> {
@@ -227,6 +240,7 @@ fn is_time(word: &str) -> bool {
 }
 
 fn group(job: &Job, mut failure: JobFailure, alike: &[Vec<&LogTail>], total: i32) -> FailureGroup {
+    failure.causes = cause::bounded(&failure.causes, cause::BYTES_MAX);
     let JobFailure { reason, container, message, last_pod, last_node, .. } = &mut failure;
     for field in [reason, container, message, last_pod, last_node] {
         *field = text::line(field, TEXT_MAX);

@@ -4,10 +4,11 @@ use std::cmp::Reverse;
 
 use proto::batch_v1::{Job, JobCondition, JobFailure};
 
-use super::{Cause, commands, files, pod_spec, reason, waiting};
+use super::{Finding, commands, files, pod_spec, reason, remedy};
+use crate::advice::Command;
+use crate::cause::{CauseType, Diagnosed};
 use crate::files::{COLLECT_FAILED, UNAVAILABLE};
 use crate::job_state::JobState;
-use crate::quantity::Quantity;
 use crate::resources::is_sidecar;
 use crate::silence::NODE_LOST;
 use crate::time;
@@ -66,7 +67,11 @@ fn smallest_if_full(groups: &[JobFailure]) -> Option<usize> {
 
 /// The Pods were stopped because the Job had failed, so they do not explain why it did.
 pub fn is_consequence(failure: &JobFailure) -> bool {
-    failure.reason == reason::STOPPED || (failure.reason == reason::DEADLINE_EXCEEDED && failure.message.is_empty())
+    failure.reason == reason::STOPPED || is_at_job_deadline(failure)
+}
+
+fn is_at_job_deadline(failure: &JobFailure) -> bool {
+    failure.reason == reason::DEADLINE_EXCEEDED && failure.diagnosis().has(CauseType::JobDeadline)
 }
 
 /// The Job's groups, the most relevant first.
@@ -88,10 +93,10 @@ pub(super) fn failing_condition(job: &Job) -> Option<&JobCondition> {
 }
 
 pub(super) fn rank(job: &Job, group: &JobFailure) -> impl Ord + use<> {
-    let policy = failing_condition(job).filter(|condition| condition.reason == "PodFailurePolicy");
-    let fails_job = policy.is_some_and(|policy| {
-        let has_code = |code| policy.message.contains(&format!(" exit code {code} "));
-        group.exit_code.is_some_and(has_code) || policy.message.contains(&format!("/{} ", group.last_pod))
+    let policy = failing_condition(job).filter(|condition| condition.reason == reason::POD_FAILURE_POLICY);
+    let fails_job = policy.map(Diagnosed::diagnosis).is_some_and(|why| {
+        group.exit_code.is_some_and(|code| why.count(CauseType::ExitCode) == Some(code.into()))
+            || why.name(CauseType::Pod) == Some(&group.last_pod)
     });
     let is_vague = (group.reason == reason::STOPPED, group.reason == reason::OTHER, group.ignored);
     // If no group is marked, restarts have exceeded the limit, or an older controller has counted them. The latest did it.
@@ -123,9 +128,11 @@ fn without_container(failure: &JobFailure) -> String {
         reason::STOPPED => ("stopped because the Job failed".to_owned(), ": "),
         reason::OTHER => ("other causes".to_owned(), ": "),
         reason::RUN_DEADLINE_EXCEEDED => return "exceeded the task timeout (runDeadlineSeconds)".to_owned(),
-        reason::DEADLINE_EXCEEDED if failure.message.is_empty() => return "stopped at the Job's deadline".to_owned(),
+        reason::DEADLINE_EXCEEDED if is_at_job_deadline(failure) => return "stopped at the Job's deadline".to_owned(),
         reason::DEADLINE_EXCEEDED => return "exceeded the Pod's deadline (activeDeadlineSeconds)".to_owned(),
-        reason::UNHEALTHY if failure.message.ends_with(" failed") => ("stopped as unhealthy".to_owned(), ": "),
+        reason::UNHEALTHY if failure.diagnosis().has(CauseType::FailedCheck) => {
+            ("stopped as unhealthy".to_owned(), ": ")
+        }
         reason::UNHEALTHY => ("stopped after a failed probe or postStart hook".to_owned(), ": "),
         reason::PREEMPTED => ("preempted".to_owned(), " "),
         UNAVAILABLE => (format!("could not get its files ({UNAVAILABLE})"), ": "),
@@ -139,14 +146,13 @@ fn without_container(failure: &JobFailure) -> String {
     }
 }
 
-/// The limit in the message of an OOM kill, or in a line that describes one.
-pub(super) fn memory_limit(text: &str) -> Option<i64> {
-    let limit = text.split_once("limit ")?.1.split([' ', ';', ')']).next()?;
-    Quantity::parse(limit).ok().map(|limit| limit.value()).filter(|bytes| *bytes > 0)
+/// The memory limit of an OOM kill, in bytes.
+pub(super) fn memory_limit(oom_kill: &impl Diagnosed) -> Option<i64> {
+    oom_kill.diagnosis().count(CauseType::MemoryLimit).filter(|bytes| *bytes > 0)
 }
 
 pub(super) fn is_preemption(group: &JobFailure) -> bool {
-    group.reason == reason::EVICTED && group.message.to_lowercase().contains("preempt")
+    group.reason == reason::EVICTED && group.diagnosis().has(CauseType::Preemption)
 }
 
 fn exit(code: Option<i32>) -> String {
@@ -181,8 +187,8 @@ pub(super) fn note(job: &Job, group: &JobFailure) -> String {
     format!("{container}{}{count}", without_container(group))
 }
 
-pub(super) fn cause(job: &Job, group: &JobFailure, line: String) -> Cause {
-    Cause::new(&group.reason, line, next_step(job, group))
+pub(super) fn finding(job: &Job, group: &JobFailure, line: String) -> Finding {
+    Finding::new(&group.reason, line, next_step(job, group)).because(&group.diagnosis())
 }
 
 fn is_work_queue(job: &Job) -> bool {
@@ -191,8 +197,8 @@ fn is_work_queue(job: &Job) -> bool {
 
 /// Whether the deadline that stopped these Pods came from the Job's queue.
 fn is_at_queue_limit(job: &Job, group: &JobFailure) -> bool {
-    if group.message.is_empty() {
-        return failing_condition(job).is_some_and(|it| it.message.starts_with(crate::job_demand::RUN_LIMIT_EXCEEDED));
+    if is_at_job_deadline(group) {
+        return failing_condition(job).is_some_and(|it| it.diagnosis().has(CauseType::QueueRunLimit));
     }
     let limit = crate::queue::of_job(job).and_then(|queue| queue.admission.as_ref()?.run_seconds);
     let own = pod_spec(job).and_then(|pod| pod.active_deadline_seconds);
@@ -208,14 +214,14 @@ fn tolerate(job: &Job) -> String {
 
 /// A sentence that says how to remove the cause.
 pub(super) fn next_step(job: &Job, group: &JobFailure) -> String {
-    let logs = commands::logs_of(job, group);
+    let (logs, why) = (commands::logs_of(job, group), group.diagnosis());
     let node = match group.last_node.as_str() {
-        "" => "`kubectl describe nodes`".to_owned(),
-        node => format!("`kubectl describe node {node}`"),
+        "" => Command::new("kubectl describe nodes"),
+        node => Command::new("kubectl describe node").arg(node),
     };
     let tolerate = tolerate(job);
     match (group.reason.as_str(), group.exit_code.and_then(signal_name)) {
-        (reason::OOM_KILLED, _) if group.message.is_empty() => {
+        (reason::OOM_KILLED, _) if !why.has(CauseType::MemoryLimit) => {
             "Set resources.requests.memory to what the program needs, so that the node reserves it.".to_owned()
         }
         (reason::OOM_KILLED, _) => {
@@ -227,7 +233,7 @@ pub(super) fn next_step(job: &Job, group: &JobFailure) -> String {
         (reason::DEADLINE_EXCEEDED, _) if is_at_queue_limit(job, group) => format!(
             "It reached its queue's run time limit. Set a longer limit of its own if the queue allows that, or see where it hung: {logs}."
         ),
-        (reason::DEADLINE_EXCEEDED, _) if group.message.is_empty() => {
+        (reason::DEADLINE_EXCEEDED, _) if is_at_job_deadline(group) => {
             format!("Raise spec.activeDeadlineSeconds, or see where it hung: {logs}.")
         }
         (reason::DEADLINE_EXCEEDED, _) => {
@@ -238,13 +244,13 @@ pub(super) fn next_step(job: &Job, group: &JobFailure) -> String {
         (short, _) if short.starts_with("OutOf") => {
             format!("Use nodeSelector, not nodeName, to wait for room. See {node}.")
         }
-        (UNAVAILABLE, _) => files::unavailable_step(job, &group.message),
-        (COLLECT_FAILED, _) => files::collect_step(job, &group.message),
-        ("StartDeadlineExceeded", _) => waiting::container_step(job, &group.message),
+        (UNAVAILABLE, _) => files::unavailable_step(job, &why),
+        (COLLECT_FAILED, _) => files::collect_step(job, &why),
+        (reason::START_DEADLINE_EXCEEDED, _) => remedy::container(job, &why),
         (reason::EVICTED, _) if is_preemption(group) => {
             format!("A Pod of higher priority needed the node. Give the Job a higher priorityClassName. {tolerate}")
         }
-        (reason::EVICTED, _) if group.message.contains("limit") => {
+        (reason::EVICTED, _) if why.has(CauseType::StorageLimit) => {
             "Raise the storage limit that the message names, or write less data.".to_owned()
         }
         (reason::EVICTED, _) => format!("See why the node evicted the Pod: {node}. {tolerate}"),

@@ -4,11 +4,14 @@ use proto::batch_v1::Job;
 use proto::core_v1::{PodCondition, PodStatus};
 
 use super::RESUBMIT;
+use crate::advice::Command;
+use crate::cause::CauseType::*;
+use crate::cause::Diagnosis;
 use crate::condition;
 use crate::files::{STORED_CONDITION, STORING};
 use crate::meta::Object;
 
-/// Starts the message of a transfer that has met a problem. Any other message shows progress.
+/// Starts the message of a transfer that has the cause `TransferRetrying`.
 pub const RETRYING: &str = "retrying: ";
 
 /// The condition of a Pod whose containers have succeeded, while its node stores the results.
@@ -17,47 +20,51 @@ pub fn storing(status: &PodStatus) -> Option<&PodCondition> {
 }
 
 /// For a transfer in either direction.
-pub(super) fn transfer_step(job: &Job, message: &str) -> String {
-    if message.starts_with(RETRYING) {
-        format!("{} The node keeps trying.", remedy(job, message))
+pub(super) fn transfer_step(job: &Job, why: &Diagnosis) -> String {
+    if why.has(TransferRetrying) {
+        format!("{} The node keeps trying.", remedy(job, why))
     } else {
         "It continues by itself when the transfer is complete.".to_owned()
     }
 }
 
-fn remedy(job: &Job, message: &str) -> String {
-    if message.contains("node's disk") || message.contains("disk is nearly full") || message.contains("os error 28") {
+fn list(job: &Job) -> Command {
+    Command::within("raftsman files list", job.namespace())
+}
+
+fn remedy(job: &Job, why: &Diagnosis) -> String {
+    if why.has(NodeDiskFull) {
         return "Free disk space on the Pod's node.".to_owned();
     }
     format!(
-        "If there is no room, delete files (see `raftsman files list -n {}`), or have an administrator raise the limit. \
-         Otherwise check the servers: `raftsman status`.",
-        job.namespace()
+        "If there is no room, delete files (see {}), or have an administrator raise the limit. Otherwise check the \
+         servers: `raftsman status`.",
+        list(job)
     )
 }
 
-pub(super) fn unavailable_step(job: &Job, message: &str) -> String {
-    if message.contains("has no result") {
+pub(super) fn unavailable_step(job: &Job, why: &Diagnosis) -> String {
+    if why.has(ResultMissing) {
         format!("Run the Job that it depends on again, {RESUBMIT}.")
-    } else if message.contains("node no longer has") {
+    } else if why.has(FilesLost) {
         "Another attempt fetches the files again.".to_owned()
     } else {
-        format!("Upload the files again {RESUBMIT}. `raftsman files list -n {}` shows what is stored.", job.namespace())
+        format!("Upload the files again {RESUBMIT}. {} shows what is stored.", list(job))
     }
 }
 
-pub(super) fn collect_step(job: &Job, message: &str) -> String {
-    let partial = format!("`raftsman job download {} -n {} --partial`", job.name(), job.namespace());
-    if message.contains("the collected path") {
+pub(super) fn collect_step(job: &Job, why: &Diagnosis) -> String {
+    let partial = Command::on("raftsman job download", job.name(), job.namespace()).words("--partial");
+    if why.has(CollectPath) {
         format!(
             "Make the program write that path inside the volume, or correct --collect. For the other files: {partial}."
         )
-    } else if message.contains("node no longer has") {
+    } else if why.has(FilesLost) {
         "The task has to run again.".to_owned()
-    } else if message.contains("simulated node") {
+    } else if why.has(SimulatedNode) {
         "Run the Job on a node with real containers.".to_owned()
-    } else if message.contains("could be stored") {
-        format!("{} The node then stores the files for {partial}.", remedy(job, message))
+    } else if why.has(TransferStalled) {
+        format!("{} The node then stores the files for {partial}.", remedy(job, why))
     } else {
         "Keep each task's results within 5 GiB and 200,000 files, and write larger ones to a claim: see `raftsman volume \
          create --help`."

@@ -21,6 +21,7 @@ pub mod pod;
 mod queue;
 pub mod queue_text;
 pub mod reason;
+mod remedy;
 mod result;
 #[cfg(test)]
 mod tests;
@@ -36,6 +37,7 @@ use proto::core_v1::PodSpec;
 pub use failure::{describe, signal_name};
 pub use queue::refusal;
 
+use crate::cause::{self, Cause, CauseType, Diagnosed, Diagnosis};
 use crate::job_state::JobState;
 use crate::text;
 use crate::time::Instant;
@@ -65,53 +67,69 @@ pub struct Why {
     pub running: i32,
 }
 
+/// What explains a Job, or one group of its failures.
 #[derive(Clone, Debug, Default)]
-struct Cause {
+struct Finding {
     reason: String,
     line: String,
     next_step: String,
+    causes: Vec<Cause>,
 }
 
-impl Cause {
-    fn new(reason: &str, line: impl Into<String>, next_step: impl Into<String>) -> Cause {
-        Cause { reason: reason.to_owned(), line: line.into(), next_step: next_step.into() }
+impl Finding {
+    fn new(reason: &str, line: impl Into<String>, next_step: impl Into<String>) -> Finding {
+        Finding { reason: reason.to_owned(), line: line.into(), next_step: next_step.into(), causes: Vec::new() }
+    }
+
+    fn because(mut self, why: &Diagnosis) -> Finding {
+        self.causes.extend(why.causes.iter().filter(|cause| cause.r#type != CauseType::Other.word()).cloned());
+        self
     }
 }
 
 /// Explains a Job.
 pub fn of(job: &Job, now: Instant) -> Why {
+    with_causes(job, now).0
+}
+
+/// Like [`of`], with the typed causes of its line.
+pub fn with_causes(job: &Job, now: Instant) -> (Why, Vec<Cause>) {
     let total = failure::total(job);
-    let lead = failure::causes(job).map(|cause| failure::cause(job, cause, failure::summary(job, cause, total))).next();
+    let lead =
+        failure::causes(job).map(|group| failure::finding(job, group, failure::summary(job, group, total))).next();
     with_lead(job, now, lead)
 }
 
 /// `lead`: the most relevant failure of the Job's Pods.
-fn with_lead(job: &Job, now: Instant, lead: Option<Cause>) -> Why {
-    let cause = match JobState::of(job) {
-        JobState::Complete | JobState::Succeeding => Cause::default(),
+fn with_lead(job: &Job, now: Instant, lead: Option<Finding>) -> (Why, Vec<Cause>) {
+    let found = match JobState::of(job) {
+        JobState::Complete | JobState::Succeeding => Finding::default(),
         state @ (JobState::Failed | JobState::Failing) => result::failed(job, state, lead),
         JobState::Terminating => result::terminating(job),
         JobState::Suspended => waiting::suspended(job),
         JobState::Waiting => waiting::not_started(job),
         JobState::Running => match Obstacle::of(job, now) {
-            Some(obstacle) => obstacle.cause(job, lead),
+            Some(obstacle) => obstacle.finding(job, lead),
             None => {
-                lead.map(|lead| Cause { line: format!("failed earlier: {}", lead.line), ..lead }).unwrap_or_default()
+                lead.map(|lead| Finding { line: format!("failed earlier: {}", lead.line), ..lead }).unwrap_or_default()
             }
         },
     };
-    let cause = match unsent_data::of_job(job) {
-        None => cause,
-        Some(loss) if cause.line.is_empty() => Cause::new(&loss.reason, &loss.message, unsent_data::LOST_STEP),
-        Some(loss) => Cause { line: format!("{}; {}", text::line(&cause.line, TEXT_MAX / 2), loss.message), ..cause },
+    let found = match unsent_data::of_job(job) {
+        None => found,
+        Some(loss) if found.reason.is_empty() => {
+            Finding::new(&loss.reason, &loss.message, unsent_data::LOST_STEP).because(&loss.diagnosis())
+        }
+        Some(loss) => Finding { line: format!("{}; {}", text::line(&found.line, TEXT_MAX / 2), loss.message), ..found },
     };
-    Why {
+    let why = Why {
         state: state(job, now),
-        reason: text::line(&cause.reason, REASON_MAX),
-        line: text::line(&cause.line, TEXT_MAX),
-        next_step: text::line(&cause.next_step, STEP_MAX),
+        reason: text::line(&found.reason, REASON_MAX),
+        line: text::line(&found.line, TEXT_MAX),
+        next_step: text::line(&found.next_step, STEP_MAX),
         running: running(job),
-    }
+    };
+    (why, cause::bounded(&found.causes, cause::BYTES_MAX))
 }
 
 /// The state that [`of`] returns, without the cost of its texts.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use proto::core_v1::Node;
 use proto::raftsman_v1::JobExplanation;
 
+use crate::cause::{CauseType, Diagnosis};
 use crate::meta::Object;
 use crate::{condition, network, text};
 
@@ -17,7 +18,8 @@ pub(super) struct Trouble {
     /// The type and the status of the condition.
     condition: (&'static str, &'static str),
     /// Follows a count in `status.waiting.message`.
-    pub words: &'static str,
+    words: &'static str,
+    pub cause: CauseType,
     pub next_step: &'static str,
 }
 
@@ -25,34 +27,40 @@ pub(super) const TROUBLES: [Trouble; 6] = [
     Trouble {
         condition: ("Ready", "Unknown"),
         words: "node(s) are unreachable",
+        cause: CauseType::NodeUnreachable,
         next_step: "Start the agents of the nodes that `raftsman node list` shows as NotReady.",
     },
     Trouble {
         condition: ("Ready", "False"),
         words: "node(s) are not ready",
+        cause: CauseType::NodeNotReady,
         next_step: "Fix what the Ready condition in `kubectl describe nodes` reports.",
     },
     Trouble {
         condition: (network::UNAVAILABLE, "True"),
         words: "node(s) have no working Pod network",
+        cause: CauseType::NetworkUnavailable,
         next_step: "Fix what the NetworkUnavailable condition reports; `raftsman status` shows it for each node. The node \
                     then takes Pods again by itself.",
     },
     Trouble {
         condition: ("DiskPressure", "True"),
         words: "node(s) have disk pressure",
+        cause: CauseType::DiskPressure,
         next_step: "Free disk space on the nodes with DiskPressure (`kubectl describe nodes`), or lower their agents' \
                     --eviction-hard thresholds.",
     },
     Trouble {
         condition: ("MemoryPressure", "True"),
         words: "node(s) have memory pressure",
+        cause: CauseType::MemoryPressure,
         next_step: "Free memory on the nodes with MemoryPressure (`kubectl describe nodes`), or give the Pod a memory \
                     request.",
     },
     Trouble {
         condition: ("PIDPressure", "True"),
         words: "node(s) have PID pressure",
+        cause: CauseType::PIDPressure,
         next_step: "Stop processes on the nodes with PIDPressure (`kubectl describe nodes`).",
     },
 ];
@@ -83,6 +91,16 @@ impl TroubledNodes {
     pub fn describe(&self) -> String {
         let present = self.0.iter().zip(&TROUBLES).filter(|(nodes, _)| !nodes.is_empty());
         present.map(|(nodes, trouble)| format!(" {} {}.", nodes.len(), trouble.words)).chain(self.quote()).collect()
+    }
+
+    /// Adds what is wrong with the nodes, if the scheduler blames taints. It sees nothing else of their conditions.
+    pub fn explain(&self, mut why: Diagnosis) -> Diagnosis {
+        if why.has(CauseType::UntoleratedTaint) {
+            let present = self.0.iter().zip(&TROUBLES).filter(|(nodes, _)| !nodes.is_empty());
+            why.causes.extend(present.map(|(nodes, trouble)| trouble.cause.counted(nodes.len())));
+            why.message += &self.describe();
+        }
+        why
     }
 
     /// What one of the nodes reports. An unreachable node reports nothing.

@@ -2,14 +2,17 @@
 
 use chrono::TimeDelta;
 use proto::batch_v1::JobFailure;
-use proto::core_v1::{Container, ContainerStateTerminated, ContainerStatus, PodSpec, PodStatus};
+use proto::core_v1::{Container, ContainerStateTerminated, ContainerStatus, PodCondition, PodSpec, PodStatus};
 
-use super::waiting::NOMINATED;
-use super::{REASON_MAX, failure, files, reason, unsent_data};
+use super::{REASON_MAX, failure, files, reason, unsent_data, verdict};
+use crate::cause::{self, Cause, CauseType, Diagnosed, Diagnosis};
+use crate::quantity::Quantity;
 use crate::resources::is_sidecar;
 use crate::time::{self, Instant};
-use crate::{condition, text};
+use crate::{condition, job_gang, text};
 
+/// Replaces the scheduler's message for a Pod whose node is chosen, mostly by preemption.
+const NOMINATED: &str = "the scheduler has chosen a node, and is making room there";
 /// Bytes of `status.waiting.message`.
 pub const WAIT_MESSAGE_MAX: usize = 512;
 /// How long a Pod may meet an obstacle before its Job reports that. Most pass by themselves.
@@ -19,21 +22,41 @@ const STEP_GRACE: TimeDelta = TimeDelta::seconds(10);
 
 /// Why a Pod does not run.
 #[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Pending {
+    pub reason: String,
+    pub why: Diagnosis,
+    /// How long it must last to be worth reporting.
+    pub grace: TimeDelta,
+}
+
+impl Pending {
+    pub fn obstacle(reason: &str, why: impl Into<Diagnosis>) -> Pending {
+        let why = why.into().reworded(|message| text::line(message, WAIT_MESSAGE_MAX));
+        Pending { reason: text::line(reason, REASON_MAX), why, grace: OBSTACLE_GRACE }
+    }
+
+    fn step(reason: &str, why: impl Into<Diagnosis>) -> Pending {
+        Pending { grace: STEP_GRACE, ..Pending::obstacle(reason, why) }
+    }
+}
+
+/// [`Pending`] without its causes.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wait {
     pub reason: String,
     pub message: String,
-    /// How long it must last to be worth reporting.
     pub grace: TimeDelta,
 }
 
 impl Wait {
     pub fn obstacle(reason: &str, message: &str) -> Wait {
-        let (reason, message) = (text::line(reason, REASON_MAX), text::line(message, WAIT_MESSAGE_MAX));
-        Wait { reason, message, grace: OBSTACLE_GRACE }
+        Pending::obstacle(reason, message).into()
     }
+}
 
-    fn step(reason: &str, message: &str) -> Wait {
-        Wait { grace: STEP_GRACE, ..Wait::obstacle(reason, message) }
+impl From<Pending> for Wait {
+    fn from(Pending { reason, why, grace }: Pending) -> Wait {
+        Wait { reason, message: why.message, grace }
     }
 }
 
@@ -46,33 +69,39 @@ pub struct Failure {
     pub is_past: bool,
 }
 
-/// Why a Pod that has not ended does not run, and since when. Without a time, it has waited since its creation.
+/// [`pending`] without its causes.
 pub fn wait(spec: &PodSpec, status: &PodStatus) -> Option<(Wait, Option<Instant>)> {
+    pending(spec, status).map(|(pending, since)| (pending.into(), since))
+}
+
+/// Why a Pod that has not ended does not run, and since when. Without a time, it has waited since its creation.
+pub fn pending(spec: &PodSpec, status: &PodStatus) -> Option<(Pending, Option<Instant>)> {
     let scheduled = condition::find(&status.conditions, "PodScheduled");
     if spec.node_name.is_empty() {
         let gates: Vec<&str> = spec.scheduling_gates.iter().map(|gate| gate.name.as_str()).collect();
         let refusal = scheduled.filter(|it| it.status == "False" && it.reason != reason::SCHEDULING_GATED);
-        let is_nominated =
-            |message: &str| !status.nominated_node_name.is_empty() && crate::placement::reservation(message).is_none();
-        let wait = match (refusal, spec.scheduler_name.as_str()) {
-            _ if !gates.is_empty() => Wait::obstacle(reason::SCHEDULING_GATED, &gates.join(", ")),
-            (Some(refusal), _) if is_nominated(&refusal.message) => Wait::obstacle(reason::UNSCHEDULABLE, NOMINATED),
-            (Some(refusal), _) => Wait::obstacle(reason::UNSCHEDULABLE, &refusal.message),
-            (None, "" | "default-scheduler") => Wait::step(reason::NOT_SCHEDULED, ""),
-            (None, scheduler) => Wait::obstacle(reason::OTHER_SCHEDULER, scheduler),
+        let wait = match (refusal.map(as_unschedulable), spec.scheduler_name.as_str()) {
+            _ if !gates.is_empty() => Pending::obstacle(reason::SCHEDULING_GATED, gates.join(", ")),
+            (Some(why), _) if !status.nominated_node_name.is_empty() && !why.has(CauseType::Reservation) => {
+                Pending::obstacle(reason::UNSCHEDULABLE, Diagnosis::new(NOMINATED, CauseType::Nominated))
+            }
+            (Some(why), _) => Pending::obstacle(reason::UNSCHEDULABLE, why),
+            (None, "" | "default-scheduler") => Pending::step(reason::NOT_SCHEDULED, ""),
+            (None, scheduler) => Pending::obstacle(reason::OTHER_SCHEDULER, scheduler),
         };
         return Some((wait, None));
     }
     let bound = scheduled.and_then(|scheduled| time::opt(&scheduled.last_transition_time));
     if status.container_statuses.is_empty() {
-        return (status.phase != "Running").then(|| (Wait::step(reason::NOT_STARTED, &spec.node_name), bound));
+        let why = || Diagnosis::new(&spec.node_name, CauseType::Node.named(&spec.node_name));
+        return (status.phase != "Running").then(|| (Pending::step(reason::NOT_STARTED, why()), bound));
     }
     if let Some(held) = unsent_data::draining(status).or_else(|| files::storing(status)) {
-        return Some((Wait::obstacle(&held.reason, &held.message), time::opt(&held.last_transition_time)));
+        return Some((Pending::obstacle(&held.reason, held.diagnosis()), time::opt(&held.last_transition_time)));
     }
     let sandbox = condition::find(&status.conditions, "PodReadyToStartContainers");
     if let Some(sandbox) = sandbox.filter(|it| !it.reason.is_empty()) {
-        return Some((Wait::obstacle(&sandbox.reason, &sandbox.message), bound));
+        return Some((Pending::obstacle(&sandbox.reason, sandbox.diagnosis()), bound));
     }
     if let Some(wait) = containers(status).find_map(|container| obstacle(spec, container)) {
         return Some((wait, bound));
@@ -81,11 +110,19 @@ pub fn wait(spec: &PodSpec, status: &PodStatus) -> Option<(Wait, Option<Instant>
     let next = containers(status).find(|it| it.state.as_ref().is_some_and(|state| state.waiting.is_some()));
     let next = next.filter(|_| !is_running)?;
     let last_exit = containers(status).filter_map(|container| time::opt(&ended(container)?.finished_at)).max();
-    Some((Wait::step(reason::CONTAINER_CREATING, &format!("image {:?}", next.image)), last_exit.or(bound)))
+    Some((Pending::step(reason::CONTAINER_CREATING, format!("image {:?}", next.image)), last_exit.or(bound)))
+}
+
+/// Another scheduler may give another reason.
+fn as_unschedulable(refusal: &PodCondition) -> Diagnosis {
+    match refusal.reason.as_str() {
+        reason::UNSCHEDULABLE => refusal.diagnosis(),
+        _ => PodCondition { reason: reason::UNSCHEDULABLE.to_owned(), ..refusal.clone() }.diagnosis(),
+    }
 }
 
 /// What has kept a container from starting.
-fn obstacle(spec: &PodSpec, container: &ContainerStatus) -> Option<Wait> {
+fn obstacle(spec: &PodSpec, container: &ContainerStatus) -> Option<Pending> {
     let waiting = container.state.as_ref()?.waiting.as_ref()?;
     let message = waiting.message.as_str();
     Some(match waiting.reason.as_str() {
@@ -93,14 +130,17 @@ fn obstacle(spec: &PodSpec, container: &ContainerStatus) -> Option<Wait> {
         // These two alternate, and the second repeats the message of the first.
         "ErrImagePull" | reason::IMAGE_PULL => {
             let problem = message.split_once("ErrImagePull: ").map_or(message, |(_, problem)| problem);
-            Wait::obstacle(reason::IMAGE_PULL, &format!("{:?}: {problem}", container.image))
+            let cause = CauseType::ImageUnavailable.named(&container.image);
+            Pending::obstacle(reason::IMAGE_PULL, Diagnosis::new(format!("{:?}: {problem}", container.image), cause))
         }
         reason::CRASH_LOOP => {
             // With restartPolicy Always, a container that has succeeded is restarted too.
-            let cause = failure::describe(&of_container(spec, container, previous(container)?));
-            Wait::obstacle(reason::CRASH_LOOP, &cause)
+            Pending::obstacle(
+                reason::CRASH_LOOP,
+                failure::describe(&of_container(spec, container, previous(container)?)),
+            )
         }
-        reason => Wait::obstacle(reason, message),
+        reason => Pending::obstacle(reason, waiting.diagnosis()),
     })
 }
 
@@ -108,23 +148,31 @@ fn obstacle(spec: &PodSpec, container: &ContainerStatus) -> Option<Wait> {
 ///
 /// The Pod's own reason comes first: a container that is killed at a deadline or by an eviction exits with 137 too.
 pub fn failure(spec: &PodSpec, status: &PodStatus, interrupted: bool) -> Option<Failure> {
-    let of_pod = |reason: &str, message: &str| {
+    let of_pod = |reason: &str, message: &str, causes: Vec<Cause>| {
         let (reason, message) = (text::line(reason, REASON_MAX), text::line(message, failure::MESSAGE_MAX));
-        Some(Failure { cause: JobFailure { reason, message, ..JobFailure::default() }, is_past: false })
+        Some(Failure { cause: JobFailure { reason, message, causes, ..JobFailure::default() }, is_past: false })
     };
     match status.reason.as_str() {
         "" => {}
         // Its message repeats that of a container, which may end with log text.
         "VolumeSyncFailed" if spec.containers.iter().chain(&spec.init_containers).any(falls_back_to_logs) => {
-            return of_pod(&status.reason, "");
+            return of_pod(&status.reason, "", Vec::new());
         }
-        reason => return of_pod(reason, &status.message),
+        reason::DEADLINE_EXCEEDED => {
+            return of_pod(&status.reason, &status.message, vec![CauseType::PodDeadline.into()]);
+        }
+        reason => return of_pod(reason, &status.message, stored(&status.diagnosis())),
     }
     if interrupted {
-        return match condition::find(&status.conditions, "DisruptionTarget").filter(|it| it.status == "True") {
-            Some(disruption) => of_pod(reason::EVICTED, &disruption.message),
-            None => of_pod(reason::DELETED, ""),
+        let Some(disruption) = condition::find(&status.conditions, "DisruptionTarget").filter(|it| it.status == "True")
+        else {
+            return of_pod(reason::DELETED, "", Vec::new());
         };
+        // The scheduler has the same reason for stopping an incomplete gang.
+        let (message, causes) = (disruption.message.clone(), disruption.causes.clone());
+        let evicted = JobFailure { reason: reason::EVICTED.to_owned(), message, causes, ..JobFailure::default() };
+        let why = if disruption.reason == job_gang::PREEMPTED { evicted.diagnosis() } else { Diagnosis::default() };
+        return of_pod(reason::EVICTED, &disruption.message, stored(&why));
     }
     let exits = containers(status).filter_map(|container| {
         let exit = ended(container).or_else(|| previous(container)).filter(|exit| is_failure(exit))?;
@@ -178,31 +226,48 @@ fn of_container(spec: &PodSpec, status: &ContainerStatus, exit: &ContainerStateT
         "" => reason::ERROR,
         reason => reason,
     };
-    let message = match reason {
-        reason::UNHEALTHY => match exit.failed_check.as_str() {
-            reason::LIVENESS_PROBE => "its liveness probe failed".to_owned(),
-            reason::STARTUP_PROBE => "its startup probe failed".to_owned(),
-            reason::POST_START_HOOK => "its postStart hook failed".to_owned(),
-            _ => String::new(),
-        },
+    let why = match reason {
+        reason::UNHEALTHY => {
+            let message = match exit.failed_check.as_str() {
+                reason::LIVENESS_PROBE => Some("its liveness probe failed"),
+                reason::STARTUP_PROBE => Some("its startup probe failed"),
+                reason::POST_START_HOOK => Some("its postStart hook failed"),
+                _ => None,
+            };
+            message.map(|message| Diagnosis::new(message, CauseType::FailedCheck.named(&exit.failed_check)))
+        }
         reason::OOM_KILLED => {
             let limit = container.and_then(|container| container.resources.as_ref()?.limits.get("memory"));
-            limit.map(|limit| format!("limit {}", limit.string)).unwrap_or_default()
+            limit.map(|limit| {
+                let bytes = Quantity::try_from(limit).map_or(0, |limit| limit.value());
+                Diagnosis::new(format!("limit {}", limit.string), CauseType::MemoryLimit.counted(bytes))
+            })
         }
+        // For the Pod's own deadline, the Pod has that reason too.
+        reason::DEADLINE_EXCEEDED => Some(Diagnosis::new("", CauseType::JobDeadline)),
         // The container never ran, so it has no log.
-        reason::START_ERROR => exit.message.clone(),
-        _ if container.is_none_or(falls_back_to_logs) => String::new(),
-        _ => exit.message.trim_end().lines().next_back().unwrap_or_default().to_owned(),
+        reason::START_ERROR => Some(exit.diagnosis()),
+        _ if container.is_none_or(falls_back_to_logs) => None,
+        _ => exit.message.trim_end().lines().next_back().map(Diagnosis::from),
     };
+    let has_causes =
+        [reason::UNHEALTHY, reason::OOM_KILLED, reason::START_ERROR, reason::DEADLINE_EXCEEDED].contains(&reason);
+    let why = why.unwrap_or_default();
     JobFailure {
         reason: text::line(reason, REASON_MAX),
         container: text::line(&status.name, REASON_MAX),
         init: init.is_some(),
         exit_code: Some(exit.exit_code),
         last_time: exit.finished_at,
-        message: text::line(&message, failure::MESSAGE_MAX),
+        message: text::line(&why.message, failure::MESSAGE_MAX),
+        causes: if has_causes { stored(&why) } else { Vec::new() },
         ..JobFailure::default()
     }
+}
+
+/// A Job has many groups, so each has less room than other messages.
+fn stored(why: &Diagnosis) -> Vec<Cause> {
+    cause::bounded(&why.stored(), verdict::CAUSES_MAX)
 }
 
 fn falls_back_to_logs(container: &Container) -> bool {

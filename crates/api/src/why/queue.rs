@@ -3,7 +3,9 @@
 use chrono::TimeDelta;
 use proto::batch_v1::{Job, JobCondition, JobEviction, JobInterruption, JobQueueStatus};
 
-use super::{Cause, RESUBMIT, queue_text, reason};
+use super::{Finding, RESUBMIT, commands, queue_text, reason};
+use crate::advice::Command;
+use crate::cause::{CauseType, Diagnosed, Diagnosis};
 use crate::condition::QUOTA_RESERVED;
 use crate::meta::Object;
 use crate::{condition, duration, job_demand, job_gang, queue, time};
@@ -16,18 +18,18 @@ pub fn refusal(job: &Job) -> Option<&JobCondition> {
 }
 
 /// A Job that waits for nothing but its queue.
-pub(super) fn held(job: &Job) -> Option<Cause> {
+pub(super) fn held(job: &Job) -> Option<Finding> {
     let place = queue::of_job(job)?;
     if let Some(eviction) = place.eviction.as_ref().filter(|_| place.admission.is_some()) {
         return Some(stopping(place, eviction));
     }
-    let refusal = refusal(job).map(|it| (it.reason.as_str(), it.message.as_str()));
-    let (reason, message) = refusal.unwrap_or((reason::PENDING_EVALUATION, ""));
-    Some(waiting(job, place, reason, message))
+    let refusal = refusal(job).map(|it| (it.reason.as_str(), it.diagnosis()));
+    let (reason, why) = refusal.unwrap_or((reason::PENDING_EVALUATION, Diagnosis::default()));
+    Some(waiting(job, place, reason, &why))
 }
 
-fn stopping(place: &JobQueueStatus, eviction: &JobEviction) -> Cause {
-    Cause::new(
+fn stopping(place: &JobQueueStatus, eviction: &JobEviction) -> Finding {
+    Finding::new(
         &eviction.reason,
         format!("is being {} in the queue {}: {}", verb(eviction), place.name, eviction.message),
         "When its Pods have stopped, it waits in the queue again. This does not count towards its backoffLimit.",
@@ -39,7 +41,8 @@ fn verb(eviction: &JobEviction) -> &'static str {
 }
 
 /// Words a reason and message of the queue controller.
-pub(super) fn waiting(job: &Job, place: &JobQueueStatus, reason: &str, message: &str) -> Cause {
+pub(super) fn waiting(job: &Job, place: &JobQueueStatus, reason: &str, why: &Diagnosis) -> Finding {
+    let message = why.message.as_str();
     let mut line = match (reason, message) {
         (reason::WAITING_FOR_QUOTA, _) => format!("waits for quota in the queue {}", place.name),
         (reason::WAITING_FOR_NODES, _) => {
@@ -57,25 +60,26 @@ pub(super) fn waiting(job: &Job, place: &JobQueueStatus, reason: &str, message: 
             if place.evictions > 1 { format!(" ({} evictions so far)", place.evictions) } else { String::new() };
         line += &format!("; it was {}{times}: {}", verb(eviction), eviction.message);
     }
-    Cause::new(reason, line, next_step(job, &place.name, reason, message))
+    Finding::new(reason, line, next_step(job, &place.name, reason, why)).because(why)
 }
 
-fn next_step(job: &Job, queue: &str, reason: &str, message: &str) -> String {
+fn next_step(job: &Job, queue: &str, reason: &str, why: &Diagnosis) -> String {
     let (name, namespace) = (job.name(), job.namespace());
-    let show = format!("`raftsman queue show {queue} -n {namespace}`");
-    let relabel = format!("`kubectl label job {name} -n {namespace} --overwrite {}=QUEUE`", queue::QUEUE_LABEL);
+    let show = Command::on("raftsman queue show", queue, namespace);
+    let relabel =
+        Command::on("kubectl label job", name, namespace).flag("--overwrite", format!("{}=QUEUE", queue::QUEUE_LABEL));
     let is_requeued = job.status.as_ref().is_some_and(|status| condition::is_true(&status.conditions, "Requeued"));
     match reason {
-reason::WAITING_FOR_QUOTA | reason::WAITING_FOR_NODES if is_requeued => format!(
+        reason::WAITING_FOR_QUOTA | reason::WAITING_FOR_NODES if is_requeued => format!(
             "Its Pods did not start last time, so it preempts nothing and waits for free room; see {show}. Once that cause \
-             is fixed, `raftsman job suspend {name} -n {namespace}` and then `raftsman job resume` let it preempt again."
-),
-reason::WAITING_FOR_QUOTA => format!("It starts when its turn comes and enough quota is free. See {show}."),
+             is fixed, {} and then {} let it preempt again.", commands::steer(job, "suspend"), commands::steer(job, "resume")
+        ),
+        reason::WAITING_FOR_QUOTA => format!("It starts when its turn comes and enough quota is free. See {show}."),
         reason::WAITING_FOR_NODES => format!(
             "The quota is free. It starts when its turn comes and enough running Pods have ended; see {show}. To start it \
              sooner, add a node.{}", partial_start(job).unwrap_or_default()
         ),
-        reason::WAITING_FOR_PREEMPTED if message.contains(queue_text::UNREACHABLE) => {
+        reason::WAITING_FOR_PREEMPTED if why.has(CauseType::NodeUnreachable) => {
             "Check that node's agent: `raftsman node list`. Otherwise its Pods are removed when their toleration expires, by \
              default after 5 minutes.".to_owned()
         }
@@ -89,20 +93,21 @@ reason::WAITING_FOR_QUOTA => format!("It starts when its turn comes and enough q
              another queue: {relabel}. It blocks no other Job."
         ),
         reason::QUEUE_STOPPED => format!(
-            "The queue is held. An administrator can resume it: `raftsman queue resume {queue} -n {namespace}`. \
-             {KEEPS_PLACE}"
+            "The queue is held. An administrator can resume it: {}. {KEEPS_PLACE}",
+            Command::on("raftsman queue resume", queue, namespace)
         ),
-        reason::MISCONFIGURED if message.contains("ResourceFlavor") => format!(
+        reason::MISCONFIGURED if why.has(CauseType::FlavorMissing) => format!(
             "Have an administrator create the ResourceFlavor, or correct its name in the ClusterQueue; see {show}. \
              {KEEPS_PLACE}"
         ),
-        reason::MISCONFIGURED if message.contains("namespace") && message.contains("elector") => format!(
+        reason::MISCONFIGURED if why.has(CauseType::NamespaceNotSelected) => format!(
             "Have an administrator extend the ClusterQueue's namespaceSelector to {namespace} ({{}} selects all), or \
              move the Job to another queue: {relabel}."
         ),
         reason::MISCONFIGURED => format!(
             "Have an administrator create or repair the queue (see `raftsman queue create --help`); the Job keeps its place. Or \
-             move it to one that `raftsman queue list -n {namespace}` shows: {relabel}."
+             move it to one that {} shows: {relabel}.",
+            Command::within("raftsman queue list", namespace)
         ),
         reason::INADMISSIBLE => "It asks for quota when it has Pods to run. Check its parallelism.".to_owned(),
         _ => "If this lasts, check that the controllers run: `raftsman status`.".to_owned(),
@@ -113,18 +118,21 @@ reason::WAITING_FOR_QUOTA => format!("It starts when its turn comes and enough q
 fn partial_start(job: &Job) -> Option<String> {
     let pods = job_demand::of(job)?.min_count;
     (pods > 1 && job_gang::min_count(job.spec.as_ref()?).is_none()).then(|| {
-        format!(
-            " It needs room for {pods} Pods at once. If they need not run together: `kubectl annotate job {} -n {} --overwrite \
-             {}=1`.", job.name(), job.namespace(), queue::MIN_PARALLELISM
-        )
+        let annotate = Command::on("kubectl annotate job", job.name(), job.namespace());
+        let annotate = annotate.flag("--overwrite", format!("{}=1", queue::MIN_PARALLELISM));
+        format!(" It needs room for {pods} Pods at once. If they need not run together: {annotate}.")
     })
 }
 
 /// An admitted array that would start more Pods.
-pub(super) fn pending(job: &Job) -> Option<Cause> {
+pub(super) fn pending(job: &Job) -> Option<Finding> {
     let (queue, pods) = (&queue::of_job(job)?.name, job_demand::held(job).filter(|it| it.pending > 0)?.pending);
     let line = format!("waits in the queue {queue} for quota and nodes for another {}", queue_text::pods(pods));
-    Some(Cause::new(reason::WAITING_FOR_QUOTA, line, next_step(job, queue, reason::WAITING_FOR_QUOTA, "")))
+    Some(Finding::new(
+        reason::WAITING_FOR_QUOTA,
+        line,
+        next_step(job, queue, reason::WAITING_FOR_QUOTA, &Diagnosis::default()),
+    ))
 }
 
 /// What the queue does and has done to the Job, apart from its present cause.

@@ -43,7 +43,13 @@ pub const PREEMPTED: &str = "Preempted";
 /// Pods did not start in time. The message is the reason for which one of them waited, a colon, and its message.
 pub const PODS_READY_TIMEOUT: &str = "PodsReadyTimeout";
 
+// Of a Job's other conditions.
+pub const WAITING_FOR_DEPENDENCIES: &str = "WaitingForDependencies";
+pub const DEPENDENCY_FAILED: &str = "DependencyFailed";
+pub const POD_FAILURE_POLICY: &str = "PodFailurePolicy";
+
 // Failures.
+pub const START_DEADLINE_EXCEEDED: &str = "StartDeadlineExceeded";
 pub const ERROR: &str = "Error";
 pub const OOM_KILLED: &str = "OOMKilled";
 /// The node stopped the container after a failed probe or postStart hook.
@@ -51,7 +57,7 @@ pub const UNHEALTHY: &str = "Unhealthy";
 pub const START_ERROR: &str = "StartError";
 pub const EVICTED: &str = "Evicted";
 pub const DELETED: &str = "Deleted";
-/// With a message, the deadline is the Pod's; without, the Job's.
+/// The cause `PodDeadline` or `JobDeadline` says whose.
 pub const DEADLINE_EXCEEDED: &str = "DeadlineExceeded";
 /// A main container ran longer than `runDeadlineSeconds`.
 pub const RUN_DEADLINE_EXCEEDED: &str = "RunDeadlineExceeded";

@@ -3,39 +3,43 @@
 use proto::batch_v1::{Job, JobFailure, JobStatus};
 
 use super::commands::{self, logs, retry};
-use super::{Cause, failure, pod_spec, reason, upstream, usage, waiting};
+use super::{Finding, failure, pod_spec, reason, upstream, usage, waiting};
+use crate::advice::Command;
+use crate::cause::{CauseType, Diagnosed};
 use crate::job_state::{self, JobState};
 use crate::meta::Object;
+use crate::quantity::Quantity;
 use crate::{job_demand, queue, text};
 
 /// Bytes of a list of indexes in a line.
 const INDEXES_MAX: usize = 60;
 /// Further causes that a line names.
 const ALSO_MAX: usize = 2;
-const PAST_DEADLINE: &str = "exceeded its deadline";
 
 /// `state`: Failing or Failed. `lead`: the most relevant failure of its Pods.
-pub(super) fn failed(job: &Job, state: JobState, lead: Option<Cause>) -> Cause {
+pub(super) fn failed(job: &Job, state: JobState, lead: Option<Finding>) -> Finding {
     let Some((status, condition)) = job.status.as_ref().and_then(|status| Some((status, state.condition(status)?)))
     else {
-        return Cause::default();
+        return Finding::default();
     };
     let (why, message) = (condition.reason.as_str(), condition.message.as_str());
-    let indexes = failed_indexes(status);
+    let (indexes, typed) = (failed_indexes(status), condition.diagnosis());
     let also = further_causes(job, status, lead.is_some());
     let mut cause = match (why, lead) {
-        ("Cancelled", _) => return Cause::new(why, message, format!("Run it again with {}.", retry(job, ""))),
-        (job_state::REPLACED, lead) => replaced(job, status, message, lead),
-        _ if why == "DependencyFailed" || status.root_cause.is_some() => {
-            return upstream::cause(job, status, why, message);
+        ("Cancelled", _) => {
+            return Finding::new(why, message, format!("Run it again with {}.", retry(job))).because(&typed);
         }
-        (reason::DEADLINE_EXCEEDED, _) if message.starts_with(job_demand::RUN_LIMIT_EXCEEDED) => {
-            past_queue_limit(job, message)
+        (job_state::REPLACED, lead) => replaced(job, status, message, lead),
+        _ if why == reason::DEPENDENCY_FAILED || status.root_cause.is_some() => {
+            return upstream::cause(job, status, why, message).because(&typed);
+        }
+        (reason::DEADLINE_EXCEEDED, _) if typed.has(CauseType::QueueRunLimit) => {
+            past_queue_limit(job, message).because(&typed)
         }
         (reason::DEADLINE_EXCEEDED, lead) => past_deadline(job, status, lead),
         (_, Some(mut lead)) => {
             lead.line += &indexes;
-            if let Some((_, rule)) = message.rsplit_once(" rule at index ").filter(|_| why == "PodFailurePolicy") {
+            if let Some(rule) = typed.count(CauseType::PolicyRule) {
                 lead.line += &format!("; podFailurePolicy rule {rule} failed the Job");
             }
             lead.next_step += &repair(job, &lead.reason, &also);
@@ -46,8 +50,8 @@ pub(super) fn failed(job: &Job, state: JobState, lead: Option<Cause>) -> Cause {
             return upstream::cause(job, status, why, &format!("indexes failed in a dependency{indexes}"));
         }
         (_, None) => {
-            let step = format!("Read the logs with {}, then run {}.", logs(job), retry(job, ""));
-            Cause::new(why, format!("{message}{indexes}"), step)
+            let step = format!("Read the logs with {}, then run {}.", logs(job), retry(job));
+            Finding::new(why, format!("{message}{indexes}"), step)
         }
     };
     for other in also.iter().take(ALSO_MAX) {
@@ -78,9 +82,8 @@ fn further_causes<'a>(job: &'a Job, status: &'a JobStatus, has_lead: bool) -> Ve
 /// The sentence that follows the remedy for the leading cause.
 fn repair(job: &Job, lead: &str, also: &[&JobFailure]) -> String {
     let more_memory = |group: &JobFailure| {
-        let container = commands::container(job, group).map(|name| format!(" --container {name}"));
-        let flags = commands::memory_flag(usage::more_memory(job, group)?) + &container.unwrap_or_default();
-        Some(retry(job, &flags))
+        let memory = Quantity::bytes(usage::more_memory(job, group)?);
+        Some(retry(job).flag("--memory", memory).option("--container", commands::container(job, group)))
     };
     let oom_kill = failure::causes(job).take(1).chain(also.iter().copied()).find_map(more_memory);
     match (lead, oom_kill) {
@@ -88,52 +91,53 @@ fn repair(job: &Job, lead: &str, also: &[&JobFailure]) -> String {
         (reason::RUN_DEADLINE_EXCEEDED, _) => {
             let seconds = pod_spec(job).and_then(|pod| pod.run_deadline_seconds);
             let longer = seconds.map_or("DURATION".to_owned(), commands::doubled);
-            format!(" If it only needs longer, run {}.", retry(job, &format!(" --task-timeout {longer}")))
+            format!(" If it only needs longer, run {}.", retry(job).flag("--task-timeout", longer))
         }
         // A retry cannot change the command or the Pod's own deadline.
         (reason::START_ERROR, _) => {
-            format!(" Then submit the Job again. If the image is wrong, add --image to {}.", retry(job, ""))
+            format!(" Then submit the Job again. If the image is wrong, add --image to {}.", retry(job))
         }
         (reason::OOM_KILLED | reason::DEADLINE_EXCEEDED, _) => " Then submit the Job again.".to_owned(),
         _ if lead.starts_with("OutOf") && pod_spec(job).is_some_and(|pod| !pod.node_name.is_empty()) => {
             " Then submit the Job again.".to_owned()
         }
         (_, Some(retry)) => format!(" If the OOM kill caused it, retry with more memory: {retry}."),
-        (_, None) => format!(" Then run {}, or submit a corrected Job.", retry(job, "")),
+        (_, None) => format!(" Then run {}, or submit a corrected Job.", retry(job)),
     }
 }
 
-fn past_queue_limit(job: &Job, message: &str) -> Cause {
+fn past_queue_limit(job: &Job, message: &str) -> Finding {
     let queue = queue::of_job(job).map_or("QUEUE", |place| &place.name);
     let step = format!(
-        "See how far it got: {}. If it only needs longer, add --timeout to {}, up to the max-run-time in `raftsman queue show \
-         {queue} -n {}`. Only an administrator can raise that.",
+        "See how far it got: {}. If it only needs longer, add --timeout to {}, up to the max-run-time in {}. Only \
+         an administrator can raise that.",
         logs(job),
-        retry(job, ""),
-        job.namespace()
+        retry(job),
+        Command::on("raftsman queue show", queue, job.namespace())
     );
-    Cause::new(reason::DEADLINE_EXCEEDED, message.trim_start_matches("Job "), step)
+    Finding::new(reason::DEADLINE_EXCEEDED, message.trim_start_matches("Job "), step)
 }
 
-fn past_deadline(job: &Job, status: &JobStatus, lead: Option<Cause>) -> Cause {
+fn past_deadline(job: &Job, status: &JobStatus, lead: Option<Finding>) -> Finding {
     let active = job.spec.as_ref().and_then(|spec| spec.active_deadline_seconds);
     let execution = status.queue.as_ref().and_then(|_| queue::max_exec_seconds(job.meta()));
     let is_execution = execution.is_some() && (active.is_none() || job_demand::max_run_seconds(job) < active);
     let (seconds, setting) =
         if is_execution { (execution, queue::MAX_EXEC_TIME_LABEL) } else { (active, "activeDeadlineSeconds") };
     let raise = match seconds.filter(|_| !is_execution) {
-        Some(seconds) => format!("raise {setting}: {}", retry(job, &commands::longer_timeout_flag(seconds))),
+        Some(seconds) => format!("raise {setting}: {}", retry(job).flag("--timeout", commands::doubled(seconds))),
         None => format!("raise {setting} and submit the Job again"),
     };
+    let mut causes = Vec::from_iter(seconds.filter(|_| !is_execution).map(|it| CauseType::JobDeadline.counted(it)));
     let seconds = seconds.map(|seconds| format!(" of {seconds}s")).unwrap_or_default();
-    let line = format!("{PAST_DEADLINE}{seconds} ({setting})");
+    let line = format!("exceeded its deadline{seconds} ({setting})");
     let is_array = job.spec.as_ref().and_then(|spec| spec.completions) > Some(1);
     let (line, step) = match (&status.waiting, lead) {
         (Some(waiting), lead) => {
             let cause = waiting::reported(job, waiting, lead);
+            causes.extend(cause.causes);
             let image = if waiting.reason.contains("Image") { ", with --image if the image is wrong" } else { "" };
-            let step =
-                format!("{} Then run {}{image}. If it only needs longer, {raise}.", cause.next_step, retry(job, ""));
+            let step = format!("{} Then run {}{image}. If it only needs longer, {raise}.", cause.next_step, retry(job));
             (format!("{line}; at that time: {}", cause.line), step)
         }
         (None, Some(lead)) => (
@@ -144,15 +148,10 @@ fn past_deadline(job: &Job, status: &JobStatus, lead: Option<Cause>) -> Cause {
         (None, None) => (line, format!("See where it hung: {}. If it only needs longer, {raise}.", logs(job))),
     };
     let scope = " The deadline covers all tasks together; to limit each one, use --task-timeout (runDeadlineSeconds).";
-    Cause::new(reason::DEADLINE_EXCEEDED, line, if is_array { step + scope } else { step })
+    Finding { causes, ..Finding::new(reason::DEADLINE_EXCEEDED, line, if is_array { step + scope } else { step }) }
 }
 
-/// The `activeDeadlineSeconds` in a line of [`past_deadline`].
-pub(super) fn passed_deadline(line: &str) -> Option<i64> {
-    line.strip_prefix(PAST_DEADLINE)?.strip_prefix(" of ")?.split_once("s (activeDeadlineSeconds)")?.0.parse().ok()
-}
-
-fn replaced(job: &Job, status: &JobStatus, message: &str, lead: Option<Cause>) -> Cause {
+fn replaced(job: &Job, status: &JobStatus, message: &str, lead: Option<Finding>) -> Finding {
     let (line, step) = match (&status.waiting, lead) {
         (Some(waiting), lead) => {
             let cause = waiting::reported(job, waiting, lead);
@@ -165,11 +164,11 @@ fn replaced(job: &Job, status: &JobStatus, message: &str, lead: Option<Cause>) -
             (message.to_owned(), format!("See where it hung: {}. {longer}", logs(job)))
         }
     };
-    Cause::new(job_state::REPLACED, line, step)
+    Finding::new(job_state::REPLACED, line, step)
 }
 
-pub(super) fn terminating(job: &Job) -> Cause {
+pub(super) fn terminating(job: &Job) -> Finding {
     let finalizers = job.meta().finalizers.join(", ");
     let step = format!("It is removed when its Pods have stopped and its finalizers are gone: {finalizers}.");
-    Cause::new("Terminating", "is being deleted", if finalizers.is_empty() { String::new() } else { step })
+    Finding::new("Terminating", "is being deleted", if finalizers.is_empty() { String::new() } else { step })
 }

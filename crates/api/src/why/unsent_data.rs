@@ -5,6 +5,7 @@
 use proto::batch_v1::{Job, JobCondition, JobStatus};
 use proto::core_v1::{PodCondition, PodStatus};
 
+use crate::cause::{CauseType, Diagnosed, Diagnosis};
 use crate::time::Instant;
 use crate::{condition, text};
 
@@ -15,7 +16,7 @@ pub const LOST: &str = "DataLost";
 /// The agent did not see how the connection ended.
 pub const UNCONFIRMED: &str = "DeliveryUnconfirmed";
 /// Bytes of a Job's encoded condition.
-pub const ENCODED_MAX: usize = 640;
+pub const ENCODED_MAX: usize = 672;
 
 const MESSAGE_MAX: usize = 480;
 /// Precedes the number of Pods at the end of a Job's message.
@@ -44,14 +45,17 @@ pub fn of_job(job: &Job) -> Option<&JobCondition> {
 /// Adds a Pod's loss to its Job. The message describes the latest Pod, but a possible loss never hides a certain one.
 pub fn record(status: &mut JobStatus, pod: &str, loss: &PodCondition, now: Instant) {
     let (mut reason, mut message) = (&loss.reason, text::line(&format!("Pod {pod}: {}", loss.message), MESSAGE_MAX));
-    if let Some(known) = condition::find(&status.conditions, CONDITION) {
-        let (earlier, pods) = known.message.rsplit_once(PODS).unwrap_or((&known.message, "1"));
+    let known = condition::find(&status.conditions, CONDITION);
+    let before = known.map_or(0, |known| known.diagnosis().count(CauseType::AffectedPods).unwrap_or(1));
+    if let Some(known) = known {
         if known.reason == LOST && loss.reason != LOST {
+            let earlier = known.message.strip_suffix(&format!("{PODS}{before}")).unwrap_or(&known.message);
             (reason, message) = (&known.reason, earlier.to_owned());
         }
-        message += &format!("{PODS}{}", pods.parse::<u32>().unwrap_or(1).saturating_add(1));
+        message += &format!("{PODS}{}", before.saturating_add(1));
     }
-    let updated = condition::job(CONDITION, true, reason, &message, now);
+    let why = Diagnosis::new(message, CauseType::AffectedPods.counted(before.saturating_add(1)));
+    let updated = condition::diagnosed(CONDITION, true, reason, &why, now);
     condition::set(&mut status.conditions, updated, now);
 }
 

@@ -2,18 +2,19 @@
 
 use proto::batch_v1::{Job, JobStatus, JobVerdict};
 
-use super::commands::{self, for_job};
 use super::verdict::Verdict;
-use super::{Cause, failure, reason, result};
+use super::{Finding, commands, failure, reason, result};
+use crate::cause::{CauseType, Diagnosed};
 use crate::dependency::{self, STATE_FAILED};
 use crate::meta::Object;
+use crate::quantity::Quantity;
 
 /// `line`: how the direct dependency ended.
-pub(super) fn cause(job: &Job, status: &JobStatus, reason: &str, line: &str) -> Cause {
+pub(super) fn cause(job: &Job, status: &JobStatus, reason: &str, line: &str) -> Finding {
     let is_skipped = Verdict::ended(job) == Some(Verdict::Skipped);
     match &status.root_cause {
         Some(root) if Verdict::stored(root) == Verdict::Succeeded => {
-            Cause::new(reason, format!("was not needed, because {} succeeded", root.job), "")
+            Finding::new(reason, format!("was not needed, because {} succeeded", root.job), "")
         }
         Some(root) => {
             let line = if status.dependencies.iter().any(|known| known.name == root.job) {
@@ -21,11 +22,12 @@ pub(super) fn cause(job: &Job, status: &JobStatus, reason: &str, line: &str) -> 
             } else {
                 format!("blocked by {}, which {}", root.job, outcome(root))
             };
-            let indexes = if reason == "DependencyFailed" { String::new() } else { result::failed_indexes(status) };
-            Cause::new(reason, line + &indexes, root_step(job, status, root))
+            let indexes =
+                if reason == reason::DEPENDENCY_FAILED { String::new() } else { result::failed_indexes(status) };
+            Finding::new(reason, line + &indexes, root_step(job, status, root))
         }
-        None if is_skipped => Cause::new(reason, format!("was not needed: {line}"), ""),
-        None => Cause::new(reason, line, direct_step(job, status)),
+        None if is_skipped => Finding::new(reason, format!("was not needed: {line}"), ""),
+        None => Finding::new(reason, line, direct_step(job, status)),
     }
 }
 
@@ -42,7 +44,7 @@ fn outcome(root: &JobVerdict) -> String {
 
 fn root_step(job: &Job, status: &JobStatus, root: &JobVerdict) -> String {
     let (namespace, verdict) = (job.namespace(), Verdict::stored(root));
-    let command = |verb, flags: &str| for_job(verb, namespace, (&root.job, &root.uid), flags);
+    let command = |verb| commands::command(verb, namespace, (&root.job, &root.uid));
     let has_no_job = matches!(verdict, Verdict::Missed | Verdict::Rejected);
     match commands::backfill(namespace, root).filter(|_| has_no_job || verdict == Verdict::Replaced) {
         Some(backfill) => {
@@ -51,15 +53,13 @@ fn root_step(job: &Job, status: &JobStatus, root: &JobVerdict) -> String {
         }
         None if has_no_job => format!("Create the Job {}. {}", root.job, after_backfill(job, status, root)),
         None => {
-            let change = match root.reason.as_str() {
-                reason::OOM_KILLED => {
-                    failure::memory_limit(&root.message).map(|limit| commands::memory_flag(limit.saturating_mul(2)))
-                }
-                reason::DEADLINE_EXCEEDED => result::passed_deadline(&root.message).map(commands::longer_timeout_flag),
-                _ => None,
-            };
-            let retry = command("retry", &change.unwrap_or_default());
-            format!("See {}. Then run {retry}, which also retries this Job.", command("why", ""))
+            let memory = failure::memory_limit(root).filter(|_| root.reason == reason::OOM_KILLED);
+            let timeout =
+                root.diagnosis().count(CauseType::JobDeadline).filter(|_| root.reason == reason::DEADLINE_EXCEEDED);
+            let retry = command("retry")
+                .option("--memory", memory.map(|limit| Quantity::bytes(limit.saturating_mul(2))))
+                .option("--timeout", timeout.map(commands::doubled));
+            format!("See {}. Then run {retry}, which also retries this Job.", command("why"))
         }
     }
 }
@@ -68,9 +68,9 @@ fn root_step(job: &Job, status: &JobStatus, root: &JobVerdict) -> String {
 fn after_backfill(job: &Job, status: &JobStatus, root: &JobVerdict) -> String {
     match direct(job, status) {
         Some(name) if name != root.job => {
-            format!("Then continue with the next step of {}.", for_job("why", job.namespace(), (&name, ""), ""))
+            format!("Then continue with the next step of {}.", commands::command("why", job.namespace(), (&name, "")))
         }
-        _ => format!("Then run {}.", commands::retry(job, "")),
+        _ => format!("Then run {}.", commands::retry(job)),
     }
 }
 
@@ -83,10 +83,10 @@ fn direct(job: &Job, status: &JobStatus) -> Option<String> {
 /// Without a root cause.
 fn direct_step(job: &Job, status: &JobStatus) -> String {
     let Some(name) = direct(job, status) else { return String::new() };
-    let command = |verb| for_job(verb, job.namespace(), (&name, ""), "");
+    let command = |verb| commands::command(verb, job.namespace(), (&name, ""));
     // The dependency has succeeded, but without outputs or indexes that this Job needs. A plain retry would be rejected.
     if Verdict::ended(job) == Some(Verdict::Failed) && status.failed_indexes().is_empty() {
-        let rerun = for_job("retry", job.namespace(), (&name, ""), " --rerun");
+        let rerun = command("retry").words("--rerun");
         return format!("See {}. To repeat it, and this Job after it, run {rerun}.", command("why"));
     }
     format!("See {}. If it failed by itself, {} also retries this Job.", command("why"), command("retry"))

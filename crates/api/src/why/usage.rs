@@ -166,7 +166,7 @@ pub fn more_memory(job: &Job, oom_kill: &proto::batch_v1::JobFailure) -> Option<
     let peak = || Some(job.status.as_ref()?.usage?.peak_memory_bytes).filter(|peak| *peak > 0).map(round_memory);
     let containers = pod_spec(job).into_iter().flat_map(|spec| spec.containers.iter().chain(&spec.init_containers));
     let request = containers.filter(|it| it.name == oom_kill.container).map(|it| sized(it).memory_request_bytes).max();
-    let had = failure::memory_limit(&oom_kill.message).or_else(|| peak().max(request.filter(|bytes| *bytes > 0)));
+    let had = failure::memory_limit(oom_kill).or_else(|| peak().max(request.filter(|bytes| *bytes > 0)));
     had.filter(|_| oom_kill.reason == reason::OOM_KILLED).map(|bytes| bytes.saturating_mul(2))
 }
 

@@ -6,6 +6,8 @@ use std::fmt;
 
 use proto::batch_v1::{Job, JobCondition, JobDependency, JobVerdict};
 
+use super::reason;
+use crate::cause::{self, Cause, CauseType, Diagnosed};
 use crate::job_state::{self, JobState};
 use crate::meta::Object;
 use crate::time::{self, Instant};
@@ -15,6 +17,8 @@ use crate::{cron_records, cron_run, job_record, retry, text};
 pub const SINCE: u32 = 3;
 /// Bytes of a message that is stored in a status.
 pub const MESSAGE_MAX: usize = 400;
+/// Encoded bytes of the causes of a stored verdict, or of a group of failures.
+pub const CAUSES_MAX: usize = 320;
 /// How the message of a `Failed` dependency ends when the other Job has succeeded.
 pub const NOT_NEEDED: &str = "completed, but the dependency requires it to fail";
 
@@ -132,9 +136,9 @@ fn of_failure(failed: &JobCondition, root_cause: Option<&JobVerdict>) -> Verdict
         (job_state::REPLACED, _) => Verdict::Replaced,
         (_, Some(Verdict::Succeeded)) => Verdict::Skipped,
         (_, Some(_)) => Verdict::Blocked,
-        // Below cluster version 3 only the message tells.
-        ("DependencyFailed", None) if failed.message.ends_with(NOT_NEEDED) => Verdict::Skipped,
-        ("DependencyFailed", None) if failed.message.contains(" depends on failed") => Verdict::Blocked,
+        // Below cluster version 3 there is no root cause.
+        (reason::DEPENDENCY_FAILED, None) if failed.diagnosis().has(CauseType::DependencySucceeded) => Verdict::Skipped,
+        (reason::DEPENDENCY_FAILED, None) if failed.diagnosis().has(CauseType::DependencyFailed) => Verdict::Blocked,
         _ => Verdict::Failed,
     }
 }
@@ -142,7 +146,7 @@ fn of_failure(failed: &JobCondition, root_cause: Option<&JobVerdict>) -> Verdict
 /// The verdict of a Job with its cause.
 pub fn of(job: &Job, now: Instant) -> JobVerdict {
     let verdict = Verdict::of(job, now);
-    let why = explain(job, now);
+    let (why, causes) = with_causes(job, now);
     let cron_job = job_record::cron_job(job);
     JobVerdict {
         verdict: verdict.word().to_owned(),
@@ -152,17 +156,23 @@ pub fn of(job: &Job, now: Instant) -> JobVerdict {
         scheduled_time: scheduled_time(job).map(time::to_time),
         reason: why.reason,
         message: why.line,
+        causes,
     }
 }
 
 /// Like [`super::of`], but a Job that is being deleted is explained as its record will be.
 pub fn explain(job: &Job, now: Instant) -> super::Why {
+    with_causes(job, now).0
+}
+
+/// Like [`explain`], with the typed causes.
+pub fn with_causes(job: &Job, now: Instant) -> (super::Why, Vec<Cause>) {
     if JobState::of(job) != JobState::Terminating {
-        return super::of(job, now);
+        return super::with_causes(job, now);
     }
     let mut ended = job.clone();
     ended.status.get_or_insert_default().conditions.insert(0, job_state::end_by_deletion(job, now));
-    super::of(&ended, now)
+    super::with_causes(&ended, now)
 }
 
 /// The scheduled time of a CronJob's run. A record may have lost the annotation.
@@ -199,7 +209,8 @@ pub fn passed_on(on: &JobDependency, parent: Option<&Job>, now: Instant) -> JobV
 
 /// Bounds a verdict that is to be stored in a status.
 pub fn shortened(verdict: JobVerdict) -> JobVerdict {
-    JobVerdict { message: text::line(&verdict.message, MESSAGE_MAX), ..verdict }
+    let (message, causes) = (text::line(&verdict.message, MESSAGE_MAX), cause::bounded(&verdict.causes, CAUSES_MAX));
+    JobVerdict { message, causes, ..verdict }
 }
 
 #[cfg(test)]

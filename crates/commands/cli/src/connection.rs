@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
+use api::advice::Scope;
 use api::meta::Object;
 use chrono::Utc;
+use clap::parser::ValueSource;
 use client::kubeconfig::KubeconfigError;
 use client::{Client, Config, Resource};
 use data_dir::credentials::Credentials;
@@ -96,6 +97,18 @@ impl Connection {
         command.get_arguments().any(|arg| arg.get_id() == "context")
     }
 
+    /// The flags that the user has typed. A variable also applies to the next command, and so is left out.
+    pub fn scope(matches: &clap::ArgMatches) -> Scope {
+        if let Some((_, inner)) = matches.subcommand() {
+            return Connection::scope(inner);
+        }
+        let typed = |id: &str| {
+            let value = matches.try_get_raw(id).ok()??.next_back()?.to_string_lossy().into_owned();
+            Some(value).filter(|it| !it.is_empty() && matches.value_source(id) == Some(ValueSource::CommandLine))
+        };
+        Scope { kubeconfig: typed("kubeconfig"), context: typed("context"), namespace: typed("namespace") }
+    }
+
     /// For commands that delete or change many objects: an unset shell variable must not mean the default namespace.
     pub(crate) fn reject_empty_namespace(&self) -> Result<(), String> {
         if self.namespace.as_deref() == Some("") {
@@ -161,7 +174,7 @@ pub fn connect(config: Config) -> Result<Client, Failure> {
 pub(crate) fn print_warning(warning: &str) {
     static PRINTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
     if PRINTED.lock().is_ok_and(|mut printed| printed.insert(warning.to_owned())) {
-        writeln!(std::io::stderr(), "Warning: {}", api::text::printable(warning)).ok();
+        eprintln!("Warning: {}", api::text::printable(warning));
     }
 }
 

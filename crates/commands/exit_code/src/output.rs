@@ -3,10 +3,13 @@
 //! `#[macro_use] extern crate exit_code;` replaces the standard printing macros in a whole crate. A failed write must not
 //! leave a change half done, so the command continues, and [`finish`] reports the error.
 
+use std::borrow::Cow;
 use std::fmt::Arguments;
 use std::io::{self, Write};
 use std::process::ExitCode;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+
+use api::advice::Scope;
 
 use crate::Failure;
 
@@ -24,9 +27,24 @@ pub fn stdout(text: Arguments<'_>) {
     }
 }
 
-/// Ignores errors, because there is nowhere to report them.
+/// Ignores errors, because there is nowhere to report them. Suggested commands get the user's scope.
 pub fn stderr(text: Arguments<'_>) {
-    io::stderr().write_fmt(text).ok();
+    io::stderr().write_all(advice(&text.to_string()).as_bytes()).ok();
+}
+
+/// Whether the `raftsman` command with these arguments takes the flags of a [`Scope`].
+pub type Connects = fn(&[&str]) -> bool;
+
+static SCOPE: OnceLock<(Scope, Connects)> = OnceLock::new();
+
+/// Records where the user has asked. Only the first call counts.
+pub fn set_scope(scope: Scope, connects: Connects) {
+    SCOPE.set((scope, connects)).ok();
+}
+
+/// Makes the commands that `text` suggests act where the user has asked. Stdout may be data, so it needs an explicit call.
+pub fn advice(text: &str) -> Cow<'_, str> {
+    SCOPE.get().map_or(Cow::Borrowed(text), |(scope, connects)| scope.apply(text, connects))
 }
 
 /// Fails if output has been lost. For a command that would otherwise keep waiting without a reader.

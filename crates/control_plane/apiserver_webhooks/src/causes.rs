@@ -48,18 +48,24 @@ fn seconds(text: Option<&String>) -> Option<i64> {
 /// Identifies a root cause within a namespace. Jobs that cannot start for the same reason have the same one.
 pub(super) fn key(namespace: &str, root: &Root) -> String {
     match (Verdict::parse(&root.verdict), seconds(root.scheduled_time.as_ref())) {
-        (Some(Verdict::Waiting), _) => {
-            // A stored verdict has only the beginning of its message.
-            let words = api::meta::cut(&root.message, MESSAGE_MAX / 2).split(' ');
-            // Counts of nodes, such as `0/3`, change while the obstacle stays.
-            let obstacle: String = words.filter(|word| word.contains(char::is_alphabetic)).collect();
-            format!("waits/{namespace}/obstacle/{}", id(&[&root.reason, &obstacle]))
-        }
+        (Some(Verdict::Waiting), _) => format!("waits/{namespace}/obstacle/{}", id(&[&root.reason, &obstacle(root)])),
         (Some(Verdict::Running), _) => format!("waits/{namespace}/job/{}", root.job_uid),
         _ if !root.job_uid.is_empty() => format!("ended/{namespace}/{}", root.job_uid),
         (_, Some(second)) => format!("missed/{namespace}/{}/{second:020}", root.cron_job),
         (_, None) => format!("waits/{namespace}/name/{}", root.job),
     }
+}
+
+/// What tells obstacles of one reason apart, without the counts that change while they stay.
+fn obstacle(root: &Root) -> String {
+    if root.causes.is_empty() {
+        // Without a type, only the text can. A stored verdict has just its beginning.
+        let words = api::meta::cut(&root.message, MESSAGE_MAX / 2).split(' ');
+        return words.filter(|word| word.contains(char::is_alphabetic)).collect();
+    }
+    let causes: BTreeSet<String> =
+        root.causes.iter().map(|cause| format!("{}={};", cause.r#type, cause.name)).collect();
+    causes.into_iter().collect()
 }
 
 /// One Job's wait is reported once, even if the wording of its obstacle changes.
@@ -82,6 +88,7 @@ fn root_of(data: &Details) -> Root {
         scheduled_time: data.scheduled_time.clone(),
         reason: data.reason.clone(),
         message: data.message.clone(),
+        causes: data.causes.clone(),
     })
 }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use api::cause::{CauseType, Diagnosed};
 use api::dependency::{self, STATE_WAITING};
 use api::job_state::{JobState, ended_at};
 use api::meta::Object;
@@ -10,7 +11,7 @@ use api::schedule::{self, Schedule};
 use api::time::{self, Instant};
 use api::verdict::{self, Verdict};
 use api::why::{self, reason};
-use api::{condition, cron_records, cron_run, placement};
+use api::{condition, cron_records, cron_run};
 use chrono::TimeDelta;
 use proto::batch_v1::{CronJob, Job, JobDependency, JobVerdict};
 
@@ -38,9 +39,15 @@ const HARMLESS: [&str; 15] = [
     why::unsent_data::DRAINING,
     "",
 ];
-/// A scheduler's message with one of these words means that the nodes are busy.
-const BUSY: [&str; 7] =
-    ["Insufficient ", "Too many pods", "free ports", "affinity rules", "topology spread", "reserved", "making room"];
+/// With one of these, some nodes are only busy.
+const BUSY: [CauseType; 6] = [
+    CauseType::Insufficient,
+    CauseType::TooManyPods,
+    CauseType::PortsInUse,
+    CauseType::PodAffinity,
+    CauseType::ReservedForOthers,
+    CauseType::Nominated,
+];
 
 /// The other objects of a namespace.
 pub(super) trait Namespace {
@@ -147,34 +154,24 @@ fn of_absent(on: &JobDependency, cron_job: Option<&CronJob>, asked: Instant, now
 fn obstacle(job: &Job, now: Instant) -> Option<Instant> {
     let status = job.status.as_ref().filter(|_| is_open(job) && why::state(job, now) == JobState::Waiting)?;
     let reserved = condition::find(&status.conditions, condition::QUOTA_RESERVED).filter(|it| it.status == "False");
-    let ((reason, message), since) = match (&status.waiting, reserved) {
-        (Some(waiting), _) => ((&waiting.reason, &waiting.message), &waiting.since),
-        (None, Some(queued)) => ((&queued.reason, &queued.message), &queued.last_transition_time),
+    let (reason, why, since) = match (&status.waiting, reserved) {
+        (Some(waiting), _) => (&waiting.reason, waiting.diagnosis(), &waiting.since),
+        (None, Some(queued)) => (&queued.reason, queued.diagnosis(), &queued.last_transition_time),
         (None, None) => return None,
     };
     let is_harmless = match reason.as_str() {
-        reason::UNSCHEDULABLE => {
-            // A queue has another reason for busy nodes.
-            let is_busy = reserved.is_none() && BUSY.iter().any(|words| message.contains(words));
-            is_busy && !placement::never_fits(message)
+        // A queue has another reason for busy nodes.
+        reason::UNSCHEDULABLE => reserved.is_none() && why.has_any(&BUSY) && !why.has(CauseType::NeverFits),
+        reason::FAILED_CREATE => {
+            why.has(CauseType::QuotaExceeded)
+                && !why.has_any(&[CauseType::QuotaTooSmall, CauseType::QuotaTooSmallForGang])
         }
-        reason::FAILED_CREATE => message.contains("exceeded quota") && !exceeds_whole_quota(message),
-        api::files::FETCHING | api::files::STORING => !message.starts_with(why::files::RETRYING),
+        api::files::FETCHING | api::files::STORING => !why.has(CauseType::TransferRetrying),
         other => HARMLESS.contains(&other),
     };
     // Each requeue replaces the Pods, but the obstacle stays the same.
     let requeued = condition::find(&status.conditions, queueing::REQUEUED).filter(|_| reason != reason::FAILED_CREATE);
     time::opt(requeued.map_or(since, |first| &first.last_transition_time)).or(job.created_at()).filter(|_| !is_harmless)
-}
-
-/// Whether a ResourceQuota's message says that one request is above the limit, so that waiting does not help.
-fn exceeds_whole_quota(message: &str) -> bool {
-    let amounts = |label: &str| {
-        let list = message.split_once(label).and_then(|(_, rest)| rest.split(", ").next()).unwrap_or_default();
-        list.split(',').filter_map(|pair| api::quantity::Quantity::parse(pair.split_once('=')?.1).ok())
-    };
-    message.contains(api::quota::REQUESTED_BY_GANG)
-        || amounts("requested: ").zip(amounts("limited: ")).any(|(requested, limit)| requested > limit)
 }
 
 #[cfg(test)]
@@ -211,7 +208,7 @@ mod tests {
 
     fn waiting(reason: &str, message: &str) -> Job {
         let (reason, message, since) = (reason.into(), message.into(), Some(time::to_time(at(7))));
-        let waiting = Some(JobWaiting { reason, message, since, pods: 1, until: None });
+        let waiting = Some(JobWaiting { reason, message, since, pods: 1, ..JobWaiting::default() });
         job("a", JobStatus { waiting, active: 1, ..JobStatus::default() })
     }
 
@@ -242,7 +239,7 @@ mod tests {
     #[test]
     fn a_busy_cluster_is_no_obstacle() {
         let quota = |requested| format!("exceeded quota: q, requested: cpu={requested}, used: cpu=3, limited: cpu=4");
-        let too_large = format!("1 Insufficient cpu. {}", placement::NEVER_FITS);
+        let too_large = format!("1 Insufficient cpu. {}", api::placement::NEVER_FITS);
         for (reason, message, expected) in [
             (reason::UNSCHEDULABLE, "1 Insufficient cpu.", false),
             (reason::UNSCHEDULABLE, &too_large, true),
@@ -254,6 +251,38 @@ mod tests {
             (reason::BACK_OFF, "", false),
         ] {
             assert_eq!(obstacle(&waiting(reason, message), at(10)).is_some(), expected, "{reason} {message}");
+        }
+    }
+
+    #[test]
+    fn names_that_contain_keywords_and_other_wordings_change_nothing() {
+        for name in ["data", "preserved-data", "reserved"] {
+            let message = format!("0/1 nodes are available: persistentvolumeclaim {name:?} not found; create it.");
+            assert_eq!(obstacle(&waiting(reason::UNSCHEDULABLE, &message), at(10)), Some(at(7)), "{name}");
+        }
+        let (gang, quota) = (CauseType::QuotaTooSmallForGang, CauseType::QuotaExceeded);
+        for (reason, causes, expected) in [
+            (reason::UNSCHEDULABLE, vec![CauseType::ClaimMissing], true),
+            (reason::UNSCHEDULABLE, vec![CauseType::Other], true),
+            (reason::UNSCHEDULABLE, vec![CauseType::Insufficient], false),
+            (reason::UNSCHEDULABLE, vec![CauseType::Insufficient, CauseType::NeverFits], true),
+            (reason::FAILED_CREATE, vec![quota], false),
+            (reason::FAILED_CREATE, vec![quota, gang], true),
+            (api::files::STORING, vec![CauseType::Other], false),
+            (api::files::STORING, vec![CauseType::TransferRetrying], true),
+        ] {
+            for message in ["", "retrying: exceeded quota: q, 1 Insufficient cpu.", api::placement::NEVER_FITS] {
+                let mut job = waiting(reason, message);
+                job.status
+                    .as_mut()
+                    .unwrap()
+                    .waiting
+                    .as_mut()
+                    .unwrap()
+                    .causes
+                    .extend(causes.iter().map(|&it| it.into()));
+                assert_eq!(obstacle(&job, at(10)).is_some(), expected, "{causes:?} {message}");
+            }
         }
     }
 }

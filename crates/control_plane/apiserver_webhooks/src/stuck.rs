@@ -6,6 +6,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
+use api::advice::Command;
 use api::job_state::JobState;
 use api::meta::Object;
 use api::time::{self, Instant};
@@ -153,19 +154,13 @@ fn event(job: &Job, cron_job: Option<&CronJob>, stall: &Stall, webhook: &Webhook
     if now <= threshold + if is_own && !is_scheduled { TimeDelta::zero() } else { GRACE } {
         return None;
     }
-    let (why, root) = (why::of(job, now), &stall.root);
-    let mut data = Details {
-        reason: why.reason,
-        message: why.line,
-        next_step: why.next_step,
-        ..Details::of_job(job, cron_job, now)
-    };
+    let (mut data, root) = (Details::of_job(job, cron_job, now).explained(why::with_causes(job, now)), &stall.root);
     if !is_own {
         let waited = duration::human(now - job.created_at()?);
         data.message = format!("has waited {waited} for {}, which {}", root.job, state_of(stall));
         if !root.uid.is_empty() {
-            let command = format!("raftsman job why {} -n {} --uid {}", root.job, job.namespace(), root.uid);
-            data.next_step = format!("See the root cause: `{command}`.");
+            let command = Command::on("raftsman job why", &root.job, job.namespace()).flag("--uid", &root.uid);
+            data.next_step = format!("See the root cause: {command}.");
         }
         data.root_cause = Some(Root::from(root));
     }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use api::cause::{CauseType, Diagnosis};
 use api::meta::{Object, key_of};
 use api::proto::kueue_v1beta2::{ClusterQueue, Cohort, LocalQueue, ResourceFlavor};
 use api::queue::StopPolicy;
@@ -217,7 +218,14 @@ impl Engine {
         } else {
             return None;
         };
-        Some(Notice::new(reason, format!("ClusterQueue {name} {problem}")))
+        let causes = missing
+            .first()
+            .filter(|_| reason == reason::FLAVOR_NOT_FOUND)
+            .map(|it| CauseType::FlavorMissing.named(*it));
+        Some(Notice::new(
+            reason,
+            Diagnosis { message: format!("ClusterQueue {name} {problem}"), causes: Vec::from_iter(causes) },
+        ))
     }
 
     /// Takes the waiting workloads of a LocalQueue out of its ClusterQueue.

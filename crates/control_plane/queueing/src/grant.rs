@@ -53,7 +53,7 @@ impl Engine {
             match workload {
                 Some(id) if pods.is_none() => self.evict(&id, notice, Some(preemptor)),
                 array => {
-                    nodes.preempt(&ask, &candidate.pods, &notice.message);
+                    nodes.preempt(&ask, &candidate.pods, &notice.why.message);
                     self.decisions.extend(array.map(|id| Decision::Shrink { id, preemptor }));
                 }
             }

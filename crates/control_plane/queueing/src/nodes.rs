@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use api::cause::Diagnosis;
 use api::proto::kueue_v1beta2::ResourceFlavorSpec;
 use api::time::Instant;
 
@@ -26,7 +27,9 @@ pub struct Ask {
 /// Why the end of other Pods cannot make a workload fit.
 #[derive(Clone, Debug)]
 pub struct Obstacle {
-    pub message: String,
+    pub why: Diagnosis,
+    /// It would not fit even if the nodes were empty and healthy.
+    pub never_fits: bool,
     /// It would fit nodes that are cordoned or not ready.
     pub is_temporary: bool,
     pub has_claims: bool,
@@ -136,8 +139,8 @@ pub trait Nodes {
     }
 
     /// Why it does not fit now.
-    fn explain(&mut self, ask: &Ask) -> String {
-        String::new()
+    fn explain(&mut self, ask: &Ask) -> Diagnosis {
+        Diagnosis::default()
     }
 
     /// Puts stand-ins on the nodes. Those of a preemptor stay until [`Nodes::withdraw`], and others until its Pods replace them.

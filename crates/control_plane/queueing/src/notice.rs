@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use api::cause::Diagnosis;
 use api::proto::batch_v1::JobHold;
 use api::time::{self, Instant};
 
@@ -14,14 +15,14 @@ const HOLD_NODES_MAX: usize = 64;
 #[derive(Clone, Debug, PartialEq)]
 pub struct Notice {
     pub reason: &'static str,
-    pub message: String,
+    pub why: Diagnosis,
     /// What is kept for a waiting workload.
     pub hold: Option<JobHold>,
 }
 
 impl Notice {
-    pub(crate) fn new(reason: &'static str, message: String) -> Arc<Notice> {
-        Arc::new(Notice { reason, message, hold: None })
+    pub fn new(reason: &'static str, why: impl Into<Diagnosis>) -> Arc<Notice> {
+        Arc::new(Notice { reason, why: why.into(), hold: None })
     }
 }
 

@@ -137,11 +137,11 @@ impl Engine {
         } else if !queue.exists {
             Some((reason::CLUSTER_QUEUE_DOES_NOT_EXIST, format!("ClusterQueue {} does not exist", spec.cluster_queue)))
         } else {
-            queue.inactive.as_ref().map(|notice| (reason::CLUSTER_QUEUE_IS_INACTIVE, notice.message.clone()))
+            queue.inactive.as_ref().map(|notice| (reason::CLUSTER_QUEUE_IS_INACTIVE, notice.why.message.clone()))
         };
         Some(QueueReport {
             cohort: queue.spec.cohort.as_ref().map(Name::to_string),
-            inactive: inactive.map(|(reason, message)| Notice { reason, message, hold: None }),
+            inactive: inactive.map(|(reason, message)| Notice { reason, why: message.into(), hold: None }),
             pending: local.pending,
             inadmissible: inadmissible(local),
             admitted: local.holders.len(),

@@ -182,9 +182,9 @@ pub(crate) struct Promise {
 impl Promise {
     pub fn new(fit: Arc<Fit>, flavors: Flavoring, placement: Placement, hold: JobHold, now: Instant) -> Promise {
         let due = api::time::opt(&hold.expected_start).unwrap_or(now);
-        let (message, hold) =
-            ("waiting for preempted workloads to stop".to_owned(), Some(JobHold { preempting: true, ..hold }));
-        let notice = Arc::new(Notice { reason: reason::WAITING_FOR_PREEMPTED, message, hold });
+        let (why, hold) =
+            ("waiting for preempted workloads to stop".into(), Some(JobHold { preempting: true, ..hold }));
+        let notice = Arc::new(Notice { reason: reason::WAITING_FOR_PREEMPTED, why, hold });
         Promise { fit, flavors, placement, notice, due, reviewed: now }
     }
 }

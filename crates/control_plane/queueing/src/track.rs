@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use api::cause::{CauseType, Diagnosis};
 use api::meta::split_key;
 use api::queue::StopPolicy;
 
@@ -304,12 +305,14 @@ impl Engine {
         }
         if let Some(inactive) = &queue.inactive {
             let reason = if inactive.reason == reason::STOPPED { reason::SUSPENDED } else { reason::MISCONFIGURED };
-            return Err(Notice::new(reason, inactive.message.clone()));
+            return Err(Notice::new(reason, inactive.why.clone()));
         }
         if !queue.spec.namespaces.matches(self.namespaces.get(namespace).unwrap_or(&Default::default())) {
-            return misconfigured(format!(
+            let message = format!(
                 "the namespaceSelector of ClusterQueue {name} does not select namespace {namespace}; {{}} selects all"
-            ));
+            );
+            let why = Diagnosis::new(message, CauseType::NamespaceNotSelected.named(&**name));
+            return Err(Notice::new(reason::MISCONFIGURED, why));
         }
         Ok(name)
     }

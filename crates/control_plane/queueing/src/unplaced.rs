@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::cause::{CauseType, Diagnosis};
 use api::placement::NEVER_FITS;
 use api::time::{self, Instant};
 
@@ -40,21 +41,26 @@ impl Engine {
 
     /// `None` if the nodes of some flavor would take the workload once other Pods have ended.
     fn obstacle(&self, id: &Id, fit: &Fit, nodes: &mut dyn Nodes, now: Instant) -> Option<Obstacle> {
-        let (mut texts, mut is_temporary, mut has_claims, mut never_fits) = (Vec::new(), false, false, true);
+        let mut all = Obstacle { why: Diagnosis::default(), never_fits: true, is_temporary: false, has_claims: false };
         for flavors in fit.flavorings() {
             let obstacle = nodes.obstacle(&self.ask(id, fit, &flavors, nodes, now))?;
-            (is_temporary, has_claims) = (is_temporary || obstacle.is_temporary, obstacle.has_claims);
-            never_fits &= api::placement::never_fits(&obstacle.message);
-            texts.push(self.in_flavor(fit, &flavors, obstacle.message.trim_end_matches(NEVER_FITS).trim_end()));
+            all = Obstacle {
+                why: all.why.and(self.in_flavor(fit, &flavors, obstacle.why)),
+                never_fits: all.never_fits && obstacle.never_fits,
+                is_temporary: all.is_temporary || obstacle.is_temporary,
+                has_claims: obstacle.has_claims,
+            };
         }
-        texts.extend(never_fits.then(|| NEVER_FITS.to_owned()));
-        Some(Obstacle { message: texts.join(" "), is_temporary, has_claims })
+        if all.never_fits {
+            all.why = all.why.and(Diagnosis::new(NEVER_FITS, CauseType::NeverFits));
+        }
+        Some(all)
     }
 
-    fn in_flavor(&self, fit: &Fit, flavors: &Flavoring, text: &str) -> String {
+    fn in_flavor(&self, fit: &Fit, flavors: &Flavoring, why: Diagnosis) -> Diagnosis {
         let layout = &self.queues[&fit.queue].layout;
         let names: Vec<&str> = flavors.iter().map(|index| &*layout.quotas[*index].0.flavor).collect();
-        if names.is_empty() { text.to_owned() } else { format!("flavor {}: {text}", names.join(" and ")) }
+        if names.is_empty() { why } else { why.reworded(|text| format!("flavor {}: {text}", names.join(" and "))) }
     }
 
     /// Takes the classes that fit no usable node out of line. Returns their number.
@@ -107,7 +113,7 @@ impl Engine {
                 self.wake_at(&found.queue, grace_end);
             }
             fit.take_if(|fit| !(self.queues[&fit.queue].spec.strict && (obstacle.is_temporary || is_young)));
-            notice = Notice::new(reason::UNSCHEDULABLE, obstacle.message);
+            notice = Notice::new(reason::UNSCHEDULABLE, obstacle.why);
             self.parked.insert(shape.clone(), (found.queue.clone(), obstacle.has_claims));
             self.stop_reserving(id);
         }
@@ -134,11 +140,10 @@ impl Engine {
             let mut wait = before.remove(id).unwrap_or(first);
             let reason = if with_quota.is_empty() { reason::WAITING_FOR_QUOTA } else { reason::WAITING_FOR_NODES };
             if now >= wait.due || wait.notice.as_ref().is_some_and(|it| (it.reason, &it.hold) != (reason, &hold)) {
-                let explain = |it| self.in_flavor(fit, it, &nodes.explain(&self.ask(id, fit, it, nodes, now)));
-                let texts: Vec<String> = with_quota.iter().map(explain).collect();
-                let message =
-                    if texts.is_empty() { self.evaluate(&fit.shape).1.message.clone() } else { texts.join(" ") };
-                let notice = Some(Arc::new(Notice { reason, message, hold }));
+                let explain = |it| self.in_flavor(fit, it, nodes.explain(&self.ask(id, fit, it, nodes, now)));
+                let why = with_quota.iter().map(explain).reduce(Diagnosis::and);
+                let why = why.unwrap_or_else(|| self.evaluate(&fit.shape).1.why.clone());
+                let notice = Some(Arc::new(Notice { reason, why, hold }));
                 wait = NodeWait { due: time::later(now, REPORT_AGAIN_SECONDS), notice };
                 self.unannounced.push(id.clone());
             } else if wait.notice.is_none() {

@@ -10,6 +10,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
+use api::cause::{CauseType, Diagnosis};
 use api::placement::NEVER_FITS;
 use chrono::{DateTime, TimeDelta, Utc};
 
@@ -61,9 +62,9 @@ pub struct Reporter {
 /// What all Pods of a queue are told.
 #[derive(Debug, Clone)]
 struct Explanation {
-    text: Arc<str>,
+    text: Arc<Diagnosis>,
     /// The text with [`NEVER_FITS`], if that is true.
-    never_fits: Option<Arc<str>>,
+    never_fits: Option<Arc<Diagnosis>>,
     is_about_claims: bool,
     full_disk: Option<Arc<FullDisk>>,
 }
@@ -230,11 +231,11 @@ impl Batch<'_, '_> {
         let is_renominated = self.is_renominated(pod);
         let (message, again_at) = match &explanation {
             Some(explanation) => self.message(pod, explanation),
-            None if is_renominated => ("The Pod is waiting to be scheduled.".into(), None),
+            None if is_renominated => (Arc::new("The Pod is waiting to be scheduled.".into()), None),
             None => return None,
         };
         if !is_renominated {
-            if pod.reported.message.as_ref() == Some(&message) {
+            if pod.reported.message.as_ref().is_some_and(|reported| reported.message == message.message) {
                 return again_at;
             }
             let grace = explanation.filter(|it| it.is_about_claims).map(|_| pod.created + CLAIM_GRACE);
@@ -256,12 +257,13 @@ impl Batch<'_, '_> {
     }
 
     /// The Pod's message, and when it changes by the passing of time alone.
-    fn message(&self, pod: &WaitingPod, explanation: &Explanation) -> (Arc<str>, Option<DateTime<Utc>>) {
+    fn message(&self, pod: &WaitingPod, explanation: &Explanation) -> (Arc<Diagnosis>, Option<DateTime<Utc>>) {
+        let and = |more| (Arc::new(Diagnosis::clone(&explanation.text).and(more)), None);
         if let Some(reservation) = self.reservations.describe(pod, &self.round.trial) {
-            return (format!("{} {reservation}", explanation.text).into(), None);
+            return and(Diagnosis::new(reservation.to_string(), reservation));
         }
         if let Some(disk) = &explanation.full_disk {
-            return (format!("{} {}", explanation.text, disk.describe(pod.namespace())).into(), None);
+            return and(disk.describe(pod.namespace()));
         }
         let Some(never_fits) = &explanation.never_fits else { return (Arc::clone(&explanation.text), None) };
         // A Job reports this at once. Other Pods start with Kubernetes' exact text.
@@ -301,19 +303,20 @@ impl Batch<'_, '_> {
         }
         let claims = trial.describe_claims(pod);
         if trial.has_room(pod) {
-            return Some(Explanation::new((trial.explain(pod)? + &claims).into(), false, false));
+            return Some(Explanation::new(trial.explain(pod)?.and(claims).into(), false, false));
         }
         let explain =
             || Some(Explanation::new(trial.explain(pod)?.into(), diagnosis::never_fits(&pod.class, trial), false));
         let shared = self.by_needs.entry(pod.class.needs_id()).or_insert_with(explain).as_ref()?;
-        Some(Explanation::new(format!("{}{claims}", shared.text).into(), shared.never_fits.is_some(), false))
+        Some(Explanation::new(Diagnosis::clone(&shared.text).and(claims).into(), shared.never_fits.is_some(), false))
     }
 }
 
 impl Explanation {
-    fn new(text: Arc<str>, never_fits: bool, is_about_claims: bool) -> Self {
+    fn new(text: Arc<Diagnosis>, never_fits: bool, is_about_claims: bool) -> Self {
         Self {
-            never_fits: never_fits.then(|| format!("{text} {NEVER_FITS}").into()),
+            never_fits: never_fits
+                .then(|| Diagnosis::clone(&text).and(Diagnosis::new(NEVER_FITS, CauseType::NeverFits)).into()),
             text,
             is_about_claims,
             full_disk: None,

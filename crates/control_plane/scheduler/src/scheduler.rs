@@ -155,7 +155,7 @@ impl Scheduler {
                 self.pending.unreported.remove(&pod.rank);
             }
             if let Some(node) = pod.stored_nomination().and_then(|name| self.cluster.index_of(name)) {
-                let reservation = stored.message.as_deref().and_then(api::placement::reservation);
+                let reservation = stored.message.as_deref().and_then(api::placement::Reservation::of);
                 let kind = if reservation.is_some() { HoldKind::Reservation } else { HoldKind::Nomination };
                 let start = reservation.and_then(|reservation| reservation.start);
                 self.pending.isolate(&pod.uid);

@@ -96,6 +96,21 @@ pub fn on(node: &str, mut pod: Pod) -> Pod {
 pub fn decide(nodes: &[Node], pods: Vec<Pod>) -> Vec<String> {
     let pass = world(nodes, pods).pass(now());
     let placed = pass.placements.iter().map(|placement| format!("{} -> {}", placement.pod.uid, placement.node));
-    let refused = pass.refusals.iter().map(|refusal| format!("{}: {}", refusal.pod.uid, refusal.message));
+    let refused = pass.refusals.iter().map(|refusal| format!("{}: {}", refusal.pod.uid, checked_message(refusal)));
     placed.chain(refused).collect()
+}
+
+/// The message, after checking that its typed causes are those that an older cluster would read from it.
+pub fn checked_message(refusal: &crate::pass::Refusal) -> &str {
+    use api::cause::{CauseType, Diagnosed, Diagnosis};
+    let (reason, message) = ("Unschedulable".into(), refusal.message.to_string());
+    let read = api::proto::core_v1::PodCondition { reason, message, ..Default::default() }.diagnosis();
+    // The text does not tell these apart.
+    let alike = [CauseType::VolumeUnavailable, CauseType::ClaimUnusable];
+    let types = |why: &Diagnosis| {
+        let all = CauseType::ALL.iter().filter(|it| **it != CauseType::IncompleteGang && !alike.contains(it));
+        (Vec::from_iter(all.filter(|it| why.has(**it))), why.has_any(&alike))
+    };
+    assert_eq!(types(&refusal.message), types(&read), "{read}");
+    &refusal.message.message
 }

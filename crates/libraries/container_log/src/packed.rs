@@ -41,7 +41,7 @@ impl Ending {
     pub fn read(dir: &Path) -> Ending {
         let Ok(Some(exit)) = Exit::read(dir) else { return Ending::default() };
         Ending {
-            not_stored: exit.message.contains("bytes of output could not be stored"),
+            not_stored: exit.has_lost_output,
             crashed: matches!(exit.reason.as_str(), "ContainerStatusUnknown" | "Unknown"),
         }
     }

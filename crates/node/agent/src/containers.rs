@@ -10,6 +10,7 @@ use images::tree;
 use images::{Event, Image, Images, Refused, Wanted};
 use proto::core_v1::{Container, Pod, Secret};
 
+use crate::launch::config_error;
 use crate::launch::downward::Facts;
 use crate::launch::env;
 use crate::launch::{CannotLaunch, Launch, launch};
@@ -98,9 +99,7 @@ impl Containers {
             return Ok(Launch::default());
         }
         let sources = sources::read(&self.client, facts.namespace(), env::wanted(container)).await;
-        let config_error =
-            |error: Error| CannotLaunch { reason: "CreateContainerConfigError", message: error.to_string() };
-        let mut sources = sources.map_err(config_error)?;
+        let mut sources = sources.map_err(|error: Error| config_error(error.to_string()))?;
         sandbox.add_sources(facts, container, &mut sources);
         let mut launch = launch(container, &sources, image, facts)?;
         sandbox.enter(facts.pod, container, &mut launch).await?;

@@ -133,14 +133,17 @@ impl Executor for AtTheGate {
         let CannotRun { code, message } = match (gate.read(&mut byte), taken) {
             // It closes both.
             (Ok(1), Ok(())) if program::is_none(spec) => program::wait_for_ever(self.is_rootless),
-            (Ok(1), Ok(())) => program::become_program(spec),
+            (Ok(1), Ok(())) => {
+                let cannot = program::become_program(spec);
+                CannotRun { code: if cannot.code == 127 { 127 } else { 126 }, ..cannot }
+            }
             (Ok(1), Err(error)) => {
                 CannotRun { code: 128, message: format!("cannot set up the container's terminal: {error}") }
             }
             _ => CannotRun { code: 128, message: "the shim exited before the container started".to_owned() },
         };
         // Nobody is left to tell when even this fails.
-        let _ = told.write_all(message.as_bytes());
+        let _ = told.write_all(format!("{code} {message}").as_bytes());
         std::process::exit(code)
     }
 

@@ -9,12 +9,11 @@ use file_tree::{Attributes, Limits, Modes, Options, Overwrite, Writer};
 use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, openat2};
 use nix::unistd::{Gid, Uid, setgid, setuid};
+use shim::exit_codes;
 
 use crate::unpack::{check_disk, confine};
 use crate::user;
 
-/// Tells the agent that another attempt would fail in the same way.
-const EXIT_REJECTED: u8 = 2;
 const BUFFER_BYTES: usize = 256 << 10;
 
 #[derive(Debug, thiserror::Error)]
@@ -30,15 +29,22 @@ pub enum Error {
 }
 
 impl Error {
-    fn is_temporary(&self) -> bool {
-        use file_tree::Error::{Archive, Changed, Read, Write};
+    fn io_kind(&self) -> Option<ErrorKind> {
+        use file_tree::Error::{Archive, Read, Write};
         match self {
-            Error::Node(_) | Error::Tree(Changed(_)) => true,
-            Error::Tree(Archive(source) | Read { source, .. } | Write { source, .. }) => {
-                matches!(source.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded | ErrorKind::OutOfMemory)
+            Error::Node(source) | Error::Tree(Archive(source) | Read { source, .. } | Write { source, .. }) => {
+                Some(source.kind())
             }
-            _ => false,
+            _ => None,
         }
+    }
+
+    fn is_temporary(&self) -> bool {
+        matches!(self, Error::Node(_) | Error::Tree(file_tree::Error::Changed(_)))
+            || matches!(
+                self.io_kind(),
+                Some(ErrorKind::StorageFull | ErrorKind::QuotaExceeded | ErrorKind::OutOfMemory)
+            )
     }
 }
 
@@ -46,7 +52,12 @@ impl Error {
 pub fn report(result: Result<(), Error>) -> u8 {
     let Err(error) = result else { return 0 };
     eprintln!("raftsman-runtime: {error}");
-    if error.is_temporary() { 1 } else { EXIT_REJECTED }
+    match &error {
+        Error::Missing(_) | Error::Escapes(_) => exit_codes::BAD_PATH,
+        _ if error.io_kind() == Some(ErrorKind::StorageFull) => exit_codes::DISK_FULL,
+        _ if error.is_temporary() => 1,
+        _ => exit_codes::REJECTED,
+    }
 }
 
 /// Extracts the archive on stdin over what `directory` has. The files belong to the given user, and everybody can write them.

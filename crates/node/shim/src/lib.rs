@@ -28,6 +28,7 @@
 pub mod clock;
 pub mod control;
 pub mod disk;
+pub mod exit_codes;
 pub mod fork_server;
 pub mod oom;
 pub mod output;

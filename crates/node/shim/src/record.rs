@@ -46,6 +46,10 @@ pub struct Exit {
     pub reason: String,
     pub message: String,
     pub usage: Usage,
+    /// For a `StartError`, as a shell would exit: 127 if the command is missing, 126 if it cannot be executed, else 128.
+    pub start_code: Option<i32>,
+    /// Some output could not be stored.
+    pub has_lost_output: bool,
 }
 
 /// What a container used. `None`: it was not measured, for example by a shim before 0.2.0.
@@ -210,14 +214,16 @@ impl Exit {
 
     /// The content of the file `exit`.
     pub fn text(&self) -> String {
-        let Exit { code, signal, started_ns, finished_ns, reason, message, usage } = self;
+        let Exit { code, signal, started_ns, finished_ns, reason, message, usage, start_code, has_lost_output } = self;
         let message = escaped(message);
         // Agents before 0.2.0 take `code=0` for success, and may read this record after a rollback.
         let code = if *code == 0 && reason == FENCED { "143\nfenced_code=0".to_owned() } else { code.to_string() };
         let line = |key: &str, value: Option<u64>| value.map(|value| format!("{key}={value}\n")).unwrap_or_default();
         let usage = line("peak_memory_bytes", usage.peak_memory_bytes)
             + &line("cpu_ms", usage.cpu_milliseconds)
-            + &line("peak_uncertain", usage.is_peak_uncertain.then_some(1));
+            + &line("peak_uncertain", usage.is_peak_uncertain.then_some(1))
+            + &line("start_code", start_code.map(|code| code.unsigned_abs().into()))
+            + &line("lost_output", Some(u64::from(*has_lost_output)));
         format!(
             "code={code}\nsignal={signal}\nstarted_ns={started_ns}\nfinished_ns={finished_ns}\nreason={reason}\nmessage={message}\n{usage}"
         )
@@ -233,6 +239,12 @@ impl Exit {
                 finished_ns: record.number("finished_ns")?,
                 reason: record.text("reason")?,
                 message: record.text("message")?,
+                start_code: record.number("start_code"),
+                // Shims up to 0.3.0 say it only in the message.
+                has_lost_output: match record.value("lost_output") {
+                    Some(flag) => flag == "1",
+                    None => record.text("message")?.contains("bytes of output could not be stored"),
+                },
                 usage: Usage {
                     peak_memory_bytes: record.number("peak_memory_bytes"),
                     cpu_milliseconds: record.number("cpu_ms"),
@@ -299,7 +311,17 @@ mod tests {
     fn exit(message: &str) -> Exit {
         let reason = "Error".to_owned();
         let usage = Usage { peak_memory_bytes: Some(1 << 40), cpu_milliseconds: None, is_peak_uncertain: true };
-        Exit { code: 137, signal: 9, started_ns: 1, finished_ns: 2, reason, message: message.to_owned(), usage }
+        Exit {
+            code: 137,
+            signal: 9,
+            started_ns: 1,
+            finished_ns: 2,
+            reason,
+            message: message.to_owned(),
+            usage,
+            start_code: Some(127),
+            has_lost_output: true,
+        }
     }
 
     #[test]

@@ -110,6 +110,7 @@ pub fn verdict(cron_job: &CronJob, gap: &CronJobGap, at: Instant) -> JobVerdict 
         scheduled_time: Some(time::to_time(at)),
         reason: gap.reason.clone(),
         message: gap.message.clone(),
+        causes: Vec::new(),
     }
 }
 

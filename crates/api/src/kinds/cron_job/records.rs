@@ -36,7 +36,8 @@ pub fn remember(runs: &mut Vec<CronJobRun>, job: &Job, version: u32) {
     let record = || CronJobRun {
         verdict: has_verdict.then(|| {
             let verdict = verdict::of(job, finished.unwrap_or_default());
-            verdict::shortened(JobVerdict { cron_job: String::new(), scheduled_time: None, ..verdict })
+            let causes = if version >= crate::cause::SINCE { verdict.causes } else { Vec::new() };
+            verdict::shortened(JobVerdict { cron_job: String::new(), scheduled_time: None, causes, ..verdict })
         }),
         root_cause: verdict::root_cause(job).filter(|_| is_judged).cloned(),
         changed: is_judged && run::is_trial(job),

@@ -6,6 +6,7 @@ use proto::batch_v1::{Job, JobCondition, JobSpec, JobStatus};
 
 pub use super::generated::{CONTROLLER_UID, JOB_NAME};
 
+use crate::cause::{CauseType, Diagnosis};
 use crate::dependency::{self, STATE_WAITING};
 use crate::meta::Object;
 use crate::time::{self, Instant};
@@ -162,11 +163,14 @@ pub fn replacement(job: &Job) -> Option<&JobCondition> {
 
 /// The Failed condition that stands for the end of a Job that is deleted before it has finished.
 pub fn end_by_deletion(job: &Job, now: Instant) -> JobCondition {
-    let (reason, message) = match replacement(job) {
-        Some(replaced) => (REPLACED, replaced.message.as_str()),
-        None => ("Cancelled", "The Job was deleted before it finished"),
-    };
-    condition::job(JobState::Failed.word(), true, reason, message, now)
+    let failed = JobState::Failed.word();
+    match replacement(job) {
+        Some(replaced) => condition::job(failed, true, REPLACED, &replaced.message, now),
+        None => {
+            let why = Diagnosis::new("The Job was deleted before it finished", CauseType::Deleted);
+            condition::diagnosed(failed, true, "Cancelled", &why, now)
+        }
+    }
 }
 
 /// How long the Job ran, or has run so far, without the time for which it was suspended or evicted. `None` if it has not started.

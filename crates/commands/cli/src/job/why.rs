@@ -68,6 +68,10 @@ pub async fn run(args: WhyArgs) -> Result<(), Failure> {
             _ => format!("See its retry: {}.", commands::for_job("why", &session.namespace, (name, retry.uid()), "")),
         };
     }
+    let steps = explained.failures.iter_mut().map(|group| &mut group.next_step);
+    for text in steps.chain([&mut explained.next_step, &mut explained.message]) {
+        *text = exit_code::output::advice(text).into_owned();
+    }
     let job = with_template(&session, &explained).await.unwrap_or_default();
     let mut json = explanation::to_json(&explained);
     command::add_to_json(&mut json, &job);

@@ -1,7 +1,5 @@
 //! Checks, creates and prints new objects: `--dry-run` and `-o`.
 
-use std::io::Write;
-
 use api::kind::Kind;
 use api::meta::Object;
 use exit_code::Failure;
@@ -131,5 +129,5 @@ pub fn warn(warnings: &[String]) {
 /// Writes `LABEL: TEXT` to stderr. The text can quote an input, which must not control the terminal.
 pub fn report(label: &str, text: &str) {
     // A closed stderr stops nothing.
-    status_line::above(|| writeln!(std::io::stderr(), "{label}: {}", text.replace(char::is_control, " "))).ok();
+    status_line::above(|| eprintln!("{label}: {}", text.replace(char::is_control, " ")));
 }

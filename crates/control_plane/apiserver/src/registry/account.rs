@@ -1,6 +1,7 @@
 //! What a new Pod takes over from its ServiceAccount: whether it finds a token, and the secrets by which its images are pulled.
 //! Kubernetes' admission plugin ServiceAccount decides on the same.
 
+use api::cause::CauseType;
 use api::meta::Object as _;
 use api::status;
 use apiserver_core::model::object::Object;
@@ -38,6 +39,7 @@ fn unknown(namespace: &str, pod: &Pod) -> StatusError {
     // A generated name is another one in each try. With it in the message, each try would make a new event.
     let name = Some(&pod.meta().generate_name).filter(|base| !base.is_empty()).unwrap_or(&pod.meta().name);
     status::forbidden(apiserver_core::model::resource::pods().info, name, &cause)
+        .because([CauseType::ServiceAccountMissing.named(account)])
 }
 
 /// The Pod's own word comes first.

@@ -48,6 +48,7 @@ pub(super) fn parse_options(options: &proto::meta_v1::DeleteOptions) -> Result<D
         propagation,
         dry_run: !options.dry_run.is_empty(),
         disruption: None,
+        disruption_causes: Vec::new(),
     })
 }
 
@@ -94,7 +95,7 @@ pub(super) fn begin(object: &mut dyn Object, resource: &Resource, options: &Dele
     propagate(object, options.propagation.or_else(|| strategy.default_propagation()));
     strategy.on_delete(object);
     if let (Some(why), Some(pod)) = (&options.disruption, object.downcast_mut::<Pod>()) {
-        disrupt(pod, why, now);
+        disrupt(pod, why, &options.disruption_causes, now);
     }
     if let (Some(why), Some(job)) = (&options.disruption, object.downcast_mut::<Job>())
         && why.reason == job_state::REPLACED
@@ -118,12 +119,13 @@ pub(super) fn begin(object: &mut dyn Object, resource: &Resource, options: &Dele
     is_due(object)
 }
 
-fn disrupt(pod: &mut Pod, why: &Disruption, now: Instant) {
+fn disrupt(pod: &mut Pod, why: &Disruption, causes: &[api::cause::Cause], now: Instant) {
     let condition = PodCondition {
         r#type: "DisruptionTarget".to_string(),
         status: "True".to_string(),
         reason: why.reason.clone(),
         message: why.message.clone(),
+        causes: api::cause::bounded(causes, api::cause::BYTES_MAX),
         ..PodCondition::default()
     };
     api::condition::set(&mut pod.status.get_or_insert_default().conditions, condition, now);

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use api::cause::{CauseType, Diagnosed};
 use api::job_state::{self, JobState};
 use api::meta::Object;
 use api::selector::FieldSelector;
@@ -74,8 +75,9 @@ impl Registry {
         let job = self.history.read_whole(&namespace, &entry).await?.and_then(|record| record.job);
         Ok(job.map(|job| {
             let failed = job.status.as_ref().and_then(|status| JobState::Failed.condition(status));
-            let deletion = job_state::end_by_deletion(&job, ctx.now);
-            if failed.is_some_and(|failed| failed.reason == job_state::REPLACED || failed.message == deletion.message) {
+            if failed.is_some_and(|failed| {
+                failed.reason == job_state::REPLACED || failed.diagnosis().has(CauseType::Deleted)
+            }) {
                 Followed::Deleted(job.name().to_owned())
             } else {
                 Followed::State(Box::new(job))

@@ -2,10 +2,11 @@
 
 use api::field::{Error, Path};
 use api::version::too_new;
-use api::{node_features, status};
+use api::{cause, node_features, status};
 use apiserver_core::model::object::Object;
 use apiserver_core::model::resource::{self, Part, Target};
 use apiserver_core::storage::version;
+use proto::batch_v1::Job;
 use proto::core_v1::{Node, Pod};
 
 use super::{Ask, Registry, StatusError};
@@ -22,6 +23,19 @@ impl Registry {
         require_version(object, version::current(&self.caches))?;
         let assigns = matches!(ask, Ask::Create { .. } | Ask::Update { part: Part::Binding, .. });
         object.downcast_ref::<Pod>().filter(|_| assigns).map_or(Ok(()), |pod| self.require_node_features(pod))
+    }
+
+    /// Causes only repeat their messages, so a status is stored without them rather than rejected. Then schedulers and agents need
+    /// not know the cluster version.
+    pub(super) fn drop_unsupported_causes(&self, object: &mut dyn Object) {
+        if version::current(&self.caches) >= cause::SINCE {
+            return;
+        }
+        if let Some(pod) = object.downcast_mut::<Pod>() {
+            pod.status.iter_mut().for_each(cause::remove_from_pod);
+        } else if let Some(job) = object.downcast_mut::<Job>() {
+            job.status.iter_mut().for_each(cause::remove_from_job);
+        }
     }
 
     /// The scheduler checks the same, but `spec.nodeName` and other schedulers bypass it.

@@ -130,6 +130,8 @@ pub struct DeleteOptions {
     pub dry_run: bool,
     /// Why a Pod has to go for no fault of its own: told by its condition `DisruptionTarget`.
     pub disruption: Option<Disruption>,
+    /// The causes of its message.
+    pub disruption_causes: Vec<api::cause::Cause>,
 }
 
 impl DeleteOptions {

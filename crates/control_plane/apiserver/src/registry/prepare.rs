@@ -218,6 +218,7 @@ impl Registry {
             Part::Binding | Part::Metadata => {}
         }
         history::keep_origin(&mut new, old);
+        self.drop_unsupported_causes(&mut *new);
         if changed == Part::Main {
             self.note_schedule_change(&mut new, old, ctx.now);
         }

@@ -175,6 +175,8 @@ impl Registry {
         let id = Id::from(job.uid());
         engine.set(id.clone(), Workload::of_job(&job, &ranges));
         let notice = engine.explain(&id)?.notice;
-        [reason::EXCEEDS_MAX_QUOTA, reason::NO_MATCHING_FLAVOR].contains(&notice.reason).then(|| notice.message.clone())
+        [reason::EXCEEDS_MAX_QUOTA, reason::NO_MATCHING_FLAVOR]
+            .contains(&notice.reason)
+            .then(|| notice.why.message.clone())
     }
 }

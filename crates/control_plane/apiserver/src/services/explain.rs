@@ -7,6 +7,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::advice::Command;
 use api::indexes::Indexes;
 use api::job_state::JobState;
 use api::meta::Object;
@@ -78,7 +79,7 @@ impl Explainer {
             explained.state = record.result;
         }
         let namesake = self.registry.cached(Target { resource: resource_of::<Job>(), namespace, name });
-        if explained.deleted && namesake.is_some() && explained.next_step.contains("`raftsman job retry ") {
+        if explained.deleted && namesake.is_some() && Command::new("raftsman job retry").is_in(&explained.next_step) {
             let logs = api::why::commands::for_job("logs", namespace, (name, job.uid()), "");
             explained.next_step = format!("A newer Job has its name, so it cannot be retried. Its logs: {logs}.");
         }
@@ -96,7 +97,7 @@ impl Explainer {
         queues::compute(move || {
             let (place, cause) = Places::new(&registry, &ctx).explain(&job).unzip();
             if let Some(cause) = cause.flatten() {
-                explanation::set_queue_cause(&mut explained, &job, cause.reason, &cause.message);
+                explanation::set_queue_diagnosis(&mut explained, &job, cause.reason, &cause.why);
             }
             Ok(JobExplanation { queue: place, ..explained })
         })

@@ -139,6 +139,7 @@ fn attempt(entry: &Entry) -> Option<Run> {
         scheduled_time: entry.scheduled.map(time::to_time),
         reason: entry.reason.to_string(),
         message: entry.message.to_string(),
+        causes: Vec::new(),
     };
     let cell = PipelineRun {
         verdict: Some(verdict),

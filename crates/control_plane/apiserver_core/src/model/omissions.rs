@@ -108,7 +108,8 @@ impl Walk<'_> {
             } else if old[name].is_null() || old[name] == new[name] {
                 continue;
             } else if new[name].is_null() {
-                if is_extension(field) && self.keeps(field, body, format!("{path}{name}")) {
+                // Causes belong to the message beside them, which the client may have changed.
+                if is_extension(field) && name != "causes" && self.keeps(field, body, format!("{path}{name}")) {
                     new[name] = old[name].clone();
                 }
             } else if let Some(inner) = inner().filter(|_| self.may_lack_parts_of(field)) {

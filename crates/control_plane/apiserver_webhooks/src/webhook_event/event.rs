@@ -1,5 +1,7 @@
 //! An event, and its entry in the outbox.
 
+use api::advice::Command;
+use api::cause::{self, CauseJson};
 use api::meta::Object;
 use api::time::{self, Instant};
 use api::verdict::Verdict;
@@ -84,6 +86,8 @@ pub struct Details {
     pub verdict: String,
     pub reason: String,
     pub message: String,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub causes: Vec<CauseJson>,
     /// The upstream run that keeps this Job from running.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub root_cause: Option<Root>,
@@ -120,6 +124,8 @@ pub struct Root {
     pub scheduled_time: Option<String>,
     pub reason: String,
     pub message: String,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub causes: Vec<CauseJson>,
 }
 
 impl From<&JobVerdict> for Root {
@@ -134,6 +140,7 @@ impl From<&JobVerdict> for Root {
             scheduled_time: time::opt(&root.scheduled_time).map(time::rfc3339),
             reason: word(&root.reason),
             message: api::text::line(&root.message, TEXT_MAX),
+            causes: CauseJson::all(&cause::bounded(&root.causes, api::verdict::CAUSES_MAX)),
         }
     }
 }
@@ -158,7 +165,7 @@ impl Details {
             namespace: namespace.to_owned(),
             cron_job: name.to_owned(),
             cron_job_uid: cron_job.uid().to_owned(),
-            command: format!("raftsman cron history {name} -n {namespace}"),
+            command: Command::on("raftsman cron history", name, namespace).line().to_owned(),
             ..Details::default()
         }
     }
@@ -172,9 +179,15 @@ impl Details {
             verdict: Verdict::of(job, now).word().to_owned(),
             retry_of: if original == name { String::new() } else { api::text::line(original, REASON_MAX) },
             scheduled_time: cron_job.and(cron_run::scheduled_time(job)).map(time::rfc3339),
-            command: format!("raftsman job why {name} -n {namespace} --uid {}", job.uid()),
+            command: Command::on("raftsman job why", name, namespace).flag("--uid", job.uid()).line().to_owned(),
             ..cron_job.map(Details::of_cron_job).unwrap_or_default()
         }
+    }
+
+    /// Adds the Job's cause and next step.
+    pub fn explained(self, (why, causes): (api::why::Why, Vec<cause::Cause>)) -> Details {
+        let causes = CauseJson::all(&cause::bounded(&causes, api::verdict::CAUSES_MAX));
+        Details { reason: why.reason, message: why.line, causes, next_step: why.next_step, ..self }
     }
 
     /// Identifies the CronJob, or else the Job with its retries.

@@ -12,14 +12,8 @@ use super::event::{Blocked, Details, Event, EventType, Root};
 
 /// For a Job that has failed, is blocked or was replaced.
 pub(super) fn failed(job: &Job, cron_job: Option<&CronJob>, blocked: Blocked, now: Instant) -> Event {
-    let why = verdict::explain(job, now);
-    let data = Details {
-        reason: why.reason,
-        message: why.line,
-        next_step: why.next_step,
-        root_cause: verdict::root_cause(job).map(Root::from),
-        ..Details::of_job(job, cron_job, now)
-    };
+    let data = Details::of_job(job, cron_job, now).explained(verdict::with_causes(job, now));
+    let data = Details { root_cause: verdict::root_cause(job).map(Root::from), ..data };
     Event::new(EventType::Failed, &[job.uid()], now, data.blocking(blocked))
 }
 

@@ -1,11 +1,12 @@
 //! What controllers keep of a Pod's claims.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use api::placement::CLAIM_AWAITED;
-use api::proto::core_v1::{PersistentVolumeClaimTemplate, PodSpec};
+use api::cause::{CauseType, Diagnosed};
+use api::proto::core_v1::{PersistentVolumeClaimTemplate, PodCondition, PodSpec};
 use api::volumes;
-use api::why::pod::Wait;
+use api::why::pod::Pending;
 
 /// A claim that a Pod mounts.
 #[derive(Clone, Debug, PartialEq)]
@@ -25,10 +26,17 @@ pub fn of(pod_name: &str, spec: &PodSpec) -> Box<[PodClaim]> {
     claims.collect()
 }
 
-/// The scheduler knows only that an ephemeral claim is missing. `error` says why.
-pub fn explain(wait: Arc<Wait>, error: Option<&String>) -> Arc<Wait> {
-    match error {
-        Some(error) if wait.message.contains(CLAIM_AWAITED) => Arc::new(Wait::obstacle(&wait.reason, error)),
-        _ => wait,
-    }
+/// The type of the cause of the annotation [`volumes::CLAIM_ERROR`].
+pub const CLAIM_ERROR_CAUSE: &str = "raftsman.io/claim-error-cause";
+
+/// The scheduler knows only that an ephemeral claim is missing. The Pod's annotations say why.
+pub fn explain(wait: Arc<Pending>, annotations: &BTreeMap<String, String>) -> Arc<Pending> {
+    let (Some(error), Some(claim)) = (annotations.get(volumes::CLAIM_ERROR), wait.why.name(CauseType::ClaimAwaited))
+    else {
+        return wait;
+    };
+    let causes = Vec::from_iter(annotations.get(CLAIM_ERROR_CAUSE).and_then(|it| CauseType::parse(it)).map(Into::into));
+    let refusal =
+        PodCondition { reason: wait.reason.clone(), message: error.clone(), causes, ..PodCondition::default() };
+    Arc::new(Pending::obstacle(&wait.reason, refusal.diagnosis().with(CauseType::ClaimUnusable.named(claim))))
 }

@@ -15,7 +15,7 @@ use api::proto::meta_v1::OwnerReference;
 use api::resources::is_sidecar;
 use api::silence::{NODE_LOST, NODE_UNREACHABLE};
 use api::time::{self, Instant};
-use api::why::pod::{Failure, Wait};
+use api::why::pod::{Failure, Pending};
 use api::why::reason::{CONTAINER_CREATING, CRASH_LOOP};
 use api::{condition, files, indexes, job_gang, meta, why};
 use parking_lot::Mutex;
@@ -108,7 +108,7 @@ pub struct PodView {
     /// When its last container ended; else when it stopped being ready, or was asked to end.
     pub finished: Option<Instant>,
     /// Why it does not run. Set for a queued bare Pod, and like `failure` until its Job has counted it.
-    pub wait: Option<Arc<Wait>>,
+    pub wait: Option<Arc<Pending>>,
     /// When that wait began, if not at its creation.
     pub waits_since: Option<Instant>,
     /// How it or one of its containers has failed.
@@ -204,7 +204,7 @@ impl PodView {
             admission,
             is_nominated: !status.nominated_node_name.is_empty(),
             gang_min_count: spec.gang.as_ref().map_or(0, |gang| gang.min_count),
-            wait: wait.map(|wait| pod_claims::explain(wait, claim_error)),
+            wait: wait.map(|wait| pod_claims::explain(wait, &meta.annotations)),
             has_claim_error: claim_error.is_some(),
             waits_since: waits_since.flatten(),
             failure: is_tracked.then(|| why::pod::failure(&spec, &status, was_deleted)).flatten().map(Box::new),
@@ -260,7 +260,7 @@ impl PodView {
     }
 
     /// What keeps it from starting. Pulling an image, fetching files and running init containers are progress.
-    pub fn stall(&self) -> Option<&Wait> {
+    pub fn stall(&self) -> Option<&Pending> {
         let wait = self.wait.as_deref().filter(|_| self.phase == Phase::Pending)?;
         (![CONTAINER_CREATING, files::FETCHING, CRASH_LOOP].contains(&wait.reason.as_str())).then_some(wait)
     }
@@ -333,10 +333,10 @@ fn conditions(status: PodStatus) -> Arc<Vec<(String, String)>> {
     LATEST.share(status.conditions.into_iter().map(|condition| (condition.r#type, condition.status)).collect())
 }
 
-fn wait(spec: &PodSpec, status: &PodStatus, is_needed: bool) -> Option<(Arc<Wait>, Option<Instant>)> {
-    static LATEST: Common<Wait> = Common::new();
+fn wait(spec: &PodSpec, status: &PodStatus, is_needed: bool) -> Option<(Arc<Pending>, Option<Instant>)> {
+    static LATEST: Common<Pending> = Common::new();
     let has_ended = matches!(Phase::of(&status.phase), Phase::Succeeded | Phase::Failed);
-    let (wait, since) = (is_needed && !has_ended).then(|| why::pod::wait(spec, status))??;
+    let (wait, since) = (is_needed && !has_ended).then(|| why::pod::pending(spec, status))??;
     Some((LATEST.share(wait), since))
 }
 

@@ -335,7 +335,7 @@ impl<'s> Decision<'s> {
         }
         if !self.snapshot.rejected.allows_create(Job::INFO) {
             if let Some(error) = self.snapshot.rejected.create_error() {
-                self.note_rejection(schedule, scheduled, error);
+                self.note_rejection(schedule, scheduled, &error.message);
             }
             return "waiting to retry the rejected Job";
         }

@@ -31,11 +31,11 @@ pub fn decide(pod: &PodView, directive: &Directive, cluster_version: u32) -> Opt
             )
         }
         (Directive::Wait(notice), Some(_)) => {
-            (None, EventDraft::normal(pod.reference(), notice.reason, &notice.message))
+            (None, EventDraft::normal(pod.reference(), notice.reason, &notice.why.message))
         }
         (Directive::Evict(notice), None) if pod.deletion.is_none() && !pod.is_storing => {
-            let delete = delete(pod).because(notice.reason, &notice.message);
-            (Some(delete), EventDraft::normal(pod.reference(), notice.reason, &notice.message))
+            let delete = delete(pod).because(notice.reason, &notice.why.message);
+            (Some(delete), EventDraft::normal(pod.reference(), notice.reason, &notice.why.message))
         }
         _ => return None,
     };
@@ -55,7 +55,7 @@ pub fn end_unstarted(pod: &PodView, stalled_for: Option<Duration>, now: Instant)
     if due > now {
         plan.requeue_after = (due - now).to_std().ok();
     } else {
-        let (reason, cause) = (&wait.reason, &wait.message);
+        let (reason, cause) = (&wait.reason, &wait.why);
         let message = format!("Deleted to return its quota, because it did not start in {seconds}s: {reason}: {cause}");
         plan.writes.push(delete(pod).because(PODS_READY_TIMEOUT, &message));
         plan.events.push(EventDraft::warning(pod.reference(), PODS_READY_TIMEOUT, message));

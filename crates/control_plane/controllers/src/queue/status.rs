@@ -68,7 +68,7 @@ fn plan(write: Write, deferrable: bool) -> Plan {
 
 fn conditions(old: &[Condition], report: &QueueReport, generation: i64, ready: &str, now: Instant) -> Vec<Condition> {
     let (status, reason, message) = match &report.inactive {
-        Some(notice) => ("False", notice.reason, notice.message.as_str()),
+        Some(notice) => ("False", notice.reason, notice.why.message.as_str()),
         None => ("True", "Ready", ready),
     };
     let (status, reason, message) = (status.to_owned(), reason.to_owned(), message.to_owned());

@@ -21,6 +21,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::cause::Diagnosed;
 use api::proto::meta_v1::Status;
 use chrono::{DateTime, Utc};
 use client::commit::GROUP_OPS_MAX;
@@ -366,7 +367,7 @@ impl Driver {
             Some(Verdict::LeftOut { attempts }) => {
                 tracing::warn!(controller, key, why, code, attempts, error, "a write was rejected and will be retried");
                 if let Some(target) = target {
-                    self.rejections.lock().note_error(key, target, error);
+                    self.rejections.lock().note_error(key, target, &status.diagnosis());
                 }
                 self.report(key, status, target);
                 self.metrics.ended(controller, "refused", taken.elapsed());

@@ -14,6 +14,7 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
+use api::cause::{CauseType, Diagnosis};
 use api::kind::KindInfo;
 use api::meta::key_of;
 use client::{GroupResult, Write};
@@ -74,7 +75,7 @@ impl Target {
 #[derive(Clone, Debug, Default)]
 pub struct Rejected {
     targets: HashSet<Target>,
-    create_error: Option<String>,
+    create_error: Option<Diagnosis>,
 }
 
 impl FromIterator<Target> for Rejected {
@@ -97,8 +98,8 @@ impl Rejected {
     }
 
     /// Why the API rejects new objects, once it has done so repeatedly.
-    pub fn create_error(&self) -> Option<&str> {
-        self.create_error.as_deref()
+    pub fn create_error(&self) -> Option<&Diagnosis> {
+        self.create_error.as_ref()
     }
 }
 
@@ -107,8 +108,8 @@ struct Failure {
     conflicts: u32,
     rejections: u32,
     retry_at: Instant,
-    /// The API's latest message.
-    error: String,
+    /// The API's latest error.
+    error: Diagnosis,
 }
 
 /// What a failed write means for its key.
@@ -138,11 +139,11 @@ impl Rejections {
     }
 
     /// Records why a write that is left out was rejected.
-    pub fn note_error(&mut self, key: &str, target: &Target, error: &str) {
+    pub fn note_error(&mut self, key: &str, target: &Target, error: &Diagnosis) {
         if let Some(failure) = self.0.get_mut(key).and_then(|failures| failures.get_mut(target)) {
             error.clone_into(&mut failure.error);
             // A Job tries only when a quota shows room. Losing that room to others must not lengthen its back-off.
-            if *target == (Target::Create { resource: "pods" }) && error.contains("exceeded quota: ") {
+            if *target == (Target::Create { resource: "pods" }) && error.has(CauseType::QuotaExceeded) {
                 failure.rejections = failure.rejections.min(LASTING);
             }
         }
@@ -152,7 +153,7 @@ impl Rejections {
     pub fn failed(&mut self, key: &str, target: &Target, is_conflict: bool, planned: Instant, now: Instant) -> Verdict {
         let failure = self.0.entry(key.to_owned()).or_default().entry(target.clone());
         let failure =
-            failure.or_insert(Failure { conflicts: 0, rejections: 0, retry_at: planned, error: String::new() });
+            failure.or_insert(Failure { conflicts: 0, rejections: 0, retry_at: planned, error: Diagnosis::default() });
         if failure.retry_at > planned {
             return Verdict::Needed;
         }
@@ -215,8 +216,8 @@ mod tests {
         let (mut rejections, mut now, create) = (Rejections::default(), Instant::now(), Target::create(Pod::INFO));
         for expected in [None, None, Some("forbidden")] {
             rejections.failed("key", &create, false, now, now);
-            rejections.note_error("key", &create, "forbidden");
-            assert_eq!(rejections.of("key", now).create_error(), expected);
+            rejections.note_error("key", &create, &"forbidden".into());
+            assert_eq!(rejections.of("key", now).create_error().map(|it| &*it.message), expected);
             now = rejections.succeeded("key", now).unwrap();
         }
     }

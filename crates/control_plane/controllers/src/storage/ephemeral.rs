@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use api::cause::{CauseType, Diagnosis};
 use api::kind::Kind;
 use api::meta::{Object, key_of};
 use api::proto::core_v1::{PersistentVolumeClaim, PersistentVolumeClaimTemplate, Pod};
@@ -10,6 +11,7 @@ use api::volumes;
 
 use super::observe::World;
 use super::release;
+use crate::cache::pod_claims::CLAIM_ERROR_CAUSE;
 use crate::cache::pod_view::PodView;
 use crate::runtime::plan::{EventDraft, Plan, Precondition, Write};
 
@@ -43,9 +45,11 @@ pub fn decide(pod: &PodView, world: &impl World) -> Plan {
 }
 
 /// For a Pod whose claims the API has rejected. `error` is set once that has lasted. `None`: no quota stands in their way.
-pub fn after_rejection(pod: &PodView, error: Option<&str>, world: &impl World) -> Option<Plan> {
+pub fn after_rejection(pod: &PodView, error: Option<&Diagnosis>, world: &impl World) -> Option<Plan> {
     if let Some(error) = error.filter(|_| !pod.has_claim_error) {
-        let writes = vec![Write::annotate(Pod::INFO, &pod.seen(), volumes::CLAIM_ERROR, error)];
+        let cause = if error.has(CauseType::QuotaExceeded) { CauseType::QuotaExceeded } else { CauseType::Other };
+        let write = Write::annotate(Pod::INFO, &pod.seen(), volumes::CLAIM_ERROR, &error.message);
+        let writes = vec![write.annotated(CLAIM_ERROR_CAUSE, cause.word())];
         return Some(Plan { writes, requeue_after: Some(Duration::ZERO), ..Plan::nothing("its claims are rejected") });
     }
     let missing = pod.claims.iter().filter(|it| world.claim(&key_of(&pod.namespace, &it.name)).is_none());

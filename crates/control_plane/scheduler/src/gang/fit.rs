@@ -6,6 +6,8 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use api::cause::{CauseType, Diagnosis};
+
 use super::quorum::Quorum;
 use super::topology;
 use crate::model::pod::Uid;
@@ -25,7 +27,7 @@ pub struct Misfit {
     /// The most Pods that do fit together, with their nodes.
     pub partial: Vec<(Uid, NodeIndex)>,
     /// `None` if it waits only for a volume binding that is being committed.
-    pub message: Option<Arc<str>>,
+    pub why: Option<Arc<Diagnosis>>,
     /// About how many nodes were examined.
     pub work: usize,
 }
@@ -81,11 +83,11 @@ pub fn place(trial: &mut Trial, quorum: &Quorum) -> Result<Vec<Placement>, Misfi
         return Ok(placements);
     }
     let Filler { trial, work, .. } = filler;
-    let message = explain(trial, quorum, placements.len()).map(Arc::from);
+    let why = explain(trial, quorum, placements.len()).map(Arc::new);
     let node = |placement: &Placement| Some((Arc::clone(&placement.pod.uid), trial.index_of(&placement.node)?));
     let partial = placements.iter().filter_map(node).collect();
     trial.rollback(start);
-    Err(Misfit { partial, message, work })
+    Err(Misfit { partial, why, work })
 }
 
 struct Filler<'a, 't> {
@@ -146,17 +148,18 @@ pub fn find(trial: &mut Trial, pod: &WaitingPod, domain: Option<&[NodeIndex]>) -
 }
 
 /// Why the next Pod does not fit beside the `placed` ones, and how many do.
-fn explain(trial: &mut Trial, quorum: &Quorum, placed: usize) -> Option<String> {
+fn explain(trial: &mut Trial, quorum: &Quorum, placed: usize) -> Option<Diagnosis> {
     let next = quorum.pods.iter().find(|pod| !trial.is_placed(&pod.uid))?;
     let key = &quorum.topology_key;
     let why = match trial.find(next) {
-        None => trial.explain(next)? + &trial.describe_claims(next),
+        None => trial.explain(next)?.and(trial.describe_claims(next)),
         Some(_) if !key.is_empty() && trial.offers().all(|(_, _, offer)| !offer.labels.contains_key(key)) => {
-            diagnosis::everywhere(&format!("no node has the label {key:?}, which is the gang's topology key"), trial)
+            diagnosis::everywhere(format!("no node has the label {key:?}, which is the gang's topology key"), trial)
         }
         Some(_) => diagnosis::everywhere("the nodes that have room are outside the gang's topology domain", trial),
     };
     let within = if key.is_empty() { String::new() } else { format!(" in one domain of {key:?}") };
     let (fitting, needed) = (quorum.bound + placed, quorum.bound + quorum.count);
-    Some(format!("{why} Only {fitting} of {needed} Pods of the gang fit{within}."))
+    let summary = format!("Only {fitting} of {needed} Pods of the gang fit{within}.");
+    Some(why.and(Diagnosis::new(summary, CauseType::IncompleteGang.counted(fitting))))
 }

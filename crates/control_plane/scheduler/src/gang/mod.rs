@@ -14,6 +14,7 @@ pub mod topology;
 
 use std::sync::Arc;
 
+use api::cause::{CauseType, Diagnosis};
 use chrono::TimeDelta;
 
 use self::fit::Misfit;
@@ -50,7 +51,7 @@ pub fn attempt(round: &mut Round, queue: QueueId) -> Attempt {
     };
     if stop::is_in_progress(round, &key, queue) {
         let message = "The gang is being stopped. Waiting for its earlier Pods to end.";
-        return Attempt::Unschedulable(Some(message.into()));
+        return Attempt::Unschedulable(Some(Arc::new(message.into())));
     }
     if let Some(until) = round.state.placement_pauses.until(&key, round.now) {
         round.state.timers.set(&key, until);
@@ -66,7 +67,10 @@ pub fn attempt(round: &mut Round, queue: QueueId) -> Attempt {
                 return Attempt::Unschedulable(None);
             }
             let message = format!("Waiting for the other Pods of the gang: only {present} of {needed} exist.");
-            return Attempt::Unschedulable(Some(message.into()));
+            return Attempt::Unschedulable(Some(Arc::new(Diagnosis::new(
+                message,
+                CauseType::IncompleteGang.counted(present),
+            ))));
         }
     };
     if stop::if_incomplete_for_too_long(round, &quorum) {
@@ -81,7 +85,7 @@ fn place(round: &mut Round, queue: QueueId, quorum: &Quorum) -> Attempt {
         round.state.this_pass.misfit = Some(Arc::clone(&quorum.key));
         return Attempt::Unschedulable(Some(message));
     }
-    let Misfit { partial, message, work } = match fit::place(&mut round.trial, quorum) {
+    let Misfit { partial, why: message, work } = match fit::place(&mut round.trial, quorum) {
         Ok(placements) => {
             placements.iter().for_each(|placement| round.accept(placement));
             round.pass.gangs.push(placements);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use api::placement::RESERVED_FOR_OTHERS;
+use api::cause::CauseType;
 use chrono::TimeDelta;
 
 use super::fit;
@@ -121,5 +121,5 @@ fn fits_eventually(round: &mut Round, quorum: &Quorum) -> bool {
     }
     let result = fit::place(&mut round.trial, quorum);
     round.trial.rollback(start);
-    result.err().is_none_or(|misfit| misfit.message.is_none_or(|message| message.contains(RESERVED_FOR_OTHERS)))
+    result.err().is_none_or(|misfit| misfit.why.is_none_or(|why| why.has(CauseType::ReservedForOthers)))
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use api::cause::{Diagnosed, Diagnosis};
 use api::meta::Object;
 use api::proto::core_v1::{ObjectReference, Pod, PodGang, PodSpec};
 use api::proto::meta_v1::ObjectMeta;
@@ -58,7 +59,7 @@ pub struct Stored {
     /// The whole Pod, for status writes. Encoded, it takes a fraction of the memory.
     encoded: Box<[u8]>,
     /// The message of its `PodScheduled` condition.
-    pub message: Option<Arc<str>>,
+    pub message: Option<Arc<Diagnosis>>,
     pub nominated_node: Option<Arc<str>>,
     /// Whether a Job controls it.
     pub is_of_job: bool,
@@ -256,7 +257,7 @@ fn stage(pod: &Pod) -> Stage {
     let non_empty = |text: &str| (!text.is_empty()).then(|| Arc::from(text));
     Stage::Waiting(Stored {
         encoded: pod.encode_to_vec().into(),
-        message: scheduled.filter(|it| it.reason == "Unschedulable").and_then(|it| non_empty(&it.message)),
+        message: scheduled.filter(|it| it.reason == "Unschedulable").map(|it| Arc::new(it.diagnosis())),
         nominated_node: status.and_then(|status| non_empty(&status.nominated_node_name)),
         is_of_job: pod.controller().is_some_and(|owner| owner.kind == "Job"),
     })

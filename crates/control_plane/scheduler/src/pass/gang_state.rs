@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
 use std::sync::Arc;
 
+use api::cause::Diagnosis;
 use chrono::{DateTime, TimeDelta, Utc};
 
 use crate::model::node::Load;
@@ -56,7 +57,7 @@ pub struct Incomplete {
 #[derive(Debug, Default)]
 pub struct PassCache {
     /// Why gangs of this shape do not fit.
-    pub misfits: HashMap<Shape, Arc<str>>,
+    pub misfits: HashMap<Shape, Arc<Diagnosis>>,
     /// The gang that has just been found not to fit. Only this one may preempt.
     pub misfit: Option<Owner>,
     /// By the preemptor's priority.

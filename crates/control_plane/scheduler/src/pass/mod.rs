@@ -6,6 +6,7 @@ pub mod round;
 
 use std::sync::Arc;
 
+use api::cause::Diagnosis;
 use chrono::{DateTime, Utc};
 
 use crate::model::pod::earliest;
@@ -21,7 +22,7 @@ pub const PASS_LIMIT: usize = 256;
 #[derive(Debug, Clone)]
 pub struct Refusal {
     pub pod: WaitingPod,
-    pub message: Arc<str>,
+    pub message: Arc<Diagnosis>,
     /// Its `status.nominatedNodeName`. Empty clears it.
     pub nominated_node: String,
 }

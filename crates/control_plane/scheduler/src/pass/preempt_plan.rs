@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use api::cause::{CauseType, Diagnosis};
+
 use crate::model::pod::{SeenPod, Uid};
 
 #[derive(Debug, Clone)]
@@ -41,6 +43,12 @@ impl Cause {
             Cause::Gang => "default-scheduler: preempting the whole gang to accommodate a higher priority pod",
             Cause::IncompleteGang => "default-scheduler: stopping the gang because its other Pods cannot be placed",
         }
+    }
+
+    /// That message with its cause.
+    pub fn diagnosis(&self) -> Diagnosis {
+        let is_preemption = matches!(self, Cause::Preemptor { .. } | Cause::Gang);
+        Diagnosis::new(self.condition(), if is_preemption { CauseType::Preemption } else { CauseType::Other })
     }
 
     /// The message of the `Preempted` event.

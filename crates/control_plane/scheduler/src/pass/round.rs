@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use api::cause::Diagnosis;
 use chrono::{DateTime, Utc};
 
 use crate::model::pod::Uid;
@@ -20,7 +21,7 @@ pub enum Attempt {
     /// Some Pods were placed. Any that remain are tried next.
     Placed,
     /// With the message for all its Pods, or `None` if there is nothing to report yet.
-    Unschedulable(Option<Arc<str>>),
+    Unschedulable(Option<Arc<Diagnosis>>),
 }
 
 /// A pass in progress.

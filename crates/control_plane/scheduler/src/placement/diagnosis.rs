@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use api::cause::{CauseType, Diagnosis};
+
 use crate::model::class::Class;
 use crate::model::node::Offer;
 use crate::model::pod::SeenPod;
@@ -16,10 +18,10 @@ pub fn explain(
     class: &Class,
     cluster: &Cluster,
     objection: impl Fn(NodeIndex) -> Option<filter::Reason>,
-) -> Option<String> {
+) -> Option<Diagnosis> {
     let nodes = cluster.offers().count();
     if nodes == 0 {
-        return Some("no nodes available to schedule pods".to_owned());
+        return Some(Diagnosis::new("no nodes available to schedule pods", CauseType::NoNodes));
     }
     let mut counts: BTreeMap<filter::Reason, usize> = BTreeMap::new();
     for (index, node, offer) in cluster.offers() {
@@ -31,15 +33,18 @@ pub fn explain(
             *counts.entry(reason).or_default() += 1;
         }
     }
-    let mut lines: Vec<String> = counts.into_iter().map(|(reason, count)| format!("{count} {reason}")).collect();
+    let mut lines: Vec<_> =
+        counts.iter().map(|(reason, count)| (format!("{count} {reason}"), reason.cause(*count))).collect();
     // Kubernetes sorts the finished texts, including their counts.
-    lines.sort();
-    Some(format!("0/{nodes} nodes are available: {}.", lines.join(", ")))
+    lines.sort_by(|a, b| a.0.cmp(&b.0));
+    let (texts, causes): (Vec<_>, Vec<_>) = lines.into_iter().unzip();
+    let message = format!("0/{nodes} nodes are available: {}.", texts.join(", "));
+    Some(causes.into_iter().fold(message.into(), Diagnosis::with))
 }
 
-/// The message for a problem that is the same on all nodes.
-pub fn everywhere(problem: &str, cluster: &Cluster) -> String {
-    format!("0/{} nodes are available: {problem}.", cluster.offers().count())
+/// For a problem that is the same on all nodes.
+pub fn everywhere(problem: impl Into<Diagnosis>, cluster: &Cluster) -> Diagnosis {
+    problem.into().reworded(|problem| format!("0/{} nodes are available: {problem}.", cluster.offers().count()))
 }
 
 /// Whether the sizes of all nodes are known, and there is at least one.

@@ -4,24 +4,49 @@
 //! only resources may give several reasons at once. What other Pods have to do with it comes last, in `surroundings`.
 
 use std::borrow::Cow;
+use std::fmt;
 
 use crate::model::class::Class;
 use crate::model::node::{Load, NodeState, Offer};
 use crate::model::resources;
+use api::cause::{Cause, CauseType};
 use api::selector::node as affinity;
 use api::{node_features, taint};
 
 /// Why a node was refused; sorted and counted over all nodes it becomes the FailedScheduling message.
-pub type Reason = Cow<'static, str>;
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Reason {
+    cause: CauseType,
+    /// For `Insufficient`, only the resource.
+    text: Cow<'static, str>,
+}
 
-const UNSCHEDULABLE: Reason = Cow::Borrowed("node(s) were unschedulable");
-const UNTOLERATED: Reason = Cow::Borrowed("node(s) had untolerated taint(s)");
-const AFFINITY: Reason = Cow::Borrowed("node(s) didn't match Pod's node affinity/selector");
-const FEATURES: Reason = Cow::Borrowed("node(s) didn't match Pod's required features");
-const NO_STORAGE: Reason = Cow::Borrowed("node(s) need an agent upgrade to mount persistent volumes");
-const PORTS: Reason = Cow::Borrowed("node(s) didn't have free ports for the requested pod ports");
-const NO_CAPACITY: Reason = Cow::Borrowed("node(s) have not reported their capacity yet");
-const PODS: Reason = Cow::Borrowed("Too many pods");
+impl Reason {
+    pub const fn new(cause: CauseType, text: &'static str) -> Reason {
+        Reason { cause, text: Cow::Borrowed(text) }
+    }
+
+    pub fn cause(&self, nodes: usize) -> Cause {
+        let name = if self.cause == CauseType::Insufficient { self.text.to_string() } else { String::new() };
+        Cause { name, ..self.cause.counted(nodes) }
+    }
+}
+
+impl fmt::Display for Reason {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}{}", if self.cause == CauseType::Insufficient { "Insufficient " } else { "" }, self.text)
+    }
+}
+
+const UNSCHEDULABLE: Reason = Reason::new(CauseType::Cordoned, "node(s) were unschedulable");
+const UNTOLERATED: Reason = Reason::new(CauseType::UntoleratedTaint, "node(s) had untolerated taint(s)");
+const AFFINITY: Reason = Reason::new(CauseType::NodeSelector, "node(s) didn't match Pod's node affinity/selector");
+const FEATURES: Reason = Reason::new(CauseType::NodeFeature, "node(s) didn't match Pod's required features");
+const NO_STORAGE: Reason =
+    Reason::new(CauseType::VolumeUnavailable, "node(s) need an agent upgrade to mount persistent volumes");
+const PORTS: Reason = Reason::new(CauseType::PortsInUse, "node(s) didn't have free ports for the requested pod ports");
+const NO_CAPACITY: Reason = Reason::new(CauseType::NodeNotReported, "node(s) have not reported their capacity yet");
+const PODS: Reason = Reason::new(CauseType::TooManyPods, "Too many pods");
 
 /// What no Pod that comes or goes can change: schedulable at all, taints, labels. `Ok` or the one reason.
 pub fn admits(class: &Class, name: &str, offer: &Offer) -> Result<(), Reason> {
@@ -81,11 +106,17 @@ pub fn reasons(class: &Class, node: &NodeState, offer: &Offer) -> Vec<Reason> {
     }
     if let Some((protocol, port)) = declared_port_conflict(class, offer, &node.load) {
         let rule = "a Pod with more than one container cannot share a declared port";
-        return vec![Cow::Owned(format!("{PORTS} ({port}/{protocol} is in use, and {rule})"))];
+        return vec![Reason {
+            cause: CauseType::PortsInUse,
+            text: format!("{PORTS} ({port}/{protocol} is in use, and {rule})").into(),
+        }];
     }
     let amounts = class.requested.compared([&offer.allocatable, &node.load.requested]);
     let short = amounts.filter(|(_, wanted, [allocatable, taken])| *wanted > allocatable - taken);
-    let reason = |name| if name == resources::PODS { PODS } else { Cow::Owned(format!("Insufficient {name}")) };
+    let reason = |name: &str| match name {
+        resources::PODS => PODS,
+        _ => Reason { cause: CauseType::Insufficient, text: name.to_owned().into() },
+    };
     short.map(|(name, ..)| reason(name)).collect()
 }
 

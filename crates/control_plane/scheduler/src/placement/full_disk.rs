@@ -1,5 +1,6 @@
 //! Names the volumes that share the disk of a node under disk pressure.
 
+use api::cause::{CauseType, Diagnosis};
 use api::meta::split_key;
 use api::placement::FULL_OF_VOLUMES;
 use api::taint;
@@ -35,10 +36,12 @@ impl FullDisk {
     }
 
     /// Claims of other namespaces are only counted.
-    pub fn describe(&self, namespace: &str) -> String {
+    pub fn describe(&self, namespace: &str) -> Diagnosis {
         let own = self.claims.iter().map(|key| split_key(key)).filter(|key| key.0 == namespace);
         let names: Vec<&str> = own.map(|key| key.1).take(NAMES_MAX).collect();
         let which = if names.is_empty() { " in other namespaces" } else { ", including " };
-        format!("Node {} {FULL_OF_VOLUMES} {} claim(s){which}{}.", self.node, self.claims.len(), names.join(", "))
+        let message =
+            format!("Node {} {FULL_OF_VOLUMES} {} claim(s){which}{}.", self.node, self.claims.len(), names.join(", "));
+        Diagnosis::new(message, CauseType::VolumeDiskFull.named(&self.node))
     }
 }

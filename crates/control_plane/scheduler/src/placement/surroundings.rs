@@ -1,5 +1,7 @@
 //! What the rules of a Pod and of all others mean for its place right now: which nodes they close, and which are better.
 
+use api::cause::CauseType;
+
 use crate::model::class::Class;
 use crate::model::rule::Demand;
 use crate::placement::domains::{Tally, Topology};
@@ -9,12 +11,15 @@ use crate::placement::spread::{Evenness, evenness};
 use crate::state::census::Concerns;
 use crate::state::cluster::{Cluster, NodeIndex};
 
-const NOT_NEAR: Reason = Reason::Borrowed("node(s) didn't match pod affinity rules");
-const NOT_FAR: Reason = Reason::Borrowed("node(s) didn't match pod anti-affinity rules");
-const UNWELCOME: Reason = Reason::Borrowed("node(s) didn't satisfy existing pods anti-affinity rules");
-const UNEVEN: Reason = Reason::Borrowed("node(s) didn't match pod topology spread constraints");
-const UNLABELLED: Reason =
-    Reason::Borrowed("node(s) didn't match pod topology spread constraints (missing required label)");
+const NOT_NEAR: Reason = Reason::new(CauseType::PodAffinity, "node(s) didn't match pod affinity rules");
+const NOT_FAR: Reason = Reason::new(CauseType::PodAffinity, "node(s) didn't match pod anti-affinity rules");
+const UNWELCOME: Reason =
+    Reason::new(CauseType::PodAffinity, "node(s) didn't satisfy existing pods anti-affinity rules");
+const UNEVEN: Reason = Reason::new(CauseType::PodAffinity, "node(s) didn't match pod topology spread constraints");
+const UNLABELLED: Reason = Reason::new(
+    CauseType::PodAffinity,
+    "node(s) didn't match pod topology spread constraints (missing required label)",
+);
 
 #[derive(Debug, Default)]
 pub struct Surroundings {

@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use std::ops::Deref;
 use std::sync::Arc;
 
+use api::cause::{CauseType, Diagnosis};
 use api::placement::RESERVED_FOR_OTHERS;
 use api::volumes::Binding;
 use chrono::{DateTime, Utc};
@@ -201,15 +202,15 @@ impl<'a> Trial<'a> {
     }
 
     /// See [`VolumeNeeds::describe`].
-    pub fn describe_claims(&self, pod: &WaitingPod) -> String {
+    pub fn describe_claims(&self, pod: &WaitingPod) -> Diagnosis {
         VolumeNeeds::of(&pod.class.claims, self).map(|needs| needs.describe(self)).unwrap_or_default()
     }
 
     /// Why the Pod fits no node. `None` if it does fit, or waits only for a volume binding that is being committed.
-    pub fn explain(&mut self, pod: &WaitingPod) -> Option<String> {
+    pub fn explain(&mut self, pod: &WaitingPod) -> Option<Diagnosis> {
         match VolumeNeeds::of(&pod.class.claims, self.cluster) {
             Err(Blocked::Briefly) => return None,
-            Err(Blocked::Because(problem)) => return Some(diagnosis::everywhere(&problem, self.cluster)),
+            Err(Blocked::Because(problem)) => return Some(diagnosis::everywhere(problem, self.cluster)),
             Ok(_) => {}
         }
         if !self.has_room(pod) {
@@ -271,7 +272,7 @@ impl<'a> Constraints<'a> {
         self.volumes
             .objection(index, &node.name, offer)
             .or_else(|| self.rules.as_ref()?.0.objection(index))
-            .or_else(|| is_held().then_some(Reason::Borrowed(RESERVED_FOR_OTHERS)))
+            .or_else(|| is_held().then_some(Reason::new(CauseType::ReservedForOthers, RESERVED_FOR_OTHERS)))
     }
 
     /// Inter-Pod rules can change any node's score with each placement, so a Pod that has them compares all nodes.

@@ -6,8 +6,8 @@
 //!  anything else                   the Pod is blocked on every node
 //! ```
 
-use std::borrow::Cow;
-
+use api::advice::Command;
+use api::cause::{CauseType, Diagnosis};
 use api::meta::Object;
 use api::placement::{CLAIM_AWAITED, CLAIMS_APART, CORDONED};
 use api::proto::core_v1::{PersistentVolume, PersistentVolumeClaim};
@@ -25,12 +25,15 @@ const BINDINGS_MAX: usize = 32;
 pub const NAMES_MAX: usize = 3;
 
 const UNBOUND: &str = "pod has unbound immediate PersistentVolumeClaims";
-const AFFINITY: Reason = Cow::Borrowed("node(s) didn't match PersistentVolume's node affinity");
+const AFFINITY: Reason =
+    Reason::new(CauseType::VolumeAffinity, "node(s) didn't match PersistentVolume's node affinity");
 const NO_VOLUME: &str = "node(s) didn't find available persistent volumes to bind";
-const ONE_NODE: Reason = Cow::Borrowed(
+const ONE_NODE: Reason = Reason::new(
+    CauseType::ClaimInUse,
     "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOnce access mode already in-use on another node",
 );
-const ONE_POD: Reason = Cow::Borrowed(
+const ONE_POD: Reason = Reason::new(
+    CauseType::ClaimInUse,
     "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already in-use by another pod",
 );
 
@@ -39,7 +42,13 @@ const ONE_POD: Reason = Cow::Borrowed(
 pub enum Blocked {
     /// A binding is about to become visible, so there is nothing to report.
     Briefly,
-    Because(String),
+    Because(Diagnosis),
+}
+
+impl Blocked {
+    fn unusable(claim: &str, problem: String) -> Blocked {
+        Blocked::Because(Diagnosis::new(problem, CauseType::ClaimUnusable.named(claim)))
+    }
 }
 
 pub struct VolumeNeeds<'a> {
@@ -98,7 +107,7 @@ impl<'a> VolumeNeeds<'a> {
                 return Some(ONE_NODE);
             }
         }
-        self.choose(name, offer).is_none().then_some(Cow::Borrowed(NO_VOLUME))
+        self.choose(name, offer).is_none().then_some(Reason::new(CauseType::VolumeUnavailable, NO_VOLUME))
     }
 
     /// Whether the node could serve the claims if no other Pod used them.
@@ -107,8 +116,8 @@ impl<'a> VolumeNeeds<'a> {
             && self.choose(name, offer).is_some()
     }
 
-    /// Sentences that name the nodes to which the claims confine the Pod, each with a leading space.
-    pub fn describe(&self, cluster: &Cluster) -> String {
+    /// Sentences that name the nodes to which the claims confine the Pod.
+    pub fn describe(&self, cluster: &Cluster) -> Diagnosis {
         let reaching = |pinned: &[&PersistentVolume]| -> Vec<NodeIndex> {
             let nodes = cluster.offers().filter(|(_, node, offer)| {
                 pinned.iter().all(|volume| volumes::admits_named(volume, &node.name, &offer.labels))
@@ -123,10 +132,11 @@ impl<'a> VolumeNeeds<'a> {
         // One claim stands for all that have the same nodes.
         places.sort();
         places.dedup_by(|a, b| a.0 == b.0);
-        let sentences = places.iter().take(NAMES_MAX);
-        let sentences =
-            sentences.map(|(nodes, claim, verb)| format!(" Claim {claim:?} {verb} on {}.", names(nodes, cluster)));
-        sentences.chain(is_apart.then(|| format!(" {CLAIMS_APART}"))).collect()
+        let sentences = places.iter().take(NAMES_MAX).map(|(nodes, claim, verb)| {
+            names(nodes, cluster).reworded(|nodes| format!("Claim {claim:?} {verb} on {nodes}."))
+        });
+        let apart = is_apart.then(|| Diagnosis::new(CLAIMS_APART, CauseType::ClaimsApart));
+        sentences.chain(apart).fold(Diagnosis::default(), Diagnosis::and)
     }
 
     /// The bindings to commit together with the Pod's own, on a node to which there is no objection.
@@ -159,37 +169,42 @@ impl<'a> VolumeNeeds<'a> {
     }
 }
 
-fn names(nodes: &[NodeIndex], cluster: &Cluster) -> String {
+fn names(nodes: &[NodeIndex], cluster: &Cluster) -> Diagnosis {
     let mut nodes: Vec<_> = nodes.iter().map(|index| cluster.node(*index)).collect();
     nodes.sort_by(|a, b| a.name.cmp(&b.name));
     match nodes[..] {
-        [] => "no node: none matches the nodeAffinity of its volume".to_owned(),
+        [] => "no node: none matches the nodeAffinity of its volume".into(),
         [node] if node.offer.as_ref().is_some_and(|offer| offer.unschedulable) => {
-            format!("node {}{CORDONED}", node.name)
+            Diagnosis::new(format!("node {}{CORDONED}", node.name), CauseType::VolumeNodeCordoned.named(&node.name))
         }
-        [node] => format!("node {}", node.name),
-        [first, ..] => format!("node {} and {} more", first.name, nodes.len() - 1),
+        [node] => format!("node {}", node.name).into(),
+        [first, ..] => format!("node {} and {} more", first.name, nodes.len() - 1).into(),
     }
 }
 
 fn usable_claim<'a>(used: &ClaimUse, storage: &'a Storage) -> Result<&'a PersistentVolumeClaim, Blocked> {
     let name = api::meta::split_key(&used.key).1;
-    let problem = match (storage.claim(&used.key), &used.owner_uid) {
-        (None, None) => format!("persistentvolumeclaim \"{name}\" not found; create it in the Pod's namespace"),
-        (None, Some(_)) => {
-            format!("{CLAIM_AWAITED} \"{name}\"")
-        }
-        (Some(claim), Some(uid)) if claim.controller().is_none_or(|owner| owner.uid != *uid) => format!(
-            "persistentvolumeclaim \"{name}\" was not created for this pod (pod is not owner); delete the claim, or rename \
-             the Pod or its ephemeral volume"
+    let (cause, problem) = match (storage.claim(&used.key), &used.owner_uid) {
+        (None, None) => (
+            CauseType::ClaimMissing,
+            format!("persistentvolumeclaim \"{name}\" not found; create it in the Pod's namespace"),
         ),
-        (Some(claim), _) if claim.is_deleting() => {
-            format!("persistentvolumeclaim \"{name}\" is being deleted; create it again when it is gone")
-        }
+        (None, Some(_)) => (CauseType::ClaimAwaited, format!("{CLAIM_AWAITED} \"{name}\"")),
+        (Some(claim), Some(uid)) if claim.controller().is_none_or(|owner| owner.uid != *uid) => (
+            CauseType::ClaimUnusable,
+            format!(
+                "persistentvolumeclaim \"{name}\" was not created for this pod (pod is not owner); delete the claim, or rename \
+             the Pod or its ephemeral volume"
+            ),
+        ),
+        (Some(claim), _) if claim.is_deleting() => (
+            CauseType::ClaimUnusable,
+            format!("persistentvolumeclaim \"{name}\" is being deleted; create it again when it is gone"),
+        ),
         (Some(claim), _) if storage.is_binding(claim.uid()) => return Err(Blocked::Briefly),
         (Some(claim), _) => return Ok(claim),
     };
-    Err(Blocked::Because(problem))
+    Err(Blocked::Because(Diagnosis::new(problem, cause.named(name))))
 }
 
 fn unbound<'a>(claim: &'a PersistentVolumeClaim, storage: &'a Storage) -> Result<Unbound<'a>, Blocked> {
@@ -201,7 +216,14 @@ fn unbound<'a>(claim: &'a PersistentVolumeClaim, storage: &'a Storage) -> Result
     match policy.provisioner {
         Err(obstacle) if matches.is_empty() => {
             let summary = if is_immediate { UNBOUND } else { NO_VOLUME };
-            Err(Blocked::Because(format!("{summary}: persistentvolumeclaim \"{}\": {obstacle}", claim.name())))
+            let problem = format!("{summary}: persistentvolumeclaim \"{}\": {obstacle}", claim.name());
+            Err(match obstacle {
+                volumes::Obstacle::UnknownClass(class) => {
+                    let why = Diagnosis::new(problem, CauseType::ClaimUnusable.named(claim.name()));
+                    Blocked::Because(why.with(CauseType::StorageClassMissing.named(class)))
+                }
+                _ => Blocked::unusable(claim.name(), problem),
+            })
         }
         _ if is_immediate => Err(unbound_immediate(claim, storage)),
         provisioner => Ok(Unbound { claim, matches, provisioner: provisioner.ok() }),
@@ -215,19 +237,22 @@ fn unbound_immediate(claim: &PersistentVolumeClaim, storage: &Storage) -> Blocke
         None if !wanted.is_empty() => {
             format!("persistentvolumeclaim {name:?}: volume {wanted:?} does not exist; create it")
         }
-        _ => format!("see `kubectl describe pvc -n {} {name}`", claim.namespace()),
+        _ => format!("see {}", Command::within("kubectl describe pvc", claim.namespace()).arg(name)),
     };
-    Blocked::Because(format!("{UNBOUND}: {problem}"))
+    Blocked::unusable(name, format!("{UNBOUND}: {problem}"))
 }
 
 fn bound_volume<'a>(claim: &PersistentVolumeClaim, cluster: &'a Cluster) -> Result<&'a PersistentVolume, Blocked> {
     let (name, volume_name) = (claim.name(), volumes::volume_name(claim));
     let Some(volume) = cluster.storage().volume(volume_name).filter(|volume| volumes::is_bound(claim, volume)) else {
         return Err(match volumes::claim_phase(claim) {
-            "Lost" => Blocked::Because(format!(
-                "persistentvolumeclaim \"{name}\" bound to non-existent persistentvolume \"{volume_name}\"; restore the \
+            "Lost" => Blocked::unusable(
+                name,
+                format!(
+                    "persistentvolumeclaim \"{name}\" bound to non-existent persistentvolume \"{volume_name}\"; restore the \
                  volume, or recreate the claim to start empty"
-            )),
+                ),
+            ),
             // The informer of the volumes is behind that of the claims, or the claim is about to become Lost.
             _ if claim.annotation(volumes::BIND_COMPLETED).is_some() => Blocked::Briefly,
             _ => unbound_immediate(claim, cluster.storage()),
@@ -235,12 +260,15 @@ fn bound_volume<'a>(claim: &PersistentVolumeClaim, cluster: &'a Cluster) -> Resu
     };
     match volumes::backend(volume) {
         Err(problem) => {
-            Err(Blocked::Because(format!("persistentvolume \"{volume_name}\" cannot be mounted: {problem}")))
+            Err(Blocked::unusable(name, format!("persistentvolume \"{volume_name}\" cannot be mounted: {problem}")))
         }
-        Ok(Backend::Local { node, .. }) if !cluster.is_registered(node) => Err(Blocked::Because(format!(
-            "the data of persistentvolumeclaim \"{name}\" is on node {node}, which has been deleted; join that machine \
+        Ok(Backend::Local { node, .. }) if !cluster.is_registered(node) => Err(Blocked::unusable(
+            name,
+            format!(
+                "the data of persistentvolumeclaim \"{name}\" is on node {node}, which has been deleted; join that machine \
              again with the same name and disk, or recreate the claim to start empty"
-        ))),
+            ),
+        )),
         Ok(_) => Ok(volume),
     }
 }

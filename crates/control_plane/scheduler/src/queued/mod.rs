@@ -8,6 +8,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
+use api::cause::Diagnosis;
 use api::time::Instant;
 use queueing::Id;
 use queueing::nodes::{Ask, Candidate, Nodes, Obstacle, Occupancy, Occupant, Permits, Placement, Reserved, Versions};
@@ -211,8 +212,8 @@ impl Nodes for View<'_, '_> {
         pod.is_some_and(|pod| pod.has_relations() && self.round.trial.has_room(&pod))
     }
 
-    fn explain(&mut self, ask: &Ask) -> String {
-        let Some(stand_in) = self.stand_in(ask) else { return String::new() };
+    fn explain(&mut self, ask: &Ask) -> Diagnosis {
+        let Some(stand_in) = self.stand_in(ask) else { return Diagnosis::default() };
         let count = stand_in.together.clone().unwrap_or(1);
         self.attempt(ask, &[], |round| Some(stand_in.explain(ask, count, round))).unwrap_or_default()
     }

@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use api::cause::Diagnosis;
 use api::job_state::{CONTROLLER_UID, JOB_NAME};
-use api::placement::NEVER_FITS;
 use api::proto::core_v1::{Pod, PodGang, PodSpec, Volume};
 use api::proto::kueue_v1beta2::ResourceFlavorSpec;
 use api::proto::meta_v1::ObjectMeta;
@@ -162,19 +162,19 @@ impl StandIn {
     }
 
     /// Why so many Pods do not fit now.
-    pub fn explain(&self, ask: &Ask, count: usize, round: &mut Round) -> String {
+    pub fn explain(&self, ask: &Ask, count: usize, round: &mut Round) -> Diagnosis {
         let (quorum, start) = (self.quorum(ask, count, round), round.trial.savepoint());
-        let text =
-            if count == 1 && quorum.topology_key.is_empty() {
-                round.trial.explain(&quorum.pods[0]).map(|text| text + &round.trial.describe_claims(&quorum.pods[0]))
-            } else {
-                let text = fit::place(&mut round.trial, &quorum).err().and_then(|misfit| misfit.message);
-                text.map(|text| {
-                    if self.shape.together > 0 { text.to_string() } else { text.replace(" of the gang fit", " fit") }
-                })
-            };
+        let text = if count == 1 && quorum.topology_key.is_empty() {
+            round.trial.explain(&quorum.pods[0]).map(|text| text.and(round.trial.describe_claims(&quorum.pods[0])))
+        } else {
+            let text = fit::place(&mut round.trial, &quorum).err().and_then(|misfit| misfit.why);
+            text.map(|text| {
+                let text = Arc::unwrap_or_clone(text);
+                if self.shape.together > 0 { text } else { text.reworded(|it| it.replace(" of the gang fit", " fit")) }
+            })
+        };
         round.trial.rollback(start);
-        text.unwrap_or_else(|| "its volumes are being bound.".to_owned())
+        text.unwrap_or_else(|| "its volumes are being bound.".into())
     }
 
     /// Compares the workload with empty nodes.
@@ -185,7 +185,8 @@ impl StandIn {
         let (cluster, class) = (&*round.trial, &self.pod.class);
         let (volumes, has_claims) = (VolumeNeeds::of(&class.claims, cluster), !class.claims.is_empty());
         if let Err(Blocked::Because(problem)) = &volumes {
-            return Err(Obstacle { message: diagnosis::everywhere(problem, cluster), is_temporary: false, has_claims });
+            let why = diagnosis::everywhere(problem.clone(), cluster);
+            return Err(Obstacle { why, never_fits: false, is_temporary: false, has_claims });
         }
         let is_usable = |index: &NodeIndex, now: bool| {
             let node = cluster.node(*index);
@@ -213,12 +214,7 @@ impl StandIn {
             return Ok(least);
         }
         let is_temporary = capacity(false) >= least || !diagnosis::is_known(cluster);
-        let text = self.explain(ask, least, round);
-        Err(Obstacle {
-            message: if is_temporary { text } else { format!("{text} {NEVER_FITS}") },
-            is_temporary,
-            has_claims,
-        })
+        Err(Obstacle { why: self.explain(ask, least, round), never_fits: !is_temporary, is_temporary, has_claims })
     }
 }
 

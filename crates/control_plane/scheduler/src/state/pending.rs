@@ -15,6 +15,7 @@ use std::mem;
 use std::ops::Deref;
 use std::sync::Arc;
 
+use api::cause::Diagnosis;
 use chrono::{DateTime, Utc};
 
 use crate::model::pod::{Lifetime, SeenPod, Uid};
@@ -38,7 +39,7 @@ pub struct WaitingPod {
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Reported {
-    pub message: Option<Arc<str>>,
+    pub message: Option<Arc<Diagnosis>>,
     pub nominated_node: Option<Arc<str>>,
     /// When this scheduler last wrote it.
     pub at: Option<DateTime<Utc>>,
@@ -114,7 +115,7 @@ pub(crate) struct Queue {
     /// See [`WaitingPod::has_relations`]. True if it holds for any of its Pods.
     pub has_relations: bool,
     /// Why a gang could not be placed.
-    pub gang_message: Option<Arc<str>>,
+    pub gang_message: Option<Arc<Diagnosis>>,
 }
 
 #[derive(Debug, Default)]

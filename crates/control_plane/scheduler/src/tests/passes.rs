@@ -68,7 +68,7 @@ fn a_pod_with_several_containers_shares_no_declared_port() {
             assert_eq!(outcome.placements.len(), 2);
             continue;
         }
-        assert!(outcome.refusals[0].message.contains("80/TCP is in use"), "{first} {second}");
+        assert!(outcome.refusals[0].message.message.contains("80/TCP is in use"), "{first} {second}");
         scene.cluster.forget("a");
         assert_eq!(&*scene.pass(now()).placements[0].pod.uid, "b");
     }
@@ -143,7 +143,7 @@ fn the_higher_priority_goes_first_and_a_freed_place_is_used() {
         world(&[node("n1", &[("cpu", "1"), ("memory", "1Gi"), ("pods", "1")])], vec![pod("p", &[]), urgent]);
     let first = scene.pass(now());
     assert_eq!(&*first.placements[0].pod.uid, "urgent");
-    assert_eq!(first.refusals[0].message.as_ref(), "0/1 nodes are available: 1 Too many pods.");
+    assert_eq!(first.refusals[0].message.message, "0/1 nodes are available: 1 Too many pods.");
     let again = scene.pass(now());
     assert!(again.placements.is_empty() && again.refusals.is_empty(), "told once");
     scene.cluster.forget("urgent");
@@ -161,7 +161,7 @@ fn another_reason_is_told_after_a_pause() {
     assert!(soon.wake_at.is_some_and(|at| at <= due));
     assert!(scene.pass(due - TimeDelta::seconds(1)).refusals.is_empty());
     let later = scene.pass(due);
-    assert_eq!(later.refusals[0].message.as_ref(), "0/1 nodes are available: 1 Too many pods.");
+    assert_eq!(later.refusals[0].message.message, "0/1 nodes are available: 1 Too many pods.");
 }
 
 #[test]
@@ -263,7 +263,7 @@ fn every_pod_of_a_backlog_gets_the_present_reason_in_the_end() {
             time = if pass.is_empty() { pass.wake_at.unwrap() } else { time };
             told.extend(pass.refusals.into_iter().map(|refusal| (refusal.pod.uid.clone(), refusal.message)));
         }
-        assert_eq!(told.values().filter(|message| ***message == *expected).count(), 1_000);
+        assert_eq!(told.values().filter(|message| message.message == *expected).count(), 1_000);
         scene.cluster.node_changed(&node("n", ROOMY));
         scene.see(on("n", pod("running", &[("cpu", "4")])));
     }

@@ -259,7 +259,7 @@ fn a_full_cluster_tells_thousands_of_rules_in_moments() {
     let steps = crate::steps::of(|| {
         while told < 2_000 {
             let pass = scene.pass(now());
-            assert_eq!(pass.refusals[0].message.as_ref(), "0/1000 nodes are available: 1000 Too many pods.");
+            assert_eq!(pass.refusals[0].message.message, "0/1000 nodes are available: 1000 Too many pods.");
             told += pass.refusals.len();
         }
     });

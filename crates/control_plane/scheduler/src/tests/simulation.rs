@@ -121,7 +121,8 @@ impl Simulation {
             r#type: "PodScheduled".into(),
             status: "False".into(),
             reason: "Unschedulable".into(),
-            message: refusal.message.to_string(),
+            message: crate::testing::checked_message(refusal).to_owned(),
+            causes: refusal.message.stored(),
             ..Default::default()
         }];
         self.store(pod);

@@ -99,7 +99,11 @@ impl Scene {
                 storage.volume_changed(&volume.key(), Some(Arc::new(volume)));
             }
         }
-        lines.extend(pass.refusals.iter().map(|refusal| format!("{}: {}", refusal.pod.uid, refusal.message)));
+        lines.extend(
+            pass.refusals
+                .iter()
+                .map(|refusal| format!("{}: {}", refusal.pod.uid, crate::testing::checked_message(refusal))),
+        );
         lines
     }
 
@@ -191,7 +195,7 @@ fn the_message_names_each_claim_and_its_node() {
     let mut full = after_binding(&["c"], "'taints':[{'key':'node.kubernetes.io/disk-pressure','effect':'NoSchedule'}]");
     full.assert_refuses("Node n1 is short of disk space and holds the volumes of 1 claim(s), including c.");
     let disk = FullDisk::find(&Default::default(), &full.world.cluster).unwrap();
-    assert!(disk.describe("other").ends_with("1 claim(s) in other namespaces."));
+    assert!(disk.describe("other").message.ends_with("1 claim(s) in other namespaces."));
 }
 
 #[test]

@@ -215,7 +215,7 @@ async fn report(sink: &impl Sink, refusals: &[Refusal], now: DateTime<Utc>) -> V
     let write = |refusal: &&Refusal| vec![Write::update_status(unschedulable(refusal, now))];
     let (told, untold) = commit(sink, refusals.iter().collect(), write).await;
     for refusal in told {
-        sink.record(EventDraft::warning(refusal.pod.reference(), "FailedScheduling", refusal.message.as_ref()));
+        sink.record(EventDraft::warning(refusal.pod.reference(), "FailedScheduling", refusal.message.to_string()));
     }
     let uid = |(refusal, rejection): (&Refusal, Option<String>)| {
         if let Some(error) = rejection {
@@ -312,6 +312,7 @@ fn unschedulable(refusal: &Refusal, now: DateTime<Utc>) -> Pod {
         status: "False".into(),
         reason: "Unschedulable".into(),
         message: refusal.message.to_string(),
+        causes: refusal.message.stored(),
         ..Default::default()
     };
     let status = pod.status.get_or_insert_default();

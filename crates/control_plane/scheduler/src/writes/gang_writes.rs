@@ -101,7 +101,7 @@ pub fn delete(victim: &Victim) -> Write {
     let preconditions = Preconditions { uid: Some(victim.pod.uid.to_string()), ..Default::default() };
     let options = DeleteOptions { preconditions: Some(preconditions), ..Default::default() };
     Write::delete(Pod::INFO, victim.pod.namespace(), &victim.pod.name, options)
-        .because(api::job_gang::PREEMPTED, victim.cause.condition())
+        .diagnosed(api::job_gang::PREEMPTED, &victim.cause.diagnosis())
 }
 
 /// Empty if the Pod already has this nomination.

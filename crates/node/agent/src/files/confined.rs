@@ -6,6 +6,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::Stdio;
 
+use shim::exit_codes::{BAD_PATH, DISK_FULL, REJECTED};
 use tokio::io::AsyncWriteExt;
 use tokio::process::{Child, Command};
 use transfer::Download;
@@ -14,8 +15,6 @@ use super::error::Error;
 use super::scratch::{ROOT, unblock};
 use super::volume::{self, Owner};
 
-/// The runtime's exit code for files that another attempt would reject too.
-const EXIT_REJECTED: i32 = 2;
 const PIPE_BYTES: i32 = 1 << 20;
 
 /// `advance` gets the size of each chunk.
@@ -69,10 +68,12 @@ async fn finish(child: Child) -> Result<String, Error> {
     let output = child.wait_with_output().await?;
     let text =
         String::from_utf8_lossy(&output.stderr).trim().trim_start_matches("raftsman-runtime: ").replace('\n', "; ");
-    match (output.status.code(), output.status.signal()) {
+    match (output.status.code().and_then(|code| u8::try_from(code).ok()), output.status.signal()) {
         (Some(0), _) => Ok(text),
+        (Some(BAD_PATH), _) => Err(Error::Path(text)),
+        (Some(DISK_FULL), _) => Err(io::Error::new(io::ErrorKind::StorageFull, text).into()),
         // It aborts at its memory limit.
-        (Some(EXIT_REJECTED), _) | (_, Some(libc::SIGABRT)) => Err(Error::Rejected(text)),
+        (Some(REJECTED), _) | (_, Some(libc::SIGABRT)) => Err(Error::Rejected(text)),
         _ if text.is_empty() => Err(io::Error::other(format!("raftsman-runtime failed with {}", output.status)).into()),
         _ => Err(io::Error::other(text).into()),
     }

@@ -1,6 +1,9 @@
 //! Why files cannot be fetched or stored, and whether another attempt can help.
 
+use std::error::Error as _;
 use std::io;
+
+use api::cause::{CauseType, Diagnosis};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -11,6 +14,11 @@ pub enum Error {
     /// The files themselves are at fault.
     #[error("{0}")]
     Rejected(String),
+    /// A collected path cannot be packed.
+    #[error("{0}")]
+    Path(String),
+    #[error("a simulated node has no files to collect")]
+    Simulated,
     #[error("{0} of the Job that this Pod depends on has no result: it has expired or was deleted")]
     NoResult(String),
     #[error("the node no longer has the Pod's files: it rebooted before they were synced, or they were removed")]
@@ -22,6 +30,26 @@ pub enum Error {
 }
 
 impl Error {
+    pub fn diagnosis(&self) -> Diagnosis {
+        let is_full = |error: &io::Error| error.kind() == io::ErrorKind::StorageFull;
+        let cause = match self {
+            Error::Volume { source, .. } => return source.diagnosis().reworded(|_| self.to_string()),
+            Error::Stalled(last) => {
+                return last.diagnosis().reworded(|_| self.to_string()).with(CauseType::TransferStalled);
+            }
+            Error::Path(_) => CauseType::CollectPath,
+            Error::Simulated => CauseType::SimulatedNode,
+            Error::NoResult(_) => CauseType::ResultMissing,
+            Error::Lost => CauseType::FilesLost,
+            Error::Io(error) if is_full(error) => CauseType::NodeDiskFull,
+            Error::Transfer(error) if error.source().and_then(|it| it.downcast_ref()).is_some_and(is_full) => {
+                CauseType::NodeDiskFull
+            }
+            Error::Io(_) | Error::Transfer(_) | Error::Rejected(_) => return self.to_string().into(),
+        };
+        Diagnosis::new(self.to_string(), cause)
+    }
+
     pub(super) fn is_final(&self) -> bool {
         match self {
             Error::Transfer(transfer::Error::Api(error)) => {

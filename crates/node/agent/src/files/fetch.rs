@@ -156,7 +156,10 @@ impl Fetcher {
             return Ok(free - reserve - bytes);
         }
         self.cache.trim(Bound::NOTHING)?;
-        Err(io::Error::other(format!("the node's disk has no room for {} MiB", bytes.div_ceil(1 << 20))))
+        Err(io::Error::new(
+            io::ErrorKind::StorageFull,
+            format!("the node's disk has no room for {} MiB", bytes.div_ceil(1 << 20)),
+        ))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use api::cause::{CauseType, Diagnosis};
 use api::why::files::RETRYING;
 use parking_lot::Mutex;
 use transfer::Progress;
@@ -10,26 +11,28 @@ use super::error::Error;
 
 /// Clones share the message.
 #[derive(Clone, Default)]
-pub struct Status(Arc<Mutex<String>>);
+pub struct Status(Arc<Mutex<Diagnosis>>);
 
 impl Status {
-    pub fn message(&self) -> String {
+    pub fn message(&self) -> Diagnosis {
         self.0.lock().clone()
     }
 
-    pub(super) fn set(&self, message: impl Into<String>) {
+    pub(super) fn set(&self, message: impl Into<Diagnosis>) {
         *self.0.lock() = message.into();
     }
 
     pub(super) fn progress(&self, Progress { done, total, retrying }: Progress) {
         let [done, total] = [done, total].map(|bytes| bytes as f64 / f64::from(1 << 20));
         self.set(match retrying {
-            true => format!("{RETRYING}the servers are unreachable or busy"),
-            false => format!("{done:.1} of {total:.1} MiB"),
+            true => {
+                Diagnosis::new(format!("{RETRYING}the servers are unreachable or busy"), CauseType::TransferRetrying)
+            }
+            false => format!("{done:.1} of {total:.1} MiB").into(),
         });
     }
 
     pub(super) fn failed(&self, error: &Error) {
-        self.set(format!("{RETRYING}{error}"));
+        self.set(error.diagnosis().reworded(|error| format!("{RETRYING}{error}")).with(CauseType::TransferRetrying));
     }
 }

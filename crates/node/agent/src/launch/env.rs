@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use api::cause::{CauseType, Diagnosis};
 use proto::core_v1::{ConfigMap, Container, EnvVarSource, Secret};
 
 use super::downward::{self, Facts};
@@ -50,7 +51,7 @@ pub fn wanted(container: &Container) -> Wanted {
 }
 
 /// The variables that the Pod defines. Errors are the message of `CreateContainerConfigError`.
-pub fn variables(container: &Container, sources: &Sources, facts: &Facts) -> Result<Variables, String> {
+pub fn variables(container: &Container, sources: &Sources, facts: &Facts) -> Result<Variables, Diagnosis> {
     let mut variables = Variables::default();
     for (name, value) in &sources.services {
         variables.set(name, value.clone())?;
@@ -58,7 +59,7 @@ pub fn variables(container: &Container, sources: &Sources, facts: &Facts) -> Res
     for source in &container.env_from {
         if let Some(from) = &source.config_map_ref {
             let name = reference(from.local_object_reference.as_ref());
-            if let Some(map) = found("configmap", name, sources.config_maps.get(name), from.optional)? {
+            if let Some(map) = found(CONFIG_MAP, name, sources.config_maps.get(name), from.optional)? {
                 for (key, value) in &map.data {
                     variables.set(&format!("{}{key}", source.prefix), value.clone())?;
                 }
@@ -66,7 +67,7 @@ pub fn variables(container: &Container, sources: &Sources, facts: &Facts) -> Res
         }
         if let Some(from) = &source.secret_ref {
             let name = reference(from.local_object_reference.as_ref());
-            if let Some(secret) = found("secret", name, sources.secrets.get(name), from.optional)? {
+            if let Some(secret) = found(SECRET, name, sources.secrets.get(name), from.optional)? {
                 for (key, value) in &secret.data {
                     variables.set(&format!("{}{key}", source.prefix), String::from_utf8_lossy(value).into_owned())?;
                 }
@@ -94,32 +95,32 @@ fn from_source(
     container: &Container,
     sources: &Sources,
     facts: &Facts,
-) -> Result<Option<String>, String> {
+) -> Result<Option<String>, Diagnosis> {
     if let Some(field) = &source.field_ref {
         return match (field.field_path.as_str(), sources.pod_ip) {
             ("status.podIP" | "status.podIPs", Some(own)) => Ok(Some(own.to_string())),
-            (path, _) => downward::field(path, facts).map(Some),
+            (path, _) => Ok(Some(downward::field(path, facts)?)),
         };
     }
     if let Some(resource) = &source.resource_field_ref {
-        return downward::resource(resource, container, facts).map(Some);
+        return Ok(Some(downward::resource(resource, container, facts)?));
     }
+    let missing_key = |key: &str, kind: &str, name: &str| {
+        let message = format!("couldn't find key {key} in {kind} {}/{name}", facts.namespace());
+        Diagnosis::new(message, CauseType::KeyMissing.named(key))
+    };
     if let Some(from) = &source.config_map_key_ref {
         let name = reference(from.local_object_reference.as_ref());
-        let map = found("configmap", name, sources.config_maps.get(name), from.optional)?;
+        let map = found(CONFIG_MAP, name, sources.config_maps.get(name), from.optional)?;
         let value = map.as_ref().and_then(|map| map.data.get(&from.key).cloned());
-        return keyed(value, map.is_some(), from.optional, || {
-            format!("couldn't find key {} in ConfigMap {}/{name}", from.key, facts.namespace())
-        });
+        return keyed(value, map.is_some(), from.optional, || missing_key(&from.key, "ConfigMap", name));
     }
     if let Some(from) = &source.secret_key_ref {
         let name = reference(from.local_object_reference.as_ref());
-        let secret = found("secret", name, sources.secrets.get(name), from.optional)?;
+        let secret = found(SECRET, name, sources.secrets.get(name), from.optional)?;
         let bytes = secret.as_ref().and_then(|secret| secret.data.get(&from.key));
         let value = bytes.map(|bytes| String::from_utf8_lossy(bytes).into_owned());
-        return keyed(value, secret.is_some(), from.optional, || {
-            format!("couldn't find key {} in Secret {}/{name}", from.key, facts.namespace())
-        });
+        return keyed(value, secret.is_some(), from.optional, || missing_key(&from.key, "Secret", name));
     }
     if let Some(from) = &source.file_key_ref {
         let text = sources.files.get(&(from.volume_name.clone(), from.path.clone())).and_then(Option::as_deref);
@@ -129,26 +130,31 @@ fn from_source(
                 "environment variable key {:?} not found in file {:?} of volume {:?}",
                 from.key, from.path, from.volume_name
             )
+            .into()
         });
     }
-    Err("the environment variable's valueFrom has no source".to_owned())
+    Err("the environment variable's valueFrom has no source".into())
 }
 
 pub fn reference(reference: Option<&proto::core_v1::LocalObjectReference>) -> &str {
     reference.map_or("", |reference| &reference.name)
 }
 
+/// How a missing object is reported.
+pub const CONFIG_MAP: (&str, CauseType) = ("configmap", CauseType::ConfigMapMissing);
+pub const SECRET: (&str, CauseType) = ("secret", CauseType::SecretMissing);
+
 /// The object, or the error where it has to be there.
 pub fn found<T>(
-    kind: &str,
+    (kind, cause): (&str, CauseType),
     name: &str,
     source: Option<&Option<Arc<T>>>,
     optional: Option<bool>,
-) -> Result<Option<Arc<T>>, String> {
+) -> Result<Option<Arc<T>>, Diagnosis> {
     match source.cloned().flatten() {
         Some(object) => Ok(Some(object)),
         None if optional == Some(true) => Ok(None),
-        None => Err(format!("{kind} {name:?} not found")),
+        None => Err(Diagnosis::new(format!("{kind} {name:?} not found"), cause.named(name))),
     }
 }
 
@@ -156,8 +162,8 @@ fn keyed(
     value: Option<String>,
     object_exists: bool,
     optional: Option<bool>,
-    message: impl Fn() -> String,
-) -> Result<Option<String>, String> {
+    message: impl Fn() -> Diagnosis,
+) -> Result<Option<String>, Diagnosis> {
     match value {
         None if object_exists && optional != Some(true) => Err(message()),
         value => Ok(value),

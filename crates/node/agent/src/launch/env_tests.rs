@@ -42,7 +42,7 @@ fn resolve(container: &Container) -> Result<Vec<(String, String)>, String> {
     let allocatable = Capacity { cpu_millis: 2000, memory_bytes: 1 << 30, ..Capacity::default() };
     let node = NodeFacts { ip: "10.0.0.1".into(), allocatable, ..NodeFacts::default() };
     let facts = Facts { pod: &pod, node: &node };
-    variables(container, &sources(), &facts).map(Variables::into_list)
+    variables(container, &sources(), &facts).map(Variables::into_list).map_err(|why| why.message)
 }
 
 fn with(env: Vec<EnvVar>) -> Container {

@@ -15,6 +15,7 @@ mod user;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use api::cause::Diagnosis;
 use downward::Facts;
 use env::{BYTES_MAX, Sources, Variables};
 use expand::{TEXT_BYTES_MAX, expand};
@@ -110,13 +111,16 @@ pub enum Access {
 #[derive(Debug, PartialEq)]
 pub struct CannotLaunch {
     pub reason: &'static str,
-    pub message: String,
+    pub why: Diagnosis,
+}
+
+pub fn config_error(why: impl Into<Diagnosis>) -> CannotLaunch {
+    CannotLaunch { reason: "CreateContainerConfigError", why: why.into() }
 }
 
 /// Works a container out.
 pub fn launch(container: &Container, sources: &Sources, image: &Image, facts: &Facts) -> Result<Launch, CannotLaunch> {
-    let config_error = |message| CannotLaunch { reason: "CreateContainerConfigError", message };
-    let error = |message| CannotLaunch { reason: "CreateContainerError", message };
+    let error = |message: String| CannotLaunch { reason: "CreateContainerError", why: message.into() };
     let own = env::variables(container, sources, facts).map_err(config_error)?;
     user::check_non_root(facts.pod, container, image).map_err(config_error)?;
     let args = command(container, image, &own).map_err(config_error)?;
@@ -238,9 +242,9 @@ mod tests {
         assert!(args(&["x"], &[long.as_str(); 20]).is_ok());
         let error = args(&["x"], &[long.as_str(); 21]).unwrap_err();
         assert_eq!(error.reason, "CreateContainerConfigError");
-        assert_eq!(error.message, "the command and environment variables exceed 2 MiB in total");
+        assert_eq!(error.why.message, "the command and environment variables exceed 2 MiB in total");
         let error = args(&["x"], &[&long.repeat(2)]).unwrap_err();
-        assert_eq!(error.message, "an argument of the command is longer than 128 KiB");
+        assert_eq!(error.why.message, "an argument of the command is longer than 128 KiB");
     }
 
     #[test]
@@ -262,6 +266,6 @@ mod tests {
         let pod = Pod::default();
         let facts = Facts { pod: &pod, node: &NodeFacts::default() };
         let error = launch(&Container::default(), &Sources::default(), &Image::default(), &facts).unwrap_err();
-        assert_eq!((error.reason, error.message.as_str()), ("CreateContainerError", "no command specified"));
+        assert_eq!((error.reason, error.why.message.as_str()), ("CreateContainerError", "no command specified"));
     }
 }

@@ -125,7 +125,8 @@ fn never_began(dir: &Path) -> io::Result<Exit> {
         finished_ns: now,
         reason: CANNOT_RUN.to_owned(),
         message: "container init was OOM-killed (memory limit too low?)".to_owned(),
-        usage: record::Usage::default(),
+        start_code: Some(128),
+        ..record::Exit::default()
     };
     exit.write(dir)?;
     Ok(exit.into())

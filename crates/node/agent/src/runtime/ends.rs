@@ -77,7 +77,7 @@ fn lost(dir: &Path, started: &record::Start) -> io::Result<Exit> {
         finished_ns: clock::wall_ns(),
         reason: reason.to_owned(),
         message: message.to_owned(),
-        usage: record::Usage::default(),
+        ..record::Exit::default()
     };
     exit.write(dir)?;
     Ok(exit.into())

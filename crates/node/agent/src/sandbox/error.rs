@@ -2,13 +2,15 @@
 
 use std::io;
 
+use agent_network::{dns, firewall, network};
+use api::cause::Diagnosis;
+
 use crate::runtime::RuntimeError;
-use crate::{dns, firewall, network};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("{0}")]
-    Mount(String),
+    Mount(Diagnosis),
     #[error(
         "the node has not received the cluster's network settings; check the agent's connection to the API servers"
     )]
@@ -33,10 +35,10 @@ pub enum Error {
 
 impl Error {
     /// The reason and message of the event for a failed set-up, as the kubelet has them.
-    pub fn event(&self) -> (&'static str, String) {
+    pub fn event(&self) -> (&'static str, Diagnosis) {
         match self {
             Error::Mount(message) => ("FailedMount", message.clone()),
-            other => ("FailedCreatePodSandBox", format!("Failed to create pod sandbox: {other}")),
+            other => ("FailedCreatePodSandBox", format!("Failed to create pod sandbox: {other}").into()),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use api::cause::{Cause, CauseType};
 use api::deadline_signal::SIGNALED;
 use api::silence::NODE_UNREACHABLE;
 use chrono::{DateTime, Utc};
@@ -37,6 +38,8 @@ pub struct Exit {
     /// `Completed`, `Error`, `StartError`, `ContainerStatusUnknown` ...
     pub reason: String,
     pub message: String,
+    /// Set for a `StartError`, unless an older shim has recorded it.
+    pub causes: Vec<Cause>,
     pub started_at: DateTime<Utc>,
     pub finished_at: DateTime<Utc>,
     pub usage: Usage,
@@ -51,6 +54,7 @@ impl Exit {
             code: terminated.exit_code,
             reason: terminated.reason.clone(),
             message: terminated.message.clone(),
+            causes: terminated.causes.clone(),
             started_at: api::time::opt(&terminated.started_at).unwrap_or(now),
             finished_at: api::time::opt(&terminated.finished_at).unwrap_or(now),
             usage: Usage {
@@ -64,7 +68,15 @@ impl Exit {
 
     /// Of a container that could not begin.
     pub fn never_began(message: String, now: DateTime<Utc>) -> Exit {
-        Exit { code: 128, reason: CANNOT_RUN.to_owned(), message, started_at: now, finished_at: now, ..Exit::default() }
+        Exit {
+            code: 128,
+            reason: CANNOT_RUN.to_owned(),
+            message,
+            causes: vec![CauseType::Other.into()],
+            started_at: now,
+            finished_at: now,
+            ..Exit::default()
+        }
     }
 
     /// The node stopped it because its Lease expired. That is a failure of the whole Pod, whatever the exit code.
@@ -99,7 +111,13 @@ impl Exit {
 
 impl From<shim::record::Exit> for Exit {
     fn from(exit: shim::record::Exit) -> Exit {
+        let cause = exit.start_code.map(|code| match code {
+            127 => CauseType::CommandNotFound,
+            126 => CauseType::CommandNotExecutable,
+            _ => CauseType::Other,
+        });
         Exit {
+            causes: Vec::from_iter(cause.map(Cause::from)),
             code: exit.code,
             reason: exit.reason,
             message: exit.message,

@@ -5,12 +5,14 @@ use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
+use api::cause::{CauseType, Diagnosis};
 use api::volumes::mount::is_writable;
 use client::EventDraft;
 use proto::core_v1::{Container, Pod, Volume};
 
 use super::subprocess::{self, Call, Request};
 use super::{Upkeep, Volumes, folder, host_path, mounts, sub_path};
+use crate::launch::config_error;
 use crate::launch::{Access, CannotLaunch, Mount};
 use crate::types::{spec, uid};
 
@@ -97,10 +99,11 @@ async fn prepare_sub_path(
         None => NO_RESPONSE.to_owned(),
     };
     tracing::info!(volume = %source.display(), sub_path = inside, problem, "cannot mount a subPath");
-    Err(config_error(format!(
+    let message = format!(
         "failed to prepare subPath for volumeMount at {target:?} of container {:?}: {inside:?} in volume {:?}: {problem}",
         container.name, volume.name
-    )))
+    );
+    Err(config_error(Diagnosis::new(message, CauseType::MountPath.named(inside))))
 }
 
 /// The runtime cannot create a mount point in a read-only mount, such as for a Secret inside a ConfigMap. It reports one that
@@ -112,8 +115,4 @@ fn create_mount_point(mount: &Mount, earlier: &[Mount], own: &Path) {
     {
         let _ = sub_path::prepare(&parent.source, &Path::new(&parent.inside).join(rest).to_string_lossy(), true);
     }
-}
-
-fn config_error(message: String) -> CannotLaunch {
-    CannotLaunch { reason: "CreateContainerConfigError", message }
 }

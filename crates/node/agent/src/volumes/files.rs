@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::path::{Component, Path};
 
+use api::cause::{CauseType, Diagnosis};
 use proto::core_v1::{
     ConfigMapProjection, DownwardApiProjection, DownwardApiVolumeFile, KeyToPath, PodSpec, ProjectedVolumeSource,
     SecretProjection, ServiceAccountTokenProjection, VolumeProjection, VolumeSource,
 };
 
 use crate::launch::downward::{self, Facts};
+use crate::launch::env::{CONFIG_MAP, SECRET};
 use crate::launch::env::{Sources, Wanted, found, reference};
 
 /// A file as it is to be.
@@ -90,7 +92,7 @@ pub struct Given<'a> {
 }
 
 /// Errors are what follows `MountVolume.SetUp failed for volume "NAME" : `.
-pub fn files(volume: &ProjectedVolumeSource, given: &Given) -> Result<Files, String> {
+pub fn files(volume: &ProjectedVolumeSource, given: &Given) -> Result<Files, Diagnosis> {
     let mut files = Files::new();
     for source in &volume.sources {
         add(source, volume.default_mode.unwrap_or(MODE), given, &mut files)?;
@@ -112,10 +114,10 @@ pub fn is_made_of_files(volume: &proto::core_v1::Volume) -> bool {
     volume.volume_source.as_ref().and_then(projected).is_some()
 }
 
-fn add(source: &VolumeProjection, mode: i32, given: &Given, files: &mut Files) -> Result<(), String> {
+fn add(source: &VolumeProjection, mode: i32, given: &Given, files: &mut Files) -> Result<(), Diagnosis> {
     if let Some(from) = &source.config_map {
         let name = reference(from.local_object_reference.as_ref());
-        let map = found("configmap", name, given.sources.config_maps.get(name), from.optional)?.unwrap_or_default();
+        let map = found(CONFIG_MAP, name, given.sources.config_maps.get(name), from.optional)?.unwrap_or_default();
         let texts = map.data.iter().map(|(key, text)| (key.as_str(), text.as_bytes()));
         let all = texts.chain(map.binary_data.iter().map(|(key, bytes)| (key.as_str(), bytes.as_slice()))).collect();
         let missing = "configmap references non-existent config key";
@@ -123,7 +125,7 @@ fn add(source: &VolumeProjection, mode: i32, given: &Given, files: &mut Files) -
     }
     if let Some(from) = &source.secret {
         let name = reference(from.local_object_reference.as_ref());
-        let secret = found("secret", name, given.sources.secrets.get(name), from.optional)?.unwrap_or_default();
+        let secret = found(SECRET, name, given.sources.secrets.get(name), from.optional)?.unwrap_or_default();
         let all = secret.data.iter().map(|(key, bytes)| (key.as_str(), bytes.as_slice())).collect();
         let missing = "references non-existent secret key";
         add_keys(&all, &from.items, mode, (from.optional != Some(true)).then_some(missing), files)?;
@@ -149,15 +151,17 @@ fn add_keys(
     mode: i32,
     missing: Option<&str>,
     files: &mut Files,
-) -> Result<(), String> {
+) -> Result<(), Diagnosis> {
     let file = |bytes: &[u8], mode| File { bytes: bytes.to_vec(), mode: bits(mode), owner: None };
     if items.is_empty() {
-        return all.iter().try_for_each(|(key, bytes)| insert(files, key, file(bytes, mode)));
+        return Ok(all.iter().try_for_each(|(key, bytes)| insert(files, key, file(bytes, mode)))?);
     }
     for item in items {
         match (all.get(item.key.as_str()), missing) {
             (Some(bytes), _) => insert(files, &item.path, file(bytes, item.mode.unwrap_or(mode)))?,
-            (None, Some(missing)) => return Err(format!("{missing}: {}", item.key)),
+            (None, Some(missing)) => {
+                return Err(Diagnosis::new(format!("{missing}: {}", item.key), CauseType::KeyMissing.named(&item.key)));
+            }
             (None, None) => {}
         }
     }

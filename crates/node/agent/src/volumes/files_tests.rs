@@ -54,6 +54,7 @@ fn of(pod: &Pod, source: &VolumeSource) -> Result<Files, String> {
     let facts = Facts { pod, node: &NodeFacts::default() };
     let tokens = [("token".to_owned(), "jwt".to_owned())].into();
     files(&projected(source).unwrap(), &Given { facts: &facts, sources: &sources(), tokens: &tokens })
+        .map_err(|why| why.message)
 }
 
 /// `PATH=TEXT MODE` of each file.

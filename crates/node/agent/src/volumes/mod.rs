@@ -35,6 +35,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use api::cause::Diagnosis;
 use chrono::TimeDelta;
 use client::{Client, Recorder};
 use images::tree;
@@ -149,8 +150,10 @@ impl Volumes {
 
     /// Makes what is missing of a Pod's volumes. Errors are the message of the event `FailedMount`. Cancel-safe: whoever calls it
     /// again goes on with what is there.
-    pub async fn prepare(&self, facts: &Facts<'_>, upkeep: &mut Upkeep) -> Result<(), String> {
-        let failed = |name: &str, problem: String| format!("MountVolume.SetUp failed for volume {name:?} : {problem}");
+    pub async fn prepare(&self, facts: &Facts<'_>, upkeep: &mut Upkeep) -> Result<(), Diagnosis> {
+        let failed = |name: &str, why: Diagnosis| {
+            why.reworded(|it| format!("MountVolume.SetUp failed for volume {name:?} : {it}"))
+        };
         if !upkeep.ready {
             for volume in spec(facts.pod).volumes.iter().filter(|volume| !persistent::is_persistent(volume)) {
                 self.set_up(volume, facts, upkeep).await.map_err(|problem| failed(&volume.name, problem))?;
@@ -159,7 +162,7 @@ impl Volumes {
         }
         // Before every start, because a disk may have been unmounted since the last one.
         let result = self.storage.set_up(facts.pod, &mut upkeep.persistent).await;
-        result.map_err(|(name, error)| failed(&name, error.to_string()))
+        result.map_err(|(name, error)| failed(&name, error.to_string().into()))
     }
 
     /// The files that a container's variables come from, by volume and path.
@@ -196,7 +199,7 @@ impl Volumes {
                     && let Err(problem) = self.set_up(volume, facts, upkeep).await
                 {
                     // The files stay as they were.
-                    tracing::debug!(volume = volume.name, problem, "cannot refresh a volume's files");
+                    tracing::debug!(volume = volume.name, problem = problem.message, "cannot refresh a volume's files");
                 }
             }
             upkeep.due = None;
@@ -271,7 +274,7 @@ impl Volumes {
         Ok(names.into_iter().collect())
     }
 
-    async fn set_up(&self, volume: &Volume, facts: &Facts<'_>, upkeep: &mut Upkeep) -> Result<(), String> {
+    async fn set_up(&self, volume: &Volume, facts: &Facts<'_>, upkeep: &mut Upkeep) -> Result<(), Diagnosis> {
         let source = volume.volume_source.clone().unwrap_or_default();
         if let Some(host_path) = &source.host_path {
             let is_writable = api::volumes::mount::is_writable(spec(facts.pod), &volume.name, "");
@@ -281,7 +284,9 @@ impl Volumes {
                 .or_insert_with(|| host_path::check(host_path, is_writable));
             let Ok(prepared) = tokio::time::timeout(subprocess::TIMEOUT, check).await else {
                 let (path, limit) = (&host_path.path, subprocess::TIMEOUT.as_secs());
-                return Err(format!("context deadline exceeded: hostPath {path} did not respond within {limit} s"));
+                return Err(
+                    format!("context deadline exceeded: hostPath {path} did not respond within {limit} s").into()
+                );
             };
             upkeep.host_paths.remove(&volume.name);
             match prepared.unwrap_or_else(|_| Err(format!("cannot start a thread to check {}", host_path.path)))? {
@@ -303,13 +308,13 @@ impl Volumes {
             }
             (Some(empty), None) => medium(empty),
             (None, None) if source.files.is_some() => return Ok(()),
-            (None, None) => return Err(UNSUPPORTED.to_owned()),
+            (None, None) => return Err(UNSUPPORTED.into()),
         };
-        make(&folder, medium, facts).map_err(|error| error.to_string())
+        make(&folder, medium, facts).map_err(|error| error.to_string().into())
     }
 
     /// Writes a volume's files as they are now; says whether they will stay so.
-    async fn fill(&self, folder: &Path, volume: &ProjectedVolumeSource, facts: &Facts<'_>) -> Result<bool, String> {
+    async fn fill(&self, folder: &Path, volume: &ProjectedVolumeSource, facts: &Facts<'_>) -> Result<bool, Diagnosis> {
         let namespace = facts.namespace();
         let sources =
             sources::read(&self.client, namespace, files::wanted(volume)).await.map_err(|error| error.to_string())?;

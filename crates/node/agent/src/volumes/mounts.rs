@@ -9,6 +9,7 @@ use proto::core_v1::{Container, Pod, Volume, VolumeMount};
 
 use super::files::is_made_of_files;
 use super::persistent::{Available, is_persistent};
+use crate::launch::config_error;
 use crate::launch::expand::expand;
 use crate::launch::{Access, CannotLaunch, Mount};
 use crate::types::{CANNOT_RUN, spec};
@@ -22,7 +23,6 @@ pub fn mounts<'a>(
     persistent: &BTreeMap<String, Available>,
     env: &[(String, String)],
 ) -> Result<Vec<(&'a Volume, Mount)>, CannotLaunch> {
-    let config_error = |message| CannotLaunch { reason: "CreateContainerConfigError", message };
     let mut mounts = Vec::with_capacity(container.volume_mounts.len());
     for asked in &container.volume_mounts {
         let volume = spec(pod).volumes.iter().find(|volume| volume.name == asked.name);
@@ -91,7 +91,7 @@ fn target(asked: &VolumeMount) -> Result<String, CannotLaunch> {
     let target = mount::target(asked);
     check_target(&target).map_err(|why| {
         let message = format!("error mounting volume {:?} to rootfs at {target:?}: {why}", asked.name);
-        CannotLaunch { reason: CANNOT_RUN, message }
+        CannotLaunch { reason: CANNOT_RUN, why: message.into() }
     })?;
     Ok(target.display().to_string())
 }
@@ -119,7 +119,7 @@ mod tests {
             [("NAME", "p-1"), ("UP", ".."), ("EMPTY", "")].map(|(name, value)| (name.to_owned(), value.to_owned()));
         let container = Container { volume_mounts, ..Container::default() };
         let mounts = mounts(&pod, &container, Path::new("/data"), &BTreeMap::new(), &env);
-        Ok(mounts.map_err(|error| error.message)?.into_iter().map(|(_, mount)| mount).collect())
+        Ok(mounts.map_err(|error| error.why.message)?.into_iter().map(|(_, mount)| mount).collect())
     }
 
     #[test]

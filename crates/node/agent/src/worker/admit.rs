@@ -34,11 +34,15 @@ impl Worker {
                 if is_scheduled(&self.pod) {
                     self.disrupt(&message);
                 }
-                self.fail(&reason, message);
+                self.fail(&reason, message.into());
                 None
             }
         };
-        let blocked = message.map(|message| Blocked { reason: WAITING.to_owned(), message, until: Utc::now() + RETRY });
+        let blocked = message.map(|message| Blocked {
+            reason: WAITING.to_owned(),
+            why: message.into(),
+            until: Utc::now() + RETRY,
+        });
         self.lives.iter_mut().for_each(|life| life.blocked.clone_from(&blocked));
         Break(())
     }

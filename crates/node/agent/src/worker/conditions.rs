@@ -37,7 +37,8 @@ pub fn conditions(
     let containers_ready = containers_ready(pod, status, lives);
     // A kubelet has these only in events, from which a Job could not tell why it waits.
     let error = lives.iter().find_map(|life| life.sandbox_error.clone()).filter(|_| !over);
-    let (reason, message) = error.unwrap_or_default();
+    let causes = error.as_ref().map(|(_, why)| why.stored()).unwrap_or_default();
+    let (reason, message) = error.map(|(reason, why)| (reason, why.message)).unwrap_or_default();
     let own = [
         ("PodReadyToStartContainers", Verdict { holds: has_sandbox, reason, message }),
         ("Initialized", initialized(pod, status, lives)),
@@ -47,6 +48,7 @@ pub fn conditions(
     let generation = status.observed_generation;
     let mut conditions: Vec<PodCondition> =
         own.iter().map(|(name, verdict)| condition(name, verdict, before, generation, now)).collect();
+    conditions[0].causes = causes;
     if over && let Some(message) = disruption(pod, lives) {
         // A Job's podFailurePolicy can tell it from a fault of the program.
         let reason = Verdict { holds: true, reason: TURNED_OUT, message: message.to_owned() };
@@ -89,6 +91,7 @@ fn condition(
         last_transition_time: since.or_else(|| Some(to_time(now))),
         reason: verdict.reason.to_owned(),
         message: verdict.message.clone(),
+        causes: Vec::new(),
     }
 }
 

@@ -260,7 +260,7 @@ fn the_deadline_ends_the_pod() {
 fn a_pod_that_starts_nothing_in_time_is_over() {
     let mut pod = pod("Never", &["i"], &["a"]);
     pod.spec.as_mut().unwrap().start_deadline_seconds = Some(10);
-    let blocked = Blocked { reason: "ImagePullBackOff".into(), message: "no such image".into(), until: at(60) };
+    let blocked = Blocked { reason: "ImagePullBackOff".into(), why: "no such image".into(), until: at(60) };
     let waits = Life { blocked: Some(blocked), ..NEW };
     assert_eq!(plan(&pod, &[waits.clone(), NEW], 9).wake_at, Some(at(10)));
     assert!(plan(&pod, &[waits, NEW], 10).over);

@@ -3,6 +3,7 @@
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::time::Duration;
 
+use api::cause::Diagnosis;
 use api::condition;
 use api::files::{COLLECT_FAILED, FETCHING, STORED_CONDITION, STORING, UNAVAILABLE};
 use chrono::{DateTime, Utc};
@@ -12,7 +13,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::decide::{Plan, overdue};
 use super::life::Blocked;
-use super::transfers::{Fetch, MESSAGE_MAX, Throttled};
+use super::transfers::{Fetch, MESSAGE_MAX, Throttled, shortened};
 use super::{Worker, status};
 use crate::files::{Error, Owner};
 use crate::launch::user_of;
@@ -61,15 +62,15 @@ impl Worker {
         };
         self.set_waiting(None);
         let Err(error) = result else { return Continue(()) };
-        let message = api::text::line(&error.to_string(), MESSAGE_MAX);
-        self.set_waiting(Some((UNAVAILABLE, message.clone())));
-        self.fail(UNAVAILABLE, message);
+        let why = shortened(error.diagnosis());
+        self.set_waiting(Some((UNAVAILABLE, why.clone())));
+        self.fail(UNAVAILABLE, why);
         Break(())
     }
 
-    fn set_waiting(&mut self, why: Option<(&str, String)>) {
+    fn set_waiting(&mut self, why: Option<(&str, Diagnosis)>) {
         let until = DateTime::UNIX_EPOCH;
-        let blocked = why.map(|(reason, message)| Blocked { reason: reason.to_owned(), message, until });
+        let blocked = why.map(|(reason, why)| Blocked { reason: reason.to_owned(), why, until });
         self.lives.iter_mut().filter(|life| !life.is_running()).for_each(|life| life.blocked.clone_from(&blocked));
     }
 
@@ -98,12 +99,12 @@ impl Worker {
                 if !warnings.is_empty() {
                     self.shared.teller.of_pod(&self.pod, "CollectWarning", &warnings);
                 }
-                self.set_stored("True", "", warnings);
+                self.set_stored("True", "", warnings.into());
             }
             Some(Err(error)) => {
-                let message = api::text::line(&error.to_string(), MESSAGE_MAX);
-                self.set_stored("False", COLLECT_FAILED, message.clone());
-                self.fail(COLLECT_FAILED, message);
+                let why = shortened(error.diagnosis());
+                self.set_stored("False", COLLECT_FAILED, why.clone());
+                self.fail(COLLECT_FAILED, why);
             }
         }
     }
@@ -120,7 +121,7 @@ impl Worker {
                 break;
             }
             if shared.containers.runtime.is_simulated() {
-                return Some(Err(Error::Rejected("a simulated node has no files to collect".to_owned())));
+                return Some(Err(Error::Simulated));
             }
             tokio::select! {
                 result = &mut storing => return Some(result),
@@ -134,18 +135,20 @@ impl Worker {
         None
     }
 
-    fn set_stored(&mut self, status: &str, reason: &str, message: String) {
+    fn set_stored(&mut self, status: &str, reason: &str, why: Diagnosis) {
+        let causes = if reason.is_empty() { Vec::new() } else { why.stored() };
         let (r#type, status, reason) = (STORED_CONDITION.to_owned(), status.to_owned(), reason.to_owned());
-        let stored = PodCondition { r#type, status, reason, message, ..PodCondition::default() };
+        let stored = PodCondition { r#type, status, reason, message: why.message, causes, ..PodCondition::default() };
         condition::set(&mut self.pod.status.get_or_insert_default().conditions, stored, Utc::now());
     }
 
-    pub(super) fn fail(&mut self, reason: &str, message: String) {
-        self.shared.teller.of_pod(&self.pod, reason, &message);
+    pub(super) fn fail(&mut self, reason: &str, why: Diagnosis) {
+        self.shared.teller.of_pod(&self.pod, reason, &why.message);
         self.conclude(PodStatus {
             phase: "Failed".to_owned(),
             reason: reason.to_owned(),
-            message,
+            causes: why.stored(),
+            message: why.message,
             ..Default::default()
         });
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use api::cause::Diagnosis;
 use api::why::{reason, unsent_data};
 use chrono::{DateTime, Utc};
 use proto::core_v1::{ContainerRuns, Pod, PodCondition, PodStatus};
@@ -14,7 +15,7 @@ use crate::types::{CANNOT_RUN, Exit, Health, Run, UNHEALTHY, container_statuses,
 pub struct Blocked {
     /// Empty: nothing but that it is being created.
     pub reason: String,
-    pub message: String,
+    pub why: Diagnosis,
     /// When it is tried again.
     pub until: DateTime<Utc>,
 }
@@ -36,7 +37,7 @@ pub struct Life {
     pub failures: u32,
     pub blocked: Option<Blocked>,
     /// The reason and message of the failed set-up of the Pod's sandbox that it waits for.
-    pub sandbox_error: Option<(&'static str, String)>,
+    pub sandbox_error: Option<(&'static str, Diagnosis)>,
     /// Of the latest start; empty: an agent before this one made it.
     pub image_id: String,
     /// What the hooks and probes of the latest start have said.

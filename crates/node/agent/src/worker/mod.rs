@@ -34,6 +34,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_network::dns;
+use api::cause::{CauseType, Diagnosis};
 use api::silence::{ends_after, fence_grace};
 use chrono::{DateTime, TimeDelta, Utc};
 use decide::{Circumstances, Plan, Silence, Step, decide, grace_of};
@@ -303,7 +304,7 @@ impl Worker {
             upkeep = self.sandbox.keep(&facts), if !is_evicted => match upkeep {
                 Upkeep::Evict(why) => {
                     self.shared.metrics.evicted(EMPTY_DIR_LIMIT);
-                    self.evict(why);
+                    self.evict(Diagnosis::new(why, CauseType::StorageLimit));
                 }
                 Upkeep::Hosts(text) => {
                     if let Err(error) = self.shared.containers.runtime.rewrite(&self.name.uid, dns::HOSTS, &text) {
@@ -316,17 +317,18 @@ impl Worker {
     }
 
     /// The Pod has to go. Its status says so from now on, so that another agent goes on with it.
-    fn evict(&mut self, why: String) {
-        self.shared.teller.evicted(&self.pod, &why);
+    fn evict(&mut self, why: Diagnosis) {
+        self.shared.teller.evicted(&self.pod, &why.message);
         let status = self.pod.status.get_or_insert_default();
-        (status.reason, status.message) = (EVICTED.to_owned(), why);
+        (status.reason, status.causes, status.message) = (EVICTED.to_owned(), why.stored(), why.message);
     }
 
     fn leave(&mut self, Notice { why, for_the_node }: Notice) {
         if for_the_node {
             self.disrupt(&why);
         }
-        self.evict(why);
+        // Only its own storage limits evict a Pod that the node has room for.
+        self.evict(Diagnosis::new(why, if for_the_node { CauseType::Other } else { CauseType::StorageLimit }));
     }
 
     /// Sets the condition by which a Job's podFailurePolicy tells this end from a fault of the program.
@@ -351,7 +353,7 @@ impl Worker {
         let is_new = !self.has_ended() && self.seat.is_some();
         let refusal = is_new.then(|| eviction::refusal(&self.pod, &self.shared.node.borrow().pressures)).flatten();
         if let Some(why) = refusal {
-            self.evict(why);
+            self.evict(why.into());
         }
     }
 

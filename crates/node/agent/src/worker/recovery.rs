@@ -161,6 +161,7 @@ impl Worker {
     pub(super) fn conclude(&mut self, outcome: PodStatus) {
         let status = self.pod.status.get_or_insert_default();
         (status.phase, status.reason, status.message) = (outcome.phase, outcome.reason, outcome.message);
+        status.causes = outcome.causes;
         status.conditions.retain(|known| outcome.conditions.iter().all(|saved| saved.r#type != known.r#type));
         status.conditions.extend(outcome.conditions);
         self.must_report = true;
@@ -188,6 +189,7 @@ impl Worker {
             phase: status.phase.clone(),
             reason: status.reason.clone(),
             message: status.message.clone(),
+            causes: status.causes.clone(),
             conditions: status.conditions.iter().filter(|condition| condition.r#type == DISRUPTION).cloned().collect(),
             ..PodStatus::default()
         };

@@ -3,6 +3,7 @@
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::time::{Duration, Instant};
 
+use api::cause::{CauseType, Diagnosis};
 use chrono::{TimeDelta, Utc};
 use images::{Image, Refused};
 
@@ -109,7 +110,8 @@ impl Worker {
         let Refused { reason, message, again } = refused;
         self.shared.teller.failed(&self.pod, self.member(index).container, reason);
         let until = Utc::now() + again;
-        self.lives[index].blocked = Some(Blocked { reason: reason.to_owned(), message, until });
+        let why = Diagnosis::new(message, CauseType::ImageUnavailable.named(&self.member(index).container.image));
+        self.lives[index].blocked = Some(Blocked { reason: reason.to_owned(), why, until });
     }
 
     async fn run_container(&mut self, index: usize, image: &Image, files: Files, tenure: u64) {
@@ -121,11 +123,11 @@ impl Worker {
             Ok(launch) => Launch { files, ..launch },
             // As with an engine, which finds this out when it runs the container.
             Err(cannot) if cannot.reason == CANNOT_RUN => {
-                let exit = Exit::never_began(cannot.message, Utc::now());
+                let exit = Exit::never_began(cannot.why.message, Utc::now());
                 self.spool_failed_start(&id, &exit).await;
                 return self.started(index, id, image, Run::Exited(exit));
             }
-            Err(cannot) => return self.block(index, cannot.reason, cannot.message),
+            Err(cannot) => return self.block(index, cannot.reason, cannot.why),
         };
         // Before the start, so that no container ever runs without a checkpoint.
         let is_first = !std::mem::replace(&mut self.keeps_checkpoint, true);
@@ -147,7 +149,7 @@ impl Worker {
                     // The teardown tries again, and reports a failure.
                     let _ = self.shared.containers.runtime.release(&self.name.uid).await;
                 }
-                self.block(index, "RunContainerError", error.to_string());
+                self.block(index, "RunContainerError", error.to_string().into());
             }
         }
     }
@@ -168,21 +170,21 @@ impl Worker {
 
     /// Nothing of the Pod can start without its sandbox. Its containers are still being created, and a condition says why.
     fn wait_for_sandbox(&mut self, error: &sandbox::Error) -> ControlFlow<(), Files> {
-        let (reason, message) = error.event();
-        self.shared.teller.of_pod(&self.pod, reason, &message);
+        let (reason, why) = error.event();
+        self.shared.teller.of_pod(&self.pod, reason, &why.message);
         let until = Utc::now() + self.sandbox.back_off(error);
         for life in self.lives.iter_mut().filter(|life| !life.is_running()) {
-            life.blocked = Some(Blocked { reason: String::new(), message: String::new(), until });
-            life.sandbox_error = Some((reason, message.clone()));
+            life.blocked = Some(Blocked { reason: String::new(), why: Diagnosis::default(), until });
+            life.sandbox_error = Some((reason, why.clone()));
         }
         Break(())
     }
 
-    fn block(&mut self, index: usize, reason: &str, message: String) {
+    fn block(&mut self, index: usize, reason: &str, why: Diagnosis) {
         let container = self.member(index).container;
-        self.shared.teller.failed(&self.pod, container, &message);
+        self.shared.teller.failed(&self.pod, container, &why.message);
         self.shared.metrics.start_failed(self.member(index).role, reason);
         let until = Utc::now() + BLOCKED;
-        self.lives[index].blocked = Some(Blocked { reason: reason.to_owned(), message, until });
+        self.lives[index].blocked = Some(Blocked { reason: reason.to_owned(), why, until });
     }
 }

@@ -1,10 +1,11 @@
 //! A Pod's status as a kubelet writes it, from its containers' lives.
 
+use api::cause::{CauseType, Diagnosis};
 use api::deadline_signal::SIGNALED;
 use api::meta::Object;
 use api::silence::NODE_UNREACHABLE;
 use api::time::to_time;
-use api::why::reason::RUN_DEADLINE_EXCEEDED;
+use api::why::reason::{RUN_DEADLINE_EXCEEDED, START_DEADLINE_EXCEEDED};
 use chrono::{DateTime, Utc};
 use proto::core_v1::{
     Container, ContainerState, ContainerStateRunning, ContainerStateTerminated, ContainerStateWaiting, ContainerStatus,
@@ -15,7 +16,7 @@ use shim::record::SYNC_FAILED;
 use super::backoff;
 use super::conditions::{CUT_OFF, conditions};
 use super::decide::{Circumstances, Overdue, overdue};
-use super::life::Life;
+use super::life::{Blocked, Life};
 use crate::sandbox::SandboxStatus;
 use crate::types::{
     DEADLINE_EXCEEDED, EVICTED, Exit, Member, NodeFacts, Role, Run, container_statuses, is_terminal, members, spec,
@@ -52,32 +53,19 @@ pub fn status(
         // A Pod that has ended keeps showing the address that it had.
         None => before.pod_ip.clone(),
     };
-    let (reason, message) = match overdue {
-        Some(Overdue::End) => {
-            (DEADLINE_EXCEEDED.to_owned(), "Pod was active on the node longer than the specified deadline".to_owned())
-        }
-        Some(Overdue::Run) => (RUN_DEADLINE_EXCEEDED.to_owned(), "A container exceeded runDeadlineSeconds".to_owned()),
-        Some(Overdue::Start) => ("StartDeadlineExceeded".to_owned(), never_started(lives)),
-        None if is_fenced && before.reason.is_empty() => (NODE_UNREACHABLE.to_owned(), CUT_OFF.to_owned()),
-        None if over
-            && before.reason.is_empty()
-            && lives.iter().filter_map(Life::exit).any(|it| it.reason == SIGNALED) =>
-        {
-            (
-                SIGNALED.to_owned(),
-                "A container exited with 0 after its deadline signal, so it may not have finished".to_owned(),
-            )
-        }
-        None => match unsynced(pod, lives).filter(|_| over && before.reason.is_empty()) {
-            Some(exit) => (SYNC_FAILED.to_owned(), exit.message.clone()),
-            None => (before.reason.clone(), before.message.clone()),
-        },
-    };
+    let (reason, Diagnosis { message, causes }) =
+        match own_reason(pod, lives, overdue, is_fenced, over && before.reason.is_empty()) {
+            Some((reason, why)) => (reason.to_owned(), Diagnosis { causes: why.stored(), ..why }),
+            None => {
+                (before.reason.clone(), Diagnosis { message: before.message.clone(), causes: before.causes.clone() })
+            }
+        };
     let mut status = PodStatus {
         observed_generation: pod.metadata.as_ref().map_or(0, |metadata| metadata.generation),
         phase,
         reason,
         message,
+        causes,
         host_ip: host_ip.clone(),
         host_ips: vec![HostIp { ip: host_ip }],
         pod_ips: if ip.is_empty() { Vec::new() } else { vec![PodIp { ip: ip.clone() }] },
@@ -90,6 +78,30 @@ pub fn status(
     };
     status.conditions = conditions(pod, &status, lives, over, sandbox.is_ready && !over, circumstances.now);
     status
+}
+
+/// Why the Pod fails as a whole. `is_open`: it is over, and has no reason yet.
+fn own_reason(
+    pod: &Pod,
+    lives: &[Life],
+    overdue: Option<Overdue>,
+    is_fenced: bool,
+    is_open: bool,
+) -> Option<(&'static str, Diagnosis)> {
+    Some(match overdue {
+        Some(Overdue::End) => {
+            let message = "Pod was active on the node longer than the specified deadline";
+            (DEADLINE_EXCEEDED, Diagnosis::new(message, CauseType::PodDeadline))
+        }
+        Some(Overdue::Run) => (RUN_DEADLINE_EXCEEDED, "A container exceeded runDeadlineSeconds".into()),
+        Some(Overdue::Start) => (START_DEADLINE_EXCEEDED, never_started(lives)),
+        None if !is_open => return None,
+        None if is_fenced => (NODE_UNREACHABLE, CUT_OFF.into()),
+        None if lives.iter().filter_map(Life::exit).any(|it| it.reason == SIGNALED) => {
+            (SIGNALED, "A container exited with 0 after its deadline signal, so it may not have finished".into())
+        }
+        None => (SYNC_FAILED, unsynced(pod, lives)?.message.clone().into()),
+    })
 }
 
 /// For a Pod of which nothing runs or will run. It can still fail for a deadline, or for its results.
@@ -139,10 +151,12 @@ fn writes_persistent(spec: &PodSpec, container: &Container) -> bool {
 }
 
 /// Says what kept the containers from starting, where that is known.
-fn never_started(lives: &[Life]) -> String {
+fn never_started(lives: &[Life]) -> Diagnosis {
+    const LATE: &str = "No container of the Pod started within startDeadlineSeconds";
     let blocked = lives.iter().filter_map(|life| life.blocked.as_ref()).find(|blocked| !blocked.reason.is_empty());
-    let why = blocked.map(|blocked| format!(": {}: {}", blocked.reason, blocked.message)).unwrap_or_default();
-    format!("No container of the Pod started within startDeadlineSeconds{why}")
+    let Some(blocked) = blocked else { return LATE.into() };
+    let why = blocked.why.clone().reworded(|why| format!("{LATE}: {}: {why}", blocked.reason));
+    if blocked.reason == api::files::FETCHING { why.with(CauseType::FetchingFiles) } else { why }
 }
 
 struct Context<'a> {
@@ -213,7 +227,7 @@ impl Context<'_> {
 
     fn state(&self, member: Member, life: &Life) -> ContainerState {
         let waiting = |reason: &str, message: String| ContainerState {
-            waiting: Some(ContainerStateWaiting { reason: reason.to_owned(), message }),
+            waiting: Some(ContainerStateWaiting { reason: reason.to_owned(), message, causes: Vec::new() }),
             ..ContainerState::default()
         };
         match &life.current {
@@ -253,7 +267,13 @@ impl Context<'_> {
                 ..ContainerState::default()
             },
             None => match &life.blocked {
-                Some(blocked) if !blocked.reason.is_empty() => waiting(&blocked.reason, blocked.message.clone()),
+                Some(Blocked { reason, why, .. }) if !reason.is_empty() => {
+                    let (reason, message, causes) = (reason.clone(), why.message.clone(), why.stored());
+                    ContainerState {
+                        waiting: Some(ContainerStateWaiting { reason, message, causes }),
+                        ..Default::default()
+                    }
+                }
                 _ if member.role == Role::Ephemeral => waiting("ContainerCreating", String::new()),
                 _ if self.has_init() => waiting("PodInitializing", String::new()),
                 _ => waiting("ContainerCreating", String::new()),
@@ -281,6 +301,7 @@ impl Context<'_> {
             signal: 0,
             reason: exit.reason.clone(),
             message: exit.message.clone(),
+            causes: exit.causes.clone(),
             started_at: Some(to_time(exit.started_at)),
             finished_at: Some(to_time(exit.finished_at)),
             container_id,

@@ -64,7 +64,7 @@ fn an_evicted_pod_fails_when_nothing_runs_any_more() {
 
 #[test]
 fn a_pod_that_waits_for_its_volumes_is_being_created() {
-    let blocked = Blocked { reason: String::new(), message: String::new(), until: at(9) };
+    let blocked = Blocked { reason: String::new(), why: "".into(), until: at(9) };
     let status = of(&pod("Never", &[], &["a"]), &[Life { blocked: Some(blocked), ..Life::default() }], false);
     let state = status.container_statuses[0].state.clone().unwrap();
     assert_eq!(state.waiting.unwrap().reason, "ContainerCreating");
@@ -165,7 +165,7 @@ fn the_deadline_and_a_deletion_before_the_start_fail_the_pod() {
 
     let mut stuck = pod("Never", &[], &["a"]);
     stuck.spec.as_mut().unwrap().start_deadline_seconds = Some(9);
-    let blocked = Blocked { reason: "ImagePullBackOff".into(), message: "no such image".into(), until: at(60) };
+    let blocked = Blocked { reason: "ImagePullBackOff".into(), why: "no such image".into(), until: at(60) };
     let status = of(&stuck, &[Life { blocked: Some(blocked), ..Life::default() }], true);
     assert_eq!((status.phase.as_str(), status.reason.as_str()), ("Failed", "StartDeadlineExceeded"));
     assert!(status.message.ends_with("startDeadlineSeconds: ImagePullBackOff: no such image"), "{}", status.message);

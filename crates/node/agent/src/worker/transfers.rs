@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use api::why::files::RETRYING;
+use api::cause::{CauseType, Diagnosis};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::files::{Error, Status};
@@ -22,18 +22,22 @@ pub(super) enum Fetch {
 #[derive(Default)]
 pub(super) struct Throttled {
     pub status: Status,
-    shown: String,
+    shown: Diagnosis,
     shown_at: Option<Instant>,
 }
 
 impl Throttled {
     /// The message to report now. The start and the end of a problem are not delayed.
-    pub fn message(&mut self) -> String {
+    pub fn message(&mut self) -> Diagnosis {
         let latest = self.status.message();
         let is_due = self.shown_at.is_none_or(|at| at.elapsed() >= PROGRESS_INTERVAL);
-        if is_due || latest.starts_with(RETRYING) != self.shown.starts_with(RETRYING) {
-            (self.shown, self.shown_at) = (api::text::line(&latest, MESSAGE_MAX), Some(Instant::now()));
+        if is_due || latest.has(CauseType::TransferRetrying) != self.shown.has(CauseType::TransferRetrying) {
+            (self.shown, self.shown_at) = (shortened(latest), Some(Instant::now()));
         }
         self.shown.clone()
     }
+}
+
+pub(super) fn shortened(why: Diagnosis) -> Diagnosis {
+    why.reworded(|message| api::text::line(message, MESSAGE_MAX))
 }

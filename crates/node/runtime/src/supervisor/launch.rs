@@ -10,6 +10,7 @@ use std::path::Path;
 use shim::spec::Spec;
 
 use super::reaper;
+use crate::program::CannotRun;
 use crate::{create, forked};
 
 /// What is kept of the reason why there is no container.
@@ -97,14 +98,17 @@ impl Waiting {
     }
 
     /// Lets the program run. Gives its stdout and stderr, or says why it can't be run.
-    pub fn release(mut self) -> io::Result<Result<(File, File), String>> {
+    pub fn release(mut self) -> io::Result<Result<(File, File), CannotRun>> {
         // Where nobody reads it, the first process was killed, for want of memory say. That is told like any other end.
         let _ = self.gate.write_all(b"1");
         if !is_told(&self.told, self.within_ms)? {
             // It is not waited for: who hangs in the kernel does not end even so.
             // SAFETY: no pointers; the process has not been reaped.
             unsafe { libc::kill(self.pid, libc::SIGKILL) };
-            return Ok(Err(too_late("the container's process did not start", self.within_ms)));
+            return Ok(Err(CannotRun {
+                code: 128,
+                message: too_late("the container's process did not start", self.within_ms),
+            }));
         }
         let mut told = String::new();
         self.told.read_to_string(&mut told)?;
@@ -113,7 +117,8 @@ impl Waiting {
         }
         forget(self.pid);
         self.init_pid.into_iter().for_each(reaper::end_namespace);
-        Ok(Err(told))
+        let (code, message) = told.split_once(' ').unwrap_or_default();
+        Ok(Err(CannotRun { code: code.parse().unwrap_or(128), message: message.to_owned() }))
     }
 }
 

@@ -148,7 +148,10 @@ fn open_gate(waiting: Waiting, deadline: &mut Option<Deadline>) -> io::Result<Re
     }
     let begun = waiting.release()?;
     // As Kubernetes has it from containerd, whatever the reason.
-    Ok(begun.map_err(|why| never_ran(128, "StartError", format!("unable to start container process: {why}"))))
+    Ok(begun.map_err(|why| Exit {
+        start_code: Some(why.code),
+        ..never_ran(128, "StartError", format!("unable to start container process: {}", why.message))
+    }))
 }
 
 fn never_ran(code: i32, reason: &str, message: String) -> Exit {
@@ -180,6 +183,7 @@ fn exit_of(outcome: &supervise::Outcome, started_ns: i64, spec: &Spec, lost: u64
         finished_ns: outcome.finished_ns,
         reason: reason.to_owned(),
         message,
+        has_lost_output: lost > 0,
         ..Exit::default()
     };
     if is_oom && spec.oom_group == Some(true) {

@@ -18,6 +18,7 @@ use crate::meta::{self, Object};
 use crate::time::{self, Instant};
 use crate::verdict::Verdict;
 use crate::why::unsent_data;
+use crate::{cause, verdict};
 use crate::{condition, cron_run, dependency};
 
 /// The result of a Job that succeeded.
@@ -216,7 +217,9 @@ fn reduce_status(status: &JobStatus, deleted: &JobCondition, cut: &mut Vec<&'sta
     let conditions = conditions.chain(loss.filter(|loss| entry_len(*loss) <= unsent_data::ENCODED_MAX));
     // What the Pods waited for explains a missed deadline or a replacement, and no other end.
     let is_late = [crate::why::reason::DEADLINE_EXCEEDED, REPLACED].contains(&end.reason.as_str());
-    let waiting = prefix(if is_late { status.waiting.as_slice() } else { &[] }, SMALL, "status.waiting", cut).pop();
+    let waiting =
+        prefix(if is_late { status.waiting.as_slice() } else { &[] }, SMALL + cause::BYTES_MAX, "status.waiting", cut)
+            .pop();
     let room = CAUSES - waiting.as_ref().map_or(0, entry_len);
     let failures = prefix(&status.failures, room, "status.failures", cut);
     JobStatus {
@@ -248,7 +251,8 @@ fn reduce_status(status: &JobStatus, deleted: &JobCondition, cut: &mut Vec<&'sta
         }),
         waiting,
         usage: status.usage,
-        root_cause: prefix(status.root_cause.as_slice(), SMALL + 256, "status.rootCause", cut).pop(),
+        root_cause: prefix(status.root_cause.as_slice(), SMALL + 256 + verdict::CAUSES_MAX, "status.rootCause", cut)
+            .pop(),
         changes: prefix(&status.changes, SMALL, "status.changes", cut),
         ..JobStatus::default()
     }
@@ -267,6 +271,7 @@ fn reduce_condition(condition: &JobCondition, cut: &mut Vec<&'static str>) -> Jo
         last_transition_time: condition.last_transition_time,
         reason: reason.to_owned(),
         message: message.to_owned(),
+        causes: cause::bounded(&condition.causes, verdict::CAUSES_MAX),
     }
 }
 

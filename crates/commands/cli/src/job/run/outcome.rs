@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use api::cause::{CauseType, Diagnosed, Diagnosis};
 use api::indexes::{INDEX, Indexes};
 use api::job_state::JobState;
 use api::meta::Object;
@@ -137,7 +138,7 @@ fn of_pod(pod: &Pod) -> (u8, String) {
         return (Code::Other as u8, format!("Pod {} was stopped before the command finished", pod.name()));
     };
     match ended.reason.as_str() {
-        "StartError" => (start_error(&ended.message) as u8, ended.message.clone()),
+        "StartError" => (start_error(&ended.diagnosis()) as u8, ended.message.clone()),
         "OOMKilled" => (137, "the command ran out of memory (OOMKilled); raise --memory".to_owned()),
         "Error" if (129..=192).contains(&code) => {
             let name = api::why::signal_name(code.into()).map(|name| format!(" ({name})")).unwrap_or_default();
@@ -148,12 +149,11 @@ fn of_pod(pod: &Pod) -> (u8, String) {
     }
 }
 
-/// The runtime words these errors as runc does.
-fn start_error(message: &str) -> Code {
-    match message.split_once("exec") {
-        Some((_, why)) if why.contains("executable file not found") || why.contains("no such file") => Code::NotFound,
-        Some(_) => Code::NotExecutable,
-        None => Code::CannotStart,
+fn start_error(why: &Diagnosis) -> Code {
+    match () {
+        () if why.has(CauseType::CommandNotFound) => Code::NotFound,
+        () if why.has(CauseType::CommandNotExecutable) => Code::NotExecutable,
+        () => Code::CannotStart,
     }
 }
 

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use api::cause::{CauseType, Diagnosed};
 use api::job_state::{CONTROLLER_UID, JobState};
 use api::meta::Object;
 use api::why::{self, reason};
 use chrono::Utc;
 use client::ListOptions;
-use proto::batch_v1::Job;
+use proto::batch_v1::{Job, JobWaiting};
 use proto::core_v1::{Event, Pod};
 
 use super::outcome::container_state;
@@ -112,7 +113,12 @@ async fn observe(session: &Session, job: &Job) -> Result<Option<Wait>, client::E
     {
         // Other rejections, such as a full store or a missing ServiceAccount, may pass without a change of policy.
         let has_run = job.status.as_ref().is_some_and(|status| status.succeeded + status.failed > 0);
-        let is_hopeless = !has_run && cause.contains("violates PodSecurity");
+        let waiting = job.status.as_ref().and_then(|status| status.waiting.clone());
+        let waiting = waiting.filter(|it| it.reason == reason::FAILED_CREATE);
+        // The event comes first, and is all that a cluster below version 2 has.
+        let event =
+            || JobWaiting { reason: reason::FAILED_CREATE.to_owned(), message: cause.clone(), ..Default::default() };
+        let is_hopeless = !has_run && waiting.unwrap_or_else(event).diagnosis().has(CauseType::PodSecurity);
         return Ok(Some(if is_hopeless {
             Wait::Hopeless(cause)
         } else {

@@ -241,7 +241,14 @@ fn write<'a>(
         Op::Bind(bind) => binding_ask(ctx, permit, bind.node, bind.uid, bind.resource_version),
         Op::Delete(delete) => {
             let options = DeleteOptions::parse(&delete.options.unwrap_or_default())?;
-            Ask::Delete { permit, options: DeleteOptions { disruption: delete.disruption, ..options } }
+            Ask::Delete {
+                permit,
+                options: DeleteOptions {
+                    disruption: delete.disruption,
+                    disruption_causes: delete.disruption_causes,
+                    ..options
+                },
+            }
         }
         // What a user adds is validated like any other update.
         Op::Metadata(write) if !is_component(&ctx.identity) && adds(&write) => {

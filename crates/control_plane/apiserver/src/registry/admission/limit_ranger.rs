@@ -8,6 +8,7 @@
 
 use std::sync::LazyLock;
 
+use api::cause::CauseType;
 use api::kind::Kind;
 use api::{job_gang, limit_range, quota, status, volumes};
 use apiserver_core::model::object::Object;
@@ -58,7 +59,7 @@ impl Plugin for LimitRanger {
             // A generated name differs in each attempt, and each message would become a new event of the Job.
             let prefix = Some(object.metadata().generate_name.as_str()).filter(|prefix| !prefix.is_empty());
             let name = prefix.filter(|_| request.old.is_none()).unwrap_or(request.target.name);
-            status::forbidden(object.kind(), name, &violation.to_string())
+            status::forbidden(object.kind(), name, &violation.to_string()).because([CauseType::LimitRange.into()])
         })
     }
 }

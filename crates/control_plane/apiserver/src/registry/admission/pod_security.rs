@@ -8,6 +8,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use api::cause::CauseType;
 use api::field::quote;
 use api::pod_security::{self, Level, Policy, Standard};
 use api::status;
@@ -84,7 +85,7 @@ fn validate_pod(request: &Request<'_>, pod: &Pod, effects: &mut Effects) -> Resu
         let prefix = metadata.map(|metadata| metadata.generate_name.as_str()).filter(|_| request.old.is_none());
         let name = prefix.filter(|prefix| !prefix.is_empty()).unwrap_or(request.target.name);
         let cause = format!("violates PodSecurity \"{}\": {violations}", policy.enforce);
-        return Err(status::forbidden(pods().info, name, &cause));
+        return Err(status::forbidden(pods().info, name, &cause).because([CauseType::PodSecurity.into()]));
     }
     if policy.warn != policy.enforce {
         effects.warnings.extend(would_violate(policy.warn, metadata, spec));

@@ -225,5 +225,5 @@ fn forbidden(ask: &Ask<'_>, write: &Prepared, why: &Rejection) -> StatusError {
     let meta = write.object.metadata();
     let is_generated = matches!(ask, Ask::Create { .. }) && !meta.generate_name.is_empty();
     let name = if is_generated { &meta.generate_name } else { &meta.name };
-    status::forbidden(ask.target().resource.info, name, &why.to_string())
+    status::forbidden(ask.target().resource.info, name, &why.to_string()).because(why.diagnosis().causes)
 }

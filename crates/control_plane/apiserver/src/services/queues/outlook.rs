@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use api::cause::{CauseType, Diagnosed, Diagnosis};
 use api::meta::{Object, split_key};
 use api::quantity::Quantity;
 use api::time::{self, Instant};
@@ -148,20 +149,24 @@ impl<'a> Outlook<'a> {
         let waiting = self.add_waiting(object)?;
         let mut explanation = self.engine.explain(&id(object))?;
         let has_quota = explanation.short.is_empty();
-        let (reason, message) = match stored_refusal(object) {
-            _ if explanation.notice.reason != reason::WAITING_FOR_QUOTA => return Some((waiting, explanation)),
-            Some((reason::WAITING_FOR_PREEMPTED, message)) => {
-                let stuck = self.stuck_node(object).map(|node| format!("node {node} {UNREACHABLE}; "));
-                (reason::WAITING_FOR_PREEMPTED, stuck.unwrap_or_default() + message)
+        explanation.notice = match stored_refusal(object) {
+            _ if explanation.notice.reason != reason::WAITING_FOR_QUOTA => explanation.notice,
+            Some((reason::WAITING_FOR_PREEMPTED, why)) => {
+                let stuck = |node| {
+                    Diagnosis::new(format!("node {node} {UNREACHABLE};"), CauseType::NodeUnreachable.named(node))
+                };
+                Notice::new(
+                    reason::WAITING_FOR_PREEMPTED,
+                    self.stuck_node(object).map(stuck).unwrap_or_default().and(why),
+                )
             }
-            Some((reason::UNSCHEDULABLE, message)) => (reason::UNSCHEDULABLE, message.to_owned()),
-            Some((reason::WAITING_FOR_NODES, message)) if has_quota => (reason::WAITING_FOR_NODES, message.to_owned()),
+            Some((reason::UNSCHEDULABLE, why)) => Notice::new(reason::UNSCHEDULABLE, why),
+            Some((reason::WAITING_FOR_NODES, why)) if has_quota => Notice::new(reason::WAITING_FOR_NODES, why),
             _ if has_quota && self.lacks_nodes => {
-                (reason::WAITING_FOR_NODES, "it is behind a Job for which the nodes have no room".to_owned())
+                Notice::new(reason::WAITING_FOR_NODES, "it is behind a Job for which the nodes have no room")
             }
-            _ => return Some((waiting, explanation)),
+            _ => explanation.notice,
         };
-        explanation.notice = Arc::new(Notice { reason, message, hold: None });
         Some((waiting, explanation))
     }
 
@@ -196,7 +201,7 @@ impl<'a> Outlook<'a> {
             priority: order.priority,
             since: Some(time::to_time(since)),
             reason: notice.reason.to_owned(),
-            message: text::line(&notice.message, MESSAGE_MAX),
+            message: text::line(&notice.why.message, MESSAGE_MAX),
             expected_start: self.start(&object),
             flavors: queue_text::flavors(&hold.flavors),
             node_count: count(hold.nodes.len()),
@@ -292,8 +297,8 @@ fn id(object: &AnyObject) -> Id {
 }
 
 /// The reason and message of a Job's condition `QuotaReserved`, if it is false.
-pub(super) fn stored_refusal(object: &AnyObject) -> Option<(&str, &str)> {
-    api::why::refusal(object.downcast_ref()?).map(|it| (it.reason.as_str(), it.message.as_str()))
+pub(super) fn stored_refusal(object: &AnyObject) -> Option<(&str, Diagnosis)> {
+    api::why::refusal(object.downcast_ref()?).map(|it| (it.reason.as_str(), it.diagnosis()))
 }
 
 fn status(object: &AnyObject) -> Option<&JobQueueStatus> {

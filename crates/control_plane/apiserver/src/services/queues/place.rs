@@ -4,10 +4,11 @@ use std::cell::OnceCell;
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use api::cause::{CauseType, Diagnosed, Diagnosis};
 use api::meta::Object;
 use api::why::node::TroubledNodes;
-use api::why::{self, queue_text, reason};
-use api::{job_demand, placement, queue};
+use api::why::{self, reason};
+use api::{job_demand, queue};
 use apiserver_core::model::context::RequestContext;
 use apiserver_core::model::object::AnyObject;
 use apiserver_core::model::resource::resource_of;
@@ -76,7 +77,7 @@ impl<'a> Places<'a> {
             place.entry =
                 holder.map(|it| Outlook::new(self.registry, self.snapshot(), &[], self.ctx.now).holder_entry(it));
         }
-        let without_nodes = unschedulable(job).map(|message| self.with_node_troubles(message));
+        let without_nodes = unschedulable(job).map(|why| self.with_node_troubles(why));
         if job_demand::held(job).is_some()
             || job_demand::of(job).is_none()
             || (place.position == 0 && without_nodes.is_some())
@@ -110,18 +111,14 @@ impl<'a> Places<'a> {
     }
 
     /// The scheduler sees only the taints of nodes that are unreachable or under pressure.
-    fn with_node_troubles(&self, message: &str) -> Arc<Notice> {
+    fn with_node_troubles(&self, why: Diagnosis) -> Arc<Notice> {
         let mut troubled = TroubledNodes::default();
-        if message.contains("untolerated taint") && !placement::never_fits(message) {
+        if why.has(CauseType::UntoleratedTaint) && !why.has(CauseType::NeverFits) {
             for node in all::<Node>(&self.registry.caches, "") {
                 troubled.update(None, Some(&node));
             }
         }
-        Arc::new(Notice {
-            reason: reason::UNSCHEDULABLE,
-            message: message.to_owned() + &troubled.describe(),
-            hold: None,
-        })
+        Notice::new(reason::UNSCHEDULABLE, troubled.explain(why))
     }
 
     fn snapshot(&self) -> &Snapshot {
@@ -142,16 +139,16 @@ impl<'a> Places<'a> {
     }
 }
 
-/// The message of a Job that fits no usable node.
-fn unschedulable(job: &Job) -> Option<&str> {
-    why::refusal(job).filter(|it| it.reason == reason::UNSCHEDULABLE).map(|it| it.message.as_str())
+/// Why a Job fits no usable node.
+fn unschedulable(job: &Job) -> Option<Diagnosis> {
+    why::refusal(job).filter(|it| it.reason == reason::UNSCHEDULABLE).map(Diagnosed::diagnosis)
 }
 
 fn no_estimate(outlook: &Outlook<'_>, Explanation { notice, short }: &Explanation, position: usize) -> String {
     let cause = match notice.reason {
         reason::UNSCHEDULABLE => "no usable node fits the Job",
         reason::WAITING_FOR_NODES => "it depends on when the nodes have room",
-        reason::WAITING_FOR_PREEMPTED if notice.message.contains(queue_text::UNREACHABLE) => "a node is unreachable",
+        reason::WAITING_FOR_PREEMPTED if notice.why.has(CauseType::NodeUnreachable) => "a node is unreachable",
         reason::WAITING_FOR_PREEMPTED => "it depends on when the preempted Pods stop",
         other if other != reason::WAITING_FOR_QUOTA => "the Job or its queue must be changed first",
         _ if outlook.lacks_nodes => "a Job that may go first waits for nodes",

@@ -148,7 +148,7 @@ fn summary(snapshot: &Snapshot, engine: &Engine, name: &str, locals: &[&Local]) 
     QueueSummary {
         uid: queue.uid().to_owned(),
         state: state.to_owned(),
-        message: report.inactive.map(|notice| notice.message).unwrap_or_default(),
+        message: report.inactive.map(|notice| notice.why.message).unwrap_or_default(),
         cohort: spec.cohort_name,
         strategy: spec.queueing_strategy,
         weight: weight.map_or_else(|| "1".to_owned(), |weight| weight.string),

@@ -1,6 +1,7 @@
 //! What a Job or Pod is to its queue. It is read when the object arrives, so that a queue can be counted and ordered without
 //! decoding its backlog.
 
+use api::cause::Diagnosed;
 use api::meta::Object as _;
 use api::why::{self, reason};
 use api::{job_demand, placement, queue};
@@ -33,7 +34,8 @@ fn of_job(job: &Job) -> Option<Queued> {
     let status = queue::of_job(job)?;
     if status.admission.is_none() {
         let unschedulable = why::refusal(job).filter(|it| it.reason == reason::UNSCHEDULABLE);
-        job_demand::of(job).filter(|_| unschedulable.is_none_or(|it| placement::awaits_usable_nodes(&it.message)))?;
+        job_demand::of(job)
+            .filter(|_| unschedulable.is_none_or(|it| placement::lacks_usable_nodes(&it.diagnosis())))?;
         let (local_queue, lacks_nodes) = (status.name.as_str().into(), unschedulable.is_some());
         return Some(Queued::Waiting { local_queue, order: Order::of(status), lacks_nodes });
     }

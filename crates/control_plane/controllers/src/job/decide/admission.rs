@@ -13,13 +13,13 @@
 //!
 //! `lastProbeTime` of the condition `Admitted` is when a Pod last ended, or when an array without Pods began to wait for quota.
 
+use api::cause::{CauseType, Diagnosed, Diagnosis};
 use api::condition::{ADMITTED, EVICTED, QUOTA_RESERVED};
 use api::job_demand::{self, Work};
 use api::job_state::JobState;
 use api::meta::Object;
 use api::proto::batch_v1::{JobAdmission, JobEviction, JobQueueStatus, JobWaiting};
 use api::quantity::Quantity;
-use api::quota::{REQUESTED_BY_GANG, Shortage};
 use api::time::{self, Instant, to_time};
 use api::why::pod::WAIT_MESSAGE_MAX;
 use api::why::reason::{FAILED_CREATE, INADMISSIBLE, PENDING_EVALUATION, PODS_READY_TIMEOUT, PREEMPTED};
@@ -123,7 +123,7 @@ fn ask(turn: &mut Turn<'_>, state: JobState, work: Work) {
             }
             Some(Directive::Wait(notice)) => {
                 let is_all = turn.is_unchanged();
-                turn.only_informs = turn.set_condition(QUOTA_RESERVED, false, notice.reason, &notice.message) && is_all;
+                turn.only_informs = turn.diagnose(QUOTA_RESERVED, false, notice.reason, &notice.why) && is_all;
             }
             Some(Directive::Evict(_)) | None => {}
         }
@@ -164,11 +164,11 @@ fn accept(turn: &mut Turn<'_>, grant: &JobAdmission, work: Work) {
 
 /// Parks a Job whose Pods would be rejected.
 fn give_way(turn: &mut Turn<'_>, obstacle: &Obstacle, work: Work) {
-    let Some(message) = obstacle.message() else { return };
+    let Some(why) = obstacle.why() else { return };
     if matches!(obstacle, Obstacle::Quota(_)) {
-        turn.warning(FAILED_CREATE, &format!("Error creating: {message}"));
+        turn.warning(FAILED_CREATE, &format!("Error creating: {why}"));
     }
-    park(turn, FAILED_CREATE, message, turn.snapshot.now, work);
+    park(turn, FAILED_CREATE, why, turn.snapshot.now, work);
 }
 
 fn admit(turn: &mut Turn<'_>, admission: JobAdmission) {
@@ -194,14 +194,14 @@ fn keep(turn: &mut Turn<'_>, state: JobState, pods: &mut Pods<'_>, work: &mut Wo
     // Pods that store their results may yet complete the Job.
     let only_stores = !pods.active.is_empty() && pods.active.iter().all(|pod| pod.is_storing);
     if let Some(Directive::Evict(notice)) = snapshot.directive.as_ref().filter(|_| !only_stores) {
-        return evict(turn, notice.reason, &notice.message);
+        return evict(turn, notice.reason, &notice.why);
     }
     // A Job that starts over needs its whole time limit again, as after a preemption by its queue.
     let has_limit = turn.spec.active_deadline_seconds.is_some() || job_demand::run_deadline(&turn.status).is_some();
     let starts_over = pods.active.is_empty() || job_gang::is_preempted_whole(turn.spec) || pods.is_broken;
     let disruption = snapshot.pods.iter().filter(|pod| pod.is_tracked()).find_map(|pod| pod.disruption.as_ref());
     if let Some(cause) = disruption.filter(|_| has_limit && starts_over && state == JobState::Running) {
-        return evict(turn, &cause.reason, &cause.message);
+        return evict(turn, &cause.reason, &cause.message.as_str().into());
     }
     if count(pods.alive()) < turn.stored_pods() {
         turn.probe(ADMITTED);
@@ -213,10 +213,10 @@ fn keep(turn: &mut Turn<'_>, state: JobState, pods: &mut Pods<'_>, work: &mut Wo
     if state != JobState::Running || turn.admission().is_none() {
         return;
     }
-    if let Some((reason, message)) = unstarted::judge(turn, pods, *work) {
-        evict(turn, reason, &message);
-    } else if let Some(message) = lasting_obstacle(turn, pods, *work) {
-        evict(turn, FAILED_CREATE, &message);
+    if let Some((reason, why)) = unstarted::judge(turn, pods, *work) {
+        evict(turn, reason, &why);
+    } else if let Some(why) = lasting_obstacle(turn, pods, *work) {
+        evict(turn, FAILED_CREATE, &why);
     }
 }
 
@@ -235,7 +235,7 @@ fn grow(turn: &mut Turn<'_>, pods: &Pods<'_>, work: &mut Work) {
     if wanted <= count(pods.active.len()) || !has_outgrown(turn, admission) {
         queue(turn).admission.iter_mut().for_each(|admission| admission.count = granted);
     } else if job_gang::min_count(turn.spec).is_some() {
-        evict(turn, REQUESTS_CHANGED, "New Pods would request more than the Job was admitted with");
+        evict(turn, REQUESTS_CHANGED, &"New Pods would request more than the Job was admitted with".into());
     } else {
         // Its Pods finish, and then it asks again for the new amount.
         work.runnable = 0;
@@ -243,14 +243,14 @@ fn grow(turn: &mut Turn<'_>, pods: &Pods<'_>, work: &mut Work) {
 }
 
 /// Why an admitted Job has had no Pods for longer than the grace period.
-fn lasting_obstacle(turn: &mut Turn<'_>, pods: &Pods<'_>, work: Work) -> Option<String> {
+fn lasting_obstacle(turn: &mut Turn<'_>, pods: &Pods<'_>, work: Work) -> Option<Diagnosis> {
     let waiting = turn.status.waiting.as_ref().filter(|it| it.reason == FAILED_CREATE && pods.active.is_empty())?;
     let end = time::opt(&waiting.since)? + SHORTAGE_GRACE;
     if end > turn.snapshot.now {
         turn.look_at(end);
         return None;
     }
-    room::obstacle(turn, pods_together(work))?.message().map(str::to_owned)
+    room::obstacle(turn, pods_together(work))?.why().cloned()
 }
 
 /// Whether a new Pod would request more of something than each Pod is charged, because a LimitRange or the template changed.
@@ -263,8 +263,8 @@ fn has_outgrown(turn: &Turn<'_>, admission: &JobAdmission) -> bool {
 }
 
 /// From now on its Pods are stopped without being counted. Like a suspension, this resets `activeDeadlineSeconds`.
-fn evict(turn: &mut Turn<'_>, reason: &str, message: &str) {
-    let (message, time) = (text::line(message, WAIT_MESSAGE_MAX), Some(to_time(turn.snapshot.now)));
+fn evict(turn: &mut Turn<'_>, reason: &str, why: &Diagnosis) {
+    let (message, time) = (text::line(&why.message, WAIT_MESSAGE_MAX), Some(to_time(turn.snapshot.now)));
     turn.set_condition(EVICTED, true, reason, &message);
     turn.normal(&if reason == PREEMPTED { reason.to_owned() } else { format!("EvictedDueTo{reason}") }, &message);
     if reason == PREEMPTED {
@@ -277,7 +277,7 @@ fn evict(turn: &mut Turn<'_>, reason: &str, message: &str) {
     interruptions::begin(turn, interruptions::occasion(reason, &message, time));
     let queue = queue(turn);
     queue.evictions = queue.evictions.saturating_add(1);
-    queue.eviction = Some(JobEviction { reason: reason.to_owned(), message, time });
+    queue.eviction = Some(JobEviction { reason: reason.to_owned(), message, time, causes: why.stored() });
 }
 
 /// Returns the quota that the Job no longer needs. `work` is what it may run now.
@@ -323,13 +323,13 @@ fn release(turn: &mut Turn<'_>, work: Work) {
     queue.past_execution_seconds = queue.past_execution_seconds.saturating_add(seconds);
     let parks = |eviction: &JobEviction| [FAILED_CREATE, PODS_READY_TIMEOUT].contains(&eviction.reason.as_str());
     match queue.eviction.clone().filter(parks) {
-        Some(eviction) => park(turn, &eviction.reason, &eviction.message, admitted, work),
+        Some(eviction) => park(turn, &eviction.reason, &eviction.diagnosis(), admitted, work),
         None => await_evaluation(turn),
     }
     turn.set_condition(ADMITTED, false, "NoReservation", "The Job holds no quota");
 }
 
-fn park(turn: &mut Turn<'_>, reason: &str, message: &str, since: Instant, work: Work) {
+fn park(turn: &mut Turn<'_>, reason: &str, why: &Diagnosis, since: Instant, work: Work) {
     let now = turn.snapshot.now;
     let age = turn.snapshot.job.created_at().map_or(TimeDelta::zero(), |created| now - created);
     let retry = match reason {
@@ -342,12 +342,12 @@ fn park(turn: &mut Turn<'_>, reason: &str, message: &str, since: Instant, work: 
         reason: reason.to_owned(),
         since: Some(exactly(since)),
         until: retry.map(|retry| to_time(now + retry)),
-        ..waiting::failed_create(message)
+        ..waiting::failed_create(why)
     };
     if reason == FAILED_CREATE && queue(turn).requeues == 0 {
         unstarted::reset(turn);
     }
-    turn.set_condition(QUOTA_RESERVED, false, reason, &waiting.message);
+    turn.diagnose(QUOTA_RESERVED, false, reason, &waiting.diagnosis());
     turn.status.waiting = Some(waiting);
 }
 
@@ -358,10 +358,12 @@ fn stays_parked(turn: &mut Turn<'_>, work: Work) -> bool {
         return true;
     }
     let obstacle = if waiting.reason == PODS_READY_TIMEOUT { None } else { room::obstacle(turn, pods_together(work)) };
-    let Some(Obstacle::Quota(Shortage { message, .. })) = obstacle else { return false };
+    let Some(Obstacle::Quota(why)) = obstacle else { return false };
     // The usage in other messages changes too often to be written. This one changes only with the quota or the Job.
-    if message != waiting.message && [&message, &waiting.message].iter().any(|it| it.contains(REQUESTED_BY_GANG)) {
-        park(turn, FAILED_CREATE, &message, time::opt(&waiting.since).unwrap_or(turn.snapshot.now), work);
+    if why.message != waiting.message
+        && [&why, &waiting.diagnosis()].iter().any(|it| it.has(CauseType::QuotaTooSmallForGang))
+    {
+        park(turn, FAILED_CREATE, &why, time::opt(&waiting.since).unwrap_or(turn.snapshot.now), work);
     }
     true
 }

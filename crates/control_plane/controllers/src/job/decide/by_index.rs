@@ -32,9 +32,9 @@ pub(super) fn judge(
     if live.is_some_and(|live| inputs::are_replaced(&status, on, live)) {
         if has_started(&turn.status) {
             let name = &on.name;
-            gate.failed.get_or_insert(format!(
-                "The Job {name} has started over after this one read some of its files; rerun this one"
-            ));
+            gate.failed.get_or_insert(
+                format!("The Job {name} has started over after this one read some of its files; rerun this one").into(),
+            );
             return (JobDependencyStatus { state: STATE_FAILED.to_owned(), ..status }, Ok(()));
         }
         status = JobDependencyStatus { name: on.name.clone(), ..Default::default() };
@@ -130,6 +130,6 @@ fn lose(turn: &Turn<'_>, on: &JobDependency, parent: Option<&Job>, lost: &Indexe
     } else if is_per_index {
         gate.lost = gate.lost.union(&lost);
     } else {
-        gate.failed.get_or_insert(why);
+        gate.failed.get_or_insert(why.into());
     }
 }

@@ -7,7 +7,7 @@ use api::indexes::INDEXED;
 use api::job_state::JobState;
 use api::proto::batch_v1::{JobFailure, JobSpec, JobStatus, JobUsage};
 use api::proto::core_v1::{PodSpec, PodTemplateSpec};
-use api::why::pod::{Failure, Wait};
+use api::why::pod::{Failure, Pending};
 use chrono::TimeDelta;
 
 use super::world::World;
@@ -48,7 +48,7 @@ fn a_wait_is_written_once_it_lasts_and_not_again_for_other_counts() {
 
     world.unschedulable(&pod, 12);
     assert!(world.look().writes.is_empty());
-    let tainted = Wait::obstacle("Unschedulable", "0/1 nodes are available: 1 node(s) had untolerated taint(s).");
+    let tainted = Pending::obstacle("Unschedulable", "0/1 nodes are available: 1 node(s) had untolerated taint(s).");
     world.pods.get_mut(&pod).unwrap().wait = Some(Arc::new(tainted));
     let node = br#"{"status": {"conditions": [{"type": "Ready", "status": "Unknown"}]}}"#;
     let node = api::proto::json::decode::<api::proto::core_v1::Node>(node).unwrap().value;

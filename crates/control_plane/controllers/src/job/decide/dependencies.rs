@@ -6,10 +6,13 @@
 
 use std::collections::HashMap;
 
+use api::advice::Command;
+use api::cause::{CauseType, Diagnosis};
 use api::dependency::{self, INDEX_COMPLETE, NOTE, STATE_FAILED, STATE_MET, STATE_WAITING, Verdict, WAITING_FOR};
 use api::job_state::{JobState, has_started, other_manager};
 use api::meta::Object;
 use api::proto::batch_v1::{Job, JobDependency, JobDependencyStatus, JobSpec};
+use api::why::reason::WAITING_FOR_DEPENDENCIES;
 use api::{condition, cron_records, cron_run, job_summary, retry, time};
 
 use super::by_index;
@@ -18,7 +21,6 @@ use super::turn::Turn;
 use crate::job::inputs;
 use crate::job::outputs::{self, Missing};
 
-const WAITING_REASON: &str = "WaitingForDependencies";
 const MET_REASON: &str = "DependenciesMet";
 
 /// So many dependencies are named in a message; of the others their number is told.
@@ -44,7 +46,7 @@ pub(super) fn judge(turn: &mut Turn<'_>) -> Gate {
             lacks_outputs(turn, on, missing, &mut status, &mut gate);
         }
         if status.state == STATE_FAILED {
-            gate.failed.get_or_insert_with(|| failure(parent, on));
+            gate.failed.get_or_insert_with(|| failure(parent, on, turn.snapshot.job.namespace()));
         }
         gate.waits |= status.state == STATE_WAITING;
         turn.status.dependencies.push(status);
@@ -73,7 +75,7 @@ fn lacks_outputs(
     if outputs::is_used(turn.spec, on) {
         STATE_FAILED.clone_into(&mut status.state);
         let why = format!("This Job uses {variable}, but outputs of the Job {name} are missing: {missing}");
-        gate.failed.get_or_insert(why);
+        gate.failed.get_or_insert(why.into());
         return;
     }
     let message = format!("Pods run without {variable}, because outputs of the Job {name} are missing: {missing}");
@@ -95,20 +97,28 @@ fn tell(turn: &mut Turn<'_>, dependencies: &[JobDependency]) {
         }
         return;
     }
-    let mut message = WAITING_FOR.to_owned() + &list(open.iter().map(|on| format!("{} ({})", on.name, on.condition)));
-    for (state, note) in
-        [(None, "not found"), (Some(JobState::Failed), "failed"), (Some(JobState::Complete), "completed")]
-    {
-        let names = open.iter().filter(|on| turn.parent(&on.name).map(JobState::of) == state);
-        let names = list(names.map(|on| on.name.clone()));
-        if !names.is_empty() {
-            message += &format!("{NOTE}{note}: {names}");
+    let mut why = Diagnosis::from(
+        WAITING_FOR.to_owned() + &list(open.iter().map(|on| format!("{} ({})", on.name, on.condition))),
+    );
+    for (state, note, cause) in [
+        (None, "not found", Some(CauseType::DependencyMissing)),
+        (Some(JobState::Failed), "failed", Some(CauseType::DependencyFailed)),
+        (Some(JobState::Complete), "completed", None),
+    ] {
+        let mut names = open
+            .iter()
+            .filter(|on| turn.parent(&on.name).map(JobState::of) == state)
+            .map(|on| on.name.clone())
+            .peekable();
+        if let Some(first) = names.peek() {
+            why.causes.extend(cause.map(|cause| cause.named(first)));
+            why.message += &format!("{NOTE}{note}: {}", list(names));
         }
     }
-    if turn.set_condition(dependency::CONDITION, false, WAITING_REASON, &message) {
-        turn.normal(WAITING_REASON, &message);
+    if turn.diagnose(dependency::CONDITION, false, WAITING_FOR_DEPENDENCIES, &why) {
+        turn.normal(WAITING_FOR_DEPENDENCIES, &why.message);
     }
-    turn.why(message);
+    turn.why(why.message);
 }
 
 fn list(mut items: impl Iterator<Item = String>) -> String {
@@ -134,25 +144,24 @@ fn judge_one(on: &JobDependency, parent: Option<&Job>, room: &mut usize) -> (Job
 }
 
 /// Says how the parent ended, as far as that is still known.
-fn failure(parent: Option<&Job>, on: &JobDependency) -> String {
+fn failure(parent: Option<&Job>, on: &JobDependency, namespace: &str) -> Diagnosis {
     let failed = parent.and_then(|parent| JobState::Failed.condition(parent.status.as_ref()?));
-    let how = match (failed, parent.map(JobState::of)) {
-        (Some(failed), _) if failed.reason == cron_records::NOT_FOUND => not_found(on),
-        (Some(failed), _) => format!("failed: {}", failed.reason),
-        (None, Some(JobState::Complete)) => api::verdict::NOT_NEEDED.to_owned(),
-        _ => "finished without meeting the required condition".to_owned(),
+    let (cause, how) = match (failed, parent.map(JobState::of)) {
+        (Some(failed), _) if failed.reason == cron_records::NOT_FOUND => {
+            (CauseType::DependencyFailed, not_found(on, namespace))
+        }
+        (Some(failed), _) => (CauseType::DependencyFailed, format!("failed: {}", failed.reason)),
+        (None, Some(JobState::Complete)) => (CauseType::DependencySucceeded, api::verdict::NOT_NEEDED.to_owned()),
+        _ => (CauseType::Other, "finished without meeting the required condition".to_owned()),
     };
-    format!("The Job {} that this one depends on {how}", on.name)
+    Diagnosis::new(format!("The Job {} that this one depends on {how}", on.name), cause.named(&on.name))
 }
 
-fn not_found(on: &JobDependency) -> String {
+fn not_found(on: &JobDependency, namespace: &str) -> String {
     let why = "failed: NotFound (it was missed or skipped, was replaced or deleted, or is no longer recorded)";
-    match cron_run::time_in(&on.name).map(time::rfc3339) {
-        Some(at) => {
-            format!("{why}; run `raftsman cron backfill {} --from {at} --to {at}`, then retry this Job", on.cron_job)
-        }
-        None => why.to_owned(),
-    }
+    let Some(at) = cron_run::time_in(&on.name).map(time::rfc3339) else { return why.to_owned() };
+    let backfill = Command::on("raftsman cron backfill", &on.cron_job, namespace).flag("--from", &at).flag("--to", &at);
+    format!("{why}; run {backfill}, then retry this Job")
 }
 
 /// Whether `job` still has to record how the Job `name` ended.

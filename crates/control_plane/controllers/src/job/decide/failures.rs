@@ -1,6 +1,7 @@
 //! Keeps `status.failures`, `status.incidents`, `status.usage` and the condition `UnsentData`. A Pod enters them in the Commit
 //! that releases it, and so exactly once.
 
+use api::cause::CauseType;
 use api::job_state::JobState;
 use api::proto::batch_v1::{JobFailure, JobStatus, JobUsage};
 use api::text;
@@ -103,7 +104,9 @@ pub(super) fn cause(status: &JobStatus, pod: &PodView) -> JobFailure {
         _ if pod.deletion.is_some() => only(reason::DELETED),
         _ if has_ended => only(reason::ERROR),
         // The Job is failing and stops this Pod, which is counted before it exits.
-        _ if job_failure == reason::DEADLINE_EXCEEDED => only(reason::DEADLINE_EXCEEDED),
+        _ if job_failure == reason::DEADLINE_EXCEEDED => {
+            JobFailure { causes: vec![CauseType::JobDeadline.into()], ..only(reason::DEADLINE_EXCEEDED) }
+        }
         _ => only(reason::STOPPED),
     }
 }

@@ -10,6 +10,7 @@
 
 use std::sync::Arc;
 
+use api::cause::Diagnosis;
 use api::indexes::is_indexed;
 use api::proto::batch_v1::JobSpec;
 use api::time::Instant;
@@ -60,8 +61,8 @@ pub(super) struct Failure {
     pub ignored: bool,
     /// Its index is not tried again.
     pub loses_index: bool,
-    /// It fails the Job; the text says why.
-    pub fails_job: Option<String>,
+    /// It fails the Job; the diagnosis says why.
+    pub fails_job: Option<Diagnosis>,
 }
 
 impl<'a> Pods<'a> {

@@ -83,7 +83,7 @@ pub(super) fn adapt<'a>(
         Obstacle::Rejected(None) => None,
         obstacle => {
             *slots = Slots { surplus: pods.active.clone(), missing: Vec::new() };
-            obstacle.message().map(waiting::failed_create)
+            obstacle.why().map(waiting::failed_create)
         }
     }
 }

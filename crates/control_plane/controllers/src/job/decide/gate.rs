@@ -1,5 +1,6 @@
 //! What a Job's dependencies allow.
 
+use api::cause::Diagnosis;
 use api::indexes::Indexes;
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -7,7 +8,7 @@ pub(super) struct Gate {
     /// The Job must not start yet.
     pub waits: bool,
     /// A dependency can no longer hold; the text says which and why.
-    pub failed: Option<String>,
+    pub failed: Option<Diagnosis>,
     /// The indexes that must not start yet, or never.
     pub shut: Indexes,
     /// Of these, those that fail now.

@@ -300,7 +300,10 @@ fn judge_end(turn: &mut Turn<'_>, gate: &Gate, pods: &Pods<'_>, all: &Ledger) ->
         pods,
         all,
     })?;
-    turn.set_condition(end.state.word(), true, end.reason, &end.message);
+    match end.state {
+        JobState::Failing => turn.diagnose(end.state.word(), true, end.reason, &end.why),
+        _ => turn.set_condition(end.state.word(), true, end.reason, &end.why.message),
+    };
     turn.status.root_cause = root_cause::find(turn, end.reason, gate, all);
     Some(end.state)
 }

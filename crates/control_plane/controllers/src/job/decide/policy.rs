@@ -1,5 +1,6 @@
 //! A Job's policies: what the failure of a Pod means, and which successes are enough.
 
+use api::cause::{CauseType, Diagnosis};
 use api::indexes::Indexes;
 use api::proto::batch_v1::{
     JobSpec, PodFailurePolicyOnExitCodesRequirement, PodFailurePolicyOnPodConditionsPattern, PodFailurePolicyRule,
@@ -13,11 +14,11 @@ pub(super) fn failure(spec: &JobSpec, pod: &PodView) -> Failure {
     let rules = spec.pod_failure_policy.iter().flat_map(|policy| &policy.rules);
     let matching = rules.enumerate().find_map(|(place, rule)| Some((place, rule, matches(rule, pod)?)));
     let Some((place, rule, why)) = matching else { return Failure::default() };
-    let text = || format!("{why} matching {} rule at index {place}", rule.action);
+    let why = why.reworded(|why| format!("{why} matching {} rule at index {place}", rule.action));
     Failure {
         ignored: rule.action == "Ignore",
         loses_index: rule.action == "FailIndex",
-        fails_job: (rule.action == "FailJob").then(text),
+        fails_job: (rule.action == "FailJob").then(|| why.with(CauseType::PolicyRule.counted(place))),
     }
 }
 
@@ -29,14 +30,15 @@ pub(super) fn covers_disruption(spec: &JobSpec, pod: &PodView) -> bool {
 }
 
 /// Why the rule holds for the Pod; `None`: it doesn't. An action of a later version is no rule.
-fn matches(rule: &PodFailurePolicyRule, pod: &PodView) -> Option<String> {
+fn matches(rule: &PodFailurePolicyRule, pod: &PodView) -> Option<Diagnosis> {
     if !["FailJob", "FailIndex", "Ignore", "Count"].contains(&rule.action.as_str()) {
         return None;
     }
     let (namespace, name) = (&pod.namespace, &pod.name);
     if let Some(codes) = &rule.on_exit_codes {
         let (container, code) = pod.exits.iter().find(|(container, code)| lists(codes, container, *code))?;
-        return Some(format!("Container {container} for pod {namespace}/{name} failed with exit code {code}"));
+        let message = format!("Container {container} for pod {namespace}/{name} failed with exit code {code}");
+        return Some(Diagnosis::new(message, CauseType::Pod.named(&**name)).with(CauseType::ExitCode.counted(*code)));
     }
     let is_meant = |kind: &str, status: &str| {
         let same =
@@ -44,7 +46,7 @@ fn matches(rule: &PodFailurePolicyRule, pod: &PodView) -> Option<String> {
         rule.on_pod_conditions.iter().any(same)
     };
     let (kind, _) = pod.conditions.iter().find(|(kind, status)| is_meant(kind, status))?;
-    Some(format!("Pod {namespace}/{name} has condition {kind}"))
+    Some(Diagnosis::new(format!("Pod {namespace}/{name} has condition {kind}"), CauseType::Pod.named(&**name)))
 }
 
 fn lists(codes: &PodFailurePolicyOnExitCodesRequirement, container: &str, code: i32) -> bool {

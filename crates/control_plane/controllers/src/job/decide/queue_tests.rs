@@ -22,7 +22,7 @@ pub(super) fn queued(spec: &Value) -> World {
 }
 
 pub(super) fn notice(reason: &'static str) -> Arc<Notice> {
-    Arc::new(Notice { reason, message: "a test".to_owned(), hold: None })
+    Arc::new(Notice { reason, why: "a test".into(), hold: None })
 }
 
 impl World {
@@ -204,7 +204,7 @@ fn a_hold_is_stored_while_the_job_waits() {
     let hold = |world: &World| world.status().queue.unwrap().hold;
     for preempting in [false, true] {
         let kept = Some(JobHold { count: 1, preempting, ..Default::default() });
-        let notice = Notice { reason: "Unschedulable", message: String::new(), hold: kept.clone() };
+        let notice = Notice { reason: "Unschedulable", why: "".into(), hold: kept.clone() };
         world.directive = Some(Directive::Wait(Arc::new(notice)));
         assert_eq!(world.look().deferrable, !preempting);
         world.directive = None;

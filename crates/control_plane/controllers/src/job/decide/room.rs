@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::cause::{CauseType, Diagnosis};
 use api::kind::Kind;
 use api::proto::core_v1::{Pod, PodSpec, ResourceQuota};
 use api::quota::{self, Shortage};
@@ -29,18 +30,19 @@ pub struct Limits {
 
 /// Why Pods cannot be created now.
 pub(super) enum Obstacle {
-    Quota(Shortage),
+    /// A ResourceQuota or a LimitRange.
+    Quota(Diagnosis),
     /// The API server has rejected them. Its message is known once that has lasted.
-    Rejected(Option<String>),
+    Rejected(Option<Diagnosis>),
     OtherGang,
 }
 
 impl Obstacle {
     /// `None` if the obstacle is expected to pass at once.
-    pub(super) fn message(&self) -> Option<&str> {
+    pub(super) fn why(&self) -> Option<&Diagnosis> {
         match self {
-            Obstacle::Quota(shortage) => Some(&shortage.message),
-            Obstacle::Rejected(message) => message.as_deref(),
+            Obstacle::Quota(why) => Some(why),
+            Obstacle::Rejected(why) => why.as_ref(),
             Obstacle::OtherGang => None,
         }
     }
@@ -63,9 +65,17 @@ pub(super) fn shortage(turn: &Turn<'_>, pods: usize) -> Option<Shortage> {
 }
 
 /// Why they would not allow so many Pods even in an empty namespace.
-pub(super) fn never_fit(turn: &Turn<'_>, pods: usize) -> Option<String> {
+pub(super) fn never_fit(turn: &Turn<'_>, pods: usize) -> Option<Diagnosis> {
     let Limits { violation, quotas, .. } = &turn.snapshot.limits;
-    violation.clone().or_else(|| quota::never_fit(quotas, pod_spec(turn)?, pods))
+    let violation = violation.as_ref().map(|message| Diagnosis::new(message, CauseType::LimitRange));
+    violation.or_else(|| quota::too_small(quotas, pod_spec(turn)?, pods))
+}
+
+/// The message of a shortage, with its causes.
+pub(super) fn diagnose(turn: &Turn<'_>, shortage: &Shortage) -> Diagnosis {
+    let causes =
+        never_fit(turn, 1).map_or_else(|| vec![CauseType::QuotaExceeded.named(&*shortage.quota)], |it| it.causes);
+    Diagnosis { message: shortage.message.clone(), causes }
 }
 
 /// Whether a ResourceQuota is too small for so many Pods whatever their grant, whose time limit can change their scopes.
@@ -79,18 +89,14 @@ pub(super) fn is_hopeless(turn: &Turn<'_>, pods: usize) -> bool {
 
 /// What keeps so many Pods from being created together. Arranges for the Job to be reconciled when that may have changed.
 pub(super) fn obstacle(turn: &mut Turn<'_>, pods: usize) -> Option<Obstacle> {
-    if let Some(mut shortage) = shortage(turn, pods) {
-        if pods > 1
-            && let Some(message) = never_fit(turn, pods)
-        {
-            shortage.message = message;
-        }
-        turn.needs.quota = Some((shortage.clone(), pods));
-        return Some(Obstacle::Quota(shortage));
+    if let Some(shortage) = shortage(turn, pods) {
+        let why = (pods > 1).then(|| never_fit(turn, pods)).flatten().unwrap_or_else(|| diagnose(turn, &shortage));
+        turn.needs.quota = Some((shortage, pods));
+        return Some(Obstacle::Quota(why));
     }
     let rejected = &turn.snapshot.rejected;
     if !rejected.allows_create(Pod::INFO) {
-        return Some(Obstacle::Rejected(rejected.create_error().map(|error| waiting::cause(error).to_owned())));
+        return Some(Obstacle::Rejected(rejected.create_error().map(waiting::cause)));
     }
     if pods > 1 && turn.snapshot.limits.is_other_assembling {
         turn.look_again(TURN_POLL);

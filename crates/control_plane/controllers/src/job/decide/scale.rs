@@ -111,7 +111,7 @@ pub(super) fn create(
     if let Some(shortage) = room::shortage(turn, due.len()) {
         due.truncate(shortage.fit);
         if shortage.fit <= allowed {
-            unmade = Some(waiting::failed_create(&shortage.message));
+            unmade = Some(waiting::failed_create(&room::diagnose(turn, &shortage)));
             turn.needs.quota = Some((shortage, 1));
         }
     }

@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use api::cause::{self, Diagnosed, Diagnosis};
 use api::job_state::JobState;
 use api::kind::Kind;
 use api::meta::{self, Object};
+use api::proto::batch_v1::JobCondition;
 use api::proto::batch_v1::{
     Job, JobAdmission, JobInterruption, JobSpec, JobStatus, JobWaiting, UncountedTerminatedPods,
 };
@@ -287,6 +289,12 @@ impl<'a> Turn<'a> {
         condition::set(&mut self.status.conditions, condition::job(kind, status, reason, message, now), now)
     }
 
+    /// Like [`Turn::set_condition`], with typed causes.
+    pub(super) fn diagnose(&mut self, kind: &str, status: bool, reason: &str, why: &Diagnosis) -> bool {
+        let now = self.snapshot.now;
+        condition::set(&mut self.status.conditions, condition::diagnosed(kind, status, reason, why, now), now)
+    }
+
     /// While others wait for this Job, a finalizer holds it until they have recorded how it ended. `hold`: the finalizer may be
     /// put on now; otherwise it is only taken off.
     pub(super) fn dependents_finalizer(&mut self, hold: bool) {
@@ -404,7 +412,9 @@ impl<'a> Turn<'a> {
             }
             self.normal("Completed", "Job completed");
         } else {
-            self.set_condition(JobState::Failed.word(), true, &why.reason, &why.message);
+            let failed = condition::job(JobState::Failed.word(), true, &why.reason, &why.message, self.snapshot.now);
+            let failed = JobCondition { causes: why.causes.clone(), ..failed };
+            condition::set(&mut self.status.conditions, failed, self.snapshot.now);
             self.warning(&why.reason, &why.message);
         }
     }
@@ -420,6 +430,9 @@ impl<'a> Turn<'a> {
         {
             let seconds = ((self.snapshot.now - started).num_milliseconds().max(0) + 500) / 1000;
             self.status.earlier_run_seconds = old.earlier_run_seconds.saturating_add(seconds);
+        }
+        if self.snapshot.cluster_version < cause::SINCE {
+            cause::remove_from_job(&mut self.status);
         }
         let waiting = std::mem::replace(&mut self.status.waiting, old.waiting.clone());
         let must_write = *old != self.status || self.finalizers != before.meta().finalizers || self.has_writes();
@@ -448,15 +461,8 @@ pub(super) fn exactly(at: Instant) -> Time {
 /// Whether a change of `status.waiting` is worth a write of its own. The scheduler's counts of nodes are not.
 fn is_news(old: Option<&JobWaiting>, new: Option<&JobWaiting>) -> bool {
     let (Some(old), Some(new)) = (old, new) else { return old != new };
-    let is_same_message = old.message == new.message
-        || (new.reason == reason::UNSCHEDULABLE && objections(&old.message) == objections(&new.message));
-    (&old.reason, old.pods, time::opt(&old.until)) != (&new.reason, new.pods, time::opt(&new.until)) || !is_same_message
-}
-
-/// The parts of a scheduler's message without their counts, by which it also sorts them.
-fn objections(message: &str) -> Vec<&str> {
-    let is_count = |c: char| c.is_ascii_digit() || c == ' ' || c == '/';
-    let mut parts: Vec<&str> = message.split([':', ',', '.']).map(|part| part.trim_start_matches(is_count)).collect();
-    parts.sort_unstable();
-    parts
+    let (before, after) = (old.diagnosis(), new.diagnosis());
+    let only_counts_differ = || before.causes != after.causes && before.outline() == after.outline();
+    let is_same = old.message == new.message || (new.reason == reason::UNSCHEDULABLE && only_counts_differ());
+    (&old.reason, old.pods, time::opt(&old.until)) != (&new.reason, new.pods, time::opt(&new.until)) || !is_same
 }

@@ -10,8 +10,9 @@
 
 use std::time::Duration;
 
+use api::cause::{CauseType, Diagnosis};
 use api::job_demand::{self, Work};
-use api::proto::batch_v1::JobWaiting;
+use api::proto::batch_v1::{JobCondition, JobWaiting};
 use api::time::{self, Instant, to_time};
 use api::why::reason::{PODS_READY_TIMEOUT, UNSCHEDULABLE};
 use api::{condition, job_gang};
@@ -29,7 +30,7 @@ const REPORT_SECONDS: i64 = 30;
 const BACKOFF: pacing::Backoff = pacing::Backoff::new(Duration::from_secs(10), Duration::from_secs(3600));
 
 /// Returns the reason and message with which to evict the Job, or notes the Pods that it gives up.
-pub(super) fn judge<'a>(turn: &mut Turn<'_>, pods: &mut Pods<'a>, work: Work) -> Option<(&'static str, String)> {
+pub(super) fn judge<'a>(turn: &mut Turn<'_>, pods: &mut Pods<'a>, work: Work) -> Option<(&'static str, Diagnosis)> {
     let stalled: Vec<&'a PodView> = pods.active.iter().copied().filter(|pod| pod.stall().is_some()).collect();
     let (now, is_gang) = (turn.snapshot.now, job_gang::min_count(turn.spec).is_some());
     let is_whole = count(pods.active.len() - stalled.len()) < work.together.max(1);
@@ -53,18 +54,19 @@ pub(super) fn judge<'a>(turn: &mut Turn<'_>, pods: &mut Pods<'a>, work: Work) ->
         turn.status.queue.iter_mut().for_each(|queue| queue.requeues = queue.requeues.saturating_add(1));
     }
     if is_whole && !is_placed && !is_repeated && has_lost_place(turn, first) {
-        return Some((UNSCHEDULABLE, wait.message.clone()));
+        return Some((UNSCHEDULABLE, wait.why.clone()));
     }
-    let message = format!("{}: {}", wait.reason, wait.message);
+    let why = Diagnosis::new("", CauseType::Unstarted.named(&wait.reason));
+    let why = why.and(wait.why.clone()).reworded(|_| format!("{}: {}", wait.reason, wait.why));
     if is_new {
-        turn.set_condition(REQUEUED, true, PODS_READY_TIMEOUT, &message);
+        turn.diagnose(REQUEUED, true, PODS_READY_TIMEOUT, &why);
         turn.probe(REQUEUED);
     }
     if is_whole {
-        return Some((PODS_READY_TIMEOUT, message));
+        return Some((PODS_READY_TIMEOUT, why));
     }
-    turn.warning(PODS_READY_TIMEOUT, &format!("Returning the quota of Pods that have not started: {message}"));
-    turn.occasion = Some(interruptions::occasion(PODS_READY_TIMEOUT, &message, Some(to_time(now))));
+    turn.warning(PODS_READY_TIMEOUT, &format!("Returning the quota of Pods that have not started: {why}"));
+    turn.occasion = Some(interruptions::occasion(PODS_READY_TIMEOUT, &why.message, Some(to_time(now))));
     pods.overdue = overdue;
     None
 }
@@ -94,7 +96,13 @@ fn has_lost_place(turn: &Turn<'_>, pod: &PodView) -> bool {
         .is_some_and(|spec| spec.scheduling_gates.is_empty() && job_gang::has_default_scheduler(spec));
     let Some(wait) = pod.stall().filter(|wait| wait.reason == UNSCHEDULABLE) else { return false };
     let is_ephemeral = pod.claims.iter().any(|claim| claim.template.is_some());
-    let awaits_claim = is_ephemeral && wait.message.to_lowercase().contains("persistentvolumeclaim");
+    let awaits_claim = is_ephemeral
+        && wait.why.has_any(&[
+            CauseType::ClaimMissing,
+            CauseType::ClaimAwaited,
+            CauseType::ClaimUnusable,
+            CauseType::ClaimInUse,
+        ]);
     had_place && !pod.is_nominated && !pod.has_claim_error && !awaits_claim
 }
 
@@ -111,11 +119,11 @@ pub(super) fn delay(turn: &Turn<'_>) -> Duration {
 /// The wait of an array that has given up Pods, while it lasts.
 pub(super) fn back_off(turn: &mut Turn<'_>) -> Option<JobWaiting> {
     let requeued = condition::find(&turn.status.conditions, REQUEUED).filter(|it| it.reason == PODS_READY_TIMEOUT)?;
-    let (reason, message, now) = (requeued.reason.clone(), requeued.message.clone(), turn.snapshot.now);
+    let (JobCondition { reason, message, causes, .. }, now) = (requeued.clone(), turn.snapshot.now);
     let since = turn.probed(REQUEUED).filter(|since| !api::clock::is_future(*since, now))?;
     let until = Some(since + delay(turn)).filter(|until| *until > now)?;
     turn.look_at(until);
-    Some(JobWaiting { reason, message, until: Some(to_time(until)), ..JobWaiting::default() })
+    Some(JobWaiting { reason, message, causes, until: Some(to_time(until)), ..JobWaiting::default() })
 }
 
 /// Ends a series of timeouts when enough Pods have started that were created after the latest.

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use api::cause::{CauseType, Diagnosis};
 use api::indexes::Indexes;
 use api::job_state::JobState;
 use api::proto::batch_v1::JobSpec;
@@ -46,7 +47,7 @@ pub(super) struct End {
     /// Succeeding or Failing.
     pub state: JobState,
     pub reason: &'static str,
-    pub message: String,
+    pub why: Diagnosis,
 }
 
 type Rule = fn(&Facts<'_>) -> Option<End>;
@@ -69,21 +70,21 @@ pub(super) fn judge(facts: &Facts<'_>) -> Option<End> {
     RULES.iter().find_map(|rule| rule(facts))
 }
 
-fn fails(reason: &'static str, message: impl Into<String>) -> Option<End> {
-    Some(End { state: JobState::Failing, reason, message: message.into() })
+fn fails(reason: &'static str, why: impl Into<Diagnosis>) -> Option<End> {
+    Some(End { state: JobState::Failing, reason, why: why.into() })
 }
 
 fn succeeds(reason: &'static str, message: impl Into<String>) -> Option<End> {
-    Some(End { state: JobState::Succeeding, reason, message: message.into() })
+    Some(End { state: JobState::Succeeding, reason, why: message.into().into() })
 }
 
 fn dependency_failed(facts: &Facts<'_>) -> Option<End> {
-    fails("DependencyFailed", facts.gate.failed.as_deref()?)
+    fails("DependencyFailed", facts.gate.failed.clone()?)
 }
 
 fn pod_fails_job(facts: &Facts<'_>) -> Option<End> {
     let mut failures = facts.pods.ended.iter().filter_map(|ended| ended.failure());
-    fails("PodFailurePolicy", failures.find_map(|failure| failure.fails_job.as_deref())?)
+    fails("PodFailurePolicy", failures.find_map(|failure| failure.fails_job.clone())?)
 }
 
 /// With restartPolicy Never, Pods that failed count. With OnFailure and Always their containers are restarted instead, so the
@@ -113,7 +114,8 @@ fn past_execution_time(facts: &Facts<'_>) -> Option<End> {
 
 fn past_run_limit(facts: &Facts<'_>) -> Option<End> {
     let (_, seconds) = facts.run_limit.filter(|(deadline, _)| has_missed(facts, *deadline))?;
-    fails("DeadlineExceeded", format!("{} ({seconds}s)", api::job_demand::RUN_LIMIT_EXCEEDED))
+    let message = format!("{} ({seconds}s)", api::job_demand::RUN_LIMIT_EXCEEDED);
+    fails("DeadlineExceeded", Diagnosis::new(message, CauseType::QueueRunLimit.counted(seconds)))
 }
 
 /// Whether a deadline has passed, and the Job's Pods had not done its work by then.
@@ -162,7 +164,7 @@ fn success_policy(facts: &Facts<'_>) -> Option<End> {
 fn only_stranded_indexes(facts: &Facts<'_>) -> Option<End> {
     let (stranded, why) = facts.gate.stranded.as_ref()?;
     let open = facts.all.settled().missing(facts.spec.completions?);
-    fails("DependencyFailed", why).filter(|_| !open.is_empty() && open.common(stranded) == open)
+    fails("DependencyFailed", why.as_str()).filter(|_| !open.is_empty() && open.common(stranded) == open)
 }
 
 /// With completions: so many succeeded, and none is active. Without (a work queue): one succeeded, and none is active. The active

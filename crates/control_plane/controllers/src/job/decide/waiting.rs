@@ -5,12 +5,13 @@
 
 use std::collections::BTreeMap;
 
+use api::cause::{CauseType, Diagnosis};
 use api::job_demand;
 use api::job_state::JobState;
 use api::proto::batch_v1::JobWaiting;
 use api::time::{Instant, to_time};
 use api::why::node::TroubledNodes;
-use api::why::pod::{OBSTACLE_GRACE, Wait};
+use api::why::pod::{OBSTACLE_GRACE, Pending};
 use api::why::reason;
 use chrono::TimeDelta;
 
@@ -30,7 +31,9 @@ pub struct NodeProblems {
 #[derive(Clone, Copy)]
 struct Seen<'a> {
     reason: &'a str,
-    message: &'a str,
+    /// `None`: the Pod's node is at fault.
+    why: Option<&'a Diagnosis>,
+    node: &'a str,
     since: Instant,
     grace: TimeDelta,
 }
@@ -39,10 +42,15 @@ impl<'a> Seen<'a> {
     fn of(pod: &'a PodView, nodes: &NodeProblems, now: Instant) -> Option<Seen<'a>> {
         let since = pod.waits_since.or(pod.created).unwrap_or(now);
         if let Some(reason) = nodes.reasons.get(&pod.node).copied() {
-            return Some(Seen { reason, message: &pod.node, since, grace: OBSTACLE_GRACE });
+            return Some(Seen { reason, why: None, node: &pod.node, since, grace: OBSTACLE_GRACE });
         }
         let wait = pod.wait.as_deref()?;
-        Some(Seen { reason: &wait.reason, message: &wait.message, since, grace: wait.grace })
+        Some(Seen { reason: &wait.reason, why: Some(&wait.why), node: &pod.node, since, grace: wait.grace })
+    }
+
+    /// Of the Pods with one reason, the first in this order stands for all.
+    fn order(&self) -> (Instant, &'a str) {
+        (self.since, self.why.map_or(self.node, |why| &why.message))
     }
 }
 
@@ -84,25 +92,30 @@ pub(super) fn rejected(turn: &Turn<'_>) -> Option<JobWaiting> {
     let Some(error) = turn.snapshot.rejected.create_error() else {
         return turn.status.waiting.clone().filter(|waiting| waiting.reason == reason::FAILED_CREATE);
     };
-    Some(failed_create(cause(error)))
+    Some(failed_create(&cause(error)))
 }
 
 /// The API's error without its prefix, which names a Pod that never existed, and another one in each attempt.
-pub(super) fn cause(error: &str) -> &str {
-    let parts = error.split_once(" is forbidden: ").or_else(|| error.split_once(" is invalid: "));
-    parts.map_or(error, |(_, cause)| cause)
+pub(super) fn cause(error: &Diagnosis) -> Diagnosis {
+    error.clone().reworded(|error| {
+        let parts = error.split_once(" is forbidden: ").or_else(|| error.split_once(" is invalid: "));
+        parts.map_or(error, |(_, cause)| cause).to_owned()
+    })
 }
 
-pub(super) fn failed_create(cause: &str) -> JobWaiting {
-    let Wait { reason, message, .. } = Wait::obstacle(reason::FAILED_CREATE, cause);
-    JobWaiting { reason, message, ..JobWaiting::default() }
+pub(super) fn failed_create(why: &Diagnosis) -> JobWaiting {
+    of(Pending::obstacle(reason::FAILED_CREATE, why.clone()))
+}
+
+fn of(Pending { reason, why, .. }: Pending) -> JobWaiting {
+    JobWaiting { reason, causes: why.stored(), message: why.message, ..JobWaiting::default() }
 }
 
 /// An index is retried at `until`. Its failed Pod is not counted before then, so the message describes that failure.
 pub(super) fn index_back_off(turn: &Turn<'_>, failed: &PodView, until: Instant) -> JobWaiting {
-    let cause = api::why::describe(&super::failures::cause(&turn.status, failed));
-    let Wait { reason, message, .. } = Wait::obstacle(reason::BACK_OFF, &cause);
-    JobWaiting { reason, message, pods: 0, since: failed.finished.map(to_time), until: Some(to_time(until)) }
+    let failure = api::why::describe(&super::failures::cause(&turn.status, failed));
+    let waiting = of(Pending::obstacle(reason::BACK_OFF, Diagnosis::new(failure, CauseType::IndexBackOff)));
+    JobWaiting { since: failed.finished.map(to_time), until: Some(to_time(until)), ..waiting }
 }
 
 /// `head_start` shortens the grace periods.
@@ -120,7 +133,7 @@ fn of_pods(turn: &mut Turn<'_>, active: &[&PodView], head_start: TimeDelta) -> O
         }
         let (pods, longest) = reasons.entry(seen.reason).or_insert((0, seen));
         *pods += 1;
-        if (seen.since, seen.message) < (longest.since, longest.message) {
+        if seen.order() < longest.order() {
             *longest = seen;
         }
     }
@@ -128,11 +141,9 @@ fn of_pods(turn: &mut Turn<'_>, active: &[&PodView], head_start: TimeDelta) -> O
         turn.look_again(left);
     }
     let (_, seen) = reasons.into_values().max_by_key(|(pods, _)| *pods)?;
-    let mut message = seen.message.to_owned();
-    if seen.reason == reason::UNSCHEDULABLE && message.contains("untolerated taint") {
-        // The scheduler sees only their taints.
-        message += &nodes.troubled.describe();
-    }
+    let why = seen.why.cloned().unwrap_or_else(|| Diagnosis::new(seen.node, CauseType::Node.named(seen.node)));
+    let why = nodes.troubled.explain(why);
     let since = if seen.reason == reason::NODE_UNREACHABLE { now } else { seen.since };
-    Some(JobWaiting { reason: seen.reason.to_owned(), message, pods: all, since: Some(to_time(since)), until: None })
+    let waiting = of(Pending { reason: seen.reason.to_owned(), why, grace: seen.grace });
+    Some(JobWaiting { pods: all, since: Some(to_time(since)), ..waiting })
 }

@@ -12,7 +12,7 @@ use api::proto::meta_v1::{LabelSelector, ObjectMeta};
 use api::proto::raftsman_v1::object::Object as Kind;
 use api::proto::raftsman_v1::write::Op;
 use api::time::{Instant, to_time};
-use api::why::pod::{Failure, Wait};
+use api::why::pod::{Failure, Pending};
 use chrono::DateTime;
 use client::commit::GROUP_OPS_ETCD;
 use serde_json::{Value, json};
@@ -320,14 +320,14 @@ impl World {
     pub(super) fn unschedulable(&mut self, name: &str, nodes: u8) {
         let message = format!("0/{nodes} nodes are available: {nodes} Insufficient cpu.");
         if let Some(pod) = self.pods.get_mut(name).filter(|pod| pod.node.is_empty()) {
-            pod.wait = Some(Arc::new(Wait::obstacle("Unschedulable", &message)));
+            pod.wait = Some(Arc::new(Pending::obstacle("Unschedulable", message)));
         }
     }
 
     /// A Pod waits on its node.
     pub(super) fn stall(&mut self, name: &str, reason: &str) {
         self.report(name, Phase::Pending);
-        self.pods.get_mut(name).unwrap().wait = Some(Arc::new(Wait::obstacle(reason, "a test")));
+        self.pods.get_mut(name).unwrap().wait = Some(Arc::new(Pending::obstacle(reason, "a test")));
     }
 
     /// A Pod that is being deleted goes when it has ended (or was never bound) and nobody holds it.

@@ -330,8 +330,12 @@ impl Lab {
             }
             Directive::Evict(notice) if run.place().eviction.is_none() => {
                 self.preemptors.remove(id);
-                run.place_mut().eviction =
-                    Some(JobEviction { reason: notice.reason.into(), message: notice.message.clone(), time });
+                run.place_mut().eviction = Some(JobEviction {
+                    reason: notice.reason.into(),
+                    message: notice.why.message.clone(),
+                    time,
+                    causes: notice.why.stored(),
+                });
                 run.place_mut().evictions += 1;
                 Vec::from_iter(run.tasks.keys().cloned()).iter().for_each(|uid| self.delete(id, uid));
                 self.reconcile(id, None);

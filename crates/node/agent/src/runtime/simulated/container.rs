@@ -90,6 +90,6 @@ impl Container {
         let cpu_milliseconds = Some(length.num_milliseconds().unsigned_abs().saturating_mul(30 + spread) / 100 + 1);
         let usage =
             Usage { peak_memory_bytes: memory.or(Some((16 + spread) << 20)), cpu_milliseconds, ..Usage::default() };
-        Run::Exited(Exit { code, reason, message, started_at, finished_at, usage, failed_check: String::new() })
+        Run::Exited(Exit { code, reason, message, started_at, finished_at, usage, ..Exit::default() })
     }
 }

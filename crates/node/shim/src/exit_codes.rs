@@ -1,0 +1,8 @@
+//! How `raftsman-runtime extract` and `pack` fail. With 1, another attempt may succeed.
+
+/// Another attempt would fail in the same way.
+pub const REJECTED: u8 = 2;
+/// Likewise, because a collected path is missing or leaves the volume.
+pub const BAD_PATH: u8 = 3;
+/// Another attempt needs more disk space.
+pub const DISK_FULL: u8 = 4;
