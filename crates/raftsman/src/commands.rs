@@ -8,7 +8,7 @@ use exit_code::Failure;
 use server::Config;
 use server::needs::Needs;
 
-use crate::{daemon, embedded, shutdown};
+use crate::{daemon, embedded, help, shutdown};
 
 const HELP_WIDTH: usize = 100;
 const GETTING_STARTED: &str = "\
@@ -33,7 +33,7 @@ pub struct Cli {
     pub warnings: Vec<String>,
 }
 
-// The order is that of `--help`: first steps, daily use, running a cluster, single components, the rest.
+// `help::GROUPS` gives the order and the headings of `--help`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Start a complete local cluster: control plane and node in one process
@@ -159,7 +159,9 @@ pub fn command() -> clap::Command {
     let add = |noun: clap::Command| {
         if noun.get_subcommands().any(Connection::is_used_by) { noun.args(globals()) } else { noun }
     };
-    Cli::command().mut_subcommands(add).args(globals())
+    let all = Cli::command().mut_subcommands(add).args(globals());
+    let grouped = help::grouped(without_commands(&all).max_term_width(HELP_WIDTH), &all);
+    all.override_help(grouped)
 }
 
 /// Only the part that parses these arguments, if they begin with `job VERB`. Building all of it takes longer than submitting a Job.
@@ -176,13 +178,16 @@ pub fn command_for(args: &[OsString]) -> clap::Command {
 /// The definition without hidden commands, which the generators would include.
 fn documented() -> clap::Command {
     let all = command();
+    without_commands(&all).subcommands(help::listed(&all).cloned())
+}
+
+fn without_commands(all: &clap::Command) -> clap::Command {
     clap::Command::new("raftsman")
         .version(env!("CARGO_PKG_VERSION"))
         .about(all.get_about().cloned().unwrap_or_default())
         .after_help(GETTING_STARTED)
         .subcommand_required(true)
         .args(all.get_arguments().cloned())
-        .subcommands(all.get_subcommands().filter(|noun| !noun.is_hide_set()).cloned())
 }
 
 impl Cli {
@@ -261,6 +266,37 @@ mod tests {
                 assert_eq!(message(command_for(&args)), message(command()));
             }
         }
+    }
+
+    #[test]
+    fn every_visible_command_is_in_exactly_one_group() {
+        let all = command();
+        let mut listed: Vec<&str> = help::listed(&all).map(clap::Command::get_name).collect();
+        let visible = all.get_subcommands().filter(|noun| !noun.is_hide_set());
+        let mut visible: Vec<&str> = visible.map(clap::Command::get_name).collect();
+        listed.sort_unstable();
+        visible.sort_unstable();
+        assert_eq!(listed, visible);
+    }
+
+    #[test]
+    fn every_way_to_ask_for_help_shows_the_groups() {
+        for args in [&["raftsman"][..], &["raftsman", "-h"], &["raftsman", "--help"], &["raftsman", "help"]] {
+            let help = command().try_get_matches_from(args).unwrap_err().to_string();
+            assert_eq!(help.lines().filter(|line| line.starts_with(" For ")).count(), 5, "{help}");
+            for part in ["\n For cluster operators:\n  doctor ", "\n  help ", "\nGlobal options:\n", "\nExamples:\n"] {
+                assert!(help.contains(part), "{args:?} lacks {part:?}:\n{help}");
+            }
+        }
+    }
+
+    #[test]
+    fn only_general_flags_of_job_run_have_no_subject() {
+        let all = command();
+        let run = all.find_subcommand("job").unwrap().find_subcommand("run").unwrap();
+        let general = run.get_arguments().filter(|arg| arg.get_help_heading().is_none());
+        let general: Vec<&str> = general.filter_map(clap::Arg::get_long).collect();
+        assert_eq!(general, ["name", "label", "detach", "rm", "dry-run", "output"]);
     }
 
     #[test]

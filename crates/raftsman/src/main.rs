@@ -11,6 +11,7 @@ mod commands;
 mod daemon;
 mod embedded;
 mod glibc;
+mod help;
 mod hints;
 mod logs;
 mod memory;

@@ -110,8 +110,13 @@ const CONTROLLERS: Layers = &[
     &["job", "queue", "cronjob", "ttl", "endpoints", "garbage", "node", "storage", "namespace", "usage"],
 ];
 
-const RAFTSMAN: Layers =
-    &[&["embedded", "glibc", "logs", "memory", "shutdown"], &["daemon"], &["commands"], &["hints"], &["settings"]];
+const RAFTSMAN: Layers = &[
+    &["embedded", "glibc", "help", "logs", "memory", "shutdown"],
+    &["daemon"],
+    &["commands"],
+    &["hints"],
+    &["settings"],
+];
 
 const CLI: Layers = &[
     &["connection", "dispatch", "failures", "interrupt", "name", "pod_stream", "print"],

@@ -12,6 +12,7 @@ use crate::files::flags::{Extra, FileArgs};
 use crate::name;
 use crate::workload::cron_job::{PolicyArgs, Scheduled};
 use crate::workload::delivery::{self, DeliveryArgs, Draft, DryRun};
+use crate::workload::heading;
 use crate::workload::template::without_unset;
 use crate::workload::{BareName, WorkloadArgs};
 
@@ -34,10 +35,10 @@ pub struct CreateArgs {
     #[arg(long = "name", value_name = "NAME", conflicts_with = "name", value_parser = name::cron_job)]
     name_flag: Option<String>,
     /// Five crontab fields such as '0 2 * * *', or a macro such as @daily
-    #[arg(long, value_name = "SCHEDULE")]
+    #[arg(long, value_name = "SCHEDULE", help_heading = heading::SCHEDULE)]
     schedule: String,
     /// The time zone of the schedule, such as Europe/Berlin [default: UTC]
-    #[arg(long, alias = "timezone", value_name = "ZONE")]
+    #[arg(long, alias = "timezone", value_name = "ZONE", help_heading = heading::SCHEDULE)]
     time_zone: Option<String>,
     #[command(flatten)]
     policy: PolicyArgs,

@@ -13,6 +13,7 @@ use super::remote;
 use super::upload::{self, Target};
 use crate::connection::{Connection, Session};
 use crate::workload::delivery::{self, Draft, DryRun, report};
+use crate::workload::heading;
 
 const VOLUME: &str = "work";
 
@@ -20,17 +21,18 @@ const VOLUME: &str = "work";
 pub struct FileArgs {
     /// Copy a local file or directory into /work, which becomes the default working directory. Obeys .raftsmanignore, or
     /// else .gitignore. Repeatable
-    #[arg(long, value_name = "PATH[:DEST]")]
+    #[arg(long, value_name = "PATH[:DEST]", help_heading = heading::FILES)]
     upload: Vec<OsString>,
     /// Do not upload what matches this .gitignore pattern. Repeatable
     #[arg(long, value_name = "PATTERN", requires = "upload", value_parser = upload::pattern)]
+    #[arg(help_heading = heading::FILES)]
     exclude: Vec<Pattern>,
     /// Keep this path under /work for `job download` and for dependent Jobs. With a trailing slash, it starts as a
     /// directory. Repeatable
-    #[arg(long, value_name = "PATH", value_parser = paths::collected)]
+    #[arg(long, value_name = "PATH", value_parser = paths::collected, help_heading = heading::FILES)]
     collect: Vec<String>,
     /// Do not mount the results of the Jobs in --after at /inputs/NAME
-    #[arg(long, requires = "after")]
+    #[arg(long, requires = "after", help_heading = heading::FILES)]
     no_inputs: bool,
 }
 

@@ -42,11 +42,17 @@ fn section(command: &Command) -> Vec<String> {
     let has_globals = Connection::is_used_by(command);
     let globals = Connection::flags();
     let is_global = |arg: &Arg| has_globals && globals.iter().any(|global| global.get_id() == arg.get_id());
-    let positionals = arguments(command.get_positionals());
-    let options = arguments(command.get_arguments().filter(|arg| !arg.is_positional() && !is_global(arg)));
-    for (title, list) in [("**Arguments**", positionals), ("**Options**", options)] {
+    let own = || command.get_arguments().filter(|arg| !is_global(arg));
+    let mut headings = vec!["Arguments", "Options"];
+    for heading in own().map(heading_of) {
+        if !headings.contains(&heading) {
+            headings.push(heading);
+        }
+    }
+    for heading in headings {
+        let list = arguments(own().filter(|arg| heading_of(arg) == heading));
         if !list.is_empty() {
-            parts.extend([title.to_owned(), list]);
+            parts.extend([format!("**{heading}**"), list]);
         }
     }
     if has_globals {
@@ -54,6 +60,11 @@ fn section(command: &Command) -> Vec<String> {
     }
     parts.extend(details[examples_at..].iter().map(block));
     parts
+}
+
+/// The heading under which `--help` lists `arg`.
+fn heading_of(arg: &Arg) -> &str {
+    arg.get_help_heading().unwrap_or(if arg.is_positional() { "Arguments" } else { "Options" })
 }
 
 fn block(block: &Block) -> String {

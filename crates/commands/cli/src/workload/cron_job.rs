@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use super::heading;
 use super::template::{TemplateArgs, without_unset};
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum, serde::Serialize)]
@@ -26,18 +27,21 @@ const HISTORY: i32 = 10;
 pub struct PolicyArgs {
     /// What happens when the previous run is still active [default: allow]
     #[arg(long, alias = "concurrency-policy", value_enum, ignore_case = true, value_name = "POLICY")]
+    #[arg(help_heading = heading::SCHEDULE)]
     concurrency: Option<Concurrency>,
     /// Which missed times to run after an outage or a pause [default: latest; none for `cron import`]
-    #[arg(long, value_enum, ignore_case = true, value_name = "POLICY")]
+    #[arg(long, value_enum, ignore_case = true, value_name = "POLICY", help_heading = heading::SCHEDULE)]
     pub catch_up: Option<CatchUp>,
     /// Start no runs until `raftsman cron resume`
-    #[arg(long, alias = "paused")]
+    #[arg(long, alias = "paused", help_heading = heading::SCHEDULE)]
     pub suspend: bool,
     /// How many successful Jobs to keep. Older ones stay in `job history`, and their logs in the archive
     #[arg(long, value_name = "N", default_value_t = HISTORY, value_parser = clap::value_parser!(i32).range(0..))]
+    #[arg(help_heading = heading::SCHEDULE)]
     keep_successful: i32,
     /// How many failed Jobs to keep. Older ones stay in `job history`, where `job logs` and `job retry` still find them
     #[arg(long, value_name = "N", default_value_t = HISTORY, value_parser = clap::value_parser!(i32).range(0..))]
+    #[arg(help_heading = heading::SCHEDULE)]
     keep_failed: i32,
 }
 

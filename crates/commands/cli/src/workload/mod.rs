@@ -7,6 +7,7 @@ pub mod changes;
 pub mod cron_job;
 pub mod delivery;
 mod env_file;
+pub mod heading;
 pub mod mistakes;
 mod secret;
 mod spelling;
@@ -35,23 +36,25 @@ pub struct WorkloadArgs {
     pub template: TemplateArgs,
     /// Run the command N times, with JOB_COMPLETION_INDEX from 0 to N-1. In an argument, '$(JOB_COMPLETION_INDEX)' is replaced
     /// with the index
-    #[arg(long, value_name = "N", value_parser = values::array)]
+    #[arg(long, value_name = "N", value_parser = values::array, help_heading = heading::ARRAYS)]
     array: Option<i32>,
     /// How many indexes of the array run at once [default: all, but without --gang at most 1000]
     #[arg(long, value_name = "N", requires = "array", value_parser = clap::value_parser!(i32).range(1..=ARRAY_MAX))]
+    #[arg(help_heading = heading::ARRAYS)]
     parallel: Option<i32>,
     /// Start the indexes that run at once all together, or none of them. An index that fails for good stops the others
-    #[arg(long, requires = "array")]
+    #[arg(long, requires = "array", help_heading = heading::ARRAYS)]
     gang: bool,
     /// When one index of the gang fails, stop all and start them again together. Each restart uses one of the --retries
-    #[arg(long, requires = "gang")]
+    #[arg(long, requires = "gang", help_heading = heading::ARRAYS)]
     restart_all: bool,
     /// Wait for another Job (in `cron create`: a CronJob), and get its output as $OUTPUT_<NAME>. CONDITION is Complete
     /// (default), Failed, Finished or IndexComplete. Repeatable
     #[arg(long, value_name = "NAME[=CONDITION]", value_delimiter = ',', value_parser = after::parse)]
+    #[arg(help_heading = heading::PLACEMENT)]
     after: Vec<Dependency>,
     /// Pass COMMAND as arguments to the image's entrypoint instead of replacing it
-    #[arg(long)]
+    #[arg(long, help_heading = heading::CONTAINER)]
     keep_entrypoint: bool,
     /// The program and its arguments, passed unchanged and without a shell [default: the image's command]
     #[arg(last = true, value_name = "COMMAND")]

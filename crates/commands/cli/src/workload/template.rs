@@ -7,6 +7,7 @@ use api::node_features::{DEADLINE_SIGNAL, RUN_DEADLINE};
 use serde_json::{Value, json};
 
 use super::env_file::{self, EnvFile};
+use super::heading;
 use super::secret::{self, SecretUse, Target};
 use super::user::{self, User};
 use super::values::{self, Volume};
@@ -15,65 +16,69 @@ use super::values::{self, Volume};
 #[derive(Debug, clap::Args)]
 pub struct TemplateArgs {
     /// The container image
-    #[arg(long, value_name = "IMAGE")]
+    #[arg(long, value_name = "IMAGE", help_heading = heading::CONTAINER)]
     pub image: String,
     /// Set an environment variable; NAME alone copies it from your environment. Repeatable
-    #[arg(short, long, value_name = "NAME[=VALUE]", value_parser = values::variable)]
+    #[arg(short, long, value_name = "NAME[=VALUE]", value_parser = values::variable, help_heading = heading::CONTAINER)]
     env: Vec<(String, String)>,
     /// Set the variables in a file of NAME=VALUE lines. Like those of --env, which override them, they are stored in the Job.
     /// Repeatable
-    #[arg(long, value_name = "FILE", value_parser = env_file::read)]
+    #[arg(long, value_name = "FILE", value_parser = env_file::read, help_heading = heading::CONTAINER)]
     env_file: Vec<EnvFile>,
     /// Pass a Secret without storing its values in the Job: NAME sets a variable for each key, NAME:/DIR mounts a file for
     /// each key, and VARIABLE=NAME/KEY sets one variable. Create Secrets with `job submit`. Repeatable
-    #[arg(long, value_name = "SECRET", value_parser = secret::parse)]
+    #[arg(long, value_name = "SECRET", value_parser = secret::parse, help_heading = heading::CONTAINER)]
     secret: Vec<SecretUse>,
     /// Run as this user and group. Names are looked up on this machine, not in the image
-    #[arg(short, long, value_name = "USER[:GROUP]", value_parser = user::parse)]
+    #[arg(short, long, value_name = "USER[:GROUP]", value_parser = user::parse, help_heading = heading::CONTAINER)]
     pub user: Option<User>,
     /// CPUs to reserve and be limited to, such as 2 or 500m
     #[arg(long, visible_alias = "cpus", value_name = "QUANTITY", value_parser = values::cpu)]
+    #[arg(help_heading = heading::RESOURCES)]
     cpu: Option<String>,
     /// Memory to reserve and be limited to, such as 512Mi or 4Gi
-    #[arg(long, value_name = "QUANTITY", value_parser = values::memory)]
+    #[arg(long, value_name = "QUANTITY", value_parser = values::memory, help_heading = heading::RESOURCES)]
     memory: Option<String>,
     /// Number of GPUs
-    #[arg(long, alias = "gpu", value_name = "N", value_parser = values::gpus)]
+    #[arg(long, alias = "gpu", value_name = "N", value_parser = values::gpus, help_heading = heading::RESOURCES)]
     gpus: Option<u16>,
     /// The resource that --gpus requests
-    #[arg(long, value_name = "NAME", default_value = DEFAULT_GPU, requires = "gpus")]
+    #[arg(long, value_name = "NAME", default_value = DEFAULT_GPU, requires = "gpus", help_heading = heading::RESOURCES)]
     gpu_resource: String,
     /// How often to retry a failed command (each index of an array separately)
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(i32).range(0..))]
+    #[arg(help_heading = heading::LIMITS)]
     retries: i32,
     /// Fail the Job after this long, such as 90s or 1h30m. Includes retries and all tasks of an array, but not the wait
     /// for dependencies or in a queue
-    #[arg(long, value_name = "DURATION", value_parser = values::seconds)]
+    #[arg(long, value_name = "DURATION", value_parser = values::seconds, help_heading = heading::LIMITS)]
     timeout: Option<u32>,
     /// Fail an attempt whose command has run this long (each task of an array separately). No waiting counts
-    #[arg(long, value_name = "DURATION", value_parser = values::seconds_with_unit)]
+    #[arg(long, value_name = "DURATION", value_parser = values::seconds_with_unit, help_heading = heading::LIMITS)]
     task_timeout: Option<u32>,
     /// Send the command a signal this long (default: 60s) before its time limit or that of its queue, such as USR1@5m. The
     /// attempt then fails even if it exits with 0
-    #[arg(long, value_name = "SIGNAL[@TIME]", value_parser = values::signal)]
+    #[arg(long, value_name = "SIGNAL[@TIME]", value_parser = values::signal, help_heading = heading::LIMITS)]
     signal: Option<(&'static str, u32)>,
     /// Fail an attempt whose container has not started this long after it was assigned to a node
-    #[arg(long, value_name = "DURATION", value_parser = values::seconds)]
+    #[arg(long, value_name = "DURATION", value_parser = values::seconds, help_heading = heading::LIMITS)]
     start_timeout: Option<u32>,
     /// Working directory in the container [default: the image's]
-    #[arg(short, long, value_name = "DIR", value_parser = values::absolute_path)]
+    #[arg(short, long, value_name = "DIR", value_parser = values::absolute_path, help_heading = heading::CONTAINER)]
     workdir: Option<String>,
     /// Mount a path of the node, or with CLAIM:PATH a PersistentVolumeClaim, into the container. Repeatable
     #[arg(short, long, value_name = "HOST_PATH[:PATH][:ro]", value_parser = values::volume)]
+    #[arg(help_heading = heading::FILES)]
     pub(super) volume: Vec<Volume>,
     /// Run only on nodes with this label, such as kubernetes.io/hostname=NODE. Repeatable
     #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',', value_parser = values::label)]
+    #[arg(help_heading = heading::PLACEMENT)]
     node_selector: Vec<(String, String)>,
     /// Wait in this queue until it has quota for the Job
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", help_heading = heading::PLACEMENT)]
     queue: Option<String>,
     /// The PriorityClass of the Pods, which also orders the Job in its queue, or a WorkloadPriorityClass, which does only that
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", help_heading = heading::PLACEMENT)]
     priority_class: Option<String>,
     /// Add a label to the created objects and their Pods. Repeatable
     #[arg(short, long, alias = "labels", value_name = "KEY=VALUE", value_delimiter = ',', value_parser = values::label)]

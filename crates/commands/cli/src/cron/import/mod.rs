@@ -22,6 +22,7 @@ use crate::connection::Connection;
 use crate::job::manifest;
 use crate::workload::cron_job::{CatchUp, PolicyArgs};
 use crate::workload::delivery::{self, Format};
+use crate::workload::heading;
 use crate::workload::template::TemplateArgs;
 use crate::workload::{mistakes, slug};
 use convert::{Conversion, Settings};
@@ -56,7 +57,7 @@ pub struct ImportArgs {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     system: Option<bool>,
     /// The time zone of entries without CRON_TZ [default: this machine's]
-    #[arg(long, alias = "timezone", value_name = "ZONE")]
+    #[arg(long, alias = "timezone", value_name = "ZONE", help_heading = heading::SCHEDULE)]
     time_zone: Option<String>,
     /// Start all names with this, to keep several crontabs apart
     #[arg(long, value_name = "NAME")]

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use crate::connection::Session;
 use crate::workload::delivery::report;
+use crate::workload::heading;
 
 /// The cluster version with `separate_streams`, and with `replay` for attach.
 const SINCE: u32 = 3;
@@ -18,13 +19,14 @@ const SINCE: u32 = 3;
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub struct StreamArgs {
     /// Pass piped input to the command, and separate its stdout and stderr
-    #[arg(short = 'i', long, alias = "interactive")]
+    #[arg(short = 'i', long, alias = "interactive", help_heading = heading::STREAMS)]
     stdin: bool,
     /// With -i: connect the command to your terminal, as for a shell
     #[arg(short, long, requires = "stdin", conflicts_with_all = ["array", "retries", "detach", "separate_streams"])]
+    #[arg(help_heading = heading::STREAMS)]
     tty: bool,
     /// Print the command's stderr on stderr, and its stdout unchanged [default: both on stdout, line by line]
-    #[arg(long, conflicts_with = "detach")]
+    #[arg(long, conflicts_with = "detach", help_heading = heading::STREAMS)]
     separate_streams: bool,
 }
 

@@ -1,0 +1,41 @@
+//! The list of commands in `raftsman --help`, grouped by who uses them. clap has headings only for flags.
+
+use clap::Command;
+
+/// Each visible command, in the order of the help, the man page and the CLI reference.
+const GROUPS: [(&str, &[&str]); 5] = [
+    ("For Job authors", &["dev", "job", "cron", "files", "volume", "queue", "usage", "ui", "login", "logout"]),
+    (
+        "For cluster operators",
+        &["doctor", "server", "agent", "status", "node", "image", "storage-class", "webhook", "member", "snapshot"],
+    ),
+    (
+        "For security administrators",
+        &["user", "token", "credential", "join-token", "certificate", "pki", "key", "recovery-key", "encryption"],
+    ),
+    ("For operators of separate components", &["store", "apiserver", "controllers", "scheduler"]),
+    ("For everyone", &["bench", "completion", "version"]),
+];
+
+/// The visible commands of `root`, group by group.
+pub fn listed(root: &Command) -> impl Iterator<Item = &Command> {
+    GROUPS.iter().flat_map(|(_, names)| *names).filter_map(|name| root.find_subcommand(name))
+}
+
+/// clap's help for `top` with the commands of `root`, and a heading above the first command of each group.
+///
+/// A heading is indented by one space and has no blank line above it, so scripts still find every command in one block under
+/// `Commands:`.
+pub fn grouped(top: Command, root: &Command) -> String {
+    let entry = |command: &Command| {
+        Command::new(command.get_name().to_owned())
+            .about(command.get_about().cloned().unwrap_or_default())
+            .visible_aliases(command.get_visible_aliases().map(str::to_owned))
+    };
+    let (header, literal) = (*top.get_styles().get_header(), *top.get_styles().get_literal());
+    let help = top.subcommands(listed(root).map(entry)).render_help().ansi().to_string();
+    GROUPS.iter().fold(help, |help, (heading, names)| {
+        let first = format!("\n  {literal}{}{literal:#} ", names[0]);
+        help.replacen(&first, &format!("\n {header}{heading}:{header:#}{first}"), 1)
+    })
+}
