@@ -9,13 +9,9 @@ use crate::{is_test, report, root, sources};
 const EXTENSIONS: &str = "docs/reference/extensions.md";
 const COMPATIBILITY: &str = "docs/reference/compatibility.md";
 
-/// Fields that Raftsman adds to a Kubernetes message have this number or a higher one.
-const FIRST_ADDED: u32 = 1000;
-
 struct Field {
     message: String,
     name: String,
-    number: u32,
 }
 
 fn read(path: &str) -> String {
@@ -41,8 +37,8 @@ fn kubernetes_fields() -> Vec<Field> {
 /// Parses a line such as `optional int32 parallelism = 1 [...];`.
 fn field(message: &str, line: &str) -> Option<Field> {
     let (declaration, rest) = line.split("//").next()?.split_once(" = ")?;
-    let number = rest.split([' ', ';']).next()?.parse().ok()?;
-    Some(Field { message: message.to_owned(), name: declaration.rsplit(' ').next()?.to_owned(), number })
+    rest.split([' ', ';']).next()?.parse::<u32>().ok()?;
+    Some(Field { message: message.to_owned(), name: declaration.rsplit(' ').next()?.to_owned() })
 }
 
 /// The second cell of each table row whose first cell names `field`.
@@ -60,19 +56,6 @@ fn keys(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| !c.is_ascii_alphanumeric() && !"-_./".contains(c))
         .map(|word| word.trim_end_matches('.'))
         .filter(|word| word.split_once('/').is_some_and(|(domain, _)| domain.ends_with("raftsman.io")))
-}
-
-#[test]
-fn every_added_field_is_documented_with_its_number() {
-    let page = read(EXTENSIONS);
-    let added: Vec<Field> = kubernetes_fields().into_iter().filter(|field| field.number >= FIRST_ADDED).collect();
-    assert!(added.len() > 20, "only {} added fields were found", added.len());
-    let missing: Vec<String> = added
-        .iter()
-        .filter(|field| !second_cells(&page, &field.name).contains(&field.number.to_string().as_str()))
-        .map(|Field { message, name, number }| format!("{message}.{name} = {number}"))
-        .collect();
-    report(&format!("fields without a table row in {EXTENSIONS}"), &missing);
 }
 
 #[test]

@@ -219,7 +219,7 @@ fn about(service: &ServiceDescriptor) -> String {
 }
 
 /// The comment above a definition, as one line that fits a table cell. Everything on the page must have one.
-fn comment(file: &FileDescriptor, path: &[i32], name: &str) -> String {
+pub(super) fn comment(file: &FileDescriptor, path: &[i32], name: &str) -> String {
     let mut locations = file.file_descriptor_proto().source_code_info.iter().flat_map(|info| &info.location);
     let text = locations.find(|location| location.path == path).map_or("", |location| location.leading_comments());
     assert!(!text.trim().is_empty(), "{name} needs a comment in proto/{}", file.name());
