@@ -1,6 +1,8 @@
-//! Plans a backfill: what each past time of some CronJobs needs. The API server and the CLI both carry out this plan.
+//! Plans a backfill: what each past time of some CronJobs needs. An [`Executor`] carries out this plan.
 //!
 //! All Jobs are created at once, and the CronJob controller lets them start in order.
+
+mod executor;
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -8,6 +10,7 @@ use chrono::{MappedLocalTime, NaiveDate, NaiveDateTime, TimeDelta};
 use proto::batch_v1::{CronJob, CronJobRun, Job, JobDependency};
 use proto::raftsman_v1::BackfillRequest;
 
+pub use self::executor::{Cluster, Executor, Outcome};
 use super::{run, slot};
 use crate::job_state::JobState;
 use crate::meta::{self, Object};
@@ -248,11 +251,11 @@ mod tests {
 
     use super::*;
 
-    fn decode<T: proto::json::Json>(value: &Value) -> T {
+    pub(super) fn decode<T: proto::json::Json>(value: &Value) -> T {
         proto::json::decode::<T>(value.to_string().as_bytes()).unwrap().value
     }
 
-    fn cron_job(name: &str, schedule: &str, after: &[&str]) -> CronJob {
+    pub(super) fn cron_job(name: &str, schedule: &str, after: &[&str]) -> CronJob {
         let on: Vec<Value> = after.iter().map(|name| json!({"cronJob": name})).collect();
         let spec = json!({"schedule": schedule, "jobTemplate": {"spec": {"dependsOn": on}}});
         let status = json!({"runs": [{"name": "extract-2880", "result": "Complete"}]});

@@ -2,20 +2,21 @@
 //!
 //! The command creates the Jobs itself. So it works with servers of any release, and can fill a queue in several portions.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 
-use api::cron_backfill::{self, Action, Run, Step};
+use api::cron_backfill::{self, Action, Cluster, Executor, Outcome, Run, Step};
 use api::meta::Object;
+use api::schedule::Schedule;
 use api::{cron_run, cron_slot, job_record, retry, time};
 use chrono::Utc;
 use clap::Args;
-use client::ListOptions;
+use client::{Client, ListOptions};
 use exit_code::Failure;
 use proto::batch_v1::{CronJob, Job};
 use proto::raftsman_v1::{BackfillRequest, HistoryListRequest, JobRetryWithRequest};
 
 use super::chain;
-use crate::connection::{Session, print_warning};
+use crate::connection::print_warning;
 use crate::report::{ActionArgs, Report};
 use crate::workload::delivery;
 
@@ -41,15 +42,18 @@ pub async fn run(args: BackfillArgs) -> Result<(), Failure> {
     let (targets, report) = args.action.start::<Job>().await?;
     let mut report = report.always_list();
     let Some(session) = targets.first().map(|target| &target.session) else { return report.finish(Ok(())) };
-    let steps = plan(session, chain::read_all(&targets).await?, &args).await?;
-    let mut backfill = Backfill { session, report: &mut report, retried: HashSet::new(), has_created: false };
+    let executor = Executor::new(Remote { client: &session.client, args: &args, is_dry_run: report.is_dry_run });
+    let mut cron_jobs = chain::read_all(&targets).await?;
+    executor.read_history(&mut cron_jobs).await?;
+    let steps = plan(&session.client, cron_jobs, &args).await?;
+    let mut backfill = Backfill { executor, report: &mut report, has_created: false };
     let end = backfill.all(steps, args.parallel.into()).await;
     report.finish(end)
 }
 
 /// Plans all steps, and has the server validate a Job of each, before anything is created.
-async fn plan(session: &Session, cron_jobs: Vec<CronJob>, args: &BackfillArgs) -> Result<Vec<Step>, Failure> {
-    let (client, mut steps) = (&session.client, Vec::new());
+async fn plan(client: &Client, cron_jobs: Vec<CronJob>, args: &BackfillArgs) -> Result<Vec<Step>, Failure> {
+    let mut steps = Vec::new();
     let request = BackfillRequest {
         from: args.from.clone(),
         to: args.to.clone().unwrap_or_default(),
@@ -58,11 +62,7 @@ async fn plan(session: &Session, cron_jobs: Vec<CronJob>, args: &BackfillArgs) -
         ..BackfillRequest::default()
     };
     let mut namespaces: BTreeMap<String, Vec<CronJob>> = BTreeMap::new();
-    for mut cron_job in cron_jobs {
-        if args.skip_succeeded {
-            let attempts = recorded_attempts(session, &cron_job).await?;
-            cron_backfill::add_successes(&mut cron_job, attempts);
-        }
+    for cron_job in cron_jobs {
         namespaces.entry(cron_job.namespace().to_owned()).or_default().push(cron_job);
     }
     let (version, now) = (client.cluster_version().await?, Utc::now());
@@ -88,43 +88,71 @@ async fn plan(session: &Session, cron_jobs: Vec<CronJob>, args: &BackfillArgs) -
     Ok(steps)
 }
 
-/// The run of each record in the history, and whether it succeeded, oldest first.
-async fn recorded_attempts(session: &Session, cron_job: &CronJob) -> Result<Vec<(String, bool)>, client::Error> {
-    let mut request = HistoryListRequest {
-        namespace: cron_job.namespace().to_owned(),
-        cron_job: cron_job.name().to_owned(),
-        limit: 1_000,
-        ..HistoryListRequest::default()
-    };
-    let mut attempts = Vec::new();
-    loop {
-        let page = match session.client.job_history(request.clone()).await {
-            // The CronJob's own records still count.
-            Err(error) if error.is_unimplemented() || error.is_unauthorized() => return Ok(Vec::new()),
-            page => page?,
+/// The cluster, through RPCs that older servers also have.
+struct Remote<'a> {
+    client: &'a Client,
+    args: &'a BackfillArgs,
+    is_dry_run: bool,
+}
+
+impl Cluster for Remote<'_> {
+    type Error = client::Error;
+
+    fn reason(error: &client::Error) -> &str {
+        error.reason()
+    }
+
+    async fn history(&self, cron_job: &CronJob) -> Result<Vec<(String, bool)>, client::Error> {
+        // A run ends after its scheduled time. The plan reports an invalid schedule or range.
+        let from = Schedule::of(cron_job).ok().and_then(|it| cron_backfill::read(&self.args.from, it.zone()).ok());
+        let mut request = HistoryListRequest {
+            namespace: cron_job.namespace().to_owned(),
+            cron_job: cron_job.name().to_owned(),
+            since_time: from.map(time::to_time),
+            limit: 1_000,
+            ..HistoryListRequest::default()
         };
-        for record in page.records {
-            let job = record.job.unwrap_or_default();
-            attempts.push((retry::known_as(&job).to_owned(), record.result == job_record::COMPLETE));
+        let mut attempts = Vec::new();
+        loop {
+            let page = match self.client.job_history(request.clone()).await {
+                // The CronJob's own records still count.
+                Err(error) if error.is_unimplemented() || error.is_unauthorized() => return Ok(Vec::new()),
+                // Only a warning depends on the history.
+                Err(error) if !self.args.skip_succeeded => {
+                    print_warning(&format!("cannot read the history of CronJob {}: {error}", cron_job.name()));
+                    return Ok(Vec::new());
+                }
+                page => page?,
+            };
+            for record in page.records {
+                let job = record.job.unwrap_or_default();
+                attempts.push((retry::known_as(&job).to_owned(), record.result == job_record::COMPLETE));
+            }
+            if page.r#continue.is_empty() {
+                attempts.reverse();
+                return Ok(attempts);
+            }
+            request.r#continue = page.r#continue;
         }
-        if page.r#continue.is_empty() {
-            attempts.reverse();
-            return Ok(attempts);
-        }
-        request.r#continue = page.r#continue;
+    }
+
+    async fn create(&self, job: Job) -> Result<Job, client::Error> {
+        let (created, _) = self.client.create_with_warnings(job.clone(), self.is_dry_run).await?;
+        Ok(if self.is_dry_run { job } else { created })
+    }
+
+    async fn retry(&self, namespace: &str, name: &str) -> Result<Outcome, client::Error> {
+        let (namespace, name) = (namespace.to_owned(), name.to_owned());
+        let request = JobRetryWithRequest { namespace, name, ..JobRetryWithRequest::default() };
+        let (created, warnings) = self.client.retry_job_with(request).await?;
+        Ok(Outcome { created, warnings })
     }
 }
 
 struct Backfill<'a> {
-    session: &'a Session,
+    executor: Executor<Remote<'a>>,
     report: &'a mut Report<Job>,
-    /// The namespaces and names of the runs that have been retried. A retry includes the later steps of its night.
-    retried: HashSet<(String, String)>,
     has_created: bool,
-}
-
-fn identity(job: &Job) -> (String, String) {
-    (job.namespace().to_owned(), retry::known_as(job).to_owned())
 }
 
 impl Backfill<'_> {
@@ -146,55 +174,30 @@ impl Backfill<'_> {
         Ok(())
     }
 
-    async fn perform(&mut self, run: Run) -> Result<(), client::Error> {
-        match run.action {
-            _ if self.retried.contains(&identity(&run.job)) => {}
-            Action::Create => self.create(run).await?,
-            Action::Retry => self.retry(run).await?,
-            Action::Succeeded => eprintln!("{}", self.report.describe(&run.job, "has already succeeded")),
-            Action::Exists | Action::Failed => {
-                eprintln!("{}", self.report.describe(&run.job, "already exists"));
-                delivery::warn(run.note().as_slice());
-            }
-        }
-        Ok(())
-    }
-
-    async fn create(&mut self, run: Run) -> Result<(), client::Error> {
-        let (note, report) = (run.note(), &mut *self.report);
-        match self.session.client.create_with_warnings(run.job.clone(), report.is_dry_run).await {
-            Ok(_) if report.is_dry_run => {
-                report.message(&report.describe(&run.job, "would be created"));
-                report.add(run.job);
-            }
-            Ok((created, _)) => report.done(created, "created"),
-            Err(error) if error.is_already_exists() => {
-                eprintln!("{}", report.describe(&run.job, "already exists"));
-                return Ok(());
-            }
-            Err(error) => return Err(error),
-        }
-        self.has_created |= !report.is_dry_run;
-        delivery::warn(note.map(|note| format!("{note}; --skip-succeeded leaves those out")).as_slice());
-        Ok(())
-    }
-
-    async fn retry(&mut self, run: Run) -> Result<(), client::Error> {
-        if self.report.is_dry_run {
-            self.report.message(&self.report.describe(&run.job, "would be retried"));
+    async fn perform(&mut self, mut run: Run) -> Result<(), client::Error> {
+        let report = &mut *self.report;
+        if report.is_dry_run && run.action == Action::Retry {
+            report.message(&report.describe(&run.job, "would be retried"));
             return Ok(());
         }
-        let (namespace, name) = identity(&run.job);
-        let request = JobRetryWithRequest { namespace, name, ..JobRetryWithRequest::default() };
-        let (created, warnings) = match self.session.client.retry_job_with(request).await {
-            Err(error) if error.is_conflict() || error.is_unauthorized() => {
-                (Vec::new(), vec![format!("{} has failed, and was not retried: {error}", run.job.name())])
-            }
-            result => result?,
-        };
+        let Outcome { created, mut warnings } = self.executor.perform(&mut run).await?;
         for job in created {
-            self.retried.insert(identity(&job));
-            self.report.done(job, "created");
+            if report.is_dry_run {
+                report.message(&report.describe(&job, "would be created"));
+                report.add(job);
+            } else {
+                report.done(job, "created");
+                self.has_created = true;
+            }
+        }
+        match run.action {
+            Action::Create => warnings.extend(run.note().map(|it| format!("{it}; --skip-succeeded leaves those out"))),
+            Action::Retry => {}
+            Action::Succeeded => eprintln!("{}", report.describe(&run.job, "has already succeeded")),
+            Action::Exists | Action::Failed => {
+                eprintln!("{}", report.describe(&run.job, "already exists"));
+                warnings.extend(run.note());
+            }
         }
         delivery::warn(&warnings);
         Ok(())

@@ -1,13 +1,13 @@
 //! Manual runs and backfills of CronJobs. Both need only `get` on the CronJobs and `create` on Jobs, like a client that does
 //! the same by itself.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 
-use api::cron_backfill::{self, Action, Run};
+use api::cron_backfill::{self, Action, Cluster, Executor, Outcome, Run};
 use api::kind::Kind;
 use api::meta::Object;
 use api::verdict::Verdict;
-use api::{cron_run, job_changes, retry, status, time};
+use api::{cron_run, job_changes, status, time};
 use apiserver_core::model::context::RequestContext;
 use apiserver_core::model::resource::{Target, resource_of};
 use apiserver_core::storage::version;
@@ -81,18 +81,19 @@ pub(crate) async fn backfill(
     request: &BackfillRequest,
 ) -> Result<BackfillResponse, StatusError> {
     let (namespace, options) = (&request.namespace, WriteOptions::default());
-    let mut steps = plan(registry, ctx, request).await?;
+    let mut executor = Executor::new(Caller { registry, ctx });
+    let mut steps = plan(registry, ctx, request, &executor).await?;
     let new = steps.iter().flat_map(|step| &step.runs).filter(|run| run.action == Action::Create);
     let asks: Result<Vec<_>, _> =
         new.map(|run| registry.job_creation(ctx, namespace, run.job.clone(), &options)).collect();
     threads::in_place(|| registry.admit_all(ctx, &asks?))?;
     let mut response = BackfillResponse::default();
-    let mut execution = Execution { registry, ctx, namespace, retries: HashMap::new(), warnings: Vec::new() };
     for step in &mut steps {
         let mut runs = Vec::new();
         for run in &mut step.runs {
             if request.dry_run.is_empty() {
-                execution.perform(run).await.map_err(|error| interrupted(&error, run, step.range.1))?;
+                let outcome = executor.perform(run).await.map_err(|error| interrupted(&error, run, step.range.1))?;
+                response.warnings.extend(outcome.warnings);
             }
             runs.push(BackfillRun {
                 scheduled_time: cron_run::scheduled_time(&run.job).map(time::to_time),
@@ -105,7 +106,6 @@ pub(crate) async fn backfill(
         runs.sort_by_key(|run| time::opt(&run.scheduled_time));
         response.steps.push(BackfillStep { cron_job: step.cron_job.name().to_owned(), runs });
     }
-    response.warnings = execution.warnings;
     Ok(response)
 }
 
@@ -113,6 +113,7 @@ async fn plan(
     registry: &Registry,
     ctx: &RequestContext,
     request: &BackfillRequest,
+    executor: &Executor<Caller<'_>>,
 ) -> Result<Vec<cron_backfill::Step>, StatusError> {
     let namespace = &request.namespace;
     registry.permit(ctx, "list", target::<Job>(namespace, ""), "")?;
@@ -121,9 +122,7 @@ async fn plan(
         return Err(status::bad_request(format!("a backfill takes 1 to {STEPS_MAX} CronJobs, got {}", names.len())));
     }
     let mut cron_jobs = cron_jobs(registry, ctx, namespace, &names).await?;
-    for cron_job in &mut cron_jobs {
-        add_recorded_successes(registry, ctx, cron_job);
-    }
+    executor.read_history(&mut cron_jobs).await?;
     let planned = threads::in_place(|| {
         let jobs: Vec<Job> = all(&registry.caches, namespace).collect();
         cron_backfill::plan(cron_jobs, &jobs, request, ctx.now, version::current(&registry.caches), RUNS_MAX)
@@ -138,59 +137,40 @@ async fn plan(
     Ok(steps)
 }
 
-/// A CronJob's status may hold only its last 20 runs, and the pipeline's grid also shows those of the history.
-fn add_recorded_successes(registry: &Registry, ctx: &RequestContext, cron_job: &mut CronJob) {
-    let entries = history::records_of(registry, ctx, cron_job.namespace(), cron_job.name());
-    let attempts = entries.iter().map(|entry| {
-        let name = if entry.retry_of.is_empty() { &entry.name } else { &entry.retry_of };
-        (name.to_string(), entry.verdict == Verdict::Succeeded)
-    });
-    cron_backfill::add_successes(cron_job, attempts.collect());
-}
-
-struct Execution<'a> {
+/// The registry, with the permissions of the request's user.
+struct Caller<'a> {
     registry: &'a Registry,
     ctx: &'a RequestContext,
-    namespace: &'a str,
-    /// The retries so far, by the name of their first attempt. A retry includes the later steps of its night.
-    retries: HashMap<String, Job>,
-    warnings: Vec<String>,
 }
 
-impl Execution<'_> {
-    /// Updates `run` to what has happened.
-    async fn perform(&mut self, run: &mut Run) -> Result<(), StatusError> {
-        let (Execution { registry, ctx, namespace, .. }, options) = (&*self, WriteOptions::default());
-        let name = retry::known_as(&run.job).to_owned();
-        match run.action {
-            _ if self.retries.contains_key(&name) => {}
-            Action::Create => {
-                let ask = registry.job_creation(ctx, namespace, run.job.clone(), &options)?;
-                match registry.one(ctx, ask, false).await {
-                    Err(error) if error.is_already_exists() => run.action = Action::Exists,
-                    done => run.job = done?.object.downcast().expect("a Job was created"),
-                }
-            }
-            Action::Retry => {
-                let permit = registry.permit(ctx, "create", target::<Job>(namespace, &name), "retry")?;
-                // Its upstream run was created after the request had arrived.
-                let ctx = RequestContext { now: registry.now(), ..(*ctx).clone() };
-                match registry.retry(&ctx, permit, "", &options).await {
-                    // Another dependency has failed too.
-                    Err(error) if error.is_conflict() => run.action = Action::Failed,
-                    retried => {
-                        let retried = retried?;
-                        self.warnings.extend(retried.warnings);
-                        self.retries.extend(retried.jobs.items.into_iter().map(|it| (retry::known_as(&it).into(), it)));
-                    }
-                }
-            }
-            Action::Exists | Action::Failed | Action::Succeeded => {}
-        }
-        if let Some(retry) = self.retries.get(&name) {
-            (run.action, run.job) = (Action::Retry, retry.clone());
-        }
-        Ok(())
+impl Cluster for Caller<'_> {
+    type Error = StatusError;
+
+    fn reason(error: &StatusError) -> &str {
+        error.reason()
+    }
+
+    async fn history(&self, cron_job: &CronJob) -> Result<Vec<(String, bool)>, StatusError> {
+        let entries = history::records_of(self.registry, self.ctx, cron_job.namespace(), cron_job.name());
+        let attempts = entries.iter().map(|entry| {
+            let name = if entry.retry_of.is_empty() { &entry.name } else { &entry.retry_of };
+            (name.to_string(), entry.verdict == Verdict::Succeeded)
+        });
+        Ok(attempts.collect())
+    }
+
+    async fn create(&self, job: Job) -> Result<Job, StatusError> {
+        let (namespace, options) = (job.namespace().to_owned(), WriteOptions::default());
+        let creation = self.registry.job_creation(self.ctx, &namespace, job, &options)?;
+        Ok(self.registry.one(self.ctx, creation, false).await?.object.downcast().expect("a Job was created"))
+    }
+
+    async fn retry(&self, namespace: &str, name: &str) -> Result<Outcome, StatusError> {
+        let permit = self.registry.permit(self.ctx, "create", target::<Job>(namespace, name), "retry")?;
+        // Its upstream run was created after the request had arrived.
+        let ctx = RequestContext { now: self.registry.now(), ..self.ctx.clone() };
+        let retried = self.registry.retry(&ctx, permit, "", &WriteOptions::default()).await?;
+        Ok(Outcome { created: retried.jobs.items, warnings: retried.warnings })
     }
 }
 

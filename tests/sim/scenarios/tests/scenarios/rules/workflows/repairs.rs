@@ -125,7 +125,7 @@ fn the_backfill_of_a_missed_run_retries_what_it_blocked() {
 }
 
 #[test]
-fn a_backfill_skips_a_success_that_only_the_history_knows() {
+fn a_backfill_skips_or_warns_of_a_success_that_only_the_history_knows() {
     on_stage(|stage| {
         let cli = &stage.cli;
         step(&stage, "extract", json!({}));
@@ -134,6 +134,11 @@ fn a_backfill_skips_a_success_that_only_the_history_knows() {
         cli.wait_until_gone("job", EXTRACT, SOON);
         cli.patch("cronjob", "extract/status", &json!({"status": {"runs": null}}));
         assert_eq!(run(cli, &format!("cron backfill extract {NIGHT} --skip-succeeded")).ok(), "");
+        for flags in [" --dry-run", ""] {
+            let again = run(cli, &format!("cron backfill extract {NIGHT}{flags}"));
+            assert!(again.stderr.contains(&format!("{EXTRACT} repeats a run that has succeeded")), "{again}");
+            again.ok();
+        }
     });
 }
 
