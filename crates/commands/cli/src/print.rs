@@ -107,37 +107,10 @@ pub(crate) fn object<K: proto::Root>(object: &K, format: Format) -> Result<(), F
 /// Prints a JSON value in the given machine form.
 pub fn value(value: &Value, format: Format) -> Result<(), Failure> {
     match format {
-        Format::Yaml => println!("{}", yaml(value)?.trim_end_matches('\n')),
+        Format::Yaml => print!("{}", manifest::write(value, manifest::Strings::OneLine)),
         _ => println!("{}", serde_json::to_string_pretty(value).map_err(Failure::failed)?),
     }
     Ok(())
-}
-
-/// Uses no block scalars, because the serializer loses the content of some, such as a lone newline.
-pub(crate) fn yaml(value: &Value) -> Result<String, Failure> {
-    let options = serde_saphyr::ser_options! { prefer_block_scalars: false };
-    serde_saphyr::to_string_with_options(&Quoted(value), options).map_err(Failure::failed)
-}
-
-/// Also quotes the strings that only YAML 1.1 reads as something else, such as `1_` and `1:30`. kubectl reads YAML 1.1.
-struct Quoted<'a>(&'a Value);
-
-impl serde::Serialize for Quoted<'_> {
-    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match self.0 {
-            Value::String(text) if is_ambiguous(text) => serde_saphyr::DoubleQuoted(text).serialize(serializer),
-            Value::Array(items) => serializer.collect_seq(items.iter().map(Quoted)),
-            Value::Object(fields) => serializer.collect_map(fields.iter().map(|(key, value)| (key, Quoted(value)))),
-            other => other.serialize(serializer),
-        }
-    }
-}
-
-fn is_ambiguous(text: &str) -> bool {
-    let may_be_number = text.starts_with(|c: char| c.is_ascii_digit() || "+-.".contains(c))
-        && text.contains(|c: char| c.is_ascii_digit())
-        && text.chars().all(|c| c.is_ascii_hexdigit() || "+-._:xXoO".contains(c));
-    may_be_number || ["<<", "="].contains(&text) || text.ends_with([':', ' '])
 }
 
 #[cfg(test)]

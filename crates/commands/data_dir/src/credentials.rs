@@ -115,8 +115,7 @@ fn edit(path: &Path, text: &str, changes: &[Change<'_>]) -> Result<(String, Vec<
     if !found.contains(&true) {
         return Ok((text.to_owned(), found));
     }
-    let options = serde_saphyr::ser_options! { prefer_block_scalars: false };
-    Ok((serde_saphyr::to_string_with_options(&document, options).map_err(|error| invalid(path, error))?, found))
+    Ok((manifest::write(&document, manifest::Strings::OneLine), found))
 }
 
 /// `None` if the old value is not in the text as a whole word.

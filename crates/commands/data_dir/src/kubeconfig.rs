@@ -111,7 +111,7 @@ mod tests {
         };
         let text = render("https://127.0.0.1:6443");
         assert_eq!(with_server(&text, "https://127.0.0.1:1"), render("https://127.0.0.1:1"));
-        let value: serde_json::Value = serde_saphyr::from_str(&text).unwrap();
+        let value = manifest::read_one(text.as_bytes()).unwrap().value;
         assert_eq!(value["users"][0]["user"]["client-key-data"], "S0VZ");
     }
 
@@ -121,7 +121,7 @@ mod tests {
         let server = |name: &str| Server { name: name.into(), url: format!("https://{name}:6443") };
         let servers = ["a", "b", "c"].map(server);
         let text = Kubeconfig { servers: &servers, authority: "CA", user: "admin", identity: &identity }.render();
-        let value: serde_json::Value = serde_saphyr::from_str(&text).unwrap();
+        let value = manifest::read_one(text.as_bytes()).unwrap().value;
         let names: Vec<&str> =
             value["contexts"].as_array().unwrap().iter().filter_map(|context| context["name"].as_str()).collect();
         assert_eq!(names, ["raftsman", "raftsman-b", "raftsman-c"]);

@@ -1,4 +1,4 @@
-//! Reads YAML and JSON manifests with the values that kubectl gives them.
+//! Reads YAML and JSON manifests with the values that kubectl gives them, and writes YAML.
 //!
 //! ```text
 //! bytes --encoding--> text --stream--> sections --json | yaml--> tree --list--> documents
@@ -14,10 +14,12 @@ mod list;
 mod scalar;
 mod stream;
 mod tree;
+mod writer;
 mod yaml;
 
 pub use document::{Document, Duplicate};
 pub use error::{Error, Position, Problem};
+pub use writer::{Strings, write};
 
 use scalar::Scalars;
 use serde_json::Value;

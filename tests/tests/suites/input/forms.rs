@@ -20,12 +20,15 @@ struct Response {
 fn rest(client: &Client, method: &str, path: &str, media_type: &str, body: &[u8]) -> Response {
     let url = format!("/apis/batch/v1/namespaces/{}/jobs{path}", client.namespace);
     let request = Request::builder().method(method).uri(url).header("content-type", media_type);
-    let request = request.body(body.to_vec().into()).unwrap();
+    send(client, request.body(body.to_vec()).unwrap())
+}
+
+fn send(client: &Client, request: Request<Vec<u8>>) -> Response {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
         let kubeconfig = Kubeconfig::read_from(client.kubeconfig()).unwrap();
         let config = kube::Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await.unwrap();
         let rest = kube::Client::try_from(config).unwrap();
-        let (head, body) = rest.send(request).await.unwrap().into_parts();
+        let (head, body) = rest.send(request.map(Into::into)).await.unwrap().into_parts();
         let warnings = head.headers.get_all("warning").iter().map(|value| value.to_str().unwrap()).collect();
         let body = String::from_utf8(body.collect_bytes().await.unwrap().to_vec()).unwrap();
         Response { code: head.status.as_u16(), warnings, body }
@@ -138,4 +141,28 @@ fn printed_yaml_reads_back_unchanged() {
     let read = client.kubectl_with(&["label", "--local", "-f", "-", "-o", "json", "a=b"], &printed).ok();
     let read: Value = serde_json::from_str(&read).unwrap();
     assert_eq!(read["spec"]["template"]["spec"]["containers"][0]["args"], json!(args));
+}
+
+#[test]
+fn the_yaml_of_rest_and_of_the_cli_reads_back_unchanged() {
+    let client = Cluster::shared("yaml-output");
+    let long = "two  blanks ".repeat(20);
+    let blanks = ["\n", "\n\n", " a\nb", "a\n\n", "a\n ", "a\r\n", "\ta\n", "\x1b[0m", "a\n---\nb", &long];
+    let words = ["yes", "1e3", "0o7", "1_", "1:30", "~", "2026-01-01", "<<", "a:"];
+    let args = json!([&blanks[..], &words[..]].concat());
+    assert_eq!(rest(&client, "POST", "", YAML, format!("{}        args: {args}\n", job("a")).as_bytes()).code, 201);
+
+    let url = format!("/apis/batch/v1/namespaces/{}/jobs/a", client.namespace);
+    let served = send(&client, Request::get(url).header("accept", YAML).body(Vec::new()).unwrap()).body;
+    for yaml in [served, client.raftsman(&["job", "get", "a", "-o", "yaml"]).ok()] {
+        assert!(yaml.starts_with("apiVersion: batch/v1\n"), "{yaml}");
+        let by_kubectl = client.kubectl_with(&["label", "--local", "-f", "-", "-o", "json", "read=yes"], &yaml).ok();
+        // The controller may have changed the Job since.
+        let unconditional: String = yaml.split_inclusive('\n').filter(|it| !it.contains("resourceVersion:")).collect();
+        let by_server = rest(&client, "PUT", "/a?dryRun=All", YAML, unconditional.as_bytes()).body;
+        for read in [by_kubectl, by_server] {
+            let job: Value = serde_json::from_str(&read).unwrap();
+            assert_eq!(job["spec"]["template"]["spec"]["containers"][0]["args"], args, "{yaml}\n{read}");
+        }
+    }
 }

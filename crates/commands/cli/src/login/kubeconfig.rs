@@ -107,7 +107,7 @@ impl Kubeconfig {
         self.document["current-context"] = json!(name);
         std::fs::create_dir_all(atomic_file::parent(&self.path))
             .map_err(|error| cannot("write", &self.path, &error))?;
-        files::write(&self.path, &crate::print::yaml(&self.document)?, Access::Owner)?;
+        files::write(&self.path, &manifest::write(&self.document, manifest::Strings::OneLine), Access::Owner)?;
         println!("The current context of {} is {name}.", self.path.display());
         Ok(())
     }

@@ -157,7 +157,7 @@ pub async fn run(args: AddArgs) -> Result<(), Failure> {
         namespace: args.cluster.connection.namespace_flag().or(earlier_namespace),
         token: &secret,
     };
-    if let Err(failure) = kubeconfig.render().and_then(|text| destination.write(&text)) {
+    if let Err(failure) = destination.write(&kubeconfig.render()) {
         let is_orphan = is_new && client.revoke_user_tokens(&args.name, &token.id).await.is_err();
         return Err(if is_orphan {
             failure.and(&format!("its token {} could not be revoked", token.id))

@@ -12,7 +12,7 @@ use data_dir::kubeconfig::Server;
 use exit_code::Failure;
 use serde_json::json;
 
-use crate::print;
+use crate::workload::template::without_unset;
 
 /// Bytes that hold the header of any user.
 const HEADER_MAX: u64 = 512;
@@ -39,7 +39,7 @@ fn header(user: &str) -> String {
 }
 
 impl Kubeconfig<'_> {
-    pub fn render(&self) -> Result<String, Failure> {
+    pub fn render(&self) -> String {
         let authority = (!self.authority.is_empty()).then(|| STANDARD.encode(self.authority));
         let (mut clusters, mut contexts) = (Vec::new(), Vec::new());
         for (index, Server { name, url }) in self.servers.iter().enumerate() {
@@ -60,7 +60,7 @@ impl Kubeconfig<'_> {
             "users": [{"name": self.user, "user": {"token": self.token}}],
         });
         let fixed = if self.is_server_fixed { format!("{FIXED_SERVER}\n") } else { String::new() };
-        Ok(header(self.user) + &fixed + &print::yaml(&crate::workload::template::without_unset(document))?)
+        header(self.user) + &fixed + &manifest::write(&without_unset(document), manifest::Strings::OneLine)
     }
 }
 

@@ -223,20 +223,3 @@ pub fn without_unset(value: Value) -> Value {
         other => other,
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-    use serde_json::json;
-
-    proptest! {
-        #[test]
-        fn printed_yaml_reads_back_unchanged(
-            words in prop::collection::vec("[-+._:#0-9ebxonyNY \n\t'\"\\\\]{0,6}|[a \n\t#]{70,200}|(?s:.{0,8})", 1..8),
-        ) {
-            let object = json!({"command": words, "name": "main"});
-            let yaml = crate::print::yaml(&object).unwrap();
-            prop_assert_eq!(manifest::read_one(yaml.as_bytes()).unwrap().value, object, "{}", yaml);
-        }
-    }
-}
