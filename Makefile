@@ -17,7 +17,7 @@
 # make test-s3         test the log archive against SeaweedFS
 # make console         rebuild the web console in crates/control_plane/console/dist; needs Node
 # make screenshots     save every view of the console, with sample data, to dist/screenshots
-# make peers           build the real clients and servers that tests use
+# make peers           install the real clients and servers that tests use
 # make bench           measure Jobs, CronJobs, the store against etcd, and containers against Docker
 # make bench-queues    measure backlogs, reservations, and real processes against Slurm and HyperQueue; part of make bench
 # make bench-failover  measure the pause in task starts when the leader fails; part of make bench

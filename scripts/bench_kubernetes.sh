@@ -11,7 +11,7 @@ version=1.34.3
 prefix="$RAFTSMAN_CACHE/kubernetes-$version"
 if [ ! -x "$prefix/bin/kube-scheduler" ]; then
   command -v micromamba >/dev/null || { echo "bench_kubernetes.sh: install micromamba first" >&2; exit 1; }
-  micromamba create --yes --quiet --prefix "$prefix" --channel conda-forge "kubernetes-server=$version" >&2
+  micromamba create --yes --quiet --prefix "$prefix" --override-channels --channel conda-forge "kubernetes-server=$version" >&2
 fi
 [ -x "$prefix/bin/kwok" ] || CGO_ENABLED=0 GOBIN="$prefix/bin" go install sigs.k8s.io/kwok/cmd/kwok@v0.8.0
 scripts/peers.sh etcd

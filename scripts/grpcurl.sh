@@ -8,7 +8,7 @@ cd "$(dirname "$0")/.."
 prefix="$RAFTSMAN_CACHE/grpcurl"
 PATH="$PATH:$RAFTSMAN_PEERS:$prefix/bin" command -v grpcurl && exit 0
 echo "installing grpcurl into $prefix" >&2
-if ! { command -v micromamba >/dev/null && micromamba create -q -y -p "$prefix" -c conda-forge grpcurl >&2; }; then
+if ! { command -v micromamba >/dev/null && micromamba create -q -y -p "$prefix" --override-channels -c conda-forge grpcurl >&2; }; then
   # Debian 12 has no grpcurl, and its Go 1.19 is too old for the version in tests/peers.
   scripts/needs.sh go
   CGO_ENABLED=0 GOBIN="$prefix/bin" go install github.com/fullstorydev/grpcurl/cmd/grpcurl@v1.8.9

@@ -1,47 +1,66 @@
 #!/usr/bin/env bash
-# Builds the real clients and servers that tests use, at the versions that tests/peers/go.mod pins, into
-# $RAFTSMAN_PEERS. Without names, all but kube-apiserver. Does nothing for one that is there at that version.
-# `porcupine` is ours, the checker of tests/porcupine.
+# Installs the real clients and servers that tests use into $RAFTSMAN_PEERS, unless they are there. Without names, all but
+# kube-apiserver. `porcupine` is ours, the checker of tests/porcupine.
 #   peers.sh [kubectl] [grpcurl] [etcd] [etcdctl] [benchmark] [porcupine] [kube-apiserver]
+#
+# tests/peers/go.mod pins the versions. With micromamba, a peer comes from conda-forge if that has a matching version. Go builds the rest.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+# shellcheck source=scripts/env.sh
 . scripts/env.sh
 
-command -v go >/dev/null || { echo "peers.sh: the peers are built with Go (1.26 or newer); install it first" >&2; exit 1; }
 mkdir -p "$RAFTSMAN_PEERS"
 exec 9>"$RAFTSMAN_PEERS/.lock"
-flock 9   # who comes second finds everything built
-peers="$(cd tests/peers && pwd)"
-pins=$(sha256sum "$peers/go.mod" | cut -c1-16)
-cd "$peers"
+flock 9   # A concurrent run waits, and then finds everything installed.
+scratch=$(mktemp -d)
+trap 'rm -rf "$scratch"' EXIT
+cd tests/peers
+pins=$(sha256sum go.mod | cut -c1-16)
 
-kubernetes=$(go list -m -f '{{.Version}}' k8s.io/kubernetes)
+pinned() { awk -v module="$1" '$1 == module && $2 ~ /^v/ { print substr($2, 2) }' go.mod; }
+kubernetes=$(pinned k8s.io/kubernetes) grpcurl=$(pinned github.com/fullstorydev/grpcurl) etcd=$(pinned go.etcd.io/etcd/server/v3)
 minor=$(echo "$kubernetes" | cut -d. -f2)
 ldflags="-s -w"
 for package in k8s.io/component-base/version k8s.io/client-go/pkg/version; do
-  ldflags="$ldflags -X $package.gitVersion=$kubernetes -X $package.gitMajor=1 -X $package.gitMinor=$minor"
+  ldflags="$ldflags -X $package.gitVersion=v$kubernetes -X $package.gitMajor=1 -X $package.gitMinor=$minor"
 done
 
-build() { # name package
-  local stamp="$RAFTSMAN_PEERS/.$1.pins"
-  [ -x "$RAFTSMAN_PEERS/$1" ] && [ "$(cat "$stamp" 2>/dev/null)" = "$pins" ] && return 0
+from_conda() { # NAME SPEC
+  [ -n "$2" ] && command -v micromamba >/dev/null || return 1
+  if micromamba create -q -y -p "$scratch/$1" --override-channels -c conda-forge --no-deps "$2" >"$scratch/log" 2>&1 &&
+    cp "$scratch/$1/bin/$1" "$RAFTSMAN_PEERS/$1.new"; then
+    echo "installed $1 from conda-forge ($2)" >&2
+  else
+    echo "cannot install $2 from conda-forge" >&2
+    return 1
+  fi
+}
+
+from_go() { # NAME PACKAGE
+  command -v go >/dev/null || { echo "peers.sh: $1 is built with Go (1.26 or newer); install it first" >&2; exit 1; }
   echo "building $1 ($2)" >&2
   CGO_ENABLED=0 go build -trimpath -gcflags all=-dwarf=false -ldflags "$ldflags" -o "$RAFTSMAN_PEERS/$1.new" "$2"
+}
+
+provide() { # NAME GO_PACKAGE [CONDA_SPEC]
+  local stamp="$RAFTSMAN_PEERS/.$1.pins"
+  [ -x "$RAFTSMAN_PEERS/$1" ] && [ "$(cat "$stamp" 2>/dev/null)" = "$pins" ] && return 0
+  from_conda "$1" "${3:-}" || from_go "$1" "$2"
   mv "$RAFTSMAN_PEERS/$1.new" "$RAFTSMAN_PEERS/$1"
   echo "$pins" >"$stamp"
 }
 
-for name in "${@:-kubectl grpcurl etcd etcdctl benchmark porcupine}"; do
-  for peer in $name; do
-    case "$peer" in
-      kubectl) build kubectl k8s.io/kubernetes/cmd/kubectl ;;
-      kube-apiserver) build kube-apiserver k8s.io/kubernetes/cmd/kube-apiserver ;;
-      grpcurl) build grpcurl github.com/fullstorydev/grpcurl/cmd/grpcurl ;;
-      etcd) build etcd go.etcd.io/etcd/server/v3 ;;
-      etcdctl) build etcdctl go.etcd.io/etcd/etcdctl/v3 ;;
-      benchmark) build benchmark go.etcd.io/etcd/v3/tools/benchmark ;;
-      porcupine) (cd ../porcupine; pins=$(cat go.mod ./*.go | sha256sum | cut -c1-16); build porcupine .) ;;
-      *) echo "peers.sh: no peer is named $peer" >&2; exit 2 ;;
-    esac
-  done
+[ $# -gt 0 ] || set -- kubectl grpcurl etcd etcdctl benchmark porcupine
+for peer; do
+  case "$peer" in
+    kubectl) provide kubectl k8s.io/kubernetes/cmd/kubectl "kubernetes-client=${kubernetes%.*}" ;;
+    kube-apiserver) provide kube-apiserver k8s.io/kubernetes/cmd/kube-apiserver ;;
+    grpcurl) provide grpcurl github.com/fullstorydev/grpcurl/cmd/grpcurl "grpcurl=${grpcurl%.*}" ;;
+    # The differential tests compare the whole version that etcd reports.
+    etcd) provide etcd go.etcd.io/etcd/server/v3 "etcd=$etcd" ;;
+    etcdctl) provide etcdctl go.etcd.io/etcd/etcdctl/v3 "etcd=${etcd%.*}" ;;
+    benchmark) provide benchmark go.etcd.io/etcd/v3/tools/benchmark ;;
+    porcupine) (cd ../porcupine; pins=$(cat go.mod ./*.go | sha256sum | cut -c1-16); provide porcupine .) ;;
+    *) echo "peers.sh: no peer is named $peer" >&2; exit 2 ;;
+  esac
 done
