@@ -71,9 +71,7 @@ inject() {
 
 # Prints the longest pause in seconds.
 measure() { # FAULT
-  work=$(realpath "$(mktemp -d)")
-  trap 'stop_daemons TERM node; stop_daemons KILL a b c; remove_work' EXIT
-  trap 'exit 130' INT TERM HUP
+  make_work 'stop_daemons TERM node; stop_daemons KILL a b c'
   unset "${!RAFTSMAN_@}" {http,https,all}_proxy {HTTP,HTTPS,ALL}_PROXY
   export KUBECONFIG=$work/b/admin.kubeconfig XDG_CACHE_HOME=$work/cache
   start_cluster

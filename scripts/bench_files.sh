@@ -4,17 +4,10 @@
 #   [SSH='ssh localhost'] bench_files.sh RAFTSMAN
 set -euo pipefail
 raftsman=$(realpath "${1:?usage: bench_files.sh RAFTSMAN}")
+# shellcheck source=scripts/daemons.sh
+. "$(dirname "$0")/daemons.sh"
 
-work=$(mktemp -d)
-export KUBECONFIG=$work/data/admin.kubeconfig
-"$raftsman" dev --data-dir "$work/data" --listen-api 127.0.0.1:0 --listen-client 127.0.0.1:0 --image-root '*=/' \
-  --eviction-hard 'memory.available<10Mi' >"$work/ready" 2>"$work/log" &
-dev=$!
-trap 'kill "$dev"; wait "$dev"; rm -rf "$work"' EXIT
-until grep -qs '^ready ' "$work/ready"; do
-  kill -0 "$dev" 2>/dev/null || { cat "$work/log" >&2; exit 1; }
-  sleep 0.2
-done
+start_dev "$raftsman" --image-root '*=/' --eviction-hard 'memory.available<10Mi'
 
 quietly() {
   "$@" >"$work/output" 2>&1 </dev/null || { cat "$work/output" >&2; exit 1; }

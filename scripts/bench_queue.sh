@@ -5,20 +5,13 @@
 set -euo pipefail
 raftsman="${1:?usage: bench_queue.sh RAFTSMAN}"
 divisor="${DIVISOR:-1}"
+# shellcheck source=scripts/daemons.sh
+. "$(dirname "$0")/daemons.sh"
 
 # on_new_cluster SERVER_FLAG BENCHMARK [FLAG...]
 on_new_cluster() (
-  work=$(mktemp -d)
-  "$raftsman" dev --data-dir "$work/data" --listen-api 127.0.0.1:0 --listen-client 127.0.0.1:0 \
-    --runtime simulated --nodes 20 "$1" >"$work/ready" 2>"$work/log" &
-  dev=$!
-  trap 'kill "$dev" || true; wait "$dev" || true; rm -rf "$work"' EXIT
-  until grep -qs '^ready ' "$work/ready"; do
-    kill -0 "$dev" || { tail -n 5 "$work/log" >&2; exit 1; }
-    sleep 0.2
-  done
-  shift
-  "$raftsman" bench "$@" --kubeconfig "$work/data/admin.kubeconfig"
+  start_dev "$raftsman" --runtime simulated --nodes 20 "$1"
+  "$raftsman" bench "${@:2}"
 )
 
 # Prints the report, and sets $rate.

@@ -19,18 +19,43 @@ retry() { # SECONDS WHAT COMMAND...
 is_running() { [ -f "$work/$1.pid" ] && grep -qszxF "$work/$1" "/proc/$(<"$work/$1.pid")/cmdline"; }
 
 # The daemon gets its own session, so that Ctrl-C leaves the order of the shutdown to the script.
-start_daemon() { # NAME COMMAND...
+launch_daemon() { # NAME COMMAND...
   setsid "${@:2}" --data-dir "$work/$1" </dev/null >"$work/$1.out" 2>"$work/$1.log" &
-  local pid=$! deadline=$((SECONDS + 120))
-  echo "$pid" >"$work/$1.pid"
+  echo $! >"$work/$1.pid"
   disown
-  until grep -qs '^ready' "$work/$1.out"; do
-    if ! kill -0 "$pid" 2>/dev/null || [ "$SECONDS" -ge "$deadline" ]; then
-      tail -n 10 "$work/$1.log" >&2
-      fail "$1 did not start"
-    fi
-    sleep 0.1
+}
+
+wait_until_ready() { # NAME...
+  local name deadline=$((SECONDS + 120))
+  for name; do
+    until grep -qs '^ready' "$work/$name.out"; do
+      if ! kill -0 "$(<"$work/$name.pid")" 2>/dev/null || [ "$SECONDS" -ge "$deadline" ]; then
+        tail -n 10 "$work/$name.log" >&2
+        fail "$name did not start"
+      fi
+      sleep 0.1
+    done
   done
+}
+
+start_daemon() { # NAME COMMAND...
+  launch_daemon "$@"
+  wait_until_ready "$1"
+}
+
+# Creates $work. When the shell exits, it runs the commands and removes $work.
+make_work() { # COMMANDS
+  work=$(realpath "$(mktemp -d)")
+  # shellcheck disable=SC2064 # $1 is gone when the trap runs.
+  trap "$1; remove_work" EXIT
+  trap 'exit 130' INT TERM HUP
+}
+
+# Runs `raftsman dev` in a new $work until the shell exits, and points all clients to it.
+start_dev() { # RAFTSMAN FLAG...
+  make_work 'stop_daemons TERM dev'
+  start_daemon dev "$1" dev --listen-api 127.0.0.1:0 --listen-client 127.0.0.1:0 "${@:2}"
+  export {RAFTSMAN_,}KUBECONFIG="$work/dev/admin.kubeconfig"
 }
 
 # Sends the signal, and waits for the daemons to exit. After 30 seconds it kills them.
