@@ -180,7 +180,7 @@ fn each_reason_of_a_queue_has_its_own_remedy() {
         ("ExceedsMaxQuota", "too large", "raise the quota"),
         ("Suspended", "held", "`raftsman queue resume q -n ns`"),
         ("Misconfigured", "LocalQueue q does not exist", "--overwrite kueue.x-k8s.io/queue-name=QUEUE"),
-        ("Misconfigured", "ResourceFlavor f does not exist", "create the ResourceFlavor"),
+        ("Misconfigured", "ClusterQueue c lists a ResourceFlavor that does not exist: f", "create the ResourceFlavor"),
     ] {
         let why = queued(json!({"name": "q"}), reason, message);
         assert_eq!((why.state, &*why.reason), (JobState::Waiting, reason));

@@ -14,7 +14,32 @@ pub enum Strings {
 /// One document that ends with a newline. Strings and keys that YAML 1.1 or 1.2 would read as another type are quoted.
 pub fn write(value: &Value, strings: Strings) -> String {
     let options = serde_saphyr::ser_options! { prefer_block_scalars: strings == Strings::Blocks };
-    serde_saphyr::to_string_with_options(value, options).expect("YAML can represent every JSON value")
+    let written = match strings {
+        Strings::OneLine => serde_saphyr::to_string_with_options(&Quoted(value), options),
+        Strings::Blocks => serde_saphyr::to_string_with_options(value, options),
+    };
+    written.expect("YAML can represent every JSON value")
+}
+
+/// Also quotes whatever resembles a number, such as `0-3`, which keeps the output of commands as scripts know it.
+struct Quoted<'a>(&'a Value);
+
+impl serde::Serialize for Quoted<'_> {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self.0 {
+            Value::String(text) if is_ambiguous(text) => serde_saphyr::DoubleQuoted(text).serialize(serializer),
+            Value::Array(items) => serializer.collect_seq(items.iter().map(Quoted)),
+            Value::Object(fields) => serializer.collect_map(fields.iter().map(|(key, value)| (key, Quoted(value)))),
+            other => other.serialize(serializer),
+        }
+    }
+}
+
+fn is_ambiguous(text: &str) -> bool {
+    let may_be_number = text.starts_with(|c: char| c.is_ascii_digit() || "+-.".contains(c))
+        && text.contains(|c: char| c.is_ascii_digit())
+        && text.chars().all(|c| c.is_ascii_hexdigit() || "+-._:xXoO".contains(c));
+    may_be_number || ["<<", "="].contains(&text) || text.ends_with([':', ' '])
 }
 
 #[cfg(test)]
@@ -75,6 +100,7 @@ mod tests {
     fn only_blocks_span_lines() {
         let value = json!({"key": "k".repeat(200), "script": "a\nb\n"});
         assert_eq!(write(&value, Strings::OneLine), format!("key: {}\nscript: \"a\\nb\\n\"\n", "k".repeat(200)));
+        assert_eq!(write(&json!(["0-3"]), Strings::OneLine), "- \"0-3\"\n");
         assert!(write(&value, Strings::Blocks).ends_with("\nscript: |\n  a\n  b\n"));
     }
 
