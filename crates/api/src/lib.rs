@@ -14,6 +14,7 @@ pub mod condition;
 pub mod deadline_signal;
 mod defaults;
 pub mod dependency;
+pub mod drain;
 pub mod duration;
 pub mod ephemeral_containers;
 pub mod field;

@@ -1,9 +1,9 @@
 //! Cordoning and draining several nodes.
 
-use serde_json::json;
+use serde_json::{Value, json};
 use tests::cluster::Cluster;
 use tests::objects::Selector;
-use tests::patience::seconds;
+use tests::patience::{eventually, seconds};
 
 use super::{assert_has, json_of, lines, sh};
 
@@ -42,4 +42,20 @@ fn nodes_are_cordoned_drained_and_uncordoned() {
     let piped = sh(&client, "r node list -l '!rack' -o name | xargs raftsman node uncordon").ok();
     assert_eq!(piped, "node/n-2 uncordoned\n");
     assert_eq!(running(), "n-2");
+}
+
+#[test]
+fn a_second_drain_shortens_the_grace_period_of_terminating_pods() {
+    let cluster = Cluster::start(&["--node-name", "n"]);
+    let client = cluster.client();
+    let script = "trap '' TERM; echo ready; sleep 3600";
+    let mut job: Value = serde_json::from_str(&tests::cluster::job("stubborn", script, "")).unwrap();
+    job["spec"]["template"]["spec"]["terminationGracePeriodSeconds"] = json!(3600);
+    client.create(&job);
+    eventually(seconds(90), || {
+        let logs = client.kubectl(&["logs", "job/stubborn"]).stdout;
+        if logs.contains("ready") { Ok(()) } else { Err(logs) }
+    });
+    assert_has(&sh(&client, "r node drain n --timeout 1").fails(1), "or set --grace-period");
+    assert_has(&sh(&client, "r node drain n --timeout 60 --grace-period 1").ok(), "node/n drained");
 }

@@ -20,8 +20,5 @@ pub async fn run(args: ActionArgs<Node>, unschedulable: bool) -> Result<(), Fail
 
 /// Sets `spec.unschedulable`, and returns the node and whether it changed.
 pub async fn set(target: &Target<Node>, unschedulable: bool, dry_run: bool) -> Result<(Node, bool), client::Error> {
-    let set = |node: &mut Node| {
-        std::mem::replace(&mut node.spec.get_or_insert_default().unschedulable, unschedulable) != unschedulable
-    };
-    target.session.change(&target.name, dry_run, set).await
+    target.session.change(&target.name, dry_run, |node| api::drain::set_cordoned(node, unschedulable)).await
 }

@@ -1,17 +1,18 @@
-//! `raftsman node drain`: as `kubectl drain` does it, before a machine is serviced.
-//!
-//! Cordon first, so that nothing new comes. Then all Pods are deleted, each with its own grace period and marked as disrupted, so
-//! that people and controllers can tell it from a failure of its own. Then wait until the agent has ended them all.
+//! `raftsman node drain`: runs [`api::drain`] over gRPC, and waits until the Pods have stopped.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
+use api::drain::{self, Drain, NodeClient, PodRef, Then};
 use api::kind::Kind;
+use api::meta::Object;
+use api::status::{self, StatusError};
 use clap::Args;
-use client::{Client, Group, GroupResult, ListOptions, Write};
+use client::{Group, GroupResult, ListOptions, Write};
 use exit_code::Failure;
 use pacing::duration;
 use proto::core_v1::{Node, Pod};
-use proto::meta_v1::{DeleteOptions, ObjectMeta, Preconditions};
+use proto::meta_v1::DeleteOptions;
 use tokio::time::Instant;
 
 use super::cordon;
@@ -19,7 +20,7 @@ use crate::failures::Failures;
 use crate::report::{ActionArgs, Report};
 use crate::select::Target;
 
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Args)]
 pub struct DrainArgs {
@@ -44,85 +45,93 @@ pub async fn run(args: DrainArgs) -> Result<(), Failure> {
     }
     let targets = failures.all_or_nothing(found, "No node was drained.")?;
     // All first, so that no replacement Pod lands on a node that is drained next.
-    let mut cordoned = Vec::new();
+    let (mut cordoned, mut drains) = (Vec::new(), HashMap::new());
     for target in targets {
-        let Some((node, changed)) = report.failures.check(cordon::set(&target, true, report.is_dry_run).await)? else {
-            continue;
-        };
-        if changed {
+        let remote = Remote { target, is_dry_run: report.is_dry_run, has_changed: false };
+        let Some(drain) = report.failures.check(Drain::begin(remote, args.grace_period).await)? else { continue };
+        let Remote { target, has_changed, .. } = drain.client();
+        let node = target.get().await?;
+        if *has_changed {
             report.progress(&node, "cordoned");
         }
         cordoned.push(Target::listed(&target.session, node));
+        drains.insert(target.name.clone(), drain);
     }
-    report.each(&cordoned, async |target, report| drain(target, &args, report).await).await
+    let act = async |target: &Target<Node>, report: &mut Report<Node>| -> Result<(), Failure> {
+        let drain = drains.get_mut(&target.name).expect("each cordoned node has a drain");
+        evict_and_wait(drain, &target.name, args.timeout, report).await?;
+        report.done(target.get().await?, "drained");
+        Ok(())
+    };
+    report.each(&cordoned, act).await
 }
 
-async fn drain(target: &Target<Node>, args: &DrainArgs, report: &mut Report<Node>) -> Result<(), Failure> {
-    let (client, name) = (&target.session.client, &target.name);
-    let deadline = Instant::now() + args.timeout;
-    loop {
-        let pods = pods(client, name).await?;
-        let Some(first) = pods.first() else { break };
-        let alive: Vec<&ObjectMeta> = pods.iter().map(meta).filter(|pod| pod.deletion_timestamp.is_none()).collect();
-        if report.is_dry_run {
-            alive.iter().for_each(|pod| report.message(&format!("pod/{} evicted (dry run)", shown(pod))));
-            break;
-        }
-        if !args.timeout.is_zero() && Instant::now() >= deadline {
-            return Err(Failure::Failed(format!(
-                "timed out after {:?}: node {name} still has {} Pod(s), including {}; run the command again, or set \
-                 --grace-period",
-                args.timeout,
-                pods.len(),
-                shown(meta(first))
-            )));
-        }
-        evict(client, alive, args.grace_period.filter(|seconds| *seconds >= 0), report).await?;
-        tokio::time::sleep(LOOK_EVERY).await;
-    }
-    report.done(target.get().await?, "drained");
-    Ok(())
-}
-
-/// The Pods of a node that have not ended.
-async fn pods(client: &Client, node: &str) -> Result<Vec<Pod>, Failure> {
-    let field_selector = format!("spec.nodeName={node},status.phase!=Succeeded,status.phase!=Failed");
-    let options = ListOptions { field_selector, ..ListOptions::default() };
-    Ok(client.list::<Pod>(options).await?.items)
-}
-
-/// Ends Pods; one that is gone or can't be reached is looked at again in the next round.
-async fn evict(
-    client: &Client,
-    pods: Vec<&ObjectMeta>,
-    grace_period_seconds: Option<i64>,
+async fn evict_and_wait(
+    drain: &mut Drain<Remote>,
+    name: &str,
+    timeout: Duration,
     report: &mut Report<Node>,
 ) -> Result<(), Failure> {
-    let group = |pod: &&ObjectMeta| {
-        let preconditions = Some(Preconditions { uid: Some(pod.uid.clone()), ..Preconditions::default() });
-        let options = DeleteOptions { grace_period_seconds, preconditions, ..DeleteOptions::default() };
-        let delete = Write::delete(Pod::INFO, &pod.namespace, &pod.name, options);
-        let writes = vec![delete.because("EvictionByEvictionAPI", "raftsman node drain: evicting")];
-        Group { writes, ..Group::default() }
-    };
-    let results = client.commit(pods.iter().map(group).collect()).await?;
-    for (pod, result) in pods.into_iter().zip(results) {
-        match result {
-            GroupResult::Committed { .. } => report.message(&format!("pod/{} evicted", shown(pod))),
-            GroupResult::Refused { status, .. } if !["Conflict", "NotFound"].contains(&status.reason.as_str()) => {
-                return Err(client::Error::Api { status }.into());
-            }
-            GroupResult::Refused { .. } | GroupResult::Unknown { .. } => {}
+    let (deadline, suffix) = (Instant::now() + timeout, if report.is_dry_run { " (dry run)" } else { "" });
+    loop {
+        let round = drain.round().await?;
+        round.evicted.iter().for_each(|pod| report.message(&format!("pod/{pod} evicted{suffix}")));
+        round.check(name, Then::Repeat).map_err(|error| client::Error::Api { status: error.into_status().into() })?;
+        let Some(first) = round.pods.first().filter(|_| !report.is_dry_run) else { return Ok(()) };
+        if !timeout.is_zero() && Instant::now() >= deadline {
+            return Err(Failure::Failed(format!(
+                "timed out after {timeout:?}: node {name} still has {} Pod(s), including {first}; run the command again, \
+                 or set --grace-period",
+                round.pods.len()
+            )));
         }
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
-    Ok(())
 }
 
-fn meta(pod: &Pod) -> &ObjectMeta {
-    static NONE: std::sync::LazyLock<ObjectMeta> = std::sync::LazyLock::new(ObjectMeta::default);
-    pod.metadata.as_ref().unwrap_or(&NONE)
+/// A node behind the gRPC API. That has no Eviction, so a Pod is deleted with the condition that an eviction sets.
+struct Remote {
+    /// After the cordon, it has the node as that left it.
+    target: Target<Node>,
+    is_dry_run: bool,
+    /// The node was not cordoned before.
+    has_changed: bool,
 }
 
-fn shown(metadata: &ObjectMeta) -> String {
-    format!("{}/{}", metadata.namespace, metadata.name)
+impl NodeClient for Remote {
+    type Error = client::Error;
+
+    async fn cordon(&mut self) -> Result<(), client::Error> {
+        let (node, has_changed) = cordon::set(&self.target, true, self.is_dry_run).await?;
+        (self.target.listed, self.has_changed) = (Some(node), has_changed);
+        Ok(())
+    }
+
+    async fn pods(&self) -> Result<Vec<PodRef>, client::Error> {
+        let options = ListOptions { field_selector: drain::pod_selector(&self.target.name), ..ListOptions::default() };
+        let reference =
+            |pod: &Pod| PodRef { namespace: pod.namespace().into(), name: pod.name().into(), uid: pod.uid().into() };
+        Ok(self.target.session.client.list::<Pod>(options).await?.items.iter().map(reference).collect())
+    }
+
+    async fn evict(
+        &self,
+        evictions: Vec<(&PodRef, DeleteOptions)>,
+    ) -> Result<Vec<Result<(), StatusError>>, client::Error> {
+        if self.is_dry_run {
+            return Ok(evictions.iter().map(|_| Ok(())).collect());
+        }
+        let group = |(pod, options): (&PodRef, DeleteOptions)| {
+            let delete = Write::delete(Pod::INFO, &pod.namespace, &pod.name, options);
+            let writes = vec![delete.because("EvictionByEvictionAPI", "raftsman node drain: evicting")];
+            Group { writes, ..Group::default() }
+        };
+        let result = |result| match result {
+            GroupResult::Committed { .. } => Ok(()),
+            GroupResult::Refused { status, .. } => Err(StatusError::from_status(*status)),
+            GroupResult::Unknown { error } => Err(status::timeout(error, 0)),
+        };
+        let groups = evictions.into_iter().map(group).collect();
+        Ok(self.target.session.client.commit(groups).await?.into_iter().map(result).collect())
+    }
 }

@@ -1,0 +1,272 @@
+//! Draining a node, as `kubectl drain --force --ignore-daemonsets --delete-emptydir-data` does it.
+//!
+//! ```text
+//!  Drain::begin    cordon the node, so that no replacement is scheduled there
+//!  Drain::round    list its unfinished Pods, and evict those that this drain has not evicted yet
+//! ```
+//!
+//! No Pod is exempt or blocks a drain, because there are no DaemonSets, mirror Pods or PodDisruptionBudgets. A caller that waits
+//! repeats rounds until one finds no Pod. All I/O is behind [`NodeClient`].
+
+use std::collections::HashSet;
+use std::fmt;
+
+use proto::core_v1::Node;
+use proto::meta_v1::{DeleteOptions, Preconditions};
+
+use crate::status::{self, StatusError};
+
+/// A Pod in one of these phases holds nothing on its node. It stays, with its logs.
+const FINISHED: [&str; 2] = ["Succeeded", "Failed"];
+
+/// Whether a Pod in this phase holds resources of the node that it is bound to.
+pub fn occupies_node(phase: &str) -> bool {
+    !FINISHED.contains(&phase)
+}
+
+/// The field selector for the Pods that [occupy](occupies_node) `node`.
+pub fn pod_selector(node: &str) -> String {
+    FINISHED.iter().fold(format!("spec.nodeName={node}"), |selector, phase| format!("{selector},status.phase!={phase}"))
+}
+
+/// Cordons or uncordons a node. Returns whether it changed.
+pub fn set_cordoned(node: &mut Node, is_cordoned: bool) -> bool {
+    std::mem::replace(&mut node.spec.get_or_insert_default().unschedulable, is_cordoned) != is_cordoned
+}
+
+/// Displayed as `namespace/name`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PodRef {
+    pub namespace: String,
+    pub name: String,
+    pub uid: String,
+}
+
+impl fmt::Display for PodRef {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}/{}", self.namespace, self.name)
+    }
+}
+
+/// The requests of a drain, for one node.
+pub trait NodeClient {
+    /// A failure that ends the drain.
+    type Error;
+
+    /// Applies [`set_cordoned`] to the node.
+    fn cordon(&mut self) -> impl Future<Output = Result<(), Self::Error>>;
+
+    /// The Pods that occupy the node, from a consistent read.
+    fn pods(&self) -> impl Future<Output = Result<Vec<PodRef>, Self::Error>>;
+
+    /// Attempts every eviction, and returns the results in the same order. An unknown result is a [`status::timeout`].
+    fn evict(
+        &self,
+        evictions: Vec<(&PodRef, DeleteOptions)>,
+    ) -> impl Future<Output = Result<Vec<Result<(), StatusError>>, Self::Error>>;
+}
+
+/// The drain of a node that has been cordoned.
+pub struct Drain<C> {
+    client: C,
+    grace_period_seconds: Option<i64>,
+    /// The UIDs of the Pods that need no further eviction.
+    done: HashSet<String>,
+}
+
+impl<C: NodeClient> Drain<C> {
+    /// Cordons the node. Without a grace period, or with a negative one, each Pod gets its own.
+    pub async fn begin(mut client: C, grace_period_seconds: Option<i64>) -> Result<Drain<C>, C::Error> {
+        client.cordon().await?;
+        let grace_period_seconds = grace_period_seconds.filter(|seconds| *seconds >= 0);
+        Ok(Drain { client, grace_period_seconds, done: HashSet::new() })
+    }
+
+    pub fn client(&self) -> &C {
+        &self.client
+    }
+
+    /// Pods that are already terminating are evicted too, so that a shorter grace period applies to them.
+    pub async fn round(&mut self) -> Result<Round, C::Error> {
+        let pods = self.client.pods().await?;
+        let due: Vec<&PodRef> = pods.iter().filter(|pod| !self.done.contains(&pod.uid)).collect();
+        let results = self.client.evict(due.iter().map(|pod| (*pod, self.options(pod))).collect()).await?;
+        let (mut evicted, mut errors) = (Vec::new(), Vec::new());
+        for (pod, result) in due.into_iter().zip(results) {
+            match result {
+                Ok(()) => {
+                    self.done.insert(pod.uid.clone());
+                    evicted.push(pod.clone());
+                }
+                // It is gone, or another Pod has its name.
+                Err(error) if error.is_not_found() || error.is_conflict() => {}
+                Err(error) => errors.push(error),
+            }
+        }
+        Ok(Round { pods, evicted, errors })
+    }
+
+    fn options(&self, pod: &PodRef) -> DeleteOptions {
+        DeleteOptions {
+            grace_period_seconds: self.grace_period_seconds,
+            preconditions: Some(Preconditions { uid: Some(pod.uid.clone()), ..Preconditions::default() }),
+            ..DeleteOptions::default()
+        }
+    }
+}
+
+/// The result of [`Drain::round`].
+#[derive(Debug)]
+pub struct Round {
+    /// The Pods that occupied the node when the round began. Without any, the node is drained.
+    pub pods: Vec<PodRef>,
+    /// Those that this round has evicted.
+    pub evicted: Vec<PodRef>,
+    errors: Vec<StatusError>,
+}
+
+/// Whether the caller goes on to another round, which repeats the evictions that were throttled or timed out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Then {
+    Repeat,
+    Stop,
+}
+
+impl Round {
+    /// # Errors
+    /// The number of evictions that have failed for good, with the code, the reason and the message of the first.
+    pub fn check(&self, node: &str, then: Then) -> Result<(), StatusError> {
+        let is_repeated = |error: &StatusError| then == Then::Repeat && matches!(error.code(), 429 | 504);
+        let Some(first) = self.errors.iter().find(|error| !is_repeated(error)) else { return Ok(()) };
+        let message = format!(
+            "node {node} was cordoned, but {} of its {} Pods could not be evicted; drain it again: {}",
+            self.errors.len(),
+            self.pods.len(),
+            first.message()
+        );
+        Err(status::failure(first.code(), first.reason(), message))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+    use std::convert::Infallible;
+    use std::task::{Context, Poll, Waker};
+
+    use super::*;
+
+    /// A node whose Pods never end. Each is named after the reason with which its eviction fails, or `ok`.
+    #[derive(Default)]
+    struct Fake {
+        pods: RefCell<Vec<&'static str>>,
+        requests: RefCell<Vec<String>>,
+    }
+
+    impl NodeClient for &Fake {
+        type Error = Infallible;
+
+        async fn cordon(&mut self) -> Result<(), Infallible> {
+            self.requests.borrow_mut().push("cordon".to_owned());
+            Ok(())
+        }
+
+        async fn pods(&self) -> Result<Vec<PodRef>, Infallible> {
+            let pod = |(uid, name): (usize, &&str)| PodRef {
+                namespace: "n".to_owned(),
+                name: (*name).to_owned(),
+                uid: uid.to_string(),
+            };
+            Ok(self.pods.borrow().iter().enumerate().map(pod).collect())
+        }
+
+        async fn evict(
+            &self,
+            evictions: Vec<(&PodRef, DeleteOptions)>,
+        ) -> Result<Vec<Result<(), StatusError>>, Infallible> {
+            let evict = |(pod, options): (&PodRef, DeleteOptions)| {
+                let uid = options.preconditions.unwrap().uid.unwrap();
+                self.requests.borrow_mut().push(format!("{pod} {uid} {:?}", options.grace_period_seconds));
+                let code = match pod.name.as_str() {
+                    "ok" => return Ok(()),
+                    "Forbidden" => 403,
+                    "NotFound" => 404,
+                    "Conflict" => 409,
+                    "TooManyRequests" => 429,
+                    _ => 504,
+                };
+                Err(status::failure(code, &pod.name, "no"))
+            };
+            Ok(evictions.into_iter().map(evict).collect())
+        }
+    }
+
+    fn ready<T>(future: impl Future<Output = Result<T, Infallible>>) -> T {
+        match std::pin::pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
+            Poll::Ready(Ok(value)) => value,
+            _ => panic!("the fake never waits"),
+        }
+    }
+
+    fn fake(pods: &[&'static str]) -> Fake {
+        Fake { pods: pods.to_vec().into(), ..Fake::default() }
+    }
+
+    fn first_round(pods: &[&'static str]) -> Round {
+        ready(ready(Drain::begin(&fake(pods), None)).round())
+    }
+
+    #[test]
+    fn the_node_is_cordoned_first_and_each_pod_is_evicted_once() {
+        let node = fake(&["ok"]);
+        let mut drain = ready(Drain::begin(&node, Some(-1)));
+        assert_eq!(ready(drain.round()).evicted.len(), 1);
+        // It was bound just before the cordon.
+        node.pods.borrow_mut().push("ok");
+        let round = ready(drain.round());
+        assert_eq!((round.pods.len(), round.evicted.len()), (2, 1));
+        assert_eq!(node.requests.take(), ["cordon", "n/ok 0 None", "n/ok 1 None"]);
+    }
+
+    #[test]
+    fn another_drain_applies_its_grace_period_to_pods_that_are_terminating() {
+        let node = fake(&["ok"]);
+        for grace in [None, Some(0)] {
+            ready(ready(Drain::begin(&node, grace)).round());
+        }
+        assert_eq!(node.requests.take(), ["cordon", "n/ok 0 None", "cordon", "n/ok 0 Some(0)"]);
+    }
+
+    #[test]
+    fn a_pod_that_is_gone_or_replaced_is_neither_evicted_nor_an_error() {
+        let round = first_round(&["NotFound", "Conflict", "ok"]);
+        assert!(round.check("a", Then::Stop).is_ok());
+        assert_eq!(round.evicted.len(), 1);
+    }
+
+    #[test]
+    fn a_refusal_fails_the_drain_after_all_other_evictions() {
+        let round = first_round(&["Timeout", "Forbidden", "ok"]);
+        let error = round.check("a", Then::Repeat).unwrap_err();
+        assert_eq!((error.code(), error.reason(), round.evicted.len()), (403, "Forbidden", 1));
+        assert_eq!(
+            error.message(),
+            "node a was cordoned, but 2 of its 3 Pods could not be evicted; drain it again: no"
+        );
+    }
+
+    #[test]
+    fn throttled_and_unconfirmed_evictions_are_repeated_or_else_reported() {
+        let node = fake(&["TooManyRequests", "Timeout"]);
+        let mut drain = ready(Drain::begin(&node, None));
+        assert!(ready(drain.round()).check("a", Then::Repeat).is_ok());
+        assert_eq!(ready(drain.round()).check("a", Then::Stop).unwrap_err().code(), 429);
+        assert_eq!(node.requests.take().len(), 5);
+    }
+
+    #[test]
+    fn finished_pods_stay() {
+        assert_eq!(["Pending", "Running", "Succeeded", "Failed"].map(occupies_node), [true, true, false, false]);
+        assert_eq!(pod_selector("a"), "spec.nodeName=a,status.phase!=Succeeded,status.phase!=Failed");
+    }
+}
