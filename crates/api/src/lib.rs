@@ -52,6 +52,7 @@ pub mod taint;
 pub mod text;
 pub mod time;
 pub mod unsupported_kinds;
+pub mod upstream;
 pub mod validate;
 pub mod version;
 pub mod view;

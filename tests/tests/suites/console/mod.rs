@@ -5,6 +5,7 @@
 mod access;
 mod actions;
 mod browser;
+mod graph;
 mod results;
 mod verdicts;
 mod views;

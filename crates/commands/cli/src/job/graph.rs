@@ -9,6 +9,7 @@
 //! ```
 //!
 //! A Job that waits for several stands under each of them. What follows it is drawn once, and `...` stands for it elsewhere.
+//! Each name is drawn as its latest retry, under the attempts that its dependencies [refer to](api::upstream).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
@@ -16,8 +17,8 @@ use std::fmt::Write;
 use api::dependency::{self, COMPLETE};
 use api::job_state::JobState;
 use api::meta::Object;
-use api::retry;
 use api::selector::LabelSelector;
+use api::{retry, upstream};
 use clap::{Args, ValueEnum};
 use client::ListOptions;
 use exit_code::Failure;
@@ -60,7 +61,7 @@ pub async fn run(GraphArgs { filter, output }: GraphArgs) -> Result<(), Failure>
             let here = selected.iter().filter(|job| job.namespace() == namespace);
             let (names, latest): (Vec<&str>, _) =
                 (here.map(|job| retry::known_as(job)).collect(), retry::by_name(jobs));
-            graph.jobs.extend(names.iter().map(|name| ((*name).to_owned(), latest.get(name).copied())));
+            graph.jobs.extend(names.iter().map(|name| (Key::latest(name), latest.get(name).copied())));
             graph.keep_connected(&names);
         }
         graphs.extend((!graph.jobs.is_empty()).then_some((namespace, graph)));
@@ -108,50 +109,84 @@ fn selected<'a>(
     Ok(Some(selected))
 }
 
-/// Jobs by the names by which others wait for them, and who waits for whom.
+/// A node of the graph.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Key {
+    /// The name by which others wait for it.
+    name: String,
+    /// `None`: the attempt that this name means now. Otherwise the UID of an earlier one, which is empty if it is unknown.
+    earlier: Option<String>,
+}
+
+impl Key {
+    fn latest(name: &str) -> Key {
+        Key { name: name.to_owned(), earlier: None }
+    }
+
+    /// Its ID for Graphviz.
+    fn id(&self) -> String {
+        self.earlier.as_ref().map_or_else(|| self.name.clone(), |uid| format!("{}@{uid}", self.name))
+    }
+}
+
+/// The attempts of Jobs, and who waits for whom.
 struct Graph<'a> {
-    /// `None`: there is no such Job yet.
-    jobs: BTreeMap<String, Option<&'a Job>>,
+    /// `None`: it does not exist yet, or was deleted.
+    jobs: BTreeMap<Key, Option<&'a Job>>,
     /// Who waits for a Job, and on which condition.
-    followers: BTreeMap<String, Vec<(String, String)>>,
+    followers: BTreeMap<Key, Vec<(Key, String)>>,
 }
 
 impl<'a> Graph<'a> {
-    /// Of Jobs that were run again the latest retry counts.
     fn of(jobs: &'a [Job]) -> Graph<'a> {
-        let meant = retry::by_name(jobs);
+        let (latest, mut attempts) = (retry::by_name(jobs), BTreeMap::<&str, Vec<&Job>>::new());
+        jobs.iter().for_each(|job| attempts.entry(retry::known_as(job)).or_default().push(job));
         let mut graph = Graph { jobs: BTreeMap::new(), followers: BTreeMap::new() };
-        for (name, job) in &meant {
+        let mut pending: Vec<(Key, &Job)> = latest.iter().map(|(name, job)| (Key::latest(name), *job)).collect();
+        while let Some((key, job)) = pending.pop() {
             for on in dependency::of(job) {
-                graph.jobs.insert((*name).to_owned(), Some(job));
-                graph.jobs.insert(on.name.clone(), meant.get(on.name.as_str()).copied());
-                graph.followers.entry(on.name).or_default().push(((*name).to_owned(), on.condition));
+                let name = on.name.as_str();
+                let found = upstream::resolve(job, name, attempts.get(name).into_iter().flatten().copied(), []);
+                let uid = found.map(Object::uid).or(upstream::decided_by(upstream::recorded(job, name)));
+                let is_earlier = latest.get(name).is_some_and(|latest| Some(latest.uid()) != uid);
+                let earlier = is_earlier.then(|| uid.unwrap_or_default().to_owned());
+                let parent = Key { name: on.name, earlier };
+                if graph.jobs.insert(parent.clone(), found).is_none() && is_earlier {
+                    pending.extend(found.map(|found| (parent.clone(), found)));
+                }
+                graph.jobs.insert(key.clone(), Some(job));
+                graph.followers.entry(parent).or_default().push((key.clone(), on.condition));
             }
         }
+        graph.followers.values_mut().for_each(|followers| followers.sort());
         graph
     }
 
-    /// Leaves out all Jobs but those that are connected with one of these, in whatever direction.
+    /// Leaves out all Jobs but those that are connected with an attempt of one of these names, in whatever direction.
     fn keep_connected(&mut self, names: &[&str]) {
-        let links = self.followers.iter().flat_map(|(parent, all)| all.iter().map(|(name, _)| (&**parent, &**name)));
-        let links: Vec<_> = links.collect();
-        let connected: BTreeSet<String> = dependency::connected(names, &links).into_iter().map(str::to_owned).collect();
-        self.jobs.retain(|name, _| connected.contains(name));
-        self.followers.retain(|name, _| connected.contains(name));
+        let (ids, names): (BTreeMap<&Key, String>, BTreeSet<&str>) =
+            (self.jobs.keys().map(|key| (key, key.id())).collect(), names.iter().copied().collect());
+        let links = self.followers.iter().flat_map(|(parent, all)| all.iter().map(move |(key, _)| (parent, key)));
+        let links: Vec<(&str, &str)> = links.map(|(parent, key)| (&*ids[parent], &*ids[key])).collect();
+        let roots: Vec<&str> = ids.iter().filter(|(key, _)| names.contains(&*key.name)).map(|(_, id)| &**id).collect();
+        let connected: BTreeSet<String> =
+            dependency::connected(&roots, &links).into_iter().map(str::to_owned).collect();
+        self.jobs.retain(|key, _| connected.contains(&key.id()));
+        self.followers.retain(|key, _| connected.contains(&key.id()));
     }
 
     fn text(&self) -> String {
         let mut table = Table::new(&["JOB", "STATUS", "COMPLETIONS", "MESSAGE"]);
-        let follows: BTreeSet<&str> = self.followers.values().flatten().map(|(name, _)| name.as_str()).collect();
-        let first = self.jobs.keys().filter(|name| !follows.contains(name.as_str()));
-        // Name, condition, what stands before it, and before those that follow it. The last one is drawn next.
-        let mut next: Vec<(&str, &str, String, String)> =
-            first.rev().map(|name| (name.as_str(), COMPLETE, String::new(), String::new())).collect();
+        let follows: BTreeSet<&Key> = self.followers.values().flatten().map(|(key, _)| key).collect();
+        let first = self.jobs.keys().filter(|key| !follows.contains(key));
+        // Job, condition, what stands before it, and before those that follow it. The last one is drawn next.
+        let mut next: Vec<(&Key, &str, String, String)> =
+            first.rev().map(|key| (key, COMPLETE, String::new(), String::new())).collect();
         let mut drawn = BTreeSet::new();
-        while let Some((name, condition, before, indent)) = next.pop() {
-            let followers = self.followers.get(name).map_or(&[][..], Vec::as_slice);
-            let again = !drawn.insert(name) && !followers.is_empty();
-            table.row(self.row(name, condition, &before, again));
+        while let Some((key, condition, before, indent)) = next.pop() {
+            let followers = self.followers.get(key).map_or(&[][..], Vec::as_slice);
+            let again = !drawn.insert(key) && !followers.is_empty();
+            table.row(self.row(key, condition, &before, again));
             for (at, (follower, condition)) in followers.iter().enumerate().rev().filter(|_| !again) {
                 let (branch, below) = if at + 1 == followers.len() { ("└─ ", "   ") } else { ("├─ ", "│  ") };
                 next.push((follower, condition, format!("{indent}{branch}"), format!("{indent}{below}")));
@@ -160,9 +195,9 @@ impl<'a> Graph<'a> {
         table.render()
     }
 
-    fn row(&self, name: &str, condition: &str, before: &str, again: bool) -> [String; 4] {
-        let job = self.jobs.get(name).copied().flatten();
-        let mut shown = format!("{before}{}", job.map_or(name, |job| job.name()));
+    fn row(&self, key: &Key, condition: &str, before: &str, again: bool) -> [String; 4] {
+        let job = self.jobs.get(key).copied().flatten();
+        let mut shown = format!("{before}{}", job.map_or(key.name.as_str(), |job| job.name()));
         if condition != COMPLETE {
             shown += &format!(" ({condition})");
         }
@@ -171,7 +206,11 @@ impl<'a> Graph<'a> {
         }
         match job.map(Progress::of) {
             Some(of) => [shown, of.state.word().to_owned(), of.completions, of.message],
-            None => [shown, "Missing".to_owned(), String::new(), String::new()],
+            None => {
+                let was_replaced = key.earlier.as_ref().is_some_and(|uid| !uid.is_empty());
+                let message = if was_replaced { "deleted; the name now means another Job" } else { "" };
+                [shown, "Missing".to_owned(), String::new(), message.to_owned()]
+            }
         }
     }
 
@@ -181,7 +220,7 @@ impl<'a> Graph<'a> {
         let mut line = |line: std::fmt::Arguments<'_>| {
             text.write_fmt(line).and_then(|()| text.write_char('\n')).expect("a String takes everything");
         };
-        for (name, job) in &self.jobs {
+        for (key, job) in &self.jobs {
             let state = job.map(JobState::of);
             let color = match state {
                 Some(JobState::Complete) => "green",
@@ -189,13 +228,14 @@ impl<'a> Graph<'a> {
                 Some(JobState::Running | JobState::Succeeding) => "blue",
                 _ => "gray",
             };
-            let (shown, word) = (job.map_or(name.as_str(), |job| job.name()), state.map_or("Missing", JobState::word));
-            line(format_args!("  \"{name}\" [label=\"{shown}\\n{word}\", color={color}];"));
+            let (shown, word) =
+                (job.map_or(key.name.as_str(), |job| job.name()), state.map_or("Missing", JobState::word));
+            line(format_args!("  \"{}\" [label=\"{shown}\\n{word}\", color={color}];", key.id()));
         }
-        for (name, followers) in &self.followers {
+        for (key, followers) in &self.followers {
             for (follower, condition) in followers {
                 let label = if condition == COMPLETE { "" } else { condition };
-                line(format_args!("  \"{name}\" -> \"{follower}\" [label=\"{label}\"];"));
+                line(format_args!("  \"{}\" -> \"{}\" [label=\"{label}\"];", key.id(), follower.id()));
             }
         }
         text + "}\n"
@@ -204,7 +244,7 @@ impl<'a> Graph<'a> {
 
 #[cfg(test)]
 mod tests {
-    use proto::batch_v1::{JobSpec, JobStatus};
+    use proto::batch_v1::{JobDependencyStatus, JobSpec, JobStatus};
     use proto::meta_v1::ObjectMeta;
 
     use super::*;
@@ -212,7 +252,7 @@ mod tests {
     fn job(name: &str, on: &str, retry_of: &str) -> Job {
         let depends_on = if on.is_empty() { Vec::new() } else { dependency::parse(on).unwrap() };
         Job {
-            metadata: Some(ObjectMeta { name: name.into(), ..Default::default() }),
+            metadata: Some(ObjectMeta { name: name.into(), uid: format!("{name}.1"), ..Default::default() }),
             spec: Some(JobSpec { depends_on, completions: Some(1), ..Default::default() }),
             status: Some(JobStatus { retry_of: retry_of.into(), ..Default::default() }),
         }
@@ -246,6 +286,49 @@ extract-r1            Running   0/1
    └─ audit ...
 rates                 Missing
 └─ load               Running   0/1
+"
+        );
+    }
+
+    /// Its dependency `on` was met by the Job with this UID.
+    fn decided(name: &str, on: &str, uid: &str) -> Job {
+        let mut job = job(name, on, "");
+        let known = JobDependencyStatus { name: on.into(), uid: uid.into(), state: "Met".into(), ..Default::default() };
+        job.status.as_mut().unwrap().dependencies.push(known);
+        job
+    }
+
+    fn first_column(jobs: &[Job], name: &str) -> Vec<String> {
+        let mut graph = Graph::of(jobs);
+        graph.keep_connected(&[name]);
+        graph.text().lines().skip(1).map(|line| line.trim().split("   ").next().unwrap().to_owned()).collect()
+    }
+
+    #[test]
+    fn a_decided_job_stays_under_the_attempt_that_decided_it() {
+        let jobs = [
+            job("source", "", ""),
+            decided("a", "source", "source.1"),
+            job("a-r1", "", "a"),
+            decided("old", "a", "a.1"),
+            job("new", "a", ""),
+        ];
+        assert_eq!(first_column(&jobs, "old"), ["source", "└─ a", "└─ old"]);
+        assert_eq!(first_column(&jobs, "new"), ["a-r1", "└─ new"]);
+        assert_eq!(first_column(&jobs, "a"), ["a-r1", "└─ new", "source", "└─ a", "└─ old"]);
+        let drawn = Graph::of(&jobs).dot();
+        assert!(drawn.contains("\"a@a.1\" -> \"old\"") && drawn.contains("\"a\" -> \"new\""), "{drawn}");
+    }
+
+    #[test]
+    fn a_recreated_job_does_not_get_the_dependents_of_the_deleted_one() {
+        let jobs = [job("a", "", ""), decided("b", "a", "a.0")];
+        assert_eq!(
+            Graph::of(&jobs).text(),
+            "\
+JOB    STATUS    COMPLETIONS   MESSAGE
+a      Missing                 deleted; the name now means another Job
+└─ b   Running   0/1
 "
         );
     }

@@ -8,8 +8,9 @@ use super::known_as;
 use crate::cron_run;
 use crate::dependency::{self, FAILED, FINISHED, INDEX_COMPLETE, STATE_FAILED, STATE_MET, STATE_WAITING};
 use crate::indexes::Indexes;
-use crate::job_state::{JobState, ended_at, has_started};
+use crate::job_state::{JobState, has_started};
 use crate::meta::Object;
+use crate::upstream;
 
 /// The reasons with which a Job can fail because of a dependency.
 const BLOCKED: [&str; 3] = ["DependencyFailed", "FailedIndexes", "MaxFailedIndexesExceeded"];
@@ -30,10 +31,8 @@ impl Link<'_> {
     /// Whether the result of `other` stands behind this link. The UID is not recorded if the other Job was deleted or never
     /// existed, and all Jobs for one scheduled time are the same run.
     pub fn is_on(&self, other: &Job) -> bool {
-        let uid = self.known.map_or("", |known| &known.uid);
         let is_scheduled = !self.on.cron_job.is_empty() && cron_run::time_in(&self.on.name).is_some();
-        let existed = || ended_at(self.job).is_none_or(|ended| other.created_at() <= Some(ended));
-        let is_same = is_scheduled || if uid.is_empty() { existed() } else { uid == other.uid() };
+        let is_same = is_scheduled || upstream::can_refer_to(self.job, self.known, other);
         self.is_decided && is_same && self.on.name == known_as(other)
     }
 
