@@ -223,6 +223,7 @@ test-certificates: rocksdb peers
 docs: rocksdb peers
 	cargo build --locked --workspace --bins
 	RAFTSMAN_UPDATE_DOCS=1 cargo test --locked --workspace --test suites reference::
+	RAFTSMAN_UPDATE_DOCS=1 cargo test --locked --workspace --lib console::typescript
 
 verify: rocksdb
 	@scripts/needs.sh verify

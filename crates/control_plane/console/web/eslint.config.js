@@ -5,6 +5,7 @@ import globals from 'globals';
 import ts from 'typescript-eslint';
 
 export default defineConfig(
+  { ignores: ['src/api/types.ts'] },
   js.configs.recommended,
   ts.configs.strict,
   svelte.configs.recommended,

@@ -26,6 +26,8 @@ fn the_server_filters_sorts_and_counts_jobs_and_streams_changes() {
     );
     assert_eq!(column(&console.get("/ui/rows/jobs?ns=NS&q=WAITS+absent")["rows"], "name"), json!(["second"]));
     assert_eq!(console.get("/ui/rows/jobs?ns=NS&from=500")["rows"], json!([]));
+    let unfinished = console.get("/ui/rows/jobs?ns=NS&sort=state&rows=2");
+    assert_eq!(column(&unfinished["rows"], "onlySuspended"), json!([null, true]));
     let history = console.until("/ui/rows/history?ns=NS&state=succeeded&from=7", |window| window["total"] == 9);
     assert_eq!(column(&history["rows"], "state"), json!(["succeeded", "succeeded"]));
     for query in ["jobs?rows=201", "jobs?sort=size", "jobs?state=red", "jobs?ns=a/b", "job?ns=NS", "nodes?from=x"] {
@@ -85,7 +87,9 @@ fn a_job_keeps_its_pods_and_logs_after_its_deletion() {
         );
         assert_eq!((sum(&page["strip"]["failed"]), sum(&page["strip"]["succeeded"])), (1, 2), "{page}");
         assert_eq!((&page["job"]["state"], &page["job"]["deleted"]), (&json!("failed"), &deleted), "{page}");
-        console.until("/ui/api/explain?ns=NS&name=shards", |why| why["failures"][0]["lines"] == json!(["shard 2"]));
+        let why =
+            console.until("/ui/api/explain?ns=NS&name=shards", |why| why["failures"][0]["lines"] == json!(["shard 2"]));
+        assert_eq!(why["failures"][0]["reason"], "Error");
     };
     check_logs(followed.values());
     check_page(Value::Null);

@@ -6,8 +6,8 @@ import { after, afterEach, before, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { gzipSync } from 'node:zlib';
 import type { Browser, Page } from 'playwright-core';
-import type { JobsWindow } from '../src/api/types.ts';
-import type { UsageFiles, UsageReport } from '../src/api/usage.ts';
+import type { JobsWindow, UsageFiles } from '../src/api/types.ts';
+import type { UsageReport } from '../src/api/usage.ts';
 import { activate, launch, openPage, settled, signIn, tabTo, violations } from './browser.ts';
 import { Cluster, eventually, job, jobPath, jobSpec } from './cluster.ts';
 

@@ -10,6 +10,8 @@ pub(crate) mod api;
 mod assets;
 mod quota;
 mod sign_in;
+#[cfg(test)]
+mod typescript;
 
 use std::sync::Arc;
 

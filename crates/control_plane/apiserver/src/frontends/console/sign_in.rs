@@ -23,8 +23,7 @@ use chrono::DateTime;
 use http::header::SET_COOKIE;
 use http::request::Parts;
 use http::{HeaderValue, StatusCode};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 
 use super::quota;
 use crate::frontends::rest::read_body;
@@ -50,7 +49,9 @@ struct SignIn {
     is_tls: bool,
 }
 
+/// The body of `POST /ui/auth/session` and `POST /ui/auth/oidc`. Without a code, the request's token signs in.
 #[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(deny_unknown_fields)]
 struct NewSession {
     code: Option<String>,
@@ -58,7 +59,52 @@ struct NewSession {
     verifier: Option<String>,
     /// The console's URL, to which the provider returns.
     #[serde(default)]
+    #[cfg_attr(test, ts(as = "Option<String>"))]
     redirect: String,
+}
+
+/// `GET /ui/auth/session`
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+struct Whoami {
+    user: String,
+    groups: Vec<String>,
+    /// In RFC 3339. Null if the server knows the user without a session.
+    expires: Option<String>,
+}
+
+/// `POST /ui/auth/session`
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+struct CreatedSession {
+    #[serde(flatten)]
+    whoami: Whoami,
+    /// The page's half of the session. The other half is a cookie.
+    key: String,
+}
+
+/// `GET /ui/auth/oidc`
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+struct OidcOffer {
+    enabled: bool,
+}
+
+/// `POST /ui/auth/oidc`: a sign-in that the browser has to complete at `url`.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+struct OidcRedirect {
+    url: String,
+    state: String,
+    verifier: String,
+}
+
+/// The response to `raftsman ui`.
+#[derive(Default, Serialize)]
+struct IssuedCode {
+    code: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expires: Option<String>,
 }
 
 pub(super) fn router(registry: Arc<Registry>, authenticator: Arc<Authenticator>, is_tls: bool) -> Router {
@@ -67,7 +113,7 @@ pub(super) fn router(registry: Arc<Registry>, authenticator: Arc<Authenticator>,
     let create = async |State(this): This, request: Parts, body: Body| respond(this.create(&request, body).await);
     let describe = async |State(this): This, request: Parts| respond(this.describe(&request));
     let end = async |State(this): This, request: Parts| respond(this.end(&request).await);
-    let offered = async |State(this): This| Json(json!({"enabled": this.authenticator.provider.is_some()}));
+    let offered = async |State(this): This| Json(OidcOffer { enabled: this.authenticator.provider.is_some() });
     let begin = async |State(this): This, body: Body| respond(this.begin_oidc(body).await);
     Router::new()
         .route(OIDC_PATH, post(begin).get(offered))
@@ -88,10 +134,11 @@ impl SignIn {
             return Err(forbidden("a session cannot create sign-in codes; run `raftsman ui`"));
         }
         // With `--insecure` the caller has no credential, and a browser needs none either.
-        let Some(origin) = origin_of(request) else { return Ok(Json(json!({"code": null})).into_response()) };
+        let Some(origin) = origin_of(request) else { return Ok(Json(IssuedCode::default()).into_response()) };
         let code = Secret::random(&mut rand::rng());
         let stored = self.store(&Secret::code(&code), &origin, caller, Transaction::default()).await?;
-        Ok((StatusCode::CREATED, Json(json!({"code": code, "expires": rfc3339(stored.expires)}))).into_response())
+        Ok((StatusCode::CREATED, Json(IssuedCode { code: Some(code), expires: rfc3339(stored.expires) }))
+            .into_response())
     }
 
     /// A session that the request presents does not authenticate it. It is replaced.
@@ -119,9 +166,8 @@ impl SignIn {
         let (key, cookie) = (Secret::random(&mut rand::rng()), Secret::random(&mut rand::rng()));
         let stored = self.store(&Secret::session(&key, &cookie), &origin, &user, transaction).await?;
 
-        let mut description = description(&user, Some(&stored));
-        description["key"] = key.as_str().into();
-        let mut response = (StatusCode::CREATED, Json(description)).into_response();
+        let created = CreatedSession { whoami: whoami(&user, Some(&stored)), key: key.clone() };
+        let mut response = (StatusCode::CREATED, Json(created)).into_response();
         self.set_cookie(&mut response, &session::cookie_name(&key), &cookie, SESSION_SECONDS);
         if let Some((_, name)) = replaced {
             self.set_cookie(&mut response, &name, "", 0);
@@ -133,7 +179,8 @@ impl SignIn {
     async fn begin_oidc(&self, body: Body) -> Result<Response, StatusError> {
         let client = self.authenticator.require_provider()?.client()?;
         let redirect = parse(&read_body(BODY_MAX, body).await?)?.redirect;
-        Ok(Json(client.authorize(&redirect).map_err(provider::failed)?).into_response())
+        let begun = client.authorize(&redirect).map_err(provider::failed)?;
+        Ok(Json(OidcRedirect { url: begun.url, state: begun.state, verifier: begun.verifier }).into_response())
     }
 
     /// What a code stands for, and the transaction that uses it up.
@@ -188,7 +235,7 @@ impl SignIn {
 
     fn describe(&self, request: &Parts) -> Result<Response, StatusError> {
         let stored = session_of(request).and_then(|secret| secret.find(&self.registry.caches));
-        Ok(Json(description(caller(request)?, stored.as_ref())).into_response())
+        Ok(Json(whoami(caller(request)?, stored.as_ref())).into_response())
     }
 
     /// Both halves suffice. The credential behind them may be invalid now, and could become valid again.
@@ -198,7 +245,7 @@ impl SignIn {
         let record = records.get::<Stored>(&secret.store_key()).await?.ok_or_else(status::unauthorized)?;
         apiserver_core::auth::audit::name(&record.value.user);
         records.commit(Transaction::default().delete(&record.key)).await?;
-        let mut response = Json(json!({})).into_response();
+        let mut response = Json(serde_json::Map::new()).into_response();
         self.set_cookie(&mut response, &cookie, "", 0);
         Ok(response)
     }
@@ -240,8 +287,9 @@ fn reject_impersonation(request: &Parts) -> Result<(), StatusError> {
     Ok(())
 }
 
-fn description(user: &Identity, session: Option<&Stored>) -> Value {
-    json!({"user": user.name, "groups": user.groups, "expires": session.and_then(|stored| rfc3339(stored.expires))})
+fn whoami(user: &Identity, session: Option<&Stored>) -> Whoami {
+    let expires = session.and_then(|stored| rfc3339(stored.expires));
+    Whoami { user: user.name.clone(), groups: user.groups.clone(), expires }
 }
 
 fn rfc3339(seconds: i64) -> Option<String> {
@@ -258,4 +306,13 @@ fn unauthorized(message: &str) -> StatusError {
 
 fn forbidden(message: &str) -> StatusError {
     status::failure(403, "Forbidden", message)
+}
+
+#[cfg(test)]
+pub(super) fn visit_types(types: &mut impl ts_rs::TypeVisitor) {
+    types.visit::<NewSession>();
+    types.visit::<Whoami>();
+    types.visit::<CreatedSession>();
+    types.visit::<OidcOffer>();
+    types.visit::<OidcRedirect>();
 }

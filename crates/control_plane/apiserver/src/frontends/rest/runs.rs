@@ -33,6 +33,7 @@ pub(super) fn authorized_as(deed: Deed<'_>) -> Deed<'_> {
 }
 
 #[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub(crate) struct Changes {
     container: String,

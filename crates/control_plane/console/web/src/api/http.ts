@@ -1,5 +1,5 @@
 // Requests to the API server, with the page's half of the session.
-import type { Status } from './types.ts';
+import type { Status } from './kubernetes.ts';
 
 /** Where the session key is kept. The other half of a session is an HttpOnly cookie. */
 export const KEY_ITEM = 'raftsman.sessionKey';

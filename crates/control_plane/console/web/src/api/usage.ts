@@ -1,5 +1,4 @@
-/** `GET /ui/api/usage?ns=&start=&end=&by=`: the output of `raftsman usage` in both formats. */
-export type UsageFiles = Record<'json' | 'csv', string>;
+// The output of `raftsman usage -o json`, which `UsageFiles.json` holds as text.
 
 type Group = 'day' | 'namespace' | 'queue' | 'user';
 export type Hours = Record<'podHours' | 'cpuHours' | 'memoryGiBHours' | 'gpuHours', number>;

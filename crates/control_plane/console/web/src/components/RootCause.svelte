@@ -1,11 +1,11 @@
 <!-- The upstream run that blocked a Job, or made it unnecessary. -->
 <script lang="ts">
-  import type { Verdict } from '../api/types.ts';
+  import type { RunVerdict } from '../api/types.ts';
   import { runHref } from '../lib/routes.ts';
   import { printable } from '../lib/text.ts';
   import StateLabel from './StateLabel.svelte';
 
-  const { ns, root }: { ns: string; root: Verdict } = $props();
+  const { ns, root }: { ns: string; root: RunVerdict } = $props();
 </script>
 
 <p>

@@ -49,9 +49,7 @@
     args: container?.args?.map(shellWord).join(' '),
   });
 
-  const ranOutOfMemory = $derived(
-    target.state !== 'succeeded' && explanation?.failures[0]?.cause.includes('OOMKilled'),
-  );
+  const ranOutOfMemory = $derived(target.state !== 'succeeded' && explanation?.failures[0]?.reason === 'OOMKilled');
   $effect(() => {
     const suggested = ranOutOfMemory && explanation?.memory.suggested;
     if (suggested) untrack(() => (fields.memory ||= suggested));

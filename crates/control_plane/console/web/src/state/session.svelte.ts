@@ -1,17 +1,11 @@
 // Signing in and out, and what the signed-in user may see.
 import { ApiError, json, KEY_ITEM } from '../api/http.ts';
 import { returnFromProvider } from '../api/oidc.ts';
-import type { Me } from '../api/types.ts';
+import type { CreatedSession, Me, NewSession, Whoami } from '../api/types.ts';
 import { clock } from './clock.svelte.ts';
 import { router } from './router.svelte.ts';
 
 const SESSION = '/ui/auth/session';
-
-interface Whoami {
-  user: string;
-  /** Null if the server knows the user without a session. */
-  expires: string | null;
-}
 
 class Session {
   phase = $state<'starting' | 'unreachable' | 'signed-out' | 'signed-in'>('starting');
@@ -20,7 +14,7 @@ class Session {
   whoami = $state.raw<Whoami>();
   me = $state.raw<Me>();
   /** A one-time code from a link or from the identity provider. */
-  #grant: object | undefined;
+  #grant: NewSession | undefined;
   #retry: ReturnType<typeof setTimeout> | undefined;
 
   /** Signs in with the code in the URL, or continues the session that exists. Keeps trying while no server responds. */
@@ -79,8 +73,8 @@ class Session {
     clock.now = this.me.now;
   }
 
-  async #create(body: object, headers: Record<string, string> = {}): Promise<Whoami> {
-    const { key, ...whoami } = await json<Whoami & { key: string }>(SESSION, {
+  async #create(body: NewSession, headers: Record<string, string> = {}): Promise<Whoami> {
+    const { key, ...whoami } = await json<CreatedSession>(SESSION, {
       method: 'POST',
       headers: { 'Content-Type': 'application/json', ...headers },
       body: JSON.stringify(body),

@@ -1,5 +1,8 @@
 //! `POST /ui/api/actions/ACTION`: what the console's buttons do, with the caller's permissions.
 
+use std::collections::BTreeMap;
+
+use api::drain::{self, Drain, NodeClient, PodRef, Then};
 use api::job_state::JobState;
 use api::kind::Kind;
 use api::meta::Object;
@@ -9,44 +12,111 @@ use api::suspension;
 use apiserver_core::auth::audit;
 use apiserver_core::model::object::AnyObject;
 use apiserver_core::model::resource::Part;
-use apiserver_core::storage::cache::CachedObject;
 use axum::body::Body;
+use axum::response::Response;
 use proto::batch_v1::{CronJob, Job};
 use proto::core_v1::{Node, Pod};
 use proto::kueue_v1beta2::ClusterQueue;
-use proto::meta_v1::{DeleteOptions, Preconditions};
+use proto::meta_v1::DeleteOptions;
 use proto::policy_v1::Eviction;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 
 use super::call::{Call, options, target};
+use super::contract::{responses, words};
 use super::params::Params;
-use super::{nodes, runs};
+use super::{live, nodes, runs};
 
 /// The evictions of a drain that are in flight together.
 const EVICTIONS_AT_ONCE: usize = 32;
 
-pub(super) async fn perform(call: &Call, action: &str, body: Body) -> Result<Value, StatusError> {
-    let name = &call.params.name;
-    let said = |kind: &str, done: &str, changed: bool| json!({"message": format!("{kind} {name} {} {done}.", if changed { "was" } else { "is already" })});
-    let result = match action {
-        "retry" | "rerun" => runs::retry(call, body, action == "rerun").await?,
-        "cancel" => cancel(call).await?,
-        "suspend" => said("Job", "suspended", suspend(call, true).await?),
-        "resume" => said("Job", "resumed", suspend(call, false).await?),
-        "run" => runs::run(call, body).await?,
-        "backfill" => runs::backfill(call, body).await?,
-        "pause" => said("CronJob", "paused", pause(call, true).await?),
-        "unpause" => said("CronJob", "resumed", pause(call, false).await?),
-        "cordon" => said("Node", "cordoned", cordon(call, true).await?),
-        "uncordon" => said("Node", "uncordoned", cordon(call, false).await?),
-        "drain" => drain(call).await?,
-        "hold" => said("Queue", "held", stop(call, StopPolicy::Hold).await?),
-        "release" => said("Queue", "resumed", stop(call, StopPolicy::None).await?),
-        _ => return Err(status::no_such_resource()),
+words!(
+    /// `POST /ui/api/actions/ACTION?ns=&name=&uid=` returns an `ActionResult`. Nodes and queues have no `ns`.
+    /// `retry`, `rerun` and `run` take `Changes` as an optional body, because the values of variables must stay out of URLs.
+    /// `cancel` makes the Job fail as cancelled, and does not delete it. `retry` also works on a deleted Job.
+    /// `drain` cordons the node and evicts its Pods, without waiting for them.
+    #[derive(Deserialize)]
+    pub(super) enum Action {
+        Retry,
+        Rerun,
+        Cancel,
+        Suspend,
+        Resume,
+        Run,
+        Pause,
+        Unpause,
+        Cordon,
+        Uncordon,
+        Drain,
+        Hold,
+        Release,
+    }
+);
+
+/// The actions that apply to an object in its current state. `false`: the caller lacks the permission.
+#[derive(Default, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(super) struct Actions(BTreeMap<Action, bool>);
+
+impl<const N: usize> From<[(Action, bool); N]> for Actions {
+    fn from(actions: [(Action, bool); N]) -> Actions {
+        Actions(actions.into())
+    }
+}
+
+responses!(
+    #[derive(Default)]
+    pub(super) struct ActionResult {
+        /// What happened, in one sentence.
+        pub message: String,
+        /// The Job that `retry`, `rerun` or `run` created.
+        pub job: Option<JobRef>,
+        pub warnings: Option<Vec<String>>,
+        /// The original names of all Jobs that were retried, including dependents.
+        pub retried: Option<Vec<String>>,
+    }
+
+    pub(super) struct JobRef {
+        pub ns: String,
+        pub name: String,
+        pub uid: String,
+    }
+);
+
+fn message(message: String) -> ActionResult {
+    ActionResult { message, ..ActionResult::default() }
+}
+
+pub(super) async fn perform(call: &Call, action: &str, body: Body) -> Result<Response, StatusError> {
+    let response = if action == "backfill" {
+        live::single(runs::backfill(call, body).await?)
+    } else {
+        let action = serde_json::from_value(action.into()).map_err(|_| status::no_such_resource())?;
+        live::single(dispatch(call, action, body).await?)
     };
     // The page reads from the cache next. If that is late, its stream still shows the change.
     call.registry().caches.consistent().await.ok();
-    Ok(result)
+    Ok(response)
+}
+
+async fn dispatch(call: &Call, action: Action, body: Body) -> Result<ActionResult, StatusError> {
+    let name = &call.params.name;
+    let said = |kind: &str, done: &str, changed: bool| {
+        message(format!("{kind} {name} {} {done}.", if changed { "was" } else { "is already" }))
+    };
+    Ok(match action {
+        Action::Retry | Action::Rerun => runs::retry(call, body, action == Action::Rerun).await?,
+        Action::Cancel => cancel(call).await?,
+        Action::Suspend => said("Job", "suspended", suspend(call, true).await?),
+        Action::Resume => said("Job", "resumed", suspend(call, false).await?),
+        Action::Run => runs::run(call, body).await?,
+        Action::Pause => said("CronJob", "paused", pause(call, true).await?),
+        Action::Unpause => said("CronJob", "resumed", pause(call, false).await?),
+        Action::Cordon => said("Node", "cordoned", cordon(call, true).await?),
+        Action::Uncordon => said("Node", "uncordoned", cordon(call, false).await?),
+        Action::Drain => drain(call).await?,
+        Action::Hold => said("Queue", "held", stop(call, StopPolicy::Hold).await?),
+        Action::Release => said("Queue", "resumed", stop(call, StopPolicy::None).await?),
+    })
 }
 
 /// Rejects an object that has replaced the one that the page showed.
@@ -73,13 +143,13 @@ async fn patch<K: Kind>(
     Ok(call.registry().update(&call.ctx, permit, Part::Main, Box::new(modify), &options()).await?.changed)
 }
 
-async fn cancel(call: &Call) -> Result<Value, StatusError> {
+async fn cancel(call: &Call) -> Result<ActionResult, StatusError> {
     let Params { name, uid, .. } = &call.params;
     let written = call.registry().cancel(&call.ctx, call.permit::<Job>("create", "cancel")?, uid, &options()).await?;
     if !written.changed {
         return Err(status::conflict(Job::INFO, name, "its result is already decided"));
     }
-    Ok(json!({"message": format!("Job {name} was cancelled.")}))
+    Ok(message(format!("Job {name} was cancelled.")))
 }
 
 async fn suspend(call: &Call, suspended: bool) -> Result<bool, StatusError> {
@@ -103,7 +173,7 @@ async fn pause(call: &Call, paused: bool) -> Result<bool, StatusError> {
 
 async fn cordon(call: &Call, cordoned: bool) -> Result<bool, StatusError> {
     let change = |node: &mut Node| {
-        node.spec.get_or_insert_default().unschedulable = cordoned;
+        drain::set_cordoned(node, cordoned);
         Ok(())
     };
     patch(call, change).await
@@ -117,45 +187,60 @@ async fn stop(call: &Call, policy: StopPolicy) -> Result<bool, StatusError> {
     patch(call, change).await
 }
 
-async fn drain(call: &Call) -> Result<Value, StatusError> {
+async fn drain(call: &Call) -> Result<ActionResult, StatusError> {
     let name = &call.params.name;
     // All permissions are checked first, so that a missing one does not leave the node half drained.
-    let node = call.permit::<Node>("patch", "")?.target();
+    call.permit::<Node>("patch", "")?;
     call.require::<Pod>("list", "", "", "")?;
     call.require::<Pod>("create", "eviction", "", "")?;
-    cordon(call, true).await?;
-    audit::batch_item("patch", node, "", None);
-    call.registry().caches.consistent().await?;
-    let mut pods = call.cache::<Pod>().view("", 0).objects;
-    pods.retain(|pod| nodes::occupied_by(pod) == name);
-    let mut errors = Vec::new();
-    for batch in pods.chunks(EVICTIONS_AT_ONCE) {
-        let evictions: Vec<_> = batch.iter().map(|pod| evict(call, pod)).collect();
-        errors.extend(futures::future::join_all(evictions).await.into_iter().filter_map(Result::err));
-    }
-    let total = pods.len();
-    if let Some(error) = errors.first() {
-        let message = format!(
-            "node {name} was cordoned, but {} of its {total} Pods could not be evicted; drain it again: {}",
-            errors.len(),
-            error.message()
-        );
-        return Err(status::failure(error.code(), error.reason(), message));
-    }
-    let evicted = match total {
+    let round = Drain::begin(LocalNode(call), None).await?.round().await?;
+    round.check(name, Then::Stop)?;
+    let evicted = match round.evicted.len() {
         0 => "It has no Pods".to_owned(),
         1 => "1 Pod is being evicted".to_owned(),
-        _ => format!("{total} Pods are being evicted"),
+        count => format!("{count} Pods are being evicted"),
     };
-    Ok(json!({"message": format!("Node {name} was cordoned. {evicted}.")}))
+    Ok(message(format!("Node {name} was cordoned. {evicted}.")))
 }
 
-async fn evict(call: &Call, pod: &CachedObject) -> Result<(), StatusError> {
-    let preconditions = Some(Preconditions { uid: Some(pod.uid()), ..Preconditions::default() });
-    let delete_options = Some(DeleteOptions { preconditions, ..DeleteOptions::default() });
-    let eviction = Eviction { delete_options, ..Eviction::default() };
-    let permit = call.registry().permit(&call.ctx, "create", target::<Pod>(pod.namespace(), pod.name()), "eviction")?;
+/// The node of the request, in this server's registry.
+struct LocalNode<'a>(&'a Call);
+
+impl NodeClient for LocalNode<'_> {
+    type Error = StatusError;
+
+    async fn cordon(&mut self) -> Result<(), StatusError> {
+        cordon(self.0, true).await?;
+        audit::batch_item("patch", target::<Node>("", &self.0.params.name), "", None);
+        Ok(())
+    }
+
+    async fn pods(&self) -> Result<Vec<PodRef>, StatusError> {
+        self.0.registry().caches.consistent().await?;
+        let all = self.0.cache::<Pod>().view("", 0).objects;
+        let pods = all.iter().filter(|pod| nodes::occupied_by(pod) == self.0.params.name);
+        Ok(pods
+            .map(|pod| PodRef { namespace: pod.namespace().into(), name: pod.name().into(), uid: pod.uid() })
+            .collect())
+    }
+
+    async fn evict(
+        &self,
+        evictions: Vec<(&PodRef, DeleteOptions)>,
+    ) -> Result<Vec<Result<(), StatusError>>, StatusError> {
+        let mut results = Vec::new();
+        for batch in evictions.chunks(EVICTIONS_AT_ONCE) {
+            let batch: Vec<_> = batch.iter().map(|(pod, delete)| evict(self.0, pod, delete.clone())).collect();
+            results.extend(futures::future::join_all(batch).await);
+        }
+        Ok(results)
+    }
+}
+
+async fn evict(call: &Call, pod: &PodRef, delete: DeleteOptions) -> Result<(), StatusError> {
+    let eviction = Eviction { delete_options: Some(delete), ..Eviction::default() };
+    let permit = call.registry().permit(&call.ctx, "create", target::<Pod>(&pod.namespace, &pod.name), "eviction")?;
     let result = call.registry().evict(&call.ctx, permit, &eviction, &options()).await;
     audit::batch_item("create", permit.target(), "eviction", result.as_ref().err());
-    result.or_else(|error| if error.is_not_found() { Ok(()) } else { Err(error) })
+    result
 }

@@ -14,6 +14,7 @@ use apiserver_files::files::Files;
 use apiserver_files::log_archive::LogArchive;
 use proto::batch_v1::Job;
 
+use super::contract::Time;
 use super::params::Params;
 use crate::registry::{Registry, WriteOptions};
 use crate::services::explain::Explainer;
@@ -164,11 +165,10 @@ pub(super) fn derived_prefix(namespace: &str, name: &str) -> String {
     }
 }
 
-/// A time as the page wants it: milliseconds since the epoch.
-pub(super) fn millis(time: &Option<proto::meta_v1::Time>) -> Option<i64> {
+pub(super) fn millis(time: &Option<proto::meta_v1::Time>) -> Option<Time> {
     api::time::opt(time).map(|at| at.timestamp_millis())
 }
 
-pub(super) fn non_empty(text: &str) -> Option<&str> {
-    (!text.is_empty()).then_some(text)
+pub(super) fn non_empty(text: &str) -> Option<String> {
+    (!text.is_empty()).then(|| text.to_owned())
 }

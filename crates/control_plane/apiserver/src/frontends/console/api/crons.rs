@@ -11,18 +11,67 @@ use chrono::TimeDelta;
 use parking_lot::Mutex;
 use proto::batch_v1::{CronJob, Job, JobVerdict};
 use proto::raftsman_v1::PipelineRun;
-use serde_json::{Value, json};
 
+use super::actions::{Action, Actions};
 use super::call::{Call, decode, millis, non_empty};
+use super::contract::{Time, responses, words};
 use super::jobs::JobSummary;
 use super::summaries::{Entry, Summary, Table};
-use super::verdicts;
+use super::verdicts::{self, RunState, RunVerdict};
 use super::window::Window;
 use crate::services::pipeline;
 
-const STATES: [&str; 4] = ["failing", "missed", "active", "paused"];
+const STATES: [CronState; 4] = [CronState::Failing, CronState::Missed, CronState::Active, CronState::Paused];
 const RUNS_MAX: usize = 30;
 const QUARTER_HOUR_SECONDS: i64 = 15 * 60;
+
+words!(
+    enum CronState {
+        Failing,
+        Missed,
+        Active,
+        Paused,
+    }
+);
+
+responses!(
+    /// `GET /ui/rows/crons?ns=&state=&q=&from=&rows=`: failing ones first, then by namespace and name.
+    pub(super) struct CronsWindow {
+        #[serde(flatten)]
+        window: Window<CronRow, CronState>,
+    }
+
+    struct CronRow {
+        ns: String,
+        name: String,
+        uid: String,
+        state: CronState,
+        schedule: String,
+        time_zone: Option<String>,
+        /// The run that decides its health.
+        health: Option<RunVerdict>,
+        /// That run's verdict as the CLI prints it.
+        verdict: Option<String>,
+        /// The cause of `health`. May be empty.
+        why: String,
+        /// Absent while it is paused.
+        next: Option<Time>,
+        /// The runs of the next 24 hours, at most one for each quarter of an hour.
+        upcoming: Vec<Time>,
+        /// The last 30 scheduled times, oldest first. Empty if the caller may not list Jobs.
+        runs: Vec<CronRun>,
+        actions: Actions,
+    }
+
+    struct CronRun {
+        name: String,
+        uid: Option<String>,
+        state: RunState,
+        scheduled: Option<Time>,
+        /// Absent unless it has ended.
+        seconds: Option<i64>,
+    }
+);
 
 pub(super) struct CronSummary {
     uid: String,
@@ -56,18 +105,18 @@ impl Summary for CronSummary {
 }
 
 impl CronSummary {
-    fn state(&self) -> &'static str {
+    fn state(&self) -> CronState {
         match self.health.as_ref().map(Verdict::stored) {
-            _ if self.is_paused => "paused",
-            Some(verdict) if verdict.is_failure() => "failing",
-            Some(Verdict::Missed) => "missed",
-            _ => "active",
+            _ if self.is_paused => CronState::Paused,
+            Some(verdict) if verdict.is_failure() => CronState::Failing,
+            Some(Verdict::Missed) => CronState::Missed,
+            _ => CronState::Active,
         }
     }
 
     /// Problems are listed first, and root causes before what they block.
     fn rank(&self) -> (bool, bool) {
-        let is_problem = matches!(self.state(), "failing" | "missed");
+        let is_problem = matches!(self.state(), CronState::Failing | CronState::Missed);
         (!is_problem, is_problem && self.health.as_ref().map(Verdict::stored) == Some(Verdict::Blocked))
     }
 
@@ -91,50 +140,50 @@ fn upcoming(schedule: &Schedule, now: Instant) -> Vec<i64> {
 }
 
 /// Whether the caller may use each action that applies to the CronJob.
-pub(super) fn actions(call: &Call, namespace: &str, name: &str, is_paused: bool) -> Value {
-    let toggle = if is_paused { "unpause" } else { "pause" };
+pub(super) fn actions(call: &Call, namespace: &str, name: &str, is_paused: bool) -> Actions {
+    let toggle = if is_paused { Action::Unpause } else { Action::Pause };
     let may_run = call.may::<Job>("create", "", namespace, "") && call.may::<CronJob>("get", "", namespace, name);
-    json!({"run": may_run, toggle: call.may::<CronJob>("patch", "", namespace, name)})
+    [(Action::Run, may_run), (toggle, call.may::<CronJob>("patch", "", namespace, name))].into()
 }
 
-fn run(PipelineRun { verdict, duration_seconds, .. }: &PipelineRun) -> Option<Value> {
+fn run(PipelineRun { verdict, duration_seconds, .. }: &PipelineRun) -> Option<CronRun> {
     let (verdict, state) = verdict.as_ref().map(|verdict| (verdict, Verdict::stored(verdict)))?;
-    Some(json!({
-        "name": verdict.job,
-        "uid": non_empty(&verdict.uid),
-        "state": verdicts::state(state),
-        "scheduled": millis(&verdict.scheduled_time),
-        "seconds": duration_seconds.filter(|_| state.is_final()),
-    }))
+    Some(CronRun {
+        name: verdict.job.clone(),
+        uid: non_empty(&verdict.uid),
+        state: verdicts::state(state),
+        scheduled: millis(&verdict.scheduled_time),
+        seconds: duration_seconds.filter(|_| state.is_final()),
+    })
 }
 
-fn row(call: &Call, entry: &Entry<CronSummary>, live: &[&Entry<JobSummary>]) -> Value {
+fn row(call: &Call, entry: &Entry<CronSummary>, live: &[&Entry<JobSummary>]) -> CronRow {
     let (cron, namespace, name) = (entry.summary(call), entry.object.namespace(), entry.object.name());
     let live: Vec<Job> = live.iter().map(|job| decode(&job.object)).collect();
     let runs = pipeline::runs(call.registry(), &call.ctx, &decode(&entry.object), &live, RUNS_MAX);
-    let health = cron.health.as_ref().map(verdicts::to_json);
-    json!({
-        "ns": namespace,
-        "name": name,
-        "uid": cron.uid,
-        "state": cron.state(),
-        "schedule": cron.text,
-        "timeZone": cron.time_zone,
-        "verdict": cron.health.as_ref().map(|health| &health.verdict),
-        "why": health.as_ref().and_then(|health| health["why"].as_str()).unwrap_or_default(),
-        "health": health,
-        "next": cron.schedule.as_ref().and_then(|one| one.next_after(call.ctx.now)).map(|at| at.timestamp_millis()),
-        "upcoming": cron.upcoming(call.ctx.now),
-        "runs": runs.iter().filter_map(|one| run(&one.cell)).collect::<Value>(),
-        "actions": actions(call, namespace, name, cron.is_paused),
-    })
+    let health = cron.health.as_ref().map(RunVerdict::of);
+    CronRow {
+        ns: namespace.to_owned(),
+        name: name.to_owned(),
+        uid: cron.uid.clone(),
+        state: cron.state(),
+        schedule: cron.text.clone(),
+        time_zone: cron.time_zone.clone(),
+        verdict: cron.health.as_ref().map(|health| health.verdict.clone()),
+        why: health.as_ref().map(|health| health.why.clone()).unwrap_or_default(),
+        health,
+        next: cron.schedule.as_ref().and_then(|one| one.next_after(call.ctx.now)).map(|at| at.timestamp_millis()),
+        upcoming: cron.upcoming(call.ctx.now),
+        runs: runs.iter().filter_map(|one| run(&one.cell)).collect(),
+        actions: actions(call, namespace, name, cron.is_paused),
+    }
 }
 
 pub(super) fn window(
     call: &Call,
     cron_table: &Table<CronSummary>,
     job_table: &Table<JobSummary>,
-) -> Result<Value, StatusError> {
+) -> Result<CronsWindow, StatusError> {
     call.params.require_states(&STATES)?;
     let scope = call.scope::<CronJob>(&call.params.namespace)?;
     let (crons, jobs) = (cron_table.snapshot(call), job_table.snapshot(call));
@@ -155,7 +204,7 @@ pub(super) fn window(
         }
     }
     let own = |entry: &Entry<CronSummary>| live.get(&(entry.object.namespace(), entry.object.name())).cloned();
-    Ok(window.to_json(window.rows.iter().map(|entry| row(call, entry, &own(entry).unwrap_or_default())).collect()))
+    Ok(CronsWindow { window: window.map(|entry| row(call, entry, &own(entry).unwrap_or_default())) })
 }
 
 #[cfg(test)]

@@ -6,35 +6,93 @@ use api::status::StatusError;
 use api::why::usage;
 use proto::batch_v1::Job;
 use proto::raftsman_v1::{FailureGroup, JobExplanation};
-use serde_json::{Value, json};
 
 use super::call::{Call, non_empty};
+use super::contract::responses;
 use super::params::Params;
 
-pub(super) async fn get(call: &Call) -> Result<Value, StatusError> {
+responses!(
+    /// `GET /ui/api/explain?ns=&name=&uid=`: the Job's usage, and its failures with their last log lines. It reads logs and
+    /// asks nodes, so fetch it when `job.why` or `job.failed` changes, and every few seconds at most.
+    pub(super) struct Explanation {
+        /// Like `JobRow.why`, with the last log line if the caller may read logs.
+        why: String,
+        next_step: String,
+        /// What else the nodes have reported, such as OOM kills before a restart.
+        notes: Vec<String>,
+        /// Why log lines are missing, if they are.
+        notice: Option<String>,
+        failures: Vec<Failure>,
+        #[serde(flatten)]
+        usage: JobResources,
+    }
+
+    /// The Pods that failed in the same way.
+    struct Failure {
+        /// The cause in one word, such as Error or OOMKilled.
+        reason: String,
+        /// The cause in one line, such as "exit 1".
+        cause: String,
+        /// Such as "37 of 40 Pods: exit 1, connection refused".
+        summary: String,
+        next_step: String,
+        pods: i32,
+        /// One of these Pods.
+        pod: String,
+        container: String,
+        /// The last log lines of that container.
+        lines: Vec<String>,
+    }
+
+    struct JobResources {
+        memory: Usage,
+        cpu: Usage,
+        cpu_milliseconds: Option<i64>,
+    }
+
+    /// The usage of one resource by the container that used most: memory in bytes, or CPU in millicores.
+    struct Usage {
+        /// The peak of memory, or the average of CPU.
+        used: Option<i64>,
+        /// `used` is a lower bound.
+        at_least: bool,
+        /// The memory of a running Job.
+        now: Option<i64>,
+        request: Option<i64>,
+        limit: Option<i64>,
+        /// A quantity, such as `2Gi`.
+        suggested: Option<String>,
+        /// What the suggestion is based on.
+        basis: Option<String>,
+    }
+);
+
+pub(super) async fn get(call: &Call) -> Result<Explanation, StatusError> {
     call.params.require_object(true)?;
     let Params { namespace, name, uid, .. } = &call.params;
     let explanation = call.sources.explainer.explain(&call.ctx, namespace, name, uid).await?;
     let job = call.subject().await?.job;
-    let failure = |group: &FailureGroup| {
-        let failure = group.failure.clone().unwrap_or_default();
-        json!({
-            "cause": api::why::describe(&failure),
-            "summary": group.summary,
-            "nextStep": group.next_step,
-            "pods": failure.pods,
-            "pod": non_empty(&group.log_pod).unwrap_or(&failure.last_pod),
-            "container": failure.container,
-            "lines": group.log_lines,
-        })
+    let failure = |group: FailureGroup| {
+        let failure = group.failure.unwrap_or_default();
+        Failure {
+            cause: api::why::describe(&failure),
+            reason: failure.reason,
+            summary: group.summary,
+            next_step: group.next_step,
+            pods: failure.pods,
+            pod: non_empty(&group.log_pod).unwrap_or(failure.last_pod),
+            container: failure.container,
+            lines: group.log_lines,
+        }
     };
-    let mut value = usage(&job, &explanation);
-    value["why"] = json!(explanation.message);
-    value["nextStep"] = json!(explanation.next_step);
-    value["notes"] = json!(explanation.notes);
-    value["notice"] = json!(non_empty(&explanation.log_notice));
-    value["failures"] = explanation.failures.iter().map(failure).collect();
-    Ok(value)
+    Ok(Explanation {
+        usage: usage(&job, &explanation),
+        why: explanation.message,
+        next_step: explanation.next_step,
+        notes: explanation.notes,
+        notice: non_empty(&explanation.log_notice),
+        failures: explanation.failures.into_iter().map(failure).collect(),
+    })
 }
 
 /// The request and the limit of the container that requests most.
@@ -49,8 +107,7 @@ fn size(job: &Job, resource: &str, amount: fn(&Quantity) -> i64) -> (Option<i64>
     sizes.max().unwrap_or_default()
 }
 
-/// The fields of `Explanation` that are about usage.
-fn usage(job: &Job, explanation: &JobExplanation) -> Value {
+fn usage(job: &Job, explanation: &JobExplanation) -> JobResources {
     let (ended, suggestion) = (explanation.usage.unwrap_or_default(), explanation.suggestion.as_ref());
     let running = || explanation.live.iter().flat_map(|live| &live.containers);
     // The containers that have ended in a running Pod are in neither figure.
@@ -74,26 +131,27 @@ fn usage(job: &Job, explanation: &JobExplanation) -> Value {
     let (memory, cpu) = (size(job, "memory", Quantity::value), size(job, "cpu", Quantity::millis));
     let basis =
         suggestion.map(|it| format!("from {} successful {}", it.runs, if it.runs == 1 { "run" } else { "runs" }));
-    json!({
-        "memory": {
-            "used": positive(peak),
-            "atLeast": at_least,
-            "now": running().map(|container| container.memory_bytes).max(),
-            "request": memory.0,
-            "limit": memory.1,
-            "suggested": suggestion.map(|it| &it.memory).or(after_oom.as_ref()),
-            "basis": after_oom.as_ref().map(|_| "it ran out of memory").or(basis.as_deref()),
+    JobResources {
+        memory: Usage {
+            used: positive(peak),
+            at_least,
+            now: running().map(|container| container.memory_bytes).max(),
+            request: memory.0,
+            limit: memory.1,
+            basis: after_oom.as_ref().map(|_| "it ran out of memory".to_owned()).or_else(|| basis.clone()),
+            suggested: suggestion.map(|it| it.memory.clone()).or(after_oom),
         },
-        "cpu": {
-            "used": live_average.or(average.map(|(seconds, milliseconds)| milliseconds / seconds)),
-            "atLeast": at_least,
-            "request": cpu.0,
-            "limit": cpu.1,
-            "suggested": suggestion.and_then(|it| non_empty(&it.cpu)),
-            "basis": basis,
+        cpu: Usage {
+            used: live_average.or(average.map(|(seconds, milliseconds)| milliseconds / seconds)),
+            at_least,
+            now: None,
+            request: cpu.0,
+            limit: cpu.1,
+            suggested: suggestion.and_then(|it| non_empty(&it.cpu)),
+            basis,
         },
-        "cpuMilliseconds": positive(cpu_time),
-    })
+        cpu_milliseconds: positive(cpu_time),
+    }
 }
 
 #[cfg(test)]
@@ -113,7 +171,7 @@ mod tests {
             usage(&Job::default(), &JobExplanation { usage: ended, live, ..JobExplanation::default() })
         };
         let (whole, partial) = (of(2), of(1));
-        assert_eq!([&whole["memory"]["used"], &whole["memory"]["now"], &whole["cpuMilliseconds"]], [50, 30, 12]);
-        assert_eq!([&whole["memory"]["atLeast"], &partial["memory"]["atLeast"]], [true, true]);
+        assert_eq!([whole.memory.used, whole.memory.now, whole.cpu_milliseconds], [50, 30, 12].map(Some));
+        assert_eq!([whole.memory.at_least, partial.memory.at_least], [true, true]);
     }
 }

@@ -1,5 +1,4 @@
-//! The Jobs that dependencies connect to one Job. Names are reused and retried, so each edge is resolved to the attempt that
-//! the dependent Job has seen.
+//! The Jobs that dependencies connect to one Job. [`api::upstream`] resolves each name to an attempt.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
@@ -7,14 +6,14 @@ use std::time::{Duration, Instant};
 
 use api::meta::{Object, key_of};
 use api::status::StatusError;
-use api::{dependency, job_state, retry};
+use api::{dependency, job_state, retry, upstream};
 use apiserver_core::storage::cache::CachedObject;
 use proto::batch_v1::Job;
 use proto::raftsman_v1::HistoryListRequest;
-use serde_json::{Value, json};
 
 use super::call::{Call, decode};
-use super::jobs::{self, JobSummary};
+use super::contract::responses;
+use super::jobs::{self, JobRow, JobSummary};
 use super::summaries::Table;
 use crate::services::history;
 
@@ -22,6 +21,31 @@ const NODES_MAX: usize = 200;
 /// The records of one name that are searched.
 const RECORDS_MAX: u32 = 20;
 const RECORDS_KEPT: Duration = Duration::from_secs(30);
+
+responses!(
+    /// The Jobs that are connected to one Job. A name stands for the attempt that the dependency refers to.
+    pub(super) struct Graph {
+        nodes: Vec<GraphNode>,
+        edges: Vec<GraphEdge>,
+        /// The number of connected Jobs. Above 200, `nodes` has only this Job and up to 199 direct neighbours.
+        total: usize,
+    }
+
+    struct GraphNode {
+        name: String,
+        /// Absent if the name refers to no known Job.
+        job: Option<JobRow>,
+    }
+
+    /// `to` depends on `from`. Both are names in `nodes`.
+    struct GraphEdge {
+        from: String,
+        to: String,
+        condition: String,
+        /// Waiting, Partial, Met or Failed.
+        state: String,
+    }
+);
 
 /// The records that the graph has read, by name and the time by which they had ended.
 #[derive(Default)]
@@ -55,20 +79,6 @@ impl DeletedJobs {
     }
 }
 
-/// The UID by which `dependent` has recorded its dependency on `name`.
-fn seen_uid<'a>(dependent: &'a Job, name: &str) -> Option<&'a str> {
-    let seen = dependent.status.iter().flat_map(|status| &status.dependencies).find(|seen| seen.name == name)?;
-    (!seen.uid.is_empty()).then_some(&seen.uid)
-}
-
-/// Whether the dependency of `dependent` on the name of `upstream` can refer to that very Job.
-fn can_mean(dependent: &Job, upstream: &Job) -> bool {
-    match seen_uid(dependent, retry::known_as(upstream)) {
-        Some(uid) => uid == upstream.uid(),
-        None => job_state::ended_at(dependent).is_none_or(|end| upstream.created_at() <= Some(end)),
-    }
-}
-
 fn latest(jobs: Vec<Job>, fits: impl Fn(&Job) -> bool) -> Option<Job> {
     jobs.into_iter().filter(|job| fits(job)).max_by_key(retry::order)
 }
@@ -87,27 +97,27 @@ impl Attempts<'_> {
 
     /// The Job that `dependent` means by `name`.
     async fn upstream(&mut self, dependent: &Job, name: &str) -> Result<Option<Job>, StatusError> {
-        let fits = |job: &Job| can_mean(dependent, job);
-        if let Some(job) = latest(self.live(name), fits) {
-            return Ok(Some(job));
-        }
-        let end = job_state::ended_at(dependent);
-        if let Some(job) = latest(self.deleted.find(self.call, name, end).await?, fits) {
-            return Ok(Some(job));
+        let live = self.live(name);
+        if let Some(job) = upstream::resolve(dependent, name, &live, []) {
+            return Ok(Some(job.clone()));
         }
         // With `IndexComplete`, it may have ended after its dependent.
-        Ok(latest(self.deleted.find(self.call, name, None).await?, fits))
+        for until in [job_state::ended_at(dependent), None] {
+            if let Some(job) = upstream::resolve(dependent, name, [], &self.deleted.find(self.call, name, until).await?)
+            {
+                return Ok(Some(job.clone()));
+            }
+        }
+        Ok(None)
     }
 
-    /// The attempt of `name` that depends on `upstream`, if one does.
-    async fn downstream(&mut self, upstream: &Job, name: &str) -> Result<Option<Job>, StatusError> {
-        let first = retry::known_as(upstream);
-        let others = self.live(first);
+    /// The latest attempt of `name` that depends on `parent`, if one does.
+    async fn downstream(&mut self, parent: &Job, name: &str) -> Result<Option<Job>, StatusError> {
+        let first = retry::known_as(parent);
+        let live = self.live(first);
         let fits = |job: &Job| {
-            let is_later = |other: &Job| retry::order(other) > retry::order(upstream) && can_mean(job, other);
             dependency::of(job).iter().any(|on| on.name == first)
-                && can_mean(job, upstream)
-                && !others.iter().any(is_later)
+                && upstream::resolve(job, first, &live, [parent]).is_some_and(|meant| meant.uid() == parent.uid())
         };
         match latest(self.live(name), fits) {
             Some(job) => Ok(Some(job)),
@@ -121,7 +131,7 @@ pub(super) async fn compute(
     subject: &Job,
     table: &Table<JobSummary>,
     deleted: &mut DeletedJobs,
-) -> Result<Value, StatusError> {
+) -> Result<Graph, StatusError> {
     let (namespace, root) = (subject.namespace(), retry::known_as(subject));
     call.require::<Job>("list", "", namespace, "")?;
     deleted.0.retain(|_, (read, _)| read.elapsed() < RECORDS_KEPT);
@@ -163,8 +173,10 @@ pub(super) async fn compute(
         }
     }
     let total = if total > NODES_MAX { total } else { nodes.len() };
-    let node = |(name, job): (&String, &Option<Job>)| json!({"name": name, "job": job.as_ref().map(|job| jobs::recorded_row(call, job))});
-    Ok(json!({"nodes": nodes.iter().map(node).collect::<Value>(), "edges": edges(&nodes), "total": total}))
+    let edges = edges(&nodes);
+    let node =
+        |(name, job): (String, Option<Job>)| GraphNode { name, job: job.map(|job| jobs::recorded_row(call, &job)) };
+    Ok(Graph { nodes: nodes.into_iter().map(node).collect(), edges, total })
 }
 
 /// The names that `job` depends on, or those that depend on it.
@@ -187,13 +199,13 @@ fn members<'a>(root: &'a str, links: &[(&'a str, &'a str)]) -> (BTreeSet<&'a str
     (connected, total)
 }
 
-fn edges(nodes: &BTreeMap<String, Option<Job>>) -> Vec<Value> {
+fn edges(nodes: &BTreeMap<String, Option<Job>>) -> Vec<GraphEdge> {
     let mut edges = Vec::new();
     for (to, job) in nodes.iter().filter_map(|(name, job)| Some((name, job.as_ref()?))) {
         for on in dependency::of(job).into_iter().filter(|on| nodes.contains_key(&on.name)) {
-            let observed = job.status.iter().flat_map(|status| &status.dependencies).find(|seen| seen.name == on.name);
-            let state = observed.map_or(dependency::STATE_WAITING, |seen| seen.state.as_str());
-            edges.push(json!({"from": on.name, "to": to, "condition": on.condition, "state": state}));
+            let state =
+                upstream::recorded(job, &on.name).map_or(dependency::STATE_WAITING, |known| known.state.as_str());
+            edges.push(GraphEdge { from: on.name, to: to.clone(), condition: on.condition, state: state.to_owned() });
         }
     }
     edges

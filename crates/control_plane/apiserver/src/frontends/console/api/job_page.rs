@@ -11,12 +11,12 @@ use apiserver_files::log_archive::Runs;
 use proto::batch_v1::Job;
 use proto::core_v1::{Event, Pod};
 use proto::raftsman_v1::{HistoryListRequest, LogRunFilter};
-use serde_json::{Value, json};
 
 use super::call::{Call, Subject, decode, derived_prefix, millis, non_empty};
-use super::graph;
-use super::jobs::{self, JobSummary};
-use super::pods::{self, PodSummary};
+use super::contract::{Time, responses};
+use super::graph::{self, Graph};
+use super::jobs::{self, JobRow, JobSummary};
+use super::pods::{self, PodSummary, PodsWindow, Strip};
 use super::summaries::Table;
 use crate::services::history;
 use crate::services::queues::Places;
@@ -32,9 +32,55 @@ const RUNS_MAX: u32 = 2000;
 const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(5);
 const ARCHIVE_REFRESH: Duration = Duration::from_secs(10);
 
+responses!(
+    /// `GET /ui/rows/job?ns=&name=&uid=&graph=&state=&q=&from=&rows=`: the live Job, else its newest record; `uid` selects
+    /// one attempt. The parameters from `state` on select Pods. Use `rows=0` for the logs and graph views.
+    pub(super) struct JobPage {
+        job: JobRow,
+        /// What to do about `job.why`. May be empty.
+        next_step: String,
+        created_by: Option<String>,
+        parallelism: Option<i32>,
+        backoff_limit: Option<i32>,
+        indexed: bool,
+        /// The names of the first 20 containers.
+        containers: Vec<String>,
+        /// Whether it depends on a Job, or a Job depends on it.
+        has_graph: bool,
+        /// Whether it collects files.
+        collects: bool,
+        may_read_logs: bool,
+        /// What was left out of its record.
+        cut: Vec<String>,
+        /// The original Job, its retries and other Jobs of the same name, oldest first, including this one. At most 20.
+        attempts: Vec<JobRow>,
+        /// With `graph=true`, which needs the permission to list Jobs.
+        graph: Option<Graph>,
+        /// The latest 20 of the Job, and 30 of its Pods with warnings preferred, newest first. Absent if the caller may not
+        /// list Events.
+        events: Option<Vec<JobEvent>>,
+        /// Absent if the caller may not list Pods.
+        pods: Option<PodsWindow>,
+        /// Why deleted Pods may be missing from `pods`.
+        notice: Option<String>,
+        /// Absent if there are no Pods.
+        strip: Option<Strip>,
+    }
+
+    struct JobEvent {
+        time: Time,
+        /// Absent if it is about the Job itself.
+        pod: Option<String>,
+        warning: bool,
+        reason: String,
+        message: String,
+        count: i32,
+    }
+);
+
 /// What a stream remembers between updates.
 #[derive(Default)]
-pub(super) struct JobPage {
+pub(super) struct Memory {
     archived: ArchivedPods,
     deleted_jobs: graph::DeletedJobs,
 }
@@ -87,33 +133,35 @@ pub(super) async fn compute(
     call: &Call,
     job_table: &Table<JobSummary>,
     pod_table: &Table<PodSummary>,
-    JobPage { archived, deleted_jobs }: &mut JobPage,
-) -> Result<Value, StatusError> {
+    Memory { archived, deleted_jobs }: &mut Memory,
+) -> Result<JobPage, StatusError> {
     call.params.require_states(&pods::STATES)?;
     let Subject { job, cut } = call.subject().await?;
     let (namespace, spec, is_deleted) = (job.namespace(), job.spec.as_ref(), cut.is_some());
     let may_read_logs = call.may::<Pod>("get", "log", namespace, "");
     let is_awaited = || call.may_list::<Job>(namespace) && has_dependents(call, job_table, &job);
     let live_row = || jobs::placed_row(call, &job, &mut Places::new(call.registry(), &call.ctx));
-    let mut page = json!({
-        "job": if is_deleted { jobs::row(call, &job, true) } else { live_row() },
-        "nextStep": verdict::explain(&job, call.ctx.now).next_step,
-        "createdBy": non_empty(&job_record::started_by(&job)),
-        "parallelism": spec.and_then(|spec| spec.parallelism),
-        "backoffLimit": spec.and_then(|spec| spec.backoff_limit),
-        "indexed": spec.is_some_and(indexes::is_indexed),
-        "containers": containers(&job),
-        "hasGraph": !dependency::of(&job).is_empty() || is_awaited(),
-        "collects": files::results_id(&job).is_some(),
-        "mayReadLogs": may_read_logs,
-        "cut": cut.unwrap_or_default(),
-    });
-    page["attempts"] = attempts(call, &job).await?;
-    if call.params.graph {
-        page["graph"] = graph::compute(call, &job, job_table, deleted_jobs).await?;
-    }
+    let mut page = JobPage {
+        attempts: attempts(call, &job).await?,
+        graph: if call.params.graph { Some(graph::compute(call, &job, job_table, deleted_jobs).await?) } else { None },
+        job: if is_deleted { jobs::row(call, &job, true) } else { live_row() },
+        next_step: verdict::explain(&job, call.ctx.now).next_step,
+        created_by: non_empty(&job_record::started_by(&job)),
+        parallelism: spec.and_then(|spec| spec.parallelism),
+        backoff_limit: spec.and_then(|spec| spec.backoff_limit),
+        indexed: spec.is_some_and(indexes::is_indexed),
+        containers: containers(&job),
+        has_graph: !dependency::of(&job).is_empty() || is_awaited(),
+        collects: files::results_id(&job).is_some(),
+        may_read_logs,
+        cut: cut.unwrap_or_default(),
+        events: None,
+        pods: None,
+        notice: None,
+        strip: None,
+    };
     if !call.may_list::<Pod>(namespace) {
-        page["events"] = json!(events(call, &job, &job.key(), &[]));
+        page.events = events(call, &job, &job.key(), &[]);
         return Ok(page);
     }
     // With a selector of its own, a Job may have adopted Pods of any name.
@@ -127,11 +175,11 @@ pub(super) async fn compute(
         archived.refresh(call, &job).await;
         let live: HashSet<&str> = all.iter().copied().map(|pod| &*pod.name).collect();
         all.extend(archived.pods.iter().filter(|pod| !live.contains(&*pod.name)));
-        page["notice"] = json!(non_empty(&archived.notice));
+        page.notice = non_empty(&archived.notice);
     }
-    page["events"] = json!(events(call, &job, &prefix, &all));
-    page["strip"] = pods::strip(&all, call.ctx.now.timestamp_millis()).unwrap_or_default();
-    page["pods"] = pods::window(all, &call.params);
+    page.events = events(call, &job, &prefix, &all);
+    page.strip = pods::strip(&all, call.ctx.now.timestamp_millis());
+    page.pods = Some(pods::window(all, &call.params));
     Ok(page)
 }
 
@@ -146,14 +194,14 @@ fn shortened(text: &str) -> String {
     if kept.len() < text.len() { format!("{kept}...") } else { text.to_owned() }
 }
 
-fn containers(job: &Job) -> Vec<&str> {
+fn containers(job: &Job) -> Vec<String> {
     let pod = job.spec.as_ref().and_then(|spec| spec.template.as_ref()?.spec.as_ref());
     let all = pod.into_iter().flat_map(|pod| pod.init_containers.iter().chain(&pod.containers));
-    all.take(CONTAINERS_MAX).map(|container| container.name.as_str()).collect()
+    all.take(CONTAINERS_MAX).map(|container| container.name.clone()).collect()
 }
 
 /// The Jobs that have had this Job's original name, and their retries.
-async fn attempts(call: &Call, job: &Job) -> Result<Value, StatusError> {
+async fn attempts(call: &Call, job: &Job) -> Result<Vec<JobRow>, StatusError> {
     let (namespace, first) = (job.namespace(), retry::known_as(job));
     let mut others = jobs::live_retries(call, namespace, first);
     others.extend(call.live_job(namespace, first, ""));
@@ -179,7 +227,7 @@ async fn attempts(call: &Call, job: &Job) -> Result<Value, StatusError> {
 }
 
 /// The latest Events of the Job, and of these `pods`, whose keys begin with `prefix`.
-fn events(call: &Call, job: &Job, prefix: &str, pods: &[&PodSummary]) -> Option<Vec<Value>> {
+fn events(call: &Call, job: &Job, prefix: &str, pods: &[&PodSummary]) -> Option<Vec<JobEvent>> {
     call.may_list::<Event>(job.namespace()).then_some(())?;
     // An Event's name begins with that of its object.
     let mut own = call.cache::<Event>().prefixed(&format!("{}.", job.key()));
@@ -197,14 +245,17 @@ fn events(call: &Call, job: &Job, prefix: &str, pods: &[&PodSummary]) -> Option<
     all.sort_by_key(|event| Reverse(event.revision()));
     let row = |event: Event| {
         let precise = event.event_time.as_ref().and_then(time::from_micro_time).map(|at| at.timestamp_millis());
-        json!({
-            "time": millis(&event.last_timestamp).or(precise).or(millis(&event.meta().creation_timestamp)),
-            "pod": event.involved_object.as_ref().filter(|object| object.kind == "Pod").map(|pod| &pod.name),
-            "warning": event.r#type == "Warning",
-            "reason": shortened(&event.reason),
-            "message": shortened(&event.message),
-            "count": event.count.max(1),
-        })
+        JobEvent {
+            time: millis(&event.last_timestamp)
+                .or(precise)
+                .or(millis(&event.meta().creation_timestamp))
+                .unwrap_or_default(),
+            pod: event.involved_object.filter(|object| object.kind == "Pod").map(|pod| pod.name),
+            warning: event.r#type == "Warning",
+            reason: shortened(&event.reason),
+            message: shortened(&event.message),
+            count: event.count.max(1),
+        }
     };
     Some(all.iter().map(|event| row(decode(event))).collect())
 }

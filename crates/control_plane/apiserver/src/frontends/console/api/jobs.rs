@@ -1,32 +1,104 @@
 //! The rows of Jobs, and the two lists of them: the live Jobs and the history.
 
 use std::cmp::Reverse;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use api::job_state::{self, JobState};
 use api::meta::{self, Object};
 use api::status::StatusError;
 use api::time::{self, Instant};
 use api::verdict::{self, Verdict};
-use api::{dependency, job_record, retry};
+use api::why::unsent_data;
+use api::{dependency, job_record, restore, retry};
 use proto::batch_v1::Job;
 use proto::raftsman_v1::HistoryListRequest;
-use serde_json::{Value, json};
 
+use super::actions::{Action, Actions};
 use super::call::{Call, decode, derived_prefix, millis, non_empty};
+use super::contract::{Time, responses};
+use super::params;
+use super::queues::{self, QueuePosition};
 use super::summaries::{Entry, Summary, Table};
-use super::verdicts::{self, RunTime, state_of};
+use super::verdicts::{RunState, RunTime, RunVerdict, state_of};
 use super::window::Window;
-use super::{params, queues};
 use crate::services::history;
 use crate::services::queues::Places;
 
 /// In the order of `sort=state`, which does not separate the last three.
-const STATES: [&str; 9] =
-    ["failed", "replaced", "blocked", "waiting", "running", "suspended", "succeeded", "skipped", "cancelled"];
+const STATES: [RunState; 9] = {
+    use RunState::*;
+    [Failed, Replaced, Blocked, Waiting, Running, Suspended, Succeeded, Skipped, Cancelled]
+};
+
+responses!(
+    /// `GET /ui/rows/jobs?ns=&state=&q=&cron=&sort=&from=&rows=`
+    ///
+    /// - `ns`: empty means every namespace that the caller may list.
+    /// - `state`: comma-separated.
+    /// - `q`: words that must all occur in the namespace, name or `why`, ignoring case.
+    /// - `sort`: `created`, `name`, `duration`, or `state`, which puts failed Jobs first unless a retry has succeeded.
+    ///   A leading `-` reverses. The default is `-created`.
+    ///
+    /// `GET /ui/rows/history?ns=&state=&q=&cron=&label=&cause=&since=&until=&scheduledSince=&scheduledUntil=&sort=&from=&rows=`
+    /// has the records of Jobs that have ended, deleted or not, newest first, and no `counts`. `sort=scheduled` orders by
+    /// scheduled time. `label` is a label selector. The four times are inclusive bounds of the end and of the scheduled time.
+    pub(super) struct JobsWindow {
+        #[serde(flatten)]
+        window: Window<JobRow, RunState>,
+    }
+
+    pub(super) struct JobRow {
+        ns: String,
+        name: String,
+        uid: String,
+        state: RunState,
+        /// The verdict as the CLI prints it.
+        verdict: String,
+        /// The cause in one word, such as Unschedulable or OOMKilled. May be empty.
+        reason: String,
+        /// Why it waits or failed, in one line. May be empty.
+        why: String,
+        /// A user has suspended it, and `why` says no more than that.
+        only_suspended: Option<bool>,
+        /// Of a blocked or skipped Job: the upstream run that decided this.
+        root_cause: Option<RunVerdict>,
+        /// The time that a run of a CronJob is for.
+        scheduled: Option<Time>,
+        /// What this retry or manual run changed, such as `memory=8Gi`.
+        changes: Option<Vec<String>>,
+        /// The milliseconds that it has run, without suspensions. While that grows, `runningSince` replaces it.
+        ran: Option<i64>,
+        /// Now, minus the time that it has run.
+        running_since: Option<Time>,
+        created: Time,
+        started: Option<Time>,
+        ended: Option<Time>,
+        active: i32,
+        succeeded: i32,
+        failed: i32,
+        /// Absent for a work queue.
+        completions: Option<i32>,
+        /// The CronJob that it is a run of.
+        cron: Option<String>,
+        /// The name of the Job that it is a retry of.
+        retry_of: Option<String>,
+        /// Of a finished Job: its latest retry that still exists. The Job then has no actions.
+        retried_as: Option<Retry>,
+        queue: Option<QueuePosition>,
+        /// The Job was deleted, and the row comes from its record.
+        deleted: Option<bool>,
+        actions: Actions,
+    }
+
+    struct Retry {
+        name: String,
+        uid: String,
+        state: RunState,
+    }
+);
 
 pub(super) struct JobSummary {
-    state: &'static str,
+    state: RunState,
     created: i64,
     run_time: RunTime,
     pub cron: Option<Box<str>>,
@@ -73,70 +145,79 @@ fn latest_retry(call: &Call, job: &Job) -> Option<Job> {
     holder.is_none_or(|holder| holder.created_at() <= job.created_at()).then_some(latest)
 }
 
-/// The `JobRow` of a Job that the caller may see.
-pub(super) fn row(call: &Call, job: &Job, is_deleted: bool) -> Value {
+/// The row of a Job that the caller may see.
+pub(super) fn row(call: &Call, job: &Job, is_deleted: bool) -> JobRow {
     let (now, status, spec) = (call.ctx.now, job.status.as_ref(), job.spec.as_ref());
     let (verdict, run_time, latest) = (verdict::of(job, now), RunTime::of(job, now), latest_retry(call, job));
     let visible = latest.as_ref().filter(|latest| call.may::<Job>("get", "", latest.namespace(), latest.name()));
-    let retried_as = |latest: &Job| json!({"name": latest.name(), "uid": latest.uid(), "state": state_of(latest, now)});
-    json!({
-        "ns": job.namespace(),
-        "name": job.name(),
-        "uid": job.uid(),
-        "state": state_of(job, now),
-        "verdict": verdict.verdict,
-        "reason": verdict.reason,
-        "why": verdict.message,
-        "rootCause": verdict::root_cause(job).map(verdicts::to_json),
-        "scheduled": millis(&verdict.scheduled_time),
-        "changes": status.map(|status| &status.changes).filter(|changes| !changes.is_empty()),
-        "ran": run_time.ran,
-        "runningSince": run_time.running_since,
-        "created": millis(&job.meta().creation_timestamp).unwrap_or_default(),
-        "started": status.and_then(|status| millis(&status.start_time)),
-        "ended": job_state::ended_at(job).map(|at| at.timestamp_millis()),
-        "active": if is_deleted { 0 } else { status.map_or(0, |status| status.active) },
-        "succeeded": status.map_or(0, |status| status.succeeded),
-        "failed": status.map_or(0, |status| status.failed),
-        "completions": spec.and_then(|spec| spec.completions),
-        "cron": job_record::cron_job(job),
-        "retryOf": status.and_then(|status| non_empty(&status.retry_of)),
-        "retriedAs": visible.map(retried_as),
-        "deleted": is_deleted.then_some(true),
-        "actions": if latest.is_some() { json!({}) } else { actions(call, job) },
-    })
+    let retried_as =
+        |latest: &Job| Retry { name: latest.name().into(), uid: latest.uid().into(), state: state_of(latest, now) };
+    JobRow {
+        ns: job.namespace().to_owned(),
+        name: job.name().to_owned(),
+        uid: job.uid().to_owned(),
+        state: state_of(job, now),
+        verdict: verdict.verdict,
+        reason: verdict.reason,
+        why: verdict.message,
+        only_suspended: is_only_suspended(job).then_some(true),
+        root_cause: verdict::root_cause(job).map(RunVerdict::of),
+        scheduled: millis(&verdict.scheduled_time),
+        changes: status.map(|status| status.changes.clone()).filter(|changes| !changes.is_empty()),
+        ran: run_time.ran,
+        running_since: run_time.running_since,
+        created: millis(&job.meta().creation_timestamp).unwrap_or_default(),
+        started: status.and_then(|status| millis(&status.start_time)),
+        ended: job_state::ended_at(job).map(|at| at.timestamp_millis()),
+        active: if is_deleted { 0 } else { status.map_or(0, |status| status.active) },
+        succeeded: status.map_or(0, |status| status.succeeded),
+        failed: status.map_or(0, |status| status.failed),
+        completions: spec.and_then(|spec| spec.completions),
+        cron: job_record::cron_job(job).map(str::to_owned),
+        retry_of: status.and_then(|status| non_empty(&status.retry_of)),
+        retried_as: visible.map(retried_as),
+        queue: None,
+        deleted: is_deleted.then_some(true),
+        actions: if latest.is_some() { Actions::default() } else { actions(call, job) },
+    }
 }
 
-fn actions(call: &Call, job: &Job) -> Value {
+fn is_only_suspended(job: &Job) -> bool {
+    let is_restored = || restore::is_paused(job.meta(), job.spec.as_ref().and_then(|spec| spec.suspend));
+    JobState::of(job) == JobState::Suspended && !is_restored() && unsent_data::of_job(job).is_none()
+}
+
+fn actions(call: &Call, job: &Job) -> Actions {
     let (namespace, name, spec) = (job.namespace(), job.name(), job.spec.as_ref());
     if spec.and_then(job_state::other_manager).is_some() {
-        return json!({});
+        return Actions::default();
     }
     let may = |verb, subresource, name| call.may::<Job>(verb, subresource, namespace, name);
     let may_retry = || may("create", "retry", name) && may("create", "", "");
     match JobState::of(job) {
-        JobState::Failed if Verdict::ended(job) == Some(Verdict::Skipped) => json!({}),
-        JobState::Failed => json!({"retry": may_retry()}),
-        JobState::Complete => json!({"rerun": may_retry()}),
+        JobState::Failed if Verdict::ended(job) == Some(Verdict::Skipped) => Actions::default(),
+        JobState::Failed => [(Action::Retry, may_retry())].into(),
+        JobState::Complete => [(Action::Rerun, may_retry())].into(),
         JobState::Waiting | JobState::Running | JobState::Suspended => {
-            let toggle = if spec.and_then(|spec| spec.suspend) == Some(true) { "resume" } else { "suspend" };
-            json!({"cancel": may("create", "cancel", name), toggle: may("patch", "", name)})
+            let toggle =
+                if spec.and_then(|spec| spec.suspend) == Some(true) { Action::Resume } else { Action::Suspend };
+            [(Action::Cancel, may("create", "cancel", name)), (toggle, may("patch", "", name))].into()
         }
-        JobState::Succeeding | JobState::Failing | JobState::Terminating => json!({}),
+        JobState::Succeeding | JobState::Failing | JobState::Terminating => Actions::default(),
     }
 }
 
 /// The row of a record's Job, which may still exist.
-pub(super) fn recorded_row(call: &Call, job: &Job) -> Value {
+pub(super) fn recorded_row(call: &Call, job: &Job) -> JobRow {
     let live = call.cache::<Job>().get(&meta::key(job.meta()));
     row(call, job, live.is_none_or(|live| live.uid() != job.uid()))
 }
 
 /// `GET /ui/rows/jobs`
-pub(super) fn window(call: &Call, table: &Table<JobSummary>) -> Result<Value, StatusError> {
+pub(super) fn window(call: &Call, table: &Table<JobSummary>) -> Result<JobsWindow, StatusError> {
     let params = &call.params;
     params.require_states(&STATES)?;
-    let sort = non_empty(&params.sort).unwrap_or("-created");
+    let sort = if params.sort.is_empty() { "-created" } else { params.sort.as_str() };
     let (column, is_reversed) = sort.strip_prefix('-').map_or((sort, false), |column| (column, true));
     if !["created", "name", "state", "duration"].contains(&column) {
         return Err(params::invalid("sort", sort, "created, name, state or duration, with an optional leading -"));
@@ -151,7 +232,7 @@ pub(super) fn window(call: &Call, table: &Table<JobSummary>) -> Result<Value, St
         "state" => {
             let retried = || recovered.get(&(entry.object.namespace(), known_as(entry))).copied();
             let is_repaired = STATES[..3].contains(&job.state) && retried() >= Some(job.created);
-            let state = if is_repaired { "succeeded" } else { job.state };
+            let state = if is_repaired { RunState::Succeeded } else { job.state };
             (STATES[..6].iter().take_while(|other| **other != state).count() as i64, Reverse(job.created))
         }
         _ => (0, Reverse(0)),
@@ -168,20 +249,17 @@ pub(super) fn window(call: &Call, table: &Table<JobSummary>) -> Result<Value, St
     };
     let window = Window::of(matching.collect(), params, |listed| listed.state, order);
     let mut places = Places::new(call.registry(), &call.ctx);
-    let rows = window.rows.iter().map(|listed| placed_row(call, &decode(&listed.entry.object), &mut places));
-    Ok(window.to_json(rows.collect()))
+    Ok(JobsWindow { window: window.map(|listed| placed_row(call, &decode(&listed.entry.object), &mut places)) })
 }
 
 /// The row of a live Job, with its place in its queue.
-pub(super) fn placed_row(call: &Call, job: &Job, places: &mut Places<'_>) -> Value {
-    let mut row = row(call, job, false);
-    row["queue"] = queues::of_job(places, job);
-    row
+pub(super) fn placed_row(call: &Call, job: &Job, places: &mut Places<'_>) -> JobRow {
+    JobRow { queue: queues::of_job(places, job), ..row(call, job, false) }
 }
 
 /// The name of the Job that this one is a retry of, or else its own.
 pub(super) fn known_as(entry: &Entry<JobSummary>) -> &str {
-    non_empty(entry.object.field("status.retryOf")).unwrap_or(entry.object.name())
+    Some(entry.object.field("status.retryOf")).filter(|first| !first.is_empty()).unwrap_or(entry.object.name())
 }
 
 /// When the latest successful retry of each Job was created, by namespace and name. Such a failure needs no attention.
@@ -189,7 +267,7 @@ fn recovered<'a>(call: &Call, entries: &[&'a Entry<JobSummary>]) -> HashMap<(&'a
     let mut latest = HashMap::new();
     for &entry in entries {
         let job = entry.summary(call);
-        if job.is_retry && job.state == "succeeded" {
+        if job.is_retry && job.state == RunState::Succeeded {
             let created = latest.entry((entry.object.namespace(), known_as(entry))).or_insert(job.created);
             *created = job.created.max(*created);
         }
@@ -201,12 +279,12 @@ struct Listed<'a> {
     order: ((i64, Reverse<i64>), &'a str),
     /// In key order. It breaks ties.
     position: usize,
-    state: &'static str,
+    state: RunState,
     entry: &'a Entry<JobSummary>,
 }
 
 /// `GET /ui/rows/history`
-pub(super) async fn history(call: &Call) -> Result<Value, StatusError> {
+pub(super) async fn history(call: &Call) -> Result<JobsWindow, StatusError> {
     let params = &call.params;
     params.require_states(&STATES)?;
     let verdicts = params.states.iter().filter_map(|state| Verdict::parse(state)).filter(|verdict| verdict.is_final());
@@ -239,6 +317,6 @@ pub(super) async fn history(call: &Call) -> Result<Value, StatusError> {
         total = total.min(first.records.len() as u64 + first.remaining);
     }
     let jobs = page.records.iter().filter_map(|record| record.job.as_ref()).take(params.rows);
-    let rows: Vec<Value> = jobs.map(|job| recorded_row(call, job)).collect();
-    Ok(json!({"total": total, "from": total.min(params.from as u64), "rows": rows, "counts": {}}))
+    let (rows, total) = (jobs.map(|job| recorded_row(call, job)).collect(), total as usize);
+    Ok(JobsWindow { window: Window { total, from: total.min(params.from), rows, counts: BTreeMap::new() } })
 }

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use http::header::CONTENT_TYPE;
+use serde::Serialize;
 use serde_json::Value;
 use threads::cpu_time;
 
@@ -26,7 +27,8 @@ const PAUSE_MIN: Duration = Duration::from_millis(500);
 const SNAPSHOT_AGE_MAX: Duration = Duration::from_millis(250);
 
 pub(super) trait View: Send + 'static {
-    fn compute(&mut self, call: &Call) -> impl Future<Output = Result<Value, StatusError>> + Send;
+    /// Returns a [`line`].
+    fn compute(&mut self, call: &Call) -> impl Future<Output = Result<Bytes, StatusError>> + Send;
 }
 
 struct Live<V> {
@@ -41,7 +43,7 @@ struct Live<V> {
 
 /// Computes the first line before the response begins, so that an error has a status code.
 pub(super) async fn serve<V: View>(call: Call, mut view: V) -> Result<Response, StatusError> {
-    let first = line(measured(Box::pin(view.compute(&call))).await.0?);
+    let first = measured(Box::pin(view.compute(&call))).await.0?;
     if !call.params.follow {
         return Ok(response(Body::from(first)));
     }
@@ -66,7 +68,7 @@ impl<V: View> Live<V> {
             let begun = Instant::now();
             self.call.ctx.now = self.call.registry().now();
             self.call.as_of = begun.checked_sub(SNAPSHOT_AGE_MAX).unwrap_or(begun);
-            let (line, cpu) = measured(Box::pin(async { self.view.compute(&self.call).await.map(line) })).await;
+            let (line, cpu) = measured(Box::pin(self.view.compute(&self.call))).await;
             (self.seen, self.pause) = (before, pause_after(cpu, begun.elapsed()));
             let line = line.inspect_err(|error| tracing::debug!(%error, "a console stream has ended")).ok()?;
             let has_changed = line != self.last_line;
@@ -101,7 +103,7 @@ async fn measured<T>(mut work: BoxFuture<'_, T>) -> (T, Duration) {
 }
 
 /// Encodes a value as one line. Fields that are `null` are left out.
-pub(super) fn line(mut value: Value) -> Bytes {
+pub(super) fn line(value: impl Serialize) -> Bytes {
     fn remove_nulls(value: &mut Value) {
         match value {
             Value::Object(fields) => {
@@ -112,6 +114,7 @@ pub(super) fn line(mut value: Value) -> Bytes {
             _ => {}
         }
     }
+    let mut value = serde_json::to_value(value).expect("the keys of a response are strings");
     remove_nulls(&mut value);
     let mut bytes = serde_json::to_vec(&value).expect("a Value can be encoded");
     bytes.push(b'\n');
@@ -124,7 +127,7 @@ pub(super) fn response(lines: Body) -> Response {
 }
 
 /// A response that is one JSON value.
-pub(super) fn single(value: Value) -> Response {
+pub(super) fn single(value: impl Serialize) -> Response {
     ([(CONTENT_TYPE, "application/json")], line(value)).into_response()
 }
 

@@ -17,9 +17,10 @@ use futures::{FutureExt, StreamExt};
 use proto::batch_v1::Job;
 use proto::core_v1::Pod;
 use proto::raftsman_v1::{LogRun, LogRunFilter, OutputRequest};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::call::{Call, Subject, derived_prefix};
+use super::contract::responses;
 use super::live::{self, HEARTBEAT};
 use super::log_lines::Splitter;
 
@@ -29,6 +30,60 @@ const SOURCES_MAX: usize = 100;
 const LISTED_RUNS_MAX: u32 = 2000;
 /// How often a followed Job is checked for new runs, at most.
 const RELIST_EVERY: Duration = Duration::from_secs(1);
+
+/// `GET /ui/api/logs?ns=&name=&uid=&pod=&container=&tail=&follow=` streams these as JSON lines, with heartbeats. It
+/// merges the logs of at most 20 Pods (failed, then running ones first), from their nodes or the archive. `tail` is the
+/// number of lines for each source (default 5,000, at most 100,000). Pods that start later are added.
+///
+/// Lines of one source are in order; the page orders sources by time. A stream that stops without `end` was
+/// interrupted: open it again and start over.
+///
+/// `GET /ui/api/download?ns=&name=&uid=&pod=&container=` returns the complete logs of all Pods as plain text.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(untagged)]
+pub(super) enum LogMessage {
+    Sources(LogSources),
+    Lines(LogLines),
+    Error(LogError),
+    End(LogEnd),
+}
+
+responses!(
+    pub(super) struct LogSources {
+        /// Every source so far. The list only grows.
+        sources: Vec<LogSource>,
+        /// The number of the Job's Pods that have logs.
+        pods: usize,
+        warnings: Vec<String>,
+    }
+
+    /// One run of one container.
+    struct LogSource {
+        pod: String,
+        container: String,
+        /// 0 for the first run, 1 after the first restart.
+        run: u32,
+        index: Option<u32>,
+        exit_code: Option<i32>,
+    }
+
+    pub(super) struct LogLines {
+        /// The position in `sources`, the time and the text. The time is RFC 3339 with nine decimals, so it sorts as text.
+        lines: Vec<(usize, String, String)>,
+    }
+
+    /// A source could not be read, or not to its end.
+    pub(super) struct LogError {
+        source: usize,
+        error: String,
+    }
+
+    /// Everything was sent, and the Job has ended or `follow` is false.
+    pub(super) struct LogEnd {
+        end: bool,
+    }
+);
 
 /// The runs of the Job at one moment.
 struct Listing {
@@ -41,7 +96,7 @@ struct Listing {
 
 enum Event {
     Listed(Result<Listing, StatusError>),
-    Message(Value),
+    Message(LogMessage),
 }
 
 struct Merger {
@@ -82,14 +137,14 @@ impl Merger {
             }
             Ok(None) => {
                 self.has_ended = true;
-                json!({"end": true})
+                LogMessage::End(LogEnd { end: true })
             }
         };
         Some(Ok(live::line(message)))
     }
 
     /// Opens the new runs that fit, and describes all sources.
-    fn add(&mut self, mut listing: Listing) -> Value {
+    fn add(&mut self, mut listing: Listing) -> LogMessage {
         let known = self.sources.len();
         if !select(&mut self.sources, listing.runs) {
             listing
@@ -99,8 +154,15 @@ impl Merger {
         for (position, run) in self.sources.iter().enumerate().skip(known) {
             self.events.push(read(self.call.clone(), position, run.clone()));
         }
-        let source = |run: &LogRun| json!({"pod": run.pod, "container": run.container, "run": run.run, "index": run.index, "exitCode": run.exit_code});
-        json!({"sources": self.sources.iter().map(source).collect::<Value>(), "pods": listing.pods, "warnings": listing.warnings})
+        let source = |run: &LogRun| LogSource {
+            pod: run.pod.clone(),
+            container: run.container.clone(),
+            run: run.run,
+            index: run.index,
+            exit_code: run.exit_code,
+        };
+        let sources = self.sources.iter().map(source).collect();
+        LogMessage::Sources(LogSources { sources, pods: listing.pods, warnings: listing.warnings })
     }
 }
 
@@ -195,7 +257,6 @@ fn relist(call: Call, seen: (Option<i64>, usize, Option<i64>)) -> BoxStream<'sta
 
 /// The messages of one source.
 fn read(call: Call, position: usize, run: LogRun) -> BoxStream<'static, Event> {
-    let problem = move |text: &str| json!({"source": position, "error": text});
     let opened = async move {
         let (follow, tail_lines) = (call.params.follow, Some(call.params.tail.into()));
         let options = OutputRequest { follow, timestamps: true, tail_lines, ..OutputRequest::default() };
@@ -211,9 +272,10 @@ fn read(call: Call, position: usize, run: LogRun) -> BoxStream<'static, Event> {
             Some(Err(error)) => (splitter.finish(), error.message().to_owned()),
             None => (splitter.finish(), String::new()),
         };
-        let lines: Vec<Value> = lines.into_iter().map(|(time, text)| json!([position, time, text])).collect();
-        let lines = (!lines.is_empty()).then(|| json!({"lines": Value::Array(lines)}));
-        stream::iter(lines.into_iter().chain((!error.is_empty()).then(|| problem(&error))))
+        let lines: Vec<_> = lines.into_iter().map(|(time, text)| (position, time, text)).collect();
+        let lines = (!lines.is_empty()).then_some(LogMessage::Lines(LogLines { lines }));
+        let error = (!error.is_empty()).then_some(LogMessage::Error(LogError { source: position, error }));
+        stream::iter(lines.into_iter().chain(error))
     });
     messages.map(Event::Message).boxed()
 }

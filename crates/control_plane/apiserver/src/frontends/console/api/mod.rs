@@ -1,4 +1,4 @@
-//! The console's private endpoints. `crates/control_plane/console/web/src/api/types.ts` is their contract.
+//! The console's private endpoints. The page's `types.ts` is generated from their responses; see `contract.rs`.
 //!
 //! ```text
 //!  watch cache --> summaries.rs --> jobs, job_page, crons, nodes, queues -> live.rs --> GET  /ui/rows/KIND
@@ -12,6 +12,7 @@
 
 mod actions;
 mod call;
+mod contract;
 mod crons;
 mod download;
 mod explanation;
@@ -46,14 +47,15 @@ use axum::extract::State;
 use axum::response::Response;
 use axum::routing::any;
 use axum::{Extension, Router};
+use bytes::Bytes;
 use call::{Call, Sources};
+use contract::{Time, responses};
 use http::{Method, Uri};
-use live::View;
+use live::{View, line};
 use params::Params;
 use proto::batch_v1::{CronJob, Job};
 use proto::core_v1::Node;
 use proto::kueue_v1beta2::LocalQueue;
-use serde_json::{Value, json};
 use tracing::Instrument;
 
 use crate::frontends::backends::Backends;
@@ -162,12 +164,10 @@ async fn serve(
         "logs" => return logs::serve(call).await,
         "download" => return download::serve(call).await,
         "result" => return results::download(call, &server.downloads).await,
-        "actions" => {
-            return actions::perform(&call, uri.path().trim_start_matches(ACTIONS), body).await.map(live::single);
-        }
+        "actions" => return actions::perform(&call, uri.path().trim_start_matches(ACTIONS), body).await,
         "jobs" => Page::Jobs,
         "history" => Page::History,
-        "job" => Page::Job(job_page::JobPage::default()),
+        "job" => Page::Job(job_page::Memory::default()),
         "results" => Page::Results,
         "crons" => Page::Crons,
         "pipeline" => Page::Pipeline,
@@ -182,7 +182,7 @@ async fn serve(
 enum Page {
     Jobs,
     History,
-    Job(job_page::JobPage),
+    Job(job_page::Memory),
     Results,
     Crons,
     Pipeline,
@@ -192,31 +192,69 @@ enum Page {
 }
 
 impl View for (Arc<Summaries>, Page) {
-    async fn compute(&mut self, call: &Call) -> Result<Value, StatusError> {
+    async fn compute(&mut self, call: &Call) -> Result<Bytes, StatusError> {
         let (tables, page) = self;
-        match page {
-            Page::Jobs => jobs::window(call, &tables.jobs),
-            Page::History => jobs::history(call).await,
-            Page::Job(page) => job_page::compute(call, &tables.jobs, &tables.pods, page).await,
-            Page::Results => results::window(call).await,
-            Page::Crons => crons::window(call, &tables.crons, &tables.jobs),
-            Page::Pipeline => pipeline::compute(call).await,
-            Page::Nodes => nodes::window(call, &tables.nodes, &tables.pods),
-            Page::Queues => queues::window(call),
-            Page::Queue => queues::page(call),
-        }
+        Ok(match page {
+            Page::Jobs => line(jobs::window(call, &tables.jobs)?),
+            Page::History => line(jobs::history(call).await?),
+            Page::Job(memory) => line(job_page::compute(call, &tables.jobs, &tables.pods, memory).await?),
+            Page::Results => line(results::window(call).await?),
+            Page::Crons => line(crons::window(call, &tables.crons, &tables.jobs)?),
+            Page::Pipeline => line(pipeline::compute(call).await?),
+            Page::Nodes => line(nodes::window(call, &tables.nodes, &tables.pods)?),
+            Page::Queues => line(queues::window(call)?),
+            Page::Queue => line(queues::page(call)?),
+        })
     }
 }
 
-fn me(call: &Call) -> Value {
+responses!(
+    /// `GET /ui/api/me`
+    struct Me {
+        user: String,
+        /// The server's version.
+        version: String,
+        /// The server's clock.
+        now: Time,
+        /// The namespaces in which the caller may list Jobs or CronJobs, sorted.
+        namespaces: Vec<String>,
+        /// Whether the caller may list nodes.
+        nodes: bool,
+        /// Whether the caller may list LocalQueues in some namespace.
+        queues: bool,
+    }
+);
+
+fn me(call: &Call) -> Me {
     let mut namespaces = call.all_namespaces();
     namespaces.retain(|namespace| call.may_list::<Job>(namespace) || call.may_list::<CronJob>(namespace));
-    json!({
-        "user": call.ctx.identity.name,
-        "version": call.sources.version,
-        "now": call.ctx.now.timestamp_millis(),
-        "namespaces": namespaces,
-        "nodes": call.may_list::<Node>(""),
-        "queues": call.scope::<LocalQueue>("").is_ok(),
-    })
+    Me {
+        user: call.ctx.identity.name.clone(),
+        version: call.sources.version.clone(),
+        now: call.ctx.now.timestamp_millis(),
+        namespaces,
+        nodes: call.may_list::<Node>(""),
+        queues: call.scope::<LocalQueue>("").is_ok(),
+    }
+}
+
+/// Visits the body of each request and response.
+#[cfg(test)]
+pub(super) fn visit_types(types: &mut impl ts_rs::TypeVisitor) {
+    types.visit::<Me>();
+    types.visit::<actions::ActionResult>();
+    types.visit::<crons::CronsWindow>();
+    types.visit::<explanation::Explanation>();
+    types.visit::<job_page::JobPage>();
+    types.visit::<jobs::JobsWindow>();
+    types.visit::<logs::LogMessage>();
+    types.visit::<manifest::Manifest>();
+    types.visit::<nodes::NodesWindow>();
+    types.visit::<pipeline::Pipeline>();
+    types.visit::<queues::QueuePage>();
+    types.visit::<queues::QueuesWindow>();
+    types.visit::<results::Results>();
+    types.visit::<runs::Backfill>();
+    types.visit::<runs::BackfillResult>();
+    types.visit::<usage::UsageFiles>();
 }

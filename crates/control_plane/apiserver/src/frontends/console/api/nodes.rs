@@ -9,19 +9,69 @@ use api::status::StatusError;
 use api::time::Instant;
 use apiserver_core::storage::cache::CachedObject;
 use proto::core_v1::{Node, Pod};
-use serde_json::{Value, json};
 
+use super::actions::{Action, Actions};
 use super::call::{Call, millis};
+use super::contract::{Time, responses, words};
 use super::pods::{PodSummary, Resources};
 use super::summaries::{Entry, Summary, Table};
 use super::window::Window;
 
-const STATES: [&str; 3] = ["ready", "cordoned", "down"];
+const STATES: [NodeState; 3] = [NodeState::Ready, NodeState::Cordoned, NodeState::Down];
 const PODS_MAX: usize = 50;
+
+words!(
+    enum NodeState {
+        Ready,
+        Cordoned,
+        Down,
+    }
+);
+
+responses!(
+    /// `GET /ui/rows/nodes?state=&q=&from=&rows=`: down ones first, then cordoned ones and those with problems.
+    pub(super) struct NodesWindow {
+        #[serde(flatten)]
+        window: Window<NodeRow, NodeState>,
+        totals: NodeTotals,
+    }
+
+    /// The sums over the ready nodes that match `q`.
+    struct NodeTotals {
+        allocatable: Resources,
+        requested: Option<Resources>,
+    }
+
+    struct NodeRow {
+        name: String,
+        uid: String,
+        state: NodeState,
+        /// Conditions that need attention, such as DiskPressure.
+        problems: Vec<String>,
+        version: String,
+        created: Time,
+        /// When it last became ready or not ready.
+        since: Option<Time>,
+        allocatable: Resources,
+        /// The requests of its unfinished Pods. Absent unless the caller may list Pods in every namespace.
+        requested: Option<Resources>,
+        /// The number of its unfinished Pods that the caller may list.
+        pod_count: usize,
+        /// The first 50 of them.
+        pods: Vec<NodePod>,
+        actions: Actions,
+    }
+
+    struct NodePod {
+        ns: String,
+        name: String,
+        job: Option<String>,
+    }
+);
 
 pub(super) struct NodeSummary {
     uid: String,
-    state: &'static str,
+    state: NodeState,
     is_cordoned: bool,
     problems: Vec<String>,
     version: String,
@@ -44,9 +94,9 @@ impl Summary for NodeSummary {
         NodeSummary {
             uid: node.uid().to_owned(),
             state: match (condition::is_true(&status.conditions, "Ready"), is_cordoned) {
-                (false, _) => "down",
-                (true, true) => "cordoned",
-                (true, false) => "ready",
+                (false, _) => NodeState::Down,
+                (true, true) => NodeState::Cordoned,
+                (true, false) => NodeState::Ready,
             },
             is_cordoned,
             problems: problems.map(|one| one.r#type.clone()).collect(),
@@ -60,25 +110,25 @@ impl Summary for NodeSummary {
 
 /// The node whose resources a Pod holds. Empty for a Pod that is not scheduled or has finished.
 pub(super) fn occupied_by(pod: &CachedObject) -> &str {
-    if matches!(pod.field("status.phase"), "Succeeded" | "Failed") { "" } else { pod.field("spec.nodeName") }
+    if api::drain::occupies_node(pod.field("status.phase")) { pod.field("spec.nodeName") } else { "" }
 }
 
 pub(super) fn window(
     call: &Call,
     node_table: &Table<NodeSummary>,
     pod_table: &Table<PodSummary>,
-) -> Result<Value, StatusError> {
+) -> Result<NodesWindow, StatusError> {
     call.params.require_states(&STATES)?;
     let nodes = node_table.snapshot(call);
     let mut matching = nodes.within(&call.scope::<Node>("")?);
     matching.retain(|entry| call.params.matches(entry.object.key()));
-    let ready = || matching.iter().filter(|entry| entry.summary(call).state == "ready");
+    let ready = || matching.iter().filter(|entry| entry.summary(call).state == NodeState::Ready);
     let allocatable = ready().map(|entry| entry.summary(call).allocatable).fold(Resources::default(), Resources::plus);
     let ready: HashSet<&str> = ready().map(|entry| entry.object.name()).collect();
     let state = |entry: &&Entry<NodeSummary>| entry.summary(call).state;
     let rank = |entry: &Entry<NodeSummary>| {
         let node = entry.summary(call);
-        (node.state != "down", !node.is_cordoned && node.problems.is_empty())
+        (node.state != NodeState::Down, !node.is_cordoned && node.problems.is_empty())
     };
     let window =
         Window::of(matching, &call.params, state, |a, b| (rank(a), a.object.key()).cmp(&(rank(b), b.object.key())));
@@ -98,33 +148,32 @@ pub(super) fn window(
     }
     let sees_all_pods = call.may_list::<Pod>("");
     let may_evict = sees_all_pods && call.may::<Pod>("create", "eviction", "", "");
-    let row = |entry: &&Entry<NodeSummary>| {
+    let row = |entry: &Entry<NodeSummary>| {
         let (name, node) = (entry.object.name(), entry.summary(call));
         let pods = &by_node[name];
         let requested =
             || pods.iter().map(|pod| pod.summary(call).requests).fold(Resources::default(), Resources::plus);
         let pod = |pod: &&Entry<PodSummary>| {
-            let job = pod.summary(call).job.as_ref().map(|(name, _)| &**name);
-            json!({"ns": pod.object.namespace(), "name": pod.object.name(), "job": job})
+            let job = pod.summary(call).job.as_ref().map(|(name, _)| name.to_string());
+            NodePod { ns: pod.object.namespace().to_owned(), name: pod.object.name().to_owned(), job }
         };
-        let (toggle, may_patch) =
-            (if node.is_cordoned { "uncordon" } else { "cordon" }, call.may::<Node>("patch", "", "", name));
-        json!({
-            "name": name,
-            "uid": node.uid,
-            "state": node.state,
-            "problems": node.problems,
-            "version": node.version,
-            "created": node.created,
-            "since": node.since,
-            "allocatable": node.allocatable,
-            "requested": sees_all_pods.then(requested),
-            "podCount": pods.len(),
-            "pods": pods.iter().take(PODS_MAX).map(pod).collect::<Value>(),
-            "actions": {toggle: may_patch, "drain": may_patch && may_evict},
-        })
+        let toggle = if node.is_cordoned { Action::Uncordon } else { Action::Cordon };
+        let may_patch = call.may::<Node>("patch", "", "", name);
+        NodeRow {
+            name: name.to_owned(),
+            uid: node.uid.clone(),
+            state: node.state,
+            problems: node.problems.clone(),
+            version: node.version.clone(),
+            created: node.created,
+            since: node.since,
+            allocatable: node.allocatable,
+            requested: sees_all_pods.then(requested),
+            pod_count: pods.len(),
+            pods: pods.iter().take(PODS_MAX).map(pod).collect(),
+            actions: [(toggle, may_patch), (Action::Drain, may_patch && may_evict)].into(),
+        }
     };
-    let mut page = window.to_json(window.rows.iter().map(row).collect());
-    page["totals"] = json!({"allocatable": allocatable, "requested": sees_all_pods.then_some(requested)});
-    Ok(page)
+    let totals = NodeTotals { allocatable, requested: sees_all_pods.then_some(requested) };
+    Ok(NodesWindow { window: window.map(row), totals })
 }

@@ -8,6 +8,9 @@ use api::status::{self, StatusError};
 use api::time::Instant;
 use axum::extract::Query;
 use http::Uri;
+use serde::Serialize;
+
+use super::contract::word;
 
 const ROWS_DEFAULT: usize = 50;
 const ROWS_MAX: usize = 200;
@@ -112,8 +115,9 @@ impl Params {
     }
 
     /// Checks that `state` names only these.
-    pub fn require_states(&self, known: &[&str]) -> Result<(), StatusError> {
-        match self.states.iter().find(|state| !known.contains(&state.as_str())) {
+    pub fn require_states(&self, known: &[impl Serialize]) -> Result<(), StatusError> {
+        let known: Vec<String> = known.iter().map(word).collect();
+        match self.states.iter().find(|state| !known.contains(state)) {
             Some(state) => Err(invalid("state", state, &format!("one of {}", known.join(", ")))),
             None => Ok(()),
         }

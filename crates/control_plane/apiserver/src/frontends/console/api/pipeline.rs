@@ -4,16 +4,62 @@ use api::status::StatusError;
 use api::time;
 use api::verdict::Verdict;
 use proto::raftsman_v1::{PipelineRequest, PipelineRun, PipelineStep};
-use serde_json::{Value, json};
 
+use super::actions::Actions;
 use super::call::{Call, millis, non_empty};
-use super::{crons, jobs, verdicts};
+use super::contract::{Time, responses};
+use super::crons;
+use super::jobs::{self, JobRow};
+use super::verdicts::{self, RunState, RunVerdict};
 use crate::services::{history, pipeline};
 
 /// The columns of a request for details, which reads a record for each.
 const DETAILS_MAX: u32 = 10;
 
-pub(super) async fn compute(call: &Call) -> Result<Value, StatusError> {
+responses!(
+    /// `GET /ui/rows/pipeline?ns=&name=&since=&until=&columns=&detail=`: the latest `columns` scheduled times of a CronJob and
+    /// of those that are linked to it. `detail=true` is for one time, and returns at most 10 columns.
+    pub(super) struct Pipeline {
+        /// Upstream first.
+        steps: Vec<Step>,
+        /// Oldest first.
+        times: Vec<Time>,
+        /// The columns that are manual runs.
+        manual: Vec<usize>,
+        /// The state for each letter: `a` is the first.
+        states: Vec<RunState>,
+        has_older: bool,
+        omitted_steps: u32,
+    }
+
+    struct Step {
+        name: String,
+        uid: String,
+        schedule: String,
+        time_zone: Option<String>,
+        paused: bool,
+        depends_on: Vec<String>,
+        /// One letter of `Pipeline.states` for each column, in upper case if the run was retried. A space: nothing is known.
+        cells: String,
+        /// The duration in each column, or -1.
+        seconds: Vec<i64>,
+        /// With `detail=true`, for the step that `name` selects.
+        runs: Option<Vec<StepRun>>,
+        actions: Actions,
+    }
+
+    struct StepRun {
+        column: u32,
+        verdict: RunVerdict,
+        root_cause: Option<RunVerdict>,
+        attempts: u32,
+        changes: Vec<String>,
+        /// Absent if neither the Job nor its record exists.
+        job: Option<JobRow>,
+    }
+);
+
+pub(super) async fn compute(call: &Call) -> Result<Pipeline, StatusError> {
     let params = &call.params;
     params.require_object(true)?;
     let request = PipelineRequest {
@@ -26,30 +72,30 @@ pub(super) async fn compute(call: &Call) -> Result<Value, StatusError> {
     let mut grid = pipeline::get(call.registry(), &call.ctx, &request).await?;
     grid.steps.retain(|step| !params.detail || step.name == params.name);
     let mut steps = Vec::new();
-    for step in &grid.steps {
-        let (cells, seconds) = compact(step, grid.columns.len());
-        steps.push(json!({
-            "name": step.name,
-            "uid": step.uid,
-            "schedule": step.schedule,
-            "timeZone": non_empty(&step.time_zone),
-            "paused": step.suspended,
-            "dependsOn": step.depends_on,
-            "cells": cells,
-            "seconds": seconds,
-            "runs": if params.detail { Some(details(call, &step.runs).await?) } else { None },
-            "actions": crons::actions(call, &params.namespace, &step.name, step.suspended),
-        }));
+    for step in grid.steps {
+        let (cells, seconds) = compact(&step, grid.columns.len());
+        steps.push(Step {
+            runs: if params.detail { Some(details(call, &step.runs).await?) } else { None },
+            actions: crons::actions(call, &params.namespace, &step.name, step.suspended),
+            name: step.name,
+            uid: step.uid,
+            schedule: step.schedule,
+            time_zone: non_empty(&step.time_zone),
+            paused: step.suspended,
+            depends_on: step.depends_on,
+            cells,
+            seconds,
+        });
     }
     let manual = grid.columns.iter().enumerate().filter(|(_, column)| column.manual);
-    Ok(json!({
-        "steps": Value::Array(steps),
-        "times": grid.columns.iter().map(|column| millis(&column.time).unwrap_or_default()).collect::<Value>(),
-        "manual": manual.map(|(position, _)| position).collect::<Value>(),
-        "states": Verdict::ALL.map(verdicts::state),
-        "hasOlder": grid.has_older,
-        "omittedSteps": grid.omitted_steps,
-    }))
+    Ok(Pipeline {
+        steps,
+        times: grid.columns.iter().map(|column| millis(&column.time).unwrap_or_default()).collect(),
+        manual: manual.map(|(position, _)| position).collect(),
+        states: Verdict::ALL.map(verdicts::state).into(),
+        has_older: grid.has_older,
+        omitted_steps: grid.omitted_steps,
+    })
 }
 
 /// `Step.cells` and `Step.seconds`.
@@ -65,7 +111,7 @@ fn compact(step: &PipelineStep, columns: usize) -> (String, Vec<i64>) {
     (cells.into_iter().collect(), seconds)
 }
 
-async fn details(call: &Call, runs: &[PipelineRun]) -> Result<Vec<Value>, StatusError> {
+async fn details(call: &Call, runs: &[PipelineRun]) -> Result<Vec<StepRun>, StatusError> {
     let mut details = Vec::new();
     for run in runs {
         let Some(verdict) = &run.verdict else { continue };
@@ -76,14 +122,14 @@ async fn details(call: &Call, runs: &[PipelineRun]) -> Result<Vec<Value>, Status
                 found => Some(jobs::recorded_row(call, &found?.job)),
             },
         };
-        details.push(json!({
-            "column": run.column,
-            "verdict": verdicts::to_json(verdict),
-            "rootCause": run.root_cause.as_ref().map(verdicts::to_json),
-            "attempts": run.attempts,
-            "changes": run.changes,
-            "job": job,
-        }));
+        details.push(StepRun {
+            column: run.column,
+            verdict: RunVerdict::of(verdict),
+            root_cause: run.root_cause.as_ref().map(RunVerdict::of),
+            attempts: run.attempts,
+            changes: run.changes.clone(),
+            job,
+        });
     }
     Ok(details)
 }

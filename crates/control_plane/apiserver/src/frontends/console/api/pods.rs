@@ -8,17 +8,77 @@ use api::time::Instant;
 use api::{condition, indexes, job_state, why};
 use proto::core_v1::{ContainerStateTerminated, ContainerStatus, Pod};
 use proto::raftsman_v1::LogRun;
-use serde_json::{Value, json};
 
 use super::call::{millis, non_empty};
+use super::contract::{Time, responses, words};
 use super::params::Params;
 use super::summaries::Summary;
 use super::window::Window;
 
-pub(super) const STATES: [&str; 5] = ["waiting", "starting", "running", "succeeded", "failed"];
+pub(super) const STATES: [PodState; 5] =
+    [PodState::Waiting, PodState::Starting, PodState::Running, PodState::Succeeded, PodState::Failed];
 const BUCKETS_MAX: i64 = 120;
 /// The instants in each bucket at which Pods are counted.
 const SAMPLES: usize = 16;
+
+words!(
+    #[derive(Default)]
+    pub(super) enum PodState {
+        #[default]
+        Waiting,
+        Starting,
+        Running,
+        Succeeded,
+        Failed,
+    }
+);
+
+responses!(
+    /// Failed Pods by exit code, then unfinished ones, then the rest.
+    pub(super) struct PodsWindow {
+        #[serde(flatten)]
+        window: Window<PodRow, PodState>,
+    }
+
+    /// Its bar is waiting from `created`, starting from `scheduled`, and running from `started` until `ended`.
+    struct PodRow {
+        name: String,
+        state: PodState,
+        /// Such as "exit 1", "OOMKilled" or "ImagePullBackOff". May be empty.
+        reason: String,
+        index: Option<u32>,
+        node: Option<String>,
+        exit_code: Option<i32>,
+        restarts: i32,
+        created: Time,
+        scheduled: Option<Time>,
+        started: Option<Time>,
+        ended: Option<Time>,
+        peak_memory_bytes: Option<i64>,
+        /// The Pod was deleted, and the row comes from the log archive.
+        deleted: Option<bool>,
+    }
+
+    /// All Pods of a Job over time, in at most 120 buckets of `step` milliseconds. The arrays have the same length.
+    pub(super) struct Strip {
+        start: Time,
+        step: i64,
+        /// The most Pods that were waiting or starting at one instant in each bucket.
+        waiting: Vec<i64>,
+        running: Vec<i64>,
+        /// The Pods that succeeded in each bucket.
+        succeeded: Vec<i64>,
+        failed: Vec<i64>,
+    }
+
+    #[derive(Clone, Copy, Debug, Default)]
+    pub(super) struct Resources {
+        cpu_millis: i64,
+        memory_bytes: i64,
+        gpus: i64,
+        pods: i64,
+    }
+);
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct PodSummary {
@@ -26,7 +86,7 @@ pub(super) struct PodSummary {
     /// The name and UID of the Job that controls it.
     pub job: Option<(Box<str>, Box<str>)>,
     pub requests: Resources,
-    state: &'static str,
+    state: PodState,
     reason: Box<str>,
     index: Option<u32>,
     node: Box<str>,
@@ -38,15 +98,6 @@ pub(super) struct PodSummary {
     ended: Option<i64>,
     peak_memory_bytes: Option<i64>,
     is_deleted: bool,
-}
-
-#[derive(Clone, Copy, Debug, Default, serde::Serialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct Resources {
-    cpu_millis: i64,
-    memory_bytes: i64,
-    gpus: i64,
-    pods: i64,
 }
 
 impl Resources {
@@ -76,18 +127,18 @@ impl Summary for PodSummary {
     fn of(mut pod: Pod, _: Instant) -> PodSummary {
         let (spec, status) = (pod.spec.take().unwrap_or_default(), pod.status.take().unwrap_or_default());
         let state = match status.phase.as_str() {
-            "Succeeded" => "succeeded",
-            "Failed" => "failed",
-            "Running" => "running",
-            _ if spec.node_name.is_empty() => "waiting",
-            _ => "starting",
+            "Succeeded" => PodState::Succeeded,
+            "Failed" => PodState::Failed,
+            "Running" => PodState::Running,
+            _ if spec.node_name.is_empty() => PodState::Waiting,
+            _ => PodState::Starting,
         };
         let containers = || status.container_statuses.iter().chain(&status.init_container_statuses);
         let exits = || containers().filter_map(terminated);
         let is_interrupted = pod.annotation(job_state::INTERRUPTED).is_some();
         let (reason, exit_code) = match state {
-            "succeeded" => (String::new(), Some(0)),
-            "failed" => {
+            PodState::Succeeded => (String::new(), Some(0)),
+            PodState::Failed => {
                 let cause =
                     why::pod::failure(&spec, &status, is_interrupted).map(|failure| failure.cause).unwrap_or_default();
                 (cause.exit_code.map(|code| exit_reason(&cause.reason, code)).unwrap_or(cause.reason), cause.exit_code)
@@ -113,7 +164,7 @@ impl Summary for PodSummary {
             created,
             scheduled: scheduled.and_then(|bound| millis(&bound.last_transition_time)),
             started: status.container_statuses.iter().filter_map(started).min(),
-            ended: matches!(state, "succeeded" | "failed").then(|| ended.unwrap_or(created)),
+            ended: matches!(state, PodState::Succeeded | PodState::Failed).then(|| ended.unwrap_or(created)),
             peak_memory_bytes: exits().filter_map(|exit| exit.peak_memory_bytes).max(),
             is_deleted: false,
         }
@@ -163,7 +214,7 @@ pub(super) fn deleted(runs: &[LogRun]) -> Vec<PodSummary> {
         let created = millis(&first.pod_created_at).or(started).unwrap_or_default();
         Some(PodSummary {
             name: first.pod.as_str().into(),
-            state: if has_failed { "failed" } else { "succeeded" },
+            state: if has_failed { PodState::Failed } else { PodState::Succeeded },
             reason: failure.and_then(|run| Some(exit_reason(&run.reason, run.exit_code?))).unwrap_or_default().into(),
             index: first.index,
             node: first.node.as_str().into(),
@@ -179,38 +230,36 @@ pub(super) fn deleted(runs: &[LogRun]) -> Vec<PodSummary> {
     pods.into_values().filter_map(summary).collect()
 }
 
-pub(super) fn window(mut pods: Vec<&PodSummary>, params: &Params) -> Value {
+pub(super) fn window(mut pods: Vec<&PodSummary>, params: &Params) -> PodsWindow {
     if !params.words.is_empty() {
         pods.retain(|pod| params.matches(&format!("{} {} {}", pod.name, pod.node, pod.reason).to_lowercase()));
     }
     let key = |pod: &PodSummary| {
-        let has_failed = pod.state == "failed";
-        (!has_failed, pod.state == "succeeded", pod.exit_code.filter(|_| has_failed), pod.index, pod.created)
+        let has_failed = pod.state == PodState::Failed;
+        (!has_failed, pod.state == PodState::Succeeded, pod.exit_code.filter(|_| has_failed), pod.index, pod.created)
     };
     let window =
         Window::of(pods, params, |pod| pod.state, |a, b| key(a).cmp(&key(b)).then_with(|| a.name.cmp(&b.name)));
-    let row = |pod: &&PodSummary| {
-        json!({
-            "name": &*pod.name,
-            "state": pod.state,
-            "reason": &*pod.reason,
-            "index": pod.index,
-            "node": non_empty(&pod.node),
-            "exitCode": pod.exit_code,
-            "restarts": pod.restarts,
-            "created": pod.created,
-            "scheduled": pod.scheduled,
-            "started": pod.started,
-            "ended": pod.ended,
-            "peakMemoryBytes": pod.peak_memory_bytes,
-            "deleted": pod.is_deleted.then_some(true),
-        })
+    let row = |pod: &PodSummary| PodRow {
+        name: pod.name.to_string(),
+        state: pod.state,
+        reason: pod.reason.to_string(),
+        index: pod.index,
+        node: non_empty(&pod.node),
+        exit_code: pod.exit_code,
+        restarts: pod.restarts,
+        created: pod.created,
+        scheduled: pod.scheduled,
+        started: pod.started,
+        ended: pod.ended,
+        peak_memory_bytes: pod.peak_memory_bytes,
+        deleted: pod.is_deleted.then_some(true),
     };
-    window.to_json(window.rows.iter().map(row).collect())
+    PodsWindow { window: window.map(row) }
 }
 
 /// Takes one pass over the Pods, however long each of them ran. `None` if there are none.
-pub(super) fn strip(pods: &[&PodSummary], now: i64) -> Option<Value> {
+pub(super) fn strip(pods: &[&PodSummary], now: i64) -> Option<Strip> {
     let start = pods.iter().map(|pod| pod.created).min()?;
     let end = pods.iter().map(|pod| pod.ended.unwrap_or(now)).max()?.max(start);
     // Whole seconds, because the times of Pods have no finer resolution.
@@ -233,7 +282,7 @@ pub(super) fn strip(pods: &[&PodSummary], now: i64) -> Option<Value> {
         span(&mut waiting, sample(Some(pod.created)), sample(pod.started.or(pod.ended)));
         span(&mut running, sample(pod.started.or(pod.ended)), sample(pod.ended));
         match (pod.state, pod.ended) {
-            ("succeeded", Some(at)) => succeeded[bucket(at)] += 1,
+            (PodState::Succeeded, Some(at)) => succeeded[bucket(at)] += 1,
             (_, Some(at)) => failed[bucket(at)] += 1,
             (_, None) => {}
         }
@@ -242,18 +291,17 @@ pub(super) fn strip(pods: &[&PodSummary], now: i64) -> Option<Value> {
         (1..samples).for_each(|index| differences[index] += differences[index - 1]);
         differences.chunks_exact(SAMPLES).map(|bucket| bucket.iter().copied().max().unwrap_or(0)).collect()
     };
-    let (waiting, running) = (peaks(waiting), peaks(running));
-    Some(
-        json!({"start": start, "step": step, "waiting": waiting, "running": running, "succeeded": succeeded, "failed": failed}),
-    )
+    Some(Strip { start, step, waiting: peaks(waiting), running: peaks(running), succeeded, failed })
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::super::params;
     use super::*;
 
-    fn pod(state: &'static str, created: i64, started: Option<i64>, ended: Option<i64>) -> PodSummary {
+    fn pod(state: PodState, created: i64, started: Option<i64>, ended: Option<i64>) -> PodSummary {
         let millis = |seconds: i64| seconds * 1000;
         PodSummary {
             state,
@@ -267,25 +315,25 @@ mod tests {
     #[test]
     fn the_strip_counts_each_phase() {
         let pods = [
-            pod("succeeded", 10, Some(11), Some(12)),
-            pod("failed", 10, None, Some(11)),
-            pod("running", 12, Some(13), None),
+            pod(PodState::Succeeded, 10, Some(11), Some(12)),
+            pod(PodState::Failed, 10, None, Some(11)),
+            pod(PodState::Running, 12, Some(13), None),
         ];
         let expected = json!({
             "start": 10_000, "step": 1000,
             "waiting": [2, 0, 1, 0, 0], "running": [0, 1, 0, 1, 1], "succeeded": [0, 0, 1, 0, 0], "failed": [0, 1, 0, 0, 0],
         });
-        assert_eq!(strip(&pods.each_ref(), 14_000), Some(expected));
+        assert_eq!(json!(strip(&pods.each_ref(), 14_000)), expected);
     }
 
     #[test]
     fn the_strip_of_100_000_pods_is_small_and_loses_none() {
         // Some nodes' clocks are behind.
-        let pods: Vec<_> = (0..100_000).map(|n| pod("succeeded", n, Some(n + 2), Some(n + n % 50 - 5))).collect();
+        let pods: Vec<_> =
+            (0..100_000).map(|n| pod(PodState::Succeeded, n, Some(n + 2), Some(n + n % 50 - 5))).collect();
         let strip = strip(&pods.iter().collect::<Vec<_>>(), 0).unwrap();
-        let ended = strip["succeeded"].as_array().unwrap();
-        assert!(ended.len() <= 120 && strip["running"].as_array().unwrap().iter().all(|count| count.is_u64()));
-        assert_eq!(ended.iter().filter_map(Value::as_i64).sum::<i64>(), 100_000);
+        assert!(strip.succeeded.len() <= 120 && strip.running.iter().all(|count| *count >= 0));
+        assert_eq!(strip.succeeded.iter().sum::<i64>(), 100_000);
     }
 
     #[test]
@@ -301,7 +349,7 @@ mod tests {
         let runs =
             [run("a", "main", 1, 0), run("a", "main", 0, 1), run("a", "sidecar", 0, 143), run("b", "init", 0, 3)];
         let pods = deleted(&runs);
-        let rows = &window(pods.iter().collect(), &params::of("").unwrap())["rows"];
+        let rows = &json!(window(pods.iter().collect(), &params::of("").unwrap()))["rows"];
         assert_eq!((&rows[0]["name"], &rows[0]["reason"]), (&json!("b"), &json!("exit 3")));
         assert_eq!((&rows[1]["state"], &rows[1]["restarts"]), (&json!("succeeded"), &json!(1)));
     }

@@ -15,12 +15,49 @@ use http::header::{CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_TYPE};
 use parking_lot::Mutex;
 use proto::batch_v1::Job;
 use proto::raftsman_v1::{BundleRef, ListResultsRequest, TaskResult};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::call::{Call, millis};
+use super::contract::{Time, responses};
 
 /// Of one user on one server. Each download holds whole chunks in memory.
 const DOWNLOADS_MAX: usize = 8;
+
+/// `GET /ui/rows/results?ns=&name=&uid=&from=&rows=`. It is denied if the caller may not get files.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(untagged)]
+pub(super) enum Results {
+    Page(ResultsPage),
+    Denied { denied: bool },
+}
+
+responses!(
+    /// The results of the indexes from `from` to before `next`.
+    pub(super) struct ResultsPage {
+        rows: Vec<ResultRow>,
+        from: i32,
+        /// Absent on the last page.
+        next: Option<i32>,
+        /// How many of these tasks have succeeded, but no longer have their result.
+        expired: i64,
+        /// How many others have no row.
+        absent: i64,
+    }
+
+    /// The files of one task. `GET /ui/api/result?ns=&name=&uid=&result=ID` returns them as a tar archive.
+    struct ResultRow {
+        id: String,
+        /// Absent unless the Job is Indexed.
+        index: Option<u32>,
+        /// The task has not succeeded, so its files may be incomplete.
+        partial: bool,
+        bytes: u64,
+        time: Option<Time>,
+        /// The name of the download.
+        file: String,
+    }
+);
 
 /// The user of each running download.
 #[derive(Default)]
@@ -41,14 +78,14 @@ impl Downloads {
 }
 
 /// The first `rows` results from the index `from` on. A Job that is not Indexed has one task, which counts as index 0.
-pub(super) async fn window(call: &Call) -> Result<Value, StatusError> {
+pub(super) async fn window(call: &Call) -> Result<Results, StatusError> {
     // The Job is read first, so each success that it has counted has its result in the list.
     let job = call.subject().await?.job;
     let completions = job.spec.as_ref().filter(|spec| is_indexed(spec)).and_then(|spec| spec.completions);
     let from = i32::try_from(call.params.from).unwrap_or(i32::MAX).min(completions.unwrap_or(1) - 1).max(0);
     let wanted = completions.map(|end| Indexes::between(from, end).to_string());
     let mut results = match list(call, &job, wanted).await {
-        Err(error) if error.code() == 403 => return Ok(json!({"denied": true})),
+        Err(error) if error.code() == 403 => return Ok(Results::Denied { denied: true }),
         listed => listed?,
     };
     let index = |result: &TaskResult| result.index.unwrap_or(0).cast_signed();
@@ -61,17 +98,20 @@ pub(super) async fn window(call: &Call) -> Result<Value, StatusError> {
         None => Indexes::between(0, status.succeeded),
     }));
     let (counted, others): (Vec<_>, Vec<_>) = results.iter().partition(|result| succeeded.contains(index(result)));
-    let row = |result: &TaskResult| {
-        let TaskResult { id, index, partial, bytes, time, .. } = result;
-        let file = file_name(&job, result);
-        json!({"id": id, "index": index, "partial": partial, "bytes": bytes, "time": millis(time), "file": file})
+    let row = |result: &TaskResult| ResultRow {
+        id: result.id.clone(),
+        index: result.index,
+        partial: result.partial,
+        bytes: result.bytes,
+        time: millis(&result.time),
+        file: file_name(&job, result),
     };
-    Ok(json!({
-        "rows": results.iter().map(row).collect::<Value>(),
-        "from": from,
-        "next": next,
-        "expired": succeeded.len() - counted.iter().filter(|result| !result.partial).count() as i64,
-        "absent": covered.len() - succeeded.len() - others.len() as i64,
+    Ok(Results::Page(ResultsPage {
+        rows: results.iter().map(row).collect(),
+        from,
+        next,
+        expired: succeeded.len() - counted.iter().filter(|result| !result.partial).count() as i64,
+        absent: covered.len() - succeeded.len() - others.len() as i64,
     }))
 }
 

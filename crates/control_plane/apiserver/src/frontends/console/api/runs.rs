@@ -10,9 +10,10 @@ use proto::batch_v1::Job;
 use proto::raftsman_v1::{BackfillRequest, BackfillStep, CronJobRunRequest, JobChanges};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
 
+use super::actions::{ActionResult, JobRef};
 use super::call::{Call, millis, options, target};
+use super::contract::{Time, responses};
 use super::params::Params;
 use crate::frontends::rest::{CHANGES_BODY_MAX, Changes, read_body};
 use crate::services::cron_runs;
@@ -30,8 +31,9 @@ async fn read<T: DeserializeOwned + Default>(body: Body) -> Result<T, StatusErro
     serde_json::from_slice(&bytes).map_err(|error| status::bad_request(format!("invalid request body: {error}")))
 }
 
-fn created(job: &Job, message: &str, warnings: &[String]) -> Value {
-    json!({"message": message, "warnings": warnings, "job": {"ns": job.namespace(), "name": job.name(), "uid": job.uid()}})
+fn created(job: &Job, message: String, warnings: Vec<String>) -> ActionResult {
+    let job = JobRef { ns: job.namespace().into(), name: job.name().into(), uid: job.uid().into() };
+    ActionResult { message, job: Some(job), warnings: Some(warnings), retried: None }
 }
 
 fn authorize_creation(call: &Call) -> Result<(), StatusError> {
@@ -39,7 +41,7 @@ fn authorize_creation(call: &Call) -> Result<(), StatusError> {
     call.registry().permit(&call.ctx, "create", target::<Job>(&call.params.namespace, ""), "").map(drop)
 }
 
-pub(super) async fn retry(call: &Call, body: Body, rerun: bool) -> Result<Value, StatusError> {
+pub(super) async fn retry(call: &Call, body: Body, rerun: bool) -> Result<ActionResult, StatusError> {
     let (Params { name, uid, .. }, permit) = (&call.params, call.permit::<Job>("create", "retry")?);
     let changes = JobChanges::from(read::<Changes>(body).await?);
     let retried = call.registry().retry_with(&call.ctx, permit, uid, &changes, rerun, &options()).await?;
@@ -51,32 +53,52 @@ pub(super) async fn retry(call: &Call, body: Body, rerun: bool) -> Result<Value,
         count => format!(", with {count} Jobs that depend on it"),
     };
     let verb = if rerun { "runs again" } else { "is retried" };
-    let mut result = created(job, &format!("Job {name} {verb} as {}{dependents}.", job.name()), &retried.warnings);
-    result["retried"] = jobs.iter().map(retry::known_as).collect();
-    Ok(result)
+    let result = created(job, format!("Job {name} {verb} as {}{dependents}.", job.name()), retried.warnings);
+    Ok(ActionResult { retried: Some(jobs.iter().map(|job| retry::known_as(job).to_owned()).collect()), ..result })
 }
 
-pub(super) async fn run(call: &Call, body: Body) -> Result<Value, StatusError> {
+pub(super) async fn run(call: &Call, body: Body) -> Result<ActionResult, StatusError> {
     authorize_creation(call)?;
     let Params { namespace, name, uid, .. } = call.params.clone();
     let changes = Some(read::<Changes>(body).await?.into());
     let request = CronJobRunRequest { namespace, name, uid, changes, ..CronJobRunRequest::default() };
     let (job, warnings) = cron_runs::run(call.registry(), &call.ctx, &request, &options()).await?;
-    Ok(created(&job, &format!("Job {} was created.", job.name()), &warnings))
+    Ok(created(&job, format!("Job {} was created.", job.name()), warnings))
 }
 
+/// The body of `POST /ui/api/actions/backfill?ns=&name=`. Both ends of the range are inclusive.
 #[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-struct Backfill {
+pub(super) struct Backfill {
+    /// Upstream first.
     cron_jobs: Vec<String>,
-    from: i64,
-    to: i64,
+    from: Time,
+    to: Time,
     parallel: u32,
     skip_succeeded: bool,
     dry_run: bool,
 }
 
-pub(super) async fn backfill(call: &Call, body: Body) -> Result<Value, StatusError> {
+responses!(
+    pub(super) struct BackfillResult {
+        steps: Vec<BackfillCounts>,
+        warnings: Vec<String>,
+    }
+
+    /// The number of a CronJob's scheduled times, by what happens to them.
+    struct BackfillCounts {
+        name: String,
+        /// The first 4 that get a Job.
+        times: Vec<Time>,
+        created: usize,
+        existing: usize,
+        failed: usize,
+        skipped: usize,
+    }
+);
+
+pub(super) async fn backfill(call: &Call, body: Body) -> Result<BackfillResult, StatusError> {
     authorize_creation(call)?;
     let Backfill { cron_jobs, from, to, parallel, skip_succeeded, dry_run } = read(body).await?;
     if dry_run {
@@ -99,18 +121,18 @@ pub(super) async fn backfill(call: &Call, body: Body) -> Result<Value, StatusErr
     warnings.extend(
         Some(notes.count()).filter(|more| *more > 0).map(|more| format!("{more} more such notes are not shown")),
     );
-    Ok(json!({"steps": response.steps.iter().map(summary).collect::<Value>(), "warnings": warnings}))
+    Ok(BackfillResult { steps: response.steps.iter().map(summary).collect(), warnings })
 }
 
-fn summary(step: &BackfillStep) -> Value {
+fn summary(step: &BackfillStep) -> BackfillCounts {
     let with = |states: &'static [&str]| step.runs.iter().filter(move |run| states.contains(&run.state.as_str()));
     let created = with(&["Created", "Retried"]);
-    json!({
-        "name": step.cron_job,
-        "times": created.clone().take(TIMES_MAX).map(|run| millis(&run.scheduled_time)).collect::<Value>(),
-        "created": created.count(),
-        "existing": with(&["Exists"]).count(),
-        "failed": with(&["Failed"]).count(),
-        "skipped": with(&["Succeeded"]).count(),
-    })
+    BackfillCounts {
+        name: step.cron_job.clone(),
+        times: created.clone().take(TIMES_MAX).filter_map(|run| millis(&run.scheduled_time)).collect(),
+        created: created.count(),
+        existing: with(&["Exists"]).count(),
+        failed: with(&["Failed"]).count(),
+        skipped: with(&["Succeeded"]).count(),
+    }
 }

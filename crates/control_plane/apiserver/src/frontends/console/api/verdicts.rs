@@ -5,44 +5,73 @@ use api::time::Instant;
 use api::verdict::Verdict;
 use chrono::{SubsecRound, TimeDelta};
 use proto::batch_v1::{Job, JobVerdict};
-use serde_json::{Value, json};
 
 use super::call::{millis, non_empty};
+use super::contract::{Time, responses, words};
 
-/// The word in lower case.
-pub(super) fn state(verdict: Verdict) -> &'static str {
+words!(
+    /// A verdict of `api::verdict`. `suspended` is a Job that waits because it is suspended.
+    pub(super) enum RunState {
+        Succeeded,
+        Failed,
+        Blocked,
+        Skipped,
+        Replaced,
+        Cancelled,
+        Missed,
+        Rejected,
+        Waiting,
+        Running,
+        Suspended,
+    }
+);
+
+responses!(
+    /// How a run went. Without a `uid`, there is neither a Job nor a record of it.
+    pub(super) struct RunVerdict {
+        state: RunState,
+        name: String,
+        uid: Option<String>,
+        cron: Option<String>,
+        scheduled: Option<Time>,
+        pub why: String,
+    }
+);
+
+pub(super) fn state(verdict: Verdict) -> RunState {
     match verdict {
-        Verdict::Succeeded => "succeeded",
-        Verdict::Failed => "failed",
-        Verdict::Blocked => "blocked",
-        Verdict::Skipped => "skipped",
-        Verdict::Replaced => "replaced",
-        Verdict::Cancelled => "cancelled",
-        Verdict::Missed => "missed",
-        Verdict::Rejected => "rejected",
-        Verdict::Waiting => "waiting",
-        Verdict::Running => "running",
+        Verdict::Succeeded => RunState::Succeeded,
+        Verdict::Failed => RunState::Failed,
+        Verdict::Blocked => RunState::Blocked,
+        Verdict::Skipped => RunState::Skipped,
+        Verdict::Replaced => RunState::Replaced,
+        Verdict::Cancelled => RunState::Cancelled,
+        Verdict::Missed => RunState::Missed,
+        Verdict::Rejected => RunState::Rejected,
+        Verdict::Waiting => RunState::Waiting,
+        Verdict::Running => RunState::Running,
     }
 }
 
 /// Of the Jobs that wait, those that are suspended are listed apart.
-pub(super) fn state_of(job: &Job, now: Instant) -> &'static str {
+pub(super) fn state_of(job: &Job, now: Instant) -> RunState {
     match Verdict::of(job, now) {
-        Verdict::Waiting if JobState::of(job) == JobState::Suspended => "suspended",
+        Verdict::Waiting if JobState::of(job) == JobState::Suspended => RunState::Suspended,
         verdict => state(verdict),
     }
 }
 
-/// A `Verdict` of the contract.
-pub(super) fn to_json(verdict: &JobVerdict) -> Value {
-    json!({
-        "state": state(Verdict::stored(verdict)),
-        "name": verdict.job,
-        "uid": non_empty(&verdict.uid),
-        "cron": non_empty(&verdict.cron_job),
-        "scheduled": millis(&verdict.scheduled_time),
-        "why": if verdict.message.is_empty() { &verdict.reason } else { &verdict.message },
-    })
+impl RunVerdict {
+    pub fn of(verdict: &JobVerdict) -> RunVerdict {
+        RunVerdict {
+            state: state(Verdict::stored(verdict)),
+            name: verdict.job.clone(),
+            uid: non_empty(&verdict.uid),
+            cron: non_empty(&verdict.cron_job),
+            scheduled: millis(&verdict.scheduled_time),
+            why: non_empty(&verdict.message).unwrap_or_else(|| verdict.reason.clone()),
+        }
+    }
 }
 
 /// A Job's run time in milliseconds, in a form that does not change every second. At most one field is set.

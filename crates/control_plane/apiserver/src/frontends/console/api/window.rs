@@ -3,32 +3,38 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use serde::Serialize;
 
+use super::contract::{responses, word};
 use super::params::Params;
 
-pub(super) struct Window<T> {
-    pub rows: Vec<T>,
-    total: usize,
-    from: usize,
-    counts: BTreeMap<&'static str, usize>,
-}
+responses!(
+    pub(super) struct Window<Row, State> {
+        /// The number of rows that match all filters.
+        pub total: usize,
+        /// The position of the first row.
+        pub from: usize,
+        pub rows: Vec<Row>,
+        /// The number of rows in each state, with every filter but `state` applied. A missing state has none.
+        pub counts: BTreeMap<State, usize>,
+    }
+);
 
-impl<T> Window<T> {
+impl<T, State: Copy + Ord + Serialize> Window<T, State> {
     /// Counts `items` by state, applies the `state` filter, and sorts only the rows that were requested. `order` must be
     /// total, or rows would change places between updates.
     pub fn of(
         mut items: Vec<T>,
         params: &Params,
-        state: impl Fn(&T) -> &'static str,
+        state: impl Fn(&T) -> State,
         order: impl Fn(&T, &T) -> Ordering,
-    ) -> Window<T> {
-        let mut counts = BTreeMap::new();
-        items.retain(|item| {
-            let state = state(item);
-            *counts.entry(state).or_default() += 1;
-            params.states.is_empty() || params.states.iter().any(|wanted| wanted == state)
-        });
+    ) -> Self {
+        let mut counts: BTreeMap<State, usize> = BTreeMap::new();
+        items.iter().for_each(|item| *counts.entry(state(item)).or_default() += 1);
+        if !params.states.is_empty() {
+            let wanted: Vec<State> = counts.keys().copied().filter(|one| params.states.contains(&word(one))).collect();
+            items.retain(|item| wanted.contains(&state(item)));
+        }
         let total = items.len();
         let (from, end) = (params.from.min(total), (params.from + params.rows).min(total));
         if end < total {
@@ -43,8 +49,13 @@ impl<T> Window<T> {
         Window { rows, total, from, counts }
     }
 
-    pub fn to_json(&self, rows: Vec<Value>) -> Value {
-        json!({"total": self.total, "from": self.from, "rows": Value::Array(rows), "counts": self.counts})
+    pub fn map<Row>(self, row: impl FnMut(T) -> Row) -> Window<Row, State> {
+        Window {
+            total: self.total,
+            from: self.from,
+            rows: self.rows.into_iter().map(row).collect(),
+            counts: self.counts,
+        }
     }
 }
 
@@ -53,7 +64,7 @@ mod tests {
     use super::super::params;
     use super::*;
 
-    fn window(query: &str) -> Window<u32> {
+    fn window(query: &str) -> Window<u32, &'static str> {
         let shuffled = (0..101).map(|n| n * 37 % 101).collect();
         let state = |n: &u32| if n.is_multiple_of(10) { "failed" } else { "succeeded" };
         Window::of(shuffled, &params::of(query).unwrap(), state, u32::cmp)

@@ -12,7 +12,7 @@
   const { job, graph, layout }: { job: JobRow; graph: Graph; layout: (topology: Topology) => Layout } = $props();
 
   const LABELS: Record<string, string> = { Failed: 'if failed', Finished: 'always', IndexComplete: 'by index' };
-  const TONES = { Met: 'plain', Partial: 'busy', Waiting: 'plain', Failed: 'bad' };
+  const TONES: Record<string, string> = { Met: 'plain', Partial: 'busy', Waiting: 'plain', Failed: 'bad' };
 
   const box = $derived({ width: narrow.current ? 150 : 220, height: 86 });
   // As text, so that the layout is computed again only when the shape of the graph changes, and not with each state.

@@ -1,7 +1,8 @@
 <!-- What a Job runs, and what has been reported about it and its Pods. -->
 <script lang="ts">
   import { ApiError, json } from '../../api/http.ts';
-  import type { Container, JobPage, Manifest } from '../../api/types.ts';
+  import type { Container } from '../../api/kubernetes.ts';
+  import type { JobPage, Manifest } from '../../api/types.ts';
   import { count, duration } from '../../lib/format.ts';
   import { withParams } from '../../lib/routes.ts';
   import { NO_BACKOFF_LIMIT } from '../../lib/states.ts';

@@ -19,7 +19,7 @@
   /** The first index of each page that the user has moved to. */
   const trail = $state<number[]>([]);
   const params = () => ({ ns, name, uid, from: trail.at(-1), rows: 12 });
-  const live = new Live<Results | { denied: true }>('results', params);
+  const live = new Live<Results>('results', params);
   const saving = new SvelteSet<string>();
 
   async function save({ id, file }: ResultRow) {

@@ -1,6 +1,6 @@
 <script lang="ts">
   import { untrack } from 'svelte';
-  import type { HistoryWindow } from '../../api/types.ts';
+  import type { JobsWindow } from '../../api/types.ts';
   import NamespaceSelect from '../../components/NamespaceSelect.svelte';
   import NoMatches from '../../components/NoMatches.svelte';
   import PageHeading from '../../components/PageHeading.svelte';
@@ -45,7 +45,7 @@
   let expanded = $state(false);
   const inUse = $derived(['label', 'cause', 'start', 'end'].map((name) => router.param(name)).filter(Boolean));
   let range = $state.raw(FIRST_RANGE);
-  const live = new Live<HistoryWindow>(
+  const live = new Live<JobsWindow>(
     'history',
     () => ({ ...router.params('ns', 'state', 'q', 'cron', 'label', 'cause'), ...dates }),
     () => ({ ...range }),

@@ -94,7 +94,7 @@
         {:else if job.queue && !job.why}
           <span class="muted">queue {job.queue.name}</span>
         {:else}
-          {printable(job.why === 'Job suspended' ? '' : job.why)}
+          {printable(job.onlySuspended ? '' : job.why)}
         {/if}
       </div>
       <div role="cell" class="progress roomy"><Progress {job} /></div>

@@ -51,7 +51,8 @@
     [running, error] = [true, ''];
     try {
       const url = withParams('/ui/api/actions/backfill', { ns, name });
-      const result = await post<BackfillResult>(url, { ...sent, dryRun }, dryRun ? undefined : CREATE_TIMEOUT);
+      const body: Backfill = { ...sent, dryRun };
+      const result = await post<BackfillResult>(url, body, dryRun ? undefined : CREATE_TIMEOUT);
       if (dryRun) previewed = { request: sent, result };
       else {
         const warnings = result.warnings

@@ -1,6 +1,7 @@
 <script lang="ts">
   import { save } from '../../api/http.ts';
-  import type { Hours, UsageFiles, UsageReport } from '../../api/usage.ts';
+  import type { UsageFiles } from '../../api/types.ts';
+  import type { Hours, UsageReport } from '../../api/usage.ts';
   import NamespaceSelect from '../../components/NamespaceSelect.svelte';
   import Notice from '../../components/Notice.svelte';
   import PageHeading from '../../components/PageHeading.svelte';

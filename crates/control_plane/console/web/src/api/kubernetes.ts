@@ -1,5 +1,11 @@
 // The parts of Kubernetes objects that the page reads.
 
+export interface Status {
+  code: number;
+  reason: string;
+  message: string;
+}
+
 export interface Container {
   name: string;
   image?: string;
@@ -16,12 +22,9 @@ export interface JobSpec {
   template?: { spec?: { containers?: Container[]; initContainers?: Container[] } };
 }
 
-/** `GET /ui/api/spec?ns=&name=&uid=` for a Job, or `?ns=&cron=` for a CronJob: the object, as kubectl gets it. */
-export interface Manifest {
-  object: {
-    metadata: { labels?: Record<string, string> };
-    spec?: JobSpec & { jobTemplate?: { spec?: JobSpec } };
-    status?: { outputs?: { index?: number; text?: string }[] };
-  };
-  yaml: string;
+/** A Job or a CronJob. */
+export interface Workload {
+  metadata: { labels?: Record<string, string> };
+  spec?: JobSpec & { jobTemplate?: { spec?: JobSpec } };
+  status?: { outputs?: { index?: number; text?: string }[] };
 }
