@@ -67,6 +67,14 @@ impl StatusError {
         matches!(self.reason(), "Expired" | "Gone")
     }
 
+    /// Adds a cause, so that a client need not read the message; see [`has_cause`].
+    #[must_use]
+    pub fn caused_by(mut self, reason: &str) -> Self {
+        let cause = StatusCause { reason: reason.to_owned(), ..StatusCause::default() };
+        self.0.details.get_or_insert_default().causes.push(cause);
+        self
+    }
+
     fn details(mut self, details: StatusDetails) -> Self {
         self.0.details = Some(details);
         self
@@ -259,6 +267,9 @@ pub fn unauthorized() -> StatusError {
     failure(401, "Unauthorized", "Unauthorized")
 }
 
+/// The reason of the cause in a 401 for an expired ID token.
+pub const TOKEN_EXPIRED: &str = "TokenExpired";
+
 /// 403; `name` may be empty.
 pub fn forbidden<'a>(subject: impl Into<Subject<'a>>, name: &str, cause: &str) -> StatusError {
     let subject = subject.into();
@@ -352,16 +363,18 @@ const NO_QUORUM: &str = "NoQuorum";
 /// 503 from a server without a quorum. It has not processed the request, so even a write is safe to retry.
 pub fn no_quorum() -> StatusError {
     let message = "etcdserver: no leader: this server has no quorum and did not process the request";
-    service_unavailable(message).details(StatusDetails {
-        causes: vec![StatusCause { reason: NO_QUORUM.to_owned(), ..StatusCause::default() }],
-        retry_after_seconds: 1,
-        ..StatusDetails::default()
-    })
+    let details = StatusDetails { retry_after_seconds: 1, ..StatusDetails::default() };
+    service_unavailable(message).details(details).caused_by(NO_QUORUM)
 }
 
 /// Whether this is [`no_quorum`].
 pub fn is_no_quorum(status: &Status) -> bool {
-    status.details.iter().flat_map(|details| &details.causes).any(|cause| cause.reason == NO_QUORUM)
+    has_cause(status, NO_QUORUM)
+}
+
+/// Whether `details.causes` has one with this reason.
+pub fn has_cause(status: &Status, reason: &str) -> bool {
+    status.details.iter().flat_map(|details| &details.causes).any(|cause| cause.reason == reason)
 }
 
 /// 504: it was not done in time, and may still be.

@@ -2,6 +2,7 @@
 
 mod bytes_codec;
 mod codec;
+pub mod etcd;
 pub mod json;
 pub mod quantity;
 pub mod schema;

@@ -1,5 +1,6 @@
 //! The HTTP client for services outside the cluster: registries, S3 and webhook receivers.
 
+pub mod cause;
 mod proxy;
 mod trust;
 
