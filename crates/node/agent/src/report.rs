@@ -172,7 +172,7 @@ impl Reporter {
                     unknown += self.put_back(chunk);
                 }
                 GroupResult::Refused { .. } if chunk.len() > 1 => alone.extend(chunk),
-                GroupResult::Refused { status, .. } => match verdict(&status) {
+                GroupResult::Refused { status, .. } => match verdict(&status, is_gone(client, &chunk[0].pod)).await {
                     Some(verdict) => {
                         if verdict == Answer::Refused {
                             let pod = &chunk[0].pod;
@@ -218,18 +218,28 @@ fn answer(chunk: Vec<Pending>, answer: Answer) {
 }
 
 /// What a refusal means; `None`: try again.
-fn verdict(status: &proto::meta_v1::Status) -> Option<Answer> {
-    match (status.code, status.reason.as_str()) {
-        (404, _) => Some(Answer::Gone),
-        (409, "Conflict") if status.message.contains("UID") => Some(Answer::Gone),
-        (409 | 429 | 500.., _) => None,
+async fn verdict(status: &proto::meta_v1::Status, is_gone: impl Future<Output = bool>) -> Option<Answer> {
+    match status.code {
+        404 => Some(Answer::Gone),
+        // A Conflict has no cause that tells another UID from a concurrent write.
+        409 => is_gone.await.then_some(Answer::Gone),
+        429 | 500.. => None,
         _ => Some(Answer::Refused),
+    }
+}
+
+/// Whether the Pod has been deleted. Another one may have its name by now, and is forbidden if it is on another node.
+async fn is_gone(client: &Client, pod: &PodName) -> bool {
+    match client.get::<Pod>(&pod.namespace, &pod.name).await {
+        Ok(stored) => stored.metadata.is_some_and(|metadata| metadata.uid != pod.uid),
+        Err(error) => error.is_not_found() || error.reason() == "Forbidden",
     }
 }
 
 /// The lowest cluster version that the refused fields need; `u32::MAX` for any other refusal.
 fn refused_version(status: &proto::meta_v1::Status) -> u32 {
-    let is_named = |fields: &[&str]| status.code == 422 && fields.iter().any(|field| status.message.contains(field));
+    let causes = || status.details.iter().filter(|_| status.code == 422).flat_map(|details| &details.causes);
+    let is_named = |fields: &[&str]| causes().flat_map(|cause| cause.field.split('.')).any(|it| fields.contains(&it));
     GATED.iter().find(|(_, fields)| is_named(fields)).map_or(u32::MAX, |(version, _)| *version)
 }
 
@@ -301,21 +311,28 @@ mod tests {
         assert_eq!((first.try_recv(), second.try_recv()), (Ok(Answer::Stored), Ok(Answer::Stored)));
     }
 
+    #[tokio::test]
+    async fn refusals_are_told_apart() {
+        for (code, is_gone, expected) in [
+            (404, false, Some(Answer::Gone)),
+            (409, true, Some(Answer::Gone)),
+            (409, false, None),
+            (503, true, None),
+            (422, true, Some(Answer::Refused)),
+        ] {
+            let status = proto::meta_v1::Status { code, ..Default::default() };
+            assert_eq!(verdict(&status, async { is_gone }).await, expected, "{code}");
+        }
+    }
+
     #[test]
-    fn refusals_are_told_apart() {
-        let status = |code, reason: &str, message: &str| proto::meta_v1::Status {
-            code,
-            reason: reason.into(),
-            message: message.into(),
-            ..Default::default()
+    fn only_the_path_of_a_refused_field_names_a_version() {
+        let version = |path: &str, detail: &str| {
+            let error = api::field::Error::forbidden(&api::field::Path::new(path), detail);
+            refused_version(api::status::invalid(Pod::INFO, "p", &[error]).status())
         };
-        assert_eq!(verdict(&status(404, "NotFound", "")), Some(Answer::Gone));
-        assert_eq!(
-            verdict(&status(409, "Conflict", "Precondition failed: UID in precondition: a")),
-            Some(Answer::Gone)
-        );
-        assert_eq!(verdict(&status(409, "Conflict", "the object has been modified")), None);
-        assert_eq!(verdict(&status(503, "ServiceUnavailable", "")), None);
-        assert_eq!(verdict(&status(422, "Invalid", "")), Some(Answer::Refused));
+        assert_eq!(version("status.containerStatuses.state.terminated.peakMemoryBytes", ""), 2);
+        assert_eq!(version("status.initContainerStatuses.endedRuns", ""), 3);
+        assert_eq!(version("status.phase", "endedRuns"), u32::MAX);
     }
 }

@@ -158,7 +158,7 @@ fn extract_as(archive: impl Read, top: &str, dest: &Path, options: Options) -> R
 }
 
 fn incomplete(args: &CopyArgs, failure: Failure) -> Failure {
-    let is_conflict = !args.force && failure.to_string().contains("already exists");
+    let is_conflict = !args.force && is_conflict(&failure.to_string());
     failure.and(if is_conflict {
         "the copy is incomplete; add --force to overwrite files"
     } else {
@@ -166,9 +166,22 @@ fn incomplete(args: &CopyArgs, failure: Failure) -> Failure {
     })
 }
 
+/// Whether this is [`Error::Exists`]. The command in the Pod has the same exit code for other errors, so only its text tells.
+fn is_conflict(message: &str) -> bool {
+    let example = Error::Exists(PathBuf::new()).to_string();
+    message.ends_with(example.strip_prefix('"').unwrap_or(&example))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_files_name_does_not_make_a_conflict() {
+        let path = PathBuf::from("already exists");
+        assert!(is_conflict(&format!("in the claim: {}", Error::Exists(path.clone()))));
+        assert!(!is_conflict(&Error::Special(path).to_string()));
+    }
 
     #[test]
     fn only_a_name_before_a_colon_is_a_claim() {

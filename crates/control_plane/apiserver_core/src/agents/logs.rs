@@ -76,12 +76,11 @@ impl Agents {
             Ok(Source::Empty) => return Ok(Logs { opening: OutputChunk::default(), chunks: stream::empty().boxed() }),
             Err(error) => return self.read_archived(pod, request, warnings, error).await,
         }
+        let wants_latest = !is_resumed && !request.previous && request.run.is_none();
         match self.open_logs(node, pod.uid(), request.clone(), warnings).await {
             Ok(logs) => Ok(logs),
-            // The agent knows that there is no run, and the status knows why.
-            Err(error) if error.code() == 400 && error.message().contains("is waiting to start") => {
-                Err(log_request::not_started(pod, &request))
-            }
+            // An agent rejects a valid request for the latest run only if there is none. The status knows why.
+            Err(error) if error.code() == 400 && wants_latest => Err(log_request::not_started(pod, &request)),
             Err(error) => self.read_archived(pod, request, warnings, error).await,
         }
     }
@@ -170,6 +169,7 @@ mod tests {
         let text = from_old_agent(agent_message::Message::Output(b"line\n".to_vec())).await;
         assert_eq!(text.expect("accepted"), [Ok(b"line\n".to_vec()), Err(503)]);
         let end = End { status: Some(status::bad_request("no").into_status()) };
-        assert_eq!(from_old_agent(agent_message::Message::End(end)).await.expect_err("refused").code(), 400);
+        let refused = from_old_agent(agent_message::Message::End(end)).await.expect_err("refused");
+        assert_eq!(refused, log_request::not_started(&Pod::default(), &OutputRequest::default()));
     }
 }

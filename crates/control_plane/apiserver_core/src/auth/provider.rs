@@ -102,7 +102,10 @@ impl IdentityProvider {
     /// 401 with the reason, or 503 before the first fetch.
     pub fn identify(&self, token: &str, now: i64) -> Result<Identity, StatusError> {
         let user = self.config.rules.verify(&self.known()?.1, token, now);
-        let user = user.map_err(|rejection| status::failure(401, "Unauthorized", rejection.to_string()))?;
+        let user = user.map_err(|rejection| {
+            let error = status::failure(401, "Unauthorized", rejection.to_string());
+            if rejection == Rejection::Expired { error.caused_by(status::TOKEN_EXPIRED) } else { error }
+        })?;
         let (id, listed) = (jwt_id(token, &user.token_id), format!("{OIDC}{}", user.name));
         let proof = Proof { id, aliases: vec![listed.clone()], listed, issued: user.authenticated, ..Proof::default() };
         Ok(authenticated(user.name, String::new(), user.groups).proven_by(proof))

@@ -79,14 +79,12 @@ pub(super) fn of_template(request: &Request<'_>, effects: &mut Effects, spec: &P
     let allows_system =
         name.starts_with(priority::SYSTEM_PREFIX) && pod_security::policy(request).enforce.level == Level::Privileged;
     let defaults = defaults(request);
-    let mut resolved = priority::resolve(
-        spec,
-        Classes { named: named.as_ref(), default: priority::global_default(&defaults), allows_system },
-    );
-    if workload_class(request, spec).is_some() {
-        resolved.warnings.retain(|warning| !warning.starts_with("priorityClassName:"));
+    let classes = Classes { named: named.as_ref(), default: priority::global_default(&defaults), allows_system };
+    match workload_class(request, spec) {
+        // The name is not that of a missing PriorityClass, so it gets no warning.
+        Some(_) => priority::resolve(&PodSpec { priority_class_name: String::new(), ..spec.clone() }, classes),
+        None => priority::resolve(spec, classes),
     }
-    resolved
 }
 
 /// The value of the WorkloadPriorityClass that `priorityClassName` names, if no PriorityClass has that name. The server
