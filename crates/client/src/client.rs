@@ -23,11 +23,11 @@ use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataMap;
 
 use proto::BytesCodec;
-use transport::Line;
 
 use crate::certificate::ClientCertificate;
 use crate::config::Config;
 use crate::error::Error;
+use crate::foreign::GrpcOnly;
 use crate::handoff::Handoff;
 use crate::resource::Resource;
 use crate::servers::{Abandonment, Server, Servers};
@@ -399,7 +399,7 @@ impl Client {
             return error;
         }
         let alert = Box::pin(crate::certificate::rejection(&self.servers.config(), &server.url)).await;
-        error.with_cause(alert.map(|alert| alert.to_string()))
+        error.with_cause(alert)
     }
 
     fn failed(&self, server: &Server, status: tonic::Status) -> Error {
@@ -455,8 +455,8 @@ impl Throttled {
 }
 
 /// The server's connection, once it can take a call.
-async fn ready(server: &Server) -> Result<tonic::client::Grpc<Line>, tonic::Status> {
-    let mut grpc = tonic::client::Grpc::new(server.line.clone())
+async fn ready(server: &Server) -> Result<tonic::client::Grpc<GrpcOnly>, tonic::Status> {
+    let mut grpc = tonic::client::Grpc::new(GrpcOnly(server.line.clone()))
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
     grpc.ready().await.map_err(tonic::Status::from_error)?;

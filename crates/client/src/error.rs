@@ -1,5 +1,8 @@
 //! What a call can end in: the API's answer, or no answer.
 
+use std::sync::Arc;
+
+use http_client::cause::{self, Cause, InvalidClientCertificate};
 use prost::Message;
 use proto::meta_v1::Status;
 use tonic::Code;
@@ -7,8 +10,6 @@ use tonic::metadata::MetadataValue;
 
 use crate::certificate::ClientCertificate;
 
-/// In the message for a plain HTTP response.
-pub(crate) const PLAIN_HTTP: &str = "to a gRPC request";
 /// The metadata in which a transport error carries the failures of the other servers that its call tried.
 const ALSO_TRIED: &str = "raftsman-also-tried-bin";
 
@@ -61,7 +62,7 @@ impl Error {
 
     /// The server lacks the RPC. For a whole service that it lacks, release 0.1 returns a plain HTTP error.
     pub fn is_unimplemented(&self) -> bool {
-        self.reason() == "MethodNotAllowed" || matches!(self, Error::Config(message) if message.contains(PLAIN_HTTP))
+        self.reason() == "MethodNotAllowed" || crate::foreign::is_recognized(self)
     }
 
     /// No server could be reached, or it went away during the call.
@@ -85,6 +86,11 @@ impl Error {
         matches!(self, Error::Api { status } if api::status::is_no_quorum(status))
     }
 
+    /// The server could not get a response from the store. Like Kubernetes, it passes on only etcd's text.
+    pub fn is_store_unavailable(&self) -> bool {
+        matches!(self, Error::Api { status } if self.is_servers_fault() && status.message.contains(proto::etcd::PREFIX))
+    }
+
     /// The request has had no effect, so another server may get it even if it is a write.
     pub(crate) fn is_unprocessed(&self) -> bool {
         self.is_unsent() || self.is_no_quorum()
@@ -92,20 +98,12 @@ impl Error {
 
     /// No connection could be made, so nothing was sent.
     pub(crate) fn is_unsent(&self) -> bool {
-        let Error::Transport { status, .. } = self else { return false };
-        let mut source = std::error::Error::source(&**status);
-        while let Some(error) = source {
-            if error.is::<tonic::ConnectError>() {
-                return true;
-            }
-            source = error.source();
-        }
-        false
+        matches!(self, Error::Transport { status, .. } if cause::find::<tonic::ConnectError>(&**status).is_some())
     }
 
     /// No connection could be made, and not because of a certificate: the server is down or out of reach.
     pub(crate) fn is_absence(&self) -> bool {
-        self.is_unsent() && !self.to_string().contains("certificate")
+        self.is_unsent() && matches!(self, Error::Transport { status, .. } if Cause::of(&**status).defect().is_none())
     }
 
     /// The error of a call whose last attempt failed with this one. A transport error names every server that was tried.
@@ -128,7 +126,7 @@ impl Error {
     /// Adds what is wrong with the client certificate, if anything, to the error of a connection that broke.
     pub(crate) fn explained_by(self, certificate: &ClientCertificate) -> Error {
         let problem = self.is_broken().then(|| certificate.problem()).flatten();
-        self.with_cause(problem.map(|problem| format!("invalid client certificate: {problem}")))
+        self.with_cause(problem.map(InvalidClientCertificate))
     }
 
     /// A connection was made, but the call got no response.
@@ -136,13 +134,18 @@ impl Error {
         self.is_unreachable() && !self.is_unsent()
     }
 
-    /// Appends `cause` to the text of a transport error that does not name it yet.
-    pub(crate) fn with_cause(mut self, cause: Option<String>) -> Error {
+    /// Makes `cause` the source of a transport error that does not name it yet, and appends it to the text.
+    pub(crate) fn with_cause(mut self, cause: Option<impl std::error::Error + Send + Sync + 'static>) -> Error {
         if let Error::Transport { status, .. } = &mut self
-            && let Some(cause) = cause.filter(|cause| !describe(status).contains(cause))
+            && let Some(cause) = cause.filter(|cause| !describe(status).contains(&cause.to_string()))
         {
-            let message = format!("{}; {cause}", describe(status));
-            **status = tonic::Status::new(status.code(), message);
+            let mut explained = tonic::Status::new(status.code(), format!("{}; {cause}", describe(status)));
+            // The client's own check is more precise than the server's alert.
+            match cause::find::<InvalidClientCertificate>(&**status) {
+                Some(own) => explained.set_source(Arc::new(own.clone())),
+                None => explained.set_source(Arc::new(cause)),
+            };
+            **status = explained;
         }
         self
     }
@@ -182,13 +185,10 @@ fn answered(code: Code) -> Option<&'static str> {
 fn describe(status: &tonic::Status) -> String {
     // tonic hides the reason of a failed connection ("transport error") in the chain of sources.
     let mut text = status.message().to_owned();
-    let mut source = std::error::Error::source(status);
-    while let Some(error) = source {
-        let next = error.to_string();
+    for next in cause::chain(status).skip(1).map(ToString::to_string) {
         if !text.contains(&next) {
             text = format!("{text}: {next}");
         }
-        source = error.source();
     }
     if text.is_empty() {
         text = status.code().to_string();
@@ -212,7 +212,7 @@ struct Any {
     value: bytes::Bytes,
 }
 
-fn decode_details(details: &[u8]) -> Option<Status> {
+pub(crate) fn decode_details(details: &[u8]) -> Option<Status> {
     let envelope = RpcStatus::decode(details).ok()?;
     let detail = envelope.details.into_iter().find(|detail| detail.type_url.ends_with(".meta.v1.Status"))?;
     Status::decode(detail.value).ok()
@@ -222,15 +222,28 @@ fn decode_details(details: &[u8]) -> Option<Status> {
 mod tests {
     use super::*;
 
-    #[test]
-    fn finds_the_status_object_among_the_details() {
-        let status = Status { reason: "Conflict".into(), message: "stale".into(), ..Default::default() };
+    fn with_details(code: Code, status: &Status) -> tonic::Status {
         let detail = Any {
             type_url: "type.googleapis.com/k8s.io.apimachinery.pkg.apis.meta.v1.Status".into(),
             value: status.encode_to_vec().into(),
         };
-        let details = RpcStatus { details: vec![detail] }.encode_to_vec();
-        let error = Error::from_grpc("x", tonic::Status::with_details(Code::Aborted, "stale", details.into()));
+        tonic::Status::with_details(code, &status.message, RpcStatus { details: vec![detail] }.encode_to_vec().into())
+    }
+
+    #[test]
+    fn an_expired_token_is_known_by_its_cause_or_by_the_message_of_an_old_server() {
+        let is_expired = |error: api::status::StatusError| {
+            crate::reload::is_expired(&with_details(Code::Unauthenticated, error.status()))
+        };
+        assert!(is_expired(api::status::unauthorized().caused_by(api::status::TOKEN_EXPIRED)));
+        assert!(is_expired(api::status::failure(401, "Unauthorized", "the ID token has expired")));
+        assert!(!is_expired(api::status::unauthorized()));
+    }
+
+    #[test]
+    fn finds_the_status_object_among_the_details() {
+        let status = Status { reason: "Conflict".into(), message: "stale".into(), ..Default::default() };
+        let error = Error::from_grpc("x", with_details(Code::Aborted, &status));
         assert!(error.is_conflict());
         assert_eq!(error.to_string(), "stale");
     }
@@ -249,6 +262,35 @@ mod tests {
         let broken = || Error::from_grpc("x", tonic::Status::unavailable("reset"));
         assert_eq!(cut_off().after(vec![broken(), busy]).to_string(), "busy");
         assert!(cut_off().after(vec![broken(), cut_off()]).is_no_quorum());
+    }
+
+    #[test]
+    fn a_certificate_error_leads_whatever_the_servers_are_called() {
+        let unsent = |server: &str, error: std::io::Error| {
+            Error::from_grpc(server, tonic::Status::from_error(tonic::ConnectError(error.into()).into()))
+        };
+        let down = || unsent("https://certificates:1", std::io::ErrorKind::ConnectionRefused.into());
+        let untrusted = std::io::Error::other(rustls::Error::from(rustls::CertificateError::UnknownIssuer));
+        let error = down().after(vec![down(), unsent("https://b:1", untrusted)]);
+        assert!(matches!(&error, Error::Transport { server, .. } if server == "https://b:1"), "{error}");
+    }
+
+    #[test]
+    fn the_clients_own_check_of_its_certificate_outranks_the_alert() {
+        let broken = || Error::from_grpc("x", tonic::Status::unknown("broken pipe"));
+        let alert = || Some(rustls::Error::AlertReceived(rustls::AlertDescription::CertificateExpired));
+        let early = broken().with_cause(Some(InvalidClientCertificate(rustls::CertificateError::NotValidYet)));
+        let errors = [broken(), early].map(|error| error.with_cause(alert()));
+        assert_eq!(
+            errors[1].to_string(),
+            "x: broken pipe; invalid client certificate: NotValidYet; received fatal alert: CertificateExpired"
+        );
+        let causes = errors.map(|error| match error {
+            Error::Transport { status, .. } => Cause::of(&*status),
+            _ => Cause::Other,
+        });
+        let expected = [Cause::Rejected(cause::Defect::Expired), Cause::ClientCertificate(cause::Defect::NotYetValid)];
+        assert_eq!(causes, expected);
     }
 
     #[test]

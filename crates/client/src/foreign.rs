@@ -1,20 +1,85 @@
 //! Recognizes a server that speaks HTTP but not Raftsman's gRPC API, such as Kubernetes.
 
-use crate::error::{Error, PLAIN_HTTP};
+use std::task::{Context, Poll};
+
+use http::header::CONTENT_TYPE;
+use http::{Request, Response};
+use http_client::cause;
+use tonic::body::Body;
+use tonic::codegen::Service;
+use transport::Line;
+
+use crate::error::Error;
+
+const ADVICE: &str = "if it runs release 0.1, upgrade it for this command; if it is a Kubernetes cluster, select another \
+                      cluster with --kubeconfig or --context";
+
+#[derive(Debug, thiserror::Error)]
+#[error("it returned HTTP {0} to a gRPC request")]
+struct NotGrpc(u16);
+
+/// Fails on a plain HTTP response, whose status tonic would report only in its text.
+pub(crate) struct GrpcOnly(pub Line);
+
+impl Service<Request<Body>> for GrpcOnly {
+    type Response = Response<Body>;
+    type Error = <Line as Service<Request<Body>>>::Error;
+    type Future = <Line as Service<Request<Body>>>::Future;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+        self.0.poll_ready(context)
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        let response = self.0.call(request);
+        Box::pin(async move {
+            let response = response.await?;
+            let headers = response.headers();
+            let is_grpc = headers.get(CONTENT_TYPE).is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"));
+            match response.status().as_u16() {
+                _ if is_grpc || headers.contains_key("grpc-status") => Ok(response),
+                // A 429 or a 5xx can come from a load balancer in front of Raftsman.
+                code @ (200 | 401 | 403..=406 | 415) => Err(NotGrpc(code).into()),
+                _ => Ok(response),
+            }
+        })
+    }
+}
 
 /// The error for a plain HTTP rejection of a gRPC request, if `status` is one.
-///
-/// This goes by tonic's text, which is the only place where it reports the HTTP status.
 pub(crate) fn recognize(server: &str, status: &tonic::Status) -> Option<Error> {
-    let message = status.message();
-    let http_status = match message.strip_prefix("protocol error: ") {
-        Some(rest) => rest.split_once("while receiving response with status: ")?.1,
-        None => message.strip_prefix("grpc-status header missing, mapped from HTTP status code ")?,
-    };
-    // A 429 or a 5xx can come from a load balancer in front of Raftsman.
-    let code = http_status.get(..3).filter(|code| ["200", "401", "403", "404", "405", "406", "415"].contains(code))?;
-    Some(Error::Config(format!(
-        "{server} is not a Raftsman API server: it returned HTTP {code} {PLAIN_HTTP}; if it runs release 0.1, \
-         upgrade it for this command; if it is a Kubernetes cluster, select another cluster with --kubeconfig or --context"
-    )))
+    let response = cause::find::<NotGrpc>(status)?;
+    Some(Error::Config(format!("{server} is not a Raftsman API server: {response}; {ADVICE}")))
+}
+
+/// Whether [`recognize`] has made this error. [`Error`] is public and exhaustive, so it cannot get a variant for that.
+pub(crate) fn is_recognized(error: &Error) -> bool {
+    matches!(error, Error::Config(message) if message.ends_with(ADVICE))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::{Client, Config};
+
+    async fn error_for(code: u16, content_type: &'static str) -> Error {
+        let response = move || Response::builder().status(code).header(CONTENT_TYPE, content_type).body(Body::empty());
+        let line = Line::Here(Arc::new(move |_| Some(Box::pin(async move { response().unwrap() }))));
+        let config = Config { servers: vec!["http://a:1".into()], line: Some(line), ..Config::default() };
+        Client::connect(&config).unwrap().servers().await.unwrap_err()
+    }
+
+    #[tokio::test]
+    async fn a_plain_http_rejection_is_told_from_a_load_balancers_error() {
+        for code in [200, 401, 404] {
+            let error = error_for(code, "application/json").await;
+            let expected =
+                format!("http://a:1 is not a Raftsman API server: it returned HTTP {code} to a gRPC request;");
+            assert!(error.is_unimplemented() && error.to_string().starts_with(&expected), "{error}");
+        }
+        assert!(error_for(502, "text/html").await.is_unreachable());
+        assert!(error_for(200, "application/grpc+proto").await.is_unreachable());
+    }
 }

@@ -5,13 +5,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::config::Source;
+use crate::error::decode_details;
 use crate::kubeconfig;
 use crate::servers::{Server, Servers};
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The server's message for a token that a credential plugin may be about to replace.
-const EXPIRED: &str = "the ID token has expired";
-/// How long a call waits for that: the first one, and those of a command that is under way.
+/// How long a call waits for a credential plugin to replace an expired token: the first one, and those of a command that is
+/// under way.
 const FIRST_WAIT: Duration = Duration::from_secs(3);
 const WAIT: Duration = Duration::from_secs(120);
 /// With a wrong clock, every new token has expired too.
@@ -19,7 +19,7 @@ const TOKENS_MAX: u32 = 3;
 
 /// If `status` rejects an expired token, gives `server` the next one. Returns whether to send the call again, which was not executed.
 pub(crate) async fn await_token(servers: &Servers, server: &mut Server, status: &tonic::Status, tried: u32) -> bool {
-    if status.code() != tonic::Code::Unauthenticated || status.message() != EXPIRED || tried >= TOKENS_MAX {
+    if !is_expired(status) || tried >= TOKENS_MAX {
         return false;
     }
     let limit = if servers.has_responded.load(Ordering::Relaxed) { WAIT } else { FIRST_WAIT };
@@ -29,6 +29,14 @@ pub(crate) async fn await_token(servers: &Servers, server: &mut Server, status: 
     let is_replaced = tokio::time::timeout(limit, replaced).await.is_ok();
     server.authorization = servers.current().authorization;
     is_replaced
+}
+
+pub(crate) fn is_expired(status: &tonic::Status) -> bool {
+    /// Servers of release 0.3 send no cause.
+    const OLD_MESSAGE: &str = "the ID token has expired";
+    let has_cause = |status| api::status::has_cause(&status, api::status::TOKEN_EXPIRED);
+    status.code() == tonic::Code::Unauthenticated
+        && (decode_details(status.details()).is_some_and(has_cause) || status.message() == OLD_MESSAGE)
 }
 
 /// Runs until the client is dropped. Unusable content is logged once, and the previous credentials stay in use.

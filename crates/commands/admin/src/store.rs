@@ -8,7 +8,9 @@ use std::time::Duration;
 use clap::Args;
 use client::Client;
 use data_dir::{default_data_dir, server_record};
-use exit_code::{Failure, cause};
+use exit_code::Failure;
+use http_client::cause::{self, Cause};
+use proto::etcd;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::{RangeRequest, StatusRequest};
@@ -80,8 +82,10 @@ impl StoreConnection {
         let tls = if secure { Some(self.tls()?) } else { None };
         match connect_first(&endpoints, tls.as_ref()).await {
             Ok(channel) => Ok(StoreSession { channel, tls }),
-            Err(Failure::Unreachable(why)) => Err(Failure::unreachable(&format!("{why} (--store-endpoints)"), "store")),
-            Err(failure) => Err(failure),
+            Err((Failure::Unreachable(why), cause)) => {
+                Err(Failure::unreachable(&format!("{why} (--store-endpoints)"), cause, "store"))
+            }
+            Err((failure, _)) => Err(failure),
         }
     }
 
@@ -123,26 +127,30 @@ impl StoreSession {
             let reason = "that member has not published a client URL; check that it has started".to_owned();
             return Err(Failure::Unreachable(reason));
         }
-        connect_first(urls, self.tls.as_ref()).await
+        connect_first(urls, self.tls.as_ref()).await.map_err(|(failure, _)| failure)
     }
 }
 
-/// A connection to the first of these members that answers.
-async fn connect_first(urls: &[String], tls: Option<&ClientTlsConfig>) -> Result<Channel, Failure> {
-    let mut failures = Vec::new();
+/// A connection to the first of these members that answers. Of several causes, a certificate's says the most.
+async fn connect_first(urls: &[String], tls: Option<&ClientTlsConfig>) -> Result<Channel, (Failure, Cause)> {
+    let (mut reasons, mut causes) = (Vec::new(), Vec::new());
     for url in urls {
         match connect(url, tls, ANSWER_MAX).await {
-            Err(Failure::Unreachable(reason)) => failures.push(reason),
+            Err((Failure::Unreachable(reason), cause)) => {
+                reasons.push(reason);
+                causes.push(cause);
+            }
             answered => return answered,
         }
     }
-    Err(Failure::Unreachable(failures.join("; ")))
+    let rank = |cause: &Cause| (cause.defect().is_some(), *cause == Cause::Io(std::io::ErrorKind::BrokenPipe));
+    Err((Failure::Unreachable(reasons.join("; ")), causes.into_iter().max_by_key(rank).unwrap_or_default()))
 }
 
 /// A connection to a member that answers. The system accepts connections also for a process that is stopped, so it is asked.
-async fn connect(url: &str, tls: Option<&ClientTlsConfig>, within: Duration) -> Result<Channel, Failure> {
+async fn connect(url: &str, tls: Option<&ClientTlsConfig>, within: Duration) -> Result<Channel, (Failure, Cause)> {
     let wrong = |error: &dyn std::fmt::Display| {
-        Failure::Usage(format!("--store-endpoints {url:?}: {error}; expected https://HOST:PORT"))
+        (Failure::Usage(format!("--store-endpoints {url:?}: {error}; expected https://HOST:PORT")), Cause::Other)
     };
     let mut endpoint = Endpoint::from_shared(url.to_owned())
         .map_err(|error| wrong(&error))?
@@ -153,17 +161,18 @@ async fn connect(url: &str, tls: Option<&ClientTlsConfig>, within: Duration) -> 
         endpoint = endpoint.tls_config(tls.clone()).map_err(|error| wrong(&error))?;
     }
     let silent = |why: String| Failure::Unreachable(format!("cannot connect to {url}: {why}"));
+    let broken = |error: &(dyn std::error::Error + 'static)| (silent(cause::root(error).to_string()), Cause::of(error));
     let answered = async {
-        let channel = endpoint.connect().await.map_err(|error| silent(cause(&error)))?;
+        let channel = endpoint.connect().await.map_err(|error| broken(&error))?;
         match MaintenanceClient::new(channel.clone()).status(StatusRequest {}).await {
-            Err(status) if is_no_answer(&status) => Err(silent(cause(&status))),
+            Err(status) if is_no_answer(&status) => Err(broken(&status)),
             // A refusal is an answer, too.
             _ => Ok(channel),
         }
     };
     match tokio::time::timeout(within, answered).await {
         Ok(connected) => connected,
-        Err(_) => Err(silent(format!("no response within {} s", within.as_secs()))),
+        Err(_) => Err((silent(format!("no response within {} s", within.as_secs())), Cause::NoResponse)),
     }
 }
 
@@ -191,19 +200,18 @@ pub async fn best_status(client: &Client) -> Result<ClusterStatus, Failure> {
     Ok(status)
 }
 
-/// The end of a broken connection; the store's own refusals begin otherwise.
+/// Whether the connection broke.
 fn is_no_answer(status: &Status) -> bool {
     matches!(status.code(), Code::Unavailable | Code::Unknown | Code::Internal | Code::Cancelled)
-        && !status.message().starts_with("etcdserver:")
+        && etcd::Error::of(status).is_none()
 }
 
 /// A store's refusal as a command's end.
 pub fn refused(status: Status) -> Failure {
     match status.code() {
         Code::PermissionDenied | Code::Unauthenticated => Failure::Denied(status.message().to_owned()),
-        // The message of a broken connection; the store's own refusals begin otherwise.
-        Code::Unavailable if !status.message().starts_with("etcdserver:") => {
-            Failure::Unreachable(format!("the store is unavailable: {}", cause(&status)))
+        Code::Unavailable if etcd::Error::of(&status).is_none() => {
+            Failure::Unreachable(format!("the store is unavailable: {}", cause::root(&status)))
         }
         _ => Failure::Failed(status.message().to_owned()),
     }
@@ -217,7 +225,7 @@ mod tests {
     async fn who_accepts_connections_and_says_nothing_is_passed_over() {
         let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", silent.local_addr().unwrap());
-        let Err(Failure::Unreachable(reason)) = connect(&url, None, Duration::from_millis(300)).await else {
+        let Err((Failure::Unreachable(reason), _)) = connect(&url, None, Duration::from_millis(300)).await else {
             panic!("nobody answered")
         };
         assert!(reason.contains(&url), "{reason}");

@@ -12,6 +12,7 @@ use client::{Client, Config};
 use exit_code::Failure;
 use http::request::Parts;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Version};
+use http_client::cause;
 use serde::Deserialize;
 use tonic::codegen::Service;
 
@@ -115,9 +116,8 @@ impl Upstream {
                 }
                 Ok(response) => return Ok(response),
                 Err(error) => {
-                    let causes = || std::iter::successors(Some(&*error as &dyn std::error::Error), |it| (*it).source());
-                    let cause = causes().last().map(ToString::to_string).unwrap_or_default();
-                    let is_unsent = causes().any(|cause| cause.is::<tonic::ConnectError>());
+                    let is_unsent = cause::find::<tonic::ConnectError>(&*error).is_some();
+                    let cause = cause::root(&*error).to_string();
                     (Error::Unreachable { server: server.url.clone(), cause }, repeatable || is_unsent)
                 }
             };

@@ -3,8 +3,11 @@
 pub mod output;
 
 use std::fmt::Display;
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 use std::process::ExitCode;
+
+pub use http_client::cause::Cause;
+use http_client::cause::Defect;
 
 /// What a shell reports for a program that SIGPIPE has killed.
 pub const CLOSED_PIPE: u8 = 141;
@@ -35,7 +38,7 @@ impl Failure {
     /// A write to stdout failed. A closed pipe gets no message, because it is the normal end of `raftsman job list | head`.
     pub fn stdout(error: std::io::Error) -> Failure {
         match error.kind() {
-            std::io::ErrorKind::BrokenPipe => Failure::Exit(CLOSED_PIPE, String::new()),
+            ErrorKind::BrokenPipe => Failure::Exit(CLOSED_PIPE, String::new()),
             _ => Failure::Failed(format!("writing to stdout failed: {error}")),
         }
     }
@@ -45,15 +48,19 @@ impl Failure {
     }
 
     /// A connection to `server` ("API server", "store") failed with this error.
-    pub fn unreachable(error: &str, server: &str) -> Failure {
-        Failure::Unreachable(match certificate_problem(error) {
-            Some(problem) => format!("{error}; {problem}"),
-            // In TLS 1.3, a rejected client certificate often looks like this.
-            None if error.to_lowercase().contains("broken pipe") => {
-                format!("{error}; is the {server} running, and does it still trust the CA of your certificate?")
+    pub fn unreachable(error: &str, cause: Cause, server: &str) -> Failure {
+        let advice = match cause {
+            Cause::ServerCertificate(defect) => format!("the server's certificate {}", explain(defect)),
+            Cause::ClientCertificate(defect) | Cause::Rejected(defect) => {
+                format!("the client certificate {}", explain(defect))
             }
-            None => format!("{error}; is the {server} running?"),
-        })
+            // In TLS 1.3, a rejected client certificate often looks like this.
+            Cause::Io(ErrorKind::BrokenPipe) => {
+                format!("is the {server} running, and does it still trust the CA of your certificate?")
+            }
+            _ => format!("is the {server} running?"),
+        };
+        Failure::Unreachable(format!("{error}; {advice}"))
     }
 
     /// Appends what the caller should also know, such as what has been done so far. The exit code stays the same.
@@ -105,40 +112,18 @@ impl Display for Failure {
     }
 }
 
-/// Explains a TLS error. It goes by rustls' text, because HTTP/2 passes on only the text of an error.
-fn certificate_problem(error: &str) -> Option<String> {
-    const UNTRUSTED: &str = "is not signed by the CA in use: take all credentials from the same cluster, and after a CA rotation, get a new kubeconfig";
-    const PROBLEMS: [(&str, &str); 7] = [
-        ("not valid for name", "does not include this address: connect by a name or address that it includes"),
-        ("not valid yet", "is not valid yet: check the clocks"),
-        ("expired", "has expired: renew it, or check the clocks"),
-        ("unknownissuer", UNTRUSTED),
-        ("badsignature", UNTRUSTED),
-        ("unknownca", UNTRUSTED),
-        ("decrypterror", UNTRUSTED),
-    ];
-    let error = error.to_lowercase();
-    let is_client = [
-        "invalid client certificate",
-        "alert: certificate",
-        "alert: badcertificate",
-        "alert: unknownca",
-        "alert: decrypterror",
-    ];
-    let whose = if error.contains("invalid peer certificate") {
-        "server's"
-    } else if is_client.iter().any(|text| error.contains(text)) {
-        "client"
-    } else {
-        return None;
-    };
-    let problem = PROBLEMS.iter().find(|(text, _)| error.contains(text)).map_or("is invalid", |(_, problem)| problem);
-    Some(format!("the {whose} certificate {problem}"))
-}
-
-/// Whether the server does not know the CA of a client certificate that the kubeconfig's own CA bundle verifies.
-fn is_ca_retired(error: &str) -> bool {
-    error.contains("alert: UnknownCA") && !error.contains("invalid client certificate")
+/// Completes "the certificate ...".
+fn explain(defect: Defect) -> &'static str {
+    match defect {
+        Defect::WrongName => "does not include this address: connect by a name or address that it includes",
+        Defect::NotYetValid => "is not valid yet: check the clocks",
+        Defect::Expired => "has expired: renew it, or check the clocks",
+        Defect::UnknownIssuer | Defect::BadSignature => {
+            "is not signed by the CA in use: take all credentials from the same cluster, and after a CA rotation, get a \
+             new kubeconfig"
+        }
+        Defect::IsCa | Defect::Other => "is invalid",
+    }
 }
 
 /// Reports are one line, whatever an error's text brought along.
@@ -150,47 +135,71 @@ fn one_line(message: &str) -> String {
 impl From<client::Error> for Failure {
     fn from(error: client::Error) -> Failure {
         let text = error.to_string();
-        match () {
-            () if error.is_unreachable() && is_ca_retired(&text) => Failure::Denied(text).and(
-                "this certificate is no longer trusted, because its CA was retired; copy admin.kubeconfig from a server \
-                 again, or for a node, run `raftsman certificate readmit`",
-            ),
-            () if error.is_unreachable() => Failure::unreachable(&text, "API server"),
-            () if text == "Unauthorized" => Failure::Denied(text)
+        match &error {
+            client::Error::Transport { status, .. } => match Cause::of(&**status) {
+                // The kubeconfig's own CA bundle verifies the certificate, or the cause would be `ClientCertificate`.
+                Cause::Rejected(Defect::UnknownIssuer) => Failure::Denied(text).and(
+                    "this certificate is no longer trusted, because its CA was retired; copy admin.kubeconfig from a \
+                     server again, or for a node, run `raftsman certificate readmit`",
+                ),
+                cause => Failure::unreachable(&text, cause, "API server"),
+            },
+            // A 401 that only repeats its reason explains nothing.
+            _ if error.is_unauthorized() && text == api::status::unauthorized().reason() => Failure::Denied(text)
                 .and("the credential is missing, expired, revoked or from another cluster; ask for a new kubeconfig"),
-            () if error.is_servers_fault() && text.contains("etcdserver:") => {
+            _ if error.is_store_unavailable() => {
                 Failure::Failed(text).and("the cluster may have no quorum; `raftsman status` on a server shows it")
             }
-            () if error.is_unauthorized() => Failure::Denied(text),
-            () => Failure::Failed(text),
+            _ if error.is_unauthorized() => Failure::Denied(text),
+            _ => Failure::Failed(text),
         }
     }
 }
 
-/// The innermost reason: the outer ones say only that there is one.
-pub fn cause(error: &dyn std::error::Error) -> String {
-    let mut innermost = error;
-    while let Some(source) = innermost.source() {
-        innermost = source;
-    }
-    innermost.to_string()
-}
-
 #[cfg(test)]
 mod tests {
+    use http_client::cause::InvalidClientCertificate;
+    use rustls::{AlertDescription, CertificateError};
+
     use super::*;
 
+    /// The server's name has words that TLS errors have too.
+    fn failure(error: impl std::error::Error + Send + Sync + 'static) -> Failure {
+        let status = Box::new(tonic::Status::from_error(Box::new(error)));
+        client::Error::Transport { server: "https://expired.unknownca.example".to_owned(), status }.into()
+    }
+
     #[test]
-    fn an_expired_certificate_is_named() {
-        let expired = rustls::CertificateError::ExpiredContext {
-            time: rustls::pki_types::UnixTime::now(),
-            not_after: rustls::pki_types::UnixTime::since_unix_epoch(std::time::Duration::ZERO),
+    fn the_advice_follows_the_type_of_the_error() {
+        let alert = rustls::Error::AlertReceived;
+        let of_server = rustls::Error::InvalidCertificate;
+        for (failure, advice) in [
+            (failure(of_server(CertificateError::Expired)), "; the server's certificate has expired"),
+            (failure(of_server(CertificateError::UnknownIssuer)), "; the server's certificate is not signed"),
+            (failure(alert(AlertDescription::CertificateExpired)), "; the client certificate has expired"),
+            (
+                failure(InvalidClientCertificate(CertificateError::UnknownIssuer)),
+                "; the client certificate is not signed",
+            ),
+            (failure(std::io::Error::new(ErrorKind::BrokenPipe, "")), "does it still trust the CA"),
+            (failure(std::io::Error::from(ErrorKind::ConnectionRefused)), "; is the API server running?"),
+        ] {
+            assert!(matches!(&failure, Failure::Unreachable(text) if text.contains(advice)), "{failure:?}");
+        }
+        assert!(
+            matches!(failure(alert(AlertDescription::UnknownCA)), Failure::Denied(text) if text.contains("retired"))
+        );
+    }
+
+    #[test]
+    fn only_an_unexplained_401_and_a_failure_of_the_store_get_advice() {
+        let has_advice = |error: api::status::StatusError| {
+            Failure::from(client::Error::Api { status: error.status().clone().into() }).to_string() != error.message()
         };
-        let of_server = rustls::Error::InvalidCertificate(expired).to_string();
-        assert!(certificate_problem(&of_server).unwrap().starts_with("the server's certificate has expired"));
-        let of_client = rustls::Error::AlertReceived(rustls::AlertDescription::CertificateExpired).to_string();
-        assert!(certificate_problem(&of_client).unwrap().starts_with("the client certificate has expired"));
-        assert_eq!(certificate_problem("tcp connect error: Connection refused"), None);
+        assert!(has_advice(api::status::unauthorized()) && has_advice(api::status::no_quorum()));
+        assert!(has_advice(api::status::timeout("etcdserver: request timed out", 1)));
+        assert!(!has_advice(api::status::failure(401, "Unauthorized", "the credential was revoked")));
+        assert!(!has_advice(api::status::service_unavailable("the node is not connected")));
     }
 
     #[test]

@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 use api::time::Instant;
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
+use http_client::cause::{self, Cause, Defect};
 use http_client::{Proxy, Trust};
 use pki::seal::ClusterKey;
 use reqwest::Url;
@@ -146,9 +147,10 @@ fn describe(error: &reqwest::Error, timeout: Duration) -> Failure {
         return Failure::new(format!("no response within {} seconds", timeout.as_secs()));
     }
     // The outermost error contains the URL, and a certificate error may contain the host.
-    let cause = std::iter::successors(error.source(), |&cause| cause.source()).last();
-    let cause = cause.map(ToString::to_string).unwrap_or_default();
-    let cause = if cause.contains("not valid for name") { "the certificate is for another host" } else { &cause };
+    let cause = match Cause::of(error) {
+        Cause::ServerCertificate(Defect::WrongName) => "the certificate is for another host".to_owned(),
+        _ => error.source().map(|source| cause::root(source).to_string()).unwrap_or_default(),
+    };
     let step = if error.is_connect() { "cannot connect" } else { "the request failed" };
     Failure::new(api::text::line(&format!("{step}: {cause}"), ERROR_MAX))
 }

@@ -3,6 +3,16 @@
 use std::io;
 use std::path::PathBuf;
 
+use nix::errno::Errno;
+
+/// Whether `text` has the C library's message for one of these errors. RocksDB and openraft pass them on as text only.
+pub(crate) fn names_os_error(text: &str, errors: &[Errno]) -> bool {
+    errors.iter().any(|errno| {
+        let message = io::Error::from(*errno).to_string();
+        text.contains(message.trim_end_matches(&format!(" (os error {})", *errno as i32)))
+    })
+}
+
 /// A format of a data directory or snapshot that this release can neither open nor migrate.
 #[derive(Debug, thiserror::Error)]
 pub enum UnknownFormat {

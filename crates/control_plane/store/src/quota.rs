@@ -8,10 +8,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, fallocate};
 use nix::sys::statvfs::statvfs;
 
-use crate::error::Error;
+use crate::error::{Error, names_os_error};
 
 /// Bytes that the state may take where nothing else is said; etcd's default.
 pub const QUOTA_BYTES: i64 = 2 << 30;
@@ -153,9 +154,7 @@ impl Quota {
 
 /// Whether the store in `dir` ended with `error` because its disk is full. Then it can run again once [`make_room`] holds.
 pub fn is_disk_full(error: &Error, dir: &Path) -> bool {
-    // RocksDB and openraft pass the system's error on as text only.
-    let text = error.to_string();
-    let reported = ["No space left on device", "Disk quota exceeded"].iter().any(|cause| text.contains(cause));
+    let reported = names_os_error(&error.to_string(), &[Errno::ENOSPC, Errno::EDQUOT]);
     let is_full = || Quota::new(0, dir).space().is_ok_and(|space| space.free < 1 << 20);
     reported || (matches!(error, Error::Stopped(_)) && is_full())
 }

@@ -12,8 +12,8 @@ pub enum Error {
 
 impl Error {
     /// Includes the innermost cause, because the outer ones say little.
-    pub(crate) fn unavailable(error: impl std::error::Error) -> Error {
-        let cause = std::iter::successors(error.source(), |cause| cause.source()).last();
+    pub(crate) fn unavailable(error: impl std::error::Error + 'static) -> Error {
+        let cause = error.source().map(http_client::cause::root);
         Error::Unavailable(cause.map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}")))
     }
 }
@@ -25,7 +25,7 @@ pub enum Rejection {
     Algorithm,
     #[error("the ID token is not signed by a key of the identity provider")]
     Signature,
-    /// Clients recognize this text, and wait for their next token.
+    /// Clients of release 0.3 recognize this text, and wait for their next token.
     #[error("the ID token has expired")]
     Expired,
     #[error("the ID token is not valid yet")]

@@ -15,10 +15,23 @@ use crate::credentials::Login;
 /// Some ask a service of a cloud.
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 const ANSWER_BYTES_MAX: u64 = 64 << 10;
-/// What such programs say when they know no password.
+/// In the helpers' protocol, this text on stdout is the only sign that there are no credentials for a registry.
 const UNKNOWN: &str = "credentials not found";
 /// The name of who has a token for getting other tokens, and no password.
 const TOKEN_USER: &str = "<token>";
+
+/// Each has the helper's name first.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("{0}: {1}")]
+    Run(String, std::io::Error),
+    #[error("credential helper {0} did not respond within {seconds} s", seconds = ANSWER_WITHIN.as_secs())]
+    Timeout(String),
+    #[error("{0}: invalid output: expected a JSON object with Username and Secret")]
+    InvalidOutput(String),
+    #[error("{0}: {1:.500}")]
+    Failed(String, String),
+}
 
 #[derive(Debug, Default)]
 pub struct Keepers {
@@ -36,7 +49,7 @@ struct Answer {
 
 impl Keepers {
     /// The login for a registry (`HOST` or `HOST:PORT`). `None`: nobody keeps one.
-    pub async fn ask(&self, registry: &str) -> Result<Option<Login>, String> {
+    pub async fn ask(&self, registry: &str) -> Result<Option<Login>, Error> {
         // So Docker calls its own registry.
         let known_as = if registry == "docker.io" { "https://index.docker.io/v1/" } else { registry };
         let own = self.by_registry.get(known_as).or_else(|| self.by_registry.get(registry));
@@ -45,10 +58,10 @@ impl Keepers {
             return Ok(None);
         }
         let program = format!("docker-credential-{name}");
-        let answer = timeout(ANSWER_WITHIN, run(&program, known_as)).await;
-        let answer = answer
-            .map_err(|_| format!("credential helper {program} did not respond within {} s", ANSWER_WITHIN.as_secs()))?;
-        let (is_good, said) = answer.map_err(|error| format!("{program}: {error}"))?;
+        let Ok(answer) = timeout(ANSWER_WITHIN, run(&program, known_as)).await else {
+            return Err(Error::Timeout(program));
+        };
+        let (is_good, said) = answer.map_err(|error| Error::Run(program.clone(), error))?;
         match (is_good, serde_json::from_slice::<Answer>(&said)) {
             (true, Ok(Answer { username, secret })) if username == TOKEN_USER => {
                 Ok(Some(Login { user: username, password: String::new(), identity_token: Some(secret) }))
@@ -57,12 +70,10 @@ impl Keepers {
             (true, Ok(Answer { username, secret })) => {
                 Ok(Some(Login { user: username, password: secret, identity_token: None }))
             }
-            (true, Err(_)) => {
-                Err(format!("{program}: invalid output: expected a JSON object with Username and Secret"))
-            }
+            (true, Err(_)) => Err(Error::InvalidOutput(program)),
             (false, _) => match String::from_utf8_lossy(&said) {
                 said if said.contains(UNKNOWN) => Ok(None),
-                said => Err(format!("{program}: {:.500}", said.trim())),
+                said => Err(Error::Failed(program, said.trim().to_owned())),
             },
         }
     }

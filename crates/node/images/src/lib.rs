@@ -122,7 +122,7 @@ impl Images {
         let folder = &settings.folder;
         let store = Store::open(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
         store.index().map_err(|error| error.to_string())?;
-        let registries = Registries::new(settings.mirrors, &settings.authorities)?;
+        let registries = Registries::new(settings.mirrors, &settings.authorities).map_err(|error| error.to_string())?;
         Ok(Images {
             puller: Puller {
                 store: Arc::new(store),

@@ -59,7 +59,7 @@ impl Logins {
         let mut known = self.from_helpers.lock().await;
         if !known.contains_key(host) {
             let login = self.helpers.ask(host).await.unwrap_or_else(|problem| {
-                self.note(problem);
+                self.note(problem.to_string());
                 None
             });
             known.insert(host.to_owned(), login);

@@ -10,7 +10,7 @@ const NAME: &str = "join";
 pub async fn check(needs: &JoinNeeds) -> Check {
     let token = match &needs.token {
         Ok(token) => token,
-        Err(error) => return failure(&error.to_string()),
+        Err(error) => return failure(error, error.fix().as_deref()),
     };
     let mut problems = Vec::new();
     for url in &needs.urls {
@@ -22,11 +22,12 @@ pub async fn check(needs: &JoinNeeds) -> Check {
         }
     }
     let worst = problems.iter().find(|error| matches!(error, Error::Untrusted(_))).or(problems.first());
-    failure(&worst.map(ToString::to_string).unwrap_or_default())
+    match worst {
+        Some(Error::Untrusted(problem) | Error::Unavailable(problem)) => failure(&problem.message, problem.fix),
+        other => failure(other.map(ToString::to_string).unwrap_or_default(), None),
+    }
 }
 
-/// The daemon's own errors end with their advice.
-fn failure(error: &str) -> Check {
-    let (message, fix) = error.rsplit_once("; ").unwrap_or((error, "check --join and the token"));
-    Check::failure(NAME, message, fix)
+fn failure(message: impl ToString, fix: Option<&str>) -> Check {
+    Check::failure(NAME, message.to_string(), fix.unwrap_or("check --join and the token"))
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use api::network::Settings;
 
-use super::report::Check;
+use super::report::{Check, split_fix};
 
 const NAME: &str = "pod-network";
 
@@ -21,7 +21,7 @@ pub fn gather(data_dir: &Path, settings: &Settings, resolv_conf: &Path) -> Resul
 /// Without `is_required`, the agent follows a cluster whose default and ranges are not known here.
 pub fn judge(found: Result<Vec<String>, String>, is_required: bool) -> Vec<Check> {
     let check = |problem: &str, is_fatal: bool| {
-        let (message, fix) = problem.split_once("; ").unwrap_or((problem, "start the agent with --pod-network=false"));
+        let (message, fix) = split_fix(problem, "start the agent with --pod-network=false");
         match (is_required, is_fatal) {
             (true, true) => Check::failure(NAME, message, fix),
             (true, false) => Check::warning(NAME, message, fix),

@@ -58,6 +58,12 @@ impl Check {
     }
 }
 
+/// The agent words a network problem as `MESSAGE; FIX`, and its problem file has only that text. Both parts are shown,
+/// and no status depends on them.
+pub fn split_fix<'a>(problem: &'a str, default: &'a str) -> (&'a str, &'a str) {
+    problem.split_once("; ").unwrap_or((problem, default))
+}
+
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Daemon {

@@ -4,6 +4,7 @@ use clap::Args;
 use cli::print::{self, Format, Output, Table};
 use exit_code::Failure;
 use futures::future::join_all;
+use proto::etcd::Alarm;
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::{Member, MemberListRequest, ResponseHeader, StatusRequest, StatusResponse};
@@ -159,10 +160,9 @@ impl Row {
 
     /// This member's alarms, as any member reports them: one that is down may still have one.
     fn alarms(&self, all: &[Row]) -> Vec<String> {
-        let prefix = format!("memberID:{} alarm:", self.member.id);
         let errors = all.iter().flat_map(|row| &row.state).flat_map(|state| &state.status.errors);
-        let mut names: Vec<_> =
-            errors.filter_map(|error| Some(error.strip_prefix(&prefix)?.trim().to_owned())).collect();
+        let own = errors.filter_map(|error| Alarm::parse(error)).filter(|alarm| alarm.member == self.member.id);
+        let mut names: Vec<_> = own.map(|alarm| alarm.name.to_owned()).collect();
         names.sort();
         names.dedup();
         names

@@ -9,7 +9,9 @@ use client::Client;
 use data_dir::member::MemberFiles;
 use data_dir::server_record::Record;
 use exit_code::Failure;
+use http_client::cause::{self, Cause};
 use server::known_members::{self, KnownMember};
+use tonic::{Code, Status};
 
 use super::report::{Certificate, Facts};
 use super::{StatusArgs, clocks};
@@ -78,7 +80,7 @@ async fn from_store(members: Vec<KnownMember>, pki_dir: Option<&Path>, facts: &m
     let files = pki_dir.map(MemberFiles::at);
     let ask = async |member: &KnownMember| {
         let endpoint = server::endpoint(files.as_ref(), vec![member.client_url.clone()]);
-        apiserver::status::from_store(&endpoint).await.map_err(|status| status.message().to_owned())
+        apiserver::status::from_store(&endpoint).await
     };
     let responses = futures::future::join_all(members.iter().map(ask)).await;
     if let Some(status) = responses.iter().flatten().max_by_key(|status| status.quorum) {
@@ -88,9 +90,10 @@ async fn from_store(members: Vec<KnownMember>, pki_dir: Option<&Path>, facts: &m
     }
     for (member, error) in members.into_iter().zip(responses.into_iter().filter_map(Result::err)) {
         // A member opens its port at once, but serves it only when it has a leader.
-        let error = match error.contains("handshake timeout") || error.contains("timed out") {
+        let (call, cause) = (std::error::Error::source(&error).and_then(cause::find::<Status>), Cause::of(&error));
+        let error = match cause == Cause::NoResponse || call.is_some_and(|call| call.code() == Code::DeadlineExceeded) {
             true => format!("{} does not respond; if it runs, it is probably waiting for a quorum", member.client_url),
-            false => Failure::unreachable(&error, "server").to_string(),
+            false => Failure::unreachable(error.message(), cause, "server").to_string(),
         };
         facts.silent_members.push((member, error));
     }

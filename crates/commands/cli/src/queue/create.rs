@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use api::meta::Object;
 use api::queue::QUOTA_CHECK;
 use client::{Group, GroupResult, Write};
-use exit_code::Failure;
+use exit_code::{Cause, Failure};
 use proto::kueue_v1beta2::{ClusterQueue, ClusterQueueSpec, LocalQueue, LocalQueueSpec, ResourceFlavor};
 use proto::meta_v1::{LabelSelector, ObjectMeta};
 use serde_json::Value;
@@ -99,6 +99,11 @@ pub async fn has_flavor(session: &Session) -> Result<bool, Failure> {
     }
 }
 
+/// A warning is only text, which begins with the path of its field and the object that this refers to.
+fn is_about_flavor(warning: &str) -> bool {
+    warning.starts_with(&format!("spec.resourceGroups: ResourceFlavor {FLAVOR:?}"))
+}
+
 fn rejection(error: client::Error) -> Failure {
     if error.is_already_exists() {
         failure(error).and("change it with `raftsman queue update`, share it with --cluster-queue and no quota, or name a new one with \
@@ -162,7 +167,7 @@ impl Objects {
     async fn warnings(&self, session: &Session) -> Result<Vec<String>, client::Error> {
         let Some(cluster) = &self.cluster else { return Ok(Vec::new()) };
         let (_, warnings) = session.client.create_with_warnings(cluster.clone(), true).await?;
-        Ok(warnings.into_iter().filter(|warning| !warning.contains(FLAVOR)).collect())
+        Ok(warnings.into_iter().filter(|warning| !is_about_flavor(warning)).collect())
     }
 
     async fn dry_run(&self, session: &Session) -> Result<(), client::Error> {
@@ -187,7 +192,7 @@ impl Objects {
                 Some(GroupResult::Refused { status, .. }) => return Err(rejection(client::Error::Api { status })),
                 Some(GroupResult::Unknown { error }) => {
                     let hint = "the queue may have been created; see `raftsman queue list`";
-                    return Err(Failure::unreachable(&error, "API server").and(hint));
+                    return Err(Failure::unreachable(&error, Cause::Other, "API server").and(hint));
                 }
                 None => return Err(Failure::failed("the server did not report a result; see `raftsman queue list`")),
             }

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use futures::TryStreamExt;
 use http_client::Proxy;
+use http_client::cause::{Cause, Defect};
 use object_store::aws::{self, AmazonS3, AmazonS3Builder, AwsCredential, AwsCredentialProvider};
 use object_store::client::HttpClient;
 use object_store::path::Path as Key;
@@ -33,11 +34,8 @@ use super::{Entry, Error, credentials};
 /// Larger snapshots are uploaded in parts of this size. S3 allows 10,000 parts.
 const PART_BYTES: u64 = 8 << 20;
 const RETRIES: usize = 3;
-/// Words in an error, in lower case, and what to do about it.
-const HINTS: [(&str, &str); 7] = [
-    ("not valid for name", "the certificate needs the endpoint's host as a subjectAltName"),
-    ("unknownissuer", "pass the certificate of the service or its CA with --s3-ca"),
-    ("causedasendentity", "pass the certificate of the service with --s3-ca"),
+/// Words in a service's error, in lower case, and what to do about it. Services share no error codes for these.
+const HINTS: [(&str, &str); 4] = [
     ("content-md5", "try another --s3-checksum"),
     ("x-amz-checksum", "try another --s3-checksum"),
     ("virtual host", "try --s3-addressing virtual"),
@@ -97,8 +95,18 @@ impl fmt::Display for S3Url {
 /// The cause of an error, without credentials, and what to do about it.
 pub(crate) fn reason(error: &object_store::Error) -> String {
     let cause = transfer::cause(error);
-    match HINTS.iter().find(|(words, _)| cause.to_lowercase().contains(words)) {
-        Some((_, hint)) => format!("{cause}; {hint}"),
+    let hint = match Cause::of(error) {
+        Cause::ServerCertificate(Defect::WrongName) => {
+            Some("the certificate needs the endpoint's host as a subjectAltName")
+        }
+        Cause::ServerCertificate(Defect::UnknownIssuer) => {
+            Some("pass the certificate of the service or its CA with --s3-ca")
+        }
+        Cause::ServerCertificate(Defect::IsCa) => Some("pass the certificate of the service with --s3-ca"),
+        _ => HINTS.iter().find(|(words, _)| cause.to_lowercase().contains(words)).map(|(_, hint)| *hint),
+    };
+    match hint {
+        Some(hint) => format!("{cause}; {hint}"),
         None => cause,
     }
 }

@@ -70,23 +70,38 @@ pub struct JoinNeeds {
 /// Why there is no usable token.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum TokenError {
-    #[error("no join token is set; pass --token or --token-file with a token from `{}`", create_command(*.0))]
+    #[error("no join token is set")]
     Unset(Kind),
-    #[error("--token cannot be used with --token-file; remove one of them")]
+    #[error("--token cannot be used with --token-file")]
     Both,
     #[error("cannot read the join token from {}: {reason} (--token-file)", path.display())]
     Read { path: PathBuf, kind: ErrorKind, reason: String },
-    #[error("invalid join token in {place}: {problem}; copy the whole token again")]
+    #[error("invalid join token in {place}: {problem}")]
     Invalid { place: String, problem: ParseError },
-    #[error("join token {id} is for {found}s and cannot join {wanted}s; use a token from `{}`", create_command(*wanted))]
+    #[error("join token {id} is for {found}s and cannot join {wanted}s")]
     WrongKind { id: String, found: Kind, wanted: Kind },
+}
+
+impl TokenError {
+    /// What to do about it.
+    pub fn fix(&self) -> Option<String> {
+        Some(match self {
+            TokenError::Unset(kind) => {
+                format!("pass --token or --token-file with a token from `{}`", create_command(*kind))
+            }
+            TokenError::Both => "remove one of them".to_owned(),
+            TokenError::Read { .. } => return None,
+            TokenError::Invalid { .. } => "copy the whole token again".to_owned(),
+            TokenError::WrongKind { wanted, .. } => format!("use a token from `{}`", create_command(*wanted)),
+        })
+    }
 }
 
 impl From<TokenError> for Failure {
     fn from(error: TokenError) -> Failure {
-        match error {
-            TokenError::Read { .. } => Failure::failed(error),
-            _ => Failure::Usage(error.to_string()),
+        match error.fix() {
+            Some(fix) => Failure::Usage(error.to_string()).and(&fix),
+            None => Failure::failed(error),
         }
     }
 }

@@ -402,7 +402,7 @@ impl Registry {
             // They go again, in smaller Txns.
             Err(failure) if self.committer.was_too_much(&groups, &failure) => return 0,
             Err(failure) => {
-                if failure.message().contains("requested lease not found") {
+                if proto::etcd::Error::of(&failure) == Some(proto::etcd::Error::LeaseNotFound) {
                     self.event_lease.forget().await;
                 }
                 let error = apiserver_core::storage::client::unavailable(&failure);

@@ -11,6 +11,7 @@ use apiserver_core::storage::encryption::Keyring;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
+use proto::etcd;
 use proto::etcdserverpb as pb;
 use serde::{Deserialize, Serialize};
 
@@ -175,12 +176,9 @@ fn object(keyring: &Keyring, kv: &proto::mvccpb::KeyValue) -> Option<Arc<CachedO
 
 /// Why the store can't show the token's revision.
 fn unreadable(failure: &tonic::Status, token: &Token, current: i64) -> StatusError {
-    match failure.message() {
-        message if message.contains("compacted") => expired(&token.start),
-        // etcd's words.
-        message if message.contains("required revision is a future revision") => {
-            status::too_large_resource_version(token.rv, current)
-        }
+    match etcd::Error::of(failure) {
+        Some(etcd::Error::Compacted) => expired(&token.start),
+        Some(etcd::Error::FutureRevision) => status::too_large_resource_version(token.rv, current),
         _ => client::unavailable(failure),
     }
 }

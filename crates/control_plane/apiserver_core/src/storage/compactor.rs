@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
+use proto::etcd;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request;
@@ -60,7 +61,7 @@ pub async fn relieve(storage: Arc<Storage>) {
         tokio::time::sleep(ALARM_INTERVAL).await;
         if revision > compacted {
             match storage.compact(revision).await {
-                Err(status) if !status.message().contains("compacted") => {
+                Err(status) if etcd::Error::of(&status) != Some(etcd::Error::Compacted) => {
                     tracing::warn!(error = %status, "the store is out of space, and compaction failed");
                 }
                 _ => compacted = revision,
@@ -77,7 +78,7 @@ async fn take_turn(storage: &Storage, turn: Turn) -> Result<Turn, Status> {
     }
     if turn.revision > 0 {
         match storage.compact(turn.revision).await {
-            Err(status) if !status.message().contains("compacted") => return Err(status),
+            Err(status) if etcd::Error::of(&status) != Some(etcd::Error::Compacted) => return Err(status),
             _ => tracing::info!(revision = turn.revision, "compacted the store"),
         }
     }

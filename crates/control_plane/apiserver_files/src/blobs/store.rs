@@ -165,13 +165,18 @@ impl Store {
     pub async fn delete(&self, key: &Key) -> Result<(), Error> {
         match (self.bounded(self.client().await?.delete(key)).await?, &self.backend) {
             (Ok(()) | Err(object_store::Error::NotFound { .. }), _) => Ok(()),
-            // Services refuse a locked object with 400, 403, 405 or 409. `object_store` has the status only in its text.
-            (Err(error), Backend::Bucket(bucket)) if error.to_string().contains("status code: 40") => {
+            (Err(error), Backend::Bucket(bucket)) if is_refusal(&error) => {
                 Err(Error::Undeletable(bucket.describe(&error)))
             }
             (Err(error), _) => Err(self.error(&error)),
         }
     }
+}
+
+/// Services refuse to delete a locked object with 400, 403, 405 or 409. `object_store` has some statuses only in its text.
+fn is_refusal(error: &object_store::Error) -> bool {
+    let text = http_client::cause::root(error).to_string();
+    (400..410).flat_map(http::StatusCode::from_u16).any(|status| text.contains(&format!(": {status}: ")))
 }
 
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
@@ -204,4 +209,41 @@ fn directory_id(dir: &Path) -> io::Result<String> {
     };
     write().map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))?;
     Ok(id)
+}
+
+#[cfg(test)]
+mod tests {
+    use object_store::aws::AmazonS3Builder;
+    use object_store::client::{HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService};
+    use object_store::{ClientOptions, RetryConfig};
+
+    use super::*;
+
+    /// Responds to every request with this status, without a network.
+    #[derive(Clone, Copy, Debug)]
+    struct Service(u16);
+
+    #[tonic::async_trait]
+    impl HttpService for Service {
+        async fn call(&self, _: HttpRequest) -> Result<HttpResponse, HttpError> {
+            Ok(http::Response::builder().status(self.0).body(String::new().into()).unwrap())
+        }
+    }
+
+    impl HttpConnector for Service {
+        fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+            Ok(HttpClient::new(*self))
+        }
+    }
+
+    #[tokio::test]
+    async fn a_refused_deletion_is_told_from_an_outage() {
+        for (status, expected) in [(400, true), (403, true), (405, true), (409, true), (429, false), (503, false)] {
+            let builder = AmazonS3Builder::new().with_bucket_name("b").with_endpoint("https://127.0.0.1");
+            let builder = builder.with_access_key_id("id").with_secret_access_key("secret");
+            let builder = builder.with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() });
+            let bucket = builder.with_disable_bulk_delete(true).with_http_connector(Service(status)).build().unwrap();
+            assert_eq!(is_refusal(&bucket.delete(&Key::from("a")).await.unwrap_err()), expected, "{status}");
+        }
+    }
 }

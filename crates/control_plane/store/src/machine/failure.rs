@@ -1,5 +1,7 @@
 //! Why the machine refuses a request. etcd's clients tell refusals apart by their texts, so these are etcd's to the letter.
 
+use proto::etcd;
+
 /// A request that was not applied, or not answered; the store is as before.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
@@ -14,27 +16,27 @@ pub enum Failure {
     /// ignore_value or ignore_lease of a key that does not exist.
     #[error("etcdserver: key not found")]
     KeyNotFound,
-    #[error("etcdserver: too many operations in txn request")]
+    #[error("{}", etcd::TOO_MANY_OPS)]
     TooManyOps,
     #[error("etcdserver: duplicate key given in txn request")]
     DuplicateKey,
     #[error("etcdserver: invalid sort option")]
     InvalidSort,
-    #[error("etcdserver: mvcc: required revision has been compacted")]
+    #[error("{}", etcd::COMPACTED)]
     Compacted,
-    #[error("etcdserver: mvcc: required revision is a future revision")]
+    #[error("{}", etcd::FUTURE_REVISION)]
     FutureRevision,
-    #[error("etcdserver: requested lease not found")]
+    #[error("{}", etcd::LEASE_NOT_FOUND)]
     LeaseNotFound,
     #[error("etcdserver: lease already exists")]
     LeaseExists,
     #[error("etcdserver: too large lease TTL")]
     LeaseTtlTooLarge,
     /// The space quota is used up: only deletions and compactions are taken.
-    #[error("etcdserver: mvcc: database space exceeded")]
+    #[error("{}", etcd::NO_SPACE)]
     NoSpace,
     /// Members disagree about their content.
-    #[error("etcdserver: corrupt cluster")]
+    #[error("{}", etcd::CORRUPT)]
     Corrupt,
     /// The command belongs to a later cluster version.
     #[error("raftsman: this request needs a newer cluster version; upgrade every member first")]

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use proto::etcd;
 use proto::etcdserverpb::Member;
 use proto::raftsman_store_v1::command::Action;
 use proto::raftsman_store_v1::member_change::Action as Wanted;
@@ -20,9 +21,6 @@ const ACTIVE_WITHIN: Duration = Duration::from_secs(2);
 
 /// How long a change may take, with what leads to it: an election, a round of the group.
 const CHANGE_MAX: Duration = Duration::from_secs(10);
-/// The answer of a member that does not lead.
-pub const NOT_LEADER: &str = "etcdserver: not leader";
-const NO_LEADER: &str = "etcdserver: no leader";
 /// How long a replaced leader may still respond. The change itself may have removed it.
 const REPLACED_GRACE: Duration = Duration::from_millis(500);
 /// Pause before the leader is looked for again.
@@ -47,12 +45,12 @@ pub async fn anywhere(context: &Arc<Context>, wanted: MemberChange) -> Result<Me
                 () = replaced => Err(status::unanswered(Unanswered::Unknown)),
             }
         } else {
-            Err(Status::unavailable(NO_LEADER))
+            Err(Status::unavailable(etcd::NO_LEADER))
         };
-        match answer {
+        match answer.as_ref().err().and_then(etcd::Error::of) {
             // Certainly not done, so it may be tried again.
-            Err(status) if [NOT_LEADER, NO_LEADER].contains(&status.message()) && Instant::now() < deadline => {}
-            answer => return answer,
+            Some(etcd::Error::NotLeader | etcd::Error::NoLeader) if Instant::now() < deadline => {}
+            _ => return answer,
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }
@@ -63,7 +61,7 @@ pub async fn change(context: &Arc<Context>, wanted: MemberChange) -> Result<Memb
     let wanted = wanted.action.ok_or_else(|| Status::invalid_argument("raftsman: empty membership change"))?;
     // One at a time, so that each is decided on what the one before it left.
     let _turn = context.changes.lock().await;
-    let standing = standing(context).ok_or_else(|| Status::failed_precondition(NOT_LEADER))?;
+    let standing = standing(context).ok_or_else(|| Status::failed_precondition(etcd::NOT_LEADER))?;
     let (id, reshape) = match wanted {
         Wanted::Add(add) => {
             let urls = peer_urls::parse(&add.peer_urls).ok_or(Refusal::BAD_URLS)?;

@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use proto::etcd;
 use proto::raftsman_store_v1::group_client::GroupClient;
 use proto::raftsman_store_v1::{HelloRequest, HelloResponse, JoinMember, MemberChanged};
 use tokio::task::JoinSet;
@@ -12,7 +13,6 @@ use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
-use super::change::NOT_LEADER;
 use super::decide::{self, Answers, Own, Step};
 use crate::error::Error;
 use crate::marker::Marker;
@@ -243,21 +243,11 @@ impl Pause {
 fn is_transient(status: &Status) -> bool {
     use Code::{Cancelled, DeadlineExceeded, Internal, ResourceExhausted, Unavailable, Unknown};
     matches!(status.code(), Unavailable | Unknown | Internal | Cancelled | DeadlineExceeded | ResourceExhausted)
-        || status.message() == NOT_LEADER
+        || etcd::Error::of(status) == Some(etcd::Error::NotLeader)
 }
 
 /// Why a call failed, in words: the innermost reason, for the outer ones say only that there is one.
 fn cause(status: &Status) -> String {
-    let mut innermost: &dyn std::error::Error = status;
-    while let Some(source) = innermost.source() {
-        innermost = source;
-    }
-    let text = match std::error::Error::source(status) {
-        Some(_) => innermost.to_string(),
-        None => status.message().to_owned(),
-    };
-    match text.contains("certificate not valid yet") || text.contains("certificate expired") {
-        true => format!("{text}; check this host's clock"),
-        false => text,
-    }
+    let innermost = std::error::Error::source(status).map(http_client::cause::root);
+    innermost.map_or_else(|| status.message().to_owned(), ToString::to_string)
 }

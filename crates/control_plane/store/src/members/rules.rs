@@ -3,6 +3,7 @@
 //! They keep a group from being changed into one without a quorum: a member counts only once it has been
 //! started, and nobody is added or taken away while too few are connected.
 
+use proto::etcd;
 use tonic::{Code, Status};
 
 /// Learners that a group may have at a time.
@@ -39,9 +40,8 @@ impl Refusal {
     const NOT_IN_SYNC: Self =
         Self(Code::FailedPrecondition, "etcdserver: can only promote a learner member which is in sync with leader");
     const TOO_MANY_LEARNERS: Self = Self(Code::FailedPrecondition, "etcdserver: too many learner members in cluster");
-    const UNHEALTHY: Self = Self(Code::Unavailable, "etcdserver: unhealthy cluster");
-    const NOT_ENOUGH_STARTED: Self =
-        Self(Code::Unknown, "etcdserver: re-configuration failed due to not enough started members");
+    const UNHEALTHY: Self = Self(Code::Unavailable, etcd::UNHEALTHY);
+    const NOT_ENOUGH_STARTED: Self = Self(Code::Unknown, etcd::NOT_ENOUGH_STARTED);
 }
 
 impl From<Refusal> for Status {

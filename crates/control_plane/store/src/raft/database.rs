@@ -3,10 +3,13 @@
 use std::io;
 use std::path::Path;
 
+use nix::errno::Errno;
 use rocksdb::{
     BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DEFAULT_COLUMN_FAMILY_NAME, IteratorMode,
     LogLevel, Options, ReadOptions,
 };
+
+use crate::error::names_os_error;
 
 /// Bytes of the cache for blocks, indexes and filters of one database.
 const BLOCK_CACHE_BYTES: usize = 8 << 20;
@@ -78,16 +81,44 @@ pub fn io_error(error: rocksdb::Error) -> io::Error {
 
 /// Whether opening failed because another process has the database open.
 pub fn is_locked(error: &rocksdb::Error) -> bool {
-    let text: &str = error.as_ref();
-    error.kind() == rocksdb::ErrorKind::IOError && (text.contains("While lock file") || text.contains("lock hold by"))
+    // It reports ENOLCK if this process has.
+    error.kind() == rocksdb::ErrorKind::IOError && names_os_error(error.as_ref(), &[Errno::EAGAIN, Errno::ENOLCK])
 }
 
 /// Whether a file that must be there is not.
 pub fn is_missing(error: &rocksdb::Error) -> bool {
-    error.kind() == rocksdb::ErrorKind::IOError && error.as_ref().contains("No such file")
+    error.kind() == rocksdb::ErrorKind::IOError && names_os_error(error.as_ref(), &[Errno::ENOENT])
 }
 
 /// Whether a file may not be opened. RocksDB reports that as corruption if the manifest names the file.
 pub fn is_denied(error: &rocksdb::Error) -> bool {
-    ["Permission denied", "Operation not permitted"].iter().any(|text| error.as_ref().contains(text))
+    names_os_error(error.as_ref(), &[Errno::EACCES, Errno::EPERM])
+}
+
+#[cfg(test)]
+mod tests {
+    use nix::fcntl::{FcntlArg, fcntl};
+    use nix::libc;
+
+    use super::*;
+
+    #[test]
+    fn the_errors_of_the_real_library_are_told_apart() {
+        let directory = tempfile::tempdir().unwrap();
+        let open = || DB::open_default(directory.path());
+        let kinds = || open().map(drop).map_err(|error| [is_locked, is_missing, is_denied].map(|is| is(&error)));
+        let held = open().unwrap();
+        assert_eq!(kinds(), Err([true, false, false]));
+        drop(held);
+
+        // The lock of an open file description conflicts like that of another process.
+        let file = std::fs::File::create(directory.path().join("LOCK")).unwrap();
+        let lock = libc::flock { l_type: libc::F_WRLCK as _, l_whence: 0, l_start: 0, l_len: 0, l_pid: 0 };
+        fcntl(&file, FcntlArg::F_OFD_SETLK(&lock)).unwrap();
+        assert_eq!(kinds(), Err([true, false, false]));
+        drop(file);
+
+        std::fs::write(directory.path().join("CURRENT"), "MANIFEST-999999\n").unwrap();
+        assert_eq!(kinds(), Err([false, true, false]));
+    }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
+use proto::etcd;
 use tonic::Status;
 
 use super::{Context, require_leader};
@@ -34,7 +35,7 @@ fn is_guarded(path: &str) -> bool {
 
 /// The refusal of a learner.
 pub fn learner() -> Status {
-    Status::failed_precondition("etcdserver: rpc not supported for learner")
+    Status::failed_precondition(etcd::LEARNER)
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use proto::etcd;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::downgrade_request::DowngradeAction;
 use proto::etcdserverpb::maintenance_server::Maintenance;
@@ -54,15 +55,15 @@ impl Maintenance for MaintenanceService {
         let (db_size, db_size_in_use) = sizes.await.map_err(|_| status::stopped())?;
         let mut errors = Vec::new();
         if leader.is_none() {
-            errors.push("etcdserver: no leader".to_owned());
+            errors.push(etcd::NO_LEADER.to_owned());
         }
         let alarms = self.0.view.shared().group.read().alarms.clone();
         errors.extend(alarms.iter().map(|(member, kind)| {
             let alarm = proto::etcdserverpb::AlarmType::try_from(*kind).unwrap_or_default();
-            format!("memberID:{member} alarm:{} ", alarm.as_str_name())
+            etcd::Alarm { member: *member, name: alarm.as_str_name() }.to_string()
         }));
         if self.0.quota.is_low() {
-            errors.push(format!("memberID:{} alarm:{} ", self.0.node.id(), proto::LOW_DISK_ALARM));
+            errors.push(etcd::Alarm { member: self.0.node.id(), name: proto::LOW_DISK_ALARM }.to_string());
         }
         Ok(self.0.versioned(StatusResponse {
             header: self.0.header_now(),
@@ -115,7 +116,7 @@ impl Maintenance for MaintenanceService {
         let target = request.into_inner().target_id;
         let own = self.0.node.id();
         if self.0.node.status().leadership.leader != Some(own) {
-            return Err(Status::failed_precondition("etcdserver: not leader"));
+            return Err(Status::failed_precondition(etcd::NOT_LEADER));
         }
         if !self.0.node.members().iter().any(|member| member.id == target && !member.learner) {
             return Err(Status::failed_precondition("etcdserver: bad leader transferee"));

@@ -21,6 +21,7 @@ mod watch;
 use std::sync::Arc;
 
 use prost::Message;
+use proto::etcd;
 use proto::etcdserverpb::{AlarmType, RangeRequest, RangeResponse, ResponseHeader};
 use proto::raftsman_store_v1::command::Action;
 use tokio::sync::watch as signal;
@@ -175,7 +176,7 @@ impl Context {
 /// Refuses a request that is too big to be proposed.
 fn check_size(request: &impl Message) -> Result<(), Status> {
     if request.encoded_len() > REQUEST_BYTES_MAX {
-        return Err(Status::invalid_argument("etcdserver: request is too large"));
+        return Err(Status::invalid_argument(etcd::REQUEST_TOO_LARGE));
     }
     Ok(())
 }

@@ -1,5 +1,6 @@
 //! Errors as etcd's clients know them: they tell errors apart by the text, so it is etcd's to the letter.
 
+use proto::etcd;
 use tonic::{Code, Status};
 
 use crate::machine::{Failure, Refused};
@@ -41,14 +42,14 @@ pub fn unanswered(error: Unanswered) -> Status {
         Unanswered::TooManyRequests => Code::ResourceExhausted,
         Unanswered::NoLeader | Unanswered::Unknown | Unanswered::TimedOut | Unanswered::Stopped => Code::Unavailable,
     };
-    Status::new(code, format!("etcdserver: {error}"))
+    Status::new(code, format!("{}{error}", etcd::PREFIX))
 }
 
 /// Status of a call of the leader that went wrong: its own words, or that there is none to be reached.
 pub fn of_leader(status: Status) -> Status {
-    match status.message().starts_with("etcdserver: ") {
-        true => status,
-        false => {
+    match etcd::Error::of(&status) {
+        Some(_) => status,
+        None => {
             tracing::debug!("cannot reach the leader: {}", status.message());
             no_leader()
         }

@@ -8,6 +8,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
+use proto::etcd;
 use proto::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use tokio::sync::{mpsc, watch as signal};
 
@@ -326,7 +327,7 @@ impl State {
     /// Creates a watch and answers its id, or why it is not created, in etcd's words.
     fn create(&mut self, stream: u64, request: WatchCreateRequest, visible: i64) -> Result<i64, &'static str> {
         if request.start_revision < 0 {
-            return Err("etcdserver: mvcc: required revision has been compacted");
+            return Err(etcd::COMPACTED);
         }
         if is_empty(&request) {
             return Err("mvcc: watcher range is empty");

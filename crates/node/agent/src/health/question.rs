@@ -163,12 +163,8 @@ fn address(host: &str, port: u16) -> String {
 }
 
 /// The cause of all, as other programs print it: lower case, without the number.
-fn innermost(error: &dyn std::error::Error) -> String {
-    let mut cause = error;
-    while let Some(deeper) = cause.source() {
-        cause = deeper;
-    }
-    let text = cause.to_string();
+fn innermost(error: &(dyn std::error::Error + 'static)) -> String {
+    let text = http_client::cause::root(error).to_string();
     text.split(" (os error").next().unwrap_or(&text).to_lowercase()
 }
 

@@ -1,12 +1,11 @@
 //! HTTP as registries need it: encrypted, except on this machine itself, and never read without a bound.
 
-use std::error::Error;
-use std::io;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use http_client::{NO_ROOTS, Proxy, Trust};
+use http_client::cause::{self, Cause as Connection};
+use http_client::{CaError, NO_ROOTS, Proxy, Trust};
 use reqwest::header::{LOCATION, RETRY_AFTER};
 use reqwest::{Client, RequestBuilder, Response, StatusCode, Url};
 use serde::Deserialize;
@@ -56,16 +55,14 @@ impl From<reqwest::Error> for Problem {
     fn from(error: reqwest::Error) -> Problem {
         // The address alone helps nobody: what went wrong stands at the end of the chain.
         let url = error.url().map(|url| format!("{}: ", without_query(url))).unwrap_or_default();
-        let mut innermost: &dyn Error = &error;
-        while let Some(source) = innermost.source() {
-            innermost = source;
-        }
-        let mut message = format!("{url}{innermost}");
-        if message.contains("invalid peer certificate") {
-            message += "; if the registry uses a private CA, pass its certificate with --registry-ca";
-        } else if message.ends_with(NO_ROOTS) {
-            message += CA_HINT;
-        }
+        let hint = match Connection::of(&error) {
+            Connection::ServerCertificate(_) => {
+                "; if the registry uses a private CA, pass its certificate with --registry-ca"
+            }
+            Connection::NoRoots => CA_HINT,
+            _ => "",
+        };
+        let message = format!("{url}{}{hint}", cause::root(&error));
         let cause = match error {
             error if error.is_builder() => Cause::Lasting,
             error if error.is_connect() => Cause::Unreachable,
@@ -82,6 +79,15 @@ fn without_query(url: &Url) -> Url {
     url
 }
 
+/// Why no registry can be reached.
+#[derive(Debug, thiserror::Error)]
+pub enum SetupError {
+    #[error("{}: {source}", path.display())]
+    Ca { path: PathBuf, source: CaError },
+    #[error(transparent)]
+    Client(#[from] reqwest::Error),
+}
+
 #[derive(Clone)]
 pub struct Http {
     /// Goes through the proxies that the environment names (HTTPS_PROXY, NO_PROXY).
@@ -91,19 +97,17 @@ pub struct Http {
 }
 
 impl Http {
-    pub fn new(authorities: &[PathBuf]) -> Result<Http, String> {
+    pub fn new(authorities: &[PathBuf]) -> Result<Http, SetupError> {
         let mut trust = Trust::system();
         for file in authorities {
-            trust.add_file(file).map_err(|error| format!("{}: {error}", file.display()))?;
+            trust.add_file(file).map_err(|source| SetupError::Ca { path: file.clone(), source })?;
         }
         if trust.roots().is_empty() {
             tracing::warn!(
                 "image pulls over HTTPS will fail: {NO_ROOTS}{CA_HINT}; run `raftsman doctor` to check this machine"
             );
         }
-        let build = |proxy, https_only| {
-            http_client::builder(&trust, proxy).https_only(https_only).build().map_err(|error| error.to_string())
-        };
+        let build = |proxy, https_only| http_client::builder(&trust, proxy).https_only(https_only).build();
         Ok(Http { far: build(Proxy::FromEnvironment, true)?, near: build(Proxy::Direct, false)? })
     }
 
@@ -112,7 +116,7 @@ impl Http {
         if url.scheme() == "https"
             && is_near(&url)
             && let Err(error) = self.near.get(url.clone()).timeout(STALL_TIMEOUT).send().await
-            && speaks_no_tls(&error)
+            && Connection::of(&error) == Connection::NotTls
         {
             // It fails for addresses without a host only.
             let _ = url.set_scheme("http");
@@ -168,17 +172,6 @@ impl Route<'_> {
             super::host(from),
             without_query(url)
         )))
-    }
-}
-
-/// Looks into each error for the one that it was made of.
-fn speaks_no_tls(error: &(dyn Error + 'static)) -> bool {
-    if let Some(rustls::Error::InvalidMessage(_)) = error.downcast_ref() {
-        return true;
-    }
-    match error.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
-        Some(inner) => speaks_no_tls(inner),
-        None => error.source().is_some_and(speaks_no_tls),
     }
 }
 

@@ -58,7 +58,7 @@ pub struct Registries {
 
 impl Registries {
     /// `authorities` are PEM files with certificates that are trusted beside the system's.
-    pub fn new(mirrors: Vec<Mirror>, authorities: &[PathBuf]) -> Result<Registries, String> {
+    pub fn new(mirrors: Vec<Mirror>, authorities: &[PathBuf]) -> Result<Registries, http::SetupError> {
         Ok(Registries { http: Http::new(authorities)?, mirrors })
     }
 

@@ -11,7 +11,8 @@ use object_store::aws::{AwsAuthorizer, AwsCredentialProvider};
 use object_store::client::{HttpError, HttpRequest, HttpResponse, HttpService};
 use object_store::path::Path as Key;
 
-use super::transfer::{self, cause, element, permanent};
+use super::reason;
+use super::transfer::{self, element, permanent};
 use crate::backup::credentials;
 
 /// A page has at most 1,000 keys of 1 KiB.
@@ -54,7 +55,7 @@ impl Service {
             head.headers.remove("x-amz-server-side-encryption");
             head.headers.remove("x-amz-server-side-encryption-aws-kms-key-id");
         }
-        let failed = |error| permanent(format!("cannot get the credentials of the --s3-auth role: {}", cause(&error)));
+        let failed = |error| permanent(format!("cannot get the credentials of the --s3-auth role: {}", reason(&error)));
         let keys = self.credentials.get_credential().await.map_err(failed)?;
         credentials::check([&keys.key_id].into_iter().chain(&keys.token)).map_err(permanent)?;
         let mut request = HttpRequest::from_parts(head, body.into());

@@ -8,9 +8,10 @@ use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use exit_code::{Failure, cause};
+use exit_code::Failure;
 use futures::future::join_all;
 use http::Uri;
+use http_client::cause::{self, Cause, Defect};
 use pki::join_token::Token;
 use proto::raftsman_v1::join_service_client::JoinServiceClient;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -34,12 +35,20 @@ pub type Joiner = JoinServiceClient<Channel>;
 pub enum Error {
     /// A later attempt may succeed.
     #[error("{0}")]
-    Unavailable(String),
+    Unavailable(Problem),
     /// The server was not verified, and was sent nothing.
     #[error("{0}")]
-    Untrusted(String),
+    Untrusted(Problem),
     #[error("{}", .0.message())]
     Refused(Status),
+}
+
+/// What is wrong, and what to do about it.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}{}", fix.map(|fix| format!("; {fix}")).unwrap_or_default())]
+pub struct Problem {
+    pub message: String,
+    pub fix: Option<&'static str>,
 }
 
 impl From<Error> for Failure {
@@ -69,7 +78,7 @@ pub(crate) async fn call<T, F: Future<Output = Result<Response<T>, Status>>>(
             let attempt = async { outcome(url, send(connect(url, token).await?).await) };
             match attempt.await {
                 Ok(response) => return Ok((url.clone(), response)),
-                Err(Error::Unavailable(reason)) => unavailable.push(reason),
+                Err(Error::Unavailable(reason)) => unavailable.push(reason.to_string()),
                 Err(Error::Untrusted(reason)) => untrusted.push(reason),
                 Err(refused) => return Err(refused),
             }
@@ -79,7 +88,7 @@ pub(crate) async fn call<T, F: Future<Output = Result<Response<T>, Status>>>(
         }
         let reason = unavailable.join("; ");
         if begun.elapsed() >= patience {
-            return Err(Error::Unavailable(format!("cannot join: {reason}")));
+            return Err(Error::Unavailable(Problem { message: format!("cannot join: {reason}"), fix: None }));
         }
         if reason != logged {
             tracing::warn!("cannot join yet, retrying for up to {} s (--join-timeout): {reason}", patience.as_secs());
@@ -97,15 +106,16 @@ pub async fn connect(url: &str, token: &Token) -> Result<Joiner, Error> {
             let pem = format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", STANDARD.encode(der));
             trusting(url, pem.as_bytes()).await
         }
-        None if authorities.is_empty() => Err(Error::Untrusted(format!(
-            "{url} presents no CA to compare with the pin in the join token, so the token was not sent; check that this is \
-             a server's API port, that no proxy terminates TLS, and that the cluster was started with --init or adopted"
-        ))),
-        None => Err(Error::Untrusted(format!(
-            "the CA of {url} does not match the pin in join token {}, so the token was not sent; the token is mistyped, \
-             belongs to another cluster or predates a CA rotation, or the connection is being intercepted",
-            token.id
-        ))),
+        None if authorities.is_empty() => Err(untrusted(
+            format!("{url} presents no CA to compare with the pin in the join token, so the token was not sent"),
+            "check that this is a server's API port, that no proxy terminates TLS, and that the cluster was started with \
+             --init or adopted",
+        )),
+        None => Err(untrusted(
+            format!("the CA of {url} does not match the pin in join token {}, so the token was not sent", token.id),
+            "the token is mistyped, belongs to another cluster or predates a CA rotation, or the connection is being \
+             intercepted",
+        )),
     }
 }
 
@@ -118,16 +128,16 @@ pub(crate) async fn trusting(url: &str, roots: &[u8]) -> Result<Joiner, Error> {
         endpoint.connect_timeout(CONNECT_TIMEOUT).timeout(CALL_TIMEOUT).connect().await
     };
     connect.await.map(JoinServiceClient::new).map_err(|error| {
-        let reason = cause(&error);
-        let advice = match () {
-            () if !reason.contains("invalid peer certificate") => return unreachable(url, &reason),
-            () if reason.contains("not valid for name") => {
+        let reason = cause::root(&error);
+        let fix = match Cause::of(&error) {
+            Cause::ServerCertificate(Defect::WrongName) => {
                 "use the server's advertised address, or add this name to the servers with --tls-san"
             }
-            () if reason.contains("not valid yet") || reason.contains("expired") => "check this machine's clock",
-            () => "the connection may be intercepted",
+            Cause::ServerCertificate(defect) if defect.is_about_dates() => "check this machine's clock",
+            Cause::ServerCertificate(_) => "the connection may be intercepted",
+            _ => return unreachable(url, &reason),
         };
-        Error::Untrusted(format!("cannot verify {url}: {reason}; {advice}"))
+        untrusted(format!("cannot verify {url}: {reason}"), fix)
     })
 }
 
@@ -151,18 +161,21 @@ pub(crate) fn pins(bundle: &str) -> Vec<[u8; 32]> {
 fn outcome<T>(url: &str, result: Result<Response<T>, Status>) -> Result<T, Error> {
     result.map(Response::into_inner).map_err(|status| match status.code() {
         // Only a broken connection has a source.
-        _ if std::error::Error::source(&status).is_some() => unreachable(url, &cause(&status)),
+        _ if std::error::Error::source(&status).is_some() => unreachable(url, &cause::root(&status)),
         Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::ResourceExhausted => {
-            Error::Unavailable(format!("{url}: {}", status.message()))
+            Error::Unavailable(Problem { message: format!("{url}: {}", status.message()), fix: None })
         }
         _ => Error::Refused(status),
     })
 }
 
 fn unreachable(url: &str, reason: &dyn std::fmt::Display) -> Error {
-    Error::Unavailable(format!(
-        "cannot connect to {url}: {reason}; check the URL, the firewall, and that the server runs"
-    ))
+    let fix = Some("check the URL, the firewall, and that the server runs");
+    Error::Unavailable(Problem { message: format!("cannot connect to {url}: {reason}"), fix })
+}
+
+fn untrusted(message: String, fix: &'static str) -> Error {
+    Error::Untrusted(Problem { message, fix: Some(fix) })
 }
 
 /// Without the brackets of an IPv6 address.
@@ -185,9 +198,8 @@ async fn authorities(url: &str) -> Result<Vec<([u8; 32], CertificateDer<'static>
     let chain = match timeout(CONNECT_TIMEOUT, handshake).await {
         Ok(Ok(chain)) => chain,
         Ok(Err(error)) if error.kind() == std::io::ErrorKind::InvalidData => {
-            return Err(Error::Untrusted(format!(
-                "{url} is not a server's API port: the TLS handshake failed: {error}"
-            )));
+            let message = format!("{url} is not a server's API port: the TLS handshake failed: {error}");
+            return Err(Error::Untrusted(Problem { message, fix: None }));
         }
         Ok(Err(error)) => return Err(unreachable(url, &error)),
         Err(_) => return Err(unreachable(url, &"the connection timed out")),

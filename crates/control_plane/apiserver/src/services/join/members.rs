@@ -3,6 +3,7 @@
 use api::field::quote;
 use api::status::{self, StatusError};
 use apiserver_core::storage::client::{self, health, unavailable};
+use proto::etcd;
 use proto::etcdserverpb::Member;
 use proto::raftsman_v1::StoreMember;
 
@@ -46,10 +47,7 @@ impl Joins {
 
 /// Whether the store refused a membership change because too few members are running.
 pub(super) fn is_quorum_refusal(error: &tonic::Status) -> bool {
-    matches!(
-        error.message(),
-        "etcdserver: unhealthy cluster" | "etcdserver: re-configuration failed due to not enough started members"
-    )
+    etcd::Error::of(error) == Some(etcd::Error::WouldLoseQuorum)
 }
 
 /// How `raftsman member` commands refer to it.

@@ -143,11 +143,11 @@ impl Endpoints {
     }
 
     /// Why the TLS handshake with `url` fails.
-    pub(super) async fn rejection(&self, url: &str) -> Option<String> {
+    pub(super) async fn rejection(&self, url: &str) -> Option<impl std::error::Error + use<>> {
         let read = |path: &Option<PathBuf>| std::fs::read(path.as_ref()?).ok();
         let (ca, certificate, key) = (read(&self.config.ca)?, read(&self.config.cert)?, read(&self.config.key)?);
         let probe = Probe { ca: &ca, certificate: &certificate, key: &key, server_name: None };
-        probe.rejection(url).await.map(|error| error.to_string())
+        probe.rejection(url).await
     }
 
     pub(super) fn all(&self) -> Vec<StoreServer> {

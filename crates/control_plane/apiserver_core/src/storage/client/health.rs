@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use proto::etcd::Alarm;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
@@ -19,7 +20,7 @@ pub async fn alarms(storage: &Storage) -> BTreeSet<String> {
     let server = if is_beside { storage.endpoints.home() } else { storage.server() };
     let mut client = MaintenanceClient::new(server.line);
     let status = in_time(STATUS_TIMEOUT, client.status(pb::StatusRequest {})).await.unwrap_or_default();
-    let names = status.errors.iter().filter_map(|error| Some(error.split_once("alarm:")?.1.trim()));
+    let names = status.errors.iter().filter_map(|error| Some(Alarm::parse(error)?.name));
     names.filter(|name| is_beside || *name != proto::LOW_DISK_ALARM).map(str::to_owned).collect()
 }
 

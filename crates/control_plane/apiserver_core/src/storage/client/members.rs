@@ -1,9 +1,12 @@
 //! The health of each member of the store. Every member is asked for its own state, so this works without a quorum.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{join_all, select_ok};
+use http_client::cause::{self, Cause, Defect};
+use proto::etcd::Alarm;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::kv_client::KvClient;
@@ -37,7 +40,7 @@ impl Member {
 /// The members, sorted by name.
 ///
 /// # Errors
-/// If no known member responds.
+/// If no known member responds. The source of that error is the error of the last call.
 pub async fn probe(storage: &Storage) -> Result<Vec<Member>, Status> {
     let (via, listed) = match list(storage.server()).await {
         Ok(listed) => listed,
@@ -57,9 +60,8 @@ pub async fn probe(storage: &Storage) -> Result<Vec<Member>, Status> {
     // A member that is down may still have an alarm.
     let errors: BTreeSet<String> = members.iter().flat_map(|member| member.errors.clone()).collect();
     for member in &mut members {
-        let prefix = format!("memberID:{} alarm:", member.health.id);
-        let alarms = errors.iter().filter_map(|error| Some(error.strip_prefix(&prefix)?.trim().to_owned()));
-        member.health.alarms = alarms.collect();
+        let alarms = errors.iter().filter_map(|error| Alarm::parse(error)).filter(|it| it.member == member.health.id);
+        member.health.alarms = alarms.map(|alarm| alarm.name.to_owned()).collect();
     }
     members.sort_by(|a, b| a.health.name.cmp(&b.health.name));
     Ok(members)
@@ -91,7 +93,11 @@ async fn list(server: StoreServer) -> Result<(StoreServer, pb::MemberListRespons
     let mut cluster = ClusterClient::new(server.line.clone());
     match in_time(TIMEOUT, cluster.member_list(pb::MemberListRequest { linearizable: false })).await {
         Ok(listed) => Ok((server, listed)),
-        Err(status) => Err(Status::unavailable(format!("{}: {}", server.url, cause(&status)))),
+        Err(status) => {
+            let mut named = Status::unavailable(format!("{}: {}", server.url, cause(&status)));
+            named.set_source(Arc::new(status));
+            Err(named)
+        }
     }
 }
 
@@ -128,7 +134,7 @@ async fn probe_one(storage: &Storage, member: pb::Member, server: Result<StoreSe
 /// A member whose clock makes certificates invalid gets no quorum, and then serves only its peer port.
 async fn date_problem(storage: &Storage, peer_urls: &[String]) -> Option<String> {
     let error = storage.endpoints.rejection(peer_urls.first()?).await?;
-    let is_about_dates = ["expired", "not valid yet"].iter().any(|text| error.to_lowercase().contains(text));
+    let is_about_dates = Cause::of(&error).defect().is_some_and(Defect::is_about_dates);
     is_about_dates.then(|| format!("{error}; check its clock"))
 }
 
@@ -158,6 +164,6 @@ async fn ask(server: &StoreServer, is_learner: bool, health: &mut MemberHealth) 
 
 /// The innermost reason, such as "Connection refused".
 fn cause(status: &Status) -> String {
-    let sources = std::iter::successors(std::error::Error::source(status), |error| error.source());
-    sources.last().map_or_else(|| status.message().to_owned(), ToString::to_string)
+    let innermost = std::error::Error::source(status).map(cause::root);
+    innermost.map_or_else(|| status.message().to_owned(), ToString::to_string)
 }

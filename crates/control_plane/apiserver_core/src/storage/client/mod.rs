@@ -31,6 +31,7 @@ use futures::future::BoxFuture;
 use http::uri::PathAndQuery;
 use prost::Message;
 use proto::BytesCodec;
+use proto::etcd;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::lease_client::LeaseClient;
@@ -237,11 +238,9 @@ fn write_request<T>(request: T, essential: bool) -> Request<T> {
     request
 }
 
-const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
-
 /// Whether the store rejected a write because an alarm is raised.
 pub fn is_alarm(status: &Status) -> bool {
-    matches!(status.message(), NO_SPACE | "etcdserver: corrupt cluster")
+    matches!(etcd::Error::of(status), Some(etcd::Error::NoSpace | etcd::Error::Corrupt))
 }
 
 /// A call with a limit; etcd's own words where it passes.
@@ -258,50 +257,35 @@ fn is_away(status: &Status) -> bool {
         Code::Unavailable | Code::DeadlineExceeded | Code::Unknown | Code::Cancelled => true,
         // A connection that broke during the call; a fault that a member tells of itself has no source.
         Code::Internal => status.source().is_some(),
-        _ => status.message() == LEARNER,
+        _ => etcd::Error::of(status) == Some(etcd::Error::Learner),
     }
 }
 
-/// etcd's word for what a member without a vote does not serve.
-const LEARNER: &str = "etcdserver: rpc not supported for learner";
-
-/// Whether a member has refused a call, or ended a stream, for lack of a leader. etcd's API identifies errors by their text.
+/// Whether a member has refused a call, or ended a stream, for lack of a leader.
 pub(crate) fn is_no_leader(status: &Status) -> bool {
-    status.message() == "etcdserver: no leader"
+    etcd::Error::of(status) == Some(etcd::Error::NoLeader)
 }
 
 /// Whether it is certain that the store has not taken the request: it never left, or nobody was there to propose it.
 fn is_not_taken(status: &Status) -> bool {
-    if is_no_leader(status) || status.message() == LEARNER {
-        return true;
-    }
-    let mut source = status.source();
-    while let Some(error) = source {
-        if error.is::<tonic::ConnectError>() {
-            return true;
-        }
-        source = error.source();
-    }
-    false
+    matches!(etcd::Error::of(status), Some(etcd::Error::NoLeader | etcd::Error::Learner))
+        || http_client::cause::find::<tonic::ConnectError>(status).is_some()
 }
 
 /// What the user hears of a failed call to the store. 503 and 504 also mean that a write may have been taken; any other code is
 /// a refusal, so nothing that a broken connection can end in may become one.
 pub fn unavailable(status: &Status) -> StatusError {
-    match status.code() {
-        Code::DeadlineExceeded => api::status::timeout(status.message(), 1),
-        Code::Unavailable | Code::Cancelled | Code::Unknown | Code::Internal => {
+    match (status.code(), etcd::Error::of(status)) {
+        (Code::DeadlineExceeded, _) => api::status::timeout(status.message(), 1),
+        (Code::Unavailable | Code::Cancelled | Code::Unknown | Code::Internal, _) | (_, Some(etcd::Error::Learner)) => {
             api::status::service_unavailable(status.message())
         }
-        _ if status.message() == LEARNER => api::status::service_unavailable(status.message()),
-        _ if status.message() == NO_SPACE => {
+        (_, Some(etcd::Error::NoSpace)) => {
             let advice = "delete objects, free disk space on the servers, or raise --quota-backend-bytes";
-            api::status::too_many_requests(format!("{NO_SPACE}; {advice}"), 1)
+            api::status::too_many_requests(format!("{}; {advice}", status.message()), 1)
         }
-        Code::ResourceExhausted => api::status::too_many_requests(status.message(), 1),
-        Code::InvalidArgument if status.message().contains("too large") => {
-            api::status::request_entity_too_large(status.message())
-        }
+        (Code::ResourceExhausted, _) => api::status::too_many_requests(status.message(), 1),
+        (_, Some(etcd::Error::RequestTooLarge)) => api::status::request_entity_too_large(status.message()),
         _ => api::status::internal_error(status.message()),
     }
 }

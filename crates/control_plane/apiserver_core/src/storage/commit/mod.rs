@@ -21,6 +21,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use prost::Message;
+use proto::etcd;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tonic::Status;
 
@@ -38,8 +39,6 @@ pub const MAX_BYTES: usize = 1 << 20;
 const OWN_TXN: usize = 512;
 /// The same of a stock etcd (`--max-txn-ops`).
 const ETCD_TXN: usize = 128;
-/// How a store says that it was more.
-const TOO_MANY: &str = "etcdserver: too many operations in txn request";
 
 /// So many Commits that were held back go to the store at once. Measured: 2 to 16 are equally fast.
 const TURNS: usize = 4;
@@ -181,7 +180,7 @@ impl Committer {
     /// Whether the store refused these groups only because it takes less in one Txn than ours. From now on it gets no more.
     pub fn was_too_much(&self, groups: &[PreparedGroup], failure: &Status) -> bool {
         let widest = groups.iter().map(PreparedGroup::width).max().unwrap_or_default();
-        let is_why = failure.message() == TOO_MANY && groups.len() + widest > ETCD_TXN;
+        let is_why = etcd::Error::of(failure) == Some(etcd::Error::TooManyOps) && groups.len() + widest > ETCD_TXN;
         if is_why {
             self.room.store(ETCD_TXN, Ordering::Relaxed);
         }

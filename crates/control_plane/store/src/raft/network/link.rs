@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::Uri;
+use http_client::cause::{Cause, Defect};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use rustls::pki_types::ServerName;
@@ -146,7 +147,11 @@ async fn dial(urls: &[String], tls: Option<ClientTls>, timing: Timing) -> io::Re
     for url in urls {
         match reach(url, tls.clone(), timing).await {
             Ok(stream) => return Ok(TokioIo::new(stream)),
-            Err(error) => failure = io::Error::new(error.kind(), format!("{url}: {error}")),
+            Err(error) => {
+                let is_about_dates = Cause::of(&error).defect().is_some_and(Defect::is_about_dates);
+                let advice = if is_about_dates { "; check this host's clock" } else { "" };
+                failure = io::Error::new(error.kind(), format!("{url}: {error}{advice}"));
+            }
         }
     }
     Err(failure)
