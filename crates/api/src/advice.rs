@@ -25,7 +25,12 @@ impl Command {
         Command::on(words, "", namespace)
     }
 
-    /// A command that has no namespace, or gets it later.
+    /// Runs the times of a CronJob from `first` to `last`.
+    pub fn backfill(cron_job: &str, namespace: &str, first: &str, last: &str) -> Command {
+        Command::on("raftsman cron backfill", cron_job, namespace).flag("--from", first).flag("--to", last)
+    }
+
+    /// A command that has no namespace, or gets the user's from [`Scope::apply`].
     pub fn new(words: &'static str) -> Command {
         Command(words.to_owned())
     }
@@ -72,7 +77,7 @@ impl fmt::Display for Command {
 
 /// One word for a POSIX shell.
 pub fn quote(word: &str) -> Cow<'_, str> {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=,@%+".contains(c);
+    let is_plain = |c: char| c.is_alphanumeric() || "-_./:=,@%+".contains(c);
     if !word.is_empty() && word.chars().all(is_plain) {
         return Cow::Borrowed(word);
     }

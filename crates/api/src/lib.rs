@@ -1,6 +1,6 @@
 //! The meaning of the kinds: names, metadata, selectors, quantities, defaults, validation, schedules and dependencies.
 //!
-//! Everything here but [`clock`] and [`schedule::tzdb`] is pure and synchronous; time and randomness come in as arguments. The API server, the controllers, the
+//! Everything here but [`clock`] and [`schedule::tzdb`] does no I/O of its own; time and randomness come in as arguments. The API server, the controllers, the
 //! scheduler and the agent all decide with these functions, so a rule is written once.
 
 pub mod accounting;

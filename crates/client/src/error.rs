@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use http_client::cause::{self, Cause, InvalidClientCertificate};
+use connection_error::{Cause, InvalidClientCertificate};
 use prost::Message;
 use proto::meta_v1::Status;
 use tonic::Code;
@@ -98,7 +98,7 @@ impl Error {
 
     /// No connection could be made, so nothing was sent.
     pub(crate) fn is_unsent(&self) -> bool {
-        matches!(self, Error::Transport { status, .. } if cause::find::<tonic::ConnectError>(&**status).is_some())
+        matches!(self, Error::Transport { status, .. } if connection_error::find::<tonic::ConnectError>(&**status).is_some())
     }
 
     /// No connection could be made, and not because of a certificate: the server is down or out of reach.
@@ -141,7 +141,7 @@ impl Error {
         {
             let mut explained = tonic::Status::new(status.code(), format!("{}; {cause}", describe(status)));
             // The client's own check is more precise than the server's alert.
-            match cause::find::<InvalidClientCertificate>(&**status) {
+            match connection_error::find::<InvalidClientCertificate>(&**status) {
                 Some(own) => explained.set_source(Arc::new(own.clone())),
                 None => explained.set_source(Arc::new(cause)),
             };
@@ -185,7 +185,7 @@ fn answered(code: Code) -> Option<&'static str> {
 fn describe(status: &tonic::Status) -> String {
     // tonic hides the reason of a failed connection ("transport error") in the chain of sources.
     let mut text = status.message().to_owned();
-    for next in cause::chain(status).skip(1).map(ToString::to_string) {
+    for next in connection_error::chain(status).skip(1).map(ToString::to_string) {
         if !text.contains(&next) {
             text = format!("{text}: {next}");
         }
@@ -289,7 +289,10 @@ mod tests {
             Error::Transport { status, .. } => Cause::of(&*status),
             _ => Cause::Other,
         });
-        let expected = [Cause::Rejected(cause::Defect::Expired), Cause::ClientCertificate(cause::Defect::NotYetValid)];
+        let expected = [
+            Cause::Rejected(connection_error::Defect::Expired),
+            Cause::ClientCertificate(connection_error::Defect::NotYetValid),
+        ];
         assert_eq!(causes, expected);
     }
 

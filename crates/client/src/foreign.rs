@@ -4,7 +4,6 @@ use std::task::{Context, Poll};
 
 use http::header::CONTENT_TYPE;
 use http::{Request, Response};
-use http_client::cause;
 use tonic::body::Body;
 use tonic::codegen::Service;
 use transport::Line;
@@ -48,7 +47,7 @@ impl Service<Request<Body>> for GrpcOnly {
 
 /// The error for a plain HTTP rejection of a gRPC request, if `status` is one.
 pub(crate) fn recognize(server: &str, status: &tonic::Status) -> Option<Error> {
-    let response = cause::find::<NotGrpc>(status)?;
+    let response = connection_error::find::<NotGrpc>(status)?;
     Some(Error::Config(format!("{server} is not a Raftsman API server: {response}; {ADVICE}")))
 }
 

@@ -123,6 +123,19 @@ fn decisions_are_pure() {
 }
 
 #[test]
+fn commands_about_an_object_are_built_by_advice() {
+    const COMMANDS: [&str; 5] = ["raftsman job ", "raftsman cron ", "raftsman files ", "raftsman volume ", "kubectl "];
+    let has_argument = |part: &&str| part.contains('{') && COMMANDS.iter().any(|command| part.starts_with(command));
+    let mut wrong = Vec::new();
+    for (path, text) in sources().iter().filter(|(path, _)| !is_test(path) && !path.ends_with("/hints.rs")) {
+        let lines = text.lines().take(Source::new(text).lines_without_tests());
+        let code = lines.filter(|line| !line.trim_start().starts_with("//")).collect::<Vec<_>>().join("\n");
+        wrong.extend(code.split(['`', '"']).filter(has_argument).map(|found| format!("{path}: {found}")));
+    }
+    report("commands in format strings; `api::advice::Command` adds the namespace and quotes arguments", &wrong);
+}
+
+#[test]
 fn names_are_nouns_of_the_domain() {
     const BANNED: [&str; 7] = ["util", "utils", "common", "helper", "helpers", "misc", "v2"];
     let wrong: Vec<String> = sources()

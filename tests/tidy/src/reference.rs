@@ -73,6 +73,16 @@ fn every_added_key_is_documented() {
 }
 
 #[test]
+fn every_cause_is_documented() {
+    let (page, source) = (read("docs/reference/causes.md"), read("crates/api/src/cause/types.rs"));
+    let types: Vec<&str> = source.lines().filter_map(|line| line.strip_prefix("    ")?.strip_suffix(',')).collect();
+    let types: Vec<&str> = types.into_iter().filter(|name| name.chars().all(char::is_alphabetic)).collect();
+    assert!(types.len() > 20, "only {} types were found", types.len());
+    let missing = types.iter().map(|name| format!("`{name}`")).filter(|name| !page.contains(name));
+    report("types that docs/reference/causes.md does not name", &missing.collect::<Vec<_>>());
+}
+
+#[test]
 fn every_pod_field_has_a_support_level() {
     const WARNED: &str = "ignored with warning";
     const LEVELS: [&str; 4] = ["supported", WARNED, "ignored", "rejected"];

@@ -8,6 +8,7 @@ use proto::core_v1::{PodSpec, Service};
 
 use super::hosts::{Host, hosts};
 use super::references::references;
+use crate::advice::Command;
 use crate::field::{Path, quote};
 use crate::kind::{Kind, KindInfo};
 
@@ -120,11 +121,9 @@ impl Check<'_> {
         }
         let is_reported = name == spec.subdomain && namespace == self.namespace;
         (!is_reported && (self.lookup)(Service::INFO, namespace, name) == Found::Absent).then(|| {
-            format!(
-                "{}; for a server outside the cluster, run `kubectl create service externalname {name} -n {namespace} \
-                 --external-name HOST`",
-                absence(Service::INFO.kind, namespace, name)
-            )
+            let create =
+                Command::on("kubectl create service externalname", name, namespace).words("--external-name HOST");
+            format!("{}; for a server outside the cluster, run {create}", absence(Service::INFO.kind, namespace, name))
         })
     }
 }

@@ -5,6 +5,7 @@ use proto::raftsman_v1::{FailureGroup, JobExplanation, LiveContainer, LiveUsage,
 use serde_json::{Value, json};
 
 use super::{failure, queue_text};
+use crate::cause::CauseJson;
 use crate::time;
 
 /// What `job why -o json` prints. Every key is always present.
@@ -18,6 +19,7 @@ pub fn to_json(explanation: &JobExplanation) -> Value {
         "state": explanation.state,
         "reason": explanation.reason,
         "message": explanation.message,
+        "causes": CauseJson::all(&explanation.causes),
         "nextStep": explanation.next_step,
         "conditionReason": explanation.condition_reason,
         "failures": explanation.failures.iter().map(group_to_json).collect::<Vec<_>>(),
@@ -47,6 +49,7 @@ fn group_to_json(group: &FailureGroup) -> Value {
         "exitCode": failure.exit_code,
         "signal": failure.exit_code.and_then(failure::signal_name).unwrap_or_default(),
         "message": failure.message,
+        "causes": CauseJson::all(&failure.causes),
         "pods": failure.pods,
         "decisivePods": failure.decisive_pods,
         "ignored": failure.ignored,

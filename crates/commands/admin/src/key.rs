@@ -111,7 +111,7 @@ impl Rotation {
             return Err(Failure::failed("another rotation has replaced this one; see `raftsman key list`"));
         };
         let (at, old) = (timestamp(old.replaced), &old.id);
-        println!(
+        advise!(
             "Snapshots from {at} on need recovery key {new}. Keep recovery key {old} for those before.\n\
              Export and confirm the new key now (`raftsman recovery-key`), and take a snapshot."
         );
@@ -129,9 +129,7 @@ impl Rotation {
         self.client.step_signing_key("prepare", false).await?;
         if only_prepare {
             let id = self.settled().await?.signing_keys.swap_remove(0).id;
-            println!(
-                "Prepared key {id}. Publish it (`raftsman key publish`), then run this command without --prepare."
-            );
+            advise!("Prepared key {id}. Publish it (`raftsman key publish`), then run this command without --prepare.");
             return Ok(());
         }
         self.step("activate", false).await?;
@@ -139,14 +137,14 @@ impl Rotation {
         if id == old {
             return Err(Failure::failed("a rotation of the cluster key has discarded the prepared key; start again"));
         }
-        println!("Key {id} signs. Tokens of previous keys stay valid until you run `raftsman key retire`.");
+        advise!("Key {id} signs. Tokens of previous keys stay valid until you run `raftsman key retire`.");
         Ok(())
     }
 
     async fn retire(&self, force: bool) -> Result<(), Failure> {
         if in_state(&self.client.list_keys().await?, "previous").is_none() {
             self.settled().await?;
-            println!(
+            advise!(
                 "No previous key is accepted. To replace the current one, run `raftsman key rotate service-account`."
             );
             return Ok(());

@@ -83,10 +83,10 @@ async fn adopt(args: AdoptArgs) -> Result<(), Failure> {
         if list.managed { wait::pending_servers(list) } else { Some("a server to see the CA keys".to_owned()) }
     })
     .await?;
-    println!(
+    advise!(
         "All servers manage their certificates. Nodes renew theirs within a minute; see `raftsman certificate list`."
     );
-    println!(
+    advise!(
         "A restore now needs the recovery key. On a server, run `raftsman recovery-key export`, and keep the key elsewhere."
     );
     Ok(())

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use clap::Args;
 use client::Client;
+use connection_error::Cause;
 use data_dir::{default_data_dir, server_record};
 use exit_code::Failure;
-use http_client::cause::{self, Cause};
 use proto::etcd;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
@@ -161,7 +161,9 @@ async fn connect(url: &str, tls: Option<&ClientTlsConfig>, within: Duration) -> 
         endpoint = endpoint.tls_config(tls.clone()).map_err(|error| wrong(&error))?;
     }
     let silent = |why: String| Failure::Unreachable(format!("cannot connect to {url}: {why}"));
-    let broken = |error: &(dyn std::error::Error + 'static)| (silent(cause::root(error).to_string()), Cause::of(error));
+    let broken = |error: &(dyn std::error::Error + 'static)| {
+        (silent(connection_error::root(error).to_string()), Cause::of(error))
+    };
     let answered = async {
         let channel = endpoint.connect().await.map_err(|error| broken(&error))?;
         match MaintenanceClient::new(channel.clone()).status(StatusRequest {}).await {
@@ -211,7 +213,7 @@ pub fn refused(status: Status) -> Failure {
     match status.code() {
         Code::PermissionDenied | Code::Unauthenticated => Failure::Denied(status.message().to_owned()),
         Code::Unavailable if etcd::Error::of(&status).is_none() => {
-            Failure::Unreachable(format!("the store is unavailable: {}", cause::root(&status)))
+            Failure::Unreachable(format!("the store is unavailable: {}", connection_error::root(&status)))
         }
         _ => Failure::Failed(status.message().to_owned()),
     }

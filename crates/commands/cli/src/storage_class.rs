@@ -2,7 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use api::kind::{self, Kind};
+use api::advice::Command;
+use api::kind::{self};
 use api::meta::Object;
 use api::volumes::{
     self, DEFAULT_CLASS, DELETE, IMMEDIATE, LOCAL_PROVISIONER, PATH_PARAMETER, RETAIN, SHARED_PROVISIONER,
@@ -127,8 +128,8 @@ async fn store(
     if !replace {
         let name = existing.name();
         return Err(Failure::Failed(format!(
-            "storage class {name} exists with other settings; see `kubectl describe {} {name}`, or add --replace",
-            StorageClass::INFO.singular()
+            "storage class {name} exists with other settings; see {}, or add --replace",
+            Command::new("kubectl describe storageclass").arg(name)
         )));
     }
     // A class is immutable. Its labels and annotations, which say whether it is the default, carry over.

@@ -12,7 +12,6 @@ use client::{Client, Config};
 use exit_code::Failure;
 use http::request::Parts;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Version};
-use http_client::cause;
 use serde::Deserialize;
 use tonic::codegen::Service;
 
@@ -116,8 +115,8 @@ impl Upstream {
                 }
                 Ok(response) => return Ok(response),
                 Err(error) => {
-                    let is_unsent = cause::find::<tonic::ConnectError>(&*error).is_some();
-                    let cause = cause::root(&*error).to_string();
+                    let is_unsent = connection_error::find::<tonic::ConnectError>(&*error).is_some();
+                    let cause = connection_error::root(&*error).to_string();
                     (Error::Unreachable { server: server.url.clone(), cause }, repeatable || is_unsent)
                 }
             };

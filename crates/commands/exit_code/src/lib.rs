@@ -3,11 +3,11 @@
 pub mod output;
 
 use std::fmt::Display;
-use std::io::{ErrorKind, Write};
+use std::io::ErrorKind;
 use std::process::ExitCode;
 
-pub use http_client::cause::Cause;
-use http_client::cause::Defect;
+pub use connection_error::Cause;
+use connection_error::Defect;
 
 /// What a shell reports for a program that SIGPIPE has killed.
 pub const CLOSED_PIPE: u8 = 141;
@@ -92,8 +92,7 @@ impl Failure {
             Failure::Exit(code, message) => (code, message),
         };
         if !message.is_empty() {
-            // A closed stderr must not replace the exit code with that of a panic.
-            writeln!(std::io::stderr(), "raftsman: {}", one_line(&message)).ok();
+            output::stderr(format_args!("raftsman: {}\n", one_line(&message)));
         }
         ExitCode::from(code)
     }
@@ -158,7 +157,7 @@ impl From<client::Error> for Failure {
 
 #[cfg(test)]
 mod tests {
-    use http_client::cause::InvalidClientCertificate;
+    use connection_error::InvalidClientCertificate;
     use rustls::{AlertDescription, CertificateError};
 
     use super::*;

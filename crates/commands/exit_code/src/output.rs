@@ -78,6 +78,12 @@ macro_rules! println {
     ($($argument:tt)+) => {{ $crate::print!("{}\n", format_args!($($argument)+)); }};
 }
 
+/// Like [`println`], for text that suggests commands. See [`advice`].
+#[macro_export]
+macro_rules! advise {
+    ($($argument:tt)+) => { $crate::println!("{}", $crate::output::advice(&format!($($argument)+))) };
+}
+
 /// Like [`std::eprint`], without the panic.
 #[macro_export]
 macro_rules! eprint {

@@ -1,6 +1,7 @@
 //! The HTTP client for services outside the cluster: registries, S3 and webhook receivers.
 
-pub mod cause;
+#[cfg(test)]
+mod failure_tests;
 mod proxy;
 mod trust;
 
@@ -9,7 +10,7 @@ use std::time::Duration;
 pub use proxy::is_loopback;
 use reqwest::redirect::Policy;
 use reqwest::{Client, ClientBuilder};
-pub use trust::{CaError, NO_ROOTS, Trust};
+pub use trust::{CaError, Trust};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The kernel closes a connection whose peer takes no data for this long.

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use connection_error::NO_ROOTS;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
 use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
@@ -10,9 +11,6 @@ use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
-
-/// The error of every handshake of a client that trusts no CA.
-pub const NO_ROOTS: &str = "no CA root certificates found; install the ca-certificates package";
 
 #[derive(Debug, thiserror::Error)]
 pub enum CaError {

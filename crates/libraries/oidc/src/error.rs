@@ -13,7 +13,7 @@ pub enum Error {
 impl Error {
     /// Includes the innermost cause, because the outer ones say little.
     pub(crate) fn unavailable(error: impl std::error::Error + 'static) -> Error {
-        let cause = error.source().map(http_client::cause::root);
+        let cause = error.source().map(connection_error::root);
         Error::Unavailable(cause.map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}")))
     }
 }

@@ -67,6 +67,43 @@ fn a_dev_directory_opens_and_its_work_goes_on() {
 }
 
 #[test]
+fn the_jobs_of_0_3_0_are_explained_as_that_release_did() {
+    let _turn = LIGHT.take();
+    let (dir, release) = (tempfile::tempdir().unwrap(), RELEASES[3]);
+    let (data, expected) = (dir.path().join("data"), expected(release, "dev.json"));
+    unpack(release, "dev.tar.gz", &data);
+    let (_daemon, client) = dev(dir.path(), &data);
+    let uid = &expected["objects"]["/apis/batch/v1/namespaces/team/jobs/failed"]["metadata"]["uid"];
+    for (job, released) in [
+        ("done", "Complete|Succeeded|||"),
+        (
+            "failed",
+            "Failed|Failed|Error|exit 3, broken|Read the logs and fix the cause: `raftsman job logs failed -n team --uid \
+             UID`. Then run `raftsman job retry failed -n team --uid UID`, or submit a corrected Job.",
+        ),
+        ("held", "Suspended|Waiting|Suspended|Job suspended|Resume it: `raftsman job resume held -n team`."),
+        (
+            "waiting",
+            "Waiting|Waiting|WaitingForDependencies|waits for held|See what that Job is doing: `raftsman job why held -n \
+             team`.",
+        ),
+        (
+            "blocked",
+            "Failed|Blocked|DependencyFailed|The Job failed that this one depends on failed: exit 3|See `raftsman job why \
+             failed -n team --uid UID`. Then run `raftsman job retry failed -n team --uid UID`, which also retries this Job.",
+        ),
+    ] {
+        // Log lines appear once the agent has connected.
+        eventually(seconds(60), || {
+            let why: Value = serde_json::from_str(&client.raftsman(&["job", "why", job, "-o=json"]).ok()).unwrap();
+            let now = ["state", "verdict", "reason", "message", "nextStep"].map(|key| why[key].as_str().unwrap());
+            let now = now.join("|").replace(uid.as_str().unwrap(), "UID");
+            if now == released { Ok(()) } else { Err(format!("{job}: {now}")) }
+        });
+    }
+}
+
+#[test]
 fn uploads_results_and_revocations_are_kept() {
     let _turn = LIGHT.take();
     // Release 0.3.0 is the first that stores them.

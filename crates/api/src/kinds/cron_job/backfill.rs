@@ -12,6 +12,7 @@ use proto::raftsman_v1::BackfillRequest;
 
 pub use self::executor::{Cluster, Executor, Outcome};
 use super::{run, slot};
+use crate::advice::Command;
 use crate::job_state::JobState;
 use crate::meta::{self, Object};
 use crate::schedule::{Schedule, ScheduleError, Zone};
@@ -96,7 +97,8 @@ impl Run {
                 let root = self.job.status.as_ref().and_then(|status| status.root_cause.as_ref());
                 let root = root.filter(|root| !root.uid.is_empty() && root.verdict != Verdict::Succeeded.word());
                 let root = root.map_or(name, |root| &root.job);
-                Some(format!("{name} has failed; to run it again, use `raftsman job retry {root} -n {namespace}`"))
+                let retry = Command::on("raftsman job retry", root, namespace);
+                Some(format!("{name} has failed; to run it again, use {retry}"))
             }
             _ => None,
         }

@@ -58,15 +58,15 @@ pub async fn run(args: RotateArgs) -> Result<(), Failure> {
                 "The old CAs retire after {at}, when their last certificate has expired; --retire-old does it earlier."
             );
         }
-        println!("{TAKE_SNAPSHOT}");
+        advise!("{TAKE_SNAPSHOT}");
         return Ok(());
     }
     renewed.map_err(|failure| failure.and("the old CAs are still trusted, because your kubeconfig was not renewed"))?;
     retire(&connection.open()?.client, args.force, deadline).await?;
     // Drops the old CA from the kubeconfig.
     renew_own(&connection, &key).await?;
-    println!("The old CAs are no longer trusted.\n{TAKE_SNAPSHOT}");
-    println!("If a kubeconfig was lost, also revoke it and whatever its holder has created (`raftsman credential`).");
+    advise!("The old CAs are no longer trusted.\n{TAKE_SNAPSHOT}");
+    advise!("If a kubeconfig was lost, also revoke it and whatever its holder has created (`raftsman credential`).");
     if let Some(rotation) = list.rotation.filter(|_| !started || !admin_restricted) {
         let since = timestamp(rotation.since);
         eprintln!(

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use client::Client;
+use connection_error::Cause;
 use data_dir::member::MemberFiles;
 use data_dir::server_record::Record;
 use exit_code::Failure;
-use http_client::cause::{self, Cause};
 use server::known_members::{self, KnownMember};
 use tonic::{Code, Status};
 
@@ -90,7 +90,8 @@ async fn from_store(members: Vec<KnownMember>, pki_dir: Option<&Path>, facts: &m
     }
     for (member, error) in members.into_iter().zip(responses.into_iter().filter_map(Result::err)) {
         // A member opens its port at once, but serves it only when it has a leader.
-        let (call, cause) = (std::error::Error::source(&error).and_then(cause::find::<Status>), Cause::of(&error));
+        let (call, cause) =
+            (std::error::Error::source(&error).and_then(connection_error::find::<Status>), Cause::of(&error));
         let error = match cause == Cause::NoResponse || call.is_some_and(|call| call.code() == Code::DeadlineExceeded) {
             true => format!("{} does not respond; if it runs, it is probably waiting for a quorum", member.client_url),
             false => Failure::unreachable(error.message(), cause, "server").to_string(),

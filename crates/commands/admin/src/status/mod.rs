@@ -16,6 +16,7 @@ use clap::{Args, ValueEnum};
 use cli::AdminConnection;
 use cli::print::{self, Format};
 use exit_code::Failure;
+use exit_code::output::advice;
 
 use report::Report;
 
@@ -69,7 +70,9 @@ pub async fn run(args: StatusArgs) -> Result<(), Failure> {
     match args.output {
         Output::Json => print::value(&value()?, Format::Json)?,
         Output::Yaml => print::value(&value()?, Format::Yaml)?,
-        Output::Table | Output::Wide => print!("{}", render::render(&report, args.output == Output::Wide, now)),
+        Output::Table | Output::Wide => {
+            print!("{}", advice(&render::render(&report, args.output == Output::Wide, now)))
+        }
     }
     match (failure, report.errors.len(), report.warnings.len()) {
         (Some(failure), ..) => Err(failure),

@@ -1,5 +1,6 @@
 //! `raftsman cron history`
 
+use api::advice::Command;
 use api::schedule::{self, Zone};
 use api::time::{self, Instant};
 use api::verdict::Verdict;
@@ -7,6 +8,7 @@ use api::{duration, text};
 use chrono::TimeDelta;
 use clap::{Args, ValueEnum};
 use exit_code::Failure;
+use exit_code::output;
 use proto::batch_v1::{CronJob, JobVerdict};
 use proto::raftsman_v1::{Pipeline, PipelineRequest, PipelineRun, PipelineStep};
 use serde_json::{Value, json};
@@ -165,13 +167,14 @@ fn causes(pipeline: &Pipeline, namespace: &str, zone: &Zone) -> String {
         let is_manual = pipeline.columns.get(run.column as usize).is_some_and(|column| column.manual);
         let at = time::opt(&it.scheduled_time);
         let command = match at.map(time::rfc3339).filter(|_| it.uid.is_empty()) {
-            Some(_) if is_manual => format!("raftsman cron run {} -n {namespace}", it.cron_job),
-            Some(at) => format!("raftsman cron backfill {} -n {namespace} --from {at} --to {at}", it.cron_job),
-            None => format!("raftsman job why {} -n {namespace} --uid {}", it.job, it.uid),
+            Some(_) if is_manual => Command::on("raftsman cron run", &it.cron_job, namespace),
+            Some(at) => Command::backfill(&it.cron_job, namespace, &at, &at),
+            None => Command::on("raftsman job why", &it.job, namespace).flag("--uid", &it.uid),
         };
+        let command = output::advice(&command.to_string()).trim_matches('`').to_owned();
         let cause = if it.message.is_empty() { String::new() } else { format!(": {}", it.message) };
         let line = format!("{} {}: {}{cause}", it.cron_job, local(at, zone), it.verdict);
-        lines += &format!("\n{}\n  {}\n", text::printable(&line), text::printable(&command));
+        lines += &format!("\n{}\n  {}\n", text::printable(&output::advice(&line)), text::printable(&command));
     }
     if let Some(more @ 1..) = roots.len().checked_sub(CAUSES_MAX) {
         lines += &format!("\n{more} more failed or were missed; -o json has their causes.\n");

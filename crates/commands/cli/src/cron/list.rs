@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use api::advice::Command;
 use api::job_state::JobState;
 use api::meta::Object;
 use api::time::{self, Instant};
@@ -10,6 +11,7 @@ use api::{cron_health, cron_run, duration, schedule};
 use chrono::Utc;
 use client::{Client, ListOptions};
 use exit_code::Failure;
+use exit_code::output::advice;
 use proto::batch_v1::{CronJob, Job};
 use proto::core_v1::Event;
 
@@ -103,13 +105,16 @@ fn last_result(cron: &CronJob, run: Option<&Run>) -> (String, String) {
     let (verdict, why) = match (run.filter(replaces), &health) {
         (Some(run), _) => (run.verdict, run.why.clone()),
         (None, Some(health)) if health.message.is_empty() && Verdict::stored(health).is_failure() => {
-            (Verdict::stored(health), format!("see `raftsman job why {} -n {}`", health.job, cron.namespace()))
+            (Verdict::stored(health), format!("see {}", Command::on("raftsman job why", &health.job, cron.namespace())))
         }
         (None, Some(health)) => (Verdict::stored(health), health.message.clone()),
         (None, None) => return (NONE.to_owned(), String::new()),
     };
     // Scripts know this column's word for a success.
-    (if verdict == Verdict::Succeeded { JobState::Complete.word() } else { verdict.word() }.to_owned(), why)
+    (
+        if verdict == Verdict::Succeeded { JobState::Complete.word() } else { verdict.word() }.to_owned(),
+        advice(&why).into_owned(),
+    )
 }
 
 fn table(crons: &[CronJob], runs: &HashMap<String, Run>, rejections: &Rejections, wide: bool) -> Table {

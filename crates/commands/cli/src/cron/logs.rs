@@ -1,5 +1,6 @@
 //! `raftsman cron logs`: `job logs` for the latest run of a CronJob.
 
+use api::advice::Command;
 use api::job_record;
 use api::job_state::{self, JobState};
 use api::meta::Object;
@@ -44,7 +45,8 @@ pub async fn run(LogsArgs { name, failed, options, connection }: LogsArgs) -> Re
         return Err(Failure::Failed(match failed {
             true => format!("CronJob {name} has no failed runs"),
             false => {
-                format!("CronJob {name} has no runs; `raftsman cron run {name} -n {namespace} --follow` starts one")
+                let run = Command::on("raftsman cron run", &name, namespace).words("--follow");
+                format!("CronJob {name} has no runs; {run} starts one")
             }
         }));
     };

@@ -1,5 +1,6 @@
 //! `raftsman cron next`
 
+use api::advice::Command;
 use api::duration;
 use api::meta::Object;
 use api::schedule::Schedule;
@@ -103,7 +104,8 @@ fn times(mut cron_job: CronJob, args: &NextArgs, now: Instant) -> Result<Vec<Row
         eprintln!("No future date matches the schedule{owner}, so it never starts a Job.");
     }
     if is_paused {
-        eprintln!("CronJob {name} is paused and starts no Jobs until `raftsman cron resume {name}`.");
+        let resume = Command::on("raftsman cron resume", name, namespace);
+        eprintln!("CronJob {name} is paused and starts no Jobs until {resume}.");
     }
     let row = |at: Instant| {
         let local = schedule.zone().local(at).to_rfc3339_opts(SecondsFormat::Secs, true);

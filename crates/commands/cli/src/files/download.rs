@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use api::advice::Command;
 use api::indexes::Indexes;
 use api::text::printable;
 use exit_code::Failure;
@@ -221,10 +222,13 @@ fn shortfall(listed: &ListResultsResponse, selected: &Indexes, has_partial: bool
         _ if missing.is_empty() => return None,
         // A success policy completes a Job without its other indexes.
         "Complete" if selected.is_empty() && !is_any_gone && !complete.is_empty() => return None,
-        "" => format!("it has not finished; wait with `raftsman job watch {job}`, and download again"),
+        "" => format!(
+            "it has not finished; wait with {}, and download again",
+            Command::new("raftsman job watch").arg(job)
+        ),
         "Complete" => "the files have expired, were deleted or are lost".to_owned(),
         _ if is_any_gone => "it did not complete, and some files have expired, were deleted or are lost".to_owned(),
-        "Failed" => format!("it has failed; see `raftsman job why {job}`"),
+        "Failed" => format!("it has failed; see {}", Command::new("raftsman job why").arg(job)),
         _ => "it was cancelled".to_owned(),
     };
     let text = missing.to_string();

@@ -1,5 +1,6 @@
 //! The image and the command of a Job, for `job history` and `job why`.
 
+use api::advice::quote;
 use proto::batch_v1::Job;
 use proto::core_v1::{Container, PodSpec};
 use serde_json::{Value, json};
@@ -37,15 +38,10 @@ pub fn line(job: &Job, bytes_max: usize) -> String {
     let of_container = |container: &Container| {
         let name = (containers(job).len() > 1).then(|| format!("[{}]", container.name));
         let entrypoint = container.command.is_empty().then(|| "<entrypoint>".to_owned());
-        name.into_iter().chain(entrypoint).chain(words(container).into_iter().map(quote))
+        name.into_iter().chain(entrypoint).chain(words(container).into_iter().map(|word| quote(&word).into_owned()))
     };
     let line = containers(job).iter().flat_map(of_container).collect::<Vec<_>>().join(" ");
     if line.len() > bytes_max { format!("{}...", api::meta::cut(&line, bytes_max - 3)) } else { line }
-}
-
-fn quote(word: String) -> String {
-    let is_plain = !word.is_empty() && word.chars().all(|c| c.is_alphanumeric() || "-_./:=,@%+".contains(c));
-    if is_plain { word } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! `raftsman job list`
 
+use api::advice::Command;
 use api::cron_run::SCHEDULED_TIMESTAMP;
 use api::duration;
 use api::meta::Object;
@@ -32,8 +33,8 @@ pub async fn run(args: ListArgs<Job>) -> Result<(), Failure> {
 
 async fn point_to_history(Session { client, namespace, .. }: &Session, name: &str) {
     if let Ok(record) = client.job_record(namespace, name, "").await {
-        let (result, job) = (record.result, format!("{name} -n {namespace}"));
-        eprintln!("Job {name} was deleted ({result}). See `raftsman job history {job}` or `raftsman job why {job}`.");
+        let [history, why] = ["raftsman job history", "raftsman job why"].map(|it| Command::on(it, name, namespace));
+        eprintln!("Job {name} was deleted ({}). See {history} or {why}.", record.result);
     }
 }
 

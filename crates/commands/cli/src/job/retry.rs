@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use api::advice::Command;
 use api::job_state::JobState;
 use api::kind::Kind;
 use api::meta::Object;
@@ -129,7 +130,8 @@ async fn find(session: &Session, name: &str, uid: &str) -> Result<Job, Failure> 
     let record = match session.client.job_record(&session.namespace, name, uid).await {
         Err(error) if error.is_unimplemented() && uid.is_empty() => return Err(select::not_found::<Job>(name)),
         Err(error) if error.is_not_found() && !uid.is_empty() => {
-            return Err(Failure::from(error).and(&format!("`raftsman job history {name} -o wide` lists its UIDs")));
+            let history = Command::on("raftsman job history", name, &session.namespace).words("-o wide");
+            return Err(Failure::from(error).and(&format!("{history} lists its UIDs")));
         }
         record => record.map_err(history::failure)?,
     };
@@ -150,12 +152,13 @@ async fn template_warning(session: &Session, job: &Job) -> Option<String> {
     }
     let (name, first, cron) = (job.name(), retry::known_as(job), cron_job.name());
     let start = match cron_run::time_of(&cron_job, first).and(cron_run::scheduled_time(job)).map(time::rfc3339) {
-        Some(at) => format!("raftsman cron backfill {cron} --from {at} --to {at}"),
-        None => format!("raftsman cron run {cron}"),
+        Some(at) => Command::backfill(cron, job.namespace(), &at, &at),
+        None => Command::on("raftsman cron run", cron, job.namespace()),
     };
+    let cancel = Command::on("raftsman job cancel", first, job.namespace());
     Some(format!(
         "job.batch/{name} uses the template of its first attempt, but the template of CronJob {cron} has changed. To use \
-         the new one, run `raftsman job cancel {first}`, then `{start}`"
+         the new one, run {cancel}, then {start}"
     ))
 }
 

@@ -1,5 +1,6 @@
 //! `raftsman job why`: what a Job waits for or why it failed, and what to do next.
 
+use api::advice::Command;
 use api::job_state::JobState;
 use api::meta::Object;
 use api::quantity::Quantity;
@@ -69,7 +70,11 @@ pub async fn run(args: WhyArgs) -> Result<(), Failure> {
         };
     }
     let steps = explained.failures.iter_mut().map(|group| &mut group.next_step);
-    for text in steps.chain([&mut explained.next_step, &mut explained.message]) {
+    for text in steps.chain(&mut explained.notes).chain([
+        &mut explained.next_step,
+        &mut explained.message,
+        &mut explained.log_notice,
+    ]) {
         *text = exit_code::output::advice(text).into_owned();
     }
     let job = with_template(&session, &explained).await.unwrap_or_default();
@@ -100,20 +105,20 @@ async fn from_job_alone(session: &Session, name: &str, uid: &str) -> Result<JobE
     if !uid.is_empty() && uid != job.uid() {
         return Err(Failure::Failed(format!("Job {name} has another UID, and this server keeps no deleted Jobs")));
     }
-    let log_notice = format!(
-        "this server is too old to report on Pods and logs; see `kubectl describe pods -l job-name={name} -n {}`",
-        session.namespace
-    );
+    let describe =
+        Command::new("kubectl describe pods").flag("-l", format!("job-name={name}")).flag("-n", &session.namespace);
+    let log_notice = format!("this server is too old to report on Pods and logs; see {describe}");
     Ok(JobExplanation { log_notice, ..explanation::of(&job, Utc::now(), explanation::evidence(&job)) })
 }
 
 async fn not_found(session: &Session, name: &str, uid: &str, error: client::Error) -> Failure {
     let (failure, namespace) = (Failure::from(error), &session.namespace);
     if !uid.is_empty() {
-        let lists = format!("`raftsman job history {name} -n {namespace} -o wide` lists the UIDs of finished ones");
-        failure.and(&format!("no Job of that name has the UID {uid}; {lists}"))
+        let history = Command::on("raftsman job history", name, namespace).words("-o wide");
+        failure.and(&format!("no Job of that name has the UID {uid}; {history} lists the UIDs of finished ones"))
     } else if session.client.get::<CronJob>(namespace, name).await.is_ok() {
-        failure.and(&format!("that is a CronJob; `raftsman job history --cron {name} -n {namespace}` lists its runs"))
+        let history = Command::on("raftsman job history --cron", name, namespace);
+        failure.and(&format!("that is a CronJob; {history} lists its runs"))
     } else {
         failure
     }

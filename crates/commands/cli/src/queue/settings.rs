@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use api::advice::Command;
 use api::meta::Object;
 use api::quantity::Quantity;
 use api::queue::{JOBS, MAX_LENGTH, PODS};
@@ -152,7 +153,10 @@ impl Settings {
                 return Err(Failure::Usage(format!("{} cannot have a quota and be unlimited", flag_of(resource))));
             }
             set_quota(spec, resource, amount).map_err(|problem| {
-                Failure::Failed(format!("{problem}; change it with `kubectl edit clusterqueue {name}`"))
+                Failure::Failed(format!(
+                    "{problem}; change it with {}",
+                    Command::new("kubectl edit clusterqueue").arg(&name)
+                ))
             })?;
         }
         for flag in unlimited {

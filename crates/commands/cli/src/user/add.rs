@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use api::advice::Command;
 use api::pod_security::{ENFORCE, Level};
 use client::{Client, Config};
 use data_dir::groups::ADMIN_GROUP;
@@ -317,9 +318,10 @@ async fn warn_of_admin_tokens(client: &Client, user: &str) {
         if groups.iter().any(|group| group == ADMIN_GROUP)
             && api::time::opt(&expires).is_none_or(|at| client.now() < at)
         {
+            let revoke = Command::new("raftsman user revoke").arg(user).flag("--token", &id);
             warn(&[format!(
-                "{user} is still an administrator, because token {id} is in {ADMIN_GROUP}; to demote the user, run `raftsman \
-                 user revoke {user} --token {id}` and repeat this command"
+                "{user} is still an administrator, because token {id} is in {ADMIN_GROUP}; to demote the user, run {revoke} \
+                 and repeat this command"
             )]);
         }
     }

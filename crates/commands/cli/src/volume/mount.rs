@@ -6,6 +6,7 @@
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
+use api::advice::Command;
 use api::files::TOOLS_IMAGE;
 use api::meta::Object;
 use api::pod_security::{Level, Policy};
@@ -69,7 +70,7 @@ impl Mount<'_> {
         let working = async {
             let pod = tokio::select! {
                 pod = waiting::running_pod(&session, &job) => pod?.ok_or_else(|| {
-                    format!("its Job has ended; see `raftsman job why {}`", job.name())
+                    format!("its Job has ended; see {}", Command::new("raftsman job why").arg(job.name()))
                 }),
                 obstacle = waiting::explain(&session, &job) => Err(obstacle),
             };

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use api::advice::Command;
 use api::job_changes::EXPANDED;
 use proto::core_v1::PersistentVolumeClaim;
 
@@ -35,10 +36,8 @@ pub async fn missing_claims(template: &TemplateArgs, Session { client, namespace
     let mut warnings = Vec::new();
     for name in template.volume.iter().map(|volume| &volume.source).filter(|source| !source.starts_with('/')) {
         if client.get::<PersistentVolumeClaim>(namespace, name).await.is_err_and(|error| error.is_not_found()) {
-            warnings.push(format!(
-                "--volume: create the claim with `raftsman volume create {name} \
-                 --size SIZE`, or send a local directory with --upload"
-            ));
+            let create = Command::new("raftsman volume create").arg(name).words("--size SIZE");
+            warnings.push(format!("--volume: create the claim with {create}, or send a local directory with --upload"));
         }
     }
     warnings

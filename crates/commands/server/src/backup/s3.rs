@@ -12,9 +12,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use connection_error::{Cause, Defect};
 use futures::TryStreamExt;
 use http_client::Proxy;
-use http_client::cause::{Cause, Defect};
 use object_store::aws::{self, AmazonS3, AmazonS3Builder, AwsCredential, AwsCredentialProvider};
 use object_store::client::HttpClient;
 use object_store::path::Path as Key;

@@ -1,14 +1,15 @@
-//! What a Commit must satisfy as a whole, before any of its writes is prepared.
+//! What a Commit must satisfy as a whole.
 
 use std::time::Duration;
 
 use api::status;
 use apiserver_core::auth::{Attributes, Authorizer, Deed, OWN_GROUP};
-use apiserver_core::model::context::Identity;
+use apiserver_core::model::context::{Identity, RequestContext};
 use apiserver_core::storage::commit::{MAX_GROUP_OPERATIONS, MAX_GROUPS};
 
 use super::StatusError;
-use super::ask::GroupAsk;
+use super::ask::{Effect, GroupAsk};
+use super::prepare::Prepared;
 
 /// Bytes of a claim's name.
 const MAX_CLAIM: usize = 253;
@@ -25,6 +26,13 @@ pub(super) fn require_writer(
         return Ok(());
     }
     authorizer.authorize(identity, &Attributes::Resource(Deed::cluster_wide("update", OWN_GROUP, "claims")))
+}
+
+/// Applies the caller's rate limit for events, however it sends them.
+pub(super) fn charge_events(ctx: &RequestContext, writes: &[Prepared]) -> Result<(), StatusError> {
+    let Some(budget) = &ctx.event_budget else { return Ok(()) };
+    let is_event = |write: &&Prepared| write.effect == Effect::Stored && write.object.kind().kind == "Event";
+    writes.iter().filter(is_event).try_for_each(|write| budget.charge(write.object.encode().len()))
 }
 
 /// `operations` has the number of writes and preconditions of each group.

@@ -22,7 +22,7 @@ use futures::future::BoxFuture;
 use proto::scheduling_v1::PriorityClass;
 
 use super::ask::{Ask, Check, Done, Effect, GroupAnswer, GroupAsk, Refused};
-use super::commit_limits::{require_limits, require_writer};
+use super::commit_limits::{charge_events, require_limits, require_writer};
 use super::essential::is_essential;
 use super::guards::Held;
 use super::prepare::Prepared;
@@ -452,13 +452,6 @@ impl Registry {
         }
         written
     }
-}
-
-/// Applies the caller's rate limit for events, however it sends them.
-fn charge_events(ctx: &RequestContext, writes: &[Prepared]) -> Result<(), StatusError> {
-    let Some(budget) = &ctx.event_budget else { return Ok(()) };
-    let is_event = |write: &&Prepared| write.effect == Effect::Stored && write.object.kind().kind == "Event";
-    writes.iter().filter(is_event).try_for_each(|write| budget.charge(write.object.encode().len()))
 }
 
 fn finished(writes: Vec<Prepared>, revision: i64) -> Vec<Done> {

@@ -175,7 +175,7 @@ impl Store {
 
 /// Services refuse to delete a locked object with 400, 403, 405 or 409. `object_store` has some statuses only in its text.
 fn is_refusal(error: &object_store::Error) -> bool {
-    let text = http_client::cause::root(error).to_string();
+    let text = connection_error::root(error).to_string();
     (400..410).flat_map(http::StatusCode::from_u16).any(|status| text.contains(&format!(": {status}: ")))
 }
 

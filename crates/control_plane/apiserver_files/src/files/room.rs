@@ -1,5 +1,6 @@
 //! The limits of a namespace and of the cluster, and making room within them.
 
+use api::advice::Command;
 use api::status::{self, StatusError};
 use api::{files, quantity};
 use apiserver_core::model::bundle::{Bundle, Usage, split_key};
@@ -57,7 +58,8 @@ fn full(scope: Scope, namespace: &str, (used, limit): (Usage, Amount), added: Am
         Scope::Namespace => (format!("namespace {namespace}"), format!("{} in a ResourceQuota", files::QUOTA)),
         Scope::Cluster => ("the cluster".to_owned(), "--files-max-size on the servers".to_owned()),
     };
-    let remedy = "free some with `raftsman files list` and `raftsman files delete`";
+    let [list, delete] = ["raftsman files list", "raftsman files delete"].map(|it| Command::within(it, namespace));
+    let remedy = format!("free some with {list} and {delete}");
     let message = if used.bytes + added.bytes > limit.bytes {
         let (added, used, limit) = (size(added.bytes), size(used.bytes), size(limit.bytes));
         format!("no room for {added} of files: {owner} uses {used} of {limit}; {remedy}, or raise {setting}")

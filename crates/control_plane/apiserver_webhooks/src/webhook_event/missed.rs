@@ -2,6 +2,7 @@
 //!
 //! The controller gives up all overdue times in one write, so an outage of any length gives one event per CronJob.
 
+use api::advice::Command;
 use api::cron_gaps;
 use api::meta::Object;
 use api::schedule::{self, Schedule};
@@ -48,7 +49,7 @@ pub(super) fn event(old: &CronJob, new: &CronJob, now: Instant) -> Option<Event>
     let is_edit = new.meta().generation != old.meta().generation && skipped == 0;
     let (reason, cause) = if is_edit { cron_gaps::SCHEDULE_CHANGED } else { cron_gaps::cause(old, skipped > 0) };
     let (verdict, cause) = rejected.map_or((Verdict::Missed, cause), |gap| (Verdict::Rejected, gap.message.as_str()));
-    let backfill = format!("raftsman cron backfill {} -n {} --from {first} --to {last}", old.name(), old.namespace());
+    let backfill = Command::backfill(old.name(), old.namespace(), &first, &last);
     let data = Details {
         scheduled_time: Some(first.clone()),
         last_scheduled_time: Some(last),
@@ -56,7 +57,7 @@ pub(super) fn event(old: &CronJob, new: &CronJob, now: Instant) -> Option<Event>
         verdict: verdict.word().to_owned(),
         reason: reason.to_owned(),
         message: format!("{times}: {cause}"),
-        next_step: format!("Run them later with `{backfill}`."),
+        next_step: format!("Run them later with {backfill}."),
         ..Details::of_cron_job(old)
     };
     Some(Event::new(EventType::Missed, &[old.uid(), &first], now, data))

@@ -12,6 +12,7 @@
 
 use std::sync::Arc;
 
+use api::advice::Command;
 use api::kind::Kind;
 use api::meta::{self, Object, object_reference};
 use api::proto::core_v1::{Node, PersistentVolume, PersistentVolumeClaim, PersistentVolumeStatus, VolumeDeletion};
@@ -168,9 +169,9 @@ fn delete_data(volume: &PersistentVolume, world: &impl World, now: Instant) -> T
     let Some(node) = node else {
         let message = match volumes::backend(volume) {
             Ok(Backend::Local { node, .. }) => format!(
-                "node {node}, which holds the data, has been deleted; join it again, or run `kubectl delete pv {}` to leave \
+                "node {node}, which holds the data, has been deleted; join it again, or run {} to leave \
                  the data on its disk",
-                volume.name()
+                Command::new("kubectl delete pv").arg(volume.name())
             ),
             _ => "no ready node can reach the volume; its data will be deleted when one can".to_owned(),
         };

@@ -248,6 +248,6 @@ fn is_transient(status: &Status) -> bool {
 
 /// Why a call failed, in words: the innermost reason, for the outer ones say only that there is one.
 fn cause(status: &Status) -> String {
-    let innermost = std::error::Error::source(status).map(http_client::cause::root);
+    let innermost = std::error::Error::source(status).map(connection_error::root);
     innermost.map_or_else(|| status.message().to_owned(), ToString::to_string)
 }

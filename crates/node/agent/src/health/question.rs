@@ -164,7 +164,7 @@ fn address(host: &str, port: u16) -> String {
 
 /// The cause of all, as other programs print it: lower case, without the number.
 fn innermost(error: &(dyn std::error::Error + 'static)) -> String {
-    let text = http_client::cause::root(error).to_string();
+    let text = connection_error::root(error).to_string();
     text.split(" (os error").next().unwrap_or(&text).to_lowercase()
 }
 

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use http_client::cause::{self, Cause as Connection};
-use http_client::{CaError, NO_ROOTS, Proxy, Trust};
+use connection_error::{Cause as Connection, NO_ROOTS};
+use http_client::{CaError, Proxy, Trust};
 use reqwest::header::{LOCATION, RETRY_AFTER};
 use reqwest::{Client, RequestBuilder, Response, StatusCode, Url};
 use serde::Deserialize;
@@ -62,7 +62,7 @@ impl From<reqwest::Error> for Problem {
             Connection::NoRoots => CA_HINT,
             _ => "",
         };
-        let message = format!("{url}{}{hint}", cause::root(&error));
+        let message = format!("{url}{}{hint}", connection_error::root(&error));
         let cause = match error {
             error if error.is_builder() => Cause::Lasting,
             error if error.is_connect() => Cause::Unreachable,

@@ -10,6 +10,7 @@ mod select;
 use std::collections::HashSet;
 use std::time::Duration;
 
+use api::advice::Command;
 use api::job_state::JobState;
 use api::meta::Object;
 use api::time::{self, Instant};
@@ -290,8 +291,8 @@ impl Tally {
                 format!("Job {name} has no Pods; its status is {}", JobState::of(job).word())
             }
             Tally { .. } if api::retry::known_as(job) != name => format!(
-                "Job {name} has no such logs; it is a retry, so try `raftsman job logs {} --exact` or another attempt",
-                api::retry::known_as(job)
+                "Job {name} has no such logs; it is a retry, so try {} or another attempt",
+                Command::new("raftsman job logs").arg(api::retry::known_as(job)).words("--exact")
             ),
             Tally { .. } => format!("Job {name} has no such logs"),
         };

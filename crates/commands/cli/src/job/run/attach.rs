@@ -3,6 +3,7 @@
 use std::io::IsTerminal;
 use std::time::Duration;
 
+use api::advice::Command;
 use api::job_state::JobState;
 use api::meta::Object;
 use exit_code::{CLOSED_PIPE, Failure};
@@ -34,10 +35,10 @@ pub struct Attachment {
 
 pub async fn attach(session: &Session, connection: &Connection, job: &Job, how: Attachment) -> Result<(), Failure> {
     let name = job.name();
-    let flag = connection.namespace_flag().map(|namespace| format!(" -n {namespace}")).unwrap_or_default();
+    let [logs, watch, cancel] =
+        ["raftsman job logs -f", "raftsman job watch", "raftsman job cancel"].map(|it| Command::new(it).arg(name));
     let detached = format!(
-        "Job {name} was not stopped: follow it with `raftsman job logs -f {name}{flag}`, \
-         wait for its result with `raftsman job watch {name}{flag}`, or stop it with `raftsman job cancel {name}{flag}`"
+        "Job {name} was not stopped: follow it with {logs}, wait for its result with {watch}, or stop it with {cancel}"
     );
     let is_terminal = how.streams == Streams::Terminal;
     if !is_terminal {
@@ -59,7 +60,7 @@ pub async fn attach(session: &Session, connection: &Connection, job: &Job, how: 
         }
     };
     warnings.finish().await;
-    conclude(session, connection, job, logs, &detached, how).await.inspect_err(|_| status_line::clear())
+    conclude(session, job, logs, &detached, how).await.inspect_err(|_| status_line::clear())
 }
 
 /// A bar for an array, unless a program such as `tee` may print over it.
@@ -112,7 +113,6 @@ async fn give_up(session: &Session, job: &Job, failure: Failure) -> Result<(), F
 /// `logs`: how following the logs has ended.
 async fn conclude(
     session: &Session,
-    connection: &Connection,
     job: &Job,
     logs: Result<(), Failure>,
     detached: &str,
@@ -137,7 +137,7 @@ async fn conclude(
     if how.streams == Streams::Separate && progress.wanted == 1 && progress.succeeded + progress.failed > 1 {
         report("Warning", "the command ran more than once, and stdout has the output of every attempt");
     }
-    super::results::announce(session, connection, &current).await;
+    super::results::announce(session, &current).await;
     let is_pipe_closed = logs.as_ref().is_err_and(Failure::is_closed_pipe);
     let result = match (JobState::of(&current), logs) {
         (JobState::Failed, logs) => {

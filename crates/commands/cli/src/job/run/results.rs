@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use api::advice::Command;
 use api::job_state::JobState;
 use api::meta::Object;
 use proto::batch_v1::Job;
 use proto::core_v1::Pod;
 
 use super::waiting::pods_of;
-use crate::connection::{Connection, Session};
+use crate::connection::Session;
 use crate::workload::delivery::report;
 
 /// The Pods of a larger array are costly to list, so its first index stands for all.
@@ -16,7 +17,7 @@ const TASKS_MAX: i32 = 1_000;
 const WARNINGS_MAX: usize = 5;
 
 /// Prints the nodes' warnings, such as that a collected directory is empty, and the command that downloads the files.
-pub async fn announce(session: &Session, connection: &Connection, job: &Job) {
+pub async fn announce(session: &Session, job: &Job) {
     let (state, Some(spec), Some(status)) = (JobState::of(job), &job.spec, &job.status) else { return };
     if !api::files::collects(spec) || !state.is_finished() || status.succeeded + status.failed == 0 {
         return;
@@ -38,8 +39,8 @@ pub async fn announce(session: &Session, connection: &Connection, job: &Job) {
         let others = if pods.len() > 1 { format!(" and {} more", pods.len() - 1) } else { String::new() };
         report("Warning", &format!("{warning} (Pod {}{others})", pods[0]));
     }
-    let flag = connection.namespace_flag().map(|namespace| format!(" -n {namespace}")).unwrap_or_default();
     let (what, partial) =
-        if state == JobState::Complete { ("the results", "") } else { ("any files that were written", " --partial") };
-    report("raftsman", &format!("get {what} with `raftsman job download {}{partial}{flag}`", job.name()));
+        if state == JobState::Complete { ("the results", "") } else { ("any files that were written", "--partial") };
+    let download = Command::new("raftsman job download").arg(job.name()).words(partial);
+    report("raftsman", &format!("get {what} with {download}"));
 }

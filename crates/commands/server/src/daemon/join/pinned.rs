@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use connection_error::{Cause, Defect};
 use exit_code::Failure;
 use futures::future::join_all;
 use http::Uri;
-use http_client::cause::{self, Cause, Defect};
 use pki::join_token::Token;
 use proto::raftsman_v1::join_service_client::JoinServiceClient;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -128,7 +128,7 @@ pub(crate) async fn trusting(url: &str, roots: &[u8]) -> Result<Joiner, Error> {
         endpoint.connect_timeout(CONNECT_TIMEOUT).timeout(CALL_TIMEOUT).connect().await
     };
     connect.await.map(JoinServiceClient::new).map_err(|error| {
-        let reason = cause::root(&error);
+        let reason = connection_error::root(&error);
         let fix = match Cause::of(&error) {
             Cause::ServerCertificate(Defect::WrongName) => {
                 "use the server's advertised address, or add this name to the servers with --tls-san"
@@ -161,7 +161,7 @@ pub(crate) fn pins(bundle: &str) -> Vec<[u8; 32]> {
 fn outcome<T>(url: &str, result: Result<Response<T>, Status>) -> Result<T, Error> {
     result.map(Response::into_inner).map_err(|status| match status.code() {
         // Only a broken connection has a source.
-        _ if std::error::Error::source(&status).is_some() => unreachable(url, &cause::root(&status)),
+        _ if std::error::Error::source(&status).is_some() => unreachable(url, &connection_error::root(&status)),
         Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::ResourceExhausted => {
             Error::Unavailable(Problem { message: format!("{url}: {}", status.message()), fix: None })
         }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use api::advice::Command;
 use api::kind::Kind;
 use api::node_features::is_host_root;
 use api::pod_security::{ENFORCE, Level, Policy};
@@ -43,9 +44,10 @@ pub(crate) fn tenancy_warnings(registry: &Registry, namespace: &str) -> Result<V
     if !open.is_empty() {
         let (subject, verb) = (named("namespace", &open), if open.len() == 1 { "does" } else { "do" });
         let name = if let [name] = open[..] { name } else { "NAME" };
+        let label = Command::new("kubectl label --overwrite namespace").arg(name).arg(format!("{ENFORCE}=baseline"));
         warnings.push(format!(
             "{subject} {verb} not enforce Pod Security baseline, so anyone who can create Jobs there can become root on every \
-             node; run `kubectl label --overwrite namespace {name} {ENFORCE}=baseline`"
+             node; run {label}"
         ));
     }
     if !exposed.is_empty() {

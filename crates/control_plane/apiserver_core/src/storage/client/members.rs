@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use connection_error::{Cause, Defect};
 use futures::future::{join_all, select_ok};
-use http_client::cause::{self, Cause, Defect};
 use proto::etcd::Alarm;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::cluster_client::ClusterClient;
@@ -164,6 +164,6 @@ async fn ask(server: &StoreServer, is_learner: bool, health: &mut MemberHealth) 
 
 /// The innermost reason, such as "Connection refused".
 fn cause(status: &Status) -> String {
-    let innermost = std::error::Error::source(status).map(cause::root);
+    let innermost = std::error::Error::source(status).map(connection_error::root);
     innermost.map_or_else(|| status.message().to_owned(), ToString::to_string)
 }

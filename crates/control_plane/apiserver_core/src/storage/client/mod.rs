@@ -269,7 +269,7 @@ pub(crate) fn is_no_leader(status: &Status) -> bool {
 /// Whether it is certain that the store has not taken the request: it never left, or nobody was there to propose it.
 fn is_not_taken(status: &Status) -> bool {
     matches!(etcd::Error::of(status), Some(etcd::Error::NoLeader | etcd::Error::Learner))
-        || http_client::cause::find::<tonic::ConnectError>(status).is_some()
+        || connection_error::find::<tonic::ConnectError>(status).is_some()
 }
 
 /// What the user hears of a failed call to the store. 503 and 504 also mean that a write may have been taken; any other code is

@@ -203,6 +203,31 @@ fn a_blocked_job_alerts_once_where_its_root_cause_did_not() {
 }
 
 #[test]
+fn a_missing_claim_gets_the_same_alert_whatever_it_is_called() {
+    in_cluster(|client| {
+        let (client, all) = (&client, pager(&client, "all", &[]));
+        let claims = ["data", "preserved-data", "reserved", "never", "insufficient-cpu", "exceeded-quota"];
+        for claim in claims {
+            let mut job = simulated::job(claim, "run=1s", json!({}));
+            let volume = json!({"name": "v", "persistentVolumeClaim": {"claimName": claim}});
+            job["spec"]["template"]["spec"]["volumes"] = json!([volume]);
+            client.create(&job);
+            sleep(seconds(40));
+        }
+        let mut expected = claims.map(|claim| format!("stuck {claim} Waiting"));
+        expected.sort();
+        assert_eq!(events(&all), expected);
+        for claim in claims {
+            let alert = all.wait_for("stuck", "job", claim).body["data"].clone();
+            let why: Value = serde_json::from_str(&client.raftsman(&["job", "why", claim, "-o=json"]).ok()).unwrap();
+            let causes = json!([{"type": "ClaimMissing", "name": claim, "count": 0}]);
+            assert_eq!((&alert["causes"], &why["causes"]), (&causes, &causes));
+            assert!(why["nextStep"].as_str().unwrap().contains("raftsman volume create"), "{why}");
+        }
+    });
+}
+
+#[test]
 fn a_run_whose_upstream_never_ends_or_is_suspended_is_late_once() {
     in_cluster(|client| {
         let (client, all) = (&client, pager(&client, "all", &[]));

@@ -17,6 +17,7 @@ responses!(
     pub(super) struct Explanation {
         /// Like `JobRow.why`, with the last log line if the caller may read logs.
         why: String,
+        causes: Vec<Cause>,
         next_step: String,
         /// What else the nodes have reported, such as OOM kills before a restart.
         notes: Vec<String>,
@@ -25,6 +26,13 @@ responses!(
         failures: Vec<Failure>,
         #[serde(flatten)]
         usage: JobResources,
+    }
+
+    /// The typed form of a message. `docs/reference/causes.md` lists the types.
+    struct Cause {
+        r#type: String,
+        name: String,
+        count: i64,
     }
 
     /// The Pods that failed in the same way.
@@ -88,6 +96,11 @@ pub(super) async fn get(call: &Call) -> Result<Explanation, StatusError> {
     Ok(Explanation {
         usage: usage(&job, &explanation),
         why: explanation.message,
+        causes: explanation
+            .causes
+            .into_iter()
+            .map(|it| Cause { r#type: it.r#type, name: it.name, count: it.count })
+            .collect(),
         next_step: explanation.next_step,
         notes: explanation.notes,
         notice: non_empty(&explanation.log_notice),

@@ -1,8 +1,10 @@
 //! Real failures on loopback, as reqwest and tonic report them.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use connection_error::*;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ServerConfig, ServerConnection};
@@ -11,7 +13,6 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tonic::codegen::{Service, http};
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
-use super::*;
 use crate::{Proxy, Trust};
 
 type Ca = CertifiedIssuer<'static, KeyPair>;

@@ -1,11 +1,12 @@
-//! Why a connection failed, by the types in the error's chain of sources. The gRPC clients use this too.
+//! Why a connection failed, by the types in the error's chain of sources. `http_client` tests this with real failures.
 
 use std::error::Error;
 use std::io;
 
 use rustls::{AlertDescription, CertificateError};
 
-use crate::NO_ROOTS;
+/// The error of every handshake of a client that trusts no CA.
+pub const NO_ROOTS: &str = "no CA root certificates found; install the ca-certificates package";
 
 /// The alerts with which a server rejects a client certificate.
 const ALERTS: [(AlertDescription, Defect); 7] = [
@@ -141,7 +142,3 @@ pub fn find<'a, E: Error + 'static>(error: &'a (dyn Error + 'static)) -> Option<
 pub fn root<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
     chain(error).last().unwrap_or(error)
 }
-
-#[cfg(test)]
-#[path = "cause_tests.rs"]
-mod tests;
