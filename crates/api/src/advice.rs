@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::fmt;
 
 /// The `raftsman` commands that act on one namespace. Servers up to 0.3.0 suggested some of them without it.
-const NAMESPACED: [&str; 4] = ["job", "cron", "files", "volume"];
+const NAMESPACED: [&str; 5] = ["job", "cron", "files", "volume", "queue"];
 
 /// A command line. It is displayed in backticks.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -16,6 +16,8 @@ use proto::meta_v1::{DeleteOptions, Preconditions};
 
 use crate::status::{self, StatusError};
 
+/// The reason of the `DisruptionTarget` condition of an evicted Pod.
+pub const EVICTION: &str = "EvictionByEvictionAPI";
 /// A Pod in one of these phases holds nothing on its node. It stays, with its logs.
 const FINISHED: [&str; 2] = ["Succeeded", "Failed"];
 

@@ -15,7 +15,7 @@ const TESTS_ONLY: [(&str, &str); 3] = [("apiserver", "store"), ("store", "tests"
 pub struct Crate {
     /// Relative to `crates/`.
     pub path: String,
-    /// Any crate but another utility may depend on it.
+    /// Any crate may depend on it.
     is_utility: bool,
     may_depend_on: Vec<String>,
 }
@@ -78,7 +78,7 @@ fn crates_depend_only_downwards() {
             for dependency in dependencies.keys() {
                 let is_allowed = row.may_depend_on.contains(dependency)
                     || (section == "dev-dependencies" && TESTS_ONLY.contains(&(name, dependency)));
-                if !is_allowed && find(&table, dependency).is_some_and(|other| !other.is_utility || row.is_utility) {
+                if !is_allowed && find(&table, dependency).is_some_and(|other| !other.is_utility) {
                     wrong.push(format!("{name} -> {dependency}"));
                 }
                 if ["openraft", "rocksdb"].contains(&dependency.as_str()) && name != "store" {

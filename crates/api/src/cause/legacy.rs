@@ -1,4 +1,4 @@
-//! Reads causes from the messages of releases up to 0.3.0, and of clusters below version 4. Nothing else parses a message.
+//! Reads causes from the messages of releases up to 0.3.0, and of clusters below version 4.
 //!
 //! The phrases are copies on purpose: they must stay as those releases wrote them. Each has a space, so no name can contain one.
 

@@ -16,7 +16,7 @@ use std::fmt;
 
 use prost::Message;
 pub use proto::core_v1::Cause;
-pub use stored::{Diagnosed, remove_from_job, remove_from_pod};
+pub use stored::{Diagnosed, limit_in_job, limit_in_pod};
 pub use types::CauseType;
 
 use crate::text;
@@ -110,7 +110,7 @@ impl Diagnosis {
     }
 }
 
-/// The first causes that fit into `bytes`, made printable. Whoever may write a status can put anything there.
+/// The first causes that fit into `bytes`, made printable. A caller can write anything into a status.
 pub fn bounded(causes: &[Cause], bytes: usize) -> Vec<Cause> {
     let mut room = bytes;
     let fitting = causes.iter().map_while(|cause| {

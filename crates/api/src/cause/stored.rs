@@ -67,25 +67,26 @@ impl StatusError {
     }
 }
 
-/// For a cluster below version [`super::SINCE`].
-pub fn remove_from_job(status: &mut JobStatus) {
+/// Applies [`bounded`] to the causes of every message. A cluster below version [`super::SINCE`] allows 0 bytes.
+pub fn limit_in_job(status: &mut JobStatus, bytes: usize) {
     let eviction = status.queue.iter_mut().flat_map(|queue| &mut queue.eviction);
     let all = (status.conditions.iter_mut().map(|it| &mut it.causes))
         .chain(status.failures.iter_mut().chain(&mut status.incidents).map(|it| &mut it.causes))
         .chain(status.waiting.iter_mut().map(|it| &mut it.causes))
         .chain(status.root_cause.iter_mut().map(|it| &mut it.causes))
         .chain(eviction.map(|it| &mut it.causes));
-    all.for_each(Vec::clear);
+    all.for_each(|causes| *causes = bounded(causes, bytes));
 }
 
-/// For a cluster below version [`super::SINCE`].
-pub fn remove_from_pod(status: &mut PodStatus) {
-    status.causes.clear();
-    status.conditions.iter_mut().for_each(|condition| condition.causes.clear());
+/// Like [`limit_in_job`].
+pub fn limit_in_pod(status: &mut PodStatus, bytes: usize) {
+    let limit = |causes: &mut Vec<Cause>| *causes = bounded(causes, bytes);
+    limit(&mut status.causes);
+    status.conditions.iter_mut().for_each(|condition| limit(&mut condition.causes));
     let PodStatus { init_container_statuses, container_statuses, ephemeral_container_statuses, .. } = status;
     let containers = [init_container_statuses, container_statuses, ephemeral_container_statuses].into_iter().flatten();
     for state in containers.flat_map(|container| container.state.iter_mut().chain(&mut container.last_state)) {
-        state.waiting.iter_mut().for_each(|waiting| waiting.causes.clear());
-        state.terminated.iter_mut().for_each(|exit| exit.causes.clear());
+        state.waiting.iter_mut().for_each(|waiting| limit(&mut waiting.causes));
+        state.terminated.iter_mut().for_each(|exit| limit(&mut exit.causes));
     }
 }

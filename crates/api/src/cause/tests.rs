@@ -195,7 +195,7 @@ fn an_older_cluster_stores_no_cause() {
     for (job, _) in released("a") {
         let mut job = reworded(job, "");
         assert_eq!(crate::version::too_new(schema, &job.encode_to_vec(), SINCE - 1).unwrap().since, SINCE);
-        remove_from_job(job.status.as_mut().unwrap());
+        limit_in_job(job.status.as_mut().unwrap(), 0);
         assert_eq!(crate::version::too_new(schema, &job.encode_to_vec(), SINCE - 1), None);
     }
     let typed = json!({"causes": [{"type": "Other"}]});
@@ -206,7 +206,10 @@ fn an_older_cluster_stores_no_cause() {
     }
     let mut pod: proto::core_v1::Pod =
         proto::json::decode(json!({"status": status}).to_string().as_bytes()).unwrap().value;
-    remove_from_pod(pod.status.as_mut().unwrap());
+    let before = pod.clone();
+    limit_in_pod(pod.status.as_mut().unwrap(), BYTES_MAX);
+    assert_eq!(pod, before);
+    limit_in_pod(pod.status.as_mut().unwrap(), 0);
     let schema = proto::schema::message("k8s.io.api.core.v1.Pod").unwrap();
     assert_eq!(crate::version::too_new(schema, &pod.encode_to_vec(), SINCE - 1), None);
 }

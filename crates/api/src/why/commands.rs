@@ -48,7 +48,7 @@ pub(super) fn steer(job: &Job, verb: &str) -> Command {
 /// Repeats the scheduled time of a CronJob's run. `None` if the run has none.
 pub(super) fn backfill(namespace: &str, run: &JobVerdict) -> Option<Command> {
     let at = time::rfc3339(time::opt(&run.scheduled_time).filter(|_| !run.cron_job.is_empty())?);
-    Some(Command::on("raftsman cron backfill", &run.cron_job, namespace).flag("--from", &at).flag("--to", &at))
+    Some(Command::backfill(&run.cron_job, namespace, &at, &at))
 }
 
 /// A kubectl command that selects the Job's Pods. `None` once it has finished, because they may be gone.

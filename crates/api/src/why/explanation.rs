@@ -240,7 +240,7 @@ fn is_time(word: &str) -> bool {
 }
 
 fn group(job: &Job, mut failure: JobFailure, alike: &[Vec<&LogTail>], total: i32) -> FailureGroup {
-    failure.causes = cause::bounded(&failure.causes, cause::BYTES_MAX);
+    failure.causes = Finding::default().because(&failure.diagnosis()).causes;
     let JobFailure { reason, container, message, last_pod, last_node, .. } = &mut failure;
     for field in [reason, container, message, last_pod, last_node] {
         *field = text::line(field, TEXT_MAX);

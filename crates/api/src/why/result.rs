@@ -41,6 +41,7 @@ pub(super) fn failed(job: &Job, state: JobState, lead: Option<Finding>) -> Findi
             lead.line += &indexes;
             if let Some(rule) = typed.count(CauseType::PolicyRule) {
                 lead.line += &format!("; podFailurePolicy rule {rule} failed the Job");
+                lead = lead.because(&typed);
             }
             lead.next_step += &repair(job, &lead.reason, &also);
             lead

@@ -71,7 +71,10 @@ impl<'a> Obstacle<'a> {
                 if running > 0 && waiting.pods > 0 {
                     found.line = format!("{} of {} Pods: {}", waiting.pods, running + waiting.pods, found.line);
                 }
-                if remedy::is_creation(&waiting.diagnosis()) {
+                // A gang must also fit as a whole.
+                let is_gang =
+                    waiting.reason == reason::UNSCHEDULABLE && running == 0 && remedy::gang_size(job).is_some();
+                if remedy::is_creation(&waiting.diagnosis()) && !is_gang {
                     found.next_step += " The Job then continues by itself.";
                 }
                 found

@@ -106,7 +106,14 @@ impl Connection {
             let value = matches.try_get_raw(id).ok()??.next_back()?.to_string_lossy().into_owned();
             Some(value).filter(|it| !it.is_empty() && matches.value_source(id) == Some(ValueSource::CommandLine))
         };
-        Scope { kubeconfig: typed("kubeconfig"), context: typed("context"), namespace: typed("namespace") }
+        // As in `with_data_dir`. An agent's directory has no such file.
+        let of_server =
+            typed("data_dir").map(|dir| format!("{dir}/admin.kubeconfig")).filter(|it| Path::new(it).exists());
+        Scope {
+            kubeconfig: of_server.or_else(|| typed("kubeconfig")),
+            context: typed("context"),
+            namespace: typed("namespace"),
+        }
     }
 
     /// For commands that delete or change many objects: an unset shell variable must not mean the default namespace.

@@ -12,8 +12,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::cause::{CauseJson, CauseType};
 use api::time::{self, Instant};
 use api::verdict::{MESSAGE_MAX, Verdict};
+use api::why::reason;
 use serde::{Deserialize, Serialize};
 
 use crate::webhook_event::{Details, Event, EventType, Root, id};
@@ -58,8 +60,23 @@ pub(super) fn key(namespace: &str, root: &Root) -> String {
 
 /// What tells obstacles of one reason apart, without the counts that change while they stay.
 fn obstacle(root: &Root) -> String {
-    if root.causes.is_empty() {
-        // Without a type, only the text can. A stored verdict has just its beginning.
+    use CauseType::*;
+    const NAMING: [CauseType; 7] = [
+        ImageUnavailable,
+        SecretMissing,
+        ConfigMapMissing,
+        ServiceAccountMissing,
+        FlavorMissing,
+        NamespaceNotSelected,
+        QuotaExceeded,
+    ];
+    let identifies = |cause: &CauseJson| match CauseType::parse(&cause.r#type) {
+        Some(Unstarted) => cause.name == reason::UNSCHEDULABLE,
+        None | Some(Other) => false,
+        Some(known) => root.reason == reason::UNSCHEDULABLE || NAMING.contains(&known),
+    };
+    if !root.causes.iter().any(identifies) {
+        // Only the text can, and it is compared but not interpreted. A stored verdict has just its beginning.
         let words = api::meta::cut(&root.message, MESSAGE_MAX / 2).split(' ');
         return words.filter(|word| word.contains(char::is_alphabetic)).collect();
     }
@@ -246,6 +263,16 @@ mod tests {
         }
         causes.prune(|webhook| webhook == "told", at(200));
         assert_eq!(causes.notes.keys().collect::<Vec<_>>(), ["told/ended/n/a"]);
+    }
+
+    #[test]
+    fn a_cause_that_names_no_object_does_not_merge_obstacles() {
+        let key = |cause: CauseType, message: &str| {
+            let causes = CauseJson::all(&[cause.named("password")]);
+            key("n", &Root { message: message.into(), causes, ..job("a", Verdict::Waiting) })
+        };
+        assert_ne!(key(CauseType::KeyMissing, "in Secret db"), key(CauseType::KeyMissing, "in Secret mail"));
+        assert_eq!(key(CauseType::SecretMissing, "one wording"), key(CauseType::SecretMissing, ""));
     }
 
     #[test]

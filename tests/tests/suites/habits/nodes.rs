@@ -56,6 +56,10 @@ fn a_second_drain_shortens_the_grace_period_of_terminating_pods() {
         let logs = client.kubectl(&["logs", "job/stubborn"]).stdout;
         if logs.contains("ready") { Ok(()) } else { Err(logs) }
     });
+    client.kubectl(&["delete", "job", "stubborn", "--cascade=orphan"]).ok();
+    client.kubectl(&["delete", "pods", "--all", "--wait=false"]).ok();
     assert_has(&sh(&client, "r node drain n --timeout 1").fails(1), "or set --grace-period");
+    let pods = client.kubectl(&["get", "pods", "-o=json"]).ok();
+    assert!(pods.contains("stubborn") && !pods.contains("DisruptionTarget"), "it stops for its deletion: {pods}");
     assert_has(&sh(&client, "r node drain n --timeout 60 --grace-period 1").ok(), "node/n drained");
 }

@@ -53,6 +53,10 @@ fn pasted_advice_leaves_a_namesake_in_the_contexts_namespace_alone() {
     let notice = ask("cron next load").stderr;
     assert_eq!(suggested(&notice), [format!("raftsman cron resume load -n advice-staging {cluster}")]);
 
+    let data = staging.data().display();
+    let error = paste(&staging, &format!("raftsman queue show none -n advice-staging --data-dir {data}")).fails(1);
+    paste(&staging, suggested(&error)[0]).ok();
+
     cron(&staging, "true");
     let warning = ask(&format!("job retry {run}")).stderr;
     let [cancel, backfill] = suggested(&warning)[..] else { panic!("{warning}") };

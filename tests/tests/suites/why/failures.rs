@@ -99,6 +99,10 @@ fn each_failure_has_its_cause_and_next_step() {
         let why = why.to_string();
         assert_eq!(why.contains("OOM"), job.name() == "oom", "exit code 137 does not mean OOM: {why}");
     }
+    for (job, cause) in [("oom", "MemoryLimit"), ("policy", "PolicyRule")] {
+        let why = why(&client, job);
+        assert!(why["causes"].as_array().unwrap().iter().any(|it| it["type"] == cause), "{why}");
+    }
     assert!(why(&client, "oom")["usage"]["peakMemoryBytes"].as_i64() > Some(1 << 20));
 
     let (ours, kubectl) = (client.raftsman(&["job", "list"]).ok(), client.kubectl(&["get", "jobs", "-o", "wide"]).ok());

@@ -73,11 +73,16 @@ pub fn remember(runs: &mut Vec<CronJobRun>, job: &Job, version: u32) {
     }
 }
 
-/// Records a run that is deleted at `now` before it has finished. Needs cluster version 3.
+/// Records a run that is deleted at `now` before it has finished, as cluster version 3 does.
 pub fn remember_deleted(runs: &mut Vec<CronJobRun>, job: &Job, now: Instant) {
-    let mut ended = job.clone();
-    ended.status.get_or_insert_default().conditions.insert(0, job_state::end_by_deletion(job, now));
-    remember(runs, &ended, verdict::SINCE);
+    remember(runs, &ended_by_deletion(job.clone(), now), verdict::SINCE);
+}
+
+/// What to [`remember`] of a run that is deleted at `now` before it has finished. Needs cluster version 3.
+pub fn ended_by_deletion(mut job: Job, now: Instant) -> Job {
+    let end = job_state::end_by_deletion(&job, now);
+    job.status.get_or_insert_default().conditions.insert(0, end);
+    job
 }
 
 /// The verdict in a record.
@@ -116,7 +121,10 @@ pub fn trim(runs: &mut Vec<CronJobRun>, is_awaited: bool, now: time::Instant) {
     let deciding = health::latest_conclusive(runs).map(|run| run.name.clone());
     runs.reverse();
     for run in runs.iter_mut().skip(MESSAGES).filter(|run| Some(&run.name) != deciding.as_ref()) {
-        run.verdict.iter_mut().chain(&mut run.root_cause).for_each(|verdict| verdict.message.clear());
+        for verdict in run.verdict.iter_mut().chain(&mut run.root_cause) {
+            verdict.message.clear();
+            verdict.causes.clear();
+        }
     }
     let (mut manual, mut scheduled, mut bytes) = (MANY, if is_awaited { MANY } else { FEW }, SUMMARY_BYTES);
     // Future records have their own limit, because they keep their times from starting again.

@@ -193,6 +193,8 @@ impl Backfill<'_> {
         match run.action {
             Action::Create => warnings.extend(run.note().map(|it| format!("{it}; --skip-succeeded leaves those out"))),
             Action::Retry => {}
+            // Its retry was rejected.
+            Action::Failed if !warnings.is_empty() => {}
             Action::Succeeded => eprintln!("{}", report.describe(&run.job, "has already succeeded")),
             Action::Exists | Action::Failed => {
                 eprintln!("{}", report.describe(&run.job, "already exists"));

@@ -69,12 +69,10 @@ pub async fn run(args: WhyArgs) -> Result<(), Failure> {
             _ => format!("See its retry: {}.", commands::for_job("why", &session.namespace, (name, retry.uid()), "")),
         };
     }
+    // The message of a failure may quote the program's output, which must stay as it is.
+    let message = explained.failures.is_empty().then_some(&mut explained.message);
     let steps = explained.failures.iter_mut().map(|group| &mut group.next_step);
-    for text in steps.chain(&mut explained.notes).chain([
-        &mut explained.next_step,
-        &mut explained.message,
-        &mut explained.log_notice,
-    ]) {
+    for text in steps.chain([&mut explained.next_step, &mut explained.log_notice]).chain(message) {
         *text = exit_code::output::advice(text).into_owned();
     }
     let job = with_template(&session, &explained).await.unwrap_or_default();

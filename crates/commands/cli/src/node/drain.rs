@@ -123,7 +123,7 @@ impl NodeClient for Remote {
         }
         let group = |(pod, options): (&PodRef, DeleteOptions)| {
             let delete = Write::delete(Pod::INFO, &pod.namespace, &pod.name, options);
-            let writes = vec![delete.because("EvictionByEvictionAPI", "raftsman node drain: evicting")];
+            let writes = vec![delete.because(api::drain::EVICTION, "raftsman node drain: evicting")];
             Group { writes, ..Group::default() }
         };
         let result = |result| match result {

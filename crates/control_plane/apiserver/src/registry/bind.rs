@@ -112,7 +112,7 @@ impl Registry {
         let asked = eviction.delete_options.clone().unwrap_or_default();
         let mut delete = DeleteOptions::parse(&asked)?;
         delete.dry_run |= options.dry_run;
-        let (reason, message) = ("EvictionByEvictionAPI".to_string(), "Eviction API: evicting".to_string());
+        let (reason, message) = (api::drain::EVICTION.to_string(), "Eviction API: evicting".to_string());
         delete.disruption = Some(Disruption { reason, message });
         self.delete(ctx, permit, &delete).await.map(|_| ())
     }

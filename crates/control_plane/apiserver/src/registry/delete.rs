@@ -94,7 +94,10 @@ pub(super) fn begin(object: &mut dyn Object, resource: &Resource, options: &Dele
     let strategy = resource.strategy;
     propagate(object, options.propagation.or_else(|| strategy.default_propagation()));
     strategy.on_delete(object);
-    if let (Some(why), Some(pod)) = (&options.disruption, object.downcast_mut::<Pod>()) {
+    if let (Some(why), Some(pod)) = (&options.disruption, object.downcast_mut::<Pod>())
+        // Evicting a terminating Pod can only shorten its grace period. It still stops for the earlier reason.
+        && !(why.reason == api::drain::EVICTION && api::meta::Object::is_deleting(pod))
+    {
         disrupt(pod, why, &options.disruption_causes, now);
     }
     if let (Some(why), Some(job)) = (&options.disruption, object.downcast_mut::<Job>())
@@ -125,7 +128,7 @@ fn disrupt(pod: &mut Pod, why: &Disruption, causes: &[api::cause::Cause], now: I
         status: "True".to_string(),
         reason: why.reason.clone(),
         message: why.message.clone(),
-        causes: api::cause::bounded(causes, api::cause::BYTES_MAX),
+        causes: causes.to_vec(),
         ..PodCondition::default()
     };
     api::condition::set(&mut pod.status.get_or_insert_default().conditions, condition, now);

@@ -27,14 +27,12 @@ impl Registry {
 
     /// Causes only repeat their messages, so a status is stored without them rather than rejected. Then schedulers and agents need
     /// not know the cluster version.
-    pub(super) fn drop_unsupported_causes(&self, object: &mut dyn Object) {
-        if version::current(&self.caches) >= cause::SINCE {
-            return;
-        }
+    pub(super) fn limit_causes(&self, object: &mut dyn Object) {
+        let bytes = || if version::current(&self.caches) >= cause::SINCE { cause::BYTES_MAX } else { 0 };
         if let Some(pod) = object.downcast_mut::<Pod>() {
-            pod.status.iter_mut().for_each(cause::remove_from_pod);
+            pod.status.iter_mut().for_each(|status| cause::limit_in_pod(status, bytes()));
         } else if let Some(job) = object.downcast_mut::<Job>() {
-            job.status.iter_mut().for_each(cause::remove_from_job);
+            job.status.iter_mut().for_each(|status| cause::limit_in_job(status, bytes()));
         }
     }
 

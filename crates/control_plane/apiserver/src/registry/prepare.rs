@@ -218,20 +218,12 @@ impl Registry {
             Part::Binding | Part::Metadata => {}
         }
         history::keep_origin(&mut new, old);
-        self.drop_unsupported_causes(&mut *new);
+        self.limit_causes(&mut *new);
         if changed == Part::Main {
             self.note_schedule_change(&mut new, old, ctx.now);
         }
         admission.mutate(&mut *new)?;
-        let errors = match changed {
-            Part::Main | Part::Finalize => strategy.validate_update(&*new, &**old),
-            Part::Status => strategy.validate_status(&*new, &**old),
-            Part::EphemeralContainers => super::ephemeral_containers::validate(&*new, &**old),
-            Part::Binding | Part::Metadata => Vec::new(),
-        };
-        if !errors.is_empty() {
-            return Err(status::invalid(resource.info, target.name, &errors));
-        }
+        validate_update(target, changed, &new, old)?;
         let mut effects = admission.validate(&*new)?;
         if part == Part::Main {
             effects.warnings.extend(strategy.warnings(&*new, Some(&**old)));
@@ -276,6 +268,7 @@ impl Registry {
         self.require_empty(target, &*old)?;
         let mut object = old.clone_box();
         let gone = delete::begin(&mut *object, resource, options, ctx.now);
+        self.limit_causes(&mut *object);
         object.metadata_mut().resource_version.clear();
         let key = keys::object(resource, target.namespace, target.name);
         let own = Condition { key: key.clone(), revision: current.revision() };
@@ -294,6 +287,16 @@ impl Registry {
         }
         Ok(prepared)
     }
+}
+
+fn validate_update(target: Target<'_>, changed: Part, new: &AnyObject, old: &AnyObject) -> Result<(), StatusError> {
+    let errors = match changed {
+        Part::Main | Part::Finalize => target.resource.strategy.validate_update(&**new, &**old),
+        Part::Status => target.resource.strategy.validate_status(&**new, &**old),
+        Part::EphemeralContainers => super::ephemeral_containers::validate(&**new, &**old),
+        Part::Binding | Part::Metadata => Vec::new(),
+    };
+    if errors.is_empty() { Ok(()) } else { Err(status::invalid(target.resource.info, target.name, &errors)) }
 }
 
 /// Whether an update whose bytes differ still changes nothing. Controllers write fractions of seconds that JSON does not show.

@@ -230,12 +230,22 @@ mod tests {
                 _ => json!({field.json_name: value}),
             };
             match schema::message(field.message_name) {
-                _ if SERVER_OWNED.contains(&field.json_name) => Vec::new(),
+                _ if SERVER_OWNED.contains(&field.json_name) || field.json_name == "causes" => Vec::new(),
                 _ if field.number >= 1000 => vec![(wrap(json!(1)), json!({}))],
                 inner => inner.into_iter().flat_map(samples).map(|(old, new)| (wrap(old), wrap(new))).collect(),
             }
         };
         message.fields.iter().flat_map(of_field).collect()
+    }
+
+    #[test]
+    fn causes_do_not_outlive_their_message() {
+        let pod = schema::message("k8s.io.api.core.v1.Pod").unwrap();
+        let old = json!({"status": {"message": "a", "causes": [{"type": "Preemption"}]}});
+        let mut new = json!({"status": {"message": "b"}});
+        let mut walk = Walk { evidence: &Evidence::Document(Value::Null), kept: vec![], removed: vec![] };
+        walk.message(pod, &old, &mut new, &Value::Null, "");
+        assert_eq!(new, json!({"status": {"message": "b"}}));
     }
 
     #[test]

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::event::EventType;
 
 /// The prefix of the webhooks' keys, which the watch cache holds.
-pub const CONFIG: &str = "/handles/raftsman.io/webhooks/";
+pub const CONFIG: &str = "/registry/raftsman.io/webhooks/";
 
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -81,5 +81,13 @@ impl Settings {
         self.events.contains(&event)
             && (self.namespaces.is_empty() || self.namespaces.iter().any(|name| name == namespace))
             && LabelSelector::parse(&self.selector).is_ok_and(|selector| selector.matches(labels))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn webhooks_stay_where_the_releases_stored_them() {
+        assert_eq!(super::CONFIG, "/registry/raftsman.io/webhooks/");
     }
 }

@@ -11,7 +11,7 @@ use proto::batch_v1::{CronJob, Job, JobVerdict};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-/// The prefix of undelivered events. It is outside `/handles/`, so no watch cache holds them.
+/// The prefix of undelivered events. It is outside `/registry/`, so no watch cache holds them.
 pub const OUTBOX: &str = "/raftsman.io/webhooks/outbox/";
 /// Bytes of an event's message.
 const TEXT_MAX: usize = 1000;

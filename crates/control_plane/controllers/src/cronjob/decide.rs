@@ -106,7 +106,8 @@ impl<'s> Decision<'s> {
             if self.has_verdicts() && is_new && cron_run::time_of(&self.snapshot.cron_job, &missing.name).is_some() {
                 let metadata = ObjectMeta { name: missing.name, uid: missing.uid, ..ObjectMeta::default() };
                 let job = Job { metadata: Some(metadata), ..Job::default() };
-                cron_records::remember_deleted(&mut self.status.runs, &job, self.snapshot.now);
+                let job = cron_records::ended_by_deletion(job, self.snapshot.now);
+                cron_records::remember(&mut self.status.runs, &job, self.snapshot.cluster_version);
             }
         }
     }
@@ -407,7 +408,8 @@ impl<'s> Decision<'s> {
             if !job.is_deleting() {
                 job_state::mark_replaced(&mut job, &message, self.snapshot.now);
             }
-            cron_records::remember_deleted(&mut self.status.runs, &job, self.snapshot.now);
+            let job = cron_records::ended_by_deletion(job, self.snapshot.now);
+            cron_records::remember(&mut self.status.runs, &job, self.snapshot.cluster_version);
         }
         true
     }

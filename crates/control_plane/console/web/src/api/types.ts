@@ -78,6 +78,15 @@ export type BackfillResult = {
 };
 
 /**
+ * The typed form of a message. `docs/reference/causes.md` lists the types.
+ */
+export type Cause = {
+  type: string,
+  name: string,
+  count: number,
+};
+
+/**
  * `POST /ui/auth/session`
  */
 export type CreatedSession = {
@@ -176,6 +185,7 @@ export type Explanation = {
    * Like `JobRow.why`, with the last log line if the caller may read logs.
    */
   why: string,
+  causes: Array<Cause>,
   nextStep: string,
   /**
    * What else the nodes have reported, such as OOM kills before a restart.

@@ -160,7 +160,7 @@ fn failure(parent: Option<&Job>, on: &JobDependency, namespace: &str) -> Diagnos
 fn not_found(on: &JobDependency, namespace: &str) -> String {
     let why = "failed: NotFound (it was missed or skipped, was replaced or deleted, or is no longer recorded)";
     let Some(at) = cron_run::time_in(&on.name).map(time::rfc3339) else { return why.to_owned() };
-    let backfill = Command::on("raftsman cron backfill", &on.cron_job, namespace).flag("--from", &at).flag("--to", &at);
+    let backfill = Command::backfill(&on.cron_job, namespace, &at, &at);
     format!("{why}; run {backfill}, then retry this Job")
 }
 

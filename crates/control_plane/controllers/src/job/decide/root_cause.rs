@@ -4,6 +4,7 @@ use api::dependency::{self, FAILED, INDEX_COMPLETE, STATE_FAILED, STATE_MET};
 use api::job_state::JobState;
 use api::proto::batch_v1::{Job, JobDependency, JobDependencyStatus, JobVerdict};
 use api::verdict::{self, Verdict};
+use api::why::reason;
 
 use super::gate::Gate;
 use super::ledger::Ledger;
@@ -12,7 +13,7 @@ use super::turn::Turn;
 /// For a Job that now fails for `reason`. `None` if it fails by itself, which includes missing outputs.
 pub(super) fn find(turn: &Turn<'_>, reason: &str, gate: &Gate, all: &Ledger) -> Option<JobVerdict> {
     let is_inherited = match reason {
-        "DependencyFailed" => true,
+        reason::DEPENDENCY_FAILED => true,
         "FailedIndexes" | "MaxFailedIndexesExceeded" => all.lost().is_some_and(|lost| lost.common(&gate.lost) == *lost),
         _ => false,
     };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::cause::{self, Diagnosed, Diagnosis};
+use api::cause::{self, CauseType, Diagnosed, Diagnosis};
 use api::job_state::JobState;
 use api::kind::Kind;
 use api::meta::{self, Object};
@@ -432,7 +432,7 @@ impl<'a> Turn<'a> {
             self.status.earlier_run_seconds = old.earlier_run_seconds.saturating_add(seconds);
         }
         if self.snapshot.cluster_version < cause::SINCE {
-            cause::remove_from_job(&mut self.status);
+            cause::limit_in_job(&mut self.status, 0);
         }
         let waiting = std::mem::replace(&mut self.status.waiting, old.waiting.clone());
         let must_write = *old != self.status || self.finalizers != before.meta().finalizers || self.has_writes();
@@ -462,7 +462,9 @@ pub(super) fn exactly(at: Instant) -> Time {
 fn is_news(old: Option<&JobWaiting>, new: Option<&JobWaiting>) -> bool {
     let (Some(old), Some(new)) = (old, new) else { return old != new };
     let (before, after) = (old.diagnosis(), new.diagnosis());
-    let only_counts_differ = || before.causes != after.causes && before.outline() == after.outline();
+    // The causes do not have all that these messages say, such as the size of the largest node.
+    let says_more = after.has(CauseType::Other) || (after.has(CauseType::NeverFits) && before.causes == after.causes);
+    let only_counts_differ = || !says_more && !after.causes.is_empty() && before.outline() == after.outline();
     let is_same = old.message == new.message || (new.reason == reason::UNSCHEDULABLE && only_counts_differ());
     (&old.reason, old.pods, time::opt(&old.until)) != (&new.reason, new.pods, time::opt(&new.until)) || !is_same
 }

@@ -8,6 +8,7 @@ use api::indexes::Indexes;
 use api::job_state::JobState;
 use api::proto::batch_v1::JobSpec;
 use api::time::Instant;
+use api::why::reason;
 use chrono::TimeDelta;
 
 use super::fate::{Outcome, Pods};
@@ -79,12 +80,12 @@ fn succeeds(reason: &'static str, message: impl Into<String>) -> Option<End> {
 }
 
 fn dependency_failed(facts: &Facts<'_>) -> Option<End> {
-    fails("DependencyFailed", facts.gate.failed.clone()?)
+    fails(reason::DEPENDENCY_FAILED, facts.gate.failed.clone()?)
 }
 
 fn pod_fails_job(facts: &Facts<'_>) -> Option<End> {
     let mut failures = facts.pods.ended.iter().filter_map(|ended| ended.failure());
-    fails("PodFailurePolicy", failures.find_map(|failure| failure.fails_job.clone())?)
+    fails(reason::POD_FAILURE_POLICY, failures.find_map(|failure| failure.fails_job.clone())?)
 }
 
 /// With restartPolicy Never, Pods that failed count. With OnFailure and Always their containers are restarted instead, so the
@@ -164,7 +165,7 @@ fn success_policy(facts: &Facts<'_>) -> Option<End> {
 fn only_stranded_indexes(facts: &Facts<'_>) -> Option<End> {
     let (stranded, why) = facts.gate.stranded.as_ref()?;
     let open = facts.all.settled().missing(facts.spec.completions?);
-    fails("DependencyFailed", why.as_str()).filter(|_| !open.is_empty() && open.common(stranded) == open)
+    fails(reason::DEPENDENCY_FAILED, why.as_str()).filter(|_| !open.is_empty() && open.common(stranded) == open)
 }
 
 /// With completions: so many succeeded, and none is active. Without (a work queue): one succeeded, and none is active. The active

@@ -222,7 +222,8 @@ fn a_missing_claim_gets_the_same_alert_whatever_it_is_called() {
             let why: Value = serde_json::from_str(&client.raftsman(&["job", "why", claim, "-o=json"]).ok()).unwrap();
             let causes = json!([{"type": "ClaimMissing", "name": claim, "count": 0}]);
             assert_eq!((&alert["causes"], &why["causes"]), (&causes, &causes));
-            assert!(why["nextStep"].as_str().unwrap().contains("raftsman volume create"), "{why}");
+            let step = format!("Create the PersistentVolumeClaim {claim} ");
+            assert!(why["nextStep"].as_str().unwrap().starts_with(&step), "{why}");
         }
     });
 }
