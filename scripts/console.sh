@@ -56,7 +56,12 @@ case "${1:-}" in
   unit) install; npm run --silent test ;;
   run)
     { has_node && [ -d node_modules/tsx ]; } || { echo "run \`scripts/console.sh install\` first" >&2; exit 1; }
-    exec node --import tsx "e2e/${2:?the name of a file in e2e/}" "${@:3}"
+    run=(node --import tsx "e2e/${2:?the name of a file in e2e/}" "${@:3}")
+    # Chromium aborts its requests whenever an address of its network namespace changes, as those of other tests do.
+    if [[ $2 == *.test.ts ]] && unshare --net true 2>/dev/null; then
+      exec unshare --net sh -c 'ip link set lo up && exec "$@"' - "${run[@]}"
+    fi
+    exec "${run[@]}"
     ;;
   *) echo "usage: console.sh install|build|verify|unit|run FILE" >&2; exit 2 ;;
 esac

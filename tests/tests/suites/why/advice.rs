@@ -19,14 +19,15 @@ fn suggested(text: &str) -> Vec<&str> {
 #[test]
 fn pasted_advice_leaves_a_namesake_in_the_contexts_namespace_alone() {
     let (staging, production) = (Cluster::shared("advice-staging"), Cluster::shared("advice-production"));
+    let (namespace, other) = (&staging.namespace, &production.namespace);
     let directory = tempfile::tempdir().unwrap();
     let kubeconfig = directory.path().join("my config");
     let text = std::fs::read_to_string(staging.kubeconfig()).unwrap();
     let text = text.replace("current-context: raftsman", "current-context: elsewhere");
-    std::fs::write(&kubeconfig, text.replace("  context:\n", "  context:\n    namespace: advice-production\n"))
+    std::fs::write(&kubeconfig, text.replace("  context:\n", &format!("  context:\n    namespace: {other}\n")))
         .unwrap();
     let cluster = format!("--context raftsman --kubeconfig '{}'", kubeconfig.display());
-    let ask = |words: &str| paste(&staging, &format!("raftsman {words} -n advice-staging {cluster}"));
+    let ask = |words: &str| paste(&staging, &format!("raftsman {words} -n {namespace} {cluster}"));
 
     let cron = |client: &Client, command: &str| {
         let flags = "--replace --suspend --image x --schedule @daily --retries 0";
@@ -47,14 +48,14 @@ fn pasted_advice_leaves_a_namesake_in_the_contexts_namespace_alone() {
     paste(&staging, suggested(&why)[0]).ok();
     let history = ask("cron history load").ok();
     let explained = paste(&staging, history.lines().last().unwrap()).ok();
-    assert!(explained.contains("advice-staging/load"), "{explained}");
+    assert!(explained.contains(&format!("{namespace}/load")), "{explained}");
     let error = ask("job why load").fails(1);
     assert!(paste(&staging, suggested(&error)[0]).ok().contains("Failed"), "{error}");
     let notice = ask("cron next load").stderr;
-    assert_eq!(suggested(&notice), [format!("raftsman cron resume load -n advice-staging {cluster}")]);
+    assert_eq!(suggested(&notice), [format!("raftsman cron resume load -n {namespace} {cluster}")]);
 
     let data = staging.data().display();
-    let error = paste(&staging, &format!("raftsman queue show none -n advice-staging --data-dir {data}")).fails(1);
+    let error = paste(&staging, &format!("raftsman queue show none -n {namespace} --data-dir {data}")).fails(1);
     paste(&staging, suggested(&error)[0]).ok();
 
     cron(&staging, "true");

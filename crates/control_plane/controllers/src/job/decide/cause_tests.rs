@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::cause::{CauseType, Diagnosis};
 use api::indexes::INDEXED;
 use api::job_state::JobState;
 use api::proto::batch_v1::{JobFailure, JobSpec, JobStatus, JobUsage};
@@ -48,7 +49,8 @@ fn a_wait_is_written_once_it_lasts_and_not_again_for_other_counts() {
 
     world.unschedulable(&pod, 12);
     assert!(world.look().writes.is_empty());
-    let tainted = Pending::obstacle("Unschedulable", "0/1 nodes are available: 1 node(s) had untolerated taint(s).");
+    let message = "0/1 nodes are available: 1 node(s) had untolerated taint(s).";
+    let tainted = Pending::obstacle("Unschedulable", Diagnosis::new(message, CauseType::UntoleratedTaint.counted(1)));
     world.pods.get_mut(&pod).unwrap().wait = Some(Arc::new(tainted));
     let node = br#"{"status": {"conditions": [{"type": "Ready", "status": "Unknown"}]}}"#;
     let node = api::proto::json::decode::<api::proto::core_v1::Node>(node).unwrap().value;

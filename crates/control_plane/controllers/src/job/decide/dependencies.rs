@@ -160,7 +160,12 @@ fn failure(parent: Option<&Job>, on: &JobDependency, namespace: &str) -> Diagnos
 fn not_found(on: &JobDependency, namespace: &str) -> String {
     let why = "failed: NotFound (it was missed or skipped, was replaced or deleted, or is no longer recorded)";
     let Some(at) = cron_run::time_in(&on.name).map(time::rfc3339) else { return why.to_owned() };
-    let backfill = Command::backfill(&on.cron_job, namespace, &at, &at);
+    // Releases up to 0.3.0 wrote the same command without the namespace.
+    let backfill = Command::new("raftsman cron backfill")
+        .arg(&on.cron_job)
+        .flag("--from", &at)
+        .flag("--to", &at)
+        .flag("-n", namespace);
     format!("{why}; run {backfill}, then retry this Job")
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::cause::{Cause, CauseType, Diagnosis};
 use api::indexes::INDEXED;
 use api::meta::Object;
 use api::proto::batch_v1::{Job, JobFailure, JobSpec, JobStatus, JobUsage};
@@ -320,7 +321,8 @@ impl World {
     pub(super) fn unschedulable(&mut self, name: &str, nodes: u8) {
         let message = format!("0/{nodes} nodes are available: {nodes} Insufficient cpu.");
         if let Some(pod) = self.pods.get_mut(name).filter(|pod| pod.node.is_empty()) {
-            pod.wait = Some(Arc::new(Pending::obstacle("Unschedulable", message)));
+            let why = Diagnosis::new(message, Cause { count: nodes.into(), ..CauseType::Insufficient.named("cpu") });
+            pod.wait = Some(Arc::new(Pending::obstacle("Unschedulable", why)));
         }
     }
 
