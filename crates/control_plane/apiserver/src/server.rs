@@ -310,33 +310,34 @@ fn backends(config: &Config, metrics: &Metrics) -> Result<Backends, Error> {
 fn spawn_tasks(backends: &Backends, config: &Config) -> JoinSet<()> {
     let registry = &backends.registry;
     let storage = registry.committer.storage();
-    let mut tasks: Vec<BoxFuture<'static, ()>> = Vec::new();
-    tasks.push(Box::pin(discovery::run(storage.clone(), config.store.discover)));
-    tasks.push(Box::pin(quorum::run(storage.clone())));
-    tasks.push(Box::pin(clock::run(storage.clone())));
-    tasks.push(Box::pin(cache::feed(registry.caches.clone(), storage.clone())));
-    tasks.push(Box::pin(job_record::feed(registry.history.clone())));
-    tasks.push(Box::pin(history::prune(registry.clone())));
-    tasks.push(Box::pin(compactor::relieve(storage.clone())));
-    tasks.push(Box::pin(compactor::run(storage.clone(), compactor::INTERVAL)));
     let roles = registry.authorizer.index().clone();
-    tasks.push(Box::pin(async move { roles.follow().await }));
-    tasks.push(Box::pin(role_aggregation::run(registry.clone())));
     let manager = certificates::Manager { registry: registry.clone(), state: backends.certificates.clone() };
-    tasks.push(Box::pin(certificates::run(manager.clone())));
-    tasks.push(Box::pin(keys::cluster::run(manager)));
-    tasks.push(Box::pin(credentials::Credentials::new(registry, &backends.authenticator).run()));
+    let metrics = apiserver_webhooks::Metrics::register(&mut config.metrics.lock());
+    let mut tasks: Vec<BoxFuture<'static, ()>> = vec![
+        Box::pin(discovery::run(storage.clone(), config.store.discover)),
+        Box::pin(quorum::run(storage.clone())),
+        Box::pin(clock::run(storage.clone())),
+        Box::pin(cache::feed(registry.caches.clone(), storage.clone())),
+        Box::pin(job_record::feed(registry.history.clone())),
+        Box::pin(history::prune(registry.clone())),
+        Box::pin(compactor::relieve(storage.clone())),
+        Box::pin(compactor::run(storage.clone(), compactor::INTERVAL)),
+        Box::pin(async move { roles.follow().await }),
+        Box::pin(role_aggregation::run(registry.clone())),
+        Box::pin(certificates::run(manager.clone())),
+        Box::pin(keys::cluster::run(manager)),
+        Box::pin(credentials::Credentials::new(registry, &backends.authenticator).run()),
+        Box::pin(network::run(registry.clone())),
+        Box::pin(quota_status::run(registry.clone())),
+        Box::pin(token_controller::run(registry.clone())),
+        Box::pin(users::share_tokens_file(registry.clone(), backends.authenticator.clone())),
+        Box::pin(log_archive::run(backends.log_archive.clone())),
+        Box::pin(files::run(backends.files.clone())),
+        Box::pin(apiserver_webhooks::run(registry.handles.clone(), metrics)),
+    ];
     if let Some(provider) = &backends.authenticator.provider {
         tasks.push(Box::pin(provider.clone().run()));
     }
-    tasks.push(Box::pin(network::run(registry.clone())));
-    tasks.push(Box::pin(quota_status::run(registry.clone())));
-    tasks.push(Box::pin(token_controller::run(registry.clone())));
-    tasks.push(Box::pin(users::share_tokens_file(registry.clone(), backends.authenticator.clone())));
-    tasks.push(Box::pin(log_archive::run(backends.log_archive.clone())));
-    tasks.push(Box::pin(files::run(backends.files.clone())));
-    let metrics = apiserver_webhooks::Metrics::register(&mut config.metrics.lock());
-    tasks.push(Box::pin(apiserver_webhooks::run(registry.handles.clone(), metrics)));
     JoinSet::from_iter(tasks)
 }
 

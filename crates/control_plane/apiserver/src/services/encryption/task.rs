@@ -36,7 +36,7 @@ pub(crate) async fn initialize(registry: &Registry, encrypt_new_cluster: bool) {
 async fn try_initialize(registry: &Registry, encrypt_new_cluster: bool) -> Result<(), StatusError> {
     let caches = &registry.caches;
     caches.consistent().await?;
-    let is_new = caches.kind(apiserver_core::model::strategy::namespaces()).len() == 0;
+    let is_new = caches.kind(apiserver_core::model::strategy::namespaces()).is_empty();
     if let Some(key) = caches.encryption.cluster_key().filter(|_| is_new && encrypt_new_cluster) {
         let record = DataKeys::generate(&key, registry.now().timestamp()).finished();
         // A conflict means that another server, or an earlier start, has done this.

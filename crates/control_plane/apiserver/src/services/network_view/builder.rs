@@ -78,7 +78,7 @@ impl Builder {
         is_complete &= self.each::<Namespace>(caches, revision, |one| note(&mut work.changed.namespaces, one));
         // Pods matter only to policies. The cache may be ahead, and lack a policy whose deletion is not collected yet.
         let policies = caches.kind(resource_of::<NetworkPolicy>());
-        let has_policies = policies.len() > 0 || *policies.subscribe().borrow() > self.position;
+        let has_policies = !policies.is_empty() || *policies.subscribe().borrow() > self.position;
         is_complete &= self.each::<NetworkPolicy>(caches, revision, |one| note(&mut work.changed.policies, one));
         is_complete &= self.each::<Pod>(caches, revision, |pod| {
             if has_policies {

@@ -50,7 +50,7 @@ pub enum Since {
 }
 
 impl KindCache {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         KindCache { inner: RwLock::default(), changed: watch::Sender::new(0) }
     }
 
@@ -83,6 +83,10 @@ impl KindCache {
     /// How many objects there are.
     pub fn len(&self) -> usize {
         self.inner.read().objects.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
     }
 
     /// Whether some object of `namespace` (empty: any) satisfies the predicate.
