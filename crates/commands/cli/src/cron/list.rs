@@ -1,5 +1,6 @@
 //! `raftsman cron list`
 
+use std::cmp::Ordering;
 use std::collections::HashMap;
 
 use api::advice::Command;
@@ -96,6 +97,10 @@ fn last_result(cron: &CronJob, run: Option<&Run>) -> (String, String) {
         let Some(health) = &health else { return true };
         // Records have the time in seconds.
         let order = Some(run.scheduled.timestamp()).cmp(&time::opt(&health.scheduled_time).map(|at| at.timestamp()));
+        // Only that of a manual run is more exact. It may follow a scheduled run within the same second.
+        let record = cron.status.iter().flat_map(|status| &status.runs).find(|record| record.name == health.job);
+        let exact = record.and_then(|record| time::from_micro_time(record.manual_time.as_ref()?));
+        let order = if exact.is_some_and(|at| run.scheduled < at) { Ordering::Less } else { order };
         match Verdict::stored(health) {
             // Below cluster version 3 a record has no cause, and calls every other end a failure.
             failure if failure.is_failure() => order.is_eq() && (!run.verdict.is_final() || health.reason.is_empty()),
@@ -192,6 +197,24 @@ mod tests {
         };
         let latest = latest(vec![run("c-0-r1", "c-0", 90, "Complete"), run("c-0", "", 1, "Failed")]);
         assert_eq!((latest[""].verdict, latest[""].is_by_user), (Verdict::Succeeded, true));
+    }
+
+    #[test]
+    fn a_manual_run_outranks_the_scheduled_one_of_the_same_second() {
+        let at = |millis| Instant::from_timestamp_millis(millis).unwrap();
+        let (name, manual_time) = ("c-manual".to_owned(), Some(time::to_micro_time(at(60_400))));
+        let mut cron = CronJob::default();
+        cron.status.get_or_insert_default().runs =
+            vec![CronJobRun { name, result: "Complete".into(), manual_time, ..Default::default() }];
+        let failed = |millis| Run {
+            scheduled: at(millis),
+            created: None,
+            is_by_user: false,
+            verdict: Verdict::Failed,
+            why: String::new(),
+        };
+        assert_eq!(last_result(&cron, Some(&failed(60_000))).0, "Complete");
+        assert_eq!(last_result(&cron, Some(&failed(60_800))).0, "Failed");
     }
 
     #[test]
