@@ -22,8 +22,9 @@ trap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT
 "#;
 const TIMEOUT_SECONDS: &str = "400";
 const ANY_PORT: &str = "127.0.0.1:0";
-/// This page listens on a fixed port, so it runs in a network namespace, where it starts its cluster as the quickstart does.
-const ISOLATED: &str = "docs/guides/database.md";
+/// Each of these runs in a network namespace, where it starts its cluster as the quickstart does. The database listens on a
+/// fixed port. MPI opens every interface that it finds, and fails if one disappears, as those of other tests do.
+const ISOLATED: [&str; 2] = ["docs/guides/database.md", "docs/guides/mpi.md"];
 /// The `docker` suite runs this page on its cluster.
 const FAILOVER_TUTORIAL: &str = "docs/tutorials/failover.md";
 
@@ -47,7 +48,7 @@ fn run_with(page: &Page, listen_api: &str, configure: impl FnOnce(&mut Command))
     let home = directory.path();
     let output = |block: &Block| home.join(format!("{}.out", block.line));
     let redirected = scripts.iter().map(|block| format!("exec >'{}' 2>&1\n{}", output(block).display(), block.text));
-    let is_isolated = page.path == ISOLATED;
+    let is_isolated = ISOLATED.contains(&page.path.as_str());
     let quickstart = Page::read("docs/quickstart.md").blocks.into_iter();
     let start = quickstart.filter(|block| is_isolated && block.section == "start-a-cluster" && block.language == "sh");
     let script: String = start.map(|block| block.text).chain(redirected).collect();
