@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use api::cron_backfill::{self, Action, Cluster, Executor, Outcome, Run, Step};
 use api::meta::Object;
 use api::schedule::Schedule;
+use api::time::Instant;
 use api::{cron_run, cron_slot, job_record, retry, time};
 use chrono::Utc;
 use clap::Args;
@@ -159,7 +160,7 @@ impl Backfill<'_> {
     async fn all(&mut self, steps: Vec<Step>, parallel: usize) -> Result<(), Failure> {
         for step in steps {
             let name = step.cron_job.name();
-            eprintln!("CronJob {name} has {}.", describe(&step));
+            eprintln!("CronJob {name} has {}.", describe(&step, Utc::now()));
             if let Some(limit) = step.cron_job.spec.as_ref().and_then(cron_slot::limit).filter(|it| *it < parallel) {
                 eprintln!("Warning: --parallel is {parallel}, but CronJob {name} allows only {limit} at a time.");
             }
@@ -207,16 +208,32 @@ impl Backfill<'_> {
 }
 
 /// Job names do not show their dates, so this says which times the range includes.
-fn describe(step: &Step) -> String {
+fn describe(step: &Step, now: Instant) -> String {
     let mut jobs: Vec<&Job> = step.runs.iter().map(|run| &run.job).collect();
     jobs.sort_by_key(|job| cron_run::scheduled_time(job));
     let times: Vec<&str> = jobs.iter().filter_map(|job| job.annotation(cron_run::SCHEDULED_TIMESTAMP)).collect();
     match times[..] {
+        [] if step.range.0 > now => {
+            format!("no scheduled times to backfill, because --from {} is in the future", time::rfc3339(step.range.0))
+        }
         [] => {
-            let (from, to) = (time::rfc3339(step.range.0), time::rfc3339(step.range.1.min(Utc::now())));
+            let (from, to) = (time::rfc3339(step.range.0), time::rfc3339(step.range.1.min(now)));
             format!("no scheduled times between {from} and {to}; a date alone means 00:00, also in --to")
         }
         [only] => format!("1 scheduled time in the range: {only}"),
         [first, .., last] => format!("{} scheduled times in the range, from {first} to {last}", times.len()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_empty_range_is_never_shown_reversed() {
+        let day = |day: u32| time::parse_rfc3339(&format!("2026-12-{day:02}T00:00:00Z")).unwrap();
+        let empty = |from, to| Step { cron_job: CronJob::default(), range: (day(from), day(to)), runs: Vec::new() };
+        assert!(describe(&empty(1, 9), day(5)).contains("between 2026-12-01T00:00:00Z and 2026-12-05T00:00:00Z"));
+        assert!(describe(&empty(7, 9), day(5)).ends_with("--from 2026-12-07T00:00:00Z is in the future"));
     }
 }
