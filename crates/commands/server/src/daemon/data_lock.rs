@@ -3,6 +3,7 @@
 use std::fs::{File, OpenOptions, TryLockError};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
+use std::time::Duration;
 
 use data_dir::files;
 use data_dir::owner::{self, Owner};
@@ -10,12 +11,17 @@ use exit_code::Failure;
 
 use super::needs::DOCTOR;
 
+/// A killed daemon keeps the lock until the kernel has freed its memory, and until each child that it was starting has
+/// executed its program. So an immediate restart waits this often for [`PAUSE`].
+const PAUSES_MAX: usize = 40;
+const PAUSE: Duration = Duration::from_millis(50);
+
 /// Makes the directory (mode 0700) where it is missing, and takes it for this process for as long as the file is open.
 /// Migrates a store that an older release left in it. A directory of a newer release is refused before anything is written.
 pub fn lock(directory: &Path) -> Result<File, Failure> {
     let store = directory.join("store");
     store::migrate::check(&store).map_err(Failure::failed)?;
-    let held = take(directory)?;
+    let held = take(directory, || std::thread::sleep(PAUSE))?;
     owner::require_readable(directory)?;
     store::migrate::run(&store).map_err(Failure::failed)?;
     Ok(held)
@@ -35,14 +41,22 @@ pub fn require_own_node(directory: &Path) -> Result<(), Failure> {
     }
 }
 
-fn take(directory: &Path) -> Result<File, Failure> {
+fn take(directory: &Path, mut pause: impl FnMut()) -> Result<File, Failure> {
     let shown = directory.display();
     let unwritable =
         |problem: String| Failure::Failed(format!("{problem}; choose a writable directory (--data-dir); {DOCTOR}"));
     files::make_private_folder(directory).map_err(|error| unwritable(error.to_string()))?;
     let lock = OpenOptions::new().create(true).truncate(false).write(true).mode(0o600).open(directory.join("lock"));
     let lock = lock.map_err(|error| unwritable(format!("cannot write to {shown}: {error}")))?;
-    match lock.try_lock() {
+    let mut locked = lock.try_lock();
+    for _ in 0..PAUSES_MAX {
+        if !matches!(locked, Err(TryLockError::WouldBlock)) {
+            break;
+        }
+        pause();
+        locked = lock.try_lock();
+    }
+    match locked {
         Ok(()) => Ok(lock),
         Err(TryLockError::WouldBlock) => Err(Failure::Failed(format!(
             "{shown} is in use by another raftsman process; stop it or choose another directory (--data-dir)"
@@ -60,10 +74,21 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let directory = folder.path().join("data");
         let held = lock(&directory).unwrap();
-        let Failure::Failed(message) = lock(&directory).unwrap_err() else { panic!() };
+        let Failure::Failed(message) = take(&directory, || ()).unwrap_err() else { panic!() };
         assert!(message.contains("in use by another raftsman"), "{message}");
         drop(held);
         lock(&directory).unwrap();
+    }
+
+    #[test]
+    fn a_restart_waits_for_a_child_that_has_inherited_the_lock() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut inherited = Some(lock(folder.path()).unwrap().try_clone().unwrap());
+        let pause = || {
+            inherited.take().inspect(|lock| lock.unlock().unwrap());
+        };
+        take(folder.path(), pause).unwrap();
+        assert!(inherited.is_none());
     }
 
     #[test]
