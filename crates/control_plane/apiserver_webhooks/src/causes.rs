@@ -34,6 +34,9 @@ pub(super) struct Note {
     /// The event that was sent for it. A new leader that reads that event again must send it again.
     #[serde(skip_serializing_if = "String::is_empty")]
     event: String,
+    /// Under a [`stuck_key`], what was [`missing`]. Release 0.3 does not store it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    missing: Option<String>,
 }
 
 #[derive(Default)]
@@ -85,7 +88,24 @@ fn obstacle(root: &Root) -> String {
     causes.into_iter().collect()
 }
 
-/// One Job's wait is reported once, even if the wording of its obstacle changes.
+/// The object that keeps a Job from starting because it does not exist. Empty for any other root cause.
+pub(super) fn missing(root: &Root) -> String {
+    use CauseType::*;
+    const ABSENCES: [CauseType; 8] = [
+        ClaimMissing,
+        StorageClassMissing,
+        ServiceAccountMissing,
+        FlavorMissing,
+        ImageUnavailable,
+        SecretMissing,
+        ConfigMapMissing,
+        KeyMissing,
+    ];
+    let absent = root.causes.iter().find(|cause| ABSENCES.iter().any(|it| cause.r#type == it.word()));
+    absent.map(|cause| format!("{}={}", cause.r#type, cause.name)).unwrap_or_default()
+}
+
+/// One Job's wait is reported once, even if its obstacle changes, unless what is [`missing`] does.
 fn stuck_key(namespace: &str, root: &Root) -> String {
     format!("waits/{namespace}/stuck/{}", root.job_uid)
 }
@@ -119,7 +139,7 @@ impl Causes {
         let (data, at) = (&event.data, seconds(Some(&event.timestamp)).unwrap_or_default());
         let (namespace, subject) = data.subject();
         let open = format!("{webhook}/open/{namespace}/{subject}");
-        let note = Note { written: at, until: at, event: event.id.clone() };
+        let note = Note { written: at, until: at, event: event.id.clone(), missing: None };
         let root = root_of(data);
         let own = format!("{webhook}/{}", key(namespace, &root));
         match event.r#type {
@@ -153,7 +173,8 @@ impl Causes {
             }
             EventType::Late | EventType::Stuck => {
                 if root.verdict == Verdict::Waiting.word() {
-                    self.set(format!("{webhook}/{}", stuck_key(namespace, &root)), note.clone());
+                    let stuck = Note { missing: Some(missing(&root)), ..note.clone() };
+                    self.set(format!("{webhook}/{}", stuck_key(namespace, &root)), stuck);
                 }
                 self.set(own, note);
             }
@@ -169,7 +190,9 @@ impl Causes {
         // A run that has ended needs an alert for that, even if it was late before.
         let may_be_late = !root.cron_job.is_empty() && !own.starts_with("ended/");
         let late = until(format!("waits/{namespace}/cronjob/{}", root.cron_job)).filter(|_| may_be_late);
-        let stuck = until(stuck_key(namespace, root)).filter(|_| root.verdict == Verdict::Waiting.word());
+        let stuck = self.notes.get(&format!("{webhook}/{}", stuck_key(namespace, root)));
+        let is_same = |note: &&Note| note.missing.as_ref().is_none_or(|earlier| *earlier == missing(root));
+        let stuck = stuck.filter(|_| root.verdict == Verdict::Waiting.word()).filter(is_same).map(|note| note.until);
         self.ended(webhook, namespace, root).is_some() || late.max(stuck).max(until(own)) >= Some(began.timestamp())
     }
 
@@ -273,6 +296,31 @@ mod tests {
         };
         assert_ne!(key(CauseType::KeyMissing, "in Secret db"), key(CauseType::KeyMissing, "in Secret mail"));
         assert_eq!(key(CauseType::SecretMissing, "one wording"), key(CauseType::SecretMissing, ""));
+    }
+
+    #[test]
+    fn a_stuck_job_is_reported_again_only_when_something_else_is_missing() {
+        use CauseType::*;
+        let root = |reason: &str, cause: CauseType, name: &str| {
+            let causes = CauseJson::all(&[cause.named(name)]);
+            Root { reason: reason.into(), causes, ..job("a", Verdict::Waiting) }
+        };
+        let mut causes = Causes::default();
+        for (root, is_reported) in [
+            (root(reason::UNSCHEDULABLE, Cordoned, ""), true),
+            (root(reason::UNSCHEDULABLE, UntoleratedTaint, ""), false),
+            (root(reason::FAILED_MOUNT, SecretMissing, "db"), true),
+            (root(reason::PODS_READY_TIMEOUT, SecretMissing, "db"), false),
+            (root(reason::FAILED_MOUNT, SecretMissing, "mail"), true),
+            (root(reason::FAILED_MOUNT, SecretMissing, "db"), false),
+            (root(reason::IMAGE_PULL, ImageUnavailable, "db"), true),
+        ] {
+            assert_eq!(!causes.covers("w", "n", &root, at(50)), is_reported, "{root:?}");
+            assert!(!is_reported || causes.admit("w", &event(EventType::Stuck, "a", Some(root))));
+        }
+        let released = serde_json::from_value(serde_json::json!({"until": at(100).timestamp()})).unwrap();
+        let causes = Causes::new([("w/waits/n/stuck/a".to_owned(), released)].into());
+        assert!(causes.covers("w", "n", &root(reason::FAILED_MOUNT, SecretMissing, "db"), at(50)));
     }
 
     #[test]

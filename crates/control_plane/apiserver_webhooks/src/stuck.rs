@@ -167,7 +167,8 @@ fn event(job: &Job, cron_job: Option<&CronJob>, stall: &Stall, webhook: &Webhook
     if r#type == EventType::Late {
         "NotStarted".clone_into(&mut data.reason);
     }
-    Some(Event::new(r#type, &[job.uid(), &root.job, &root.uid, &root.verdict, &time::rfc3339(stall.since)], now, data))
+    let obstacle = format!("{}{}", root.verdict, causes::missing(&Root::from(root)));
+    Some(Event::new(r#type, &[job.uid(), &root.job, &root.uid, &obstacle, &time::rfc3339(stall.since)], now, data))
 }
 
 fn state_of(Stall { root, .. }: &Stall) -> String {

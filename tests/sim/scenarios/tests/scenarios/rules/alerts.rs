@@ -229,6 +229,25 @@ fn a_missing_claim_gets_the_same_alert_whatever_it_is_called() {
 }
 
 #[test]
+fn a_job_that_stays_stuck_after_a_repair_gets_another_alert() {
+    in_cluster(|client| {
+        let (client, all) = (&client, pager(&client, "all", &[]));
+        let mut job = simulated::job("train", "run=1s", json!({}));
+        let volume = |claim| json!({"name": claim, "persistentVolumeClaim": {"claimName": claim}});
+        job["spec"]["template"]["spec"]["volumes"] = json!([volume("input"), volume("output")]);
+        client.create(&job);
+        sleep(seconds(40));
+        client.create(&json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "input"},
+            "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}}));
+        sleep(seconds(90));
+        let alerts = all.accepted();
+        let claims: Vec<&Value> = alerts.iter().map(|alert| &alert.body["data"]["causes"][0]["name"]).collect();
+        assert_eq!(claims, ["input", "output"]);
+        assert_ne!(alerts[0].body["id"], alerts[1].body["id"]);
+    });
+}
+
+#[test]
 fn a_run_whose_upstream_never_ends_or_is_suspended_is_late_once() {
     in_cluster(|client| {
         let (client, all) = (&client, pager(&client, "all", &[]));
