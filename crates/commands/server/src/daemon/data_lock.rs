@@ -48,21 +48,16 @@ fn take(directory: &Path, mut pause: impl FnMut()) -> Result<File, Failure> {
     files::make_private_folder(directory).map_err(|error| unwritable(error.to_string()))?;
     let lock = OpenOptions::new().create(true).truncate(false).write(true).mode(0o600).open(directory.join("lock"));
     let lock = lock.map_err(|error| unwritable(format!("cannot write to {shown}: {error}")))?;
-    let mut locked = lock.try_lock();
     for _ in 0..PAUSES_MAX {
-        if !matches!(locked, Err(TryLockError::WouldBlock)) {
-            break;
+        match lock.try_lock() {
+            Ok(()) => return Ok(lock),
+            Err(TryLockError::WouldBlock) => pause(),
+            Err(TryLockError::Error(error)) => return Err(Failure::Failed(format!("cannot lock {shown}: {error}"))),
         }
-        pause();
-        locked = lock.try_lock();
     }
-    match locked {
-        Ok(()) => Ok(lock),
-        Err(TryLockError::WouldBlock) => Err(Failure::Failed(format!(
-            "{shown} is in use by another raftsman process; stop it or choose another directory (--data-dir)"
-        ))),
-        Err(TryLockError::Error(error)) => Err(Failure::Failed(format!("cannot lock {shown}: {error}"))),
-    }
+    Err(Failure::Failed(format!(
+        "{shown} is in use by another raftsman process; stop it or choose another directory (--data-dir)"
+    )))
 }
 
 #[cfg(test)]
