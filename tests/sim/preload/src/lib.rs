@@ -3,6 +3,9 @@
 //!
 //! The allocator calls some of these functions while it holds its locks, so nothing here allocates.
 
+// `cargo test --workspace --lib` overrides `test = false`, and a test harness would abort in `start`.
+#![cfg(not(test))]
+
 #[macro_use]
 mod real;
 
