@@ -23,6 +23,8 @@ pub enum Error {
     Unsafe { path: PathBuf, reason: &'static str },
     #[error("{0:?} already exists")]
     Exists(PathBuf),
+    #[error("{0:?} already exists, and a file and a directory cannot replace each other; move it away first")]
+    TypeMismatch(PathBuf),
     #[error("there are more than {0} files and directories")]
     TooManyEntries(u64),
     #[error("the files exceed the limit of {0} bytes")]

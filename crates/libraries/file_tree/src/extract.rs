@@ -270,7 +270,7 @@ impl Place<'_> {
             Some(SFlag::S_IFLNK) => {
                 return Err(Error::Unsafe { path: self.path.clone(), reason: "nothing is written through a symlink" });
             }
-            Some(_) => return Err(Error::Exists(self.path.clone())),
+            Some(_) => return Err(Error::TypeMismatch(self.path.clone())),
         }
         mkdirat(&self.parent, self.leaf, all).map_err(&failed)?;
         let directory = open()?;
@@ -288,9 +288,10 @@ impl Place<'_> {
         fill: impl FnOnce(T) -> Result<(), Error>,
     ) -> Result<(), Error> {
         match (self.existing()?, overwrite) {
-            (Some(_), Overwrite::Never) | (Some(SFlag::S_IFDIR), Overwrite::Files) => {
-                return Err(Error::Exists(self.path.clone()));
+            (Some(SFlag::S_IFDIR), Overwrite::Never | Overwrite::Files) => {
+                return Err(Error::TypeMismatch(self.path.clone()));
             }
+            (Some(_), Overwrite::Never) => return Err(Error::Exists(self.path.clone())),
             (Some(SFlag::S_IFDIR), _) => fs::remove_dir_all(&self.path).map_err(Error::writing(&self.path))?,
             _ => {}
         }

@@ -141,9 +141,10 @@ fn the_policy_decides_what_is_replaced() {
         (Directory, Regular, [false, false, true]),
     ] {
         let bytes = crafted(&[(first, "a", "b"), (second, "a", "b")]);
-        let works =
-            |overwrite| extract(&bytes[..], tempdir().unwrap().path(), Options { overwrite, ..OPTIONS }).is_ok();
-        assert_eq!([Overwrite::Never, Overwrite::Files, Overwrite::All].map(works), expected);
+        let run = |overwrite| extract(&bytes[..], tempdir().unwrap().path(), Options { overwrite, ..OPTIONS });
+        let [never, files, all] = [Overwrite::Never, Overwrite::Files, Overwrite::All].map(run);
+        assert_eq!([never.is_ok(), files.is_ok(), all.is_ok()], expected);
+        assert_eq!(matches!(never, Err(Error::Exists(_))), never.is_err() && files.is_ok());
     }
 }
 
