@@ -171,6 +171,26 @@ fn a_container_that_has_exited_while_another_runs_is_named() {
 }
 
 #[test]
+fn a_failed_container_is_left_out_only_if_its_crash_loop_is_the_cause() {
+    let notes = |status: Value, pod: Pod| {
+        let job = job(json!({}), "", status);
+        let mut explained = explanation::of(&job, NOW, explanation::evidence(&job));
+        explanation::add_running_pods(&mut explained, &job, &[pod]);
+        explained.notes
+    };
+    let exited = |name, code| json!({"name": name, "state": ended(code, "Error", 1)});
+    for codes in [[127, 1], [1, 1]] {
+        let pod =
+            pod_with("Never", json!([]), json!([exited("main", codes[0]), exited("other", codes[1]), running("c")]));
+        assert_eq!(notes(json!({"active": 1, "startTime": at(0)}), pod).len(), 1, "{codes:?}");
+    }
+    let waiting = json!({"reason": "CrashLoopBackOff", "message": "exit 1", "pods": 1});
+    let main = json!({"name": "main", "state": {"waiting": {}}, "lastState": ended(1, "Error", 1)});
+    let status = json!({"active": 1, "startTime": at(0), "waiting": waiting});
+    assert_eq!(notes(status, pod_with("OnFailure", json!([]), json!([main]))), [""; 0]);
+}
+
+#[test]
 fn usage_is_incomplete_unless_every_run_was_measured() {
     let used = |main: Value| {
         let usage = usage::of_pod(&pod_with("OnFailure", json!([]), json!([main])).status.unwrap());

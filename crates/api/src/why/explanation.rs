@@ -119,6 +119,7 @@ pub fn add_running_pods(explained: &mut JobExplanation, job: &Job, pods: &[Pod])
         }
     }
     groups.sort_by_key(|group| Reverse((group.decisive_pods, group.reason == reason::OOM_KILLED, group.pods)));
+    let is_explained = explained.reason == reason::CRASH_LOOP && groups.len() == 1;
     for group in &groups {
         let then = match group.decisive_pods {
             0 => "the node restarts the container",
@@ -127,7 +128,7 @@ pub fn add_running_pods(explained: &mut JobExplanation, job: &Job, pods: &[Pod])
         let note = format!("{}; {then}", incident(job, group));
         if explained.reason.is_empty() {
             set(explained, failure::finding(job, group, note));
-        } else if !explained.message.contains(&failure::describe(group)) {
+        } else if !is_explained {
             explained.notes.push(note);
         }
     }
