@@ -2,8 +2,8 @@
 //!
 //! The phrases are copies on purpose: they must stay as those releases wrote them. Each has a space, so no name can contain one.
 
-use super::Cause;
 use super::CauseType::{self, *};
+use super::{Cause, missing_key};
 use crate::files::{COLLECT_FAILED, FETCHING, STORING, UNAVAILABLE};
 use crate::quantity::Quantity;
 use crate::why::{reason, unsent_data};
@@ -65,6 +65,7 @@ pub(super) fn wait(reason: &str, message: &str) -> Vec<Cause> {
         reason::UNSCHEDULABLE | reason::WAITING_FOR_NODES => unschedulable(message),
         reason::FAILED_CREATE => rejection(message),
         reason::NODE_NOT_FOUND | reason::NODE_UNREACHABLE | reason::NOT_STARTED => vec![Node.named(message)],
+        reason::IMAGE_PULL => vec![ImageUnavailable.named(after(message, "\"", &['"']).unwrap_or_default())],
         reason::BACK_OFF => Vec::from_iter((!message.is_empty()).then(|| IndexBackOff.into())),
         reason::PODS_READY_TIMEOUT => match message.split_once(": ") {
             Some((inner, message)) if inner != reason => [vec![Unstarted.named(inner)], wait(inner, message)].concat(),
@@ -166,7 +167,9 @@ fn container(message: &str) -> Vec<Cause> {
     let named = [
         missing(message, "secret").map(|name| SecretMissing.named(name)),
         missing(message, "configmap").map(|name| ConfigMapMissing.named(name)),
-        after(message, "couldn't find key ", &[' ']).map(|key| KeyMissing.named(key)),
+        after(message, "couldn't find key ", &[]).map(|rest| {
+            missing_key(after(rest, "/", &[' ', ';']).unwrap_or_default(), rest.split(' ').next().unwrap_or_default())
+        }),
         message
             .contains("references non-existent")
             .then(|| KeyMissing.named(after(message, "key: ", &[' ']).unwrap_or_default())),

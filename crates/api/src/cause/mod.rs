@@ -110,6 +110,11 @@ impl Diagnosis {
     }
 }
 
+/// The Secret or ConfigMap `object` lacks a key.
+pub fn missing_key(object: &str, key: &str) -> Cause {
+    CauseType::KeyMissing.named(format!("{object}/{key}"))
+}
+
 /// The first causes that fit into `bytes`, made printable. A caller can write anything into a status.
 pub fn bounded(causes: &[Cause], bytes: usize) -> Vec<Cause> {
     let mut room = bytes;

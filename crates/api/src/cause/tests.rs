@@ -223,6 +223,16 @@ fn an_api_error_carries_its_causes_but_not_to_kubernetes_clients() {
 }
 
 #[test]
+fn older_messages_name_the_same_images_and_keys_as_stored_causes() {
+    for (reason, message, cause) in [
+        ("ImagePullBackOff", r#""app:1": not found"#, CauseType::ImageUnavailable.named("app:1")),
+        ("CreateContainerConfigError", "couldn't find key k in Secret ns/db", CauseType::KeyMissing.named("db/k")),
+    ] {
+        assert_eq!(legacy::wait(reason, message), [cause]);
+    }
+}
+
+#[test]
 fn stored_causes_are_bounded_and_printable() {
     let causes = vec![CauseType::Node.named("\x1b[2J".repeat(500)); 1000];
     let read = proto::batch_v1::JobWaiting { causes, ..Default::default() }.diagnosis();

@@ -106,7 +106,7 @@ types! {
     SecretMissing,
     /// Names the ConfigMap.
     ConfigMapMissing,
-    /// Names the key.
+    /// Names the Secret or ConfigMap and the key, as in `db/password`.
     KeyMissing,
     /// A `subPath` is not usable.
     MountPath,

@@ -107,7 +107,7 @@ fn from_source(
     }
     let missing_key = |key: &str, kind: &str, name: &str| {
         let message = format!("couldn't find key {key} in {kind} {}/{name}", facts.namespace());
-        Diagnosis::new(message, CauseType::KeyMissing.named(key))
+        Diagnosis::new(message, api::cause::missing_key(name, key))
     };
     if let Some(from) = &source.config_map_key_ref {
         let name = reference(from.local_object_reference.as_ref());

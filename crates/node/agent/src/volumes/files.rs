@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Component, Path};
 
-use api::cause::{CauseType, Diagnosis};
+use api::cause::{Diagnosis, missing_key};
 use proto::core_v1::{
     ConfigMapProjection, DownwardApiProjection, DownwardApiVolumeFile, KeyToPath, PodSpec, ProjectedVolumeSource,
     SecretProjection, ServiceAccountTokenProjection, VolumeProjection, VolumeSource,
@@ -121,14 +121,14 @@ fn add(source: &VolumeProjection, mode: i32, given: &Given, files: &mut Files) -
         let texts = map.data.iter().map(|(key, text)| (key.as_str(), text.as_bytes()));
         let all = texts.chain(map.binary_data.iter().map(|(key, bytes)| (key.as_str(), bytes.as_slice()))).collect();
         let missing = "configmap references non-existent config key";
-        add_keys(&all, &from.items, mode, (from.optional != Some(true)).then_some(missing), files)?;
+        add_keys(name, &all, &from.items, mode, (from.optional != Some(true)).then_some(missing), files)?;
     }
     if let Some(from) = &source.secret {
         let name = reference(from.local_object_reference.as_ref());
         let secret = found(SECRET, name, given.sources.secrets.get(name), from.optional)?.unwrap_or_default();
         let all = secret.data.iter().map(|(key, bytes)| (key.as_str(), bytes.as_slice())).collect();
         let missing = "references non-existent secret key";
-        add_keys(&all, &from.items, mode, (from.optional != Some(true)).then_some(missing), files)?;
+        add_keys(name, &all, &from.items, mode, (from.optional != Some(true)).then_some(missing), files)?;
     }
     for item in source.downward_api.iter().flat_map(|downward| &downward.items) {
         let bytes = of_pod(item, given.facts)?.into_bytes();
@@ -146,6 +146,7 @@ fn add(source: &VolumeProjection, mode: i32, given: &Given, files: &mut Files) -
 
 /// The keys that `items` name, else all. `missing` is the error for one that is not there; `None`: it is left out.
 fn add_keys(
+    object: &str,
     all: &BTreeMap<&str, &[u8]>,
     items: &[KeyToPath],
     mode: i32,
@@ -160,7 +161,7 @@ fn add_keys(
         match (all.get(item.key.as_str()), missing) {
             (Some(bytes), _) => insert(files, &item.path, file(bytes, item.mode.unwrap_or(mode)))?,
             (None, Some(missing)) => {
-                return Err(Diagnosis::new(format!("{missing}: {}", item.key), CauseType::KeyMissing.named(&item.key)));
+                return Err(Diagnosis::new(format!("{missing}: {}", item.key), missing_key(object, &item.key)));
             }
             (None, None) => {}
         }

@@ -93,6 +93,14 @@ fn what_is_missing_is_told_unless_it_is_optional() {
 }
 
 #[test]
+fn the_cause_of_a_missing_key_names_its_object() {
+    let facts = Facts { pod: &pod(PodSecurityContext::default()), node: &NodeFacts::default() };
+    let volume = projected(&config_map("m", vec![item("z", "z", None)], None)).unwrap();
+    let why = files(&volume, &Given { facts: &facts, sources: &sources(), tokens: &BTreeMap::new() }).unwrap_err();
+    assert_eq!(why.name(api::cause::CauseType::KeyMissing), Some("m/z"));
+}
+
+#[test]
 fn no_path_leads_out_or_takes_our_own_names() {
     let plain = pod(PodSecurityContext::default());
     for path in ["../x", "a/../../x", "/etc/passwd", "..data", "", "."] {
