@@ -53,7 +53,7 @@ fn seconds(text: Option<&String>) -> Option<i64> {
 /// Identifies a root cause within a namespace. Jobs that cannot start for the same reason have the same one.
 pub(super) fn key(namespace: &str, root: &Root) -> String {
     match (Verdict::parse(&root.verdict), seconds(root.scheduled_time.as_ref())) {
-        (Some(Verdict::Waiting), _) => format!("waits/{namespace}/obstacle/{}", id(&[&root.reason, &obstacle(root)])),
+        (Some(Verdict::Waiting), _) => obstacle_key(namespace, root, &obstacle(root)),
         (Some(Verdict::Running), _) => format!("waits/{namespace}/job/{}", root.job_uid),
         _ if !root.job_uid.is_empty() => format!("ended/{namespace}/{}", root.job_uid),
         (_, Some(second)) => format!("missed/{namespace}/{}/{second:020}", root.cron_job),
@@ -61,10 +61,21 @@ pub(super) fn key(namespace: &str, root: &Root) -> String {
     }
 }
 
+fn obstacle_key(namespace: &str, root: &Root, obstacle: &str) -> String {
+    format!("waits/{namespace}/obstacle/{}", id(&[&root.reason, obstacle]))
+}
+
+/// The message without its counts. It is compared but not interpreted. A stored verdict has only its beginning.
+fn words(root: &Root) -> String {
+    let words = api::meta::cut(&root.message, MESSAGE_MAX / 2).split(' ');
+    words.filter(|word| word.contains(char::is_alphabetic)).collect()
+}
+
 /// What tells obstacles of one reason apart, without the counts that change while they stay.
 fn obstacle(root: &Root) -> String {
     use CauseType::*;
-    const NAMING: [CauseType; 7] = [
+    const NAMING: [CauseType; 8] = [
+        Node,
         ImageUnavailable,
         SecretMissing,
         ConfigMapMissing,
@@ -75,13 +86,13 @@ fn obstacle(root: &Root) -> String {
     ];
     let identifies = |cause: &CauseJson| match CauseType::parse(&cause.r#type) {
         Some(Unstarted) => cause.name == reason::UNSCHEDULABLE,
+        // For a volume, an agent of release 0.3 names only the key.
+        Some(KeyMissing) => cause.name.contains('/'),
         None | Some(Other) => false,
         Some(known) => root.reason == reason::UNSCHEDULABLE || NAMING.contains(&known),
     };
     if !root.causes.iter().any(identifies) {
-        // Only the text can, and it is compared but not interpreted. A stored verdict has just its beginning.
-        let words = api::meta::cut(&root.message, MESSAGE_MAX / 2).split(' ');
-        return words.filter(|word| word.contains(char::is_alphabetic)).collect();
+        return words(root);
     }
     let causes: BTreeSet<String> =
         root.causes.iter().map(|cause| format!("{}={};", cause.r#type, cause.name)).collect();
@@ -169,13 +180,13 @@ impl Causes {
             }
             EventType::Late if data.root_cause.is_none() && data.reason == "StartedLate" => {}
             EventType::Late if data.root_cause.is_none() => {
+                if !missing(&root).is_empty() {
+                    self.note_stuck(webhook, namespace, &root, note.clone());
+                }
                 self.set(format!("{webhook}/waits/{namespace}/cronjob/{}", data.cron_job), note);
             }
             EventType::Late | EventType::Stuck => {
-                if root.verdict == Verdict::Waiting.word() {
-                    let stuck = Note { missing: Some(missing(&root)), ..note.clone() };
-                    self.set(format!("{webhook}/{}", stuck_key(namespace, &root)), stuck);
-                }
+                self.note_stuck(webhook, namespace, &root, note.clone());
                 self.set(own, note);
             }
             EventType::Succeeded | EventType::Test => {}
@@ -190,10 +201,14 @@ impl Causes {
         // A run that has ended needs an alert for that, even if it was late before.
         let may_be_late = !root.cron_job.is_empty() && !own.starts_with("ended/");
         let late = until(format!("waits/{namespace}/cronjob/{}", root.cron_job)).filter(|_| may_be_late);
-        let stuck = self.notes.get(&format!("{webhook}/{}", stuck_key(namespace, root)));
-        let is_same = |note: &&Note| note.missing.as_ref().is_none_or(|earlier| *earlier == missing(root));
-        let stuck = stuck.filter(|_| root.verdict == Verdict::Waiting.word()).filter(is_same).map(|note| note.until);
-        self.ended(webhook, namespace, root).is_some() || late.max(stuck).max(until(own)) >= Some(began.timestamp())
+        let is_waiting = root.verdict == Verdict::Waiting.word();
+        let of_job = match self.notes.get(&format!("{webhook}/{}", stuck_key(namespace, root))).filter(|_| is_waiting) {
+            Some(Note { missing: Some(earlier), .. }) if *earlier != missing(root) => None,
+            stuck => late.max(stuck.map(|note| note.until)),
+        };
+        // Release 0.3 noted every obstacle by its words.
+        let legacy = is_waiting.then(|| obstacle_key(namespace, root, &words(root))).and_then(until);
+        self.ended(webhook, namespace, root).is_some() || of_job.max(legacy).max(until(own)) >= Some(began.timestamp())
     }
 
     /// The note that says that the root cause has ended, or never began.
@@ -205,6 +220,15 @@ impl Causes {
             (seconds(root.scheduled_time.as_ref())?, format!("{webhook}/missed/{namespace}/{}/", root.cron_job));
         let mut earlier = self.notes.range(prefix.clone()..=format!("{prefix}{second:020}")).map(|(_, note)| note);
         earlier.rfind(|note| second <= note.until)
+    }
+
+    fn note_stuck(&mut self, webhook: &str, namespace: &str, root: &Root, note: Note) {
+        if root.verdict == Verdict::Waiting.word() {
+            self.set(
+                format!("{webhook}/{}", stuck_key(namespace, root)),
+                Note { missing: Some(missing(root)), ..note },
+            );
+        }
     }
 
     fn note_end(&mut self, webhook: &str, namespace: &str, root: &Root, note: Note) {
@@ -296,6 +320,27 @@ mod tests {
         };
         assert_ne!(key(CauseType::KeyMissing, "in Secret db"), key(CauseType::KeyMissing, "in Secret mail"));
         assert_eq!(key(CauseType::SecretMissing, "one wording"), key(CauseType::SecretMissing, ""));
+    }
+
+    #[test]
+    fn nodes_and_keys_tell_obstacles_apart_without_a_message() {
+        for (cause, names) in [(CauseType::Node, ["10.0.0.5", "10.0.0.6"]), (CauseType::KeyMissing, ["db/k", "mail/k"])]
+        {
+            let root = |name| Root { causes: CauseJson::all(&[cause.named(name)]), ..job("a", Verdict::Waiting) };
+            assert_ne!(key("n", &root(names[0])), key("n", &root(names[1])));
+        }
+    }
+
+    #[test]
+    fn a_shared_alert_of_release_0_3_still_covers_the_other_jobs() {
+        let stored = format!("w/waits/n/obstacle/{}", id(&["FailedMount", r#"secret"db"notfound"#]));
+        let causes = Causes::new([(stored, Note { until: at(100).timestamp(), ..Note::default() })].into());
+        let covers = |name: &str| {
+            let (reason, message) = (reason::FAILED_MOUNT.into(), format!("secret {name:?} not found"));
+            let typed = CauseJson::all(&[CauseType::SecretMissing.named(name)]);
+            causes.covers("w", "n", &Root { reason, message, causes: typed, ..job("b", Verdict::Waiting) }, at(50))
+        };
+        assert_eq!(["db", "mail"].map(covers), [true, false]);
     }
 
     #[test]

@@ -175,11 +175,11 @@ impl<'a> Run<'a> {
     }
 
     fn details(&self, reason: &str, what: &str, now: Instant) -> Details {
-        let why = why::of(self.job, now);
-        let separator = if why.line.is_empty() { "" } else { ": " };
-        let message = format!("the run scheduled for {} {what}{separator}{}", time::rfc3339(self.scheduled), why.line);
-        let job = Details::of_job(self.job, Some(self.cron_job), now);
-        Details { reason: reason.to_owned(), message, next_step: why.next_step, ..job }
+        let job = Details::of_job(self.job, Some(self.cron_job), now).explained(why::with_causes(self.job, now));
+        let separator = if job.message.is_empty() { "" } else { ": " };
+        let message =
+            format!("the run scheduled for {} {what}{separator}{}", time::rfc3339(self.scheduled), job.message);
+        Details { reason: reason.to_owned(), message, ..job }
     }
 }
 

@@ -29,6 +29,8 @@ const GRACE: TimeDelta = TimeDelta::seconds(5);
 const RECHECK_MAX: TimeDelta = TimeDelta::seconds(60);
 /// Successful runs that tell how long a CronJob's runs take.
 const USUAL_RUNS: usize = 20;
+/// Obstacles that are remembered for one Job. Further ones count from the start of its wait.
+const OBSTACLES_MAX: usize = 64;
 
 /// What is known of each Job, by its key.
 #[derive(Default)]
@@ -40,6 +42,35 @@ struct Seen {
     until: Option<Instant>,
     /// The [`causes::key`] of its root causes.
     causes: Vec<String>,
+    obstacles: Obstacles,
+}
+
+/// When each [`causes::missing`] of each root Job was first seen. The status has only the start of the whole wait.
+#[derive(Default)]
+struct Obstacles(Vec<Obstacle>);
+
+struct Obstacle {
+    job_uid: String,
+    missing: String,
+    /// `None` for the first one of its Job.
+    arose: Option<Instant>,
+}
+
+impl Obstacles {
+    /// When this obstacle took the place of another. It keeps that time if it returns, so alternating ones still alert.
+    fn observe(&mut self, root: &Root, now: Instant) -> Option<Instant> {
+        let (missing, mut of_job) = (causes::missing(root), self.0.iter().filter(|it| it.job_uid == root.job_uid));
+        if let Some(known) = of_job.clone().find(|it| it.missing == missing) {
+            // The clock may have been set back.
+            return known.arose.filter(|arose| *arose <= now);
+        }
+        if root.verdict != Verdict::Waiting.word() || self.0.len() >= OBSTACLES_MAX {
+            return None;
+        }
+        let arose = of_job.next().map(|_| now);
+        self.0.push(Obstacle { job_uid: root.job_uid.clone(), missing, arose });
+        arose
+    }
 }
 
 /// One namespace during one check. Many Jobs wait for the same few, so each is decoded once.
@@ -87,13 +118,16 @@ impl Watch {
                 let is_early = |until: Instant| now < until && until - now <= RECHECK_MAX;
                 seen.revision == object.revision() && seen.until.is_none_or(is_early)
             };
-            if let Some(known) = before.remove_entry(object.key()).filter(|(_, seen)| is_idle(seen)) {
+            let mut earlier = before.remove_entry(object.key());
+            if let Some(known) = earlier.take_if(|(_, seen)| is_idle(seen)) {
                 self.0.extend([known]);
                 continue;
             }
             let Some(job) = object.decode().downcast::<Job>() else { continue };
+            let earlier = earlier.filter(|_| !JobState::of(&job).is_finished());
+            let obstacles = earlier.map(|(_, seen)| seen.obstacles).unwrap_or_default();
             let (namespace, mut seen) =
-                (job.namespace(), Seen { revision: object.revision(), until: None, causes: Vec::new() });
+                (job.namespace(), Seen { revision: object.revision(), until: None, causes: Vec::new(), obstacles });
             if why::state(&job, now) == JobState::Waiting {
                 if others.namespace != namespace {
                     others = Cached::new(handles, namespace);
@@ -101,10 +135,10 @@ impl Watch {
                 let cron_job = api::job_record::cron_job(&job).and_then(|name| others.cron_job(name));
                 for stall in stall::find(&job, cron_job.as_deref(), &others, now) {
                     let root = Root::from(&stall.root);
-                    let cause = causes::key(namespace, &root);
+                    let (cause, arose) = (causes::key(namespace, &root), seen.obstacles.observe(&root, now));
                     for webhook in webhooks.iter().filter(|it| !reported.covers(&it.uid, namespace, &root, stall.began))
                     {
-                        let event = event(&job, cron_job.as_deref(), &stall, webhook, now);
+                        let event = event(&job, cron_job.as_deref(), &stall, arose, webhook, now);
                         let event = event.filter(|_| raised.insert((&webhook.uid, cause.clone())));
                         due.extend(event.map(|event| (webhook.uid.clone(), cause.clone(), event)));
                     }
@@ -138,7 +172,14 @@ impl Watch {
 }
 
 /// The event for one root cause of a Job, if this webhook wants it and its threshold has passed.
-fn event(job: &Job, cron_job: Option<&CronJob>, stall: &Stall, webhook: &Webhook, now: Instant) -> Option<Event> {
+fn event(
+    job: &Job,
+    cron_job: Option<&CronJob>,
+    stall: &Stall,
+    arose: Option<Instant>,
+    webhook: &Webhook,
+    now: Instant,
+) -> Option<Event> {
     let (settings, is_own) = (&webhook.settings, stall.root.uid == job.uid());
     let is_scheduled = cron_job.is_some() && !cron_run::is_by_user(job);
     let labels = job_labels(job, cron_job);
@@ -150,7 +191,8 @@ fn event(job: &Job, cron_job: Option<&CronJob>, stall: &Stall, webhook: &Webhook
     // A step that cannot even start within the time for finishing is late, however well its upstream run is doing.
     let finish =
         finish.filter(|_| r#type == EventType::Late).zip(job.created_at()).map(|(limit, created)| created + limit);
-    let threshold = start.map(|limit| stall.since + limit).into_iter().chain(finish).min()?;
+    let since = arose.map_or(stall.since, |arose| arose.max(stall.since));
+    let threshold = start.map(|limit| since + limit).into_iter().chain(finish).min()?;
     if now <= threshold + if is_own && !is_scheduled { TimeDelta::zero() } else { GRACE } {
         return None;
     }
@@ -180,4 +222,29 @@ fn state_of(Stall { root, .. }: &Stall) -> String {
         _ => "has failed",
     };
     if root.message.is_empty() { state.to_owned() } else { format!("{state}: {}", root.message) }
+}
+
+#[cfg(test)]
+mod tests {
+    use api::cause::{CauseJson, CauseType};
+
+    use super::*;
+    use crate::webhook_event::fixtures::at;
+
+    #[test]
+    fn an_obstacle_restarts_the_wait_only_when_it_first_replaces_another() {
+        let mut obstacles = Obstacles::default();
+        for (second, job, secret, expected) in [
+            (10, "a", "db", None),
+            (20, "a", "mail", Some(20)),
+            (30, "a", "db", None),
+            (40, "a", "mail", Some(20)),
+            (50, "b", "mail", None),
+            (5, "a", "mail", None),
+        ] {
+            let causes = CauseJson::all(&[CauseType::SecretMissing.named(secret)]);
+            let root = Root { verdict: "Waiting".into(), job_uid: job.into(), causes, ..Root::default() };
+            assert_eq!(obstacles.observe(&root, at(second)), expected.map(at), "{second}");
+        }
+    }
 }

@@ -228,22 +228,45 @@ fn a_missing_claim_gets_the_same_alert_whatever_it_is_called() {
     });
 }
 
+/// Repairs the three missing claims of a Job one by one, and returns each alert as its type and claim.
+/// The second claim is the obstacle for less than `--start-within`, and the third is never created.
+fn alerts_through_repairs(client: &Client, create: impl FnOnce(Value)) -> Vec<String> {
+    let receiver = Receiver::accepting();
+    add(client, "all", &receiver.url, &["--start-within", "30s"]);
+    let mut spec = spec("run=1s", &json!([]));
+    let volume = |claim| json!({"name": claim, "persistentVolumeClaim": {"claimName": claim}});
+    spec["template"]["spec"]["volumes"] = json!(["input", "model", "output"].map(volume));
+    create(spec);
+    sleep_until(45);
+    for (claim, pause) in [("input", 25), ("model", 90)] {
+        client.create(&json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": claim},
+            "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}}));
+        sleep(seconds(pause));
+    }
+    let alerts = receiver.accepted();
+    assert!(alerts.windows(2).all(|pair| pair[0].body["id"] != pair[1].body["id"]));
+    let line = |body: &Value| format!("{} {}", body["type"], body["data"]["causes"][0]["name"]).replace('"', "");
+    alerts.iter().map(|alert| line(&alert.body)).collect()
+}
+
 #[test]
 fn a_job_that_stays_stuck_after_a_repair_gets_another_alert() {
     in_cluster(|client| {
-        let (client, all) = (&client, pager(&client, "all", &[]));
-        let mut job = simulated::job("train", "run=1s", json!({}));
-        let volume = |claim| json!({"name": claim, "persistentVolumeClaim": {"claimName": claim}});
-        job["spec"]["template"]["spec"]["volumes"] = json!([volume("input"), volume("output")]);
-        client.create(&job);
-        sleep(seconds(40));
-        client.create(&json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "input"},
-            "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}}));
-        sleep(seconds(90));
-        let alerts = all.accepted();
-        let claims: Vec<&Value> = alerts.iter().map(|alert| &alert.body["data"]["causes"][0]["name"]).collect();
-        assert_eq!(claims, ["input", "output"]);
-        assert_ne!(alerts[0].body["id"], alerts[1].body["id"]);
+        let alerts = alerts_through_repairs(&client, |spec| {
+            client
+                .create(&json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "train"}, "spec": spec}));
+        });
+        assert_eq!(alerts, ["stuck input", "stuck output"]);
+    });
+}
+
+#[test]
+fn a_late_run_that_stays_stuck_after_a_repair_gets_another_alert() {
+    in_cluster(|client| {
+        let alerts = alerts_through_repairs(&client, |spec| {
+            create_cron_job(&client, "train", "30", json!({"schedule": "1 * * * *"}), spec);
+        });
+        assert_eq!(alerts, ["late input", "stuck output"]);
     });
 }
 
