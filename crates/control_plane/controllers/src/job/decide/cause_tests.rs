@@ -68,6 +68,19 @@ fn a_wait_is_written_once_it_lasts_and_not_again_for_other_counts() {
 }
 
 #[test]
+fn another_cause_behind_the_same_message_is_written_once() {
+    let mut world = started(1, JobSpec::default());
+    let pod = world.created[0].clone();
+    for secret in ["db", "mail"] {
+        let why = Diagnosis::new("references non-existent secret key: k", api::cause::missing_key(secret, "k"));
+        world.pods.get_mut(&pod).unwrap().wait = Some(Arc::new(Pending::obstacle("FailedMount", why.clone())));
+        pass(&mut world, 5);
+        assert_eq!(status(&world).waiting.unwrap().causes, why.causes);
+        assert!(world.look().writes.is_empty());
+    }
+}
+
+#[test]
 fn a_job_runs_while_some_of_its_pods_do() {
     let mut world = started(3, JobSpec::default());
     let pods = world.created.clone();

@@ -465,6 +465,8 @@ fn is_news(old: Option<&JobWaiting>, new: Option<&JobWaiting>) -> bool {
     // The causes do not have all that these messages say, such as the size of the largest node.
     let says_more = after.has(CauseType::Other) || (after.has(CauseType::NeverFits) && before.causes == after.causes);
     let only_counts_differ = || !says_more && !after.causes.is_empty() && before.outline() == after.outline();
-    let is_same = old.message == new.message || (new.reason == reason::UNSCHEDULABLE && only_counts_differ());
+    let has_other_causes = !old.causes.is_empty() && before.outline() != after.outline();
+    let is_same = (old.message == new.message && !has_other_causes)
+        || (new.reason == reason::UNSCHEDULABLE && only_counts_differ());
     (&old.reason, old.pods, time::opt(&old.until)) != (&new.reason, new.pods, time::opt(&new.until)) || !is_same
 }
