@@ -180,7 +180,7 @@ impl Causes {
             }
             EventType::Late if data.root_cause.is_none() && data.reason == "StartedLate" => {}
             EventType::Late if data.root_cause.is_none() => {
-                if !missing(&root).is_empty() {
+                if !root.job_uid.is_empty() {
                     self.note_stuck(webhook, namespace, &root, note.clone());
                 }
                 self.set(format!("{webhook}/waits/{namespace}/cronjob/{}", data.cron_job), note);
@@ -202,13 +202,19 @@ impl Causes {
         let may_be_late = !root.cron_job.is_empty() && !own.starts_with("ended/");
         let late = until(format!("waits/{namespace}/cronjob/{}", root.cron_job)).filter(|_| may_be_late);
         let is_waiting = root.verdict == Verdict::Waiting.word();
-        let of_job = match self.notes.get(&format!("{webhook}/{}", stuck_key(namespace, root))).filter(|_| is_waiting) {
+        let of_job = match self.stuck(webhook, namespace, root) {
             Some(Note { missing: Some(earlier), .. }) if *earlier != missing(root) => None,
             stuck => late.max(stuck.map(|note| note.until)),
         };
         // Release 0.3 noted every obstacle by its words.
         let legacy = is_waiting.then(|| obstacle_key(namespace, root, &words(root))).and_then(until);
         self.ended(webhook, namespace, root).is_some() || of_job.max(legacy).max(until(own)) >= Some(began.timestamp())
+    }
+
+    /// The note of the last alert that said that this waiting Job cannot start.
+    pub fn stuck(&self, webhook: &str, namespace: &str, root: &Root) -> Option<&Note> {
+        let note = self.notes.get(&format!("{webhook}/{}", stuck_key(namespace, root)));
+        note.filter(|_| root.verdict == Verdict::Waiting.word())
     }
 
     /// The note that says that the root cause has ended, or never began.
@@ -385,6 +391,18 @@ mod tests {
         let is_sent =
             |second: i64| causes.admit("w", &event(EventType::Failed, &second.to_string(), Some(run(second))));
         assert_eq!([0, 10, 30, 40].map(is_sent), [true, false, false, true]);
+    }
+
+    #[test]
+    fn an_alert_for_a_late_run_does_not_cover_an_object_that_it_did_not_name() {
+        let (mut causes, mut late) = (Causes::default(), event(EventType::Late, "a", None));
+        (late.data.cron_job, late.data.verdict) = ("c".into(), "Waiting".into());
+        assert!(causes.admit("w", &late));
+        let covers = |cause: CauseType| {
+            let root = Root { causes: CauseJson::all(&[cause.named("db")]), ..root_of(&late.data) };
+            causes.covers("w", "n", &root, at(50))
+        };
+        assert_eq!([CauseType::MountPath, CauseType::SecretMissing].map(covers), [true, false]);
     }
 
     #[test]

@@ -45,31 +45,44 @@ struct Seen {
     obstacles: Obstacles,
 }
 
-/// When each [`causes::missing`] of each root Job was first seen. The status has only the start of the whole wait.
+/// When each obstacle of each root Job was first seen. The status has only the start of the whole wait.
 #[derive(Default)]
 struct Obstacles(Vec<Obstacle>);
 
 struct Obstacle {
     job_uid: String,
-    missing: String,
-    /// `None` for the first one of its Job.
-    arose: Option<Instant>,
+    name: String,
+    seen: Instant,
 }
 
 impl Obstacles {
-    /// When this obstacle took the place of another. It keeps that time if it returns, so alternating ones still alert.
-    fn observe(&mut self, root: &Root, now: Instant) -> Option<Instant> {
-        let (missing, mut of_job) = (causes::missing(root), self.0.iter().filter(|it| it.job_uid == root.job_uid));
-        if let Some(known) = of_job.clone().find(|it| it.missing == missing) {
-            // The clock may have been set back.
-            return known.arose.filter(|arose| *arose <= now);
+    /// An obstacle keeps its time if it returns, so alternating ones still alert.
+    fn observe(&mut self, root: &Root, now: Instant) {
+        let name = obstacle_name(root);
+        if !name.is_empty() && self.0.len() < OBSTACLES_MAX && self.of(root).all(|known| known.name != name) {
+            self.0.push(Obstacle { job_uid: root.job_uid.clone(), name, seen: now });
         }
-        if root.verdict != Verdict::Waiting.word() || self.0.len() >= OBSTACLES_MAX {
-            return None;
-        }
-        let arose = of_job.next().map(|_| now);
-        self.0.push(Obstacle { job_uid: root.job_uid.clone(), missing, arose });
-        arose
+        // The clock may have been set back.
+        self.0.iter_mut().for_each(|known| known.seen = known.seen.min(now));
+    }
+
+    /// When the obstacle took the place of another. A new leader knows of that one only if the Job `was_reported`.
+    fn replaced_at(&self, root: &Root, was_reported: bool) -> Option<Instant> {
+        let name = obstacle_name(root);
+        self.of(root).skip(usize::from(!was_reported)).find(|known| known.name == name).map(|known| known.seen)
+    }
+
+    fn of(&self, root: &Root) -> impl Iterator<Item = &Obstacle> {
+        self.0.iter().filter(|known| known.job_uid == root.job_uid)
+    }
+}
+
+/// What is missing, or else the reason. Empty if the root cause is not a Job that cannot start.
+fn obstacle_name(root: &Root) -> String {
+    match causes::missing(root) {
+        _ if root.verdict != Verdict::Waiting.word() => String::new(),
+        missing if missing.is_empty() => root.reason.clone(),
+        missing => missing,
     }
 }
 
@@ -135,9 +148,12 @@ impl Watch {
                 let cron_job = api::job_record::cron_job(&job).and_then(|name| others.cron_job(name));
                 for stall in stall::find(&job, cron_job.as_deref(), &others, now) {
                     let root = Root::from(&stall.root);
-                    let (cause, arose) = (causes::key(namespace, &root), seen.obstacles.observe(&root, now));
+                    let cause = causes::key(namespace, &root);
+                    seen.obstacles.observe(&root, now);
                     for webhook in webhooks.iter().filter(|it| !reported.covers(&it.uid, namespace, &root, stall.began))
                     {
+                        let was_reported = reported.stuck(&webhook.uid, namespace, &root).is_some();
+                        let arose = seen.obstacles.replaced_at(&root, was_reported);
                         let event = event(&job, cron_job.as_deref(), &stall, arose, webhook, now);
                         let event = event.filter(|_| raised.insert((&webhook.uid, cause.clone())));
                         due.extend(event.map(|event| (webhook.uid.clone(), cause.clone(), event)));
@@ -209,7 +225,7 @@ fn event(
     if r#type == EventType::Late {
         "NotStarted".clone_into(&mut data.reason);
     }
-    let obstacle = format!("{}{}", root.verdict, causes::missing(&Root::from(root)));
+    let obstacle = format!("{}{}", root.verdict, obstacle_name(&Root::from(root)));
     Some(Event::new(r#type, &[job.uid(), &root.job, &root.uid, &obstacle, &time::rfc3339(stall.since)], now, data))
 }
 
@@ -240,11 +256,24 @@ mod tests {
             (30, "a", "db", None),
             (40, "a", "mail", Some(20)),
             (50, "b", "mail", None),
-            (5, "a", "mail", None),
+            (5, "a", "mail", Some(5)),
         ] {
             let causes = CauseJson::all(&[CauseType::SecretMissing.named(secret)]);
             let root = Root { verdict: "Waiting".into(), job_uid: job.into(), causes, ..Root::default() };
-            assert_eq!(obstacles.observe(&root, at(second)), expected.map(at), "{second}");
+            obstacles.observe(&root, at(second));
+            assert_eq!(obstacles.replaced_at(&root, false), expected.map(at), "{second}");
         }
+    }
+
+    #[test]
+    fn a_new_leader_restarts_the_wait_of_a_reported_job_and_so_does_another_reason() {
+        let mut obstacles = Obstacles::default();
+        let mut observe = |reason: &str, second| {
+            let root = Root { verdict: "Waiting".into(), reason: reason.into(), ..Root::default() };
+            obstacles.observe(&root, at(second));
+            [false, true].map(|was_reported| obstacles.replaced_at(&root, was_reported))
+        };
+        assert_eq!(observe("FailedMount", 10), [None, Some(at(10))]);
+        assert_eq!(observe("CreateContainerConfigError", 20), [Some(at(20)); 2]);
     }
 }
