@@ -69,7 +69,8 @@ impl Obstacles {
     /// When the obstacle took the place of another. A new leader knows of that one only if the Job `was_reported`.
     fn replaced_at(&self, root: &Root, was_reported: bool) -> Option<Instant> {
         let name = obstacle_name(root);
-        self.of(root).skip(usize::from(!was_reported)).find(|known| known.name == name).map(|known| known.seen)
+        let (earlier, known) = self.of(root).enumerate().find(|(_, known)| known.name == name)?;
+        (earlier > 0 || was_reported).then_some(known.seen)
     }
 
     fn of(&self, root: &Root) -> impl Iterator<Item = &Obstacle> {
