@@ -65,6 +65,7 @@ impl Write {
     pub fn delete(kind: &'static KindInfo, namespace: &str, name: &str, options: DeleteOptions) -> Write {
         let delete = wire::Delete {
             disruption_causes: Vec::new(),
+            retire: false,
             resource: kind.group_resource(),
             namespace: namespace.to_owned(),
             name: name.to_owned(),

@@ -109,6 +109,7 @@ pub fn split(job: &Job, now: Instant, template_max: usize) -> (JobRecord, Option
         cut: cut.into_iter().map(str::to_owned).collect(),
         started_by: started_by(job),
         verdict: None,
+        retired: false,
     };
     (record, fits.then(|| template.encode_to_vec()))
 }
