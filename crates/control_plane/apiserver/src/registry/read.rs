@@ -71,12 +71,8 @@ impl Registry {
             return self.page(target, &filter, size, page::Token::first(revision)).await;
         }
         self.freshen(options.freshness).await?;
-        let view = self.caches.kind(target.resource).view(target.namespace, self.caches.revision());
-        let mut items = view.objects;
-        if filter.selects() {
-            items.retain(|object| filter.wants(object));
-        }
-        let mut listed = Listed { items, revision: view.revision, ..Listed::default() };
+        let view = self.caches.kind(target.resource).select(&filter, self.caches.revision());
+        let mut listed = Listed { items: view.objects, revision: view.revision, ..Listed::default() };
         page::cut(&mut listed, target, &filter, size);
         Ok(listed)
     }

@@ -79,9 +79,9 @@ pub(super) fn owns(caches: &Caches, agent: Agent<'_>, target: Target<'_>, stored
         }
         ("persistentvolumes", Agent::Of(node)) => crate::storage::node_volumes::needs_volume(caches, node, stored),
         ("serviceaccounts", Agent::Of(node)) => {
-            caches.kind(crate::model::resource::pods()).any(target.namespace, |pod| {
-                pod.field("spec.nodeName") == node && pod.field("spec.serviceAccountName") == target.name
-            })
+            caches
+                .kind(crate::model::resource::pods())
+                .any_on_node(node, target.namespace, |pod| pod.field("spec.serviceAccountName") == target.name)
         }
         _ => false,
     }
@@ -111,9 +111,8 @@ fn told_by(event: &CachedObject) -> Option<String> {
 /// Whether a Pod of this node in that namespace needs the ConfigMap or Secret.
 fn referenced(caches: &Caches, node: &str, resource: &str, namespace: &str, name: &str) -> bool {
     let pods = caches.kind(crate::model::resource::pods());
-    pods.any(namespace, |object| {
-        object.field("spec.nodeName") == node
-            && object.decode().downcast_ref::<Pod>().is_some_and(|pod| names(pod, resource, name))
+    pods.any_on_node(node, namespace, |object| {
+        object.decode().downcast_ref::<Pod>().is_some_and(|pod| names(pod, resource, name))
     })
 }
 

@@ -14,9 +14,9 @@ pub(crate) fn needs_claim(caches: &Caches, node: &str, namespace: &str, name: &s
     };
     // An empty namespace would search all of them.
     !namespace.is_empty()
-        && caches.kind(crate::model::resource::pods()).any(namespace, |pod| {
-            pod.field("spec.nodeName") == node && pod.decode().downcast_ref::<Pod>().is_some_and(names)
-        })
+        && caches
+            .kind(crate::model::resource::pods())
+            .any_on_node(node, namespace, |pod| pod.decode().downcast_ref::<Pod>().is_some_and(names))
 }
 
 /// Whether the node holds the volume, must delete it, or needs the claim that it is bound to.

@@ -26,6 +26,12 @@ impl Filter {
         self.labels.is_some() || self.fields.is_some()
     }
 
+    /// The node that all wanted objects belong to.
+    pub(super) fn node(&self) -> Option<&str> {
+        let fields = self.fields.as_ref()?;
+        super::by_node::FIELDS.iter().find_map(|field| fields.exact(field)).filter(|node| !node.is_empty())
+    }
+
     fn in_namespace(&self, object: &CachedObject) -> bool {
         self.namespace.is_empty() || object.namespace() == self.namespace
     }

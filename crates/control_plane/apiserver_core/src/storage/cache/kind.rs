@@ -8,6 +8,8 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 use tokio::sync::watch;
 
+use super::by_node::ByNode;
+use super::filter::Filter;
 use super::object::CachedObject;
 use super::ring::{Batch, Ring, Step};
 use super::waiting::Waiting;
@@ -29,6 +31,7 @@ struct Inner {
     /// The keys of the objects that are placeholders for unreadable Secrets.
     unreadable: BTreeSet<String>,
     ring: Ring,
+    by_node: ByNode,
     revision: i64,
     /// Grows when the cache was filled anew and watchers must start over.
     epoch: u64,
@@ -63,6 +66,30 @@ impl KindCache {
     pub fn view(&self, namespace: &str, global: i64) -> View {
         let inner = self.inner.read();
         let objects = inner.in_namespace(namespace).filter(|object| !object.is_unreadable()).cloned().collect();
+        View { objects, revision: inner.revision.max(global) }
+    }
+
+    /// As [`KindCache::view`], for the objects that `filter` wants. If it names a node, only that node's objects are read.
+    pub fn select(&self, filter: &Filter, global: i64) -> View {
+        let mut view = match filter.node() {
+            Some(node) => self.of_node(node, global),
+            None => self.view(&filter.namespace, global),
+        };
+        if filter.selects() {
+            view.objects.retain(|object| filter.wants(object));
+        }
+        view
+    }
+
+    /// As [`KindCache::any`], among the objects of one node. The predicate runs without the lock.
+    pub fn any_on_node(&self, node: &str, namespace: &str, mut is: impl FnMut(&CachedObject) -> bool) -> bool {
+        let objects = self.of_node(node, 0).objects;
+        objects.iter().any(|object| (namespace.is_empty() || object.namespace() == namespace) && is(object))
+    }
+
+    fn of_node(&self, node: &str, global: i64) -> View {
+        let inner = self.inner.read();
+        let objects = inner.by_node.keys(node).filter_map(|key| inner.objects.get(key)).cloned().collect();
         View { objects, revision: inner.revision.max(global) }
     }
 
@@ -111,11 +138,17 @@ impl KindCache {
 
     /// Batches after `position`.
     pub fn since(&self, position: i64, epoch: u64) -> Since {
+        self.since_on(None, position, epoch)
+    }
+
+    /// With a node, which must be subscribed to, the batches have only its changes.
+    pub(super) fn since_on(&self, node: Option<&str>, position: i64, epoch: u64) -> Since {
         let inner = self.inner.read();
         if inner.epoch != epoch {
             return Since::Forgotten;
         }
-        inner.ring.after(position).map_or(Since::Forgotten, Since::Batches)
+        let batches = node.map_or_else(|| inner.ring.after(position), |node| inner.by_node.after(node, position));
+        batches.map_or(Since::Forgotten, Since::Batches)
     }
 
     /// Counts the times that the cache was filled anew.
@@ -128,9 +161,19 @@ impl KindCache {
         self.changed.subscribe()
     }
 
+    /// Wakes at each batch with a change on the node. Call [`KindCache::unsubscribe_node`] afterwards.
+    pub(super) fn subscribe_node(&self, node: &str) -> watch::Receiver<i64> {
+        self.inner.write().by_node.subscribe(node)
+    }
+
+    pub(super) fn unsubscribe_node(&self, node: &str) {
+        self.inner.write().by_node.unsubscribe(node);
+    }
+
     /// Fills the cache with the state of `revision`.
     pub fn fill(&self, objects: BTreeMap<Box<str>, Arc<CachedObject>>, revision: i64) {
         let mut inner = self.inner.write();
+        inner.by_node.fill(objects.values(), revision);
         inner.awaited.clear();
         inner.waiting = Waiting::default();
         objects.values().for_each(|object| inner.waiting.moved(None, object.waits_in()));
@@ -166,7 +209,11 @@ impl KindCache {
                 batch.push(Step { before, after });
             }
         }
-        inner.ring.push(Arc::new(Batch::new(revision, batch)));
+        let batch = Arc::new(Batch::new(revision, batch));
+        let Inner { ring, by_node, .. } = &mut *inner;
+        by_node.apply(&batch);
+        ring.push(batch);
+        by_node.trim(ring.floor());
         inner.revision = revision;
         drop(inner);
         self.changed.send_replace(revision);

@@ -13,6 +13,7 @@
 //! A consistent read asks the store for its revision (one tiny read, shared by all who ask at that time) and waits until
 //! the cache has it. Nothing else in the read path talks to the store.
 
+mod by_node;
 mod event;
 mod feed;
 mod filter;

@@ -56,11 +56,33 @@ impl Ring {
         self.weight += batch.weight;
         self.batches.push_back(batch);
         while self.batches.len() > 1 && (self.events > MAX_EVENTS || self.weight > MAX_MIB << 20) {
-            let oldest = self.batches.pop_front().expect("more than one");
-            self.events -= oldest.changes.len();
-            self.weight -= oldest.weight;
-            self.floor = oldest.revision;
+            self.pop();
         }
+    }
+
+    /// Drops the batches up to `revision`. The floor rises only to the last of them.
+    pub fn trim(&mut self, revision: i64) {
+        while self.batches.front().is_some_and(|oldest| oldest.revision <= revision) {
+            self.pop();
+        }
+        if self.is_empty() {
+            self.batches.shrink_to_fit();
+        }
+    }
+
+    fn pop(&mut self) {
+        let Some(oldest) = self.batches.pop_front() else { return };
+        self.events -= oldest.changes.len();
+        self.weight -= oldest.weight;
+        self.floor = oldest.revision;
+    }
+
+    pub fn floor(&self) -> i64 {
+        self.floor
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.batches.is_empty()
     }
 
     /// The batches after `revision`, or `None` when some of them are forgotten.

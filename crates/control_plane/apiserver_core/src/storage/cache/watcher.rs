@@ -58,7 +58,8 @@ impl Watcher {
     /// Changes after `position`.
     pub fn after(caches: Arc<Caches>, resource: &'static Resource, filter: Filter, position: i64) -> Self {
         let cache = caches.kind(resource);
-        let (epoch, changed) = (cache.epoch(), cache.subscribe());
+        let epoch = cache.epoch();
+        let changed = filter.node().map_or_else(|| cache.subscribe(), |node| cache.subscribe_node(node));
         let metrics = caches.metrics.begin(resource);
         Watcher {
             caches,
@@ -80,9 +81,9 @@ impl Watcher {
     /// The present objects first, then changes.
     pub fn initial(caches: Arc<Caches>, resource: &'static Resource, filter: Filter) -> Self {
         let mut watcher = Watcher::after(caches, resource, filter, 0);
-        let view = watcher.caches.kind(resource).view(&watcher.filter.namespace, watcher.caches.revision());
+        let view = watcher.caches.kind(resource).select(&watcher.filter, watcher.caches.revision());
         watcher.position = view.revision;
-        watcher.initial = Some(view.objects.into_iter().filter(|object| watcher.filter.wants(object)).collect());
+        watcher.initial = Some(view.objects.into());
         watcher
     }
 
@@ -166,7 +167,7 @@ impl Watcher {
     }
 
     fn look(&mut self) -> Look {
-        let batches = match self.caches.kind(self.resource).since(self.position, self.epoch) {
+        let batches = match self.caches.kind(self.resource).since_on(self.filter.node(), self.position, self.epoch) {
             Since::Batches(batches) => batches,
             Since::Forgotten => return Look::Forgotten,
         };
@@ -230,6 +231,14 @@ impl Watcher {
         self.owed = 0;
         self.bookmark_at = Instant::now() + BOOKMARK_INTERVAL;
         WatchItem::Bookmark { revision: self.position }
+    }
+}
+
+impl Drop for Watcher {
+    fn drop(&mut self) {
+        if let Some(node) = self.filter.node() {
+            self.caches.kind(self.resource).unsubscribe_node(node);
+        }
     }
 }
 
