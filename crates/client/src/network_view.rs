@@ -14,8 +14,13 @@ pub struct NetworkViewStream {
 impl Client {
     /// For a server of release 0.1, [`Error::is_unimplemented`] is true.
     pub async fn network_view(&self, node: &str) -> Result<NetworkViewStream, Error> {
+        self.network_view_after(node, Vec::new()).await
+    }
+
+    /// For a caller that has the view with this digest. The stream begins with a snapshot only if the server does not know it.
+    pub async fn network_view_after(&self, node: &str, digest: Vec<u8>) -> Result<NetworkViewStream, Error> {
         let path = PathAndQuery::from_static("/raftsman.v1.NetworkViewService/Watch");
-        let stream = self.stream(path, NetworkViewRequest { node: node.to_owned() }).await?;
+        let stream = self.stream(path, NetworkViewRequest { node: node.to_owned(), digest }).await?;
         Ok(NetworkViewStream { stream })
     }
 }

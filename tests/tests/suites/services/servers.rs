@@ -112,8 +112,12 @@ async fn follow_view(members: &mut Members) {
             }
         }
     };
-    let again = until(&mut tokio::time::timeout(seconds(90), subscribe).await.unwrap(), |_| true).await;
+    let mut stream = tokio::time::timeout(seconds(90), subscribe).await.unwrap();
+    let again = until(&mut stream, |_| true).await;
     assert!(again.snapshot && again.revision >= revision && again.items.iter().any(is_backend));
+
+    let resumed = until(&mut node.network_view_after("n1", again.digest).await.unwrap(), |_| true).await;
+    assert!(!resumed.snapshot && resumed.revision >= again.revision && !resumed.items.iter().any(is_backend));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The updates of the current stream, from which the next agent rebuilds the view without a server.
+//! The last snapshot and the updates after it, from which the next agent rebuilds the view without a server.
 //!
 //! An update is written before it takes effect, so a restored view is never older than the rules in the kernel.
 
@@ -53,6 +53,11 @@ impl Journal {
         self.bytes_left == Some(0)
     }
 
+    /// Whether a new stream can do without a snapshot. A failed write removes the file.
+    pub fn can_append(&self) -> bool {
+        !self.is_full() && self.path.exists()
+    }
+
     pub async fn record(&mut self, update: &NetworkViewUpdate) {
         if update.snapshot {
             (self.pending, self.bytes_left) = (Vec::new(), None);
@@ -90,7 +95,7 @@ mod tests {
 
     fn policy(key: &str, snapshot: bool, partial: bool) -> NetworkViewUpdate {
         let item = NetworkViewItem { key: key.into(), removed: false, value: Some(Value::Policy(Default::default())) };
-        NetworkViewUpdate { revision: 7, snapshot, partial, items: vec![item] }
+        NetworkViewUpdate { revision: 7, snapshot, partial, items: vec![item], digest: Vec::new() }
     }
 
     #[tokio::test]
@@ -106,13 +111,13 @@ mod tests {
         ] {
             journal.record(&update).await;
             let view = journal.restore().unwrap();
-            assert!(view.is_restored() && !journal.is_full());
+            assert!(view.is_restored() && journal.can_append());
             assert_eq!(view.policies.keys().cloned().collect::<String>(), expected);
         }
         let bytes = fs::read(&journal.path).unwrap();
         fs::write(&journal.path, &bytes[..bytes.len() - 1]).unwrap();
         assert!(journal.restore().is_none());
         journal.record(&policy(&"x".repeat(SLACK_BYTES + 1000), false, false)).await;
-        assert!(journal.is_full());
+        assert!(journal.is_full() && !journal.can_append());
     }
 }

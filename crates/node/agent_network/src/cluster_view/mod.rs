@@ -101,9 +101,10 @@ impl Subscriber {
     /// Never returns.
     pub async fn run(mut self) {
         let (mut backoff, mut is_reported) = (RETRY, false);
+        let mut state = State::default();
         loop {
             let mut has_view = false;
-            let ended = self.follow(&mut has_view).await;
+            let ended = self.follow(&mut state, &mut has_view).await;
             if has_view {
                 (backoff, is_reported) = (RETRY, false);
             }
@@ -133,9 +134,9 @@ impl Subscriber {
     }
 
     /// Follows one stream to its end, or until the journal needs the snapshot of a new one.
-    async fn follow(&mut self, has_view: &mut bool) -> Result<(), Error> {
-        let mut stream = self.client.network_view(&self.node).await?;
-        let mut state = State::default();
+    async fn follow(&mut self, state: &mut State, has_view: &mut bool) -> Result<(), Error> {
+        let digest = if self.journal.can_append() { state.digest.clone() } else { Vec::new() };
+        let mut stream = self.client.network_view_after(&self.node, digest).await?;
         while let Some(update) = stream.next().await? {
             // An old server's error arrives in place of the first message.
             self.channels.unsupported.send_if_modified(std::mem::take);

@@ -12,10 +12,12 @@ use proto::raftsman_v1::{NetworkViewBackends, NetworkViewItem, NetworkViewPort, 
 
 use super::view::{Address, Endpoint, Node, Port, ProbePeer, Protocol, Service, Slice, View};
 
-/// What one stream has received.
+/// What has been received since the last snapshot.
 #[derive(Default)]
 pub(super) struct State {
     view: View,
+    /// The server's digest of the view. Empty while an update is incomplete.
+    pub digest: Vec<u8>,
     /// By the key of their Service, which need not exist.
     slices: HashMap<String, BTreeMap<String, Arc<Slice>>>,
     /// The Service of each slice.
@@ -30,6 +32,7 @@ impl State {
         if update.snapshot {
             *self = State::default();
         }
+        self.digest.clear();
         for item in update.items {
             self.apply_item(item)?;
         }
@@ -43,6 +46,7 @@ impl State {
             put(&mut self.view.services, key, Some(service));
         }
         self.view.revision = update.revision;
+        self.digest = update.digest;
         Ok(Some(&self.view))
     }
 
@@ -181,7 +185,7 @@ mod tests {
         let mut state = State::default();
         let first =
             vec![slice("a/x", "web", &[(2, "n2", false), (3, "n1", true)]), slice("b/x", "web", &[(9, "n1", false)])];
-        let partial = NetworkViewUpdate { items: first, snapshot: true, partial: true, revision: 1 };
+        let partial = NetworkViewUpdate { items: first, snapshot: true, partial: true, ..Default::default() };
         assert!(state.apply(partial).unwrap().is_none());
         assert_eq!(after(&mut state, vec![web(false)]), ["10.48.0.2:8080"]);
         assert_eq!(after(&mut state, vec![web(true)]), ["10.48.0.3:8080"], "only a draining one is local");
@@ -199,5 +203,14 @@ mod tests {
         assert!(view.revision == 9 && Arc::ptr_eq(&view.services, &before.services));
         let view = state.apply(NetworkViewUpdate { snapshot: true, ..Default::default() }).unwrap().unwrap();
         assert!(view.services.is_empty());
+    }
+
+    #[test]
+    fn a_view_with_half_an_update_has_no_digest() {
+        let mut state = State::default();
+        state.apply(NetworkViewUpdate { digest: vec![1], ..Default::default() }).unwrap();
+        assert_eq!(state.digest, [1]);
+        state.apply(NetworkViewUpdate { items: vec![web(false)], partial: true, ..Default::default() }).unwrap();
+        assert!(state.digest.is_empty());
     }
 }

@@ -35,13 +35,13 @@ async fn serve(
     request: Request<Bytes>,
 ) -> Result<Response<BoxStream<'static, Result<Bytes, Status>>>, Status> {
     let identity = context(request.extensions()).identity;
-    let NetworkViewRequest { node } = decoded(request.into_inner())?;
+    let NetworkViewRequest { node, digest } = decoded(request.into_inner())?;
     if node.is_empty() {
         return Err(invalid_argument("`node` is required"));
     }
     apiserver_core::auth::audit::name(&node);
     let deed = Deed { name: Some(&node), ..Deed::cluster_wide("watch", OWN_GROUP, "networkviews") };
     authorizer.authorize(&identity, &Attributes::Resource(deed)).map_err(grpc)?;
-    let updates = views.watch(&node).await.map_err(grpc)?;
+    let updates = views.watch(&node, digest).await.map_err(grpc)?;
     Ok(Response::new(updates.map(Ok).chain(futures::stream::iter([Err(watch::stopping())])).boxed()))
 }

@@ -29,7 +29,7 @@ pub(super) struct Work {
     services: BTreeSet<String>,
     endpoints: BTreeSet<String>,
     slices: BTreeSet<String>,
-    /// The nodes to which a changed Pod is bound.
+    /// The nodes to which a changed Pod is bound that may still wait for the view.
     pub bound_to: BTreeSet<String>,
 }
 
@@ -80,16 +80,18 @@ impl Builder {
         let policies = caches.kind(resource_of::<NetworkPolicy>());
         let has_policies = !policies.is_empty() || *policies.subscribe().borrow() > self.position;
         is_complete &= self.each::<NetworkPolicy>(caches, revision, |one| note(&mut work.changed.policies, one));
+        let leaving = std::mem::take(&mut self.leaving);
         is_complete &= self.each::<Pod>(caches, revision, |pod| {
             if has_policies {
                 note(&mut work.changed.pods, pod);
             }
             let node = pod.field("spec.nodeName");
-            if !work.bound_to.contains(node) {
+            work.nodes.extend(leaving.get(node).cloned());
+            if !is_finished(pod) && !work.bound_to.contains(node) {
                 work.bound_to.insert(node.to_owned());
             }
         });
-        work.nodes.extend(self.leaving.intersection(&work.bound_to).cloned());
+        self.leaving = leaving;
         self.position = revision;
         work.changed.all = !is_complete;
         work
@@ -142,6 +144,7 @@ impl Builder {
             table.set(key, Value::EndpointSlice, slice);
         }
         self.resolver.update(caches, &work.changed, table);
+        table.end_rebuild();
     }
 
     /// Whether the node is on the Pod network. One that has left it keeps its range but has no firewall, so its peers must
@@ -152,11 +155,9 @@ impl Builder {
             return true;
         }
         let is_attached = |pod: &CachedObject| {
-            pod.field("spec.nodeName") == node.name()
-                && !matches!(pod.field("status.phase"), "Succeeded" | "Failed")
-                && pod.field("status.podIP").parse::<Ipv4Addr>().is_ok_and(|ip| range.contains(&ip))
+            !is_finished(pod) && pod.field("status.podIP").parse::<Ipv4Addr>().is_ok_and(|ip| range.contains(&ip))
         };
-        let has_pods = caches.kind(resource_of::<Pod>()).any("", is_attached);
+        let has_pods = caches.kind(resource_of::<Pod>()).any_on_node(node.name(), "", is_attached);
         self.leaving.extend(has_pods.then(|| node.name().to_owned()));
         has_pods
     }
@@ -166,7 +167,7 @@ impl Builder {
         self.leaving.clear();
         self.holders.clear();
         self.addresses.clear();
-        table.clear();
+        table.begin_rebuild();
         let json = serde_json::to_vec(settings).expect("the settings have string keys");
         table.set("", Value::Settings, Some(NetworkViewSettings { json }));
         // Not from the stored objects, which a user can change or delete.
@@ -218,6 +219,10 @@ fn set_subsets(caches: &Caches, key: &str, table: &mut Table) {
             break;
         }
     }
+}
+
+fn is_finished(pod: &CachedObject) -> bool {
+    matches!(pod.field("status.phase"), "Succeeded" | "Failed")
 }
 
 fn get<K: Kind>(caches: &Caches, key: &str) -> Option<K> {

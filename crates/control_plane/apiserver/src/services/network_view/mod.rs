@@ -78,17 +78,17 @@ impl NetworkViews {
     }
 
     /// The encoded `NetworkViewUpdate`s for `node`. The snapshot is as new as the store, so an agent that changes servers
-    /// never gets an older view. The stream ends when the server stops.
+    /// never gets an older view. The stream ends when the server stops. `digest` is that of the view that the agent has.
     ///
     /// # Errors
     /// 503 or 504 without a quorum.
-    pub async fn watch(&self, node: &str) -> Result<BoxStream<'static, Bytes>, StatusError> {
+    pub async fn watch(&self, node: &str, digest: Vec<u8>) -> Result<BoxStream<'static, Bytes>, StatusError> {
         let revision = self.caches.consistent().await?;
         let running = self.running();
         let (shared, stopped) = (&running.shared, running.stopped.clone());
         let own_pods = shared.nodes.lock().entry(node.to_owned()).or_default().subscribe();
         let (sequence, cursor, node) = (shared.sequence.subscribe(), Cursor::default(), node.to_owned());
-        let reader = Reader { running, node, own_pods, sequence, cursor, first_revision: Some(revision) };
+        let reader = Reader { running, node, own_pods, sequence, cursor, first: Some((revision, digest)) };
         let updates = futures::stream::unfold(reader, |mut reader| async { Some((reader.next().await, reader)) });
         Ok(updates.flat_map(futures::stream::iter).take_until(stopped.cancelled_owned()).boxed())
     }
@@ -157,8 +157,8 @@ struct Reader {
     own_pods: watch::Receiver<()>,
     sequence: watch::Receiver<u64>,
     cursor: Cursor,
-    /// The revision that the snapshot must include; `None` once it is sent.
-    first_revision: Option<i64>,
+    /// The revision that the first update must include, and the digest of the agent's view; `None` once it is sent.
+    first: Option<(i64, Vec<u8>)>,
 }
 
 impl Reader {
@@ -167,13 +167,15 @@ impl Reader {
         let shared = self.running.shared.clone();
         loop {
             let mut wants_revision = true;
-            if let Some(revision) = self.first_revision.take() {
+            if let Some((revision, digest)) = self.first.take() {
                 shared.revision.subscribe().wait_for(|reached| *reached >= revision).await.map(drop).ok();
+                self.cursor = shared.table.read().await.cursor_at(&digest);
             } else {
                 let pause = PAUSE_PER_STREAM * u32::try_from(shared.sequence.receiver_count()).unwrap_or(u32::MAX);
+                let earliest = tokio::time::Instant::now() + pause;
                 let changed = async {
-                    tokio::time::sleep(pause).await;
                     self.sequence.changed().await.ok();
+                    tokio::time::sleep_until(earliest).await;
                 };
                 tokio::select! {
                     _ = self.own_pods.changed() => {}

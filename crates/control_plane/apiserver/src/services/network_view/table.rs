@@ -3,16 +3,19 @@
 //! A reader keeps only a sequence number. What it has missed is the items with a higher one, so changes to one item coalesce,
 //! and a slow reader costs no memory.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
 use proto::raftsman_v1::network_view_item::Value;
 use proto::raftsman_v1::{NetworkViewItem, NetworkViewUpdate, PolicyPod, ResolvedPolicy};
+use sha2::{Digest, Sha256};
 
 /// Removals that are remembered. A reader that has missed an older one gets a snapshot.
 const TOMBSTONES_MAX: usize = 16_384;
+/// Earlier views from which a new stream can continue.
+const DIGESTS_MAX: usize = 4096;
 /// Bytes of items in one message, unless a single item is larger.
 const MESSAGE_BYTES: usize = 512 << 10;
 
@@ -26,6 +29,16 @@ struct Entry {
     removed: bool,
 }
 
+impl Entry {
+    /// Its term in the table's digest.
+    fn hash(&self) -> u128 {
+        if self.removed {
+            return 0;
+        }
+        u128::from_le_bytes(*Sha256::digest(&self.encoded).first_chunk().expect("SHA-256 has 32 bytes"))
+    }
+}
+
 /// The current view.
 #[derive(Default)]
 pub(crate) struct Table {
@@ -36,6 +49,14 @@ pub(crate) struct Table {
     sequence: u64,
     /// Readers below this sequence number need a snapshot.
     floor: u64,
+    /// The sum of the items' hashes, which does not depend on the order of the changes.
+    digest: u128,
+    /// The digest at each of the latest sequence numbers.
+    digests: VecDeque<(u128, u64)>,
+    /// The items that the running rebuild has not set yet.
+    unconfirmed: HashSet<Id>,
+    /// An empty value of each type, which a removal carries.
+    empty: HashMap<std::mem::Discriminant<Value>, Value>,
     /// The items include every write up to this store revision; 0 before the first pass.
     pub(super) revision: i64,
 }
@@ -60,7 +81,13 @@ impl Table {
     pub(super) fn set<T: Default>(&mut self, key: &str, variant: fn(T) -> Value, value: Option<T>) -> bool {
         let removed = value.is_none();
         let value = variant(value.unwrap_or_default());
+        self.empty.entry(std::mem::discriminant(&value)).or_insert_with(|| variant(T::default()));
+        self.put(key, value, removed)
+    }
+
+    fn put(&mut self, key: &str, value: Value, removed: bool) -> bool {
         let id: Id = (std::mem::discriminant(&value), key.into());
+        self.unconfirmed.remove(&id);
         let old = self.sequences.get(&id).and_then(|sequence| self.entries.get(sequence));
         let existed = old.is_some_and(|old| !old.removed);
         if removed && !existed {
@@ -71,11 +98,15 @@ impl Table {
         if old.is_some_and(|old| old.encoded == encoded) {
             return true;
         }
+        let entry = Entry { id: id.clone(), encoded, removed };
+        self.digest = self.digest.wrapping_sub(old.map_or(0, Entry::hash)).wrapping_add(entry.hash());
         self.sequence += 1;
-        if let Some(previous) = self.sequences.insert(id.clone(), self.sequence) {
+        self.digests.truncate(DIGESTS_MAX - 1);
+        self.digests.push_front((self.digest, self.sequence));
+        if let Some(previous) = self.sequences.insert(id, self.sequence) {
             self.entries.remove(&previous);
         }
-        self.entries.insert(self.sequence, Entry { id, encoded, removed });
+        self.entries.insert(self.sequence, entry);
         if removed {
             self.tombstones.push_back(self.sequence);
             self.forget_old_tombstone();
@@ -95,10 +126,22 @@ impl Table {
         }
     }
 
-    /// Removes all items. Every reader gets a snapshot next.
-    pub(super) fn clear(&mut self) {
-        let sequence = self.sequence + 1;
-        *self = Table { sequence, floor: sequence, ..Table::default() };
+    /// Every item must be set again before [`Table::end_rebuild`]. Readers get only the differences.
+    pub(super) fn begin_rebuild(&mut self) {
+        self.unconfirmed = self.sequences.keys().cloned().collect();
+    }
+
+    /// Removes the items that a rebuild has not set.
+    pub(super) fn end_rebuild(&mut self) {
+        for (variant, key) in std::mem::take(&mut self.unconfirmed) {
+            self.put(&key, self.empty[&variant].clone(), true);
+        }
+    }
+
+    /// The cursor of a reader that has the view with this digest. If that is unknown, the reader gets a snapshot.
+    pub(super) fn cursor_at(&self, digest: &[u8]) -> Cursor {
+        let known = self.digests.iter().find(|(known, _)| known.to_le_bytes() == digest);
+        Cursor { sequence: known.map(|(_, sequence)| *sequence), revision: 0 }
     }
 
     /// Grows with each change.
@@ -115,13 +158,15 @@ impl Table {
         let missed = self.entries.range(known.unwrap_or_default() + 1..).map(|(_, entry)| entry);
         let items = missed.filter(|entry| known.is_some() || !entry.removed).map(|entry| entry.encoded.clone());
         *cursor = Cursor { sequence: Some(self.sequence), revision: self.revision };
-        Some(Update { revision: self.revision, snapshot: known.is_none(), items: items.collect(), is_sent: false })
+        let (revision, digest) = (self.revision, self.digest);
+        Some(Update { revision, digest, snapshot: known.is_none(), items: items.collect(), is_sent: false })
     }
 }
 
 /// One update, as an iterator over its encoded messages.
 pub(super) struct Update {
     revision: i64,
+    digest: u128,
     snapshot: bool,
     items: VecDeque<Bytes>,
     is_sent: bool,
@@ -144,7 +189,9 @@ impl Iterator for Update {
         }
         self.is_sent = self.items.is_empty();
         let snapshot = std::mem::take(&mut self.snapshot);
-        let head = NetworkViewUpdate { revision: self.revision, snapshot, partial: !self.is_sent, items: Vec::new() };
+        let digest = if self.is_sent { self.digest.to_le_bytes().to_vec() } else { Vec::new() };
+        let head =
+            NetworkViewUpdate { revision: self.revision, snapshot, partial: !self.is_sent, items: Vec::new(), digest };
         message.extend(head.encode_to_vec());
         Some(message.into())
     }
@@ -213,7 +260,45 @@ mod tests {
         table.revision = 7;
         assert!(read(&table, &mut cursor).is_empty());
         assert!(table.read(&mut cursor, true).is_some() && table.read(&mut cursor, true).is_none());
-        table.clear();
-        assert_eq!(shape(read(&table, &mut cursor)), [(true, false, 0)]);
+    }
+
+    fn set_all(table: &mut Table, pods: &[(&str, &str)]) {
+        table.begin_rebuild();
+        for (key, uid) in pods {
+            table.set_policy_pod(key, pod(uid));
+        }
+        table.end_rebuild();
+        table.revision += 1;
+    }
+
+    fn summary(table: &Table, mut cursor: Cursor) -> (bool, String) {
+        let update = NetworkViewUpdate::decode(table.read(&mut cursor, true).unwrap().next().unwrap()).unwrap();
+        let items = update.items.iter().flat_map(|item| [if item.removed { "-" } else { "+" }, &item.key]);
+        (update.snapshot, items.collect())
+    }
+
+    #[test]
+    fn a_rebuild_sends_only_its_differences() {
+        let (mut table, mut cursor) = (Table::default(), Cursor::default());
+        set_all(&mut table, &[("same", "1"), ("changed", "1"), ("gone", "1")]);
+        read(&table, &mut cursor);
+        set_all(&mut table, &[("same", "1"), ("changed", "2"), ("new", "1")]);
+        assert_eq!(summary(&table, cursor), (false, "+changed+new-gone".into()));
+    }
+
+    #[test]
+    fn a_reader_continues_on_another_server_that_has_had_the_same_view() {
+        let (mut first, mut second) = (Table::default(), Table::default());
+        set_all(&mut first, &[("a", "0"), ("gone", "1")]);
+        let unknown = read(&first, &mut Cursor::default()).remove(0).digest;
+        set_all(&mut first, &[("a", "1"), ("b", "1")]);
+        let digest = read(&first, &mut Cursor::default()).remove(0).digest;
+        set_all(&mut second, &[("b", "1"), ("a", "1")]);
+        assert_eq!(summary(&second, second.cursor_at(&digest)), (false, String::new()));
+        set_all(&mut second, &[("b", "1"), ("c", "1")]);
+        assert_eq!(summary(&second, second.cursor_at(&digest)), (false, "+c-a".into()));
+        for digest in [unknown, Vec::new()] {
+            assert_eq!(summary(&second, second.cursor_at(&digest)), (true, "+b+c".into()));
+        }
     }
 }
