@@ -4,7 +4,7 @@
 //! jump. Silence counts only while this process could have heard something. So it starts anew when this process begins to
 //! decide, and when it did not run for a while.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::time::Duration;
 
 use api::proto::meta_v1::ObjectMeta;
@@ -19,6 +19,10 @@ const STALL: Duration = Duration::from_secs(10);
 pub struct Clocks {
     /// The last sign of life of each node.
     heard: HashMap<String, Moment>,
+    /// The nodes that have a Node object. Others may still have a Lease.
+    registered: HashSet<String>,
+    /// Those of them that have not been counted as silent since their last sign of life, by its time.
+    responsive: BTreeSet<(Moment, String)>,
     /// Each node's Lease as of its last sign of life. If the store has a later one, we have missed a sign of life.
     leases: HashMap<String, ObjectMeta>,
     /// Since when Pods are bound to a node that isn't registered.
@@ -49,6 +53,10 @@ impl Clocks {
     /// Notes a sign of life, and answers how long the node had been silent.
     pub fn hear(&mut self, node: &str, now: Moment) -> Duration {
         let before = self.heard.insert(node.to_owned(), now);
+        if self.registered.contains(node) {
+            self.responsive.remove(&(before.unwrap_or_default(), node.to_owned()));
+            self.responsive.insert((now, node.to_owned()));
+        }
         before.map_or(Duration::ZERO, |before| now.saturating_sub(before))
     }
 
@@ -64,8 +72,27 @@ impl Clocks {
         self.leases.get(node).cloned()
     }
 
+    /// Notes that the Node exists. A new one counts as silent until [`Clocks::hear`].
+    pub fn register(&mut self, node: &str) {
+        self.not_absent(node);
+        self.registered.insert(node.to_owned());
+    }
+
     pub fn forget(&mut self, node: &str) {
-        self.heard.remove(node);
+        self.registered.remove(node);
+        if let Some(heard) = self.heard.remove(node) {
+            self.responsive.remove(&(heard, node.to_owned()));
+        }
+    }
+
+    /// The number of registered nodes that have been silent for `grace`, which must not vary, and the number of all.
+    pub fn count_silent(&mut self, grace: Duration, now: Moment) -> (usize, usize) {
+        let has_expired = |at: Moment| now.saturating_sub(at) >= grace;
+        while self.responsive.first().is_some_and(|(heard, _)| has_expired(*heard)) {
+            self.responsive.pop_first();
+        }
+        let all = self.registered.len();
+        (if has_expired(self.since) { all - self.responsive.len() } else { 0 }, all)
     }
 
     /// How long a registered node has given no sign of life, as far as this process can tell.
@@ -129,5 +156,23 @@ mod tests {
         clocks.wake(at(90));
         assert_eq!(clocks.silent_for("n", at(91)), at(1));
         assert_eq!(clocks.absent_for("gone", at(91)), at(0));
+    }
+
+    #[test]
+    fn the_count_of_silent_nodes_follows_renewals_deletions_and_a_new_leader() {
+        let mut clocks = Clocks::default();
+        for node in ["a", "b", "c"] {
+            clocks.register(node);
+            clocks.hear(node, at(10));
+        }
+        clocks.hear("a", at(20));
+        clocks.hear("only a Lease", at(20));
+        assert_eq!([59, 60, 70].map(|now| clocks.count_silent(at(50), at(now))), [(0, 3), (2, 3), (3, 3)]);
+        clocks.hear("b", at(71));
+        clocks.hear("c", at(71));
+        clocks.forget("c");
+        assert_eq!(clocks.count_silent(at(50), at(72)), (1, 2));
+        clocks.begin(at(80));
+        assert_eq!([129, 130].map(|now| clocks.count_silent(at(50), at(now))), [(0, 2), (2, 2)]);
     }
 }

@@ -58,7 +58,7 @@ impl Nodes {
             let mut clocks = heard.lock();
             match &delta.new {
                 None => clocks.forget(&delta.key),
-                Some(_) => clocks.not_absent(&delta.key),
+                Some(_) => clocks.register(&delta.key),
             }
             if is_sign_of_life(delta.old.as_deref(), delta.new.as_deref()) {
                 clocks.hear(&delta.key, moment());
@@ -98,10 +98,9 @@ impl Nodes {
     }
 
     /// Whether most nodes are silent; asked only where one is.
-    fn is_frozen(&self, clocks: &Clocks, now: Moment) -> bool {
-        let nodes = self.informers.nodes.keys();
-        let silent = nodes.iter().filter(|node| clocks.silent_for(node, now) >= self.grace).count();
-        decide::most_are_silent(silent, nodes.len())
+    fn is_frozen(&self, clocks: &mut Clocks, now: Moment) -> bool {
+        let (silent, all) = clocks.count_silent(self.grace, now);
+        decide::most_are_silent(silent, all)
     }
 }
 
@@ -121,7 +120,7 @@ impl Controller for Nodes {
         if node.is_some() || pods.is_empty() {
             clocks.not_absent(key);
         }
-        let frozen = node.is_some() && !pods.is_empty() && silent_for >= self.grace && self.is_frozen(&clocks, at);
+        let frozen = node.is_some() && !pods.is_empty() && silent_for >= self.grace && self.is_frozen(&mut clocks, at);
         if frozen {
             clocks.freeze(at);
         }

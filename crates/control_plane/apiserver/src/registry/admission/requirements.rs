@@ -128,9 +128,9 @@ fn of_nodes(request: &Request<'_>, workload: &Workload<'_>) -> Vec<String> {
     let Some(resource) = resource::of(Node::INFO) else { return Vec::new() };
     // A cluster that has no nodes yet may still get any kind of node.
     let any = |wanted: &dyn Fn(&Node) -> bool| {
-        let nodes = request.registry.caches.kind(resource).view("", 0).objects;
+        let nodes = request.registry.caches.kind(resource);
         !(1..=NODES_MAX).contains(&nodes.len())
-            || nodes.iter().any(|node| node.decode().downcast_ref().is_some_and(wanted))
+            || nodes.view("", 0).objects.iter().any(|node| node.decode().downcast_ref().is_some_and(wanted))
     };
     let readable = |wanted: &dyn Fn(&Node) -> bool| !may(request, "list", Node::INFO, "", "") || any(wanted);
     let at = Path::new(workload.at);

@@ -3,7 +3,7 @@
 //! It runs in every API server, without a leader. Each change to the reservations also writes one guard key, on the condition
 //! that nobody else has, so two servers cannot reserve the same addresses.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use apiserver_core::model::keys;
 use apiserver_core::model::object::AnyObject;
 use apiserver_core::model::resource::{Resource, Target};
 use apiserver_core::reconciler::Reconciler;
+use apiserver_core::storage::cache::{CachedObject, Since};
 use apiserver_core::storage::network::settings;
 use apiserver_core::storage::records::{self, Transaction};
 use ipnet::Ipv4Net;
@@ -36,34 +37,40 @@ struct Stored {
 /// What the allocator needs of all Nodes. Most updates of a Node change none of it.
 #[derive(Default)]
 struct Nodes {
-    revisions: HashMap<String, i64>,
+    /// The revision and the cache's epoch of the facts.
+    position: Option<(i64, u64)>,
     facts: BTreeMap<String, subnets::Node>,
 }
 
 impl Nodes {
-    /// Returns whether a fact has changed.
+    /// Returns whether a fact may have changed.
     fn refresh(&mut self, registry: &Registry) -> bool {
         let cache = registry.caches.kind(nodes(registry));
-        let (objects, mut changed) = (cache.view("", 0).objects, false);
-        for object in &objects {
-            if self.revisions.get(object.name()) == Some(&object.revision()) {
-                continue;
+        let epoch = cache.epoch();
+        let Some(Since::Batches(batches)) = self.position.map(|(revision, epoch)| cache.since(revision, epoch)) else {
+            let view = cache.view("", 0);
+            self.facts = view.objects.iter().filter_map(|node| facts(node)).collect();
+            self.position = Some((view.revision, epoch));
+            return true;
+        };
+        let mut changed = false;
+        for batch in batches {
+            self.position = Some((batch.revision, epoch));
+            for step in &batch.changes {
+                changed |= match step.after.as_deref().and_then(facts) {
+                    Some((name, facts)) => self.facts.insert(name, facts.clone()) != Some(facts),
+                    None => step.before.as_ref().is_some_and(|node| self.facts.remove(node.name()).is_some()),
+                };
             }
-            let Some(node) = object.decode().downcast::<Node>() else { continue };
-            let (needs_subnet, pod_cidr) = (network::has_pod_network(&node), network::pod_cidr(&node));
-            let facts = subnets::Node { uid: object.uid(), needs_subnet, pod_cidr };
-            self.revisions.insert(object.name().to_owned(), object.revision());
-            changed |= self.facts.insert(object.name().to_owned(), facts.clone()) != Some(facts);
-        }
-        if self.facts.len() > objects.len() {
-            // The view is sorted by name.
-            let exists = |name: &str| objects.binary_search_by(|object| object.name().cmp(name)).is_ok();
-            self.facts.retain(|name, _| exists(name));
-            self.revisions.retain(|name, _| exists(name));
-            changed = true;
         }
         changed
     }
+}
+
+fn facts(object: &CachedObject) -> Option<(String, subnets::Node)> {
+    let node = object.decode().downcast::<Node>()?;
+    let (needs_subnet, pod_cidr) = (network::has_pod_network(&node), network::pod_cidr(&node));
+    Some((object.name().to_owned(), subnets::Node { uid: object.uid(), needs_subnet, pod_cidr }))
 }
 
 fn nodes(registry: &Registry) -> &'static Resource {
