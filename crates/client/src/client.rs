@@ -16,7 +16,7 @@ use http::uri::PathAndQuery;
 use prost::{DecodeError, Message};
 
 use proto::RootList;
-use proto::meta_v1::{DeleteOptions, ListMeta};
+use proto::meta_v1::DeleteOptions;
 use proto::raftsman_v1::{ApiServer, DeleteRequest, GetRequest, ListRequest, ServersRequest, ServersResponse};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -29,6 +29,7 @@ use crate::config::Config;
 use crate::error::Error;
 use crate::foreign::GrpcOnly;
 use crate::handoff::Handoff;
+pub use crate::list::{ListOptions, Page};
 use crate::resource::Resource;
 use crate::servers::{Abandonment, Server, Servers};
 use crate::warnings::warnings;
@@ -54,27 +55,7 @@ pub struct Client {
     discovery: Option<Arc<OnceLock<()>>>,
     warning_handler: fn(&str),
     pub(crate) handoff: Option<Handoff>,
-}
-
-/// Which objects to list. An empty field excludes none.
-#[derive(Clone, Debug, Default)]
-pub struct ListOptions {
-    /// Empty: all namespaces.
-    pub namespace: String,
-    pub label_selector: String,
-    pub field_selector: String,
-}
-
-impl ListOptions {
-    pub fn namespace(namespace: &str) -> Self {
-        ListOptions { namespace: namespace.to_owned(), ..Default::default() }
-    }
-}
-
-/// What a list answers; its metadata says as of which revision.
-pub struct Page<K> {
-    pub metadata: ListMeta,
-    pub items: Vec<K>,
+    renews_lease: bool,
 }
 
 impl Client {
@@ -87,13 +68,19 @@ impl Client {
         }
         tokio::spawn(failover::run(Arc::downgrade(&servers), servers.failures.subscribe()));
         let discovery = config.server_cache.is_some().then(Arc::default);
-        Ok(Client { servers, discovery, warning_handler: |_| {}, handoff: None })
+        Ok(Client { servers, discovery, warning_handler: |_| {}, handoff: None, renews_lease: false })
     }
 
     /// Its informers reuse the objects that are offered to `handoff`. Those must come from the server that it calls.
     #[must_use]
     pub fn with_handoff(self, handoff: Handoff) -> Client {
         Client { handoff: Some(handoff), ..self }
+    }
+
+    /// Marks its calls as those of a node's Lease renewal, which have their own priority level.
+    #[must_use]
+    pub fn for_lease_renewals(self) -> Client {
+        Client { renews_lease: true, ..self }
     }
 
     /// Passes the server's warnings about single writes to `handler`, except those that a method returns.
@@ -319,6 +306,9 @@ impl Client {
                 let mut request = tonic::Request::new(message.clone());
                 request.set_timeout(server.call_timeout);
                 request.metadata_mut().insert(proto::SCHEMA_HEADER, proto::CLUSTER_VERSION.into());
+                if self.renews_lease {
+                    request.metadata_mut().insert(proto::LEASE_RENEWAL_HEADER, 1_u32.into());
+                }
                 request.extensions_mut().insert(transport::line::ResponseTimeout(server.call_timeout));
                 server.authorize(&mut request);
                 let mut grpc = ready(server).await.map_err(|status| self.failed(server, status))?;

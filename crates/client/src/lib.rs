@@ -25,6 +25,7 @@ pub mod informer;
 mod join;
 mod keys;
 pub mod kubeconfig;
+mod list;
 pub mod network_view;
 mod object;
 pub mod output;

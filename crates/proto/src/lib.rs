@@ -42,6 +42,9 @@ pub const TIME_HEADER: &str = "raftsman-time";
 /// The gRPC metadata in which a client states the [`CLUSTER_VERSION`] of its messages. Its updates leave newer fields unchanged.
 pub const SCHEMA_HEADER: &str = "raftsman-schema-version";
 
+/// The gRPC metadata with which a node marks the calls of a Lease renewal, so that they do not queue behind others.
+pub const LEASE_RENEWAL_HEADER: &str = "raftsman-lease-renewal";
+
 /// The highest cluster version that this release supports. Release 0.1 supports version 1.
 ///
 /// Version 2 adds writes that pass a store alarm, and the Pod field `requiredNodeFeatures`. Version 3 adds verdicts, and

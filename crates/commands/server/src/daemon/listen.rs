@@ -8,6 +8,10 @@ use tokio::net::TcpListener;
 
 use super::needs::DOCTOR;
 
+/// Connections that wait to be accepted; `net.core.somaxconn` caps it. All nodes reconnect at once after a failover, and
+/// tokio's 128 would drop most of their SYNs.
+const BACKLOG: i32 = 16_384;
+
 /// A port that is bound, and the URL by which this machine reaches it.
 pub struct Bound {
     pub listener: TcpListener,
@@ -42,6 +46,7 @@ pub async fn bind(flag: &str, address: &str, secure: bool) -> Result<Bound, Fail
         };
         Failure::Failed(format!("cannot listen on {address}: {error}; {advice} ({flag}); {DOCTOR}"))
     })?;
+    rustix::net::listen(&listener, BACKLOG).map_err(Failure::failed)?;
     let local = listener.local_addr().map_err(Failure::failed)?;
     if !secure && !local.ip().is_loopback() {
         return Err(Failure::Usage(format!(

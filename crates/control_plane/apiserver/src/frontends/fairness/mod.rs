@@ -147,7 +147,8 @@ impl Fairness {
             anonymous: people(level("anonymous", 8, 128), 8 << 20),
             user_files: transfers("files"),
             node_files: transfers("node-files"),
-            node_leases: level("node-leases", 16, 128),
+            // A renewal mostly waits for the store, which batches concurrent requests.
+            node_leases: level("node-leases", 128, 128),
             node_status: level("node-status", 16, 128),
             node_logs: level("node-logs", 16, 128),
             log_intake: Intake::new(64 << 20, BODY_TIMEOUT).for_slow_links(),
@@ -213,8 +214,10 @@ impl Fairness {
     ) -> Response<Body> {
         let request = describe(&head.method, &head.uri);
         let is_node = std::ptr::eq(class, &self.nodes);
+        let is_renewal = head.headers.contains_key(proto::LEASE_RENEWAL_HEADER);
         let (level, intake) = match request.resource.as_str() {
             "leases" if is_node => (&self.node_leases, &class.intake),
+            "commits" | "nodes" if is_node && is_renewal => (&self.node_leases, &class.intake),
             "nodes" if is_node => (&self.node_status, &class.intake),
             _ if is_node && head.uri.path() == LOG_UPLOAD_PATH => (&self.node_logs, &self.log_intake),
             _ => (&class.level, &class.intake),
