@@ -1,19 +1,18 @@
 //! The Pods of this process's nodes: one watch for all of them, one worker for each Pod.
 //!
 //! Finished Pods keep no worker and, where nothing is on disk for them, no memory either.
-//!
-//! A watch that ends is never resumed: the Pods are listed again. The store may have been restored in between, and a revision from
-//! before a restore can mean anything after it.
 
 mod cleanup;
 pub mod fallback;
 mod ports;
+mod reconnect;
+mod watch;
 
 use std::collections::{HashMap, HashSet};
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use cleanup::clear_away;
 use client::watch::{Batch, Event, WatchOptions};
@@ -26,11 +25,11 @@ use tokio::task::JoinSet;
 
 use crate::report::PodName;
 use crate::shared::Shared;
+use crate::silence::Standing;
 use crate::types::{NodeFacts, is_terminal, spec};
 use crate::worker::mailbox::{Mailbox, News};
 use crate::worker::{self, Finished};
 
-const RETRY: Duration = Duration::from_millis(500);
 /// A shorter wait for a port is normal when one Pod follows another, and gets no event.
 const PORT_EVENT_AFTER: Duration = Duration::from_secs(2);
 
@@ -65,8 +64,8 @@ pub struct Pods {
     /// Pods that a list showed while their worker ran. A restore may have undone what that worker finishes with, and no further
     /// event would say so.
     relisted: HashMap<String, (Arc<NodeFacts>, Name)>,
-    /// The tenure in which the list was asked for that the watch goes on from.
-    tenure: u64,
+    /// The state of the Lease when the last list was requested.
+    standing: Standing,
     warnings: Throttle,
     ports: Ports,
 }
@@ -82,7 +81,7 @@ impl Pods {
             workers: JoinSet::new(),
             listed: None,
             relisted,
-            tenure: 0,
+            standing: Standing::default(),
             warnings,
             ports,
         }
@@ -111,52 +110,6 @@ impl Pods {
         unknown
     }
 
-    /// Follows the API until it is cancelled.
-    pub async fn run(mut self) {
-        // What a node that is new, or was away for long, lists before the first renewal would have to be listed again.
-        self.shared.renewals.another_tenure(0).await;
-        loop {
-            match self.follow().await {
-                Ok(()) => {}
-                Err(error) if error.is_expired() => {}
-                Err(error) => {
-                    if self.warnings.allows(Instant::now()) {
-                        tracing::warn!(%error, "cannot watch this node's Pods; retrying");
-                    }
-                    tokio::time::sleep(RETRY).await;
-                }
-            }
-        }
-    }
-
-    async fn follow(&mut self) -> Result<(), Error> {
-        let renewals = self.shared.renewals.clone();
-        let tenure = renewals.standing().tenure();
-        self.tenure = tenure;
-        self.listed = Some(HashSet::new());
-        self.shared.allocation.set_listed(false);
-        let options = WatchOptions { field_selector: self.selector(), ..WatchOptions::default() };
-        let client = self.client.clone();
-        let mut watch = client.watch::<Pod>(options).await?;
-        let mut needs_sweep = self.ignores_finished();
-        let mut sweep = std::pin::pin!(finished_and_deleted(&client, self.node_selector()));
-        loop {
-            tokio::select! {
-                batch = watch.next() => match batch? {
-                    Some(batch) => self.take(batch).await,
-                    None => return Ok(()),
-                },
-                Some(finished) = self.workers.join_next(), if !self.workers.is_empty() => self.finished(finished),
-                pods = &mut sweep, if needs_sweep && self.listed.is_none() => {
-                    needs_sweep = false;
-                    pods?.iter().for_each(|pod| self.finish_unselected(pod));
-                }
-                // The control plane may have given Pods up in the pause between renewals.
-                () = renewals.another_tenure(tenure) => return Ok(()),
-            }
-        }
-    }
-
     /// A process with several simulated nodes keeps nothing for Pods that have ended, and does not watch them.
     fn ignores_finished(&self) -> bool {
         self.nodes.len() > 1
@@ -182,6 +135,11 @@ impl Pods {
     async fn take(&mut self, batch: Batch<Pod>) {
         for event in batch.events {
             match event {
+                Event::Modified(pod) if self.is_outdated(&pod) => {
+                    if let Some(node) = self.nodes.get(&spec(&pod).node_name).cloned() {
+                        self.spawn(uid(&pod), node, Origin::Read(name(&pod)));
+                    }
+                }
                 Event::Added(pod) | Event::Modified(pod) => self.changed(*pod),
                 Event::Deleted(pod) => {
                     self.finish_unselected(&pod);
@@ -191,13 +149,18 @@ impl Pods {
                     if initial_end && let Some(listed) = self.listed.take() {
                         self.drop_unlisted(&listed).await;
                         self.shared.allocation.set_listed(true);
-                        self.shared.renewals.listed(self.tenure);
+                        self.shared.renewals.listed(self.standing.tenure());
                         self.ports.listed();
                         self.shared.containers.sandboxes.all_observed();
                     }
                 }
             }
         }
+    }
+
+    /// Whether a change shows a Pod as unfinished after its worker has found it deleted. A resumed watch replays such changes.
+    fn is_outdated(&self, pod: &Pod) -> bool {
+        !self.ignores_finished() && !has_ended(pod) && !self.entries.contains_key(&uid(pod))
     }
 
     fn changed(&mut self, mut pod: Pod) {

@@ -40,12 +40,19 @@ pub struct Standing {
     last: Option<Renewal>,
     /// The tenure in which the node's Pods were last listed.
     listed: u64,
+    /// How often the stored Lease was not the one last written.
+    rollbacks: u64,
 }
 
 impl Standing {
     /// The unbroken row of renewals that the last one belongs to; 0: there was none.
     pub fn tenure(&self) -> u64 {
         self.last.map_or(0, |last| last.tenure)
+    }
+
+    /// Whether a watch can no longer be trusted whose list was requested at `earlier`.
+    pub fn needs_list(&self, earlier: &Standing) -> bool {
+        self.tenure() != earlier.tenure() || self.rollbacks != earlier.rollbacks
     }
 
     /// The renewal that was sent at `sent_ns` and is known as committed since `answered_ns`.
@@ -96,7 +103,7 @@ impl Renewals {
     pub fn resume(lease: &Path) -> Renewals {
         // The clock of an earlier boot means nothing. Its file stays until the Lease is acquired, as evidence of the holder.
         let last = Renewal::read(lease).filter(|_| shim::renewal::is_stale(lease).is_ok_and(|is_stale| !is_stale));
-        let standing = Standing { last, listed: 0 };
+        let standing = Standing { last, ..Standing::default() };
         Renewals { standing: watch::Sender::new(standing), ..Renewals::default() }
     }
 
@@ -115,6 +122,21 @@ impl Renewals {
     /// All Pods are known as they were after the renewal that began `tenure`.
     pub fn listed(&self, tenure: u64) {
         self.standing.send_modify(|standing| standing.listed = tenure);
+    }
+
+    /// Records that the store may have lost writes.
+    pub fn suspect_rollback(&self) {
+        self.standing.send_modify(|standing| standing.rollbacks += 1);
+    }
+
+    /// Waits until [`Standing::needs_list`] holds.
+    pub async fn list_needed(&self, earlier: &Standing) {
+        self.until(|standing| standing.needs_list(earlier)).await;
+    }
+
+    /// Waits until another renewal is committed, whenever it was sent.
+    pub async fn next_renewal(&self) {
+        self.renewed_after(self.standing().last.map_or(0, |last| last.sent_ns)).await;
     }
 
     /// Waits for another tenure than this.
@@ -252,5 +274,15 @@ mod tests {
         assert_eq!(renewals.renew_every(), RENEW_OFTEN);
         drop(short);
         assert_eq!(renewals.renew_every(), RENEW_EVERY);
+    }
+
+    #[test]
+    fn a_lapse_or_a_rollback_needs_a_new_list() {
+        let first = after(Standing::default(), 100 * S, 101 * S);
+        assert!(!after(first, 110 * S, 111 * S).needs_list(&first));
+        assert!(after(first, 150 * S, 151 * S).needs_list(&first));
+        let renewals = Renewals::default();
+        renewals.suspect_rollback();
+        assert!(renewals.standing().needs_list(&Standing::default()));
     }
 }

@@ -97,6 +97,7 @@ impl<'a> Heartbeat<'a> {
         let mut state = self.identity.state.clone();
         let mut told = state.borrow().clone();
         let (mut complaint, mut is_due) = (Complaint::default(), false);
+        let mut was_alive = true;
         loop {
             let result = match self.renew().await {
                 Ok(result) => result,
@@ -108,12 +109,20 @@ impl<'a> Heartbeat<'a> {
             if is_alive {
                 renewed = Instant::now();
             }
+            if result.rolled_back {
+                is_due = true;
+                renewals.suspect_rollback();
+            }
             if ((is_alive && (is_due || now != told)) || result.unregistered) && self.report().await {
                 (reported, told, is_due) = (Instant::now(), now, false);
             }
             // Not sooner, for an API server that takes no report may take the next one.
             tokio::time::sleep(RETRY).await;
-            let pause = if is_alive { renewals.renew_every().saturating_sub(RETRY) } else { Duration::ZERO };
+            let mut pause = if is_alive { renewals.renew_every().saturating_sub(RETRY) } else { Duration::ZERO };
+            if !std::mem::replace(&mut was_alive, is_alive) {
+                // An outage ends for all nodes at once. Without jitter they would renew in the same second from then on.
+                pause = pause.mul_f64(rand::random());
+            }
             // In time for the next renewal, or as soon as there is something to tell.
             let _ = tokio::time::timeout(pause, state.wait_for(|now| *now != told)).await;
         }

@@ -51,8 +51,10 @@ pub struct Renewed {
     pub error: Option<String>,
     /// A Node object is missing: it was deleted, and has to be registered anew.
     pub unregistered: bool,
-    /// A Node's status has to be reported: the control plane doubts it, or has lost writes in a restore.
+    /// A Node's status has to be reported: the control plane doubts it.
     pub doubted: bool,
+    /// A Lease is not as it was last written, so the store may have lost writes.
+    pub rolled_back: bool,
     /// Another agent holds a node, and this one has to exit.
     pub refused: Option<NameInUse>,
 }
@@ -69,7 +71,7 @@ enum Outcome {
 impl LeaseKeeper {
     pub fn new(client: Client, claimant: Claimant, names: &[String]) -> LeaseKeeper {
         let nodes = names.iter().map(|name| Kept { name: name.clone(), ..Kept::default() }).collect();
-        LeaseKeeper { client, claimant, nodes }
+        LeaseKeeper { client: client.for_lease_renewals(), claimant, nodes }
     }
 
     /// When this data directory last took a node from another agent.
@@ -158,7 +160,7 @@ impl Kept {
         let (stored, spec) = (seen.lease.and_then(renewed_at), seen.lease.and_then(|lease| lease.spec.as_ref()));
         let transitions = spec.and_then(|spec| spec.lease_transitions).unwrap_or(0);
         match (verdict, self.history) {
-            (Verdict::Renew, History::Held { renewed_at, .. }) => renewed.doubted |= stored != renewed_at,
+            (Verdict::Renew, History::Held { renewed_at, .. }) => renewed.rolled_back |= stored != renewed_at,
             (Verdict::Renew, _) => {
                 self.took_over_at = spec.and_then(|spec| from_micro_time(spec.acquire_time.as_ref()?));
                 self.transitions = transitions;

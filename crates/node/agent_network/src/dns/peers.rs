@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use client::{Client, Error};
+use pacing::Backoff;
 use proto::core_v1::Pod;
 use proto::raftsman_v1::PodPeer;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -11,7 +12,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 /// How long a Pod's first container waits for the names of its peers.
 const FIRST_WITHIN: Duration = Duration::from_secs(2);
 /// Before a stream that has ended is opened again.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(2));
 
 /// So many Pods follow their peers at a time. Each has a stream, and the server takes about a thousand of them on the connection on
 /// which the node renews its lease, too.
@@ -53,6 +54,7 @@ impl Peers {
 
     /// Waits for the next list. Cancel-safe.
     pub async fn change(&mut self, client: &Client, pod: &Pod) {
+        let mut backoff = RETRY;
         loop {
             // Boxed: a worker without peers must not have room for it.
             match Box::pin(self.next(client, pod)).await {
@@ -61,7 +63,7 @@ impl Peers {
                 Err(error) => tracing::debug!(%error, "cannot update a Pod's peer addresses"),
             }
             self.stream = None;
-            tokio::time::sleep(RETRY).await;
+            tokio::time::sleep(backoff.fail_with_jitter(rand::random())).await;
         }
     }
 

@@ -29,7 +29,7 @@ use crate::volumes::driver::{self, Driver};
 use crate::volumes::subprocess::{self, Call, Request};
 
 /// A server without these kinds rejects the watch until it is upgraded.
-const WATCH_RETRY: Duration = Duration::from_secs(5);
+const WATCH_RETRY: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(5));
 const RETRY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
 /// Helpers per root. A root that hangs delays no other.
 const CONCURRENCY: usize = 4;
@@ -64,11 +64,12 @@ impl<'a> Reclaimer<'a> {
     pub async fn run(&self) {
         let (sender, mut orders) = tokio::sync::mpsc::unbounded_channel();
         let watch = async {
+            let mut backoff = WATCH_RETRY;
             loop {
                 if let Err(error) = self.watch(&sender).await {
                     tracing::debug!(%error, "cannot watch for volumes to delete; retrying");
                 }
-                tokio::time::sleep(WATCH_RETRY).await;
+                tokio::time::sleep(backoff.fail_with_jitter(rand::random())).await;
             }
         };
         let work = async {

@@ -7,6 +7,7 @@ mod frozen_leader;
 mod job_kills;
 mod leadership;
 mod node_loss;
+mod node_watch;
 mod separate_scheduler;
 mod store_failover;
 mod usage;
