@@ -29,6 +29,7 @@ use crate::requests;
 use crate::runtime::{self, Runtime};
 use crate::shared::Shared;
 use crate::silence::Renewals;
+use crate::traffic;
 use crate::types::NodeFacts;
 
 /// How long containers have when they end with the process.
@@ -92,8 +93,8 @@ pub async fn run(
     let (runtime, images, sandboxes) =
         (containers.runtime.clone(), containers.images.clone(), containers.sandboxes.clone());
     let host = identity.names.first().cloned().unwrap_or_default();
-    let recorder =
-        (!runtime.is_simulated()).then(|| Recorder::start(client.clone(), "agent", &host, None, token.clone()));
+    let recorder = (!runtime.is_simulated() || runtime.simulates_traffic())
+        .then(|| Recorder::start(client.clone(), "agent", &host, None, token.clone()));
     let reporter = Arc::new(Reporter::default());
     let facts = Arc::new(facts);
     let nodes: HashMap<_, _> = identity.names.iter().map(|name| (name.clone(), facts.clone())).collect();
@@ -129,6 +130,7 @@ pub async fn run(
             requests::serve(client, &identity.names, runtime, sandboxes.clone(), logs.spool.clone()),
             logs.run(),
             sandboxes.run(recorder),
+            traffic::hold_streams(&shared, &host),
             images.keep_clean(),
             watcher.run(&host, &shared),
         );

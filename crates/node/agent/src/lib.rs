@@ -38,6 +38,7 @@ mod sandbox;
 mod shared;
 mod silence;
 mod sources;
+mod traffic;
 pub mod types;
 mod volumes;
 mod worker;
@@ -74,6 +75,8 @@ pub use volumes::{HELPER_COMMAND as VOLUME_HELPER_COMMAND, run_helper as run_vol
 pub enum RuntimeKind {
     Process,
     Simulated,
+    /// For benchmarks: one simulated node that also sends the Events and token requests of a real one, and holds its streams.
+    SimulatedWithTraffic,
 }
 
 pub struct Config {
@@ -154,7 +157,7 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
     let host_roots = config.images.host_roots();
     let images = Arc::new(Images::open(config.images).map_err(Error::Images)?);
     let allocatable = capacity.for_pods(&config.reserved, &machine.thresholds);
-    let watcher = Watcher::new(machine, sandboxes.network_state());
+    let watcher = Watcher::new(machine, traffic::reported_network(&*runtime, &sandboxes));
     let identity = Identity {
         names: config.nodes.clone(),
         ip: address.current().to_string(),
@@ -210,8 +213,10 @@ fn open_runtime(config: &Config, machine: &Machine) -> Result<(Arc<dyn Runtime>,
             Arc::new(process_runtime(config)?.with_devices(machine.devices.clone())),
             Capacity::of_this_machine(&config.data_dir, config.max_pods).map_err(failed)?,
         ),
-        RuntimeKind::Simulated => {
-            (Arc::new(SimulatedRuntime::open(&config.data_dir)?), Capacity::simulated(config.max_pods))
+        RuntimeKind::Simulated | RuntimeKind::SimulatedWithTraffic => {
+            let mut runtime = SimulatedRuntime::open(&config.data_dir)?;
+            runtime.simulates_traffic = config.runtime == RuntimeKind::SimulatedWithTraffic;
+            (Arc::new(runtime), Capacity::simulated(config.max_pods))
         }
     })
 }
@@ -246,7 +251,7 @@ fn process_runtime(config: &Config) -> Result<ProcessRuntime, RuntimeError> {
 fn machine(config: &Config) -> Machine {
     let (descriptions, thresholds) = match config.runtime {
         RuntimeKind::Process => (config.descriptions.clone(), config.thresholds.clone()),
-        RuntimeKind::Simulated => Default::default(),
+        RuntimeKind::Simulated | RuntimeKind::SimulatedWithTraffic => Default::default(),
     };
     let devices = Arc::new(Devices::new(descriptions, &config.data_dir));
     Machine { devices, thresholds, data: config.data_dir.clone(), images: config.images.folder.clone() }

@@ -43,6 +43,11 @@ pub trait Runtime: Send + Sync + 'static {
         false
     }
 
+    /// Whether a simulated node makes the requests of a real one.
+    fn simulates_traffic(&self) -> bool {
+        false
+    }
+
     /// Every start of the Pod's containers that was ever made here and is still on record, in order of their numbers.
     async fn recover(&self, pod: &Pod) -> Result<Vec<(StartId, Run)>, RuntimeError>;
 

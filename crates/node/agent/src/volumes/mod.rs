@@ -26,7 +26,7 @@ mod mounts;
 mod persistent;
 pub mod sub_path;
 mod subprocess;
-mod token;
+pub mod token;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder};

@@ -14,6 +14,7 @@ use crate::launch::Launch;
 use crate::launch::downward::Facts;
 use crate::runtime::{Deadline, Start};
 use crate::sandbox;
+use crate::traffic;
 use crate::types::{CANNOT_RUN, Exit, Role, Run, StartId, members, spec};
 
 /// After an image pull that takes longer, the sandbox is checked again: a volume may have been unmounted meanwhile.
@@ -84,7 +85,7 @@ impl Worker {
     /// The image of a container, which may have to be pulled. `None`: something came that decides anew; the pull goes on.
     async fn image(&mut self, index: usize, plan: &Plan) -> Option<Result<Image, Refused>> {
         if self.shared.containers.runtime.is_simulated() {
-            return Some(Ok(Image::default()));
+            return Some(traffic::obtain_image(&self.shared, &self.pod, self.member(index).container).await);
         }
         let (shared, pod, container) = (self.shared.clone(), self.pod.clone(), self.member(index).container.clone());
         let count_pull = self.metrics.pull_observer();

@@ -51,6 +51,20 @@ enum Error {
     Settings(#[from] serde_json::Error),
 }
 
+/// Subscribes as a [`Subscriber`] does, but keeps only the digest, so that one host can simulate many nodes. Never returns.
+pub async fn receive_and_discard(client: &Client, node: &str) {
+    let (mut backoff, mut digest) = (RETRY, Vec::new());
+    loop {
+        if let Ok(mut stream) = client.network_view_after(node, digest.clone()).await {
+            while let Ok(Some(update)) = stream.next().await {
+                digest = update.digest;
+                backoff.reset();
+            }
+        }
+        tokio::time::sleep(backoff.fail_with_jitter(rand::random())).await;
+    }
+}
+
 impl ClusterView {
     /// With `restore`, it begins with the last view of the previous agent. Otherwise that view is discarded.
     pub fn open(client: Client, node: String, data_dir: &Path, restore: bool) -> io::Result<(ClusterView, Subscriber)> {

@@ -85,6 +85,7 @@ fn now() -> Duration {
 
 #[derive(Default)]
 pub struct SimulatedRuntime {
+    pub simulates_traffic: bool,
     records: PathBuf,
     lease: PathBuf,
     checksum: Checksum,
@@ -97,7 +98,7 @@ impl SimulatedRuntime {
     pub fn open(data_dir: &Path) -> Result<SimulatedRuntime, RuntimeError> {
         let (records, lease) = (data_dir.join("simulated"), data_dir.join(RENEWAL_FILE));
         let checksum = Checksum::of(data_dir).map_err(RuntimeError::at(data_dir))?;
-        let runtime = SimulatedRuntime { records, lease, checksum, pods: Mutex::default() };
+        let runtime = SimulatedRuntime { records, lease, checksum, ..SimulatedRuntime::default() };
         for pod_uid in names(&runtime.records)? {
             runtime.load(&pod_uid).map_err(RuntimeError::at(&runtime.records.join(&pod_uid)))?;
         }
@@ -180,6 +181,10 @@ impl Runtime for SimulatedRuntime {
 
     fn is_simulated(&self) -> bool {
         true
+    }
+
+    fn simulates_traffic(&self) -> bool {
+        self.simulates_traffic
     }
 
     async fn recover(&self, pod: &Pod) -> Result<Vec<(StartId, Run)>, RuntimeError> {
