@@ -22,6 +22,8 @@
 # make bench-queues    measure backlogs, reservations, and real processes against Slurm and HyperQueue; part of make bench
 # make bench-failover  measure the pause in task starts when the leader fails; part of make bench
 # make bench-week      simulate a week of a shared GPU cluster; part of make bench
+# make bench-age       run 5,000,000 tasks and 500,000 Jobs on one server, and delete nothing; FLAGS sets other sizes
+# make bench-nodes     measure the cost of 2,000 nodes, and kill servers under them; FLAGS sets other sizes
 # make bench-kubernetes  measure Jobs against tuned Kubernetes; needs micromamba
 # make test-install    run a Job from the tarball, from the .deb in an emulated Debian, and from cargo install
 # make test-upgrade    run a rolling upgrade from the last release
@@ -61,7 +63,7 @@ LAST_RELEASE := 5b7a147
 # Releases link our own build of RocksDB, which runs on older systems than conda-forge's.
 RELEASE := ROCKSDB_LIB_DIR="$(RAFTSMAN_CACHE)/rocksdb"
 
-.PHONY: help console screenshots test-console demo demo-cluster build dist test test-failover test-quick sim sim-planted durations python test-install test-upgrade test-chaos test-queues test-files test-network test-cgroup2 test-nfs test-dns-outage test-ecosystem test-rbac test-pod-security test-certificates test-s3 docs verify verify-rust verify-others audit fix bench bench-failover bench-queues bench-week bench-kubernetes peers images rocksdb invalidate
+.PHONY: help console screenshots test-console demo demo-cluster build dist test test-failover test-quick sim sim-planted durations python test-install test-upgrade test-chaos test-queues test-files test-network test-cgroup2 test-nfs test-dns-outage test-ecosystem test-rbac test-pod-security test-certificates test-s3 docs verify verify-rust verify-others audit fix bench bench-failover bench-queues bench-week bench-age bench-nodes bench-kubernetes peers images rocksdb invalidate
 
 help:
 	@grep '^# make' Makefile | cut -c3-
@@ -259,6 +261,9 @@ bench-failover: build
 
 bench-week: rocksdb
 	RAFTSMAN_WEEK_HOURS=168 cargo test --locked --release -p scheduler --lib a_week_of_a_research_cluster -- --nocapture
+
+bench-age bench-nodes: bench-%: build
+	"$(TARGET)/release/raftsman" bench $* $(FLAGS)
 
 bench-kubernetes: build
 	scripts/bench_kubernetes.sh "$(TARGET)/release/raftsman"

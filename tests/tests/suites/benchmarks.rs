@@ -1,10 +1,10 @@
-//! Tiny forms of the benchmarks of queues and of real processes. Each must run to its end; no figure is judged.
+//! Tiny forms of the benchmarks of queues, cluster age, nodes and real processes. Each must run to its end; no figure is judged.
 
 use std::process::Command;
 
 use tests::cluster::{Client, Cluster};
 use tests::patience::{eventually, seconds};
-use tests::process::{Ran, binary, top};
+use tests::process::{Ran, binary, raftsman, text, top};
 use tests::turn::LIGHT;
 
 fn names(client: &Client, kinds: &str) -> String {
@@ -36,6 +36,35 @@ fn backlogs_drain_with_and_without_queues() {
 fn a_cluster_with_real_nodes_is_refused() {
     let refusal = Cluster::shared("bench").raftsman(&["bench", "queue"]).fails(1);
     assert!(refusal.contains("needs a cluster of simulated nodes"), "{refusal}");
+}
+
+/// Runs a benchmark that starts its own cluster, which it must remove even if it fails.
+fn with_own_cluster(args: &[&str]) -> Ran {
+    let (_turn, dir) = (LIGHT.take(), tempfile::tempdir().expect("a temporary directory"));
+    let ran = raftsman(&[&["bench"], args, &["--dir", text(dir.path())]].concat());
+    std::fs::remove_dir(dir.path()).expect("the benchmark removes its cluster");
+    ran
+}
+
+#[test]
+fn a_cluster_ages_and_an_early_array_is_retried() {
+    let report = with_own_cluster(&["age", "--tasks=30", "--array-size=20", "--jobs=5", "--early-arrays=15"]).ok();
+    let rows = |start: &str| report.lines().filter(|line| line.starts_with(start)).count();
+    assert_eq!(["arrays ", "jobs ", "kill -9"].map(rows), [2, 1, 2], "{report}");
+    assert!(report.contains("ran only the 3 failed indexes") && report.contains("all 35 tasks"), "{report}");
+}
+
+#[test]
+fn separate_agents_are_measured_and_survive_server_failures() {
+    let args = ["nodes", "--nodes=2", "--tasks=6", "--idle-seconds=1", "--failover-nodes=3", "--observe-seconds=0"];
+    let report = with_own_cluster(&args).ok();
+    assert!(report.contains("\n    2 ") && report.contains("all 6 Pods still run"), "{report}");
+}
+
+#[test]
+fn a_server_that_exits_fails_the_benchmark() {
+    let error = with_own_cluster(&["age", "--server-flag=--no-such-flag"]).fails(1);
+    assert!(error.contains("server-0 ended unexpectedly") && error.contains("--no-such-flag"), "{error}");
 }
 
 #[test]

@@ -47,7 +47,7 @@ const AGENT: Layers = &[
     &["sandbox"],
     &["containers", "events", "report", "node", "log_spool"],
     &["shared"],
-    &["health"],
+    &["health", "traffic"],
     &["worker"],
     &["pods", "requests", "monitor", "connectivity"],
     &["duties"],
@@ -155,9 +155,9 @@ const ADMIN: Layers = &[
 const BENCH: Layers = &[
     &["flood", "memory", "objects"],
     &["rival", "simulation"],
-    &["tool"],
-    &["growth", "sync"],
-    &["authorization", "cron", "fairness", "history", "jobs", "queue", "reservations", "store"],
+    &["agents", "cluster", "tool", "workload"],
+    &["failed_array", "growth", "node_history", "sync"],
+    &["age", "authorization", "cron", "fairness", "history", "jobs", "nodes", "queue", "reservations", "store"],
 ];
 
 const DATA_DIR: Layers = &[

@@ -4,14 +4,20 @@
 #[macro_use]
 extern crate exit_code;
 
+mod age;
+mod agents;
 mod authorization;
+mod cluster;
 mod cron;
+mod failed_array;
 mod fairness;
 mod flood;
 mod growth;
 mod history;
 mod jobs;
 mod memory;
+mod node_history;
+mod nodes;
 mod objects;
 mod queue;
 mod reservations;
@@ -20,6 +26,7 @@ mod simulation;
 mod store;
 mod sync;
 mod tool;
+mod workload;
 
 use clap::Subcommand;
 use exit_code::Failure;
@@ -29,6 +36,15 @@ pub enum BenchCommand {
     /// Measure Pod throughput and the server's peak memory
     #[command(after_help = "Example:\n  raftsman bench jobs --pods 10000 --parallelism 2000")]
     Jobs(jobs::JobsArgs),
+    /// Measure a server's memory, store size, rate and restart time as finished work accumulates; starts its own cluster
+    #[command(after_help = "Example:\n  raftsman bench age --tasks 1000000 --jobs 100000")]
+    Age(age::AgeArgs),
+    /// Measure what nodes cost a server, and check that they survive server failures; starts its own clusters
+    #[command(after_help = "Example:\n  raftsman bench nodes --nodes 20,500 --failover-nodes 500")]
+    Nodes(nodes::NodesArgs),
+    /// Run the simulated nodes of another benchmark
+    #[command(hide = true)]
+    Agents(agents::AgentsArgs),
     /// Measure how fast a backlog of Jobs drains, and the server's memory per waiting Job; needs simulated nodes
     #[command(after_help = "Example:\n  raftsman bench queue --jobs 100000 --sizes 3000")]
     Queue(queue::QueueArgs),
@@ -65,6 +81,9 @@ impl BenchCommand {
 async fn run(command: BenchCommand) -> Result<(), Failure> {
     match command {
         BenchCommand::Jobs(args) => jobs::run(args).await,
+        BenchCommand::Age(args) => cluster::until_signal(Box::pin(age::run(args))).await,
+        BenchCommand::Nodes(args) => cluster::until_signal(Box::pin(nodes::run(args))).await,
+        BenchCommand::Agents(args) => agents::run(args).await,
         BenchCommand::Queue(args) => queue::run(args).await,
         BenchCommand::Reservations(args) => reservations::run(args).await,
         BenchCommand::Cron(args) => cron::run(args).await,

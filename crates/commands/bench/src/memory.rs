@@ -21,7 +21,11 @@ fn of_server(url: &str, field: &str) -> Option<u64> {
     let inode = ["/proc/net/tcp", "/proc/net/tcp6"]
         .iter()
         .find_map(|table| listening_inode(&fs::read_to_string(table).ok()?, port))?;
-    let pid = holder_of(inode)?;
+    of_process(holder_of(inode)?, field)
+}
+
+/// A field of `/proc/PID/status`, such as `VmRSS:`, in bytes.
+pub fn of_process(pid: u32, field: &str) -> Option<u64> {
     bytes(&fs::read_to_string(format!("/proc/{pid}/status")).ok()?, field)
 }
 

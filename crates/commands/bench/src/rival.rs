@@ -59,6 +59,17 @@ pub fn make_pki(dir: &Path) -> Result<PathBuf, Failure> {
     Ok(pki)
 }
 
+/// Connects to a store's client port with the credentials in a member's PKI directory.
+pub async fn connect_to_store(pki: &Path, url: String) -> Result<Channel, Failure> {
+    let read = |file: &str| std::fs::read(pki.join(file)).map_err(Failure::failed);
+    let tls = ClientTlsConfig::new()
+        .ca_certificate(Certificate::from_pem(read("store-ca.crt")?))
+        .identity(Identity::from_pem(read("store-client.crt")?, read("store-client.key")?));
+    let endpoint = Endpoint::from_shared(url).map_err(Failure::failed)?;
+    let endpoint = endpoint.tls_config(tls).map_err(Failure::failed)?.timeout(Duration::from_secs(5));
+    endpoint.connect().await.map_err(Failure::failed)
+}
+
 impl Rival {
     /// Starts three members and waits for their leader.
     pub async fn start(kind: Kind, program: &Path, dir: &Path, pki: &Path) -> Result<Rival, Failure> {
@@ -167,13 +178,7 @@ impl Rival {
 
     /// A connection to one member's client port.
     pub async fn connect(&self, member: usize) -> Result<Channel, Failure> {
-        let read = |file: &str| std::fs::read(self.credential(file)).map_err(Failure::failed);
-        let tls = ClientTlsConfig::new()
-            .ca_certificate(Certificate::from_pem(read("store-ca.crt")?))
-            .identity(Identity::from_pem(read("store-client.crt")?, read("store-client.key")?));
-        let endpoint = Endpoint::from_shared(self.client_url(member)).map_err(Failure::failed)?;
-        let endpoint = endpoint.tls_config(tls).map_err(Failure::failed)?.timeout(Duration::from_secs(5));
-        endpoint.connect().await.map_err(Failure::failed)
+        connect_to_store(&self.pki.join(NAMES[0]), self.client_url(member)).await
     }
 
     /// What a member says of itself.
@@ -253,7 +258,7 @@ impl Drop for Rival {
 
 /// Distinct ports that nobody uses now. They lie below the ephemeral range, where any outgoing connection could take one
 /// before its member has bound it.
-fn free_ports() -> impl Iterator<Item = u16> {
+pub fn free_ports() -> impl Iterator<Item = u16> {
     let first = rand::random_range(PORTS);
     (first..PORTS.end).chain(PORTS.start..first).filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok())
 }
