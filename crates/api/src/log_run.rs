@@ -1,12 +1,41 @@
 //! Describes a container run of a Job's Pod, in the same way on nodes, servers and clients.
 
-use proto::core_v1::Pod;
+use proto::core_v1::{Node, Pod};
 use proto::raftsman_v1::LogRun;
 
 use crate::indexes::INDEX;
 use crate::meta::Object;
+use crate::{condition, node_features};
 
 pub(crate) const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
+
+/// The condition of a finished Pod with a log of which the archive takes only the end.
+pub const EXCEEDS_ARCHIVE: &str = "LogExceedsArchive";
+/// The condition of a node whose logs have waited unusually long for the archive, or half fill its spool.
+pub const BACKLOG: &str = "LogBacklog";
+
+/// Whether the Pod's node has more of a log than the archive takes.
+pub fn exceeds_archive(pod: &Pod) -> bool {
+    pod.status.as_ref().is_some_and(|status| condition::is_true(&status.conditions, EXCEEDS_ARCHIVE))
+}
+
+/// Whether the node has the condition [`BACKLOG`].
+pub fn has_backlog(node: &Node) -> bool {
+    node.status.as_ref().is_some_and(|status| condition::is_true(&status.conditions, BACKLOG))
+}
+
+/// Whether the node's uploads are known to keep up, so that the logs of its finished Pods survive their deletion.
+pub fn keeps_logs(node: &Node) -> bool {
+    let mut features = node.status.iter().flat_map(|status| &status.declared_features);
+    features.any(|feature| feature == node_features::LOG_RETENTION) && !has_backlog(node)
+}
+
+/// How many of the Job's Pods have failed, including those that its podFailurePolicy ignored.
+pub fn failed_pods(job: &proto::batch_v1::Job) -> usize {
+    let Some(status) = &job.status else { return 0 };
+    let grouped = status.failures.iter().map(|group| group.pods).fold(0, i32::saturating_add);
+    usize::try_from(grouped.max(status.failed)).unwrap_or(0)
+}
 
 /// Everything but the run's own times and result. `None` unless a Job controls the Pod.
 pub fn of(pod: &Pod, container: &str, run: u32) -> Option<LogRun> {

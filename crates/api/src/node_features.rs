@@ -23,9 +23,20 @@ pub const RUN_DEADLINE: &str = "RunDeadline";
 /// The agent sends `spec.deadlineSignal`.
 pub const DEADLINE_SIGNAL: &str = "DeadlineSignal";
 
+/// The agent reports when deleting a finished Pod could lose its log; see [`crate::log_run::keeps_logs`]. No Pod can require it.
+pub const LOG_RETENTION: &str = "LogRetention";
+
 /// The features of this release's agent, sorted.
-pub const DECLARED: &[&str] =
-    &[DEADLINE_SIGNAL, EPHEMERAL_CONTAINERS, FILES, GRACEFUL_FENCING, OUTPUT_STREAMS, PERSISTENT_VOLUMES, RUN_DEADLINE];
+pub const DECLARED: &[&str] = &[
+    DEADLINE_SIGNAL,
+    EPHEMERAL_CONTAINERS,
+    FILES,
+    GRACEFUL_FENCING,
+    LOG_RETENTION,
+    OUTPUT_STREAMS,
+    PERSISTENT_VOLUMES,
+    RUN_DEADLINE,
+];
 
 /// The features that a Pod can require: those of every agent, and those that depend on the node's settings.
 pub const KNOWN: &[&str] = &[

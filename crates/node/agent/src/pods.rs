@@ -68,6 +68,8 @@ pub struct Pods {
     standing: Standing,
     warnings: Throttle,
     ports: Ports,
+    /// See [`cleanup::idle`]. Empty after the first list.
+    idle: HashSet<String>,
 }
 
 impl Pods {
@@ -84,6 +86,7 @@ impl Pods {
             standing: Standing::default(),
             warnings,
             ports,
+            idle: HashSet::new(),
         }
     }
 
@@ -107,6 +110,7 @@ impl Pods {
         if !self.entries.is_empty() {
             tracing::info!(pods = self.entries.len(), "supervising Pods from their checkpoints");
         }
+        self.idle = cleanup::idle(&shared, unknown.clone()).await;
         unknown
     }
 
@@ -189,6 +193,9 @@ impl Pods {
                 self.spawn(uid, node, Origin::Read(name(&pod)));
             }
             Some(Entry::Finished) if !may_be_removed(&pod) => {}
+            None if self.idle.remove(&uid) && has_ended(&pod) && !api::meta::Object::is_deleting(&pod) => {
+                self.entries.insert(uid, Entry::Finished);
+            }
             Some(Entry::Finished) | None => self.spawn(uid, node, Origin::Event(Box::new(pod))),
         }
     }
@@ -295,6 +302,7 @@ impl Pods {
 
     /// The end of a consistent list: whoever is not in it is gone, also those that only the records know.
     async fn drop_unlisted(&mut self, listed: &HashSet<String>) {
+        self.idle = HashSet::new();
         let unlisted: Vec<String> = self.entries.keys().filter(|uid| !listed.contains(*uid)).cloned().collect();
         for uid in unlisted {
             if matches!(self.entries.get(&uid), Some(Entry::Working(_)))

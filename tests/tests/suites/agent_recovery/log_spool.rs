@@ -17,11 +17,11 @@ const EXPIRES: &str = r#""backoffLimit": 0, "ttlSecondsAfterFinished": 0"#;
 const MEGABYTE: &str = "head -c 750000 /dev/zero | base64 -w 4000";
 
 impl Site {
-    fn submit(&self, name: &str, script: &str, spec: &str, restart: &str) {
+    pub(super) fn submit(&self, name: &str, script: &str, spec: &str, restart: &str) {
         self.client.create(&serde_json::from_str::<Value>(&job_with(name, script, spec, restart)).unwrap());
     }
 
-    fn restart_server(&mut self, flags: &[&str]) {
+    pub(super) fn restart_server(&mut self, flags: &[&str]) {
         self.members.kill(0);
         self.members.launch_as(0, "new", flags, &[]);
         self.members.wait_ready(0);
@@ -45,7 +45,7 @@ fn expect_metric(address: &str, name: &str, label: &str, expected: f64) {
 }
 
 #[track_caller]
-fn expect_entries(directory: &Path, expected: usize) {
+pub(super) fn expect_entries(directory: &Path, expected: usize) {
     eventually(seconds(120), || {
         let names: Vec<_> = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().file_name()).collect();
         if names.len() == expected { Ok(()) } else { Err(format!("{} has {names:?}", directory.display())) }
@@ -66,6 +66,8 @@ fn logs_wait_for_the_archive_within_a_bound() {
     site.submit("large", MEGABYTE, "", "Never");
     site.client.wait_for_job("large", "Complete", seconds(120));
     expect_metric(&metrics, "log_spool_runs", "", 1.0);
+    let has_backlog = |node: &Value| node["status"]["conditions"].to_string().contains("LogBacklog");
+    site.client.wait_for("node", "n1", seconds(60), has_backlog);
     let about = nix::sys::statvfs::statvfs(disk.path()).unwrap();
     let excess = about.blocks_available() * about.fragment_size() - (5 << 20);
     fs::write(disk.path().join("ballast"), vec![1; usize::try_from(excess).unwrap() + 100_000]).unwrap();
@@ -100,6 +102,7 @@ fn logs_wait_for_the_archive_within_a_bound() {
     site.restart_server(&["--log-archive-min-free", "0"]);
     expect_entries(&spool, 0);
     expect_metric(&metrics, "log_uploads_total", "stored", 5.0);
+    site.client.wait_for("node", "n1", seconds(60), |node| !has_backlog(node));
     assert_eq!(agent.stop(), Some(0));
     site.expect_log("expired", "table 42 is missing");
     site.expect_log("orphan", "goodbye");

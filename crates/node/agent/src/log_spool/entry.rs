@@ -6,6 +6,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use api::time::to_time;
+use container_log::packed;
 use images::tree::Size;
 use prost::Message;
 use proto::raftsman_v1::LogRun;
@@ -133,6 +134,14 @@ pub fn description(dir: &Path) -> Option<LogRun> {
 /// Whether the run in a Pod's directory has been uploaded or dropped, or has no log any more.
 pub fn is_done(run_dir: &Path) -> bool {
     run_dir.join(LOG_RUN_DONE).exists() || output::numbers(run_dir).is_ok_and(|files| files.is_empty())
+}
+
+/// Whether the archive takes only the end of the log in a Pod's directory.
+pub fn exceeds_archive(run_dir: &Path) -> bool {
+    let files = output::numbers(run_dir).unwrap_or_default().into_iter();
+    let bytes: u64 = files.filter_map(|number| Some(fs::metadata(output::path(run_dir, number)).ok()?.len())).sum();
+    // Compression can add a little.
+    bytes > packed::LOG_BYTES_MAX as u64 / 10 * 9 && !packed::pack(run_dir).is_ok_and(|log| log.cut_bytes == 0)
 }
 
 /// Without this mark, the next agent would upload the run again. That is harmless, so errors are ignored.

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 
+use chrono::{DateTime, TimeDelta, Utc};
 use images::tree::Size;
 use pacing::Throttle;
 use parking_lot::Mutex;
@@ -18,8 +19,12 @@ use tokio::sync::Notify;
 
 use super::entry::{self, Entry};
 use super::metrics::Metrics;
+use crate::runtime::LOG_RUN_DONE;
 use crate::runtime::listing::{is_plain, names};
 use crate::types::{Exit, StartId};
+
+/// A log that has waited this long for its upload is a backlog.
+const BACKLOG_AFTER: TimeDelta = TimeDelta::seconds(30);
 
 pub struct LogSpool {
     dir: PathBuf,
@@ -107,6 +112,23 @@ impl LogSpool {
             entry::mark_done(&self.run_dir(&id));
         }
         self.state.lock().running.retain(|id, _| id.pod_uid != pod_uid);
+    }
+
+    /// Whether the archive takes only the end of one of the Pod's logs. Blocking.
+    pub fn exceeds_archive(&self, pod_uid: &str) -> bool {
+        self.runs_of(pod_uid).iter().any(|id| entry::exceeds_archive(&self.run_dir(id)))
+    }
+
+    /// Whether the Pod has runs, and all of them have ended and left the spool. Blocking.
+    pub fn is_done_with(&self, pod_uid: &str) -> bool {
+        let runs = self.runs_of(pod_uid);
+        !runs.is_empty() && runs.iter().all(|id| self.run_dir(id).join(LOG_RUN_DONE).exists())
+    }
+
+    /// Whether uploads lag so much that deleting finished Pods could push their logs out of the spool.
+    pub fn has_backlog(&self, now: DateTime<Utc>) -> bool {
+        let (state, overdue) = (self.state.lock(), (now - BACKLOG_AFTER).timestamp_nanos_opt().unwrap_or_default());
+        state.weight > self.bytes_max / 2 || state.entries.values().any(|entry| entry.finished_ns < overdue)
     }
 
     fn runs_of(&self, pod_uid: &str) -> Vec<StartId> {

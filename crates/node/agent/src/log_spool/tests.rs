@@ -120,3 +120,16 @@ fn disk_pressure_drops_what_frees_space_first() {
     spool.collect_pod("kept");
     assert_eq!((waiting(&spool).len(), spool.metrics.dropped_for_disk.get()), (0, 4));
 }
+
+#[test]
+fn old_or_many_waiting_logs_are_a_backlog() {
+    let at = |seconds| chrono::DateTime::from_timestamp(seconds, 0).unwrap();
+    assert!(Node::new().with_four_runs(7).has_backlog(at(1)));
+    let node = Node::new();
+    let spool = node.with_four_runs(8);
+    assert!(!spool.has_backlog(at(1)) && spool.has_backlog(at(60)) && !spool.is_done_with("kept"));
+    for entry in spool.next(4) {
+        spool.remove(&entry.id());
+    }
+    assert!(!spool.has_backlog(at(60)) && spool.is_done_with("kept") && !spool.is_done_with("unknown"));
+}

@@ -110,6 +110,7 @@ impl Watcher {
                 self.short_at.remove(Signal::Disk.condition());
             }
             self.note(&short);
+            self.note_backlog(&shared.logs.spool);
             let pressures = self.state.borrow().pressures;
             for (now, _) in pressures.iter().zip(told).filter(|(now, before)| now.holds != before.holds) {
                 let reason = format!("Node{}", now.fact().0);
@@ -183,6 +184,14 @@ impl Watcher {
         }
         shared.containers.sandboxes.files.reclaim(needed.bytes.saturating_sub(freed.bytes)).await;
         self.shortages()
+    }
+
+    fn note_backlog(&self, spool: &LogSpool) {
+        let now = Utc::now();
+        self.state.send_if_modified(|state| {
+            let since = spool.has_backlog(now).then_some(state.log_backlog.unwrap_or(now));
+            std::mem::replace(&mut state.log_backlog, since) != since
+        });
     }
 
     /// Notes what has changed.

@@ -130,8 +130,17 @@ fn conditions(state: &State, now: DateTime<Utc>) -> Vec<NodeCondition> {
     };
     let pressures = state.pressures.iter();
     let pressures = pressures.map(|told| condition(told.condition, told.holds, told.fact(), told.since));
+    let waiting = ("HasLogBacklog", "has container logs that wait for the log archive");
+    let backlog = state.log_backlog.map(|since| condition(api::log_run::BACKLOG, true, waiting, since));
     let ready = condition("Ready", true, ("Ready", "is posting ready status"), now);
-    state.findings.conditions(state.network.condition(now), now).into_iter().chain(pressures).chain([ready]).collect()
+    state
+        .findings
+        .conditions(state.network.condition(now), now)
+        .into_iter()
+        .chain(pressures)
+        .chain(backlog)
+        .chain([ready])
+        .collect()
 }
 
 fn os_image(os_release: &str) -> String {

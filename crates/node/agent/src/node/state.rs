@@ -15,6 +15,8 @@ pub struct State {
     pub pressures: [Pressure; 3],
     pub network: network::State,
     pub findings: Findings,
+    /// Since when logs have been waiting for the archive for too long.
+    pub log_backlog: Option<DateTime<Utc>>,
 }
 
 /// One of the conditions by which a node says that it is short of something.
@@ -43,6 +45,12 @@ impl State {
     pub fn new(now: DateTime<Utc>) -> State {
         let pressure = |condition| Pressure { condition, holds: false, since: now };
         let pressures = ["MemoryPressure", "DiskPressure", "PIDPressure"].map(pressure);
-        State { devices: BTreeMap::new(), pressures, network: network::State::default(), findings: Findings::default() }
+        State {
+            devices: BTreeMap::new(),
+            pressures,
+            network: network::State::default(),
+            findings: Findings::default(),
+            log_backlog: None,
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! Removes what a deleted Pod has left on the node.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use pacing::Complaint;
@@ -32,6 +33,18 @@ pub async fn clear_away(shared: &Shared, uid: &str) {
         }
         tokio::time::sleep(REMOVE_AGAIN).await;
     }
+}
+
+/// Those of an earlier agent's Pods that need no worker if they have finished: nothing runs, is mounted or waits for upload.
+pub async fn idle(shared: &Shared, mut uids: Vec<String>) -> HashSet<String> {
+    let Ok(sandboxes) = shared.containers.sandboxes.recorded() else { return HashSet::new() };
+    uids.retain(|uid| !sandboxes.contains(uid));
+    let idle: HashSet<String> =
+        shared.logs.spool.unblock(|spool| uids.into_iter().filter(|uid| spool.is_done_with(uid)).collect()).await;
+    if !idle.is_empty() {
+        tracing::info!(pods = idle.len(), "found exited Pods that need no worker");
+    }
+    idle
 }
 
 /// For a Pod that was deleted while no agent ran. Any other has been drained by its worker.

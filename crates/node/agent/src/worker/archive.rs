@@ -1,5 +1,6 @@
 //! Hands the runs of a Job's Pod to the log spool.
 
+use proto::core_v1::PodCondition;
 use proto::raftsman_v1::LogRun;
 
 use super::Worker;
@@ -26,6 +27,23 @@ impl Worker {
     pub(super) async fn spool_failed_start(&mut self, id: &StartId, exit: &Exit) {
         if let Some((run, exit)) = self.log_run(id).map(|run| (run, exit.clone())) {
             self.shared.logs.spool.unblock(move |spool| spool.add(run, &exit, &[])).await;
+        }
+    }
+
+    /// Adds a condition to the final status if deleting the Pod would lose the beginning of a log.
+    pub(super) async fn flag_large_logs(&mut self) {
+        if self.shared.containers.runtime.is_simulated() || self.gone {
+            return;
+        }
+        let Some(run) = api::log_run::of(&self.pod, "", 0) else { return };
+        if self.shared.logs.spool.unblock(move |spool| spool.exceeds_archive(&run.pod_uid)).await {
+            let condition = PodCondition {
+                r#type: api::log_run::EXCEEDS_ARCHIVE.to_owned(),
+                status: "True".to_owned(),
+                message: "the log archive keeps only the end of a container's log".to_owned(),
+                ..PodCondition::default()
+            };
+            api::condition::set(&mut self.pod.status.get_or_insert_default().conditions, condition, chrono::Utc::now());
         }
     }
 

@@ -204,6 +204,7 @@ impl Worker {
                 if api::files::collected(spec(&self.pod)).is_some() {
                     Box::pin(self.store_results()).await;
                 }
+                Box::pin(self.flag_large_logs()).await;
                 if let Some(finished) = self.finish().await {
                     return finished;
                 }
