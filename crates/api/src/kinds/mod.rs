@@ -6,7 +6,7 @@ pub(crate) mod cron_job;
 pub mod endpoint_slice;
 pub mod endpoints;
 pub mod event;
-pub(crate) mod job;
+pub mod job;
 pub mod kueue;
 mod lease;
 mod limit_range;

@@ -135,6 +135,33 @@ fn a_record_of_a_huge_job_is_cut_and_says_so() {
 }
 
 #[test]
+fn a_retry_from_a_record_keeps_every_success_or_is_refused() {
+    let client = Cluster::shared("history");
+    let retry = |name: &str, flags: &[&str]| {
+        client.raftsman(&[&["job", "retry", name, "--dry-run", "-o", "json"], flags].concat())
+    };
+    let status = |text: String| serde_json::from_str::<Value>(&text).unwrap()["items"][0]["status"].take();
+    let outputs: Vec<Value> = (0..20).map(|index| json!({"index": index * 2, "text": "x".repeat(1000)})).collect();
+    let [completed, _] = [("largest", 100_000), ("beyond", 280_000)].map(|(name, completions)| {
+        let spec = format!(r#""completionMode": "Indexed", "completions": {completions}, "parallelism": 0"#);
+        client.create(&serde_json::from_str(&job(name, "true", &spec)).unwrap());
+        client.wait_for("job", name, seconds(60), |job| job["status"]["startTime"].is_string());
+        let completed = (0..completions).step_by(2).map(|index| index.to_string()).collect::<Vec<_>>().join(",");
+        let conditions = ["FailureTarget", "Failed"].map(|kind| json!({"type": kind, "status": "True", "reason": "Test"}));
+        let status = json!({"succeeded": completions / 2, "completedIndexes": completed, "outputs": outputs, "conditions": conditions});
+        client.patch("job", &format!("{name}/status"), &json!({"status": status}));
+        client.delete("job", name);
+        completed
+    });
+    let continued = status(retry("largest", &[]).ok());
+    assert_eq!(continued["succeeded"], 50_000);
+    assert!(continued["completedIndexes"] == completed && continued["outputs"] == json!(outputs));
+    assert!(retry("beyond", &[]).fails(1).contains("--rerun"));
+    let repeated = status(retry("beyond", &["--rerun"]).ok());
+    assert_eq!((&repeated["retryOf"], &repeated["succeeded"]), (&json!("beyond"), &Value::Null));
+}
+
+#[test]
 fn commits_that_end_many_jobs_lose_no_record() {
     let client = Cluster::shared("history");
     // Groups that share a new template, then one group that has no room for all of its records.

@@ -13,6 +13,20 @@ pub const LEGACY_JOB_NAME: &str = "job-name";
 /// See [`JOB_NAME`].
 pub const LEGACY_CONTROLLER_UID: &str = "controller-uid";
 
+/// Annotation of a Job whose name nobody chose. Its value is that name, so a renamed copy is not marked.
+pub const GENERATED_NAME: &str = "raftsman.io/generated-name";
+
+/// Whether the Job has [`GENERATED_NAME`] for its own name.
+pub fn is_marked(job: &Job) -> bool {
+    job.annotation(GENERATED_NAME) == Some(job.name())
+}
+
+/// Marks the Job's name as generated.
+pub fn mark(job: &mut Job) {
+    let meta = job.metadata.get_or_insert_default();
+    meta.annotations.insert(GENERATED_NAME.to_owned(), meta.name.clone());
+}
+
 /// Gives a Job the selector of its Pods and their template the labels that it selects, from the Job's name and uid. Labels
 /// that are there already stay; validation refuses the wrong ones. Nothing happens where the user selects
 /// (`manualSelector`).

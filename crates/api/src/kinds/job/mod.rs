@@ -4,7 +4,7 @@ pub mod changes;
 mod columns;
 pub mod demand;
 pub mod gang;
-mod generated;
+pub mod generated;
 mod policy;
 pub mod record;
 pub mod retry;

@@ -5,6 +5,8 @@
 //!             \-> template   the spec without its generated selector and labels, and metadata too large for the record
 //! ```
 
+pub mod overflow;
+
 use prost::Message;
 use proto::batch_v1::{Job, JobCondition, JobQueueStatus, JobSpec, JobStatus};
 use proto::meta_v1::ObjectMeta;
@@ -41,6 +43,8 @@ pub const RECORD_MAX: usize = 32 << 10;
 pub const TEMPLATE_MAX: usize = 128 << 10;
 
 const CUT_COMPLETED: &str = "status.completedIndexes";
+const CUT_FAILED: &str = "status.failedIndexes";
+const CUT_DEPENDENCIES: &str = "status.dependencies";
 const CUT_OUTPUTS: &str = "status.outputs";
 /// Bytes of each of labels, annotations, owners, dependsOn and a condition's message.
 const SMALL: usize = 1 << 10;
@@ -130,12 +134,12 @@ pub fn join(job: &mut Job, template: Job) {
     generated::labels(job);
 }
 
-/// Whether a retry must repeat work that had succeeded, because the record does not say all that it was.
+/// Whether a retry would repeat work that had succeeded, because neither the record nor its [`overflow`] lists all of it.
 pub fn loses_progress(record: &JobRecord) -> bool {
-    record.cut.iter().any(|path| path == CUT_COMPLETED || path == CUT_OUTPUTS)
+    record.cut.iter().any(|path| path == CUT_COMPLETED || path == CUT_OUTPUTS) && !overflow::exists(record)
 }
 
-/// The Job from which a retry continues. `record` has been joined with its template.
+/// The Job from which a retry continues. `record` has been joined with its template and its [`overflow`].
 ///
 /// # Errors
 /// Why it cannot be retried.
@@ -230,8 +234,8 @@ fn reduce_status(status: &JobStatus, deleted: &JobCondition, cut: &mut Vec<&'sta
         succeeded: status.succeeded,
         failed: status.failed,
         completed_indexes: indexes(&status.completed_indexes, CUT_COMPLETED, cut),
-        failed_indexes: status.failed_indexes.as_ref().map(|text| indexes(text, "status.failedIndexes", cut)),
-        dependencies: prefix(&status.dependencies, LARGE, "status.dependencies", cut),
+        failed_indexes: status.failed_indexes.as_ref().map(|text| indexes(text, CUT_FAILED, cut)),
+        dependencies: prefix(&status.dependencies, LARGE, CUT_DEPENDENCIES, cut),
         retry_of: meta::cut(&status.retry_of, NAME_MAX).to_owned(),
         outputs: prefix(&status.outputs, LARGE, CUT_OUTPUTS, cut),
         outputs_left_out: status.outputs_left_out,

@@ -90,6 +90,11 @@ pub(super) fn links(job: &Job) -> Vec<Link<'_>> {
     links
 }
 
+/// The names of the Jobs whose retry can affect this Job, or the Job of this record.
+pub fn upstream_names(job: &Job) -> Vec<String> {
+    links(job).into_iter().map(|link| link.on.name).collect()
+}
+
 /// The names of the dependencies because of which the Job has failed.
 pub fn blockers(job: &Job) -> Vec<String> {
     links(job).into_iter().filter(Link::has_blocked).map(|link| link.on.name).collect()

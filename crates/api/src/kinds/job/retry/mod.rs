@@ -20,7 +20,7 @@ use proto::batch_v1::{Job, JobFailure, JobStatus};
 use proto::meta_v1::ObjectMeta;
 
 use followers::{affected, links, runs_as_one};
-pub use followers::{blockers, unstarted_followers};
+pub use followers::{blockers, unstarted_followers, upstream_names};
 
 use super::generated;
 use super::state::{JobState, ended_at, other_manager};
@@ -109,7 +109,7 @@ pub fn by_name<'a>(jobs: impl IntoIterator<Item = &'a Job>) -> BTreeMap<&'a str,
     meant.flatten().collect()
 }
 
-/// The attempt from which a retry of `named` continues. `jobs` are all of its namespace. `rerun`: it may have succeeded.
+/// The attempt from which a retry of `named` continues. `jobs` include all that are related to it. `rerun`: it may have succeeded.
 ///
 /// # Errors
 /// Why it cannot run again.
@@ -250,14 +250,21 @@ fn retry(job: &Job, name: String, repeated: &BTreeMap<&str, &Job>, start_over: b
         spec.suspend = Some(false);
     }
     generated::clear(&mut retry);
+    if generated::is_marked(job) {
+        generated::mark(&mut retry);
+    }
     cron_slot::require(&mut retry);
     retry
 }
 
 /// Which retry it is; 0 for a Job that is none.
 fn number(job: &Job) -> u64 {
-    let end = job.name().rsplit_once("-r").filter(|_| known_as(job) != job.name());
-    end.and_then(|(_, number)| number.parse::<u32>().ok()).unwrap_or_default().into()
+    number_in(job.name()).filter(|_| known_as(job) != job.name()).unwrap_or_default().into()
+}
+
+/// The number in a name that has the form of a retry's.
+pub fn number_in(name: &str) -> Option<u32> {
+    name.rsplit_once("-r")?.1.parse().ok()
 }
 
 /// `extract-r1`. A name that gets too long is cut, and a hash of the whole one follows.

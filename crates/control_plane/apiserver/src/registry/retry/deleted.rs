@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
+use api::advice::Command;
 use api::job_record::{self, COMPLETE};
 use api::meta::Object;
 use api::time::Instant;
@@ -14,6 +15,7 @@ use apiserver_core::storage::job_record::index::Entry;
 use chrono::TimeDelta;
 use proto::batch_v1::{CronJob, Job};
 use proto::meta_v1::OwnerReference;
+use proto::raftsman_v1::JobRecord;
 
 use crate::registry::{Registry, StatusError};
 
@@ -48,7 +50,7 @@ impl Registry {
         ctx: &RequestContext,
         target: Target<'_>,
         uid: &str,
-        warnings: &mut Vec<String>,
+        rerun: bool,
     ) -> Result<Job, StatusError> {
         let not_found = move || status::not_found(target.resource.info, target.name);
         let namespace_uid = self.namespace_uid(target.namespace).ok_or_else(not_found)?;
@@ -59,13 +61,15 @@ impl Registry {
             return Ok(live.decode().downcast::<Job>().unwrap_or_default());
         }
         let record = self.history.read_whole(&namespace_uid, &latest).await?.ok_or_else(not_found)?;
-        if job_record::loses_progress(&record) && record.result != COMPLETE {
-            let name = &latest.name;
-            warnings
-                .push(format!("the record of Job {name} was cut, so its retry repeats some work that had succeeded"));
+        let conflict = |why: String| status::conflict(target.resource.info, &latest.name, &why);
+        let would_repeat = repeats_successes(&record, rerun);
+        let job = job_record::for_retry(record).map_err(conflict)?;
+        if would_repeat {
+            let command = Command::on("raftsman job retry", target.name, target.namespace).words("--rerun");
+            return Err(conflict(format!(
+                "it was deleted, and its record does not list all work that succeeded; to repeat the whole Job, run {command}"
+            )));
         }
-        let job =
-            job_record::for_retry(record).map_err(|why| status::conflict(target.resource.info, &latest.name, &why))?;
         Ok(self.without_gone_owners(job))
     }
 
@@ -81,11 +85,11 @@ impl Registry {
     }
 
     /// The deleted run of a CronJob that has blocked `job` and has not been repaired, so that it would block a retry too.
-    pub(super) fn deleted_root_cause(&self, job: &Job, jobs: &[Job], now: Instant) -> Option<String> {
+    pub(super) fn deleted_root_cause(&self, job: &Job, live: &HashSet<&str>, now: Instant) -> Option<String> {
         let root = job.status.as_ref()?.root_cause.as_ref().filter(|root| !root.cron_job.is_empty())?;
         let latest = self.latest_entry(&self.namespace_uid(job.namespace())?, &root.job, "", now)?;
         let name = known_as(&latest);
-        (latest.result != COMPLETE && jobs.iter().all(|job| retry::known_as(job) != name)).then(|| name.to_owned())
+        (latest.result != COMPLETE && !live.contains(name)).then(|| name.to_owned())
     }
 
     /// Adds the deleted Jobs that run again with `start` to `jobs`. Returns warnings about those that are left out.
@@ -93,13 +97,14 @@ impl Registry {
         &self,
         ctx: &RequestContext,
         start: &Job,
+        live: &HashSet<&str>,
         jobs: &mut Vec<Job>,
         rerun: bool,
     ) -> Result<Vec<String>, StatusError> {
         let Some(namespace_uid) = self.namespace_uid(start.namespace()).map(Arc::<str>::from) else {
             return Ok(Vec::new());
         };
-        let mut entries = threads::in_place(|| self.candidates(&namespace_uid, start, jobs, ctx.now));
+        let mut entries = threads::in_place(|| self.candidates(&namespace_uid, start, live, ctx.now));
         let mut warnings = Vec::new();
         if entries.len() > SEARCHED_MAX {
             entries.truncate(SEARCHED_MAX);
@@ -113,7 +118,7 @@ impl Registry {
         let mut left_out: Vec<(String, Vec<&str>)> = Vec::new();
         for (position, entry) in followers.into_iter().enumerate() {
             let restored = match position {
-                ..RESTORED_MAX => self.restore(ctx, (start.namespace(), &namespace_uid), entry).await?,
+                ..RESTORED_MAX => self.restore(ctx, (start.namespace(), &namespace_uid), entry, rerun).await?,
                 _ => Err(LeftOut::TooMany),
             };
             match restored.map_err(|why| why.to_string()) {
@@ -133,8 +138,7 @@ impl Registry {
     }
 
     /// The newest record of each name that has no Job and may follow `start`, the most likely first.
-    fn candidates(&self, namespace_uid: &str, start: &Job, jobs: &[Job], now: Instant) -> Vec<Arc<Entry>> {
-        let live: HashSet<&str> = jobs.iter().flat_map(|job| [job.name(), retry::known_as(job)]).collect();
+    fn candidates(&self, namespace_uid: &str, start: &Job, live: &HashSet<&str>, now: Instant) -> Vec<Arc<Entry>> {
         let cron_jobs = self.caches.kind(resource_of::<CronJob>()).view(start.namespace(), 0).objects;
         let cron_jobs = cron_jobs.iter().filter_map(|cron_job| cron_job.decode().downcast::<CronJob>());
         let waits = |cron_job: &CronJob| !api::dependency::of(&cron_run::unnamed(cron_job)).is_empty();
@@ -150,7 +154,8 @@ impl Registry {
                 newest.entry(known_as(entry)).and_modify(|known| *known = entry.max(known)).or_insert(entry);
             }
         }
-        let mut entries: Vec<Arc<Entry>> = newest.into_values().cloned().collect();
+        let mut entries: Vec<Arc<Entry>> =
+            newest.into_values().filter(|entry| entry.has_dependencies).cloned().collect();
         let distance = |entry: &Entry| entry.end - if entry.end >= created { created } else { scheduled };
         entries.sort_by_cached_key(|entry| (distance(entry), entry.revision, entry.uid.clone()));
         entries
@@ -161,6 +166,7 @@ impl Registry {
         ctx: &RequestContext,
         (namespace, namespace_uid): (&str, &str),
         entry: &Entry,
+        rerun: bool,
     ) -> Result<Result<Job, LeftOut>, StatusError> {
         let target = Target { resource: resource_of::<Job>(), namespace, name: &entry.name };
         if self.authorizer.permit(&ctx.identity, "get", target, "").is_err() {
@@ -169,7 +175,8 @@ impl Registry {
         if entry.verdict == Verdict::Cancelled {
             return Ok(Err(LeftOut::Cancelled));
         }
-        let record = self.history.read_whole(namespace_uid, entry).await?;
+        let record =
+            self.history.read_whole(namespace_uid, entry).await?.filter(|record| !repeats_successes(record, rerun));
         let job = record.and_then(|record| job_record::for_retry(record).ok()).ok_or(LeftOut::Incomplete);
         let is_orphaned = |job: &Job| !entry.cron_job.is_empty() && job.controller().is_none();
         let job = job.map(|job| self.without_gone_owners(job));
@@ -189,6 +196,11 @@ impl Registry {
         let current = resource.map(|resource| self.cached(Target { resource, namespace, name: &owner.name }));
         current.is_some_and(|current| current.is_none_or(|current| current.uid() != owner.uid))
     }
+}
+
+/// A Job that has completed runs again only from the start.
+fn repeats_successes(record: &JobRecord, rerun: bool) -> bool {
+    job_record::loses_progress(record) && record.result != COMPLETE && !rerun
 }
 
 fn known_as(entry: &Entry) -> &str {

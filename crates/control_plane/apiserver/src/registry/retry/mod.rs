@@ -1,6 +1,7 @@
 //! `jobs/retry`: runs a Job again, and those that failed because of it. `api::retry` decides; here it is written.
 
 mod deleted;
+mod related;
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -90,7 +91,7 @@ impl Registry {
         Err(status::conflict(target.resource.info, target.name, cause))
     }
 
-    /// Also returns the Jobs of the namespace, with the deleted ones that are retried.
+    /// Also returns the related Jobs, with the deleted ones that are retried.
     async fn plan_retry(
         &self,
         ctx: &RequestContext,
@@ -102,22 +103,21 @@ impl Registry {
         // A Job that is missing from this view has its record by the revision that is read next.
         let cached = self.caches.kind(target.resource).view(target.namespace, 0).objects;
         self.history.reached(self.caches.revision()).await?;
-        let mut warnings = Vec::new();
         let named = match self.current(ctx, &permit) {
             Ok(live) if uid.is_empty() || live.uid() == uid => live.decode().downcast::<Job>().unwrap_or_default(),
             Err(error) if !error.is_not_found() => return Err(error),
-            _ => self.recorded(ctx, target, uid, &mut warnings).await?,
+            _ => self.recorded(ctx, target, uid, rerun).await?,
         };
         let conflict = |why: retry::Error| status::conflict(target.resource.info, named.name(), &why.to_string());
-        // There may be very many.
-        let decode = move || cached.iter().filter_map(|job| job.decode().downcast()).collect::<Vec<Job>>();
-        let mut jobs = threads::blocking(decode).await.map_err(status::internal_error)?;
+        let (mut live, mut jobs) = threads::in_place(|| (related::names(&cached), related::select(&cached, &named)));
+        live.extend([named.name(), retry::known_as(&named)]);
         retry::add_deleted(&named, &mut jobs).map_err(conflict)?;
         let start = threads::in_place(|| retry::start(&named, &jobs, rerun).cloned()).map_err(conflict)?;
-        if let Some(root) = self.deleted_root_cause(&start, &jobs, ctx.now) {
+        if let Some(root) = self.deleted_root_cause(&start, &live, ctx.now) {
             return Err(conflict(retry::Error::Blocked(root)));
         }
-        warnings.extend(self.restore_followers(ctx, &start, &mut jobs, rerun).await?);
+        let warnings = self.restore_followers(ctx, &start, &live, &mut jobs, rerun).await?;
+        threads::in_place(|| related::add_relatives(&cached, &start, &mut jobs));
         let mut plan = threads::in_place(|| retry::plan(&start, &jobs, rerun));
         plan.warnings.splice(..0, warnings);
         Ok((plan, jobs))

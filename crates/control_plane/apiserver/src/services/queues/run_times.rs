@@ -61,7 +61,7 @@ fn read(registry: &Registry, namespace: &str, now: Instant) -> OfNamespace {
     drop(index);
     OfNamespace {
         by_cron_job: latest(&runs, |run| Some(&*run.cron_job).filter(|name| !name.is_empty())),
-        by_template: latest(&runs, |run| run.template.as_deref()),
+        by_template: latest(&runs, |run| run.template.as_deref().map(job_record::overflow::spec_hash)),
     }
 }
 

@@ -42,6 +42,7 @@ pub struct Entry {
     /// Of a CronJob's run.
     pub scheduled: Option<Instant>,
     pub run_time: Option<TimeDelta>,
+    pub has_dependencies: bool,
     /// Those that the record itself has.
     pub labels: Box<[(String, String)]>,
     pub usage: Option<JobUsage>,
@@ -197,6 +198,7 @@ impl Namespace {
             root_cause: verdict::root_cause(&job).cloned().map(Box::new),
             scheduled: verdict::scheduled_time(&job),
             run_time: api::job_state::run_time(&job, end),
+            has_dependencies: !api::retry::upstream_names(&job).is_empty(),
             labels: job.meta().labels.clone().into_iter().collect(),
             usage: status.and_then(|status| status.usage),
             changes: status.map(|status| status.changes.clone()).unwrap_or_default().into(),

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  /raftsman.io/history/NAMESPACE_UID/jobs/JOB_UID      a raftsman.v1.JobRecord
-//!  /raftsman.io/history/NAMESPACE_UID/templates/HASH    a Job with only a spec and large metadata
+//!  /raftsman.io/history/NAMESPACE_UID/templates/HASH    a Job with only a spec, large metadata and long lists of its status
 //! ```
 
 pub const ROOT: &str = "/raftsman.io/history/";

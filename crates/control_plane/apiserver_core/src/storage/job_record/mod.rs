@@ -156,7 +156,10 @@ impl Records {
         let mut record = JobRecord::decode(value).map_err(status::internal_error)?;
         match values.next() {
             Some(Some(template)) => {
-                let template = Job::decode(template).map_err(status::internal_error)?;
+                let mut template = Job::decode(template).map_err(status::internal_error)?;
+                if let Some(overflow) = template.status.take() {
+                    api::job_record::overflow::restore(&mut record, overflow);
+                }
                 api::job_record::join(record.job.get_or_insert_default(), template);
             }
             // Only a change made directly in the store can cause this.

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::job_record::TEMPLATE_MAX;
+use api::job_record::{TEMPLATE_MAX, overflow};
 use api::time::Instant;
 use chrono::TimeDelta;
 
@@ -43,6 +43,13 @@ pub struct Limits {
     pub ceiling: u64,
     /// Larger templates are not stored.
     pub template: usize,
+}
+
+impl Limits {
+    /// The most that is stored of the lists that do not fit into a record.
+    pub fn overflow(&self) -> usize {
+        overflow::BYTES_MAX.min(usize::try_from(self.size / 8).unwrap_or(usize::MAX))
+    }
 }
 
 impl Config {

@@ -1,10 +1,12 @@
 //! The store changes that accompany a write, and how they join its group without making it too large.
 
+use api::job_record::overflow;
 use api::meta::Object;
 use api::time::Instant;
 use bytes::Bytes;
 use prost::Message;
 use proto::batch_v1::Job;
+use proto::raftsman_v1::JobRecord;
 use sha2::{Digest, Sha256};
 
 use super::{Records, keys};
@@ -32,16 +34,23 @@ pub fn template_hash(template: &[u8]) -> String {
 }
 
 impl Records {
+    /// The record of a Job and its template with the [`overflow`], as they are stored.
+    fn split(&self, job: &Job, now: Instant) -> (JobRecord, Option<Vec<u8>>) {
+        let limits = self.limits();
+        let (mut record, mut template) = api::job_record::split(job, now, limits.template);
+        if let Some(template) = &mut template {
+            record.template_hash = template_hash(template);
+            overflow::append(job, &mut record, template, limits.overflow(), template_hash);
+        }
+        (record, template)
+    }
+
     /// The record of a Job that has finished, or is deleted at `now`.
     pub fn attachment(&self, namespace_uid: &str, job: &Job, now: Instant) -> Attachment {
-        let limits = self.limits();
-        let (mut record, template) = api::job_record::split(job, now, limits.template);
-        if let Some(template) = &template {
-            record.template_hash = template_hash(template);
-        }
+        let (record, template) = self.split(job, now);
         let hash = record.template_hash.as_str();
         let index = self.index();
-        if index.bytes >= limits.ceiling {
+        if index.bytes >= self.limits().ceiling {
             return Attachment { dropped: Some("full"), ..Attachment::default() };
         }
         let stored = index.namespace(namespace_uid).and_then(|namespace| namespace.templates.get(hash)?.reusable());
