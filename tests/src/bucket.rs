@@ -198,7 +198,7 @@ fn list(contents: &Contents, query: &BTreeMap<String, String>) -> String {
     let parameter = |name: &str| query.get(name).map_or("", String::as_str);
     let (prefix, is_recursive) = (parameter("prefix"), parameter("delimiter").is_empty());
     let is_listed = |key: &str| {
-        key > parameter("continuation-token")
+        key > parameter("continuation-token").max(parameter("start-after"))
             && key.strip_prefix(prefix).is_some_and(|rest| is_recursive || !rest.contains('/'))
     };
     let page: Vec<_> = contents.objects.iter().filter(|(key, _)| is_listed(key)).take(PAGE).collect();

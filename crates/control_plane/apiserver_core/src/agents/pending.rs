@@ -14,12 +14,20 @@ use super::{Agent, Agents};
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Agents {
-    /// The runs of a Job that wait on this node, or on any connected node. Also returns the nodes that did not list them all.
-    pub async fn pending_logs(&self, node: Option<&str>, namespace: &str, job_uid: &str) -> (Vec<LogRun>, Vec<String>) {
+    /// The runs of a Job that wait on these nodes, or on any connected node. Also returns the nodes that did not list them all.
+    pub async fn pending_logs(
+        &self,
+        only: Option<&[&str]>,
+        namespace: &str,
+        job_uid: &str,
+    ) -> (Vec<LogRun>, Vec<String>) {
         let mut agents: Vec<(String, Arc<Agent>)> = {
             let nodes = self.nodes.lock();
-            let wanted = nodes.iter().filter(|(name, _)| node.is_none_or(|node| node == *name));
-            wanted.filter_map(|(name, agent)| Some((name.clone(), agent.upgrade()?))).collect()
+            let wanted: Vec<_> = match only {
+                Some(names) => names.iter().filter_map(|name| nodes.get_key_value(*name)).collect(),
+                None => nodes.iter().collect(),
+            };
+            wanted.into_iter().filter_map(|(name, agent)| Some((name.clone(), agent.upgrade()?))).collect()
         };
         agents.retain(|(_, agent)| agent.pending_logs.load(Ordering::Relaxed));
         // An agent of many simulated nodes is asked once, under its first name.

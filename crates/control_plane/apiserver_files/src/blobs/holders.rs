@@ -27,6 +27,9 @@ pub struct Holder {
     member: bool,
     /// The Unix time after which all its data has expired, unless it renews this.
     expires: i64,
+    /// The Unix time from which it has stored blobs there. 0 if an older server advertised it first.
+    #[serde(default)]
+    since: i64,
 }
 
 fn key(prefix: &str, name: &str, location: &str) -> String {
@@ -77,8 +80,15 @@ async fn maintain(
         let location = store.id().await.map_err(status::internal_error)?.to_owned();
         let key = own_key.insert(key(prefix, &config.name, &location));
         let expires = now.saturating_add_unsigned(config.max_age.as_secs()) + RENEW_SECONDS;
-        let own =
-            Holder { name: config.name.clone(), url: config.url.clone(), location, member: config.is_member, expires };
+        let since = stored.iter().find(|record| record.key == *key).map_or(now, |record| record.value.since);
+        let own = Holder {
+            name: config.name.clone(),
+            url: config.url.clone(),
+            location,
+            member: config.is_member,
+            expires,
+            since,
+        };
         let is_current = |record: &Record<Holder>| {
             record.key == *key && record.value.url == own.url && record.value.expires > expires - RENEW_SECONDS
         };

@@ -10,9 +10,10 @@ use apiserver_core::agents::log_request;
 use apiserver_core::model::context::RequestContext;
 use apiserver_core::model::resource::{pods, resource_of};
 use proto::batch_v1::Job;
-use proto::core_v1::Pod;
+use proto::core_v1::{Node, Pod};
 use proto::raftsman_v1::{ListLogRunsResponse, LogRun, LogRunFilter, PeerLogListRequest};
 
+use super::coverage::{self, Listed};
 use super::name;
 use super::sources::LogArchive;
 
@@ -61,15 +62,9 @@ impl LogArchive {
         let is_on_node = !filter.pod.is_empty() && !live.is_empty() && live.iter().all(|run| run.run < 2);
         page.add(live);
         if !is_on_node {
-            // Nodes first: a run that is uploaded in between is then listed twice instead of not at all.
-            let silent_nodes = self.add_pending(job, pods.len(), &mut page).await;
-            for stored in self.list_stored(&request).await {
-                page.add(stored.runs.into_iter().map(|run| LogRun { archived: true, ..run }));
-                page.end_at(stored.last);
-                page.warnings.extend(stored.warnings);
-            }
-            if page.pods(&pods) < pods_started(job) {
-                page.warnings.extend(silent_nodes);
+            self.add_stored(&mut page).await;
+            if self.may_have_deleted_pods(job, pods.len()) && !page.covers(job, &pods) {
+                self.add_pending(job, &pods, &mut page).await;
             }
         }
         let is_whole = filter == LogRunFilter::default() && request.after.is_empty();
@@ -95,17 +90,41 @@ impl LogArchive {
         decoded.filter(|pod| pod.controller().is_some_and(|owner| owner.uid == job.uid())).collect()
     }
 
-    /// Adds the runs of deleted Pods that are not uploaded yet. Returns a warning if a node did not tell.
-    async fn add_pending(&self, job: &Job, live_pods: usize, page: &mut Page<'_>) -> Option<String> {
-        let jobs = resource_of::<Job>();
-        let exists = self.handles.caches.kind(jobs).get(&job.key()).is_some_and(|live| live.uid() == job.uid());
-        if exists && live_pods >= pods_started(job) {
-            return None;
+    async fn add_stored(&self, page: &mut Page<'_>) {
+        for stored in self.list_stored(page.request).await {
+            page.add(stored.runs.into_iter().map(|run| LogRun { archived: true, ..run }));
+            page.end_at(stored.last);
+            page.warnings.extend(stored.warnings);
         }
-        let (runs, silent) = self.agents.pending_logs(None, job.namespace(), job.uid()).await;
+    }
+
+    fn may_have_deleted_pods(&self, job: &Job, live_pods: usize) -> bool {
+        let live = self.handles.caches.kind(resource_of::<Job>()).get(&job.key());
+        live.is_none_or(|live| live.uid() != job.uid()) || live_pods < pods_started(job)
+    }
+
+    /// Adds the runs of deleted Pods that are not uploaded yet, and a warning if a node did not list them.
+    async fn add_pending(&self, job: &Job, pods: &[Pod], page: &mut Page<'_>) {
+        let nodes = self.handles.caches.kind(resource_of::<Node>()).view("", 0).objects;
+        let lagging =
+            nodes.iter().filter(|node| !node.decode().downcast_ref::<Node>().is_some_and(log_run::keeps_logs));
+        let only: Option<Vec<&str>> =
+            coverage::is_settled(job, self.handles.now()).then(|| lagging.map(|node| node.name()).collect());
+        if only.as_ref().is_some_and(Vec::is_empty) {
+            return;
+        }
+        let (runs, silent) = self.agents.pending_logs(only.as_deref(), job.namespace(), job.uid()).await;
         page.add(runs.into_iter().filter(|run| name::validate(run).is_ok()));
-        let first = silent.first()?;
-        Some(format!("{} node(s), such as {first}, did not list the logs that they have yet to upload", silent.len()))
+        // A run may have moved from its node to the archive in between. A source that has failed is not awaited twice.
+        if page.warnings.is_empty() {
+            self.add_stored(page).await;
+        }
+        if let Some(first) = silent.first().filter(|_| page.pods(pods) < pods_started(job)) {
+            let count = silent.len();
+            page.warnings.insert(format!(
+                "{count} node(s), such as {first}, did not list the logs that they have yet to upload"
+            ));
+        }
     }
 }
 
@@ -170,6 +189,12 @@ impl<'a> Page<'a> {
         if !last.is_empty() && self.end.as_ref().is_none_or(|end| last < *end) {
             self.end = Some(last);
         }
+    }
+
+    fn covers(&self, job: &Job, live: &[Pod]) -> bool {
+        let (filter, runs) = (self.request.filter.clone().unwrap_or_default(), self.runs.values().collect());
+        let (after, end) = (self.request.after.as_str(), self.end.as_deref().unwrap_or_default());
+        Listed { filter, after, end, runs, live }.covers(job)
     }
 
     /// How many Pods exist or have a run.

@@ -8,6 +8,8 @@
 //!                    nodes (logs of existing Pods, and runs that are not uploaded yet)
 //! ```
 
+mod coverage;
+mod directory;
 pub mod list;
 mod metrics;
 pub mod name;

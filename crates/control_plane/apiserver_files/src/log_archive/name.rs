@@ -54,7 +54,12 @@ pub fn of_log(location: &Key) -> Option<&str> {
     (is_hash && [namespace, job].iter().all(|uid| uuid::Uuid::try_parse(uid).is_ok())).then_some(object)
 }
 
-fn index(index: Option<u32>) -> String {
+/// The completion index in a key.
+pub(super) fn index_in(key: &str) -> Option<u32> {
+    key.split_once('_')?.0.parse().ok()
+}
+
+pub(super) fn index(index: Option<u32>) -> String {
     index.map_or_else(|| "x".to_owned(), |index| format!("{index:010}"))
 }
 

@@ -103,7 +103,7 @@ impl LogArchive {
         if !run.archived {
             // The node's list proves that the Pod of this UID is the one that the caller may read.
             let agents = &self.agents;
-            let (pending, _) = agents.pending_logs(Some(&run.node), &run.namespace, &run.job_uid).await;
+            let (pending, _) = agents.pending_logs(Some(&[run.node.as_str()]), &run.namespace, &run.job_uid).await;
             if pending.iter().any(|pending| name::key(pending) == name::key(run))
                 && let Ok(logs) = agents.open_logs(&run.node, &run.pod_uid, request.clone(), warnings).await
             {

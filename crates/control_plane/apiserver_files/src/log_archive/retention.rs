@@ -30,6 +30,10 @@ const PAUSE: Duration = Duration::from_secs(1);
 const PAUSE_WHEN_LOCKED: Duration = Duration::from_secs(300);
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 const DELETIONS_AT_ONCE: usize = 8;
+/// The longest time between two listings of the whole archive.
+const SURVEY_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
+/// The Jobs that a [`Survey`] remembers.
+const EXPIRING_MAX: usize = 50_000;
 
 #[derive(Debug, thiserror::Error)]
 enum Error {
@@ -43,17 +47,48 @@ enum Error {
 #[derive(Clone, Copy, Debug, Default)]
 struct Usage {
     bytes: u64,
+    oldest: Instant,
     newest: Instant,
 }
 
 /// By namespace UID and Job UID.
 type Usages = BTreeMap<String, BTreeMap<String, Usage>>;
 
+/// What a listing of the whole archive has found. The following sweeps list only the Jobs that have expired logs.
+#[derive(Default)]
+struct Survey {
+    /// `expiring` has every Job with a log from before this time.
+    horizon: Instant,
+    /// With the namespace UID and the Job UID.
+    expiring: Vec<(Usage, String, String)>,
+    /// [`Store::uploaded`] at that time.
+    uploaded: u64,
+}
+
+impl Survey {
+    fn new(usages: &Usages, horizon: Instant, uploaded: u64) -> Survey {
+        let jobs =
+            usages.iter().flat_map(|(namespace, jobs)| jobs.iter().map(move |(job, usage)| (usage, namespace, job)));
+        let mut jobs: Vec<_> = jobs.filter(|(usage, ..)| usage.oldest < horizon).collect();
+        jobs.sort_by_key(|(usage, ..)| usage.oldest);
+        let horizon = jobs.get(EXPIRING_MAX).map_or(horizon, |(usage, ..)| usage.oldest);
+        let kept =
+            jobs.into_iter().take(EXPIRING_MAX).map(|(usage, namespace, job)| (*usage, namespace.clone(), job.clone()));
+        Survey { horizon, expiring: kept.collect(), uploaded }
+    }
+
+    /// Only a listing shows what other servers have added to a shared bucket, so each lists it after adding 2 % of the limit.
+    fn is_current(&self, config: &Config, expired: Instant, uploaded: u64) -> bool {
+        expired < self.horizon && uploaded - self.uploaded < config.max_bytes / 50
+    }
+}
+
 pub async fn run(handles: &Handles, config: &Config, store: &Store, metrics: &Metrics) {
     let mut namespaces = handles.caches.kind(apiserver_core::model::strategy::namespaces()).subscribe();
     let interval = (config.max_age / 10).min(INTERVAL_MAX);
     let (mut due, mut is_full) = (tokio::time::Instant::now(), false);
     let mut reconciler = Reconciler::new("delete expired logs from the log archive", RETRY_AFTER);
+    let mut survey = Survey::default();
     loop {
         namespaces.mark_unchanged();
         let started = tokio::time::Instant::now();
@@ -64,7 +99,7 @@ pub async fn run(handles: &Handles, config: &Config, store: &Store, metrics: &Me
             sweep.delete_namespaces().await?;
             if is_full || started >= due {
                 (due, is_full) = (started, false);
-                return sweep.apply_limits().await.map(|()| due += interval);
+                return sweep.apply_limits(&mut survey).await.map(|()| due += interval);
             }
             Ok(())
         };
@@ -114,11 +149,30 @@ impl Sweep<'_> {
         Ok(())
     }
 
-    async fn apply_limits(&self) -> Result<(), Error> {
+    async fn apply_limits(&self, survey: &mut Survey) -> Result<(), Error> {
+        self.store.names.clear();
+        let (expired, uploaded) =
+            (self.handles.now() - self.config.max_age, self.store.uploaded.load(Ordering::Relaxed));
+        let is_over = excess(self.config, self.store.bytes.load(Ordering::Relaxed), self.store.free_bytes()).is_some();
+        if is_over || !survey.is_current(self.config, expired, uploaded) {
+            let horizon = expired + (self.config.max_age / 10).min(SURVEY_AGE_MAX);
+            *survey = Survey::new(&self.sweep_all(expired).await?, horizon, uploaded);
+            return Ok(());
+        }
+        for (_, namespace, job) in survey.expiring.iter().filter(|(usage, ..)| usage.oldest < expired) {
+            let prefix = self.cluster.clone().join(namespace.as_str()).join(job.as_str());
+            self.visit(&prefix, |object| (object.last_modified < expired).then_some("age")).await?;
+        }
+        survey.expiring.retain(|(usage, ..)| usage.newest >= expired);
+        Ok(())
+    }
+
+    /// Returns what the archive held before the size limits were applied.
+    async fn sweep_all(&self, expired: Instant) -> Result<Usages, Error> {
         if let Some(dir) = self.store.directory().map(|dir| dir.join(self.cluster.as_ref())) {
             threads::blocking(move || remove_interrupted_writes(&dir, 2)).await.ok();
         }
-        let (usages, expired) = (Mutex::new(Usages::new()), self.handles.now() - self.config.max_age);
+        let usages = Mutex::new(Usages::new());
         let before = self.store.bytes.load(Ordering::Relaxed);
         let deleted = self.visit(&self.cluster, |object| {
             let parts: Vec<_> = object.location.parts().collect();
@@ -127,15 +181,20 @@ impl Sweep<'_> {
                 return Some("age");
             }
             let mut usages = usages.lock();
-            let usage = usages.entry(namespace.as_ref().into()).or_default().entry(job.as_ref().into()).or_default();
-            *usage = Usage { bytes: usage.bytes + charge(object.size), newest: usage.newest.max(object.last_modified) };
+            let (jobs, at) = (usages.entry(namespace.as_ref().into()).or_default(), object.last_modified);
+            let usage = jobs.entry(job.as_ref().into()).or_insert(Usage { bytes: 0, oldest: at, newest: at });
+            *usage = Usage {
+                bytes: usage.bytes + charge(object.size),
+                oldest: usage.oldest.min(at),
+                newest: usage.newest.max(at),
+            };
             None
         });
         let (before, usages) = (before.saturating_sub(deleted.await?), usages.into_inner());
         let bytes = usages.values().flat_map(BTreeMap::values).map(|usage| usage.bytes).sum();
         // Keeps the uploads during the listing.
         self.adjust(|current| current.saturating_sub(before) + bytes);
-        let Some((excess, reason)) = excess(self.config, bytes, self.store.free_bytes()) else { return Ok(()) };
+        let Some((excess, reason)) = excess(self.config, bytes, self.store.free_bytes()) else { return Ok(usages) };
         for (namespace, job, mut left) in choose(&usages, excess) {
             let objects = self.logs(&self.cluster.clone().join(namespace).join(job)).await?;
             let mut objects: Vec<_> = objects.try_collect().await.map_err(|error| self.store.error(&error))?;
@@ -144,7 +203,7 @@ impl Sweep<'_> {
                 left = left.saturating_sub(self.delete(oldest, reason).await?);
             }
         }
-        Ok(())
+        Ok(usages)
     }
 
     async fn logs(&self, prefix: &Key) -> Result<BoxStream<'static, object_store::Result<ObjectMeta>>, Error> {
@@ -238,7 +297,7 @@ mod tests {
     #[test]
     fn the_largest_namespace_loses_its_oldest_jobs() {
         let job = |name: &str, bytes, second| {
-            (name.to_owned(), Usage { bytes, newest: Instant::from_timestamp(second, 0).unwrap() })
+            (name.to_owned(), Usage { bytes, newest: Instant::from_timestamp(second, 0).unwrap(), ..Usage::default() })
         };
         let usages = Usages::from([
             ("flood".into(), [job("c", 40, 7), job("a", 40, 9), job("b", 40, 8)].into()),
@@ -259,5 +318,17 @@ mod tests {
             matches!(excess(&config, 5 * GIB, Some(GIB)), Some((bytes, "disk")) if (GIB..2 * GIB).contains(&bytes))
         );
         assert_eq!(excess(&config, GIB / 2, Some(GIB)), None);
+    }
+
+    #[test]
+    fn a_survey_lasts_while_it_knows_every_job_that_expires() {
+        let at = |second: usize| Instant::from_timestamp(second.try_into().unwrap(), 0).unwrap();
+        let job = |second: usize| (second.to_string(), Usage { oldest: at(second), ..Usage::default() });
+        let usages = Usages::from([("team".into(), (0..=EXPIRING_MAX).map(job).collect())]);
+        let (config, survey) = (Config { max_bytes: 1000, ..Config::default() }, Survey::new(&usages, at(3), 100));
+        assert_eq!(survey.expiring.iter().map(|(.., job)| job.as_str()).collect::<Vec<_>>(), ["0", "1", "2"]);
+        let is_current = |(expired, uploaded)| survey.is_current(&config, at(expired), uploaded);
+        assert_eq!([(2, 110), (4, 110), (2, 120)].map(is_current), [true, false, false]);
+        assert_eq!(Survey::new(&usages, at(2 * EXPIRING_MAX), 0).horizon, at(EXPIRING_MAX));
     }
 }

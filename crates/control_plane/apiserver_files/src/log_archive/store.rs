@@ -7,16 +7,18 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use container_log::packed::UPLOAD_BYTES_MAX;
 use futures::StreamExt;
+use futures::stream::BoxStream;
 use object_store::path::Path as Key;
 use object_store::{ObjectStore, ObjectStoreExt};
 use prost::Message;
 use proto::raftsman_v1::{LogRun, PackedLog, PeerLogListRequest, PeerLogListResponse};
 use tokio::sync::Notify;
 
+use super::directory::NameCache;
 use super::name;
 use crate::blobs::Backend;
 pub use crate::blobs::store::Error;
-use crate::blobs::store::Store as Blobs;
+use crate::blobs::store::{Store as Blobs, blocking};
 
 /// More than the largest valid `LogRun`.
 const HEADER_BYTES: u64 = 2048;
@@ -28,8 +30,11 @@ pub struct Store {
     blobs: Blobs,
     /// The size at the last sweep, plus this server's uploads since.
     pub bytes: AtomicU64,
+    /// The size of all uploads since this server started.
+    pub uploaded: AtomicU64,
     /// Wakes the retention.
     pub is_full: Notify,
+    pub names: Arc<NameCache>,
 }
 
 impl Deref for Store {
@@ -57,7 +62,13 @@ pub fn decode(mut object: &[u8]) -> Result<(LogRun, PackedLog), prost::DecodeErr
 
 impl Store {
     pub fn new(backend: Backend) -> Store {
-        Store { blobs: Blobs::new(backend), bytes: AtomicU64::new(0), is_full: Notify::new() }
+        Store {
+            blobs: Blobs::new(backend),
+            bytes: AtomicU64::new(0),
+            uploaded: AtomicU64::new(0),
+            is_full: Notify::new(),
+            names: Arc::default(),
+        }
     }
 
     /// The bytes that can be written to a directory's file system; `None` for a bucket.
@@ -70,6 +81,7 @@ impl Store {
         let bytes = object.len() as u64;
         self.blobs.put(&job.clone().join(name::object(run)), object).await?;
         self.bytes.fetch_add(charge(bytes), Ordering::Relaxed);
+        self.uploaded.fetch_add(charge(bytes), Ordering::Relaxed);
         Ok(())
     }
 
@@ -87,16 +99,22 @@ impl Store {
     pub async fn list(&self, job: &Key, request: &PeerLogListRequest) -> Result<PeerLogListResponse, Error> {
         let (client, filter) = (self.client().await?, request.filter.clone().unwrap_or_default());
         let limit = request.limit.max(1) as usize;
-        // Only the first keys are kept, however many objects the Job has.
-        let (mut objects, mut first) = (client.list(Some(job)), std::collections::BTreeMap::new());
-        while let Some(object) = self.bounded(objects.next()).await? {
-            let location = object.map_err(|error| self.error(&error))?.location;
+        let index = filter.index.map(|index| name::index(Some(index))).unwrap_or_default();
+        let mut objects = self.objects_after(job, index.as_str().max(request.after.as_str())).await?;
+        let mut first = std::collections::BTreeMap::new();
+        while let Some(location) = objects.next().await {
+            // A filter may skip very many names, all of which are ready.
+            tokio::task::coop::consume_budget().await;
+            let location = location.map_err(|error| self.error(&error))?;
+            if name::of_log(&location).is_some_and(|object| !object.starts_with(&index) && object > index.as_str()) {
+                break;
+            }
             let key = name::of_log(&location).and_then(|object| name::select(object, &filter));
             if let Some(key) = key.filter(|key| *key > request.after.as_str()).map(str::to_owned) {
                 first.insert(key, location);
             }
-            if first.len() > limit + 1 {
-                first.pop_last();
+            if first.len() > limit {
+                break;
             }
         }
         let mut response = PeerLogListResponse::default();
@@ -118,6 +136,27 @@ impl Store {
         }
         response.warnings.extend((damaged > 0).then(|| format!("{damaged} archived log(s) are damaged")));
         Ok(response)
+    }
+
+    /// The Job's objects whose names sort after `start`, in order.
+    async fn objects_after(
+        &self,
+        job: &Key,
+        start: &str,
+    ) -> Result<BoxStream<'static, object_store::Result<Key>>, Error> {
+        let Some(dir) = self.directory().map(|dir| dir.join(job.as_ref())) else {
+            let client = self.client().await?;
+            let objects = match start {
+                "" => client.list(Some(job)),
+                start => client.list_with_offset(Some(job), &job.clone().join(start)),
+            };
+            return Ok(objects.map(|object| object.map(|object| object.location)).boxed());
+        };
+        let (cache, job) = (self.names.clone(), job.clone());
+        let names = self.bounded(blocking(move || cache.names(&dir, std::time::SystemTime::now()))).await??;
+        let positions = names.partition_point(|name| name.as_str() <= start)..names.len();
+        let keys = futures::stream::iter(positions).map(move |at| Ok(job.clone().join(names[at].as_str())));
+        Ok(keys.boxed())
     }
 
     async fn header(&self, client: &Arc<dyn ObjectStore>, key: Key) -> Result<Option<LogRun>, Error> {
