@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod admission;
+mod deleted_work;
 mod disk;
 mod identity;
 mod log_spool;

@@ -66,6 +66,22 @@ fn a_job_says_what_it_waits_for_and_its_timeout_does_not_run_meanwhile() {
 }
 
 #[test]
+fn only_a_generated_name_is_marked() {
+    let client = Cluster::shared("run-marked");
+    let is_marked = |job: &serde_json::Value| {
+        job["metadata"]["annotations"]["raftsman.io/generated-name"] == job["metadata"]["name"]
+    };
+    let create =
+        |flags| serde_json::from_str(&run(&client, &format!("job run -o json {flags}"), "false").ok()).unwrap();
+    let jobs: [serde_json::Value; 4] = ["-d", "-d --name chosen", "--dry-run", "--dry-run=server"].map(create);
+    assert_eq!(jobs.each_ref().map(is_marked), [true, false, false, false]);
+    let name = jobs[0]["metadata"]["name"].as_str().unwrap();
+    client.raftsman(&["job", "watch", name]).fails(1);
+    client.raftsman(&["job", "retry", name]).ok();
+    assert!(is_marked(&client.get("job", &format!("{name}-r1"))));
+}
+
+#[test]
 fn three_cron_jobs_pass_a_value() {
     let client = Cluster::shared("run-chain");
     for (step, text) in [

@@ -17,11 +17,10 @@ use crate::print::Table;
 
 pub async fn run(args: ListArgs<Job>) -> Result<(), Failure> {
     let (session, mut failures) = (args.filter.connection.open()?, Failures::default());
-    let jobs = if args.is_table() {
-        args.filter.find_with(&session, &mut failures, async |name: &str| tries::all(&session, name).await).await?
-    } else {
-        args.filter.find(&session, &mut failures).await?
-    };
+    let jobs = args
+        .filter
+        .find_with(&session, &mut failures, async |name: &str| find(&session, name, args.is_table()).await)
+        .await?;
     if !failures.is_empty() && args.filter.selector.is_none() {
         let is_found = |name: &str| jobs.iter().any(|job| job.name() == name || api::retry::known_as(job) == name);
         for name in args.filter.names.iter().filter(|name| !is_found(name)) {
@@ -29,6 +28,25 @@ pub async fn run(args: ListArgs<Job>) -> Result<(), Failure> {
         }
     }
     args.print(jobs, failures, table)
+}
+
+/// A retired Job comes from its record. One that somebody deleted is not found.
+async fn find(session: &Session, name: &str, with_retries: bool) -> Result<Vec<Job>, client::Error> {
+    let Session { client, namespace, .. } = session;
+    let live = if with_retries {
+        tries::all(session, name).await
+    } else {
+        client.get(namespace, name).await.map(|job| vec![job])
+    };
+    let not_found = match live {
+        Err(error) if error.is_not_found() => error,
+        live => return live,
+    };
+    let record = tries::if_recorded(client.job_record(namespace, name, "").await)?;
+    let record = record.filter(|record| record.retired).ok_or(not_found)?;
+    eprintln!("raftsman: Job {name} was retired; showing its record");
+    let records = if with_retries { tries::records(session, name, 0).await? } else { vec![record] };
+    Ok(records.into_iter().rev().filter(|record| record.retired).filter_map(|record| record.job).collect())
 }
 
 async fn point_to_history(Session { client, namespace, .. }: &Session, name: &str) {

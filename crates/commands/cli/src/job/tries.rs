@@ -4,10 +4,11 @@ use std::collections::{HashMap, HashSet};
 
 use api::job_state::JobState;
 use api::meta::Object;
-use api::retry;
-use client::ListOptions;
+use api::{job_record, retry};
+use client::{Client, ListOptions};
 use exit_code::Failure;
 use proto::batch_v1::Job;
+use proto::raftsman_v1::{HistoryListRequest, JobRecord};
 
 use crate::connection::Session;
 use crate::failures::Failures;
@@ -52,12 +53,58 @@ pub async fn latest_of(target: &Target<Job>) -> Result<Job, client::Error> {
     }
 }
 
-/// The Jobs that the targets mean, each once.
+/// The record of the latest attempt that this name means. Says so on stderr if that is a retry.
+pub async fn latest_record(session: &Session, name: &str) -> Result<JobRecord, client::Error> {
+    let newest = records(session, name, 1).await?.pop().and_then(|record| record.job);
+    let (attempt, uid) = newest.as_ref().map_or((name, ""), |job| (job.name(), job.uid()));
+    let record = session.client.job_record(&session.namespace, attempt, uid).await?;
+    if attempt != name {
+        eprintln!("raftsman: using {attempt}, the latest retry of Job {name}");
+    }
+    Ok(record)
+}
+
+/// The newest records of the Jobs of this name and their retries, without templates. A `limit` of 0 means one page.
+pub async fn records(session: &Session, name: &str, limit: u32) -> Result<Vec<JobRecord>, client::Error> {
+    let (namespace, name) = (session.namespace.clone(), name.to_owned());
+    Ok(session.client.job_history(HistoryListRequest { namespace, name, limit, ..Default::default() }).await?.records)
+}
+
+/// `None` if there is no such record, no history, or no permission to read it.
+pub fn if_recorded<T>(result: Result<T, client::Error>) -> Result<Option<T>, client::Error> {
+    match result {
+        Err(error) if error.is_not_found() || error.is_unimplemented() || error.is_unauthorized() => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// The final state of a Job that no longer exists. `None` if it was cancelled, or has no record.
+pub async fn recorded_end(client: &Client, job: &Job) -> Result<Option<Job>, client::Error> {
+    let record = if_recorded(client.job_record(job.namespace(), job.name(), job.uid()).await)?;
+    Ok(record.filter(|record| record.result != job_record::CANCELLED).and_then(|record| record.job))
+}
+
+async fn latest_or_recorded(target: &Target<Job>) -> Result<Job, client::Error> {
+    let not_found = match latest_of(target).await {
+        Err(error) if error.is_not_found() => error,
+        live => return live,
+    };
+    let record = if_recorded(latest_record(&target.session, &target.name).await)?.ok_or(not_found)?;
+    let (ended, job) = (api::time::opt(&record.end_time).unwrap_or_default(), record.job.unwrap_or_default());
+    eprintln!(
+        "raftsman: Job {} ended at {} and no longer exists; using its record",
+        job.name(),
+        api::time::rfc3339(ended)
+    );
+    Ok(job)
+}
+
+/// The Jobs that the targets mean, each once. A deleted Job comes from its record.
 pub async fn latest_of_each(mut targets: Vec<Target<Job>>, failures: &mut Failures) -> Result<Vec<Job>, Failure> {
     drop_superseded(&mut targets);
     let (mut jobs, mut seen) = (Vec::new(), HashSet::new());
     for target in &targets {
-        jobs.extend(failures.check(latest_of(target).await)?.filter(|job| seen.insert(job.uid().to_owned())));
+        jobs.extend(failures.check(latest_or_recorded(target).await)?.filter(|job| seen.insert(job.uid().to_owned())));
     }
     Ok(jobs)
 }

@@ -62,7 +62,15 @@ impl<K: Kind> Draft<K> {
 
     /// Creates the object and prints the server's warnings.
     pub async fn create(&self, session: &Session, dry_run: bool) -> Result<K, Failure> {
-        match session.client.create_with_warnings(self.in_namespace(&session.namespace), dry_run).await {
+        self.conclude(
+            session.client.create_with_warnings(self.in_namespace(&session.namespace), dry_run).await,
+            dry_run,
+        )
+    }
+
+    /// Prints the warnings of a response to a create request, or adds advice to its error.
+    pub fn conclude(&self, response: Result<(K, Vec<String>), client::Error>, dry_run: bool) -> Result<K, Failure> {
+        match response {
             Ok((created, warnings)) => {
                 warn(&warnings);
                 Ok(created)

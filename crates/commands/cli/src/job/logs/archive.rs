@@ -11,7 +11,7 @@ use api::meta::{self, Object};
 use proto::batch_v1::Job;
 use proto::core_v1::{Container, ContainerState, ContainerStateTerminated, ContainerStatus, Pod, PodSpec, PodStatus};
 use proto::meta_v1::ObjectMeta;
-use proto::raftsman_v1::{HistoryListRequest, ListLogRunsRequest, LogRun, LogRunFilter};
+use proto::raftsman_v1::{ListLogRunsRequest, LogRun, LogRunFilter};
 
 use super::select;
 use crate::connection::Session;
@@ -38,19 +38,11 @@ pub async fn find_job(target: &Target<Job>, is_exact: bool, uid: Option<&str>) -
 }
 
 async fn recorded_job(session: &Session, name: &str, is_exact: bool, uid: Option<&str>) -> Result<Job, client::Error> {
-    let mut attempt = (name.to_owned(), uid.unwrap_or_default().to_owned());
-    if !is_exact && uid.is_none() {
-        let (namespace, name) = (session.namespace.clone(), name.to_owned());
-        let newest = session.client.job_history(HistoryListRequest { namespace, name, limit: 1, ..Default::default() });
-        if let Some(job) = newest.await?.records.pop().and_then(|record| record.job) {
-            attempt = (job.name().to_owned(), job.uid().to_owned());
-        }
-    }
-    let job = session.client.job_record(&session.namespace, &attempt.0, &attempt.1).await?.job.unwrap_or_default();
-    if job.name() != name {
-        eprintln!("raftsman: using {}, the latest retry of Job {name}", job.name());
-    }
-    Ok(job)
+    let record = match uid {
+        None if !is_exact => tries::latest_record(session, name).await?,
+        uid => session.client.job_record(&session.namespace, name, uid.unwrap_or_default()).await?,
+    };
+    Ok(record.job.unwrap_or_default())
 }
 
 /// The Pods of a Job whose logs may be readable.

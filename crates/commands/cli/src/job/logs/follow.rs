@@ -18,6 +18,7 @@ use super::read::{Outage, RETRY_AFTER, read};
 use super::schedule::Schedule;
 use super::{Options, Tally, archive, list_pods, select};
 use crate::connection::Session;
+use crate::job::tries;
 use crate::workload::delivery::report;
 
 /// A Pod, and whether it has been deleted.
@@ -33,6 +34,7 @@ pub async fn follow(session: &Session, args: &Options, job: Job, console: &Conso
     let (sender, mut changes) = mpsc::unbounded_channel();
     let mut tracking = pin!(track(session, &job, sender));
     let (mut reading, mut end) = (FuturesUnordered::new(), None);
+    let mut is_inventory_final = JobState::of(&job).is_finished();
     let end = loop {
         while let Ok((pod, is_deleted)) = changes.try_recv() {
             schedule.update(pod, is_deleted);
@@ -43,6 +45,16 @@ pub async fn follow(session: &Session, args: &Options, job: Job, console: &Conso
             let request = args.complete(request);
             let writer = console.writer(args.prefix(has_several_pods, &request));
             reading.push(async move { (key, read(&session.client, request, run, writer).await) });
+        }
+        if let Some(End::Finished(finished)) = &end
+            && reading.is_empty()
+            && !std::mem::replace(&mut is_inventory_final, true)
+            && may_have_missed_pods(&schedule, finished)
+        {
+            let known = archive::inventory(session, finished, args.index).await?;
+            tally.is_doubtful |= known.is_doubtful;
+            known.pods.into_iter().for_each(|pod| schedule.update(pod, false));
+            continue;
         }
         if let Some(end) = end.take_if(|_| reading.is_empty()) {
             break end;
@@ -57,7 +69,7 @@ pub async fn follow(session: &Session, args: &Options, job: Job, console: &Conso
         }
     };
     tally.pods = schedule.pods_seen();
-    // A Job with a TTL may finish and be deleted between two polls.
+    // A Job with a TTL may finish and be deleted between two polls, and have no record.
     let has_ttl = job.spec.as_ref().is_some_and(|spec| spec.ttl_seconds_after_finished.is_some());
     match end {
         End::Finished(finished) => tally.conclude(&finished),
@@ -68,6 +80,14 @@ pub async fn follow(session: &Session, args: &Options, job: Job, console: &Conso
         }
         End::Deleted => Err(Failure::Failed(format!("Job {} was deleted before it finished", job.name()))),
     }
+}
+
+/// Pods can finish and be deleted while the watch is interrupted, as it is when stdout blocks for long.
+fn may_have_missed_pods(schedule: &Schedule, job: &Job) -> bool {
+    let Some(status) = &job.status else { return false };
+    let counted = usize::try_from(status.succeeded).unwrap_or(0) + api::log_run::failed_pods(job);
+    // The Pods that a suspension has stopped were seen, but are not counted.
+    schedule.has_open_pods() || schedule.pods_seen() < counted || status.earlier_run_seconds > 0
 }
 
 enum End {
@@ -87,12 +107,16 @@ async fn track(session: &Session, job: &Job, changes: mpsc::UnboundedSender<Chan
 }
 
 async fn wait_for_end(session: &Session, job: &Job) -> Result<(End, Vec<Pod>), client::Error> {
+    let recorded = async || {
+        let end = tries::recorded_end(&session.client, job).await;
+        end.map(|end| end.map_or(End::Deleted, |finished| End::Finished(Box::new(finished))))
+    };
     let poll = async || {
         let end = match session.client.get::<Job>(&session.namespace, job.name()).await {
-            Ok(current) if current.uid() != job.uid() => End::Deleted,
+            Ok(current) if current.uid() != job.uid() => recorded().await?,
             Ok(current) if JobState::of(&current).is_finished() => End::Finished(Box::new(current)),
             Ok(_) => return Ok(None),
-            Err(error) if error.is_not_found() => End::Deleted,
+            Err(error) if error.is_not_found() => recorded().await?,
             Err(error) => return Err(error),
         };
         // The order matters: a list that is made after the Job has ended misses no Pod.

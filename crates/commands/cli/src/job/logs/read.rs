@@ -74,7 +74,8 @@ async fn open(client: &Client, request: OutputRequest, run: Option<&LogRun>) -> 
         return client.read_log_run(run.clone(), request).await;
     }
     match client.read_output(request.clone()).await {
-        Err(gone) if gone.is_not_found() => {
+        // A node is denied access to a Pod that has just been deleted, and passes that on.
+        Err(gone) if gone.is_not_found() || gone.is_unauthorized() => {
             let opened = client.read_log_run(run.clone(), request).await;
             opened.map_err(|error| if error.is_unimplemented() { gone } else { error })
         }

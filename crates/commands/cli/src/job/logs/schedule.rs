@@ -91,6 +91,11 @@ impl<'a> Schedule<'a> {
         self.seen.len()
     }
 
+    /// Whether a Pod has unread runs, or has not been seen to end.
+    pub fn has_open_pods(&self) -> bool {
+        !self.pods.is_empty()
+    }
+
     pub fn finish(&mut self, key: &Key) {
         self.reading.remove(key);
     }

@@ -16,10 +16,10 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::node_warnings::NodeWarnings;
 use super::outcome::{self, Code};
 use super::streams::Streams;
-use super::{terminal, waiting};
+use super::{deleted_pod, terminal, waiting};
 use crate::connection::{Connection, Session};
 use crate::job::progress::Progress;
-use crate::job::{bar, cancel, logs};
+use crate::job::{bar, cancel, logs, tries};
 use crate::workload::delivery::report;
 use crate::workload::status_line;
 
@@ -123,10 +123,10 @@ async fn conclude(
     let current = match session.client.get::<Job>(&session.namespace, name).await {
         Ok(current) if current.uid() == job.uid() && JobState::of(&current) != JobState::Terminating => current,
         Err(error) if !error.is_not_found() => return Err(unknown(error)),
-        // A TTL may have deleted it as soon as it had finished.
-        _ => match session.client.job_record(&session.namespace, name, job.uid()).await {
-            Ok(record) if record.result != api::job_record::CANCELLED => record.job.unwrap_or_default(),
-            _ => return Err(Code::Deleted.failure(format!("Job {name} was deleted before its result was read"))),
+        // It may have been retired, or deleted by its TTL.
+        _ => match tries::recorded_end(&session.client, job).await.map_err(unknown)? {
+            Some(ended) => ended,
+            None => return Err(Code::Deleted.failure(format!("Job {name} was deleted before its result was read"))),
         },
     };
     let progress = Progress::of(&current);
@@ -142,7 +142,8 @@ async fn conclude(
     let result = match (JobState::of(&current), logs) {
         (JobState::Failed, logs) => {
             let pods = session.client.list::<Pod>(waiting::pods_of(job, "Failed")).await;
-            let pods = pods.map_err(|error| Failure::from(error).and(&format!("Job {name} has failed")))?.items;
+            let mut pods = pods.map_err(|error| Failure::from(error).and(&format!("Job {name} has failed")))?.items;
+            deleted_pod::restore(session, &current, &mut pods).await;
             let failure = outcome::of_failed(&current, &pods);
             // Without a Pod there were no logs to lose.
             if let Some(lost) = logs.err().filter(|_| !pods.is_empty() && !is_pipe_closed) {
@@ -167,7 +168,7 @@ async fn conclude(
     };
     outcome::warn_of_missing_outputs(&current);
     if how.remove
-        && let Err(error) = session.delete(job, "Background").await
+        && let Err(error) = session.delete(job, "Background").await.or_else(already_gone)
     {
         eprintln!("Warning: Job {name} could not be deleted: {error}");
     }

@@ -1,6 +1,7 @@
 //! `raftsman job run`: creates a Job from flags, streams its logs and exits with its command's exit code.
 
 mod attach;
+mod deleted_pod;
 mod node_warnings;
 mod outcome;
 mod results;
@@ -8,11 +9,12 @@ mod streams;
 mod terminal;
 pub mod waiting;
 
+use api::kinds::job::generated;
 use exit_code::Failure;
 use proto::batch_v1::Job;
 use serde_json::json;
 
-use crate::connection::Connection;
+use crate::connection::{Connection, Session};
 use crate::files::flags::{Extra, FileArgs};
 use crate::workload::delivery::{self, DeliveryArgs, Draft, DryRun, Format};
 use crate::workload::template::without_unset;
@@ -22,6 +24,9 @@ use streams::StreamArgs;
 
 /// Leaves room for the random suffix and an array index in a hostname of 63 bytes.
 const NAME_STEM_MAX: usize = 40;
+
+/// How many generated names are tried.
+const NAMES_MAX: usize = 8;
 
 const AFTER_HELP: &str = "\
 Exits with the command's exit code (128+N after signal N, 137 if out of memory), or with:
@@ -67,7 +72,8 @@ pub struct RunArgs {
 pub async fn run(args: RunArgs) -> Result<(), Failure> {
     let RunArgs { workload, connection, delivery, .. } = &args;
     // kubectl apply does not accept `generateName`, so the name is generated here.
-    let name = args.name.clone().unwrap_or_else(|| api::meta::generate_name(&name_stem(workload), rand::random()));
+    let generate = || api::meta::generate_name(&name_stem(workload), rand::random());
+    let name = args.name.clone().unwrap_or_else(generate);
     let mut metadata = workload.job_metadata();
     metadata["name"] = json!(name);
     let manifest = json!({
@@ -77,7 +83,7 @@ pub async fn run(args: RunArgs) -> Result<(), Failure> {
         "spec": args.streams.apply(workload.job_spec(BareName::Job)),
     });
     let draft = Draft::<Job>::new(without_unset(manifest), connection)?;
-    let extra = Extra { with_stdin: args.streams.uploads_stdin(), may_exist: false };
+    let extra = Extra { with_stdin: args.streams.uploads_stdin(), may_exist: args.name.is_none() };
     let with_files = args.files.attach(draft, extra, delivery.dry_run, connection);
     delivery::warn(&crate::workload::mistakes::in_command(&workload.command));
     if delivery.dry_run != DryRun::None {
@@ -88,7 +94,11 @@ pub async fn run(args: RunArgs) -> Result<(), Failure> {
     }
     let session = connection.open()?;
     args.streams.check(&session).await?;
-    let job = with_files.await?.create(&session, false).await?;
+    let draft = with_files.await?;
+    let job = match args.name {
+        Some(_) => draft.create(&session, false).await?,
+        None => create_unnamed(&session, draft, generate).await?,
+    };
     args.streams.warn_of_ignored_input();
     workload.warn_of_mistakes(&session, !args.detach).await;
     if !args.detach {
@@ -96,6 +106,25 @@ pub async fn run(args: RunArgs) -> Result<(), Failure> {
     }
     workload.warn_of_missing_dependencies(&session, BareName::Job).await;
     delivery::print(&[delivery::to_value(&job)], delivery.output.unwrap_or(Format::Name))
+}
+
+/// Marks the name as generated, and generates another if a Job or a record has it.
+async fn create_unnamed(
+    session: &Session,
+    mut draft: Draft<Job>,
+    generate: impl Fn() -> String,
+) -> Result<Job, Failure> {
+    let mut tried = 1;
+    loop {
+        generated::mark(&mut draft.object);
+        match session.client.create_with_warnings(draft.in_namespace(&session.namespace), false).await {
+            Err(error) if error.is_already_exists() && tried < NAMES_MAX => tried += 1,
+            response => return draft.conclude(response, false),
+        }
+        let name = generate();
+        draft.manifest["metadata"]["name"] = json!(name);
+        draft.object.metadata.get_or_insert_default().name = name;
+    }
 }
 
 /// `echo-` for `/bin/echo`, or `busybox-` for the default command of `docker.io/busybox:1`.

@@ -54,10 +54,7 @@ pub fn of_failed(job: &Job, pods: &[Pod]) -> Failure {
         _ => {}
     }
     let failed_indexes = status.failed_indexes.unwrap_or_default();
-    let indexes = Indexes::known(&failed_indexes, spec.completions.unwrap_or(1));
-    let index = indexes.iter().next().map(|index| index.to_string());
-    let attempts: Vec<&Pod> =
-        pods.iter().filter(|pod| index.is_none() || pod.annotation(INDEX) == index.as_deref()).collect();
+    let (index, attempts) = (deciding_index(job), attempts(job, pods));
     let (code, cause) = match attempts.iter().max_by_key(|pod| pod.created_at()) {
         Some(pod) => of_pod(pod),
         // With IndexComplete, an index fails without a Pod when it has failed in the dependency.
@@ -81,6 +78,17 @@ pub fn of_failed(job: &Job, pods: &[Pod]) -> Failure {
     let hint =
         pod_spec(job).and_then(|pod| command_hint(pod, code)).map(|hint| format!("; {hint}")).unwrap_or_default();
     Failure::Exit(code, format!("Job {name} failed: {scope}{cause}{tries}{hint}"))
+}
+
+/// The lowest failed index.
+pub fn deciding_index(job: &Job) -> Option<i32> {
+    Indexes::known(job.status.as_ref()?.failed_indexes(), job.spec.as_ref()?.completions.unwrap_or(1)).iter().next()
+}
+
+/// Those of the failed `pods` of which the last decides.
+pub fn attempts<'a>(job: &Job, pods: &'a [Pod]) -> Vec<&'a Pod> {
+    let index = deciding_index(job).map(|index| index.to_string());
+    pods.iter().filter(|pod| index.is_none() || pod.annotation(INDEX) == index.as_deref()).collect()
 }
 
 /// The likely mistake in a command that has failed with `code`. Interpreters exit with 1, 2 or 127 if their script is missing.

@@ -65,10 +65,13 @@ async fn relay(input: Input, output: Output) -> Result<Shown, Failure> {
 }
 
 async fn wait_for_end(session: &Session, job: &Job) -> Result<(), Failure> {
-    while !JobState::of(&session.client.get::<Job>(job.namespace(), job.name()).await?).is_finished() {
-        tokio::time::sleep(POLL_EVERY).await;
+    loop {
+        match session.client.get::<Job>(job.namespace(), job.name()).await {
+            Ok(current) if !JobState::of(&current).is_finished() => tokio::time::sleep(POLL_EVERY).await,
+            Err(error) if !error.is_not_found() => return Err(error.into()),
+            _ => return Ok(()),
+        }
     }
-    Ok(())
 }
 
 async fn show(mut output: Output) -> Result<Shown, Failure> {

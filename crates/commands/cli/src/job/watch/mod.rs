@@ -204,7 +204,10 @@ impl Watcher {
                     Event::Deleted(job) => self.update(*job, true),
                     Event::Bookmark { initial_end: true } => {
                         for index in std::mem::take(&mut missing).into_values() {
-                            self.update(self.jobs[index].job.clone(), true);
+                            let last_seen = &self.jobs[index].job;
+                            let end =
+                                tries::recorded_end(client, last_seen).await?.unwrap_or_else(|| last_seen.clone());
+                            self.update(end, true);
                         }
                     }
                     Event::Bookmark { .. } => {}
