@@ -36,6 +36,7 @@ pub mod recorder;
 mod reload;
 pub mod resource;
 mod retry;
+mod scan;
 pub mod server_cache;
 pub mod servers;
 mod token;

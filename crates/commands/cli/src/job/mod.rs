@@ -19,6 +19,7 @@ mod log_cursor;
 pub mod logs;
 pub mod manifest;
 pub mod progress;
+mod prune;
 mod refusal;
 mod retry;
 mod run;
@@ -72,6 +73,12 @@ pub enum JobCommand {
         cancel dependents first.\n\n\
         Examples:\n  raftsman job cancel report\n  raftsman job cancel -l team=data --dry-run")]
     Cancel(ActionArgs<Job>),
+    /// Delete finished Jobs and their Pods, to free memory and store space
+    #[command(after_help = "Keeps unfinished Jobs, the Jobs that they retry, depend on or belong to, Jobs with \
+        finalizers or the annotation raftsman.io/keep, and the runs of CronJobs. History, archived logs and results \
+        stay. Applying the manifest of a deleted Job runs it again.\n\n\
+        Examples:\n  raftsman job prune -n etl\n  raftsman job prune -A --older-than 7d --dry-run")]
+    Prune(prune::PruneArgs),
     /// Stop the Pods of Jobs until the Jobs are resumed
     #[command(visible_alias = "pause")]
     #[command(after_help = "-l and --all skip finished Jobs.\n\n\
@@ -118,6 +125,7 @@ pub async fn run(command: JobCommand) -> Result<(), Failure> {
         JobCommand::Logs(args) => logs::run(args).await,
         JobCommand::Download(args) => crate::files::download::run(args).await,
         JobCommand::Cancel(args) => cancel::run(args).await,
+        JobCommand::Prune(args) => prune::run(args).await,
         JobCommand::Suspend(args) => steer::suspend(args, true).await,
         JobCommand::Resume(args) => steer::resume(args).await,
         JobCommand::Retry(args) => retry::run(*args).await,

@@ -1,0 +1,35 @@
+//! Reads a large collection page by page, so that neither side holds all of it.
+
+use proto::RootList;
+use proto::raftsman_v1::ListRequest;
+
+use crate::client::{Client, ListOptions};
+use crate::error::Error;
+use crate::resource::Resource;
+
+const PAGE: i64 = 500;
+
+impl Client {
+    /// Visits each matching object once. If the store is compacted meanwhile, the remaining pages show a later state.
+    pub async fn scan<K: Resource>(&self, options: ListOptions, mut visit: impl FnMut(K)) -> Result<(), Error> {
+        let ListOptions { namespace, label_selector, field_selector } = options;
+        let mut request = ListRequest { namespace, label_selector, field_selector, limit: PAGE, ..Default::default() };
+        loop {
+            let next = match self.read::<_, K::List>(K::path("List"), request.clone()).await {
+                Ok(list) => {
+                    let metadata = list.metadata().cloned();
+                    list.into_items().into_iter().for_each(&mut visit);
+                    metadata
+                }
+                Err(Error::Api { status }) if status.metadata.as_ref().is_some_and(|it| !it.r#continue.is_empty()) => {
+                    status.metadata
+                }
+                Err(error) => return Err(error),
+            };
+            request.r#continue = next.unwrap_or_default().r#continue;
+            if request.r#continue.is_empty() {
+                return Ok(());
+            }
+        }
+    }
+}
