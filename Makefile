@@ -30,6 +30,7 @@
 # make test-console    test the console in Chromium with 10,000 Jobs
 # make test-chaos      inject random faults for 30 minutes
 # make test-queues     run 100 queued Jobs through ten leader kills, and two gangs of 1,000
+# make test-full       on a release build in a memory cgroup of 1 GiB, create Jobs until they are refused, and recover
 # make test-files      on a release build, merge 100 results through kills, and store 200 results of 5 MB beside Raft
 # make test-network    kill an agent at random under 1,000 Pods, and run 50 Pods on one port
 # make test-cgroup2    test container limits in an emulated Debian
@@ -63,7 +64,7 @@ LAST_RELEASE := 5b7a147
 # Releases link our own build of RocksDB, which runs on older systems than conda-forge's.
 RELEASE := ROCKSDB_LIB_DIR="$(RAFTSMAN_CACHE)/rocksdb"
 
-.PHONY: help console screenshots test-console demo demo-cluster build dist test test-failover test-quick sim sim-planted durations python test-install test-upgrade test-chaos test-queues test-files test-network test-cgroup2 test-nfs test-dns-outage test-ecosystem test-rbac test-pod-security test-certificates test-s3 docs verify verify-rust verify-others audit fix bench bench-failover bench-queues bench-week bench-age bench-nodes bench-kubernetes peers images rocksdb invalidate
+.PHONY: help console screenshots test-console demo demo-cluster build dist test test-failover test-quick sim sim-planted durations python test-install test-upgrade test-chaos test-queues test-files test-full test-network test-cgroup2 test-nfs test-dns-outage test-ecosystem test-rbac test-pod-security test-certificates test-s3 docs verify verify-rust verify-others audit fix bench bench-failover bench-queues bench-week bench-age bench-nodes bench-kubernetes peers images rocksdb invalidate
 
 help:
 	@grep '^# make' Makefile | cut -c3-
@@ -176,6 +177,10 @@ test-chaos: rocksdb peers
 test-files: build rocksdb
 	RAFTSMAN_BIN="$(abspath $(TARGET))/release" RAFTSMAN_FILES_FULL=1 \
 	  cargo test --locked --workspace --test suites -- --nocapture files::servers
+
+test-full: $(if $(RAFTSMAN_BIN),,build) rocksdb
+	RAFTSMAN_BIN="$${RAFTSMAN_BIN:-$(abspath $(TARGET))/release}" RAFTSMAN_FULL_MIB=$${RAFTSMAN_FULL_MIB:-1024} \
+	  cargo test --locked --workspace --test suites -- --nocapture full_cluster::
 
 test-network: rocksdb peers
 	@scripts/needs.sh test

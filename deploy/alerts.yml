@@ -122,6 +122,21 @@ groups:
         annotations:
           summary: "The store has an alarm. Run: raftsman status"
 
+      - alert: RaftsmanClusterNearlyFull
+        expr: max by (cluster, resource) (raftsman_capacity_level) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster nears its {{ $labels.resource }} limit."
+          description: "For the largest namespaces and the command that frees them, run: raftsman status"
+
+      - alert: RaftsmanClusterFull
+        expr: max by (cluster, resource) (raftsman_capacity_level) == 2
+        labels: {severity: critical}
+        annotations:
+          summary: "New Jobs are refused, because the {{ $labels.resource }} is nearly full."
+          description: "For the largest namespaces and the command that frees them, run: raftsman status"
+
       - alert: RaftsmanControllersNotLeading
         expr: max by (cluster) (raftsman_controllers_leading) == 0
         for: 1m

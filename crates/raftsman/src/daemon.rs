@@ -10,7 +10,7 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::stat::{Mode, umask};
 use server::{Config, Exit, Hooks, Ready};
 
-use crate::{embedded, logs, shutdown};
+use crate::{embedded, logs, memory, shutdown};
 
 /// Runs a daemon to its end. `warnings` are logged first, in the format that the user chose.
 pub fn run(config: Config, warnings: &[String]) -> Result<(), Failure> {
@@ -25,7 +25,8 @@ pub fn run(config: Config, warnings: &[String]) -> Result<(), Failure> {
     }
     runtime.enable_all().build().map_err(Failure::failed)?.block_on(async {
         let shutdown = shutdown::on_signals().map_err(Failure::failed)?;
-        match server::run(config, Hooks { on_ready: Box::new(print_ready), prepare_node }, shutdown).await? {
+        let hooks = Hooks { on_ready: Box::new(print_ready), prepare_node, allocated: memory::allocated };
+        match server::run(config, hooks, shutdown).await? {
             Exit::Shutdown => Ok(()),
             Exit::Restart => Err(restart()),
         }

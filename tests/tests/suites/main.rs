@@ -38,6 +38,7 @@ mod fence;
 mod files;
 mod firewall;
 mod foreign_store;
+mod full_cluster;
 mod grpc;
 mod grpcurl;
 mod habits;

@@ -56,7 +56,7 @@ const AGENT: Layers = &[
 const AGENT_NETWORK: Layers =
     &[&["types", "hostname", "netlink"], &["conntrack", "cluster_view"], &["firewall", "dns", "network"]];
 
-const APISERVER: Layers = &[&["registry"], &["services"], &["frontends"], &["server"]];
+const APISERVER: Layers = &[&["capacity"], &["registry"], &["services"], &["frontends"], &["server"]];
 
 const APISERVER_CORE: Layers =
     &[&["model"], &["metrics"], &["storage"], &["auth", "agents"], &["job_lookup", "reconciler"]];
@@ -175,7 +175,7 @@ const SERVER: Layers = &[&["backup"], &["daemon"]];
 
 const DAEMON: Layers = &[
     &["components", "flags", "host_name", "needs", "process", "ready", "restart", "sizes"],
-    &["dns", "history", "identity", "network", "pod_defaults", "registries", "scheduler_flags", "version"],
+    &["dns", "history", "identity", "memory", "network", "pod_defaults", "registries", "scheduler_flags", "version"],
     &["data_lock", "dev_console", "known_members", "listen", "snapshots"],
     &["address_change", "metrics", "requests"],
     &["bound_store", "remote"],

@@ -18,6 +18,7 @@ async fn serve(data_dir: &Path, barrier: &tokio::sync::Barrier) {
     let config = Config::from_flags(flags.split(' ').chain(data_dir.to_str())).unwrap();
     let (send, ready) = oneshot::channel();
     let hooks = Hooks {
+        allocated: || None,
         on_ready: Box::new(|ready| {
             send.send(ready).unwrap();
             Ok(())

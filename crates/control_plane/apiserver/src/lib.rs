@@ -7,10 +7,12 @@
 //!  frontends   the port, fairness, REST, gRPC and the console: translation only
 //!  services    certificates, joining, encryption, history, background reconcilers
 //!  registry    reads and writes of objects, with admission
+//!  capacity    how full the memory and the store are
 //! ```
 //!
 //! `apiserver_core` has the layers below them. `apiserver_webhooks` and `apiserver_files` are subsystems that build on it.
 
+pub mod capacity;
 mod frontends;
 mod registry;
 mod server;

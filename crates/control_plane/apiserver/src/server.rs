@@ -27,6 +27,8 @@ use tokio::task::{JoinError, JoinSet};
 use transport::sni::SniFiles;
 use transport::tls;
 
+use crate::capacity::MemoryProbe;
+use crate::capacity::monitor::Monitor;
 use crate::frontends::backends::Backends;
 use crate::frontends::connection::{self, Inside, Port};
 use crate::frontends::fairness::{self, Fairness};
@@ -73,6 +75,8 @@ pub struct Config {
     pub log_archive: blobs::Config,
     /// Where the uploads and results of Jobs are stored.
     pub files: blobs::Config,
+    /// Without it, no Job is refused for lack of memory on this server.
+    pub memory: Option<Arc<dyn MemoryProbe>>,
     /// Per-caller limits.
     pub fairness: fairness::Config,
     /// What clients learn of this server; `None` keeps it off the list.
@@ -283,6 +287,7 @@ fn backends(config: &Config, metrics: &Metrics) -> Result<Backends, Error> {
         keys,
         event_lease: EventLease::default(),
         write_rate: WriteRate::default(),
+        capacity: Arc::default(),
         ledger: Default::default(),
         locks: Default::default(),
         queue_sequence: crate::registry::QueueSequence::default(),
@@ -361,6 +366,9 @@ async fn announce(backends: &Backends, config: Config, ready: Ready) -> Error {
     if let Err(outdated) = registration.begin().await {
         return outdated.into();
     }
+    let name = config.advertise.as_ref().map_or(&config.files.name, |own| &own.name).clone();
+    let monitor = Monitor::new(registry.handles.clone(), registry.capacity.clone(), name, &mut config.metrics.lock());
+    let id = registration.id().to_owned();
     let advertiser =
         Advertiser::new(registry, backends.api_servers.clone(), config.advertise, &config.version, registration.id());
     let start = async {
@@ -382,6 +390,7 @@ async fn announce(backends: &Backends, config: Config, ready: Ready) -> Error {
     };
     tokio::select! {
         outdated = registration.run() => outdated.into(),
+        never = Box::pin(monitor.run(config.memory, &id)) => match never {},
         error = start => error,
     }
 }

@@ -152,6 +152,9 @@ tests:
       - {series: 'etcd_server_has_leader{job="another-etcd", instance="e"}', values: 0x40}
       - {series: 'raftsman_store_alarms{job="raftsman", instance="a"}', values: 0x9 1x30}
       - {series: 'raftsman_store_alarms{job="raftsman", instance="b"}', values: 0x9 1x30}
+      - {series: 'raftsman_capacity_level{instance="a", resource="memory"}', values: 0x9 1x30}
+      - {series: 'raftsman_capacity_level{instance="b", resource="memory"}', values: 0x9 2x30}
+      - {series: 'raftsman_capacity_level{instance="b", resource="store"}', values: 0x9 1x30}
       - {series: 'raftsman_controllers_leading{instance="a"}', values: 1x4 0x35}
       - {series: 'raftsman_controllers_leading{instance="b"}', values: 0x5 1x3 0x30}
       - {series: 'raftsman_nodes{instance="a", ready="unknown"}', values: 0x9 1x30}
@@ -169,5 +172,7 @@ tests:
           - {labels: '{alertname="RaftsmanWebhookFailing"}', value: 1}
           - {labels: '{alertname="RaftsmanNoLeader"}', value: 1}
           - {labels: '{alertname="RaftsmanStoreAlarm"}', value: 1}
+          - {labels: '{alertname="RaftsmanClusterNearlyFull"}', value: 2}
+          - {labels: '{alertname="RaftsmanClusterFull"}', value: 1}
           - {labels: '{alertname="RaftsmanControllersNotLeading"}', value: 1}
           - {labels: '{alertname="RaftsmanNodeNotReady"}', value: 1}

@@ -3,6 +3,7 @@
 //! `gather` asks the API server, else the store, and reads this machine's files. `report` decides what is wrong, and `render`
 //! prints it.
 
+mod capacity;
 mod clocks;
 mod gather;
 mod network;

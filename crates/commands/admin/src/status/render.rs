@@ -64,6 +64,7 @@ fn summary(report: &Report, now: DateTime<Utc>) -> String {
     };
     let mut lines = vec![("Members", members), ("Nodes", nodes), ("Alarms", alarms), ("Certificates", certificates)];
     lines.extend(report.ca_rotation.clone().map(|rotation| ("CA rotation", Some(rotation))));
+    lines.extend(report.capacity.as_ref().map(|capacity| ("Capacity", capacity.describe())));
     lines.extend(report.network.as_ref().map(|network| ("Pod network", Some(network.describe()))));
     lines.extend([("Encryption", encryption), ("Recovery key", recovery_key)]);
     lines.push(("Last backup", report.backup.as_ref().map(|last| backup(last, now))));

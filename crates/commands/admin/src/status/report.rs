@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use apiserver::capacity::Level;
 use chrono::{DateTime, Utc};
 use cli::encryption;
 use proto::raftsman_v1::{CaRotation, ClusterStatus, MemberHealth, NodeHealth, RecoveryKeyState};
@@ -10,6 +11,7 @@ use serde::Serialize;
 use server::backup::status as backup;
 use server::known_members::KnownMember;
 
+use super::capacity::Capacity;
 use super::network::Network;
 
 /// Names in one message. The rest are counted.
@@ -61,6 +63,7 @@ pub struct Report {
     pub nodes: Option<Vec<Node>>,
     pub network: Option<Network>,
     pub alarms: Option<Vec<Alarm>>,
+    pub capacity: Option<Capacity>,
     /// Sorted by expiry.
     pub certificates: Vec<Certificate>,
     pub ca_rotation: Option<String>,
@@ -212,6 +215,11 @@ impl Report {
     fn add_cluster(&mut self, cluster: ClusterStatus, is_dev: bool, now: DateTime<Utc>) {
         let has = |section: &str| !cluster.unavailable.contains_key(section);
         self.add_members(cluster.members, cluster.quorum);
+        self.capacity = cluster.capacity.as_ref().map(Capacity::new);
+        for (level, reason, message) in self.capacity.iter().flat_map(Capacity::findings) {
+            let findings = if level == Level::Full { &mut self.errors } else { &mut self.warnings };
+            findings.push(Finding { reason, message });
+        }
         if has("nodes") {
             self.add_network(Network::new(&cluster.network_settings, &cluster.nodes));
             self.add_nodes(cluster.nodes);

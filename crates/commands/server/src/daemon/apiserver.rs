@@ -198,6 +198,7 @@ impl Apiserver {
             encrypt_new_cluster: self.encrypt_new_cluster && self.max_cluster_version != Some(1),
             network: self.network,
             audit: self.requests.audit,
+            memory: super::memory::probe(self.requests.memory_limit, components.allocated),
             fairness: self.requests.fairness,
             history: self.requests.history,
             log_archive: self.log_archive,

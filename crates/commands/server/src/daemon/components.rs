@@ -34,6 +34,8 @@ pub struct Components {
     data_dir: Option<File>,
     full_disk: Arc<OnceLock<PathBuf>>,
     restart: CancellationToken,
+    /// Returns the bytes that the process has allocated.
+    pub allocated: Option<fn() -> Option<u64>>,
 }
 
 impl Components {

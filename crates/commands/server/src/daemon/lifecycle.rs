@@ -17,6 +17,8 @@ pub struct Hooks {
     pub on_ready: Box<dyn FnOnce(Ready) -> Result<(), Failure> + Send>,
     /// Called by `dev` and `agent` before they start the node.
     pub prepare_node: PrepareNode,
+    /// Returns the bytes of live allocations, if the allocator counts them.
+    pub allocated: fn() -> Option<u64>,
 }
 
 /// Why a daemon has stopped without an error.
@@ -53,6 +55,7 @@ async fn live(
     hooks: Hooks,
     shutdown: &CancellationToken,
 ) -> Result<(), Failure> {
+    components.allocated = Some(hooks.allocated);
     tokio::select! {
         started = start(config, hooks.prepare_node, &mut components) => if let Err(failure) = started.and_then(hooks.on_ready) {
             return Err(components.abandon(failure).await);

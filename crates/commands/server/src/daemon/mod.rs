@@ -31,6 +31,7 @@ pub mod lifecycle;
 mod listen;
 mod log_archive;
 mod member;
+mod memory;
 mod metrics;
 pub mod needs;
 mod network;

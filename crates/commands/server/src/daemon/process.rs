@@ -74,10 +74,7 @@ impl Usage {
         // The second field is the program's name in brackets, which may hold anything.
         let fields: Vec<&str> = stat.rsplit_once(") ")?.1.split(' ').collect();
         let ticks = |field: usize| fields.get(field - 3)?.parse::<f64>().ok();
-        let kilobytes = |name: &str| {
-            let line = status.lines().find_map(|line| line.strip_prefix(name))?;
-            line.split_whitespace().next()?.parse::<i64>().ok()
-        };
+        let kilobytes = |name: &str| number(status, name);
         Some(Usage {
             cpu_seconds: (ticks(14)? + ticks(15)?) / TICKS,
             resident_bytes: kilobytes("VmRSS:")? * 1024,
@@ -86,6 +83,11 @@ impl Usage {
             open_files,
         })
     }
+}
+
+/// The number after `name` in a file such as /proc/self/status.
+pub(super) fn number(text: &str, name: &str) -> Option<i64> {
+    text.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?.parse().ok()
 }
 
 #[cfg(test)]

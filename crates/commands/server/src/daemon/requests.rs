@@ -28,6 +28,10 @@ pub struct RequestFlags {
     #[arg(long, value_name = "N", env = "RAFTSMAN_MAX_WATCHES_PER_USER", default_value_t = 100)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     max_watches_per_user: u32,
+    /// Memory that this server may use, up to 1Ti; the cluster warns at 50% of it and refuses new Jobs at 65% [default: the
+    /// limit of its cgroup, or else the machine's memory]
+    #[arg(long, value_name = "SIZE", env = "RAFTSMAN_MEMORY_LIMIT", value_parser = size)]
+    memory_limit: Option<u64>,
     #[command(flatten)]
     history: super::history::HistoryFlags,
     /// Additional certificate for the API port, such as one that browsers trust; it is used for the listed DNS names, or else
@@ -44,6 +48,7 @@ pub struct Requests {
     pub audit: audit::Config,
     pub fairness: fairness::Config,
     pub history: apiserver::job_record::Config,
+    pub memory_limit: Option<u64>,
     pub sni: Vec<SniFiles>,
     pub identity: super::identity::IdentityFlags,
 }
@@ -61,6 +66,7 @@ impl RequestFlags {
         Requests {
             history: self.history.config(),
             audit,
+            memory_limit: self.memory_limit,
             fairness: fairness::Config { max_watches: self.max_watches_per_user as usize },
             sni: self.tls_sni_cert_key.clone(),
             identity: self.identity.clone(),

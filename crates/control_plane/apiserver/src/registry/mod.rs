@@ -86,6 +86,7 @@ pub struct Registry {
     pub(crate) uses: Arc<apiserver_core::auth::uses::Uses>,
     pub(crate) event_lease: EventLease,
     pub(crate) write_rate: WriteRate,
+    pub(crate) capacity: Arc<crate::capacity::Capacity>,
     /// What the namespaces with quotas use.
     pub(crate) ledger: quota::Ledger,
     /// Queues the writes that add to the same limit.

@@ -24,6 +24,7 @@ use std::sync::Arc;
 
 use apiserver_core::model::keys::FILE_STORES;
 pub use list::lost;
+pub use room::fullest_record_limit;
 pub use service::Files;
 
 use crate::blobs::holders;

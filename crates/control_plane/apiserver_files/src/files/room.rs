@@ -5,6 +5,7 @@ use api::status::{self, StatusError};
 use api::{files, quantity};
 use apiserver_core::model::bundle::{Bundle, Usage, split_key};
 use apiserver_core::model::resource::resource_of;
+use apiserver_core::storage::handles::Handles;
 use apiserver_core::storage::records::Record;
 use proto::core_v1::ResourceQuota;
 
@@ -69,6 +70,23 @@ fn full(scope: Scope, namespace: &str, (used, limit): (Usage, Amount), added: Am
     status::failure(403, files::FULL, message)
 }
 
+fn cluster_bundles(handles: &Handles) -> u64 {
+    handles.history.store_quota() / 8 / RECORD_BYTES
+}
+
+/// The limit on the number of bundles that is closest to being reached: its namespace, unless it is the cluster's, and the
+/// used and allowed bytes of records.
+pub fn fullest_record_limit(handles: &Handles) -> (Option<String>, u64, u64) {
+    let (usages, limit) = (handles.caches.side.files.borrow(), cluster_bundles(handles));
+    match usages.namespaces.iter().max_by_key(|(_, usage)| usage.bundles) {
+        Some((uid, usage)) if usage.bundles.saturating_mul(limit) > usages.total.bundles * NAMESPACE_BUNDLES => {
+            let name = namespaces(handles).into_iter().find(|it| it.uid == *uid).map(|it| it.name);
+            (name, usage.bundles * RECORD_BYTES, NAMESPACE_BUNDLES * RECORD_BYTES)
+        }
+        _ => (None, usages.total.bundles * RECORD_BYTES, limit * RECORD_BYTES),
+    }
+}
+
 impl Files {
     /// The bytes that a namespace may use.
     pub(super) fn quota(&self, namespace: &str) -> u64 {
@@ -81,9 +99,7 @@ impl Files {
     fn usage_and_limit(&self, scope: Scope, namespace: &Namespace) -> (Usage, Amount) {
         let limit = match scope {
             Scope::Namespace => Amount { bytes: self.quota(&namespace.name), bundles: NAMESPACE_BUNDLES },
-            Scope::Cluster => {
-                Amount { bytes: self.config.max_bytes, bundles: self.handles.history.store_quota() / 8 / RECORD_BYTES }
-            }
+            Scope::Cluster => Amount { bytes: self.config.max_bytes, bundles: cluster_bundles(&self.handles) },
         };
         let usages = self.handles.caches.side.files.borrow();
         (if scope == Scope::Cluster { usages.total } else { usages.of(&namespace.uid) }, limit)

@@ -10,6 +10,7 @@
 //! on a cache that is as new as the store. To add a plugin, implement [`Plugin`] in a file here and list it in [`CHAIN`].
 
 mod aggregation;
+mod capacity;
 pub(crate) mod cluster_ip;
 mod ephemeral_containers;
 mod escalation;
@@ -57,6 +58,7 @@ const CHAIN: &[&dyn Plugin] = &[
     &loopback_endpoints::LoopbackEndpoints,
     &queue::Queue,
     &requirements::Requirements,
+    &capacity::Capacity,
 ];
 
 /// One write that is being admitted.

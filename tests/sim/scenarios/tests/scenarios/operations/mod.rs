@@ -2,6 +2,7 @@
 
 mod agent_outage;
 mod alarms;
+mod capacity;
 mod certificates;
 mod clocks;
 mod interrupted_joins;
