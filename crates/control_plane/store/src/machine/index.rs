@@ -15,13 +15,19 @@
 //! key that is gone answers like a key that never was; (9) stays. A deletion at the compacted revision itself stays
 //! too, for a watch may begin there and must see it.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use super::Revision;
+
+/// The number of concurrent paged reads whose counts are cached.
+const PAGED_READS_MAX: usize = 256;
+/// The count of a range is cached only if its bounds are no longer than this together.
+const CACHED_BOUNDS_BYTES: usize = 2048;
 
 /// One version of a key. `version` 0 says that the key was deleted by this revision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,16 +101,29 @@ pub struct Found {
 /// The index. Its versions lie in order of revision in each key.
 #[derive(Debug, Default)]
 pub struct Index {
-    keys: BTreeMap<Bytes, Vec<Version>>,
+    keys: BTreeMap<Box<[u8]>, Vec<Version>>,
     /// Keys whose newest version is no deletion.
     alive: usize,
+    /// The latest page of each paged read, oldest first.
+    counts: Mutex<VecDeque<CachedCount>>,
+    #[cfg(test)]
+    visited: std::sync::atomic::AtomicUsize,
+}
+
+/// The number of keys from `key` to `end` at revision `at`.
+#[derive(Debug)]
+struct CachedCount {
+    key: Box<[u8]>,
+    end: Box<[u8]>,
+    at: i64,
+    count: i64,
 }
 
 impl Index {
     /// Notes a version; its revision is after all that the key has.
-    pub fn push(&mut self, key: &Bytes, version: Version) {
+    pub fn push(&mut self, key: &[u8], version: Version) {
         self.alive += usize::from(!version.gone());
-        match self.keys.entry(key.clone()) {
+        match self.keys.entry(key.into()) {
             Entry::Occupied(mut known) => {
                 let versions = known.get_mut();
                 self.alive -= usize::from(versions.last().is_some_and(|last| !last.gone()));
@@ -132,7 +151,7 @@ impl Index {
     }
 
     /// Visits the keys of `range` that exist at `at`, in order; `visit` says whether to go on.
-    pub fn visit(&self, range: KeyRange<'_>, at: i64, mut visit: impl FnMut(&Bytes, Version) -> bool) {
+    pub fn visit(&self, range: KeyRange<'_>, at: i64, mut visit: impl FnMut(&[u8], Version) -> bool) {
         let exists = |versions: &[Version]| last_until(versions, at).filter(|version| !version.gone());
         if range.single() {
             // Found by one search. A range takes two.
@@ -145,6 +164,8 @@ impl Index {
         }
         let Some(bounds) = range.bounds() else { return };
         for (key, versions) in self.keys.range::<[u8], _>(bounds) {
+            #[cfg(test)]
+            self.visited.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
             if exists(versions).is_some_and(|version| !visit(key, version)) {
                 return;
             }
@@ -153,16 +174,50 @@ impl Index {
 
     /// The keys of `range` at `at`: at most `limit` of them (0 is all), and how many there are altogether.
     pub fn range(&self, range: KeyRange<'_>, at: i64, limit: usize) -> (Vec<Found>, i64) {
-        let mut found = Vec::new();
-        let mut count = 0;
-        self.visit(range, at, |key, version| {
-            if limit == 0 || found.len() < limit {
-                found.push(Found { key: key.clone(), version });
-            }
-            count += 1;
-            true
-        });
+        let found = self.first(range, at, limit);
+        let count = if limit == 0 || found.len() < limit { found.len() as i64 } else { self.count(range, at) };
         (found, count)
+    }
+
+    /// As [`Index::range`], for a revision that no longer changes. etcd's response counts all remaining keys, which would
+    /// make a paged read quadratic. So each page derives its count from that of the previous one.
+    pub fn page(&self, range: KeyRange<'_>, at: i64, limit: usize) -> (Vec<Found>, i64) {
+        if limit == 0 || range.single() || range.key.len() + range.end.len() > CACHED_BOUNDS_BYTES {
+            return self.range(range, at, limit);
+        }
+        let found = self.first(range, at, limit);
+        if found.len() < limit {
+            let count = found.len() as i64;
+            return (found, count);
+        }
+        let count = match self.take_previous_count(range, at) {
+            Some(previous) => previous.count - self.count(KeyRange::new(&previous.key, range.key), at),
+            None => self.count(range, at),
+        };
+        let mut counts = self.counts.lock();
+        if counts.len() == PAGED_READS_MAX {
+            counts.pop_front();
+        }
+        counts.push_back(CachedCount { key: range.key.into(), end: range.end.into(), at, count });
+        (found, count)
+    }
+
+    /// Removes the cached count that starts closest before `range`.
+    fn take_previous_count(&self, range: KeyRange<'_>, at: i64) -> Option<CachedCount> {
+        let mut counts = self.counts.lock();
+        let precedes = |cached: &CachedCount| cached.at == at && *cached.end == *range.end && *cached.key < *range.key;
+        let earlier = counts.iter().enumerate().filter(|(_, cached)| precedes(cached));
+        let (position, _) = earlier.max_by_key(|&(_, cached)| &cached.key)?;
+        counts.remove(position)
+    }
+
+    fn first(&self, range: KeyRange<'_>, at: i64, limit: usize) -> Vec<Found> {
+        let mut found = Vec::new();
+        self.visit(range, at, |key, version| {
+            found.push(Found { key: Bytes::copy_from_slice(key), version });
+            found.len() != limit
+        });
+        found
     }
 
     /// How many keys of `range` exist at `at`.
@@ -203,6 +258,11 @@ impl Index {
             return true;
         }
         last_until(versions, compacted).is_some_and(|version| version.at == at && keeps(&version, compacted))
+    }
+
+    /// Number of keys, including deleted ones that have not been pruned.
+    pub fn stored(&self) -> usize {
+        self.keys.len()
     }
 
     /// Number of keys that exist now.
@@ -299,5 +359,25 @@ mod tests {
         assert_eq!(count(b"a", b"a"), 0);
         let (found, all) = index.range(KeyRange::new(b"a", b"\0"), 10, 2);
         assert_eq!((found.len(), all), (2, 3));
+    }
+
+    /// Four readers take turns. Each resumes inside its previous page, as a list with a selector does.
+    #[test]
+    fn paged_reads_have_exact_counts_and_visit_each_key_a_few_times() {
+        let (mut index, key) = (Index::default(), |number: i64| format!("k{number:04}").into_bytes());
+        (0..4000).for_each(|number| index.push(&key(number), put(2, 2, 1)));
+        (3500..4000).for_each(|number| index.push(&key(number), put(3, 0, 0)));
+        for start in (0..4000).step_by(15) {
+            for (start, end, at, total) in
+                [(start, "\0", 2, 4000), (start + 999, "\0", 2, 4000), (start, "\0", 3, 3500), (start, "k3", 2, 3000)]
+            {
+                let (found, count) = index.page(KeyRange::new(&key(start), end.as_bytes()), at, 20);
+                let remaining = (total - start).max(0);
+                assert_eq!((found.len() as i64, count), (remaining.min(20), remaining), "{start}..{end} at {at}");
+            }
+            index.push(&key(start + 1), put(4 + start, 0, 0));
+        }
+        let visited = index.visited.into_inner();
+        assert!(visited < 4 * 4000 * 5, "{visited}");
     }
 }

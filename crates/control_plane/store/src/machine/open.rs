@@ -114,7 +114,7 @@ fn rebuild<D: Disk>(disk: &D, progress: &pb::Progress, leases: &mut Leases) -> R
 }
 
 fn note(index: &mut Index, leases: &mut Leases, at: Revision, record: &Record) {
-    // The record's key shares the buffer of its value; the index must not keep values alive.
+    // The record's key shares the buffer of its value; a lease must not keep values alive.
     let key = Bytes::copy_from_slice(&record.kv().key);
     match record {
         Record::Put(kv) => {

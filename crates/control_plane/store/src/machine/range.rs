@@ -36,19 +36,23 @@ pub fn check_in_transaction(request: &RangeRequest, current: i64, compacted: i64
     revision(request, current, compacted).map(|_| ())
 }
 
+/// [`Index::page`], or [`Index::range`] in a transaction, whose revision can still change.
+type Lookup = fn(&Index, KeyRange<'_>, i64, usize) -> (Vec<Found>, i64);
+
 /// Finds the keys of a request at revision `at`.
-pub fn select(index: &Index, request: &RangeRequest, at: i64) -> Selection {
+pub fn select(index: &Index, request: &RangeRequest, at: i64, lookup: Lookup) -> Selection {
     let range = KeyRange::new(&request.key, &request.range_end);
     if request.count_only {
         return Selection { found: Vec::new(), count: index.count(range, at) };
     }
+    let takes_first_keys = request.sort_order() == SortOrder::None || !sorted(request);
     let limit = match usize::try_from(request.limit) {
         // One more than asked for tells whether the limit cut anything off. As etcd: without an order the first keys
         // are taken, and only these are sorted by the target.
-        Ok(limit) if limit > 0 && request.sort_order() == SortOrder::None && !filtered(request) => limit + 1,
+        Ok(limit) if limit > 0 && takes_first_keys && !filtered(request) => limit + 1,
         _ => 0,
     };
-    let (mut found, count) = index.range(range, at, limit);
+    let (mut found, count) = lookup(index, range, at, limit);
     if filtered(request) {
         found.retain(|found| admits(request, found));
     }

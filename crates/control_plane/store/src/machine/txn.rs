@@ -123,7 +123,7 @@ impl<D: Disk> Transaction<'_, D> {
 
     fn range(&self, request: &RangeRequest) -> Result<RangeResponse> {
         let at = range::revision(request, self.current(), self.compacted)?;
-        let selection = range::select(self.index, request, at);
+        let selection = range::select(self.index, request, at, Index::range);
         let mut kvs = Vec::with_capacity(selection.found.len());
         for found in selection.found {
             kvs.push(self.value(found.version.at)?);
@@ -221,7 +221,7 @@ impl<D: Disk> Transaction<'_, D> {
         let range = KeyRange::new(&compare.key, &compare.range_end);
         let mut found = Vec::new();
         self.index.visit(range, self.base, |key, version| {
-            found.push((key.clone(), version));
+            found.push((key.to_vec(), version));
             true
         });
         if found.is_empty() {
@@ -252,7 +252,7 @@ fn branch(request: &TxnRequest, succeeded: bool) -> &[RequestOp] {
     if succeeded { &request.success } else { &request.failure }
 }
 
-/// The key in a buffer of its own: a request's key shares the whole request's buffer, and the index keeps keys
+/// The key in a buffer of its own: a request's key shares the whole request's buffer, and a lease keeps its keys
 /// for as long as they live.
 fn own(key: &Bytes) -> Bytes {
     Bytes::copy_from_slice(key)

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use proto::etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader};
 use proto::mvccpb::KeyValue;
 
-use super::{Disk, DiskError, Failure, Record, Revision, Shared, range, read};
+use super::{Disk, DiskError, Failure, Index, Record, Revision, Shared, range, read};
 
 /// Why a read has no answer.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -73,7 +73,7 @@ impl<D: Disk + ?Sized> View<D> {
     fn range_once(&self, request: &RangeRequest, current: i64) -> Result<RangeResponse, Refused> {
         let _whole = self.shared.hold();
         let at = range::revision(request, current, self.shared.compacted())?;
-        let selection = range::select(&self.shared.index.read(), request, at);
+        let selection = range::select(&self.shared.index.read(), request, at, Index::page);
         let mut kvs = Vec::with_capacity(selection.found.len());
         for found in selection.found {
             kvs.push(self.value(found.version.at)?.ok_or(Failure::RecordMissing)?);

@@ -11,7 +11,7 @@ use rocksdb::{
 
 use crate::error::names_os_error;
 
-/// Bytes of the cache for blocks, indexes and filters of one database.
+/// Bytes of the cache for the data blocks of one database.
 const BLOCK_CACHE_BYTES: usize = 8 << 20;
 
 /// Bytes read ahead by a scan of a whole database.
@@ -21,8 +21,8 @@ const SCAN_READAHEAD_BYTES: usize = 2 << 20;
 pub fn options(write_buffer_bytes: usize) -> Options {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(&Cache::new_lru_cache(BLOCK_CACHE_BYTES));
-    blocks.set_cache_index_and_filter_blocks(true);
-    blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
+    // A large table's index does not fit into a shard of the cache, and would be loaded again for each read.
+    blocks.set_cache_index_and_filter_blocks(false);
     blocks.set_block_size(16 << 10);
     let mut options = Options::default();
     options.set_block_based_table_factory(&blocks);
