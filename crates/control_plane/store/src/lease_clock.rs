@@ -15,7 +15,7 @@ use proto::raftsman_store_v1::command::Action;
 use tokio::time::Instant;
 use tonic::Status;
 
-use crate::machine::Shared;
+use crate::machine::{Leases, Shared};
 use crate::metrics::Metrics;
 use crate::raft::{Leadership, Node, Unanswered};
 use crate::services::status;
@@ -166,8 +166,9 @@ impl LeaseClock {
     /// Proposes what is due, in this term only: a leader that was deposed without knowing must not have its say in
     /// the next one's.
     async fn propose(&self, node: &Node, term: u64, due: Due) {
-        for ids in due.expired.chunks(BATCH_MAX) {
-            let (ids, granted): (Vec<_>, Vec<_>) = ids.iter().copied().unzip();
+        let batches = revocation_batches(&due.expired, &self.shared.leases.read());
+        for ids in batches {
+            let (ids, granted): (Vec<_>, Vec<_>) = ids.into_iter().unzip();
             let expired = ids.len();
             let revoke = LeaseRevoke { ids, expired: true, granted };
             match node.propose_in(term, Action::LeaseRevoke(revoke)).await {
@@ -238,6 +239,24 @@ struct Due {
     /// What long leases have left, so that a change of leader does not give them all of it anew; as long as they have
     /// the same deadline.
     checkpoints: Vec<(LeaseCheckpoint, Deadline)>,
+}
+
+/// Each batch is one transaction, which blocks all other writes. So it has at most [`BATCH_MAX`] keys, or a single lease.
+/// Many leases expire together after a new leader has restarted their countdowns.
+fn revocation_batches(expired: &[(i64, u64)], leases: &Leases) -> Vec<Vec<(i64, u64)>> {
+    let (mut batches, mut room) = (Vec::<Vec<_>>::new(), 0);
+    for lease in expired {
+        let keys = leases.key_count(lease.0).clamp(1, BATCH_MAX);
+        match batches.last_mut() {
+            Some(batch) if keys <= room => batch.push(*lease),
+            _ => {
+                batches.push(vec![*lease]);
+                room = BATCH_MAX;
+            }
+        }
+        room -= keys;
+    }
+    batches
 }
 
 fn seconds(ttl: i64) -> Duration {
@@ -341,5 +360,18 @@ mod tests {
         let clock = clock(&[(1, 10, 0)]);
         *clock.counting.lock() = Counting::default();
         assert_eq!(clock.renew_all(&[1], Instant::now), None);
+    }
+
+    #[test]
+    fn large_leases_that_expire_together_are_revoked_in_separate_transactions() {
+        let (mut leases, mut expired) = (Leases::default(), Vec::new());
+        for (id, keys) in (1..).zip([1000, 600, 400, 0, 3000, 1, 1]) {
+            leases.set(id, pb::Lease::default());
+            (0..keys).for_each(|key| leases.attach(&format!("{id}/{key}").into(), id));
+            expired.push((id, 0));
+        }
+        let batches = revocation_batches(&expired, &leases);
+        assert_eq!(batches.iter().map(Vec::len).collect::<Vec<_>>(), [1, 2, 1, 1, 2]);
+        assert_eq!(batches.concat(), expired);
     }
 }

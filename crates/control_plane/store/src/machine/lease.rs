@@ -76,6 +76,11 @@ impl Leases {
         self.attached.get(key).copied().unwrap_or(0)
     }
 
+    /// Number of keys of a lease.
+    pub fn key_count(&self, id: i64) -> usize {
+        self.leases.get(&id).map_or(0, |entry| entry.keys.len())
+    }
+
     /// Keys of a lease, in order.
     pub fn keys(&self, id: i64) -> Vec<Bytes> {
         self.leases.get(&id).map(|entry| entry.keys.iter().cloned().collect()).unwrap_or_default()
