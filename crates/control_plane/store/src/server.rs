@@ -131,6 +131,7 @@ pub async fn run(
             () = context.leases.run(&context.node) => Ok(()),
             () = context.renewals.run(&context) => Ok(()),
             () = alarms::run(&context) => Ok(()),
+            () = context.node.bound_log(&context.view, context.quota.bytes()) => Ok(()),
             () = probe::run(&context) => Ok(()),
             () = version::run(&context) => Ok(()),
             reason = integrity::watch(&context) => Err(Error::Stopped(reason)),

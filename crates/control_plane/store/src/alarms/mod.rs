@@ -7,6 +7,7 @@
 //! | CORRUPT | replicated | a member's content differs ([`crate::integrity`]) | that member is removed |
 
 mod decide;
+mod reclaim;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +28,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// Keeps the alarms true for as long as it is polled.
 pub async fn run(context: &Arc<Context>) {
     // Separate loops, because the disk must be watched while a proposal waits for a leader.
-    tokio::join!(watch_disk(context), reconcile(context), yield_leadership(context), reclaim(context));
+    tokio::join!(watch_disk(context), reconcile(context), yield_leadership(context), reclaim::run(context));
 }
 
 async fn watch_disk(context: &Arc<Context>) {
@@ -129,23 +130,6 @@ async fn yield_leadership(context: &Context) {
                 Err(error) => tracing::warn!("cannot transfer leadership to member {to:x}: {error}"),
             }
             sleep(RETRY_PAUSE).await;
-        }
-    }
-}
-
-/// While the quota is exceeded, rewrites the files after each compaction. Deleted data counts until then.
-async fn reclaim(context: &Context) {
-    let mut reclaimed = 0;
-    loop {
-        sleep(INTERVAL).await;
-        let pruned = *context.pruned.borrow();
-        if pruned > reclaimed && is_over_quota(context).await {
-            reclaimed = pruned;
-            let (view, begun) = (context.view.clone(), Instant::now());
-            if threads::blocking(move || view.disk().defragment()).await.is_ok() {
-                // A large state takes long to rewrite. Leave the disk to others for most of the time.
-                sleep(begun.elapsed() * 4).await;
-            }
         }
     }
 }

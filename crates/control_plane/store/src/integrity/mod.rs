@@ -11,12 +11,17 @@ use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmType};
 use proto::raftsman_store_v1::HashReport;
 use proto::raftsman_store_v1::command::Action;
+use tokio::time::{Instant, timeout_at};
 
 use crate::machine::{Failure, Refused};
 use crate::services::Context;
 
 /// How often the reports are looked at.
 const INTERVAL: std::time::Duration = std::time::Duration::from_secs(1);
+/// A hash reads the whole state. The pause after it is this many times as long, however frequent compactions are.
+const PAUSE_FACTOR: u32 = 20;
+/// The longest such pause, so that an idle cluster hashes each compaction.
+const PAUSE_MAX: std::time::Duration = std::time::Duration::from_secs(120);
 /// How long Raft may take to report why its state machine has stopped.
 const CAUSE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 
@@ -33,14 +38,20 @@ pub async fn watch(context: &Context) -> String {
 /// Reports this member's hash after each compaction. A member that can't would never be found to differ.
 async fn report(context: &Context) -> String {
     let mut pruned = context.pruned.clone();
+    let mut earliest = Instant::now();
     while pruned.changed().await.is_ok() {
+        // The pause ends early if the pruner stops.
+        if timeout_at(earliest, pruned.wait_for(|_| false)).await.is_ok() {
+            break;
+        }
         let revision = *pruned.borrow_and_update();
         // At a start it tells of the last compaction, of none by 0, which would hash what is newest at that moment.
         if revision <= 0 || context.node.members().len() < 2 {
             continue;
         }
-        let view = context.view.clone();
+        let (view, begun) = (context.view.clone(), Instant::now());
         let hashed = threads::blocking(move || view.hash(revision)).await;
+        earliest = Instant::now() + (begun.elapsed() * PAUSE_FACTOR).min(PAUSE_MAX);
         let hash = match hashed {
             // A later compaction came between: it has a report of its own.
             Ok(Ok(hash)) if hash.compacted != revision => continue,

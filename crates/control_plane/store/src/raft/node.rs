@@ -2,6 +2,7 @@
 
 mod barrier;
 mod forward;
+mod log_size;
 mod membership;
 mod monitor;
 mod propose;
@@ -10,6 +11,7 @@ mod settings;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -171,6 +173,8 @@ pub struct Node {
     snapshots: SnapshotDir,
     fault: watch::Receiver<Option<String>>,
     metrics: Metrics,
+    /// Uncompressed bytes that were appended to the log since its size last caused a snapshot.
+    appended: Arc<AtomicU64>,
     /// Aborted when the node is dropped.
     _monitor: JoinSet<()>,
 }
@@ -184,7 +188,7 @@ impl Node {
         let snapshots = config.snapshots.clone();
         let (activity, steps) = (log.activity(), worker.steps());
         let machine = StateMachine::new(worker, config.snapshots);
-        let fault = log.fault();
+        let (fault, appended) = (log.fault(), log.appended());
         let network = Network { identity: config.identity, links: config.links };
         let raft = Raft::new(id, settings, network.clone(), log, machine).await.map_err(io::Error::other)?;
         let leadership = follow(&raft, network.links.clone(), config.metrics.clone());
@@ -199,6 +203,7 @@ impl Node {
             pending: config.pending,
             snapshots,
             fault,
+            appended,
             metrics: config.metrics,
             reach,
         })

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use crate::harness::{Running, run};
+use crate::harness::{Running, eventually, run};
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{
     AlarmRequest, AlarmType, CompactionRequest, DefragmentRequest, DeleteRangeRequest, PutRequest, RangeRequest,
@@ -72,6 +72,54 @@ async fn beyond_its_quota_a_store_refuses_to_grow() {
     make_room(&store).await;
     put(&store, "again".into()).await.unwrap();
     assert!(alarms(&store).await.is_empty());
+    store.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn compacted_data_is_reclaimed_before_the_alarm() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = run(store::Config { quota_bytes: 8 << 20, ..config(dir.path()) }).await.unwrap();
+    for _ in 0..60 {
+        put(&store, "key".into()).await.unwrap();
+    }
+    let status = async || store.maintenance().status(StatusRequest {}).await.unwrap().into_inner();
+    let revision = status().await.header.unwrap().revision;
+    store.kv().compact(CompactionRequest { revision, physical: true }).await.unwrap();
+    eventually(async || match status().await.db_size {
+        ..2_000_000 => Ok(()),
+        size => Err(size),
+    })
+    .await;
+    store.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_few_large_entries_cause_a_snapshot_and_are_purged() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = || store::Config { quota_bytes: 32 << 20, ..config(dir.path()) };
+    let store = run(config()).await.unwrap();
+    store.put("key", "kept").await;
+    let newest_snapshot = || {
+        let names = std::fs::read_dir(dir.path().join("snapshots")).unwrap().map(|entry| entry.unwrap().file_name());
+        names.filter_map(|name| name.to_str()?.split_once('.')?.0.parse::<u64>().ok()).max()
+    };
+    for _ in 0..2 {
+        let before = newest_snapshot();
+        // These fill the log, but not the state.
+        for _ in 0..5 {
+            let absent = DeleteRangeRequest { key: vec![b'x'; 900_000].into(), ..Default::default() };
+            store.kv().delete_range(absent).await.unwrap();
+        }
+        wait(|| newest_snapshot() > before).await;
+    }
+    store.stop().await.unwrap();
+    let (options, path) = (rocksdb::Options::default(), dir.path().join("log"));
+    let log = rocksdb::DB::open_cf_for_read_only(&options, path, ["entries"], false).unwrap();
+    let entries = log.iterator_cf(log.cf_handle("entries").unwrap(), rocksdb::IteratorMode::Start).count();
+    assert!((5..10).contains(&entries), "{entries}");
+    drop(log);
+    let store = run(config()).await.unwrap();
+    assert_eq!(store.get("key").await.kvs[0].value, "kept");
     store.stop().await.unwrap();
 }
 

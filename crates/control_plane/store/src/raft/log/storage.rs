@@ -4,6 +4,7 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::Stream;
 use openraft::storage::{IOFlushed, RaftLogStorage};
@@ -31,6 +32,7 @@ pub struct LogStore {
     room: Arc<Semaphore>,
     fault: Fault,
     activity: Activity,
+    appended: Arc<AtomicU64>,
     /// Ends with the queue.
     _writer: Threads,
 }
@@ -56,12 +58,18 @@ impl LogStore {
         let activity = Activity::default();
         let writer = writer::start(backend.clone(), tail.clone(), tasks, fault.clone(), activity.clone(), metrics)?;
         let room = Arc::new(Semaphore::new(writer::QUEUE_KIB as usize));
-        Ok(Self { reader: LogReader { backend, tail }, queue, room, fault, activity, _writer: [writer].into() })
+        let reader = LogReader { backend, tail };
+        Ok(Self { reader, queue, room, fault, activity, appended: Arc::default(), _writer: [writer].into() })
     }
 
     /// Becomes the text of the first failure of the disk.
     pub fn fault(&self) -> watch::Receiver<Option<String>> {
         self.fault.subscribe()
+    }
+
+    /// Counts the uncompressed bytes that are appended.
+    pub fn appended(&self) -> Arc<AtomicU64> {
+        self.appended.clone()
     }
 
     /// Shows whether a write is in progress.
@@ -230,6 +238,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             .append(&sized)
             .map_err(|index| io::Error::other(format!("entry {index} would leave a gap in the log")))?;
         let bytes: usize = sized.iter().map(|(_, size)| size).sum();
+        self.appended.fetch_add(bytes as u64, Ordering::Relaxed);
         let entries = sized.into_iter().map(|(entry, _)| entry).collect();
         // A single append may be larger than the queue: it then waits for all of it.
         let kib = u32::try_from(bytes / 1024 + 1).unwrap_or(u32::MAX).min(writer::QUEUE_KIB);
