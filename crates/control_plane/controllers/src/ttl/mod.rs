@@ -29,7 +29,8 @@ impl Ttl {
             owned.iter().filter(|job| job.has_ttl).for_each(|job| noted.add(key_of(&job.namespace, &job.name)));
         });
         informers.jobs.on_change(move |delta| {
-            if delta.new.as_ref().is_some_and(|job| job.has_ttl && job.state.is_finished()) {
+            // After a deletion, this ends the timer, which would otherwise stay in the queue for the whole TTL.
+            if delta.new.iter().chain(&delta.old).any(|job| job.has_ttl && job.state.is_finished()) {
                 queue.add(&*delta.key);
             }
         });
