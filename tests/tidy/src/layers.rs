@@ -63,7 +63,8 @@ const APISERVER_CORE: Layers =
 
 const STORAGE: Layers = &[
     &["client", "encryption"],
-    &["cache", "commit", "compactor"],
+    &["compactor"],
+    &["cache", "commit"],
     &["election", "job_record", "node_volumes", "records", "secrets", "usage"],
     &["api_servers", "handles", "network"],
     &["cluster_keys"],
@@ -77,6 +78,7 @@ const SERVICES: Layers = &[
         "certificates",
         "cron_runs",
         "encryption",
+        "event_limit",
         "gauges",
         "health",
         "network",

@@ -40,8 +40,8 @@ use crate::services::certificates::{self, Certificates};
 use crate::services::gauges::Gauges;
 use crate::services::network_view::NetworkViews;
 use crate::services::{
-    bootstrap, credentials, encryption, history, keys, network, quota_status, role_aggregation, system_services,
-    token_controller, users,
+    bootstrap, credentials, encryption, event_limit, history, keys, network, quota_status, role_aggregation,
+    system_services, token_controller, users,
 };
 
 /// How an API server is set up.
@@ -71,6 +71,8 @@ pub struct Config {
     pub audit: audit::Config,
     /// The retention of Job records.
     pub history: job_record::Config,
+    /// Above so many Events, the oldest are deleted; `None` is 100,000.
+    pub max_events: Option<usize>,
     /// Where the logs of Jobs are archived.
     pub log_archive: blobs::Config,
     /// Where the uploads and results of Jobs are stored.
@@ -315,6 +317,7 @@ fn backends(config: &Config, metrics: &Metrics) -> Result<Backends, Error> {
 fn spawn_tasks(backends: &Backends, config: &Config) -> JoinSet<()> {
     let registry = &backends.registry;
     let storage = registry.committer.storage();
+    let job_records = registry.history.clone();
     let roles = registry.authorizer.index().clone();
     let manager = certificates::Manager { registry: registry.clone(), state: backends.certificates.clone() };
     let metrics = apiserver_webhooks::Metrics::register(&mut config.metrics.lock());
@@ -326,7 +329,8 @@ fn spawn_tasks(backends: &Backends, config: &Config) -> JoinSet<()> {
         Box::pin(job_record::feed(registry.history.clone())),
         Box::pin(history::prune(registry.clone())),
         Box::pin(compactor::relieve(storage.clone())),
-        Box::pin(compactor::run(storage.clone(), compactor::INTERVAL)),
+        Box::pin(compactor::run(storage.clone(), move || job_records.store_quota())),
+        Box::pin(event_limit::run(registry.handles.clone(), config.max_events)),
         Box::pin(async move { roles.follow().await }),
         Box::pin(role_aggregation::run(registry.clone())),
         Box::pin(certificates::run(manager.clone())),

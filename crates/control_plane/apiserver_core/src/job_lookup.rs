@@ -1,5 +1,6 @@
 //! Finds a Job by name, among the live Jobs or in the history.
 
+use api::meta;
 use api::status::{self, StatusError};
 use proto::batch_v1::Job;
 use proto::raftsman_v1::JobRecord;
@@ -7,7 +8,11 @@ use proto::raftsman_v1::JobRecord;
 use crate::auth::Authorizer;
 use crate::model::context::RequestContext;
 use crate::model::resource::{Target, resource_of};
+use crate::storage::cache::Caches;
 use crate::storage::handles::Handles;
+
+/// The name of a retry starts with at least this many bytes of the original Job's name.
+const RETRY_PREFIX: usize = 40;
 
 /// A live Job, or what is left of a deleted one.
 #[derive(Clone, Debug)]
@@ -70,6 +75,17 @@ pub async fn read(
         Some(entry) => handles.history.read_whole(namespace_uid, &entry).await,
         None => Ok(None),
     }
+}
+
+/// The existing retries of the Job `name`. Only Jobs with similar names are visited.
+pub fn live_retries(caches: &Caches, namespace: &str, name: &str) -> Vec<Job> {
+    let prefix = match name.len() {
+        ..RETRY_PREFIX => format!("{name}-r"),
+        _ => meta::cut(name, RETRY_PREFIX).trim_end_matches(['-', '.']).to_owned(),
+    };
+    let similar = caches.kind(resource_of::<Job>()).prefixed(&meta::key_of(namespace, &prefix));
+    let retries = similar.iter().filter(|job| job.field("status.retryOf") == name);
+    retries.filter_map(|job| job.decode().downcast()).collect()
 }
 
 /// Waits until the watch cache and the index have all that was written before now.

@@ -1,4 +1,4 @@
-//! `stuck`, and `late` for a run that waits for an upstream one: checks the Jobs in the watch cache periodically.
+//! `stuck`, and `late` for a run that waits for an upstream one: checks the unfinished Jobs in the watch cache periodically.
 //!
 //! [`stall`] finds a Job's root causes. Each gets one event per webhook, which names the other Jobs that it holds up.
 
@@ -12,6 +12,7 @@ use api::meta::Object;
 use api::time::{self, Instant};
 use api::verdict::Verdict;
 use api::{cron_lateness, cron_run, duration, why};
+use apiserver_core::model::resource::resource_of;
 use apiserver_core::storage::handles::Handles;
 use chrono::TimeDelta;
 use proto::batch_v1::{CronJob, Job};
@@ -19,9 +20,7 @@ use proto::batch_v1::{CronJob, Job};
 use super::causes::{self, Causes};
 use super::late;
 use super::stall::{self, Namespace, Stall};
-use crate::webhook_event::{
-    Blocked, Details, Event, EventType, Root, Webhook, cache_of, cached, job_labels, latest_attempt,
-};
+use crate::webhook_event::{Blocked, Details, Event, EventType, Root, Webhook, cached, job_labels, latest_attempt};
 
 /// A root cause gets this long to raise its own alert first.
 const GRACE: TimeDelta = TimeDelta::seconds(5);
@@ -127,7 +126,7 @@ impl Watch {
         let now = handles.now();
         let (mut before, mut due, mut raised) = (std::mem::take(&mut self.0), Vec::new(), BTreeSet::new());
         let mut others = Cached::new(handles, "");
-        for object in cache_of::<Job>(&handles.caches).view("", 0).objects {
+        for object in handles.caches.active(resource_of::<Job>()) {
             let is_idle = |seen: &Seen| {
                 let is_early = |until: Instant| now < until && until - now <= RECHECK_MAX;
                 seen.revision == object.revision() && seen.until.is_none_or(is_early)

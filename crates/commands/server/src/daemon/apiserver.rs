@@ -201,6 +201,7 @@ impl Apiserver {
             memory: super::memory::probe(self.requests.memory_limit, components.allocated),
             fairness: self.requests.fairness,
             history: self.requests.history,
+            max_events: None,
             log_archive: self.log_archive,
             files: self.job_files,
             advertise: self.advertise,

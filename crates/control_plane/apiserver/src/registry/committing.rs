@@ -21,9 +21,10 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use proto::scheduling_v1::PriorityClass;
 
-use super::ask::{Ask, Check, Done, Effect, GroupAnswer, GroupAsk, Refused};
+use super::ask::{Ask, Done, Effect, GroupAnswer, GroupAsk, Refused};
 use super::commit_limits::{charge_events, require_limits, require_writer};
 use super::essential::is_essential;
+use super::event_lease::has_events;
 use super::guards::Held;
 use super::prepare::Prepared;
 use super::quota::{self, Charge, Tally};
@@ -64,7 +65,6 @@ struct Call<'a> {
     ctx: &'a RequestContext,
     groups: &'a [GroupAsk<'a>],
     dry_run: bool,
-    lease: i64,
 }
 
 /// Groups that are sent together.
@@ -156,14 +156,14 @@ impl Registry {
         let due = tokio::time::Instant::now() + hold;
         require_limits(groups)?;
         require_writer(&self.authorizer, &ctx.identity, groups, hold)?;
-        let lease = if dry_run { 0 } else { self.lease_for(groups).await? };
         let mut progress: Vec<Progress> = groups.iter().map(|group| Progress::new(ctx, group)).collect();
         let mut wanted = BTreeSet::new();
         while progress.iter().any(|group| group.answer.is_none()) {
             let mut held = self.locks.acquire(wanted).await;
             // Locks are not kept during a hold. A group that conflicts after it takes them then.
             let locks = (hold.is_zero() || tokio::time::Instant::now() >= due).then_some(&mut held);
-            let (round, lagging) = self.round(&Call { ctx, groups, dry_run, lease }, &mut progress, locks);
+            let (ready, bumps, lagging) = self.round(&Call { ctx, groups, dry_run }, &mut progress, locks);
+            let round = self.leased(ready, &mut progress).await.map(|ready| Round::new(ready, bumps));
             if !hold.is_zero() {
                 tokio::time::sleep_until(due).await;
             }
@@ -188,20 +188,20 @@ impl Registry {
         Ok(progress.into_iter().map(|group| group.answer.expect("the loop ended")).collect())
     }
 
-    /// Prepares the groups without an answer, and returns those that go into the next Txn. The flag says that others wait for
-    /// a consistent read.
+    /// Prepares the groups without an answer, and returns those that go into the next Txn, and its writes of guards. The
+    /// flag says that others wait for a consistent read.
     fn round(
         &self,
         call: &Call<'_>,
         progress: &mut [Progress],
         mut locks: Option<&mut Held<'_>>,
-    ) -> (Option<Round>, bool) {
+    ) -> (Vec<(usize, Ready)>, Vec<PreparedGroup>, bool) {
         let (mut round, mut taken, mut guards) = (Vec::new(), HashSet::new(), HashSet::new());
         let mut tally = Tally::new(&self.caches, &self.ledger);
         let (mut bytes, mut widest, mut lagging) = (0, 0, false);
         let pending = call.groups.iter().zip(progress).enumerate().filter(|(_, (_, state))| state.answer.is_none());
         for (index, (group, state)) in pending {
-            match self.ready(call.ctx, group, call.lease, &mut tally).map(|ready| self.attached(ready, state)) {
+            match self.ready(call.ctx, group, &mut tally).map(|ready| self.attached(ready, state)) {
                 Err(_) if !state.fresh => lagging = true,
                 // It may fit a limit after all, if a group before it fails.
                 Err(_) if !call.dry_run && !tally.is_empty() => {}
@@ -243,22 +243,28 @@ impl Registry {
                 }
             }
         }
-        ((!round.is_empty()).then(|| Round::new(round, tally.bumps())), lagging)
+        (round, tally.bumps(), lagging)
+    }
+
+    /// Attaches the Events to leases. A group that gets none fails, and the others wait for the next round.
+    async fn leased(&self, mut round: Vec<(usize, Ready)>, progress: &mut [Progress]) -> Option<Vec<(usize, Ready)>> {
+        let mut failure = None;
+        for (index, ready) in round.iter_mut().filter(|(_, ready)| has_events(&ready.writes)) {
+            if failure.is_none() {
+                failure = self.lease_events(&ready.writes, &mut ready.group).await.err();
+            }
+            progress[*index].answer = failure.clone().map(|error| Err(Refused { error, index: 0 }));
+        }
+        (failure.is_none() && !round.is_empty()).then_some(round)
     }
 
     /// Prepares all writes and checks of one group.
-    fn ready(
-        &self,
-        ctx: &RequestContext,
-        group: &GroupAsk<'_>,
-        lease: i64,
-        tally: &mut Tally<'_>,
-    ) -> Result<Ready, Refused> {
+    fn ready(&self, ctx: &RequestContext, group: &GroupAsk<'_>, tally: &mut Tally<'_>) -> Result<Ready, Refused> {
         let mut ready = Ready::default();
         for (index, ask) in group.writes.iter().enumerate() {
             let refused = |error| Refused { error, index: i32::try_from(index).unwrap_or(i32::MAX) };
             self.require_readable(ask).map_err(refused)?;
-            let mut prepared = self.prepare(ctx, ask, lease).map_err(refused)?;
+            let mut prepared = self.prepare(ctx, ask).map_err(refused)?;
             self.require_supported(ask, &*prepared.object).map_err(refused)?;
             if group.writes.len() > 1 {
                 prepared.write_anyway(ask.target());
@@ -330,38 +336,6 @@ impl Registry {
         ready
     }
 
-    fn condition(&self, ctx: &RequestContext, check: &Check<'_>) -> Result<Condition, StatusError> {
-        let target = check.permit.target();
-        let current = self.cached(target);
-        self.authorizer.require(&self.caches, &ctx.identity, &check.permit, current.as_deref())?;
-        if check.uid.is_empty() && check.resource_version.is_empty() {
-            // Asks that there is no such object.
-            let key = keys::object(target.resource, target.namespace, target.name);
-            return match current {
-                Some(_) => Err(status::already_exists(target.resource.info, target.name)),
-                None => Ok(Condition { key, revision: 0 }),
-            };
-        }
-        let current = current.ok_or_else(|| status::not_found(target.resource.info, target.name))?;
-        let seen = current.revision().to_string();
-        if !check.resource_version.is_empty() && check.resource_version != seen {
-            return Err(status::conflict(target.resource.info, target.name, status::MODIFIED));
-        }
-        if !check.uid.is_empty() && check.uid != current.uid() {
-            return Err(status::precondition_failed(
-                target.resource.info,
-                target.name,
-                "UID",
-                &check.uid,
-                &current.uid(),
-            ));
-        }
-        Ok(Condition {
-            key: keys::object(target.resource, target.namespace, target.name),
-            revision: current.revision(),
-        })
-    }
-
     /// Of a name that is taken by an object on its way out, that it is on its way out.
     fn leaving(&self, refused: Refused, writes: &[Prepared]) -> Refused {
         let write = usize::try_from(refused.index).ok().and_then(|index| writes.get(index));
@@ -403,7 +377,11 @@ impl Registry {
             Err(failure) if self.committer.was_too_much(&groups, &failure) => return 0,
             Err(failure) => {
                 if proto::etcd::Error::of(&failure) == Some(proto::etcd::Error::LeaseNotFound) {
-                    self.event_lease.forget().await;
+                    self.event_lease.forget(&groups).await;
+                    indices.iter().for_each(|index| progress[*index].attempts += 1);
+                    if indices.iter().all(|index| progress[*index].attempts < MAX_ATTEMPTS) {
+                        return 0;
+                    }
                 }
                 let error = apiserver_core::storage::client::unavailable(&failure);
                 // Essential groups that an alarm rejected go again: without the other groups, and then without records.

@@ -99,7 +99,8 @@ impl Registry {
     fn manual_runs(&self, target: Target<'_>) -> Vec<Job> {
         let mark = cron_run::INSTANTIATE.as_bytes();
         let jobs = self.caches.kind(target.resource).view(target.namespace, 0).objects;
-        let marked = jobs.iter().filter(|job| job.raw().windows(mark.len()).any(|bytes| bytes == mark));
+        let marked =
+            jobs.iter().filter(|job| job.is_cron_run && job.raw().windows(mark.len()).any(|bytes| bytes == mark));
         marked.filter_map(|job| job.decode().downcast::<Job>()).filter(cron_run::is_manual).collect()
     }
 

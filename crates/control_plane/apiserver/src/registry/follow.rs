@@ -92,9 +92,7 @@ impl Registry {
         if first != target.name && named.as_ref().is_some_and(|job| JobState::of(job) != JobState::Failed) {
             return named;
         }
-        let others = self.caches.kind(target.resource).view(target.namespace, 0).objects;
-        let retries = others.iter().filter(|other| other.field("status.retryOf") == first);
-        let retries: Vec<Job> = retries.map(|retry| job(retry)).collect();
+        let retries = apiserver_core::job_lookup::live_retries(&self.caches, target.namespace, first);
         retry::latest(named.as_ref(), retries.iter().collect(), None).cloned()
     }
 }

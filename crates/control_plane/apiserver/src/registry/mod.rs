@@ -36,6 +36,7 @@ mod manifest;
 mod metadata;
 mod options;
 mod page;
+mod precondition;
 mod prepare;
 mod quota;
 mod read;

@@ -100,12 +100,7 @@ impl Registry {
     ///
     /// # Errors
     /// The user's answer; on a cache that lags it may be premature, so the caller asks again on a fresh one.
-    pub(super) fn prepare(
-        &self,
-        ctx: &RequestContext,
-        ask: &Ask<'_>,
-        event_lease: i64,
-    ) -> Result<Prepared, StatusError> {
+    pub(super) fn prepare(&self, ctx: &RequestContext, ask: &Ask<'_>) -> Result<Prepared, StatusError> {
         let mut prepared = match ask {
             Ask::Create { permit, object, begun } => self.prepare_create(ctx, permit, object, *begun)?,
             Ask::Update { permit, part, modify, whole } => {
@@ -129,7 +124,7 @@ impl Registry {
                 prepared.changes.push(change);
             }
         }
-        Ok(leased(prepared, ask.target().resource, event_lease))
+        Ok(prepared)
     }
 
     /// The object that the permit is for, as it is in the cache.
@@ -355,16 +350,4 @@ fn put_message(resource: &Resource, namespace: &str, name: &str, message: &[u8])
         value: Bytes::from(api::storage::wrap(&info.api_version(), info.kind, message)),
         lease: 0,
     }
-}
-
-/// Events go by themselves: they hang on a store lease.
-fn leased(mut prepared: Prepared, resource: &Resource, lease: i64) -> Prepared {
-    if resource.expires {
-        for change in &mut prepared.changes {
-            if let Change::Put { lease: slot, .. } = change {
-                *slot = lease;
-            }
-        }
-    }
-    prepared
 }

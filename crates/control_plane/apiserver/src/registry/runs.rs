@@ -83,7 +83,7 @@ impl Registry {
     pub(crate) fn admit_all(&self, ctx: &RequestContext, asks: &[Ask<'_>]) -> Result<(), StatusError> {
         let mut tally = Tally::new(&self.caches, &self.ledger);
         for ask in asks {
-            let prepared = self.prepare(ctx, ask, 0)?;
+            let prepared = self.prepare(ctx, ask)?;
             self.require_supported(ask, &*prepared.object)?;
             let charge = tally.check(slice::from_ref(ask), slice::from_ref(&prepared)).map_err(|it| it.error)?;
             tally.accept(&charge);
@@ -121,7 +121,7 @@ impl Registry {
         }
         job_changes::apply(job, changes, failures).map_err(|error| status::bad_request(error.to_string()))?;
         let ask = self.job_creation(ctx, job.namespace(), job.clone(), &WriteOptions::default())?;
-        let prepared = self.prepare(ctx, &ask, 0)?;
+        let prepared = self.prepare(ctx, &ask)?;
         let admitted = prepared.object.downcast::<Job>().unwrap_or_default();
         let name = if job.name().is_empty() { &job.meta().generate_name } else { job.name() };
         match self.pod_obstacle(&admitted, ctx).or_else(|| self.queue_obstacle(admitted)) {
@@ -150,7 +150,7 @@ impl Registry {
         let ctx = RequestContext::new(Arc::new(Identity::internal()), ctx.now);
         let target = Target { resource: resource_of::<Pod>(), namespace, name: "" };
         let permit = self.authorizer.permit(&ctx.identity, "create", target, "");
-        let pod = match permit.and_then(|it| self.prepare(&ctx, &Ask::Create { permit: it, object, begun: false }, 0)) {
+        let pod = match permit.and_then(|it| self.prepare(&ctx, &Ask::Create { permit: it, object, begun: false })) {
             Ok(prepared) => prepared.object.downcast::<Pod>()?,
             Err(error) => return Some(error.message().to_owned()),
         };

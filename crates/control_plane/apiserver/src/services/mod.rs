@@ -6,6 +6,7 @@ pub mod certificates;
 pub mod credentials;
 pub(crate) mod cron_runs;
 pub mod encryption;
+pub(crate) mod event_limit;
 pub(crate) mod explain;
 pub(crate) mod gauges;
 pub(crate) mod health;

@@ -78,12 +78,12 @@ pub(crate) async fn get(
     Ok(Pipeline { omitted_steps: u32::try_from(omitted).unwrap_or(u32::MAX), ..grid.map_err(status::internal_error)? })
 }
 
-/// The existing Jobs of these CronJobs, by the CronJob's name. Only Jobs whose bytes mention a CronJob are decoded.
+/// The existing Jobs of these CronJobs, by the CronJob's name. Only the runs of CronJobs are decoded.
 fn live_runs(registry: &Registry, namespace: &str, cron_jobs: &[CronJob]) -> HashMap<String, Vec<Job>> {
     let names: HashSet<&str> = cron_jobs.iter().map(Object::name).collect();
-    let (mark, mut runs) = (CronJob::INFO.kind.as_bytes(), HashMap::<String, Vec<Job>>::new());
+    let mut runs = HashMap::<String, Vec<Job>>::new();
     let jobs = registry.caches.kind(resource_of::<Job>()).view(namespace, 0).objects;
-    let marked = jobs.iter().filter(|job| job.raw().windows(mark.len()).any(|bytes| bytes == mark));
+    let marked = jobs.iter().filter(|job| job.is_cron_run);
     for job in marked.filter_map(|job| job.decode().downcast::<Job>()) {
         if let Some(name) = job_record::cron_job(&job).filter(|name| names.contains(name)) {
             runs.entry(name.to_owned()).or_default().push(job);

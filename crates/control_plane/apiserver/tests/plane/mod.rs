@@ -70,6 +70,11 @@ impl Plane {
         serve(&self.store.clone(), &mut self.stops, None).await
     }
 
+    /// As [`Plane::another`], with these settings.
+    pub async fn another_with(&mut self, config: apiserver::Config) -> std::net::SocketAddr {
+        serve_with(&self.store.clone(), &mut self.stops, config).await
+    }
+
     /// Starts another API server on the same store that asks for credentials: a bearer token each for these users and groups.
     /// Token and user have the same name.
     pub async fn guarded(&mut self, users: &[(&str, &str)]) -> std::net::SocketAddr {
@@ -94,6 +99,10 @@ impl Plane {
         true
     }
 
+    pub fn store_channel(&self) -> Channel {
+        Endpoint::from_shared(self.store.clone()).expect("a URL").connect_lazy()
+    }
+
     /// The tokens of [`Plane::guarded`].
     pub fn tokens(&self) -> std::path::PathBuf {
         self.data.path().join("tokens.json")
@@ -101,15 +110,18 @@ impl Plane {
 }
 
 async fn serve(store: &str, stops: &mut Vec<Stop>, tokens: Option<std::path::PathBuf>) -> std::net::SocketAddr {
+    serve_with(store, stops, apiserver::Config { tokens, ..apiserver::Config::default() }).await
+}
+
+async fn serve_with(store: &str, stops: &mut Vec<Stop>, config: apiserver::Config) -> std::net::SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let (ready, is_ready) = oneshot::channel();
     let config = apiserver::Config {
         store: apiserver::StoreEndpoint { endpoints: vec![store.to_string()], ..Default::default() },
-        insecure_admin: tokens.is_none(),
-        tokens,
+        insecure_admin: config.tokens.is_none(),
         version: "v1.36.0+raftsman.test".into(),
         ready: Some(ready),
-        ..apiserver::Config::default()
+        ..config
     };
     stops.push(spawn(|stop| apiserver::run(config, listener, stop)));
     let ready =

@@ -1,5 +1,7 @@
-//! The Pod spec of a Pod, Job, CronJob or PodTemplate.
+//! The Pod spec of a Pod, Job, CronJob or PodTemplate, and the files that it needs.
 
+use api::job_state::{JOB_TRACKING, JobState};
+use api::{cron_run, files, job_record, meta};
 use proto::batch_v1::{CronJob, Job, JobSpec};
 use proto::core_v1::{Pod, PodSpec, PodTemplate};
 use proto::meta_v1::ObjectMeta;
@@ -37,5 +39,80 @@ impl<'a> Workload<'a> {
         let template = job.template.as_ref()?;
         let is_parallel = job.parallelism > Some(1) && job.completions != Some(1);
         Some(Workload { spec: template.spec.as_ref()?, at, metadata: template.metadata.as_ref(), is_parallel })
+    }
+}
+
+/// What the watch cache keeps of finished work, so that scans need not decode it.
+#[derive(Clone, Debug)]
+pub struct Finished {
+    /// See [`needed_files`].
+    pub needed_files: Box<[Box<str>]>,
+}
+
+impl Finished {
+    pub fn of(object: &dyn Object) -> Option<Self> {
+        (is_finished(object) && !meta::has_finalizer(object.metadata(), JOB_TRACKING))
+            .then(|| Finished { needed_files: needed_files(object, true).map(Box::from).collect() })
+    }
+}
+
+/// Whether this is a Job or Pod that has finished.
+pub fn is_finished(object: &dyn Object) -> bool {
+    let status = object.downcast_ref::<Pod>().and_then(|pod| pod.status.as_ref());
+    status.is_some_and(|status| matches!(status.phase.as_str(), "Succeeded" | "Failed"))
+        || object.downcast_ref::<Job>().is_some_and(|job| JobState::of(job).is_finished())
+}
+
+pub(crate) fn is_cron_run(object: &dyn Object) -> bool {
+    object.downcast_ref::<Job>().is_some_and(|job| job_record::cron_job(job).is_some() || cron_run::is_manual(job))
+}
+
+/// The digests of the uploads and the IDs of the results that the object needs to run, or to be retried.
+pub fn needed_files(object: &dyn Object, is_finished: bool) -> impl Iterator<Item = &str> {
+    let spec = Workload::of(object).map(|workload| workload.spec);
+    let inputs = spec.filter(|_| !is_finished).into_iter().flat_map(files::inputs);
+    let job = object.downcast_ref::<Job>().filter(|job| JobState::of(job) != JobState::Complete);
+    spec.into_iter().flat_map(files::uploads).chain(inputs).chain(job.into_iter().flat_map(needed_results))
+}
+
+/// A Job that runs or is retried needs its own results so far, and those of its dependencies.
+pub fn needed_results(job: &Job) -> impl Iterator<Item = &str> {
+    let inputs = job.status.iter().flat_map(|status| &status.dependencies).map(|known| known.results_id.as_str());
+    inputs.chain(files::results_id(job)).filter(|id| !id.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_finished_job_needs_its_uploads_and_after_a_failure_also_results() {
+        let needed = |condition: &str| {
+            let job = json!({
+                "metadata": {},
+                "spec": {"template": {"spec": {"containers": [{"stdinUpload": "upload"}]}}},
+                "status": {
+                    "conditions": [{"type": condition, "status": "True"}],
+                    "resultsId": "own",
+                    "dependencies": [{"resultsId": "input"}],
+                },
+            });
+            let job = proto::json::decode::<Job>(job.to_string().as_bytes()).unwrap().value;
+            Finished::of(&job).map(|finished| finished.needed_files.join(" "))
+        };
+        assert_eq!(needed("Complete").as_deref(), Some("upload"));
+        assert_eq!(needed("Failed").as_deref(), Some("upload input own"));
+        assert_eq!(needed("Suspended"), None);
+    }
+
+    #[test]
+    fn a_pod_is_not_skipped_until_its_job_has_counted_it() {
+        for finalizers in [vec![], vec![JOB_TRACKING]] {
+            let pod = json!({"metadata": {"finalizers": finalizers}, "status": {"phase": "Succeeded"}});
+            let pod = proto::json::decode::<Pod>(pod.to_string().as_bytes()).unwrap().value;
+            assert_eq!(Finished::of(&pod).is_some(), finalizers.is_empty());
+        }
     }
 }

@@ -4,6 +4,9 @@
 //! compacts to the revision that was current when turn t was written; the others learn the turn and wait again. So the
 //! history kept is between one interval and two, however many API servers there are.
 //!
+//! The interval ends early when much has been written, or the store is nearly full. Old revisions take memory in the store's
+//! index, count towards its quota, and are read at its start.
+//!
 //! While the store is out of space, history is kept for seconds only, so that deleting objects frees space at once.
 
 use std::sync::Arc;
@@ -14,14 +17,27 @@ use prost::Message;
 use proto::etcd;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::response_op::Response;
+use tokio::time::Instant;
 use tonic::Status;
 
-use crate::storage::client::{Storage, health};
+use crate::storage::client::volume::Volume;
+use crate::storage::client::{self, Storage, health};
 
-/// Time between two compactions.
-pub const INTERVAL: Duration = Duration::from_secs(300);
+/// The longest time between two compactions.
+const INTERVAL: Duration = Duration::from_secs(300);
+/// The shortest. A watch that resumes after an election, or at another member, must still find its revision.
+const INTERVAL_MIN: Duration = Duration::from_secs(15);
+/// Time between two checks whether a compaction is due.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// Time between two postponements during a load. It must be less than [`INTERVAL_MIN`].
+const POSTPONE_INTERVAL: Duration = Duration::from_secs(10);
+/// So many puts and deletions end the interval early.
+const CHANGES_MAX: u64 = 200_000;
+/// From this share of its quota, the store is nearly full.
+const NEARLY_FULL_PERCENT: u64 = 70;
 /// Time between two checks for the alarm NOSPACE, and between two compactions while it is raised.
 const ALARM_INTERVAL: Duration = Duration::from_secs(3);
 const KEY: Bytes = Bytes::from_static(b"compact_rev_key");
@@ -35,15 +51,52 @@ struct Turn {
     revision: i64,
 }
 
-/// Compacts for ever, once an interval.
-pub async fn run(storage: Arc<Storage>, interval: Duration) {
-    let mut turn = Turn::default();
+/// Compacts for ever, once an interval. `quota` returns the store's quota in bytes.
+pub async fn run(storage: Arc<Storage>, quota: impl Fn() -> u64) {
+    let mut turn = read_turn(&storage).await.unwrap_or_default();
     loop {
-        tokio::time::sleep(interval).await;
+        let begun = Instant::now();
+        storage.written.reset();
+        tokio::time::sleep(INTERVAL_MIN).await;
+        while !is_due(begun.elapsed(), storage.written.get(), size(&storage).await, quota()) {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
         match take_turn(&storage, turn).await {
             Ok(next) => turn = next,
             Err(status) => tracing::warn!(error = %status, "store compaction failed; will retry"),
         }
+    }
+}
+
+fn is_due(elapsed: Duration, written: Volume, size: u64, quota: u64) -> bool {
+    elapsed >= INTERVAL
+        || written.changes >= CHANGES_MAX
+        || written.bytes >= quota / 8
+        || size >= quota / 100 * NEARLY_FULL_PERCENT
+}
+
+/// The bytes that count towards the quota; 0 if the store does not report them.
+async fn size(storage: &Storage) -> u64 {
+    let mut maintenance = MaintenanceClient::new(storage.server().line);
+    let status = client::in_time(CHECK_INTERVAL, maintenance.status(pb::StatusRequest {})).await;
+    status.map_or(0, |status| u64::try_from(status.db_size).unwrap_or(0))
+}
+
+/// Runs `load`, which reads many pages at one revision, and makes all servers lose their turns meanwhile. Otherwise a load
+/// that takes longer than two intervals would start over for as long as the cluster is busy.
+pub(crate) async fn postponed_during<T>(storage: &Storage, load: impl Future<Output = T>) -> T {
+    let postpone = async {
+        loop {
+            tokio::time::sleep(POSTPONE_INTERVAL).await;
+            let unconditional = pb::TxnRequest { compare: Vec::new(), ..request(Turn::default()) };
+            if let Err(status) = storage.txn(unconditional.encode_to_vec().into(), true).await {
+                tracing::debug!(error = %status, "cannot postpone the store compaction");
+            }
+        }
+    };
+    tokio::select! {
+        loaded = load => loaded,
+        never = postpone => never,
     }
 }
 
@@ -68,6 +121,12 @@ pub async fn relieve(storage: Arc<Storage>) {
             }
         }
     }
+}
+
+async fn read_turn(storage: &Storage) -> Result<Turn, Status> {
+    let found = storage.range(pb::RangeRequest { key: KEY, ..Default::default() }).await?;
+    let revision = found.header.map_or(0, |header| header.revision);
+    Ok(Turn { version: found.kvs.first().map_or(0, |kv| kv.version), revision })
 }
 
 async fn take_turn(storage: &Storage, turn: Turn) -> Result<Turn, Status> {
@@ -108,5 +167,18 @@ fn version(answer: &pb::TxnResponse) -> i64 {
     match answer.responses.first().and_then(|response| response.response.as_ref()) {
         Some(Response::ResponseRange(range)) => range.kvs.first().map_or(0, |kv| kv.version),
         _ => 0,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn age_volume_and_a_nearly_full_store_each_cause_a_compaction() {
+        let due =
+            |seconds, changes, bytes, size| is_due(Duration::from_secs(seconds), Volume { changes, bytes }, size, 800);
+        assert!(!due(299, 199_999, 99, 559));
+        assert!(due(300, 0, 0, 0) && due(15, 200_000, 0, 0) && due(15, 0, 100, 0) && due(15, 0, 0, 560));
     }
 }

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use api::job_record::COMPLETE;
 use api::job_state::JOB_TRACKING;
-use api::job_state::JobState;
 use api::status::StatusError;
-use api::{cron_records, files, meta};
+use api::{cron_records, meta};
 use apiserver_core::model::object::Object;
 use apiserver_core::model::resource::resource_of;
-use apiserver_core::model::workload::Workload;
+use apiserver_core::model::workload;
+use apiserver_core::storage::cache::CachedObject;
 use apiserver_core::storage::handles::Handles;
 use apiserver_core::storage::job_record::BATCH;
 use proto::batch_v1::{CronJob, Job};
@@ -44,23 +44,26 @@ impl Uses {
             [resource_of::<PodTemplate>(), resource_of::<CronJob>(), resource_of::<Job>(), resource_of::<Pod>()]
         {
             let objects = handles.caches.kind(resource).view(&namespace.name, 0).objects;
-            threads::in_place(|| objects.iter().for_each(|object| uses.add_live(&*object.decode())));
+            threads::in_place(|| objects.iter().for_each(|object| uses.add_cached(object)));
         }
         handles.history.reached(handles.caches.revision()).await?;
         uses.add_history(handles, namespace.uid.as_str().into()).await?;
         Ok(uses)
     }
 
-    fn add_live(&mut self, object: &dyn Object) {
-        let (metadata, job) = (object.metadata(), object.downcast_ref::<Job>());
-        let phase = object.downcast_ref::<Pod>().map(|pod| pod.status.as_ref().map_or("", |status| &status.phase));
-        let is_finished =
-            matches!(phase, Some("Succeeded" | "Failed")) || job.is_some_and(|job| JobState::of(job).is_finished());
-        let user = User { name: format!("{} {}", object.kind().kind, metadata.name), is_finished };
-        self.add_spec(object, &user);
-        if let Some(job) = job.filter(|job| JobState::of(job) != JobState::Complete) {
-            self.add_results(job, &user);
+    fn add_cached(&mut self, object: &CachedObject) {
+        let Some(finished) = object.finished() else { return self.add_live(&*object.decode()) };
+        for id in &finished.needed_files {
+            let name = format!("{} {}", object.resource().info.kind, object.name());
+            self.add(id, &User { name, is_finished: true });
         }
+    }
+
+    fn add_live(&mut self, object: &dyn Object) {
+        let (metadata, is_finished) = (object.metadata(), workload::is_finished(object));
+        let phase = object.downcast_ref::<Pod>().map(|pod| pod.status.as_ref().map_or("", |status| &status.phase));
+        let user = User { name: format!("{} {}", object.kind().kind, metadata.name), is_finished };
+        self.add_needed(object, &user);
         // A more frequent CronJob reads the latest run of a rare one.
         let runs =
             object.downcast_ref::<CronJob>().and_then(|it| it.status.as_ref()).into_iter().flat_map(|it| &it.runs);
@@ -89,27 +92,20 @@ impl Uses {
             for (template, entry) in
                 handles.history.templates_by_hash(&namespace_uid, hashes).await?.iter().zip(entries)
             {
-                self.add_spec(template, &user(&entry.name));
+                self.add_needed(template, &user(&entry.name));
             }
         }
         for batch in unsuccessful.chunks(BATCH) {
             for job in handles.history.read(batch).await?.into_iter().filter_map(|record| record.job) {
-                self.add_results(&job, &user(&Object::metadata(&job).name));
+                let user = user(&Object::metadata(&job).name);
+                workload::needed_results(&job).for_each(|id| self.add(id, &user));
             }
         }
         Ok(())
     }
 
-    fn add_spec(&mut self, object: &dyn Object, user: &User) {
-        let Some(Workload { spec, .. }) = Workload::of(object) else { return };
-        let inputs = files::inputs(spec).filter(|_| !user.is_finished);
-        files::uploads(spec).chain(inputs).for_each(|id| self.add(id, user));
-    }
-
-    /// A Job that runs or is retried needs its own results so far, and those of its dependencies.
-    fn add_results(&mut self, job: &Job, user: &User) {
-        let inputs = job.status.iter().flat_map(|status| &status.dependencies).map(|known| known.results_id.as_str());
-        inputs.chain(files::results_id(job)).filter(|id| !id.is_empty()).for_each(|id| self.add(id, user));
+    fn add_needed(&mut self, object: &dyn Object, user: &User) {
+        workload::needed_files(object, user.is_finished).for_each(|id| self.add(id, user));
     }
 
     fn add(&mut self, id: &str, user: &User) {

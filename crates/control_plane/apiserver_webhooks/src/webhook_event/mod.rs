@@ -20,6 +20,7 @@ use api::meta::{self, Object};
 use api::time::{self, Instant};
 use api::verdict::{self, Verdict};
 use api::{cron_health, cron_records, retry};
+use apiserver_core::job_lookup;
 use apiserver_core::storage::cache::{Caches, KindCache};
 use apiserver_core::storage::commit::Change;
 pub use blocked::with_root as blocked_with;
@@ -28,8 +29,6 @@ pub use event::{Blocked, Details, Entry, Event, EventType, OUTBOX, Root, id};
 pub use missed::given_up;
 use proto::batch_v1::{CronJob, CronJobRun, Job, JobVerdict};
 
-/// The name of a retry starts with at least this many bytes of the original Job's name.
-const RETRY_PREFIX: usize = 40;
 /// Below cluster version 3, so many of a CronJob's latest records are checked for cancelled runs.
 const UNJUDGED_MAX: usize = 20;
 
@@ -172,10 +171,7 @@ pub fn cached<K: Kind>(caches: &Caches, namespace: &str, name: &str) -> Option<K
 
 /// The Job of this name, and its retries.
 fn attempts(caches: &Caches, namespace: &str, name: &str) -> (Option<Job>, Vec<Job>) {
-    let prefix = if name.len() < RETRY_PREFIX { format!("{name}-r") } else { meta::cut(name, RETRY_PREFIX).to_owned() };
-    let alike = cache_of::<Job>(caches).prefixed(&meta::key_of(namespace, &prefix));
-    let retries = alike.iter().filter(|job| job.field("status.retryOf") == name);
-    (cached(caches, namespace, name), retries.filter_map(|job| job.decode().downcast()).collect())
+    (cached(caches, namespace, name), job_lookup::live_retries(caches, namespace, name))
 }
 
 /// The Job that a name means for a dependent Job that was created at `asked`.

@@ -89,8 +89,7 @@ impl Snapshot {
             workloads: HashMap::new(),
         };
         let mut charged: HashMap<Id, Vec<Arc<CachedObject>>> = HashMap::new();
-        let [pods, jobs] =
-            [resource_of::<Pod>(), resource_of::<Job>()].map(|kind| caches.kind(kind).view("", 0).objects);
+        let [pods, jobs] = [resource_of::<Pod>(), resource_of::<Job>()].map(|kind| caches.active(kind));
         let mut waiting: HashMap<(&str, &str), Vec<Member>> = HashMap::new();
         for object in pods.iter().chain(&jobs) {
             match object.queued() {

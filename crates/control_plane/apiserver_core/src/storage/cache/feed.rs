@@ -30,6 +30,7 @@ use super::{CachedObject, Caches, is_secret, read};
 use crate::model::keys;
 use crate::model::resource::Resource;
 use crate::storage::client::{self, Storage, StoreServer, quorum};
+use crate::storage::compactor;
 use crate::storage::encryption::DATA_KEYS;
 
 /// Keys read at a time while the cache is filled.
@@ -54,7 +55,7 @@ enum Ended {
 /// Fills the caches and follows the store until the caches have no other owner or the task is aborted.
 pub async fn feed(caches: Arc<Caches>, storage: Arc<Storage>) {
     loop {
-        if let Err(status) = fill(&caches, &storage).await {
+        if let Err(status) = compactor::postponed_during(&storage, fill(&caches, &storage)).await {
             tracing::warn!(error = %status, "cannot read from the store; retrying");
             reconnect(&storage, NO_LEADER_GRACE).await;
             continue;
@@ -62,7 +63,7 @@ pub async fn feed(caches: Arc<Caches>, storage: Arc<Storage>) {
         let (mut server, mut revision) = (storage.server(), caches.revision());
         loop {
             let ended = tokio::select! {
-                ended = follow(&caches, &server) => ended,
+                ended = follow(&caches, &storage, &server) => ended,
                 () = quorum::moved_from(&storage, &server) => Ended::Moved,
                 never = serve_from(&caches, &storage, revision) => match never {},
             };
@@ -136,7 +137,8 @@ async fn fill(caches: &Caches, storage: &Storage) -> Result<(), Status> {
             _ => break,
         }
     }
-    for (cache, objects) in caches.kinds.iter().zip(kinds) {
+    for ((cache, active), objects) in caches.kinds.iter().zip(&caches.active).zip(kinds) {
+        active.fill(&objects);
         cache.fill(objects, revision);
     }
     caches.side.fill(side);
@@ -144,7 +146,7 @@ async fn fill(caches: &Caches, storage: &Storage) -> Result<(), Status> {
     Ok(())
 }
 
-async fn follow(caches: &Caches, server: &StoreServer) -> Ended {
+async fn follow(caches: &Caches, storage: &Storage, server: &StoreServer) -> Ended {
     let (requests, outbox) = mpsc::channel(4);
     let create = pb::WatchCreateRequest {
         key: Bytes::from_static(keys::ROOT.as_bytes()),
@@ -174,7 +176,10 @@ async fn follow(caches: &Caches, server: &StoreServer) -> Ended {
         match answer {
             Ok(Some(answer)) if answer.canceled && answer.compact_revision > 0 => return Ended::Compacted,
             Ok(Some(answer)) if answer.canceled => return Ended::Lost(Status::cancelled(answer.cancel_reason)),
-            Ok(Some(answer)) => take(caches, answer),
+            Ok(Some(answer)) => {
+                storage.written.add(&answer.events);
+                take(caches, answer);
+            }
             Ok(None) => return Ended::Lost(Status::unavailable("the store closed the watch")),
             Err(status) => return Ended::Lost(status),
         }
@@ -240,6 +245,7 @@ fn apply(caches: &Caches, revision: i64, events: &[Event]) {
     for ((cache, changes), resource) in caches.kinds.iter().zip(kinds).zip(crate::model::strategy::resources()) {
         if !changes.is_empty() {
             caches.metrics.received(resource, changes.len());
+            caches.active[resource.index].apply(&changes);
             cache.apply(revision, changes);
         }
     }

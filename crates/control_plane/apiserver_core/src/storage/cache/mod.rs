@@ -13,6 +13,7 @@
 //! A consistent read asks the store for its revision (one tiny read, shared by all who ask at that time) and waits until
 //! the cache has it. Nothing else in the read path talks to the store.
 
+mod active;
 mod by_node;
 mod event;
 mod feed;
@@ -65,6 +66,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(25);
 /// All kinds' caches.
 pub struct Caches {
     kinds: Vec<KindCache>,
+    active: Vec<active::Active>,
     /// Claims and guards: keys of ours beside the kinds.
     pub side: SideKeys,
     /// The keys that decrypt Secrets.
@@ -91,6 +93,7 @@ impl Caches {
         threads::spawn(answer_revisions(storage, inbox));
         Arc::new(Caches {
             kinds: crate::model::strategy::resources().iter().map(|_| KindCache::new()).collect(),
+            active: crate::model::strategy::resources().iter().map(|_| active::Active::default()).collect(),
             side: SideKeys::default(),
             encryption: Encryption::new(cluster_keys),
             decoded: DecodedObjects::default(),
@@ -106,6 +109,11 @@ impl Caches {
     /// The cache of one kind.
     pub fn kind(&self, resource: &Resource) -> &KindCache {
         &self.kinds[resource.index]
+    }
+
+    /// The unfinished Jobs, and the Jobs or Pods that are in a queue or hold its quota, in key order.
+    pub fn active(&self, resource: &Resource) -> Vec<Arc<CachedObject>> {
+        self.active[resource.index].list()
     }
 
     /// Whether the object stored under this key exists.

@@ -21,6 +21,7 @@ use super::{AtRest, Queued};
 use crate::model::object::AnyObject;
 use crate::model::resource::Resource;
 use crate::model::strategy::Fields;
+use crate::model::workload::{self, Finished};
 
 /// One revision of one object. Shared (`Arc`) by the cache, its ring of events, lists and watches.
 pub struct CachedObject {
@@ -35,6 +36,11 @@ pub struct CachedObject {
     queued: Option<Arc<Queued>>,
     /// The sequence number of a queued Job or Pod; otherwise 0.
     pub sequence: i64,
+    /// The store lease of an Event; otherwise 0.
+    pub lease: i64,
+    /// Whether this is a Job that a CronJob owns, or a manual run of one.
+    pub is_cron_run: bool,
+    finished: Option<Finished>,
     at_rest: Option<Arc<AtRest>>,
     /// The JSON while some watcher is sending it; gone when the last of them is done.
     json: Mutex<Weak<Vec<u8>>>,
@@ -85,6 +91,9 @@ impl CachedObject {
             queued: super::queued::of(&*object).map(Arc::new),
             waits_in: super::waits_in(&*object).map(String::into_boxed_str),
             sequence: super::waiting::sequence(&*object),
+            lease: 0,
+            is_cron_run: workload::is_cron_run(&*object),
+            finished: Finished::of(&*object),
             at_rest: None,
             json: Mutex::default(),
         };
@@ -114,6 +123,9 @@ impl CachedObject {
             queued: self.queued.clone(),
             waits_in: self.waits_in.clone(),
             sequence: self.sequence,
+            lease: self.lease,
+            is_cron_run: self.is_cron_run,
+            finished: self.finished.clone(),
             at_rest: self.at_rest.clone(),
             json: Mutex::default(),
         }
@@ -172,6 +184,11 @@ impl CachedObject {
     /// What this Job or Pod is to its queue.
     pub fn queued(&self) -> Option<&Queued> {
         self.queued.as_deref()
+    }
+
+    /// `None` unless this is a finished Job, or a finished Pod that no Job has yet to count.
+    pub fn finished(&self) -> Option<&Finished> {
+        self.finished.as_ref()
     }
 
     fn outline(&self) -> OutlineMetadata {

@@ -66,7 +66,8 @@ pub(super) fn read_sharing(
         let object = decode(resource, key, &kv.value, kv.mod_revision);
         let log =
             |error: &String| tracing::error!(?resource, key, error, "skipping a stored object that cannot be decoded");
-        let (cached, decoded) = object.inspect_err(log).ok()?;
+        let (mut cached, decoded) = object.inspect_err(log).ok()?;
+        cached.lease = kv.lease;
         if let Some(receiver) = receiver {
             receiver(decoded.into_any(), kv.value.len());
         }

@@ -15,6 +15,7 @@ pub mod health;
 pub mod members;
 pub mod membership;
 pub mod quorum;
+pub(crate) mod volume;
 
 use std::error::Error as _;
 use std::future::Future;
@@ -60,6 +61,8 @@ pub struct Storage {
     pub clock: Clock,
     clock_is_known: watch::Sender<bool>,
     pub quorum: quorum::Quorum,
+    /// What was written since the last compaction.
+    pub(crate) written: volume::VolumeCounter,
     /// Signals that a call has failed because of its member.
     failed: Notify,
     metrics: Store,
@@ -85,6 +88,7 @@ impl Storage {
             clock: Clock::default(),
             clock_is_known: watch::Sender::new(false),
             quorum: quorum::Quorum::default(),
+            written: volume::VolumeCounter::default(),
             failed: Notify::new(),
             metrics,
         })
@@ -158,6 +162,18 @@ impl Storage {
                 Err(status) if status.code() == Code::NotFound => Ok(()),
                 other => other.map(|_| ()),
             }
+        })
+    }
+
+    /// The keys that are attached to a store lease; none if it has ended.
+    pub fn leased_keys(&self, id: i64) -> BoxFuture<'_, Result<Vec<Bytes>, Status>> {
+        Box::pin(async move {
+            let request = pb::LeaseTimeToLiveRequest { id, keys: true };
+            let call = |line| async move {
+                let mut client = LeaseClient::new(line).max_decoding_message_size(usize::MAX);
+                client.lease_time_to_live(needing_leader(request)).await
+            };
+            self.send("lease_time_to_live", READ_TIMEOUT, Repeat::Always, call).await.map(|response| response.keys)
         })
     }
 

@@ -16,10 +16,13 @@ use super::index::Index;
 use super::keys::ROOT;
 use crate::model::keys::end_of;
 use crate::storage::client::{self, StoreServer, quorum};
+use crate::storage::compactor;
 
 /// Keys in one read while the index is loaded.
 const PAGE: i64 = 2000;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// An idle watch asks for progress this often, so that it can resume after a compaction.
+const IDLE_PROGRESS: Duration = Duration::from_secs(5);
 
 /// Runs until it is aborted. The watch cache's feed reports a store that is away, and moves on to another member.
 pub async fn feed(records: Arc<Records>) {
@@ -27,7 +30,7 @@ pub async fn feed(records: Arc<Records>) {
     loop {
         let server = records.storage.server();
         let result = tokio::select! {
-            result = load(&records), if !is_loaded => result,
+            result = compactor::postponed_during(&records.storage, load(&records)), if !is_loaded => result,
             result = follow(&records, &server), if is_loaded => result,
             () = quorum::moved_from(&records.storage, &server), if is_loaded => continue,
         };
@@ -82,7 +85,7 @@ async fn follow(records: &Records, server: &StoreServer) -> Result<(), Status> {
     loop {
         let response = tokio::select! {
             response = responses.message() => response?,
-            () = records.progress.notified() => {
+            _ = tokio::time::timeout(IDLE_PROGRESS, records.progress.notified()) => {
                 // A full channel already holds such a request.
                 requests.try_send(request(RequestUnion::ProgressRequest(pb::WatchProgressRequest {}))).ok();
                 continue;
@@ -105,6 +108,7 @@ fn apply(records: &Records, response: &pb::WatchResponse) {
         }
         return;
     };
+    records.storage.written.add(&response.events);
     let mut index = records.index.write();
     for event in &response.events {
         if let Some(kv) = &event.kv {

@@ -5,5 +5,6 @@ mod alarms;
 mod capacity;
 mod certificates;
 mod clocks;
+mod compaction;
 mod interrupted_joins;
 mod snapshots;
