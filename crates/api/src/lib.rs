@@ -42,6 +42,7 @@ pub mod quota;
 pub mod release;
 pub mod resources;
 pub mod restore;
+pub mod retirement;
 pub mod schedule;
 pub mod selector;
 pub mod silence;

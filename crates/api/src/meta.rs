@@ -148,16 +148,22 @@ pub fn remove_finalizer(meta: &mut ObjectMeta, finalizer: &str) -> bool {
 
 /// The longest part of a `generateName` that is kept.
 pub const MAX_GENERATED_BASE: usize = 58;
+const ALPHABET: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";
 
 /// `base` (cut to 58 bytes) and five characters drawn from `random`, of an alphabet without vowels and look-alikes.
 pub fn generate_name(base: &str, mut random: u64) -> String {
-    const ALPHABET: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";
     let mut name = cut(base, MAX_GENERATED_BASE).to_string();
     for _ in 0..5 {
         name.push(char::from(ALPHABET[(random % 27) as usize]));
         random /= 27;
     }
     name
+}
+
+/// Whether [`generate_name`] can make `name` from a `base` that is not empty.
+pub fn is_generated_name(name: &str, base: &str) -> bool {
+    let suffix = name.strip_prefix(cut(base, MAX_GENERATED_BASE)).filter(|_| !base.is_empty());
+    suffix.is_some_and(|suffix| suffix.len() == 5 && suffix.bytes().all(|byte| ALPHABET.contains(&byte)))
 }
 
 /// At most `max` bytes of `text`, cut between characters.

@@ -13,7 +13,7 @@
 
 use prost::Message;
 use proto::core_v1::Pod;
-use proto::meta_v1::{DeleteOptions, ObjectMeta, OwnerReference, Status};
+use proto::meta_v1::{DeleteOptions, ObjectMeta, OwnerReference, Preconditions, Status};
 use proto::raftsman_v1::write::Op;
 use proto::raftsman_v1::{self as wire, CommitRequest, MetadataWrite};
 pub use proto::raftsman_v1::{Disruption, Fence};
@@ -75,7 +75,22 @@ impl Write {
         Write { kind, op: Op::Delete(delete) }
     }
 
-    /// The same for a Pod that has to go for no fault of its own: its condition `DisruptionTarget` says why. A Job
+    /// Retires a finished Pod or Job, if it is as it was seen. Control plane only.
+    pub fn retire(kind: &'static KindInfo, seen: &ObjectMeta) -> Write {
+        let (uid, resource_version) = (Some(seen.uid.clone()), Some(seen.resource_version.clone()));
+        let options = DeleteOptions {
+            preconditions: Some(Preconditions { uid, resource_version }),
+            propagation_policy: Some("Background".to_owned()),
+            ..Default::default()
+        };
+        let mut write = Self::delete(kind, &seen.namespace, &seen.name, options);
+        if let Op::Delete(delete) = &mut write.op {
+            delete.retire = true;
+        }
+        write
+    }
+
+    /// A deletion of a Pod that has to go for no fault of its own: its condition `DisruptionTarget` says why. A Job
     /// that is deleted with the reason `Replaced` gets that verdict.
     #[must_use]
     pub fn because(mut self, reason: &str, message: &str) -> Write {

@@ -109,6 +109,9 @@ pub enum Command {
     /// Encrypt Secrets at rest, and rotate their key
     #[command(subcommand)]
     Encryption(cli::EncryptionCommand),
+    /// Limit how many finished Pods and Jobs the cluster keeps
+    #[command(subcommand)]
+    Retirement(cli::RetirementCommand),
     /// Rotate the cluster key and the service account key
     #[command(subcommand, alias = "keys")]
     Key(admin::KeyCommand),
@@ -239,6 +242,7 @@ pub fn run(cli: Cli, parse: fn(Vec<OsString>) -> Result<Cli, Failure>) -> Result
         Command::JoinToken(command) => command.run(),
         Command::Certificate(command) => command.run(),
         Command::Encryption(command) => command.run(),
+        Command::Retirement(command) => command.run(),
         Command::RecoveryKey(command) => command.run(),
         Command::Pki(command) => command.run(),
         Command::Version(args) => args.run(),

@@ -7,7 +7,19 @@ const GROUPS: [(&str, &[&str]); 5] = [
     ("For Job authors", &["dev", "job", "cron", "files", "volume", "queue", "usage", "ui", "login", "logout"]),
     (
         "For cluster operators",
-        &["doctor", "server", "agent", "status", "node", "image", "storage-class", "webhook", "member", "snapshot"],
+        &[
+            "doctor",
+            "server",
+            "agent",
+            "status",
+            "node",
+            "image",
+            "storage-class",
+            "webhook",
+            "member",
+            "snapshot",
+            "retirement",
+        ],
     ),
     (
         "For security administrators",

@@ -85,6 +85,7 @@ const SERVICES: Layers = &[
         "pipeline",
         "queues",
         "quota_status",
+        "retirement",
         "role_aggregation",
         "system_services",
         "token_controller",
@@ -109,7 +110,7 @@ const CONTROLLERS: Layers = &[
     &["directives", "state_metrics"],
     &["metrics"],
     &["runtime"],
-    &["job", "queue", "cronjob", "ttl", "endpoints", "garbage", "node", "storage", "namespace", "usage"],
+    &["job", "queue", "cronjob", "ttl", "endpoints", "garbage", "node", "storage", "namespace", "usage", "retirement"],
 ];
 
 const RAFTSMAN: Layers = &[
@@ -131,6 +132,7 @@ const CLI: Layers = &[
         "completion",
         "credential",
         "cron",
+        "retirement",
         "encryption",
         "generate",
         "join_token",

@@ -4,10 +4,11 @@ use proto::core_v1::{Namespace, NamespaceList, NamespaceStatus};
 use serde_json::{Value, json};
 
 use crate::columns::{AGE, NAME, age, column, name};
-use crate::field::{Errors, Path};
+use crate::field::{Error, Errors, Path};
 use crate::kind::{DeleteResponse, Kind, KindInfo, Objects, Right, Subresource};
 use crate::meta::Object;
 use crate::names;
+use crate::retirement::{self, Limits, SETTING};
 use crate::time::Instant;
 use crate::validate::{Name, complain, standard_finalizer};
 
@@ -59,7 +60,17 @@ impl Kind for Namespace {
         self.status = old.status.clone();
     }
 
-    fn validate(&self, _old: Option<&Self>, errors: &mut Errors) {
+    fn validate(&self, old: Option<&Self>, errors: &mut Errors) {
+        let setting = self.annotation(SETTING).filter(|new| old.is_none_or(|old| old.annotation(SETTING) != Some(new)));
+        if let Some(setting) = setting {
+            let problem = if self.name() == retirement::NAMESPACE {
+                setting.parse::<Limits>().err().filter(|_| setting != retirement::OFF).map(|error| error.to_string())
+            } else {
+                Some(format!("applies to the whole cluster, and is set only on {}", retirement::NAMESPACE))
+            };
+            let at = Path::new("metadata.annotations");
+            errors.extend(problem.map(|problem| Error::invalid(&at.key(SETTING), setting, &problem)));
+        }
         let at = Path::new("spec.finalizers");
         for finalizer in self.spec.iter().flat_map(|spec| &spec.finalizers) {
             complain(names::label_key(finalizer), finalizer, &at, errors);

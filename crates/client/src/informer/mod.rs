@@ -158,6 +158,11 @@ impl<V: Send + Sync + 'static> Informer<V> {
         self.shared.store.read().iter().map(|(_, object)| object.clone()).collect()
     }
 
+    /// The number of objects.
+    pub fn count(&self) -> usize {
+        self.shared.store.read().count()
+    }
+
     /// All keys, in order.
     pub fn keys(&self) -> Vec<Arc<str>> {
         self.shared.store.read().iter().map(|(key, _)| key.clone()).collect()

@@ -41,6 +41,10 @@ impl<V> Store<V> {
         self.objects.get(key).map(|entry| &entry.object)
     }
 
+    pub(super) fn count(&self) -> usize {
+        self.objects.len()
+    }
+
     /// All objects, by key.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&Arc<str>, &Arc<V>)> {
         self.objects.iter().map(|(key, entry)| (key, &entry.object))

@@ -28,6 +28,7 @@ mod queue;
 mod recovery_key;
 mod report;
 mod restored;
+mod retirement;
 mod select;
 mod storage_class;
 pub mod token;
@@ -48,6 +49,7 @@ export_commands!(
     credential::CredentialCommand,
     cron::CronCommand,
     encryption::EncryptionCommand,
+    retirement::RetirementCommand,
     files::FilesCommand,
     job::JobCommand,
     join_token::JoinTokenCommand,

@@ -20,6 +20,7 @@ mod metrics;
 mod namespace;
 pub mod node;
 mod queue;
+mod retirement;
 mod runtime;
 mod state_metrics;
 mod storage;
@@ -30,7 +31,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::election::{self, Candidacy};
-use client::{Client, Recorder, SharedRegistry, WorkQueue};
+use client::{Client, Fence, Recorder, SharedRegistry, WorkQueue};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -78,6 +79,22 @@ fn cancelled_at(shutdown: impl Future<Output = ()> + Send + 'static) -> Cancella
     stop
 }
 
+/// Starts the two loops that have no driver. A Pod is retired only when its usage is stored.
+fn account_and_retire(
+    client: &Client,
+    informers: &Arc<Informers>,
+    metrics: &Metrics,
+    fence: &watch::Receiver<Option<Fence>>,
+    node_grace: Duration,
+    stop: &CancellationToken,
+) -> JoinSet<()> {
+    let (mut tasks, (recorded, accounted)) = (JoinSet::new(), watch::channel(0));
+    let (client, informers, metrics) = (client.clone(), informers.clone(), metrics.clone());
+    tasks.spawn(usage::run(client.clone(), informers.clone(), fence.clone(), node_grace, recorded, stop.clone()));
+    tasks.spawn(retirement::Retirement { client, informers, metrics, accounted }.run(fence.clone(), stop.clone()));
+    tasks
+}
+
 /// Runs all controllers until `shutdown`, then gives the claim up.
 pub async fn run(config: Config, shutdown: impl Future<Output = ()> + Send + 'static) {
     let stop = cancelled_at(shutdown);
@@ -93,8 +110,7 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()> + Send + 'st
     let turn = rush.turn(&config.client, &fence);
     let informers = Arc::new(Informers::start(&config.client, &release, turn));
     let metrics = Metrics::register(&config.metrics, &informers, fence.clone());
-    let mut drivers = JoinSet::new();
-    drivers.spawn(usage::run(config.client.clone(), informers.clone(), fence.clone(), config.node_grace, stop.clone()));
+    let mut drivers = account_and_retire(&config.client, &informers, &metrics, &fence, config.node_grace, &stop);
     // `component` signs the controller's events, and names it in logs and metrics.
     let mut drive = |component: &'static str, start: &Start<'_>| {
         let client = config.client.clone();
@@ -120,7 +136,7 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()> + Send + 'st
     let queues =
         queue::Config { client, fence: &fence, directives, link, sample_pod, metrics: &config.metrics, stop: &stop };
     drive("job-controller", &|informers, queue| {
-        Arc::new(job::JobController::start(informers, queue, directives.clone()))
+        Arc::new(job::JobController::start(informers, queue, directives.clone(), client, &stop))
     });
     drive("queue-controller", &|informers, queue| Arc::new(queue::Queues::start(informers, queue, &queues)));
     drive("cronjob-controller", &|informers, queue| Arc::new(cronjob::CronJobs::start(informers, queue)));

@@ -28,6 +28,7 @@ type Label = (&'static str, &'static str);
 pub struct Metrics {
     pub queues: QueueMetrics,
     ended: Family<[Label; 2], Counter>,
+    retired: Family<[Label; 1], Counter>,
     took: Family<[Label; 1], Histogram, fn() -> Histogram>,
 }
 
@@ -42,6 +43,7 @@ impl Metrics {
         let metrics = Metrics {
             queues: QueueMetrics::register(&mut registry),
             ended: Family::default(),
+            retired: Family::default(),
             took: Family::new_with_constructor(|| Histogram::new(exponential_buckets(0.0001, 4.0, 10))),
         };
         let help =
@@ -49,9 +51,17 @@ impl Metrics {
         registry.register("raftsman_reconcile", help, metrics.ended.clone());
         let help = "Time from dequeuing a key to the response to its writes";
         registry.register("raftsman_reconcile_duration_seconds", help, metrics.took.clone());
+        let help = "Finished objects that were removed to stay within the limits, by resource: pods or jobs";
+        registry.register("raftsman_retired", help, metrics.retired.clone());
+        metrics.retired("pods", 0);
+        metrics.retired("jobs", 0);
         registry.register_collector(Box::new(Census { informers: Arc::downgrade(informers), fence }));
         registry.register_collector(Box::new(crate::state_metrics::StateMetrics::new(informers)));
         metrics
+    }
+
+    pub fn retired(&self, resource: &'static str, count: usize) {
+        self.retired.get_or_create(&[("resource", resource)]).inc_by(count as u64);
     }
 
     /// A controller looked at a key, and how that ended, so long after the key was taken from the queue: `nothing` (to write),

@@ -182,7 +182,7 @@ impl Plan {
         let mut faults = if matches!(queues, None | Some(Faults)) { all_faults(rng, &settings) } else { Vec::new() };
         // The registration of an old API server outlasts it by 15 s.
         let upgraded = settings.upgrade_at.map_or(Duration::ZERO, |at| at + seconds(20));
-        let actions = match queues {
+        let mut actions = match queues {
             None if nodes == 0 => Vec::new(),
             None => workload::generate(rng, duration, nodes, upgraded),
             Some(Weights) => contention::weighted(rng, duration),
@@ -190,6 +190,10 @@ impl Plan {
         };
         if queues == Some(Failover) {
             faults = failovers(rng, &actions);
+        }
+        // This half is independent of the digits, which decide the kind of a seed.
+        if nodes > 0 && seed.count_ones() % 2 == 1 {
+            workload::retirement::add(rng, &mut actions, queues.is_none().then(|| duration - seconds(5)));
         }
         // A restore undoes work, and a short-lived certificate can expire in an outage and lock a healthy node out.
         settings.has_probes &=

@@ -9,6 +9,7 @@ mod gather;
 mod network;
 mod render;
 mod report;
+mod retirement;
 
 use std::path::PathBuf;
 

@@ -68,6 +68,7 @@ fn summary(report: &Report, now: DateTime<Utc>) -> String {
     lines.extend(report.network.as_ref().map(|network| ("Pod network", Some(network.describe()))));
     lines.extend([("Encryption", encryption), ("Recovery key", recovery_key)]);
     lines.push(("Last backup", report.backup.as_ref().map(|last| backup(last, now))));
+    lines.extend(report.retirement.as_ref().map(|retirement| ("Retirement", Some(retirement.describe()))));
     let line = |(label, value): (&str, Option<String>)| {
         format!("{:<15}{}\n", format!("{label}:"), value.as_deref().unwrap_or(UNKNOWN))
     };

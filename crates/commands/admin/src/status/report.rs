@@ -13,6 +13,7 @@ use server::known_members::KnownMember;
 
 use super::capacity::Capacity;
 use super::network::Network;
+use super::retirement::Retirement;
 
 /// Names in one message. The rest are counted.
 const NAMES_MAX: usize = 5;
@@ -68,6 +69,7 @@ pub struct Report {
     pub certificates: Vec<Certificate>,
     pub ca_rotation: Option<String>,
     pub encryption: Option<encryption::Summary>,
+    pub retirement: Option<Retirement>,
     pub recovery_key: Option<RecoveryKey>,
     pub backup: Option<Backup>,
     pub errors: Vec<Finding>,
@@ -229,6 +231,10 @@ impl Report {
         }
         if let Some(state) = cluster.recovery_key {
             self.add_recovery_key(state);
+        }
+        self.retirement = cluster.retirement.as_ref().map(Retirement::new);
+        if let Some(problem) = cluster.retirement.map(|state| state.problem).filter(|problem| !problem.is_empty()) {
+            self.warning("RetirementBlocked", format!("finished Pods are not retired, because {problem}"));
         }
         if has("backup") {
             let summary = backup::summarize(&cluster.snapshot_records, now);

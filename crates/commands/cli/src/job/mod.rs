@@ -53,7 +53,7 @@ pub enum JobCommand {
     #[command(visible_alias = "wait")]
     #[command(
         after_help = "Exits with 0 if all Jobs complete, 1 if any fails or is deleted unfinished, and otherwise 124 if \
-        --timeout expires. A named Job that no longer exists has the result of its record. \
+        --timeout expires. A retired Job has the result of its record. \
         If the server becomes unreachable, the command retries for 60 seconds or until --timeout \
         expires, whichever is first. A selector is evaluated once, at the start.\n\n\
         Examples:\n  raftsman job watch report\n  raftsman job watch extract load --timeout 1h30m"

@@ -89,17 +89,15 @@ async fn latest_or_recorded(target: &Target<Job>) -> Result<Job, client::Error> 
         Err(error) if error.is_not_found() => error,
         live => return live,
     };
-    let record = if_recorded(latest_record(&target.session, &target.name).await)?.ok_or(not_found)?;
+    let record = if_recorded(latest_record(&target.session, &target.name).await)?;
+    // After a user's deletion, an old success must not pass for that of a Job that was never created again.
+    let record = record.filter(|record| record.retired).ok_or(not_found)?;
     let (ended, job) = (api::time::opt(&record.end_time).unwrap_or_default(), record.job.unwrap_or_default());
-    eprintln!(
-        "raftsman: Job {} ended at {} and no longer exists; using its record",
-        job.name(),
-        api::time::rfc3339(ended)
-    );
+    eprintln!("raftsman: Job {} ended at {} and was retired; using its record", job.name(), api::time::rfc3339(ended));
     Ok(job)
 }
 
-/// The Jobs that the targets mean, each once. A deleted Job comes from its record.
+/// The Jobs that the targets mean, each once. A retired Job comes from its record.
 pub async fn latest_of_each(mut targets: Vec<Target<Job>>, failures: &mut Failures) -> Result<Vec<Job>, Failure> {
     drop_superseded(&mut targets);
     let (mut jobs, mut seen) = (Vec::new(), HashSet::new());

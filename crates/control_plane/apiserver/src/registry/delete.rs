@@ -49,6 +49,7 @@ pub(super) fn parse_options(options: &proto::meta_v1::DeleteOptions) -> Result<D
         dry_run: !options.dry_run.is_empty(),
         disruption: None,
         disruption_causes: Vec::new(),
+        retire: false,
     })
 }
 

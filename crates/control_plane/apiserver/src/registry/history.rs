@@ -62,12 +62,7 @@ impl Registry {
         let recorded = move |name: &str, cron_job: Option<&str>| {
             let (uid, index) = (self.namespace_uid(namespace), self.history.index());
             let Some(namespace) = uid.and_then(|uid| index.namespace(&uid)) else { return Vec::new() };
-            // A CronJob's runs are indexed, which saves a scan of the namespace in every run's Commit.
-            let entries: Box<dyn Iterator<Item = _>> = match cron_job {
-                Some(cron_job) => Box::new(namespace.runs.get(cron_job).into_iter().flatten()),
-                None => Box::new(namespace.records.values()),
-            };
-            let attempts = entries.filter(|entry| *entry.name == *name || *entry.retry_of == *name);
+            let attempts = namespace.attempts(name).filter(|entry| cron_job.is_none_or(|it| *entry.cron_job == *it));
             attempts.map(|entry| (entry.end, entry.name.to_string(), entry.verdict)).collect()
         };
         let has_verdicts = version::current(&self.caches) >= verdict::SINCE;

@@ -42,6 +42,7 @@ mod quota;
 mod read;
 mod restriction;
 mod results;
+mod retirement;
 mod retry;
 mod review;
 mod running;

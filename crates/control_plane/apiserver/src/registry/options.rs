@@ -132,6 +132,8 @@ pub struct DeleteOptions {
     pub disruption: Option<Disruption>,
     /// The causes of its message.
     pub disruption_causes: Vec<api::cause::Cause>,
+    /// The cluster removes the object to stay within its limits, so nothing of it may be lost.
+    pub retire: bool,
 }
 
 impl DeleteOptions {

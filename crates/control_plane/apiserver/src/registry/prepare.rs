@@ -150,6 +150,9 @@ impl Registry {
         let mut object = sent.clone_box();
         let proposed_uid = object.metadata().uid.clone();
         let generated = metadata::for_create(&mut *object, target, ctx.now)?;
+        if !begun {
+            self.settle_generated_name(ctx, target, &mut object, generated)?;
+        }
         // A controller may name the object by its uid elsewhere in the same group.
         if ctx.identity.in_group(apiserver_core::auth::CONTROL_PLANE) && uuid::Uuid::parse_str(&proposed_uid).is_ok() {
             object.metadata_mut().uid = proposed_uid;
@@ -279,6 +282,9 @@ impl Registry {
         } else {
             prepared.attachment = self.attachment(&old, &prepared.object, false, ctx.now);
             prepared.changes.push(put(resource, target.namespace, target.name, &prepared.object));
+        }
+        if options.retire {
+            self.retire(ctx, &old, &mut prepared)?;
         }
         Ok(prepared)
     }

@@ -18,6 +18,7 @@ pub(crate) mod network_view;
 pub(crate) mod pipeline;
 pub(crate) mod queues;
 pub(crate) mod quota_status;
+pub(crate) mod retirement;
 pub(crate) mod role_aggregation;
 pub mod status;
 pub(crate) mod system_services;

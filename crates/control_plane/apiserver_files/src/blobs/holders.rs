@@ -29,7 +29,7 @@ pub struct Holder {
     expires: i64,
     /// The Unix time from which it has stored blobs there. 0 if an older server advertised it first.
     #[serde(default)]
-    since: i64,
+    pub since: i64,
 }
 
 fn key(prefix: &str, name: &str, location: &str) -> String {

@@ -22,6 +22,8 @@ mod upload;
 use std::sync::Arc;
 
 use apiserver_core::model::keys::LOG_ARCHIVES;
+use apiserver_core::storage::cache::Caches;
+use apiserver_core::storage::records;
 pub use list::Runs;
 pub use sources::LogArchive;
 
@@ -34,4 +36,9 @@ pub async fn run(archive: Arc<LogArchive>) {
             retention::run(&archive.handles, &archive.config, store, &archive.metrics).await;
         }
     });
+}
+
+/// The Unix time from which logs have been archived. `None` if the archive is off on all servers.
+pub fn since(caches: &Caches) -> Option<i64> {
+    records::list::<holders::Holder>(caches, LOG_ARCHIVES).iter().map(|record| record.value.since).min()
 }

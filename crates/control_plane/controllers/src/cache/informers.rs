@@ -31,6 +31,8 @@ use crate::cache::storage_informers;
 
 /// Index: the objects that name this uid as an owner.
 pub const OWNER: &str = "owner";
+/// Index, under the empty value: the objects for which [`ObjectView::is_attached`] holds.
+pub const ATTACHED: &str = "attached";
 /// Index: the objects of this namespace.
 pub const NAMESPACE: &str = "namespace";
 /// Index: the Pods that are bound to this node.
@@ -274,6 +276,7 @@ impl Start<'_> {
         builder
             .index(OWNER, |object| object.view().owners.iter().map(|owner| owner.uid.clone()).collect())
             .index(NAMESPACE, |object| vec![object.view().namespace.clone()])
+            .index(ATTACHED, |object| object.view().is_attached().then(String::new).into_iter().collect())
             .in_turn(self.turn.clone())
             .start(self.client, self.shutdown.clone())
     }

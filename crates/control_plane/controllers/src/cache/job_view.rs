@@ -13,7 +13,7 @@ use api::kind::Kind;
 use api::meta::Object;
 use api::proto::batch_v1::Job;
 use api::time::Instant;
-use api::{dependency, queue, retry};
+use api::{dependency, queue, retirement, retry};
 use prost::Message;
 
 use crate::cache::object_view::{ObjectView, View};
@@ -25,6 +25,11 @@ pub struct JobView {
     pub is_queued: bool,
     pub has_ttl: bool,
     pub has_active_pods: bool,
+    pub has_generated_name: bool,
+    /// It and its Pods are exempt from retirement: a user wants that, or another controller may still read them.
+    pub is_kept: bool,
+    /// `status.createdBy`.
+    pub creator: Box<str>,
     pub created: Option<Instant>,
     pub ended: Option<Instant>,
     content: Content,
@@ -38,6 +43,7 @@ enum Content {
 impl JobView {
     /// Drops `metadata.managedFields`, which no controller reads.
     pub fn of(mut job: Job) -> JobView {
+        let has_generated_name = retirement::has_generated_name(&job);
         job.metadata.get_or_insert_default().managed_fields = Vec::new();
         let state = JobState::of(&job);
         let is_idle = state.is_finished() || queue::of_job(&job).is_some_and(|queue| queue.admission.is_none());
@@ -47,6 +53,9 @@ impl JobView {
             is_queued: queue::of_job(&job).is_some(),
             has_ttl: job.spec.as_ref().is_some_and(|spec| spec.ttl_seconds_after_finished.is_some()),
             has_active_pods: job.status.as_ref().is_some_and(|status| status.active > 0),
+            has_generated_name,
+            is_kept: retirement::is_kept(job.meta()) || job.spec.as_ref().and_then(job_state::other_manager).is_some(),
+            creator: job.status.as_ref().map_or("", |status| &status.created_by).into(),
             created: job.created_at(),
             ended: job_state::ended_at(&job),
             content: if is_idle && !is_linked(&job) {

@@ -41,6 +41,22 @@ impl ObjectView {
         self.finalizers.iter().any(|held| held == finalizer)
     }
 
+    pub fn revision(&self) -> i64 {
+        self.resource_version.parse().unwrap_or_default()
+    }
+
+    /// Whether it is a Pod whose only owner is the Job that controls it.
+    pub fn is_pod_of_job(&self) -> bool {
+        let is_job = |owner: &OwnerReference| owner.kind == "Job" && owner.api_version == "batch/v1";
+        self.kind.kind == "Pod"
+            && matches!(&self.owners[..], [owner] if is_job(owner) && owner.controller == Some(true))
+    }
+
+    /// Whether a Pod or a Job owns it, other than a Job owns its Pods.
+    pub fn is_attached(&self) -> bool {
+        !self.is_pod_of_job() && self.owners.iter().any(|owner| owner.kind == "Pod" || owner.kind == "Job")
+    }
+
     /// What a write refers to it by.
     pub fn seen(&self) -> ObjectMeta {
         ObjectMeta {

@@ -137,6 +137,8 @@ pub struct PodView {
     pub queue: Option<Box<PodQueue>>,
     /// Set once it is bound.
     pub accounting: Option<PodUsage>,
+    /// It is exempt from retirement: a user wants that, or only its node has its whole log.
+    pub is_kept: bool,
 }
 
 /// Failures of one index of a Job.
@@ -170,7 +172,7 @@ impl PodView {
     /// Takes what is kept.
     pub fn of(pod: Pod) -> PodView {
         let (queue, accounting) = (PodQueue::of(&pod), PodUsage::of(&pod, rate));
-        let admission = admission(&pod);
+        let (admission, has_long_log) = (admission(&pod), api::log_run::exceeds_archive(&pod));
         let meta = pod.metadata.unwrap_or_default();
         let spec = pod.spec.unwrap_or_default();
         let status = pod.status.unwrap_or_default();
@@ -197,6 +199,7 @@ impl PodView {
         PodView {
             queue,
             accounting,
+            is_kept: has_long_log || api::retirement::is_kept(&meta),
             preempted: was_cut_short && is_disrupted(&status, job_gang::PREEMPTED),
             disruption: disruption(&status, was_deleted || (was_cut_short && spec.node_name.is_empty())),
             started: status.container_statuses.iter().filter_map(started_at).min(),

@@ -11,6 +11,7 @@ mod observe;
 mod outputs;
 mod quota_reservations;
 mod quota_waiters;
+mod retired;
 mod stopped_peaks;
 mod template;
 mod waiters;
@@ -27,8 +28,9 @@ use api::proto::batch_v1::Job;
 use api::proto::meta_v1::Status;
 use api::time::Instant;
 use client::commit::{GROUP_OPS_ETCD, GROUP_OPS_MAX};
-use client::{EventDraft, WorkQueue};
+use client::{Client, EventDraft, WorkQueue};
 use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
 
 pub use decide::{Snapshot, decide};
 
@@ -65,6 +67,7 @@ pub struct JobController {
     waiters: waiters::Waiters,
     stopped_peaks: stopped_peaks::StoppedPeaks,
     stalls: StallClocks,
+    retired: Arc<retired::RetiredJobs>,
     reservations: QuotaReservations,
     /// How many writes a group may have: what our own store takes, until the API says that it has another.
     group_max: AtomicUsize,
@@ -73,10 +76,19 @@ pub struct JobController {
 
 impl JobController {
     /// Puts into `queue` the Jobs that there are, and from now on those that change or whose Pods do.
-    pub fn start(informers: &Arc<Informers>, queue: WorkQueue, directives: Directives) -> Self {
+    pub fn start(
+        informers: &Arc<Informers>,
+        queue: WorkQueue,
+        directives: Directives,
+        client: &Client,
+        stop: &CancellationToken,
+    ) -> Self {
         // First, so that a peak is known when its Job is queued.
         let stopped_peaks = stopped_peaks::StoppedPeaks::follow(&informers.pods);
         let stalls = StallClocks::follow(&informers.pods, |pod| pod.queue.is_some() && pod.is_tracked());
+        let retired = retired::RetiredJobs::follow(&informers.jobs);
+        let lookups = retired.clone().run(client.clone(), informers.jobs.clone(), queue.clone());
+        tokio::spawn(stop.clone().run_until_cancelled_owned(lookups));
         observe::enqueue_changes(informers, &queue);
         let nodes = nodes::Nodes::follow(informers, &queue);
         let waiters = waiters::Waiters::start(informers, &queue);
@@ -89,6 +101,7 @@ impl JobController {
             waiters,
             stopped_peaks,
             stalls,
+            retired,
             reservations,
             group_max,
             took_over_at: Mutex::default(),
@@ -148,7 +161,7 @@ impl Controller for JobController {
         {
             return Plan { requeue_after: Some(wait), ..Plan::nothing("waiting for its grant to be renewed") };
         }
-        let parents = observe::parents(&self.informers, &job);
+        let parents = observe::parents(&self.informers, &self.retired, &job);
         let waited_for = observe::is_waited_for(&self.informers, &job);
         let (unowned, failed) = (observe::candidates(all_pods, &job), observe::failed(all_pods, key, &job));
         let namespace = job.namespace().to_owned();

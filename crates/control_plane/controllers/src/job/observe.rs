@@ -16,6 +16,7 @@ use client::informer::Delta;
 use client::{Informer, WorkQueue};
 
 use super::decide::dependencies::awaits;
+use super::retired::RetiredJobs;
 use crate::cache::informers::Informers;
 use crate::cache::job_indices::{
     FAILED_BY_JOB, JOBS_BY_CRON_JOB, JOBS_BY_PARENT, NEEDING_SLOT, PODS_BY_JOB, RETRIES, SELECTING_JOBS, UNOWNED,
@@ -42,7 +43,7 @@ fn key(job: &JobView) -> String {
 }
 
 /// The Jobs that `dependent` depends on, by name. Those that can no longer matter are not decoded.
-pub(super) fn parents(informers: &Informers, dependent: &Job) -> BTreeMap<String, Arc<Job>> {
+pub(super) fn parents(informers: &Informers, retired: &RetiredJobs, dependent: &Job) -> BTreeMap<String, Arc<Job>> {
     let (jobs, known) = (&informers.jobs, dependencies(Some(dependent)));
     let is_final = |at: usize, on: &JobDependency| {
         let is_met = known.get(at).is_some_and(|known| known.name == on.name && known.state == dependency::STATE_MET);
@@ -51,12 +52,16 @@ pub(super) fn parents(informers: &Informers, dependent: &Job) -> BTreeMap<String
         is_met && on.condition != dependency::INDEX_COMPLETE && is_encoded() && jobs.by_index(RETRIES, &key).is_empty()
     };
     let open = dependency::of(dependent).into_iter().enumerate().filter(|(at, on)| !is_final(*at, on));
-    open.filter_map(|(_, on)| parent(informers, dependent, &on).map(|parent| (on.name, parent))).collect()
+    open.filter_map(|(_, on)| parent(informers, retired, dependent, &on).map(|parent| (on.name, parent))).collect()
 }
 
 /// The Job that `dependent` depends on, or what is known of it where it is gone.
-fn parent(informers: &Informers, dependent: &Job, on: &JobDependency) -> Option<Arc<Job>> {
-    meant(&informers.jobs, dependent, &on.name).or_else(|| {
+fn parent(informers: &Informers, retired: &RetiredJobs, dependent: &Job, on: &JobDependency) -> Option<Arc<Job>> {
+    let from_history = || {
+        let key = meta::key_of(dependent.namespace(), &on.name);
+        retry::latest(Some(retired.get(&key)?), retries(&informers.jobs, &key), None)
+    };
+    meant(&informers.jobs, dependent, &on.name).or_else(from_history).or_else(|| {
         let cron_job = informers.cron_jobs.get(dependent.namespace(), &on.cron_job);
         let cron_job = cron_job.filter(|_| needs_record(dependent, on))?;
         cron_records::recall(&cron_job.read(), &on.name).map(Arc::new)
@@ -75,8 +80,11 @@ pub(super) fn misses_run(jobs: &Informer<JobView>, dependent: &Job) -> bool {
 /// The Job that `dependent` means by this name.
 fn meant(jobs: &Informer<JobView>, dependent: &Job, name: &str) -> Option<Arc<Job>> {
     let key = meta::key_of(dependent.namespace(), name);
-    let retries = jobs.by_index(RETRIES, &key).iter().map(|retry| retry.read()).collect();
-    retry::latest(jobs.get_key(&key).map(|first| first.read()), retries, dependent.created_at())
+    retry::latest(jobs.get_key(&key).map(|first| first.read()), retries(jobs, &key), dependent.created_at())
+}
+
+fn retries(jobs: &Informer<JobView>, key: &str) -> Vec<Arc<Job>> {
+    jobs.by_index(RETRIES, key).iter().map(|retry| retry.read()).collect()
 }
 
 /// Whether some Job still has to record how this one ends.

@@ -41,6 +41,8 @@ struct Accounting {
     started: Instant,
     /// Set while this process leads.
     meter: Mutex<Option<Meter>>,
+    /// The usage of the Pods that had ended by this revision is stored.
+    recorded: watch::Sender<i64>,
 }
 
 /// The writes of one epoch.
@@ -48,6 +50,8 @@ struct Outbox {
     fence: Fence,
     sequence: u64,
     requests: VecDeque<UsageAddRequest>,
+    /// The meter has nothing left of the Pods that had ended by this revision.
+    taken: i64,
 }
 
 /// Meters while this process leads. At `stop` it records the rest.
@@ -56,9 +60,10 @@ pub async fn run(
     informers: Arc<Informers>,
     mut fence: watch::Receiver<Option<Fence>>,
     node_grace: Duration,
+    recorded: watch::Sender<i64>,
     stop: CancellationToken,
 ) {
-    let this = Arc::new(Accounting { client, informers, started: Instant::now(), meter: Mutex::default() });
+    let this = Arc::new(Accounting { client, informers, started: Instant::now(), meter: Mutex::default(), recorded });
     let weak = Arc::downgrade(&this);
     this.informers.pods.on_change(move |delta| {
         let Some(this) = weak.upgrade() else { return };
@@ -113,7 +118,7 @@ impl Accounting {
         if stop.run_until_cancelled(self.resume(fence.epoch, node_grace)).await.is_none() {
             return;
         }
-        let mut outbox = Outbox { fence, sequence: 0, requests: VecDeque::new() };
+        let mut outbox = Outbox { fence, sequence: 0, requests: VecDeque::new(), taken: 0 };
         stop.run_until_cancelled(self.record(&mut outbox)).await;
         let last = async {
             self.confirm().await?;
@@ -137,6 +142,7 @@ impl Accounting {
             sleep(CONFIRM_EVERY / 8).await;
         };
         let watermark = cursor.watermark.as_ref().and_then(time::from_micro_time).map_or(0, |at| at.timestamp_millis());
+        self.recorded.send_replace(cursor.sequence as i64);
         let has_gap = {
             // Locked before the list is taken, so that no change falls between the two.
             let mut meter = self.meter.lock();
@@ -155,8 +161,13 @@ impl Accounting {
         loop {
             let step = async {
                 self.confirm().await?;
-                let every =
-                    if self.with(|meter| meter.has_ended_pods()) { pause.min(WRITE_EVERY) } else { WRITE_EVERY };
+                let observed = self.informers.pods.progress().revision();
+                let every = if self.with(|meter| meter.has_ended_pods()) {
+                    pause.min(WRITE_EVERY)
+                } else {
+                    outbox.taken = observed;
+                    WRITE_EVERY
+                };
                 if outbox.requests.is_empty() && taken.elapsed() >= every {
                     self.take(outbox);
                     (taken, pause) = (Instant::now(), WRITE_ENDED_EVERY * outbox.requests.len() as u32);
@@ -188,11 +199,11 @@ impl Accounting {
 
     fn take(&self, outbox: &mut Outbox) {
         // Numbering from the revision tells the next leader which Pods had ended.
-        let observed = self.informers.pods.progress().revision().unsigned_abs();
+        outbox.taken = self.informers.pods.progress().revision();
         let records = self.with(|meter| meter.take(self.now()));
         let watermark = Some(time::to_micro_time(self.client.now()));
         for records in records.chunks(BATCH_MAX) {
-            outbox.sequence = observed.max(outbox.sequence + 1);
+            outbox.sequence = outbox.taken.unsigned_abs().max(outbox.sequence + 1);
             let (fence, sequence) = (Some(outbox.fence.clone()), outbox.sequence);
             outbox.requests.push_back(UsageAddRequest { fence, sequence, watermark, records: records.to_vec() });
         }
@@ -203,6 +214,7 @@ impl Accounting {
             self.client.add_usage(request.clone()).await?;
             outbox.requests.pop_front();
         }
+        self.recorded.send_modify(|recorded| *recorded = outbox.taken.max(*recorded));
         Ok(())
     }
 }

@@ -83,7 +83,7 @@ fn source(dependency: &Value) -> &str {
     dependency["cronJob"].as_str().unwrap_or(dependency.text("name"))
 }
 
-fn is_deleted_by_user(record: &Record, name: &str) -> bool {
+pub fn is_deleted_by_user(record: &Record, name: &str) -> bool {
     let affects = |object: &str| object.contains(&format!("Job {name}")) || object.starts_with("Namespace");
     let deletes =
         |event: &Event| matches!(event, Event::Action { verb, object, .. } if verb == "delete" && affects(object));

@@ -23,6 +23,7 @@ mod quiescence;
 mod quotas;
 mod replay;
 mod results;
+mod retirement;
 mod schedules;
 mod starts;
 #[cfg(test)]
@@ -61,6 +62,7 @@ const CHECKERS: &[(&str, Checker)] = &[
     ("quotas", quotas::check),
     ("usage", usage::check),
     ("history", history::check),
+    ("retirement", retirement::check),
     ("alerts", alerts::check),
     ("deserved", deserved::check),
     ("views", views::check),

@@ -28,6 +28,8 @@ pub enum Action {
     AddWebhook(String, String),
     /// From now on the webhook receiver responds with this status.
     Respond(u16),
+    /// Enables retirement with these flags.
+    Retire(String),
 }
 
 impl Action {
@@ -42,6 +44,7 @@ impl Action {
             | Action::Drain(_)
             | Action::Backfill(..)
             | Action::AddWebhook(..)
+            | Action::Retire(_)
             | Action::Respond(_) => return None,
         };
         matches!(&*target.kind, "Job" | "CronJob" | "Pod").then(|| target.name.trim_end_matches("-*").to_owned())
@@ -105,6 +108,7 @@ impl fmt::Display for Action {
             Action::Run(target) => write!(f, "run {target}"),
             Action::Backfill(_, names, seconds) => write!(f, "backfill {seconds} s of {}", names.join(", ")),
             Action::AddWebhook(name, flags) => write!(f, "add webhook {name} {flags}"),
+            Action::Retire(flags) => write!(f, "enable retirement {flags}"),
             Action::Respond(status) => write!(f, "respond to webhooks with {status}"),
         }
     }

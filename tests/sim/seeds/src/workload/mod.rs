@@ -5,6 +5,7 @@ pub mod contention;
 mod generate;
 pub mod probes;
 mod receiver;
+pub mod retirement;
 mod settle;
 mod user;
 mod views;

@@ -73,6 +73,7 @@ impl User {
             Action::AddWebhook(name, flags) => {
                 self.command(&format!("webhook add {name} --url {}{name} {flags}", self.receiver.url)).map(drop)
             }
+            Action::Retire(flags) => self.command(&format!("retirement enable {flags}")).map(drop),
             Action::Respond(status) => {
                 self.receiver.respond_with(*status);
                 Ok(())

@@ -32,7 +32,7 @@ use crate::names::LABEL_MAX;
 use crate::time::Instant;
 
 /// What kubectl has applied to the Job before, which says nothing of its retry.
-pub(super) const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+pub(crate) const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// Why a Job cannot run again.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]

@@ -246,6 +246,7 @@ fn write<'a>(
                 options: DeleteOptions {
                     disruption: delete.disruption,
                     disruption_causes: delete.disruption_causes,
+                    retire: delete.retire,
                     ..options
                 },
             }

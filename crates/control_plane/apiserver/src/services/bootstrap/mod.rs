@@ -7,6 +7,7 @@ mod default_storage_class;
 use std::time::Duration;
 
 use api::kind::Kind;
+use api::retirement::{self, Limits, SETTING};
 use api::status::StatusError;
 use apiserver_core::model::resource::resource_of;
 use apiserver_core::reconciler::{Reconciler, cluster_version_reached};
@@ -68,7 +69,10 @@ pub(crate) async fn complete(registry: &Registry, is_fallback: bool) {
 async fn create_namespaces(registry: &Registry) -> Result<(), StatusError> {
     registry.caches.consistent().await?;
     for name in NAMESPACES {
-        let metadata = Some(ObjectMeta { name: name.to_owned(), ..ObjectMeta::default() });
+        // Only a new cluster gets the setting, because only it lacks the namespace.
+        let setting = (name == retirement::NAMESPACE).then(|| (SETTING.to_owned(), Limits::default().to_string()));
+        let annotations = setting.into_iter().collect();
+        let metadata = Some(ObjectMeta { name: name.to_owned(), annotations, ..ObjectMeta::default() });
         registry.create_if_missing("", Box::new(Namespace { metadata, ..Namespace::default() })).await?;
     }
     for namespace in registry.caches.kind(resource_of::<Namespace>()).view("", 0).objects {

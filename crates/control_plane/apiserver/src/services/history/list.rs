@@ -65,7 +65,8 @@ fn select(registry: &Registry, scopes: &[Scope], filter: &Filter<'_>) -> (Vec<Lo
     for scope in scopes {
         let Some(namespace) = index.namespace(&scope.uid) else { continue };
         let entries: Box<dyn Iterator<Item = &Arc<Entry>>> = match filter.request.cron_job.as_str() {
-            "" => Box::new(namespace.records.values()),
+            "" if filter.request.name.is_empty() => Box::new(namespace.records.values()),
+            "" => Box::new(namespace.attempts(&filter.request.name)),
             cron_job => Box::new(namespace.runs.get(cron_job).into_iter().flatten()),
         };
         let words = filter.words(&namespace.name);

@@ -20,7 +20,7 @@ pub(crate) fn earlier_runs(registry: &Registry, ctx: &RequestContext, job: &Job)
     let name = api::retry::known_as(job);
     let mut runs: Vec<_> = match job_record::cron_job(job) {
         Some(cron_job) => namespace.runs.get(cron_job).into_iter().flatten().collect(),
-        None => namespace.records.values().filter(|run| *run.name == *name || *run.retry_of == *name).collect(),
+        None => namespace.attempts(name).collect(),
     };
     runs.retain(|run| run.result == COMPLETE && run.end >= cutoff && *run.uid != *job.uid());
     runs.sort_unstable();

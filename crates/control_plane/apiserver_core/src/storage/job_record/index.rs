@@ -69,6 +69,22 @@ impl PartialEq for Entry {
 
 impl Eq for Entry {}
 
+/// An entry that sorts by its name first. A set of these costs one pointer for each record.
+#[derive(Debug, PartialEq, Eq)]
+struct ByName(Arc<Entry>);
+
+impl Ord for ByName {
+    fn cmp(&self, other: &ByName) -> Ordering {
+        (&self.0.name, &self.0).cmp(&(&other.0.name, &other.0))
+    }
+}
+
+impl PartialOrd for ByName {
+    fn partial_cmp(&self, other: &ByName) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
 /// A template, and who refers to it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Template {
@@ -89,6 +105,9 @@ pub struct Namespace {
     pub records: HashMap<Arc<str>, Arc<Entry>>,
     /// By CronJob name.
     pub runs: HashMap<Box<str>, BTreeSet<Arc<Entry>>>,
+    names: BTreeSet<ByName>,
+    /// By the name of the first attempt.
+    retries: HashMap<Box<str>, BTreeSet<Arc<Entry>>>,
     /// By hash.
     pub templates: HashMap<Arc<str>, Template>,
     /// The labels that did not fit into a record, by the hash of the template that has them.
@@ -156,15 +175,26 @@ impl Namespace {
     /// The Job of this name with this UID or, if `uid` is empty, the newest one.
     pub fn find(&self, name: &str, uid: &str) -> Option<&Arc<Entry>> {
         if uid.is_empty() {
-            return self.records.values().filter(|entry| *entry.name == *name).max();
+            return self.named(name).next_back();
         }
         self.records.get(uid).filter(|entry| *entry.name == *name)
+    }
+
+    /// The Jobs of this name, and their retries.
+    pub fn attempts<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Arc<Entry>> + use<'a> {
+        self.named(name).chain(self.retries.get(name).into_iter().flatten().filter(|it| it.name != it.retry_of))
+    }
+
+    /// From the oldest to the newest.
+    fn named<'a>(&'a self, name: &str) -> impl DoubleEndedIterator<Item = &'a Arc<Entry>> + use<'a> {
+        let bound = |end| ByName(Arc::new(Entry { name: name.into(), end, ..Entry::default() }));
+        self.names.range(bound(Instant::MIN_UTC)..bound(Instant::MAX_UTC)).map(|entry| &entry.0)
     }
 
     /// The newest retry that followed `entry`, before the name was used for another Job; else `entry` itself.
     pub fn latest_attempt<'a>(&'a self, entry: &'a Arc<Entry>) -> &'a Arc<Entry> {
         let first = if entry.retry_of.is_empty() { &entry.name } else { &entry.retry_of };
-        let later = || self.records.values().filter(|other| *other > entry);
+        let later = || self.attempts(first).filter(|other| *other > entry);
         let reused = later().filter(|other| other.name == *first).min();
         later()
             .filter(|other| other.retry_of == *first && reused.is_none_or(|reused| *other < reused))
@@ -212,21 +242,24 @@ impl Namespace {
             template,
             bytes: size(&kv.key, &kv.value),
         });
-        if !entry.cron_job.is_empty() {
-            self.runs.entry(entry.cron_job.clone()).or_default().insert(entry.clone());
+        for (sets, name) in [(&mut self.runs, &entry.cron_job), (&mut self.retries, &entry.retry_of)] {
+            if !name.is_empty() {
+                sets.entry(name.clone()).or_default().insert(entry.clone());
+            }
         }
+        self.names.insert(ByName(entry.clone()));
         self.records.insert(entry.uid.clone(), entry);
     }
 
     /// Returns the bytes that it had.
     fn remove(&mut self, uid: &str, revision: i64) -> u32 {
         let Some(entry) = self.records.remove(uid) else { return 0 };
-        if let Some(runs) = self.runs.get_mut(&entry.cron_job) {
-            runs.remove(&entry);
-            if runs.is_empty() {
-                self.runs.remove(&entry.cron_job);
+        for (sets, name) in [(&mut self.runs, &entry.cron_job), (&mut self.retries, &entry.retry_of)] {
+            if sets.get_mut(name).is_some_and(|set| set.remove(&entry) && set.is_empty()) {
+                sets.remove(name);
             }
         }
+        self.names.remove(&ByName(entry.clone()));
         if let Some(hash) = &entry.template
             && let Some(template) = self.templates.get_mut(hash)
         {

@@ -28,6 +28,15 @@ pub struct Attachment {
     pub dropped: Option<&'static str>,
 }
 
+/// Why a Job cannot be retired.
+#[derive(Debug)]
+pub enum NotRetired {
+    /// The history has reached its ceiling.
+    Full,
+    /// Its record would lack something that a retry or a dependent needs.
+    TooLarge,
+}
+
 /// The hash under which an encoded template is stored.
 pub fn template_hash(template: &[u8]) -> String {
     hex::encode(&Sha256::digest(template)[..16])
@@ -48,6 +57,30 @@ impl Records {
     /// The record of a Job that has finished, or is deleted at `now`.
     pub fn attachment(&self, namespace_uid: &str, job: &Job, now: Instant) -> Attachment {
         let (record, template) = self.split(job, now);
+        self.changes(namespace_uid, job, &record, template)
+    }
+
+    /// The changes that record a Job as retired. There are none if its record has expired.
+    ///
+    /// # Errors
+    /// Why the history cannot stand in for the Job.
+    pub fn retirement(&self, namespace_uid: &str, job: &Job, now: Instant) -> Result<PreparedGroup, NotRetired> {
+        let mut group = PreparedGroup::default();
+        let (record, template) = self.split(job, now);
+        if api::time::opt(&record.end_time).is_some_and(|end| end < self.cutoff(now)) {
+            return Ok(group);
+        }
+        if template.is_none() || api::job_record::loses_progress(&record) {
+            return Err(NotRetired::TooLarge);
+        }
+        let attachment = self.changes(namespace_uid, job, &JobRecord { retired: true, ..record }, template);
+        if attachment.is_empty() {
+            return Err(NotRetired::Full);
+        }
+        attachment.add_to(&mut group, usize::MAX).then_some(group).ok_or(NotRetired::TooLarge)
+    }
+
+    fn changes(&self, namespace_uid: &str, job: &Job, record: &JobRecord, template: Option<Vec<u8>>) -> Attachment {
         let hash = record.template_hash.as_str();
         let index = self.index();
         if index.bytes >= self.limits().ceiling {

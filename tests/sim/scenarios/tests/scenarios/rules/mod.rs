@@ -16,6 +16,7 @@ mod queue_sharing;
 mod quotas;
 mod rejected_writes;
 mod reservations;
+mod retirement;
 mod webhooks;
 mod workflows;
 

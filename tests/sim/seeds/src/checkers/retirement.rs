@@ -1,0 +1,51 @@
+//! A Job that neither a user, a TTL nor an owner deletes goes only by retirement, and its record then stands in for it.
+
+use prost::Message;
+use proto::raftsman_v1::JobRecord;
+
+use super::dependencies::is_deleted_by_user;
+use super::replay::{may_have_expired, replay};
+use crate::object::Object;
+use crate::record::{Findings, Record};
+
+pub fn check(record: &Record, findings: &mut Findings) {
+    if findings.exempts(may_have_expired(record), "clock jump beyond the retention") {
+        return;
+    }
+    for branch in &record.branches {
+        replay(branch, |step| {
+            for write in step.writes("Job").filter(|job| job.new.is_null()) {
+                let job = write.old;
+                let change = step.changes.iter().find(|change| change.key.ends_with(&format!("/jobs/{}", job.uid())));
+                let stored = change.and_then(|change| JobRecord::decode(&*change.after.as_ref()?.bytes).ok());
+                let expires = job.has("spec.ttlSecondsAfterFinished") || !job.owner().is_empty() || job.is_deleting();
+                let mut require =
+                    |holds, problem: &str| findings.require(holds, step.at, write.key, || problem.to_owned());
+                let Some(stored) = stored.filter(|stored| stored.retired) else {
+                    // A user deletes the runs of a CronJob by their prefix.
+                    let prefix = job.name().split('-').next().unwrap_or_default();
+                    require(expires || is_deleted_by_user(record, prefix), "removed without a retired record");
+                    continue;
+                };
+                let status = stored.job.and_then(|job| job.status).unwrap_or_default();
+                let is_whole = i64::from(status.succeeded) == job.number("status.succeeded")
+                    && status.completed_indexes == job.text("status.completedIndexes")
+                    && status.outputs.len() == job.list("status.outputs").len();
+                require(is_whole, "its record lacks successes");
+                require(job.result().is_some() && !expires, "retired although it is unfinished, owned or has a TTL");
+                require(job.annotation("raftsman.io/generated-name") == job.name(), "retired although it is named");
+                require(step.all("Pod").all(|pod| pod.owner() != job.uid()), "retired before its Pods");
+            }
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::checkers::replay::fixtures::*;
+
+    #[test]
+    fn a_job_must_not_vanish() {
+        assert_last_violates(super::check, [job("j", "Complete"), ("j".to_owned(), None)], "without a retired record");
+    }
+}
