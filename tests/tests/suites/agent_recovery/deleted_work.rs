@@ -1,4 +1,4 @@
-//! Commands give the same results after finished Pods and Jobs have been deleted, as retirement does.
+//! Commands give the same results after finished Pods and Jobs have been deleted or retired.
 
 use std::fs;
 use std::process::Command;
@@ -75,8 +75,15 @@ fn commands_lose_nothing_when_pods_and_jobs_vanish() {
     expect_entries(&site.path("n1/agent/pods"), 6);
     assert!(agent.log().contains("need no worker pods=10"), "{}", agent.log());
     assert_eq!(results(), before);
-    site.client.kubectl(&["delete", "jobs", "--all"]).ok();
-    expect_entries(&site.path("n1/agent/pods"), 0);
+    for name in ["good", "bad"] {
+        site.client.kubectl(&["annotate", "job", name, &format!("raftsman.io/generated-name={name}")]).ok();
+    }
+    job("run --image any -- true").ok();
+    site.client.raftsman(&["retirement", "enable", "--jobs", "1", "--min-age", "0s"]).ok();
+    for name in ["good", "bad"] {
+        site.client.wait_until_gone("job", name, seconds(120));
+    }
+    expect_entries(&site.path("n1/agent/pods"), 1);
     assert_eq!(results(), before);
     job(&format!("download good {dir}/results")).ok();
     assert_eq!(fs::read_to_string(site.path("results/3/out/index")).unwrap(), "3\n");

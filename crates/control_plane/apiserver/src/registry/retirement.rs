@@ -31,7 +31,7 @@ impl Registry {
         prepared: &mut Prepared,
     ) -> Result<(), StatusError> {
         let refuse = |why: &str| status::forbidden(old.kind(), &old.metadata().name, why);
-        let pause = |why: &str| status::failure(PAUSED, "PreconditionFailed", why);
+        let pause = |why: &str| status::failure(PAUSED as u16, "PreconditionFailed", why);
         if !ctx.identity.in_group(CONTROL_PLANE) || prepared.effect != Effect::Removed {
             return Err(refuse("only the control plane retires objects, and only finished ones without finalizers"));
         }

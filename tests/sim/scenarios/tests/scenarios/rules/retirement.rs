@@ -154,6 +154,8 @@ fn a_retired_job_is_explained_retried_and_depended_on_but_a_deleted_one_is_await
         let annotations = &pods_of(&client, "on-retired-retry")[0]["metadata"]["annotations"];
         assert_eq!(annotations["output.raftsman.io/sweep"].as_str().unwrap().lines().count(), 4);
 
+        client.raftsman(&["job", "watch", "sweep"]).ok();
+        assert_has(&client.raftsman(&["job", "watch", "deleted"]).fails(1), &["not found"]);
         client.create(&dependent("on-deleted", "deleted"));
         sleep(SOON);
         assert_eq!(client.get("job", "on-deleted")["status"]["dependencies"][0]["state"], "Waiting");
