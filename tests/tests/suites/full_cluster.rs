@@ -46,7 +46,7 @@ fn start(directory: &Path, cgroup: Option<&Cgroup>) -> Daemon {
     let mut command = Command::new("sh");
     match cgroup {
         Some(cgroup) => command.args(["-c", r#"echo $$ >"$0/cgroup.procs" && exec "$@""#]).arg(&cgroup.0),
-        None => command.args(["-c", r#"exec "$@" --memory-limit 384Mi"#, "sh"]),
+        None => command.args(["-c", r#"exec "$@" --memory-limit 320Mi"#, "sh"]),
     };
     command.arg(binary("raftsman")).args(["dev", "--runtime", "simulated", "--nodes", "4"]);
     command.args(["--listen-api", "127.0.0.1:0", "--listen-client", "127.0.0.1:0"]);
@@ -76,6 +76,8 @@ fn flood(client: &Client, next: &AtomicUsize, padding: usize) -> String {
 
 fn wait_for_accepted_jobs(client: &Client) {
     eventually(seconds(600), || {
+        // Each attempt reads all Jobs.
+        std::thread::sleep(seconds(1));
         let listed = client.raftsman(&["job", "prune", "--dry-run"]).ok();
         let summary = listed.lines().last().unwrap();
         if summary.contains("; 1 unfinished and 0 finished") { Ok(()) } else { Err(summary.to_owned()) }
@@ -103,7 +105,7 @@ fn a_flood_of_named_jobs_is_refused_and_the_advised_command_recovers_the_cluster
     let status = || raftsman(&["status", "--kubeconfig", &client.kubeconfig()]);
     client.create(&job("running", "run=10h", json!({})));
     client.wait_for("job", "running", seconds(60), |job| job["status"]["ready"] == 1);
-    assert_eq!([memory("limit_bytes"), memory("level")], [limit.unwrap_or(384 << 20), 0]);
+    assert_eq!([memory("limit_bytes"), memory("level")], [limit.unwrap_or(320 << 20), 0]);
 
     // A Job shrinks when it finishes, which can make room for more.
     let next = AtomicUsize::new(0);
