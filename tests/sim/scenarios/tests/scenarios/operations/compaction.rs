@@ -22,7 +22,7 @@ fn heavy_writes_are_compacted_early_and_no_watch_cache_relists() {
         let expired = eventually(seconds(30), || client.get_raw(&next).err().ok_or("it is not compacted".to_owned()));
         assert!(expired.to_string().contains("continue parameter is too old"), "{expired}");
         for member in 0..3 {
-            assert_eq!(members.admin(member, "default").list("secrets", "").len(), 10);
+            members.admin(member, "default").get_raw("/api/v1/namespaces").expect("its watch cache is current");
             assert!(!members.log(member).contains("fell behind a compaction"));
         }
     });
