@@ -48,7 +48,8 @@ fn with_own_cluster(args: &[&str]) -> Ran {
 
 #[test]
 fn a_cluster_ages_and_an_early_array_is_retried() {
-    let report = with_own_cluster(&["age", "--tasks=30", "--array-size=20", "--jobs=5", "--early-arrays=15"]).ok();
+    let args = ["age", "--tasks=30", "--array-size=20", "--jobs=5", "--early-arrays=15", "--retirement=pods=5"];
+    let report = with_own_cluster(&args).ok();
     let rows = |start: &str| report.lines().filter(|line| line.starts_with(start)).count();
     assert_eq!(["arrays ", "jobs ", "kill -9"].map(rows), [2, 1, 2], "{report}");
     assert!(report.contains("ran only the 3 failed indexes") && report.contains("all 35 tasks"), "{report}");

@@ -2,9 +2,12 @@
 
 use std::time::Instant;
 
+use api::retirement;
 use clap::{Args, value_parser};
+use client::Client;
 use exit_code::Failure;
 use proto::batch_v1::Job;
+use proto::core_v1::Namespace;
 
 use super::cluster::{Cluster, ClusterArgs};
 use super::failed_array::FailedArray;
@@ -39,6 +42,9 @@ pub struct AgeArgs {
     /// Use the nodes of `bench nodes`, with their own connections, Events, tokens and log uploads
     #[arg(long)]
     separate_agents: bool,
+    /// Retirement setting, such as `off` or `pods=100,jobs=100,min-age=0s` [default: that of a new cluster]
+    #[arg(long, value_name = "SETTING")]
+    retirement: Option<String>,
     #[command(flatten)]
     cluster: ClusterArgs,
 }
@@ -48,6 +54,9 @@ pub async fn run(args: AgeArgs) -> Result<(), Failure> {
         return Err(Failure::Usage("--tasks and --jobs cannot both be 0".into()));
     }
     Cluster::with(&args.cluster, 1, async |cluster| {
+        if let Some(setting) = &args.retirement {
+            set_retirement(&cluster.client()?, setting).await?;
+        }
         match args.separate_agents {
             true => cluster.start_separate_agents(args.nodes).await?,
             false => cluster.start_shared_agent(args.nodes).await?,
@@ -55,6 +64,12 @@ pub async fn run(args: AgeArgs) -> Result<(), Failure> {
         Run { args: &args, cluster, early: Vec::new(), begun: Instant::now(), tasks: 0 }.measure().await
     })
     .await
+}
+
+async fn set_retirement(client: &Client, setting: &str) -> Result<(), client::Error> {
+    let mut namespace: Namespace = client.get("", retirement::NAMESPACE).await?;
+    namespace.metadata.get_or_insert_default().annotations.insert(retirement::SETTING.to_owned(), setting.to_owned());
+    client.update(namespace).await.map(drop)
 }
 
 struct Run<'a> {
