@@ -33,8 +33,10 @@ use crate::storage::client::{self, Storage, StoreServer, quorum};
 use crate::storage::compactor;
 use crate::storage::encryption::DATA_KEYS;
 
-/// Keys read at a time while the cache is filled.
-const PAGE: i64 = 2000;
+/// The most keys read at a time while the cache is filled.
+const PAGE: usize = 500;
+/// After a larger page, fewer keys are read. A page is copied several times, and a nearly full server must be able to start.
+const PAGE_BYTES: usize = 4 << 20;
 /// Pause before a lost watch is taken up again.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// How long another member may take to respond after one has reported "no leader". That one has waited for an election already.
@@ -109,12 +111,13 @@ async fn fill(caches: &Caches, storage: &Storage) -> Result<(), Status> {
     let revision = data_keys.header.as_ref().map_or(0, |header| header.revision);
     let keyring = caches.encryption.load(data_keys.kvs.first());
     let mut next = Bytes::from_static(keys::ROOT.as_bytes());
+    let mut limit = PAGE;
     loop {
         let page = storage
             .range(pb::RangeRequest {
                 key: next.clone(),
                 range_end: keys::end_of(keys::ROOT),
-                limit: PAGE,
+                limit: limit as i64,
                 revision,
                 ..Default::default()
             })
@@ -132,6 +135,8 @@ async fn fill(caches: &Caches, storage: &Storage) -> Result<(), Status> {
                 None => {}
             }
         }
+        let bytes: usize = page.kvs.iter().map(|kv| kv.value.len()).sum();
+        limit = (limit * PAGE_BYTES / bytes.max(1)).clamp(1, PAGE);
         match page.kvs.last() {
             Some(last) if page.more => next = [&last.key[..], &[0]].concat().into(),
             _ => break,
