@@ -6,24 +6,23 @@
 mod judge;
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmType};
 use proto::raftsman_store_v1::HashReport;
 use proto::raftsman_store_v1::command::Action;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use crate::machine::{Failure, Refused};
 use crate::services::Context;
 
 /// How often the reports are looked at.
-const INTERVAL: std::time::Duration = std::time::Duration::from_secs(1);
-/// A hash reads the whole state. The pause after it is this many times as long, however frequent compactions are.
-const PAUSE_FACTOR: u32 = 20;
-/// The longest such pause, so that an idle cluster hashes each compaction.
-const PAUSE_MAX: std::time::Duration = std::time::Duration::from_secs(120);
+const INTERVAL: Duration = Duration::from_secs(1);
+/// A hash reads the whole state, so frequent compactions are sampled, to hash for about one in so many seconds.
+const DUTY_CYCLE: u64 = 20;
 /// How long Raft may take to report why its state machine has stopped.
-const CAUSE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
+const CAUSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Reports, compares and refuses for as long as it is polled. Returns when this member's state can't be read any more,
 /// with the reason.
@@ -38,20 +37,17 @@ pub async fn watch(context: &Context) -> String {
 /// Reports this member's hash after each compaction. A member that can't would never be found to differ.
 async fn report(context: &Context) -> String {
     let mut pruned = context.pruned.clone();
-    let mut earliest = Instant::now();
+    let (mut previous, mut took) = (Instant::now(), Duration::ZERO);
     while pruned.changed().await.is_ok() {
-        // The pause ends early if the pruner stops.
-        if timeout_at(earliest, pruned.wait_for(|_| false)).await.is_ok() {
-            break;
-        }
+        let interval = std::mem::replace(&mut previous, Instant::now()).elapsed();
         let revision = *pruned.borrow_and_update();
         // At a start it tells of the last compaction, of none by 0, which would hash what is newest at that moment.
-        if revision <= 0 || context.node.members().len() < 2 {
+        if revision <= 0 || context.node.members().len() < 2 || !is_sampled(revision, took, interval) {
             continue;
         }
         let (view, begun) = (context.view.clone(), Instant::now());
         let hashed = threads::blocking(move || view.hash(revision)).await;
-        earliest = Instant::now() + (begun.elapsed() * PAUSE_FACTOR).min(PAUSE_MAX);
+        took = begun.elapsed();
         let hash = match hashed {
             // A later compaction came between: it has a report of its own.
             Ok(Ok(hash)) if hash.compacted != revision => continue,
@@ -71,6 +67,13 @@ async fn report(context: &Context) -> String {
     }
     let cause = tokio::time::timeout(CAUSE_TIMEOUT, context.node.failed()).await;
     cause.unwrap_or_else(|_| "the state machine has stopped".into())
+}
+
+/// Whether to hash a compaction that came `interval` after the previous one, if the last hash `took` so long. Only hashes of one
+/// revision can be compared, so a faster member samples all that a slower one does.
+fn is_sampled(revision: i64, took: Duration, interval: Duration) -> bool {
+    let stride = (took.as_secs() * DUTY_CYCLE / interval.as_secs().max(1)).next_power_of_two();
+    u64::from(crc32c::crc32c(&revision.to_le_bytes())).is_multiple_of(stride)
 }
 
 /// Compares the reports, where this member leads.
@@ -112,5 +115,19 @@ async fn refuse(context: &Context) -> ! {
             context.hub.clear();
         }
         tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn members_of_different_speeds_hash_the_same_compactions() {
+        let sample = |took| -> BTreeSet<i64> {
+            (0..800).filter(|at| is_sampled(*at, Duration::from_millis(took), Duration::from_secs(15))).collect()
+        };
+        assert_eq!(sample(900).len(), 800);
+        assert!((80..120).contains(&sample(5000).len()) && sample(5000).is_subset(&sample(3000)));
     }
 }
