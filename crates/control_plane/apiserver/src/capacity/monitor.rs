@@ -8,14 +8,12 @@ use std::time::Duration;
 use api::status::StatusError;
 use apiserver_core::model::keys;
 use apiserver_core::reconciler::Reconciler;
-use apiserver_core::storage::client::in_time;
+use apiserver_core::storage::client::health;
 use apiserver_core::storage::handles::Handles;
 use apiserver_core::storage::records::{self, Transaction};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use proto::etcdserverpb::StatusRequest;
-use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use tokio::sync::watch;
 
 use super::{Capacity, Level, RECORDS, Resource, Usage};
@@ -93,11 +91,7 @@ impl Monitor {
     async fn measure_store(&self) {
         let (namespace, used, limit) = apiserver_files::files::fullest_record_limit(&self.handles);
         self.observe(Resource::FileRecords, namespace, used, limit);
-        let mut client = MaintenanceClient::new(self.handles.committer.storage().server().line);
-        // etcd reports no quota before 3.6, and may deny this call.
-        if let Ok(status) = in_time(STORE_INTERVAL, client.status(StatusRequest {})).await
-            && let (Ok(used), Ok(limit @ 1..)) = (u64::try_from(status.db_size), u64::try_from(status.db_size_quota))
-        {
+        if let Some((used, limit @ 1..)) = health::space(self.handles.committer.storage()).await {
             self.observe(Resource::Store, None, used, limit);
         }
     }

@@ -17,7 +17,6 @@ use prost::Message;
 use proto::etcd;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::response_op::Response;
 use tokio::time::Instant;
@@ -77,9 +76,7 @@ fn is_due(elapsed: Duration, written: Volume, size: u64, quota: u64) -> bool {
 
 /// The bytes that count towards the quota; 0 if the store does not report them.
 async fn size(storage: &Storage) -> u64 {
-    let mut maintenance = MaintenanceClient::new(storage.server().line);
-    let status = client::in_time(CHECK_INTERVAL, maintenance.status(pb::StatusRequest {})).await;
-    status.map_or(0, |status| u64::try_from(status.db_size).unwrap_or(0))
+    client::health::space(storage).await.map_or(0, |(used, _)| used)
 }
 
 /// Runs `load`, which reads many pages at one revision, and makes all servers lose their turns meanwhile. Otherwise a load

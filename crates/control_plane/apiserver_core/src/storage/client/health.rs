@@ -35,6 +35,16 @@ pub async fn quota(storage: &Storage) -> Option<u64> {
     }
 }
 
+/// The used bytes of the store's quota, and that quota, which etcd before 3.6 reports as 0.
+pub async fn space(storage: &Storage) -> Option<(u64, u64)> {
+    let mut client = MaintenanceClient::new(storage.server().line);
+    let status = in_time(STATUS_TIMEOUT, client.status(pb::StatusRequest {})).await.ok()?;
+    // etcd's file does not shrink after deletions, but its free pages are used again. That matters only near the quota.
+    let reuses_pages = status.db_size > status.db_size_quota / 2 && cluster_version(storage).await.ok()?.is_none();
+    let used = if reuses_pages { status.db_size_in_use } else { status.db_size };
+    used.try_into().ok().zip(status.db_size_quota.try_into().ok())
+}
+
 /// The store's cluster version; `None` if the store is etcd.
 pub async fn cluster_version(storage: &Storage) -> Result<Option<u32>, Status> {
     let call = |line| async move {
