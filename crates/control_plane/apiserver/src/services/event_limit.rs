@@ -20,7 +20,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Leases are revoked in the order of these fields.
 #[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Lease {
-    has_warnings: bool,
+    goes_last: bool,
     last_revision: i64,
     id: i64,
     events: usize,
@@ -39,7 +39,7 @@ async fn enforce(handles: &Handles, limit: usize) -> Result<(), Status> {
     if cache.len() <= limit {
         return Ok(());
     }
-    let leases = threads::in_place(|| leases_of(&cache.view("", 0).objects));
+    let leases = threads::in_place(|| in_order(leases_of(&cache.view("", 0).objects), limit));
     let mut remaining: usize = leases.iter().map(|lease| lease.events).sum();
     let prefix = api::storage::range_prefix(api::storage::DEFAULT_PREFIX, resource.info, "");
     for lease in leases {
@@ -60,11 +60,32 @@ fn leases_of(events: &[Arc<CachedObject>]) -> Vec<Lease> {
     let mut by_id = BTreeMap::new();
     for event in events.iter().filter(|event| event.lease != 0) {
         let lease = by_id.entry(event.lease).or_insert(Lease { id: event.lease, ..Lease::default() });
-        lease.has_warnings |= event.field("type") == "Warning";
+        lease.goes_last |= event.field("type") == "Warning";
         lease.last_revision = lease.last_revision.max(event.revision());
         lease.events += 1;
     }
-    let mut leases: Vec<Lease> = by_id.into_values().collect();
+    by_id.into_values().collect()
+}
+
+/// Warnings go last only up to half the limit, or one failing array would displace even the newest Events of all other Jobs.
+fn in_order(mut leases: Vec<Lease>, limit: usize) -> Vec<Lease> {
+    leases.sort_unstable();
+    let mut spared = 0;
+    for lease in leases.iter_mut().rev() {
+        spared += lease.events;
+        lease.goes_last &= spared <= limit / 2;
+    }
     leases.sort_unstable();
     leases
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn old_warnings_beyond_half_the_limit_go_before_newer_events() {
+        let leases = (0..5).map(|id| Lease { goes_last: id < 4, last_revision: id, id, events: 10 });
+        assert_eq!(Vec::from_iter(in_order(leases.collect(), 40).iter().map(|lease| lease.id)), [0, 1, 4, 2, 3]);
+    }
 }
