@@ -11,7 +11,7 @@ use super::recovery_key::AdminConnection;
 
 #[derive(Debug, Subcommand)]
 pub enum RetirementCommand {
-    /// Turn retirement on, or change its limits; logs, results and history stay
+    /// Turn retirement on, or change its limits; logs, results and history stay for their retention, by default 30 days
     #[command(after_help = "Examples:\n  raftsman retirement enable\n  raftsman retirement enable --pods 50000")]
     Enable(EnableArgs),
     /// Keep finished Pods and Jobs until they are deleted

@@ -105,13 +105,24 @@ fn commands_lose_nothing_when_pods_and_jobs_vanish() {
 #[test]
 fn a_pod_says_when_the_archive_cannot_take_its_whole_log() {
     let site = Site::start();
-    let _agent = site.agent("n1", &[]);
+    let mut agent = site.agent("n1", &[]);
     let pods = ["urandom", "zero"].map(|source| {
         site.submit(source, &format!("head -c 12000000 /dev/{source} | base64 -w 8000"), "", "Never");
         site.client.wait_for_job(source, "Complete", seconds(120));
         site.client.list("pods", &format!("job-name={source}")).remove(0)
     });
     assert_eq!(pods.each_ref().map(|pod| pod.to_string().contains("LogExceedsArchive")), [true, false]);
+
+    // As if it had finished under an older agent.
+    expect_entries(&site.path("n1/agent/log-spool"), 0);
+    agent.kill();
+    let name = pods[0]["metadata"]["name"].as_str().unwrap();
+    let patch = r#"{"status": {"conditions": [{"type": "LogExceedsArchive", "$patch": "delete"}]}}"#;
+    site.client.kubectl(&["patch", "pod", name, "--subresource=status", "-p", patch]).ok();
+    assert!(!site.client.get("pod", name)["status"].to_string().contains("LogExceedsArchive"));
+    let _agent = site.agent("n1", &[]);
+    let flagged = site.client.wait_for_condition("pod", name, "LogExceedsArchive", seconds(120));
+    assert_eq!(flagged["status"]["containerStatuses"], pods[0]["status"]["containerStatuses"]);
 
     site.client.kubectl(&["delete", "pods", "--all"]).ok();
     let uids = pods.each_ref().map(|pod| pod["metadata"]["uid"].as_str().unwrap());

@@ -95,12 +95,14 @@ impl Graph {
     }
 
     async fn add_pods(&mut self, client: &Client, namespace: &str) -> Result<(), client::Error> {
-        let field_selector = "status.phase!=Succeeded,status.phase!=Failed".to_owned();
         let keep = |pod: Pod| {
-            self.add_owners(pod.meta());
-            self.kept.push(pod.uid().to_owned());
+            let has_ended = pod.status.as_ref().is_some_and(|it| matches!(it.phase.as_str(), "Succeeded" | "Failed"));
+            if !has_ended || api::retirement::is_kept(pod.meta()) || api::log_run::exceeds_archive(&pod) {
+                self.add_owners(pod.meta());
+                self.kept.push(pod.uid().to_owned());
+            }
         };
-        client.scan(ListOptions { field_selector, ..ListOptions::namespace(namespace) }, keep).await?;
+        client.scan(ListOptions::namespace(namespace), keep).await?;
         let mut fetched = HashSet::new();
         while fetched.len() < self.owning_pods.len() {
             for owner in &self.owning_pods - &fetched {

@@ -8,9 +8,11 @@ use api::meta::Object;
 use api::selector::FieldSelector;
 use api::{retry, status};
 use apiserver_core::auth::Permit;
+use apiserver_core::job_lookup;
 use apiserver_core::model::context::RequestContext;
 use apiserver_core::model::resource::{Resource, Target};
-use apiserver_core::storage::cache::{CachedObject, Caches, EventType, Filter, WatchItem, WatchStream, Watcher};
+use apiserver_core::storage::cache::{CachedObject, EventType, Filter, WatchItem, WatchStream, Watcher};
+use apiserver_core::storage::handles::Handles;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use proto::batch_v1::Job;
@@ -51,7 +53,7 @@ impl Registry {
         let filter = Filter { fields: Some(FieldSelector::equal("metadata.name", &meta.name)), ..all };
         let follower = Follower {
             changes: Watcher::after(self.caches.clone(), resource, filter.clone(), position).into_stream(),
-            caches: self.caches.clone(),
+            handles: self.handles.clone(),
             resource,
             filter,
             seen: meta.resource_version.parse().unwrap_or_default(),
@@ -73,16 +75,7 @@ impl Registry {
         let entry = self.latest_entry(&namespace, target.name, "", ctx.now).filter(|entry| may_get(&entry.name));
         let Some(entry) = entry else { return Ok(None) };
         let job = self.history.read_whole(&namespace, &entry).await?.and_then(|record| record.job);
-        Ok(job.map(|job| {
-            let failed = job.status.as_ref().and_then(|status| JobState::Failed.condition(status));
-            if failed.is_some_and(|failed| {
-                failed.reason == job_state::REPLACED || failed.diagnosis().has(CauseType::Deleted)
-            }) {
-                Followed::Deleted(job.name().to_owned())
-            } else {
-                Followed::State(Box::new(job))
-            }
-        }))
+        Ok(job.map(end_of))
     }
 
     fn latest_attempt(&self, target: Target<'_>) -> Option<Job> {
@@ -92,13 +85,13 @@ impl Registry {
         if first != target.name && named.as_ref().is_some_and(|job| JobState::of(job) != JobState::Failed) {
             return named;
         }
-        let retries = apiserver_core::job_lookup::live_retries(&self.caches, target.namespace, first);
+        let retries = job_lookup::live_retries(&self.caches, target.namespace, first);
         retry::latest(named.as_ref(), retries.iter().collect(), None).cloned()
     }
 }
 
 struct Follower {
-    caches: Arc<Caches>,
+    handles: Arc<Handles>,
     resource: &'static Resource,
     filter: Filter,
     changes: WatchStream,
@@ -109,12 +102,12 @@ struct Follower {
 }
 
 impl Follower {
-    /// Returns `None` when the server stops.
+    /// Returns `None` when the server stops, or cannot read the store.
     async fn next(&mut self) -> Option<Followed> {
         loop {
             let events = match self.changes.next().await? {
                 WatchItem::Events { events, .. } => events,
-                WatchItem::Error(_) => return Some(self.restart()),
+                WatchItem::Error(_) => return self.restart().await,
                 _ => continue,
             };
             let mut latest = None;
@@ -136,20 +129,33 @@ impl Follower {
     }
 
     /// Continues from the current state, after the watch fell behind.
-    fn restart(&mut self) -> Followed {
-        let position = self.caches.revision();
-        self.changes = Watcher::after(self.caches.clone(), self.resource, self.filter.clone(), position).into_stream();
-        let current = self.caches.kind(self.resource).get(&api::meta::key_of(&self.filter.namespace, &self.name));
-        match current.filter(|current| current.uid() == self.uid) {
-            Some(current) => {
-                self.seen = current.revision();
-                Followed::State(Box::new(job(&current)))
-            }
+    async fn restart(&mut self) -> Option<Followed> {
+        let caches = &self.handles.caches;
+        self.changes =
+            Watcher::after(caches.clone(), self.resource, self.filter.clone(), caches.revision()).into_stream();
+        let found =
+            job_lookup::find_unchecked(&self.handles, &self.filter.namespace, &self.name, &self.uid).await.ok()?;
+        Some(match found {
             None => Followed::Deleted(self.name.clone()),
-        }
+            Some(found) if found.record.is_some() => end_of(found.job),
+            Some(found) => {
+                self.seen = found.job.resource_version().parse().unwrap_or_default();
+                Followed::State(Box::new(found.job))
+            }
+        })
     }
 }
 
 fn job(cached: &CachedObject) -> Job {
     cached.decode().downcast().expect("only Jobs are followed")
+}
+
+/// How the Job of a record has ended.
+fn end_of(job: Job) -> Followed {
+    let failed = job.status.as_ref().and_then(|status| JobState::Failed.condition(status));
+    if failed.is_some_and(|failed| failed.reason == job_state::REPLACED || failed.diagnosis().has(CauseType::Deleted)) {
+        Followed::Deleted(job.name().to_owned())
+    } else {
+        Followed::State(Box::new(job))
+    }
 }

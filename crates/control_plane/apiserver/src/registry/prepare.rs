@@ -151,7 +151,7 @@ impl Registry {
         let proposed_uid = object.metadata().uid.clone();
         let generated = metadata::for_create(&mut *object, target, ctx.now)?;
         if !begun {
-            self.settle_generated_name(ctx, target, &mut object, generated)?;
+            self.settle_generated_name(ctx, target, &mut object, sent.metadata())?;
         }
         // A controller may name the object by its uid elsewhere in the same group.
         if ctx.identity.in_group(apiserver_core::auth::CONTROL_PLANE) && uuid::Uuid::parse_str(&proposed_uid).is_ok() {

@@ -11,13 +11,14 @@ use apiserver_core::model::resource::Target;
 use apiserver_core::storage::job_record::write::{Attachment, NotRetired};
 use proto::batch_v1::Job;
 use proto::core_v1::Pod;
+use proto::meta_v1::ObjectMeta;
 
 use super::ask::Effect;
 use super::prepare::Prepared;
 use super::{Registry, StatusError};
 
-/// Names that are drawn for one Job. The history holds a few percent of a prefix's names at most.
-const DRAWS_MAX: usize = 8;
+/// Names that are generated for one Job. The history holds a few percent of a prefix's names at most.
+const NAMES_MAX: usize = 8;
 
 impl Registry {
     /// Turns the `prepared` deletion of `old` into its retirement.
@@ -59,7 +60,7 @@ impl Registry {
         Ok(())
     }
 
-    /// Keeps a new Job's generated name from hiding a Job in the history. `is_drawn`: this server has generated it.
+    /// Keeps a new Job's generated name from hiding a Job in the history. `sent` is the metadata in the request.
     ///
     /// # Errors
     /// 409 AlreadyExists.
@@ -68,23 +69,24 @@ impl Registry {
         ctx: &RequestContext,
         target: Target<'_>,
         new: &mut AnyObject,
-        is_drawn: bool,
+        sent: &ObjectMeta,
     ) -> Result<(), StatusError> {
         let Some(job) = new.downcast_mut::<Job>().filter(|job| retirement::has_generated_name(job)) else {
             return Ok(());
         };
         let (is_marked, meta) = (generated::is_marked(job), job.metadata.get_or_insert_default());
-        if !is_drawn && !is_marked {
+        let was_stored = !sent.uid.is_empty() || time::opt(&sent.creation_timestamp).is_some();
+        if !sent.name.is_empty() && (was_stored || !is_marked) {
             // This is a saved copy of a Job. Whoever submits it may do so again when it is gone.
             meta.annotations.entry(KEEP.to_owned()).or_insert_with(|| "true".to_owned());
             return Ok(());
         }
         let namespace = self.namespace_uid(target.namespace).unwrap_or_default();
-        for _ in 0..DRAWS_MAX {
+        for _ in 0..NAMES_MAX {
             if self.history.entry(&namespace, &meta.name, "", ctx.now).is_none() {
                 return Ok(());
             }
-            if is_drawn {
+            if sent.name.is_empty() {
                 meta.name = api::meta::generate_name(&meta.generate_name, rand::random());
             }
         }

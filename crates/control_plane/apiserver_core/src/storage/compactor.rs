@@ -23,7 +23,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use crate::storage::client::volume::Volume;
-use crate::storage::client::{self, Storage, health};
+use crate::storage::client::{Storage, health};
 
 /// The longest time between two compactions.
 const INTERVAL: Duration = Duration::from_secs(300);
@@ -76,7 +76,7 @@ fn is_due(elapsed: Duration, written: Volume, size: u64, quota: u64) -> bool {
 
 /// The bytes that count towards the quota; 0 if the store does not report them.
 async fn size(storage: &Storage) -> u64 {
-    client::health::space(storage).await.map_or(0, |(used, _)| used)
+    health::space(storage).await.map_or(0, |(used, _)| used)
 }
 
 /// Runs `load`, which reads many pages at one revision, and makes all servers lose their turns meanwhile. Otherwise a load

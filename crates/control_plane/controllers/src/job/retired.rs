@@ -68,7 +68,7 @@ impl RetiredJobs {
                 let mut waiting = jobs.by_index(JOBS_BY_PARENT, &key);
                 waiting.retain(|job| !job.state.is_finished());
                 let is_needed = !waiting.is_empty() && jobs.get_key(&key).is_none();
-                match if is_needed { read(&client, &key).await } else { Ok(None) } {
+                match if is_needed { read(&client, &jobs, &key).await } else { Ok(None) } {
                     Ok(None) => drop(self.state.lock().found.remove(&key)),
                     Ok(Some(job)) => {
                         self.state.lock().found.insert(key, Arc::new(job));
@@ -95,16 +95,19 @@ fn upstream_keys(job: Option<&JobView>) -> BTreeSet<String> {
     named.map(|on| meta::key_of(job.namespace(), &on.name)).collect()
 }
 
-async fn read(client: &Client, key: &str) -> Result<Option<Job>, client::Error> {
+async fn read(client: &Client, jobs: &Informer<JobView>, key: &str) -> Result<Option<Job>, client::Error> {
     let (namespace, name) = meta::split_key(key);
     let request = HistoryListRequest { namespace: namespace.into(), name: name.into(), ..Default::default() };
-    let records = client.job_history(request).await?.records;
+    let mut records = client.job_history(request).await?.records;
+    let exists = |job: &Job| jobs.get(namespace, job.name()).is_some_and(|live| live.uid == job.uid());
+    records.retain(|record| record.retired || !record.job.as_ref().is_some_and(exists));
     let Some(job) = latest_retired(&records, name) else { return Ok(None) };
     Ok(client.job_record(namespace, job.name(), job.uid()).await?.job)
 }
 
-/// `records` are those of the name and its retries, newest first.
+/// `records` are those of the name and its retries that no longer exist, newest first. If a user has deleted the latest attempt,
+/// the result that it replaced does not count again.
 fn latest_retired<'a>(records: &'a [JobRecord], name: &str) -> Option<&'a Job> {
     let first = records.iter().find(|record| record.job.as_ref().is_some_and(|job| job.name() == name))?;
-    records.iter().find(|record| first.retired && record.retired)?.job.as_ref()
+    records.first().filter(|latest| first.retired && latest.retired)?.job.as_ref()
 }

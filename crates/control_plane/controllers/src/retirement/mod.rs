@@ -10,7 +10,7 @@
 mod decide;
 mod observe;
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ use crate::cache::informers::Informers;
 use crate::cache::object_view::ObjectView;
 use crate::metrics::Metrics;
 use decide::Limit;
-use observe::Observer;
+use observe::{Holds, Observer};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// After a pass that has retired nothing, the next waits one more interval for each so many objects that it will scan.
@@ -37,8 +37,6 @@ const GROUP_SIZE: usize = 30;
 const COMMIT_SIZE: usize = 20 * GROUP_SIZE;
 /// Between two Commits, so that the backlog of an old cluster does not delay other writes.
 const PAUSE: Duration = Duration::from_millis(10);
-/// After this time, refused objects are tried again.
-const REFUSAL_LIFETIME: Duration = Duration::from_secs(3600);
 
 /// Objects that are retired atomically.
 type Unit<'a> = Vec<&'a ObjectView>;
@@ -70,9 +68,9 @@ impl Retirement {
     }
 
     async fn lead(&self, fence: Fence) {
-        let Informers { pods, jobs, .. } = &*self.informers;
+        let Informers { pods, jobs, nodes, .. } = &*self.informers;
         self.informers.reached(fence.epoch).await;
-        let (mut ages, mut refused, mut cleared) = (Ages::default(), HashSet::new(), Instant::now());
+        let (mut ages, mut holds) = (Ages::default(), Holds::default());
         loop {
             sleep(INTERVAL).await;
             let Some(limits) = self.limits() else { continue };
@@ -81,12 +79,10 @@ impl Retirement {
             if pods.count() <= limits.pods as usize && jobs.count() <= limits.jobs as usize {
                 continue;
             }
-            if cleared.elapsed() >= REFUSAL_LIFETIME {
-                (refused, cleared) = (HashSet::new(), Instant::now());
-            }
             // A decision rests on the absence of a Job's Pods, and of other objects that it owns.
             self.informers.caught_up(revision).await;
-            let mut pass = Pass { retirement: self, fence: &fence, limits, refused: &mut refused, committed: 0 };
+            holds.update(&nodes.list(), limits.min_age, Instant::now());
+            let mut pass = Pass { retirement: self, fence: &fence, limits, holds: &mut holds, committed: 0 };
             pass.run(revision, aged).await;
             match pass.committed {
                 0 => sleep(INTERVAL * ((pods.count() + jobs.count()) / SCANNED_PER_INTERVAL) as u32).await,
@@ -100,7 +96,7 @@ struct Pass<'a> {
     retirement: &'a Retirement,
     fence: &'a Fence,
     limits: Limits,
-    refused: &'a mut HashSet<String>,
+    holds: &'a mut Holds,
     /// The revision of its last write.
     committed: i64,
 }
@@ -110,7 +106,7 @@ impl Pass<'_> {
     async fn run(&mut self, known: i64, aged: i64) {
         let limit = |count: u32, burst| Limit { count: count as usize, aged, burst };
         let (pods, jobs) = threads::in_place(|| {
-            Observer::new(&self.retirement.informers, self.refused)
+            Observer::new(&self.retirement.informers, self.holds)
                 .excess(limit(self.limits.pods, POD_BURST), limit(self.limits.jobs, JOB_BURST))
         });
         let accounted = known.min(*self.retirement.accounted.borrow());
@@ -153,7 +149,7 @@ impl Pass<'_> {
                 }
                 GroupResult::Refused { status, .. } if size == 1 && matches!(status.code, 403 | 413) => {
                     tracing::debug!(first.namespace, first.name, error = status.message, "cannot retire an object");
-                    self.refused.extend(objects.map(|object| object.uid.clone()));
+                    self.holds.refused.extend(objects.map(|object| (object.uid.clone(), Instant::now())));
                 }
                 GroupResult::Refused { status, failed: Some(_) } if status.code != PAUSED => {
                     rest.extend_from_slice(units);

@@ -1,11 +1,14 @@
 //! Which finished Pods and Jobs may be retired. Those that may not do not count against the limits either.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::meta::{Object, key_of};
+use api::proto::core_v1::Node;
 use api::{log_run, retry};
 use client::commit::GROUP_OPS_ETCD;
+use tokio::time::Instant;
 
 use super::decide::{Candidate, Limit, excess};
 use crate::cache::informers::{ATTACHED, Informers, OWNER};
@@ -17,24 +20,41 @@ use crate::cache::pod_view::{Phase, PodView};
 /// A Job and its retries, which go together.
 pub type Attempts = Vec<Arc<JobView>>;
 
+/// After this time, a refused object is tried again.
+const REFUSAL_LIFETIME: Duration = Duration::from_secs(3600);
+
+/// What earlier passes have found out, each with its time.
+#[derive(Default)]
+pub struct Holds {
+    /// The UIDs of the objects that the API server has refused to retire.
+    pub refused: HashMap<String, Instant>,
+    /// The nodes that could lose the log of a deleted Pod.
+    nodes: HashMap<String, Instant>,
+}
+
+impl Holds {
+    /// A node is held for `min_age` longer than it is unsafe, in which an upgraded agent flags its old Pods' large logs.
+    pub fn update(&mut self, nodes: &[Arc<Node>], min_age: Duration, now: Instant) {
+        self.refused.retain(|_, at| now - *at < REFUSAL_LIFETIME);
+        self.nodes.retain(|_, at| now - *at < min_age);
+        self.nodes.extend(nodes.iter().filter(|node| !log_run::keeps_logs(node)).map(|it| (it.name().to_owned(), now)));
+    }
+}
+
 pub struct Observer<'a> {
     informers: &'a Informers,
-    /// The UIDs of the objects that the API server has refused to retire.
-    refused: &'a HashSet<String>,
-    /// The UIDs of the Pods and Jobs that own something else than a Job's Pods.
+    holds: &'a Holds,
+    /// The UIDs of the Pods and Jobs that own something other than a Job's Pods.
     owners: HashSet<String>,
-    /// The nodes that could lose the log of a deleted Pod.
-    unsafe_nodes: HashSet<String>,
 }
 
 impl<'a> Observer<'a> {
-    pub fn new(informers: &'a Informers, refused: &'a HashSet<String>) -> Self {
+    pub fn new(informers: &'a Informers, holds: &'a Holds) -> Self {
         let mut owners = HashSet::new();
         for (_, informer) in &informers.all {
             informer.visit(ATTACHED, "", &mut |object| owners.extend(object.owners.iter().map(|it| it.uid.clone())));
         }
-        let nodes = informers.nodes.list().into_iter().filter(|node| !log_run::keeps_logs(node));
-        Observer { informers, refused, owners, unsafe_nodes: nodes.map(|node| node.name().to_owned()).collect() }
+        Observer { informers, holds, owners }
     }
 
     /// The Pods to retire, and the Jobs. A Job loses its Pods first, so that each of them passes the API server's checks.
@@ -114,14 +134,14 @@ impl<'a> Observer<'a> {
             && pod.is_pod_of_job()
             && !pod.is_kept
             && self.is_free(pod)
-            && !self.unsafe_nodes.contains(&pod.node)
+            && !self.holds.nodes.contains_key(&pod.node)
     }
 
     fn is_free(&self, object: &ObjectView) -> bool {
         object.finalizers.is_empty()
             && object.deletion.is_none()
             && !self.owners.contains(&object.uid)
-            && !self.refused.contains(&object.uid)
+            && !self.holds.refused.contains_key(&object.uid)
     }
 }
 

@@ -138,10 +138,15 @@ pub fn is_done(run_dir: &Path) -> bool {
 
 /// Whether the archive takes only the end of the log in a Pod's directory.
 pub fn exceeds_archive(run_dir: &Path) -> bool {
+    may_exceed_archive(run_dir) && !packed::pack(run_dir).is_ok_and(|log| log.cut_bytes == 0)
+}
+
+/// Judged by its uncompressed size.
+pub fn may_exceed_archive(run_dir: &Path) -> bool {
     let files = output::numbers(run_dir).unwrap_or_default().into_iter();
     let bytes: u64 = files.filter_map(|number| Some(fs::metadata(output::path(run_dir, number)).ok()?.len())).sum();
     // Compression can add a little.
-    bytes > packed::LOG_BYTES_MAX as u64 / 10 * 9 && !packed::pack(run_dir).is_ok_and(|log| log.cut_bytes == 0)
+    bytes > packed::LOG_BYTES_MAX as u64 / 10 * 9
 }
 
 /// Without this mark, the next agent would upload the run again. That is harmless, so errors are ignored.

@@ -119,10 +119,11 @@ impl LogSpool {
         self.runs_of(pod_uid).iter().any(|id| entry::exceeds_archive(&self.run_dir(id)))
     }
 
-    /// Whether the Pod has runs, and all of them have ended and left the spool. Blocking.
+    /// Whether the Pod has runs, and all of them have ended, left the spool, and fit into the archive. Blocking.
     pub fn is_done_with(&self, pod_uid: &str) -> bool {
         let runs = self.runs_of(pod_uid);
-        !runs.is_empty() && runs.iter().all(|id| self.run_dir(id).join(LOG_RUN_DONE).exists())
+        let is_done = |dir: PathBuf| dir.join(LOG_RUN_DONE).exists() && !entry::may_exceed_archive(&dir);
+        !runs.is_empty() && runs.iter().map(|id| self.run_dir(id)).all(is_done)
     }
 
     /// Whether uploads lag so much that deleting finished Pods could push their logs out of the spool.

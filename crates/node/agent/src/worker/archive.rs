@@ -1,6 +1,6 @@
 //! Hands the runs of a Job's Pod to the log spool.
 
-use proto::core_v1::PodCondition;
+use proto::core_v1::{Pod, PodCondition};
 use proto::raftsman_v1::LogRun;
 
 use super::Worker;
@@ -32,7 +32,7 @@ impl Worker {
 
     /// Adds a condition to the final status if deleting the Pod would lose the beginning of a log.
     pub(super) async fn flag_large_logs(&mut self) {
-        if self.shared.containers.runtime.is_simulated() || self.gone {
+        if self.shared.containers.runtime.is_simulated() || self.gone || api::log_run::exceeds_archive(&self.pod) {
             return;
         }
         let Some(run) = api::log_run::of(&self.pod, "", 0) else { return };
@@ -43,7 +43,24 @@ impl Worker {
                 message: "the log archive keeps only the end of a container's log".to_owned(),
                 ..PodCondition::default()
             };
+            let is_transient = |error: client::Error| error.is_servers_fault() || error.is_conflict();
+            // An older agent has already reported the final status, which is not sent again.
+            while self.has_ended() && self.add_stored_condition(condition.clone()).await.is_err_and(is_transient) {
+                tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+            }
             api::condition::set(&mut self.pod.status.get_or_insert_default().conditions, condition, chrono::Utc::now());
+        }
+    }
+
+    fn add_stored_condition(&self, condition: PodCondition) -> impl Future<Output = Result<(), client::Error>> + use<> {
+        let (client, name) = (self.shared.client.clone(), self.name.clone());
+        async move {
+            let mut pod: Pod = client.get(&name.namespace, &name.name).await?;
+            if api::meta::Object::uid(&pod) == name.uid {
+                api::condition::set(&mut pod.status.get_or_insert_default().conditions, condition, chrono::Utc::now());
+                client.update_status(pod).await?;
+            }
+            Ok(())
         }
     }
 

@@ -84,12 +84,13 @@ impl Registry {
         self.history.index().namespace(namespace_uid).map(|all| all.latest_attempt(&named).clone())
     }
 
-    /// The deleted run of a CronJob that has blocked `job` and has not been repaired, so that it would block a retry too.
+    /// The retired Job, or deleted run of a CronJob, that has blocked `job` and has not been repaired, so that it would block a retry too.
     pub(super) fn deleted_root_cause(&self, job: &Job, live: &HashSet<&str>, now: Instant) -> Option<String> {
-        let root = job.status.as_ref()?.root_cause.as_ref().filter(|root| !root.cron_job.is_empty())?;
+        let root = job.status.as_ref()?.root_cause.as_ref()?;
         let latest = self.latest_entry(&self.namespace_uid(job.namespace())?, &root.job, "", now)?;
         let name = known_as(&latest);
-        (latest.result != COMPLETE && !live.contains(name)).then(|| name.to_owned())
+        let is_remembered = latest.is_retired || !root.cron_job.is_empty();
+        (is_remembered && latest.result != COMPLETE && !live.contains(name)).then(|| name.to_owned())
     }
 
     /// Adds the deleted Jobs that run again with `start` to `jobs`. Returns warnings about those that are left out.

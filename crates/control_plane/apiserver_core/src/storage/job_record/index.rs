@@ -43,6 +43,7 @@ pub struct Entry {
     pub scheduled: Option<Instant>,
     pub run_time: Option<TimeDelta>,
     pub has_dependencies: bool,
+    pub is_retired: bool,
     /// Those that the record itself has.
     pub labels: Box<[(String, String)]>,
     pub usage: Option<JobUsage>,
@@ -229,6 +230,7 @@ impl Namespace {
             scheduled: verdict::scheduled_time(&job),
             run_time: api::job_state::run_time(&job, end),
             has_dependencies: !api::retry::upstream_names(&job).is_empty(),
+            is_retired: record.retired,
             labels: job.meta().labels.clone().into_iter().collect(),
             usage: status.and_then(|status| status.usage),
             changes: status.map(|status| status.changes.clone()).unwrap_or_default().into(),

@@ -96,7 +96,7 @@ fn only_jobs_that_nobody_needs_by_name_are_retired() {
         let mut drawn = job("", "run=1ms", json!({}));
         drawn["metadata"] = json!({"generateName": "drawn-"});
         client.create(&drawn);
-        with("marked", json!({}));
+        let saved = with("marked", json!({}));
         with("named", json!({"annotations": {}}));
         with("copy-x7k2p", json!({"annotations": {}, "generateName": "copy-"}));
         with("kept", json!({"annotations": {"raftsman.io/generated-name": "kept", "raftsman.io/keep": "true"}}));
@@ -118,6 +118,8 @@ fn only_jobs_that_nobody_needs_by_name_are_retired() {
         assert_eq!(pods, ["bare", "copy", "kept", "newest", "parent"]);
         let again = client.try_create(&generated("marked", "run=1ms", json!({})));
         assert_has(&again.unwrap_err().to_string(), &["already exists"]);
+        let copy = with("marked", json!({"uid": saved["metadata"]["uid"]}));
+        assert_eq!(copy["metadata"]["annotations"]["raftsman.io/keep"], "true");
     });
 }
 
@@ -141,6 +143,7 @@ fn a_retired_job_is_explained_retried_and_depended_on_but_a_deleted_one_is_await
         assert_eq!(pods_of(&client, "sweep"), [Value::Null; 0]);
         assert_has(&client.raftsman(&["job", "why", "sweep", "-o", "json"]).stdout, &["DeadlineExceeded"]);
         run(&client, &dependent("blocked", "sweep"), "Failed");
+        assert_has(&client.raftsman(&["job", "retry", "blocked"]).fails(1), &["retry sweep"]);
 
         client.raftsman(&["job", "retry", "sweep"]).ok();
         let retry = client.wait_for_job("sweep-r1", "Complete", seconds(30));
@@ -156,9 +159,13 @@ fn a_retired_job_is_explained_retried_and_depended_on_but_a_deleted_one_is_await
 
         client.raftsman(&["job", "watch", "sweep"]).ok();
         assert_has(&client.raftsman(&["job", "watch", "deleted"]).fails(1), &["not found"]);
-        client.create(&dependent("on-deleted", "deleted"));
-        sleep(SOON);
-        assert_eq!(client.get("job", "on-deleted")["status"]["dependencies"][0]["state"], "Waiting");
+        client.raftsman(&["job", "retry", "sweep", "--rerun"]).ok();
+        client.delete("job", "sweep-r2");
+        for (name, on) in [("on-deleted", "deleted"), ("on-deleted-retry", "sweep")] {
+            client.create(&dependent(name, on));
+            sleep(SOON);
+            assert_eq!(client.get("job", name)["status"]["dependencies"][0]["state"], "Waiting");
+        }
     });
 }
 
