@@ -63,10 +63,13 @@ fn commands_lose_nothing_when_pods_and_jobs_vanish() {
             "watch bad",
             "retry bad --dry-run",
         ];
-        (why["failures"].to_string(), others.map(job).map(|ran| (ran.code, ran.stdout)))
+        // Which of a group's matching logs is quoted depends on which read ends first.
+        let groups = why["failures"].as_array().unwrap().iter();
+        let groups: Vec<_> = groups.map(|group| format!("{} {}", group["summary"], group["logsRead"])).collect();
+        (groups.join("; "), others.map(job).map(|ran| (ran.code, ran.stdout)))
     };
     let before = results();
-    assert!(before.0.contains("end 4"), "{before:?}");
+    assert!(before.0.contains("exit 9, end *"), "{before:?}");
     assert_eq!(before.1.each_ref().map(|(code, _)| code.unwrap()), [0, 0, 0, 0, 1, 0]);
 
     agent.kill();
