@@ -132,6 +132,11 @@ impl<K: Resource> Target<K> {
     }
 }
 
+/// For a command whose success would be misleading if nothing matches.
+pub fn required<K: Resource>(targets: Vec<Target<K>>) -> Result<Vec<Target<K>>, Failure> {
+    if targets.is_empty() { Err(Failure::Failed(format!("no matching {}s found", K::INFO.kind))) } else { Ok(targets) }
+}
+
 impl<K: Resource> Selection<K> {
     pub fn is_single_name(&self) -> bool {
         self.filter.names.len() == 1
@@ -153,16 +158,6 @@ impl<K: Resource> Selection<K> {
         let session = session.in_namespace(self.filter.namespace(&session));
         let named = |name: &str| Target { session: session.clone(), name: name.to_owned(), listed: None };
         Ok(self.filter.distinct_names().into_iter().map(named).collect())
-    }
-
-    /// Like [`Selection::targets`], for a command whose success would be misleading if nothing matches.
-    pub async fn required_targets(&self) -> Result<Vec<Target<K>>, Failure> {
-        let targets = self.targets().await?;
-        if targets.is_empty() {
-            Err(Failure::Failed(format!("no matching {}s found", K::INFO.kind)))
-        } else {
-            Ok(targets)
-        }
     }
 
     fn validate(&self) -> Result<(), String> {

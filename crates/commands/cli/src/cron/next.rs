@@ -60,7 +60,7 @@ pub async fn run(mut args: NextArgs) -> Result<(), Failure> {
     if is_preview {
         rows = times(CronJob::default(), &args, now)?;
     } else {
-        for target in args.selection.required_targets().await? {
+        for target in crate::select::required(args.selection.targets().await?)? {
             let found = target.get().await.map_err(Failure::from).and_then(|cron_job| times(cron_job, &args, now));
             rows.extend(failures.check(found)?.into_iter().flatten());
         }

@@ -21,6 +21,7 @@ pub mod manifest;
 pub mod progress;
 mod prune;
 mod refusal;
+mod retired;
 mod retry;
 mod run;
 pub mod steer;

@@ -41,14 +41,14 @@ pub async fn run(args: RetryArgs) -> Result<(), Failure> {
             return Err(Failure::Usage(format!("{flag} needs exactly one Job name")));
         }
     }
-    let (mut targets, report) = args.action.start::<Job>().await?;
+    let mut targets = super::retired::targets(&args.action.selection).await?;
     let selected = targets.len();
     tries::drop_superseded(&mut targets);
     targets.retain(|target| target.listed.as_ref().is_none_or(|job| JobState::of(job) == JobState::Failed));
-    if targets.is_empty() && selected > 0 {
-        eprintln!("None of the selected Jobs has failed.");
+    if targets.is_empty() {
+        eprintln!("{}", if selected == 0 { "No Jobs found." } else { "None of the selected Jobs has failed." });
     }
-    let mut report = report.always_list();
+    let mut report = args.action.change.report(&args.action.selection).always_list();
     let request = JobRetryWithRequest {
         dry_run: Vec::from_iter(report.is_dry_run.then(|| "All".to_owned())),
         uid: args.uid.unwrap_or_default(),

@@ -24,6 +24,9 @@ const PAGE_RUNS: u32 = 2000;
 pub async fn find_job(target: &Target<Job>, is_exact: bool, uid: Option<&str>) -> Result<Job, client::Error> {
     let live = if is_exact || uid.is_some() { target.get().await } else { tries::latest_of(target).await };
     let not_found = match live {
+        Ok(job) if job.spec.as_ref().is_some_and(|spec| spec.template.is_none()) => {
+            return recorded_job(&target.session, job.name(), true, Some(job.uid())).await;
+        }
         Ok(job) if uid.is_none_or(|uid| uid == job.uid()) => return Ok(job),
         Ok(_) => None,
         Err(error) if error.is_not_found() => Some(error),

@@ -136,7 +136,8 @@ pub async fn run(LogsArgs { selection, options: mut args, exact, uid }: LogsArgs
     if uid.is_some() && !selection.is_single_name() {
         return Err(Failure::Usage("--uid requires exactly one Job name".to_owned()));
     }
-    let (mut targets, mut failures) = (selection.required_targets().await?, Failures::default());
+    let mut targets = crate::select::required(super::retired::targets(&selection).await?)?;
+    let mut failures = Failures::default();
     let session = targets[0].session.clone();
     if !exact {
         tries::drop_superseded(&mut targets);

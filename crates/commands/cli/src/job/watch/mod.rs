@@ -115,7 +115,7 @@ async fn until<T>(deadline: Option<Instant>, future: impl Future<Output = T>) ->
 }
 
 async fn resolve(selection: &Selection<Job>, failures: &mut Failures) -> Result<(Client, Vec<Job>), Failure> {
-    let targets = selection.required_targets().await?;
+    let targets = crate::select::required(super::retired::targets(selection).await?)?;
     let client = targets[0].session.client.clone();
     Ok((client, tries::latest_of_each(targets, failures).await?))
 }

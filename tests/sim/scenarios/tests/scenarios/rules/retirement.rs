@@ -170,6 +170,25 @@ fn a_retired_job_is_explained_retried_and_depended_on_but_a_deleted_one_is_await
 }
 
 #[test]
+fn a_selector_still_finds_the_retired_failure_of_a_sweep() {
+    in_cluster(|client| {
+        enable(&client, "100", "1", "0s");
+        for (name, behaviour, result) in [("bad", "exit=1", "Failed"), ("good", "exit=0", "Complete")] {
+            let mut job = generated(name, behaviour, json!({"backoffLimit": 0}));
+            job["metadata"]["labels"] = json!({"sweep": "a"});
+            job["spec"]["template"]["metadata"]["annotations"]["raftsman.io/simulate-log"] =
+                json!(format!("is {name}\n"));
+            run(&client, &job, result);
+        }
+        client.wait_until_gone("job", "bad", seconds(SETTLED));
+        let command = |verb| client.raftsman(&["job", verb, "-l", "sweep=a"]);
+        assert_has(&command("watch").fails(1), &["Job bad failed"]);
+        assert_has(&command("logs").ok(), &["is bad", "is good"]);
+        assert_has(&command("retry").ok(), &["bad-r1"]);
+    });
+}
+
+#[test]
 fn a_pod_that_ran_without_the_log_archive_stays_and_status_says_why() {
     scenario(|| {
         let mut cluster = Cluster::start(&["--runtime", "simulated", "--log-archive", "off"]);
