@@ -43,7 +43,9 @@ pub enum BenchCommand {
     #[command(after_help = "Example:\n  raftsman bench nodes --nodes 20,500 --failover-nodes 500")]
     Nodes(nodes::NodesArgs),
     /// Run the simulated nodes of another benchmark
-    #[command(after_help = "Example, which starts this command itself:\n  raftsman bench nodes")]
+    #[command(
+        after_help = "Example:\n  raftsman bench agents --pki-dir server/pki --data-dir nodes --server https://127.0.0.1:6443 --first 0 --last 499"
+    )]
     Agents(agents::AgentsArgs),
     /// Measure how fast a backlog of Jobs drains, and the server's memory per waiting Job; needs simulated nodes
     #[command(after_help = "Example:\n  raftsman bench queue --jobs 100000 --sizes 3000")]
