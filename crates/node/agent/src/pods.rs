@@ -4,9 +4,9 @@
 
 mod cleanup;
 pub mod fallback;
+mod follow;
 mod ports;
 mod reconnect;
-mod watch;
 
 use std::collections::{HashMap, HashSet};
 use std::future::Future;
