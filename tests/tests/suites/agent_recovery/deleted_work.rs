@@ -127,6 +127,13 @@ fn a_pod_says_when_the_archive_cannot_take_its_whole_log() {
     let flagged = site.client.wait_for_condition("pod", name, "LogExceedsArchive", seconds(120));
     assert_eq!(flagged["status"]["containerStatuses"], pods[0]["status"]["containerStatuses"]);
 
+    site.client.raftsman(&["job", "run", "--image", "any", "--", "true"]).ok();
+    site.client.raftsman(&["retirement", "enable", "--pods", "1", "--min-age", "0s"]).ok();
+    site.client.wait_for_pods("zero", seconds(120), <[serde_json::Value]>::is_empty);
+    site.client.raftsman(&["job", "prune"]).ok();
+    assert!(site.client.find("pod", name).is_some());
+    assert_eq!(["urandom", "zero"].map(|job| site.client.find("job", job).is_some()), [true, false]);
+
     site.client.kubectl(&["delete", "pods", "--all"]).ok();
     let uids = pods.each_ref().map(|pod| pod["metadata"]["uid"].as_str().unwrap());
     eventually(seconds(120), || {

@@ -210,6 +210,37 @@ fn a_pod_that_ran_without_the_log_archive_stays_and_status_says_why() {
 }
 
 #[test]
+fn the_pods_of_a_node_stay_while_its_agent_is_old_or_behind_with_its_logs() {
+    in_cluster(|client| {
+        let set_status = |path: &str, status: Value| {
+            let request = Request::write("PATCH", &format!("/api/v1/{path}/status"), &json!({"status": status}));
+            request.call(client.kubeconfig().as_ref()).unwrap();
+        };
+        let assert_held = |why: &str| {
+            sleep(seconds(SETTLED));
+            assert_eq!(pods_of(&client, "array").len(), 3);
+            assert_has(&client.raftsman(&["status"]).ok(), &[why]);
+        };
+        enable(&client, "1", "1", "0s");
+        client.create(&json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "old"}}));
+        let mut array = job("array", "run=1ms", array(3));
+        array["spec"]["template"]["spec"]["nodeName"] = json!("old");
+        client.create(&array);
+        client.wait_for_pods("array", SOON, |pods| pods.len() == 3);
+        for pod in names(&client, "pod") {
+            set_status(&format!("namespaces/{}/pods/{pod}", client.namespace), json!({"phase": "Succeeded"}));
+        }
+        assert_held("Node old has an agent older than 0.4.0");
+
+        let upgraded = |backlog| json!({"declaredFeatures": ["LogRetention"], "conditions": [{"type": "LogBacklog", "status": backlog}]});
+        set_status("nodes/old", upgraded("True"));
+        assert_held("Node old cannot upload its logs");
+        set_status("nodes/old", upgraded("False"));
+        client.wait_for_pods("array", SOON, |pods| pods.len() == 1);
+    });
+}
+
+#[test]
 fn a_cluster_without_the_setting_keeps_everything_until_it_is_enabled() {
     scenario(|| {
         let mut cluster = Cluster::start(&["--runtime", "simulated"]);
