@@ -6,6 +6,7 @@ use proto::raftsman_v1::JobRecord;
 use super::dependencies::is_deleted_by_user;
 use super::replay::{may_have_expired, replay};
 use crate::object::Object;
+use crate::probe;
 use crate::record::{Findings, Record};
 
 pub fn check(record: &Record, findings: &mut Findings) {
@@ -24,7 +25,12 @@ pub fn check(record: &Record, findings: &mut Findings) {
                 let Some(stored) = stored.filter(|stored| stored.retired) else {
                     // A user deletes the runs of a CronJob by their prefix.
                     let prefix = job.name().split('-').next().unwrap_or_default();
-                    require(expires || is_deleted_by_user(record, prefix), "removed without a retired record");
+                    // `job cancel` deletes its probe, and is not an action in the journal.
+                    let is_cancelled = job.namespace() == probe::NAMESPACE && job.name().contains("-cancel-");
+                    require(
+                        expires || is_cancelled || is_deleted_by_user(record, prefix),
+                        "removed without a retired record",
+                    );
                     continue;
                 };
                 let status = stored.job.and_then(|job| job.status).unwrap_or_default();
@@ -46,6 +52,10 @@ mod tests {
 
     #[test]
     fn a_job_must_not_vanish() {
-        assert_last_violates(super::check, [job("j", "Complete"), ("j".to_owned(), None)], "without a retired record");
+        let names = ["a-cancel-n1", "a-short-n1"];
+        let fields = serde_json::json!({"metadata": {"namespace": crate::probe::NAMESPACE}});
+        let [cancelled, other] = names.map(|name| object("Job", name, "", fields.clone()));
+        let [cancel, vanish] = names.map(|name| (name.to_owned(), None));
+        assert_last_violates(super::check, [cancelled, other, cancel, vanish], "without a retired record");
     }
 }
