@@ -147,7 +147,7 @@ async fn fill(caches: &Caches, storage: &Storage) -> Result<(), Status> {
         cache.fill(objects, revision);
     }
     caches.side.fill(side);
-    caches.revision.send_replace(revision);
+    caches.revision.set(revision);
     Ok(())
 }
 
@@ -172,7 +172,7 @@ async fn follow(caches: &Caches, storage: &Storage, server: &StoreServer) -> End
     loop {
         let answer = tokio::select! {
             answer = answers.message() => answer,
-            () = caches.progress.notified() => {
+            () = caches.revision.progress.notified() => {
                 // A full channel has such a request in it already.
                 requests.try_send(request(RequestUnion::ProgressRequest(pb::WatchProgressRequest {}))).ok();
                 continue;
@@ -211,11 +211,9 @@ fn take(caches: &Caches, answer: pb::WatchResponse) {
 }
 
 fn publish(caches: &Caches, revision: i64) {
-    caches.revision.send_if_modified(|now| {
-        let newer = revision > *now;
-        *now = revision.max(*now);
-        newer
-    });
+    if revision > caches.revision() {
+        caches.revision.set(revision);
+    }
 }
 
 fn apply(caches: &Caches, revision: i64, events: &[Event]) {

@@ -22,6 +22,7 @@ mod kind;
 mod object;
 mod queued;
 mod repair;
+mod revision;
 mod ring;
 mod side;
 mod stored;
@@ -45,7 +46,7 @@ pub use repair::repair;
 pub use side::SideKeys;
 pub use stored::DecodedObjects;
 pub use stored::{AtRest, is_secret, read};
-use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 pub use waiting::waits_in;
@@ -60,8 +61,6 @@ use crate::storage::encryption::Encryption;
 const REACH_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a consistent read waits for the revision that the store has told: the watch may have to be opened anew.
 const CONSISTENT_TIMEOUT: Duration = Duration::from_secs(10);
-/// How often progress is asked for while something waits.
-const PROGRESS_INTERVAL: Duration = Duration::from_millis(25);
 
 /// All kinds' caches.
 pub struct Caches {
@@ -73,9 +72,7 @@ pub struct Caches {
     pub encryption: Encryption,
     pub decoded: DecodedObjects,
     /// All kinds have reached this revision.
-    revision: watch::Sender<i64>,
-    /// Pokes the feed to ask the store for progress.
-    progress: Notify,
+    revision: revision::Revision,
     /// Cancelled when the server stops: watches end, so that the connections can.
     pub draining: CancellationToken,
     /// The tasks of upgraded connections, which the HTTP server no longer knows.
@@ -97,8 +94,7 @@ impl Caches {
             side: SideKeys::default(),
             encryption: Encryption::new(cluster_keys),
             decoded: DecodedObjects::default(),
-            revision: watch::Sender::new(0),
-            progress: Notify::new(),
+            revision: revision::Revision::default(),
             draining: CancellationToken::new(),
             upgraded: TaskTracker::new(),
             metrics,
@@ -123,7 +119,7 @@ impl Caches {
 
     /// What all kinds have reached.
     pub fn revision(&self) -> i64 {
-        *self.revision.borrow()
+        self.revision.get()
     }
 
     /// Signals each new value of [`Caches::revision`].
@@ -168,17 +164,7 @@ impl Caches {
         if self.revision() >= revision {
             return Ok(());
         }
-        let mut current = self.revision.subscribe();
-        let wait = async {
-            loop {
-                self.progress.notify_one();
-                let reached = tokio::time::timeout(PROGRESS_INTERVAL, current.wait_for(|now| *now >= revision)).await;
-                if reached.is_ok() {
-                    return;
-                }
-            }
-        };
-        match tokio::time::timeout(patience, wait).await {
+        match tokio::time::timeout(patience, self.revision.reached(revision)).await {
             Ok(()) => Ok(()),
             Err(_) => Err(api::status::too_large_resource_version(revision, self.revision())),
         }
