@@ -2,11 +2,13 @@
 //!
 //! The same stream monitors the server in use: when it breaks, the client probes the servers.
 
-use std::sync::Weak;
+use std::sync::{OnceLock, Weak};
 use std::time::Duration;
 
+use pacing::Congestion;
 use proto::raftsman_v1::ServersRequest;
 use proto::raftsman_v1::cluster_service_client::ClusterServiceClient;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
 
@@ -20,20 +22,35 @@ const MOVE_CHECK: Duration = Duration::from_secs(1);
 
 /// Follows the list on the server in use until the client is dropped. `answered` is cancelled after the first answer.
 pub(crate) async fn run(servers: Weak<Servers>, answered: CancellationToken) {
-    let wanted = || servers.upgrade().map(|all| (all.current(), answered.is_cancelled() && all.count() > 1));
-    while let Some((server, is_monitored)) = wanted() {
+    let wanted = |monitor_from: Instant| {
+        let may_monitor = answered.is_cancelled() && Instant::now() >= monitor_from;
+        servers.upgrade().map(|all| (all.current(), may_monitor && all.count() > 1))
+    };
+    let (mut monitor_from, mut congestion) = (Instant::now(), Congestion::default());
+    while let Some((server, is_monitored)) = wanted(monitor_from) {
         let config = servers.upgrade().filter(|_| is_monitored).map(|servers| servers.config());
         let server = config.and_then(|config| server.for_monitoring(&config).ok()).unwrap_or(server);
         let moved = async {
-            while wanted().is_some_and(|(current, monitor)| current.is(&server) && monitor == is_monitored) {
+            while wanted(monitor_from).is_some_and(|(current, monitor)| current.is(&server) && monitor == is_monitored)
+            {
                 tokio::time::sleep(MOVE_CHECK).await;
             }
         };
-        let ended = tokio::select! {
-            ended = follow(&servers, &server, &answered) => ended,
-            () = server.superseded() => continue,
-            () = moved => continue,
+        let (begun, opened) = (Instant::now(), OnceLock::new());
+        let on_list = || {
+            opened.get_or_init(Instant::now);
+            answered.cancel();
         };
+        let ended = tokio::select! {
+            ended = follow(&servers, &server, on_list) => Some(ended),
+            () = server.superseded() => None,
+            () = moved => None,
+        };
+        if is_monitored {
+            // An overloaded server breaks every monitoring connection. During the pause, the stream uses the main one.
+            monitor_from = begun + congestion.pause(*opened.get_or_init(Instant::now) - begun, rand::random());
+        }
+        let Some(ended) = ended else { continue };
         // A server without a quorum refuses the stream.
         if let Some(servers) = servers.upgrade().filter(|_| !answered.is_cancelled())
             && ended.as_ref().is_err_and(|status| status.code() == Code::Unavailable)
@@ -52,7 +69,7 @@ pub(crate) async fn run(servers: Weak<Servers>, answered: CancellationToken) {
     }
 }
 
-async fn follow(servers: &Weak<Servers>, server: &Server, answered: &CancellationToken) -> Result<(), Status> {
+async fn follow(servers: &Weak<Servers>, server: &Server, on_list: impl Fn()) -> Result<(), Status> {
     let mut request = tonic::Request::new(ServersRequest {});
     server.authorize(&mut request);
     let mut lists = ClusterServiceClient::new(server.line.clone()).watch_servers(request).await?.into_inner();
@@ -61,7 +78,7 @@ async fn follow(servers: &Weak<Servers>, server: &Server, answered: &Cancellatio
         if !list.servers.is_empty() {
             servers.learn(list.servers.into_iter().map(|server| server.url).collect());
         }
-        answered.cancel();
+        on_list();
     }
     Ok(())
 }

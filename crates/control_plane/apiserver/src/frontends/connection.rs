@@ -34,7 +34,6 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, Semaphore};
 use tokio_io_timeout::TimeoutStream;
-use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::Instrument;
@@ -141,7 +140,7 @@ impl Port {
         let handshake = async {
             // A silent connection must not hold a seat.
             stream.readable().await?;
-            let accept = TlsAcceptor::from(tls.current()).accept(stream).into_fallible();
+            let accept = transport::handshake::accept(tls.current(), stream);
             let (error, socket) = match self.listen.fairness.handshake(source, accept).await {
                 Ok(stream) => return Ok(stream),
                 Err(rejected) => rejected,

@@ -82,7 +82,10 @@ impl Agents {
         let (next, output_chunks, pending_logs) = (AtomicU64::new(1), AtomicBool::new(false), AtomicBool::new(false));
         let agent = Arc::new(Agent { to_agent, asked: Mutex::default(), next, output_chunks, pending_logs });
         let mut table = self.nodes.lock();
-        table.retain(|_, agent| agent.strong_count() > 0);
+        // Only before the table grows, so that the reconnection of all nodes takes linear time.
+        if table.len() + nodes.len() > table.capacity() {
+            table.retain(|_, agent| agent.strong_count() > 0);
+        }
         for node in nodes {
             table.insert(node.clone(), Arc::downgrade(&agent));
         }

@@ -105,7 +105,9 @@ impl<'a> Heartbeat<'a> {
             };
             let is_alive = result.all_at.is_some_and(|sent| note(renewals, lease_file, sent, &mut complaint));
             let now = state.borrow().clone();
-            is_due |= result.doubted || renewed.elapsed() >= OUTAGE || reported.elapsed() >= REPORT_EVERY;
+            // A single node reads its status with each renewal. Thousands of needless reports would prolong an outage.
+            let may_be_unknown = self.identity.names.len() > 1 && renewed.elapsed() >= OUTAGE;
+            is_due |= result.doubted || may_be_unknown || reported.elapsed() >= REPORT_EVERY;
             if is_alive {
                 renewed = Instant::now();
             }

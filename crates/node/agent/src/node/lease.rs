@@ -22,12 +22,16 @@ pub const NAMESPACE: &str = "kube-node-lease";
 /// How long a renewal may take before another server is asked, and how much longer for each Lease.
 const RENEW_WITHIN: Duration = Duration::from_secs(5);
 const RENEW_WITHIN_EACH: Duration = Duration::from_millis(10);
+/// The same after two timeouts in a row. The servers are then probably overloaded, and starting again would add to their load.
+const RENEW_WITHIN_OVERLOAD: Duration = Duration::from_secs(15);
 
 /// Keeps the leases of some nodes.
 pub struct LeaseKeeper {
     client: Client,
     claimant: Claimant,
     nodes: Vec<Kept>,
+    /// Since the last renewal that got its responses.
+    timeouts: u32,
 }
 
 #[derive(Default)]
@@ -37,6 +41,8 @@ struct Kept {
     owner: Option<OwnerReference>,
     is_unreachable: bool,
     history: History,
+    /// The time in the last renewal that was sent. It may be stored although its response was lost.
+    sent_at: Option<DateTime<Utc>>,
     /// When this data directory took the Lease from another agent. The Lease keeps it as `acquireTime` over restarts.
     took_over_at: Option<DateTime<Utc>>,
     transitions: i32,
@@ -71,7 +77,7 @@ enum Outcome {
 impl LeaseKeeper {
     pub fn new(client: Client, claimant: Claimant, names: &[String]) -> LeaseKeeper {
         let nodes = names.iter().map(|name| Kept { name: name.clone(), ..Kept::default() }).collect();
-        LeaseKeeper { client: client.for_lease_renewals(), claimant, nodes }
+        LeaseKeeper { client: client.for_lease_renewals(), claimant, nodes, timeouts: 0 }
     }
 
     /// When this data directory last took a node from another agent.
@@ -81,17 +87,20 @@ impl LeaseKeeper {
 
     /// Renews all leases once; those that don't exist are made.
     pub async fn renew(&mut self) -> Renewed {
-        let within = RENEW_WITHIN + RENEW_WITHIN_EACH * u32::try_from(self.nodes.len()).unwrap_or(u32::MAX);
+        let base = if self.timeouts < 2 { RENEW_WITHIN } else { RENEW_WITHIN_OVERLOAD };
+        let within = base + RENEW_WITHIN_EACH * u32::try_from(self.nodes.len()).unwrap_or(u32::MAX);
         let server = self.client.server();
         let (sent, mut renewed) = (boot_ns(), Renewed::default());
         match tokio::time::timeout(within, self.renew_now(&mut renewed)).await {
             Ok(Ok(())) => {
+                self.timeouts = 0;
                 renewed.all_at = renewed.error.is_none().then_some(sent);
                 return renewed;
             }
             Ok(Err(error)) => renewed.error = Some(error.to_string()),
             Err(_) => {
                 renewed.error = Some(format!("{} did not respond within {} s", server.url, within.as_secs()));
+                self.timeouts = self.timeouts.saturating_add(1);
                 self.client.move_on(&server);
             }
         }
@@ -109,6 +118,7 @@ impl LeaseKeeper {
             let seen = Observation { lease, is_unreachable: node.is_unreachable, now, boot };
             if node.may_write(judge(&self.claimant, node.history, seen), seen, renewed) {
                 groups.push(node.renewal(&self.claimant, lease, now, self.client.now()));
+                node.sent_at = from_micro_time(&to_micro_time(now));
             }
         }
         if groups.len() < self.nodes.len() {
@@ -117,7 +127,7 @@ impl LeaseKeeper {
         for (node, result) in self.nodes.iter_mut().zip(self.client.commit(groups).await?) {
             match outcome(result) {
                 Outcome::Renewed(revision) => {
-                    node.history = History::Held { renewed_at: from_micro_time(&to_micro_time(now)), revision };
+                    node.history = History::Held { renewed_at: node.sent_at, revision };
                 }
                 Outcome::Unregistered(error) => {
                     (node.owner, renewed.unregistered, renewed.error) = (None, true, Some(error));
@@ -160,7 +170,9 @@ impl Kept {
         let (stored, spec) = (seen.lease.and_then(renewed_at), seen.lease.and_then(|lease| lease.spec.as_ref()));
         let transitions = spec.and_then(|spec| spec.lease_transitions).unwrap_or(0);
         match (verdict, self.history) {
-            (Verdict::Renew, History::Held { renewed_at, .. }) => renewed.rolled_back |= stored != renewed_at,
+            (Verdict::Renew, History::Held { renewed_at, .. }) => {
+                renewed.rolled_back |= stored != renewed_at && stored != self.sent_at;
+            }
             (Verdict::Renew, _) => {
                 self.took_over_at = spec.and_then(|spec| from_micro_time(spec.acquire_time.as_ref()?));
                 self.transitions = transitions;
@@ -276,6 +288,21 @@ mod tests {
         assert!(matches!(refused(409, Some(0)), Outcome::Failed(_)));
         assert!(matches!(refused(503, None), Outcome::Failed(_)));
         assert!(matches!(outcome(GroupResult::Unknown { error: "lost".into() }), Outcome::Failed(_)));
+    }
+
+    #[test]
+    fn a_renewal_whose_response_was_lost_is_no_rollback() {
+        let at = |second| DateTime::from_timestamp(second, 0);
+        let history = History::Held { renewed_at: at(20), revision: 1 };
+        let rolled_back = [10, 20, 30].map(|stored| {
+            let spec = Some(LeaseSpec { renew_time: at(stored).map(to_micro_time), ..LeaseSpec::default() });
+            let (lease, mut renewed) = (Lease { spec, metadata: None }, Renewed::default());
+            let seen =
+                Observation { lease: Some(&lease), is_unreachable: false, now: Utc::now(), boot: Duration::ZERO };
+            Kept { history, sent_at: at(30), ..Kept::default() }.may_write(Verdict::Renew, seen, &mut renewed);
+            renewed.rolled_back
+        });
+        assert_eq!(rolled_back, [true, false, false]);
     }
 
     #[test]

@@ -20,7 +20,7 @@ mod usage;
 use std::collections::HashMap;
 use std::future::Future;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use client::Client;
 use client::servers::Server;
@@ -82,19 +82,26 @@ pub async fn serve(
 async fn stay_connected(client: &Client, server: Server, nodes: &[String], pods: &Backends) {
     let mut backoff = RETRY;
     while !server.is_superseded() {
-        let begun = tokio::time::Instant::now();
-        match connect(client, &server, nodes, pods).await {
+        let mut opened = None;
+        match connect(client, &server, nodes, pods, &mut opened).await {
             Ok(()) => tracing::debug!(server = %server.url, "the API server closed the agent's stream"),
             Err(status) => tracing::debug!(server = %server.url, %status, "no stream to the API server"),
         }
-        if begun.elapsed() > RETRY_LONGEST {
+        // An attempt that times out takes as long, and must not end the backoff.
+        if opened.is_some_and(|at| at.elapsed() > RETRY_LONGEST) {
             backoff.reset();
         }
         tokio::time::sleep(backoff.fail_with_jitter(rand::random())).await;
     }
 }
 
-async fn connect(client: &Client, server: &Server, nodes: &[String], pods: &Backends) -> Result<(), tonic::Status> {
+async fn connect(
+    client: &Client,
+    server: &Server,
+    nodes: &[String],
+    pods: &Backends,
+    opened: &mut Option<Instant>,
+) -> Result<(), tonic::Status> {
     let (sender, receiver) = mpsc::channel(MESSAGES);
     let pending_logs = !pods.runtime.is_simulated();
     let hello = Answer::Hello(Hello { nodes: nodes.to_vec(), output_chunks: true, pending_logs });
@@ -102,6 +109,7 @@ async fn connect(client: &Client, server: &Server, nodes: &[String], pods: &Back
     let mut request = tonic::Request::new(ReceiverStream::new(receiver));
     server.authorize(&mut request);
     let mut asked = AgentServiceClient::new(server.line.clone()).connect(request).await?.into_inner();
+    *opened = Some(Instant::now());
     let mut requests = Requests { client: client.clone(), pods: pods.clone(), sender, running: HashMap::new() };
     while let Some(message) = asked.message().await? {
         if let Some(asked) = message.message {

@@ -11,7 +11,7 @@
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use chrono::Utc;
 use data_dir::files::{self, Access};
@@ -19,6 +19,7 @@ use data_dir::kubeconfig::{Kubeconfig, Server};
 use exit_code::Failure;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use pacing::Congestion;
 use pki::join_token::{Kind, Token};
 use proto::raftsman_v1::{CheckNodeRequest, JoinNodeRequest};
 use tokio::sync::Notify;
@@ -36,7 +37,7 @@ const TOKEN_ID: &str = "join.token-id";
 const NOTE_TOKEN_EVERY: Duration = Duration::from_secs(60);
 /// How long the servers may take to say whether the Node exists.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
-/// The pause between two checks while the Lease cannot be renewed.
+/// The least pause between two checks while the Lease cannot be renewed.
 const CHECK_EVERY: Duration = Duration::from_secs(10);
 
 /// The membership of an agent that joins, or has joined, with a token.
@@ -110,7 +111,7 @@ impl Membership {
     }
 
     async fn watch(&self, lease_failed: &Notify) -> Result<Infallible, Failure> {
-        let mut logged = None;
+        let (mut logged, mut congestion) = (None, Congestion::default());
         loop {
             if tokio::time::timeout(NOTE_TOKEN_EVERY, lease_failed.notified()).await.is_err() {
                 if let (Ok(token), Ok(credential)) = (self.flags.token(Kind::Agent), self.credential()) {
@@ -118,6 +119,7 @@ impl Membership {
                 }
                 continue;
             }
+            let begun = Instant::now();
             let problem = match self.credential() {
                 Ok(credential) => self.review(&credential).await?,
                 Err(failure) => Some(failure.to_string()),
@@ -126,7 +128,7 @@ impl Membership {
                 tracing::warn!("{problem}");
             }
             logged = problem;
-            tokio::time::sleep(CHECK_EVERY).await;
+            tokio::time::sleep(CHECK_EVERY.max(congestion.pause(begun.elapsed(), rand::random()))).await;
         }
     }
 

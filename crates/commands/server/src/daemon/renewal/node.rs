@@ -49,6 +49,8 @@ struct Renewer {
     is_managed: Option<bool>,
     /// Whether the last check failed, too.
     is_failing: bool,
+    /// The interval that the servers last asked for. It grows with the number of nodes.
+    interval: Duration,
 }
 
 /// Starts the task, and returns the kubeconfig that the agent must use.
@@ -72,6 +74,7 @@ pub async fn start(components: &mut Components, config: Config) -> Result<Option
         client: None,
         is_managed: None,
         is_failing: false,
+        interval: Duration::ZERO,
     };
     let run = |said: oneshot::Sender<()>, stop| async move {
         said.send(()).ok();
@@ -112,7 +115,13 @@ impl Renewer {
                     Duration::ZERO
                 }
             };
-            tokio::time::sleep(pause).await;
+            // A new client costs TLS handshakes, which must not come faster than the checks did.
+            let least = if self.client.is_none() {
+                self.interval.mul_f64(rand::random_range(0.5..1.0))
+            } else {
+                Duration::ZERO
+            };
+            tokio::time::sleep(pause.max(least)).await;
         }
     }
 
@@ -152,7 +161,8 @@ impl Renewer {
         if response.managed {
             renew::trust(&old, response.ca_bundle, &paths)?;
         }
-        Ok(Duration::from_secs(response.poll_seconds.clamp(1, 60) as u64))
+        self.interval = Duration::from_secs(response.poll_seconds.clamp(1, 60) as u64);
+        Ok(self.interval)
     }
 
     /// Reads the kubeconfig, which a join may have replaced, and adds the servers that the agent has learned of.
