@@ -90,6 +90,11 @@ fn commands_lose_nothing_when_pods_and_jobs_vanish() {
     assert_eq!(results(), before);
     job(&format!("download good {dir}/results")).ok();
     assert_eq!(fs::read_to_string(site.path("results/3/out/index")).unwrap(), "3\n");
+    let next = job("run --name next --after good --image any -- true");
+    assert!(!next.stderr.contains("does not exist"), "{}", next.stderr);
+    next.ok();
+    let graph = job("graph next").ok();
+    assert!(graph.lines().nth(1).unwrap().split_whitespace().take(3).eq(["good", "Complete", "5/5"]), "{graph}");
 
     for (process, code) in &mut commands {
         process.signal(libc::SIGCONT);

@@ -20,7 +20,7 @@ use api::meta::Object;
 use api::selector::LabelSelector;
 use api::{retry, upstream};
 use clap::{Args, ValueEnum};
-use client::ListOptions;
+use client::{Client, ListOptions};
 use exit_code::Failure;
 use proto::batch_v1::Job;
 
@@ -29,6 +29,9 @@ use crate::failures::Failures;
 use crate::name;
 use crate::print::{self, Format, Table};
 use crate::select::{self, Filter};
+
+/// The most names that one command looks up in the history.
+const LOOKUPS_MAX: usize = 200;
 
 #[derive(Debug, Args)]
 pub struct GraphArgs {
@@ -52,20 +55,11 @@ pub async fn run(GraphArgs { filter, output }: GraphArgs) -> Result<(), Failure>
     let (session, mut failures) = (filter.connection.open()?, Failures::default());
     let mut jobs = session.client.list::<Job>(ListOptions::namespace(filter.namespace(&session))).await?.items;
     jobs.sort_by(|a, b| a.namespace().cmp(b.namespace()));
-    let selected = selected(&filter, &jobs, &mut failures)?;
-    // Dependencies do not cross namespaces.
-    let mut graphs: Vec<(&str, Graph)> = Vec::new();
-    for jobs in jobs.chunk_by(|a, b| a.namespace() == b.namespace()) {
-        let (namespace, mut graph) = (jobs[0].namespace(), Graph::of(jobs));
-        if let Some(selected) = &selected {
-            let here = selected.iter().filter(|job| job.namespace() == namespace);
-            let (names, latest): (Vec<&str>, _) =
-                (here.map(|job| retry::known_as(job)).collect(), retry::by_name(jobs));
-            graph.jobs.extend(names.iter().map(|name| (Key::latest(name), latest.get(name).copied())));
-            graph.keep_connected(&names);
-        }
-        graphs.extend((!graph.jobs.is_empty()).then_some((namespace, graph)));
+    if matches!(output, Drawing::Text | Drawing::Dot) {
+        add_retired(&session.client, &filter, &mut jobs).await?;
     }
+    let not_found = |name: &str| failures.check(Err::<(), _>(select::not_found::<Job>(name))).map(drop);
+    let graphs = graphs(&jobs, selected(&filter, &jobs, not_found)?);
     let members = graphs.iter().flat_map(|(_, graph)| graph.jobs.values().flatten().copied());
     match output {
         _ if graphs.is_empty() && !failures.is_empty() => {}
@@ -85,11 +79,54 @@ pub async fn run(GraphArgs { filter, output }: GraphArgs) -> Result<(), Failure>
     failures.finish()
 }
 
+/// One graph for each namespace, because dependencies do not cross them. `jobs` are sorted by namespace.
+fn graphs<'a>(jobs: &'a [Job], selected: Option<Vec<&'a Job>>) -> Vec<(&'a str, Graph<'a>)> {
+    let mut graphs: Vec<(&str, Graph)> = Vec::new();
+    for jobs in jobs.chunk_by(|a, b| a.namespace() == b.namespace()) {
+        let (namespace, mut graph) = (jobs[0].namespace(), Graph::of(jobs));
+        if let Some(selected) = &selected {
+            let here = selected.iter().filter(|job| job.namespace() == namespace);
+            let (names, latest): (Vec<&str>, _) =
+                (here.map(|job| retry::known_as(job)).collect(), retry::by_name(jobs));
+            graph.jobs.extend(names.iter().map(|name| (Key::latest(name), latest.get(name).copied())));
+            graph.keep_connected(&names);
+        }
+        graphs.extend((!graph.jobs.is_empty()).then_some((namespace, graph)));
+    }
+    graphs
+}
+
+/// Adds the retired Jobs that the selected ones depend on, which would otherwise be drawn as missing.
+async fn add_retired(client: &Client, filter: &Filter<Job>, jobs: &mut Vec<Job>) -> Result<(), Failure> {
+    let mut asked = BTreeSet::new();
+    loop {
+        let mut missing = BTreeSet::new();
+        for (namespace, graph) in graphs(jobs, selected(filter, jobs, |_| Ok(()))?) {
+            let keys = graph.jobs.into_iter().filter(|(_, job)| job.is_none());
+            missing.extend(keys.map(|(key, _)| (namespace.to_owned(), key.name)).filter(|key| !asked.contains(key)));
+        }
+        if missing.is_empty() {
+            return Ok(());
+        }
+        for (namespace, name) in missing {
+            if asked.len() == LOOKUPS_MAX {
+                eprintln!("raftsman: looked up only {LOOKUPS_MAX} missing Jobs in the history; others may be retired");
+                return Ok(());
+            }
+            // Oldest first, because a name means the last Job that has it.
+            let at = jobs.partition_point(|job| job.namespace() < namespace.as_str());
+            let retired = super::retired::attempts(client, &namespace, &name).await?;
+            jobs.splice(at..at, retired.into_iter().rev());
+            asked.insert((namespace, name));
+        }
+    }
+}
+
 /// The Jobs that match the names and the selector. `None`: neither was given.
 fn selected<'a>(
     filter: &Filter<Job>,
     jobs: &'a [Job],
-    failures: &mut Failures,
+    mut not_found: impl FnMut(&str) -> Result<(), Failure>,
 ) -> Result<Option<Vec<&'a Job>>, Failure> {
     let text = filter.selector.as_deref().unwrap_or_default();
     let selector =
@@ -103,7 +140,7 @@ fn selected<'a>(
         let before = selected.len();
         selected.extend(matching().filter(|job| job.name() == name || retry::known_as(job) == name));
         if selected.len() == before {
-            failures.check(Err::<(), _>(select::not_found::<Job>(name)))?;
+            not_found(name)?;
         }
     }
     Ok(Some(selected))

@@ -1,8 +1,9 @@
-//! Adds retired Jobs to what `-l` and `--all` select. Otherwise a sweep would succeed once its failures are retired.
+//! Finds retired Jobs. Each is as its record has it, without the Pod template.
 
 use std::collections::HashSet;
 
 use api::meta::Object;
+use client::Client;
 use exit_code::Failure;
 use proto::batch_v1::Job;
 use proto::raftsman_v1::HistoryListRequest;
@@ -12,7 +13,14 @@ use crate::select::{Selection, Target};
 
 const PAGE: u32 = 1000;
 
-/// Like [`Selection::targets`]. A retired Job is listed as its record has it, without the Pod template.
+/// The retired Job of this name and its retries, newest first.
+pub async fn attempts(client: &Client, namespace: &str, name: &str) -> Result<Vec<Job>, client::Error> {
+    let request = HistoryListRequest { namespace: namespace.into(), name: name.into(), ..Default::default() };
+    let records = tries::if_recorded(client.job_history(request).await)?.unwrap_or_default().records;
+    Ok(records.into_iter().take_while(|record| record.retired).filter_map(|record| record.job).collect())
+}
+
+/// Adds retired Jobs to what `-l` and `--all` select. Otherwise a sweep would succeed once its failures are retired.
 pub async fn targets(selection: &Selection<Job>) -> Result<Vec<Target<Job>>, Failure> {
     // First, so that a Job that is retired in between is found twice instead of not at all.
     let (mut targets, filter) = (selection.targets().await?, &selection.filter);

@@ -62,7 +62,11 @@ impl Dependency {
     pub async fn missing(&self, session: &Session, bare: BareName) -> Option<String> {
         let (Session { client, namespace, .. }, name) = (session, &self.name);
         let (kind, other, error) = match self.kind.unwrap_or(bare) {
-            BareName::Job => ("Job", "CronJob, write cronjob", client.get::<Job>(namespace, name).await.err()?),
+            BareName::Job => {
+                let error = client.get::<Job>(namespace, name).await.err().filter(client::Error::is_not_found)?;
+                let is_retired = client.job_record(namespace, name, "").await.is_ok_and(|record| record.retired);
+                ("Job", "CronJob, write cronjob", (!is_retired).then_some(error)?)
+            }
             BareName::CronJob => ("CronJob", "Job, write job", client.get::<CronJob>(namespace, name).await.err()?),
         };
         error.is_not_found().then(|| format!("--after: {kind} {name} does not exist yet (for a {other}/{name})"))
