@@ -268,7 +268,7 @@ bench-week: rocksdb
 	RAFTSMAN_WEEK_HOURS=168 cargo test --locked --release -p scheduler --lib a_week_of_a_research_cluster -- --nocapture
 
 bench-age bench-nodes: bench-%: build
-	"$(TARGET)/release/raftsman" bench $* $(FLAGS)
+	"$(TARGET)/release/raftsman" bench $* --agent-dir /dev/shm $(FLAGS)
 
 bench-kubernetes: build
 	scripts/bench_kubernetes.sh "$(TARGET)/release/raftsman"

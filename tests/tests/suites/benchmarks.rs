@@ -58,7 +58,9 @@ fn a_cluster_ages_and_an_early_array_is_retried() {
 #[test]
 fn separate_agents_are_measured_and_survive_server_failures() {
     let args = ["nodes", "--nodes=2", "--tasks=6", "--idle-seconds=1", "--failover-nodes=3", "--observe-seconds=0"];
-    let report = with_own_cluster(&args).ok();
+    let agents = tempfile::tempdir().unwrap();
+    let report = with_own_cluster(&[&args[..], &["--agent-dir", agents.path().to_str().unwrap()]].concat()).ok();
+    assert_eq!(agents.path().read_dir().unwrap().count(), 0);
     assert!(report.contains("\n    2 ") && report.contains("all 6 Pods still run"), "{report}");
 }
 

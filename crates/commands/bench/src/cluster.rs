@@ -20,12 +20,16 @@ use super::{memory, rival};
 /// A node has about five connections to three servers, and more during a failover.
 const AGENTS_PER_PROCESS: u16 = 500;
 const TIMEOUT: Duration = Duration::from_secs(300);
+const REPORT_EVERY: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug, Args)]
 pub struct ClusterArgs {
     /// Directory in which the cluster's own directory is created [default: the temporary directory]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
+    /// Directory for the data of separate agents; use a tmpfs, because 500 of them share a thread [default: --dir]
+    #[arg(long, value_name = "DIR")]
+    agent_dir: Option<PathBuf>,
     /// Keep the cluster's data and logs
     #[arg(long)]
     keep: bool,
@@ -63,6 +67,8 @@ pub struct Cluster {
     args: ClusterArgs,
     program: PathBuf,
     dir: PathBuf,
+    /// Within `--agent-dir`.
+    agent_dir: Option<PathBuf>,
     servers: Vec<Server>,
     processes: BTreeMap<String, Child>,
 }
@@ -75,11 +81,13 @@ impl Cluster {
         benchmark: impl AsyncFnOnce(&mut Cluster) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
         let dir = args.dir.clone().unwrap_or_else(std::env::temp_dir);
-        let dir = dir.join(format!("raftsman-bench-{}", super::objects::new_run()));
+        let name = format!("raftsman-bench-{}", super::objects::new_run());
+        let (dir, agent_dir) = (dir.join(&name), args.agent_dir.as_ref().map(|dir| dir.join(name + "-agents")));
         let dir = std::path::absolute(dir).map_err(Failure::failed)?;
         let program = std::env::current_exe().map_err(Failure::failed)?;
-        data_dir::files::make_private_folder(&dir)?;
-        let mut cluster = Cluster { args: args.clone(), program, dir, servers: Vec::new(), processes: BTreeMap::new() };
+        agent_dir.iter().chain([&dir]).try_for_each(|dir| data_dir::files::make_private_folder(dir))?;
+        let mut cluster =
+            Cluster { args: args.clone(), program, dir, agent_dir, servers: Vec::new(), processes: BTreeMap::new() };
         let result = async {
             for _ in 0..servers {
                 cluster.add_server().await?;
@@ -111,6 +119,7 @@ impl Cluster {
                 0 => command.arg("--init"),
                 _ => command.args(["--join", &self.urls()[0], "--token-file"]).arg(self.server_file("server.token")),
             };
+            command.arg("--data-dir").arg(self.dir.join(name));
             self.spawn(name.clone(), command)?;
         }
         self.wait_until_ready().await
@@ -132,7 +141,9 @@ impl Cluster {
             command.args(["--server", &self.urls().join(","), "--pki-dir"]).arg(self.server_file("pki"));
             // Otherwise each agent loads all of the system's CAs, for image pulls.
             command.env("SSL_CERT_FILE", self.server_file("pki/ca.crt")).env_remove("SSL_CERT_DIR");
-            self.spawn(format!("agents-{first}"), command)?;
+            let name = format!("agents-{first}");
+            command.arg("--data-dir").arg(self.agent_dir.as_ref().unwrap_or(&self.dir).join(&name));
+            self.spawn(name, command)?;
         }
         self.wait_until_ready().await
     }
@@ -144,6 +155,7 @@ impl Cluster {
         let mut command = command(&self.program);
         command.args(["agent", "--runtime=simulated", "--node-name=node", "--max-pods=1000"]);
         command.args([&format!("--nodes={nodes}"), "--kubeconfig"]).arg(kubeconfig);
+        command.arg("--data-dir").arg(self.dir.join("agent"));
         self.spawn("agent".into(), command)?;
         self.wait_until_ready().await
     }
@@ -153,7 +165,7 @@ impl Cluster {
         let out = File::create(data.with_extension("out")).map_err(Failure::failed)?;
         let log =
             File::options().create(true).append(true).open(data.with_extension("log")).map_err(Failure::failed)?;
-        let child = command.arg("--data-dir").arg(data).stdout(out).stderr(log).spawn();
+        let child = command.stdout(out).stderr(log).spawn();
         let failed = |error| Failure::Failed(format!("cannot run {}: {error}", command.get_program().display()));
         self.processes.insert(name, child.map_err(failed)?);
         Ok(())
@@ -177,14 +189,20 @@ impl Cluster {
         what: &str,
         mut is_done: impl AsyncFnMut(&Cluster) -> Result<bool, Failure>,
     ) -> Result<(), Failure> {
-        let deadline = Instant::now() + TIMEOUT;
+        let (deadline, mut reported) = (Instant::now() + TIMEOUT, Instant::now());
         loop {
             self.check_alive()?;
             let begun = Instant::now();
-            match is_done(self).await {
+            let result = tokio::time::timeout(2 * REPORT_EVERY, is_done(self)).await;
+            match result.unwrap_or_else(|elapsed| Err(Failure::failed(elapsed))) {
                 Ok(true) => return Ok(()),
                 // An expensive check is repeated less often, so that it adds little load.
-                _ if begun < deadline => {
+                result if begun < deadline => {
+                    if reported.elapsed() >= REPORT_EVERY {
+                        reported = Instant::now();
+                        let cause = result.err().map(|error| format!(": {error}")).unwrap_or_default();
+                        eprintln!("still waiting for {what}{cause}");
+                    }
                     let pause = (10 * begun.elapsed()).clamp(Duration::from_millis(50), Duration::from_secs(2));
                     tokio::time::sleep(pause).await;
                 }
@@ -270,10 +288,12 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         self.processes.values_mut().for_each(kill);
-        if self.args.keep {
-            eprintln!("the cluster's data and logs are in {}", self.dir.display());
-        } else if let Err(error) = fs::remove_dir_all(&self.dir) {
-            eprintln!("cannot remove {}: {error}", self.dir.display());
+        for dir in self.agent_dir.iter().chain([&self.dir]) {
+            if self.args.keep {
+                eprintln!("the cluster's data and logs are in {}", dir.display());
+            } else if let Err(error) = fs::remove_dir_all(dir) {
+                eprintln!("cannot remove {}: {error}", dir.display());
+            }
         }
     }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use api::meta::Object;
 use chrono::{DateTime, Utc};
 use clap::{Args, value_parser};
-use client::ListOptions;
+use client::{Client, ListOptions};
 use exit_code::Failure;
 use proto::batch_v1::Job;
 use proto::coordination_v1::Lease;
@@ -167,8 +167,8 @@ async fn running_pods(cluster: &Cluster, job: &Job) -> Result<BTreeSet<String>, 
     Ok(pods.items.iter().filter(|pod| !pod.is_deleting()).map(|pod| pod.uid().to_owned()).collect())
 }
 
-async fn leases_renewed_since(cluster: &Cluster, since: DateTime<Utc>) -> Result<usize, Failure> {
-    let leases = cluster.client()?.list::<Lease>(ListOptions::namespace("kube-node-lease")).await?.items;
+async fn leases_renewed_since(client: &Client, since: DateTime<Utc>) -> Result<usize, Failure> {
+    let leases = client.list::<Lease>(ListOptions::namespace("kube-node-lease")).await?.items;
     Ok(leases.iter().filter(|lease| agent::node::holder::renewed_at(lease) > Some(since)).count())
 }
 
@@ -185,12 +185,13 @@ impl Observer<'_> {
     async fn observe(&mut self, cluster: &mut Cluster, fault: &str, killed: Instant) -> Result<(), Failure> {
         let end = Instant::now() + Duration::from_secs(self.args.observe_seconds);
         let (nodes, since) = (self.args.failover_nodes, Utc::now() - killed.elapsed());
-        let renewed = async |cluster: &Cluster| Ok(leases_renewed_since(cluster, since).await? == usize::from(nodes));
+        let client = cluster.client()?;
+        let renewed = async |_: &Cluster| Ok(leases_renewed_since(&client, since).await? == usize::from(nodes));
         cluster.wait_for("all nodes to renew their Leases", renewed).await?;
         println!("{fault}: all Leases renewed after {:.1} s", killed.elapsed().as_secs_f64());
         self.check_nodes(cluster).await?;
         // New tasks show that the nodes watch their Pods again.
-        workload::complete(&cluster.client()?, &workload::array(nodes.into()), 1).await?;
+        workload::complete(&client, &workload::array(nodes.into()), 1).await?;
         let seconds = killed.elapsed().as_secs_f64();
         println!("{fault}: {nodes} new tasks finished after {seconds:.1} s; {}", memory(cluster));
         while Instant::now() < end {
