@@ -170,9 +170,10 @@ impl Kept {
         let (stored, spec) = (seen.lease.and_then(renewed_at), seen.lease.and_then(|lease| lease.spec.as_ref()));
         let transitions = spec.and_then(|spec| spec.lease_transitions).unwrap_or(0);
         match (verdict, self.history) {
-            (Verdict::Renew, History::Held { renewed_at, .. }) => {
-                renewed.rolled_back |= stored != renewed_at && stored != self.sent_at;
+            (Verdict::Renew, History::Held { revision, .. }) if stored == self.sent_at => {
+                self.history = History::Held { renewed_at: stored, revision };
             }
+            (Verdict::Renew, History::Held { renewed_at, .. }) => renewed.rolled_back |= stored != renewed_at,
             (Verdict::Renew, _) => {
                 self.took_over_at = spec.and_then(|spec| from_micro_time(spec.acquire_time.as_ref()?));
                 self.transitions = transitions;
@@ -299,7 +300,12 @@ mod tests {
             let (lease, mut renewed) = (Lease { spec, metadata: None }, Renewed::default());
             let seen =
                 Observation { lease: Some(&lease), is_unreachable: false, now: Utc::now(), boot: Duration::ZERO };
-            Kept { history, sent_at: at(30), ..Kept::default() }.may_write(Verdict::Renew, seen, &mut renewed);
+            let mut node = Kept { history, ..Kept::default() };
+            // The second renewal is never stored.
+            for sent in [30, 40] {
+                node.sent_at = at(sent);
+                node.may_write(Verdict::Renew, seen, &mut renewed);
+            }
             renewed.rolled_back
         });
         assert_eq!(rolled_back, [true, false, false]);
