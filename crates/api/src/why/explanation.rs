@@ -41,7 +41,7 @@ pub fn evidence(job: &Job) -> Vec<Evidence> {
     failure::ranked(job).into_iter().take(failure::GROUPS_MAX + 1).map(without_logs).collect()
 }
 
-/// Explains a Job. `deleted`, `log_notice` and the state Cancelled are left to the caller.
+/// Explains a Job. `deleted`, `retired`, `log_notice` and the state Cancelled are left to the caller.
 pub fn of(job: &Job, now: Instant, mut evidence: Vec<Evidence>) -> JobExplanation {
     let failed = evidence.iter().map(|group| group.failure.pods).fold(0, i32::saturating_add);
     let succeeded = job.status.as_ref().map_or(0, |status| status.succeeded);

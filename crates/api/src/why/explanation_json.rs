@@ -16,6 +16,7 @@ pub fn to_json(explanation: &JobExplanation) -> Value {
         "name": explanation.name,
         "uid": explanation.uid,
         "deleted": explanation.deleted,
+        "retired": explanation.retired,
         "state": explanation.state,
         "reason": explanation.reason,
         "message": explanation.message,

@@ -1,5 +1,7 @@
 //! Finds a Job by name, among the live Jobs or in the history.
 
+use std::sync::Arc;
+
 use api::meta;
 use api::status::{self, StatusError};
 use proto::batch_v1::Job;
@@ -10,6 +12,7 @@ use crate::model::context::RequestContext;
 use crate::model::resource::{Target, resource_of};
 use crate::storage::cache::Caches;
 use crate::storage::handles::Handles;
+use crate::storage::job_record::index::Entry;
 
 /// The name of a retry starts with at least this many bytes of the original Job's name.
 const RETRY_PREFIX: usize = 40;
@@ -75,6 +78,14 @@ pub async fn read(
         Some(entry) => handles.history.read_whole(namespace_uid, &entry).await,
         None => Ok(None),
     }
+}
+
+/// The latest attempt of a retired Job, which stands in for it in dependencies. `None` if a user has deleted either.
+pub fn retired_attempt(handles: &Handles, namespace: &str, name: &str) -> Option<Arc<Entry>> {
+    let namespace_uid = handles.namespace_uid(namespace)?;
+    let first = handles.history.entry(&namespace_uid, name, "", handles.now()).filter(|first| first.is_retired)?;
+    let latest = handles.history.index().namespace(&namespace_uid)?.latest_attempt(&first).clone();
+    latest.is_retired.then_some(latest)
 }
 
 /// The existing retries of the Job `name`. Only Jobs with similar names are visited.

@@ -53,6 +53,8 @@ const BUSY: [CauseType; 6] = [
 pub(super) trait Namespace {
     /// The Job that a name means for a dependent Job that was created at `asked`.
     fn job(&self, name: &str, asked: Option<Instant>) -> Option<Arc<Job>>;
+    /// For a retired Job: its verdict, or that of its root cause, and its end.
+    fn retired(&self, name: &str) -> Option<(JobVerdict, Instant)>;
     fn cron_job(&self, name: &str) -> Option<Arc<CronJob>>;
     /// The longest of the CronJob's recent successful runs.
     fn longest_run(&self, cron_job: &str) -> Option<TimeDelta>;
@@ -101,7 +103,10 @@ pub(super) fn find(job: &Job, cron_job: Option<&CronJob>, namespace: &dyn Namesp
                 None
             }
             Some(parent) => Some(of_parent(&on, &parent, overdue, namespace, now)),
-            None => of_absent(&on, namespace.cron_job(&on.cron_job).as_deref(), created, now),
+            None => match namespace.retired(&on.name) {
+                Some((root, ended)) => Some(Stall::new(root, ended)),
+                None => of_absent(&on, namespace.cron_job(&on.cron_job).as_deref(), created, now),
+            },
         };
         // A handler that waits for a failure which did not happen is not needed.
         let stall = stall.filter(|stall| Verdict::stored(&stall.root) != Verdict::Succeeded);
@@ -184,6 +189,10 @@ mod tests {
     impl Namespace for Vec<Job> {
         fn job(&self, name: &str, _: Option<Instant>) -> Option<Arc<Job>> {
             self.iter().find(|job| job.name() == name).cloned().map(Arc::new)
+        }
+
+        fn retired(&self, _: &str) -> Option<(JobVerdict, Instant)> {
+            None
         }
 
         fn cron_job(&self, _: &str) -> Option<Arc<CronJob>> {

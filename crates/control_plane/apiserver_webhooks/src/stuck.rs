@@ -12,10 +12,11 @@ use api::meta::Object;
 use api::time::{self, Instant};
 use api::verdict::Verdict;
 use api::{cron_lateness, cron_run, duration, why};
+use apiserver_core::job_lookup;
 use apiserver_core::model::resource::resource_of;
 use apiserver_core::storage::handles::Handles;
 use chrono::TimeDelta;
-use proto::batch_v1::{CronJob, Job};
+use proto::batch_v1::{CronJob, Job, JobVerdict};
 
 use super::causes::{self, Causes};
 use super::late;
@@ -106,6 +107,11 @@ impl Namespace for Cached<'_> {
     fn job(&self, name: &str, asked: Option<Instant>) -> Option<Arc<Job>> {
         let read = || latest_attempt(&self.handles.caches, &self.namespace, name, asked).map(Arc::new);
         self.jobs.borrow_mut().entry((name.to_owned(), asked)).or_insert_with(read).clone()
+    }
+
+    fn retired(&self, name: &str) -> Option<(JobVerdict, Instant)> {
+        let entry = job_lookup::retired_attempt(self.handles, &self.namespace, name)?;
+        Some((entry.root_cause.as_deref().cloned().unwrap_or_else(|| entry.job_verdict()), entry.end))
     }
 
     fn cron_job(&self, name: &str) -> Option<Arc<CronJob>> {

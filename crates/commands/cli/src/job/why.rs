@@ -141,7 +141,8 @@ async fn later_retry(session: &Session, explained: &JobExplanation) -> Option<Jo
 
 fn text(explained: &JobExplanation, job: &Job, retry: Option<&Job>) -> String {
     let JobExplanation { namespace, name, state, condition_reason, .. } = explained;
-    let deleted = if explained.deleted { format!(" (deleted; UID {})", explained.uid) } else { String::new() };
+    let removal = if explained.retired { "retired" } else { "deleted" };
+    let deleted = if explained.deleted { format!(" ({removal}; UID {})", explained.uid) } else { String::new() };
     let has_detail = !condition_reason.is_empty() && condition_reason != state;
     let state = if has_detail { format!("{state} ({condition_reason})") } else { state.clone() };
     let retry = retry.map(|job| format!("{} ({})", job.name(), api::why::state(job, Utc::now()).word()));

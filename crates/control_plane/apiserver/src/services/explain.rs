@@ -75,6 +75,7 @@ impl Explainer {
         let mut explained = explanation::of(&job, ctx.now, evidence);
         explained.log_notice = text::line(&notice.unwrap_or_default(), NOTICE_MAX);
         explained.deleted = record.is_some();
+        explained.retired = record.as_ref().is_some_and(|record| record.retired);
         if let Some(record) = record.filter(|record| record.result == job_record::CANCELLED) {
             explained.state = record.result;
         }

@@ -13,7 +13,7 @@ use apiserver_core::model::context::RequestContext;
 use apiserver_core::model::resource::{Target, resource_of};
 use apiserver_core::storage::cache::Filter;
 use apiserver_core::storage::job_record::index::Entry;
-use proto::batch_v1::{CronJob, Job, JobVerdict};
+use proto::batch_v1::{CronJob, Job};
 use proto::raftsman_v1::{Pipeline, PipelineRequest, PipelineRun};
 
 use super::history;
@@ -131,18 +131,8 @@ fn runs_until(
 }
 
 fn attempt(entry: &Entry) -> Option<Run> {
-    let verdict = JobVerdict {
-        verdict: entry.verdict.word().to_owned(),
-        job: entry.name.to_string(),
-        uid: entry.uid.to_string(),
-        cron_job: entry.cron_job.to_string(),
-        scheduled_time: entry.scheduled.map(time::to_time),
-        reason: entry.reason.to_string(),
-        message: entry.message.to_string(),
-        causes: Vec::new(),
-    };
     let cell = PipelineRun {
-        verdict: Some(verdict),
+        verdict: Some(entry.job_verdict()),
         root_cause: entry.root_cause.as_deref().cloned(),
         duration_seconds: entry.run_time.map(|time| time.num_seconds()),
         changes: entry.changes.to_vec(),

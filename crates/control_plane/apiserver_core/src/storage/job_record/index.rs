@@ -50,6 +50,22 @@ pub struct Entry {
     pub changes: Box<[String]>,
 }
 
+impl Entry {
+    /// The index has no causes.
+    pub fn job_verdict(&self) -> JobVerdict {
+        JobVerdict {
+            verdict: self.verdict.word().to_owned(),
+            job: self.name.to_string(),
+            uid: self.uid.to_string(),
+            cron_job: self.cron_job.to_string(),
+            scheduled_time: self.scheduled.map(time::to_time),
+            reason: self.reason.to_string(),
+            message: self.message.to_string(),
+            causes: Vec::new(),
+        }
+    }
+}
+
 impl Ord for Entry {
     fn cmp(&self, other: &Entry) -> Ordering {
         (self.end, self.revision, &self.uid).cmp(&(other.end, other.revision, &other.uid))

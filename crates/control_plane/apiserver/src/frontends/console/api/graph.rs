@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use api::meta::{Object, key_of};
 use api::status::StatusError;
 use api::{dependency, job_state, retry, upstream};
+use apiserver_core::job_lookup;
 use apiserver_core::storage::cache::CachedObject;
 use proto::batch_v1::Job;
 use proto::raftsman_v1::HistoryListRequest;
@@ -108,7 +109,13 @@ impl Attempts<'_> {
                 return Ok(Some(job.clone()));
             }
         }
-        Ok(None)
+        // A dependency that still waits can refer to a retired Job, but not to a deleted one.
+        let retired = job_lookup::retired_attempt(self.call.registry(), dependent.namespace(), name);
+        let is_meant = |job: &Job| {
+            retired.as_ref().is_some_and(|entry| *entry.uid == *job.uid())
+                && upstream::can_refer_to(dependent, upstream::recorded(dependent, name), job)
+        };
+        Ok(latest(self.deleted.find(self.call, name, None).await?, is_meant))
     }
 
     /// The latest attempt of `name` that depends on `parent`, if one does.
