@@ -9,6 +9,9 @@ use exit_code::Failure;
 
 use super::recovery_key::AdminConnection;
 
+/// Keeps the limits while retirement is off. The defaults could be lower, and would then retire what was meant to stay.
+const SAVED_LIMITS: &str = "raftsman.io/retirement-limits";
+
 #[derive(Debug, Subcommand)]
 pub enum RetirementCommand {
     /// Turn retirement on, or change its limits; logs, results and history stay for their retention, by default 30 days
@@ -42,15 +45,21 @@ pub(crate) async fn run(command: RetirementCommand) -> Result<(), Failure> {
     let (RetirementCommand::Enable(EnableArgs { cluster, .. }) | RetirementCommand::Disable(cluster)) = &command;
     let client = cluster.client()?;
     let mut namespace: Namespace = client.get("", NAMESPACE).await?;
+    let current = Limits::of(&namespace);
+    let annotations = &mut namespace.metadata.get_or_insert_default().annotations;
+    let saved = annotations.remove(SAVED_LIMITS).and_then(|text| text.parse().ok());
+    let old = current.or(saved).unwrap_or_default();
     let setting = match command {
-        RetirementCommand::Disable(_) => OFF.to_owned(),
+        RetirementCommand::Disable(_) => {
+            annotations.insert(SAVED_LIMITS.to_owned(), old.to_string());
+            OFF.to_owned()
+        }
         RetirementCommand::Enable(args) => {
-            let old = Limits::of(&namespace).unwrap_or_default();
             let (pods, jobs) = (args.pods.unwrap_or(old.pods), args.jobs.unwrap_or(old.jobs));
             Limits { pods, jobs, min_age: args.min_age.unwrap_or(old.min_age) }.to_string()
         }
     };
-    namespace.metadata.get_or_insert_default().annotations.insert(SETTING.to_owned(), setting.clone());
+    annotations.insert(SETTING.to_owned(), setting.clone());
     client.update(namespace).await?;
     println!("retirement: {setting}");
     Ok(())
