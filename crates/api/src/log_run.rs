@@ -14,6 +14,16 @@ pub const EXCEEDS_ARCHIVE: &str = "LogExceedsArchive";
 /// The condition of a node whose logs have waited unusually long for the archive, or half fill its spool.
 pub const BACKLOG: &str = "LogBacklog";
 
+/// The annotation with what a Pod's containers print on a simulated node.
+pub const SIMULATED_LOG: &str = "raftsman.io/simulate-log";
+
+/// Whether the Pod ran on a simulated node and had nothing to print. Unlike an empty log, that is not archived.
+pub fn is_simulated_without_log(pod: &Pod) -> bool {
+    let mut containers =
+        pod.status.iter().flat_map(|it| it.init_container_statuses.iter().chain(&it.container_statuses));
+    pod.annotation(SIMULATED_LOG).is_none() && containers.any(|status| status.container_id.starts_with("simulated://"))
+}
+
 /// Whether the Pod's node has more of a log than the archive takes.
 pub fn exceeds_archive(pod: &Pod) -> bool {
     pod.status.as_ref().is_some_and(|status| condition::is_true(&status.conditions, EXCEEDS_ARCHIVE))

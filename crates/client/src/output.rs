@@ -3,9 +3,9 @@
 use http::uri::PathAndQuery;
 use prost::Message;
 use proto::raftsman_v1::{
-    ListLogRunsRequest, ListLogRunsResponse, LogRun, LogUpload, LogUploadResult, OutputChunk, OutputRequest,
-    PeerLogFetchRequest, PeerLogListRequest, PeerLogListResponse, ReadLogRunRequest, UploadLogsRequest,
-    UploadLogsResponse,
+    ConfirmPodLogsRequest, ConfirmPodLogsResponse, ListLogRunsRequest, ListLogRunsResponse, LogRun, LogUpload,
+    LogUploadResult, OutputChunk, OutputRequest, PeerLogCheckRequest, PeerLogCheckResponse, PeerLogFetchRequest,
+    PeerLogListRequest, PeerLogListResponse, ReadLogRunRequest, UploadLogsRequest, UploadLogsResponse,
 };
 
 use crate::client::{Client, Stream};
@@ -69,6 +69,16 @@ impl Client {
     /// For servers: the runs that the client's server stores itself.
     pub async fn list_peer_logs(&self, request: PeerLogListRequest) -> Result<PeerLogListResponse, Error> {
         self.call_on(&self.server(), PathAndQuery::from_static("/raftsman.v1.LogPeerService/List"), request).await
+    }
+
+    /// For servers: which of these runs the client's server stores itself.
+    pub async fn check_peer_logs(&self, request: PeerLogCheckRequest) -> Result<PeerLogCheckResponse, Error> {
+        self.call_on(&self.server(), PathAndQuery::from_static("/raftsman.v1.LogPeerService/Check"), request).await
+    }
+
+    /// For the control plane: which of these Pods can be deleted without losing a log.
+    pub async fn confirm_pod_logs(&self, request: ConfirmPodLogsRequest) -> Result<ConfirmPodLogsResponse, Error> {
+        self.read(PathAndQuery::from_static("/raftsman.v1.LogPeerService/ConfirmPods"), request).await
     }
 
     /// For servers: the stored object of a run, in chunks.

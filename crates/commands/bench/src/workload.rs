@@ -50,7 +50,7 @@ pub fn simulate(mut job: Job, settings: &str) -> Job {
 
 /// Makes each Pod print a line, which its node uploads to the log archive.
 pub fn with_log(mut job: Job) -> Job {
-    pod_metadata(&mut job).annotations.insert("raftsman.io/simulate-log".into(), "done\n".into());
+    pod_metadata(&mut job).annotations.insert(api::log_run::SIMULATED_LOG.into(), "done\n".into());
     job
 }
 

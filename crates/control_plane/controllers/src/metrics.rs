@@ -27,6 +27,7 @@ type Label = (&'static str, &'static str);
 #[derive(Clone, Debug)]
 pub struct Metrics {
     pub queues: QueueMetrics,
+    pub retirements_deferred: Counter,
     ended: Family<[Label; 2], Counter>,
     retired: Family<[Label; 1], Counter>,
     took: Family<[Label; 1], Histogram, fn() -> Histogram>,
@@ -42,6 +43,7 @@ impl Metrics {
         let mut registry = registry.lock();
         let metrics = Metrics {
             queues: QueueMetrics::register(&mut registry),
+            retirements_deferred: Counter::default(),
             ended: Family::default(),
             retired: Family::default(),
             took: Family::new_with_constructor(|| Histogram::new(exponential_buckets(0.0001, 4.0, 10))),
@@ -55,6 +57,9 @@ impl Metrics {
         registry.register("raftsman_retired", help, metrics.retired.clone());
         metrics.retired("pods", 0);
         metrics.retired("jobs", 0);
+        let help =
+            "Times that a finished Pod was not retired, because the archive has lacked its log for over a minute";
+        registry.register("raftsman_retirements_deferred", help, metrics.retirements_deferred.clone());
         registry.register_collector(Box::new(Census { informers: Arc::downgrade(informers), fence }));
         registry.register_collector(Box::new(crate::state_metrics::StateMetrics::new(informers)));
         metrics

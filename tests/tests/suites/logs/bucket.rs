@@ -92,6 +92,14 @@ fn jobs_finish_while_the_bucket_is_down_and_their_logs_follow() {
     s3.set_down(false);
     until(|| count("uploads", "stored"), |stored| *stored >= 2);
     assert_eq!(site.job_logs(&["during", "--tail=2"]).ok(), "20000\nduring\n");
+
+    for name in ["retired", "newest"] {
+        site.submit(name, &format!("echo {name}"), "");
+        site.wait(name, "Complete");
+    }
+    site.client.raftsman(&["retirement", "enable", "--pods", "1", "--min-age", "0s"]).ok();
+    site.client.wait_for_pods("retired", tests::patience::seconds(120), <[_]>::is_empty);
+    assert_eq!(site.job_logs(&["retired"]).ok(), "retired\n");
     site.client.delete("namespace", "team");
     until(|| count("deleted", "namespace"), |deleted| *deleted >= 2);
 }

@@ -57,7 +57,9 @@ fn requests(method: &MethodDescriptor, namespace: &str, name: &str) -> Expected 
         ("NetworkViewService", "Watch") => Denied(vec![json!({"node": name})]),
         ("LogArchiveService", "ListRuns") => Denied(vec![json!({"namespace": namespace, "job": name})]),
         ("LogArchiveService", "ReadRun") => Denied(vec![json!({"run": {"namespace": namespace, "pod": name}})]),
-        ("LogArchiveService", "Upload") | ("LogPeerService", "List" | "Fetch") => Denied(vec![json!({})]),
+        ("LogArchiveService", "Upload") | ("LogPeerService", "List" | "Fetch" | "Check" | "ConfirmPods") => {
+            Denied(vec![json!({})])
+        }
         ("FileService", "Begin") => {
             Denied(vec![json!({"namespace": namespace}), json!({"namespace": namespace, "result": {"node": name}})])
         }

@@ -234,7 +234,7 @@ impl Report {
         }
         self.retirement = cluster.retirement.as_ref().map(Retirement::new);
         if let Some(problem) = cluster.retirement.map(|state| state.problem).filter(|problem| !problem.is_empty()) {
-            self.warning("RetirementBlocked", format!("finished Pods are not retired, because {problem}"));
+            self.warning("RetirementBlocked", format!("some finished Pods are not retired, because {problem}"));
         }
         if has("backup") {
             let summary = backup::summarize(&cluster.snapshot_records, now);

@@ -13,7 +13,8 @@ use futures::future::BoxFuture;
 use object_store::ObjectStore;
 use pacing::duration;
 use proto::raftsman_v1::{
-    PeerFileFetchRequest, PeerLogFetchRequest, PeerLogListRequest, PeerLogListResponse, PeerReplicateRequest,
+    PeerFileFetchRequest, PeerLogCheckRequest, PeerLogFetchRequest, PeerLogListRequest, PeerLogListResponse,
+    PeerReplicateRequest,
 };
 use sha2::{Digest, Sha256};
 
@@ -132,6 +133,11 @@ impl Peers for Servers {
     fn list(&self, url: &str, request: PeerLogListRequest) -> BoxFuture<'_, Result<PeerLogListResponse, PeerError>> {
         let client = self.client(url);
         Box::pin(async move { Ok(client?.list_peer_logs(request).await?) })
+    }
+
+    fn check(&self, url: &str, request: PeerLogCheckRequest) -> BoxFuture<'_, Result<Vec<u32>, PeerError>> {
+        let client = self.client(url);
+        Box::pin(async move { Ok(client?.check_peer_logs(request).await?.stored) })
     }
 
     fn fetch(&self, url: &str, request: PeerLogFetchRequest) -> BoxFuture<'_, Result<Option<Vec<u8>>, PeerError>> {

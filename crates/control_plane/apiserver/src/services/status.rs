@@ -38,7 +38,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) async fn get(registry: &Registry) -> Result<ClusterStatus, StatusError> {
     let mut status = collect(registry.committer.storage()).await.map_err(|error| unavailable(&error))?;
     status.capacity = Some(registry.capacity.status(&registry.caches));
-    status.retirement = crate::services::retirement::state(&registry.caches);
+    status.retirement = crate::services::retirement::state(&registry.caches, registry.now());
     if let Some(encryption) = status.encryption.as_mut().filter(|_| registry.caches.ready()) {
         encryption.secrets = Some(encryption::manage::count(&registry.caches));
     }

@@ -34,6 +34,8 @@ pub const SERVERS: &str = "/registry/raftsman.io/servers/";
 pub const LOG_ARCHIVES: &str = "/registry/raftsman.io/log-archives/";
 /// The same for their stores of uploads and results.
 pub const FILE_STORES: &str = "/registry/raftsman.io/file-stores/";
+/// A Pod that is not retired because the archive lacks its log.
+pub const MISSING_LOG: &str = "/registry/raftsman.io/missing-log";
 
 /// The key of one object.
 pub fn object(resource: &Resource, namespace: &str, name: &str) -> String {

@@ -8,7 +8,8 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use object_store::ObjectStore;
 use proto::raftsman_v1::{
-    PeerFileFetchRequest, PeerLogFetchRequest, PeerLogListRequest, PeerLogListResponse, PeerReplicateRequest,
+    PeerFileFetchRequest, PeerLogCheckRequest, PeerLogFetchRequest, PeerLogListRequest, PeerLogListResponse,
+    PeerReplicateRequest,
 };
 
 /// The default stores nothing.
@@ -52,6 +53,8 @@ pub type PeerError = Box<dyn std::error::Error + Send + Sync>;
 /// Calls `LogPeerService` and `FilePeerService` on other servers.
 pub trait Peers: Debug + Send + Sync {
     fn list(&self, url: &str, request: PeerLogListRequest) -> BoxFuture<'_, Result<PeerLogListResponse, PeerError>>;
+    /// The positions of the runs that that server stores.
+    fn check(&self, url: &str, request: PeerLogCheckRequest) -> BoxFuture<'_, Result<Vec<u32>, PeerError>>;
     /// `None`: that server does not store the run. Fails if the connection stalls, and has no other time limit.
     fn fetch(&self, url: &str, request: PeerLogFetchRequest) -> BoxFuture<'_, Result<Option<Vec<u8>>, PeerError>>;
     /// Empty if that server does not have the object.

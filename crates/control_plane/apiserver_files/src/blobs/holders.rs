@@ -27,7 +27,7 @@ pub struct Holder {
     member: bool,
     /// The Unix time after which all its data has expired, unless it renews this.
     expires: i64,
-    /// The Unix time from which it has stored blobs there. 0 if an older server advertised it first.
+    /// The Unix time from which blobs have been stored there. 0 if an older server advertised it first.
     #[serde(default)]
     pub since: i64,
 }
@@ -80,7 +80,9 @@ async fn maintain(
         let location = store.id().await.map_err(status::internal_error)?.to_owned();
         let key = own_key.insert(key(prefix, &config.name, &location));
         let expires = now.saturating_add_unsigned(config.max_age.as_secs()) + RENEW_SECONDS;
-        let since = stored.iter().find(|record| record.key == *key).map_or(now, |record| record.value.since);
+        // A bucket outlives the servers that share it.
+        let sharing = stored.iter().filter(|record| record.value.location == location);
+        let since = sharing.map(|record| record.value.since).min().unwrap_or(now);
         let own = Holder {
             name: config.name.clone(),
             url: config.url.clone(),

@@ -135,7 +135,7 @@ fn pods_started(job: &Job) -> usize {
 }
 
 /// The runs that a Pod's node keeps: the last two of each container that has started.
-fn runs_of(pod: &Pod) -> Vec<LogRun> {
+pub(super) fn runs_of(pod: &Pod) -> Vec<LogRun> {
     let statuses = pod.status.iter().flat_map(|all| all.init_container_statuses.iter().chain(&all.container_statuses));
     let mut runs = Vec::new();
     for status in statuses.filter(|status| !status.container_id.is_empty()) {

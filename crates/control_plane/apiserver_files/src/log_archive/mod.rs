@@ -8,10 +8,12 @@
 //!                    nodes (logs of existing Pods, and runs that are not uploaded yet)
 //! ```
 
+mod confirm;
 mod coverage;
 mod directory;
 pub mod list;
 mod metrics;
+pub mod missing;
 pub mod name;
 mod read;
 mod retention;

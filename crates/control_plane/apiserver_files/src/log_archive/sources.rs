@@ -1,5 +1,6 @@
 //! The whole archive as one server sees it: its own store, and those of the other servers.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,9 +16,11 @@ use bytes::Bytes;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, future};
 use object_store::path::Path as Key;
+use parking_lot::Mutex;
 use proto::batch_v1::Job;
 use proto::raftsman_v1::{LogRun, PeerLogFetchRequest, PeerLogListRequest, PeerLogListResponse};
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 use super::metrics::Metrics;
 use super::name;
@@ -26,7 +29,7 @@ use crate::blobs::Config;
 use crate::blobs::holders::{self, Holder};
 use crate::blobs::store::cluster_prefix;
 
-const NAME: &str = "the log archive";
+pub(super) const NAME: &str = "the log archive";
 const PEER_LIST_TIMEOUT: Duration = Duration::from_secs(15);
 /// Objects that are being fetched at once.
 const FETCHES_MAX: usize = 32;
@@ -43,6 +46,8 @@ pub struct LogArchive {
     pub(super) metrics: Metrics,
     pub(super) fetches: Semaphore,
     pub(super) read_bytes: Arc<Semaphore>,
+    /// By URL, when a check of another server has failed.
+    pub(super) unreachable: Mutex<HashMap<String, Instant>>,
 }
 
 impl LogArchive {
@@ -62,6 +67,7 @@ impl LogArchive {
             metrics: Metrics::register(metrics),
             fetches: Semaphore::new(FETCHES_MAX),
             read_bytes: Arc::new(Semaphore::new(READ_BYTES_MAX)),
+            unreachable: Mutex::default(),
         })
     }
 

@@ -22,7 +22,7 @@ use crate::blobs::store::{Store as Blobs, blocking};
 
 /// More than the largest valid `LogRun`.
 const HEADER_BYTES: u64 = 2048;
-const READS_AT_ONCE: usize = 32;
+pub const READS_AT_ONCE: usize = 32;
 /// What a small file takes on a disk.
 const BLOCK_BYTES: u64 = 4096;
 
@@ -93,6 +93,16 @@ impl Store {
             }
         }
         Ok(None)
+    }
+
+    /// Whether the object of a run is here, with a valid header.
+    pub async fn has(&self, job: &Key, run: &LogRun) -> Result<bool, Error> {
+        for name in name::candidates(run) {
+            if self.header(&self.client().await?, job.clone().join(name)).await?.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// A page of a Job's runs.

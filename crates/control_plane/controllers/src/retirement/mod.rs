@@ -5,15 +5,18 @@
 //! ```
 //!
 //! The decision concerns the whole cluster and not one key, so this is a loop of its own, without the driver. The API server checks
-//! what only it knows: that the log archive is on, and that a Job's record is whole.
+//! what only it knows: that the archive has a Pod's logs, and that a Job's record is whole.
 
 mod decide;
+mod holds;
 mod observe;
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::meta::key_of;
+use api::proto::raftsman_v1::ConfirmPodLogsRequest;
 use api::retirement::{Limits, NAMESPACE, PAUSED, SINCE};
 use client::{Client, Fence, Group, GroupResult, Write};
 use tokio::sync::watch;
@@ -24,7 +27,8 @@ use crate::cache::informers::Informers;
 use crate::cache::object_view::ObjectView;
 use crate::metrics::Metrics;
 use decide::Limit;
-use observe::{Holds, Observer};
+use holds::Holds;
+use observe::Observer;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// After a pass that has retired nothing, the next waits one more interval for each so many objects that it will scan.
@@ -37,6 +41,8 @@ const GROUP_SIZE: usize = 30;
 const COMMIT_SIZE: usize = 20 * GROUP_SIZE;
 /// Between two Commits, so that the backlog of an old cluster does not delay other writes.
 const PAUSE: Duration = Duration::from_millis(10);
+/// A log that has been missing for about this long is not merely on its way.
+const OVERDUE: Duration = Duration::from_secs(60);
 
 /// Objects that are retired atomically.
 type Unit<'a> = Vec<&'a ObjectView>;
@@ -122,12 +128,30 @@ impl Pass<'_> {
     async fn retire(&mut self, units: &[Unit<'_>]) -> Option<()> {
         for batch in units.chunks(COMMIT_SIZE) {
             self.retirement.limits().filter(|limits| *limits == self.limits)?;
+            let batch = if batch[0][0].kind.resource == "pods" { &self.confirm_logs(batch).await? } else { batch };
             // One object that has changed, or must stay, fails its whole group.
             let rest = self.commit(batch, GROUP_SIZE).await?;
             self.commit(&rest, 1).await?;
             sleep(PAUSE).await;
         }
         Some(())
+    }
+
+    /// The Pods whose logs the archive has. The others are held. `None` if the API server cannot tell now.
+    async fn confirm_logs<'a>(&mut self, units: &[Unit<'a>]) -> Option<Vec<Unit<'a>>> {
+        let pods = units.iter().flatten().map(|pod| key_of(&pod.namespace, &pod.name)).collect();
+        let response = self.retirement.client.confirm_pod_logs(ConfirmPodLogsRequest { pods }).await;
+        let response = response.inspect_err(|error| tracing::debug!(%error, "retirement is paused")).ok()?;
+        let (uids, now, mut confirmed) = (HashSet::<String>::from_iter(response.uids), Instant::now(), Vec::new());
+        for &pod in units.iter().flatten() {
+            if uids.contains(&pod.uid) {
+                self.holds.confirm(&pod.uid);
+                confirmed.push(vec![pod]);
+            } else if self.holds.defer(&pod.uid, now) >= OVERDUE {
+                self.retirement.metrics.retirements_deferred.inc();
+            }
+        }
+        Some(confirmed)
     }
 
     /// Commits groups of `size` units. Returns the units of those that were refused, or `None` if no group can succeed now.
@@ -149,7 +173,7 @@ impl Pass<'_> {
                 }
                 GroupResult::Refused { status, .. } if size == 1 && matches!(status.code, 403 | 413) => {
                     tracing::debug!(first.namespace, first.name, error = status.message, "cannot retire an object");
-                    self.holds.refused.extend(objects.map(|object| (object.uid.clone(), Instant::now())));
+                    objects.for_each(|object| self.holds.refuse(&object.uid, Instant::now()));
                 }
                 GroupResult::Refused { status, failed: Some(_) } if status.code != PAUSED => {
                     rest.extend_from_slice(units);

@@ -1,16 +1,14 @@
 //! Which finished Pods and Jobs may be retired. Those that may not do not count against the limits either.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
-use std::time::Duration;
 
-use api::meta::{Object, key_of};
-use api::proto::core_v1::Node;
-use api::{log_run, retry};
+use api::meta::key_of;
+use api::retry;
 use client::commit::GROUP_OPS_ETCD;
-use tokio::time::Instant;
 
 use super::decide::{Candidate, Limit, excess};
+use super::holds::Holds;
 use crate::cache::informers::{ATTACHED, Informers, OWNER};
 use crate::cache::job_indices::{JOBS_BY_PARENT, RETRIES};
 use crate::cache::job_view::JobView;
@@ -19,27 +17,6 @@ use crate::cache::pod_view::{Phase, PodView};
 
 /// A Job and its retries, which go together.
 pub type Attempts = Vec<Arc<JobView>>;
-
-/// After this time, a refused object is tried again.
-const REFUSAL_LIFETIME: Duration = Duration::from_secs(3600);
-
-/// What earlier passes have found out, each with its time.
-#[derive(Default)]
-pub struct Holds {
-    /// The UIDs of the objects that the API server has refused to retire.
-    pub refused: HashMap<String, Instant>,
-    /// The nodes that could lose the log of a deleted Pod.
-    nodes: HashMap<String, Instant>,
-}
-
-impl Holds {
-    /// A node is held for `min_age` longer than it is unsafe, in which an upgraded agent flags its old Pods' large logs.
-    pub fn update(&mut self, nodes: &[Arc<Node>], min_age: Duration, now: Instant) {
-        self.refused.retain(|_, at| now - *at < REFUSAL_LIFETIME);
-        self.nodes.retain(|_, at| now - *at < min_age);
-        self.nodes.extend(nodes.iter().filter(|node| !log_run::keeps_logs(node)).map(|it| (it.name().to_owned(), now)));
-    }
-}
 
 pub struct Observer<'a> {
     informers: &'a Informers,
@@ -130,18 +107,14 @@ impl<'a> Observer<'a> {
 
     /// A Pod has a finalizer until its Job has counted it.
     fn may_retire_pod(&self, pod: &PodView) -> bool {
-        pod.is_terminal()
-            && pod.is_pod_of_job()
-            && !pod.is_kept
-            && self.is_free(pod)
-            && !self.holds.nodes.contains_key(&pod.node)
+        pod.is_terminal() && pod.is_pod_of_job() && !pod.is_kept && self.is_free(pod) && !self.holds.has_node(&pod.node)
     }
 
     fn is_free(&self, object: &ObjectView) -> bool {
         object.finalizers.is_empty()
             && object.deletion.is_none()
             && !self.owners.contains(&object.uid)
-            && !self.holds.refused.contains_key(&object.uid)
+            && !self.holds.has_object(&object.uid)
     }
 }
 

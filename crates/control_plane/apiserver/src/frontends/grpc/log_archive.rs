@@ -15,7 +15,8 @@ use futures::{StreamExt, TryStreamExt};
 use proto::raftsman_v1::log_archive_service_server::{LogArchiveService, LogArchiveServiceServer};
 use proto::raftsman_v1::log_peer_service_server::{LogPeerService, LogPeerServiceServer};
 use proto::raftsman_v1::{
-    ListLogRunsRequest, ListLogRunsResponse, OutputChunk, PeerLogFetchRequest, PeerLogListRequest, PeerLogListResponse,
+    ConfirmPodLogsRequest, ConfirmPodLogsResponse, ListLogRunsRequest, ListLogRunsResponse, OutputChunk,
+    PeerLogCheckRequest, PeerLogCheckResponse, PeerLogFetchRequest, PeerLogListRequest, PeerLogListResponse,
     ReadLogRunRequest, UploadLogsRequest, UploadLogsResponse,
 };
 use tonic::service::Routes;
@@ -23,7 +24,7 @@ use tonic::{Request, Response, Status};
 
 use crate::frontends::grpc_status::grpc;
 
-const PEER_REQUEST_BYTES_MAX: usize = 16 << 10;
+const PEER_REQUEST_BYTES_MAX: usize = 2 << 20;
 const PEER_CHUNK_BYTES: usize = 256 << 10;
 
 type Chunks = BoxStream<'static, Result<OutputChunk, Status>>;
@@ -78,6 +79,19 @@ impl LogPeerService for Service {
         let mut request = request.into_inner();
         request.limit = request.limit.min(LIMIT_MAX);
         self.0.list_own(&request).await.map(Response::new).map_err(grpc)
+    }
+
+    async fn check(&self, request: Request<PeerLogCheckRequest>) -> Result<Response<PeerLogCheckResponse>, Status> {
+        let stored = self.0.check_own(&request.get_ref().runs).await.map_err(grpc)?;
+        Ok(Response::new(PeerLogCheckResponse { stored }))
+    }
+
+    async fn confirm_pods(
+        &self,
+        request: Request<ConfirmPodLogsRequest>,
+    ) -> Result<Response<ConfirmPodLogsResponse>, Status> {
+        let uids = self.0.confirm_pods(&request.get_ref().pods).await.map_err(grpc)?;
+        Ok(Response::new(ConfirmPodLogsResponse { uids }))
     }
 
     async fn fetch(&self, request: Request<PeerLogFetchRequest>) -> Result<Response<Chunks>, Status> {

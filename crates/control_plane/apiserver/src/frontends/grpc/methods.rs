@@ -45,6 +45,8 @@ const OWN: &[(&str, &str, &str, &str)] = &[
     ("Key", "RotateClusterKey", "update", "keys"),
     ("Key", "StepSigningKey", "update", "keys"),
     ("LogArchive", "Upload", "create", "agents"),
+    ("LogPeer", "Check", "list", "logarchives"),
+    ("LogPeer", "ConfirmPods", "list", "logarchives"),
     ("LogPeer", "Fetch", "get", "logarchives"),
     ("LogPeer", "List", "list", "logarchives"),
     ("Member", "List", "list", "members"),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use api::log_run::SIMULATED_LOG;
 use chrono::{DateTime, Utc};
 use pacing::duration::parse_with_unit;
 use proto::core_v1::Pod;
@@ -11,12 +12,11 @@ use shim::output::{Stream, Timestamps};
 use crate::runtime::listing::is_plain;
 
 const ANNOTATION: &str = "raftsman.io/simulate";
-const LOG_ANNOTATION: &str = "raftsman.io/simulate-log";
 const INDEX_ANNOTATION: &str = "batch.kubernetes.io/job-completion-index";
 
 /// Whether simulated containers depend on this annotation.
 pub fn is_used(key: &str) -> bool {
-    [ANNOTATION, LOG_ANNOTATION, INDEX_ANNOTATION].contains(&key)
+    [ANNOTATION, SIMULATED_LOG, INDEX_ANNOTATION].contains(&key)
 }
 
 /// What the annotation says.
@@ -84,7 +84,7 @@ impl Simulation {
 
 /// What each container of the Pod prints, in the shim's format. `None`: the Pod has no such annotation.
 pub fn log(pod: &Pod, started_at: DateTime<Utc>) -> Option<Vec<u8>> {
-    let text = pod.metadata.as_ref()?.annotations.get(LOG_ANNOTATION)?;
+    let text = pod.metadata.as_ref()?.annotations.get(SIMULATED_LOG)?;
     let (mut stream, mut times, mut records) = (Stream::new("stdout"), Timestamps::default(), Vec::new());
     // Whole seconds, as in the Pod's status, so that the node and the archive agree.
     times.advance_to(started_at.timestamp().saturating_mul(1_000_000_000));

@@ -11,6 +11,8 @@ use tests::patience::{eventually, seconds};
 use tests::process::assert_has;
 use tests::sim::scenario;
 use tests::simulated::{job, template};
+use tests::team::Team;
+use tests::webhooks::receiver::Receiver;
 
 use crate::rules::{SOON, assert_elapsed, in_cluster};
 
@@ -142,6 +144,9 @@ fn a_retired_job_is_explained_retried_and_depended_on_but_a_deleted_one_is_await
         displace("sweep");
         assert_eq!(pods_of(&client, "sweep"), [Value::Null; 0]);
         assert_has(&client.raftsman(&["job", "why", "sweep", "-o", "json"]).stdout, &["DeadlineExceeded"]);
+        for (name, removal) in [("sweep", "(retired;"), ("deleted", "(deleted;")] {
+            assert_has(&client.raftsman(&["job", "why", name]).stdout, &[removal]);
+        }
         run(&client, &dependent("blocked", "sweep"), "Failed");
         assert_has(&client.raftsman(&["job", "retry", "blocked"]).fails(1), &["retry sweep"]);
 
@@ -166,6 +171,26 @@ fn a_retired_job_is_explained_retried_and_depended_on_but_a_deleted_one_is_await
             sleep(SOON);
             assert_eq!(client.get("job", name)["status"]["dependencies"][0]["state"], "Waiting");
         }
+    });
+}
+
+#[test]
+fn a_retired_failure_is_the_root_cause_in_alerts_and_in_the_console() {
+    in_cluster(|client| {
+        enable(&client, "100", "1", "0s");
+        let bad = run(&client, &generated("bad", "exit=3", json!({"backoffLimit": 0})), "Failed");
+        run(&client, &generated("newer", "run=1ms", json!({})), "Complete");
+        client.wait_until_gone("job", "bad", seconds(SETTLED));
+        let receiver = Receiver::accepting();
+        tests::webhooks::add(&client, "pager", &receiver.url, &["--start-within", "8s"]);
+        client.create(&job("waits", "run=1ms", json!({"dependsOn": [{"name": "bad", "whenFailed": "Wait"}]})));
+
+        let alert = receiver.wait_for("stuck", "job", "waits").body["data"].clone();
+        assert_has(alert["message"].as_str().unwrap(), &["for bad, which has failed"]);
+        assert_eq!(alert["rootCause"]["jobUid"], bad["metadata"]["uid"], "{alert}");
+        let path = format!("/ui/rows/job?ns={}&name=waits&graph=true&follow=false", client.namespace);
+        let page: Value = serde_json::from_str(&client.get_raw(&path).unwrap()).unwrap();
+        assert_eq!(page["graph"]["nodes"][0]["job"]["uid"], bad["metadata"]["uid"], "{page}");
     });
 }
 
@@ -206,6 +231,43 @@ fn a_pod_that_ran_without_the_log_archive_stays_and_status_says_why() {
         run(&client, &generated("third", "run=2s", array(3)), "Complete");
         client.wait_for_pods("third", seconds(2 * SETTLED), |pods| pods.len() == 1);
         assert_eq!((names(&client, "pod").len(), names(&client, "job").len()), (5, 3));
+    });
+}
+
+#[test]
+fn a_pod_stays_while_its_archived_log_is_lost_or_on_a_server_that_is_down() {
+    scenario(|| {
+        let mut team = Team::prepare(tests::joining::simulated());
+        team.init("a", &["--log-archive", "off"]);
+        team.join_server("b", &["--log-archive", "off"]);
+        team.join_server("c", &[]);
+        team.join_agent("n1", &[]);
+        let client = team.admin_at("a");
+        let [lost, _] = ["lost", "stored"].map(|name| {
+            let mut job = job(name, "run=3s", array(3));
+            job["spec"]["template"]["metadata"]["annotations"]["raftsman.io/simulate-log"] = json!("result\n");
+            run(&client, &job, "Complete")
+        });
+        sleep(SOON);
+        team.kill("c");
+        let (mut logs, aside) = (team.data_dir("c").join("log-archive"), team.folder().join("aside"));
+        let owners = [client.get("namespace", "kube-system"), client.get("namespace", &client.namespace), lost];
+        logs.extend(owners.iter().map(|owner| owner["metadata"]["uid"].as_str().unwrap()));
+        std::fs::rename(&logs, &aside).unwrap();
+
+        enable(&client, "1", "100", "0s");
+        sleep(seconds(SETTLED));
+        assert_eq!(names(&client, "pod").len(), 6);
+        team.restart("c");
+        client.wait_for_pods("stored", seconds(90), |pods| pods.len() == 1);
+        sleep(seconds(100));
+        assert_eq!(pods_of(&client, "lost").len(), 3);
+        assert_has(&team.admin_at("b").raftsman(&["status"]).stdout, &["not found in the archive", "-l job-name=lost"]);
+        assert!(metric(&client, "raftsman_retirements_deferred_total", "") >= 3.0);
+
+        std::fs::rename(&aside, &logs).unwrap();
+        client.wait_for_pods("lost", seconds(140), <[Value]>::is_empty);
+        assert_eq!(client.raftsman(&["job", "logs", "lost"]).ok().matches("result").count(), 3);
     });
 }
 
@@ -254,6 +316,10 @@ fn a_cluster_without_the_setting_keeps_everything_until_it_is_enabled() {
         assert_has(&set("kube-system", json!("pods=0")).unwrap_err().to_string(), &["must be `off`"]);
         assert_has(&set("default", json!("off")).unwrap_err().to_string(), &["only on kube-system"]);
         enable(&client, "1", "1", "0s");
+        for _ in 0..2 {
+            assert_has(&client.raftsman(&["retirement", "disable"]).ok(), &["off"]);
+        }
+        assert_has(&client.raftsman(&["retirement", "enable", "--pods", "2"]).ok(), &["pods=2,jobs=1,min-age=0s"]);
         set("kube-system", Value::Null).unwrap();
         cluster.kill_and_restart(&["--runtime", "simulated"]);
 
