@@ -49,7 +49,9 @@ impl Maintenance for MaintenanceService {
     }
 
     async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
-        let (leader, raft) = (self.0.node.working_leader(), self.0.node.status());
+        let raft = self.0.node.status();
+        // The working leader lags behind Raft, so it may still be the leader of an earlier term.
+        let leader = self.0.node.working_leader().filter(|leader| raft.leadership.leader == Some(*leader));
         let context = self.0.clone();
         let sizes = threads::blocking(move || context.view.disk().sizes());
         let (db_size, db_size_in_use) = sizes.await.map_err(|_| status::stopped())?;
