@@ -165,6 +165,6 @@ pub enum Ground {
     FairShare,
     /// The preemptor ranks higher in the same queue.
     InQueue,
-    /// The preemptor's PriorityClass is higher. That frees nodes, but no quota.
+    /// The preemptor's PriorityClass is higher. That gives it a right to nodes, but not to quota.
     PodPriority,
 }

@@ -134,6 +134,15 @@ impl<'a> Preemptor<'a> {
     }
 }
 
+/// Which victims' quota counts as freed.
+#[derive(Clone, Copy, PartialEq)]
+enum Credit {
+    /// Those that a queue's policy permits. This decides whether to preempt, because a PriorityClass gives no right to quota.
+    ByPolicy,
+    /// Also those that a PriorityClass evicts for their nodes. This only spares victims.
+    All,
+}
+
 /// The choice among one list of possible victims. A set of victims is a list of indices into it.
 struct Choice<'a, 'c> {
     preemptor: Preemptor<'a>,
@@ -178,7 +187,7 @@ impl<'a, 'c> Choice<'a, 'c> {
             }
             choice.owned.first()?;
         }
-        choice.lacking(&all, across).is_empty().then_some(choice)
+        choice.lacking(&all, across, Credit::ByPolicy).is_empty().then_some(choice)
     }
 
     fn holder(&self, victim: &Victim) -> Option<&'a Holder> {
@@ -200,9 +209,10 @@ impl<'a, 'c> Choice<'a, 'c> {
     }
 
     /// The slots in which quota lacks without these victims, and whether victims in other queues would help.
-    fn lacking(&self, set: &[usize], across: Option<Ground>) -> Vec<(&'a Slot, bool)> {
-        let all = self.balance(self.leaving, set, |ground| ground != Ground::PodPriority);
-        let own = self.balance(self.leaving, set, |ground| ground == Ground::InQueue);
+    fn lacking(&self, set: &[usize], across: Option<Ground>, credit: Credit) -> Vec<(&'a Slot, bool)> {
+        let counts = |ground| ground != Ground::PodPriority || credit == Credit::All;
+        let all = self.balance(self.leaving, set, counts);
+        let own = self.balance(self.leaving, set, |ground| counts(ground) && Some(ground) != self.across);
         let lack = |need: &(usize, i128)| {
             let slot = self.preemptor.slot(need.0);
             match across {
@@ -251,12 +261,12 @@ impl<'a, 'c> Choice<'a, 'c> {
     }
 
     /// Where the preemptor starts, if these victims are permitted and free all that it needs.
-    fn validate(&self, set: &[usize], nodes: &mut dyn Nodes) -> Option<Placement> {
+    fn validate(&self, set: &[usize], credit: Credit, nodes: &mut dyn Nodes) -> Option<Placement> {
         let Preemptor { engine, ask, count, .. } = self.preemptor;
         let victims = || set.iter().map(|index| &self.victims[*index]);
         let across = self.across.filter(|across| victims().any(|victim| victim.ground == *across));
         let gone = victims().filter_map(|victim| Some((self.holder(victim)?, victim.pods)));
-        let is_valid = self.lacking(set, across).is_empty()
+        let is_valid = self.lacking(set, across, credit).is_empty()
             && self.permits(set)
             && engine.fits_namespace(ask, count, gone.chain(self.leaving.holders.iter().copied()), nodes);
         let without = victims().flat_map(|victim| &victim.candidate.pods).chain(&self.leaving.pods);
@@ -268,7 +278,7 @@ impl<'a, 'c> Choice<'a, 'c> {
         let candidates = Vec::from_iter(self.victims.iter().map(|victim| &victim.candidate));
         let mut set = nodes.make_room(ask, count, leaving, &candidates, &|set| self.permits(set))?;
         let settled = if set.len() > PUT_BACK_MAX { set.len() } else { 0 };
-        let mut lacking = self.lacking(&set, self.across);
+        let mut lacking = self.lacking(&set, self.across, Credit::ByPolicy);
         // A second round, because victims in its own queue can make those in other queues helpful.
         for (index, victim) in self.victims.iter().enumerate().cycle().take(2 * self.victims.len()) {
             let Some(holder) = self.holder(victim).filter(|_| victim.ground != Ground::PodPriority) else { continue };
@@ -278,19 +288,20 @@ impl<'a, 'c> Choice<'a, 'c> {
             if lacking.iter().any(helps) && !set.contains(&index) {
                 set.push(index);
                 if self.permits(&set) {
-                    lacking = self.lacking(&set, self.across);
+                    lacking = self.lacking(&set, self.across, Credit::ByPolicy);
                 } else {
                     set.pop();
                 }
             }
         }
-        let mut placement = self.validate(&set, nodes)?;
+        let mut placement = self.validate(&set, Credit::ByPolicy, nodes)?;
         let mut before = usize::MAX;
+        // The victims of a PriorityClass sort last and are put back first, so they stay in the set only for their nodes.
         set[settled..].sort_unstable();
         while std::mem::replace(&mut before, set.len()) > set.len() {
             for position in (settled..set.len()).rev() {
                 let spared = set.remove(position);
-                match self.validate(&set, nodes) {
+                match self.validate(&set, Credit::All, nodes) {
                     Some(other) => placement = other,
                     None => set.insert(position, spared),
                 }
