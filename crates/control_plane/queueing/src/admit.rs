@@ -24,13 +24,11 @@ use crate::search::{Findings, Search};
 use crate::spec::Policy;
 use crate::state::{Decision, Engine, PoolId, Tier};
 use crate::unplaced::REVIEWS_MAX;
+use crate::victims::PAUSE_MAX;
 
 /// A queue pauses its search for victims after examining more Pods than this without success, so that others can search.
 const FREE_WORK: u32 = 5_000;
 const PAUSE_PER_WORK: Duration = Duration::from_micros(200);
-const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// Each examined Pod delays the later searches of all queues by this.
-const DELAY_PER_WORK: Duration = Duration::from_micros(5);
 /// The pause between the steps of a search through more classes than one pass tries.
 const SWEEP_PAUSE: Duration = Duration::from_millis(50);
 
@@ -53,6 +51,7 @@ impl Engine {
             self.queues.values_mut().for_each(|queue| queue.searches_from = now);
             self.timers.clone().iter().for_each(|(_, name)| self.wake_at(name, now));
         }
+        self.recent_grants.expire(now);
         self.tell(nodes);
         self.review_parked(nodes, now);
         self.restore_holds(nodes, now);
@@ -127,6 +126,7 @@ impl Engine {
 
     fn begin(&mut self, mut pass: Pass, nodes: &mut dyn Nodes) -> Pass {
         self.keep_promises(&mut pass, nodes);
+        self.yield_promises(&mut pass, nodes);
         pass.dirty.append(&mut self.dirty);
         self.rank_again(&pass.pool, pass.now);
         pass.dirty.iter().for_each(|name| self.join_line(name, pass.now));
@@ -171,7 +171,7 @@ impl Engine {
         let outcome = self.serve(&name, pass, nodes, &mut findings);
         let (work, parked) =
             (u32::try_from(findings.effort.work).unwrap_or(u32::MAX), self.park(&findings.blocked, nodes, pass.now));
-        self.searches_paid_until = self.searches_paid_until.max(pass.now) + (DELAY_PER_WORK * work).min(PAUSE_MAX);
+        self.searches_paid_until = findings.effort.paid_until(self.searches_paid_until.max(pass.now));
         pass.parked += parked;
         if parked > 0 && pass.parked > REVIEWS_MAX {
             return self.wake_at(&name, pass.now + SWEEP_PAUSE);

@@ -2,6 +2,7 @@
 //!
 //! A promise keeps the preemptor's quota and nodes until its victims have stopped. Each pass checks that it can still be kept.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api::proto::batch_v1::{JobAdmission, JobHold};
@@ -15,7 +16,8 @@ use crate::fit::Fit;
 use crate::nodes::{Ask, Nodes, Placement};
 use crate::notice::{self, Notice, reason};
 use crate::pass::Pass;
-use crate::search::Start;
+use crate::room::Rooms;
+use crate::search::{Findings, Search, Start};
 use crate::spec::Ground;
 use crate::state::{Decision, Engine, Promise, Reserver};
 use crate::workload::{Admitted, Id};
@@ -45,7 +47,7 @@ impl Engine {
         let hold =
             notice::hold(fit.flavor_names(&flavors, &self.queues[&fit.queue].layout), &preemption.placement, start);
         let promise = Promise::new(fit.clone(), flavors, preemption.placement, hold, pass.now);
-        self.set_aside(&promise, pass);
+        self.set_aside(&promise, 1, pass);
         self.promise(&ask, promise, nodes);
         for Victim { candidate, ground, workload, pods, .. } in preemption.victims {
             let notice = preempted(ground, workload.as_ref().map_or("", |id| &self.holders[id].admitted.cluster_queue));
@@ -67,6 +69,39 @@ impl Engine {
         self.wake_at(&promise.fit.queue, time::later(promise.reviewed, REVIEW_SECONDS));
         self.decisions.push(Decision::Wait { id: ask.id.clone(), notice: promise.notice.clone() });
         self.promises.insert(ask.id.clone(), promise);
+    }
+
+    /// Ends outranked promises, whose workloads would be admitted only to be preempted. They stay if no workload of higher
+    /// priority can start without them either, because their victims would then have stopped for nothing.
+    pub(crate) fn yield_promises(&mut self, pass: &mut Pass, nodes: &mut dyn Nodes) {
+        let now = pass.now;
+        let is_due = |promise: &Promise| promise.yields_from.is_some_and(|at| at <= now);
+        let names = self.promises.values().filter(|it| is_due(it)).map(|it| it.fit.queue.clone());
+        for name in BTreeSet::from_iter(names.filter(|name| self.queues[name].pool == pass.pool)) {
+            let outranked: BTreeMap<Id, Promise>;
+            (outranked, self.promises) =
+                std::mem::take(&mut self.promises).into_iter().partition(|(_, it)| is_due(it) && it.fit.queue == name);
+            for (id, promise) in &outranked {
+                nodes.withdraw(id);
+                self.set_aside(promise, -1, pass);
+            }
+            let lowest = outranked.keys().map(|id| self.waiting[id].preemption_priority()).min();
+            let (queue, findings) = (&self.queues[&name], &mut Findings::default());
+            let rooms = &Rooms::new(queue, &self.pools[&pass.pool], None, now);
+            let rival = Search { engine: self, queue, rooms, hold: None, nodes, findings, is_contended: true, now }
+                .startable_above(lowest);
+            self.searches_paid_until = findings.effort.paid_until(self.searches_paid_until.max(now));
+            for (id, promise) in outranked {
+                self.promises.insert(id.clone(), Promise { yields_from: findings.effort.retry_at, ..promise.clone() });
+                if Some(self.waiting[&id].preemption_priority()) < rival {
+                    self.requeue(&id);
+                } else {
+                    nodes.keep(&self.ask(&id, &promise.fit, &promise.flavors, nodes, now), &promise.placement, true);
+                    self.set_aside(&promise, 1, pass);
+                }
+            }
+            self.tell(nodes);
+        }
     }
 
     /// Admits the preemptors whose victims have stopped, and gives up those whose victims never will. The one with the earliest expected
@@ -101,7 +136,7 @@ impl Engine {
                 (promise.placement, promise.reviewed) = (placement, pass.now);
             }
             self.wake_at(&promise.fit.queue, time::later(promise.reviewed, interval));
-            self.set_aside(&promise, pass);
+            self.set_aside(&promise, 1, pass);
             self.promises.insert(id, promise);
         }
     }
@@ -120,13 +155,14 @@ impl Engine {
         leaving.balance.fits(&fit.amounts(flavors, count)).then(|| nodes.fit(ask, (count, count), &leaving.pods))?
     }
 
-    fn set_aside(&mut self, promise: &Promise, pass: &mut Pass) {
+    /// Charges a promise for the rest of the pass if `sign` is 1, and undoes that if it is -1.
+    fn set_aside(&mut self, promise: &Promise, sign: i128, pass: &mut Pass) {
         let (name, mut totals) = (&promise.fit.queue, Totals::default());
         for (index, amount) in promise.fit.amounts(&promise.flavors, promise.placement.count) {
             totals.add(&self.queues[name].layout.quotas[index].0, amount);
         }
-        self.charge(name, &totals, 1);
-        totals.iter().for_each(|(slot, amount)| self.queue_mut(name).0.promised.add(slot, amount));
+        self.charge(name, &totals, sign);
+        totals.iter().for_each(|(slot, amount)| self.queue_mut(name).0.promised.add(slot, sign * amount));
         pass.set_aside.push(name.clone());
     }
 
@@ -170,6 +206,7 @@ impl Engine {
         now: Instant,
     ) {
         let (id, pods) = (ask.id.clone(), placement.count);
+        self.note_grant(ask);
         self.remove_waiting(&id);
         if let Some(held) = self.holders.get(&id).map(|holder| holder.admitted.clone()) {
             self.set_admitted(id.clone(), Admitted { count: held.count + pods, ..held });

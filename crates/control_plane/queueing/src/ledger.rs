@@ -26,13 +26,15 @@ use crate::workload::{Admitted, Id, Workload};
 pub enum Directive {
     /// Store this admission. For a Job that is already admitted, only `count` and `granted` matter.
     Grant(Arc<JobAdmission>),
+    /// The Job was evicted before it stored its grant. Write a version without an admission, which returns the quota.
+    Revoke,
     /// Stop the Pods, and then return the quota.
     Evict(Arc<Notice>),
     /// Report why the Job waits.
     Wait(Arc<Notice>),
 }
 
-/// A directive, and for a grant the resourceVersion for which it is valid.
+/// A directive, and for a grant or its revocation the resourceVersion for which it is valid.
 pub type Issued = (Directive, Option<i64>);
 
 /// The object to which a directive applies, by its key.
@@ -133,6 +135,10 @@ impl Record {
         let is_waiting = matches!(self.stored, Some(Workload::Waiting(_)));
         match (&self.eviction, &self.grant, &self.wait) {
             (Some(notice), _, _) if !is_waiting => Some((Directive::Evict(notice.clone()), None)),
+            // A bare Pod never delays its grant, and has no condition in which to refuse it.
+            (Some(_), Some(_), _) if matches!(self.subject, Some(Subject::Job(_))) => {
+                Some((Directive::Revoke, Some(self.version)))
+            }
             (_, Some(grant), _) => Some((Directive::Grant(grant.clone()), Some(self.version))),
             (_, _, Some(notice)) => Some((Directive::Wait(notice.clone()), None)),
             _ => None,
@@ -236,7 +242,8 @@ impl Ledger {
                 continue;
             }
             match workload {
-                Some(Workload::Admitted(_)) => record.wait = None,
+                // A notice without a hold stays, because the Job may not have removed its stored hold yet.
+                Some(Workload::Admitted(_)) => record.wait = record.wait.take().filter(|it| it.hold.is_none()),
                 _ => record.eviction = None,
             }
             if workload.is_none() && record.pods.is_none() {

@@ -25,6 +25,7 @@ pub mod nodes;
 mod notice;
 mod pass;
 mod rank;
+mod recent_grants;
 mod report;
 mod reservation;
 mod reserve;

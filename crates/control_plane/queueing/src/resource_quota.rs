@@ -7,6 +7,7 @@ use api::meta::split_key;
 use api::proto::core_v1::ResourceQuota;
 use api::quota::{self, Usage};
 use api::resources::parse_amounts;
+use api::time::Instant;
 
 use crate::amount::Name;
 use crate::nodes::{Ask, Nodes};
@@ -23,6 +24,18 @@ impl Engine {
         self.dirty.extend(queues);
     }
 
+    /// Must precede the grant.
+    pub(crate) fn note_grant(&mut self, ask: &Ask) {
+        if self.resource_quotas.contains_key(ask.waiting.shape.namespace()) {
+            self.recent_grants.add(&ask.id, self.holders.get(&ask.id).map_or(0, |it| it.admitted.count), self.now);
+        }
+    }
+
+    /// When [`Engine::fits_namespace`] may find more room although nothing has changed.
+    pub(crate) fn namespace_retry_at(&self, ask: &Ask) -> Option<Instant> {
+        self.resource_quotas.get(ask.waiting.shape.namespace()).and(self.recent_grants.expired_by(self.now))
+    }
+
     /// Whether the namespace takes `count` more Pods once those that are `gone` have ended, beside the Pods of other
     /// preemptors and those that have been granted but are not on nodes yet.
     pub(crate) fn fits_namespace<'a>(
@@ -37,9 +50,11 @@ impl Engine {
         let gone = gone.map(|(it, pods)| (it.admitted.shape.as_ref(), -pods.unwrap_or(it.admitted.count), 0));
         let promised = self.promises.values().map(|it| (Some(&it.fit.shape), it.placement.count, 0));
         let holders = self.locals_in(namespace).flat_map(|(_, local)| &local.holders);
-        let held = holders
-            .map(|id| (self.holders[id].admitted.shape.as_ref(), self.holders[id].admitted.count, nodes.pods(id)));
-        // By shape: the Pods that there will be, and those that are on nodes now.
+        let held = holders.map(|id| {
+            let admitted = &self.holders[id].admitted;
+            (admitted.shape.as_ref(), admitted.count, self.recent_grants.reported(id, nodes.pods(id)))
+        });
+        // By shape: the Pods that there will be, and those that the status should show by now.
         let mut pods = BTreeMap::from([(&ask.waiting.shape, (i64::from(count), 0))]);
         for (shape, future, placed) in gone.chain(promised).chain(held) {
             if let Some(shape) = shape.filter(|shape| shape.namespace() == namespace) {

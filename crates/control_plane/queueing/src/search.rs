@@ -78,6 +78,20 @@ impl Search<'_> {
         self.attempt(head, true, self.hold.is_none()).map_err(|blocked| self.findings.blocked.push(blocked)).ok()
     }
 
+    /// The preemption priority of the earliest workload above `priority` that may preempt and can start, with or without victims.
+    pub fn startable_above(&mut self, priority: Option<i32>) -> Option<i32> {
+        let (engine, queue) = (self.engine, self.queue);
+        let heads = rank::heads(queue, &engine.pools[&queue.pool], self.now).enumerate();
+        heads.take(if queue.spec.strict { 1 } else { 1 + PREEMPTORS_MAX }).find_map(
+            |(position, head @ ((_, id), fit))| {
+                let own = Some(engine.waiting[id].preemption_priority());
+                own.filter(|_| {
+                    own > priority && !fit.shape.never_preempts && self.attempt(head, true, position == 0).is_ok()
+                })
+            },
+        )
+    }
+
     /// Finds the earliest workload that can pass the first.
     pub fn later(&mut self) -> Option<Start> {
         let (queue, rooms) = (self.queue, self.rooms);
@@ -191,6 +205,7 @@ impl Search<'_> {
             if self.engine.crowds_preemptor(ask, most, self.nodes) {
                 self.findings.lacks_victims = true;
                 self.findings.effort.retry_by(self.engine.starting.values().min().copied());
+                self.findings.effort.retry_by(self.engine.namespace_retry_at(ask));
                 continue;
             }
             match self.nodes.fit(ask, (least, most), &[]) {
@@ -228,6 +243,7 @@ impl Search<'_> {
                 effort.retry_by(not_before);
                 return None;
             }
+            effort.retry_by(engine.namespace_retry_at(ask));
             preemptor.search(occupants.get_or_init(|| Occupants::of(engine, self.nodes)), self.nodes, effort)
         };
         let (mut best, mut too_many) = (search(least)?, i64::from(most) + 1);

@@ -24,6 +24,7 @@ use crate::layout::Layout;
 use crate::minima::Minima;
 use crate::nodes::{Placement, Versions};
 use crate::notice::{Notice, reason};
+use crate::recent_grants::RecentGrants;
 use crate::reservation::{Reservation, Timeout};
 use crate::spec::{Ground, GroupSpec, LocalSpec, QueueSpec};
 use crate::workload::{Admitted, Id, Order, Shape, Waiting};
@@ -74,6 +75,7 @@ pub struct Engine {
     pub(crate) promises: BTreeMap<Id, Promise>,
     /// The admitted preemptors whose Pods are not on nodes yet, and until when those are expected.
     pub(crate) starting: BTreeMap<Id, Instant>,
+    pub(crate) recent_grants: RecentGrants,
     pub(crate) stored_holds: Vec<(Id, JobHold)>,
     /// Whether the workloads that an earlier leader has admitted have got their stand-ins.
     pub(crate) has_restored_room: bool,
@@ -177,6 +179,8 @@ pub(crate) struct Promise {
     pub notice: Arc<Notice>,
     pub due: Instant,
     pub reviewed: Instant,
+    /// A workload that could preempt this one has arrived, and may be able to take its place from this time.
+    pub yields_from: Option<Instant>,
 }
 
 impl Promise {
@@ -185,7 +189,7 @@ impl Promise {
         let (why, hold) =
             ("waiting for preempted workloads to stop".into(), Some(JobHold { preempting: true, ..hold }));
         let notice = Arc::new(Notice { reason: reason::WAITING_FOR_PREEMPTED, why, hold });
-        Promise { fit, flavors, placement, notice, due, reviewed: now }
+        Promise { fit, flavors, placement, notice, due, reviewed: now, yields_from: None }
     }
 }
 

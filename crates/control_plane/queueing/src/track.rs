@@ -164,7 +164,6 @@ impl Engine {
         self.touch_local(&key);
         self.waiting.insert(id.clone(), waiting);
         self.enlist(&id);
-        // A preemptor of lower priority would be admitted only to be preempted by this one.
         let Some(spec) = self.locals[&key]
             .spec
             .as_ref()
@@ -172,10 +171,10 @@ impl Engine {
         else {
             return;
         };
-        let outranked =
-            self.promised(&spec.cluster_queue).filter(|other| self.waiting[*other].preemption_priority() < priority);
-        for other in outranked.cloned().collect::<Vec<Id>>() {
-            self.requeue(&other);
+        for (other, promise) in self.promises.iter_mut().filter(|(_, it)| it.fit.queue == spec.cluster_queue) {
+            if self.waiting[other].preemption_priority() < priority {
+                promise.yields_from = Some(self.now);
+            }
         }
     }
 
@@ -196,6 +195,11 @@ impl Engine {
     pub(crate) fn requeue(&mut self, id: &Id) {
         if self.drop_promise(id) {
             self.enlist(id);
+            // An admitted workload gets no other notice, and would keep its stored hold.
+            if self.holders.contains_key(id) {
+                let notice = self.evaluate(&self.waiting[id].shape).1;
+                self.decisions.push(Decision::Wait { id: id.clone(), notice });
+            }
         }
     }
 

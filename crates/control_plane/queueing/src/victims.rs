@@ -7,6 +7,7 @@
 //! Each set that is kept is checked as a whole, because sparing one victim can make another one illegitimate.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use api::queue::JOBS;
 use api::time::Instant;
@@ -24,6 +25,10 @@ use crate::workload::{Admitted, Id};
 const PATIENCE_SECONDS: i64 = 300;
 /// Trying to put back each of the scheduler's victims takes quadratic time. Above this number, its own sparing must do.
 const PUT_BACK_MAX: usize = 256;
+/// The longest pause or delay that one search causes.
+pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// Each examined Pod delays the later searches of all queues by this.
+const DELAY_PER_WORK: Duration = Duration::from_micros(5);
 
 pub(crate) struct Preemption {
     /// Empty if the Pods that are leaving anyway suffice.
@@ -43,6 +48,11 @@ pub(crate) struct Effort {
 }
 
 impl Effort {
+    /// Until when this work delays later searches.
+    pub fn paid_until(&self, from: Instant) -> Instant {
+        from + (DELAY_PER_WORK * u32::try_from(self.work).unwrap_or(u32::MAX)).min(PAUSE_MAX)
+    }
+
     pub fn retry_by(&mut self, at: Option<Instant>) {
         self.retry_at = self.retry_at.into_iter().chain(at).min();
     }

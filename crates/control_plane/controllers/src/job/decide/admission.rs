@@ -115,6 +115,7 @@ fn ask(turn: &mut Turn<'_>, state: JobState, work: Work) {
     } else {
         match &snapshot.directive {
             Some(Directive::Grant(grant)) => accept(turn, grant, work),
+            Some(Directive::Revoke) => refuse(turn),
             // It would block a StrictFIFO queue, or reserve nodes, only to refuse its grant.
             Some(Directive::Wait(_)) if room::is_hopeless(turn, pods_together(work)) => {
                 if let Some(obstacle) = room::obstacle(turn, pods_together(work)) {
@@ -142,12 +143,16 @@ fn await_evaluation(turn: &mut Turn<'_>) {
     turn.set_condition(QUOTA_RESERVED, false, PENDING_EVALUATION, "The Job is back in its queue");
 }
 
+/// The queue controller takes a grant back only when it sees a newer version of the Job.
+fn refuse(turn: &mut Turn<'_>) {
+    await_evaluation(turn);
+    turn.probe(QUOTA_RESERVED);
+}
+
 fn accept(turn: &mut Turn<'_>, grant: &JobAdmission, work: Work) {
     let now = turn.snapshot.now;
     if grant.count < work.together || has_outgrown(turn, grant) {
-        // The queue controller takes a grant back only when it sees a newer version of the Job.
-        await_evaluation(turn);
-        return turn.probe(QUOTA_RESERVED);
+        return refuse(turn);
     }
     let grace_end = time::opt(&grant.time).map(|granted| granted + SHORTAGE_GRACE).filter(|end| *end > now);
     match (room::obstacle(turn, pods_together(work)), grace_end) {

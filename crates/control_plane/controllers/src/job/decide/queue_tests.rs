@@ -73,6 +73,18 @@ fn a_waiting_job_costs_one_write_and_its_clock_starts_at_admission() {
 }
 
 #[test]
+fn each_revoked_grant_is_refused_at_once_in_a_new_version() {
+    let mut world = queued(&json!({"parallelism": 1, "completions": 1}));
+    for _ in 0..2 {
+        world.directive = Some(Directive::Revoke);
+        let plan = world.look();
+        assert_eq!((plan.writes.len(), plan.deferrable, world.held()), (1, false, None));
+        world.directive = None;
+        world.wait(1);
+    }
+}
+
+#[test]
 fn an_evicted_job_keeps_its_quota_until_its_pods_have_ended() {
     let mut world = queued(&json!({"parallelism": 1, "completions": 1, "backoffLimit": 0}));
     world.job.metadata.as_mut().unwrap().labels.insert(api::queue::MAX_EXEC_TIME_LABEL.into(), "100".into());

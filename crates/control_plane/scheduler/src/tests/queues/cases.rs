@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::lab::{FOREVER, GPU, Lab, groups, job, object};
 use crate::{Settings, testing};
 
-fn lab(nodes: usize, queues: &[(&str, i64)]) -> Lab {
+pub(super) fn lab(nodes: usize, queues: &[(&str, i64)]) -> Lab {
     let mut lab = Lab::new(nodes, Settings::default());
     queues.iter().for_each(|(name, gpus)| lab.queue(name, *gpus, json!({})));
     lab
@@ -28,34 +28,6 @@ fn victims_free_one_node_and_a_new_leader_takes_no_more() {
     lab.change_leader();
     lab.advance(100);
     assert_eq!((lab.victims(), lab.started_at("train"), lab.in_vain.len()), (vec!["g1", "g3"], Some(34), 0));
-}
-
-#[test]
-fn the_quota_of_a_victim_of_the_priority_class_spares_borrowers() {
-    for (gpus, victims) in [(8, &["outranked"][..]), (4, &["low", "outranked"]), (2, &["high", "outranked"])] {
-        let mut lab = lab(3, &[("owner", 12 + gpus), ("guest", 0)]);
-        lab.run("outranked", job("owner", gpus, FOREVER).on(0));
-        lab.run("low", job("guest", 4, FOREVER).on(1));
-        lab.run("high", job("guest", 8, FOREVER).on(2).class(1));
-        lab.run("urgent", job("owner", 8, FOREVER).on(0).class(9));
-        lab.change_leader();
-        lab.advance(30);
-        assert_eq!((&*lab.victims(), lab.running("urgent"), lab.in_vain.len()), (victims, 1, 0));
-    }
-}
-
-#[test]
-fn a_priority_class_preempts_only_if_the_policy_could_free_the_quota() {
-    for (gpus, victims) in [(8, &["outranked"][..]), (4, &[])] {
-        let mut lab = lab(2, &[]);
-        lab.queue("q", 8 + gpus, json!({"spec": {"preemption": {"withinClusterQueue": "LowerPriority"}}}));
-        let equal_in_the_queue = json!({"status": {"queue": {"priority": 9}}});
-        lab.run("outranked", job("q", 8, FOREVER).on(0).class(1).with(equal_in_the_queue));
-        lab.run("low", job("q", gpus, FOREVER).on(1));
-        lab.run("urgent", job("q", 8, FOREVER).on(0).class(9));
-        lab.advance(30);
-        assert_eq!((&*lab.victims(), lab.running("urgent") == 1), (victims, !victims.is_empty()));
-    }
 }
 
 #[test]

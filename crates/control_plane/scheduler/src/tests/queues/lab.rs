@@ -341,6 +341,7 @@ impl Lab {
                 self.reconcile(id, None);
             }
             Directive::Evict(_) => {}
+            Directive::Revoke => self.observe(id),
             Directive::Wait(notice) => run.notice = Some(notice),
         }
     }

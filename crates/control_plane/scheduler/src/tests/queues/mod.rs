@@ -2,5 +2,6 @@
 
 mod cases;
 mod lab;
+mod needless_victims;
 mod properties;
 mod week;

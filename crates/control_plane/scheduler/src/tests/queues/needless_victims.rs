@@ -1,0 +1,110 @@
+//! A victim stops only for a preemptor that needs its room and then uses it.
+
+use std::sync::Arc;
+
+use serde_json::json;
+
+use super::cases::lab;
+use super::lab::{FOREVER, job, object};
+
+#[test]
+fn the_quota_of_a_victim_of_the_priority_class_spares_borrowers() {
+    for (gpus, victims) in [(8, &["outranked"][..]), (4, &["low", "outranked"]), (2, &["high", "outranked"])] {
+        let mut lab = lab(3, &[("owner", 12 + gpus), ("guest", 0)]);
+        lab.run("outranked", job("owner", gpus, FOREVER).on(0));
+        lab.run("low", job("guest", 4, FOREVER).on(1));
+        lab.run("high", job("guest", 8, FOREVER).on(2).class(1));
+        lab.run("urgent", job("owner", 8, FOREVER).on(0).class(9));
+        lab.change_leader();
+        lab.advance(30);
+        assert_eq!((&*lab.victims(), lab.running("urgent"), lab.in_vain.len()), (victims, 1, 0));
+    }
+}
+
+#[test]
+fn a_priority_class_preempts_only_if_the_policy_could_free_the_quota() {
+    for (gpus, victims) in [(8, &["outranked"][..]), (4, &[])] {
+        let mut lab = lab(2, &[]);
+        lab.queue("q", 8 + gpus, json!({"spec": {"preemption": {"withinClusterQueue": "LowerPriority"}}}));
+        let equal_in_the_queue = json!({"status": {"queue": {"priority": 9}}});
+        lab.run("outranked", job("q", 8, FOREVER).on(0).class(1).with(equal_in_the_queue));
+        lab.run("low", job("q", gpus, FOREVER).on(1));
+        lab.run("urgent", job("q", 8, FOREVER).on(0).class(9));
+        lab.advance(30);
+        assert_eq!((&*lab.victims(), lab.running("urgent") == 1), (victims, !victims.is_empty()));
+    }
+}
+
+#[test]
+fn a_preemptor_waits_until_its_resource_quota_shows_the_latest_grant() {
+    for (hard, victims) in [(3, &[][..]), (4, &["victim"])] {
+        let mut lab = lab(1, &[("owner", 8), ("guest", 0)]);
+        let quota = |used: i32| {
+            let [hard, used] = [hard, used].map(|pods| json!({"pods": pods.to_string()}));
+            vec![Arc::new(object(&json!({"spec": {"hard": hard}, "status": {"used": used}})))]
+        };
+        lab.run("victim", job("guest", 6, FOREVER));
+        // The other Pod is not queued.
+        lab.queues.ledger.engine.set_resource_quotas("ns", quota(2));
+        lab.submit("first", job("owner", 2, FOREVER));
+        lab.advance(0);
+        if hard == 4 {
+            lab.queues.ledger.engine.set_resource_quotas("ns", quota(3));
+        }
+        lab.submit("pair", job("owner", 2, FOREVER).gang(2));
+        lab.advance(0);
+        if hard == 3 {
+            lab.queues.ledger.engine.set_resource_quotas("ns", quota(3));
+        }
+        lab.advance(2);
+        assert_eq!(lab.victims(), victims);
+    }
+}
+
+#[test]
+fn a_promise_yields_only_to_a_job_that_can_start() {
+    for (node, winner) in [(0, "urgent"), (1, "first")] {
+        let mut lab = lab(2, &[("guest", 0), ("other", 8)]);
+        let spec = json!({"queueingStrategy": "StrictFIFO", "preemption": {"withinClusterQueue": "LowerPriority"}});
+        lab.queue("owner", 8, json!({"spec": spec}));
+        lab.run("victim", job("guest", 8, FOREVER).on(0));
+        lab.run("entitled", job("other", 8, FOREVER).on(1));
+        lab.run("first", job("owner", 8, FOREVER));
+        lab.run("urgent", job("owner", 8, FOREVER).on(node).class(9));
+        lab.advance(40);
+        assert_eq!((lab.victims(), lab.running(winner)), (vec!["victim"], 1), "{winner}");
+    }
+}
+
+#[test]
+fn a_promise_does_not_yield_to_a_job_that_also_needs_the_quota_of_a_higher_one() {
+    let mut lab = lab(4, &[("guest", 0)]);
+    let spec = json!({"queueingStrategy": "StrictFIFO", "preemption": {"withinClusterQueue": "LowerPriority"}});
+    lab.queue("owner", 16, json!({"spec": spec}));
+    ["a", "b"].iter().for_each(|name| lab.run(name, job("guest", 8, FOREVER)));
+    lab.run("high", job("owner", 8, FOREVER).class(9));
+    lab.run("low", job("owner", 8, FOREVER));
+    lab.run("medium", job("owner", 8, FOREVER).gang(2).class(5));
+    lab.advance(40);
+    assert_eq!((lab.victims(), lab.running("high"), lab.running("low")), (vec!["a", "b"], 1, 1));
+}
+
+#[test]
+fn an_array_whose_promise_has_ended_holds_nothing() {
+    let mut lab = lab(2, &[("guest", 0)]);
+    lab.queue("owner", 16, json!({"spec": {"preemption": {"withinClusterQueue": "LowerPriority"}}}));
+    lab.run("victim", job("guest", 8, FOREVER));
+    lab.run("array", job("owner", 8, FOREVER).pods(4, 2));
+    let before = lab.jobs["array"].notice.clone().unwrap();
+    lab.run("urgent", job("owner", 8, FOREVER).class(9));
+    let after = lab.jobs["array"].notice.clone().unwrap();
+    assert_eq!((before.hold.is_some(), after.hold.is_some()), (true, false));
+}
+
+#[test]
+fn an_unused_grant_is_revoked_without_starting_its_pods() {
+    let mut lab = lab(1, &[("owner", 8), ("guest", 0)]);
+    lab.stall("unused", job("guest", 8, FOREVER));
+    lab.run("mine", job("owner", 8, FOREVER));
+    assert_eq!((lab.victims().len(), lab.jobs["unused"].place().evictions, lab.running("mine")), (0, 0, 1));
+}
