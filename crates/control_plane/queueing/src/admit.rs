@@ -169,6 +169,10 @@ impl Engine {
         self.leave_line(&name);
         let mut findings = Findings::default();
         let outcome = self.serve(&name, pass, nodes, &mut findings);
+        if findings.awaits_refusal || matches!(outcome, Outcome::Advanced) {
+            let since = &mut self.queue_mut(&name).0.awaits_refusal_since;
+            *since = findings.awaits_refusal.then(|| since.unwrap_or(pass.now));
+        }
         let (work, parked) =
             (u32::try_from(findings.effort.work).unwrap_or(u32::MAX), self.park(&findings.blocked, nodes, pass.now));
         self.searches_paid_until = findings.effort.paid_until(self.searches_paid_until.max(pass.now));

@@ -64,6 +64,7 @@ pub(crate) struct Occupants<'a> {
 }
 
 /// The Pods that end without a further eviction, and the quota once they have.
+#[derive(Clone)]
 pub(crate) struct Leaving<'a> {
     pub pods: Vec<Id>,
     pub holders: Vec<(&'a Holder, Option<i32>)>,
@@ -125,6 +126,22 @@ impl<'a> Occupants<'a> {
             Some((id, (due.len() < self.groups[id].len()).then_some(due.len() as i32), *until))
         };
         self.engine.holders.iter().filter_map(unused).collect()
+    }
+
+    /// What leaves if those of these unused grants are refused whose namespace is over a ResourceQuota. `None` without any.
+    pub fn with_refusals(&self, leaving: &Leaving<'a>, unused: &[&Id], nodes: &dyn Nodes) -> Option<Leaving<'a>> {
+        let (mut after, mut fits) = (None, BTreeMap::new());
+        for id in unused {
+            let holder = &self.engine.holders[*id];
+            let Some(shape) = &holder.admitted.shape else { continue };
+            if !*fits.entry(shape).or_insert_with(|| self.engine.fits_namespace(shape, 0, std::iter::empty(), nodes)) {
+                let after = after.get_or_insert_with(|| leaving.clone());
+                after.pods.extend(self.groups[*id].iter().map(|pod| pod.uid.clone()));
+                after.holders.push((holder, None));
+                after.balance.credit(holder, None);
+            }
+        }
+        after
     }
 
     /// How many Pods an array can lose without falling below its minimum. Those that are only expected may never be created.

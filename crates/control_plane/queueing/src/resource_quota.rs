@@ -40,12 +40,12 @@ impl Engine {
     /// preemptors and those that have been granted but are not on nodes yet.
     pub(crate) fn fits_namespace<'a>(
         &'a self,
-        ask: &'a Ask,
+        shape: &'a Arc<Shape>,
         count: i32,
         gone: impl Iterator<Item = (&'a Holder, Option<i32>)>,
         nodes: &dyn Nodes,
     ) -> bool {
-        let namespace = ask.waiting.shape.namespace();
+        let namespace = shape.namespace();
         let Some(quotas) = self.resource_quotas.get(namespace) else { return true };
         let gone = gone.map(|(it, pods)| (it.admitted.shape.as_ref(), -pods.unwrap_or(it.admitted.count), 0));
         let promised = self.promises.values().map(|it| (Some(&it.fit.shape), it.placement.count, 0));
@@ -55,7 +55,7 @@ impl Engine {
             (admitted.shape.as_ref(), admitted.count, self.recent_grants.reported(id, nodes.pods(id)))
         });
         // By shape: the Pods that there will be, and those that the status should show by now.
-        let mut pods = BTreeMap::from([(&ask.waiting.shape, (i64::from(count), 0))]);
+        let mut pods = BTreeMap::from([(shape, (i64::from(count), 0))]);
         for (shape, future, placed) in gone.chain(promised).chain(held) {
             if let Some(shape) = shape.filter(|shape| shape.namespace() == namespace) {
                 let sum = pods.entry(shape).or_default();
@@ -66,7 +66,7 @@ impl Engine {
             let charged = |shape: &Shape| Usage::of_pod(&shape.pod().spec.unwrap_or_default(), false).charged_to(spec);
             let each = Vec::from_iter(pods.iter().map(|(shape, pods)| (charged(shape), *pods)));
             let hard = parse_amounts(&spec.hard);
-            charged(&ask.waiting.shape).keys().all(|name| {
+            charged(shape).keys().all(|name| {
                 // The status includes unqueued Pods, but may not show the latest queued ones yet.
                 let Some((mut by_status, mut by_grants)) = quota::free(quota, name).zip(hard.get(name).copied()) else {
                     return true;
@@ -87,7 +87,7 @@ impl Engine {
         let namespace = ask.waiting.shape.namespace();
         let starting = self.starting.keys().filter_map(|id| self.holders.get(id)?.admitted.shape.as_ref());
         self.promises.values().map(|promise| &promise.fit.shape).chain(starting).any(|it| it.namespace() == namespace)
-            && !self.fits_namespace(ask, count, std::iter::empty(), nodes)
+            && !self.fits_namespace(&ask.waiting.shape, count, std::iter::empty(), nodes)
     }
 }
 

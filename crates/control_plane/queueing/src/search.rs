@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use api::time::Instant;
 
-use crate::candidates::Occupants;
+use crate::candidates::{DUE_SECONDS, Occupants};
 use crate::fit::{Fit, Flavoring};
 use crate::nodes::{Ask, Nodes, Placement};
 use crate::rank::{self, Head};
@@ -54,6 +54,8 @@ pub(crate) struct Findings {
     pub lacks_nodes: bool,
     /// Some workload may find victims once Pods have changed.
     pub lacks_victims: bool,
+    /// A preemption waits to see whether another Job refuses its grant.
+    pub awaits_refusal: bool,
     /// How many classes the next search skips; 0 if this one has reached the end.
     pub resume: Option<usize>,
     pub effort: Effort,
@@ -171,6 +173,10 @@ impl Search<'_> {
                     Some(found) if found.victims.iter().any(|victim| victim.is_premature) => {
                         break;
                     }
+                    Some(found) if found.may_be_needless && self.may_await_refusal() => {
+                        self.findings.awaits_refusal = true;
+                        break;
+                    }
                     Some(found) if is_next || !found.victims.is_empty() => return Ok(start(option, Err(found))),
                     Some(_) => break,
                     None => {}
@@ -185,6 +191,11 @@ impl Search<'_> {
         self.findings.lacks_nodes |= !with_quota.is_empty();
         let possible = options.into_iter().map(|(_, flavors)| flavors).collect();
         Err(Blocked { id: id.clone(), fit: fit.clone(), possible, with_quota })
+    }
+
+    /// This is bounded, because a backlog in a full namespace gets one such grant after another.
+    fn may_await_refusal(&self) -> bool {
+        self.queue.awaits_refusal_since.is_none_or(|since| (0..DUE_SECONDS).contains(&(self.now - since).num_seconds()))
     }
 
     /// The first of the options in which the most Pods start now, and those that have quota but no nodes.

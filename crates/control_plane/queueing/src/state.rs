@@ -277,6 +277,8 @@ pub(crate) struct Queue {
     pub sweep: (usize, u64),
     /// The end of the pause after an expensive search for victims has failed.
     pub searches_from: Instant,
+    /// Since when its preemptions have waited for other Jobs to refuse their grants.
+    pub awaits_refusal_since: Option<Instant>,
     pub reservation: Reservation,
     /// The timeouts of its reservations in the queue and in the cohort.
     pub queue_timeout: Timeout,

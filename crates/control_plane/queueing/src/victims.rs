@@ -36,6 +36,8 @@ pub(crate) struct Preemption {
     pub placement: Placement,
     /// The seconds after which they have stopped.
     pub grace: i64,
+    /// A victim is needed only because of a grant that its Job will probably refuse.
+    pub may_be_needless: bool,
 }
 
 /// What the searches of a pass have found besides victims.
@@ -278,12 +280,17 @@ impl<'a, 'c> Choice<'a, 'c> {
         let gone = victims().filter_map(|victim| Some((self.holder(victim)?, victim.pods)));
         let is_valid = self.lacking(set, across, credit).is_empty()
             && self.permits(set)
-            && engine.fits_namespace(ask, count, gone.chain(self.leaving.holders.iter().copied()), nodes);
+            && engine.fits_namespace(
+                &ask.waiting.shape,
+                count,
+                gone.chain(self.leaving.holders.iter().copied()),
+                nodes,
+            );
         let without = victims().flat_map(|victim| &victim.candidate.pods).chain(&self.leaving.pods);
         is_valid.then(|| nodes.fit(ask, (count, count), &Vec::from_iter(without.cloned())))?
     }
 
-    fn choose(&self, nodes: &mut dyn Nodes) -> Option<Preemption> {
+    fn choose(self, nodes: &mut dyn Nodes) -> Option<Preemption> {
         let (Preemptor { ask, count, .. }, leaving) = (self.preemptor, &self.leaving.pods);
         let candidates = Vec::from_iter(self.victims.iter().map(|victim| &victim.candidate));
         let mut set = nodes.make_room(ask, count, leaving, &candidates, &|set| self.permits(set))?;
@@ -318,7 +325,24 @@ impl<'a, 'c> Choice<'a, 'c> {
             }
         }
         let grace = set.iter().map(|index| self.victims[*index].grace).max().unwrap_or(self.leaving.grace);
-        (!set.is_empty() || self.may_await()).then(|| Preemption { victims: self.finish(&set), placement, grace })
+        (!set.is_empty() || self.may_await()).then(|| Preemption {
+            victims: self.finish(&set),
+            placement,
+            grace,
+            may_be_needless: self.refusals_spare_a_victim(&set, nodes),
+        })
+    }
+
+    fn refusals_spare_a_victim(self, set: &[usize], nodes: &mut dyn Nodes) -> bool {
+        let is_victim = |id| set.iter().any(|index| self.victims[*index].workload.as_ref() == Some(id));
+        let unused = self.unused.iter().filter(|(id, pods, _)| pods.is_none() && !is_victim(*id));
+        let unused = Vec::from_iter(unused.map(|(id, ..)| *id));
+        let Some(leaving) = &self.occupants.with_refusals(self.leaving, &unused, nodes) else { return false };
+        let choice = Choice { leaving, ..self };
+        (0..set.len())
+            .rev()
+            .take(PUT_BACK_MAX)
+            .any(|spared| choice.validate(&[&set[..spared], &set[spared + 1..]].concat(), Credit::All, nodes).is_some())
     }
 
     /// Quota that is being returned anyway is divided by fair sharing, unless this workload could have caused that.

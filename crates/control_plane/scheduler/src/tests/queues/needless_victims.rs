@@ -108,3 +108,17 @@ fn an_unused_grant_is_revoked_without_starting_its_pods() {
     lab.run("mine", job("owner", 8, FOREVER));
     assert_eq!((lab.victims().len(), lab.jobs["unused"].place().evictions, lab.running("mine")), (0, 0, 1));
 }
+
+#[test]
+fn a_preemptor_briefly_awaits_a_grant_that_exceeds_its_resource_quota() {
+    for (hard, seconds, victims) in [("0", 2, 0), ("0", 6, 1), ("1", 0, 1)] {
+        let mut lab = lab(1, &[("owner", 4), ("other", 4), ("guest", 0)]);
+        let quota = json!({"spec": {"hard": {"pods": hard}, "scopes": ["Terminating"]}});
+        lab.queues.ledger.engine.set_resource_quotas("ns", vec![Arc::new(object(&quota))]);
+        lab.run("victim", job("guest", 4, FOREVER));
+        lab.stall("unused", job("other", 4, FOREVER).pod(json!({"activeDeadlineSeconds": 60})));
+        lab.run("mine", job("owner", 4, FOREVER));
+        lab.advance(seconds);
+        assert_eq!(lab.victims().len(), victims, "a quota of {hard} after {seconds} s");
+    }
+}
