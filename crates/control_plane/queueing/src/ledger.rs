@@ -74,6 +74,8 @@ struct Record {
     stored: Option<Workload>,
     grant: Option<Arc<JobAdmission>>,
     eviction: Option<Arc<Notice>>,
+    /// Whether that eviction takes back a grant that has not been stored.
+    may_revoke: bool,
     wait: Option<Arc<Notice>>,
     pods: Option<Box<Pods>>,
     /// What a deleted Job held, until the Pod informer knows all of its Pods.
@@ -135,10 +137,7 @@ impl Record {
         let is_waiting = matches!(self.stored, Some(Workload::Waiting(_)));
         match (&self.eviction, &self.grant, &self.wait) {
             (Some(notice), _, _) if !is_waiting => Some((Directive::Evict(notice.clone()), None)),
-            // A bare Pod never delays its grant, and has no condition in which to refuse it.
-            (Some(_), Some(_), _) if matches!(self.subject, Some(Subject::Job(_))) => {
-                Some((Directive::Revoke, Some(self.version)))
-            }
+            (Some(_), Some(_), _) if self.may_revoke => Some((Directive::Revoke, Some(self.version))),
             (_, Some(grant), _) => Some((Directive::Grant(grant.clone()), Some(self.version))),
             (_, _, Some(notice)) => Some((Directive::Wait(notice.clone()), None)),
             _ => None,
@@ -302,6 +301,10 @@ impl Ledger {
                     counted.extend(preemptor.map(|(by, ground)| Counted::Preempted { by, ground }));
                 }
                 record.eviction = Some(notice);
+                // A preemptor needs the back-off of a stored eviction, or it would take new victims at once. A bare Pod has
+                // no condition in which to refuse a grant.
+                record.may_revoke =
+                    !self.engine.starting.contains_key(&id) && matches!(record.subject, Some(Subject::Job(_)));
             }
             Decision::Wait { notice, .. } => record.wait = Some(notice),
         }

@@ -313,7 +313,10 @@ fn has_waited_too_long(turn: &mut Turn<'_>) -> bool {
         turn.probe(ADMITTED);
     }
     let limit = turn.admission().and_then(job_demand::requeue_after);
-    let Some(end) = turn.probed(ADMITTED).zip(limit).map(|(since, limit)| time::later(since, limit)) else {
+    // Its victims would otherwise stop for nothing.
+    let promised = queue(turn).hold.as_ref().filter(|it| it.preempting).and_then(|it| time::opt(&it.expected_start));
+    let Some(end) = turn.probed(ADMITTED).max(promised).zip(limit).map(|(since, limit)| time::later(since, limit))
+    else {
         return false;
     };
     turn.look_at(end);

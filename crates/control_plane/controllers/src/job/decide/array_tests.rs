@@ -1,9 +1,12 @@
 //! Arrays take and return quota Pod by Pod.
 
-use api::job_demand;
+use std::sync::Arc;
+
 use api::kind::Kind;
-use api::proto::batch_v1::JobAdmission;
+use api::proto::batch_v1::{JobAdmission, JobHold};
 use api::proto::core_v1::Pod;
+use api::{job_demand, time};
+use queueing::{Directive, Notice};
 use serde_json::json;
 
 use super::queue_tests::queued;
@@ -95,4 +98,19 @@ fn an_array_keeps_its_count_until_the_cluster_is_upgraded() {
     world.cluster_version = 3;
     world.report_all(Phase::Succeeded);
     assert_eq!(quota(&mut world), (0, 4, 0));
+}
+
+#[test]
+fn an_array_without_pods_keeps_its_flavor_while_its_victims_stop() {
+    let mut world = array(2);
+    world.grant_with(JobAdmission { requeue_after_seconds: Some(60), ..Default::default() });
+    world.report_all(Phase::Succeeded);
+    assert_eq!(quota(&mut world), (0, 2, 0));
+    let expected_start = Some(time::to_time(time::later(world.now, 100)));
+    let hold = Some(JobHold { preempting: true, expected_start, ..Default::default() });
+    world.direct(Directive::Wait(Arc::new(Notice { reason: "WaitingForPreemptedWorkloads", why: "".into(), hold })));
+    world.wait(100);
+    assert_eq!(world.held(), Some(0));
+    world.wait(60);
+    assert_eq!(world.held(), None, "a hold that nobody removes must not keep it for ever");
 }

@@ -122,3 +122,17 @@ fn a_preemptor_briefly_awaits_a_grant_that_exceeds_its_resource_quota() {
         assert_eq!(lab.victims().len(), victims, "a quota of {hard} after {seconds} s");
     }
 }
+
+#[test]
+fn a_preemptor_that_loses_its_unused_grant_backs_off() {
+    let mut lab = lab(1, &[]);
+    lab.queue("q", 8, json!({"spec": {"preemption": {"withinClusterQueue": "LowerPriority"}}}));
+    lab.run("victim", job("q", 8, FOREVER));
+    lab.run("preemptor", job("q", 8, FOREVER).class(5));
+    let (pod, _) = lab.jobs.get_mut("victim").unwrap().tasks.pop_first().unwrap();
+    lab.world.pod_gone(&pod);
+    lab.reconcile(&"victim".into(), None);
+    lab.stall("last", job("q", 8, FOREVER));
+    lab.run("urgent", job("q", 8, FOREVER).class(9));
+    assert_eq!(lab.jobs["preemptor"].place().evictions, 1);
+}
