@@ -64,6 +64,7 @@ fn poll(user: &User, is_stalled: bool, awaits_alerts: bool) -> Result<Vec<i64>, 
 }
 
 /// Cancels the Jobs that could not run even alone, but only when all others have finished, because they must block none.
+/// The exception is an unqueued one, whose pending Pod uses its ResourceQuota as in Kubernetes.
 fn cancel_infeasible(user: &User, objects: &[Value]) -> Result<(), Failure> {
     let jobs = || objects.iter().filter(|it| it["kind"] == "Job" && it.result().is_none());
     let has_flavors = objects.iter().any(|it| it["kind"] == "Node" && it.has("metadata.labels.model"));
@@ -75,8 +76,13 @@ fn cancel_infeasible(user: &User, objects: &[Value]) -> Result<(), Failure> {
     for kind in State::KINDS {
         state.set(kind, objects.iter().chain(&further).filter(|it| it["kind"] == kind));
     }
-    if !jobs().any(|job| state.is_feasible(job)) {
-        jobs().for_each(|job| user.perform(&Action::Cancel(Target::of(job))));
+    let (feasible, infeasible): (Vec<_>, Vec<_>) = jobs().partition(|job| state.is_feasible(job));
+    let may_block = |job: &Value, other: &Value| {
+        let lacks_quota = other.list("status.waiting.causes").iter().any(|cause| cause["type"] == "QuotaExceeded");
+        lacks_quota && !job.has("status.queue") && job.namespace() == other.namespace()
+    };
+    for job in infeasible.iter().filter(|job| feasible.iter().all(|other| may_block(job, other))) {
+        user.perform(&Action::Cancel(Target::of(job)));
     }
     Ok(())
 }
