@@ -7,6 +7,7 @@ pub mod accounting;
 pub mod advice;
 pub mod browser;
 pub mod cause;
+pub mod checkpoint;
 pub mod clock;
 pub mod cluster_dns;
 pub mod columns;
@@ -24,6 +25,7 @@ pub mod indexes;
 pub mod kind;
 pub mod kinds;
 pub mod limit_range;
+pub mod lineage;
 pub mod log_run;
 pub mod meta;
 pub mod names;
@@ -47,6 +49,7 @@ pub mod schedule;
 pub mod selector;
 pub mod silence;
 pub mod status;
+pub mod stop_scope;
 pub mod storage;
 pub mod suspension;
 pub mod taint;
@@ -70,6 +73,8 @@ pub use kinds::cron_job::gaps as cron_gaps;
 pub use kinds::cron_job::health as cron_health;
 /// A CronJob's thresholds for `late` alerts.
 pub use kinds::cron_job::lateness as cron_lateness;
+/// Scheduled times as programs see them.
+pub use kinds::cron_job::local_time as cron_local_time;
 /// The results of a CronJob's runs.
 pub use kinds::cron_job::records as cron_records;
 /// The Jobs of a CronJob.

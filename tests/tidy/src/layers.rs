@@ -73,6 +73,7 @@ const STORAGE: Layers = &[
 
 const SERVICES: Layers = &[
     &["history"],
+    &["lineage"],
     &[
         "advertiser",
         "certificates",
@@ -84,6 +85,7 @@ const SERVICES: Layers = &[
         "network",
         "pipeline",
         "queues",
+        "pod_files",
         "quota_status",
         "retirement",
         "role_aggregation",
