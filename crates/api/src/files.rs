@@ -33,6 +33,8 @@ pub const STDIN_FILE: &str = "stdin";
 /// The image that every agent has, with only the embedded runtime in it.
 pub const TOOLS_IMAGE: &str = "raftsman.io/tools";
 
+/// How long a node keeps a directory whose files it could not store.
+pub const KEPT_HOURS: i64 = 24;
 /// The uploads of one volume.
 pub const UPLOADS_MAX: usize = 16;
 /// The collected paths of one volume.
@@ -64,6 +66,16 @@ pub fn inputs(spec: &PodSpec) -> impl Iterator<Item = &str> {
 /// The volume whose files are the Pod's results. There is at most one.
 pub fn collected(spec: &PodSpec) -> Option<&Volume> {
     spec.volumes.iter().find(|volume| source(volume).is_some_and(|files| !files.collect.is_empty()))
+}
+
+/// The paths of a volume that its node stores: the collected ones and the checkpoint.
+pub fn stored_paths(source: &FilesVolumeSource) -> impl Iterator<Item = &String> {
+    source.collect.iter().chain(source.checkpoint.iter().map(|checkpoint| &checkpoint.path))
+}
+
+/// The volume with such paths. There is at most one.
+pub fn stored(spec: &PodSpec) -> Option<&Volume> {
+    spec.volumes.iter().find(|volume| source(volume).is_some_and(|files| stored_paths(files).next().is_some()))
 }
 
 /// Whether the Job's Pods leave results.

@@ -14,6 +14,9 @@ pub const PERSISTENT_VOLUMES: &str = "PersistentVolumes";
 /// The agent provides `files` volumes, `stdinUpload` and the tools image.
 pub const FILES: &str = "Files";
 
+/// The agent stores and restores the `checkpoint` of a `files` volume.
+pub const CHECKPOINTS: &str = "Checkpoints";
+
 /// The agent sends stdout and stderr separately on request, and replays earlier output to an attach session.
 pub const OUTPUT_STREAMS: &str = "OutputStreams";
 
@@ -28,6 +31,7 @@ pub const LOG_RETENTION: &str = "LogRetention";
 
 /// The features of this release's agent, sorted.
 pub const DECLARED: &[&str] = &[
+    CHECKPOINTS,
     DEADLINE_SIGNAL,
     EPHEMERAL_CONTAINERS,
     FILES,
@@ -40,6 +44,7 @@ pub const DECLARED: &[&str] = &[
 
 /// The features that a Pod can require: those of every agent, and those that depend on the node's settings.
 pub const KNOWN: &[&str] = &[
+    CHECKPOINTS,
     DEADLINE_SIGNAL,
     EPHEMERAL_CONTAINERS,
     FILES,
@@ -68,9 +73,10 @@ pub fn required(spec: &PodSpec) -> &[String] {
 /// The features that the Pod's agent must have. A Pod field that older agents would ignore adds its feature here.
 pub fn needed(spec: &PodSpec) -> Vec<String> {
     let files = crate::files::is_used(spec).then(|| FILES.to_owned());
+    let checkpoints = crate::checkpoint::of_pod(spec).map(|_| CHECKPOINTS.to_owned());
     let run_deadline = spec.run_deadline_seconds.map(|_| RUN_DEADLINE.to_owned());
     let signal = spec.deadline_signal.as_ref().map(|_| DEADLINE_SIGNAL.to_owned());
-    required(spec).iter().cloned().chain(files).chain(run_deadline).chain(signal).collect()
+    required(spec).iter().cloned().chain(files).chain(checkpoints).chain(run_deadline).chain(signal).collect()
 }
 
 /// The first of the `required` features that a node has not `declared`.

@@ -130,6 +130,8 @@ types! {
     FilesLost,
     /// An upstream Job's result has expired or was deleted.
     ResultMissing,
+    /// The checkpoint that a task should start with is lost, or is no longer kept.
+    CheckpointMissing,
     /// A collected path is missing, or leaves its volume.
     CollectPath,
     SimulatedNode,
@@ -150,6 +152,10 @@ types! {
     DependencyFailed,
     /// The other Job succeeded, and this one handles its failure.
     DependencySucceeded,
+    /// Names the suspended CronJob whose run is awaited.
+    DependencySuspended,
+    /// Names the unfinished Job, upstream of a dependency, that a handler waits for.
+    AncestorRunning,
     /// The Job was deleted before it had finished.
     Deleted,
     /// Counts the Pods that have lost data.

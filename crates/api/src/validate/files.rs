@@ -1,9 +1,10 @@
 //! The volume source `files`, and `stdinUpload`.
 
 use proto::batch_v1::JobSpec;
-use proto::core_v1::{FilesVolumeSource, PodSpec};
+use proto::core_v1::{FilesCheckpoint, FilesVolumeSource, PodSpec};
 
 use super::{complain, path};
+use crate::checkpoint::{self, CONTINUATIONS_MAX};
 use crate::field::{Error, Errors, Path};
 use crate::files::{self, COLLECT_MAX, UPLOADS_MAX};
 use crate::indexes::{Indexes, is_indexed};
@@ -27,14 +28,13 @@ pub(super) fn source(source: &FilesVolumeSource, at: &Path<'_>, errors: &mut Err
         digest(upload, &uploads.index(i), errors);
     }
     for (i, collected) in source.collect.iter().enumerate() {
-        let at = collect.index(i);
-        match collected.len() {
-            0 => errors.push(Error::required(&at, "")),
-            1..=PATH_BYTES_MAX if collected.contains('\0') => {
-                errors.push(Error::invalid(&at, collected, "must not contain NUL"))
-            }
-            1..=PATH_BYTES_MAX => path::descending(collected, &at, errors),
-            _ => errors.push(Error::too_long(&at, PATH_BYTES_MAX)),
+        stored_path(collected, &collect.index(i), errors);
+    }
+    if let Some(own) = &source.checkpoint {
+        let at = at.child("checkpoint");
+        checkpoint(own, &at, errors);
+        if !source.results_of.is_empty() {
+            errors.push(Error::forbidden(&at, "may not be combined with `resultsOf`"));
         }
     }
     if !source.results_of.is_empty() {
@@ -49,18 +49,55 @@ pub(super) fn source(source: &FilesVolumeSource, at: &Path<'_>, errors: &mut Err
     }
 }
 
+fn stored_path(text: &str, at: &Path<'_>, errors: &mut Errors) {
+    match text.len() {
+        0 => errors.push(Error::required(at, "")),
+        1..=PATH_BYTES_MAX if text.contains('\0') => errors.push(Error::invalid(at, text, "must not contain NUL")),
+        1..=PATH_BYTES_MAX => path::descending(text, at, errors),
+        _ => errors.push(Error::too_long(at, PATH_BYTES_MAX)),
+    }
+}
+
+fn checkpoint(own: &FilesCheckpoint, at: &Path<'_>, errors: &mut Errors) {
+    stored_path(&own.path, &at.child("path"), errors);
+    if !own.path.is_empty() && own.path.split('/').all(|part| matches!(part, "" | ".")) {
+        let detail = "must be a subdirectory, because a checkpoint of the whole volume would bring back old code";
+        errors.push(Error::invalid(&at.child("path"), &own.path, detail));
+    }
+    for (field, value, max) in
+        [("exitCode", own.exit_code, 255), ("maxContinuations", own.max_continuations, CONTINUATIONS_MAX)]
+    {
+        if let Some(value) = value.filter(|value| !(1..=max).contains(value)) {
+            errors.push(Error::invalid(&at.child(field), value, &format!("must be between 1 and {max}, inclusive")));
+        }
+    }
+    if own.max_continuations.is_some() && own.exit_code.is_none() {
+        errors.push(Error::forbidden(&at.child("maxContinuations"), "requires `exitCode`"));
+    }
+    let is_valid = checkpoint::is_id(&own.id) && names::dns_label(&own.id).is_empty();
+    if !own.id.is_empty() && !is_valid {
+        errors.push(Error::invalid(&at.child("id"), &own.id, "must be the status.checkpoints.id of a Job"));
+    }
+}
+
 /// The rules that concern several volumes, or containers.
 pub(super) fn pod_spec(spec: &PodSpec, at: &Path<'_>, errors: &mut Errors) {
     let volumes = at.child("volumes");
     let sources = spec.volumes.iter().enumerate().filter_map(|(i, volume)| Some((i, volume, files::source(volume)?)));
-    for (nth, (i, volume, _)) in sources.filter(|(_, _, source)| !source.collect.is_empty()).enumerate() {
+    for (nth, (i, volume, source)) in sources.filter(|(_, _, it)| files::stored_paths(it).next().is_some()).enumerate()
+    {
+        if source.checkpoint.as_ref().is_some_and(|it| it.exit_code.is_some()) && spec.restart_policy != "Never" {
+            let detail = "requires `restartPolicy: Never`";
+            errors.push(Error::forbidden(&volumes.index(i).child("files.checkpoint.exitCode"), detail));
+        }
         let mut mounts = spec.init_containers.iter().chain(&spec.containers).flat_map(|it| &it.volume_mounts);
         let problem = match nth {
             0 if mounts.any(|mount| mount.name == volume.name && !mount.read_only) => continue,
             0 => "no container mounts this volume for writing",
-            _ => "only one volume may collect files",
+            _ => "only one volume may collect files or have a checkpoint",
         };
-        errors.push(Error::forbidden(&volumes.index(i).child("files.collect"), problem));
+        let field = if source.collect.is_empty() { "files.checkpoint" } else { "files.collect" };
+        errors.push(Error::forbidden(&volumes.index(i).child(field), problem));
     }
     if let Some(path) = hiding_mount(spec) {
         let detail =
@@ -82,8 +119,8 @@ pub(super) fn pod_spec(spec: &PodSpec, at: &Path<'_>, errors: &mut Errors) {
 
 /// A writable mount of another volume over a collected path, or inside one.
 fn hiding_mount(spec: &PodSpec) -> Option<&str> {
-    let volume = files::collected(spec)?;
-    let paths = &files::source(volume)?.collect;
+    let volume = files::stored(spec)?;
+    let paths = Vec::from_iter(files::stored_paths(files::source(volume)?));
     spec.init_containers.iter().chain(&spec.containers).find_map(|container| {
         let own =
             container.volume_mounts.iter().find(|mount| mount.name == volume.name && mount.sub_path.is_empty())?;
@@ -101,9 +138,10 @@ fn hiding_mount(spec: &PodSpec) -> Option<&str> {
 pub(crate) fn job_spec(spec: &JobSpec, at: &Path<'_>, errors: &mut Errors) {
     // A CronJob's template has no defaults yet.
     let is_single = matches!((spec.completions, spec.parallelism), (Some(1), _) | (None, None));
-    if files::collects(spec) && !is_indexed(spec) && !is_single {
-        let detail = "a Job that collects files must have `completionMode: Indexed` or `completions: 1`";
-        errors.push(Error::forbidden(&at.child("completions"), detail));
+    if (files::collects(spec) || checkpoint::of_job(spec).is_some()) && !is_indexed(spec) && !is_single {
+        let what = if files::collects(spec) { "collects files" } else { "has a checkpoint" };
+        let detail = format!("a Job that {what} must have `completionMode: Indexed` or `completions: 1`");
+        errors.push(Error::forbidden(&at.child("completions"), &detail));
     }
 }
 
@@ -124,6 +162,7 @@ mod tests {
             collect: owned(collect),
             results_of: results_of.into(),
             indexes: indexes.into(),
+            checkpoint: None,
         };
         let mut errors = Errors::new();
         source(&files, &Path::new("files"), &mut errors);
@@ -149,6 +188,25 @@ mod tests {
                 ..Default::default()
             }];
             assert_eq!(hiding_mount(&PodSpec { volumes, containers, ..Default::default() }).is_some(), hides, "{path}");
+        }
+    }
+
+    #[test]
+    fn a_checkpoint_is_a_subdirectory_with_bounded_continuations() {
+        for (path, exit_code, max_continuations, id, field) in [
+            ("a/state/", Some(255), Some(10_000), "1b-checkpoint", ""),
+            ("", None, None, "", "c.path"),
+            ("././", None, None, "", "c.path"),
+            ("../a", None, None, "", "c.path"),
+            ("a", Some(0), None, "", "c.exitCode"),
+            ("a", Some(85), Some(10_001), "", "c.maxContinuations"),
+            ("a", None, Some(1), "", "c.maxContinuations"),
+            ("a", None, None, "1b", "c.id"),
+        ] {
+            let own = FilesCheckpoint { path: path.into(), exit_code, max_continuations, id: id.into(), rewinds: 0 };
+            let mut errors = Errors::new();
+            checkpoint(&own, &Path::new("c"), &mut errors);
+            assert_eq!(errors.iter().map(ToString::to_string).collect::<String>().split(':').next(), Some(field));
         }
     }
 

@@ -7,6 +7,7 @@ use proto::batch_v1::{Job, JobCondition, JobFailure};
 use super::{Finding, commands, files, pod_spec, reason, remedy};
 use crate::advice::Command;
 use crate::cause::{CauseType, Diagnosed};
+use crate::checkpoint;
 use crate::files::{COLLECT_FAILED, UNAVAILABLE};
 use crate::job_state::JobState;
 use crate::resources::is_sidecar;
@@ -137,6 +138,9 @@ fn without_container(failure: &JobFailure) -> String {
         reason::PREEMPTED => ("preempted".to_owned(), " "),
         UNAVAILABLE => (format!("could not get its files ({UNAVAILABLE})"), ": "),
         COLLECT_FAILED => (format!("could not store its results ({COLLECT_FAILED})"), ": "),
+        checkpoint::CONTINUED => return "stored a checkpoint to be continued".to_owned(),
+        checkpoint::NOT_CONTINUED => ("was not continued".to_owned(), ": "),
+        checkpoint::FAILED => (format!("could not store its checkpoint ({})", checkpoint::FAILED), ": "),
         other => (other.to_owned(), ": "),
     };
     match failure.message.as_str() {
@@ -246,9 +250,14 @@ pub(super) fn next_step(job: &Job, group: &JobFailure) -> String {
         }
         (UNAVAILABLE, _) => files::unavailable_step(job, &why),
         (COLLECT_FAILED, _) => files::collect_step(job, &why),
+        (checkpoint::FAILED, _) => files::checkpoint_step(job, &why),
+        (checkpoint::CONTINUED, _) => String::new(),
         (reason::START_DEADLINE_EXCEEDED, _) => remedy::container(job, &why),
         (reason::EVICTED, _) if is_preemption(group) => {
-            format!("A Pod of higher priority needed the node. Give the Job a higher priorityClassName. {tolerate}")
+            format!(
+                "A Pod of higher priority needed the node. Give the Job a higher priorityClassName, or run it with \
+                 --checkpoint DIR, so that it continues by itself. {tolerate}"
+            )
         }
         (reason::EVICTED, _) if why.has(CauseType::StorageLimit) => {
             "Raise the storage limit that the message names, or write less data.".to_owned()

@@ -1,22 +1,36 @@
 //! Why a Pod waits for its files or has failed because of them, and what to do.
 
-use proto::batch_v1::Job;
+use proto::batch_v1::{Job, JobFailure};
 use proto::core_v1::{PodCondition, PodStatus};
 
 use super::RESUBMIT;
+use super::failure::MESSAGE_MAX;
 use crate::advice::Command;
 use crate::cause::CauseType::*;
 use crate::cause::Diagnosis;
-use crate::condition;
-use crate::files::{STORED_CONDITION, STORING};
+use crate::files::{KEPT_HOURS, STORED_CONDITION, STORING};
 use crate::meta::Object;
+use crate::{checkpoint, condition, text};
 
 /// Starts the message of a transfer that has the cause `TransferRetrying`.
 pub const RETRYING: &str = "retrying: ";
 
-/// The condition of a Pod whose containers have succeeded, while its node stores the results.
+/// The condition of a Pod whose containers have exited, while its node stores its results or its checkpoint.
 pub fn storing(status: &PodStatus) -> Option<&PodCondition> {
     condition::find(&status.conditions, STORED_CONDITION).filter(|stored| stored.reason == STORING)
+}
+
+/// What became of the Pod's checkpoint, if its Job should show that.
+pub fn checkpoint_incident(status: &PodStatus) -> Option<JobFailure> {
+    let PodCondition { reason, message, causes, .. } =
+        condition::find(&status.conditions, checkpoint::CONDITION)?.clone();
+    let is_notable = [checkpoint::CONTINUED, checkpoint::NOT_CONTINUED, checkpoint::FAILED].contains(&reason.as_str());
+    is_notable.then(|| JobFailure {
+        reason,
+        message: text::line(&message, MESSAGE_MAX),
+        causes,
+        ..JobFailure::default()
+    })
 }
 
 /// For a transfer in either direction.
@@ -46,6 +60,11 @@ fn remedy(job: &Job, why: &Diagnosis) -> String {
 pub(super) fn unavailable_step(job: &Job, why: &Diagnosis) -> String {
     if why.has(ResultMissing) {
         format!("Run the Job that it depends on again, {RESUBMIT}.")
+    } else if why.has(CheckpointMissing) {
+        let retry = |start| {
+            Command::on("raftsman job retry", job.name(), job.namespace()).words("--from-checkpoint").words(start)
+        };
+        format!("Go back one checkpoint with {}, or start without one: {}.", retry("previous"), retry("none"))
     } else if why.has(FilesLost) {
         "Another attempt fetches the files again.".to_owned()
     } else {
@@ -53,12 +72,32 @@ pub(super) fn unavailable_step(job: &Job, why: &Diagnosis) -> String {
     }
 }
 
+/// Adds the command that gets the files which were not stored, if the node has them.
+fn with_rescue(job: &Job, why: &Diagnosis, step: String) -> String {
+    if why.has_any(&[FilesLost, SimulatedNode]) {
+        return step;
+    }
+    let rescue = Command::on("raftsman job download", job.name(), job.namespace()).words("--rescue");
+    format!("The node keeps the task's directory for up to {KEPT_HOURS} hours: get it with {rescue}. {step}")
+}
+
+pub(super) fn checkpoint_step(job: &Job, why: &Diagnosis) -> String {
+    let step = "The previous checkpoint stays current.";
+    with_rescue(
+        job,
+        why,
+        if why.has(TransferStalled) { format!("{step} {}", remedy(job, why)) } else { step.to_owned() },
+    )
+}
+
 pub(super) fn collect_step(job: &Job, why: &Diagnosis) -> String {
+    with_rescue(job, why, collect_remedy(job, why))
+}
+
+fn collect_remedy(job: &Job, why: &Diagnosis) -> String {
     let partial = Command::on("raftsman job download", job.name(), job.namespace()).words("--partial");
     if why.has(CollectPath) {
-        format!(
-            "Make the program write that path inside the volume, or correct --collect. For the other files: {partial}."
-        )
+        "Make the program write that path inside the volume, or correct --collect.".to_owned()
     } else if why.has(FilesLost) {
         "The task has to run again.".to_owned()
     } else if why.has(SimulatedNode) {

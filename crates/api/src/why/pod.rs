@@ -9,7 +9,7 @@ use crate::cause::{self, Cause, CauseType, Diagnosed, Diagnosis};
 use crate::quantity::Quantity;
 use crate::resources::is_sidecar;
 use crate::time::{self, Instant};
-use crate::{condition, job_gang, text};
+use crate::{checkpoint, condition, job_gang, text};
 
 /// Replaces the scheduler's message for a Pod whose node is chosen, mostly by preemption.
 const NOMINATED: &str = "the scheduler has chosen a node, and is making room there";
@@ -152,6 +152,9 @@ pub fn failure(spec: &PodSpec, status: &PodStatus, interrupted: bool) -> Option<
         let (reason, message) = (text::line(reason, REASON_MAX), text::line(message, failure::MESSAGE_MAX));
         Some(Failure { cause: JobFailure { reason, message, causes, ..JobFailure::default() }, is_past: false })
     };
+    if let Some(cause) = files::checkpoint_incident(status).filter(|it| it.reason == checkpoint::CONTINUED) {
+        return Some(Failure { cause, is_past: false });
+    }
     match status.reason.as_str() {
         "" => {}
         // Its message repeats that of a container, which may end with log text.
@@ -189,9 +192,11 @@ pub fn incidents(spec: &PodSpec, status: &PodStatus, interrupted: bool) -> Vec<J
     // `None` while a main container runs.
     let ends = status.container_statuses.iter().map(|container| time::opt(&ended(container)?.finished_at));
     let end = ends.collect::<Option<Vec<Instant>>>().and_then(|ends| ends.into_iter().max());
-    let mut all: Vec<JobFailure> = Vec::new();
+    let mut all = Vec::from_iter(files::checkpoint_incident(status));
+    let is_continued = all.iter().any(|it| it.reason == checkpoint::CONTINUED);
     for container in containers(status) {
-        let was_told_to_stop = interrupted || !status.reason.is_empty() || is_sidecar_of(spec, container);
+        let was_told_to_stop =
+            interrupted || is_continued || !status.reason.is_empty() || is_sidecar_of(spec, container);
         let is_own = |exit: &&ContainerStateTerminated| {
             let is_early = end.is_none_or(|end| time::opt(&exit.finished_at).is_some_and(|at| at < end));
             let is_crash = exit.reason == reason::ERROR && ![137, 143].contains(&exit.exit_code) && is_early;

@@ -8,6 +8,7 @@ mod download;
 mod error;
 mod session;
 mod source;
+mod stream;
 mod upload;
 
 pub use chunk_cache::ChunkCache;
@@ -15,4 +16,5 @@ pub use download::Download;
 pub use error::Error;
 pub use session::{OnProgress, Progress, Transfer};
 pub use source::Source;
+pub use stream::Reader;
 pub use upload::Uploaded;

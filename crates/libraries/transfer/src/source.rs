@@ -1,6 +1,7 @@
 //! A bundle to be uploaded: its index, and where its chunks can be read again.
 
 use std::fs::File;
+use std::io;
 use std::ops::Range;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::FileExt;
@@ -10,21 +11,31 @@ use std::sync::Arc;
 use bundle::chunk;
 use file_tree::{Archive, END_BYTES};
 use futures::{StreamExt, stream};
-use proto::raftsman_v1::BundleIndex;
+use proto::raftsman_v1::{BundleChunk, BundleIndex};
+use tokio::io::AsyncReadExt;
 
 use crate::chunking::cut;
 use crate::error::Error;
 use crate::session::{PARALLEL, blocking};
+use crate::stream::{Cursor, Reader, Reopen};
 
 #[derive(Clone)]
 pub struct Source {
-    content: Arc<Content>,
+    origin: Origin,
     ranges: Arc<[Range<u64>]>,
     pub(crate) index: Arc<BundleIndex>,
 }
 
+#[derive(Clone)]
+enum Origin {
+    Seekable(Arc<Content>),
+    Stream(Arc<Reopen>),
+}
+
 enum Content {
     Tar(File),
+    /// One chunk of a stream.
+    Chunk(Vec<u8>),
     Tree(Arc<Archive>),
 }
 
@@ -33,6 +44,7 @@ impl Content {
     fn read(&self, range: Range<u64>) -> Result<(Vec<u8>, Option<PathBuf>), file_tree::Error> {
         match self {
             Content::Tree(archive) => archive.read(range),
+            Content::Chunk(data) => Ok((data.clone(), None)),
             Content::Tar(file) => {
                 let mut data = vec![0; (range.end - range.start) as usize];
                 file.read_exact_at(&mut data, range.start).map_err(file_tree::Error::Archive)?;
@@ -67,6 +79,31 @@ impl Source {
         Source::hash(Content::Tree(archive), ranges, PARALLEL, on_read).await
     }
 
+    /// Hashes a tar archive without keeping it. `reopen` must produce the same bytes. `None`: the stream is empty.
+    pub async fn from_stream(
+        mut reader: Reader,
+        reopen: impl Fn() -> io::Result<Reader> + Send + Sync + 'static,
+    ) -> Result<Option<Source>, Error> {
+        let (mut index, mut ranges, mut end) = (BundleIndex::default(), Vec::new(), 0);
+        while end <= chunk::BYTES_MAX {
+            let mut data = Vec::with_capacity(chunk::CHUNK_BYTES_MAX);
+            let read = (&mut reader).take(chunk::CHUNK_BYTES_MAX as u64).read_to_end(&mut data).await;
+            let size = read.map_err(file_tree::Error::Archive)? as u64;
+            if size == 0 {
+                break;
+            }
+            index.chunks.push(blocking(move || chunk::describe(&data)).await);
+            ranges.push(end..end + size);
+            end += size;
+        }
+        if end == 0 {
+            return Ok(None);
+        }
+        chunk::validate(&index)?;
+        let origin = Origin::Stream(Arc::new(Box::new(reopen)));
+        Ok(Some(Source { origin, ranges: ranges.into(), index: Arc::new(index) }))
+    }
+
     async fn hash(
         content: Content,
         ranges: Vec<Range<u64>>,
@@ -87,7 +124,7 @@ impl Source {
             index.chunks.push(chunk);
         }
         chunk::validate(&index)?;
-        Ok(Source { content: content.clone(), ranges: ranges.into(), index: Arc::new(index) })
+        Ok(Source { origin: Origin::Seekable(content.clone()), ranges: ranges.into(), index: Arc::new(index) })
     }
 
     /// The size of the tar archive.
@@ -99,11 +136,32 @@ impl Source {
         chunk::digest(&self.index)
     }
 
-    /// A chunk as it is sent. A file that was only touched or appended to since it was hashed still has the right bytes.
-    pub(crate) async fn compressed(&self, position: usize) -> Result<Vec<u8>, Error> {
-        let Source { content, ranges, index } = self.clone();
-        blocking(move || match content.read(ranges[position].clone())? {
-            (data, Some(modified)) if chunk::describe(&data) != index.chunks[position] => {
+    /// The positions of one `cursor` must ascend.
+    pub(crate) async fn chunk(&self, cursor: &mut Cursor, position: usize) -> Result<Chunk, Error> {
+        let range = self.ranges[position].clone();
+        let content = match &self.origin {
+            Origin::Seekable(content) => content.clone(),
+            Origin::Stream(reopen) => {
+                Arc::new(Content::Chunk(cursor.read(reopen, range.clone()).await.map_err(file_tree::Error::Archive)?))
+            }
+        };
+        Ok(Chunk { content, range, expected: self.index.chunks[position].clone() })
+    }
+}
+
+/// A chunk that can be sent repeatedly. Only that of a stream holds its data.
+#[derive(Clone)]
+pub(crate) struct Chunk {
+    content: Arc<Content>,
+    range: Range<u64>,
+    expected: BundleChunk,
+}
+
+impl Chunk {
+    /// As it is sent. A file that was only touched or appended to since it was hashed still has the right bytes.
+    pub async fn compressed(self) -> Result<Vec<u8>, Error> {
+        blocking(move || match self.content.read(self.range)? {
+            (data, Some(modified)) if chunk::describe(&data) != self.expected => {
                 Err(file_tree::Error::Changed(modified).into())
             }
             (data, _) => Ok(chunk::compress(&data)),
@@ -118,6 +176,27 @@ mod tests {
 
     use super::*;
 
+    async fn compressed(source: &Source, cursor: &mut Cursor, position: usize) -> Result<Vec<u8>, Error> {
+        source.chunk(cursor, position).await?.compressed().await
+    }
+
+    #[tokio::test]
+    async fn a_stream_is_read_again_for_the_chunks_that_are_missing() {
+        let open = |chunks: u8| -> Reader {
+            let parts = Vec::from_iter((0..chunks).map(|byte| vec![byte; chunk::CHUNK_BYTES_MAX - 1]));
+            Box::new(io::Cursor::new(parts.concat()))
+        };
+        assert!(Source::from_stream(open(0), move || Ok(open(0))).await.unwrap().is_none());
+        let source = Source::from_stream(open(4), move || Ok(open(4))).await.unwrap().unwrap();
+        let mut cursor = Cursor::default();
+        for position in [1, 3] {
+            let frame = compressed(&source, &mut cursor, position).await.unwrap();
+            assert!(chunk::decompress(&source.index.chunks[position], &frame).is_ok());
+        }
+        let cut_short = Source::from_stream(open(2), move || Ok(open(1))).await.unwrap().unwrap();
+        assert!(compressed(&cut_short, &mut Cursor::default(), 1).await.is_err());
+    }
+
     #[tokio::test]
     async fn only_the_bytes_that_were_hashed_are_sent() {
         let file = tempfile::NamedTempFile::new().unwrap();
@@ -130,9 +209,12 @@ mod tests {
         let is_changed = |error| matches!(error, Error::Tree(file_tree::Error::Changed(path)) if path == file.path());
 
         std::fs::write(&file, "one two").unwrap();
-        assert!(chunk::decompress(&source.index.chunks[0], &source.compressed(0).await.unwrap()).is_ok());
+        assert!(
+            chunk::decompress(&source.index.chunks[0], &compressed(&source, &mut Cursor::default(), 0).await.unwrap())
+                .is_ok()
+        );
         assert!(Source::from_archive(archive, &|_| {}).await.is_err_and(is_changed));
         std::fs::write(&file, "three").unwrap();
-        assert!(source.compressed(0).await.is_err_and(is_changed));
+        assert!(compressed(&source, &mut Cursor::default(), 0).await.is_err_and(is_changed));
     }
 }

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{TryStreamExt, stream};
 use proto::raftsman_v1::{BeginBundleRequest, BundleIndex, BundleRef, PutChunkRequest};
 use tokio::time::Instant;
 
 use crate::error::Error;
 use crate::session::{BACKOFF, PARALLEL, Session, Transfer};
-use crate::source::Source;
+use crate::source::{Chunk, Source};
+use crate::stream::Cursor;
 
 /// How often the servers may ask for a new start before the upload fails.
 const RESTARTS_MAX: u32 = 10;
@@ -66,14 +67,16 @@ async fn store(session: &Session, source: &Source, request: &BeginBundleRequest)
     }
 }
 
-async fn put_all(session: &Session, source: &Source, bundle: &BundleRef, missing: Vec<u32>) -> Result<(), Error> {
+async fn put_all(session: &Session, source: &Source, bundle: &BundleRef, mut missing: Vec<u32>) -> Result<(), Error> {
+    missing.sort_unstable();
+    missing.dedup();
     let size = |chunk: u32| source.index.chunks.get(chunk as usize).map(|chunk| u64::from(chunk.size));
     let total: Option<u64> = missing.iter().copied().map(size).sum();
     session.set_remaining(total.ok_or_else(|| Error::Corrupt(bundle.id.clone()))?);
-    let put = |chunk: u32| async move {
-        // A chunk that waits for its retry holds neither memory nor a permit.
+    let put = |chunk: u32, content: Chunk| async move {
+        // A chunk that waits for its retry holds no permit.
         let _permit = session.transfer.in_flight.acquire().await;
-        let data = source.compressed(chunk as usize).await?;
+        let data = content.compressed().await?;
         match session
             .transfer
             .files
@@ -86,5 +89,12 @@ async fn put_all(session: &Session, source: &Source, bundle: &BundleRef, missing
         session.advance(size(chunk).unwrap_or_default());
         Ok::<(), Error>(())
     };
-    stream::iter(missing).map(|chunk| session.retry(move || put(chunk))).buffer_unordered(PARALLEL).try_collect().await
+    let chunks = stream::try_unfold((missing.into_iter(), Cursor::default()), |(mut rest, mut cursor)| async move {
+        let Some(chunk) = rest.next() else { return Ok::<_, Error>(None) };
+        let content = source.chunk(&mut cursor, chunk as usize).await?;
+        Ok(Some(((chunk, content), (rest, cursor))))
+    });
+    chunks
+        .try_for_each_concurrent(PARALLEL, |(chunk, content)| session.retry(move || put(chunk, content.clone())))
+        .await
 }

@@ -197,6 +197,7 @@ fn a_pod_without_all_its_results_fails_and_leaves_partial_ones() {
     for (name, _, why) in cases {
         assert_eq!(ended(&client, name, "Failed")["reason"] == "CollectFailed", name != "crashed");
         wait_for_why(&client, name, &[why]);
+assert_eq!(client.raftsman(&["job", "why", name]).stdout.contains("--rescue"), name != "crashed");
     }
     for (name, ..) in cases {
         assert_eq!(partial(&client, name, "out/log").trim(), name);

@@ -1,4 +1,4 @@
-//! `--upload`, `--collect` and `--no-inputs` of `job run` and `cron create`.
+//! `--upload`, `--collect`, `--checkpoint` and `--no-inputs` of `job run` and `cron create`.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -31,6 +31,18 @@ pub struct FileArgs {
     /// directory. Repeatable
     #[arg(long, value_name = "PATH", value_parser = paths::collected, help_heading = heading::FILES)]
     collect: Vec<String>,
+    /// Store this directory under /work when an attempt ends without success, and start the task's next attempt with it,
+    /// also in `job retry`. A preemption then uses no retry
+    #[arg(long, value_name = "DIR", value_parser = paths::collected, help_heading = heading::FILES)]
+    checkpoint: Option<String>,
+    /// Continue a task that exits with this code, without using a retry, if it has changed its checkpoint
+    #[arg(long, value_name = "CODE", requires = "checkpoint", help_heading = heading::FILES)]
+    #[arg(value_parser = clap::value_parser!(u8).range(1..))]
+    checkpoint_exit_code: Option<u8>,
+    /// How often --checkpoint-exit-code continues each task, at most 10000 [default: 100]
+    #[arg(long, value_name = "N", requires = "checkpoint_exit_code", help_heading = heading::FILES)]
+    #[arg(value_parser = clap::value_parser!(i32).range(1..=i64::from(api::checkpoint::CONTINUATIONS_MAX)))]
+    max_continuations: Option<i32>,
     /// Do not mount the results of the Jobs in --after at /inputs/NAME
     #[arg(long, requires = "after", help_heading = heading::FILES)]
     no_inputs: bool,
@@ -58,7 +70,7 @@ impl FileArgs {
         if !self.has_volume() && !with_stdin {
             return Ok(draft);
         }
-        let selection = upload::select(&self.upload, &self.exclude, &self.collect)?;
+        let selection = upload::select(&self.upload, &self.exclude, &self.stored_paths())?;
         let mut remote = None;
         if dry_run != DryRun::Client {
             let session = connection.open()?;
@@ -89,7 +101,32 @@ impl FileArgs {
     }
 
     fn has_volume(&self) -> bool {
-        !self.upload.is_empty() || !self.collect.is_empty()
+        !self.upload.is_empty() || !self.stored_paths().is_empty()
+    }
+
+    fn stored_paths(&self) -> Vec<String> {
+        self.collect.iter().chain(&self.checkpoint).cloned().collect()
+    }
+
+    /// The volume's source, without its uploads.
+    fn source(&self) -> Value {
+        let mut files =
+            if self.collect.is_empty() { json!({}) } else { json!({"collect": last_of_each(&self.collect)}) };
+        let Some(path) = &self.checkpoint else { return files };
+        if !path.ends_with('/') && Path::new(path).extension().is_some() {
+            report(
+                "Warning",
+                &format!("--checkpoint makes {path} a directory: the command must write its files into it"),
+            );
+        }
+        files["checkpoint"] = json!({"path": path});
+        if let Some(code) = self.checkpoint_exit_code {
+            files["checkpoint"]["exitCode"] = json!(code);
+        }
+        if let Some(count) = self.max_continuations {
+            files["checkpoint"]["maxContinuations"] = json!(count);
+        }
+        files
     }
 
     /// Adds everything but the digests to a Job's spec.
@@ -101,30 +138,31 @@ impl FileArgs {
             return Ok(());
         }
         let pod = &mut spec["template"]["spec"];
-        let files = if self.collect.is_empty() { json!({}) } else { json!({"collect": last_of_each(&self.collect)}) };
-        push(&mut pod["volumes"], json!({"name": VOLUME, "files": files}));
+        push(&mut pod["volumes"], json!({"name": VOLUME, "files": self.source()}));
         let container = &mut pod["containers"][0];
         for mount in
             container["volumeMounts"].as_array().into_iter().flatten().filter_map(|it| it["mountPath"].as_str())
         {
             let Ok(hidden) = Path::new(mount).strip_prefix(WORK) else { continue };
-            if hidden.as_os_str().is_empty() || self.collect.iter().any(|path| Path::new(path).starts_with(hidden)) {
+            if hidden.as_os_str().is_empty()
+                || self.stored_paths().iter().any(|path| Path::new(path).starts_with(hidden))
+            {
                 return Err(Failure::Usage(format!(
-                    "the volume at {mount} would hide the files of --upload or --collect; mount it elsewhere"
+                    "the volume at {mount} would hide the files of --upload, --collect or --checkpoint; mount it elsewhere"
                 )));
             }
         }
         push(&mut container["volumeMounts"], json!({"name": VOLUME, "mountPath": WORK}));
-        match (container["workingDir"].as_str(), self.collect.first()) {
-            (None, _) => container["workingDir"] = json!(WORK),
-            (Some(directory), Some(path)) if !Path::new(WORK).join(path).starts_with(directory) => {
+        let directory = container["workingDir"].as_str().unwrap_or(WORK).to_owned();
+        for (flag, path) in [("--collect", self.collect.first()), ("--checkpoint", self.checkpoint.as_ref())] {
+            if let Some(path) = path.filter(|path| !Path::new(WORK).join(path).starts_with(&directory)) {
                 report(
                     "Warning",
-                    &format!("--collect does not follow --workdir: the command must write to {WORK}/{path}"),
+                    &format!("{flag} does not follow --workdir: the command must write to {WORK}/{path}"),
                 );
             }
-            _ => {}
         }
+        container["workingDir"] = json!(directory);
         Ok(())
     }
 
@@ -136,8 +174,14 @@ impl FileArgs {
             // This words the error. On success it would print the warnings, which the real request prints too.
             Err(_) => draft.create(session, true).await?,
         };
-        let is_kept = files_source(&mut job_spec(&mut delivery::to_value(&accepted))["template"]["spec"]).is_some();
-        if self.has_volume() && !is_kept { Err(remote::unsupported()) } else { Ok(()) }
+        // An older server drops the fields that it does not know.
+        match files_source(&mut job_spec(&mut delivery::to_value(&accepted))["template"]["spec"]) {
+            None if self.has_volume() => Err(remote::unsupported()),
+            Some(files) if self.checkpoint.is_some() && files.get("checkpoint").is_none() => {
+                Err(Failure::failed("the server does not support --checkpoint; upgrade every server"))
+            }
+            _ => Ok(()),
+        }
     }
 }
 

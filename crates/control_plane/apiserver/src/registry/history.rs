@@ -133,7 +133,7 @@ fn pod_creator(pod: &AnyObject) -> &str {
     pod.downcast_ref::<Pod>().and_then(|pod| pod.status.as_ref()).map_or("", |status| &status.created_by)
 }
 
-/// No update changes `status.createdBy`, `status.changes` or `status.resultsId`.
+/// No update changes `status.createdBy`, `status.changes`, `status.resultsId` or `status.checkpoints`.
 pub(super) fn keep_origin(new: &mut AnyObject, old: &AnyObject) {
     if pod_creator(new) != pod_creator(old)
         && let Some(pod) = new.downcast_mut::<Pod>()
@@ -147,6 +147,11 @@ pub(super) fn keep_origin(new: &mut AnyObject, old: &AnyObject) {
         let status = new.status.get_or_insert_default();
         creator.clone_into(&mut status.created_by);
         changes.clone_into(&mut status.changes);
+        status.lineage = old.status.as_ref().and_then(|status| status.lineage.clone());
         results_id.clone_into(&mut status.results_id);
+    }
+    let checkpoints = old.status.as_ref().and_then(|status| status.checkpoints.clone());
+    if new.status.is_some() || checkpoints.is_some() {
+        new.status.get_or_insert_default().checkpoints = checkpoints;
     }
 }

@@ -16,6 +16,7 @@ use super::{Registry, StatusError};
 /// A new Job that collects files starts a generation of results, unless it is a retry that continues one.
 pub(super) fn set_id(new: &mut AnyObject) {
     let Some(job) = new.downcast_mut::<Job>() else { return };
+    api::checkpoint::set_id(job);
     if job.spec.as_ref().is_some_and(files::collects) && files::results_id(job).is_none() {
         job.status.get_or_insert_default().results_id = job.uid().to_owned();
     }

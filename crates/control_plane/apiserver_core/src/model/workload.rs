@@ -75,10 +75,10 @@ pub fn needed_files(object: &dyn Object, is_finished: bool) -> impl Iterator<Ite
     spec.into_iter().flat_map(files::uploads).chain(inputs).chain(job.into_iter().flat_map(needed_results))
 }
 
-/// A Job that runs or is retried needs its own results so far, and those of its dependencies.
+/// A Job that runs or is retried needs its own results and checkpoints, and the results of its dependencies.
 pub fn needed_results(job: &Job) -> impl Iterator<Item = &str> {
     let inputs = job.status.iter().flat_map(|status| &status.dependencies).map(|known| known.results_id.as_str());
-    inputs.chain(files::results_id(job)).filter(|id| !id.is_empty())
+    inputs.chain(files::results_id(job)).chain(api::checkpoint::id(job)).filter(|id| !id.is_empty())
 }
 
 #[cfg(test)]

@@ -113,7 +113,7 @@ pub struct PodView {
     pub waits_since: Option<Instant>,
     /// How it or one of its containers has failed.
     pub failure: Option<Box<Failure>>,
-    /// Each way in which its containers have failed, also before a restart. Set only until its Job has counted it.
+    /// Each way in which its containers have failed, also before a restart. Once it is released, only a failed checkpoint.
     pub incidents: Box<[JobFailure]>,
     /// Its condition `UnsentData`, if data that it sent was lost.
     pub data_loss: Option<Box<PodCondition>>,
@@ -192,7 +192,12 @@ impl PodView {
         let output_damaged = message.is_some_and(is_damaged);
         let was_deleted = object.deletion.is_some() && meta.annotations.contains_key(INTERRUPTED);
         let is_tracked = object.has_finalizer(JOB_TRACKING);
-        let incidents = if is_tracked { why::pod::incidents(&spec, &status, was_deleted) } else { Vec::new() };
+        let incidents = match is_tracked {
+            true => why::pod::incidents(&spec, &status, was_deleted),
+            false => Vec::from_iter(
+                why::files::checkpoint_incident(&status).filter(|it| it.reason == api::checkpoint::FAILED),
+            ),
+        };
         let (wait, waits_since) = wait(&spec, &status, is_tracked || admission.is_some()).unzip();
         let claim_error = meta.annotations.get(api::volumes::CLAIM_ERROR);
         let was_cut_short = was_deleted || (object.deletion.is_some() && status.phase != Phase::Succeeded.word());

@@ -1,17 +1,17 @@
 //! Runs `raftsman-runtime extract` and `pack`, which can reach nothing outside their directory.
 
-use std::fs::File;
 use std::io;
 use std::os::unix::process::ExitStatusExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use shim::exit_codes::{BAD_PATH, DISK_FULL, REJECTED};
-use tokio::io::AsyncWriteExt;
+use shim::exit_codes::{BAD_PATH, DISK_FULL, OMITTED, REJECTED};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};
-use transfer::Download;
+use transfer::{Download, Reader, Source};
 
 use super::error::Error;
+use super::results::Collection;
 use super::scratch::{ROOT, unblock};
 use super::volume::{self, Owner};
 
@@ -41,19 +41,82 @@ pub async fn extract(
     finish(child).await.map(drop)
 }
 
-/// Writes the collected paths of a volume to `tar`, and returns warnings. Partial results without a file leave `tar` empty.
-pub async fn pack(
-    program: &Path,
-    volume: &Path,
-    paths: &[String],
-    is_partial: bool,
-    tar: &Path,
-) -> Result<String, Error> {
-    let directory = volume.to_owned();
-    unblock(move || volume::reopen(&directory)).await?;
-    let mut command = command(program, "pack", &volume.join(ROOT));
-    command.arg(if is_partial { "partial" } else { "complete" }).args(paths).stdout(File::create(tar)?);
-    finish(command.spawn()?).await
+#[derive(Clone, Copy)]
+pub enum Mode {
+    Complete,
+    /// Omits what is missing or too large.
+    Partial,
+    /// Without modification times, so that equal files give equal bytes.
+    Content,
+}
+
+/// Streams archives of a volume. Nothing is written to disk: an upload packs once to hash, and again to send.
+#[derive(Clone)]
+pub struct Packer {
+    program: PathBuf,
+    root: PathBuf,
+    mount_paths: String,
+}
+
+pub struct Packed<T> {
+    pub archive: T,
+    pub warnings: String,
+    /// Files beyond the limits of a bundle were left out.
+    pub has_omitted: bool,
+}
+
+impl Packer {
+    pub async fn open(program: &Path, volume: &Path, collection: &Collection) -> Result<Packer, Error> {
+        let directory = volume.to_owned();
+        unblock(move || volume::reopen(&directory)).await?;
+        Ok(Packer {
+            program: program.to_owned(),
+            root: volume.join(ROOT),
+            mount_paths: collection.mount_paths.join("\n"),
+        })
+    }
+
+    /// Lacks the mode and the paths.
+    pub fn command(&self) -> Command {
+        let mut command = command(&self.program, "pack", &self.root);
+        command.envs((!self.mount_paths.is_empty()).then_some(("RAFTSMAN_MOUNT_PATHS", &self.mount_paths)));
+        command
+    }
+
+    fn spawn(&self, mode: Mode, paths: &[String], stderr: Stdio) -> io::Result<(Child, Reader)> {
+        let mode = match mode {
+            Mode::Complete => "complete",
+            Mode::Partial => "partial",
+            Mode::Content => "content",
+        };
+        // It exits when its reader is dropped.
+        let mut child =
+            self.command().arg(mode).args(paths).stdout(Stdio::piped()).stderr(stderr).kill_on_drop(false).spawn()?;
+        let stdout = child.stdout.take().expect("it is piped");
+        let _ = nix::fcntl::fcntl(&stdout, nix::fcntl::FcntlArg::F_SETPIPE_SZ(PIPE_BYTES));
+        Ok((child, Box::new(stdout)))
+    }
+
+    /// Without a file there is no archive, except in [`Mode::Complete`]. The volume must not change or move until it is sent.
+    pub async fn hash(&self, mode: Mode, paths: &[String]) -> Result<Packed<Option<Source>>, Error> {
+        let (child, stdout) = self.spawn(mode, paths, Stdio::piped())?;
+        let (packer, paths) = (self.clone(), paths.to_vec());
+        let reopen = move || packer.spawn(mode, &paths, Stdio::null()).map(|(_, stdout)| stdout);
+        let (archive, exit) = tokio::join!(Source::from_stream(stdout, reopen), finish(child));
+        let (archive, (warnings, has_omitted)) = (archive?, exit?);
+        Ok(Packed { archive, warnings, has_omitted })
+    }
+
+    /// Partial results in memory, unless they have `bytes_max` or more.
+    pub async fn small(&self, paths: &[String], bytes_max: usize) -> Result<Option<Packed<Vec<u8>>>, Error> {
+        let ((child, stdout), mut archive) = (self.spawn(Mode::Partial, paths, Stdio::piped())?, Vec::new());
+        let read = async { stdout.take(bytes_max as u64).read_to_end(&mut archive).await };
+        let (bytes, exit) = tokio::join!(read, finish(child));
+        if bytes? == bytes_max {
+            return Ok(None);
+        }
+        exit.map(|(warnings, has_omitted)| Some(Packed { archive, warnings, has_omitted }))
+    }
 }
 
 fn command(program: &Path, verb: &str, directory: &Path) -> Command {
@@ -63,13 +126,13 @@ fn command(program: &Path, verb: &str, directory: &Path) -> Command {
     command
 }
 
-/// Returns stderr as one line.
-async fn finish(child: Child) -> Result<String, Error> {
+/// Returns stderr as one line, and whether files were omitted.
+async fn finish(child: Child) -> Result<(String, bool), Error> {
     let output = child.wait_with_output().await?;
     let text =
         String::from_utf8_lossy(&output.stderr).trim().trim_start_matches("raftsman-runtime: ").replace('\n', "; ");
     match (output.status.code().and_then(|code| u8::try_from(code).ok()), output.status.signal()) {
-        (Some(0), _) => Ok(text),
+        (Some(code @ (0 | OMITTED)), _) => Ok((text, code == OMITTED)),
         (Some(BAD_PATH), _) => Err(Error::Path(text)),
         (Some(DISK_FULL), _) => Err(io::Error::new(io::ErrorKind::StorageFull, text).into()),
         // It aborts at its memory limit.

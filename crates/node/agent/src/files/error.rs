@@ -23,8 +23,10 @@ pub enum Error {
     NoResult(String),
     #[error("the node no longer has the Pod's files: it rebooted before they were synced, or they were removed")]
     Lost,
-    #[error("nothing could be stored for an hour: {0}")]
-    Stalled(Box<Error>),
+    #[error("the checkpoint that the task should start with is lost, or is no longer kept")]
+    NoCheckpoint,
+    #[error("nothing could be stored for {0}: {1}")]
+    Stalled(&'static str, Box<Error>),
     #[error("volume {name:?}: {source}")]
     Volume { name: String, source: Box<Error> },
 }
@@ -34,12 +36,13 @@ impl Error {
         let is_full = |error: &io::Error| error.kind() == io::ErrorKind::StorageFull;
         let cause = match self {
             Error::Volume { source, .. } => return source.diagnosis().reworded(|_| self.to_string()),
-            Error::Stalled(last) => {
+            Error::Stalled(_, last) => {
                 return last.diagnosis().reworded(|_| self.to_string()).with(CauseType::TransferStalled);
             }
             Error::Path(_) => CauseType::CollectPath,
             Error::Simulated => CauseType::SimulatedNode,
             Error::NoResult(_) => CauseType::ResultMissing,
+            Error::NoCheckpoint => CauseType::CheckpointMissing,
             Error::Lost => CauseType::FilesLost,
             Error::Io(error) if is_full(error) => CauseType::NodeDiskFull,
             Error::Transfer(error) if error.source().and_then(|it| it.downcast_ref()).is_some_and(is_full) => {

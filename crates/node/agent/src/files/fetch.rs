@@ -91,7 +91,7 @@ impl Fetcher {
         Ok(Some(self.cache.directory.join(key).join(TREE)))
     }
 
-    fn observed(&self, status: &Status) -> Transfer {
+    pub fn observed(&self, status: &Status) -> Transfer {
         let status = status.clone();
         self.transfer.with_progress(Arc::new(move |progress: Progress| {
             if progress.retrying {
@@ -147,7 +147,7 @@ impl Fetcher {
 
     /// A fetch that cannot finish would fill the disk at every attempt, and get other Pods evicted.
     /// Returns the bytes that will be left.
-    fn check_room(&self, directory: &Path, bytes: u64) -> io::Result<u64> {
+    pub fn check_room(&self, directory: &Path, bytes: u64) -> io::Result<u64> {
         let disk = nix::sys::statvfs::statvfs(directory)?;
         let [free, all] = [disk.blocks_available(), disk.blocks()].map(|it| it.saturating_mul(disk.fragment_size()));
         // The runtime leaves this much free.
@@ -163,7 +163,7 @@ impl Fetcher {
     }
 }
 
-fn reference(pod: &Pod, id: &str) -> BundleRef {
+pub fn reference(pod: &Pod, id: &str) -> BundleRef {
     BundleRef { namespace: pod.namespace().to_owned(), id: id.to_owned(), pod: pod.name().to_owned() }
 }
 

@@ -1,4 +1,4 @@
-//! The volume source `files`: fetches uploads and the results of other Jobs, and stores a Pod's own results.
+//! The volume source `files`: fetches uploads and the results of other Jobs, and stores a Pod's own results and checkpoint.
 //!
 //! ```text
 //!  DATA/files/cache/KEY/      unpacked bundles, shared by Pods                      (cache.rs, fetch.rs)
@@ -11,7 +11,9 @@
 //! power failures.
 
 mod cache;
+mod checkpoint;
 mod confined;
+mod directory;
 mod error;
 mod fetch;
 mod marker;
@@ -22,7 +24,10 @@ mod spool;
 mod status;
 mod volume;
 
+pub use checkpoint::Saved;
+pub use directory::Directory;
 pub use error::Error;
 pub use node::Files;
+pub use spool::SENDING_GRACE;
 pub use status::Status;
 pub use volume::Owner;

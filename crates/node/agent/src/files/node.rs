@@ -12,18 +12,23 @@ use images::tree;
 use pacing::Backoff;
 use parking_lot::Mutex;
 use proto::core_v1::{Container, FilesVolumeSource, Pod};
+use proto::raftsman_v1::ResultSource;
+use tokio::process::Command;
 use tokio::sync::{Notify, Semaphore};
 use transfer::{Progress, Source, Transfer};
 
 use super::cache::Bound;
+use super::checkpoint::{self, Restore, Saved};
+use super::confined::{Mode, Packer};
+use super::directory::{self, Directory};
 use super::error::Error;
 use super::fetch::Fetcher;
-use super::results::{ARCHIVE, Collection, RECORD};
+use super::marker;
+use super::results::{Collection, RECORD};
 use super::scratch::{ROOT, Scratch, children, move_to, subdirectories, unblock, unmount};
 use super::spool::Spool;
 use super::status::Status;
 use super::volume::{self, Owner};
-use super::{confined, marker};
 use crate::runtime::listing::{is_plain, names};
 use crate::types::{members, spec, uid};
 use crate::volumes::Upkeep;
@@ -34,9 +39,11 @@ const TRIM_INTERVAL: Duration = Duration::from_secs(600);
 const SYNC_DELAY: Duration = Duration::from_secs(5);
 /// A transfer that makes no progress for this long makes way for others, and is tried again.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(60);
-const STORE_TIMEOUT: Duration = Duration::from_secs(3600);
+const RESULTS_TIMEOUT: (Duration, &str) = (Duration::from_secs(3600), "an hour");
+/// Shorter, because a preemption or a drain may be waiting for the Pod.
+const CHECKPOINT_TIMEOUT: (Duration, &str) = (Duration::from_secs(600), "10 minutes");
 const RETRY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(20));
-/// Pods whose results are stored at once, and volumes that are copied at once.
+/// Pods whose results are stored at once, and volumes that are copied or restored at once.
 const CONCURRENCY: usize = 4;
 
 pub struct Files {
@@ -49,6 +56,7 @@ pub struct Files {
     fetcher: Fetcher,
     spool: Spool,
     creating: Semaphore,
+    restoring: Semaphore,
     storing: Semaphore,
     created: Notify,
 }
@@ -61,8 +69,9 @@ impl Files {
         Files {
             pods: directory.join("pods"),
             fetcher: Fetcher::new(&directory, scratch.clone(), transfer.clone(), program.clone()),
-            spool: Spool::new(&directory, scratch.clone()),
+            spool: Spool::new(&directory, scratch.clone(), program.clone()),
             creating: Semaphore::new(CONCURRENCY),
+            restoring: Semaphore::new(CONCURRENCY),
             storing: Semaphore::new(CONCURRENCY),
             created: Notify::new(),
             directory,
@@ -112,9 +121,21 @@ impl Files {
         let (draft, own) = (self.scratch.draft()?, source.clone());
         let tree = self.fetcher.obtain(pod, source, owner, &draft.path, status).await?;
         status.set("preparing the volume");
-        let _permit = self.creating.acquire().await.expect("the semaphore is never closed");
+        let permit = self.creating.acquire().await.expect("the semaphore is never closed");
         let draft = unblock(move || volume::create(&draft.path, tree.as_deref(), &own, owner).map(|()| draft)).await?;
-        if let Some(collection) = Collection::of(pod).filter(|_| !source.collect.is_empty()) {
+        drop(permit);
+        if let Some(checkpoint) = &source.checkpoint {
+            let _permit = self.restoring.acquire().await.expect("the semaphore is never closed");
+            let restore = Restore {
+                program: &self.program,
+                volume: &draft.path,
+                owner,
+                collection: &collection(pod)?,
+                checkpoint,
+            };
+            restore.run(&self.fetcher, pod, status).await?;
+        }
+        if let Some(collection) = Collection::of(pod).filter(|collection| directory.ends_with(&collection.volume)) {
             collection.write(&self.pods.join(uid(pod)))?;
         }
         self.scratch.discard(directory)?;
@@ -129,7 +150,7 @@ impl Files {
             let Some(source) = api::files::source(volume) else { continue };
             let directory = self.pods.join(uid(pod)).join(&volume.name);
             // An exit record then implies that the results have reached the disk.
-            let sync = (!source.collect.is_empty()).then(|| directory.clone());
+            let sync = api::files::stored_paths(source).next().map(|_| directory.clone());
             upkeep.provide(&volume.name, directory.join(ROOT), !source.results_of.is_empty(), sync);
         }
     }
@@ -141,8 +162,51 @@ impl Files {
 
     /// Packs and seals the results of a Pod whose containers have succeeded, and returns warnings. Cancel-safe and repeatable.
     pub async fn store(&self, pod: &Pod, status: &Status) -> Result<String, Error> {
-        let collection = Collection::of(pod).ok_or_else(|| Error::Rejected("no Job controls the Pod".to_owned()))?;
-        let (directory, failing_since) = (self.pods.join(uid(pod)), Arc::new(Mutex::new(None::<Instant>)));
+        let (collection, directory) = (collection(pod)?, self.pods.join(uid(pod)));
+        let volume = directory.join(&collection.volume);
+        let pack = || async {
+            let packed = Packer::open(&self.program, &volume, &collection)
+                .await?
+                .hash(Mode::Complete, &collection.paths)
+                .await?;
+            let warning =
+                [packed.warnings, fs::read_to_string(volume.join(volume::WARNING)).unwrap_or_default()].join("; ");
+            let source = ResultSource { warning: warning.trim_matches([';', ' ']).to_owned(), ..collection.source() };
+            Ok(packed.archive.map(|archive| (archive, source)))
+        };
+        let sealed = self.seal(&collection, RESULTS_TIMEOUT, status, pack).await?.ok_or(Error::Lost)?;
+        // It is missing if an earlier agent has sealed the same results.
+        let _ = fs::remove_file(directory.join(RECORD));
+        Ok(sealed.warning)
+    }
+
+    /// Seals the checkpoint of a Pod whose containers have exited, if they have changed it. Cancel-safe and repeatable.
+    pub async fn store_checkpoint(&self, pod: &Pod, asks_to_continue: bool, status: &Status) -> Result<Saved, Error> {
+        let collection = collection(pod)?;
+        let Some(path) = &collection.checkpoint else { return Ok(Saved::Nothing) };
+        let (volume, asked) = (self.pods.join(uid(pod)).join(&collection.volume), u32::from(asks_to_continue));
+        let pack = || async {
+            let packer = Packer::open(&self.program, &volume, &collection).await?;
+            let Some(mut origin) = checkpoint::if_new(&packer, &volume, path).await? else { return Ok(None) };
+            origin.continuations = origin.continuations.saturating_add(asked);
+            let packed = packer.hash(Mode::Complete, std::slice::from_ref(path)).await?;
+            let source = ResultSource { checkpoint: Some(origin), warning: packed.warnings, ..collection.source() };
+            Ok(packed.archive.map(|archive| (archive, source)))
+        };
+        let origin =
+            self.seal(&collection, CHECKPOINT_TIMEOUT, status, pack).await?.and_then(|sealed| sealed.checkpoint);
+        Ok(origin.map_or(Saved::Nothing, |origin| Saved::New { continuations: origin.continuations - asked }))
+    }
+
+    /// Uploads what `pack` returns, and retries until that succeeds, never can, or makes no progress for `timeout`.
+    async fn seal<F: Future<Output = Result<Option<(Source, ResultSource)>, Error>>>(
+        &self,
+        collection: &Collection,
+        (timeout, in_words): (Duration, &'static str),
+        status: &Status,
+        pack: impl Fn() -> F,
+    ) -> Result<Option<ResultSource>, Error> {
+        let failing_since = Arc::new(Mutex::new(None::<Instant>));
         let (observer, since) = (status.clone(), failing_since.clone());
         let transfer = self.transfer.with_progress(Arc::new(move |progress: Progress| {
             if progress.done > 0 && !progress.retrying {
@@ -157,36 +221,56 @@ impl Files {
         loop {
             let attempt = async {
                 let _permit = self.storing.acquire().await.expect("the semaphore is never closed");
-                let (source, warnings) = match &mut packed {
-                    Some(packed) => packed,
-                    empty => empty.insert(self.pack(&directory, &collection).await?),
-                };
-                transfer.upload(source, collection.request(false)).await?;
-                Ok::<String, Error>(warnings.clone())
+                if packed.is_none() {
+                    packed = pack().await?;
+                }
+                let Some((archive, source)) = &packed else { return Ok(None) };
+                transfer.upload(archive, collection.request(source.clone())).await?;
+                Ok::<_, Error>(Some(source.clone()))
             };
             match attempt.await {
-                Ok(warnings) => {
-                    // It is missing if an earlier agent has sealed the same results.
-                    let _ = fs::remove_file(directory.join(RECORD));
-                    return Ok(warnings);
-                }
+                Ok(sealed) => return Ok(sealed),
                 Err(error) if error.is_final() => return Err(error),
-                Err(error) if failing_since.lock().get_or_insert_with(Instant::now).elapsed() >= STORE_TIMEOUT => {
-                    return Err(Error::Stalled(Box::new(error)));
+                Err(error) if failing_since.lock().get_or_insert_with(Instant::now).elapsed() >= timeout => {
+                    return Err(Error::Stalled(in_words, Box::new(error)));
                 }
-                Err(error) => status.failed(&error),
+                Err(error) => {
+                    // The second pass did not repeat the first.
+                    packed.take_if(|_| {
+                        matches!(error, Error::Transfer(transfer::Error::Modified | transfer::Error::Tree(_)))
+                    });
+                    status.failed(&error);
+                }
             }
             tokio::time::sleep(backoff.fail()).await;
         }
     }
 
-    /// The archive exists for as long as the source keeps it open.
-    async fn pack(&self, directory: &Path, collection: &Collection) -> Result<(Source, String), Error> {
-        let (draft, volume) = (self.scratch.draft()?, directory.join(&collection.volume));
-        let tar = draft.path.join(ARCHIVE);
-        let warnings = confined::pack(&self.program, &volume, &collection.paths, false, &tar).await?;
-        let warnings = [warnings, fs::read_to_string(volume.join(volume::WARNING)).unwrap_or_default()].join("; ");
-        Ok((Source::from_tar(&tar).await?, warnings.trim_matches([';', ' ']).to_owned()))
+    /// Makes [`Files::release`] keep the Pod's directory for a rescue.
+    pub fn keep(&self, pod_uid: &str) {
+        if let Err(error) = directory::keep(&self.pods.join(pod_uid)) {
+            tracing::warn!(pod = pod_uid, %error, "cannot keep the directory of a Pod");
+        }
+    }
+
+    pub fn is_kept(&self, pod_uid: &str) -> bool {
+        directory::kept_since(&self.pods.join(pod_uid)).is_some()
+    }
+
+    /// Whether the Pod's volume takes space that is freed when its files have been sent.
+    pub fn is_sending(&self, pod_uid: &str) -> bool {
+        self.pods.join(pod_uid).exists() || self.spool.is_sending(pod_uid)
+    }
+
+    /// The directories of running Pods, and the kept ones. Blocking.
+    pub fn directories(&self) -> Vec<Directory> {
+        let kept = children(&self.spool.directory).into_iter().filter(|entry| directory::kept_since(entry).is_some());
+        children(&self.pods).into_iter().chain(kept).filter_map(|path| Directory::read(&path)).collect()
+    }
+
+    /// The command that packs the directory, without its mode and paths.
+    pub async fn snapshot(&self, directory: &Directory) -> Result<Command, Error> {
+        Ok(Packer::open(&self.program, &directory.volume, &directory.collection).await?.command())
     }
 
     /// Gives up the files of a Pod whose containers have exited. Results that are not sealed go to the spool.
@@ -195,7 +279,7 @@ impl Files {
         if !is_plain(pod_uid) || !directory.try_exists()? {
             return Ok(());
         }
-        if directory.join(RECORD).exists() {
+        if directory.join(RECORD).exists() || self.is_kept(pod_uid) {
             self.spool.add(pod_uid, &directory)
         } else {
             self.scratch.discard(&directory)
@@ -213,10 +297,12 @@ impl Files {
         unblock(move || tree::size(&directory, u64::MAX)).await
     }
 
-    /// For a node under disk pressure: removes all unused entries of the cache, and this much of the partial results.
-    pub async fn reclaim(&self, partial_bytes: u64) {
-        self.spool.shed(partial_bytes);
+    /// For a node under disk pressure: removes all unused entries of the cache, and this much of the spool. Returns the
+    /// Pods whose files are lost by that.
+    pub async fn reclaim(&self, spooled_bytes: u64) -> Vec<String> {
+        let dropped = self.spool.shed(spooled_bytes);
         self.clean(Bound::NOTHING).await;
+        dropped
     }
 
     async fn clean(&self, bound: Bound) {
@@ -255,7 +341,7 @@ impl Files {
                 tokio::time::sleep(SYNC_DELAY).await;
             }
         };
-        tokio::join!(clean, sync, self.spool.keep_packing(&self.program), self.spool.keep_uploading(&self.transfer));
+        tokio::join!(clean, sync, self.spool.keep_packing(), self.spool.keep_uploading(&self.transfer));
     }
 
     /// Unmounts all volumes, and keeps their files. No container may run.
@@ -264,6 +350,10 @@ impl Files {
         let parents = children(&self.directory);
         unblock(move || parents.iter().flat_map(|parent| children(parent)).for_each(|it| unmount(&it))).await;
     }
+}
+
+fn collection(pod: &Pod) -> Result<Collection, Error> {
+    Collection::of(pod).ok_or_else(|| Error::Rejected("no Job controls the Pod".to_owned()))
 }
 
 /// A container's standard input is a volume of its own, because the container can reopen it for writing through `/proc`.

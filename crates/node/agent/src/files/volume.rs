@@ -76,7 +76,15 @@ pub fn create(volume: &Path, tree: Option<&Path>, source: &FilesVolumeSource, ow
             format!("the collected path {path:?} was uploaded, so the results may have old files"),
         )?;
     }
-    for path in source.collect.iter().filter(|path| path.ends_with('/')) {
+    let checkpoint = source.checkpoint.as_ref().map(|checkpoint| &checkpoint.path);
+    let is_taken =
+        |path: &&String| !is_direct(&root, Path::new(path)) || root.join(path.trim_end_matches('/')).is_file();
+    if let Some(path) = checkpoint.filter(is_taken) {
+        return Err(Error::Rejected(format!(
+            "the checkpoint {path:?} must be a directory, but an upload has a file or symlink there"
+        )));
+    }
+    for path in source.collect.iter().filter(|path| path.ends_with('/')).chain(checkpoint) {
         match sub_path::prepare(&root, path, true) {
             // No container has run yet, so the path still stays inside the volume.
             Ok(()) => owner.apply(&root.join(path.trim_end_matches('/')))?,
@@ -89,9 +97,14 @@ pub fn create(volume: &Path, tree: Option<&Path>, source: &FilesVolumeSource, ow
     Ok(marker::write(volume)?)
 }
 
+/// Whether no part of the path is a symlink.
+fn is_direct(root: &Path, path: &Path) -> bool {
+    path.components().as_path().ancestors().all(|part| !root.join(part).is_symlink())
+}
+
 /// Whether a path other than the root is a file or a directory with entries. It follows no symlink.
 fn has_files(root: &Path, path: &Path) -> bool {
-    let is_direct = path.components().as_path().ancestors().all(|part| !root.join(part).is_symlink());
+    let is_direct = is_direct(root, path);
     let path = root.join(path);
     is_direct
         && path != root
@@ -104,6 +117,9 @@ pub fn reopen(volume: &Path) -> Result<(), Error> {
     if !marker::is_valid(volume)? || (uses_cache && !cache::is_intact(volume)?) {
         return Err(Error::Lost);
     }
+    // The spool and a rescue may both find it unmounted.
+    static MOUNTING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
+    let _mounting = MOUNTING.lock();
     if uses_cache && volume.join(UPPER).try_exists()? && !is_mounted(&volume.join(ROOT))? {
         mount_overlay(volume, &volume.join(ENTRY).join(TREE))?;
     }

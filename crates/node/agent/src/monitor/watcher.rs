@@ -182,7 +182,12 @@ impl Watcher {
         if reclaim::covers(freed, needed) {
             return others;
         }
-        shared.containers.sandboxes.files.reclaim(needed.bytes.saturating_sub(freed.bytes)).await;
+        let dropped = shared.containers.sandboxes.files.reclaim(needed.bytes.saturating_sub(freed.bytes)).await;
+        if !dropped.is_empty() {
+            let message =
+                format!("Removed the unstored files of these Pods to free disk space: {}", dropped.join(", "));
+            shared.teller.node(node, true, "FilesReclaimed", api::text::line(&message, 1024));
+        }
         self.shortages()
     }
 
@@ -228,7 +233,13 @@ impl Watcher {
         }
         let is_leaving =
             |(uid, since): &(String, Instant)| shared.residents.is_here(uid) && since.elapsed() < GONE_WITHIN;
-        if self.leaving.as_ref().is_some_and(is_leaving) {
+        // An evicted Pod frees its volume only when its checkpoint and partial results are stored.
+        let is_sending = |(uid, since): &(String, Instant)| {
+            shortage.signal.condition() == Signal::Disk.condition()
+                && since.elapsed() < crate::files::SENDING_GRACE
+                && shared.containers.sandboxes.files.is_sending(uid)
+        };
+        if self.leaving.as_ref().is_some_and(|pod| is_leaving(pod) || is_sending(pod)) {
             return;
         }
         let resource = shortage.signal.resource();

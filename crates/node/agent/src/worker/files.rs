@@ -1,7 +1,6 @@
 //! Holds back a Pod's containers until its files are fetched, and its success until its results are sealed.
 
 use std::ops::ControlFlow::{self, Break, Continue};
-use std::time::Duration;
 
 use api::cause::Diagnosis;
 use api::condition;
@@ -13,14 +12,11 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::decide::{Plan, overdue};
 use super::life::Blocked;
-use super::transfers::{Fetch, MESSAGE_MAX, Throttled, shortened};
+use super::transfers::{Fetch, MESSAGE_MAX, TICK, Throttled, shortened};
 use super::{Worker, status};
 use crate::files::{Error, Owner};
 use crate::launch::user_of;
 use crate::types::spec;
-
-/// A shorter transfer costs no status update.
-const TICK: Duration = Duration::from_secs(1);
 
 impl Worker {
     /// Starts the fetch, once. It follows the first image pull, because the image may name the user who owns the files.
@@ -74,24 +70,50 @@ impl Worker {
         self.lives.iter_mut().filter(|life| !life.is_running()).for_each(|life| life.blocked.clone_from(&blocked));
     }
 
-    /// All containers have exited for good. Frees the files ahead of the drain, unless results are to be stored.
+    /// All containers have exited for good. Frees the files ahead of the drain, unless results or a checkpoint are to be stored.
     pub(super) async fn release_files(&mut self) {
         if let Fetch::Running(running) = std::mem::take(&mut self.fetch) {
             running.0.abort();
             // It must not add a volume after the release.
             let _ = running.0.await;
         }
-        if !status::have_containers_succeeded(&self.pod, &self.lives) {
+        if !status::have_containers_succeeded(&self.pod, &self.lives)
+            && api::checkpoint::of_pod(spec(&self.pod)).is_none()
+        {
             // The teardown tries again, and reports a failure.
             let _ = self.shared.containers.sandboxes.files.release(&self.name.uid);
         }
     }
 
-    /// Stores the results of a Pod that would otherwise succeed. Unless this sets the condition to True, the Pod fails.
-    pub(super) async fn store_results(&mut self) {
-        let result = self.await_seal().await;
+    /// Stores what must be durable before the Pod's end is reported.
+    pub(super) async fn store_files(&mut self) {
+        if api::files::collected(spec(&self.pod)).is_some() {
+            self.store_results().await;
+        }
+        self.store_task_checkpoint().await;
+        let files = &self.shared.containers.sandboxes.files;
+        if files.is_kept(&self.name.uid) {
+            // A rescue may follow the report at once. The teardown tries again.
+            let _ = files.release(&self.name.uid);
+        }
+    }
+
+    /// Keeps the directory for a rescue, if the node has it.
+    pub(super) fn keep_files(&self, error: &Error) {
+        if !matches!(error, Error::Lost | Error::Simulated) {
+            self.shared.containers.sandboxes.files.keep(&self.name.uid);
+        }
+    }
+
+    pub(super) fn clear_storing(&mut self) {
         let conditions = &mut self.pod.status.get_or_insert_default().conditions;
         conditions.retain(|known| known.r#type != STORED_CONDITION || known.reason != STORING);
+    }
+
+    /// Stores the results of a Pod that would otherwise succeed. Unless this sets the condition to True, the Pod fails.
+    async fn store_results(&mut self) {
+        let result = self.await_seal().await;
+        self.clear_storing();
         match result {
             None => {}
             Some(Ok(warnings)) => {
@@ -102,6 +124,7 @@ impl Worker {
                 self.set_stored("True", "", warnings.into());
             }
             Some(Err(error)) => {
+                self.keep_files(&error);
                 let why = shortened(error.diagnosis());
                 self.set_stored("False", COLLECT_FAILED, why.clone());
                 self.fail(COLLECT_FAILED, why);
@@ -135,7 +158,7 @@ impl Worker {
         None
     }
 
-    fn set_stored(&mut self, status: &str, reason: &str, why: Diagnosis) {
+    pub(super) fn set_stored(&mut self, status: &str, reason: &str, why: Diagnosis) {
         let causes = if reason.is_empty() { Vec::new() } else { why.stored() };
         let (r#type, status, reason) = (STORED_CONDITION.to_owned(), status.to_owned(), reason.to_owned());
         let stored = PodCondition { r#type, status, reason, message: why.message, causes, ..PodCondition::default() };

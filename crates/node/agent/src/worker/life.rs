@@ -167,11 +167,12 @@ pub const TURNED_OUT: &str = "TerminationByKubelet";
 pub const DISRUPTION: &str = "DisruptionTarget";
 
 /// The conditions that a node answers for.
-const OWN_CONDITIONS: [&str; 6] = [
+const OWN_CONDITIONS: [&str; 7] = [
     "PodReadyToStartContainers",
     "Initialized",
     "Ready",
     "ContainersReady",
     unsent_data::CONDITION,
     api::files::STORED_CONDITION,
+    api::checkpoint::CONDITION,
 ];

@@ -26,6 +26,7 @@ mod start;
 pub mod status;
 mod stop;
 mod sync;
+mod task_checkpoint;
 mod transfers;
 
 use std::future::Future;
@@ -201,8 +202,8 @@ impl Worker {
                     self.shared.renewals.exclusive().await;
                     continue;
                 }
-                if api::files::collected(spec(&self.pod)).is_some() {
-                    Box::pin(self.store_results()).await;
+                if api::files::stored(spec(&self.pod)).is_some() {
+                    Box::pin(self.store_files()).await;
                 }
                 Box::pin(self.flag_large_logs()).await;
                 if let Some(finished) = self.finish().await {

@@ -7,6 +7,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::files::{Error, Status};
 
+/// A shorter transfer costs no status update.
+pub(super) const TICK: Duration = Duration::from_secs(1);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) const MESSAGE_MAX: usize = 1024;
 

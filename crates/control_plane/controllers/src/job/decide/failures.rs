@@ -45,7 +45,12 @@ pub(super) fn release_uncounted(turn: &mut Turn<'_>, pod: &PodView) {
     }
 }
 
-pub(super) fn add_stopped_peak(turn: &mut Turn<'_>) {
+/// Adds what Pods have reported after their release. Repeating it changes nothing.
+pub(super) fn add_stopped(turn: &mut Turn<'_>) {
+    let is_known = turn.status.incidents.iter().any(|it| it.reason == api::checkpoint::FAILED);
+    if let Some(pod) = turn.snapshot.stopped_with_incident.as_ref().filter(|_| !is_known) {
+        add_incidents(turn, pod, None, false);
+    }
     let peak_memory_bytes = turn.snapshot.stopped_peak;
     if peak_memory_bytes > 0 && turn.records_causes() {
         let usage = JobUsage { peak_memory_bytes, cpu_milliseconds: 0, incomplete: turn.records_details() };

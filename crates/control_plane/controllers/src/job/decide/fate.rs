@@ -14,7 +14,7 @@ use api::cause::Diagnosis;
 use api::indexes::is_indexed;
 use api::proto::batch_v1::JobSpec;
 use api::time::Instant;
-use api::{clock, job_gang};
+use api::{checkpoint, clock, job_gang};
 
 use super::policy;
 use crate::cache::pod_view::{Phase, PodView};
@@ -126,7 +126,7 @@ impl<'a> Pods<'a> {
 
     /// The stopping Pods that are replaced only when they have ended.
     pub(super) fn keeping_slots(&self, spec: &JobSpec) -> Vec<&'a PodView> {
-        if !self.is_queued && !only_replace_failed(spec) {
+        if !self.is_queued && !only_replace_failed(spec) && !has_checkpoint(spec) {
             return Vec::new();
         }
         self.leaving.iter().chain(&self.strays).chain(&self.deleted).copied().collect()
@@ -151,11 +151,12 @@ impl<'a> Pods<'a> {
 impl<'a> Ended<'a> {
     fn of(pod: &'a PodView, spec: &JobSpec, is_queued: bool) -> Ended<'a> {
         let exists = |index: i32| spec.completions.is_none_or(|completions| index < completions);
-        let is_excused = is_displaced(pod, spec, is_queued) && failure(pod, spec).fails_job.is_none();
+        let is_continued = pod.failure.as_ref().is_some_and(|it| it.cause.reason == checkpoint::CONTINUED);
+        let is_excused = is_continued || (is_displaced(pod, spec, is_queued) && failure(pod, spec).fails_job.is_none());
         // A Pod that always restarts ends only because it was stopped, so its exit code means nothing.
         let exit_code_decides = || {
             let template = spec.template.as_ref().and_then(|template| template.spec.as_ref());
-            let is_kubernetes = !is_queued && !policy::covers_disruption(spec, pod);
+            let is_kubernetes = !is_queued && !has_checkpoint(spec) && !policy::covers_disruption(spec, pod);
             is_kubernetes && only_replace_failed(spec) && template.is_none_or(|pod| pod.restart_policy != "Always")
         };
         let outcome = if is_excused || (is_indexed(spec) && !pod.index.is_some_and(exists)) {
@@ -184,7 +185,14 @@ impl<'a> Ended<'a> {
 
 /// Whether the Pod was stopped in a way that costs no retry.
 pub(super) fn is_displaced(pod: &PodView, spec: &JobSpec, is_queued: bool) -> bool {
-    (is_queued && pod.disruption.is_some()) || (pod.preempted && job_gang::min_count(spec).is_some())
+    let resumes = has_checkpoint(spec);
+    (pod.disruption.is_some() && (is_queued || resumes))
+        || (pod.preempted && (resumes || job_gang::min_count(spec).is_some()))
+}
+
+/// A node reports the end of such a Pod only after it has stored the checkpoint, which the replacement needs.
+fn has_checkpoint(spec: &JobSpec) -> bool {
+    checkpoint::of_job(spec).is_some()
 }
 
 fn failure(pod: &PodView, spec: &JobSpec) -> Failure {
@@ -196,5 +204,5 @@ fn failure(pod: &PodView, spec: &JobSpec) -> Failure {
 /// A Pod that is being deleted is counted and replaced only when it has ended. A gang that restarts whole stops at once.
 fn only_replace_failed(spec: &JobSpec) -> bool {
     let is_requested = spec.pod_failure_policy.is_some() || spec.pod_replacement_policy.as_deref() == Some("Failed");
-    is_requested && !job_gang::restarts_whole(spec)
+    (is_requested || has_checkpoint(spec)) && !job_gang::restarts_whole(spec)
 }

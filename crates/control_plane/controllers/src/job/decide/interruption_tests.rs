@@ -57,6 +57,22 @@ fn a_stopped_pod_that_exits_0() {
 }
 
 #[test]
+fn a_pod_with_a_checkpoint_is_replaced_only_when_it_has_ended() {
+    let template = json!({"spec": {"volumes": [{"name": "work", "files": {"checkpoint": {"path": "state"}}}]}});
+    for (is_drained, expected) in [(true, (0, 0, 1)), (false, (0, 1, 0))] {
+        let (mut world, names) = running(World::of(&json!({"parallelism": 1, "completions": 1, "template": template})));
+        if is_drained {
+            world.disrupt(&names[0], DRAINED);
+        }
+        world.delete(&names[0]);
+        world.wait(600);
+        assert_eq!(counters(&mut world), (0, 0, 0));
+        world.report(&names[0], Phase::Succeeded);
+        assert_eq!(counters(&mut world), expected);
+    }
+}
+
+#[test]
 fn ranks_that_exit_0_after_losing_a_peer_run_again() {
     let spec = json!({"parallelism": 250, "completions": 250, "scheduling": {"schedulingPolicy": {"gang": {}}}});
     for reason in [DRAINED, "Preempted"] {

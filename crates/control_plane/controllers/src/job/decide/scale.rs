@@ -144,6 +144,7 @@ fn create_due(
         let mut pod = template::pod(job, name.clone(), *index, failures);
         outputs::give(&mut pod, &dependencies, &turn.status.dependencies, *index);
         inputs::mount(pod.spec.get_or_insert_default(), &dependencies, &turn.status.dependencies, *index);
+        api::checkpoint::stamp(pod.spec.get_or_insert_default(), turn.status.checkpoints.as_ref());
         placement::stamp(turn, &mut pod, together);
         let write = Write::create(pod);
         bytes += write.encoded_len();
