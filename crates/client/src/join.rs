@@ -35,8 +35,13 @@ impl Client {
 
     /// Removes the member with this name or hexadecimal ID, and returns it.
     pub async fn remove_member(&self, member: &str) -> Result<StoreMember, Error> {
+        self.remove_member_with(RemoveMemberRequest { member: member.to_owned(), force: false }).await
+    }
+
+    /// Like [`Client::remove_member`], with options.
+    pub async fn remove_member_with(&self, request: RemoveMemberRequest) -> Result<StoreMember, Error> {
         let path = PathAndQuery::from_static("/raftsman.v1.MemberService/Remove");
-        let response: RemoveMemberResponse = self.call(path, RemoveMemberRequest { member: member.to_owned() }).await?;
+        let response: RemoveMemberResponse = self.call(path, request).await?;
         Ok(response.member.unwrap_or_default())
     }
 }

@@ -219,6 +219,13 @@ pub fn refused(status: Status) -> Failure {
     }
 }
 
+/// Describes the `uncopied_files` of the cluster's status, if there are any.
+pub fn uncopied_files(by_server: &std::collections::BTreeMap<String, u64>) -> Option<String> {
+    let counts = Vec::from_iter(by_server.iter().map(|(server, count)| format!("{count} on {server}"))).join(", ");
+    let advice = "if the other servers do not copy these files soon, check their logs and free disk (--files-min-free)";
+    (!counts.is_empty()).then(|| format!("uploads or results have only one copy: {counts}; {advice}"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -26,6 +26,7 @@ pub use apiserver_core::storage::client::StoreEndpoint;
 pub use apiserver_core::storage::client::clock::ClusterClock;
 pub use apiserver_core::storage::job_record;
 pub use apiserver_files::blobs;
+pub use apiserver_files::files::{Copies, require_other_copies};
 pub use frontends::connection::Inside;
 pub use frontends::{console, fairness};
 pub use server::{Config, Error, Ready, TlsFiles, run};

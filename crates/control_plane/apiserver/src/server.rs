@@ -22,6 +22,7 @@ use apiserver_files::files::{self, Files};
 use apiserver_files::log_archive::{self, LogArchive};
 use futures::future::BoxFuture;
 use tokio::net::TcpListener;
+use tokio::sync::broadcast;
 use tokio::sync::oneshot;
 use tokio::task::{JoinError, JoinSet};
 use transport::sni::SniFiles;
@@ -342,12 +343,24 @@ fn spawn_tasks(backends: &Backends, config: &Config) -> JoinSet<()> {
         Box::pin(users::share_tokens_file(registry.clone(), backends.authenticator.clone())),
         Box::pin(log_archive::run(backends.log_archive.clone())),
         Box::pin(files::run(backends.files.clone())),
+        Box::pin(create_events(registry.clone(), backends.files.events())),
         Box::pin(apiserver_webhooks::run(registry.handles.clone(), metrics)),
     ];
     if let Some(provider) = &backends.authenticator.provider {
         tasks.push(Box::pin(provider.clone().run()));
     }
     JoinSet::from_iter(tasks)
+}
+
+/// Creates the Events of a subsystem. A burst that overflows the queue loses its oldest.
+async fn create_events(registry: Arc<Registry>, mut events: broadcast::Receiver<proto::core_v1::Event>) {
+    while !events.is_closed() {
+        let Ok(event) = events.recv().await else { continue };
+        let namespace = api::meta::Object::namespace(&event).to_owned();
+        if let Err(error) = registry.create_if_missing(&namespace, Box::new(event)).await {
+            tracing::warn!(%error, namespace, "cannot create an Event");
+        }
+    }
 }
 
 /// Returns when one of the tasks has panicked. Without it the port would go on to answer from a cache that grows old.

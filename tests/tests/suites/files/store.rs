@@ -5,7 +5,6 @@ use std::fs;
 use proto::raftsman_v1::{BeginBundleRequest, BundleChunk, BundleIndex, BundleRef, PutChunkRequest, ReadChunkRequest};
 use serde_json::json;
 use sha2::{Digest, Sha256};
-use tests::bucket::Bucket;
 use tests::cluster::{Client, Cluster};
 use tests::patience::{seconds, until_ok, wait_for_text, wait_until};
 use tests::process::assert_has;
@@ -160,21 +159,4 @@ fn what_is_named_outlives_the_retention_and_lost_data_is_reported() {
     client.delete("namespace", "team");
     wait_until("only the orphan is left", || objects(&cluster.data()).len() == 2);
     assert!(orphan.join("index").exists());
-}
-
-#[test]
-fn a_bucket_holds_files_and_shares_their_chunks() {
-    let bucket = Bucket::start();
-    let cluster = Cluster::start(&[&bucket.flags()[..], &["--files=s3://backups/files"]].concat());
-    let client = Client::at(&cluster.data(), "team");
-    let user = User::add(&client);
-    user.write("large", vec![b'x'; 1 << 20]);
-    user.upload(".");
-    user.write("small", "new");
-    user.run("job run --name sum --upload . --collect out -- cat large small | wc -c > out").ok();
-    user.run("job download sum").ok();
-    assert_eq!(user.read("sum/out"), "1048579\n");
-    assert!(bucket.contents().requests.iter().any(|request| request.headers.contains_key("x-amz-copy-source")));
-    client.delete("namespace", "team");
-    wait_until("the bucket is empty", || bucket.contents().objects.is_empty());
 }

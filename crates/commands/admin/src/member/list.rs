@@ -1,5 +1,7 @@
 //! `raftsman member list`. Each member is asked for its own state, so the list also works without a quorum.
 
+use std::collections::BTreeMap;
+
 use clap::Args;
 use cli::print::{self, Format, Output, Table};
 use exit_code::Failure;
@@ -14,7 +16,7 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 
 use super::target::AnyTarget;
-use crate::store::{QUORUM_TIMEOUT, StoreSession, best_status, refused, serves_reads};
+use crate::store::{QUORUM_TIMEOUT, StoreSession, best_status, refused, serves_reads, uncopied_files};
 
 #[derive(Debug, Args)]
 pub struct ListArgs {
@@ -22,7 +24,7 @@ pub struct ListArgs {
     target: AnyTarget,
     #[command(flatten)]
     output: Output,
-    /// Exit with code 1 unless every member is healthy and has no alarm
+    /// Exit with code 1 unless every member is healthy and has no alarm, and all uploads and results have a second copy
     #[arg(long)]
     check: bool,
 }
@@ -45,13 +47,18 @@ struct Row {
 }
 
 pub async fn run(args: ListArgs) -> Result<(), Failure> {
-    let (rows, confirmed) = match args.target.api()? {
+    let (rows, confirmed, uncopied) = match args.target.api()? {
         Some(client) => through_api(&client).await?,
         None => {
             let session = args.target.store.open().await?;
             let (members, confirmed) = members(&session.channel).await?;
+            let names = Vec::from_iter(members.iter().map(|member| member.name.clone()));
+            let uncopied = match args.check && confirmed {
+                true => super::files::copies(&session.channel).await.map_err(Failure::failed)?.uncopied(&names),
+                false => BTreeMap::new(),
+            };
             let row = async |member: Member| Row { state: state(&session, &member).await, member };
-            (join_all(members.into_iter().map(row)).await, confirmed)
+            (join_all(members.into_iter().map(row)).await, confirmed, uncopied)
         }
     };
     match args.output.output {
@@ -72,14 +79,18 @@ pub async fn run(args: ListArgs) -> Result<(), Failure> {
     if args.check && !failing.is_empty() {
         return Err(Failure::Failed(format!("members that are unhealthy or have an alarm: {}", failing.join(", "))));
     }
-    Ok(())
+    uncopied_files(&uncopied).filter(|_| args.check).map_or(Ok(()), |problem| Err(Failure::Failed(problem)))
 }
 
 /// An API server asks the members. Without a quorum it cannot tell their peer URLs.
-async fn through_api(client: &client::Client) -> Result<(Vec<Row>, bool), Failure> {
+async fn through_api(client: &client::Client) -> Result<(Vec<Row>, bool, BTreeMap<String, u64>), Failure> {
     let status = best_status(client).await?;
     let members = if status.quorum { client.list_members().await? } else { Vec::new() };
-    Ok((status.members.into_iter().map(|health| Row::of(health, &members)).collect(), status.quorum))
+    Ok((
+        status.members.into_iter().map(|health| Row::of(health, &members)).collect(),
+        status.quorum,
+        status.uncopied_files,
+    ))
 }
 
 /// The members, and whether a quorum has confirmed the list.

@@ -1,5 +1,6 @@
 //! `raftsman member list|add|promote|remove|transfer|disarm`: the members of a store's group.
 
+mod files;
 mod list;
 mod target;
 
@@ -12,6 +13,7 @@ use proto::etcdserverpb::{
     AlarmRequest, Member, MemberAddRequest, MemberListRequest, MemberPromoteRequest, MemberRemoveRequest,
     MoveLeaderRequest, StatusRequest,
 };
+use proto::raftsman_v1::RemoveMemberRequest;
 use tonic::transport::Channel;
 
 use super::store::{StoreSession, refused};
@@ -69,6 +71,9 @@ pub struct RemoveArgs {
     target: AnyTarget,
     /// Name or hexadecimal ID of the member, as shown by `member list`
     member: String,
+    /// Remove it even if it has the last copy of uploads or results, which are then lost
+    #[arg(long)]
+    force: bool,
 }
 
 pub async fn run(command: MemberCommand) -> Result<(), Failure> {
@@ -90,10 +95,16 @@ pub async fn run(command: MemberCommand) -> Result<(), Failure> {
 
 async fn remove(args: RemoveArgs) -> Result<(), Failure> {
     let member = if let Some(client) = args.target.api()? {
-        let removed = client.remove_member(&args.member).await?;
+        let removed = client.remove_member_with(RemoveMemberRequest { member: args.member, force: args.force }).await?;
         Member { id: removed.id, name: removed.name, ..Member::default() }
     } else {
         let (session, member) = find(&args.target.store, &args.member).await?;
+        if !args.force {
+            let names = Vec::from_iter(members(&session.channel).await?.into_iter().map(|member| member.name));
+            let checked =
+                apiserver::require_other_copies(&member.name, &names, || files::copies(&session.channel)).await;
+            checked.map_err(|error| Failure::Failed(error.message().to_owned()))?;
+        }
         let request = MemberRemoveRequest { id: member.id };
         ClusterClient::new(session.channel).member_remove(request).await.map_err(refused)?;
         member

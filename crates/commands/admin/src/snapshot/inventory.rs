@@ -77,6 +77,7 @@ pub struct Inventory {
     has_skipped_cas: bool,
     credentials: Credentials,
     revived: Revived,
+    pub files: apiserver::Copies,
     lost_secrets: Vec<String>,
     /// The ServiceAccounts that a Pod or a binding names.
     used_accounts: BTreeSet<String>,
@@ -93,6 +94,7 @@ impl Inventory {
             has_skipped_cas: false,
             credentials,
             revived: Revived::default(),
+            files: apiserver::Copies::default(),
             lost_secrets,
             used_accounts,
         }
@@ -136,6 +138,7 @@ impl Inventory {
             }
         }
         self.note_credential(key, value);
+        self.files.visit(key, value);
         self.revived.visit(key, value, self.now.timestamp());
         Edit::Keep
     }

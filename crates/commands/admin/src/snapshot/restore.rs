@@ -95,6 +95,15 @@ pub async fn run(args: &RestoreArgs) -> Result<(Info, Map<String, Value>), Failu
             "To review them first, do not start the server: remove the restored store and restore with --paused."
         );
     }
+    if let count @ 1.. = inventory.files.bundles() {
+        eprintln!(
+            "\nThe snapshot lists {count} upload(s) and result(s), but does not contain their data. Unless that is in S3 or\n\
+             still in place, copy a server's directory of files back before you start (or to its --files directory):\n  \
+             rsync -aH BACKUP/files/ {}/\n\
+             Files that were stored after the snapshot cannot be downloaded, and are deleted after seven days.",
+            args.data_dir.join("files").display()
+        );
+    }
     for paragraph in inventory.report().iter().chain(&next_steps) {
         eprintln!("\n{paragraph}");
     }

@@ -216,7 +216,11 @@ impl Report {
 
     fn add_cluster(&mut self, cluster: ClusterStatus, is_dev: bool, now: DateTime<Utc>) {
         let has = |section: &str| !cluster.unavailable.contains_key(section);
+        let servers = Vec::from_iter(cluster.members.iter().map(|member| member.name.clone()));
         self.add_members(cluster.members, cluster.quorum);
+        if let Some(problem) = crate::store::uncopied_files(&cluster.uncopied_files) {
+            self.warning("FilesUncopied", problem);
+        }
         self.capacity = cluster.capacity.as_ref().map(Capacity::new);
         for (level, reason, message) in self.capacity.iter().flat_map(Capacity::findings) {
             let findings = if level == Level::Full { &mut self.errors } else { &mut self.warnings };
@@ -237,7 +241,7 @@ impl Report {
             self.warning("RetirementBlocked", format!("some finished Pods are not retired, because {problem}"));
         }
         if has("backup") {
-            let summary = backup::summarize(&cluster.snapshot_records, now);
+            let summary = backup::summarize(&cluster.snapshot_records, &servers, now);
             let last = summary.last.as_ref();
             self.backup = Some(Backup {
                 time: last.map(|last| last.time),

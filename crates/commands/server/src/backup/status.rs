@@ -70,9 +70,22 @@ pub struct Summary {
     pub warnings: Vec<String>,
 }
 
-/// Summarizes the values under [`PREFIX`].
-pub fn summarize(values: &[impl AsRef<[u8]>], now: DateTime<Utc>) -> Summary {
-    let records: Vec<Record> = values.iter().filter_map(|value| Record::decode(value.as_ref())).collect();
+/// Summarizes the values under [`PREFIX`]. `members`: the names of the current servers.
+pub fn summarize(values: &[impl AsRef<[u8]>], members: &[String], now: DateTime<Utc>) -> Summary {
+    let mut records: Vec<Record> = values.iter().filter_map(|value| Record::decode(value.as_ref())).collect();
+    let mut warnings = Vec::new();
+    let latest = records.iter().filter_map(|record| Some(record.last.as_ref()?.time)).max();
+    for record in &mut records {
+        if let Some(Taken { location, server, time, .. }) =
+            record.last.take_if(|it| it.local && !members.contains(&it.server))
+            && Some(time) == latest
+        {
+            warnings.push(format!(
+                "the snapshot {location} is gone with server {server}, which is no longer a member; until the next \
+                 scheduled one, take one with `raftsman snapshot save`"
+            ));
+        }
+    }
     let last = records
         .iter()
         .filter_map(|record| record.last.clone())
@@ -83,7 +96,6 @@ pub fn summarize(values: &[impl AsRef<[u8]>], now: DateTime<Utc>) -> Summary {
     let active: Vec<&Record> = records.iter().filter(|record| !is_retired(record)).collect();
     let only_local = last.is_some() && active.iter().filter_map(|record| record.last.as_ref()).all(|taken| taken.local);
 
-    let mut warnings = Vec::new();
     for record in active {
         if let Some(Failed { time, server, error }) = &record.failure {
             warnings.push(format!("the scheduled snapshot on {server} failed at {}: {error}", timestamp(*time)));
@@ -137,7 +149,15 @@ mod tests {
 
     fn summary(records: &[Record], at: i64) -> Summary {
         let values: Vec<Vec<u8>> = records.iter().map(|record| serde_json::to_vec(record).unwrap()).collect();
-        summarize(&values, hour(at))
+        summarize(&values, &["a".to_owned()], hour(at))
+    }
+
+    #[test]
+    fn a_local_snapshot_is_gone_with_its_server() {
+        for local in [true, false] {
+            let summary = summarize(&[serde_json::to_vec(&record(1, local)).unwrap()], &["b".to_owned()], hour(1));
+            assert_eq!((summary.last.is_none(), summary.warnings.concat().contains("is gone")), (local, local));
+        }
     }
 
     #[test]

@@ -43,6 +43,8 @@ pub(crate) async fn get(registry: &Registry) -> Result<ClusterStatus, StatusErro
         encryption.secrets = Some(encryption::manage::count(&registry.caches));
     }
     status.lost_files = apiserver_files::files::lost(registry);
+    let members = Vec::from_iter(status.members.iter().map(|member| member.name.clone()));
+    status.uncopied_files = apiserver_files::files::Copies::cached(&registry.caches).uncopied(&members);
     Ok(status)
 }
 

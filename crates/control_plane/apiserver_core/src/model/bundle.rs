@@ -3,6 +3,7 @@
 //! ```text
 //!  /registry/raftsman.io/files/NAMESPACE_UID/sha256:HEX                   an upload
 //!  /registry/raftsman.io/files/NAMESPACE_UID/RESULTS_ID/INDEX/POD_UID     the results of a Pod
+//!  /registry/raftsman.io/files/NAMESPACE_UID/CHECKPOINTS_ID/INDEX/POD_UID its checkpoint
 //! ```
 
 use std::collections::BTreeMap;
@@ -49,6 +50,53 @@ pub struct Bundle {
     pub unused_since: Option<i64>,
     /// No server has one of its objects.
     pub lost: bool,
+    /// When it was first begun, in Unix milliseconds. The oldest bundle with a chunk is charged for it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub created: i64,
+    /// The part of `bytes` that is charged elsewhere, because it repeats a chunk.
+    #[serde(skip_serializing_if = "is_default")]
+    pub shared: u64,
+    /// It refers to chunks in other directories of a bucket.
+    #[serde(skip_serializing_if = "is_default")]
+    pub has_links: bool,
+    /// Up to two file stores that have all of it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub copies: Vec<String>,
+    /// In Unix seconds.
+    #[serde(skip_serializing_if = "is_default")]
+    pub pod_created: Option<i64>,
+    /// What the node has omitted or found suspicious.
+    #[serde(skip_serializing_if = "is_default")]
+    pub warning: String,
+    #[serde(skip_serializing_if = "is_default")]
+    pub checkpoint: Option<Checkpoint>,
+}
+
+/// The stored form of a `CheckpointOrigin`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Checkpoint {
+    pub sequence: u32,
+    pub parent: String,
+    pub rewinds: u32,
+    pub continuations: u32,
+    pub job_uid: String,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+impl Bundle {
+    /// The bytes that count against the limits.
+    pub fn charged(&self) -> u64 {
+        self.bytes.saturating_sub(self.shared)
+    }
+
+    /// Whether it has been sealed, and is not known to be lost.
+    pub fn is_readable(&self) -> bool {
+        self.state != State::Open && !self.lost
+    }
 }
 
 pub fn key(namespace_uid: &str, id: &str) -> String {
@@ -100,6 +148,8 @@ pub struct Usages {
     pub total: Usage,
     /// By namespace UID.
     pub namespaces: BTreeMap<String, Usage>,
+    /// The number of readable bundles, by their `copies`.
+    pub copies: BTreeMap<Vec<String>, u64>,
 }
 
 impl Usages {
@@ -109,8 +159,16 @@ impl Usages {
 
     /// Counts the change of one record.
     pub fn replace(&mut self, key: &str, old: Option<&[u8]>, new: Option<&[u8]>) {
-        let usage = |value: Option<&[u8]>| match value.and_then(|value| serde_json::from_slice::<Bundle>(value).ok()) {
-            Some(bundle) => Usage { bytes: bundle.bytes, bundles: 1, lost: bundle.lost.into() },
+        let [old, new] = [old, new].map(|value| serde_json::from_slice::<Bundle>(value?).ok());
+        for (bundle, change) in [(&old, -1), (&new, 1)] {
+            if let Some(bundle) = bundle.as_ref().filter(|bundle| bundle.is_readable()) {
+                let count = self.copies.entry(bundle.copies.clone()).or_default();
+                *count = count.saturating_add_signed(change);
+            }
+        }
+        self.copies.retain(|_, count| *count > 0);
+        let usage = |bundle: Option<Bundle>| match bundle {
+            Some(bundle) => Usage { bytes: bundle.charged(), bundles: 1, lost: bundle.lost.into() },
             None => Usage::default(),
         };
         let (old, new, (namespace, _)) = (usage(old), usage(new), split_key(key));

@@ -10,6 +10,7 @@
 //!  /registry/raftsman.io/servers/ID          a running API server; value: the highest version that it supports
 //!  /registry/raftsman.io/default-storage-class   the class `local` has been created
 //!  /registry/raftsman.io/files/...           the records of uploads and results (model::bundle)
+//!  /registry/raftsman.io/file-evictions/...  those that were deleted to make room (apiserver_files)
 //!  /raftsman.io/history/...                  Job records and their templates (job_record::keys)
 //!  /raftsman.io/usage/...                    accounting (storage::usage)
 //!  /registry/raftsman.io/webhooks/NAME       a webhook

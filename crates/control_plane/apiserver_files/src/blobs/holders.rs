@@ -23,8 +23,10 @@ pub struct Holder {
     pub name: String,
     pub url: String,
     /// The ID of its directory or bucket.
-    location: String,
-    member: bool,
+    pub location: String,
+    #[serde(default)]
+    pub bucket: bool,
+    pub member: bool,
     /// The Unix time after which all its data has expired, unless it renews this.
     expires: i64,
     /// The Unix time from which blobs have been stored there. 0 if an older server advertised it first.
@@ -87,12 +89,15 @@ async fn maintain(
             name: config.name.clone(),
             url: config.url.clone(),
             location,
+            bucket: store.directory().is_none(),
             member: config.is_member,
             expires,
             since,
         };
         let is_current = |record: &Record<Holder>| {
-            record.key == *key && record.value.url == own.url && record.value.expires > expires - RENEW_SECONDS
+            record.key == *key
+                && (&record.value.url, record.value.bucket) == (&own.url, own.bucket)
+                && record.value.expires > expires - RENEW_SECONDS
         };
         if !stored.iter().any(is_current) {
             handles.records().commit(Transaction::default().put(key, &own)).await?;

@@ -3,11 +3,12 @@
 
 use api::meta::Object;
 use api::status::{self, StatusError};
-use api::{files, indexes, names};
+use api::{checkpoint, files, indexes, names};
 use apiserver_core::auth::{Attributes, Deed, OWN_GROUP, audit};
 use apiserver_core::job_lookup;
 use apiserver_core::model::context::RequestContext;
 use apiserver_core::model::resource::{Target, pods};
+use apiserver_core::model::workload;
 use proto::core_v1::Pod;
 use proto::raftsman_v1::ResultSource;
 
@@ -51,7 +52,9 @@ impl Files {
     ) -> Result<(), StatusError> {
         self.authorize(ctx, "get", namespace, name).or_else(|denied| {
             let spec = self.pod(namespace, pod).and_then(|pod| pod.spec).unwrap_or_default();
-            let is_named = files::uploads(&spec).chain(files::inputs(&spec)).any(|used| used == name);
+            let checkpoints = checkpoint::of_pod(&spec).map(|it| it.id.as_str()).filter(|id| checkpoint::is_id(id));
+            let is_named =
+                files::uploads(&spec).chain(files::inputs(&spec)).chain(checkpoints).any(|used| used == name);
             if is_named && self.require_agent(ctx, Some(&spec.node_name)).is_ok() { Ok(()) } else { Err(denied) }
         })
     }
@@ -70,6 +73,15 @@ impl Files {
         if !has_uids || !names::dns_subdomain(&source.pod).is_empty() {
             return Err(status::bad_request("a result needs a valid Pod name, Pod UID and Job UID"));
         }
+        if source.checkpoint.is_some() {
+            self.handles.caches.consistent().await?;
+            let pod = self.unfinished_pod(namespace, &source.pod, &source.pod_uid)?;
+            let group = pod.spec.as_ref().and_then(checkpoint::of_pod).map(|it| it.id.as_str());
+            return match group.filter(|id| checkpoint::is_id(id) && is_described(&pod, source)) {
+                Some(group) => Ok(files::result_bundle(group, source.index, &source.pod_uid)),
+                None => Err(status::forbidden(SUBJECT, "", "the Pod has no checkpoint, or another node, Job or index")),
+            };
+        }
         let job = job_lookup::find_unchecked(&self.handles, namespace, &source.job, &source.job_uid).await?;
         let Some(results_id) = job.as_ref().and_then(|found| files::results_id(&found.job)) else {
             return Err(status::failure(404, "NotFound", "the Pod's Job has been deleted, or collects no files"));
@@ -81,6 +93,19 @@ impl Files {
             None if !source.partial => Err(status::not_found(pods().info, &source.pod)),
             _ => Ok(files::result_bundle(results_id, source.index, &source.pod_uid)),
         }
+    }
+
+    /// Fences a lost node: once its Pod has ended, the next attempt may have started from the previous checkpoint.
+    pub(super) fn unfinished_pod(&self, namespace: &str, name: &str, uid: &str) -> Result<Pod, StatusError> {
+        let pod = self.pod(namespace, name).filter(|pod| pod.uid() == uid && !workload::is_finished(pod));
+        pod.ok_or_else(|| status::failure(404, "NotFound", "the Pod has ended, so it cannot store a checkpoint"))
+    }
+
+    /// When the Pod of a result was created, in Unix seconds.
+    pub(super) fn pod_created(&self, namespace: &str, source: &ResultSource) -> Option<i64> {
+        let pod = self.pod(namespace, &source.pod).filter(|pod| pod.uid() == source.pod_uid);
+        let known = pod.and_then(|pod| api::time::opt(&pod.metadata?.creation_timestamp)).map(|at| at.timestamp());
+        known.or((source.pod_created > 0).then(|| source.pod_created.min(self.handles.now().timestamp())))
     }
 
     fn pod(&self, namespace: &str, name: &str) -> Option<Pod> {

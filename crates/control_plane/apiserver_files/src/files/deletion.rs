@@ -15,12 +15,12 @@ use apiserver_core::model::strategy;
 use apiserver_core::reconciler::Reconciler;
 use apiserver_core::storage::job_record::BATCH;
 use apiserver_core::storage::records::{Record, Transaction};
-use proto::raftsman_v1::DeleteFilesRequest;
+use proto::raftsman_v1::{BundleIndex, DeleteFilesRequest};
 use tokio::time::Instant;
 
 use super::retention::{self, Action};
 use super::service::{Files, Namespace, SUBJECT, namespaces};
-use super::uses::{User, Uses};
+use super::uses::{Need, User, Uses};
 
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 const INTERVAL_MAX: Duration = Duration::from_secs(3600);
@@ -42,13 +42,29 @@ pub(super) async fn run(files: &Files) {
     }
 }
 
+/// Why records are deleted, which decides whose needs prevent it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cause {
+    Unused,
+    Evicted,
+    Forced,
+}
+
 /// The user that keeps `id` from being deleted.
-fn blocker<'a>(uses: &'a Uses, id: &str, force: bool) -> Option<&'a User> {
-    uses.users.get(id).filter(|user| !(force && user.is_finished))
+fn blocker<'a>(uses: &'a Uses, id: &str, cause: Cause) -> Option<&'a User> {
+    uses.users.get(id).filter(|user| match cause {
+        Cause::Unused => true,
+        Cause::Evicted => user.need >= Need::Retry,
+        Cause::Forced => user.need == Need::Run,
+    })
+}
+
+pub(super) fn deletion_of<T>(records: &[Record<T>]) -> Transaction {
+    records.iter().fold(Transaction::default(), |all, it| all.require(&it.key, it.revision).delete(&it.key))
 }
 
 impl Files {
-    /// Returns the bytes that were deleted.
+    /// Returns the bytes that were freed.
     pub async fn delete(&self, ctx: &RequestContext, request: &DeleteFilesRequest) -> Result<u64, StatusError> {
         let DeleteFilesRequest { namespace, id, force } = request;
         self.authorize(ctx, "delete", namespace, id)?;
@@ -61,17 +77,21 @@ impl Files {
         if records.is_empty() {
             return Err(status::not_found(SUBJECT, id));
         }
-        let bytes = records.iter().map(|record| record.value.bytes).sum();
+        let bytes = match self.freed(&namespace.uid, &records, &BundleIndex::default()).await {
+            Ok(freed) => freed.iter().sum(),
+            // Records can be deleted while the file store is down.
+            Err(_) => records.iter().map(|record| record.value.charged()).sum(),
+        };
+        let cause = if *force { Cause::Forced } else { Cause::Unused };
         for _ in 0..ATTEMPTS {
-            if let Some(User { name, is_finished }) = blocker(&Uses::find(&self.handles, &namespace).await?, id, *force)
-            {
-                let cause = match is_finished {
+            if let Some(User { name, need }) = blocker(&Uses::find(&self.handles, &namespace).await?, id, cause) {
+                let cause = match *need < Need::Run {
                     true => format!("a retry of {name} would need it; use --force to delete it anyway"),
                     false => format!("{name} uses it; delete that first, or wait until it has finished"),
                 };
                 return Err(status::conflict(SUBJECT, id, &cause));
             }
-            self.delete_records(&namespace, records, *force).await?;
+            self.delete_records(&namespace, records, cause).await?;
             records = stored();
             if records.is_empty() {
                 return Ok(bytes);
@@ -85,7 +105,7 @@ impl Files {
         &self,
         namespace: &Namespace,
         records: Vec<Record<Bundle>>,
-        force: bool,
+        cause: Cause,
     ) -> Result<(), StatusError> {
         let (mut due, mut marked) = (Vec::new(), Vec::new());
         for record in records {
@@ -103,30 +123,43 @@ impl Files {
             self.handles.caches.consistent().await?;
             let uses = Uses::find(&self.handles, namespace).await?;
             for record in marked {
-                match blocker(&uses, Id::of_key(&record.key).group, force) {
+                match blocker(&uses, Id::of_key(&record.key).group, cause) {
                     Some(_) => self.mark(&record, None).await?,
                     None => due.push(record),
                 }
             }
         }
-        self.erase(&due).await
+        match cause {
+            _ if due.is_empty() => return Ok(()),
+            Cause::Evicted => self.erase_evicted(namespace, &due).await?,
+            Cause::Unused | Cause::Forced => self.erase(&due).await?,
+        }
+        // Other bundles are now charged for what they shared with these. The mirror repeats and reports a failure.
+        Box::pin(self.recount(&namespace.uid)).await.ok();
+        Ok(())
+    }
+
+    /// In milliseconds.
+    pub(super) fn retention(&self) -> i64 {
+        i64::try_from(self.config.max_age.as_millis()).unwrap_or(i64::MAX)
     }
 
     async fn mark(&self, upload: &Record<Bundle>, unused_since: Option<i64>) -> Result<(), StatusError> {
         self.rewrite(upload, Bundle { state: State::Sealed, unused_since, ..upload.value.clone() }).await.map(drop)
     }
 
-    async fn erase(&self, records: &[Record<Bundle>]) -> Result<(), StatusError> {
+    pub(super) async fn erase<T>(&self, records: &[Record<T>]) -> Result<(), StatusError> {
         for batch in records.chunks(BATCH) {
-            let deletion =
-                batch.iter().fold(Transaction::default(), |all, it| all.require(&it.key, it.revision).delete(&it.key));
-            self.handles.records().commit(deletion).await?;
+            self.handles.records().commit(deletion_of(batch)).await?;
         }
         Ok(())
     }
 
     /// Deletes the records of deleted namespaces and, if `is_expiry_due`, those that have expired.
     async fn sweep(&self, is_expiry_due: bool) -> Result<(), StatusError> {
+        if is_expiry_due {
+            self.prune_notices(None).await?;
+        }
         let mut with_files: BTreeSet<String> =
             self.handles.caches.side.files.borrow().namespaces.keys().cloned().collect();
         if with_files.is_empty() {
@@ -148,13 +181,13 @@ impl Files {
         // The records first: one that is counted meanwhile then has another revision, and is not deleted.
         let records = self.records(&namespace.uid, "");
         let uses = Uses::find(&self.handles, namespace).await?;
-        let (max_age, mut due) = (i64::try_from(self.config.max_age.as_millis()).unwrap_or(i64::MAX), Vec::new());
-        for (record, action) in retention::expire(&records, &uses, max_age, self.now()) {
+        let mut due = Vec::new();
+        for (record, action) in retention::expire(&records, &uses, self.retention(), self.now()) {
             match action {
                 Action::Delete => due.push(record.clone()),
                 Action::Mark(unused_since) => self.mark(record, unused_since).await?,
             }
         }
-        self.delete_records(namespace, due, false).await
+        self.delete_records(namespace, due, Cause::Unused).await
     }
 }

@@ -3,24 +3,29 @@
 use api::indexes::{Indexes, is_indexed};
 use api::meta::{self, Object};
 use api::status::{self, StatusError};
-use api::{files, job_record, retry, time};
+use api::{checkpoint, files, job_record, retry, time};
 use apiserver_core::job_lookup;
-use apiserver_core::model::bundle::{self, Bundle, Id, State, split_key};
+use apiserver_core::model::bundle::{self, Bundle, Checkpoint, Id, State, split_key};
 use apiserver_core::model::context::RequestContext;
 use apiserver_core::model::resource::resource_of;
 use apiserver_core::storage::handles::Handles;
 use apiserver_core::storage::records::{self, Record};
+use apiserver_core::storage::version;
 use proto::batch_v1::Job;
 use proto::meta_v1::Time;
 use proto::raftsman_v1::{
-    ListFilesRequest, ListFilesResponse, ListResultsRequest, ListResultsResponse, StoredFiles, TaskResult,
+    CheckpointOrigin, ListFilesRequest, ListFilesResponse, ListResultsRequest, ListResultsResponse, StoredFiles,
+    TaskResult,
 };
 
-use super::retention::{best, groups};
-use super::service::{Files, namespaces};
+use super::eviction::eviction_notice;
+use super::retention::{Kind, groups, kept};
+use super::service::{EXTENDED_SINCE, Files, namespaces};
 use super::uses::Uses;
 
 const PAGE: usize = 2000;
+/// The indexes of a page that has several entries for each.
+const ATTEMPTS_PAGE: usize = 250;
 /// The lost uploads and results that the cluster's status names.
 const LOST_MAX: usize = 100;
 /// The name of a retry starts with at least this much of its Job's name.
@@ -30,7 +35,14 @@ fn time_of(bundle: &Bundle) -> Option<Time> {
     chrono::DateTime::from_timestamp_millis(bundle.time).map(time::to_time)
 }
 
-fn task_result(Record { key, value, .. }: &Record<Bundle>) -> TaskResult {
+fn task_result(Record { key, value, .. }: &Record<Bundle>, other_attempts: usize) -> TaskResult {
+    let origin = |Checkpoint { sequence, parent, rewinds, continuations, job_uid }| CheckpointOrigin {
+        sequence,
+        parent,
+        rewinds,
+        continuations,
+        job_uid,
+    };
     TaskResult {
         id: split_key(key).1.to_owned(),
         digest: value.digest.clone(),
@@ -39,6 +51,10 @@ fn task_result(Record { key, value, .. }: &Record<Bundle>) -> TaskResult {
         bytes: value.bytes,
         pod: value.pod.clone(),
         time: time_of(value),
+        checkpoint: value.checkpoint.clone().map(origin),
+        warning: value.warning.clone(),
+        job: value.name.clone(),
+        other_attempts: other_attempts as u32,
     }
 }
 
@@ -46,9 +62,8 @@ fn stored_files(group: &[Record<Bundle>], uses: &Uses) -> StoredFiles {
     let Record { key, value, .. } = group.iter().max_by_key(|record| record.value.time).expect("no group is empty");
     let id = Id::of_key(key);
     let kind = match value.state {
-        _ if !id.is_upload() => "Results",
-        State::Open => "UnfinishedUpload",
-        _ => "Upload",
+        State::Open if id.is_upload() => "UnfinishedUpload",
+        _ => Kind::of(&group[0]).name(),
     };
     StoredFiles {
         id: id.group.to_owned(),
@@ -69,8 +84,8 @@ fn stored_files(group: &[Record<Bundle>], uses: &Uses) -> StoredFiles {
 }
 
 /// The first page of `items`, and the token of the item after it.
-fn page<T>(mut items: impl Iterator<Item = T>, token: impl Fn(T) -> String) -> (Vec<T>, String) {
-    (items.by_ref().take(PAGE).collect(), items.next().map(token).unwrap_or_default())
+fn page<T>(mut items: impl Iterator<Item = T>, size: usize, token: impl Fn(T) -> String) -> (Vec<T>, String) {
+    (items.by_ref().take(size).collect(), items.next().map(token).unwrap_or_default())
 }
 
 /// The uploads and results whose data no server has, as `NAMESPACE/NAME (ID)`.
@@ -98,9 +113,10 @@ impl Files {
         let namespace = self.namespace(&request.namespace)?;
         let (records, uses) = (self.records(&namespace.uid, ""), Uses::find(&self.handles, &namespace).await?);
         let items = groups(&records).map(|group| stored_files(group, &uses)).filter(|item| item.id >= request.page);
-        let (items, next_page) = page(items, |item| item.id);
-        let used_bytes = records.iter().map(|record| record.value.bytes).sum();
-        Ok(ListFilesResponse { items, next_page, used_bytes, limit_bytes: self.quota(&namespace.name) })
+        let (items, next_page) = page(items, PAGE, |item| item.id);
+        let used_bytes = records.iter().map(|record| record.value.charged()).sum();
+        let warnings = self.latest_evictions(&namespace.uid);
+        Ok(ListFilesResponse { items, next_page, used_bytes, limit_bytes: self.quota(&namespace.name), warnings })
     }
 
     pub async fn list_results(
@@ -111,11 +127,15 @@ impl Files {
         let ListResultsRequest { namespace, results_id, indexes, .. } = request;
         self.handles.caches.consistent().await?;
         self.require_reader(ctx, namespace, results_id, &request.pod)?;
+        let lists_all = request.attempts || request.checkpoints;
+        if lists_all {
+            version::require(&self.handles.caches, EXTENDED_SINCE, "listing attempts or checkpoints").await?;
+        }
         // The Job is read before the records, so each success that it has counted has its result by then.
         let response = match results_id.as_str() {
             "" => match self.meant(ctx, request).await {
                 Err(error) if error.is_not_found() => self.without_record(request).ok_or(error)?,
-                job => describe(&job?)?,
+                job => describe(&job?, request.checkpoints)?,
             },
             id => ListResultsResponse { results_id: id.to_owned(), ..Default::default() },
         };
@@ -133,21 +153,29 @@ impl Files {
             let is_in = |wanted: &Indexes| index.is_some_and(|index| wanted.contains(index.cast_signed()));
             index >= first && wanted.as_ref().is_none_or(is_in)
         };
+        let namespace_uid = self.namespace(namespace)?.uid;
         // Only the records of this page are decoded.
-        let entries = self.handles.caches.side.entries(&bundle::key(&self.namespace(namespace)?.uid, &prefix));
+        let entries = self.handles.caches.side.entries(&bundle::key(&namespace_uid, &prefix));
         let tasks = entries.chunk_by(|a, b| Id::of_key(&a.0).index == Id::of_key(&b.0).index);
         let results = tasks.filter(|task| is_wanted(Id::of_key(&task[0].0).index)).filter_map(|task| {
             let records = task.iter().filter_map(|(key, _)| records::get(&self.handles.caches, key).ok()?);
-            best(&Vec::from_iter(records)).map(task_result)
+            let records = Vec::from_iter(records);
+            let kept = kept(&records);
+            let others = kept.len().checked_sub(1)?;
+            let listed = if lists_all { &kept[..] } else { &kept[..1] };
+            Some(Vec::from_iter(listed.iter().map(|record| task_result(record, others))))
         });
-        let (results, next_page) = page(results, |next| next.index.unwrap_or_default().to_string());
-        Ok(ListResultsResponse { results, next_page, ..response })
+        let size = if lists_all { ATTEMPTS_PAGE } else { PAGE };
+        let (results, next_page) = page(results, size, |next| next[0].index.unwrap_or_default().to_string());
+        let warnings = Vec::from_iter(eviction_notice(&self.handles.caches, &namespace_uid, &response.results_id));
+        Ok(ListResultsResponse { results: results.concat(), next_page, warnings, ..response })
     }
 
     /// The latest results that a Job of this name has stored. They can outlive its record.
     fn without_record(&self, request: &ListResultsRequest) -> Option<ListResultsResponse> {
         let records = self.records(&self.namespace(&request.namespace).ok()?.uid, &request.uid);
-        let named = records.iter().filter(|it| it.value.name == request.job && !Id::of_key(&it.key).is_upload());
+        let kind = if request.checkpoints { Kind::Checkpoints } else { Kind::Results };
+        let named = records.iter().filter(|it| it.value.name == request.job && Kind::of(it) == kind);
         let results_id = Id::of_key(&named.max_by_key(|record| record.value.time)?.key).group;
         let ids = records.iter().map(|record| Id::of_key(&record.key)).filter(|id| id.group == results_id);
         Some(ListResultsResponse {
@@ -180,10 +208,15 @@ impl Files {
     }
 }
 
-fn describe(job: &Job) -> Result<ListResultsResponse, StatusError> {
-    let Some(results_id) = files::results_id(job) else {
-        return Err(status::bad_request(format!("Job {} collects no files; run it with --collect PATH", job.name())));
+fn describe(job: &Job, of_checkpoints: bool) -> Result<ListResultsResponse, StatusError> {
+    let found = match (of_checkpoints, checkpoint::id(job)) {
+        (true, id) => id.ok_or("stores no checkpoints; run it with --checkpoint DIR"),
+        (false, None) => files::results_id(job).ok_or("collects no files; run it with --collect PATH"),
+        (false, Some(_)) => {
+            files::results_id(job).ok_or("collects no files; download its checkpoint with --checkpoint")
+        }
     };
+    let results_id = found.map_err(|problem| status::bad_request(format!("Job {} {problem}", job.name())))?;
     let indexed = job.spec.as_ref().filter(|spec| is_indexed(spec));
     Ok(ListResultsResponse {
         results_id: results_id.to_owned(),

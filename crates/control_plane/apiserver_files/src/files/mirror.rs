@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api::status::StatusError;
-use apiserver_core::model::bundle::{Bundle, PREFIX, State};
+use apiserver_core::model::bundle::{Bundle, PREFIX, State, key};
 use apiserver_core::reconciler::Reconciler;
 use apiserver_core::storage::records::{self, Record};
+use apiserver_core::storage::version;
 use tokio::time::Instant;
 
+use super::copies;
 use super::objects::Objects;
 use super::replica::Copied;
 use super::service::Files;
@@ -48,12 +50,19 @@ pub(super) async fn run(files: &Files, objects: &Objects) {
         next_scan: Instant::now(),
     };
     files.started().await;
+    let caches = &files.handles.caches;
+    let (mut side_changes, servers) = (caches.side.subscribe(), || (copies::stores(caches), version::current(caches)));
     loop {
+        let known = servers();
         if reconciler.attempt(mirror.pass()).await == Some(true) {
             // A pass decodes every record.
             let bundles = files.handles.caches.side.files.borrow().total.bundles;
             tokio::time::sleep(PAUSE + Duration::from_micros(bundles * 50)).await;
-            reconciler.next_due().await;
+            let changed = async { while servers() == known && side_changes.changed().await.is_ok() {} };
+            tokio::select! {
+                () = reconciler.next_due() => {}
+                () = changed => {}
+            }
         }
     }
 }
@@ -73,17 +82,55 @@ impl Mirror<'_> {
         // Before the records are read, because a directory is written only after its record.
         let recorded = self.objects.recorded.lock().clone();
         caches.consistent().await?;
-        let mut records = threads::in_place(|| records::list::<Bundle>(caches, PREFIX));
+        let records = threads::in_place(|| records::list::<Bundle>(caches, PREFIX));
         let usage = caches.side.files.borrow().total;
         self.files.metrics.bytes.set(usage.bytes.cast_signed());
         self.files.metrics.lost.set(usage.lost.cast_signed());
         let removed = self.remove_deleted(&records, &recorded).await;
-        records
-            .retain(|it| it.value.state != State::Open && self.checked.get(&it.value.directory) != Some(&it.revision));
-        records
-            .sort_by_cached_key(|it| (self.failed.get(&it.value.directory).copied(), std::cmp::Reverse(it.revision)));
-        let is_done = self.copy(&records, now + PASS_TIME).await?;
-        removed.map(|()| is_done)
+        let mut due = Vec::from_iter(records.iter().filter(|it| it.value.state != State::Open && !self.is_checked(it)));
+        due.sort_by_cached_key(|it| (self.failed.get(&it.value.directory).copied(), std::cmp::Reverse(it.revision)));
+        let is_done = self.copy(&due, now + PASS_TIME).await;
+        self.record_copies(&records).await?;
+        if !matches!(is_done, Ok(false)) {
+            self.recount(&records).await?;
+        }
+        removed.and(is_done)
+    }
+
+    fn is_checked(&self, record: &Record<Bundle>) -> bool {
+        self.checked.get(&record.value.directory) == Some(&record.revision)
+    }
+
+    /// A conflict means that a record has changed, which causes another pass.
+    async fn record_copies(&self, records: &[Record<Bundle>]) -> Result<(), StatusError> {
+        let (own, stores) = (self.objects.tag().await?, copies::stores(&self.files.handles.caches));
+        let mut changed = Vec::new();
+        for record in records.iter().filter(|record| record.value.is_readable()) {
+            let Bundle { copies, directory, .. } = &record.value;
+            let copies = if self.is_checked(record) {
+                copies::with_copy(copies, &stores, &own)
+            } else {
+                let is_incomplete = self.failed.contains_key(directory) && !self.objects.is_bucket();
+                (is_incomplete && copies.contains(&own))
+                    .then(|| copies.iter().filter(|it| **it != own).cloned().collect())
+            };
+            changed.extend(
+                copies.map(|copies| Record { value: Bundle { copies, ..record.value.clone() }, ..record.clone() }),
+            );
+        }
+        self.files.rewrite_all(&changed).await.map(drop)
+    }
+
+    async fn recount(&self, records: &[Record<Bundle>]) -> Result<(), StatusError> {
+        for namespace_uid in self.files.ledger.namespaces() {
+            let prefix = key(&namespace_uid, "");
+            let rest = &records[records.partition_point(|record| record.key < prefix)..];
+            let own = &rest[..rest.partition_point(|record| record.key.starts_with(&prefix))];
+            if self.files.ledger.retain(&namespace_uid, own) {
+                self.files.recount(&namespace_uid).await?;
+            }
+        }
+        Ok(())
     }
 
     async fn remove_deleted(
@@ -97,10 +144,17 @@ impl Mirror<'_> {
         self.orphans.retain(|directory, _| !live.contains(directory));
         let expired =
             self.orphans.iter().filter(|(_, found)| found.elapsed() > ORPHAN_TIME).map(|(directory, _)| directory);
-        let due: Vec<String> = recorded.difference(&live).chain(expired).cloned().collect();
+        let mut due: BTreeSet<String> = recorded.difference(&live).chain(expired).cloned().collect();
+        for directory in due.clone() {
+            // It may have had the last links into directories that were deleted earlier.
+            let links = self.objects.links(&directory).await?;
+            let owners = links.values().filter(|owner| !live.contains(*owner)).cloned();
+            self.objects.recorded.lock().extend(owners.clone());
+            due.extend(owners);
+        }
         let mut outcome = Ok(());
-        for directory in due {
-            match self.objects.remove(&directory).await {
+        for (directory, spared) in self.files.linked(self.objects, records, due).await? {
+            match self.objects.remove(&directory, &spared).await {
                 Ok(()) => {
                     self.objects.recorded.lock().remove(&directory);
                     self.orphans.remove(&directory);
@@ -112,7 +166,7 @@ impl Mirror<'_> {
     }
 
     /// A bundle that cannot be copied does not hold up the others.
-    async fn copy(&mut self, due: &[Record<Bundle>], until: Instant) -> Result<bool, StatusError> {
+    async fn copy(&mut self, due: &[&Record<Bundle>], until: Instant) -> Result<bool, StatusError> {
         let (uncopied, mut failure) = (&self.files.metrics.uncopied, Ok(()));
         uncopied.set(due.len() as i64);
         for record in due {
@@ -128,10 +182,14 @@ impl Mirror<'_> {
     }
 
     async fn check(&mut self, record: &Record<Bundle>) -> Result<(), StatusError> {
-        let lost = self.files.copy(self.objects, &record.value, None, None).await? != Copied::Complete;
+        let lost = self.files.copy(self.objects, record, None, None).await? != Copied::Complete;
         if lost != record.value.lost {
             self.files.rewrite(record, Bundle { lost, ..record.value.clone() }).await?;
         }
+        if !lost {
+            Box::pin(self.files.deduplicate(self.objects, record)).await?;
+        }
+        self.failed.remove(&record.value.directory);
         self.checked.insert(record.value.directory.clone(), record.revision);
         Ok(())
     }

@@ -7,7 +7,11 @@
 //! ```
 
 mod access;
+mod copies;
 mod deletion;
+mod eviction;
+mod ledger;
+mod links;
 mod list;
 mod metrics;
 mod mirror;
@@ -17,12 +21,15 @@ mod replica;
 mod retention;
 mod room;
 mod service;
+mod sharing;
 mod uses;
 mod write;
 
 use std::sync::Arc;
 
 use apiserver_core::model::keys::FILE_STORES;
+pub use copies::{Copies, require_other_copies};
+pub use eviction::eviction_notice;
 pub use list::lost;
 pub use room::fullest_record_limit;
 pub use service::Files;

@@ -3,11 +3,13 @@
 //! ```text
 //!  files-CLUSTER/DIRECTORY/index      a BundleIndex
 //!  files-CLUSTER/DIRECTORY/SHA256     a chunk, as one zstd frame
+//!  files-CLUSTER/DIRECTORY/links      in a bucket: where its other chunks are
 //! ```
 //!
 //! Each object ends with the CRC-32C of its name and data, so that a read finds damage without decompressing.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 use std::{fs, io};
 
@@ -19,6 +21,7 @@ use object_store::path::Path as Key;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
+use super::links::{LINKS, Links};
 use crate::blobs::store::{self, Store, cluster_prefix};
 use crate::blobs::{Backend, Config};
 
@@ -28,7 +31,7 @@ const OBJECT_BYTES_MAX: u64 = 3 << 20;
 /// Each write is synced, so an fsync of Raft on the same disk waits for at most this many chunks.
 const DISK_WRITES: usize = 2;
 const BUCKET_WRITES: usize = 32;
-const LINKS_AT_ONCE: usize = 16;
+pub(super) const REQUESTS_AT_ONCE: usize = 16;
 
 pub(super) struct Objects {
     handles: Arc<Handles>,
@@ -39,6 +42,8 @@ pub(super) struct Objects {
     /// The directories that this process has seen with a record. One that loses its record was deleted, and not forgotten by
     /// a restore.
     pub recorded: Mutex<BTreeSet<String>>,
+    /// Recently used links, by directory.
+    pub links: Mutex<BTreeMap<String, Arc<Links>>>,
 }
 
 /// The data of an object with its checksum.
@@ -68,12 +73,17 @@ impl Objects {
             writes: Semaphore::new(if matches!(backend, Backend::Directory(_)) { DISK_WRITES } else { BUCKET_WRITES }),
             store: Store::new(backend),
             recorded: Mutex::default(),
+            links: Mutex::default(),
         })
     }
 
     /// What users are told about a failure. The cause goes to the server's log.
     pub fn failed(&self, error: store::Error) -> StatusError {
         self.store.report("the file store", &self.server, &error)
+    }
+
+    pub fn is_bucket(&self) -> bool {
+        self.store.directory().is_none()
     }
 
     fn root(&self) -> Result<Key, StatusError> {
@@ -107,12 +117,26 @@ impl Objects {
         let key = self.directory(directory)?.join(name);
         let _turn = self.store.bounded(self.writes.acquire()).await.map_err(|error| self.failed(error))?;
         self.require_space(data.len() as u64)?;
-        self.recorded.lock().insert(directory.to_owned());
+        // Links precede their record, and would look deleted until that is written.
+        if name != LINKS {
+            self.recorded.lock().insert(directory.to_owned());
+        }
         self.store.put(&key, frame(name, data).into()).await.map_err(|error| self.failed(error))
     }
 
-    /// A damaged object is deleted, so that it counts as missing and is replaced.
+    /// An object of a bundle, whether its own or linked.
     pub async fn get(&self, directory: &str, name: &str) -> Result<Option<Vec<u8>>, StatusError> {
+        if name != INDEX
+            && let Some(owner) = Box::pin(self.links(directory)).await?.get(name)
+            && let Some(data) = self.get_own(owner, name).await?
+        {
+            return Ok(Some(data));
+        }
+        self.get_own(directory, name).await
+    }
+
+    /// A damaged object is deleted, so that it counts as missing and is replaced.
+    pub async fn get_own(&self, directory: &str, name: &str) -> Result<Option<Vec<u8>>, StatusError> {
         let key = self.directory(directory)?.join(name);
         let data = match self.store.get(&key, OBJECT_BYTES_MAX).await {
             Ok(None) => return Ok(None),
@@ -153,8 +177,32 @@ impl Objects {
             // Not every file system has hard links. The chunk is then sent like any other.
             self.store.bounded(client.copy(&from, &to)).await.map(|copied| copied.ok().map(|()| name))
         };
-        let linked = stream::iter(names).map(link).buffer_unordered(LINKS_AT_ONCE).try_collect::<Vec<_>>().await;
+        let linked = stream::iter(names).map(link).buffer_unordered(REQUESTS_AT_ONCE).try_collect::<Vec<_>>().await;
         Ok(linked.map_err(|error| self.failed(error))?.into_iter().flatten().collect())
+    }
+
+    /// Like [`Self::link`], but reads each file first, so that old damage does not replace good data.
+    pub async fn link_intact(&self, from: &str, to: &str, names: Vec<String>) -> Result<Vec<String>, StatusError> {
+        let mut linked = Vec::new();
+        for batch in names.chunks(REQUESTS_AT_ONCE) {
+            let mut intact = Vec::new();
+            for name in batch {
+                if self.is_bucket() || self.get_own(from, name).await?.is_some() {
+                    intact.push(name.clone());
+                }
+            }
+            linked.extend(self.link(from, to, intact).await?);
+        }
+        Ok(linked)
+    }
+
+    /// Replaces those files in `to` with hard links that are separate copies of the ones in `from`.
+    pub async fn merge(&self, from: &str, to: &str, names: BTreeSet<String>) -> Result<(), StatusError> {
+        let Some(top) = self.store.directory().filter(|_| from != to) else { return Ok(()) };
+        let paths = [self.directory(from)?, self.directory(to)?].map(|key| top.join(key.as_ref()));
+        let is_separate = move |name: &String| matches!(paths.each_ref().map(|path| fs::metadata(path.join(name))), [Ok(a), Ok(b)] if a.ino() != b.ino());
+        let separate = store::blocking(move || Ok(names.into_iter().filter(is_separate).collect())).await;
+        self.link_intact(from, to, separate.map_err(|error| self.failed(error.into()))?).await.map(drop)
     }
 
     /// Makes every object durable that a listing has shown. Its writer may not have synced the directory yet.
@@ -166,9 +214,10 @@ impl Objects {
         synced.map_err(|error| self.failed(error.into()))
     }
 
-    pub async fn remove(&self, directory: &str) -> Result<(), StatusError> {
+    /// `spared`: the objects that other bundles link.
+    pub async fn remove(&self, directory: &str, spared: &BTreeSet<String>) -> Result<(), StatusError> {
         let key = &self.directory(directory)?;
-        let removed = match self.store.directory().map(|top| top.join(key.as_ref())) {
+        let removed = match self.store.directory().filter(|_| spared.is_empty()).map(|top| top.join(key.as_ref())) {
             // This includes the temporary files of interrupted writes, which no listing shows.
             Some(path) => match store::blocking(move || fs::remove_dir_all(path)).await {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error.into()),
@@ -176,9 +225,9 @@ impl Objects {
             },
             None => {
                 let delete = |name: String| async move { self.store.delete(&key.clone().join(name)).await };
-                stream::iter(self.names(directory).await?)
+                stream::iter(&self.names(directory).await? - spared)
                     .map(delete)
-                    .buffer_unordered(LINKS_AT_ONCE)
+                    .buffer_unordered(REQUESTS_AT_ONCE)
                     .try_collect()
                     .await
             }

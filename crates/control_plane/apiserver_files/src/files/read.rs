@@ -9,6 +9,7 @@ use apiserver_core::storage::records::Record;
 use bundle::chunk;
 use proto::raftsman_v1::{BundleIndex, BundleRef};
 
+use super::eviction::eviction_notice;
 use super::objects::INDEX;
 use super::replica::{chunk_at, object_name};
 use super::service::{Files, SUBJECT};
@@ -45,7 +46,13 @@ impl Files {
         let find = || {
             self.require_reader(ctx, &at.namespace, Id::parse(&at.id).group, &at.pod)?;
             let record = self.record(&at.namespace, &at.id)?.filter(|record| record.value.state != State::Open);
-            record.ok_or_else(|| status::not_found(SUBJECT, &at.id))
+            record.ok_or_else(|| {
+                let namespace_uid = self.handles.namespace_uid(&at.namespace).unwrap_or_default();
+                match eviction_notice(&self.handles.caches, &namespace_uid, Id::parse(&at.id).group) {
+                    Some(notice) => status::failure(404, "NotFound", notice),
+                    None => status::not_found(SUBJECT, &at.id),
+                }
+            })
         };
         let record = self.lookup(find).await?;
         let index = self.index(&record.value, Box::pin(self.object(&record.value.directory, INDEX))).await?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::status::{self, StatusError};
-use apiserver_core::model::bundle::{Bundle, PREFIX};
+use apiserver_core::model::bundle::{Bundle, PREFIX, split_key};
 use apiserver_core::model::keys::FILE_STORES;
 use apiserver_core::storage::records::{self, Record};
 use futures::StreamExt;
@@ -14,6 +14,7 @@ use prost::Message;
 use proto::raftsman_v1::{BundleChunk, BundleIndex, PeerFileFetchRequest, PeerReplicateRequest};
 use tokio::time::Instant;
 
+use super::copies;
 use super::objects::{self, INDEX, Objects};
 use super::service::Files;
 use crate::blobs::holders::{self, Holder};
@@ -45,37 +46,45 @@ pub(super) fn chunk_at(index: &BundleIndex, position: u32) -> Result<BundleChunk
     })
 }
 
-/// The chunks that this server lacks after linking those of the bundle's bases: the first position of each, by object name.
-/// `None`: it lacks the index.
-pub(super) async fn missing(
-    objects: &Objects,
-    bundle: &Bundle,
-    index: &BundleIndex,
-) -> Result<Option<BTreeMap<String, u32>>, StatusError> {
-    let present = objects.names(&bundle.directory).await?;
-    if !present.contains(INDEX) {
-        return Ok(None);
-    }
-    let mut missing = BTreeMap::new();
-    for (name, position) in index.chunks.iter().map(object_name).zip(0..) {
-        if !present.contains(&name) {
-            missing.entry(name).or_insert(position);
-        }
-    }
-    // A chunk that was lost to damage is just as damaged in the base, because they were one file.
-    for base in &bundle.bases {
-        if missing.is_empty() || bundle.lost {
-            break;
-        }
-        let shared = objects.names(base).await?.into_iter().filter(|name| missing.contains_key(name)).collect();
-        for name in objects.link(base, &bundle.directory, shared).await? {
-            missing.remove(&name);
-        }
-    }
-    Ok(Some(missing))
-}
-
 impl Files {
+    /// The chunks that this server lacks after linking those of other bundles: the first position of each, by object name.
+    /// `None`: it lacks the index.
+    pub(super) async fn missing(
+        &self,
+        namespace_uid: &str,
+        bundle: &Bundle,
+        index: &BundleIndex,
+    ) -> Result<Option<BTreeMap<String, u32>>, StatusError> {
+        let objects = self.own_objects()?;
+        let present = Box::pin(objects.locate(&bundle.directory)).await?;
+        if !present.contains_key(INDEX) {
+            return Ok(None);
+        }
+        let mut missing = BTreeMap::new();
+        for (name, position) in index.chunks.iter().map(object_name).zip(0..) {
+            if !present.contains_key(&name) {
+                missing.entry(name).or_insert(position);
+            }
+        }
+        // A chunk that was lost to damage is just as damaged in the base, because they were one file.
+        if missing.is_empty() || bundle.lost {
+            return Ok(Some(missing));
+        }
+        for base in &bundle.bases {
+            let shared = objects.names(base).await?.into_iter().filter(|name| missing.contains_key(name)).collect();
+            for name in objects.link(base, &bundle.directory, shared).await? {
+                missing.remove(&name);
+            }
+        }
+        for (source, names) in self.sources(namespace_uid, index) {
+            let shared = names.into_iter().filter(|name| missing.contains_key(name)).collect();
+            for name in Box::pin(objects.link_intact(&source.value.directory, &bundle.directory, shared)).await? {
+                missing.remove(&name);
+            }
+        }
+        Ok(Some(missing))
+    }
+
     /// For each other directory or bucket, the servers that can read it.
     pub(super) async fn other_locations(&self) -> Vec<Vec<Holder>> {
         holders::others(&self.handles.caches, FILE_STORES, self.objects.as_ref().map(|objects| &objects.store)).await
@@ -137,10 +146,11 @@ impl Files {
     pub(super) async fn copy(
         &self,
         objects: &Objects,
-        bundle: &Bundle,
+        record: &Record<Bundle>,
         source: Option<&str>,
         until: Option<Instant>,
     ) -> Result<Copied, StatusError> {
+        let (bundle, namespace_uid) = (&record.value, split_key(&record.key).0);
         let directory = bundle.directory.as_str();
         let copy_one = |name: String, is_first: bool| async move {
             if !is_first && until.is_some_and(|until| Instant::now() > until) {
@@ -154,7 +164,7 @@ impl Files {
             return Ok(Copied::Lost);
         }
         let Some(index) = self.index(bundle, objects.get(directory, INDEX)).await? else { return Ok(Copied::Lost) };
-        let Some(missing) = missing(objects, bundle, &index).await? else { return Ok(Copied::Unfinished) };
+        let Some(missing) = self.missing(namespace_uid, bundle, &index).await? else { return Ok(Copied::Unfinished) };
         let copies = missing.into_keys().enumerate().map(|(nth, name)| copy_one(name, nth == 0));
         let (mut copies, mut worst) = (stream::iter(copies).buffer_unordered(FETCHES_AT_ONCE), Copied::Complete);
         while let Some(copied) = copies.next().await {
@@ -163,12 +173,17 @@ impl Files {
         Ok(worst)
     }
 
-    /// Has the other servers copy a bundle that this one has whole. Returns whether it is durable enough now.
-    pub(super) async fn replicate(&self, objects: &Objects, record: &Record<Bundle>) -> Result<bool, StatusError> {
+    /// Has the other servers copy a bundle that this one has whole. Returns its `copies` once it is durable.
+    pub(super) async fn replicate(
+        &self,
+        objects: &Objects,
+        record: &Record<Bundle>,
+    ) -> Result<Option<Vec<String>>, StatusError> {
         objects.sync(&record.value.directory).await?;
         let locations = self.other_locations().await;
-        if locations.is_empty() || objects.store.directory().is_none() {
-            return Ok(true);
+        let own = objects.tag().await?;
+        if locations.is_empty() || objects.is_bucket() {
+            return Ok(Some(vec![own]));
         }
         let request = &PeerReplicateRequest {
             key: record.key.clone(),
@@ -177,13 +192,14 @@ impl Files {
         };
         let mut calls = FuturesUnordered::new();
         for holders in &locations {
-            calls.push(holders::ask(&self.config, STORE_NAME, holders, move |peers, url| {
+            let call = holders::ask(&self.config, STORE_NAME, holders, move |peers, url| {
                 peers.replicate(url, request.clone())
-            }));
+            });
+            calls.push(async move { (holders, call.await) });
         }
-        while let Some(outcome) = calls.next().await {
-            if outcome.is_ok() {
-                return outcome;
+        while let Some((holders, outcome)) = calls.next().await {
+            if let Ok(is_complete) = outcome {
+                return Ok(is_complete.then(|| vec![own, copies::tag(&holders[0].location)]));
             }
         }
         Err(status::service_unavailable(format!(
@@ -203,10 +219,10 @@ impl Files {
         let (objects, caches) = (self.own_objects()?, &self.handles.caches);
         caches.reached(request.revision).await?;
         let record = records::get::<Bundle>(caches, &request.key)?.filter(|record| record.key.starts_with(PREFIX));
-        let bundle = record.ok_or_else(|| status::failure(404, "NotFound", "the bundle has been deleted"))?.value;
-        let copied = self.copy(objects, &bundle, Some(&request.source), Some(Instant::now() + REPLICATE_TIME)).await?;
+        let record = record.ok_or_else(|| status::failure(404, "NotFound", "the bundle has been deleted"))?;
+        let copied = self.copy(objects, &record, Some(&request.source), Some(Instant::now() + REPLICATE_TIME)).await?;
         match copied {
-            Copied::Complete => objects.sync(&bundle.directory).await.map(|()| true),
+            Copied::Complete => objects.sync(&record.value.directory).await.map(|()| true),
             Copied::Unfinished => Ok(false),
             Copied::Lost => Err(status::service_unavailable("no server has provided all of the bundle")),
         }

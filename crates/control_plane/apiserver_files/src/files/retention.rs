@@ -1,9 +1,10 @@
 //! Decides which bundles go, with time or to make room. Pure. Records are in key order, and times are Unix milliseconds.
 
-use apiserver_core::model::bundle::{Bundle, Id, State};
+use apiserver_core::model::bundle::{Bundle, Id, State, split_key};
 use apiserver_core::storage::records::Record;
+use serde::{Deserialize, Serialize};
 
-use super::uses::Uses;
+use super::uses::{Need, Uses};
 
 const MINUTE: i64 = 60_000;
 const DAY: i64 = 1440 * MINUTE;
@@ -11,12 +12,60 @@ const DAY: i64 = 1440 * MINUTE;
 const OPEN_TIME: i64 = DAY;
 /// How long an upload stays after nothing names it, unless the retention of results is shorter.
 const UNUSED_TIME: i64 = 7 * DAY;
-/// A new upload is never evicted before this, so that its Job can be created.
+/// A new upload is spared for this long, so that its Job can be created.
 const FRESH_TIME: i64 = 10 * MINUTE;
 /// The same for one that is still being sent.
 const SENDING_TIME: i64 = 60 * MINUTE;
+/// The latest partial results that an index keeps.
+const ATTEMPTS_KEPT: usize = 5;
+const CHECKPOINTS_KEPT: usize = 3;
 
 type Stored = Record<Bundle>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Kind {
+    Upload,
+    Results,
+    Checkpoints,
+}
+
+impl Kind {
+    pub const ALL: [Kind; 3] = [Kind::Upload, Kind::Results, Kind::Checkpoints];
+
+    pub fn of(record: &Stored) -> Kind {
+        match record.value.checkpoint {
+            Some(_) => Kind::Checkpoints,
+            None if Id::of_key(&record.key).is_upload() => Kind::Upload,
+            None => Kind::Results,
+        }
+    }
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Kind::Upload => "Upload",
+            Kind::Results => "Results",
+            Kind::Checkpoints => "Checkpoints",
+        }
+    }
+}
+
+/// Why a bundle may be deleted to make room, in the order of eviction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Rank {
+    /// An upload that nothing names, or an abandoned transfer.
+    Unused,
+    /// An upload that only successful, deleted Jobs name.
+    OldCode,
+    /// An attempt beyond those that are kept.
+    Surplus,
+    /// An upload whose Job may be about to be created.
+    Fresh,
+    /// A partial result of an index that has succeeded, or a checkpoint from which nothing will continue.
+    Superseded,
+    /// An earlier checkpoint. A retry may have chosen it, which only the next checkpoint of its index reveals.
+    Ancestor,
+    Partial,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
@@ -35,14 +84,34 @@ fn tasks(group: &[Stored]) -> impl Iterator<Item = &[Stored]> {
     group.chunk_by(|a, b| Id::of_key(&a.key).index == Id::of_key(&b.key).index)
 }
 
-/// The result of an index, or else its latest partial result.
-pub(super) fn best(task: &[Stored]) -> Option<&Stored> {
-    let sealed = task.iter().filter(|record| record.value.state != State::Open);
-    sealed.max_by_key(|record| (record.value.state == State::Counted, record.value.time))
+/// What an index keeps, best first: its result and its partial results, or its latest checkpoint and the ancestors of that.
+///
+/// Attempts are ordered by their start, because a node that was lost can store its files late.
+pub(super) fn kept(task: &[Stored]) -> Vec<&Stored> {
+    let mut sealed = Vec::from_iter(task.iter().filter(|record| record.value.state != State::Open));
+    sealed.sort_by_key(|Record { value, .. }| {
+        let sequence = value.checkpoint.as_ref().map(|checkpoint| checkpoint.sequence);
+        let started = value.pod_created.unwrap_or(value.time / 1000);
+        std::cmp::Reverse((value.state == State::Counted, sequence, started, value.time))
+    });
+    let Some(&best) = sealed.first() else { return sealed };
+    if best.value.checkpoint.is_some() {
+        let parent = |child: &&Stored| {
+            let id = &child.value.checkpoint.as_ref()?.parent;
+            sealed.iter().copied().find(|record| split_key(&record.key).1 == id)
+        };
+        return std::iter::successors(Some(best), parent).take(CHECKPOINTS_KEPT).collect();
+    }
+    // A series of early failures must not push out the attempt that got furthest.
+    let largest = (0..sealed.len()).rev().max_by_key(|at| sealed[*at].value.bytes);
+    let count = ATTEMPTS_KEPT + usize::from(best.value.state == State::Counted);
+    (0..sealed.len()).filter(|at| *at < count || Some(*at) == largest).map(|at| sealed[at]).collect()
 }
 
 fn may_be_counted(record: &Stored, uses: &Uses) -> bool {
-    !record.value.partial && Id::of_key(&record.key).pod_uid.is_some_and(|uid| uses.uncounted.contains(uid))
+    Kind::of(record) == Kind::Results
+        && !record.value.partial
+        && Id::of_key(&record.key).pod_uid.is_some_and(|uid| uses.uncounted.contains(uid))
 }
 
 /// What is due in one namespace.
@@ -54,13 +123,13 @@ pub(super) fn expire<'a>(records: &'a [Stored], uses: &Uses, retention: i64, now
         // A Job's results expire together, so that no download finds a part of them.
         let is_expired = !is_used && group.iter().all(|record| now - record.value.time > retention);
         for task in tasks(group) {
-            let best = best(task);
+            let kept = kept(task);
             for record in task {
                 let action = match record.value.state {
                     State::Open => (now - record.value.time > OPEN_TIME).then_some(Action::Delete),
                     _ if id.is_upload() => of_upload(&record.value, is_used, retention.min(UNUSED_TIME), now),
                     _ if may_be_counted(record, uses) => None,
-                    _ => (is_expired || best != Some(record)).then_some(Action::Delete),
+                    _ => (is_expired || !kept.contains(&record)).then_some(Action::Delete),
                 };
                 actions.extend(action.map(|action| (record, action)));
             }
@@ -79,20 +148,39 @@ fn of_upload(upload: &Bundle, is_used: bool, unused_time: i64, now: i64) -> Opti
     }
 }
 
-/// Whether a bundle may be deleted to make room: a partial result, or an upload that nothing names.
-pub(super) fn is_expendable(record: &Stored, uses: &Uses, now: i64) -> bool {
-    let (id, age) = (Id::of_key(&record.key), now - record.value.time);
-    match record.value.state {
-        State::Counted => false,
-        _ if !id.is_upload() => !may_be_counted(record, uses),
-        State::Open => age > SENDING_TIME,
-        _ => age > FRESH_TIME && !uses.users.contains_key(id.group),
+/// The bundles of one namespace that may be deleted to make room.
+pub(super) fn expendable<'a>(records: &'a [Stored], uses: &Uses, now: i64) -> Vec<(Rank, &'a Stored)> {
+    let mut found = Vec::new();
+    for task in groups(records).flat_map(tasks) {
+        let kept = kept(task);
+        found.extend(task.iter().filter_map(|record| Some((rank(record, &kept, uses, now)?, record))));
+    }
+    found
+}
+
+fn rank(record: &Stored, kept: &[&Stored], uses: &Uses, now: i64) -> Option<Rank> {
+    let Bundle { state, time, .. } = record.value;
+    let need = uses.users.get(Id::of_key(&record.key).group).map(|user| user.need);
+    match (Kind::of(record), kept.iter().position(|it| it.key == record.key)) {
+        _ if state == State::Counted || may_be_counted(record, uses) => None,
+        _ if state == State::Open => (now - time > SENDING_TIME).then_some(Rank::Unused),
+        (Kind::Upload, _) => match need {
+            Some(Need::Retry | Need::Run) => None,
+            Some(Need::Rerun(end)) if end > time || now - time > FRESH_TIME => Some(Rank::OldCode),
+            None if now - time > FRESH_TIME => Some(Rank::Unused),
+            _ => Some(Rank::Fresh),
+        },
+        (_, None) => Some(Rank::Surplus),
+        (Kind::Checkpoints, _) if need.is_none() => Some(Rank::Superseded),
+        (Kind::Checkpoints, Some(at)) => (at > 0).then_some(Rank::Ancestor),
+        (Kind::Results, _) if kept[0].value.state == State::Counted => Some(Rank::Superseded),
+        (Kind::Results, _) => Some(Rank::Partial),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use apiserver_core::model::bundle::{key, split_key};
+    use apiserver_core::model::bundle::{Checkpoint, key};
 
     use super::*;
     use crate::files::uses::User;
@@ -110,8 +198,15 @@ mod tests {
     }
 
     fn uses() -> Uses {
-        let user = |id: &str| (id.to_owned(), User { name: String::new(), is_finished: true });
-        Uses { users: ["used", "used-again", "needed"].map(user).into(), uncounted: ["pending".to_owned()].into() }
+        let user = |(id, need): (&str, Need)| (id.to_owned(), User { name: String::new(), need });
+        let needs = [
+            ("used", Need::Retry),
+            ("used-again", Need::Run),
+            ("needed", Need::Retry),
+            ("ran", Need::Rerun(NOW + 1)),
+            ("ran-before", Need::Rerun(NOW - 1)),
+        ];
+        Uses { users: needs.map(user).into(), uncounted: ["pending".to_owned()].into() }
     }
 
     fn due(records: &[Stored]) -> Vec<(&str, Action)> {
@@ -139,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn results_expire_together_and_each_index_keeps_its_best() {
+    fn results_expire_together_and_each_index_keeps_its_attempts() {
         let records = [
             stored("expired/0/a", State::Counted, 40, None),
             stored("expired/1/a", State::Counted, 31, None),
@@ -150,23 +245,55 @@ mod tests {
             stored("retried/1/pending", State::Sealed, 2, None),
             stored("retried/1/second", State::Sealed, 1, None),
         ];
-        let expected = ["expired/0/a", "expired/1/a", "retried/0/late", "retried/1/first"];
+        let expected = ["expired/0/a", "expired/1/a"];
         assert_eq!(due(&records), expected.map(|id| (id, Action::Delete)));
+    }
+
+    fn pods(records: Vec<&Stored>) -> String {
+        records.iter().filter_map(|record| Id::of_key(&record.key).pod_uid).collect()
+    }
+
+    #[test]
+    fn an_index_keeps_its_latest_attempts_and_its_largest_whenever_they_arrive() {
+        let mut task = Vec::from_iter((0..9).map(|n| stored(&format!("job/0/{n}"), State::Sealed, n, None)));
+        task.iter_mut().zip(0..).for_each(|(record, n)| record.value.pod_created = Some(n));
+        assert_eq!(pods(kept(&task)), "87654");
+        (task[1].value.bytes, task[7].value.state) = (1, State::Counted);
+        assert_eq!(pods(kept(&task)), "7865431");
+        assert_eq!(due(&task), ["job/0/0", "job/0/2"].map(|id| (id, Action::Delete)));
+    }
+
+    #[test]
+    fn checkpoints_form_a_chain_whose_head_is_never_evicted() {
+        // A retry went back from c to b. The node of x was lost, and stored it last.
+        let history = [("a", 1, ""), ("b", 2, "a"), ("c", 3, "b"), ("d", 4, "b"), ("e", 5, "d"), ("x", 2, "a")];
+        let task = history.map(|(pod, sequence, parent)| {
+            let mut record = stored(&format!("needed/0/{pod}"), State::Sealed, (pod != "x").into(), None);
+            let parent = format!("needed/0/{parent}");
+            record.value.checkpoint = Some(Checkpoint { sequence, parent, ..Checkpoint::default() });
+            record
+        });
+        assert_eq!(pods(kept(&task)), "edb");
+        assert_eq!(pods(expendable(&task, &uses(), NOW).into_iter().map(|it| it.1).collect()), "abcdx");
     }
 
     #[test]
     fn only_partial_results_and_unused_uploads_make_room() {
         for (id, state, days, expected) in [
-            ("job/0/a", State::Counted, 9, false),
-            ("job/0/pending", State::Sealed, 9, false),
-            ("job/0/pending", State::Open, 9, false),
-            ("job/0/failed", State::Sealed, 0, true),
-            ("used", State::Sealed, 9, false),
-            ("fresh", State::Sealed, 0, false),
-            ("sending", State::Open, 0, false),
-            ("unused", State::Sealed, 1, true),
+            ("job/0/a", State::Counted, 9, None),
+            ("job/0/pending", State::Sealed, 9, None),
+            ("job/0/pending", State::Open, 9, None),
+            ("job/0/failed", State::Open, 0, None),
+            ("job/0/failed", State::Sealed, 0, Some(Rank::Partial)),
+            ("used", State::Sealed, 9, None),
+            ("fresh", State::Sealed, 0, Some(Rank::Fresh)),
+            ("ran", State::Sealed, 0, Some(Rank::OldCode)),
+            ("ran-before", State::Sealed, 0, Some(Rank::Fresh)),
+            ("sending", State::Open, 0, None),
+            ("unused", State::Sealed, 1, Some(Rank::Unused)),
         ] {
-            assert_eq!(is_expendable(&stored(id, state, days, None), &uses(), NOW), expected, "{id}");
+            let records = [stored(id, state, days, None)];
+            assert_eq!(expendable(&records, &uses(), NOW).first().map(|it| it.0), expected, "{id}");
         }
     }
 }

@@ -1,16 +1,21 @@
 //! The limits of a namespace and of the cluster, and making room within them.
 
+use std::collections::BTreeMap;
+
 use api::advice::Command;
 use api::status::{self, StatusError};
 use api::{files, quantity};
-use apiserver_core::model::bundle::{Bundle, Usage, split_key};
+use apiserver_core::model::bundle::{Bundle, Usage, key, split_key};
 use apiserver_core::model::resource::resource_of;
 use apiserver_core::storage::handles::Handles;
 use apiserver_core::storage::records::Record;
 use proto::core_v1::ResourceQuota;
+use proto::raftsman_v1::BundleIndex;
 
-use super::retention::is_expendable;
+use super::deletion::Cause;
+use super::retention::{Rank, expendable};
 use super::service::{Files, Namespace, namespaces};
+use super::sharing::Sharing;
 use super::uses::Uses;
 
 /// Without a ResourceQuota for files.
@@ -18,6 +23,8 @@ const NAMESPACE_BYTES: u64 = 25 << 30;
 const NAMESPACE_BUNDLES: u64 = 200_000;
 /// What a record takes in the store, with its key.
 const RECORD_BYTES: u64 = 768;
+/// How often a request evicts, because a victim may have changed or come into use.
+const EVICTION_ROUNDS: usize = 3;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Amount {
@@ -38,17 +45,45 @@ fn excess((used, limit): (Usage, Amount), added: Amount) -> Option<Amount> {
     (bytes > 0 || bundles > 0).then_some(Amount { bytes, bundles })
 }
 
-/// The oldest bundles that free `needed`. None at all if they cannot, so that nothing is deleted for a request that fails.
-fn choose(mut expendable: Vec<Record<Bundle>>, needed: Amount) -> Vec<Record<Bundle>> {
-    expendable.sort_by_key(|record| record.value.time);
-    let mut freed = Amount::default();
-    let last = expendable.iter().position(|record| {
-        freed = Amount { bytes: freed.bytes + record.value.bytes, bundles: freed.bundles + 1 };
-        freed.bytes >= needed.bytes && freed.bundles >= needed.bundles
+/// How many victims must go, given the bytes that each frees. `None` if all are not enough.
+fn enough(freed: impl IntoIterator<Item = u64>, needed: Amount) -> Option<usize> {
+    let mut sum = Amount::default();
+    let last = freed.into_iter().position(|bytes| {
+        sum = Amount { bytes: sum.bytes + bytes, bundles: sum.bundles + 1 };
+        sum.bytes >= needed.bytes && sum.bundles >= needed.bundles
     });
-    expendable.truncate(last.map_or(0, |last| last + 1));
-    expendable
+    last.map(|last| last + 1)
 }
+
+/// A checkpoint cannot wait, so it evicts the most. One partial result is worth no more than another.
+fn may_evict(new: &Bundle, rank: Rank) -> bool {
+    match rank {
+        _ if new.checkpoint.is_some() => true,
+        Rank::Fresh => false,
+        Rank::Partial => !new.partial,
+        _ => true,
+    }
+}
+
+/// A bundle that needs room.
+pub(super) struct Incoming<'a> {
+    pub namespace: &'a Namespace,
+    pub bundle: &'a Bundle,
+    pub index: &'a BundleIndex,
+    /// What it replaces.
+    pub old: Option<&'a Bundle>,
+}
+
+impl Incoming<'_> {
+    /// Whether it is a checkpoint of the same index as the bundle under `other`, and was made from a different one.
+    fn supersedes(&self, other: &str) -> bool {
+        let parent = self.bundle.checkpoint.as_ref().map(|it| key(&self.namespace.uid, &it.parent));
+        let task = |key: &str| key.rsplit_once('/').map(|(task, _)| task.to_owned());
+        parent.is_some_and(|parent| parent != other && task(&parent) == task(other))
+    }
+}
+
+type Candidate = (Rank, Record<Bundle>);
 
 fn full(scope: Scope, namespace: &str, (used, limit): (Usage, Amount), added: Amount) -> StatusError {
     let size = |bytes: u64| match bytes >> 20 {
@@ -111,50 +146,84 @@ impl Files {
             .any(|scope| excess(self.usage_and_limit(scope, namespace), Amount::default()).is_some())
     }
 
-    /// Checks that `new` fits in place of `old`, and deletes expendable bundles if that helps. A partial result evicts nothing.
-    pub(super) async fn make_room(
-        &self,
-        namespace: &Namespace,
-        new: &Bundle,
-        old: Option<&Bundle>,
-    ) -> Result<(), StatusError> {
-        let added =
-            Amount { bytes: new.bytes.saturating_sub(old.map_or(0, |old| old.bytes)), bundles: old.is_none().into() };
-        for scope in [Scope::Namespace, Scope::Cluster] {
-            let needed = || excess(self.usage_and_limit(scope, namespace), added);
-            if needed().is_some() && !new.partial {
-                let _alone = self.evicting.lock().await;
-                if let Some(needed) = needed() {
-                    let among =
-                        if scope == Scope::Cluster { namespaces(&self.handles) } else { vec![namespace.clone()] };
-                    Box::pin(self.evict(&among, needed)).await?;
-                }
-            }
-            if needed().is_some() {
-                return Err(full(scope, &namespace.name, self.usage_and_limit(scope, namespace), added));
-            }
-        }
-        Ok(())
+    /// The first limit that `new` exceeds, by how much, and the error for it.
+    fn shortage(&self, new: &Incoming<'_>, sharing: &Sharing) -> Option<(Scope, Amount, StatusError)> {
+        let bytes = new.bundle.bytes.saturating_sub(sharing.bytes + new.old.map_or(0, Bundle::charged));
+        let added = Amount { bytes, bundles: new.old.is_none().into() };
+        [Scope::Namespace, Scope::Cluster].into_iter().find_map(|scope| {
+            let state = self.usage_and_limit(scope, new.namespace);
+            Some((scope, excess(state, added)?, full(scope, &new.namespace.name, state, added)))
+        })
     }
 
-    async fn evict(&self, among: &[Namespace], needed: Amount) -> Result<(), StatusError> {
-        let (mut expendable, now) = (Vec::new(), self.now());
-        for namespace in among {
-            let mut records = self.records(&namespace.uid, "");
-            // Finding the users is expensive, and they can only protect more.
-            records.retain(|record| is_expendable(record, &Uses::default(), now));
-            if !records.is_empty() {
-                let uses = Uses::find(&self.handles, namespace).await?;
-                expendable.extend(records.into_iter().filter(|record| is_expendable(record, &uses, now)));
+    /// Checks that `new` fits, and deletes expendable bundles if that helps. Returns what it shares with the remaining ones.
+    pub(super) async fn make_room(&self, new: &Incoming<'_>) -> Result<Sharing, StatusError> {
+        let sharing = self.sharing(&new.namespace.uid, new.index).await?;
+        if self.shortage(new, &sharing).is_none() {
+            return Ok(sharing);
+        }
+        let _alone = self.evicting.lock().await;
+        // The ledger may be incomplete, and nothing is deleted on an estimate.
+        self.recount(&new.namespace.uid).await?;
+        let mut rounds = 0..EVICTION_ROUNDS;
+        loop {
+            let sharing = self.sharing(&new.namespace.uid, new.index).await?;
+            let Some((scope, needed, error)) = self.shortage(new, &sharing) else { return Ok(sharing) };
+            let among = if scope == Scope::Cluster { namespaces(&self.handles) } else { vec![new.namespace.clone()] };
+            if rounds.next().is_none() || !Box::pin(self.evict(&among, new, needed)).await? {
+                return Err(error);
             }
         }
-        let mut chosen = choose(expendable, needed);
-        for namespace in among {
-            let own = chosen.extract_if(.., |record| split_key(&record.key).0 == namespace.uid).collect();
-            self.delete_records(namespace, own, false).await?;
-        }
-        Ok(())
     }
+
+    /// Deletes nothing, and returns false, unless that frees `needed`.
+    async fn evict(&self, among: &[Namespace], new: &Incoming<'_>, needed: Amount) -> Result<bool, StatusError> {
+        let (mut candidates, now) = (Vec::<Candidate>::new(), self.now());
+        for namespace in among {
+            let records = self.records(&namespace.uid, "");
+            // Finding the users is expensive, and they can only protect more.
+            if !expendable(&records, &Uses::default(), now).is_empty() {
+                let uses = Uses::find(&self.handles, namespace).await?;
+                candidates.extend(expendable(&records, &uses, now).into_iter().map(|(rank, it)| (rank, it.clone())));
+            }
+        }
+        candidates.retain(|(_, record)| new.old.is_none_or(|old| old.directory != record.value.directory));
+        candidates.retain(|(rank, record)| *rank != Rank::Ancestor || new.supersedes(&record.key));
+        candidates.sort_by_key(|(rank, record)| (*rank, record.value.time));
+        // Nothing that cost compute goes if uploads are enough, even if the caller has to wait until they are old enough.
+        let Some(count) = self.count_victims(&candidates, new, needed).await? else { return Ok(false) };
+        let needs_results = candidates[count - 1].0 > Rank::Fresh;
+        candidates.retain(|(rank, _)| may_evict(new.bundle, *rank) && (needs_results || *rank <= Rank::Fresh));
+        let Some(count) = self.count_victims(&candidates, new, needed).await? else { return Ok(false) };
+        let mut victims = by_namespace(&candidates[..count]);
+        for namespace in among {
+            let own = victims.remove(namespace.uid.as_str()).unwrap_or_default();
+            self.delete_records(namespace, own, Cause::Evicted).await?;
+        }
+        Ok(true)
+    }
+
+    async fn count_victims(
+        &self,
+        candidates: &[Candidate],
+        new: &Incoming<'_>,
+        needed: Amount,
+    ) -> Result<Option<usize>, StatusError> {
+        let (mut freed, nothing) = (BTreeMap::new(), BundleIndex::default());
+        for (uid, victims) in by_namespace(candidates) {
+            let bytes = self.freed(uid, &victims, if uid == new.namespace.uid { new.index } else { &nothing }).await?;
+            freed.extend(victims.into_iter().map(|victim| victim.key).zip(bytes));
+        }
+        Ok(enough(candidates.iter().map(|(_, record)| freed[&record.key]), needed))
+    }
+}
+
+fn by_namespace(candidates: &[Candidate]) -> BTreeMap<&str, Vec<Record<Bundle>>> {
+    let mut all = BTreeMap::<_, Vec<_>>::new();
+    for (_, record) in candidates {
+        all.entry(split_key(&record.key).0).or_default().push(record.clone());
+    }
+    all
 }
 
 #[cfg(test)]
@@ -162,17 +231,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_oldest_go_and_only_if_that_makes_enough_room() {
-        let record =
-            |time| Record { key: String::new(), value: Bundle { time, bytes: 10, ..Bundle::default() }, revision: 1 };
-        let chosen = |bytes, bundles| {
-            Vec::from_iter(
-                choose([3, 1, 2].map(record).into(), Amount { bytes, bundles }).iter().map(|it| it.value.time),
-            )
-        };
-        assert_eq!(chosen(11, 0), [1, 2]);
-        assert_eq!(chosen(0, 1), [1]);
-        assert_eq!(chosen(30, 0), [1, 2, 3]);
-        assert_eq!(chosen(31, 0), [0; 0]);
+    fn only_its_own_index_evicts_an_earlier_checkpoint() {
+        let checkpoint = apiserver_core::model::bundle::Checkpoint { parent: "job/0/b".into(), ..Default::default() };
+        let bundle = &Bundle { checkpoint: Some(checkpoint), ..Bundle::default() };
+        let namespace = &Namespace { name: String::new(), uid: "ns".into() };
+        let new = Incoming { namespace, bundle, index: &BundleIndex::default(), old: None };
+        assert_eq!(["job/0/a", "job/0/b", "job/1/a"].map(|id| new.supersedes(&key("ns", id))), [true, false, false]);
+        assert!(!Incoming { bundle: &Bundle::default(), ..new }.supersedes(&key("ns", "job/0/a")));
+    }
+
+    #[test]
+    fn victims_go_only_if_that_makes_enough_room() {
+        let count = |(bytes, bundles)| enough([10; 3], Amount { bytes, bundles });
+        assert_eq!([(11, 0), (0, 1), (30, 0), (31, 0)].map(count), [Some(2), Some(1), Some(3), None]);
     }
 }

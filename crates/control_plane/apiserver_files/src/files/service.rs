@@ -8,16 +8,23 @@ use apiserver_core::auth::{Authorizer, OWN_GROUP};
 use apiserver_core::model::bundle::{self, Bundle};
 use apiserver_core::model::strategy;
 use apiserver_core::storage::handles::Handles;
+use apiserver_core::storage::job_record::BATCH;
 use apiserver_core::storage::records::{self, Record, Transaction};
 use parking_lot::Mutex;
+use proto::core_v1::Event;
 use proto::raftsman_v1::BundleIndex;
+use tokio::sync::broadcast;
 
+use super::ledger::Ledger;
 use super::metrics::Metrics;
 use super::objects::Objects;
 use crate::blobs::Config;
 use crate::blobs::store::cluster_prefix;
 
 pub(super) const SUBJECT: Subject<'static> = Subject { group: OWN_GROUP, resource: api::files::RESOURCE };
+/// The cluster version from which all servers keep attempts and checkpoints, share chunks, and record copies.
+pub(super) const EXTENDED_SINCE: u32 = 4;
+const EVENTS_QUEUED: usize = 128;
 
 /// Stores, lists, reads and deletes uploads and results.
 pub struct Files {
@@ -33,6 +40,8 @@ pub struct Files {
     pub(super) last_source: Mutex<String>,
     /// Held while room is made, so that concurrent requests do not each delete for the same shortage.
     pub(super) evicting: tokio::sync::Mutex<()>,
+    pub(super) ledger: Ledger,
+    pub(super) events: broadcast::Sender<Event>,
     /// Half of the CPUs, so that hashing chunks leaves time for Raft and Leases.
     cpus: tokio::sync::Semaphore,
 }
@@ -60,8 +69,15 @@ impl Files {
             indexes: Mutex::default(),
             last_source: Mutex::default(),
             evicting: tokio::sync::Mutex::default(),
+            ledger: Ledger::default(),
+            events: broadcast::Sender::new(EVENTS_QUEUED),
             cpus: tokio::sync::Semaphore::new(std::thread::available_parallelism().map_or(1, usize::from).div_ceil(2)),
         })
+    }
+
+    /// The Events that the caller is to create. Only the registry can write objects.
+    pub fn events(&self) -> broadcast::Receiver<Event> {
+        self.events.subscribe()
     }
 
     /// Compresses or hashes outside the runtime's workers.
@@ -107,6 +123,22 @@ impl Files {
     ) -> Result<Option<Record<Bundle>>, StatusError> {
         let write = Transaction::default().require(&old.key, old.revision).put(&old.key, &value);
         Ok(self.handles.records().commit(write).await?.map(|revision| Record { key: old.key.clone(), value, revision }))
+    }
+
+    /// Writes changed records in batches. Returns false if a batch was skipped, because a revision is outdated.
+    pub(super) async fn rewrite_all(&self, changed: &[Record<Bundle>]) -> Result<bool, StatusError> {
+        let mut is_done = true;
+        for batch in changed.chunks(BATCH) {
+            let add = |all: Transaction, it: &Record<Bundle>| all.require(&it.key, it.revision).put(&it.key, &it.value);
+            let write = batch.iter().fold(Transaction::default(), add);
+            is_done &= self.handles.records().commit(write).await?.is_some();
+        }
+        Ok(is_done)
+    }
+
+    /// The record of the bundle in `directory`, unless that has been deleted or replaced.
+    pub(super) fn current(&self, key: &str, directory: &str) -> Option<Record<Bundle>> {
+        records::get::<Bundle>(&self.handles.caches, key).ok()?.filter(|record| record.value.directory == directory)
     }
 
     /// Looks in the cache. An error is final only on a cache that is as new as the store.

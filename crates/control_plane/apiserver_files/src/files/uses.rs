@@ -13,6 +13,7 @@ use apiserver_core::model::workload;
 use apiserver_core::storage::cache::CachedObject;
 use apiserver_core::storage::handles::Handles;
 use apiserver_core::storage::job_record::BATCH;
+use apiserver_core::storage::job_record::index::Entry;
 use proto::batch_v1::{CronJob, Job};
 use proto::core_v1::{Pod, PodTemplate};
 
@@ -23,16 +24,31 @@ use super::service::Namespace;
 pub(super) struct User {
     /// Such as "CronJob nightly".
     pub name: String,
-    /// It has finished, so only a retry would need them.
-    pub is_finished: bool,
+    pub need: Need,
+}
+
+/// What would fail without the files, in rising order of importance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Need {
+    /// The rerun of a successful Job that has been deleted. It had ended by this time, in Unix milliseconds.
+    Rerun(i64),
+    /// The retry of any other finished work.
+    Retry,
+    /// A CronJob, or unfinished work.
+    Run,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Uses {
-    /// By digest or `resultsId`: one user, and an unfinished one if there is any.
+    /// By digest or `resultsId`: the user with the greatest need.
     pub users: BTreeMap<String, User>,
     /// The UIDs of Pods that their Job may still count as a success.
     pub uncounted: BTreeSet<String>,
+}
+
+fn need_of(entry: &Entry) -> Need {
+    // Its end was rounded down to a second.
+    if entry.result == COMPLETE { Need::Rerun(entry.end.timestamp_millis() + 1000) } else { Need::Retry }
 }
 
 impl Uses {
@@ -55,14 +71,15 @@ impl Uses {
         let Some(finished) = object.finished() else { return self.add_live(&*object.decode()) };
         for id in &finished.needed_files {
             let name = format!("{} {}", object.resource().info.kind, object.name());
-            self.add(id, &User { name, is_finished: true });
+            self.add(id, &User { name, need: Need::Retry });
         }
     }
 
     fn add_live(&mut self, object: &dyn Object) {
         let (metadata, is_finished) = (object.metadata(), workload::is_finished(object));
         let phase = object.downcast_ref::<Pod>().map(|pod| pod.status.as_ref().map_or("", |status| &status.phase));
-        let user = User { name: format!("{} {}", object.kind().kind, metadata.name), is_finished };
+        let need = if is_finished { Need::Retry } else { Need::Run };
+        let user = User { name: format!("{} {}", object.kind().kind, metadata.name), need };
         self.add_needed(object, &user);
         // A more frequent CronJob reads the latest run of a rare one.
         let runs =
@@ -71,7 +88,7 @@ impl Uses {
             .filter(|run| run.result == COMPLETE && run.manual_time.is_none())
             .max_by_key(|run| cron_records::time_of(run));
         if let Some(summary) = latest.and_then(|run| run.summary.as_ref()) {
-            self.add(&summary.results_id, &User { is_finished: true, ..user });
+            self.add(&summary.results_id, &User { need: Need::Retry, ..user });
         }
         if phase.is_some_and(|phase| phase != "Failed") && meta::has_finalizer(metadata, JOB_TRACKING) {
             self.uncounted.insert(metadata.uid.clone());
@@ -81,23 +98,28 @@ impl Uses {
     async fn add_history(&mut self, handles: &Handles, namespace_uid: Arc<str>) -> Result<(), StatusError> {
         let (mut templates, mut unsuccessful) = (BTreeMap::new(), Vec::new());
         for entry in handles.history.index().namespace(&namespace_uid).iter().flat_map(|all| all.records.values()) {
-            templates.extend(entry.template.clone().map(|hash| (hash, entry.clone())));
+            if let Some(hash) = &entry.template {
+                let known = templates.entry(hash.clone()).or_insert_with(|| entry.clone());
+                if need_of(entry) > need_of(known) {
+                    *known = entry.clone();
+                }
+            }
             if entry.result != COMPLETE {
                 unsuccessful.push((namespace_uid.clone(), entry.clone()));
             }
         }
-        let user = |name: &str| User { name: format!("Job {name} (history)"), is_finished: true };
+        let user = |name: &str, need| User { name: format!("Job {name} (history)"), need };
         let (hashes, entries): (Vec<_>, Vec<_>) = templates.into_iter().unzip();
         for (hashes, entries) in hashes.chunks(BATCH).zip(entries.chunks(BATCH)) {
             for (template, entry) in
                 handles.history.templates_by_hash(&namespace_uid, hashes).await?.iter().zip(entries)
             {
-                self.add_needed(template, &user(&entry.name));
+                self.add_needed(template, &user(&entry.name, need_of(entry)));
             }
         }
         for batch in unsuccessful.chunks(BATCH) {
             for job in handles.history.read(batch).await?.into_iter().filter_map(|record| record.job) {
-                let user = user(&Object::metadata(&job).name);
+                let user = user(&Object::metadata(&job).name, Need::Retry);
                 workload::needed_results(&job).for_each(|id| self.add(id, &user));
             }
         }
@@ -105,11 +127,11 @@ impl Uses {
     }
 
     fn add_needed(&mut self, object: &dyn Object, user: &User) {
-        workload::needed_files(object, user.is_finished).for_each(|id| self.add(id, user));
+        workload::needed_files(object, user.need < Need::Run).for_each(|id| self.add(id, user));
     }
 
     fn add(&mut self, id: &str, user: &User) {
-        if self.users.get(id).is_none_or(|known| known.is_finished && !user.is_finished) {
+        if self.users.get(id).is_none_or(|known| known.need < user.need) {
             self.users.insert(id.to_owned(), user.clone());
         }
     }

@@ -1,25 +1,31 @@
 //! Begin, Put and Seal.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api::files::{self, SINCE};
 use api::status::{self, StatusError};
-use apiserver_core::model::bundle::{Bundle, Id, NO_STORE, State, key};
+use apiserver_core::model::bundle::{Bundle, Checkpoint, Id, NO_STORE, State, key, split_key};
 use apiserver_core::model::context::RequestContext;
 use apiserver_core::model::keys::FILE_STORES;
-use apiserver_core::storage::records::{Record, Update};
+use apiserver_core::storage::records::{Record, Transaction, Update};
 use apiserver_core::storage::version;
 use bundle::chunk;
 use prost::Message;
-use proto::raftsman_v1::{BeginBundleRequest, BundleIndex, BundleProgress, BundleRef};
+use proto::raftsman_v1::{BeginBundleRequest, BundleIndex, BundleProgress, BundleRef, CheckpointOrigin};
 
 use super::objects::{INDEX, Objects};
-use super::replica::{chunk_at, missing, object_name};
+use super::replica::{chunk_at, object_name};
+use super::retention::kept;
+use super::room::Incoming;
 use super::service::{Files, Namespace, SUBJECT};
+use super::sharing::Sharing;
 use crate::blobs::holders;
 
 const NAME_BYTES_MAX: usize = 128;
 const CREATOR_BYTES_MAX: usize = 256;
+const WARNING_BYTES_MAX: usize = 256;
+const ID_BYTES_MAX: usize = 160;
 
 fn begin_again() -> StatusError {
     status::failure(409, "Conflict", "the bundle has not been begun at this server, or has expired; call Begin again")
@@ -27,6 +33,16 @@ fn begin_again() -> StatusError {
 
 fn invalid(error: chunk::Error) -> StatusError {
     status::bad_request(error.to_string())
+}
+
+fn checkpoint(origin: CheckpointOrigin, id: &str) -> Result<Checkpoint, StatusError> {
+    let CheckpointOrigin { sequence, parent, rewinds, continuations, job_uid } = origin;
+    if parent == id || parent.len().max(job_uid.len()) > ID_BYTES_MAX {
+        return Err(status::bad_request(format!(
+            "a checkpoint cannot be its own parent, and its IDs must have at most {ID_BYTES_MAX} bytes"
+        )));
+    }
+    Ok(Checkpoint { sequence, parent, rewinds, continuations, job_uid })
 }
 
 /// The record after a Begin of `new`.
@@ -43,17 +59,17 @@ fn begun(old: Option<Bundle>, new: &Bundle) -> Result<Bundle, StatusError> {
         // The caller is about to use it, so its expiry starts over, and a deletion in progress fails.
         state => {
             let state = if state == State::Open { State::Open } else { State::Sealed };
-            Ok(Bundle { state, time: new.time, partial: new.partial, unused_since: None, ..old })
+            let (warning, checkpoint) = (new.warning.clone(), new.checkpoint.clone());
+            Ok(Bundle { state, time: new.time, partial: new.partial, warning, checkpoint, unused_since: None, ..old })
         }
     }
 }
 
-/// The directories of the creator's latest sealed and latest interrupted upload, preferably of the same name.
-fn bases(uploads: &[Record<Bundle>], new: &Bundle) -> Vec<String> {
+/// The creator's latest sealed and latest interrupted upload, preferably of the same name.
+fn bases(uploads: &[Record<Bundle>], new: &Bundle) -> Vec<Record<Bundle>> {
     let latest = |state: State| {
-        let own =
-            uploads.iter().map(|record| &record.value).filter(|old| old.creator == new.creator && old.state == state);
-        own.max_by_key(|old| (old.name == new.name, old.time)).map(|old| old.directory.clone())
+        let own = uploads.iter().filter(|old| old.value.creator == new.creator && old.value.state == state);
+        own.max_by_key(|old| (old.value.name == new.name, old.value.time)).cloned()
     };
     [State::Sealed, State::Open].into_iter().filter_map(latest).collect()
 }
@@ -78,10 +94,17 @@ impl Files {
             bytes,
             directory: uuid::Uuid::new_v4().to_string(),
             time: self.now(),
+            created: self.now(),
             ..Bundle::default()
         };
         let (id, new) = if let Some(source) = result {
             let id = self.result_id(ctx, &namespace, &source).await?;
+            let new = Bundle {
+                pod_created: self.pod_created(&namespace, &source),
+                warning: api::meta::cut(&source.warning, WARNING_BYTES_MAX).replace(char::is_control, " "),
+                checkpoint: source.checkpoint.map(|origin| checkpoint(origin, &id)).transpose()?,
+                ..new
+            };
             (id, Bundle { name: source.job, creator: source.node, pod: source.pod, partial: source.partial, ..new })
         } else {
             self.authorize(ctx, "create", &namespace, &new.digest)?;
@@ -93,15 +116,21 @@ impl Files {
             self.handles.caches.consistent().await?;
             let new = Bundle { name, creator: api::meta::cut(&ctx.identity.name, CREATOR_BYTES_MAX).to_owned(), ..new };
             let bases = bases(&self.records(&self.namespace(&namespace)?.uid, "sha256:"), &new);
+            // Another server may have sealed them a moment ago.
+            for base in &bases {
+                self.offer(base).await?;
+            }
+            let bases = bases.into_iter().map(|base| base.value.directory).collect();
             (new.digest.clone(), Bundle { bases, ..new })
         };
         chunk::validate(&index).map_err(invalid)?;
         let objects = self.writable().await?;
-        let bundle = self.reserve(objects, &self.namespace(&namespace)?, &id, &new).await?;
+        let namespace = self.namespace(&namespace)?;
+        let bundle = Box::pin(self.reserve(&namespace, &id, new, &index)).await?;
         if objects.get(&bundle.directory, INDEX).await?.is_none() {
             self.or_elsewhere(objects.put(&bundle.directory, INDEX, index.encode_to_vec()).await).await?;
         }
-        let missing = missing(objects, &bundle, &index).await?.ok_or_else(begin_again)?;
+        let missing = self.missing(&namespace.uid, &bundle, &index).await?.ok_or_else(begin_again)?;
         Ok(progress(&id, missing.into_values(), false))
     }
 
@@ -138,18 +167,24 @@ impl Files {
     /// Writes the record, which counts against the limits from then on.
     async fn reserve(
         &self,
-        objects: &Objects,
         namespace: &Namespace,
         id: &str,
-        new: &Bundle,
+        mut new: Bundle,
+        index: &BundleIndex,
     ) -> Result<Bundle, StatusError> {
-        let old = self.record(&namespace.name, id)?.map(|record| record.value);
-        if old.as_ref().is_none_or(|old| old.digest != new.digest) {
-            self.make_room(namespace, new, old.as_ref()).await?;
-            self.or_elsewhere(objects.require_space(new.bytes)).await?;
+        let (old, mut sharing) = (self.record(&namespace.name, id)?, Sharing::default());
+        let (revision, old) = old.map_or((0, None), |old| (old.revision, Some(old.value)));
+        if begun(old.clone(), &new)?.directory == new.directory {
+            sharing = self.make_room(&Incoming { namespace, bundle: &new, index, old: old.as_ref() }).await?;
+            (new.shared, new.has_links) = (sharing.bytes, !sharing.links.is_empty());
+            self.or_elsewhere(self.own_objects()?.require_space(new.charged())).await?;
         }
-        let (records, key) = (self.handles.records(), key(&namespace.uid, id));
-        let stored = records.update(&key, |old| begun(old, new).map(|it| (Update::Put(it.clone()), it))).await?;
+        let (records, key, new) = (self.handles.records(), key(&namespace.uid, id), &new);
+        let stored = if new.has_links {
+            self.create_linked(&key, revision, new, &sharing).await.map(|()| new.clone())?
+        } else {
+            records.update(&key, |old| begun(old, new).map(|it| (Update::Put(it.clone()), it))).await?
+        };
         // Another request may have taken the same room. The cache now has every earlier reservation.
         if stored.directory == new.directory && self.is_overdrawn(namespace) {
             let undo =
@@ -158,6 +193,25 @@ impl Files {
             return Err(status::service_unavailable("another upload has just taken the remaining space; try again"));
         }
         Ok(stored)
+    }
+
+    /// The module `links` explains the order.
+    async fn create_linked(
+        &self,
+        key: &str,
+        revision: i64,
+        new: &Bundle,
+        sharing: &Sharing,
+    ) -> Result<(), StatusError> {
+        let objects = self.own_objects()?;
+        objects.put_links(&new.directory, &sharing.links).await?;
+        let write = Transaction::default().require(key, revision).put(key, new);
+        let write = sharing.sources.iter().fold(write, |all, source| all.require(&source.key, source.revision));
+        if self.handles.records().commit(write).await?.is_none() {
+            objects.remove(&new.directory, &BTreeSet::new()).await?;
+            return Err(status::service_unavailable("a bundle with the same chunks has just changed; try again"));
+        }
+        Ok(())
     }
 
     /// A bundle that the caller may write, and that has been begun at this server.
@@ -197,18 +251,27 @@ impl Files {
             chunk::decompress(&expected, &frame).map(|_| frame)
         };
         let frame = self.compute(verify).await?.map_err(invalid)?;
+        // A separate copy of a shared chunk would take space that no quota counts.
+        let may_be_shared = record.value.shared > 0 || record.value.state != State::Open;
+        if may_be_shared && objects.get(&record.value.directory, &name).await?.is_some() {
+            return Ok(());
+        }
         self.or_elsewhere(objects.put(&record.value.directory, &name, frame).await).await
     }
 
     pub async fn seal(&self, ctx: &RequestContext, at: &BundleRef) -> Result<BundleProgress, StatusError> {
         let (objects, record, index) = self.open(ctx, at).await?;
-        let missing = missing(objects, &record.value, &index).await?.ok_or_else(begin_again)?;
-        if !missing.is_empty() || !self.replicate(objects, &record).await? {
-            return Ok(progress(&at.id, missing.into_values(), false));
-        }
+        let (namespace_uid, id) = (split_key(&record.key).0, Id::parse(&at.id));
+        let missing = self.missing(namespace_uid, &record.value, &index).await?.ok_or_else(begin_again)?;
+        let copies = if missing.is_empty() { self.replicate(objects, &record).await? } else { None };
+        let Some(copies) = copies else { return Ok(progress(&at.id, missing.into_values(), false)) };
         let seal = |current: Option<Bundle>| {
             let current =
                 current.filter(|current| current.directory == record.value.directory).ok_or_else(begin_again)?;
+            if current.checkpoint.is_some() && current.state == State::Open {
+                self.unfinished_pod(&at.namespace, &current.pod, id.pod_uid.unwrap_or_default())?;
+            }
+            let current = Bundle { copies: copies.clone(), ..current };
             let update = match current.state {
                 State::Sealed | State::Counted if !current.lost => Update::Keep,
                 State::Sealed | State::Counted => Update::Put(Bundle { lost: false, bases: Vec::new(), ..current }),
@@ -219,6 +282,17 @@ impl Files {
             Ok((update, ()))
         };
         self.handles.records().update(&record.key, seal).await?;
+        if let Some(sealed) = self.current(&record.key, &record.value.directory) {
+            self.offer(&sealed).await?;
+        }
+        // A task can store thousands of checkpoints between two sweeps.
+        if record.value.checkpoint.is_some() {
+            let task = self.records(namespace_uid, &files::result_bundle(id.group, id.index, ""));
+            let kept = kept(&task);
+            let surplus =
+                Vec::from_iter(task.iter().filter(|it| it.value.state != State::Open && !kept.contains(it)).cloned());
+            self.erase(&surplus).await?;
+        }
         Ok(progress(&at.id, [], true))
     }
 }

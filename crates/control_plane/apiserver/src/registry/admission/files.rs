@@ -57,9 +57,9 @@ impl Plugin for Files {
             return Ok(());
         }
         let reject = |cause: &str| Err(status::forbidden(target.resource.info, target.name, cause));
-        if request.old.is_none() && files::collected(spec).is_some() {
+        if request.old.is_none() && files::stored(spec).is_some() {
             if object.kind().kind == "Pod" && controller_of(object.metadata()).is_none_or(|owner| owner.kind != "Job") {
-                return reject("only the Pods of a Job can collect files");
+                return reject("only the Pods of a Job can collect files or have a checkpoint");
             }
             if registry.caches.side.values(keys::FILE_STORES).is_empty() {
                 return reject(bundle::NO_STORE);
@@ -72,8 +72,10 @@ impl Plugin for Files {
             let record = records::get::<Bundle>(&registry.caches, &bundle::key(&namespace_uid, digest))?;
             let Some(record) = record.filter(|record| record.value.state == State::Sealed && !record.value.lost) else {
                 let namespace = target.namespace;
+                let notice = apiserver_files::files::eviction_notice(&registry.caches, &namespace_uid, digest);
+                let cause = notice.map(|notice| format!(": {notice}")).unwrap_or_default();
                 return reject(&format!(
-                    "upload {digest} is not stored in namespace {namespace}; upload the files again with `raftsman files upload`"
+                    "upload {digest} is not stored in namespace {namespace}{cause}; upload the files again with `raftsman files upload`"
                 ));
             };
             effects.conditions.push(Condition { key: record.key, revision: record.revision });

@@ -3,6 +3,7 @@
 use api::field::quote;
 use api::status::{self, StatusError};
 use apiserver_core::storage::client::{self, health, unavailable};
+use apiserver_files::files::{Copies, require_other_copies};
 use proto::etcd;
 use proto::etcdserverpb::Member;
 use proto::raftsman_v1::StoreMember;
@@ -15,7 +16,7 @@ impl Joins {
     }
 
     /// `wanted` is a name or a hexadecimal ID.
-    pub(crate) async fn remove_member(&self, wanted: &str) -> Result<StoreMember, StatusError> {
+    pub(crate) async fn remove_member(&self, wanted: &str, force: bool) -> Result<StoreMember, StatusError> {
         apiserver_core::auth::audit::name(wanted);
         let members = self.members().await?;
         let by_name = members.iter().find(|member| !wanted.is_empty() && member.name == wanted);
@@ -25,6 +26,11 @@ impl Joins {
             let message = format!("member {} not found; the members are {known}", quote(wanted));
             return Err(status::failure(404, "NotFound", message));
         };
+        if !force {
+            let (names, caches) = (Vec::from_iter(members.iter().map(|it| it.name.clone())), &self.registry.caches);
+            let read = || async { caches.consistent().await.map(|_| Copies::cached(caches)) };
+            require_other_copies(&member.name, &names, read).await?;
+        }
         match client::membership::remove(self.registry.committer.storage(), member.id).await {
             Ok(()) => Ok(shown(member.clone())),
             Err(error) if is_quorum_refusal(&error) => Err(conflict(format!(
