@@ -30,6 +30,7 @@ pub mod network_view;
 mod object;
 pub mod output;
 pub mod peers;
+pub mod pod_files;
 pub mod queue;
 mod queues;
 pub mod recorder;

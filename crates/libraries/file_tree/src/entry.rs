@@ -8,6 +8,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use nix::fcntl::OFlag;
 use tar::{EntryType, Header};
@@ -63,7 +64,8 @@ pub struct Entry {
     pub size: u64,
     root: Arc<Root>,
     mode: u32,
-    mtime: u64,
+    mtime: Duration,
+    keeps_mtime: bool,
     version: u64,
 }
 
@@ -80,16 +82,33 @@ impl Entry {
         } else {
             return Err(Error::Special(root.source_of(name)));
         };
-        let (mode, mtime) = (metadata.mode() & 0o777, metadata.mtime().try_into().unwrap_or(0));
+        let mtime = Duration::new(metadata.mtime().try_into().unwrap_or(0), metadata.mtime_nsec() as u32);
         Ok(Entry {
             name: relative_name(name)?,
             kind,
             size,
             root: root.clone(),
-            mode,
+            mode: metadata.mode() & 0o777,
             mtime,
+            keeps_mtime: false,
             version: version(metadata),
         })
+    }
+
+    /// Adds the mtime, whatever the [`Attributes`]. Its nanoseconds need a pax header.
+    pub fn with_mtime(self) -> Entry {
+        Entry { keeps_mtime: true, ..self }
+    }
+
+    /// Since the Unix epoch.
+    pub fn mtime(&self) -> Duration {
+        self.mtime
+    }
+
+    /// The entry for the open file as it is now; `None` unless that is a regular file.
+    pub(crate) fn refreshed(&self, file: &File) -> Option<Entry> {
+        let entry = Entry::new(&self.root, &self.name, &file.metadata().ok().filter(Metadata::is_file)?).ok()?;
+        Some(Entry { keeps_mtime: self.keeps_mtime, ..entry })
     }
 
     pub fn source(&self) -> PathBuf {
@@ -104,6 +123,7 @@ impl Entry {
         };
         extension(self.name.as_os_str().as_bytes())
             + extension(self.target())
+            + u64::from(self.keeps_mtime) * 2 * BLOCK
             + BLOCK
             + self.size.next_multiple_of(BLOCK)
     }
@@ -114,7 +134,15 @@ impl Entry {
 
     pub(crate) fn headers(&self, attributes: Attributes) -> Vec<u8> {
         let name = self.name.as_os_str().as_bytes();
-        let mut bytes = Vec::new();
+        let (mut bytes, seconds) = (Vec::new(), self.mtime.as_secs());
+        if self.keeps_mtime {
+            // A record starts with its own length, which here has two digits.
+            let record = format!(" mtime={seconds}.{:09}\n", self.mtime.subsec_nanos());
+            let record = format!("{}{record}", record.len() + 2);
+            bytes.extend(header(EntryType::XHeader, b"././@PaxHeader", b"", record.len() as u64, 0o644, 0).as_bytes());
+            bytes.extend(record.as_bytes());
+            bytes.resize(2 * BLOCK as usize, 0);
+        }
         for (kind, text) in [(EntryType::GNULongName, name), (EntryType::GNULongLink, self.target())] {
             if text.len() > SHORT_NAME_MAX {
                 bytes.extend(header(kind, b"././@LongLink", b"", text.len() as u64 + 1, 0o644, 0).as_bytes());
@@ -127,11 +155,12 @@ impl Entry {
             Kind::File => EntryType::Regular,
             Kind::Symlink(_) => EntryType::Symlink,
         };
-        let (mode, mtime) = match attributes {
-            Attributes::Preserved => (self.mode, self.mtime),
-            Attributes::Normalized if self.kind == Kind::File && self.mode & 0o111 == 0 => (0o644, 0),
-            Attributes::Normalized => (0o755, 0),
+        let mode = match attributes {
+            Attributes::Preserved => self.mode,
+            Attributes::Normalized if self.kind == Kind::File && self.mode & 0o111 == 0 => 0o644,
+            Attributes::Normalized => 0o755,
         };
+        let mtime = if self.keeps_mtime || attributes == Attributes::Preserved { seconds } else { 0 };
         bytes.extend(header(kind, name, self.target(), self.size, mode, mtime).as_bytes());
         bytes
     }

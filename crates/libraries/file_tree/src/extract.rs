@@ -13,7 +13,8 @@ use std::time::{Duration, SystemTime};
 
 use nix::errno::Errno;
 use nix::fcntl::{AtFlags, OFlag, openat, renameat};
-use nix::sys::stat::{Mode, SFlag, fchmod, fstatat, mkdirat};
+use nix::sys::stat::{Mode, SFlag, UtimensatFlags, fchmod, fstatat, mkdirat, utimensat};
+use nix::sys::time::TimeSpec;
 use nix::unistd::{UnlinkatFlags, symlinkat, unlinkat};
 use tar::EntryType;
 
@@ -102,7 +103,7 @@ struct Extractor<'a> {
     /// Parents that were created without an entry of their own.
     implied_directories: u64,
     /// The modes and mtimes of new directories, which are set after their content is written.
-    deferred: Vec<(PathBuf, u32, SystemTime)>,
+    deferred: Vec<(PathBuf, Option<u32>, SystemTime)>,
     buffer: Vec<u8>,
 }
 
@@ -128,8 +129,8 @@ impl Extractor<'_> {
             let Ok(directory) = self.open_existing(&name, DIRECTORY) else {
                 continue;
             };
-            let set =
-                directory.set_modified(mtime).and_then(|()| directory.set_permissions(Permissions::from_mode(mode)));
+            let set_mode = |mode| directory.set_permissions(Permissions::from_mode(mode));
+            let set = directory.set_modified(mtime).and_then(|()| mode.map_or(Ok(()), set_mode));
             set.map_err(Error::writing(&self.directory.join(name)))?;
         }
         Ok(self.summary)
@@ -150,14 +151,15 @@ impl Extractor<'_> {
         self.summary.files += u64::from(!is_directory);
         self.options.limits.check(self.summary.entries, 0)?;
         let mode = entry.header().mode().map_err(Error::Archive)? & 0o777;
-        let mtime = entry.header().mtime().ok().filter(|seconds| PLAUSIBLE_MTIMES.contains(seconds));
-        let mtime = mtime.map_or(self.now, |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds));
+        let recorded = recorded_mtime(entry);
+        let mtime = recorded.map_or(self.now, |since_epoch| SystemTime::UNIX_EPOCH + since_epoch);
         let target = entry.link_name().map_err(Error::Archive)?.unwrap_or_default().into_owned();
         let place = Place { parent: self.open_parent(parent)?, leaf, path: self.directory.join(&name) };
         match kind {
             _ if is_directory => {
                 let (_, is_new) = place.make_directory(self.options)?;
-                if is_new && self.options.modes == Modes::Preserved {
+                let mode = (self.options.modes == Modes::Preserved).then_some(mode);
+                if is_new && (mode.is_some() || recorded.is_some()) {
                     self.deferred.push((name, mode, mtime));
                 }
                 Ok(())
@@ -170,7 +172,12 @@ impl Extractor<'_> {
                 self.file(&place, entry.size(), entry, mode, mtime)
             }
             EntryType::Symlink => {
-                place.install(self.options.overwrite, |name| symlinkat(&target, &place.parent, name), Ok)
+                place.install(self.options.overwrite, |name| symlinkat(&target, &place.parent, name), Ok)?;
+                if let Some(time) = recorded.map(TimeSpec::from_duration) {
+                    // Some file systems have no times for links.
+                    utimensat(&place.parent, leaf, &time, &time, UtimensatFlags::NoFollowSymlink).ok();
+                }
+                Ok(())
             }
             // A hard link becomes a copy, so that it counts against the limit and shares no inode with an older file.
             EntryType::Link => {
@@ -238,6 +245,22 @@ impl Extractor<'_> {
         }
         openat(&parent, name.file_name().unwrap_or_default(), flags, Mode::empty()).map(File::from)
     }
+}
+
+/// The mtime since the Unix epoch, if it is plausible. A pax header takes precedence.
+fn recorded_mtime(entry: &mut tar::Entry<impl Read>) -> Option<Duration> {
+    // For a pax header that it has not recognized, the tar crate would read the whole entry into memory.
+    if entry.header().entry_type().is_pax_local_extensions() {
+        return None;
+    }
+    let whole = entry.header().mtime().ok().map(Duration::from_secs);
+    let mut records = entry.pax_extensions().ok()?.into_iter().flatten().flatten();
+    let precise = records.find(|record| record.key_bytes() == b"mtime").and_then(|record| {
+        let text = record.value().ok()?;
+        let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));
+        Some(Duration::new(seconds.parse().ok()?, format!("{fraction:0<9.9}").parse().ok()?))
+    });
+    precise.or(whole).filter(|time| PLAUSIBLE_MTIMES.contains(&time.as_secs()))
 }
 
 /// A name in an open directory.

@@ -3,6 +3,7 @@
 //! [`Writer`] streams an archive. [`Archive`] produces any range of the same bytes on demand, without storing them.
 
 mod archive;
+mod collect;
 mod entry;
 mod error;
 mod extract;
@@ -12,6 +13,7 @@ mod tests;
 mod writer;
 
 pub use archive::Archive;
+pub use collect::{Collector, PathError, Warnings};
 pub use entry::{Attributes, END_BYTES, Entry, Kind, Root, children, relative_name};
 pub use error::Error;
 pub use extract::{Modes, Options, Overwrite, extract};

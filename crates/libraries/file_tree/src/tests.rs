@@ -178,3 +178,62 @@ fn a_stream_becomes_one_file_up_to_the_limit() {
     assert_eq!(fs::read(dir.path().join("stdin")).unwrap(), [1; 512]);
     assert!(matches!(wrap_stream(&[1; 513][..], "stdin", &file, limits), Err(Error::TooLarge(_))));
 }
+
+/// Runs a script in a volume at /work, and returns the archive of its collected paths, and the warnings.
+fn collect(script: &str, paths: &[&str]) -> Result<(Vec<u8>, String), PathError> {
+    let (volume, mut archive, mut warnings) = (tempdir().unwrap(), Archive::default(), Warnings::default());
+    assert!(Command::new("sh").args(["-ec", script]).current_dir(&volume).status().unwrap().success());
+    let mut collector = Collector::new(volume.path(), vec!["/work".into()], false);
+    paths.iter().try_for_each(|path| collector.add(path.as_ref()))?;
+    collector.walk(&mut warnings, |entry, _| {
+        archive.push(entry.with_mtime());
+        Ok(())
+    })?;
+    Ok((archive.read(0..archive.bytes())?.0, warnings.lines().collect()))
+}
+
+#[test]
+fn collected_entries_keep_their_nanoseconds_also_for_gnu_tar() {
+    let long = "n".repeat(200);
+    let script = format!("mkdir d; touch d/f {long}; ln -s d l; touch -hd @1700000000.001234567 *");
+    let (bytes, own, gnu) = (collect(&script, &["."]).unwrap().0, tempdir().unwrap(), tempdir().unwrap());
+    extract(&bytes[..], own.path(), OPTIONS).unwrap();
+    fs::write(gnu.path().join("tar"), bytes).unwrap();
+    assert!(Command::new("tar").args(["-xf", "tar"]).current_dir(&gnu).status().unwrap().success());
+    for path in [&own, &gnu].into_iter().flat_map(|dir| ["d", "l", &long].map(|name| dir.path().join(name))) {
+        let metadata = path.symlink_metadata().unwrap();
+        assert_eq!((metadata.mtime(), metadata.mtime_nsec()), (1_700_000_000, 1_234_567), "{path:?}");
+    }
+}
+
+#[test]
+fn collected_links_work_without_the_volume() {
+    let script = "mkdir out run; echo 1 | tee out/a run/b other; ln -s /work/run latest; ln -s out/a hop
+        ln -s /work/out/a run/up; cd out; ln -s /work/out/a abs; ln -s abs chain; ln -s ../hop round
+        ln -s /work/other copy; ln -s ../run/b renamed; ln -s /workspace/a outside";
+    let ((bytes, warnings), copy) = (collect(script, &["out/", "latest", "out/a"]).unwrap(), tempdir().unwrap());
+    extract(&bytes[..], copy.path(), Options { overwrite: Overwrite::Never, ..OPTIONS }).unwrap();
+    for name in ["latest/b", "latest/up", "out/abs", "out/chain", "out/round", "out/copy", "out/renamed"] {
+        assert_eq!(fs::read(copy.path().join(name)).ok(), Some(b"1\n".to_vec()), "{name}");
+    }
+    assert!(warnings.ends_with(": \"out/outside\""), "{warnings}");
+    for target in ["/tmp", "..", "/work/../tmp"] {
+        assert!(matches!(collect(&format!("ln -s {target} a"), &["a"]), Err(PathError::Escapes(_))), "{target}");
+    }
+    assert!(matches!(collect("ln -s /work/a a", &["a"]), Err(PathError::Missing(_))));
+}
+
+#[test]
+fn a_file_in_use_is_written_as_it_is_now() {
+    let (source, copy, mut bytes) = (sample(), tempdir().unwrap(), Vec::new());
+    let root = Arc::new(Root { source: source.path().join("run"), name: "run".into() });
+    let entry = Entry::new(&root, &root.name, &root.source.metadata().unwrap()).unwrap();
+    let mut writer = Writer::new(&mut bytes, Attributes::Normalized, Limits::NONE);
+    fs::remove_file(&root.source).unwrap();
+    assert!(!writer.write_current(&entry).unwrap());
+    fs::write(&root.source, "longer").unwrap();
+    assert!(writer.write_current(&entry).unwrap());
+    writer.finish().unwrap();
+    extract(&bytes[..], copy.path(), OPTIONS).unwrap();
+    assert_eq!(fs::read(copy.path().join("run")).unwrap(), b"longer");
+}

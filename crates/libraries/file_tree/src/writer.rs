@@ -18,7 +18,6 @@ pub struct Writer<W> {
     out: W,
     attributes: Attributes,
     limits: Limits,
-    omits_excess: bool,
     appended: Vec<PathBuf>,
     archived_bytes: u64,
     summary: Summary,
@@ -28,32 +27,12 @@ pub struct Writer<W> {
 impl<W: Write> Writer<W> {
     pub fn new(out: W, attributes: Attributes, limits: Limits) -> Self {
         let (appended, summary, buffer) = (Vec::new(), Summary::default(), vec![0; BUFFER_BYTES]);
-        Writer { out, attributes, limits, omits_excess: false, appended, archived_bytes: END_BYTES, summary, buffer }
-    }
-
-    /// Whether entries that exceed the limits are left out, instead of being an error.
-    pub fn omitting_excess(self, omits_excess: bool) -> Self {
-        Writer { omits_excess, ..self }
-    }
-
-    /// What has been written so far.
-    pub fn summary(&self) -> &Summary {
-        &self.summary
+        Writer { out, attributes, limits, appended, archived_bytes: END_BYTES, summary, buffer }
     }
 
     /// Adds a file, a symlink or a whole directory, without the names that earlier calls have covered. An empty `name` adds
     /// a directory's content. Only the parents of `source` may be symlinks that are followed.
     pub fn append(&mut self, source: &Path, name: &Path) -> Result<(), Error> {
-        self.append_following(source, name, |_| None)
-    }
-
-    /// The same, but `follow` gets the path of each symlink, and may name a regular file to store in its place.
-    pub fn append_following(
-        &mut self,
-        source: &Path,
-        name: &Path,
-        mut follow: impl FnMut(&Path) -> Option<PathBuf>,
-    ) -> Result<(), Error> {
         // A trailing slash would make the kernel follow a symlink.
         let root = Arc::new(Root { source: source.components().collect(), name: relative_name(name)? });
         let mut pending = vec![root.name.clone()];
@@ -61,13 +40,6 @@ impl<W: Write> Writer<W> {
             let path = root.source_of(&name);
             let metadata = fs::symlink_metadata(&path).map_err(Error::reading(&path))?;
             if self.appended.iter().any(|earlier| name.starts_with(earlier)) {
-                continue;
-            }
-            if metadata.is_symlink()
-                && let Some(source) = follow(&path)
-            {
-                let metadata = fs::symlink_metadata(&source).map_err(Error::reading(&source))?;
-                self.write(&Entry::new(&Arc::new(Root { source, name: name.clone() }), &name, &metadata)?)?;
                 continue;
             }
             if metadata.is_dir() {
@@ -89,27 +61,44 @@ impl<W: Write> Writer<W> {
         Ok(())
     }
 
-    fn write(&mut self, entry: &Entry) -> Result<(), Error> {
-        let archived_bytes = self.archived_bytes.saturating_add(entry.archived_bytes());
-        if let Err(excess) = self.limits.check(self.summary.entries + 1, archived_bytes) {
-            return if self.omits_excess { Ok(()) } else { Err(excess) };
-        }
+    /// Adds one entry. It is an error if its file has changed since the entry was made.
+    pub fn write(&mut self, entry: &Entry) -> Result<(), Error> {
         let file = (entry.kind == Kind::File).then(|| entry.open()).transpose()?;
+        self.write_opened(entry, file.as_ref(), true)
+    }
+
+    /// Adds one entry whose file may be in use, with the size that it has now. Returns false if the file has vanished, or has
+    /// changed while it was read.
+    pub fn write_current(&mut self, entry: &Entry) -> Result<bool, Error> {
+        if entry.kind != Kind::File {
+            return self.write(entry).map(|()| true);
+        }
+        let file = match entry.open() {
+            Err(Error::Changed(_)) => return Ok(false),
+            opened => opened?,
+        };
+        let Some(entry) = entry.refreshed(&file) else { return Ok(false) };
+        self.write_opened(&entry, Some(&file), false).map(|()| !entry.has_changed(&file))
+    }
+
+    fn write_opened(&mut self, entry: &Entry, file: Option<&File>, rejects_changes: bool) -> Result<(), Error> {
+        let archived_bytes = self.archived_bytes.saturating_add(entry.archived_bytes());
+        self.limits.check(self.summary.entries + 1, archived_bytes)?;
         self.out.write_all(&entry.headers(self.attributes)).map_err(Error::Archive)?;
         if let Some(file) = file {
             let path = entry.source();
-            let copied = copy(&mut (&file).take(entry.size), &mut self.buffer, Error::reading(&path), |data| {
+            let copied = copy(&mut file.take(entry.size), &mut self.buffer, Error::reading(&path), |data| {
                 // Checked before writing, so that a reader never gets all bytes of a torn file.
-                if entry.has_changed(&file) {
+                if rejects_changes && entry.has_changed(file) {
                     return Err(Error::Changed(path.clone()));
                 }
                 self.out.write_all(data).map_err(Error::Archive)
             })?;
-            if copied < entry.size {
+            if rejects_changes && copied < entry.size {
                 return Err(Error::Changed(path));
             }
-            let padding = (copied.next_multiple_of(BLOCK) - copied) as usize;
-            self.out.write_all(&[0; BLOCK as usize][..padding]).map_err(Error::Archive)?;
+            let mut padding = io::repeat(0).take(entry.size.next_multiple_of(BLOCK) - copied);
+            io::copy(&mut padding, &mut self.out).map_err(Error::Archive)?;
         }
         self.archived_bytes = archived_bytes;
         self.summary.entries += 1;

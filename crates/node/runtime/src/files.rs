@@ -1,13 +1,11 @@
 //! Unpacks bundles and packs results. Both come from untrusted users, so the directory becomes this process's root first.
 
-use std::fs::{self, File};
-use std::io::{self, BufWriter, ErrorKind, Read, Write};
+use std::fs::File;
+use std::io::{self, BufWriter, ErrorKind, Read};
 use std::os::fd::AsFd;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 
-use file_tree::{Attributes, Limits, Modes, Options, Overwrite, Writer};
-use nix::errno::Errno;
-use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, openat2};
+use file_tree::{Attributes, Collector, Kind, Limits, Modes, Options, Overwrite, PathError, Warnings, Writer};
 use nix::unistd::{Gid, Uid, setgid, setuid};
 use shim::exit_codes;
 
@@ -15,6 +13,8 @@ use crate::unpack::{check_disk, confine};
 use crate::user;
 
 const BUFFER_BYTES: usize = 256 << 10;
+/// The empty directories that [`pack`] keeps in memory while it looks for a file.
+const HELD_MAX: usize = 10_000;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -22,10 +22,36 @@ pub enum Error {
     Node(#[from] io::Error),
     #[error(transparent)]
     Tree(#[from] file_tree::Error),
-    #[error("the collected path {0:?} does not exist")]
-    Missing(PathBuf),
-    #[error("the collected path {0:?} leads through a symlink that is absolute or leaves the volume")]
-    Escapes(PathBuf),
+    #[error(transparent)]
+    Path(PathError),
+}
+
+/// What [`pack`] is for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Mode {
+    /// Results. A missing path or an exceeded limit is an error.
+    Complete,
+    /// The same without mtimes, to tell whether anything has changed.
+    Content,
+    /// The results of a failed Pod. They omit what is missing or too large.
+    Partial,
+    /// Files that may be in use, without limits. A missing path is a warning.
+    Snapshot,
+    /// The same for paths that the user has named, so a missing one is an error.
+    Selection,
+}
+
+impl Mode {
+    pub fn named(word: &str) -> Option<Mode> {
+        Some(match word {
+            "complete" => Mode::Complete,
+            "content" => Mode::Content,
+            "partial" => Mode::Partial,
+            "snapshot" => Mode::Snapshot,
+            "selection" => Mode::Selection,
+            _ => return None,
+        })
+    }
 }
 
 impl Error {
@@ -53,7 +79,7 @@ pub fn report(result: Result<(), Error>) -> u8 {
     let Err(error) = result else { return 0 };
     eprintln!("raftsman-runtime: {error}");
     match &error {
-        Error::Missing(_) | Error::Escapes(_) => exit_codes::BAD_PATH,
+        Error::Path(_) => exit_codes::BAD_PATH,
         _ if error.io_kind() == Some(ErrorKind::StorageFull) => exit_codes::DISK_FULL,
         _ if error.is_temporary() => 1,
         _ => exit_codes::REJECTED,
@@ -69,42 +95,57 @@ pub fn extract(directory: &Path, uid: u32, gid: u32) -> Result<(), Error> {
     Ok(())
 }
 
-/// Writes an archive of `paths` to stdout, and one line for each warning to stderr. Partial results omit what is missing or
-/// too large, and if they have no file at all, stdout is truncated to nothing.
-pub fn pack(directory: &Path, paths: &[&str], is_partial: bool) -> Result<(), Error> {
+/// Writes an archive of `paths` to stdout, and one line for each warning to stderr. Equal files give equal bytes. Without any
+/// file, [`Mode::Partial`] and [`Mode::Content`] write nothing. Returns the exit code.
+pub fn pack(directory: &Path, paths: &[&str], mode: Mode) -> u8 {
+    let mut warnings = Warnings::default();
+    if let Err(error) = write_archive(directory, paths, mode, &mut warnings) {
+        return report(Err(error));
+    }
+    warnings.lines().for_each(|line| eprintln!("{line}"));
+    if mode == Mode::Partial && warnings.has_omissions { exit_codes::OMITTED } else { 0 }
+}
+
+fn write_archive(directory: &Path, paths: &[&str], mode: Mode, warnings: &mut Warnings) -> Result<(), Error> {
+    use file_tree::Error::{TooLarge, TooManyEntries};
     enter(directory)?;
-    let out = raw_stdout()?;
-    let buffered = BufWriter::with_capacity(BUFFER_BYTES, DiskGuard(&out));
-    let mut writer = Writer::new(buffered, Attributes::Normalized, Limits::BUNDLE).omitting_excess(is_partial);
-    let (paths, mut dangling) = (outermost(paths, is_partial)?, None);
-    // A link to a file that is not collected would arrive without its data.
-    let mut follow = |link: &Path| {
-        let link = link.strip_prefix("/").unwrap_or(link);
-        match resolve(link) {
-            Ok(target) if paths.iter().any(|path| target.starts_with(Path::new("/").join(path))) => {}
-            Ok(target) if target.is_file() => return Some(target),
-            _ => dangling = Some(link.to_owned()),
-        }
-        None
-    };
-    for path in &paths {
-        let before = writer.summary().files;
-        writer.append_following(&resolve(path)?, path, &mut follow)?;
-        if writer.summary().files == before {
-            eprintln!("the collected path {path:?} has no files");
+    let is_live = matches!(mode, Mode::Snapshot | Mode::Selection);
+    let mounts = std::env::var("RAFTSMAN_MOUNT_PATHS").unwrap_or_else(|_| "/work".to_owned());
+    let mounts = mounts.lines().map(PathBuf::from).collect();
+    let mut collector = Collector::new(Path::new("/"), mounts, is_live || mode == Mode::Partial);
+    for path in paths.iter().map(Path::new) {
+        match collector.add(path) {
+            Ok(()) => {}
+            Err(PathError::Tree(error)) => return Err(error.into()),
+            Err(_) if matches!(mode, Mode::Partial | Mode::Snapshot) => {
+                warnings.add("a collected path does not exist in the volume", path);
+            }
+            Err(error) => return Err(Error::Path(error)),
         }
     }
-    let summary = writer.finish()?;
-    if let Some(link) = dangling {
-        eprintln!(
-            "a symlink such as {link:?} is stored without its target if that is missing, absolute, or a directory that is not collected"
-        );
-    }
-    if let Some(first) = summary.skipped.first() {
-        eprintln!("skipped FIFOs, sockets or devices ({}), such as {first:?}", summary.skipped.len());
-    }
-    if is_partial && summary.files == 0 {
-        out.set_len(0)?;
+    let out = BufWriter::with_capacity(BUFFER_BYTES, raw_stdout()?);
+    let limits = if is_live { Limits::NONE } else { Limits::BUNDLE };
+    let mut writer = Writer::new(out, Attributes::Normalized, limits);
+    // The directories before the first file are held back.
+    let (mut has_started, mut held) = (!matches!(mode, Mode::Partial | Mode::Content), Vec::new());
+    collector.walk(warnings, |entry, warnings| {
+        has_started |= entry.kind != Kind::Directory || held.len() == HELD_MAX;
+        held.push(if mode == Mode::Content { entry } else { entry.with_mtime() });
+        for entry in held.drain(..if has_started { held.len() } else { 0 }) {
+            match if is_live { writer.write_current(&entry) } else { writer.write(&entry).map(|()| true) } {
+                Ok(true) => {}
+                Ok(false) => warnings.add("files changed while they were read, and may be incomplete", &entry.name),
+                Err(TooLarge(_) | TooManyEntries(_)) if mode == Mode::Partial => {
+                    warnings.has_omissions = true;
+                    warnings.add("omitted what exceeds 5 GiB or 200,000 entries", &entry.name);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    })?;
+    if has_started {
+        writer.finish()?;
     }
     Ok(())
 }
@@ -119,50 +160,11 @@ fn enter(directory: &Path) -> io::Result<()> {
     confine(directory)
 }
 
-/// Checks that all paths exist, and returns those that are not inside another, sorted.
-fn outermost(paths: &[&str], is_partial: bool) -> Result<Vec<PathBuf>, Error> {
-    let mut found: Vec<PathBuf> = Vec::new();
-    for path in paths.iter().map(Path::new) {
-        match resolve(path) {
-            Ok(_) => found.push(path.components().filter(|part| *part != Component::CurDir).collect()),
-            Err(error) if is_partial && !error.is_temporary() => {}
-            Err(error) => return Err(error),
-        }
-    }
-    found.sort();
-    found.dedup_by(|inner, outer| inner.starts_with(outer));
-    Ok(found)
-}
-
-/// A collected path that is a symlink means its target: the link alone would be a result without the data.
-fn resolve(path: &Path) -> Result<PathBuf, Error> {
-    let relative = Path::new(".").join(path);
-    let how = OpenHow::new().flags(OFlag::O_PATH | OFlag::O_CLOEXEC).resolve(ResolveFlag::RESOLVE_BENEATH);
-    match openat2(AT_FDCWD, &relative, how) {
-        Ok(_) => Ok(fs::canonicalize(relative)?),
-        Err(Errno::EXDEV) => Err(Error::Escapes(path.to_owned())),
-        Err(Errno::ENOENT | Errno::ENOTDIR | Errno::ELOOP | Errno::ENAMETOOLONG) => {
-            Err(Error::Missing(path.to_owned()))
-        }
-        Err(errno) => Err(Error::Node(errno.into())),
-    }
-}
-
 /// A stream that fails when the disk is nearly full.
 struct DiskGuard<T>(T);
 
 impl<T: Read> Read for DiskGuard<T> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         check_disk().and_then(|()| self.0.read(buffer))
-    }
-}
-
-impl<T: Write> Write for DiskGuard<T> {
-    fn write(&mut self, buffer: &[u8]) -> io::Result<usize> {
-        check_disk().and_then(|()| self.0.write(buffer))
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.0.flush()
     }
 }

@@ -42,7 +42,7 @@ const USAGE: &str = "usage: raftsman-runtime fork-server PADDING (run by the age
        raftsman-runtime filter < PROFILE (run by the agent)
        raftsman-runtime unpack DIRECTORY < LAYER (run by the agent)
        raftsman-runtime extract DIRECTORY UID GID < TAR (run by the agent)
-       raftsman-runtime pack DIRECTORY complete|partial PATH... > TAR (run by the agent)
+       raftsman-runtime pack DIRECTORY complete|content|partial|snapshot|selection PATH... > TAR (run by the agent)
        raftsman-runtime hold (run by raftsman volume cp)
        raftsman-runtime tar-create PATH > TAR (run by raftsman volume cp)
        raftsman-runtime tar-extract DIRECTORY [--force] < TAR (run by raftsman volume cp)";
@@ -75,9 +75,9 @@ fn main() -> ExitCode {
             (Ok(uid), Ok(gid)) => Ok(files::report(files::extract(Path::new(dir), uid, gid))),
             _ => Err(USAGE.to_owned()),
         },
-        ["pack", dir, kind @ ("complete" | "partial"), ref paths @ ..] => {
-            Ok(files::report(files::pack(Path::new(dir), paths, kind == "partial")))
-        }
+        ["pack", dir, mode, ref paths @ ..] => files::Mode::named(mode)
+            .map(|mode| files::pack(Path::new(dir), paths, mode))
+            .ok_or_else(|| USAGE.to_owned()),
         ["hold"] => Ok(files::report(tools::hold())),
         ["tar-create", path] => Ok(files::report(tools::create(Path::new(path)))),
         ["tar-extract", dir] => Ok(files::report(tools::extract(Path::new(dir), Overwrite::Never))),

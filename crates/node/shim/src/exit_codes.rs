@@ -6,3 +6,5 @@ pub const REJECTED: u8 = 2;
 pub const BAD_PATH: u8 = 3;
 /// Another attempt needs more disk space.
 pub const DISK_FULL: u8 = 4;
+/// A partial archive is valid, but lacks entries that exceed the limits.
+pub const OMITTED: u8 = 5;

@@ -46,6 +46,8 @@ fn files_come_back_unchanged_and_what_stays_behind_is_named() {
     assert!(ran.stderr.lines().any(|line| line.starts_with("Warning") && line.contains("unused")), "{ran}");
     assert_eq!(ran.ok(), "out src unused\n");
     project.sh("r job download copy; diff -r --no-dereference src copy/out/src; [ -x copy/out/src/run ]").ok();
+    assert_has(&project.sh("r job download copy").stderr, &["has no files", "unused"]);
+    assert_has(&project.sh("r job why copy").ok(), &["has no files", "unused"]);
     assert_eq!(project.sh("ls copy/out; find copy ! -newermt 2000-01-01").ok(), "src\n");
     assert_has(&project.sh("r files upload . --exclude out").stderr, &["copy/ (earlier download)", "already stored"]);
 }
@@ -114,7 +116,7 @@ fn a_failed_task_is_partial_until_its_retry_and_another_run_is_not_mixed_in() {
         &project.sh(&format!("run '{task}' --name t --array 2 --collect out/")).fails(1),
         &["download t --partial"],
     );
-    let contents = || project.sh("grep -rH . t/* | sort").ok();
+    let contents = || project.sh("grep -rH . t/* --exclude-dir attempts | sort").ok();
     wait_for_text(&["no complete result for index 1", "--partial"], || project.sh("r job download t").fails(1));
     assert_eq!(contents(), "t/0/out/a:0\n");
     project.sh("r job download t --index 0").ok();
@@ -131,6 +133,7 @@ fn a_failed_task_is_partial_until_its_retry_and_another_run_is_not_mixed_in() {
     assert_has(&project.sh("r job download t").fails(1), &["another run", "--force"]);
     project.sh("r job download t --force").ok();
     assert_eq!(contents(), "t/b:new\n");
+    assert_eq!(project.sh("cat t/attempts/t-1-*/out/a").ok(), "half\n");
     assert_has(&project.sh("r files delete job/t --force; r job download t gone").fails(1), &["were deleted"]);
 }
 
@@ -150,6 +153,42 @@ fn a_missing_result_and_a_full_namespace_are_errors() {
     let project = Project::new("cli-missing");
     assert_has(&project.sh("run true --collect model.pt").fails(120), &["CollectFailed", "model.pt"]);
     project.client.kubectl(&["create", "quota", "files", "--hard=raftsman.io/files=1Mi"]).ok();
-    assert_has(&project.sh("truncate -s 2M data; run true --upload data").fails(1), &["raftsman files"]);
+    assert_has(&project.sh("head -c 2M /dev/urandom > data; run true --upload data").fails(1), &["raftsman files"]);
     assert_eq!(project.client.list("jobs", "").len(), 1);
+}
+
+#[test]
+fn results_keep_their_order_and_links_and_an_upload_warns_about_make() {
+    let project = Project::new("cli-times");
+    let ran = project.sh(r#"
+        echo 'table: params' > Makefile; touch -d '1 hour ago' table; echo new > ../params; ln -s ../params params
+        run 'mkdir -p run/b; touch run/a run/c; touch -d @1700000000.1 run/a; touch -d @1700000000.3 run/b
+             touch -d @1700000000.2 run/c; ln -s $PWD/run latest' --name up --upload . --follow-links --collect latest
+        run 'ls -t /inputs/up/latest > order' --name down --after up --collect order
+        mkdir both; cd both; r job download up . >&2; r job download down . >&2; cat order; ls -t latest
+        r files download $(r files list -o name | grep sha256 | cut -c-19) code >&2; cat code/params"#);
+    assert_has(&ran.stderr, &["make and similar tools will not rebuild \"table\""]);
+    assert_eq!(ran.ok(), "b\nc\na\nb\nc\na\nnew\n");
+}
+
+#[test]
+fn an_upload_has_what_git_would_keep() {
+    let project = Project::new("cli-git");
+    let ran = project.sh(r#"
+        export GIT_CONFIG_GLOBAL=$PWD/../config; unset GIT_DIR GIT_WORK_TREE GIT_INDEX_FILE
+        g() { git -c user.name=a -c user.email=a@example.com -c protocol.file.allow=always "$@" >&2; }
+        g config --global core.excludesFile $PWD/../global; echo '*.swp' > ../global
+        mkdir -p sub/lib p/lib; touch sub/lib/core.py; g -C sub init; g -C sub add .; g -C sub commit -m i
+        cd p; g init; g submodule add ../sub sub; printf '%s\n' lib/ '*.csv' .env '!keep.swp' '!lib/no' > .gitignore
+        touch grid.csv lib/tracked; g add -f .; g commit -m i; g worktree add ../tree
+        mkdir -p .git/info; echo token >> .git/info/exclude
+        for directory in ../tree ../p; do
+            cd $directory; touch .env token a.swp keep.swp new.py other.csv lib/no
+            [ ! -e sub/.git ] || touch sub/new.csv sub/a.swp
+            r files upload . --dry-run 2>&1 | sed -n 's/.* B  //p' | sort > ../sent
+            g add -A; g submodule foreach git add -A
+            git ls-files --recurse-submodules | grep -vx sub | sort | diff - ../sent
+        done
+        printf '%s\n' notes/ '!other.csv' > .raftsmanignore; r files upload . --dry-run 2>&1 | grep Warning"#);
+    assert_has(&ran.ok(), &["secrets: .env, a.swp, token, lib/no, sub/a.swp;"]);
 }

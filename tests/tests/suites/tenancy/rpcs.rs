@@ -68,6 +68,7 @@ fn requests(method: &MethodDescriptor, namespace: &str, name: &str) -> Expected 
         ("FileService", "Seal" | "GetIndex" | "Delete") => Denied(bundles.into()),
         ("FileService", "Put" | "Read") => Denied(bundles.map(|bundle| json!({"bundle": bundle})).into()),
         ("FilePeerService", "Fetch" | "Replicate") => Denied(vec![json!({})]),
+        ("PodFileService", "List" | "Read") => Denied(vec![json!({"namespace": namespace})]),
         ("OutputService", "Read") => Denied(vec![json!({"namespace": namespace, "pod": name})]),
         ("CommitService", "Commit") => Denied(commits(method, namespace, name)),
         ("ManifestService", "Apply") => Denied(manifests(method, namespace, name)),

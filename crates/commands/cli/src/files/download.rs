@@ -1,5 +1,6 @@
 //! `raftsman job download`.
 
+use std::collections::{BTreeMap, HashSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -9,12 +10,15 @@ use api::text::printable;
 use exit_code::Failure;
 use file_tree::{Limits, Modes, Options, Overwrite};
 use futures::{StreamExt, stream};
-use proto::raftsman_v1::{BundleRef, HistoryListRequest, ListResultsRequest, ListResultsResponse, TaskResult};
+use proto::raftsman_v1::{
+    BundleRef, HistoryListRequest, ListResultsRequest, ListResultsResponse, PodDirectory, TaskResult,
+};
 use transfer::Transfer;
 
-use super::destination::{self, Destination, PARTIAL};
+use super::destination::{self, Destination, Run};
+use super::item::Item;
 use super::progress::{Meter, count};
-use super::remote;
+use super::{attempts, from_node, paths, remote};
 use crate::connection::{Connection, Session};
 use crate::name;
 use crate::workload::delivery::report;
@@ -26,17 +30,24 @@ const SMALL_BYTES: u64 = 2 << 20;
 /// On a file system that ignores case, two files of a result may have one name.
 const EXTRACTION: Options = Options { modes: Modes::Umask, overwrite: Overwrite::Never, limits: Limits::BUNDLE };
 
+const WARNINGS_MAX: usize = 5;
+
 const AFTER_HELP: &str = "\
 Each index of an array gets a subdirectory. The results of a Job's retries are combined. Run the command again to resume, or \
-to add the indexes that have finished since. Exits with 1 if any result is missing or partial.
+to add the indexes that have finished since. Exits with 1 if any result is missing or partial. Without --force, nothing \
+in DIR is deleted: the files of earlier attempts move to DIR/attempts.
 
 Examples:
   raftsman job download train
   raftsman job download train out --index 0-9 --merge
-  raftsman job download train --partial";
+  raftsman job download train --partial
+  raftsman job download train --live --path logs/
+  raftsman job download train --rescue";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = AFTER_HELP)]
+#[command(group = clap::ArgGroup::new("kind").args(["partial", "checkpoint", "live", "rescue", "list"]))]
+#[command(group = clap::ArgGroup::new("on_node").args(["live", "rescue"]))]
 pub struct DownloadArgs {
     /// The Job, which may have been deleted, or cronjob/NAME for the run that finished last
     #[arg(value_parser = source)]
@@ -53,10 +64,28 @@ pub struct DownloadArgs {
     /// Also get what failed tasks have left, in DIR/partial
     #[arg(long)]
     partial: bool,
-    /// Put the files of all indexes into one tree. Fails if two differ at the same path
+    /// Get the latest checkpoint of each task, in DIR/checkpoint
     #[arg(long)]
+    checkpoint: bool,
+    /// Get the collected paths and checkpoints of running tasks as they are now, in DIR/live
+    #[arg(long)]
+    live: bool,
+    /// Get the whole working directory of tasks whose files could not be collected, in DIR/rescue
+    #[arg(long)]
+    rescue: bool,
+    /// With --live or --rescue, get this path under /work instead. Repeatable
+    #[arg(long, requires = "on_node", value_parser = paths::collected)]
+    path: Vec<String>,
+    /// Get the files of this Pod, of all Pods of this Job or retry, or of `all` attempts, in DIR/attempts/POD
+    #[arg(long, value_name = "NAME")]
+    attempt: Option<String>,
+    /// List the attempts that have files, and download nothing
+    #[arg(long, conflicts_with_all = ["attempt", "directory"])]
+    list: bool,
+    /// Put the files of all indexes into one tree. Fails if two differ at the same path
+    #[arg(long, conflicts_with_all = ["checkpoint", "live", "rescue", "attempt", "list"])]
     merge: bool,
-    /// Overwrite local files that differ, and delete the unedited files that were downloaded to DIR from another run
+    /// Overwrite local files that differ, and delete the unedited files that were downloaded to DIR from another run of this name
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -99,34 +128,179 @@ pub async fn run(args: DownloadArgs) -> Result<(), Failure> {
     let session = args.connection.open()?;
     let transfer = remote::connect(&session).await?;
     let selected = args.index.iter().fold(Indexes::default(), |all, more| all.union(more));
-    let (namespace, job, indexes) =
-        (session.namespace.clone(), job_name(&session, &args.name).await?, selected.to_string());
-    let directory = args.directory.clone().unwrap_or_else(|| PathBuf::from(&job));
-    let request =
-        ListResultsRequest { namespace, job, indexes, uid: args.uid.clone().unwrap_or_default(), ..Default::default() };
-    let mut listed = transfer.results(request).await.map_err(remote::failure)?;
-    check_selection(&listed, &selected)?;
-    // The Job may have been scaled down.
-    listed.results.retain(|result| result.index.is_none() || result.index < listed.completions);
-    let mut wanted: Vec<&TaskResult> = listed.results.iter().filter(|result| args.partial || !result.partial).collect();
-    if !wanted.is_empty() {
-        let merge = args.merge && listed.completions.is_some();
-        let destination =
-            Destination::open(&directory, &listed.results_id, merge, args.force).map_err(Failure::failed)?;
-        let mut needed: Vec<&TaskResult> = wanted.iter().copied().filter(|result| !destination.has(result)).collect();
-        let lost = stage_all(&transfer, &session.namespace, &destination, &needed).await?;
-        for results in [&mut wanted, &mut needed] {
-            results.retain(|result| !lost.contains(&result.id));
-        }
-        if !wanted.is_empty()
-            && let removed @ 1.. = destination.commit(&needed).map_err(Failure::failed)?
-        {
-            report("raftsman", &format!("deleted {} of an earlier download", count(removed, "file")));
-        }
-        summarize(&listed.job, &directory, &wanted, wanted.len() - needed.len());
-        listed.results.retain(|result| !lost.contains(&result.id));
+    let request = ListResultsRequest {
+        namespace: session.namespace.clone(),
+        job: job_name(&session, &args.name).await?,
+        indexes: selected.to_string(),
+        uid: args.uid.clone().unwrap_or_default(),
+        attempts: args.attempt.is_some() && !args.checkpoint,
+        checkpoints: args.checkpoint,
+        ..Default::default()
+    };
+    if args.list {
+        return attempts::list(&session, &transfer, request, &selected).await;
     }
-    shortfall(&listed, &selected, args.partial).map_or(Ok(()), |text| Err(Failure::Failed(text)))
+    let directory = args.directory.clone().unwrap_or_else(|| PathBuf::from(&request.job));
+    let download = Download { args, session, transfer, request, selected, directory };
+    if download.args.live || download.args.rescue {
+        download.directories().await
+    } else if download.request.attempts || download.request.checkpoints {
+        download.attempts().await
+    } else {
+        download.results().await
+    }
+}
+
+struct Download {
+    args: DownloadArgs,
+    session: Session,
+    transfer: Transfer,
+    request: ListResultsRequest,
+    selected: Indexes,
+    directory: PathBuf,
+}
+
+impl Download {
+    async fn listed(&self) -> Result<ListResultsResponse, Failure> {
+        let mut listed = self.transfer.results(self.request.clone()).await.map_err(remote::failure)?;
+        listed.warnings.iter().for_each(|warning| report("Warning", warning));
+        check_selection(&listed, &self.selected)?;
+        // The Job may have been scaled down.
+        listed.results.retain(|result| result.index.is_none() || result.index < listed.completions);
+        Ok(listed)
+    }
+
+    fn open<'a>(&'a self, results_id: &'a str, merge: bool) -> Result<Destination<'a>, Failure> {
+        let (Source::Job(job) | Source::CronJob(job)) = &self.args.name;
+        Destination::open(&self.directory, Run { job, results_id, merge, force: self.args.force })
+            .map_err(Failure::failed)
+    }
+
+    async fn results(&self) -> Result<(), Failure> {
+        let mut listed = self.listed().await?;
+        let wanted = listed.results.iter().filter(|result| self.args.partial || !result.partial);
+        let lost = self.fetch(&listed, wanted.collect()).await?;
+        listed.results.retain(|result| !lost.contains(&result.id));
+        if self.args.partial && listed.results.iter().any(|result| result.other_attempts > 0) {
+            report("raftsman", "other attempts have files too; --list shows them, and --attempt downloads them");
+        }
+        let ListResultsRequest { namespace, job, uid, .. } = &self.request;
+        if listed.job_result == "Complete"
+            && let Ok(explained) = self.session.client.explain_job(namespace, &listed.job, uid).await
+            && let Some(outdated) = &explained.outdated
+        {
+            report("Warning", &api::lineage::warning(outdated));
+        }
+        let Some(mut text) = shortfall(&listed, &self.selected, self.args.partial) else { return Ok(()) };
+        let on_nodes = from_node::list(&self.session, job, uid).await.unwrap_or_default().directories;
+        for (kept, hint) in [
+            (false, "; --live downloads the current files of running tasks"),
+            (true, "; --rescue downloads what could not be collected, while its node keeps it"),
+        ] {
+            if on_nodes.iter().any(|directory| directory.kept == kept && directory.unavailable.is_empty()) {
+                text += hint;
+            }
+        }
+        Err(Failure::Failed(text))
+    }
+
+    /// `--attempt` and `--checkpoint`.
+    async fn attempts(&self) -> Result<(), Failure> {
+        attempts::require_support(&self.session).await?;
+        let listed = self.listed().await?;
+        let mut choice = attempts::Choice::new(self.args.attempt.as_deref());
+        let wanted: Vec<_> = listed.results.iter().filter(|it| choice.takes(&it.job, &it.pod, it.index)).collect();
+        if wanted.is_empty() {
+            return Err(self.nothing(if self.args.checkpoint { "checkpoint" } else { "stored files" }));
+        }
+        match self.fetch(&listed, wanted).await?.len() {
+            0 => Ok(()),
+            lost => Err(Failure::Failed(format!("the files of {} were deleted or are lost", count(lost, "attempt")))),
+        }
+    }
+
+    fn nothing(&self, what: &str) -> Failure {
+        let (job, is_narrowed) = (&self.request.job, self.args.attempt.is_some() || !self.selected.is_empty());
+        let list = Command::new("raftsman job download").arg(job).words("--list");
+        let scope = if is_narrowed { " in this selection" } else { "" };
+        Failure::Failed(format!("Job {job} has no {what}{scope}; {list} shows what it has"))
+    }
+
+    /// Returns the IDs of the bundles that no server can supply. They do not hold up the others.
+    async fn fetch(&self, listed: &ListResultsResponse, wanted: Vec<&TaskResult>) -> Result<HashSet<String>, Failure> {
+        if wanted.is_empty() {
+            return Ok(HashSet::new());
+        }
+        let wanted: Vec<_> =
+            wanted.into_iter().map(|it| (it, attempts::item(it, self.args.attempt.is_some()))).collect();
+        let destination = self.open(&listed.results_id, self.args.merge && listed.completions.is_some())?;
+        if wanted.iter().any(|(_, item)| item.is_result()) {
+            destination.check_rivals().map_err(Failure::failed)?;
+        }
+        let (known, needed): (Vec<_>, Vec<_>) = wanted.iter().partition(|(_, item)| destination.has(item));
+        let places = needed.iter().map(|(result, item)| (*result, destination.staged(item)));
+        let lost = stage_all(&self.transfer, &self.session.namespace, places).await?;
+        let staged: Vec<&Item> = needed.iter().filter(|it| !lost.contains(&it.0.id)).map(|it| &it.1).collect();
+        destination.commit(&staged).map_err(Failure::failed)?;
+        warn(wanted.iter().map(|(result, _)| (result.warning.as_str(), result.pod.as_str())));
+        summarize(&listed.job, &self.directory, known.iter().map(|it| &it.1).chain(staged), known.len());
+        Ok(lost)
+    }
+
+    /// `--live` and `--rescue`. A Pod that cannot be read does not hold up the others.
+    async fn directories(&self) -> Result<(), Failure> {
+        let Download { args, session, request, .. } = self;
+        let mut listed = from_node::list(session, &request.job, &request.uid).await?;
+        let index = |directory: &PodDirectory| directory.source.as_ref()?.index;
+        listed.directories.retain(|it| it.kept == args.rescue && attempts::is_selected(&self.selected, index(it)));
+        let mut choice = attempts::Choice::new(args.attempt.as_deref());
+        let is_wanted =
+            |it: &&PodDirectory| it.source.as_ref().is_some_and(|it| choice.takes(&it.job, &it.pod, it.index));
+        let wanted = listed.directories.iter().rev().filter(is_wanted);
+        let wanted: Vec<_> = wanted.map(|it| (it, from_node::item(it, &args.path, args.attempt.is_some()))).collect();
+        if args.rescue {
+            attempts::warn_of_unlisted(&listed);
+        }
+        if wanted.is_empty() {
+            return Err(self.nothing(if args.rescue { "directory to rescue" } else { "running task with files" }));
+        }
+        let (destination, meter) = (self.open(&request.job, false)?, Meter::new("Downloading", None));
+        let (known, needed): (Vec<_>, Vec<_>) = wanted.iter().partition(|(_, item)| destination.has(item));
+        let stages = stream::iter(needed).map(async |(directory, item)| {
+            (item, from_node::stage(session, directory, &args.path, &destination.staged(item), &meter).await)
+        });
+        let outcomes: Vec<_> = stages.buffer_unordered(2).collect().await;
+        meter.finish();
+        let staged: Vec<&Item> =
+            outcomes.iter().filter(|(_, outcome)| outcome.is_ok()).map(|(item, _)| *item).collect();
+        destination.commit(&staged).map_err(Failure::failed)?;
+        warn(
+            outcomes.iter().flat_map(|(item, lines)| lines.iter().flatten().map(|it| (it.as_str(), item.pod.as_str()))),
+        );
+        summarize(&request.job, &self.directory, known.iter().map(|it| &it.1).chain(staged), known.len());
+        if args.attempt.is_none() && wanted.len() < listed.directories.len() {
+            report("raftsman", "other Pods of these tasks have directories too; add --attempt all to get them");
+        }
+        let mut failures = outcomes.into_iter().filter_map(|(item, outcome)| Some((&item.pod, outcome.err()?)));
+        let Some((pod, failure)) = failures.next() else { return Ok(()) };
+        Err(failure.and(&format!("the files of {} were not downloaded", pods(pod, failures.count()))))
+    }
+}
+
+fn pods(first: &str, others: usize) -> String {
+    if others == 0 { format!("Pod {first}") } else { format!("Pod {first} and {others} more") }
+}
+
+/// Prints each of the nodes' warnings once. An item is a warning, which may be empty, and its Pod.
+pub fn warn<'a>(warnings: impl Iterator<Item = (&'a str, &'a str)>) {
+    let mut all: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    warnings.filter(|(text, _)| !text.is_empty()).for_each(|(text, pod)| all.entry(text).or_default().push(pod));
+    for (text, names) in all.iter().take(WARNINGS_MAX) {
+        report("Warning", &format!("{text} ({})", pods(names[0], names.len() - 1)));
+    }
+    if all.len() > WARNINGS_MAX {
+        report("Warning", &format!("{} not shown", count(all.len() - WARNINGS_MAX, "more warning")));
+    }
 }
 
 fn completions(listed: &ListResultsResponse) -> i32 {
@@ -144,21 +318,20 @@ fn check_selection(listed: &ListResultsResponse, selected: &Indexes) -> Result<(
     Ok(())
 }
 
-/// Returns the IDs of the results that no server can supply. They do not hold up the others.
+/// Extracts each result to its path, and returns the IDs of those that are lost.
 async fn stage_all(
     transfer: &Transfer,
     namespace: &str,
-    destination: &Destination,
-    results: &[&TaskResult],
-) -> Result<std::collections::HashSet<String>, Failure> {
-    let absent = results.iter().filter(|result| !destination.staged(result).exists());
-    let (small, large): (Vec<&TaskResult>, Vec<&TaskResult>) = absent.partition(|result| result.bytes <= SMALL_BYTES);
-    let meter = Meter::new("Downloading", Some(small.iter().chain(&large).map(|result| result.bytes).sum()));
+    results: impl Iterator<Item = (&TaskResult, PathBuf)>,
+) -> Result<HashSet<String>, Failure> {
+    let absent = results.filter(|(_, staged)| !staged.exists());
+    let (small, large): (Vec<_>, Vec<_>) = absent.partition(|(result, _)| result.bytes <= SMALL_BYTES);
+    let meter = Meter::new("Downloading", Some(small.iter().chain(&large).map(|(result, _)| result.bytes).sum()));
     let mut lost = Vec::new();
     for (results, parallel) in [(small, 8), (large, 2)] {
-        let stages = stream::iter(results).map(async |result| {
+        let stages = stream::iter(results).map(async |(result, staged)| {
             let transfer = transfer.with_progress(meter.follow(false));
-            (result.id.clone(), stage(&transfer, namespace, result, &destination.staged(result)).await)
+            (result.id.clone(), stage(&transfer, namespace, result, &staged).await)
         });
         let mut stages = stages.buffer_unordered(parallel);
         while let Some((id, staged)) = stages.next().await {
@@ -181,9 +354,7 @@ async fn stage(
     result: &TaskResult,
     staged: &Path,
 ) -> Result<(), transfer::Error> {
-    let (unfinished, spool) = (staged.with_extension("part"), staged.with_extension("tar"));
-    destination::clear(&unfinished)?;
-    fs::create_dir_all(&unfinished).map_err(file_tree::Error::writing(&unfinished))?;
+    let (unfinished, spool) = (destination::begin_staging(staged)?, staged.with_extension("tar"));
     let bundle = BundleRef { namespace: namespace.to_owned(), id: result.id.clone(), pod: String::new() };
     let download = transfer.download(bundle, &result.digest).await?;
     if download.bytes() > RESUMABLE_BYTES {
@@ -195,15 +366,14 @@ async fn stage(
     Ok(fs::rename(&unfinished, staged).map_err(file_tree::Error::writing(staged))?)
 }
 
-fn summarize(job: &str, directory: &Path, results: &[&TaskResult], unchanged: usize) {
-    let partial = results.iter().filter(|result| result.partial).count();
-    let groups = [
-        (results.len() - partial, "result", directory.to_owned()),
-        (partial, "partial result", directory.join(PARTIAL)),
-    ];
-    let groups = groups.iter().filter(|(number, ..)| *number > 0);
-    let parts: Vec<String> =
-        groups.map(|(number, noun, path)| format!("{} to {}", count(*number, noun), path.display())).collect();
+fn summarize<'a>(job: &str, directory: &Path, items: impl Iterator<Item = &'a Item>, unchanged: usize) {
+    let mut groups = BTreeMap::new();
+    items.for_each(|item| *groups.entry((item.kind, item.area())).or_default() += 1);
+    let parts = groups.into_iter().map(|((kind, area), number)| {
+        let path = area.map_or_else(|| directory.to_owned(), |area| directory.join(area));
+        format!("{} to {}", count(number, kind.noun()), path.display())
+    });
+    let parts: Vec<String> = parts.collect();
     let known = if unchanged > 0 { format!(" ({unchanged} already there)") } else { String::new() };
     if !parts.is_empty() {
         println!("Job {job}: downloaded {}{known}", printable(&parts.join(", and ")));

@@ -139,10 +139,14 @@ fn class(name: &[u8]) -> Option<fn(&u8) -> bool> {
     })
 }
 
-pub fn read(path: &Path) -> io::Result<Vec<Pattern>> {
+/// With `ignores_case`, the patterns match paths in lower case.
+pub fn read(path: &Path, ignores_case: bool) -> io::Result<Vec<Pattern>> {
     let mut bytes = Vec::new();
     if File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > FILE_BYTES_MAX {
         return Err(io::Error::other("an ignore file may have at most 1 MiB"));
+    }
+    if ignores_case {
+        bytes.make_ascii_lowercase();
     }
     parse_file(&bytes)
 }

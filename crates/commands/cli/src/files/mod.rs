@@ -1,13 +1,20 @@
 //! Files for Jobs: `raftsman files`, `job download`, and the flags that upload and collect.
 
+mod attempts;
 mod destination;
 pub mod download;
 pub mod flags;
+mod from_node;
+mod git;
 mod ignore;
+mod item;
+mod make;
 mod paths;
 pub mod progress;
 mod receipt;
 mod remote;
+pub mod replace;
+mod rules;
 mod scan;
 mod stored;
 mod upload;
@@ -27,6 +34,10 @@ pub enum FilesCommand {
         Examples:\n  raftsman files upload .\n  raftsman files upload ../corpus:data --exclude '*.tmp' --dry-run"
     )]
     Upload(UploadArgs),
+    /// Download an upload, such as the code that a Job ran
+    #[command(after_help = "For the results of a Job, use `job download`.\n\n\
+        Example:\n  raftsman files download sha256:9f86d081884c old-code")]
+    Download(stored::DownloadArgs),
     /// List the uploads and results of a namespace, newest first
     #[command(visible_alias = "ls", after_help = "Example:\n  raftsman files list -o wide")]
     List(stored::ListArgs),
@@ -47,6 +58,9 @@ pub struct UploadArgs {
     /// Do not upload what matches this .gitignore pattern. Repeatable
     #[arg(long, value_name = "PATTERN", value_parser = upload::pattern)]
     exclude: Vec<ignore::Pattern>,
+    /// Upload the targets of symlinks that point outside the uploads
+    #[arg(long)]
+    follow_links: bool,
     /// List the files and print the digest, but upload nothing
     #[arg(long)]
     dry_run: bool,
@@ -57,13 +71,14 @@ pub struct UploadArgs {
 pub async fn run(command: FilesCommand) -> Result<(), Failure> {
     match command {
         FilesCommand::Upload(args) => print_digests(args).await,
+        FilesCommand::Download(args) => stored::download(args).await,
         FilesCommand::List(args) => stored::list(args).await,
         FilesCommand::Delete(args) => stored::delete(args).await,
     }
 }
 
 async fn print_digests(args: UploadArgs) -> Result<(), Failure> {
-    let selection = upload::select(&args.paths, &args.exclude, &[])?;
+    let selection = upload::select(&args.paths, &args.exclude, &[])?.following_links(args.follow_links);
     let digests = if args.dry_run {
         upload::files(&selection, None).await?
     } else {

@@ -5,17 +5,17 @@ use std::ffi::OsString;
 use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
+use std::sync::Arc;
 
-use file_tree::{Archive, END_BYTES, Entry, Kind, Limits};
+use file_tree::{Archive, END_BYTES, Entry, Kind, Limits, Root};
 use nix::sys::stat::fstat;
 
-use super::ignore::{self, Pattern, last_match};
+use super::ignore::{Pattern, last_match};
 use super::paths::Upload;
 use super::progress::{count, size};
 use super::receipt;
+use super::rules::{Decision, GIT_IGNORE, OWN_IGNORE, Reason, Rules};
 
-const OWN_IGNORE: &str = ".raftsmanignore";
-const GIT_IGNORE: &str = ".gitignore";
 /// The paths that a message names as examples.
 const EXAMPLES_MAX: usize = 8;
 
@@ -23,12 +23,16 @@ const EXAMPLES_MAX: usize = 8;
 pub enum Error {
     #[error(transparent)]
     Tree(#[from] file_tree::Error),
-    #[error("cannot read {path:?}: {source}")]
-    IgnoreFile { path: PathBuf, source: std::io::Error },
+    #[error(transparent)]
+    IgnoreFile(file_tree::Error),
     #[error(
-        "the symlink {link:?} points to {target:?}, outside the upload; send its content with another `--upload {link:?}`, or skip it with --exclude"
+        "symlinks point outside the upload: {all}; send their content with --follow-links or another `--upload {first:?}`, or skip them with --exclude"
     )]
-    Escapes { link: PathBuf, target: PathBuf },
+    Escapes { first: PathBuf, all: String },
+    #[error(
+        "cannot follow the symlink {link:?}, because {target:?} does not exist or contains the upload; skip it with --exclude"
+    )]
+    Unfollowable { link: PathBuf, target: PathBuf },
     #[error(
         "it exceeds the limit of {limit}; its largest parts are {largest}; skip some with --exclude or {OWN_IGNORE}, or copy them to a volume with `raftsman volume cp`"
     )]
@@ -42,33 +46,57 @@ pub struct Selection {
     pub collected: Vec<String>,
     pub cwd: PathBuf,
     pub limits: Limits,
+    pub follows_links: bool,
 }
 
 #[derive(Default)]
 pub struct Scan {
     pub archive: Archive,
-    /// For each reason: how many paths it applies to, and the shallowest of them, directories first.
-    skipped: BTreeMap<String, (usize, BTreeSet<Example>)>,
+    skipped: BTreeMap<Reason, Examples>,
     /// The positions of the `--exclude` patterns that have matched.
     pub used_patterns: BTreeSet<usize>,
+    pub warnings: BTreeSet<String>,
+    /// Whether it has a file that Git does not track.
+    pub has_untracked: bool,
 }
 
-/// Whether it is a file, its depth, and its path.
-type Example = (bool, usize, String);
+/// A number of paths, and the first of them by rank, depth and name.
+#[derive(Default)]
+struct Examples(usize, BTreeSet<(bool, usize, String)>);
+
+impl Examples {
+    fn add(&mut self, path: &Path, is_directory: bool, is_notable: bool) {
+        let shown = format!("{}{}", path.display(), if is_directory { "/" } else { "" });
+        self.0 += 1;
+        self.1.insert((!is_notable, path.iter().count(), shown));
+        if self.1.len() > EXAMPLES_MAX {
+            self.1.pop_last();
+        }
+    }
+
+    fn text(&self) -> Option<String> {
+        let paths: Vec<&str> = self.1.iter().map(|(_, _, path)| path.as_str()).collect();
+        let more = if self.0 > paths.len() { format!(" and {} more", self.0 - paths.len()) } else { String::new() };
+        (self.0 > 0).then(|| paths.join(", ") + &more)
+    }
+}
 
 impl Scan {
     /// One line for each reason.
     pub fn skipped(&self) -> Vec<String> {
-        let line = |(reason, (total, examples)): (&String, &(usize, BTreeSet<Example>))| {
-            let paths: Vec<&str> = examples.iter().map(|(_, _, path)| path.as_str()).collect();
-            let more = if *total > paths.len() { format!(" and {} more", total - paths.len()) } else { String::new() };
-            format!("skipped {}{more} ({reason})", paths.join(", "))
-        };
-        self.skipped.iter().map(line).collect()
+        self.skipped
+            .iter()
+            .filter_map(|(reason, paths)| Some(format!("skipped {} ({reason})", paths.text()?)))
+            .collect()
     }
 }
 
 impl Selection {
+    /// Whether a symlink that leaves the uploads is sent as its target.
+    pub fn following_links(self, follows_links: bool) -> Selection {
+        Selection { follows_links, ..self }
+    }
+
     pub fn scan(&self, upload: &Upload) -> Result<Scan, Error> {
         let scan = Scanner::run(self, upload, true)?;
         // `data/*` in an ignore file must not make `--upload data` empty.
@@ -83,18 +111,16 @@ impl Selection {
     }
 }
 
-struct IgnoreFile {
-    directory: PathBuf,
-    name: &'static str,
-    patterns: Vec<Pattern>,
-}
-
 struct Scanner<'a> {
     selection: &'a Selection,
     upload: &'a Upload,
     obeys_ignore_files: bool,
-    /// Those of the current directory and its parents, outermost first.
-    ignore_files: Vec<IgnoreFile>,
+    /// The directories outside the uploads that are sent in place of symlinks.
+    followed: Vec<Arc<Root>>,
+    /// The symlinks that leave the uploads, and the first of them.
+    escaping: (Examples, PathBuf),
+    /// What is sent although Git ignores it, or although it is an untracked `.env`.
+    private: Examples,
     downloaded: HashSet<PathBuf>,
     /// The device and inode of stdout and stderr.
     own_output: Vec<(u64, u64)>,
@@ -111,7 +137,9 @@ impl<'a> Scanner<'a> {
             selection,
             upload,
             obeys_ignore_files,
-            ignore_files: Vec::new(),
+            followed: Vec::new(),
+            escaping: Default::default(),
+            private: Examples::default(),
             downloaded: HashSet::new(),
             own_output: streams.iter().flatten().map(|stat| (stat.st_dev, stat.st_ino)).collect(),
             total: (0, END_BYTES),
@@ -120,62 +148,46 @@ impl<'a> Scanner<'a> {
         };
         let (source, name) = (&upload.root.source, &upload.root.name);
         let metadata = source.metadata().map_err(file_tree::Error::reading(source))?;
-        if metadata.is_dir() {
-            scanner.read_outer_ignore_files()?;
+        let rules = match metadata.is_dir() && obeys_ignore_files {
+            true => Rules::above(source, &selection.cwd, &mut scanner.scan.warnings).map_err(Error::IgnoreFile)?,
+            false => Rules::default(),
+        };
+        scanner.add(&upload.root, name, &metadata, rules)?;
+        if let Some(all) = scanner.escaping.0.text() {
+            return Err(Error::Escapes { first: scanner.escaping.1, all });
         }
-        scanner.add(source, name, &metadata)?;
         scanner.check_limits()?;
+        scanner.scan.warnings.extend(scanner.private.text().map(|paths| {
+            format!(
+                "the upload has files that Git ignores or that may hold secrets: {paths}; skip them with --exclude or \
+                 {OWN_IGNORE}, or confirm them there with !PATTERN"
+            )
+        }));
         Ok(scanner.scan)
     }
 
-    /// Those from the repository's root, or else from the current directory, down. They do not apply to a directory that
-    /// they ignore, because it was named explicitly.
-    fn read_outer_ignore_files(&mut self) -> Result<(), Error> {
-        let ancestors: Vec<&Path> = self.upload.root.source.ancestors().collect();
-        let repository = ancestors.iter().position(|directory| directory.join(".git").exists());
-        let top = repository.or_else(|| ancestors.iter().position(|directory| *directory == self.selection.cwd));
-        for level in (0..top.unwrap_or(0)).rev() {
-            self.read_ignore_file(ancestors[level + 1])?;
-            if self.ignored_by(ancestors[level], true).is_some() {
-                self.ignore_files.clear();
-            }
-        }
-        Ok(())
-    }
-
-    fn read_ignore_file(&mut self, directory: &Path) -> Result<(), Error> {
-        let has_own = self.ignore_files.iter().any(|file| file.name == OWN_IGNORE);
-        let name = if has_own || directory.join(OWN_IGNORE).is_file() { OWN_IGNORE } else { GIT_IGNORE };
-        let path = directory.join(name);
-        if self.obeys_ignore_files && path.is_file() {
-            let patterns = ignore::read(&path).map_err(|source| Error::IgnoreFile { path, source })?;
-            self.ignore_files.push(IgnoreFile { directory: directory.to_owned(), name, patterns });
-        }
-        Ok(())
-    }
-
-    fn ignored_by(&self, path: &Path, is_directory: bool) -> Option<&'static str> {
-        let name = self.ignore_files.last()?.name;
-        let pattern = self.ignore_files.iter().rev().filter(|file| file.name == name).find_map(|file| {
-            Some(&file.patterns[last_match(&file.patterns, path.strip_prefix(&file.directory).ok()?, is_directory)?])
-        });
-        pattern.filter(|pattern| !pattern.includes).map(|_| name)
-    }
-
-    fn add(&mut self, path: &Path, name: &Path, metadata: &Metadata) -> Result<(), Error> {
+    /// `root` is the upload's, or that of a followed link. Rules see the path through the link.
+    fn add(&mut self, root: &Arc<Root>, name: &Path, metadata: &Metadata, mut rules: Rules) -> Result<(), Error> {
+        let path = &self.upload.root.source_of(name);
         if !name.as_os_str().is_empty() {
-            let mut entry = Entry::new(&self.upload.root, name, metadata)?;
+            let mut entry = Entry::new(root, name, metadata)?;
             if let Kind::Symlink(target) = &mut entry.kind {
-                *target = self.link_target(path, name, target)?;
+                match self.link_target(root, name, target) {
+                    Some(inside) => *target = inside,
+                    None => return self.follow(name, target, &rules),
+                }
             }
             self.push(entry)?;
         }
         if !metadata.is_dir() {
+            self.scan.has_untracked |= !rules.tracks(path);
             return Ok(());
         }
-        let (children, outer) = (file_tree::children(path)?, self.ignore_files.len());
-        self.read_ignore_file(path)?;
-        if (path != self.upload.root.source || path == self.selection.cwd) && !receipt::holds_only_results(path) {
+        let children = file_tree::children(path)?;
+        if self.obeys_ignore_files {
+            rules.enter(path, &mut self.scan.warnings).map_err(Error::IgnoreFile)?;
+        }
+        if (*path != self.upload.root.source || *path == self.selection.cwd) && !receipt::holds_only_results(path) {
             self.downloaded.extend(receipt::downloaded_files(path));
         }
         for child in children {
@@ -189,33 +201,46 @@ impl<'a> Scanner<'a> {
             if self.selection.uploads.iter().any(replaces) {
                 continue;
             }
-            match self.reason_to_skip(&path, &name, &metadata) {
-                Some(reason) => self.skip(&name, metadata.is_dir(), reason),
-                None => self.add(&path, &name, &metadata)?,
+            let ((decision, inner), is_directory) = (self.decide(&path, &name, &metadata, &rules), metadata.is_dir());
+            if let Decision::Skip(reason) = decision {
+                self.scan.skipped.entry(reason).or_default().add(&self.upload.local(&name), is_directory, is_directory);
+                continue;
             }
+            if decision == Decision::SendIgnored
+                || decision == Decision::Send && child == ".env" && !rules.tracks(&path)
+            {
+                self.private.add(
+                    &self.upload.local(&name),
+                    is_directory,
+                    child.as_encoded_bytes().starts_with(b".env"),
+                );
+            }
+            self.add(root, &name, &metadata, inner)?;
         }
-        self.ignore_files.truncate(outer);
         Ok(())
     }
 
-    fn reason_to_skip(&mut self, path: &Path, name: &Path, metadata: &Metadata) -> Option<&'static str> {
+    /// Also returns the rules for the path's content.
+    fn decide(&mut self, path: &Path, name: &Path, metadata: &Metadata, rules: &Rules) -> (Decision, Rules) {
         let (Selection { excluded, collected, .. }, is_directory) = (self.selection, metadata.is_dir());
+        let skip = |reason| (Decision::Skip(reason), Rules::default());
         // Otherwise an old local file would come back as a result.
         if collected.iter().any(|collected| name == Path::new(collected)) {
-            return Some("collected");
+            return skip("collected");
         }
         if !is_directory && !metadata.is_file() && !metadata.is_symlink() {
-            return Some("not a regular file");
+            return skip("not a regular file");
         }
         if !excluded.is_empty() {
             let spellings = [path.strip_prefix(&self.upload.root.source).unwrap_or(name), &self.upload.local(name)];
             if let Some(at) = spellings.iter().filter_map(|path| last_match(excluded, path, is_directory)).max() {
                 self.scan.used_patterns.insert(at);
-                return (!excluded[at].includes).then_some("--exclude");
+                return if excluded[at].includes { (Decision::Include, rules.included()) } else { skip("--exclude") };
             }
         }
         let has = |marker| !metadata.is_file() && path.join(marker).exists();
-        match name.file_name()?.to_str() {
+        let default = match name.file_name().and_then(|name| name.to_str()) {
+            _ if self.own_output.contains(&(metadata.dev(), metadata.ino())) => return skip("output of this command"),
             Some(".git") => Some("version control"),
             Some("__pycache__") => Some("bytecode cache"),
             Some(receipt::DIRECTORY) => Some("earlier download"),
@@ -223,23 +248,13 @@ impl<'a> Scanner<'a> {
             _ if self.downloaded.contains(path) || is_directory && receipt::holds_only_results(path) => {
                 Some("earlier download")
             }
-            _ if self.own_output.contains(&(metadata.dev(), metadata.ino())) => Some("output of this command"),
-            _ => self.ignored_by(path, is_directory),
-        }
+            _ => None,
+        };
+        rules.decide(path, is_directory, default)
     }
 
-    fn skip(&mut self, name: &Path, is_directory: bool, reason: &str) {
-        let (total, examples) = self.scan.skipped.entry(reason.to_owned()).or_default();
-        let shown = format!("{}{}", self.upload.local(name).display(), if is_directory { "/" } else { "" });
-        *total += 1;
-        examples.insert((!is_directory, name.iter().count(), shown));
-        if examples.len() > EXAMPLES_MAX {
-            examples.pop_last();
-        }
-    }
-
-    /// A link that stays in its upload is kept. Any other must end in one of the uploads, and is rewritten to do so in the volume.
-    fn link_target(&self, path: &Path, name: &Path, target: &Path) -> Result<PathBuf, Error> {
+    /// A link that stays in its root is kept. One that ends in anything else that is sent is rewritten to do so in the volume.
+    fn link_target(&self, root: &Root, name: &Path, target: &Path) -> Option<PathBuf> {
         let parents = name.iter().count() - 1;
         let step = |depth: usize, component| match component {
             Component::Normal(_) => Some(depth + 1),
@@ -247,15 +262,34 @@ impl<'a> Scanner<'a> {
             Component::ParentDir => depth.checked_sub(1),
             _ => None,
         };
-        if target.components().try_fold(parents - self.upload.root.name.iter().count(), step).is_some() {
-            return Ok(target.to_owned());
+        if target.components().try_fold(parents - root.name.iter().count(), step).is_some() {
+            return Some(target.to_owned());
         }
-        let real = path.canonicalize().unwrap_or_default();
-        let rewritten = self.selection.uploads.iter().rev().find_map(|Upload { root, .. }| {
-            let up = Path::new(".").join("../".repeat(parents));
-            Some(up.iter().chain(&root.name).chain(real.strip_prefix(&root.source).ok()?).collect())
-        });
-        rewritten.ok_or_else(|| Error::Escapes { link: self.upload.local(name), target: target.to_owned() })
+        let real = root.source_of(name).canonicalize().ok()?;
+        self.selection.uploads.iter().rev().map(|upload| &upload.root).chain(&self.followed).find_map(|root| {
+            let rest = real.strip_prefix(&root.source).ok()?;
+            Some(Path::new(".").join("../".repeat(parents)).iter().chain(&root.name).chain(rest).collect())
+        })
+    }
+
+    /// Adds the target of a link that leaves the uploads, if that is wanted. Git's rules end at the link.
+    fn follow(&mut self, name: &Path, target: &Path, rules: &Rules) -> Result<(), Error> {
+        let (link, own) = (self.upload.local(name), &self.upload.root);
+        if !self.selection.follows_links {
+            self.escaping.0.add(&link, false, false);
+            if self.escaping.1.as_os_str().is_empty() {
+                self.escaping.1 = link;
+            }
+            return Ok(());
+        }
+        let source = own.source_of(name).canonicalize().ok().filter(|real| !own.source.starts_with(real));
+        let source = source.ok_or_else(|| Error::Unfollowable { link, target: target.to_owned() })?;
+        let metadata = source.metadata().map_err(file_tree::Error::reading(&source))?;
+        let root = Arc::new(Root { source, name: name.to_owned() });
+        if metadata.is_dir() {
+            self.followed.push(root.clone());
+        }
+        self.add(&root, name, &metadata, rules.without_git())
     }
 
     fn push(&mut self, entry: Entry) -> Result<(), Error> {
@@ -310,6 +344,7 @@ mod tests {
             excluded: excluded.split(' ').filter_map(|text| Pattern::parse(text.as_bytes())).collect(),
             collected: vec!["out/".into()],
             limits: Limits { entries: 6, bytes: 1 << 20 },
+            follows_links: tree.contains("FOLLOW"),
             cwd,
         };
         let scan = selection.scan(&selection.uploads[0])?;
@@ -348,6 +383,16 @@ mod tests {
         assert_eq!(scan(tree, ". data", "").unwrap(), "a");
         assert_eq!(scan(tree, "data .", "").unwrap(), "data/x");
         assert_eq!(scan(tree, ". ../big", "").unwrap(), "a data>./big");
+    }
+
+    #[test]
+    fn links_to_outside_data_are_named_together_or_followed() {
+        let tree = ".gitignore=x ../big/x ../big/loop>../big ../one a>../big b>../one";
+        assert!(scan(tree, ".", "").unwrap_err().to_string().contains("a, b; send their content with --follow-links"));
+        assert_eq!(scan(&format!("FOLLOW {tree}"), ".", "").unwrap(), "FOLLOW a/loop>./../a a/x b");
+        for tree in ["FOLLOW a>..", "FOLLOW a>../absent"] {
+            assert!(matches!(scan(tree, ".", ""), Err(Error::Unfollowable { .. })));
+        }
     }
 
     #[test]

@@ -1,15 +1,22 @@
-//! `raftsman files list` and `files delete`.
+//! `raftsman files list`, `files download` and `files delete`.
+
+use std::fs;
+use std::path::{Path, PathBuf};
 
 use chrono::Utc;
 use exit_code::Failure;
-use proto::raftsman_v1::{DeleteFilesRequest, ListFilesRequest, ListFilesResponse, StoredFiles};
+use file_tree::{Limits, Modes, Options, Overwrite};
+use proto::raftsman_v1::{
+    BundleRef, DeleteFilesRequest, ListFilesRequest, ListFilesResponse, ListResultsRequest, StoredFiles,
+};
 use serde_json::json;
 
-use super::progress::size;
+use super::progress::{Meter, count, size};
 use super::remote;
 use crate::connection::{Connection, Session};
 use crate::failures::Failures;
 use crate::print::{self, Format, Output, Table};
+use crate::workload::delivery::report;
 
 /// `sha256:` and twelve digits. The table shows this much of a digest, and `delete` accepts it.
 const SHORT_DIGEST: usize = 19;
@@ -24,7 +31,7 @@ pub struct ListArgs {
 
 #[derive(Debug, clap::Args)]
 pub struct DeleteArgs {
-    /// IDs from `files list`, or job/NAME for the results of that Job's latest run
+    /// IDs from `files list`, or job/NAME for the results and checkpoints of that Job's latest run
     #[arg(required = true, value_name = "ID")]
     ids: Vec<String>,
     /// Also delete what only the retry of a finished Job would need
@@ -34,7 +41,18 @@ pub struct DeleteArgs {
     connection: Connection,
 }
 
-async fn all(session: &Session) -> Result<ListFilesResponse, Failure> {
+#[derive(Debug, clap::Args)]
+pub struct DownloadArgs {
+    /// The digest, or its first 12 digits. Several, separated by commas, are combined as in a Job's /work
+    digest: String,
+    /// A directory that is empty or does not exist [default: upload-DIGEST]
+    #[arg(value_name = "DIR")]
+    directory: Option<PathBuf>,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+pub(super) async fn all(session: &Session) -> Result<ListFilesResponse, Failure> {
     remote::connect(session).await?;
     let (mut items, mut page) = (Vec::new(), String::new());
     loop {
@@ -51,7 +69,8 @@ async fn all(session: &Session) -> Result<ListFilesResponse, Failure> {
 
 pub async fn list(args: ListArgs) -> Result<(), Failure> {
     let session = args.connection.open()?;
-    let ListFilesResponse { items, used_bytes, limit_bytes, .. } = all(&session).await?;
+    let ListFilesResponse { items, used_bytes, limit_bytes, warnings, .. } = all(&session).await?;
+    warnings.iter().for_each(|warning| report("Warning", warning));
     match args.output.output {
         Format::Name => items.iter().for_each(|item| println!("{}", item.id)),
         format @ (Format::Json | Format::Yaml) => {
@@ -90,12 +109,53 @@ fn table(items: &[StoredFiles], is_wide: bool) -> Table {
     table
 }
 
+pub async fn download(args: DownloadArgs) -> Result<(), Failure> {
+    let typed: Vec<&str> = args.digest.split(',').map(|text| text.trim().trim_start_matches("sha256:")).collect();
+    let is_valid = |hex: &&str| (12..=64).contains(&hex.len()) && hex.bytes().all(|byte| byte.is_ascii_hexdigit());
+    if typed.len() > api::files::UPLOADS_MAX || !typed.iter().all(is_valid) {
+        return Err(Failure::Usage(format!(
+            "expected at most {} digests such as sha256:9f86d081884c; for results, use `raftsman job download`",
+            api::files::UPLOADS_MAX
+        )));
+    }
+    let directory = args.directory.unwrap_or_else(|| format!("upload-{}", &typed[0][..12]).into());
+    if directory.exists() && !file_tree::children(&directory).map_err(Failure::failed)?.is_empty() {
+        return Err(Failure::Failed(format!("{directory:?} is not empty; name another directory")));
+    }
+    let session = args.connection.open()?;
+    let transfer = remote::connect(&session).await?;
+    let (meter, mut downloads) = (Meter::new("Downloading", None), Vec::new());
+    for mut id in typed.iter().map(|hex| format!("sha256:{hex}")) {
+        if !api::files::is_digest(&id) {
+            id = complete_id(&all(&session).await?.items, &id)?;
+        }
+        let bundle = BundleRef { namespace: session.namespace.clone(), id: id.clone(), pod: String::new() };
+        downloads
+            .push(transfer.with_progress(meter.follow(false)).download(bundle, &id).await.map_err(remote::failure)?);
+    }
+    let staging = fs::create_dir_all(&directory).and_then(|()| tempfile::tempdir_in(&directory));
+    let staging = staging.map_err(file_tree::Error::writing(&directory)).map_err(Failure::failed)?;
+    let (options, mut files) = (Options { modes: Modes::Umask, overwrite: Overwrite::All, limits: Limits::BUNDLE }, 0);
+    for download in downloads {
+        files += download.extract(staging.path(), options).await.map_err(remote::failure)?.files;
+    }
+    meter.finish();
+    move_children(staging.path(), &directory).map_err(Failure::failed)?;
+    println!("Downloaded {} to {}", count(files as usize, "file"), directory.display());
+    Ok(())
+}
+
+fn move_children(from: &Path, to: &Path) -> Result<(), file_tree::Error> {
+    let rename = |child| fs::rename(from.join(&child), to.join(&child)).map_err(file_tree::Error::writing(to));
+    file_tree::children(from)?.into_iter().try_for_each(rename)
+}
+
 pub async fn delete(args: DeleteArgs) -> Result<(), Failure> {
     args.connection.reject_empty_namespace().map_err(Failure::Usage)?;
     let session = args.connection.open()?;
     let (stored, mut ids, mut failures) = (all(&session).await?.items, Vec::new(), Failures::default());
     for argument in &args.ids {
-        ids.push(resolve(&session, &stored, argument).await.map_err(|failure| failure.and("nothing was deleted"))?);
+        ids.extend(resolve(&session, &stored, argument).await.map_err(|failure| failure.and("nothing was deleted"))?);
     }
     for id in ids {
         let request = DeleteFilesRequest { namespace: session.namespace.clone(), id: id.clone(), force: args.force };
@@ -106,12 +166,20 @@ pub async fn delete(args: DeleteArgs) -> Result<(), Failure> {
     failures.finish()
 }
 
-async fn resolve(session: &Session, stored: &[StoredFiles], argument: &str) -> Result<String, Failure> {
-    if let Some(job) = crate::name::job(argument).ok().filter(|_| argument.contains('/')) {
-        let request =
-            proto::raftsman_v1::ListResultsRequest { namespace: session.namespace.clone(), job, ..Default::default() };
-        return Ok(session.client.list_results(request).await?.results_id);
-    }
+async fn resolve(session: &Session, stored: &[StoredFiles], argument: &str) -> Result<Vec<String>, Failure> {
+    let Some(job) = crate::name::job(argument).ok().filter(|_| argument.contains('/')) else {
+        return Ok(vec![complete_id(stored, argument)?]);
+    };
+    let request = ListResultsRequest { namespace: session.namespace.clone(), job, ..Default::default() };
+    let results = session.client.list_results(request.clone()).await;
+    // A Job may have only results, or only checkpoints.
+    let checkpoints = session.client.list_results(ListResultsRequest { checkpoints: true, ..request }).await;
+    let is_meant = |id: &String| results.iter().chain(&checkpoints).any(|listed| listed.results_id == *id);
+    let ids: Vec<String> = stored.iter().map(|item| item.id.clone()).filter(is_meant).collect();
+    Ok(if ids.is_empty() { vec![results?.results_id] } else { ids })
+}
+
+fn complete_id(stored: &[StoredFiles], argument: &str) -> Result<String, Failure> {
     let is_meant = |id: &&String| *id == argument || argument.len() >= SHORT_DIGEST && id.starts_with(argument);
     match stored.iter().map(|item| &item.id).filter(is_meant).collect::<Vec<_>>()[..] {
         [id] => Ok(id.clone()),

@@ -17,8 +17,8 @@ use transfer::{Source, Transfer, Uploaded};
 use super::ignore::Pattern;
 use super::paths::{Upload, WORK};
 use super::progress::{Meter, count, size};
-use super::remote;
 use super::scan::{self, Selection};
+use super::{make, remote};
 use crate::workload::delivery::report;
 
 /// How often an upload starts again because a file has changed.
@@ -57,7 +57,14 @@ pub fn select(arguments: &[OsString], excluded: &[Pattern], collected: &[String]
         Upload::resolve(argument, &cwd).map_err(|error| Failure::Usage(format!("cannot upload {argument:?}: {error}")))
     };
     let uploads = arguments.iter().map(resolve).collect::<Result<_, _>>()?;
-    Ok(Selection { uploads, excluded: excluded.to_vec(), collected: collected.to_vec(), cwd, limits: Limits::BUNDLE })
+    Ok(Selection {
+        uploads,
+        excluded: excluded.to_vec(),
+        collected: collected.to_vec(),
+        cwd,
+        limits: Limits::BUNDLE,
+        follows_links: false,
+    })
 }
 
 /// Returns the digests. Nothing is sent until every file has been read once. Without a target, the files are listed.
@@ -67,6 +74,9 @@ pub async fn files(selection: &Selection, target: Option<Target<'_>>) -> Result<
         all.push(Hashed::new(selection, upload, 0).await?);
     }
     all.iter().flat_map(|hashed| &hashed.skipped).for_each(|line| report("raftsman", line));
+    let mut warnings: BTreeSet<String> = all.iter().flat_map(|hashed| hashed.warnings.clone()).collect();
+    warnings.extend(make::warning(all.iter().flat_map(Hashed::files), all.iter().any(|hashed| hashed.has_untracked)));
+    warnings.iter().for_each(|line| report("Warning", line));
     for (position, pattern) in selection.excluded.iter().enumerate() {
         if !all.iter().any(|hashed| hashed.used_patterns.contains(&position)) {
             report("Warning", &format!("--exclude {:?} has no effect", pattern.text));
@@ -88,6 +98,8 @@ struct Hashed {
     source: Source,
     skipped: Vec<String>,
     used_patterns: BTreeSet<usize>,
+    warnings: BTreeSet<String>,
+    has_untracked: bool,
     rereads: u32,
 }
 
@@ -96,11 +108,22 @@ impl Hashed {
         loop {
             let error = match selection.scan(upload) {
                 Ok(scan) => {
-                    let (skipped, used_patterns, archive) =
-                        (scan.skipped(), scan.used_patterns, Arc::new(scan.archive));
+                    let skipped = scan.skipped();
+                    let scan::Scan { archive, used_patterns, warnings, has_untracked, .. } = scan;
+                    let archive = Arc::new(archive);
                     let meter = Meter::new(&format!("Reading {}", upload.path.display()), Some(archive.bytes()));
                     match Source::from_archive(archive.clone(), &|bytes| meter.advance(bytes)).await {
-                        Ok(source) => return Ok(Hashed { archive, source, skipped, used_patterns, rereads }),
+                        Ok(source) => {
+                            return Ok(Hashed {
+                                archive,
+                                source,
+                                skipped,
+                                used_patterns,
+                                warnings,
+                                has_untracked,
+                                rereads,
+                            });
+                        }
                         Err(error) => error,
                     }
                 }

@@ -12,6 +12,7 @@
 //! nodes. An asker that goes away sends a Cancel. Either side sends as many pieces as the other has room for, so one that
 //! stands still (`kubectl logs -f | less`) holds up nobody else on the stream.
 
+mod files;
 pub mod log_request;
 mod logs;
 mod pending;
@@ -61,6 +62,8 @@ pub struct Agent {
     output_chunks: AtomicBool,
     /// Whether it supports `ServerMessage.pending_logs`.
     pending_logs: AtomicBool,
+    /// Whether it supports `ServerMessage.list_files` and `read_files`.
+    pod_files: AtomicBool,
 }
 
 /// A request that is not answered to its end.
@@ -79,8 +82,8 @@ impl Drop for Asked {
 impl Agents {
     /// A new stream that speaks for these nodes until the returned agent is dropped.
     pub fn connect(&self, nodes: &[String], to_agent: mpsc::Sender<ServerMessage>) -> Arc<Agent> {
-        let (next, output_chunks, pending_logs) = (AtomicU64::new(1), AtomicBool::new(false), AtomicBool::new(false));
-        let agent = Arc::new(Agent { to_agent, asked: Mutex::default(), next, output_chunks, pending_logs });
+        let (next, [output_chunks, pending_logs, pod_files]) = (AtomicU64::new(1), [false; 3].map(AtomicBool::new));
+        let agent = Arc::new(Agent { to_agent, asked: Mutex::default(), next, output_chunks, pending_logs, pod_files });
         let mut table = self.nodes.lock();
         // Only before the table grows, so that the reconnection of all nodes takes linear time.
         if table.len() + nodes.len() > table.capacity() {
@@ -180,6 +183,7 @@ impl Agent {
             Some(agent_message::Message::Hello(hello)) => {
                 self.output_chunks.store(hello.output_chunks, Ordering::Relaxed);
                 self.pending_logs.store(hello.pending_logs, Ordering::Relaxed);
+                self.pod_files.store(hello.pod_files, Ordering::Relaxed);
             }
             None => {}
         }

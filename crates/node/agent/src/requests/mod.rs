@@ -5,12 +5,14 @@
 //!                                      ├── log::pending      lists what the log spool has of a Job
 //!                                      ├── command::exec     raftsman-runtime exec
 //!                                      ├── command::attach   output files, and the container's stdin
+//!                                      ├── files::list, read the directories of Pods, through raftsman-runtime pack
 //!                                      ├── forward::answer   a TCP connection to a port of the Pod
 //!                                      └── usage::answer     control groups
 //! ```
 
 mod command;
 mod errors;
+mod files;
 mod forward;
 mod listeners;
 mod log;
@@ -52,6 +54,7 @@ struct Backends {
     runtime: Arc<dyn Runtime>,
     sandboxes: Arc<Sandboxes>,
     spool: Arc<LogSpool>,
+    reads: Arc<files::Reads>,
 }
 
 /// Serves every API server, including those that the client learns of later, until it is cancelled.
@@ -62,7 +65,7 @@ pub async fn serve(
     sandboxes: Arc<Sandboxes>,
     spool: Arc<LogSpool>,
 ) {
-    let pods = Backends { runtime, sandboxes, spool };
+    let pods = Backends { runtime, sandboxes, spool, reads: Arc::default() };
     let mut changes = client.server_changes();
     let (mut served, mut streams) = (Vec::<Server>::new(), FuturesUnordered::new());
     loop {
@@ -104,7 +107,7 @@ async fn connect(
 ) -> Result<(), tonic::Status> {
     let (sender, receiver) = mpsc::channel(MESSAGES);
     let pending_logs = !pods.runtime.is_simulated();
-    let hello = Answer::Hello(Hello { nodes: nodes.to_vec(), output_chunks: true, pending_logs });
+    let hello = Answer::Hello(Hello { nodes: nodes.to_vec(), output_chunks: true, pending_logs, pod_files: true });
     let _ = sender.send(AgentMessage { id: 0, message: Some(hello) }).await;
     let mut request = tonic::Request::new(ReceiverStream::new(receiver));
     server.authorize(&mut request);
@@ -135,7 +138,7 @@ struct Running {
 
 impl Requests {
     fn take(&mut self, id: u64, asked: Asked) {
-        let Backends { runtime, sandboxes, spool } = self.pods.clone();
+        let Backends { runtime, sandboxes, spool, reads } = self.pods.clone();
         match asked {
             Asked::ReadOutput(request) => {
                 let client = self.client.clone();
@@ -174,6 +177,12 @@ impl Requests {
                     input.resize((cells(size.columns), cells(size.rows)));
                 }
             }
+            Asked::ListFiles(request) => {
+                self.begin(id, 1, |outlet| async move { files::list(&request, &sandboxes.files, &outlet).await });
+            }
+            Asked::ReadFiles(read) => self.begin(id, read.window, |outlet| async move {
+                files::read(read.request.unwrap_or_default(), &sandboxes.files, &reads, &outlet).await
+            }),
             Asked::Cancel(_) => self.cancel(id),
             Asked::Credit(credit) => {
                 if let Some(request) = self.running.get(&id) {

@@ -52,6 +52,8 @@ const OWN: &[(&str, &str, &str, &str)] = &[
     ("Member", "List", "list", "members"),
     ("Member", "Remove", "delete", "members"),
     ("NetworkView", "Watch", "watch", "networkviews"),
+    ("PodFile", "List", "get", "files"),
+    ("PodFile", "Read", "get", "files"),
     ("Status", "Get", "get", "clusterstatus"),
     ("Usage", "Add", "update", "claims"),
     ("Usage", "GetCursor", "update", "claims"),
@@ -128,7 +130,7 @@ pub(crate) fn asked(path: &str) -> Attributes<'_> {
 fn own(service: &str, method: &str) -> Option<Deed<'static>> {
     let (_, _, verb, resource) = OWN.iter().find(|row| (row.0, row.1) == (service, method))?;
     let deed = Deed::cluster_wide(verb, OWN_GROUP, resource);
-    if service == "File" {
+    if matches!(service, "File" | "PodFile") {
         return Some(Deed { namespace: None, name: None, ..deed });
     }
     // An agent names its nodes in its first message.

@@ -24,6 +24,7 @@ pub(crate) mod methods;
 mod namespace;
 mod network_view;
 mod output;
+mod pod_files;
 pub(crate) mod progress;
 mod queue;
 mod review;
@@ -114,6 +115,7 @@ pub(crate) fn router(backends: &Backends) -> Result<Router, tonic_reflection::se
         )
         .add_service(HistoryServiceServer::new(history::Service(registry.clone())).max_decoding_message_size(QUESTION))
         .add_service(queue::server(registry))
+        .add_service(pod_files::server(registry))
         .add_service(UsageServiceServer::new(usage::Service(registry.clone())).max_decoding_message_size(MESSAGE_MAX))
         .add_service(OutputServiceServer::new(output::Service(registry.clone())))
         .add_service(AgentServiceServer::new(agent::Service(registry.clone())).max_decoding_message_size(MESSAGE_MAX));
@@ -202,6 +204,7 @@ fn services(registry: &Registry) -> Vec<String> {
         "Manifest",
         "NetworkView",
         "Output",
+        "PodFile",
         "Queue",
         "Usage",
         "Watch",

@@ -1,0 +1,113 @@
+//! The attempts of a Job that have files: `job download --list`, and what `--attempt` selects.
+
+use std::collections::HashSet;
+
+use api::indexes::Indexes;
+use chrono::Utc;
+use exit_code::Failure;
+use proto::meta_v1::Time;
+use proto::raftsman_v1::{ListResultsRequest, PodDirectories, TaskResult};
+use transfer::Transfer;
+
+use super::item::{Item, Kind};
+use super::progress::{count, size};
+use super::{from_node, remote};
+use crate::connection::Session;
+use crate::print::Table;
+use crate::workload::delivery::report;
+
+const SINCE: u32 = 4;
+
+/// An older server would ignore the request's fields, and list the results instead.
+pub async fn require_support(session: &Session) -> Result<(), Failure> {
+    if session.client.cluster_version().await? >= SINCE {
+        return Ok(());
+    }
+    Err(Failure::Failed(format!("attempts and checkpoints need cluster version {SINCE}; upgrade every server")))
+}
+
+pub fn item(result: &TaskResult, is_attempt: bool) -> Item {
+    let kind = match result {
+        TaskResult { checkpoint: Some(_), .. } => Kind::Checkpoint,
+        TaskResult { partial: true, .. } => Kind::Partial,
+        _ => Kind::Result,
+    };
+    Item { kind, index: result.index, pod: result.pod.clone(), digest: result.digest.clone(), is_attempt }
+}
+
+pub fn is_selected(selected: &Indexes, index: Option<u32>) -> bool {
+    selected.is_empty() || index.is_some_and(|index| selected.contains(index.cast_signed()))
+}
+
+/// Takes what `--attempt` names, or without it the first attempt that it sees of each index.
+pub struct Choice<'a> {
+    attempt: Option<&'a str>,
+    seen: HashSet<Option<u32>>,
+}
+
+impl Choice<'_> {
+    pub fn new(attempt: Option<&str>) -> Choice<'_> {
+        Choice { attempt, seen: HashSet::new() }
+    }
+
+    pub fn takes(&mut self, job: &str, pod: &str, index: Option<u32>) -> bool {
+        self.attempt.map_or_else(|| self.seen.insert(index), |name| ["all", job, pod].contains(&name))
+    }
+}
+
+pub fn warn_of_unlisted(listed: &PodDirectories) {
+    if listed.unlisted_nodes > 0 {
+        let nodes = count(listed.unlisted_nodes as usize, "node");
+        report("Warning", &format!("{nodes} did not respond, and may have more directories"));
+    }
+}
+
+pub async fn list(
+    session: &Session,
+    transfer: &Transfer,
+    request: ListResultsRequest,
+    selected: &Indexes,
+) -> Result<(), Failure> {
+    require_support(session).await?;
+    let (mut rows, mut warnings) = (Vec::new(), HashSet::new());
+    let mut add = |item: Item, job: &str, size: String, time: &Option<Time>| {
+        let age = api::time::opt(time).map(|time| api::duration::human(Utc::now() - time)).unwrap_or_default();
+        let index = item.index.map_or("-".to_owned(), |index| index.to_string());
+        rows.push((item.index, [index, item.kind.name().to_owned(), item.pod, job.to_owned(), size, age]));
+    };
+    for checkpoints in [false, true] {
+        let listed =
+            match transfer.results(ListResultsRequest { attempts: !checkpoints, checkpoints, ..request.clone() }).await
+            {
+                // The Job does not store this kind.
+                Err(transfer::Error::Api(error))
+                    if error.reason() == "BadRequest" || checkpoints && error.is_not_found() =>
+                {
+                    continue;
+                }
+                listed => listed.map_err(remote::failure)?,
+            };
+        listed.warnings.into_iter().filter(|it| warnings.insert(it.clone())).for_each(|it| report("Warning", &it));
+        listed.results.iter().for_each(|it| add(item(it, true), &it.job, size(it.bytes), &it.time));
+    }
+    let on_nodes = from_node::list(session, &request.job, &request.uid).await;
+    let on_nodes = on_nodes.inspect_err(|error| report("Warning", &format!("cannot list the files on nodes: {error}")));
+    let on_nodes = on_nodes.unwrap_or_default();
+    warn_of_unlisted(&on_nodes);
+    for directory in on_nodes.directories.iter().rev().filter(|it| it.unavailable.is_empty()) {
+        if let Some(source) = directory.source.as_ref().filter(|source| is_selected(selected, source.index)) {
+            add(from_node::item(directory, &[], true), &source.job, "-".to_owned(), &directory.time);
+        }
+    }
+    if rows.is_empty() {
+        eprintln!("Job {} has no files.", request.job);
+        return Ok(());
+    }
+    rows.sort_by_key(|(index, _)| *index);
+    let mut table = Table::new(&["INDEX", "KIND", "POD", "JOB", "SIZE", "AGE"]);
+    for (_, row) in rows {
+        table.row(row);
+    }
+    print!("{}", table.render());
+    Ok(())
+}
