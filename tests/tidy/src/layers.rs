@@ -88,6 +88,7 @@ const SERVICES: Layers = &[
         "pod_files",
         "quota_status",
         "retirement",
+        "result_notes",
         "role_aggregation",
         "system_services",
         "token_controller",

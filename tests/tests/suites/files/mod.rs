@@ -1,8 +1,11 @@
 //! Files for Jobs: uploads, results and inputs.
 
+mod checkpoints;
 mod cli;
 mod node;
+mod rescue;
 mod servers;
+mod space;
 mod store;
 mod user;
 

@@ -3,6 +3,7 @@
 
 mod cron_runs;
 mod jobs;
+mod outdated;
 
 use serde_json::{Value, json};
 use tests::cluster::job;
