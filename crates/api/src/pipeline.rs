@@ -21,6 +21,8 @@ use crate::{cron_gaps, cron_health, cron_records, cron_run, dependency, job_stat
 pub const STEPS_MAX: usize = 200;
 /// Columns in one grid.
 pub const COLUMNS_MAX: usize = 1000;
+/// More times in a row without a run share one column, so that a long pause does not push the runs out of the grid.
+const EMPTY_COLUMNS_MAX: usize = 7;
 
 /// One attempt of a run, or after [`runs`] the attempt that decides it.
 #[derive(Clone, Debug, PartialEq)]
@@ -40,6 +42,8 @@ impl Run {
             root_cause: verdict::root_cause(job).cloned(),
             duration_seconds: job_state::run_time(job, now).map(|time| time.num_seconds()),
             changes: job.status.as_ref().map(|status| status.changes.clone()).unwrap_or_default(),
+            start_time: job.status.as_ref().and_then(|status| status.start_time),
+            end_time: job_state::ended_at(job).map(time::to_time),
             ..PipelineRun::default()
         };
         Some(Run { at: verdict::scheduled_time(job)?, name: retry::known_as(job).to_owned(), cell })
@@ -75,12 +79,19 @@ pub fn runs(cron_job: &CronJob, attempts: Vec<Run>, until: Instant, limit: usize
     }
     for record in cron_job.status.iter().flat_map(|status| &status.runs) {
         let Some(at) = cron_records::time_of(record).filter(|at| *at <= until) else { continue };
-        runs.entry((at, record.name.clone())).or_insert_with(|| {
+        let key = (at, record.name.clone());
+        // The Job of an earlier attempt can outlive both the Job and the history record of a later one.
+        let is_earlier = |run: &Run| {
+            let ended = time::opt(&run.cell.end_time);
+            ended.is_some() && ended < time::opt(&record.finish_time) && run.verdict() != cron_records::kind(record)
+        };
+        let known = runs.get(&key);
+        if known.is_none_or(|run| is_earlier(run) && cron_records::kind(record).supersedes(run.verdict())) {
             let verdict = JobVerdict { uid: String::new(), ..cron_records::verdict(cron_job, record) };
             let mut run = Run::bare(at, record.name.clone(), verdict, record.root_cause.clone());
-            run.cell.attempts = 1;
-            run
-        });
+            run.cell.attempts = known.map_or(0, |run| run.cell.attempts) + 1;
+            runs.insert(key, run);
+        }
     }
     if let Ok(schedule) = Schedule::of(cron_job) {
         let mut room = limit;
@@ -118,6 +129,7 @@ pub fn steps<'a>(name: &'a str, upstream: &BTreeMap<&'a str, &'a [String]>) -> V
     ordered
 }
 
+#[derive(Default)]
 struct Column {
     time: Instant,
     is_manual: bool,
@@ -126,13 +138,65 @@ struct Column {
     /// The steps that have a run in it, and all that they depend on.
     closed: BTreeSet<usize>,
     runs: Vec<(usize, Run)>,
+    empty_times: usize,
+}
+
+impl Column {
+    fn header(&self) -> PipelineColumn {
+        let spans = self.runs.iter().filter_map(|(_, Run { cell, .. })| {
+            let start = cell.start_time?.seconds();
+            Some((start, cell.end_time.map_or(start.saturating_add(cell.duration_seconds?), |end| end.seconds())))
+        });
+        let span = spans.reduce(|(first, last), (start, end)| (first.min(start), last.max(end)));
+        PipelineColumn {
+            time: Some(time::to_time(self.time)),
+            manual: self.is_manual,
+            empty_times: u32::try_from(self.empty_times).unwrap_or(u32::MAX),
+            duration_seconds: span.map(|(first, last)| last.saturating_sub(first).max(0)),
+        }
+    }
+}
+
+/// Columns for the times from `from` to `until` that lie between or after the scheduled `columns`, which are in order.
+fn empty_columns(
+    columns: &[Column],
+    schedules: &[Option<Schedule>],
+    from: Option<Instant>,
+    until: Instant,
+) -> Vec<Column> {
+    let mut scheduled = columns.iter().filter(|column| !column.is_manual).peekable();
+    let mut empty = Vec::new();
+    while let Some(column) = scheduled.next() {
+        // If the schedule has been edited since, the times that it had then are not known.
+        let schedule = schedules[column.runs[0].0].as_ref().filter(|it| it.latest(column.time) == Some(column.time));
+        let Some(schedule) = schedule else { continue };
+        // The next column may lack its first step.
+        let next = scheduled.peek().and_then(|next| schedule.latest(next.time));
+        let since = from.map_or(column.time, |from| time::later(from, -1).max(column.time));
+        let times = std::iter::successors(schedule.next_after(since), |at| schedule.next_after(*at));
+        let times = times.take_while(|at| *at <= until && next.is_none_or(|next| *at < next));
+        let times: Vec<Instant> = times.take(COLUMNS_MAX).collect();
+        let each = if times.len() > EMPTY_COLUMNS_MAX { times.len() } else { 1 };
+        empty.extend(times.chunks(each).map(|times| Column { time: times[0], empty_times: each, ..Column::default() }));
+    }
+    empty
 }
 
 /// Arranges the runs of steps, which are in the order of [`steps`], in the latest `limit` columns of a range.
 ///
 /// Steps may have different schedules. A column therefore takes runs in the order of their times, until one belongs to the next
 /// round: its step, or one that depends on it, is in the column already.
-pub fn grid(steps: Vec<(CronJob, Vec<Run>)>, (from, to): (Option<Instant>, Option<Instant>), limit: usize) -> Pipeline {
+pub fn grid(steps: Vec<(CronJob, Vec<Run>)>, range: (Option<Instant>, Option<Instant>), limit: usize) -> Pipeline {
+    grid_with_empty_columns(steps, range, limit, None)
+}
+
+/// The same, with columns for the scheduled times up to `empty_until` at which no step has a run.
+pub fn grid_with_empty_columns(
+    steps: Vec<(CronJob, Vec<Run>)>,
+    (from, to): (Option<Instant>, Option<Instant>),
+    limit: usize,
+    empty_until: Option<Instant>,
+) -> Pipeline {
     let (mut pipeline, mut schedules, mut ancestors) = (Pipeline::default(), Vec::new(), Vec::<BTreeSet<usize>>::new());
     let mut by_time: BTreeMap<(bool, Instant), Vec<(usize, Run)>> = BTreeMap::new();
     for (index, (cron_job, runs)) in steps.into_iter().enumerate() {
@@ -153,18 +217,21 @@ pub fn grid(steps: Vec<(CronJob, Vec<Run>)>, (from, to): (Option<Instant>, Optio
         };
         if !columns.last().is_some_and(takes) {
             let end = schedules[runs[0].0].as_ref().and_then(|schedule| schedule.next_after(time));
-            columns.push(Column { time, is_manual, end, closed: BTreeSet::new(), runs: Vec::new() });
+            columns.push(Column { time, is_manual, end, ..Column::default() });
         }
         let column = columns.last_mut().expect("one was just added");
         runs.iter().for_each(|(step, _)| column.closed.extend(&ancestors[*step]));
         column.runs.extend(runs);
+    }
+    if let Some(until) = empty_until {
+        columns.extend(empty_columns(&columns, &schedules, from, to.map_or(until, |to| to.min(until))));
     }
     columns.retain(|column| Some(column.time) >= from && to.is_none_or(|to| column.time <= to));
     columns.sort_by_key(|column| column.time);
     let older = columns.len().saturating_sub(limit);
     pipeline.has_older = older > 0;
     for (position, column) in (0..).zip(columns.into_iter().skip(older)) {
-        pipeline.columns.push(PipelineColumn { time: Some(time::to_time(column.time)), manual: column.is_manual });
+        pipeline.columns.push(column.header());
         for (step, run) in column.runs {
             pipeline.steps[step].runs.push(PipelineRun { column: position, ..run.cell });
         }
@@ -245,6 +312,45 @@ mod tests {
         assert!(pipeline.columns[2].manual && !pipeline.has_older);
         let latest = grid(steps, (Some(hour(27)), None), 3);
         assert_eq!((time::opt(&latest.columns[0].time), latest.has_older), (Some(hour(50)), true));
+    }
+
+    #[test]
+    fn times_without_a_run_get_empty_columns_and_a_long_pause_only_one() {
+        let ran = [1, 4, 20].map(|at| run(at, Verdict::Succeeded)).to_vec();
+        let columns = |schedule, range| {
+            let steps = vec![(cron_job("a", schedule, &[]), ran.clone())];
+            let columns = grid_with_empty_columns(steps, range, 30, Some(hour(21))).columns;
+            columns
+                .iter()
+                .map(|it| ((time::opt(&it.time).unwrap() - hour(0)).num_hours(), it.empty_times))
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(columns("0 * * * *", (None, None)), [(1, 0), (2, 1), (3, 1), (4, 0), (5, 15), (20, 0), (21, 1)]);
+        assert_eq!(columns("0 * * * *", (Some(hour(8)), Some(hour(9)))), [(8, 1), (9, 1)]);
+        assert_eq!(columns("30 * * * *", (None, None)), [(1, 0), (4, 0), (20, 0)], "the schedule was edited");
+    }
+
+    #[test]
+    fn a_column_lasts_from_its_first_start_to_its_last_end() {
+        let timed = |start, end: Option<i64>| {
+            let mut run = run(2, Verdict::Succeeded);
+            (run.cell.start_time, run.cell.duration_seconds) = (Some(time::to_time(hour(start))), Some(60));
+            run.cell.end_time = end.map(|end| time::to_time(hour(end)));
+            vec![run]
+        };
+        let (first, running) = (timed(2, Some(3)), timed(4, None));
+        let steps = vec![(cron_job("a", "0 2 * * *", &[]), first), (cron_job("b", "0 2 * * *", &["a"]), running)];
+        assert_eq!(grid(steps, (None, None), 1).columns[0].duration_seconds, Some(2 * 3600 + 60));
+    }
+
+    #[test]
+    fn a_record_of_a_later_attempt_decides_over_the_job_of_an_earlier_one() {
+        let (mut cron_job, mut first) = (cron_job("a", "0 * * * *", &[]), run(1, Verdict::Succeeded));
+        first.cell.end_time = Some(time::to_time(hour(2)));
+        let finish_time = Some(time::to_time(hour(3)));
+        let failed = CronJobRun { name: first.name.clone(), finish_time, ..CronJobRun::default() };
+        cron_job.status.get_or_insert_default().runs.push(failed);
+        assert_eq!(runs(&cron_job, vec![first], hour(9), 9)[0].verdict(), Verdict::Failed);
     }
 
     #[test]

@@ -102,7 +102,9 @@ fn incident(job: &Job, incident: &JobFailure) -> String {
         (pod, ..=1) => format!(", in Pod {pod}"),
         (pod, _) => format!(", last in Pod {pod}"),
     };
-    text::line(&(failure::note(job, incident) + &pod), TEXT_MAX)
+    let is_rescuable = incident.reason == crate::checkpoint::FAILED;
+    let step = if is_rescuable { format!(". {}", failure::next_step(job, incident)) } else { String::new() };
+    text::line(&(failure::note(job, incident) + &pod + &step), TEXT_MAX)
 }
 
 /// Adds what has gone wrong in Pods that still run, and that the Job's status therefore does not have yet.

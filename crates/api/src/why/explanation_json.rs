@@ -28,6 +28,8 @@ pub fn to_json(explanation: &JobExplanation) -> Value {
         "cronJob": verdict.cron_job,
         "scheduledTime": scheduled_time(&verdict),
         "rootCause": explanation.root_cause.as_ref().map(root_cause_to_json),
+        "outdated": explanation.outdated.as_ref().map(crate::lineage::to_json),
+        "rootCauses": explanation.root_causes.iter().map(root_cause_to_json).collect::<Value>(),
         "changes": explanation.changes,
         "notes": explanation.notes,
         "runSeconds": explanation.run_seconds,

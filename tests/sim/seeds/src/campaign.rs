@@ -14,7 +14,7 @@ use tests::sim::{self, Summary};
 
 use crate::checkers::coverage::Coverage;
 use crate::checkers::queues;
-use crate::plan::{FIRST_QUEUE_SEED, Plan};
+use crate::plan::{Family, Plan};
 use crate::record::Violation;
 use crate::run::{Counts, Report};
 use crate::shrink::{groups, shrink};
@@ -107,16 +107,18 @@ impl fmt::Display for Outcome {
             Some(first) => write!(f, "FAILED (1 of {}) {first}", report.violations.len())?,
             None => write!(f, "ok")?,
         }
-        if *seed < FIRST_QUEUE_SEED || report.checked.is_empty() {
-            return Ok(());
-        }
+        let names = match Family::of(*seed) {
+            _ if report.checked.is_empty() => return Ok(()),
+            Family::General => return Ok(()),
+            Family::Queues => ["quotas", "placement", "usage"].into_iter().chain(queues::names()).collect(),
+            Family::Pipelines => crate::checkers::OF_PIPELINE_SEEDS.to_vec(),
+        };
         let count = |name: &str| {
             let (checked, failed) =
                 (report.checked.get(name)?, report.violations.iter().filter(|it| it.checker == name).count());
             Some(if failed > 0 { format!("{name} {checked} ({failed} failed)") } else { format!("{name} {checked}") })
         };
-        let names = ["quotas", "placement", "usage"].into_iter().chain(queues::names());
-        write!(f, "\n  checked: {}", Vec::from_iter(names.filter_map(count)).join(", "))
+        write!(f, "\n  checked: {}", Vec::from_iter(names.into_iter().filter_map(count)).join(", "))
     }
 }
 

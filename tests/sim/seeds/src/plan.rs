@@ -7,12 +7,34 @@ use ::tests::dice::Dice;
 use ::tests::patience::seconds;
 use serde::{Deserialize, Serialize};
 
-use crate::workload::{self, Action, contention};
+use crate::workload::{self, Action, contention, repairs};
 
 /// The seeds from this one on stress queues.
 pub const FIRST_QUEUE_SEED: u64 = 1_000_000;
+/// The seeds from this one on repair a pipeline instead.
+pub const FIRST_PIPELINE_SEED: u64 = 2_000_000;
 /// The index of [`Victim::NodesServer`]. The first server starts as the leader, so this one is a follower.
 pub const NODES_SERVER: usize = 1;
+
+/// A range of seeds with a workload of its own.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Family {
+    General,
+    Queues,
+    Pipelines,
+}
+
+impl Family {
+    pub const ALL: [Family; 3] = [Family::General, Family::Queues, Family::Pipelines];
+
+    pub fn of(seed: u64) -> Family {
+        match seed {
+            ..FIRST_QUEUE_SEED => Family::General,
+            FIRST_QUEUE_SEED..FIRST_PIPELINE_SEED => Family::Queues,
+            _ => Family::Pipelines,
+        }
+    }
+}
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Plan {
@@ -176,8 +198,11 @@ impl Plan {
     pub fn generate(seed: u64) -> Plan {
         // Hashed, because the sequences of consecutive seeds are correlated.
         let rng = &mut Dice::seeded(Dice::seeded(seed).roll(1 << 31) ^ seed);
-        let mut settings =
-            if seed < FIRST_QUEUE_SEED { Settings::generate(seed, rng) } else { Settings::of_queue_seed(seed) };
+        let mut settings = match Family::of(seed) {
+            Family::General => Settings::generate(seed, rng),
+            Family::Queues => Settings::of_queue_seed(seed),
+            Family::Pipelines => return Plan::of_pipeline_seed(seed, rng),
+        };
         let Settings { duration, nodes, queues, .. } = settings;
         let mut faults = if matches!(queues, None | Some(Faults)) { all_faults(rng, &settings) } else { Vec::new() };
         // The registration of an old API server outlasts it by 15 s.
@@ -198,6 +223,23 @@ impl Plan {
         // A restore undoes work, and a short-lived certificate can expire in an outage and lock a healthy node out.
         settings.has_probes &=
             settings.certificate_lifetime.is_none() && faults.iter().all(|(_, fault)| fault.kind != Restore);
+        Plan::new(seed, settings, faults, actions)
+    }
+
+    /// One seed in four has three servers. In the others, the controllers' leader changes by a restart of the only one.
+    fn of_pipeline_seed(seed: u64, rng: &mut Dice) -> Plan {
+        let servers = if seed.is_multiple_of(4) { 3 } else { 1 };
+        let settings = Settings { servers, nodes: 1, queues: None, ..Settings::of_queue_seed(seed) };
+        let actions = repairs::generate(rng, settings.duration);
+        let mut faults = failovers(rng, &actions);
+        for (_, it) in faults.iter_mut().filter(|_| servers > 1) {
+            let kind = pick(rng, &[Kill, Restart, Partition, Pause, LeaderTransfer]);
+            *it = fault(rng, kind, Leader, 1_000..5_000);
+        }
+        Plan::new(seed, settings, faults, actions)
+    }
+
+    fn new(seed: u64, settings: Settings, faults: Vec<(Duration, Fault)>, actions: Vec<(Duration, Action)>) -> Plan {
         let mut steps: Vec<_> = faults.into_iter().map(|(at, fault)| (at, Step::Fault(fault))).collect();
         steps.extend(actions.into_iter().map(|(at, action)| (at, Step::Action(action))));
         steps.sort_by_key(|(at, _)| *at);
@@ -280,7 +322,7 @@ fn all_faults(rng: &mut Dice, settings: &Settings) -> Vec<(Duration, Fault)> {
     faults
 }
 
-/// Two restarts, each while the victims of a new Job may be being chosen, or stopping.
+/// Two restarts, each just after an action, such as while the victims of a new Job are being chosen.
 fn failovers(rng: &mut Dice, actions: &[(Duration, Action)]) -> Vec<(Duration, Fault)> {
     let restart = |period: std::ops::Range<u64>| {
         let arrivals: Vec<Duration> =

@@ -278,6 +278,11 @@ pub enum Event {
         body: serde_json::Value,
         accepted: bool,
     },
+    /// The output of `cron history`, which was read between these revisions.
+    Grid {
+        revisions: std::ops::RangeInclusive<i64>,
+        grid: serde_json::Value,
+    },
     /// What users are shown at the end for the Job or CronJob with this UID. Empty if they are shown no verdict.
     View {
         source: &'static str,

@@ -13,7 +13,7 @@ use crate::cluster::{Cluster, RECOVERY, Stuck};
 use crate::faults::endless::EndlessFault;
 use crate::faults::{self, operations};
 use crate::observe::Observer;
-use crate::plan::{Plan, Step};
+use crate::plan::{Family, Plan, Step};
 use crate::probe::PROGRESS_WITHIN;
 use crate::record::{Event, Record, Violation};
 use crate::workload::Workload;
@@ -73,7 +73,7 @@ pub fn run(plan: &Plan) -> Report {
     let logged = LOGGED.map(|(name, text)| (name, logs.matches(text).count() - startup.matches(text).count()));
     let effects = logged.into_iter().chain(node_outages(&record));
     report.effects = effects.map(|(name, count)| (name.to_owned(), count as u64)).collect();
-    report.timeline = timeline::lines(&record, &report.violations, plan.settings.queues.is_some());
+    report.timeline = timeline::lines(&record, &report.violations, Family::of(plan.seed) != Family::General);
     report
 }
 
@@ -107,7 +107,7 @@ fn exercise(plan: &Plan, cluster: &Cluster) -> Record {
         None => recover(cluster),
     };
     if let (Ok(()), Some(workload)) = (recovered, &workload) {
-        if workload.settle(Vec::new()) {
+        if workload.settle(Vec::new()) && (Family::of(plan.seed) != Family::Pipelines || workload.renew_all()) {
             workload.read_verdicts();
         }
         if settings.queues.is_some() {

@@ -1,5 +1,5 @@
 //! A run as a person reads it: faults, actions, elections, and the last writes of the object in the first violation.
-//! A queue seed also shows admissions, holds, evictions and Pods.
+//! A queue or pipeline seed also shows admissions, holds, evictions and Pods.
 
 use serde_json::Value;
 
@@ -23,9 +23,10 @@ pub fn lines(record: &Record, violations: &[Violation], shows_queues: bool) -> V
                 let (outcome, took) = (if probe.is_done { "done" } else { "given up" }, entry.at - probe.started);
                 (probe.started, format!("probe   {command} {} ({outcome} after {took:.1?})", probe.jobs.join(" ")))
             }
-            Event::Action { verb, object, started, error, .. } => {
-                (*started, format!("user    {verb} {object}{}", if error.is_some() { " (failed)" } else { "" }))
-            }
+            Event::Action { verb, object, started, error, .. } => (
+                *started,
+                format!("user    {verb} {object}{}", error.as_ref().map(|it| format!(" ({it})")).unwrap_or_default()),
+            ),
             _ => continue,
         };
         lines.push(line);
@@ -80,6 +81,9 @@ fn describe_job(job: &Value) -> String {
         (None, _) if job.is_stopping() => format!("stopping {}", job.text("status.queue.eviction.message")),
         (None, pods) => format!("admitted with {pods} in {}", job.flavor()),
     };
+    if !job.owner().is_empty() {
+        return state;
+    }
     let hold = if job.hold().is_null() { String::new() } else { format!(", holds {}", job.hold()) };
     let (pods, cpus) = (job.number("spec.parallelism"), job.at("spec.template").cpus());
     format!("{pods} x {cpus} CPUs in {:?}, {state}{hold}", job.text("status.queue.name"))

@@ -1,5 +1,7 @@
 //! `raftsman cron history`
 
+use std::collections::HashSet;
+
 use api::advice::Command;
 use api::schedule::{self, Zone};
 use api::time::{self, Instant};
@@ -71,6 +73,7 @@ pub async fn run(args: HistoryArgs) -> Result<(), Failure> {
         from: read(&args.from)?.map(time::to_time),
         to: to.map(time::to_time),
         limit: args.limit.unwrap_or(if args.from.is_some() { 1000 } else { 30 }),
+        empty_columns: false,
     };
     let pipeline = session.client.pipeline(request).await.map_err(|error| match error.is_unimplemented() {
         true => Failure::failed("the server is too old for `cron history`; upgrade it, or use `job history --cron`"),
@@ -83,6 +86,7 @@ pub async fn run(args: HistoryArgs) -> Result<(), Failure> {
         format => {
             print!("{}", table(&pipeline, &zone, format == GridFormat::Wide).render());
             print!("{}", causes(&pipeline, &session.namespace, &zone));
+            print!("{}", renewals(&pipeline, &zone));
         }
     }
     if pipeline.has_older {
@@ -107,6 +111,7 @@ fn json(pipeline: &Pipeline) -> Value {
         json!({
             "column": run.column, "verdict": run.verdict.as_ref().map(verdict), "rootCause": run.root_cause.as_ref().map(verdict),
             "durationSeconds": run.duration_seconds, "attempts": run.attempts, "changes": run.changes,
+            "outdated": run.outdated.as_ref().map(api::lineage::to_json),
         })
     };
     let step = |step: &PipelineStep| {
@@ -117,7 +122,10 @@ fn json(pipeline: &Pipeline) -> Value {
         })
     };
     let columns = pipeline.columns.iter();
-    let columns = columns.map(|it| json!({"time": time::opt(&it.time).map(time::rfc3339), "manual": it.manual}));
+    let columns = columns.map(|it| {
+        let time = time::opt(&it.time).map(time::rfc3339);
+        json!({"time": time, "manual": it.manual, "durationSeconds": it.duration_seconds})
+    });
     json!({
         "steps": pipeline.steps.iter().map(step).collect::<Vec<_>>(),
         "columns": columns.collect::<Vec<_>>(),
@@ -147,8 +155,30 @@ fn cell(run: &PipelineRun, wide: bool) -> String {
     let word = run.verdict.as_ref().map(|verdict| verdict.verdict.clone()).unwrap_or_default();
     let time = run.duration_seconds.and_then(TimeDelta::try_seconds).map(duration::human);
     let attempts = (run.attempts > 1).then(|| format!("attempt {}", run.attempts));
-    let details: Vec<String> = time.into_iter().chain(attempts).chain(run.changes.iter().cloned()).collect();
-    if wide && !details.is_empty() { format!("{word} ({})", details.join(", ")) } else { word }
+    let details = time.into_iter().chain(attempts).chain(run.changes.iter().cloned()).filter(|_| wide);
+    let details: Vec<String> = run.outdated.iter().map(|_| "outdated".to_owned()).chain(details).collect();
+    if details.is_empty() { word } else { format!("{word} ({})", details.join(", ")) }
+}
+
+/// The commands that renew the latest outdated runs, each once.
+fn renewals(pipeline: &Pipeline, zone: &Zone) -> String {
+    let runs = pipeline.steps.iter().flat_map(|step| &step.runs);
+    let mut outdated: Vec<_> =
+        runs.filter_map(|run| Some((run.column, run.verdict.as_ref()?, run.outdated.as_ref()?))).collect();
+    let mut commands = HashSet::new();
+    outdated.retain(|(_, _, it)| commands.insert(&it.command));
+    outdated.sort_by_key(|(column, ..)| std::cmp::Reverse(*column));
+    let mut lines = String::new();
+    for (_, run, it) in outdated.iter().take(CAUSES_MAX) {
+        let line =
+            format!("{} {}: Outdated: {}", run.cron_job, local(time::opt(&run.scheduled_time), zone), it.message);
+        let command = output::advice(&format!("`{}`", it.command)).trim_matches('`').to_owned();
+        lines += &format!("\n{}\n  {}\n", text::printable(&line), text::printable(&command));
+    }
+    if let Some(more @ 1..) = outdated.len().checked_sub(CAUSES_MAX) {
+        lines += &format!("\n{more} more are outdated; -o json has their commands.\n");
+    }
+    lines
 }
 
 /// The latest runs that need a person, each with its cause and the command to continue with. A blocked run is listed only if its

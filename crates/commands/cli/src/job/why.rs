@@ -5,6 +5,7 @@ use api::job_state::JobState;
 use api::meta::Object;
 use api::quantity::Quantity;
 use api::text::printable;
+use api::verdict::Verdict;
 use api::why::usage::mebibytes;
 use api::why::{commands, explanation, queue_text};
 use api::{retry, time};
@@ -65,7 +66,13 @@ pub async fn run(args: WhyArgs) -> Result<(), Failure> {
     if let Some(retry) = &retry {
         let name = retry.name();
         explained.next_step = match JobState::of(retry) {
-            JobState::Complete => format!("None: its retry {name} has succeeded."),
+            JobState::Complete => match &explained.outdated {
+                Some(outdated) => api::lineage::next_step(outdated),
+                None => format!("None: its retry {name} has succeeded."),
+            },
+            JobState::Failed if Verdict::ended(retry) == Some(Verdict::Cancelled) && explained.outdated.is_some() => {
+                explained.next_step.clone()
+            }
             _ => format!("See its retry: {}.", commands::for_job("why", &session.namespace, (name, retry.uid()), "")),
         };
     }
@@ -124,7 +131,7 @@ async fn not_found(session: &Session, name: &str, uid: &str, error: client::Erro
 
 /// The latest retry, live or recorded, from before the Job's name was reused. This is only a hint, so errors are ignored.
 async fn later_retry(session: &Session, explained: &JobExplanation) -> Option<Job> {
-    if explained.condition_reason.is_empty() {
+    if explained.condition_reason.is_empty() && explained.outdated.is_none() {
         return None;
     }
     let JobExplanation { namespace, name, uid, .. } = explained;
@@ -149,12 +156,16 @@ fn text(explained: &JobExplanation, job: &Job, retry: Option<&Job>) -> String {
     let verdict = explained.verdict.clone().unwrap_or_default();
     let scheduled = time::opt(&verdict.scheduled_time).map(time::rfc3339);
     let run_time = explained.run_seconds.and_then(TimeDelta::try_seconds).map(api::duration::human);
-    let root = explained.root_cause.as_ref().map(|root| format!(" (root cause: {})", root.job)).unwrap_or_default();
+    let root = match (&explained.root_causes[..], &explained.root_cause) {
+        (all @ [_, _, ..], _) => format!(" (root causes: {})", Vec::from_iter(all.iter().map(|it| &*it.job)).join(", ")),
+        (_, root) => root.as_ref().map(|root| format!(" (root cause: {})", root.job)).unwrap_or_default(),
+    };
     // The verdict is shown where it says more than the state.
     let is_obvious = ["", "Succeeded", "Failed", "Waiting", "Running"].contains(&verdict.verdict.as_str());
     let mut fields = vec![
         ("Job:", format!("{namespace}/{name}{deleted}")),
         ("Image:", command::images(job)),
+        ("Code:", command::code(job)),
         ("Command:", command::line(job, command::LINE_BYTES_MAX)),
         ("Scheduled:", scheduled.map(|at| format!("{at} (CronJob {})", verdict.cron_job)).unwrap_or_default()),
         ("Changes:", explained.changes.join(", ")),
@@ -162,6 +173,7 @@ fn text(explained: &JobExplanation, job: &Job, retry: Option<&Job>) -> String {
         ("Verdict:", if is_obvious { String::new() } else { format!("{}{root}", verdict.verdict) }),
         ("Reason:", explained.reason.clone()),
         ("Why:", explained.message.clone()),
+        ("Outdated:", explained.outdated.as_ref().map(|it| it.message.clone()).unwrap_or_default()),
         ("Next step:", explained.next_step.clone()),
         ("Retried:", retry.unwrap_or_default()),
     ];

@@ -24,8 +24,8 @@ use proto::raftsman_v1::{ContainerUsage, JobExplanation, LiveUsage, LogRun, LogR
 use tracing::Instrument;
 
 use crate::registry::{Registry, StatusError};
-use crate::services::history;
 use crate::services::queues::{self, Places};
+use crate::services::{history, lineage};
 
 /// Logs that one request reads. Each group gets at least one.
 const LOGS_MAX: usize = 100;
@@ -74,6 +74,8 @@ impl Explainer {
         }
         let mut explained = explanation::of(&job, ctx.now, evidence);
         explained.log_notice = text::line(&notice.unwrap_or_default(), NOTICE_MAX);
+        explained.notes.extend(crate::services::result_notes::of(&self.registry, &job));
+        self.registry.explain_blocked(ctx, &job, &mut explained).await?;
         explained.deleted = record.is_some();
         explained.retired = record.as_ref().is_some_and(|record| record.retired);
         if let Some(record) = record.filter(|record| record.result == job_record::CANCELLED) {
@@ -83,6 +85,13 @@ impl Explainer {
         if explained.deleted && namesake.is_some() && Command::new("raftsman job retry").is_in(&explained.next_step) {
             let logs = api::why::commands::for_job("logs", namespace, (name, job.uid()), "");
             explained.next_step = format!("A newer Job has its name, so it cannot be retried. Its logs: {logs}.");
+        }
+        if JobState::of(&job).is_finished() {
+            history::catch_up(&self.registry).await?;
+            explained.outdated = lineage::outdated(&self.registry, ctx, &job);
+        }
+        if let Some(outdated) = explained.outdated.as_ref().filter(|_| JobState::of(&job) == JobState::Complete) {
+            explained.next_step = api::lineage::next_step(outdated);
         }
         explained.suggestion = usage::suggest(&job, &history::earlier_runs(&self.registry, ctx, &job));
         if !explained.deleted && JobState::of(&job) != JobState::Complete {

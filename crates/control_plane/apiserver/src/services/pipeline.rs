@@ -8,6 +8,7 @@ use api::meta::Object;
 use api::pipeline::{self, COLUMNS_MAX, Run, STEPS_MAX};
 use api::status::{self, StatusError};
 use api::time::{self, Instant};
+use api::verdict::Verdict;
 use api::{job_record, retry};
 use apiserver_core::model::context::RequestContext;
 use apiserver_core::model::resource::{Target, resource_of};
@@ -16,7 +17,7 @@ use apiserver_core::storage::job_record::index::Entry;
 use proto::batch_v1::{CronJob, Job};
 use proto::raftsman_v1::{Pipeline, PipelineRequest, PipelineRun};
 
-use super::history;
+use super::{history, lineage};
 use crate::registry::Registry;
 
 const COLUMNS_DEFAULT: usize = 30;
@@ -73,9 +74,21 @@ pub(crate) async fn get(
         }
         (cron_job, runs)
     };
-    let steps = steps.into_iter().map(with_runs).collect();
-    let grid = threads::blocking(move || pipeline::grid(steps, (from, to), limit)).await;
+    let mut steps: Vec<_> = steps.into_iter().map(with_runs).collect();
+    threads::in_place(|| mark_outdated(registry, namespace, &mut steps));
+    let empty_until = request.empty_columns.then_some(ctx.now);
+    let grid =
+        threads::blocking(move || pipeline::grid_with_empty_columns(steps, (from, to), limit, empty_until)).await;
     Ok(Pipeline { omitted_steps: u32::try_from(omitted).unwrap_or(u32::MAX), ..grid.map_err(status::internal_error)? })
+}
+
+fn mark_outdated(registry: &Registry, namespace: &str, steps: &mut [(CronJob, Vec<Run>)]) {
+    let mut resolver = lineage::resolver(registry, namespace);
+    for (cron_job, runs) in steps {
+        for run in runs.iter_mut().filter(|run| run.verdict() == Verdict::Succeeded) {
+            run.cell.outdated = resolver.outdated(&run.name, cron_job.name());
+        }
+    }
 }
 
 /// The existing Jobs of these CronJobs, by the CronJob's name. Only the runs of CronJobs are decoded.
@@ -136,6 +149,8 @@ fn attempt(entry: &Entry) -> Option<Run> {
         root_cause: entry.root_cause.as_deref().cloned(),
         duration_seconds: entry.run_time.map(|time| time.num_seconds()),
         changes: entry.changes.to_vec(),
+        start_time: entry.start.map(time::to_time),
+        end_time: Some(time::to_time(entry.end)),
         ..PipelineRun::default()
     };
     let name = if entry.retry_of.is_empty() { &entry.name } else { &entry.retry_of };

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use crate::plan::FIRST_QUEUE_SEED;
+use crate::plan::Family;
 use crate::run::Report;
 
 /// With fewer seeds of a kind, a checker may get no case by chance.
@@ -20,11 +20,11 @@ impl<'a> Coverage<'a> {
     /// The checkers that judged nothing in many seeds of a kind to which they apply.
     pub fn unused_checkers(&self) -> Vec<&'static str> {
         let mut unused = BTreeSet::new();
-        for is_queue_seed in [false, true] {
-            let seeds = || self.0.iter().filter(move |(seed, _)| (*seed >= FIRST_QUEUE_SEED) == is_queue_seed);
+        for family in Family::ALL {
+            let seeds = || self.0.iter().filter(move |(seed, _)| Family::of(*seed) == family);
             if seeds().count() >= LONG_CAMPAIGN {
                 let is_unused = |checker: &&str| seeds().all(|(_, report)| judged(report, checker) == 0);
-                unused.extend(super::applicable(is_queue_seed).into_iter().filter(is_unused));
+                unused.extend(super::applicable(family).into_iter().filter(is_unused));
             }
         }
         Vec::from_iter(unused)
@@ -61,10 +61,11 @@ mod tests {
     use super::*;
     use crate::checkers::test_records::history;
     use crate::checkers::{applicable, check};
+    use crate::plan::{FIRST_PIPELINE_SEED, FIRST_QUEUE_SEED};
 
     /// This checker exempts three cases and judges none. Each other one judges one.
     fn report_without(unused: &str) -> Report {
-        let names = [applicable(false), applicable(true)].concat();
+        let names = Family::ALL.map(applicable).concat();
         let checked = names.into_iter().map(|name| (name.to_owned(), u64::from(name != unused))).collect();
         let exempted = [(unused.to_owned(), [("faults".to_owned(), 3)].into())].into();
         Report { checked, exempted, ..Report::default() }
@@ -76,6 +77,8 @@ mod tests {
             (1, LONG_CAMPAIGN, "schedules", true),
             (1, LONG_CAMPAIGN - 1, "schedules", false),
             (1, LONG_CAMPAIGN, "shares", false),
+            (1, LONG_CAMPAIGN, "current", false),
+            (FIRST_PIPELINE_SEED, LONG_CAMPAIGN, "current", true),
             (FIRST_QUEUE_SEED, LONG_CAMPAIGN, "shares", true),
             (FIRST_QUEUE_SEED, LONG_CAMPAIGN, "quotas", true),
             (FIRST_QUEUE_SEED, LONG_CAMPAIGN, "schedules", false),

@@ -132,7 +132,7 @@ fn output(upstream: &Value, dependency: &Value, index: Option<i64>) -> Option<St
     is_met.then(|| outputs(upstream, index))
 }
 
-fn outputs(upstream: &Value, index: Option<i64>) -> String {
+pub fn outputs(upstream: &Value, index: Option<i64>) -> String {
     let outputs = upstream.list("status.outputs").iter().map(|output| (output.number("index"), output.text("text")));
     let outputs: BTreeMap<i64, &str> = outputs.filter(|(own, _)| index.is_none_or(|index| index == *own)).collect();
     Vec::from_iter(outputs.into_values()).join("\n")

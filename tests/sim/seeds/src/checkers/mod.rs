@@ -12,6 +12,7 @@ mod deserved;
 mod durable;
 mod history;
 mod leases;
+mod lineage;
 mod linearizable;
 mod lost_runs;
 mod members;
@@ -37,6 +38,7 @@ pub use quiescence::leftover;
 pub use replay::{Write, json, replay};
 pub use usage::RECORDED_WITHIN;
 
+use crate::plan::Family;
 use crate::record::{Findings, Record};
 
 type Checker = fn(&Record, &mut Findings);
@@ -66,20 +68,24 @@ const CHECKERS: &[(&str, Checker)] = &[
     ("alerts", alerts::check),
     ("deserved", deserved::check),
     ("views", views::check),
+    ("current", lineage::check_current),
+    ("exclusive", lineage::check_exclusive),
     ("progress", progress::check),
     ("quiescence", quiescence::check),
 ];
 
 /// Queue seeds have no workload for these.
 const NOT_IN_QUEUE_SEEDS: [&str; 5] = ["dependencies", "schedules", "alerts", "deserved", "progress"];
+/// Only pipeline seeds have a workload for these.
+pub const OF_PIPELINE_SEEDS: [&str; 2] = ["current", "exclusive"];
 
 /// The checkers that a long campaign of this kind of seeds must give cases to.
-pub fn applicable(to_queue_seeds: bool) -> Vec<&'static str> {
-    let general = CHECKERS.iter().map(|(name, _)| *name);
-    if to_queue_seeds {
-        general.filter(|name| !NOT_IN_QUEUE_SEEDS.contains(name)).chain(queues::names()).collect()
-    } else {
-        general.collect()
+pub fn applicable(family: Family) -> Vec<&'static str> {
+    let general = CHECKERS.iter().map(|(name, _)| *name).filter(|name| !OF_PIPELINE_SEEDS.contains(name));
+    match family {
+        Family::General => general.collect(),
+        Family::Queues => general.filter(|name| !NOT_IN_QUEUE_SEEDS.contains(name)).chain(queues::names()).collect(),
+        Family::Pipelines => OF_PIPELINE_SEEDS.to_vec(),
     }
 }
 

@@ -236,6 +236,10 @@ impl<'a> Night<'a> {
         if on.has("cronJob") && (is_forgotten || came_later) {
             roots.push(Root::Missing(name));
         }
+        // A handler is not needed after a paused or unknown run. After any other missing one, it runs.
+        for root in roots.iter_mut().filter(|root| on["condition"] == "Failed" && matches!(root, Root::Missing(_))) {
+            *root = Root::NotNeeded;
+        }
         roots
     }
 }

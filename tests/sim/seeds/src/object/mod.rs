@@ -99,11 +99,24 @@ pub trait Object {
         self.at("status.retryOf").as_str().unwrap_or(self.name())
     }
 
+    /// Whether the Job was not needed, or followed a paused or unknown run. `views` checks the root cause's verdict.
+    fn is_excused(&self) -> bool {
+        match self.text("status.rootCause.verdict") {
+            // Below cluster version 3, only the message tells.
+            "" => self.condition("Failed").is_some_and(|it| it.text("message").ends_with("requires it to fail")),
+            "Missed" => {
+                self.has("status.rootCause.cronJob")
+                    && matches!(self.text("status.rootCause.reason"), "Suspended" | "NotFound")
+            }
+            verdict => matches!(verdict, "Succeeded" | "Skipped"),
+        }
+    }
+
     /// Whether the Job's result meets the condition of this entry of `dependsOn`.
     fn meets(&self, dependency: &Value) -> bool {
         match dependency.text("condition") {
             "Finished" => self.result().is_some(),
-            "Failed" => self.result() == Some("Failed"),
+            "Failed" => self.result() == Some("Failed") && !self.is_excused(),
             _ => self.result() == Some("Complete"),
         }
     }

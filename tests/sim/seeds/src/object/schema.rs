@@ -20,6 +20,8 @@ const OTHER_PATHS: &[&str] = &[
     // `cron history`, and the console's lists.
     "steps",
     "health.verdict",
+    "column",
+    "outdated.command",
     "rows",
 ];
 

@@ -30,6 +30,12 @@ pub enum Action {
     Respond(u16),
     /// Enables retirement with these flags.
     Retire(String),
+    /// Sends this body to this subresource.
+    Post(Target, String, Value),
+    /// Reads the grid of a pipeline seed.
+    ReadGrid,
+    /// Also runs the first command that it advises for an outdated run.
+    Renew,
 }
 
 impl Action {
@@ -45,6 +51,9 @@ impl Action {
             | Action::Backfill(..)
             | Action::AddWebhook(..)
             | Action::Retire(_)
+            | Action::Post(..)
+            | Action::ReadGrid
+            | Action::Renew
             | Action::Respond(_) => return None,
         };
         matches!(&*target.kind, "Job" | "CronJob" | "Pod").then(|| target.name.trim_end_matches("-*").to_owned())
@@ -108,6 +117,9 @@ impl fmt::Display for Action {
             Action::Run(target) => write!(f, "run {target}"),
             Action::Backfill(_, names, seconds) => write!(f, "backfill {seconds} s of {}", names.join(", ")),
             Action::AddWebhook(name, flags) => write!(f, "add webhook {name} {flags}"),
+            Action::Post(target, subresource, body) => write!(f, "{subresource} {target} {body}"),
+            Action::ReadGrid => write!(f, "read the grid"),
+            Action::Renew => write!(f, "renew an outdated run"),
             Action::Retire(flags) => write!(f, "enable retirement {flags}"),
             Action::Respond(status) => write!(f, "respond to webhooks with {status}"),
         }

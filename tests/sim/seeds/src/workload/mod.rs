@@ -5,6 +5,7 @@ pub mod contention;
 mod generate;
 pub mod probes;
 mod receiver;
+pub mod repairs;
 pub mod retirement;
 mod settle;
 mod user;
@@ -58,6 +59,26 @@ impl Workload {
         }
         self.user.receiver.respond_with(200);
         settle::settle(&self.user, self.has_webhook.load(Ordering::Relaxed), is_under_fault)
+    }
+
+    /// Follows the grid's advice until no run is outdated, and returns whether all work has ended again.
+    pub fn renew_all(&self) -> bool {
+        let mut outcome = String::new();
+        for _ in repairs::STEPS {
+            outcome = match repairs::read_grid(&self.user) {
+                Ok(commands) if commands.is_empty() => return true,
+                // Shrinking has dropped the CronJobs.
+                Err(user::Failure::Rejected(_)) => return true,
+                Ok(commands) => format!("{:?}", Vec::from_iter(commands.iter().map(|it| (it, self.user.command(it))))),
+                Err(failure) => failure.to_string(),
+            };
+            if !self.settle(Vec::new()) {
+                return false;
+            }
+        }
+        let problem = format!("the advised commands leave runs outdated: {outcome}");
+        self.user.journal.add(Event::Broken { machine: "the user".to_owned(), problem });
+        true
     }
 
     /// All work must have ended.

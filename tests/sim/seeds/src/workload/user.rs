@@ -13,6 +13,7 @@ use tests::process::{Ran, binary};
 
 use super::action::{Action, Target};
 use super::receiver::Receiver;
+use super::repairs;
 use crate::endpoints::Endpoints;
 use crate::object::Object;
 use crate::probe;
@@ -74,6 +75,11 @@ impl User {
                 self.command(&format!("webhook add {name} --url {}{name} {flags}", self.receiver.url)).map(drop)
             }
             Action::Retire(flags) => self.command(&format!("retirement enable {flags}")).map(drop),
+            Action::Post(target, subresource, body) => {
+                self.send(Request::write("POST", &format!("{}/{subresource}", self.path(target)?), body)).map(drop)
+            }
+            Action::ReadGrid => repairs::read_grid(self).map(drop),
+            Action::Renew => repairs::read_grid(self)?.first().map_or(Ok(()), |line| self.command(line).map(drop)),
             Action::Respond(status) => {
                 self.receiver.respond_with(*status);
                 Ok(())
@@ -144,7 +150,9 @@ impl User {
             let message = ran.stderr.lines().next().unwrap_or_default().to_owned();
             match ran.code {
                 Some(0) => Ok(ran.stdout),
-                _ if ["not found", "exists", "forbidden"].iter().any(|it| message.contains(it))
+                _ if ["not found", "exists", "forbidden", "cannot be fulfilled"]
+                    .iter()
+                    .any(|it| message.contains(it))
                     && !message.contains("cluster version") =>
                 {
                     Err(Failure::Rejected(message))

@@ -62,7 +62,8 @@ fn last_result<'a>(table: &'a str, name: &str) -> &'a str {
     let column = table.find("LAST RESULT").expect("the header has this column");
     let row = table.lines().find(|row| row.split_whitespace().nth(1) == Some(name));
     match row.and_then(|row| row[column..].split(' ').next()) {
-        Some("Complete") => "Succeeded",
+        Some("Complete" | "Outdated") => "Succeeded",
+        Some("Stuck") => "Waiting",
         Some("<none>") => "",
         other => other.unwrap_or("no row"),
     }

@@ -8,7 +8,7 @@
 pub mod overflow;
 
 use prost::Message;
-use proto::batch_v1::{Job, JobCondition, JobQueueStatus, JobSpec, JobStatus};
+use proto::batch_v1::{Job, JobCondition, JobLineage, JobQueueStatus, JobSpec, JobStatus};
 use proto::meta_v1::ObjectMeta;
 use proto::raftsman_v1::JobRecord;
 
@@ -21,7 +21,7 @@ use crate::time::{self, Instant};
 use crate::verdict::Verdict;
 use crate::why::unsent_data;
 use crate::{cause, verdict};
-use crate::{condition, cron_run, dependency};
+use crate::{condition, cron_run, dependency, lineage};
 
 /// The result of a Job that succeeded.
 pub const COMPLETE: &str = "Complete";
@@ -103,7 +103,7 @@ pub fn split(job: &Job, now: Instant, template_max: usize) -> (JobRecord, Option
     }
     let status =
         reduce_status(job.status.as_ref().unwrap_or(&JobStatus::default()), &end_by_deletion(job, now), &mut cut);
-    let record = JobRecord {
+    let mut record = JobRecord {
         job: Some(Job { metadata: Some(metadata), spec: Some(spec), status: Some(status) }),
         result: result(job).unwrap_or(CANCELLED).to_owned(),
         // A client that may write the status can claim any time. One in the future would outlast the retention.
@@ -115,7 +115,21 @@ pub fn split(job: &Job, now: Instant, template_max: usize) -> (JobRecord, Option
         verdict: None,
         retired: false,
     };
+    add_lineage(&mut record, lineage::of(job));
     (record, fits.then(|| template.encode_to_vec()))
+}
+
+/// Stores the lineage, unless it follows from the dependencies in the record. It gets the room that remains.
+fn add_lineage(record: &mut JobRecord, whole: JobLineage) {
+    let room = (RECORD_MAX - SMALL).saturating_sub(record.encoded_len());
+    let Some(job) = record.job.as_mut().filter(|job| room > 0 && lineage::of(job) != whole) else { return };
+    let mut cut = Vec::new();
+    job.status.get_or_insert_default().lineage = Some(JobLineage {
+        origin: meta::cut(&whole.origin, NAME_MAX).to_owned(),
+        inputs: prefix(&whole.inputs, room, "status.lineage", &mut cut),
+        ..JobLineage::default()
+    });
+    record.cut.extend(cut.into_iter().map(str::to_owned));
 }
 
 /// Puts a template back into the Job of a record.
@@ -240,6 +254,7 @@ fn reduce_status(status: &JobStatus, deleted: &JobCondition, cut: &mut Vec<&'sta
         outputs: prefix(&status.outputs, LARGE, CUT_OUTPUTS, cut),
         outputs_left_out: status.outputs_left_out,
         results_id: meta::cut(&status.results_id, NAME_MAX).to_owned(),
+        checkpoints: status.checkpoints.clone().filter(|series| series.id.len() <= NAME_MAX),
         incidents: prefix(
             &status.incidents,
             room - failures.iter().map(entry_len).sum::<usize>(),

@@ -10,7 +10,7 @@ use api::time::{self, Instant};
 use api::verdict::{self, Verdict};
 use chrono::TimeDelta;
 use prost::Message;
-use proto::batch_v1::{JobUsage, JobVerdict};
+use proto::batch_v1::{JobLineage, JobUsage, JobVerdict};
 use proto::meta_v1::PartialObjectMetadata;
 use proto::mvccpb::KeyValue;
 use proto::raftsman_v1::JobRecord;
@@ -41,6 +41,8 @@ pub struct Entry {
     pub root_cause: Option<Box<JobVerdict>>,
     /// Of a CronJob's run.
     pub scheduled: Option<Instant>,
+    /// The seconds by which the run's time zone was ahead of UTC.
+    pub scheduled_offset: i32,
     pub run_time: Option<TimeDelta>,
     pub has_dependencies: bool,
     pub is_retired: bool,
@@ -48,6 +50,8 @@ pub struct Entry {
     pub labels: Box<[(String, String)]>,
     pub usage: Option<JobUsage>,
     pub changes: Box<[String]>,
+    /// `None` if it has neither inputs nor an origin.
+    pub lineage: Option<Box<JobLineage>>,
 }
 
 impl Entry {
@@ -237,6 +241,7 @@ impl Namespace {
         let status = job.status.as_ref();
         let end = time::opt(&record.end_time).unwrap_or_default();
         let why = api::why::of(&job, end);
+        let lineage = api::lineage::of(&job);
         let entry = Arc::new(Entry {
             end,
             verdict: Verdict::of(&job, end),
@@ -244,12 +249,14 @@ impl Namespace {
             message: why.line.into(),
             root_cause: verdict::root_cause(&job).cloned().map(Box::new),
             scheduled: verdict::scheduled_time(&job),
+            scheduled_offset: api::cron_local_time::of(&job).map_or(0, |at| at.offset().local_minus_utc()),
             run_time: api::job_state::run_time(&job, end),
             has_dependencies: !api::retry::upstream_names(&job).is_empty(),
             is_retired: record.retired,
             labels: job.meta().labels.clone().into_iter().collect(),
             usage: status.and_then(|status| status.usage),
             changes: status.map(|status| status.changes.clone()).unwrap_or_default().into(),
+            lineage: (!lineage.inputs.is_empty() || !lineage.origin.is_empty()).then(|| Box::new(lineage)),
             revision: kv.create_revision,
             uid: uid.into(),
             name: job.name().into(),

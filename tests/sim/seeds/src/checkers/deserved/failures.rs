@@ -17,7 +17,10 @@ pub fn check(night: &Night, inbox: &Inbox, findings: &mut Findings) {
             let holds = inbox.about("failed", run).is_some() || run.roots.iter().any(is_told);
             inbox.require_sent(findings, holds, run.job, &format!("an alert: {:?} by {:?}", run.verdicts, run.roots));
         }
-        if run.must_be(&["Succeeded"]) && inbox.watches(run, "succeeded", findings) {
+        // A backfill or a retry reports its success only if no later scheduled time has come.
+        let created = run.job.time("metadata.creationTimestamp");
+        let is_current = run.is_scheduled() || run.time().is_none_or(|time| Some(time / 1_000) >= created);
+        if is_current && run.must_be(&["Succeeded"]) && inbox.watches(run, "succeeded", findings) {
             inbox.require_sent(findings, inbox.about("succeeded", run).is_some(), run.job, "its success");
         }
     }

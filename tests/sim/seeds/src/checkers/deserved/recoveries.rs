@@ -1,6 +1,7 @@
 //! `recovered`: a reported failure that has ended gets one, and nothing else does.
 
 use super::{Alert, Inbox};
+use crate::checkers::alerts::subject;
 use crate::checkers::night::{FAILURES, Night, Run};
 use crate::object::Object;
 use crate::record::Findings;
@@ -15,6 +16,12 @@ pub fn check(night: &Night, inbox: &Inbox, findings: &mut Findings) {
             cron_job => recovery.data()["cronJobUid"] == cron_job,
         };
         let holds = inbox.all("recovered").any(|recovery| is_about(recovery) && recovery.accepted > alert.accepted);
+        let mut others = inbox.all("failed").filter(|other| subject(other.body) == subject(alert.body));
+        let has_later = others.any(|other| other.written > alert.written);
+        // The failure of a backfill or a rerun can supersede the recovery, and need not get one itself.
+        if findings.exempts(!holds && has_later, "superseded by a later failure") {
+            continue;
+        }
         inbox.require_sent(findings, holds, failure.job, "the recovery after its failure");
     }
     for alert in inbox.all("recovered") {
