@@ -42,7 +42,7 @@ pub const MAX_DEPENDENCIES: usize = 1000;
 
 /// Holds when the other Job is Complete (the default).
 pub const COMPLETE: &str = "Complete";
-/// Holds when the other Job has failed.
+/// Holds when the other Job [has failed](crate::verdict::has_failed).
 pub const FAILED: &str = "Failed";
 /// Holds when the other Job has ended, either way.
 pub const FINISHED: &str = "Finished";
@@ -323,7 +323,7 @@ pub fn judge(condition: &str, other: Option<&Job>) -> Verdict {
     let Some(ended) = ended else { return Verdict::Waiting };
     let holds = match condition {
         FINISHED => true,
-        FAILED => ended == JobState::Failed,
+        FAILED => other.is_some_and(crate::verdict::has_failed),
         _ => ended == JobState::Complete,
     };
     if holds { Verdict::Met } else { Verdict::Failed }

@@ -11,7 +11,7 @@ use crate::cause::{self, Cause, CauseType, Diagnosed};
 use crate::job_state::{self, JobState};
 use crate::meta::Object;
 use crate::time::{self, Instant};
-use crate::{cron_records, cron_run, job_record, retry, text};
+use crate::{cron_gaps, cron_records, cron_run, job_record, retry, text};
 
 /// The cluster version from which verdicts, root causes and gaps are stored.
 pub const SINCE: u32 = 3;
@@ -118,9 +118,10 @@ impl Verdict {
         matches!(self, Verdict::Succeeded | Verdict::Skipped)
     }
 
-    /// Whether this verdict of a later attempt takes the place of `earlier`. Cancelling a retry repairs nothing.
+    /// Whether this verdict of a later attempt takes the place of `earlier`. Cancelling one neither repairs a failure
+    /// nor undoes a success.
     pub fn supersedes(self, earlier: Verdict) -> bool {
-        self != Verdict::Cancelled || !earlier.is_failure()
+        self != Verdict::Cancelled || !(earlier.is_failure() || earlier == Verdict::Succeeded)
     }
 }
 
@@ -134,7 +135,7 @@ fn of_failure(failed: &JobCondition, root_cause: Option<&JobVerdict>) -> Verdict
     match (failed.reason.as_str(), root_cause.map(Verdict::stored)) {
         (job_record::CANCELLED, _) => Verdict::Cancelled,
         (job_state::REPLACED, _) => Verdict::Replaced,
-        (_, Some(Verdict::Succeeded)) => Verdict::Skipped,
+        (_, Some(Verdict::Succeeded | Verdict::Skipped)) => Verdict::Skipped,
         (_, Some(_)) => Verdict::Blocked,
         // Below cluster version 3 there is no root cause.
         (reason::DEPENDENCY_FAILED, None) if failed.diagnosis().has(CauseType::DependencySucceeded) => Verdict::Skipped,
@@ -184,6 +185,20 @@ pub fn scheduled_time(job: &Job) -> Option<Instant> {
 /// The run that decided the verdict of a Job that is blocked or skipped.
 pub fn root_cause(job: &Job) -> Option<&JobVerdict> {
     job.status.as_ref()?.root_cause.as_ref()
+}
+
+/// Whether this is the verdict of a CronJob's run that a suspension has dropped, or of which nothing is known.
+pub fn is_paused_or_unknown(run: &JobVerdict) -> bool {
+    Verdict::stored(run) == Verdict::Missed
+        && !run.cron_job.is_empty()
+        && [cron_gaps::SUSPENDED, cron_records::NOT_FOUND].contains(&run.reason.as_str())
+}
+
+/// Whether the Job's failure handlers run. They do not if it was skipped, or if its root cause is paused or unknown.
+pub fn has_failed(job: &Job) -> bool {
+    JobState::of(job) == JobState::Failed
+        && Verdict::ended(job) != Some(Verdict::Skipped)
+        && !root_cause(job).is_some_and(is_paused_or_unknown)
 }
 
 /// The root cause of a Job whose dependency `on` is not met by `parent`, which is `None` if nothing is known of it.

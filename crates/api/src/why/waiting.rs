@@ -126,6 +126,9 @@ pub(super) fn not_started(job: &Job) -> Finding {
         };
     }
     let (line, namespace) = (job_state::waits_for(job, status), job.namespace());
+    if let Some(held) = cron_slot::request(job).filter(|held| held.reason == crate::retry::WAITING_FOR_ATTEMPT) {
+        return Finding::new(&held.reason, line, "It starts when that attempt has finished, or is deleted and has stopped.");
+    }
     let Some(awaited) = status.dependencies.iter().find(|known| known.state == STATE_WAITING) else {
         let step = format!(
             "It starts when a running Job of the CronJob finishes; see {}. To allow more at once, raise \
@@ -138,19 +141,31 @@ pub(super) fn not_started(job: &Job) -> Finding {
     let why = condition::find(&status.conditions, dependency::CONDITION).map(Diagnosed::diagnosis).unwrap_or_default();
     let command = |verb, name| commands::command(verb, namespace, (name, ""));
     let step = match (why.name(CauseType::DependencyMissing), why.name(CauseType::DependencyFailed)) {
-        (Some(name), _) => format!(
+        (Some(name), _) => suspended_upstream(job, &why).unwrap_or_else(|| format!(
             "Create the Job {name}, or correct spec.dependsOn if the name is misspelled. If it failed and was deleted, \
              run {}.",
             command("retry", name)
-        ),
+        )),
         (None, Some(name)) => format!(
             "Retry the failed dependency: {}. If it was blocked itself, {} names the Job to retry.",
             command("retry", name),
             command("why", name)
         ),
-        (None, None) => follow(job, &awaited.name),
+        (None, None) => follow(job, why.name(CauseType::AncestorRunning).unwrap_or(&awaited.name)),
     };
     Finding::new(reason::WAITING_FOR_DEPENDENCIES, line, step).because(&why)
+}
+
+/// The next step of a Job that waits for a run of a suspended CronJob.
+fn suspended_upstream(job: &Job, why: &Diagnosis) -> Option<String> {
+    let (cron_job, namespace) = (why.name(CauseType::DependencySuspended)?, job.namespace());
+    let on = dependency::of(job).into_iter().find(|on| on.cron_job == cron_job)?;
+    let at = time::rfc3339(crate::cron_run::time_in(&on.name)?);
+    Some(format!(
+        "Resume the CronJob {cron_job}: {}. If that drops this time, run it with {}.",
+        Command::on("raftsman cron resume", cron_job, namespace),
+        Command::backfill(cron_job, namespace, &at, &at)
+    ))
 }
 
 /// A queued Job whose Pods cannot be created, placed or started.

@@ -33,6 +33,24 @@ fn a_chain_run_by_hand_gets_the_output_of_a_deleted_run() {
 }
 
 #[test]
+fn a_rerun_over_rest_gives_a_dependent_the_output_of_the_new_code() {
+    let client = Cluster::shared("rerun-range");
+    let spec = || json!({"schedule": YEARLY, "suspend": true});
+    let gather = |output: &str| cron_job("gather", spec(), &format!("printf {output} > /dev/termination-log"), "");
+    client.create(&gather("old"));
+    client.create(&cron_job("store", spec(), "echo $OUTPUT_GATHER", r#""dependsOn": [{"cronJob": "gather"}]"#));
+    client.raftsman(&["cron", "backfill", "gather", "store", "--from", "2025-01-01", "--to", "2025-01-02"]).ok();
+    ends(&client, "store-28928280", "Complete");
+    client.patch("cronjob", "gather", &gather("new"));
+    let path = format!("/apis/batch/v1/namespaces/{}/cronjobs/gather/backfill", client.namespace);
+    let body = json!({"from": "2025-01-01", "to": "2025-01-02", "rerun": true}).to_string();
+    let response = client.kubectl_with(&["create", "--raw", &path, "-f", "-"], &body).ok();
+    assert_eq!(response.matches("Retried").count(), 2, "{response}");
+    ends(&client, "store-28928280-r1", "Complete");
+    assert_eq!(client.kubectl(&["logs", "job/store-28928280-r1"]).ok(), "new\n");
+}
+
+#[test]
 fn a_cron_job_is_checked_for_what_would_go_wrong_later() {
     let client = Cluster::shared("checked");
     let create = |name: &str, schedule: &str, job: &str| {

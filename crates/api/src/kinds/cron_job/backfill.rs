@@ -3,8 +3,10 @@
 //! All Jobs are created at once, and the CronJob controller lets them start in order.
 
 mod executor;
+pub mod rerun;
+mod successes;
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use chrono::{MappedLocalTime, NaiveDate, NaiveDateTime, TimeDelta};
 use proto::batch_v1::{CronJob, CronJobRun, Job, JobDependency};
@@ -88,14 +90,33 @@ pub struct Run {
 }
 
 impl Run {
+    /// Its `BackfillRun.state`. A rerun creates new attempts itself.
+    pub fn state(&self) -> &'static str {
+        let is_new_attempt = self.action == Action::Create && retry::known_as(&self.job) != self.job.name();
+        if is_new_attempt { Action::Retry } else { self.action }.word()
+    }
+
+    /// A time that is skipped, because the run `name` has succeeded.
+    fn succeeded(mut job: Job, name: &str) -> Run {
+        name.clone_into(&mut job.metadata.get_or_insert_default().name);
+        Run { job, action: Action::Succeeded, has_succeeded: true }
+    }
+
     /// What the user should know beyond the action.
     pub fn note(&self) -> Option<String> {
         let (name, namespace) = (retry::known_as(&self.job), self.job.namespace());
         match self.action {
             Action::Create if self.has_succeeded => Some(format!("{name} repeats a run that has succeeded")),
+            Action::Succeeded => {
+                let (at, ran) = (run::scheduled_time(&self.job)?, run::time_in(name)?);
+                ((at - ran).num_minutes() != 0).then(|| {
+                    let (at, ran) = (time::rfc3339(at), time::rfc3339(ran));
+                    format!("{at} is skipped, because {name} has succeeded for {ran}, a time of an earlier schedule")
+                })
+            }
             Action::Failed => {
                 let root = self.job.status.as_ref().and_then(|status| status.root_cause.as_ref());
-                let root = root.filter(|root| !root.uid.is_empty() && root.verdict != Verdict::Succeeded.word());
+                let root = root.filter(|root| !root.uid.is_empty() && !Verdict::stored(root).is_success());
                 let root = root.map_or(name, |root| &root.job);
                 let retry = Command::on("raftsman job retry", root, namespace);
                 Some(format!("{name} has failed; to run it again, use {retry}"))
@@ -132,19 +153,17 @@ pub fn plan(
     let (existing, mut repeated, mut steps) = (retry::by_name(jobs), HashSet::new(), Vec::new());
     let parallelism = usize::try_from(request.parallelism.max(1)).unwrap_or(usize::MAX);
     for cron_job in order::upstream_first(cron_jobs) {
-        let schedule = Schedule::of(&cron_job).map_err(|error| Error::Schedule(cron_job.name().to_owned(), error))?;
-        let from = read(&request.from, schedule.zone())?;
-        let to = if request.to.is_empty() { now } else { read(&request.to, schedule.zone())? };
-        if to < from && !request.to.is_empty() {
-            return Err(Error::Reversed(request.from.clone(), request.to.clone()));
-        }
-        let records = cron_job.status.iter().flat_map(|status| &status.runs);
-        let succeeded: HashSet<&str> =
-            records.filter(|run| run.result == JobState::Complete.word()).map(|run| run.name.as_str()).collect();
+        let schedule = schedule_of(&cron_job)?;
+        let (from, to) = range(request, &schedule, now)?;
+        let succeeded = successes::of(&cron_job, &schedule);
         let decide = |job: Job| {
-            let has_succeeded = succeeded.contains(job.name());
+            let success =
+                succeeded.get(job.name()).filter(|it| **it == job.name() || !existing.contains_key(job.name()));
+            if let Some(name) = success.filter(|_| request.skip_succeeded) {
+                return Run::succeeded(job, name);
+            }
+            let has_succeeded = success.is_some();
             let (action, job) = match existing.get(job.name()).copied() {
-                _ if has_succeeded && request.skip_succeeded => (Action::Succeeded, job),
                 None => (Action::Create, job),
                 Some(old) if retry::blockers(old).iter().any(|name| repeated.contains(name)) => {
                     (Action::Retry, old.clone())
@@ -158,6 +177,7 @@ pub fn plan(
         let mut runs: Vec<Run> = new.into_iter().map(decide).collect();
         let again = runs.iter().filter(|run| matches!(run.action, Action::Create | Action::Retry));
         repeated.extend(again.map(|run| retry::known_as(&run.job).to_owned()));
+        pin_dependencies(&mut runs, &cron_job, &steps);
         if version < slot::SINCE {
             chain(&mut runs, parallelism);
         }
@@ -167,6 +187,39 @@ pub fn plan(
         }
     }
     Ok(steps)
+}
+
+fn schedule_of(cron_job: &CronJob) -> Result<Schedule, Error> {
+    Schedule::of(cron_job).map_err(|error| Error::Schedule(cron_job.name().to_owned(), error))
+}
+
+fn range(request: &BackfillRequest, schedule: &Schedule, now: Instant) -> Result<(Instant, Instant), Error> {
+    let from = read(&request.from, schedule.zone())?;
+    let to = if request.to.is_empty() { now } else { read(&request.to, schedule.zone())? };
+    if to < from && !request.to.is_empty() {
+        return Err(Error::Reversed(request.from.clone(), request.to.clone()));
+    }
+    Ok((from, to))
+}
+
+/// Makes new Jobs depend on the runs of the earlier `steps`. After an edit of a schedule, the server could choose other ones.
+fn pin_dependencies(runs: &mut [Run], cron_job: &CronJob, steps: &[Step]) {
+    let awaited = dependency::cron_jobs(cron_job);
+    for Step { cron_job: upstream, runs: planned, .. } in steps {
+        let schedule = awaited.iter().any(|name| name == upstream.name()).then(|| Schedule::of(upstream));
+        let Some(Ok(schedule)) = schedule else { continue };
+        let planned: HashMap<_, _> =
+            planned.iter().map(|it| (run::scheduled_time(&it.job), retry::known_as(&it.job))).collect();
+        for Run { job, .. } in runs.iter_mut().filter(|run| run.action == Action::Create) {
+            let Some(at) = run::scheduled_time(job) else { continue };
+            let name = planned.get(&schedule.latest(at)).copied();
+            if let Some(name) = name.filter(|name| *name != run::latest(upstream.name(), Some(upstream), at)) {
+                let mut all = dependency::of(job);
+                all.iter_mut().filter(|on| on.cron_job == upstream.name()).for_each(|on| name.clone_into(&mut on.name));
+                job.spec.get_or_insert_default().depends_on = all;
+            }
+        }
+    }
 }
 
 /// Adds the successes that only the Job history knows to `status.runs`, which may hold only 20. `history` has the name of
@@ -300,6 +353,18 @@ mod tests {
             ["Created Succeeded Failed", "Retried Exists Created"]
         );
         assert!(steps[0].runs[2].note().unwrap().ends_with("`raftsman job retry extract-4320 -n etl`"));
+    }
+
+    #[test]
+    fn a_success_of_an_earlier_schedule_is_not_repeated_and_feeds_its_dependents() {
+        for hour in [3, 20] {
+            let schedule = format!("0 {hour} * * *");
+            let cron_jobs = vec![cron_job("extract", &schedule, &[]), cron_job("load", &schedule, &["extract"])];
+            let steps = steps(cron_jobs, &[], "1970-01-05", 3).unwrap();
+            assert_eq!(Vec::from_iter(steps[0].runs.iter().map(Run::state)), ["Created", "Succeeded", "Created"]);
+            assert!(steps[0].runs[1].note().unwrap().contains("extract-2880 has succeeded for 1970-01-03T00:00:00Z"));
+            assert_eq!(dependency::of(&steps[1].runs[1].job)[0].name, "extract-2880");
+        }
     }
 
     #[test]

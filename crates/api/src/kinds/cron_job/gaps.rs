@@ -16,6 +16,10 @@ const GAPS_MAX: usize = 100;
 pub const CONCURRENCY_LIMIT: &str = "ConcurrencyLimit";
 /// The reason of times whose Job could not be created.
 pub const REJECTED: &str = "Rejected";
+/// The reason of the times in `status.pauses`.
+pub const SUSPENDED: &str = "Suspended";
+/// The cluster version from which `status.pauses` is stored.
+pub const PAUSES_SINCE: u32 = 4;
 /// The reason and message of times that were still waiting when the schedule was edited.
 pub const SCHEDULE_CHANGED: (&str, &str) = ("ScheduleChanged", "the schedule was changed first");
 
@@ -60,6 +64,25 @@ pub fn record(
         }
     }
     status.gaps.drain(..status.gaps.len().saturating_sub(GAPS_MAX));
+}
+
+/// Records those of the times after `since` up to `until` that [`record`] leaves out, because they precede the last resume.
+pub fn record_pause(status: &mut CronJobStatus, schedule: &Schedule, (since, until): (Instant, Instant)) {
+    let last = time::opt(&status.resumed_time).and_then(|resumed| schedule.latest(resumed.min(until)));
+    let Some((first, last)) = schedule.next_after(since).zip(last).filter(|(first, last)| first <= last) else {
+        return;
+    };
+    let (first_time, last_time) = (Some(time::to_time(first)), Some(time::to_time(last)));
+    status.pauses.push(CronJobGap { first_time, last_time, reason: SUSPENDED.to_owned(), message: String::new() });
+    status.pauses.drain(..status.pauses.len().saturating_sub(GAPS_MAX));
+}
+
+/// Whether a scheduled time falls into the current suspension or a recorded one.
+pub fn is_paused(cron_job: &CronJob, at: Instant) -> bool {
+    let is_suspended = cron_job.spec.as_ref().is_some_and(|spec| spec.suspend == Some(true));
+    let mut pauses = cron_job.status.iter().flat_map(|status| &status.pauses).filter_map(span);
+    (is_suspended && Some(at) > crate::schedule::settled(cron_job))
+        || pauses.any(|(first, last)| (first..=last).contains(&at))
 }
 
 /// Drops a rejected time whose Job was accepted later and has finished, and gaps from before the clock was set back.

@@ -5,6 +5,7 @@ mod columns;
 pub mod gaps;
 pub mod health;
 pub mod lateness;
+pub mod local_time;
 pub mod records;
 pub mod run;
 pub mod slot;

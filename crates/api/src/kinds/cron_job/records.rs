@@ -9,7 +9,7 @@ use crate::kinds::job::{retry, summary};
 use crate::meta::Object;
 use crate::time::Instant;
 use crate::verdict::{self, Verdict};
-use crate::{schedule, time};
+use crate::{lineage, schedule, time};
 
 /// Records of scheduled runs, unless another CronJob depends on this one.
 const FEW: usize = 20;
@@ -46,18 +46,22 @@ pub fn remember(runs: &mut Vec<CronJobRun>, job: &Job, version: u32) {
         finish_time: finished.map(time::to_time),
         manual_time: run::scheduled_time(job).filter(|_| detailed && run::is_manual(job)).map(time::to_micro_time),
         summary: finished.map(|_| summary::of(job)).filter(|summary| *summary != JobSummary::default()),
+        lineage: (version >= lineage::SINCE).then(|| lineage::of(job)),
     };
     let Some(known) = runs.iter_mut().find(|known| known.name == name) else {
         // Without finish times the order is that of recording. The latest run stays last, so a backfill does not push it out.
         let is_older = !detailed && runs.last().is_some_and(|last| run::time_in(name) < run::time_in(&last.name));
         return runs.insert(runs.len() - usize::from(is_older), record());
     };
+    let other_attempt = known.lineage.as_ref().filter(|old| version >= lineage::SINCE && old.uid != job.uid());
     let is_later = match (finished, time::opt(&known.finish_time)) {
         // The Job may have finished just before it was deleted.
         _ if known.verdict.as_ref().is_some_and(|known| known.uid == job.uid() && !known.uid.is_empty()) => {
             Some(kind(known)) != Verdict::ended(job) && matches!(kind(known), Verdict::Replaced | Verdict::Cancelled)
         }
         (Some(new), Some(old)) if new != old => new > old,
+        // Within one second. Of two Jobs with the same name, the one that exists is the later.
+        _ if other_attempt.is_some() => other_attempt.is_some_and(|old| lineage::of(job).attempt >= old.attempt),
         // It was recorded before the cluster stored verdicts.
         (Some(_), Some(_)) if known.result == result => has_verdict && known.verdict.is_none(),
         (Some(_), None) if known.result == result => true,
@@ -66,7 +70,10 @@ pub fn remember(runs: &mut Vec<CronJobRun>, job: &Job, version: u32) {
     };
     if is_later {
         let mut new = CronJobRun { changed: known.changed, ..record() };
-        if known.verdict.is_some() && !kind(&new).supersedes(kind(known)) {
+        if kind(known) == Verdict::Succeeded && !kind(&new).supersedes(Verdict::Succeeded) {
+            // The time tells `has_seen` that the cancelled attempt may be deleted.
+            new = CronJobRun { finish_time: new.finish_time, ..known.clone() };
+        } else if known.verdict.is_some() && !kind(&new).supersedes(kind(known)) {
             (new.verdict, new.root_cause) = (known.verdict.take(), known.root_cause.take());
         }
         *known = new;
@@ -127,6 +134,10 @@ pub fn trim(runs: &mut Vec<CronJobRun>, is_awaited: bool, now: time::Instant) {
         }
     }
     let (mut manual, mut scheduled, mut bytes) = (MANY, if is_awaited { MANY } else { FEW }, SUMMARY_BYTES);
+    // The latest run is served first, so that reruns of older times cannot take its outputs.
+    let latest = runs.iter().find(|run| Some(&run.name) == deciding.as_ref()).and_then(|run| run.summary.as_ref());
+    let reserved = latest.map(Message::encoded_len).filter(|reserved| *reserved <= bytes);
+    bytes -= reserved.unwrap_or_default();
     // Future records have their own limit, because they keep their times from starting again.
     let mut future = scheduled;
     runs.retain_mut(|run| {
@@ -137,7 +148,8 @@ pub fn trim(runs: &mut Vec<CronJobRun>, is_awaited: bool, now: time::Instant) {
         };
         let Some(fewer) = left.checked_sub(1) else { return Some(&run.name) == deciding.as_ref() };
         *left = fewer;
-        if let Some(summary) = &mut run.summary {
+        let is_reserved = reserved.is_some() && Some(&run.name) == deciding.as_ref();
+        if let Some(summary) = run.summary.as_mut().filter(|_| !is_reserved) {
             match bytes.checked_sub(summary.encoded_len()) {
                 Some(rest) => bytes = rest,
                 None => shrink(summary),
@@ -146,6 +158,7 @@ pub fn trim(runs: &mut Vec<CronJobRun>, is_awaited: bool, now: time::Instant) {
         true
     });
     runs.reverse();
+    lineage::trim(runs);
 }
 
 fn shrink(summary: &mut JobSummary) {
@@ -188,7 +201,23 @@ pub fn recall(cron_job: &CronJob, name: &str) -> Option<Job> {
     }
     let reason = if kind(record) == Verdict::Replaced { job_state::REPLACED } else { "Deleted" };
     let cause = record.root_cause.clone().or_else(|| record.verdict.as_ref().map(|_| verdict(cron_job, record)));
-    Some(caused_by(summary::stand_in(name, &record.result, reason, summary), cause))
+    let mut stand_in = summary::stand_in(name, &record.result, reason, summary);
+    stand_in.status.get_or_insert_default().lineage.clone_from(&record.lineage);
+    Some(caused_by(stand_in, cause))
+}
+
+/// Whether the CronJob's status has a record of this run.
+pub fn has_record(cron_job: &CronJob, name: &str) -> bool {
+    cron_job.status.iter().flat_map(|status| &status.runs).any(|run| run.name == name)
+}
+
+/// Whether the record of this Job's run is that of another attempt, which finished later.
+pub fn has_later_attempt(cron_job: &CronJob, job: &Job) -> bool {
+    let mut runs = cron_job.status.iter().flat_map(|status| &status.runs);
+    runs.find(|run| run.name == retry::known_as(job)).is_some_and(|run| {
+        run.lineage.as_ref().is_some_and(|it| it.uid != job.uid())
+            && ended_at(job).is_some_and(|ended| time::opt(&run.finish_time) > Some(ended))
+    })
 }
 
 /// The dependents of a stand-in take this as their root cause.
@@ -201,13 +230,18 @@ fn caused_by(mut stand_in: Job, cause: Option<JobVerdict>) -> Job {
 pub fn absent(cron_job: &CronJob, name: &str) -> JobVerdict {
     let at = run::time_of(cron_job, name);
     let gap = at.and_then(|at| Some(gaps::verdict(cron_job, gaps::find(cron_job, at)?, at)));
+    let (reason, message) = if at.is_some_and(|at| gaps::is_paused(cron_job, at)) {
+        (gaps::SUSPENDED, "its CronJob was suspended")
+    } else {
+        (NOT_FOUND, "it did not run, or is no longer recorded")
+    };
     gap.unwrap_or_else(|| JobVerdict {
         verdict: Verdict::Missed.word().to_owned(),
         job: name.to_owned(),
         cron_job: cron_job.name().to_owned(),
         scheduled_time: at.map(time::to_time),
-        reason: NOT_FOUND.to_owned(),
-        message: "it did not run, or is no longer recorded".to_owned(),
+        reason: reason.to_owned(),
+        message: message.to_owned(),
         ..JobVerdict::default()
     })
 }
@@ -305,6 +339,22 @@ mod tests {
         assert_eq!(recalled(&cron_job, 0).unwrap(), "Complete Deleted 0 1");
         assert_eq!(recalled(&cron_job, 40).unwrap(), "Complete Deleted 1 0");
         assert!(cron_job.encoded_len() < SUMMARY_BYTES + 10_000);
+    }
+
+    #[test]
+    fn reruns_of_earlier_times_leave_the_latest_run_its_outputs() {
+        let reruns = (0..100).map(|minute| ended(minute, "Complete", 400_000 + minute, 4_000));
+        let cron_job = extract([ended(5_000, "Complete", 300_001, 4_000)].into_iter().chain(reruns), true, true);
+        assert_eq!(recalled(&cron_job, 5_000).unwrap(), "Complete Deleted 1 0");
+    }
+
+    #[test]
+    fn a_success_outlasts_a_cancelled_rerun() {
+        let mut cron_job = extract([ended(1, "Complete", 10, 5)], true, false);
+        let rerun = ended_by_deletion(Job { status: None, ..ended(1, "", 0, 0) }, at(20));
+        remember(&mut cron_job.status.get_or_insert_default().runs, &rerun, lineage::SINCE);
+        assert_eq!(recalled(&cron_job, 1).unwrap(), "Complete Deleted 1 0");
+        assert!(has_seen(&cron_job, &rerun, true));
     }
 
     #[test]

@@ -54,6 +54,13 @@ pub fn is_by_user(job: &Job) -> bool {
     is_manual(job) || retry::known_as(job) != job.name()
 }
 
+/// Whether this is a backfill or a retry that was created when a later scheduled time had already come.
+pub fn is_for_earlier_time(cron_job: &CronJob, job: &Job) -> bool {
+    let at = scheduled_time(job).filter(|_| is_by_user(job));
+    let next = at.and_then(|at| Schedule::of(cron_job).ok()?.next_after(at));
+    next.is_some_and(|next| Some(next) <= job.created_at())
+}
+
 /// Whether this is a manual run with changes, such as `--dry-run`. It shows nothing about the CronJob's own work.
 pub fn is_trial(job: &Job) -> bool {
     job.status.as_ref().is_some_and(|status| status.retry_of.is_empty() && !status.changes.is_empty())
@@ -102,8 +109,9 @@ pub fn latest_manual(cron_job: &CronJob, jobs: &[Job], now: Instant) -> Option<S
     // While a CronJob is paused, the latest time of its schedule has no run.
     let is_paused = cron_job.spec.as_ref().is_some_and(|spec| spec.suspend == Some(true));
     let has_passed = |scheduled: Instant| !is_paused || Some(scheduled) <= schedule::settled(cron_job);
-    let scheduled = latest_scheduled(cron_job, now).filter(|(scheduled, _)| has_passed(*scheduled));
-    scheduled.is_none_or(|(scheduled, _)| scheduled < at).then(|| name.to_owned())
+    let scheduled = latest_scheduled(cron_job, now).map(|(at, _)| at).filter(|at| has_passed(*at));
+    let started = cron_job.status.as_ref().and_then(|status| time::opt(&status.last_schedule_time));
+    scheduled.or(started.filter(|at| *at <= now)).is_none_or(|scheduled| scheduled < at).then(|| name.to_owned())
 }
 
 /// The last run before the schedule was edited, if `latest` lies before that edit: the new schedule has started nothing then.
@@ -184,6 +192,7 @@ mod tests {
         assert_eq!([named(&night, &jobs[..1], 5), named(&night, &jobs, 26)], [None, None]);
         night.spec.get_or_insert_default().suspend = Some(true);
         assert_eq!(named(&night, &jobs, 26).as_deref(), Some("second"));
+        assert_eq!(named(&night, &jobs[..1], 26), None, "the schedule has started a later time");
     }
 
     #[test]

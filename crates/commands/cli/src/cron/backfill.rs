@@ -1,6 +1,7 @@
 //! `raftsman cron backfill`: the Jobs of times that have passed.
 //!
 //! The command creates the Jobs itself. So it works with servers of any release, and can fill a queue in several portions.
+//! A rerun is left to the server, because only it can create new attempts.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +15,8 @@ use clap::Args;
 use client::{Client, ListOptions};
 use exit_code::Failure;
 use proto::batch_v1::{CronJob, Job};
-use proto::raftsman_v1::{BackfillRequest, HistoryListRequest, JobRetryWithRequest};
+use proto::meta_v1::ObjectMeta;
+use proto::raftsman_v1::{BackfillRequest, BackfillRun, BackfillStep, HistoryListRequest, JobRetryWithRequest};
 
 use super::chain;
 use crate::connection::print_warning;
@@ -37,6 +39,22 @@ pub struct BackfillArgs {
     /// Skip the times that are recorded as succeeded, even if their Jobs have been deleted
     #[arg(long)]
     skip_succeeded: bool,
+    /// Run the range again with the current templates, even if its Jobs exist, along with all CronJobs that depend on it
+    #[arg(long)]
+    rerun: bool,
+}
+
+impl BackfillArgs {
+    fn request(&self) -> BackfillRequest {
+        BackfillRequest {
+            from: self.from.clone(),
+            to: self.to.clone().unwrap_or_default(),
+            parallelism: self.parallel.into(),
+            skip_succeeded: self.skip_succeeded,
+            rerun: self.rerun,
+            ..BackfillRequest::default()
+        }
+    }
 }
 
 pub async fn run(args: BackfillArgs) -> Result<(), Failure> {
@@ -45,6 +63,10 @@ pub async fn run(args: BackfillArgs) -> Result<(), Failure> {
     let Some(session) = targets.first().map(|target| &target.session) else { return report.finish(Ok(())) };
     let executor = Executor::new(Remote { client: &session.client, args: &args, is_dry_run: report.is_dry_run });
     let mut cron_jobs = chain::read_all(&targets).await?;
+    if args.rerun {
+        let end = rerun(&session.client, cron_jobs, &args, &mut report).await;
+        return report.finish(end);
+    }
     executor.read_history(&mut cron_jobs).await?;
     let steps = plan(&session.client, cron_jobs, &args).await?;
     let mut backfill = Backfill { executor, report: &mut report, has_created: false };
@@ -52,22 +74,67 @@ pub async fn run(args: BackfillArgs) -> Result<(), Failure> {
     report.finish(end)
 }
 
-/// Plans all steps, and has the server validate a Job of each, before anything is created.
-async fn plan(client: &Client, cron_jobs: Vec<CronJob>, args: &BackfillArgs) -> Result<Vec<Step>, Failure> {
-    let mut steps = Vec::new();
-    let request = BackfillRequest {
-        from: args.from.clone(),
-        to: args.to.clone().unwrap_or_default(),
-        parallelism: args.parallel.into(),
-        skip_succeeded: args.skip_succeeded,
-        ..BackfillRequest::default()
-    };
+fn by_namespace(cron_jobs: Vec<CronJob>) -> BTreeMap<String, Vec<CronJob>> {
     let mut namespaces: BTreeMap<String, Vec<CronJob>> = BTreeMap::new();
     for cron_job in cron_jobs {
         namespaces.entry(cron_job.namespace().to_owned()).or_default().push(cron_job);
     }
+    namespaces
+}
+
+async fn rerun(
+    client: &Client,
+    cron_jobs: Vec<CronJob>,
+    args: &BackfillArgs,
+    report: &mut Report<Job>,
+) -> Result<(), Failure> {
+    for (namespace, cron_jobs) in by_namespace(cron_jobs) {
+        let cron_jobs = cron_jobs.iter().map(|cron_job| cron_job.name().to_owned()).collect();
+        let dry_run = Vec::from_iter(report.is_dry_run.then(|| "All".to_owned()));
+        let request = BackfillRequest { namespace: namespace.clone(), cron_jobs, dry_run, ..args.request() };
+        let response = client.backfill(request).await.map_err(|error| match error.reason() {
+            "BadRequest" => Failure::Usage(error.to_string()),
+            _ => error.into(),
+        })?;
+        // The response has only names, which suffice for a preview and for a Job that is already deleted.
+        let jobs = client.list::<Job>(ListOptions::namespace(&namespace)).await.map(|list| list.items);
+        let mut jobs: BTreeMap<String, Job> =
+            jobs.into_iter().flatten().map(|job| (job.uid().to_owned(), job)).collect();
+        for BackfillStep { cron_job, runs } in response.steps {
+            let times = Vec::from_iter(runs.iter().filter_map(|run| time::opt(&run.scheduled_time)).map(time::rfc3339));
+            let none = || "no scheduled times in the range; a date alone means 00:00, also in --to".to_owned();
+            eprintln!("CronJob {cron_job} has {}.", list_times(&times).unwrap_or_else(none));
+            for BackfillRun { job: name, uid, state, message, .. } in runs {
+                let metadata = Some(ObjectMeta { name, namespace: namespace.clone(), ..ObjectMeta::default() });
+                let job = jobs.remove(&uid).unwrap_or(Job { metadata, ..Job::default() });
+                if state == Action::Succeeded.word() {
+                    eprintln!("{}", report.describe(&job, "has already succeeded"));
+                } else if state == Action::Exists.word() {
+                    eprintln!("{}", report.describe(&job, "is already waiting to run"));
+                } else {
+                    report_created(report, job);
+                }
+                if !message.is_empty() {
+                    print_warning(&message);
+                }
+            }
+        }
+        delivery::warn(&response.warnings);
+    }
+    Ok(())
+}
+
+fn report_created(report: &mut Report<Job>, job: Job) {
+    report.message(&report.describe(&job, if report.is_dry_run { "would be created" } else { "created" }));
+    report.add(job);
+}
+
+/// Plans all steps, and has the server validate a Job of each, before anything is created.
+async fn plan(client: &Client, cron_jobs: Vec<CronJob>, args: &BackfillArgs) -> Result<Vec<Step>, Failure> {
+    let mut steps = Vec::new();
+    let request = args.request();
     let (version, now) = (client.cluster_version().await?, Utc::now());
-    for (namespace, cron_jobs) in namespaces {
+    for (namespace, cron_jobs) in by_namespace(cron_jobs) {
         let jobs = match client.list::<Job>(ListOptions::namespace(&namespace)).await {
             // The creation of a Job also tells whether it exists.
             Err(error) if error.is_unauthorized() => Vec::new(),
@@ -104,8 +171,11 @@ impl Cluster for Remote<'_> {
     }
 
     async fn history(&self, cron_job: &CronJob) -> Result<Vec<(String, bool)>, client::Error> {
-        // A run ends after its scheduled time. The plan reports an invalid schedule or range.
-        let from = Schedule::of(cron_job).ok().and_then(|it| cron_backfill::read(&self.args.from, it.zone()).ok());
+        // A run ends after its scheduled time, which an earlier schedule may have put before the range.
+        // The plan reports an invalid schedule or range.
+        let from = Schedule::of(cron_job).ok().and_then(|it| {
+            it.latest(cron_backfill::read(&self.args.from, it.zone()).ok()? - chrono::TimeDelta::seconds(1))
+        });
         let mut request = HistoryListRequest {
             namespace: cron_job.namespace().to_owned(),
             cron_job: cron_job.name().to_owned(),
@@ -183,20 +253,18 @@ impl Backfill<'_> {
         }
         let Outcome { created, mut warnings } = self.executor.perform(&mut run).await?;
         for job in created {
-            if report.is_dry_run {
-                report.message(&report.describe(&job, "would be created"));
-                report.add(job);
-            } else {
-                report.done(job, "created");
-                self.has_created = true;
-            }
+            report_created(report, job);
+            self.has_created = !report.is_dry_run;
         }
         match run.action {
             Action::Create => warnings.extend(run.note().map(|it| format!("{it}; --skip-succeeded leaves those out"))),
             Action::Retry => {}
             // Its retry was rejected.
             Action::Failed if !warnings.is_empty() => {}
-            Action::Succeeded => eprintln!("{}", report.describe(&run.job, "has already succeeded")),
+            Action::Succeeded => {
+                eprintln!("{}", report.describe(&run.job, "has already succeeded"));
+                warnings.extend(run.note());
+            }
             Action::Exists | Action::Failed => {
                 eprintln!("{}", report.describe(&run.job, "already exists"));
                 warnings.extend(run.note());
@@ -212,16 +280,23 @@ fn describe(step: &Step, now: Instant) -> String {
     let mut jobs: Vec<&Job> = step.runs.iter().map(|run| &run.job).collect();
     jobs.sort_by_key(|job| cron_run::scheduled_time(job));
     let times: Vec<&str> = jobs.iter().filter_map(|job| job.annotation(cron_run::SCHEDULED_TIMESTAMP)).collect();
-    match times[..] {
-        [] if step.range.0 > now => {
+    match list_times(&times) {
+        Some(text) => text,
+        None if step.range.0 > now => {
             format!("no scheduled times to backfill, because --from {} is in the future", time::rfc3339(step.range.0))
         }
-        [] => {
+        None => {
             let (from, to) = (time::rfc3339(step.range.0), time::rfc3339(step.range.1.min(now)));
             format!("no scheduled times between {from} and {to}; a date alone means 00:00, also in --to")
         }
-        [only] => format!("1 scheduled time in the range: {only}"),
-        [first, .., last] => format!("{} scheduled times in the range, from {first} to {last}", times.len()),
+    }
+}
+
+fn list_times(times: &[impl std::fmt::Display]) -> Option<String> {
+    match times {
+        [] => None,
+        [only] => Some(format!("1 scheduled time in the range: {only}")),
+        [first, .., last] => Some(format!("{} scheduled times in the range, from {first} to {last}", times.len())),
     }
 }
 

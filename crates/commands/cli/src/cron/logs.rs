@@ -5,6 +5,7 @@ use api::job_record;
 use api::job_state::{self, JobState};
 use api::meta::Object;
 use api::time;
+use api::verdict::Verdict;
 use clap::Args;
 use client::ListOptions;
 use exit_code::Failure;
@@ -15,7 +16,7 @@ use crate::connection::{Connection, Session};
 use crate::job::logs;
 use crate::name;
 
-/// Records are ordered by their end, and runs can overlap, so the first one need not be the latest run.
+/// Older servers order records by their end, and runs can overlap, so the first one need not be the latest run.
 const RECORDS: u32 = 100;
 
 #[derive(Debug, Args)]
@@ -38,7 +39,10 @@ pub async fn run(LogsArgs { name, failed, options, connection }: LogsArgs) -> Re
     let mut live = client.list::<Job>(ListOptions::namespace(namespace)).await?.items;
     live.retain(|job| job_record::cron_job(job) == Some(&name));
     live.retain(|job| !failed || job_record::result(job) == Some(job_record::FAILED));
-    let recorded = recorded(&session, &name, failed).await?;
+    let mut recorded = recorded(&session, &name, failed).await?;
+    for jobs in [&mut live, &mut recorded] {
+        jobs.retain(|job| !failed || Verdict::ended(job) != Some(Verdict::Skipped));
+    }
     // Times have whole seconds. Of equal runs the last one wins, which is the one that ended last.
     let Some(latest) = live.iter().chain(recorded.iter().rev()).max_by_key(|job| rank(job, options.follow)) else {
         client.get::<CronJob>(namespace, &name).await?;
@@ -65,6 +69,7 @@ async fn recorded(session: &Session, name: &str, failed: bool) -> Result<Vec<Job
         cron_job: name.to_owned(),
         results: Vec::from_iter(failed.then(|| job_record::FAILED.to_owned())),
         limit: RECORDS,
+        order_by: "scheduled".to_owned(),
         ..HistoryListRequest::default()
     };
     match session.client.job_history(request).await {
@@ -77,5 +82,7 @@ async fn recorded(session: &Session, name: &str, failed: bool) -> Result<Vec<Job
 fn rank(job: &Job, follow: bool) -> impl Ord + use<> {
     let (status, is_finished) = (job.status.as_ref(), JobState::of(job).is_finished());
     let start = status.and_then(|status| time::opt(&status.start_time)).or(job.created_at());
-    (follow && !is_finished, is_finished || status.is_some_and(job_state::has_started), start, !is_finished)
+    // A backfill or a retry of an earlier time starts last, but is not the latest run.
+    let time = api::verdict::scheduled_time(job).or(start);
+    (follow && !is_finished, is_finished || status.is_some_and(job_state::has_started), time, start, !is_finished)
 }

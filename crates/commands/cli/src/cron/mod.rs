@@ -62,10 +62,11 @@ pub enum CronCommand {
     Logs(logs::LogsArgs),
     /// Create the Jobs for past scheduled times
     #[command(
-        after_help = "Times whose Job exists are skipped, but a Job that was blocked by one of the new runs is retried. \
+        after_help = "Without --rerun, times whose Job exists are skipped, but a Job that was blocked by one of the new runs is retried. \
         A Job that ran and was deleted, for example by the history \
         limit, runs again unless --skip-succeeded applies. One command creates at most 1000 Jobs for each CronJob.\n\n\
-        Example:\n  raftsman cron backfill report --from 2026-12-01 --to 2026-12-08 --parallel 3"
+        Examples:\n  raftsman cron backfill report --from 2026-12-01 --to 2026-12-08 --parallel 3\n  \
+        raftsman cron backfill extract --from 2026-12-01 --rerun --dry-run"
     )]
     Backfill(backfill::BackfillArgs),
     /// Stop scheduling new Jobs until the CronJobs are resumed

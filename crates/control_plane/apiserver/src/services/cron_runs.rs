@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use api::cron_backfill::{self, Action, Cluster, Executor, Outcome, Run};
+use api::cron_backfill::{self, Action, Cluster, Executor, Outcome, Run, rerun};
 use api::kind::Kind;
 use api::meta::Object;
 use api::verdict::Verdict;
@@ -74,7 +74,7 @@ pub(crate) async fn run(
 /// Creates the Jobs of past times, after admission has accepted all of them. Any `dry_run` makes it a preview.
 ///
 /// # Errors
-/// 400 for an invalid or too long range, 403, 404, and those of admission.
+/// 400 for an invalid or too long range, 403, 404, 409 if a run that is to be rerun has not started, and those of admission.
 pub(crate) async fn backfill(
     registry: &Registry,
     ctx: &RequestContext,
@@ -82,24 +82,34 @@ pub(crate) async fn backfill(
 ) -> Result<BackfillResponse, StatusError> {
     let (namespace, options) = (&request.namespace, WriteOptions::default());
     let mut executor = Executor::new(Caller { registry, ctx });
-    let mut steps = plan(registry, ctx, request, &executor).await?;
+    let rerun::Plan { mut steps, warnings } = plan(registry, ctx, request, &executor).await?;
     let new = steps.iter().flat_map(|step| &step.runs).filter(|run| run.action == Action::Create);
     let asks: Result<Vec<_>, _> =
         new.map(|run| registry.job_creation(ctx, namespace, run.job.clone(), &options)).collect();
     threads::in_place(|| registry.admit_all(ctx, &asks?))?;
-    let mut response = BackfillResponse::default();
-    for step in &mut steps {
+    let mut response = BackfillResponse { steps: Vec::new(), warnings };
+    if request.dry_run.is_empty() {
         let mut runs = Vec::new();
-        for run in &mut step.runs {
-            if request.dry_run.is_empty() {
-                let outcome = executor.perform(run).await.map_err(|error| interrupted(&error, run, step.range.1))?;
-                response.warnings.extend(outcome.warnings);
-            }
+        for step in &mut steps {
+            runs.extend(step.runs.iter_mut().map(|run| (run, step.range.1)));
+        }
+        if request.rerun {
+            // An interruption then leaves whole nights. Equal times stay upstream first.
+            runs.sort_by_cached_key(|(run, _)| cron_run::scheduled_time(&run.job));
+        }
+        for (run, to) in runs {
+            let outcome = executor.perform(run).await.map_err(|error| interrupted(&error, run, to, request))?;
+            response.warnings.extend(outcome.warnings);
+        }
+    }
+    for step in &steps {
+        let mut runs = Vec::new();
+        for run in &step.runs {
             runs.push(BackfillRun {
                 scheduled_time: cron_run::scheduled_time(&run.job).map(time::to_time),
                 job: run.job.name().to_owned(),
                 uid: run.job.uid().to_owned(),
-                state: run.action.word().to_owned(),
+                state: run.state().to_owned(),
                 message: run.note().unwrap_or_default(),
             });
         }
@@ -114,7 +124,7 @@ async fn plan(
     ctx: &RequestContext,
     request: &BackfillRequest,
     executor: &Executor<Caller<'_>>,
-) -> Result<Vec<cron_backfill::Step>, StatusError> {
+) -> Result<rerun::Plan, StatusError> {
     let namespace = &request.namespace;
     registry.permit(ctx, "list", target::<Job>(namespace, ""), "")?;
     let names = Vec::from_iter(request.cron_jobs.iter().map(String::as_str).collect::<BTreeSet<_>>());
@@ -123,6 +133,9 @@ async fn plan(
     }
     let mut cron_jobs = cron_jobs(registry, ctx, namespace, &names).await?;
     executor.read_history(&mut cron_jobs).await?;
+    if request.rerun {
+        return threads::in_place(|| plan_rerun(registry, ctx, request, cron_jobs));
+    }
     let planned = threads::in_place(|| {
         let jobs: Vec<Job> = all(&registry.caches, namespace).collect();
         cron_backfill::plan(cron_jobs, &jobs, request, ctx.now, version::current(&registry.caches), RUNS_MAX)
@@ -134,7 +147,28 @@ async fn plan(
             run.action = Action::Failed;
         }
     }
-    Ok(steps)
+    Ok(rerun::Plan { steps, warnings: Vec::new() })
+}
+
+/// `cron_jobs` are the named ones.
+fn plan_rerun(
+    registry: &Registry,
+    ctx: &RequestContext,
+    request: &BackfillRequest,
+    mut cron_jobs: Vec<CronJob>,
+) -> Result<rerun::Plan, StatusError> {
+    let (namespace, first) = (&request.namespace, &request.cron_jobs[0]);
+    registry.permit(ctx, "list", target::<CronJob>(namespace, ""), "")?;
+    registry.permit(ctx, "create", target::<Job>(namespace, ""), "retry")?;
+    rerun::require_version(version::current(&registry.caches))
+        .map_err(|error| status::forbidden(CronJob::INFO, first, &error.to_string()))?;
+    let others = all::<CronJob>(&registry.caches, namespace);
+    cron_jobs.extend(others.filter(|other| request.cron_jobs.iter().all(|name| name != other.name())));
+    let jobs: Vec<Job> = all(&registry.caches, namespace).collect();
+    rerun::plan(cron_jobs, &jobs, request, ctx.now, RUNS_MAX).map_err(|error| match error {
+        rerun::Error::Waiting(..) => status::conflict(CronJob::INFO, first, &error.to_string()),
+        _ => status::bad_request(error.to_string()),
+    })
 }
 
 /// The registry, with the permissions of the request's user.
@@ -161,8 +195,15 @@ impl Cluster for Caller<'_> {
 
     async fn create(&self, job: Job) -> Result<Job, StatusError> {
         let (namespace, options) = (job.namespace().to_owned(), WriteOptions::default());
-        let creation = self.registry.job_creation(self.ctx, &namespace, job, &options)?;
-        Ok(self.registry.one(self.ctx, creation, false).await?.object.downcast().expect("a Job was created"))
+        // Attempts are ordered by their creation times, and the first one may be newer than the request.
+        let first = self.registry.cached(target::<Job>(&namespace, api::retry::known_as(&job)));
+        let first = first.and_then(|first| first.decode().downcast::<Job>()?.created_at());
+        let now = first
+            .filter(|at| !api::clock::is_future(*at, self.ctx.now))
+            .map_or(self.ctx.now, |at| at.max(self.ctx.now));
+        let ctx = &RequestContext { now, ..self.ctx.clone() };
+        let creation = self.registry.job_creation(ctx, &namespace, job, &options)?;
+        Ok(self.registry.one(ctx, creation, false).await?.object.downcast().expect("a Job was created"))
     }
 
     async fn retry(&self, namespace: &str, name: &str) -> Result<Outcome, StatusError> {
@@ -175,10 +216,12 @@ impl Cluster for Caller<'_> {
 }
 
 /// The error of a backfill that may have created some Jobs.
-fn interrupted(error: &StatusError, run: &Run, to: time::Instant) -> StatusError {
+fn interrupted(error: &StatusError, run: &Run, to: time::Instant, request: &BackfillRequest) -> StatusError {
     let (cause, name, to) = (error.message(), run.job.name(), time::rfc3339(to));
-    let message = format!(
-        "the backfill stopped at Job {name}: {cause}; to create the rest, repeat it up to {to} and skip the succeeded times"
-    );
+    let rest = match cron_run::scheduled_time(&run.job).filter(|_| request.rerun) {
+        Some(at) => format!("repeat it from the night of {} when its Jobs have finished", time::rfc3339(at)),
+        None => format!("repeat it up to {to} and skip the succeeded times"),
+    };
+    let message = format!("the backfill stopped at Job {name}: {cause}; to create the rest, {rest}");
     status::failure(error.code(), error.reason(), message)
 }

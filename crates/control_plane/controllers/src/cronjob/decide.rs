@@ -10,7 +10,7 @@ use api::proto::batch_v1::{CronJob, CronJobCounts, CronJobSpec, CronJobStatus, J
 use api::proto::core_v1::ObjectReference;
 use api::proto::meta_v1::{DeleteOptions, ObjectMeta, Preconditions};
 use api::schedule::{self, Schedule, ScheduleError};
-use api::{clock, cron_gaps, cron_records, cron_run, cron_slot, job_summary, time, verdict};
+use api::{cron_gaps, cron_records, cron_run, cron_slot, job_summary, time, verdict};
 use chrono::{DateTime, TimeDelta, Utc};
 
 use super::clock_step::{self, Step};
@@ -96,7 +96,7 @@ impl<'s> Decision<'s> {
                     self.warn("UnexpectedJob", message);
                 }
             }
-            self.note_success(job);
+            history::note_success(&mut self.status, &self.snapshot.cron_job, job, self.snapshot.now);
         }
         let is_gone = |active: &mut ObjectReference| jobs.iter().all(|job| job.name() != active.name);
         for missing in self.status.active.extract_if(.., is_gone).collect::<Vec<_>>() {
@@ -112,14 +112,17 @@ impl<'s> Decision<'s> {
         }
     }
 
+    fn settled(&self) -> Option<DateTime<Utc>> {
+        time::opt(&self.status.settled_time).or(schedule::settled(&self.snapshot.cron_job))
+    }
+
     fn has_verdicts(&self) -> bool {
         self.snapshot.cluster_version >= verdict::SINCE
     }
 
     /// Records why the times from the last settled one up to `last` have no Job.
     fn note_gap(&mut self, schedule: &Schedule, last: DateTime<Utc>, cause: (&str, &str)) {
-        let settled = time::opt(&self.status.settled_time).or(schedule::settled(&self.snapshot.cron_job));
-        if let Some(settled) = settled.filter(|_| self.has_verdicts()) {
+        if let Some(settled) = self.settled().filter(|_| self.has_verdicts()) {
             cron_gaps::record(&mut self.status, schedule, (settled, last), cause);
         }
     }
@@ -135,17 +138,6 @@ impl<'s> Decision<'s> {
 
     fn remember(&mut self, job: &Job) {
         cron_records::remember(&mut self.status.runs, job, self.snapshot.cluster_version);
-    }
-
-    fn note_success(&mut self, job: &Job) {
-        if JobState::of(job) != JobState::Complete || cron_run::is_trial(job) {
-            return;
-        }
-        let completed = job.status.as_ref().and_then(|status| time::opt(&status.completion_time));
-        let is_past = |at: &DateTime<Utc>| !clock::is_future(*at, self.snapshot.now);
-        if completed.filter(is_past) > time::opt(&self.status.last_successful_time).filter(is_past) {
-            self.status.last_successful_time = completed.map(time::to_time);
-        }
     }
 
     fn clear_history(&mut self) {
@@ -226,10 +218,18 @@ impl<'s> Decision<'s> {
 
     /// Settles `count` times up to `last` without a Job. `is_skipped`: because other runs still ran.
     fn give_up(&mut self, schedule: &Schedule, count: usize, last: DateTime<Utc>, is_skipped: bool) {
-        self.note_gap(schedule, last, cron_gaps::cause(&self.snapshot.cron_job, is_skipped));
+        let Snapshot { cron_job, jobs, cluster_version, .. } = self.snapshot;
+        let holder = slots::holder(cron_job, jobs, last);
+        let is_held = is_skipped || holder.is_some();
+        let (reason, message) = cron_gaps::cause(cron_job, is_held);
+        let message = holder.map_or(message.to_owned(), |name| format!("{message} ({name})"));
+        self.note_gap(schedule, last, (reason, &message));
+        if let Some(settled) = self.settled().filter(|_| *cluster_version >= cron_gaps::PAUSES_SINCE) {
+            cron_gaps::record_pause(&mut self.status, schedule, (settled, last));
+        }
         self.status.settled_time = Some(time::to_time(last));
         let counts = self.counts();
-        let counter = if is_skipped { &mut counts.skipped } else { &mut counts.missed };
+        let counter = if is_held { &mut counts.skipped } else { &mut counts.missed };
         *counter = counter.saturating_add(i64::try_from(count).unwrap_or(i64::MAX));
         if !is_skipped {
             let earlier = if count > 1 { format!(", and {} before it", count - 1) } else { String::new() };

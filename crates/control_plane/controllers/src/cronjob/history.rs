@@ -1,4 +1,4 @@
-//! Which finished Jobs a CronJob keeps.
+//! Which finished Jobs a CronJob keeps, and which one is its last success.
 //!
 //! A run and its retries count as one, with the result of the latest, and are deleted together. Otherwise the run's name would
 //! come to mean a failed try again.
@@ -8,8 +8,21 @@ use std::sync::Arc;
 
 use api::job_state::JobState;
 use api::meta::Object;
-use api::proto::batch_v1::Job;
-use api::{clock, cron_records, cron_slot, retry, time};
+use api::proto::batch_v1::{CronJob, CronJobStatus, Job};
+use api::{clock, cron_records, cron_run, cron_slot, retry, time};
+
+/// Advances `lastSuccessfulTime`. A trial or a run for an earlier time shows nothing about the CronJob's current work.
+pub fn note_success(status: &mut CronJobStatus, cron_job: &CronJob, job: &Job, now: time::Instant) {
+    let completed = job.status.as_ref().and_then(|status| time::opt(&status.completion_time));
+    let is_past = |at: &time::Instant| !clock::is_future(*at, now);
+    if JobState::of(job) == JobState::Complete
+        && completed.filter(is_past) > time::opt(&status.last_successful_time).filter(is_past)
+        && !cron_run::is_trial(job)
+        && !cron_run::is_for_earlier_time(cron_job, job)
+    {
+        status.last_successful_time = completed.map(time::to_time);
+    }
+}
 
 /// The finished Jobs beyond the limits, oldest start first. No limit: all are kept. Failed runs of backfills have a limit of
 /// their own, so that each can be inspected and retried.
@@ -50,6 +63,11 @@ fn beyond(mut jobs: Vec<&Job>, limit: usize, now: time::Instant) -> impl Iterato
         let started = job.status.as_ref().and_then(|status| time::opt(&status.start_time));
         (started.is_none(), started.filter(|at| !clock::is_future(*at, now)), started, job.name())
     });
+    // Backfills and retries of earlier times start later, but must not push out the run of the latest time.
+    let times = jobs.iter().map(|job| cron_run::scheduled_time(job).filter(|at| !clock::is_future(*at, now)));
+    if let Some((Some(_), latest)) = times.zip(0..).max() {
+        jobs[latest..].rotate_left(1);
+    }
     let surplus = jobs.len().saturating_sub(limit);
     jobs.into_iter().take(surplus)
 }

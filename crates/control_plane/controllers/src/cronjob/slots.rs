@@ -3,15 +3,31 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use api::job_state::JobState;
+use api::job_state::{JobState, ended_at};
 use api::meta::Object;
-use api::proto::batch_v1::{CronJobStatus, Job, JobCondition};
+use api::proto::batch_v1::{CronJob, CronJobStatus, Job, JobCondition};
 use api::time::{self, Instant};
 use api::{cron_run, cron_slot};
 
 /// The Job's request for a slot. A suspended Job would hold one without using it.
 pub fn request(job: &Job) -> Option<&JobCondition> {
-    cron_slot::request(job).filter(|_| job.spec.as_ref().is_none_or(|spec| spec.suspend != Some(true)))
+    let request = cron_slot::request(job).filter(|request| request.reason != api::retry::WAITING_FOR_ATTEMPT);
+    request.filter(|_| job.spec.as_ref().is_none_or(|spec| spec.suspend != Some(true)))
+}
+
+/// One of the runs that held all slots from the scheduled time `at` until its starting deadline. They may have ended since.
+pub fn holder<'a>(cron_job: &'a CronJob, jobs: &[Arc<Job>], at: Instant) -> Option<&'a str> {
+    let (spec, status) = (cron_job.spec.as_ref()?, cron_job.status.as_ref()?);
+    let deadline = at.checked_add_signed(chrono::TimeDelta::try_seconds(spec.starting_deadline_seconds?)?)?;
+    let replaces = spec.concurrency_policy == "Replace";
+    let held = |name: &&str| {
+        jobs.iter().find(|job| job.name() == *name).map_or(!replaces, |job| {
+            (!replaces || cron_run::is_by_user(job))
+                && job.created_at() <= Some(at)
+                && ended_at(job).is_none_or(|ended| ended >= deadline)
+        })
+    };
+    status.active.iter().map(|active| active.name.as_str()).filter(held).nth(cron_slot::limit(spec)?.checked_sub(1)?)
 }
 
 /// The Jobs that can start as soon as they have a slot, each with the time since when. The longest waiting comes first.

@@ -4,11 +4,14 @@
 //!  informers (Jobs, Pods) --> observe: Snapshot --> decide: Plan --> driver: one group of a Commit --> informers
 //! ```
 
+mod ancestors;
 pub mod decide;
+mod earlier_attempt;
 mod inputs;
 mod nodes;
 mod observe;
 mod outputs;
+mod past_runs;
 mod quota_reservations;
 mod quota_waiters;
 mod retired;
@@ -68,6 +71,7 @@ pub struct JobController {
     stopped_peaks: stopped_peaks::StoppedPeaks,
     stalls: StallClocks,
     retired: Arc<retired::RetiredJobs>,
+    past_runs: Arc<past_runs::PastRuns>,
     reservations: QuotaReservations,
     /// How many writes a group may have: what our own store takes, until the API says that it has another.
     group_max: AtomicUsize,
@@ -89,6 +93,8 @@ impl JobController {
         let retired = retired::RetiredJobs::follow(&informers.jobs);
         let lookups = retired.clone().run(client.clone(), informers.jobs.clone(), queue.clone());
         tokio::spawn(stop.clone().run_until_cancelled_owned(lookups));
+        let past_runs = past_runs::PastRuns::follow(&informers.jobs);
+        tokio::spawn(stop.clone().run_until_cancelled_owned(past_runs.clone().run(client.clone(), queue.clone())));
         observe::enqueue_changes(informers, &queue);
         let nodes = nodes::Nodes::follow(informers, &queue);
         let waiters = waiters::Waiters::start(informers, &queue);
@@ -102,6 +108,7 @@ impl JobController {
             stopped_peaks,
             stalls,
             retired,
+            past_runs,
             reservations,
             group_max,
             took_over_at: Mutex::default(),
@@ -147,7 +154,7 @@ impl Controller for JobController {
         let group_max = self.group_max.load(Ordering::Relaxed);
         let job = jobs.get_key(key).map(|job| job.read());
         let (pods, mut orphans) = observe::pods(all_pods, key, job.as_deref());
-        let stopped_peak = self.stopped_peaks.of(key, job.as_deref());
+        let stopped = self.stopped_peaks.of(key, job.as_deref());
         orphans.retain(|pod| rejected.allows(pod));
         if !orphans.is_empty() {
             return observe::release_orphans(&orphans, group_max);
@@ -161,7 +168,10 @@ impl Controller for JobController {
         {
             return Plan { requeue_after: Some(wait), ..Plan::nothing("waiting for its grant to be renewed") };
         }
-        let parents = observe::parents(&self.informers, &self.retired, &job);
+        let sources =
+            observe::Sources { informers: &self.informers, retired: &self.retired, past_runs: &self.past_runs };
+        let parents = observe::parents(sources, &job);
+        let upstream = observe::upstream(sources, &job, &parents);
         let waited_for = observe::is_waited_for(&self.informers, &job);
         let (unowned, failed) = (observe::candidates(all_pods, &job), observe::failed(all_pods, key, &job));
         let namespace = job.namespace().to_owned();
@@ -175,16 +185,19 @@ impl Controller for JobController {
             leading_for: self.took_over_at.lock().map_or(Duration::MAX, |at| at.elapsed()),
             seed,
             group_max,
+            earlier_attempt: earlier_attempt::running(&self.informers, &job, now),
             limits: self.limits(key, &job, directive.as_ref()),
             directive,
             stalls: pods.iter().filter_map(|pod| self.stalls.read(pod).map(|time| (pod.uid.clone(), time))).collect(),
             job,
             nodes: self.nodes.problems(&pods),
             pods,
-            stopped_peak,
+            stopped_peak: stopped.peak,
+            stopped_with_incident: stopped.with_incident,
             unowned,
             failed,
             parents,
+            upstream,
             waited_for,
             has_slot,
             cluster_version,

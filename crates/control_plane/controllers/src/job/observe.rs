@@ -6,16 +6,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::dependency;
-use api::job_state::{CONTROLLER_UID, JOB_NAME};
+use api::job_state::{CONTROLLER_UID, JOB_NAME, JobState};
 use api::kind::Kind;
 use api::meta::{self, Object};
 use api::proto::batch_v1::{Job, JobDependency};
 use api::proto::core_v1::Pod;
-use api::{cron_records, cron_slot, retry};
+use api::{cron_gaps, cron_records, cron_run, cron_slot, retry, verdict};
 use client::informer::Delta;
 use client::{Informer, WorkQueue};
 
-use super::decide::dependencies::awaits;
+use super::ancestors;
+use super::decide::dependencies::{Upstream, awaits};
+use super::past_runs::{Lookup, PastRuns};
 use super::retired::RetiredJobs;
 use crate::cache::informers::Informers;
 use crate::cache::job_indices::{
@@ -42,9 +44,17 @@ fn key(job: &JobView) -> String {
     meta::key_of(&job.namespace, &job.name)
 }
 
+/// Where dependencies are looked up.
+#[derive(Clone, Copy)]
+pub(super) struct Sources<'a> {
+    pub informers: &'a Informers,
+    pub retired: &'a RetiredJobs,
+    pub past_runs: &'a PastRuns,
+}
+
 /// The Jobs that `dependent` depends on, by name. Those that can no longer matter are not decoded.
-pub(super) fn parents(informers: &Informers, retired: &RetiredJobs, dependent: &Job) -> BTreeMap<String, Arc<Job>> {
-    let (jobs, known) = (&informers.jobs, dependencies(Some(dependent)));
+pub(super) fn parents(sources: Sources<'_>, dependent: &Job) -> BTreeMap<String, Arc<Job>> {
+    let (jobs, known) = (&sources.informers.jobs, dependencies(Some(dependent)));
     let is_final = |at: usize, on: &JobDependency| {
         let is_met = known.get(at).is_some_and(|known| known.name == on.name && known.state == dependency::STATE_MET);
         let key = meta::key_of(dependent.namespace(), &on.name);
@@ -52,20 +62,71 @@ pub(super) fn parents(informers: &Informers, retired: &RetiredJobs, dependent: &
         is_met && on.condition != dependency::INDEX_COMPLETE && is_encoded() && jobs.by_index(RETRIES, &key).is_empty()
     };
     let open = dependency::of(dependent).into_iter().enumerate().filter(|(at, on)| !is_final(*at, on));
-    open.filter_map(|(_, on)| parent(informers, retired, dependent, &on).map(|parent| (on.name, parent))).collect()
+    open.filter_map(|(_, on)| parent(sources, dependent, &on).map(|parent| (on.name, parent))).collect()
 }
 
 /// The Job that `dependent` depends on, or what is known of it where it is gone.
-fn parent(informers: &Informers, retired: &RetiredJobs, dependent: &Job, on: &JobDependency) -> Option<Arc<Job>> {
+fn parent(sources: Sources<'_>, dependent: &Job, on: &JobDependency) -> Option<Arc<Job>> {
+    let Sources { informers, retired, .. } = sources;
     let from_history = || {
         let key = meta::key_of(dependent.namespace(), &on.name);
         retry::latest(Some(retired.get(&key)?), retries(&informers.jobs, &key), None)
     };
-    meant(&informers.jobs, dependent, &on.name).or_else(from_history).or_else(|| {
-        let cron_job = informers.cron_jobs.get(dependent.namespace(), &on.cron_job);
-        let cron_job = cron_job.filter(|_| needs_record(dependent, on))?;
-        cron_records::recall(&cron_job.read(), &on.name).map(Arc::new)
-    })
+    let is_stale = |job: &Job| {
+        let cron_job = || informers.cron_jobs.get(dependent.namespace(), &on.cron_job);
+        JobState::of(job).is_finished()
+            && needs_record(dependent, on)
+            && cron_job().is_some_and(|cron_job| cron_records::has_later_attempt(&cron_job.read(), job))
+    };
+    meant(&informers.jobs, dependent, &on.name)
+        .filter(|job| !is_stale(job))
+        .or_else(from_history)
+        .or_else(|| deleted_run(sources, dependent, on))
+}
+
+/// What is known of a CronJob's run whose Job is gone.
+fn deleted_run(sources: Sources<'_>, dependent: &Job, on: &JobDependency) -> Option<Arc<Job>> {
+    let (informers, namespace) = (sources.informers, dependent.namespace());
+    let cron_job = informers.cron_jobs.get(namespace, &on.cron_job).filter(|_| needs_record(dependent, on))?.read();
+    let mut recalled = cron_records::recall(&cron_job, &on.name)?;
+    if informers.cluster_version.get() < verdict::SINCE {
+        // Without gaps, a missed time cannot be told from an unknown one, so both count as failed.
+        recalled.status.get_or_insert_default().root_cause = None;
+        return Some(Arc::new(recalled));
+    }
+    let retry = retry::latest(None, retries(&informers.jobs, &meta::key_of(namespace, &on.name)), None);
+    if let Some(unrecorded) = retry.filter(|retry| !cron_records::has_seen(&cron_job, retry, true)) {
+        return Some(unrecorded);
+    }
+    if cron_records::has_record(&cron_job, &on.name) || JobState::of(dependent).is_finished() {
+        return Some(Arc::new(recalled));
+    }
+    match sources.past_runs.get(dependent, on) {
+        Lookup::Pending => None,
+        Lookup::Found(job) => Some(job),
+        Lookup::Unknown => Some(Arc::new(recalled)),
+    }
+}
+
+/// What lies behind the `parents` of a Job that has not finished.
+pub(super) fn upstream(sources: Sources<'_>, dependent: &Job, parents: &BTreeMap<String, Arc<Job>>) -> Upstream {
+    let mut upstream = Upstream::default();
+    let is_running = dependent.status.as_ref().is_some_and(api::job_state::has_started);
+    if JobState::of(dependent).is_finished() || (is_running && dependency::awaited(dependent).is_empty()) {
+        return upstream;
+    }
+    for on in dependency::of(dependent) {
+        if let Some(job) = parents.get(&on.name) {
+            let ancestor = ancestors::running(&on, job, |job, on| parent(sources, job, on));
+            upstream.running_ancestors.extend(ancestor.map(|ancestor| (on.name, ancestor)));
+        } else if needs_record(dependent, &on)
+            && let Some(cron_job) = sources.informers.cron_jobs.get(dependent.namespace(), &on.cron_job)
+            && cron_run::time_in(&on.name).is_some_and(|at| cron_gaps::is_paused(&cron_job.read(), at))
+        {
+            upstream.suspended = Some(on.cron_job);
+        }
+    }
+    upstream
 }
 
 /// Whether `dependent` waits for a run of a CronJob whose Job is not there.

@@ -75,7 +75,10 @@ impl<C: Cluster> Executor<C> {
         match run.action {
             _ if self.retries.contains_key(&id) => {}
             Action::Create => match self.cluster.create(run.job.clone()).await {
-                Err(error) if C::reason(&error) == "AlreadyExists" => run.action = Action::Exists,
+                // A Job that has taken the name of a new attempt may run the old template.
+                Err(error) if C::reason(&error) == "AlreadyExists" && id.1 == run.job.name() => {
+                    run.action = Action::Exists
+                }
                 created => {
                     run.job = created?;
                     outcome.created.push(run.job.clone());

@@ -2,18 +2,19 @@
 //!
 //! A dependency names a Job, which may be created later. When that Job ends, the dependency has held or failed, and this is
 //! recorded with the Job's uid. It stays so when that Job is deleted, and when another one of that name is created. Only a retry
-//! of that Job reopens it, and only while this one has not started.
+//! or a backfill of that Job reopens it, and only while this one has not started.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
 
 use api::advice::Command;
 use api::cause::{CauseType, Diagnosis};
 use api::dependency::{self, INDEX_COMPLETE, NOTE, STATE_FAILED, STATE_MET, STATE_WAITING, Verdict, WAITING_FOR};
-use api::job_state::{JobState, has_started, other_manager};
+use api::job_state::{JobState, ended_at, has_started, other_manager};
 use api::meta::Object;
 use api::proto::batch_v1::{Job, JobDependency, JobDependencyStatus, JobSpec};
 use api::why::reason::WAITING_FOR_DEPENDENCIES;
-use api::{condition, cron_records, cron_run, job_summary, retry, time};
+use api::{condition, cron_records, cron_run, job_summary, lineage, retry, time};
 
 use super::by_index;
 use super::gate::Gate;
@@ -25,6 +26,19 @@ const MET_REASON: &str = "DependenciesMet";
 
 /// So many dependencies are named in a message; of the others their number is told.
 const NAMED_MAX: usize = 5;
+
+/// How often a handler checks the ancestors that it waits for. Only direct dependencies trigger a reconcile.
+const ANCESTOR_POLL_MIN: Duration = Duration::from_secs(1);
+const ANCESTOR_POLL_MAX: Duration = Duration::from_secs(30);
+
+/// What matters to a Job beyond the Jobs that it depends on.
+#[derive(Clone, Debug, Default)]
+pub struct Upstream {
+    /// A suspended CronJob whose run it waits for.
+    pub suspended: Option<String>,
+    /// By the name of a dependency that has ended without running: a Job upstream of it that has not finished.
+    pub running_ancestors: BTreeMap<String, String>,
+}
 
 /// Judges each dependency, and records what is known in the status, a condition and an event.
 pub(super) fn judge(turn: &mut Turn<'_>) -> Gate {
@@ -40,6 +54,7 @@ pub(super) fn judge(turn: &mut Turn<'_>) -> Gate {
             Some(before) if before.state == STATE_FAILED => (before.clone(), Ok(())),
             _ if on.condition == INDEX_COMPLETE => by_index::judge(turn, on, before, &mut gate, &mut room),
             Some(before) if before.state == STATE_MET => (before.clone(), Ok(())),
+            _ if turn.snapshot.upstream.running_ancestors.contains_key(&on.name) => judge_one(on, None, &mut room),
             _ => judge_one(on, parent, &mut room),
         };
         if let Err(missing) = taken {
@@ -47,6 +62,9 @@ pub(super) fn judge(turn: &mut Turn<'_>) -> Gate {
         }
         if status.state == STATE_FAILED {
             gate.failed.get_or_insert_with(|| failure(parent, on, turn.snapshot.job.namespace()));
+        }
+        if turn.snapshot.cluster_version >= lineage::SINCE {
+            lineage::record(&mut status, before, on, parent);
         }
         gate.waits |= status.state == STATE_WAITING;
         turn.status.dependencies.push(status);
@@ -57,9 +75,13 @@ pub(super) fn judge(turn: &mut Turn<'_>) -> Gate {
     gate
 }
 
-/// The Job that met this dependency is being retried, and this one has not started on the old result.
+/// The Job that met this dependency is being retried or backfilled again, and this one has not started on the old result.
 fn is_reopened(turn: &Turn<'_>, known: &JobDependencyStatus) -> bool {
-    let replaces = |parent: &Job| retry::known_as(parent) != parent.name() && parent.uid() != known.uid;
+    let replaces = |parent: &Job| {
+        let is_attempt = retry::known_as(parent) != parent.name() || api::cron_slot::backfill(parent).is_some();
+        let is_new = ended_at(parent).is_none_or(|ended| Some(ended) >= turn.snapshot.job.created_at());
+        is_attempt && is_new && parent.uid() != known.uid
+    };
     known.state == STATE_MET && !has_started(&turn.status) && turn.parent(&known.name).is_some_and(replaces)
 }
 
@@ -100,6 +122,7 @@ fn tell(turn: &mut Turn<'_>, dependencies: &[JobDependency]) {
     let mut why = Diagnosis::from(
         WAITING_FOR.to_owned() + &list(open.iter().map(|on| format!("{} ({})", on.name, on.condition))),
     );
+    let Upstream { suspended, running_ancestors } = &turn.snapshot.upstream;
     for (state, note, cause) in [
         (None, "not found", Some(CauseType::DependencyMissing)),
         (Some(JobState::Failed), "failed", Some(CauseType::DependencyFailed)),
@@ -108,12 +131,23 @@ fn tell(turn: &mut Turn<'_>, dependencies: &[JobDependency]) {
         let mut names = open
             .iter()
             .filter(|on| turn.parent(&on.name).map(JobState::of) == state)
+            .filter(|on| !running_ancestors.contains_key(&on.name))
             .map(|on| on.name.clone())
             .peekable();
         if let Some(first) = names.peek() {
             why.causes.extend(cause.map(|cause| cause.named(first)));
             why.message += &format!("{NOTE}{note}: {}", list(names));
         }
+    }
+    if let Some(cron_job) = suspended {
+        why.causes.push(CauseType::DependencySuspended.named(cron_job));
+        why.message += &format!("{NOTE}suspended: CronJob {cron_job}");
+    }
+    if let Some((name, ancestor)) = running_ancestors.first_key_value() {
+        why.causes.push(CauseType::AncestorRunning.named(ancestor));
+        why.message += &format!("{NOTE}not finished upstream: {ancestor}");
+        let waited = turn.parent(name).and_then(ended_at).and_then(|ended| (turn.snapshot.now - ended).to_std().ok());
+        turn.look_again((waited.unwrap_or_default() / 20).clamp(ANCESTOR_POLL_MIN, ANCESTOR_POLL_MAX));
     }
     if turn.diagnose(dependency::CONDITION, false, WAITING_FOR_DEPENDENCIES, &why) {
         turn.normal(WAITING_FOR_DEPENDENCIES, &why.message);
@@ -147,6 +181,9 @@ fn judge_one(on: &JobDependency, parent: Option<&Job>, room: &mut usize) -> (Job
 fn failure(parent: Option<&Job>, on: &JobDependency, namespace: &str) -> Diagnosis {
     let failed = parent.and_then(|parent| JobState::Failed.condition(parent.status.as_ref()?));
     let (cause, how) = match (failed, parent.map(JobState::of)) {
+        (Some(_), _) if on.condition == dependency::FAILED => {
+            (CauseType::DependencySucceeded, "has no result, but the dependency requires it to fail".to_owned())
+        }
         (Some(failed), _) if failed.reason == cron_records::NOT_FOUND => {
             (CauseType::DependencyFailed, not_found(on, namespace))
         }

@@ -126,6 +126,8 @@ pub struct Snapshot {
     pub pods: Vec<Arc<PodView>>,
     /// The highest peak memory of its Pods that have stopped after they were released; 0 if there is none.
     pub stopped_peak: i64,
+    /// The latest of those Pods that could not store its checkpoint.
+    pub stopped_with_incident: Option<Arc<PodView>>,
     pub nodes: NodeProblems,
     /// Pods that nobody owns, and that the Job may select.
     pub unowned: Vec<Arc<PodView>>,
@@ -133,10 +135,13 @@ pub struct Snapshot {
     pub failed: Vec<Arc<PodView>>,
     /// The Jobs that it depends on, by name; those that don't exist are missing.
     pub parents: BTreeMap<String, Arc<Job>>,
+    pub upstream: dependencies::Upstream,
     /// Another Job waits for this one and has not recorded its end.
     pub waited_for: bool,
     /// Where the Job needs a slot of its CronJob: it has one.
     pub has_slot: bool,
+    /// The name of an earlier attempt of this Job that still runs.
+    pub earlier_attempt: Option<String>,
     /// Status fields above this version must not be set.
     pub cluster_version: u32,
     /// A Pod whose write was rejected is not released, so it is not counted either, and the Job does not finish without it.
@@ -197,7 +202,7 @@ pub fn decide(snapshot: &Snapshot, is_taken: &dyn Fn(&str) -> bool) -> Decision 
 /// A Job that has not ended.
 fn run(mut turn: Turn<'_>, mut pods: Pods<'_>, is_taken: &dyn Fn(&str) -> bool) -> Decision {
     let (snapshot, spec) = (turn.snapshot, turn.spec);
-    failures::add_stopped_peak(&mut turn);
+    failures::add_stopped(&mut turn);
     let gate = dependencies::judge(&mut turn);
     turn.counted.lose(&gate.lost);
     gang::excuse_peers(&mut turn, &mut pods);

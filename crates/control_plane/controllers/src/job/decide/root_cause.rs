@@ -23,16 +23,29 @@ pub(super) fn find(turn: &Turn<'_>, reason: &str, gate: &Gate, all: &Ledger) -> 
     let dependencies = dependency::of(&turn.snapshot.job);
     let unmet = dependencies.iter().zip(&turn.status.dependencies).filter_map(|(on, known)| {
         let parent = turn.parent(&on.name);
-        is_unmet(on, known, parent).then(|| verdict::passed_on(on, parent, turn.snapshot.now))
+        is_unmet(on, known, parent).then(|| passed_on(turn, on, known, parent))
     });
-    // A Job that is not needed would not have run in any case.
-    unmet.min_by_key(|root| Verdict::stored(root) != Verdict::Succeeded)
+    // A Job that is not needed would not have run in any case. A pause must not hide a failure from handlers.
+    unmet.min_by_key(|root| (!Verdict::stored(root).is_success(), verdict::is_paused_or_unknown(root)))
+}
+
+fn passed_on(turn: &Turn<'_>, on: &JobDependency, known: &JobDependencyStatus, parent: Option<&Job>) -> JobVerdict {
+    let mut root = verdict::passed_on(on, parent, turn.snapshot.now);
+    if verdict::is_paused_or_unknown(&root) {
+        if parent.is_none() && known.result == JobState::Failed.word() {
+            Verdict::Failed.word().clone_into(&mut root.verdict);
+        } else if on.condition == FAILED && turn.snapshot.cluster_version >= api::cron_gaps::PAUSES_SINCE {
+            // This makes the handler Skipped. Older servers would call it Blocked.
+            Verdict::Skipped.word().clone_into(&mut root.verdict);
+        }
+    }
+    root
 }
 
 fn is_unmet(on: &JobDependency, known: &JobDependencyStatus, parent: Option<&Job>) -> bool {
     let is_complete = parent.is_some_and(|parent| JobState::of(parent) == JobState::Complete);
     match on.condition.as_str() {
-        FAILED => known.state == STATE_FAILED && is_complete,
+        FAILED => known.state == STATE_FAILED && dependency::judge(FAILED, parent) == dependency::Verdict::Failed,
         INDEX_COMPLETE if on.when_failed != "Wait" && !is_complete => match parent {
             Some(parent) => {
                 let failed_indexes = parent.status.as_ref().and_then(|status| status.failed_indexes.as_deref());

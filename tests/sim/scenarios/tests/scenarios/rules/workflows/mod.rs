@@ -1,8 +1,10 @@
 //! Dependencies, outputs, retries and CronJob runs in combination.
 
 mod cron_runs;
+mod handlers;
 mod jobs;
 mod model;
 mod random;
 mod repairs;
+mod reruns;
 mod stage;

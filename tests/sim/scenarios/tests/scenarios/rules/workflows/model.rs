@@ -67,6 +67,8 @@ pub struct Job {
     pub running: BTreeSet<i32>,
     /// The tries that made it fail.
     causes: Vec<usize>,
+    /// It was not needed, so its own failure handlers do not run.
+    is_skipped: bool,
 }
 
 impl Job {
@@ -236,6 +238,15 @@ impl Model {
         }
     }
 
+    fn has_running_ancestor(&self, job: &Job) -> bool {
+        let parent = |on: &Dependency| self.latest(&on.name).map(|at| &self.jobs[at]);
+        let is_decided = |on: &Dependency| on.decided_by.is_some() || parent(on).is_some_and(|it| it.result.is_some());
+        let is_ready = |job: &Job| !job.spec.suspended && job.spec.depends_on.iter().all(is_decided);
+        let runs = |job: &Job| job.result.is_none() && (!job.running.is_empty() || is_ready(job));
+        let mut parents = job.spec.depends_on.iter().filter_map(parent).filter(|it| !it.deleted);
+        job.result != Some(true) && parents.any(|it| runs(it) || self.has_running_ancestor(it))
+    }
+
     fn run(&self, job: &mut Job) {
         let left: BTreeSet<i32> = (0..job.spec.size).filter(|index| !job.done.contains_key(index)).collect();
         let (mut open, mut possible, mut waits) = (left.clone(), left.clone(), false);
@@ -249,6 +260,15 @@ impl Model {
             }
             let by = on.decided_by.unwrap_or(latest);
             let parent = &self.jobs[by];
+            let holds = match on.condition {
+                Condition::Finished => true,
+                Condition::Failed => parent.result == Some(false) && !parent.is_skipped,
+                _ => parent.result == Some(true),
+            };
+            if holds && on.decided_by.is_none() && !parent.causes.is_empty() && self.has_running_ancestor(parent) {
+                (on.used, waits) = (None, true);
+                continue;
+            }
             on.decided_by = parent.result.map(|_| by);
             let has_opened =
                 on.condition == Condition::IndexComplete && parent.done.range(..job.spec.size).next().is_some();
@@ -266,8 +286,7 @@ impl Model {
                 }
             } else if parent.result.is_none() {
                 waits = true;
-            } else if on.condition != Condition::Finished && parent.result != Some(on.condition == Condition::Complete)
-            {
+            } else if !holds {
                 job.causes.push(by);
                 job.result = Some(false);
             }
@@ -280,6 +299,8 @@ impl Model {
             job.result = Some(false);
         }
         if job.result.is_some() {
+            job.is_skipped =
+                job.causes.iter().any(|by| self.jobs[*by].is_skipped || self.jobs[*by].result == Some(true));
             return;
         }
         job.causes.clear();
