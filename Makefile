@@ -172,6 +172,7 @@ test-chaos: rocksdb peers
 	for seed in 2 3; do RAFTSMAN_SEED=$$seed RAFTSMAN_CHAOS_MINUTES=0 cargo test --locked --workspace --test suites -- chaos::; done
 	RAFTSMAN_CHAOS_MINUTES=$${RAFTSMAN_CHAOS_MINUTES:-30} cargo test --locked --workspace --test suites -- --nocapture chaos::
 	RAFTSMAN_KILL_RUNS=4 cargo test --locked --workspace --test suites -- --nocapture kills::nothing_is_lost
+	RAFTSMAN_JOBS=160 cargo test --locked --workspace --test scenarios -- --nocapture job_kills::
 	RAFTSMAN_SHORT_TASKS=5000 cargo test --locked --workspace --test suites -- --nocapture containers::short_tasks
 
 test-files: build rocksdb

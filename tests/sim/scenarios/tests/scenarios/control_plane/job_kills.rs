@@ -198,7 +198,7 @@ fn expect_counted(jobs: &[Job], pods: &[Pod]) {
 #[test]
 fn many_jobs_are_each_counted_once_over_kills() {
     scenario(|| {
-        let count = rounds("RAFTSMAN_JOBS", 160);
+        let count = rounds("RAFTSMAN_JOBS", 80);
         let mut members = Members::start(Program::Server);
         let mut agents = AGENTS.map(|name| start_agent(&members, name));
         let runtime = tokio::runtime::Runtime::new().unwrap();
