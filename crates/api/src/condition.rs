@@ -11,6 +11,8 @@ pub const QUOTA_RESERVED: &str = "QuotaReserved";
 pub const ADMITTED: &str = "Admitted";
 /// The condition that is true from an eviction until the next admission.
 pub const EVICTED: &str = "Evicted";
+/// A parked Job asks for quota again, because its back-off has ended.
+pub const REQUEUED: &str = "Requeued";
 
 /// What conditions of all kinds have in common.
 pub trait Condition {

@@ -6,7 +6,7 @@
 //! | No UID, and it still waits | The live Job that the Job controller judges: [`retry::latest`] |
 //! | No UID, and it waits no more | The latest attempt, live or deleted, that existed when the dependent Job ended |
 
-use proto::batch_v1::{Job, JobDependencyStatus};
+use proto::batch_v1::{Job, JobDependency, JobDependencyStatus};
 
 use crate::job_state::ended_at;
 use crate::meta::Object;
@@ -15,6 +15,18 @@ use crate::{dependency, retry};
 /// What `dependent` has recorded of its dependency on `name`.
 pub fn recorded<'a>(dependent: &'a Job, name: &str) -> Option<&'a JobDependencyStatus> {
     dependent.status.as_ref()?.dependencies.iter().find(|known| known.name == name)
+}
+
+/// The state in which a graph draws the dependency `on`, which refers to `parent`. A Job fails with its first failed dependency
+/// and then records nothing more, so the others are judged here.
+pub fn edge_state<'a>(dependent: &'a Job, on: &JobDependency, parent: Option<&Job>) -> &'a str {
+    let known = recorded(dependent, &on.name);
+    let is_abandoned = ended_at(dependent).is_some() && !known.is_some_and(dependency::is_settled);
+    match dependency::judge(&on.condition, parent.filter(|_| is_abandoned)) {
+        dependency::Verdict::Met => dependency::STATE_MET,
+        dependency::Verdict::Failed => dependency::STATE_FAILED,
+        dependency::Verdict::Waiting => known.map_or(dependency::STATE_WAITING, |known| &known.state),
+    }
 }
 
 /// The UID of the attempt that has decided a dependency, in whole or for some indexes.

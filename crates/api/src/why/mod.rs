@@ -17,6 +17,7 @@ pub mod failure;
 pub mod files;
 mod log_tail;
 pub mod node;
+pub mod obstacle;
 pub mod pod;
 mod queue;
 pub mod queue_text;
@@ -36,6 +37,7 @@ use proto::core_v1::PodSpec;
 
 pub use failure::{describe, signal_name};
 pub use queue::refusal;
+pub use upstream::set_root_causes;
 
 use crate::cause::{self, Cause, CauseType, Diagnosed, Diagnosis};
 use crate::job_state::JobState;

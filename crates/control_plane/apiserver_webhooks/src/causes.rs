@@ -37,6 +37,9 @@ pub(super) struct Note {
     /// Under a [`stuck_key`], what was [`missing`]. Release 0.3 does not store it.
     #[serde(skip_serializing_if = "Option::is_none")]
     missing: Option<String>,
+    /// Under `open`, the latest scheduled time that has failed since the last recovery.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    failing: Option<i64>,
 }
 
 #[derive(Default)]
@@ -150,7 +153,7 @@ impl Causes {
         let (data, at) = (&event.data, seconds(Some(&event.timestamp)).unwrap_or_default());
         let (namespace, subject) = data.subject();
         let open = format!("{webhook}/open/{namespace}/{subject}");
-        let note = Note { written: at, until: at, event: event.id.clone(), missing: None };
+        let note = Note { written: at, until: at, event: event.id.clone(), ..Note::default() };
         let root = root_of(data);
         let own = format!("{webhook}/{}", key(namespace, &root));
         match event.r#type {
@@ -159,15 +162,16 @@ impl Causes {
                     return known.event == event.id;
                 }
                 self.note_end(webhook, namespace, &root, note.clone());
-                self.set(open, Note { event: String::new(), ..note });
+                self.note_open(open, data, note);
             }
             EventType::Failed => {
                 self.note_end(webhook, namespace, &root, note.clone());
                 // Otherwise its recovery needs no note.
                 if !data.cron_job.is_empty() || data.verdict == Verdict::Blocked.word() {
-                    self.set(open, Note { event: String::new(), ..note });
+                    self.note_open(open, data, note);
                 }
             }
+            EventType::Recovered if self.is_failing_after(&open, data, at) => return false,
             EventType::Recovered => match self.notes.get(&open).map(|known| known.event.as_str()) {
                 Some("") => self.set(open, note),
                 sent => return !data.was_blocked || sent == Some(&event.id),
@@ -226,6 +230,21 @@ impl Causes {
             (seconds(root.scheduled_time.as_ref())?, format!("{webhook}/missed/{namespace}/{}/", root.cron_job));
         let mut earlier = self.notes.range(prefix.clone()..=format!("{prefix}{second:020}")).map(|(_, note)| note);
         earlier.rfind(|note| second <= note.until)
+    }
+
+    fn note_open(&mut self, key: String, data: &Details, note: Note) {
+        let own = seconds(data.scheduled_time.as_ref()).filter(|_| !data.changed);
+        let failing = self.notes.get(&key).and_then(|known| known.failing).max(own);
+        self.set(key, Note { event: String::new(), failing, ..note });
+    }
+
+    /// Whether the webhook knows that a later time than that of this recovery has failed. The CronJob controller writes a
+    /// recovery some time after the run's end, so the next run's failure can be first in the outbox.
+    fn is_failing_after(&self, open: &str, recovery: &Details, now: i64) -> bool {
+        let failing = self.notes.get(open).and_then(|note| note.failing);
+        // A time in the future is from before the clock was set back.
+        let failing = failing.filter(|at| *at <= now + api::clock::SKEW_MAX.num_seconds());
+        failing.zip(seconds(recovery.scheduled_time.as_ref())).is_some_and(|(failing, recovered)| failing > recovered)
     }
 
     fn note_stuck(&mut self, webhook: &str, namespace: &str, root: &Root, note: Note) {
@@ -418,5 +437,25 @@ mod tests {
         assert!(!covers(Verdict::Cancelled, 50));
         let backfill = Root { verdict: "Waiting".into(), job_uid: "b".into(), ..run(50) };
         assert!(!causes.covers("w", "n", &backfill, at(150)), "it began after the alert");
+    }
+
+    #[test]
+    fn an_older_time_does_not_recover_from_the_failure_of_a_later_one() {
+        use EventType::{Failed, Recovered};
+        let mut causes = Causes::default();
+        for (r#type, second, changed, is_sent) in [
+            (Failed, 3, false, true),
+            (Failed, 1, false, true),
+            (Recovered, 2, false, false),
+            (Failed, 9, true, true),
+            (Recovered, 3, false, true),
+            (Failed, 0, false, true),
+            (Recovered, 0, false, true),
+        ] {
+            let (cron_job, cron_job_uid, scheduled_time) = ("c".into(), "c".into(), run(second).scheduled_time);
+            let data = Details { cron_job, cron_job_uid, scheduled_time, changed, ..Details::default() };
+            let event = Event::new(r#type, &[&second.to_string()], at(100), data);
+            assert_eq!(causes.admit("w", &event), is_sent, "{event:?}");
+        }
     }
 }

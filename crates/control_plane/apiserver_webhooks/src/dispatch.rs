@@ -417,6 +417,7 @@ impl Dispatcher {
         self.dirty_reported.clear();
         self.causes.mark_written();
         self.outbox.mark_written();
+        self.receivers.values_mut().for_each(|receiver| receiver.queue.mark_written());
         Ok(())
     }
 }

@@ -33,10 +33,14 @@ fn link(data: &Details, base: &str) -> String {
 
 fn title(event: &Event) -> String {
     let Details { namespace, job, cron_job, .. } = &event.data;
-    let subject = match (cron_job.as_str(), job.as_str()) {
-        ("", job) => format!("Job {namespace}/{job}"),
-        (cron_job, "") => format!("CronJob {namespace}/{cron_job}"),
-        (cron_job, job) => format!("CronJob {namespace}/{cron_job} (Job {job})"),
+    // Events that release 0.3 has stored have only the time in UTC.
+    let time = event.data.scheduled_local_time.as_ref().or(event.data.scheduled_time.as_ref());
+    let subject = match (cron_job.as_str(), job.as_str(), time) {
+        ("", job, _) => format!("Job {namespace}/{job}"),
+        (cron_job, "", Some(time)) => format!("CronJob {namespace}/{cron_job} (for {time})"),
+        (cron_job, job, Some(time)) => format!("CronJob {namespace}/{cron_job} (Job {job}, for {time})"),
+        (cron_job, "", None) => format!("CronJob {namespace}/{cron_job}"),
+        (cron_job, job, None) => format!("CronJob {namespace}/{cron_job} (Job {job})"),
     };
     match event.r#type {
         EventType::Failed if event.data.root_cause.is_some() => format!("{subject} is blocked"),

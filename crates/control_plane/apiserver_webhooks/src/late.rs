@@ -9,7 +9,7 @@ use api::meta::Object;
 use api::schedule::{self, Schedule};
 use api::time::{self, Instant};
 use api::verdict::Verdict;
-use api::{clock, condition, cron_gaps, cron_lateness, cron_run, dependency, duration, why};
+use api::{clock, condition, cron_gaps, cron_lateness, cron_local_time, cron_run, dependency, duration, why};
 use chrono::TimeDelta;
 use proto::batch_v1::{CronJob, Job, JobStatus};
 use serde::{Deserialize, Serialize};
@@ -76,9 +76,7 @@ pub(super) fn check(
     let runs: Vec<Run<'_>> =
         jobs.iter().filter_map(|job| Run::of(job, cron_job)).filter(|run| run.created <= now).collect();
     let event = |scheduled: Instant, check: &str, data: Details| {
-        let scheduled = time::rfc3339(scheduled);
-        let data = Details { scheduled_time: Some(scheduled.clone()), ..data };
-        Event::new(EventType::Late, &[cron_job.uid(), &scheduled, check], now, data)
+        Event::new(EventType::Late, &[cron_job.uid(), &time::rfc3339(scheduled), check], now, data)
     };
     if let Some(limit) = start_limit(cron_job, webhook) {
         let jitter = schedule::jitter(cron_job);
@@ -118,13 +116,13 @@ fn no_job(cron_job: &CronJob, scheduled: Instant, limit: TimeDelta) -> Details {
         (None, Some(active)) => (Verdict::Waiting, format!("the earlier run {} is still active", active.name)),
         (None, None) => (Verdict::Waiting, "no Job has been created".to_owned()),
     };
-    let (scheduled, limit) = (time::rfc3339(scheduled), duration::human(limit));
-    let message = format!("the run scheduled for {scheduled} has not started within {limit}: {cause}");
+    let (local, limit) = (cron_local_time::in_zone_of(cron_job, scheduled), duration::human(limit));
+    let message = format!("the run scheduled for {local} has not started within {limit}: {cause}");
     Details {
         verdict: verdict.word().to_owned(),
         reason: "NotStarted".to_owned(),
         message,
-        ..Details::of_cron_job(cron_job)
+        ..Details::of_time(cron_job, Some(scheduled))
     }
 }
 
@@ -177,8 +175,8 @@ impl<'a> Run<'a> {
     fn details(&self, reason: &str, what: &str, now: Instant) -> Details {
         let job = Details::of_job(self.job, Some(self.cron_job), now).explained(why::with_causes(self.job, now));
         let separator = if job.message.is_empty() { "" } else { ": " };
-        let message =
-            format!("the run scheduled for {} {what}{separator}{}", time::rfc3339(self.scheduled), job.message);
+        let local = job.scheduled_local_time.as_deref().unwrap_or_default();
+        let message = format!("the run scheduled for {local} {what}{separator}{}", job.message);
         Details { reason: reason.to_owned(), message, ..job }
     }
 }

@@ -8,8 +8,8 @@
 //!  the server that holds the leader lock (dispatch):  one queue per receiver --(format, send)--> HTTP POST
 //! ```
 //!
-//! An event leaves the outbox only after its receivers have accepted it or it is counted as dropped. So a new leader may send
-//! an event again, with the same id, but loses none.
+//! An event leaves the outbox only after its receivers have accepted it, it is counted as dropped, or a later failure has made it
+//! obsolete (order). So a new leader may send an event again, with the same id, but loses none.
 
 mod causes;
 mod credentials;
@@ -20,6 +20,7 @@ mod late;
 mod leader;
 pub mod manage;
 mod metrics;
+mod order;
 mod outbox;
 mod queue;
 mod send;

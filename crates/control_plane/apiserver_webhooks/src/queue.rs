@@ -4,7 +4,7 @@
 //! requests, and slow down while every attempt fails, so they neither starve new events nor flood a receiver that is down.
 //! The namespace with the most events is served last and loses events first, so its flood does not silence other tenants.
 
-use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use chrono::TimeDelta;
 use pacing::Backoff;
 use serde::{Deserialize, Serialize};
 
+use super::order::Order;
 use super::send::Failure;
 use crate::webhook_event::{Event, EventType};
 
@@ -96,7 +97,7 @@ impl Pending {
     }
 }
 
-/// An event that has left the queue: delivered, unless there is a reason for dropping it.
+/// An event that has left the queue: delivered or superseded, unless there is a reason for dropping it.
 pub(super) type Settled = (Arc<Stored>, Option<DropReason>);
 
 #[derive(Default)]
@@ -115,6 +116,7 @@ pub(super) struct Queue {
     revision: i64,
     status: Status,
     settled: Vec<Settled>,
+    order: Order,
 }
 
 impl Queue {
@@ -161,6 +163,13 @@ impl Queue {
         if self.is_stopped() || self.paused_until.is_some_and(|until| now < until) {
             return Vec::new();
         }
+        let events: Vec<&Event> = self.pending.iter().map(|pending| &pending.stored.event).collect();
+        for index in self.order.superseded(&events, now) {
+            // A request cannot be recalled, so the failure waits for its response.
+            if !self.pending[index].in_flight {
+                self.settle(index, None);
+            }
+        }
         let mut started = Vec::new();
         for index in self.choose(now) {
             let pending = &mut self.pending[index];
@@ -177,22 +186,12 @@ impl Queue {
     /// The indexes of new events, and then of the retries that have been due for longest.
     fn choose(&self, now: Instant) -> Vec<usize> {
         let free = IN_FLIGHT_MAX - self.in_flight;
-        let (mut chosen, mut retries, mut subjects) = (Vec::new(), Vec::new(), HashSet::new());
+        let (mut chosen, mut retries, mut must_wait) = (Vec::new(), Vec::new(), self.order.gate());
         for (index, pending) in self.pending.iter().enumerate() {
             if chosen.len() == free && self.namespaces.len() == 1 {
                 return chosen;
             }
-            let event = &pending.stored.event;
-            // A recovery must not overtake the failure that it ends.
-            let is_held = match event.r#type {
-                EventType::Failed => {
-                    subjects.insert(event.data.subject());
-                    false
-                }
-                EventType::Recovered => subjects.contains(&event.data.subject()),
-                _ => false,
-            };
-            if !is_held && !pending.in_flight && pending.due <= now {
+            if !must_wait(&pending.stored.event) && !pending.in_flight && pending.due <= now {
                 if pending.is_retry { retries.push(index) } else { chosen.push(index) }
             }
         }
@@ -267,6 +266,13 @@ impl Queue {
         std::mem::take(&mut self.settled)
     }
 
+    /// The events of [`Queue::take_settled`] have left the store.
+    pub fn mark_written(&mut self) {
+        if self.settled.is_empty() {
+            self.order.mark_written();
+        }
+    }
+
     fn settle(&mut self, index: usize, dropped: Option<DropReason>) {
         let Some(pending) = self.pending.remove(index) else { return };
         self.bytes -= pending.stored.bytes;
@@ -277,6 +283,7 @@ impl Queue {
         if let Some(reason) = dropped {
             *self.status.dropped.entry(reason.as_str().to_owned()).or_default() += 1;
         }
+        self.order.settled(&pending.stored.event);
         self.settled.push((pending.stored, dropped));
     }
 }
@@ -412,5 +419,58 @@ mod tests {
         assert_eq!(round(&mut queue, 0, |_| Err(busy.clone())), ["0"]);
         assert!(round(&mut queue, 19, |_| Ok(())).is_empty());
         assert_eq!(round(&mut queue, 20, |_| Ok(())), ["0", "recovery"]);
+    }
+
+    /// The failure `0`, its recovery, and another failure.
+    fn flapping() -> Queue {
+        let mut queue = filled(1, 1);
+        queue.push(stored("recovery", EventType::Recovered, "a", 1), at(0));
+        queue.push(stored("again", EventType::Failed, "a", 1), at(0));
+        queue
+    }
+
+    fn save(queue: &mut Queue) {
+        queue.take_settled();
+        queue.mark_written();
+    }
+
+    #[test]
+    fn a_failure_follows_a_recovery_once_no_other_leader_can_repeat_that() {
+        let mut queue = flapping();
+        assert_eq!(round(&mut queue, 0, |_| Ok(())), ["0", "recovery"]);
+        assert!(queue.start(at(9)).is_empty());
+        save(&mut queue);
+        assert_eq!(round(&mut queue, 9, |_| Ok(())), ["again"]);
+
+        let mut unsaved = flapping();
+        round(&mut unsaved, 0, |_| Ok(()));
+        assert_eq!(round(&mut unsaved, 10, |_| Ok(())), ["again"], "the store takes no writes");
+    }
+
+    #[test]
+    fn a_failure_supersedes_a_recovery_instead_of_waiting_for_retries() {
+        for broken in ["0", "recovery"] {
+            let respond = |key: &str| if key == broken { Err(Failure::new("down")) } else { Ok(()) };
+            let mut queue = flapping();
+            for second in [0, 3] {
+                round(&mut queue, second, respond);
+                save(&mut queue);
+            }
+            assert_eq!(round(&mut queue, 3, respond)[0], "again");
+            assert!(round(&mut queue, 99, |_| Ok(())).iter().all(|key| key == "0"));
+            assert_eq!((queue.status().backlog, dropped(&queue)), (0, vec![]));
+        }
+    }
+
+    #[test]
+    fn a_failure_does_not_overtake_a_recovery_that_is_being_sent() {
+        let mut queue = flapping();
+        queue.start(at(0));
+        queue.finish("0", Ok(()), at(0), 0.0);
+        assert_eq!(queue.start(at(0))[0].key, "recovery");
+        for second in [10, 20] {
+            assert!(queue.start(at(second)).is_empty());
+            save(&mut queue);
+        }
     }
 }

@@ -3,15 +3,14 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use api::cause::{CauseType, Diagnosed};
 use api::dependency::{self, STATE_WAITING};
 use api::job_state::{JobState, ended_at};
 use api::meta::Object;
 use api::schedule::{self, Schedule};
 use api::time::{self, Instant};
 use api::verdict::{self, Verdict};
-use api::why::{self, reason};
-use api::{condition, cron_records, cron_run};
+use api::why::obstacle::since as obstacle;
+use api::{cron_records, cron_run};
 use chrono::TimeDelta;
 use proto::batch_v1::{CronJob, Job, JobDependency, JobVerdict};
 
@@ -21,33 +20,6 @@ use crate::webhook_event::is_suspended;
 const UPSTREAM_MAX: usize = 32;
 /// How long a Job without a schedule waits for a running Job before that counts as never ending.
 const WAIT_MAX: TimeDelta = TimeDelta::hours(24);
-/// Reasons for waiting that end by themselves, or that somebody has asked for.
-const HARMLESS: [&str; 15] = [
-    reason::BACK_OFF,
-    reason::CRASH_LOOP,
-    reason::CONTAINER_CREATING,
-    reason::NODE_UNREACHABLE,
-    reason::SCHEDULING_GATED,
-    reason::WAITING_FOR_QUOTA,
-    reason::WAITING_FOR_NODES,
-    reason::WAITING_FOR_PREEMPTED,
-    reason::PENDING_EVALUATION,
-    reason::QUEUE_STOPPED,
-    reason::INADMISSIBLE,
-    reason::PREEMPTED,
-    "WaitingForResources",
-    why::unsent_data::DRAINING,
-    "",
-];
-/// With one of these, some nodes are only busy.
-const BUSY: [CauseType; 6] = [
-    CauseType::Insufficient,
-    CauseType::TooManyPods,
-    CauseType::PortsInUse,
-    CauseType::PodAffinity,
-    CauseType::ReservedForOthers,
-    CauseType::Nominated,
-];
 
 /// The other objects of a namespace.
 pub(super) trait Namespace {
@@ -102,6 +74,8 @@ pub(super) fn find(job: &Job, cron_job: Option<&CronJob>, namespace: &dyn Namesp
                 next.extend(awaited(&parent));
                 None
             }
+            // A handler or a cleanup waits for the ancestors of a blocked Job that still run.
+            Some(parent) if !dependency::needs_success(&on) && verdict::root_cause(&parent).is_some() => None,
             Some(parent) => Some(of_parent(&on, &parent, overdue, namespace, now)),
             None => match namespace.retired(&on.name) {
                 Some((root, ended)) => Some(Stall::new(root, ended)),
@@ -109,7 +83,7 @@ pub(super) fn find(job: &Job, cron_job: Option<&CronJob>, namespace: &dyn Namesp
             },
         };
         // A handler that waits for a failure which did not happen is not needed.
-        let stall = stall.filter(|stall| Verdict::stored(&stall.root) != Verdict::Succeeded);
+        let stall = stall.filter(|stall| !Verdict::stored(&stall.root).is_success());
         stalls.extend(stall.map(|stall| Stall { since: stall.since.max(created), ..stall }));
     }
     stalls
@@ -155,32 +129,11 @@ fn of_absent(on: &JobDependency, cron_job: Option<&CronJob>, asked: Instant, now
     Some(Stall::new(root, due + schedule::jitter(cron_job)))
 }
 
-/// Since when no Pod of the Job can start, for a reason that will not pass by itself.
-fn obstacle(job: &Job, now: Instant) -> Option<Instant> {
-    let status = job.status.as_ref().filter(|_| is_open(job) && why::state(job, now) == JobState::Waiting)?;
-    let reserved = condition::find(&status.conditions, condition::QUOTA_RESERVED).filter(|it| it.status == "False");
-    let (reason, why, since) = match (&status.waiting, reserved) {
-        (Some(waiting), _) => (&waiting.reason, waiting.diagnosis(), &waiting.since),
-        (None, Some(queued)) => (&queued.reason, queued.diagnosis(), &queued.last_transition_time),
-        (None, None) => return None,
-    };
-    let is_harmless = match reason.as_str() {
-        // A queue has another reason for busy nodes.
-        reason::UNSCHEDULABLE => reserved.is_none() && why.has_any(&BUSY) && !why.has(CauseType::NeverFits),
-        reason::FAILED_CREATE => {
-            why.has(CauseType::QuotaExceeded)
-                && !why.has_any(&[CauseType::QuotaTooSmall, CauseType::QuotaTooSmallForGang])
-        }
-        api::files::FETCHING | api::files::STORING => !why.has(CauseType::TransferRetrying),
-        other => HARMLESS.contains(&other),
-    };
-    // Each requeue replaces the Pods, but the obstacle stays the same.
-    let requeued = condition::find(&status.conditions, queueing::REQUEUED).filter(|_| reason != reason::FAILED_CREATE);
-    time::opt(requeued.map_or(since, |first| &first.last_transition_time)).or(job.created_at()).filter(|_| !is_harmless)
-}
-
 #[cfg(test)]
 mod tests {
+    use api::cause::CauseType;
+    use api::condition;
+    use api::why::reason;
     use proto::batch_v1::{JobDependencyStatus, JobSpec, JobStatus, JobWaiting};
 
     use super::*;

@@ -17,7 +17,7 @@ use prost::Message;
 use crate::amount::{self, Amounts, Name};
 
 /// The condition of a Job that was parked and asks again only because its back-off has ended. It does not preempt.
-pub const REQUEUED: &str = "Requeued";
+pub const REQUEUED: &str = api::condition::REQUEUED;
 
 /// An evicted Job preempts nobody for this long, doubled for each earlier eviction. Mixed policies could otherwise form a cycle.
 const BACK_OFF_SECONDS: i64 = 10;

@@ -18,6 +18,8 @@ pub struct Spec {
     pub grace_ms: u64,
     /// What tells the container to end; `None`: SIGTERM.
     pub stop_signal: Option<i32>,
+    /// Whether the stop signal and the grace period also apply to the programs that the first process has started.
+    pub stops_session: bool,
     /// The file in which the kernel counts the processes that it killed for want of memory (a line `oom_kill N`).
     pub memory_events: Option<PathBuf>,
     /// The file with the CPU time of the container's cgroup: `cpu.stat` (v2) or `cpuacct.usage` (v1).
@@ -54,6 +56,7 @@ impl Default for Spec {
             begin_within_ms: 120_000,
             grace_ms: 30_000,
             stop_signal: None,
+            stops_session: false,
             memory_events: None,
             cpu_usage: None,
             oom_group: None,
@@ -98,6 +101,7 @@ impl Spec {
             ("begin_within_ms", Some(self.begin_within_ms)),
             ("grace_ms", Some(self.grace_ms)),
             ("stop_signal", self.stop_signal.and_then(|signal| u64::try_from(signal).ok())),
+            ("stops_session", self.stops_session.then_some(1)),
             ("oom_group", self.oom_group.map(u64::from)),
             ("fence_after_ms", silence.map(|silence| silence.after_ms)),
             ("fence_grace_ms", silence.map(|silence| silence.grace_ms)),
@@ -136,6 +140,7 @@ impl Spec {
                 b"memory_events" => spec.memory_events = Some(path(value)),
                 b"cpu_usage" => spec.cpu_usage = Some(path(value)),
                 b"oom_group" => spec.oom_group = Some(number("oom_group", value)? != 0),
+                b"stops_session" => spec.stops_session = number("stops_session", value)? != 0,
                 b"sync" => spec.sync.push(path(value)),
                 b"stdin_file" => spec.stdin_file = Some(path(value)),
                 b"lease" => lease = Some(path(value)),
@@ -175,6 +180,7 @@ mod tests {
             begin_within_ms: 3,
             grace_ms: 4,
             stop_signal: Some(3),
+            stops_session: true,
             memory_events: Some("/m".into()),
             cpu_usage: Some("/c".into()),
             oom_group: Some(false),

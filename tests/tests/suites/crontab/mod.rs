@@ -192,3 +192,14 @@ fn an_entry_keeps_the_name_that_an_earlier_release_gave_it() {
     let mut apply = raftsman(&client, "cron import - --prefix a --image busybox --apply --prune");
     assert_eq!(Ran::with_input(&mut apply, entry.as_bytes()).ok(), format!("cronjob.batch/{name} configured\n"));
 }
+
+#[test]
+fn output_for_the_log_of_pid_1_reaches_the_log_of_the_job() {
+    let client = Cluster::shared("crontab-pid-1");
+    let crontab = "LOG=/proc/1/fd/1\n@yearly echo a >/proc/1/fd/1 2>/proc/1/fd/2; echo b | tee $LOG >/dev/null\n";
+    let imported =
+        Ran::with_input(&mut raftsman(&client, "cron import - --image busybox --apply -o name"), crontab.as_bytes());
+    assert!(imported.stderr.contains("/proc/1/fd/1"), "{imported}");
+    client.raftsman(&["cron", "run", imported.ok().trim(), "--name", "run"]).ok();
+    assert_eq!(client.raftsman(&["job", "logs", "-f", "run"]).ok(), "a\nb\n");
+}

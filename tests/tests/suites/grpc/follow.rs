@@ -69,3 +69,13 @@ fn a_failure_has_its_exit_code_or_root_cause_also_after_the_deletion() {
     client.delete("job", "extract");
     assert_eq!(["extract", "load"].map(follow), [extract, load]);
 }
+
+#[test]
+fn a_skipped_job_is_not_an_error() {
+    let client = Cluster::shared("grpc-follow-skipped");
+    client.create_from(&job("load", "true", r#""backoffLimit": 0"#));
+    client.create_from(&job("rollback", "true", r#""dependsOn": [{"name": "load", "condition": "Failed"}]"#));
+    let ended = Stream::open(&client, FOLLOW, &json!({"namespace": client.namespace, "name": "rollback"})).end();
+    let last = messages(&ended.ok()).pop().unwrap();
+    assert_eq!([&last["state"], &last["verdict"]["verdict"]], ["Failed", "Skipped"]);
+}

@@ -33,7 +33,7 @@ fn a_dry_run_needs_no_cluster_and_kubectl_applies_its_yaml() {
             "completions": 5,
             "parallelism": 2,
             "dependsOn": [{"name": "a"}, {"cronJob": "b", "condition": "Failed"}],
-            "template": {"metadata": {"labels": {"team": "007"}}, "spec": {
+            "template": {"metadata": {"labels": {"team": "007"}, "annotations": {"raftsman.io/stop-scope": "Session"}}, "spec": {
                 "restartPolicy": "Never",
                 "shareProcessNamespace": true,
                 "containers": [container],

@@ -3,6 +3,8 @@
 mod exit_codes;
 pub mod flags;
 mod manifests;
+mod skipped;
+mod stopping;
 mod streams;
 mod volume;
 

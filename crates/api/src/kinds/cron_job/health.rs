@@ -4,12 +4,13 @@
 //! run counts at the time of its request, unless it was started with changes. A time that was cancelled or missed shows nothing
 //! about the work, so it does not hide an earlier failure.
 
-use proto::batch_v1::{CronJob, CronJobGap, CronJobRun, CronJobStatus, JobVerdict};
+use proto::batch_v1::{CronJob, CronJobGap, CronJobRun, CronJobStatus, Job, JobVerdict};
 
-use super::{gaps, records};
-use crate::clock;
+use super::{gaps, records, run};
+use crate::meta::Object;
 use crate::time::{self, Instant};
 use crate::verdict::Verdict;
+use crate::{clock, why};
 
 /// The final verdict of one scheduled time.
 #[derive(Clone, Copy)]
@@ -47,9 +48,22 @@ pub fn root_cause(cron_job: &CronJob) -> Option<&JobVerdict> {
     }
 }
 
+/// The latest of the CronJob's runs that cannot start without a person's help. A run from before the latest success or failure,
+/// such as a backfill, does not count, and neither does one that was started with changes.
+pub fn obstacle<'a>(cron_job: &CronJob, jobs: impl IntoIterator<Item = &'a Job>, now: Instant) -> Option<JobVerdict> {
+    let concluded = cron_job.status.as_ref().and_then(|status| records::time_of(latest_conclusive(&status.runs)?));
+    let time = |job: &Job| run::scheduled_time(job).or(job.created_at());
+    let is_own = |job: &Job| job.controller().is_some_and(|owner| owner.uid == cron_job.uid());
+    let current = jobs.into_iter().filter(|job| is_own(job) && !run::is_trial(job) && time(job) >= concluded);
+    let stuck = current.filter(|job| why::obstacle::since(job, now).is_some());
+    stuck.max_by_key(|job| time(job)).map(|job| why::verdict::of(job, now))
+}
+
 fn deciding(status: &CronJobStatus) -> Option<Outcome<'_>> {
-    // A time that the concurrency limit kept out is settled by the run that was in its way.
-    let last_finish = runs(&status.runs).filter_map(|(_, run)| time::opt(&run.finish_time)).max();
+    // A time that the concurrency limit kept out is settled by the run that was in its way, but not by an older backfill.
+    let latest = runs(&status.runs).filter_map(|(at, _)| at).max();
+    let settling = runs(&status.runs).filter(|(at, run)| run.manual_time.is_none() || *at == latest);
+    let last_finish = settling.filter_map(|(_, run)| time::opt(&run.finish_time)).max();
     let gaps = status.gaps.iter().filter_map(|gap| {
         let at = time::opt(&gap.last_time);
         let counts = gap.reason != gaps::CONCURRENCY_LIMIT || at > last_finish;
@@ -203,5 +217,13 @@ mod tests {
         let mut status = status(&days);
         records::trim(&mut status.runs, false, day(999));
         assert_eq!((status.runs.len(), deciding(&status).unwrap().verdict), (21, Verdict::Failed));
+    }
+
+    #[test]
+    fn a_backfill_does_not_settle_a_time_that_was_kept_out() {
+        let mut status = status(&[(5, Verdict::Succeeded), (101, Verdict::Missed), (1, Verdict::Succeeded)]);
+        status.gaps[0].reason = gaps::CONCURRENCY_LIMIT.to_owned();
+        status.runs[1].manual_time = Some(time::to_micro_time(day(1)));
+        assert_eq!(deciding(&status).unwrap().verdict, Verdict::Missed);
     }
 }

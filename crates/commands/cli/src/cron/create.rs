@@ -74,6 +74,7 @@ pub async fn run(args: CreateArgs) -> Result<(), Failure> {
         .attach(draft, Extra { with_stdin: false, may_exist: args.replace }, delivery.dry_run, connection)
         .await?;
     delivery::warn(&crate::workload::mistakes::in_command(&workload.command));
+    delivery::warn(crate::workload::mistakes::signal_to_shell(&workload.template, &workload.command).as_slice());
     if delivery.dry_run != DryRun::None {
         return draft.dry_run(*delivery, connection).await;
     }

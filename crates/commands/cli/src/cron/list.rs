@@ -8,7 +8,7 @@ use api::job_state::JobState;
 use api::meta::Object;
 use api::time::{self, Instant};
 use api::verdict::{self, Verdict};
-use api::{cron_health, cron_run, duration, schedule};
+use api::{cron_health, cron_run, duration, lineage, schedule};
 use chrono::Utc;
 use client::{Client, ListOptions};
 use exit_code::Failure;
@@ -22,19 +22,28 @@ use crate::listing::ListArgs;
 use crate::print::Table;
 
 const NONE: &str = "<none>";
+/// The result of a CronJob whose run cannot start.
+const STUCK: &str = "Stuck";
+const OUTDATED: &str = "Outdated";
 
 pub async fn run(args: ListArgs<CronJob>) -> Result<(), Failure> {
     let (session, mut failures) = (args.filter.connection.open()?, Failures::default());
     let crons = args.filter.find(&session, &mut failures).await?;
-    let (mut runs, mut rejections) = (HashMap::new(), Rejections::new());
+    let (mut all, mut jobs, mut rejections) = (Vec::new(), Vec::new(), Rejections::new());
     if args.is_table() && !crons.is_empty() {
         let namespace = args.filter.namespace(&session);
-        runs = latest(session.client.list::<Job>(ListOptions::namespace(namespace)).await?.items);
+        jobs = session.client.list::<Job>(ListOptions::namespace(namespace)).await?.items;
+        if crons.iter().any(|cron| !api::dependency::cron_jobs(cron).is_empty()) {
+            all = match session.client.list::<CronJob>(ListOptions::namespace(namespace)).await {
+                Err(error) if error.is_unauthorized() => crons.clone(),
+                page => page?.items,
+            };
+        }
         if session.client.cluster_version().await? < verdict::SINCE {
             rejections = latest_rejections(&session.client, namespace).await?;
         }
     }
-    args.print(crons, failures, |crons, wide| table(crons, &runs, &rejections, wide))
+    args.print(crons, failures, |crons, wide| table(crons, &all, &jobs, &rejections, wide))
 }
 
 /// When and why the API server last rejected the Job of a run, by the uid of the CronJob.
@@ -71,17 +80,17 @@ struct Run {
 }
 
 /// By the uid of the CronJob.
-fn latest(jobs: Vec<Job>) -> HashMap<String, Run> {
+fn latest(jobs: &[Job]) -> HashMap<String, Run> {
     let (mut latest, now) = (HashMap::<String, Run>::new(), Utc::now());
     for job in jobs {
-        let (Some(scheduled), Some(owner)) = (cron_run::scheduled_time(&job), job.controller()) else { continue };
-        if cron_run::is_trial(&job) {
+        let (Some(scheduled), Some(owner)) = (cron_run::scheduled_time(job), job.controller()) else { continue };
+        if cron_run::is_trial(job) {
             continue;
         }
         let created = job.created_at();
         if latest.get(&owner.uid).is_none_or(|run| (run.scheduled, run.created) < (scheduled, created)) {
-            let is_by_user = cron_run::is_by_user(&job);
-            let (verdict, why) = (Verdict::of(&job, now), verdict::explain(&job, now).line);
+            let is_by_user = cron_run::is_by_user(job);
+            let (verdict, why) = (Verdict::of(job, now), verdict::explain(job, now).line);
             let run = Run { scheduled, created, is_by_user, verdict, why };
             latest.insert(owner.uid.clone(), run);
         }
@@ -122,8 +131,39 @@ fn last_result(cron: &CronJob, run: Option<&Run>) -> (String, String) {
     )
 }
 
-fn table(crons: &[CronJob], runs: &HashMap<String, Run>, rejections: &Rejections, wide: bool) -> Table {
+/// The result and the cause for each CronJob that has a run that cannot start, by its UID. A failure is shown instead, unless that
+/// run is its retry.
+fn stuck<'a>(crons: &'a [CronJob], jobs: &[Job], now: Instant) -> HashMap<&'a str, (String, String)> {
+    let mut owned = HashMap::<&str, Vec<&Job>>::new();
+    for (owner, job) in jobs.iter().filter_map(|job| Some((job.controller()?, job))) {
+        owned.entry(&owner.uid).or_default().push(job);
+    }
+    let entry = |cron: &'a CronJob| {
+        let run = cron_health::obstacle(cron, owned.remove(cron.uid())?, now)?;
+        let failure = cron_health::of(cron).filter(|health| Verdict::stored(health).is_failure());
+        let why = format!("{} cannot start: {}", run.job, advice(&run.message));
+        failure.is_none_or(|it| it.scheduled_time == run.scheduled_time).then(|| (cron.uid(), (STUCK.to_owned(), why)))
+    };
+    crons.iter().filter_map(entry).collect()
+}
+
+/// The same for each CronJob whose latest success was made from an input that has since been replaced. `all` has their upstreams.
+fn outdated(all: &[CronJob]) -> HashMap<&str, (String, String)> {
+    let mut found = HashMap::new();
+    for crons in all.chunk_by(|a, b| a.namespace() == b.namespace()) {
+        let mut results = lineage::among_records(crons[0].namespace(), crons);
+        for cron in crons {
+            let success = cron_health::of(cron).filter(|health| Verdict::stored(health) == Verdict::Succeeded);
+            let why = success.and_then(|run| results.outdated(&run.job, cron.name())).map(|it| lineage::warning(&it));
+            found.extend(why.map(|why| (cron.uid(), (OUTDATED.to_owned(), advice(&why).into_owned()))));
+        }
+    }
+    found
+}
+
+fn table(crons: &[CronJob], all: &[CronJob], jobs: &[Job], rejections: &Rejections, wide: bool) -> Table {
     let now = Utc::now();
+    let (runs, mut stuck, mut outdated) = (latest(jobs), stuck(crons, jobs, now), outdated(all));
     let mut header = vec![
         "NAME",
         "SCHEDULE",
@@ -146,8 +186,10 @@ fn table(crons: &[CronJob], runs: &HashMap<String, Run>, rejections: &Rejections
         let since = |at: Option<Instant>| at.map_or_else(|| NONE.to_owned(), |at| duration::human(now - at));
         let run = runs.get(cron.uid());
         let rejection = rejections.get(cron.uid()).filter(|(at, _)| has_no_run_since(cron, run, *at));
-        let (result, why) =
-            rejection.map_or_else(|| last_result(cron, run), |(_, why)| ("Rejected".into(), why.clone()));
+        let problem = rejection.map(|(_, why)| ("Rejected".into(), why.clone())).or(stuck.remove(cron.uid()));
+        let (result, why) = problem.unwrap_or_else(|| last_result(cron, run));
+        let outdated = outdated.remove(cron.uid()).filter(|_| result == JobState::Complete.word());
+        let (result, why) = outdated.unwrap_or((result, why));
         let started = run.filter(|run| !run.is_by_user);
         let late = started.and_then(|run| Some(run.created? - run.scheduled - schedule::jitter(cron)));
         let next = status.next_schedule_times.first().and_then(time::from_time);
@@ -195,7 +237,7 @@ mod tests {
             job.status = Some(JobStatus { conditions, retry_of: retry_of.to_owned(), ..Default::default() });
             job
         };
-        let latest = latest(vec![run("c-0-r1", "c-0", 90, "Complete"), run("c-0", "", 1, "Failed")]);
+        let latest = latest(&[run("c-0-r1", "c-0", 90, "Complete"), run("c-0", "", 1, "Failed")]);
         assert_eq!((latest[""].verdict, latest[""].is_by_user), (Verdict::Succeeded, true));
     }
 

@@ -23,7 +23,7 @@ pub fn start(bar: &ProgressBar) {
 
 pub fn update(bar: &ProgressBar, progress: &Progress) {
     let Progress { running, succeeded, failed, message, .. } = progress;
-    let state = progress.state.word();
+    let state = progress.word();
     bar.set_length(u64::try_from(progress.wanted).unwrap_or(0));
     bar.set_position(u64::try_from(*succeeded).unwrap_or(0));
     let why = if message.is_empty() { String::new() } else { format!("; {message}") };

@@ -14,11 +14,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
-use api::dependency::{self, COMPLETE};
+use api::dependency::{self, COMPLETE, STATE_FAILED};
 use api::job_state::JobState;
 use api::meta::Object;
 use api::selector::LabelSelector;
-use api::{retry, upstream};
+use api::{lineage, retry, upstream, verdict};
 use clap::{Args, ValueEnum};
 use client::{Client, ListOptions};
 use exit_code::Failure;
@@ -167,18 +167,23 @@ impl Key {
 }
 
 /// The attempts of Jobs, and who waits for whom.
+#[derive(Default)]
 struct Graph<'a> {
     /// `None`: it does not exist yet, or was deleted.
     jobs: BTreeMap<Key, Option<&'a Job>>,
     /// Who waits for a Job, and on which condition.
     followers: BTreeMap<Key, Vec<(Key, String)>>,
+    /// The failed Jobs, each with a follower that needed its success.
+    failed_edges: BTreeSet<(Key, Key)>,
+    /// Why the results of these Jobs are outdated.
+    outdated: BTreeMap<Key, String>,
 }
 
 impl<'a> Graph<'a> {
     fn of(jobs: &'a [Job]) -> Graph<'a> {
         let (latest, mut attempts) = (retry::by_name(jobs), BTreeMap::<&str, Vec<&Job>>::new());
         jobs.iter().for_each(|job| attempts.entry(retry::known_as(job)).or_default().push(job));
-        let mut graph = Graph { jobs: BTreeMap::new(), followers: BTreeMap::new() };
+        let mut graph = Graph::default();
         let mut pending: Vec<(Key, &Job)> = latest.iter().map(|(name, job)| (Key::latest(name), *job)).collect();
         while let Some((key, job)) = pending.pop() {
             for on in dependency::of(job) {
@@ -187,7 +192,10 @@ impl<'a> Graph<'a> {
                 let uid = found.map(Object::uid).or(upstream::decided_by(upstream::recorded(job, name)));
                 let is_earlier = latest.get(name).is_some_and(|latest| Some(latest.uid()) != uid);
                 let earlier = is_earlier.then(|| uid.unwrap_or_default().to_owned());
-                let parent = Key { name: on.name, earlier };
+                let parent = Key { name: on.name.clone(), earlier };
+                if found.is_some_and(verdict::has_failed) && upstream::edge_state(job, &on, found) == STATE_FAILED {
+                    graph.failed_edges.insert((parent.clone(), key.clone()));
+                }
                 if graph.jobs.insert(parent.clone(), found).is_none() && is_earlier {
                     pending.extend(found.map(|found| (parent.clone(), found)));
                 }
@@ -196,6 +204,11 @@ impl<'a> Graph<'a> {
             }
         }
         graph.followers.values_mut().for_each(|followers| followers.sort());
+        let mut results = lineage::among_jobs(jobs.first().map_or("", Object::namespace), jobs);
+        for (name, job) in latest.iter().filter(|(_, job)| JobState::of(job) == JobState::Complete) {
+            let outdated = results.outdated(name, api::job_record::cron_job(job).unwrap_or_default());
+            graph.outdated.extend(outdated.map(|it| (Key::latest(name), format!("outdated: {}", it.message))));
+        }
         graph
     }
 
@@ -242,7 +255,9 @@ impl<'a> Graph<'a> {
             return [shown + " ...", String::new(), String::new(), String::new()];
         }
         match job.map(Progress::of) {
-            Some(of) => [shown, of.state.word().to_owned(), of.completions, of.message],
+            Some(of) => {
+                [shown, of.word().to_owned(), of.completions, self.outdated.get(key).cloned().unwrap_or(of.message)]
+            }
             None => {
                 let was_replaced = key.earlier.as_ref().is_some_and(|uid| !uid.is_empty());
                 let message = if was_replaced { "deleted; the name now means another Job" } else { "" };
@@ -258,21 +273,24 @@ impl<'a> Graph<'a> {
             text.write_fmt(line).and_then(|()| text.write_char('\n')).expect("a String takes everything");
         };
         for (key, job) in &self.jobs {
-            let state = job.map(JobState::of);
-            let color = match state {
+            let progress = job.map(Progress::of);
+            let color = match progress.as_ref().filter(|it| it.not_run.is_none()).map(|it| it.state) {
+                _ if self.outdated.contains_key(key) => "orange",
                 Some(JobState::Complete) => "green",
                 Some(JobState::Failed | JobState::Failing) => "red",
                 Some(JobState::Running | JobState::Succeeding) => "blue",
                 _ => "gray",
             };
             let (shown, word) =
-                (job.map_or(key.name.as_str(), |job| job.name()), state.map_or("Missing", JobState::word));
+                (job.map_or(key.name.as_str(), |job| job.name()), progress.as_ref().map_or("Missing", Progress::word));
             line(format_args!("  \"{}\" [label=\"{shown}\\n{word}\", color={color}];", key.id()));
         }
         for (key, followers) in &self.followers {
             for (follower, condition) in followers {
                 let label = if condition == COMPLETE { "" } else { condition };
-                line(format_args!("  \"{}\" -> \"{}\" [label=\"{label}\"];", key.id(), follower.id()));
+                let color =
+                    if self.failed_edges.contains(&(key.clone(), follower.clone())) { ", color=red" } else { "" };
+                line(format_args!("  \"{}\" -> \"{}\" [label=\"{label}\"{color}];", key.id(), follower.id()));
             }
         }
         text + "}\n"
@@ -379,5 +397,21 @@ a      Missing                 deleted; the name now means another Job
         assert!(drawn.contains("  \"a\" [label=\"a\\nMissing\", color=gray];\n"), "{drawn}");
         assert!(drawn.ends_with("  \"a\" -> \"b\" [label=\"\"];\n}\n"), "{drawn}");
         assert!(!drawn.contains("load"), "{drawn}");
+    }
+
+    #[test]
+    fn both_arrows_of_a_diamond_have_failed_although_the_join_recorded_only_one() {
+        let mut jobs = [job("a", "", ""), job("b", "", ""), job("join", "a,b", "")];
+        for status in jobs.iter_mut().flat_map(|job| &mut job.status) {
+            status.conditions.push(api::condition::job("Failed", true, "", "", chrono::Utc::now()));
+        }
+        let known = |(name, state): (&str, &str)| JobDependencyStatus {
+            name: name.into(),
+            state: state.into(),
+            ..Default::default()
+        };
+        jobs[2].status.as_mut().unwrap().dependencies = [("a", "Failed"), ("b", "Waiting")].map(known).into();
+        let drawn = Graph::of(&jobs).dot();
+        assert_eq!(drawn.matches("-> \"join\" [label=\"\", color=red]").count(), 2, "{drawn}");
     }
 }

@@ -6,13 +6,13 @@ use api::job_record::{COMPLETE, VERDICTS};
 use api::schedule::{self, Zone};
 use api::time::{self, Instant};
 use api::verdict::Verdict;
-use chrono::{NaiveDate, NaiveDateTime, NaiveTime, TimeDelta};
+use chrono::{NaiveDate, NaiveDateTime, NaiveTime, SubsecRound, TimeDelta};
 use clap::Args;
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser};
 use exit_code::Failure;
 use pacing::duration;
 use proto::batch_v1::{CronJob, Job};
-use proto::raftsman_v1::HistoryListRequest;
+use proto::raftsman_v1::{HistoryListRequest, JobRecord};
 
 use crate::connection::Session;
 use crate::name;
@@ -44,7 +44,7 @@ pub struct Filter {
     /// Show only the Jobs that ended until then; a date includes its whole day
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     until: Option<When>,
-    /// Show only the runs that were scheduled for this day or time
+    /// Show only the runs that were scheduled for this day or time, as in their $CRONJOB_SCHEDULED_TIME
     #[arg(long, value_name = "TIME", value_parser = parse_date, conflicts_with_all = ["scheduled_from", "scheduled_to"])]
     scheduled: Option<When>,
     /// Show only the runs that were scheduled for this time or later
@@ -53,7 +53,8 @@ pub struct Filter {
     /// Show only the runs that were scheduled for this time or earlier; a date includes its whole day
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     scheduled_to: Option<When>,
-    /// The time zone of times without an offset [default: that of the CronJob of --cron, else UTC]
+    /// The time zone of times without an offset [default: for scheduled times, each run's own; otherwise that of the CronJob of
+    /// --cron, else UTC]
     #[arg(long, value_name = "ZONE")]
     time_zone: Option<String>,
     /// Show only the Jobs that ran for at least this long
@@ -75,6 +76,9 @@ enum When {
     /// A day, a minute or a second without an offset: its start and its length.
     Local(NaiveDateTime, TimeDelta),
 }
+
+/// No time zone is further from UTC.
+const OFFSET_MAX: TimeDelta = TimeDelta::hours(14);
 
 const FORMATS: &str = "2026-12-01, 2026-12-01T09:30 or 2026-12-01T08:30:00Z";
 
@@ -122,7 +126,7 @@ impl Filter {
             return schedule::zone(self.time_zone.as_deref())
                 .map_err(|error| Failure::Usage(format!("--time-zone: {error}")));
         }
-        let times = [self.since, self.until, self.scheduled, self.scheduled_from, self.scheduled_to];
+        let times = [self.since, self.until];
         let is_needed = !all_namespaces && times.iter().any(|time| matches!(time, Some(When::Local(..))));
         let Some(name) = self.cron.as_ref().filter(|_| is_needed) else { return Ok(Zone::UTC) };
         match session.client.get::<CronJob>(&session.namespace, name).await {
@@ -143,6 +147,28 @@ impl Filter {
         }
     }
 
+    /// The first and the last scheduled second, as far as they are meant in each run's own time zone.
+    fn local_range(&self) -> (Option<NaiveDateTime>, Option<NaiveDateTime>) {
+        let local = |when: Option<When>| match self.scheduled.or(when)? {
+            When::Local(start, length) if self.time_zone.is_none() => {
+                Some((start, start + length - TimeDelta::seconds(1)))
+            }
+            _ => None,
+        };
+        (local(self.scheduled_from).map(|(first, _)| first), local(self.scheduled_to).map(|(_, last)| last))
+    }
+
+    /// Whether the [request](Filter::request) covers all time zones, so that its records must pass [`Filter::keeps`].
+    pub fn is_by_local_time(&self) -> bool {
+        self.local_range() != (None, None)
+    }
+
+    pub fn keeps(&self, record: &JobRecord) -> bool {
+        let Some(at) = record.job.as_ref().and_then(api::cron_local_time::of) else { return true };
+        let (at, (first, last)) = (at.naive_local().trunc_subsecs(0), self.local_range());
+        first.is_none_or(|first| first <= at) && last.is_none_or(|last| at <= last)
+    }
+
     pub fn request(&self, zone: &Zone, now: Instant) -> Result<HistoryListRequest, Failure> {
         let range = |flags: &str, from: Option<When>, to: Option<When>| {
             let (from, to) = (from.map(|from| from.span(zone, now).0), to.map(|to| to.span(zone, now).1));
@@ -156,6 +182,9 @@ impl Filter {
         let (since_time, until_time) = range("--since and --until", self.since, self.until)?;
         let (from, to) = (self.scheduled.or(self.scheduled_from), self.scheduled.or(self.scheduled_to));
         let (scheduled_from, scheduled_to) = range("the range of scheduled times", from, to)?;
+        let (first, last) = self.local_range();
+        let scheduled_from = first.map(|first| time::to_time(first.and_utc() - OFFSET_MAX)).or(scheduled_from);
+        let scheduled_to = last.map(|last| time::to_time(last.and_utc() + OFFSET_MAX)).or(scheduled_to);
         if self.min_duration.zip(self.max_duration).is_some_and(|(min, max)| min > max) {
             return Err(Failure::Usage("--min-duration is longer than --max-duration".to_owned()));
         }

@@ -71,7 +71,7 @@ fn table(jobs: &[Job], wide: bool) -> Table {
     for (job, progress) in jobs.iter().zip(progress) {
         let mut row = vec![
             job.name().to_owned(),
-            progress.state.word().to_owned(),
+            progress.word().to_owned(),
             progress.completions,
             api::job_state::run_time(job, now).map_or_else(String::new, duration::human),
             job.created_at().map_or_else(|| "<unknown>".to_owned(), |at| duration::human(now - at)),

@@ -53,8 +53,9 @@ pub enum JobCommand {
     /// Show the progress of Jobs until they finish
     #[command(visible_alias = "wait")]
     #[command(
-        after_help = "Exits with 0 if all Jobs complete, 1 if any fails or is deleted unfinished, and otherwise 124 if \
-        --timeout expires. A retired Job has the result of its record. \
+        after_help = "Exits with 0 if all Jobs complete or are skipped, and 1 if any fails or is deleted unfinished. \
+        Otherwise exits with 124 if --timeout expires, or 123 if a Job did not run because the run that it needs was \
+        paused or is unknown. A retired Job has the result of its record. \
         If the server becomes unreachable, the command retries for 60 seconds or until --timeout \
         expires, whichever is first. A selector is evaluated once, at the start.\n\n\
         Examples:\n  raftsman job watch report\n  raftsman job watch extract load --timeout 1h30m"
@@ -92,9 +93,11 @@ pub enum JobCommand {
     #[command(
         after_help = "A retry is a new Job, such as extract-r1, that runs only the work that has not succeeded. \
         Deleted Jobs, including dependents, are retried from their records in `job history`. \
-        Changes apply only to the named Job, and later retries keep them. \
+        It keeps the old code unless you give --upload, --image or --latest. \
+        Changes apply only to the named Job, and later retries without --latest keep them. \
         -l and --all skip Jobs that have not failed or have already been retried.\n\n\
         Examples:\n  raftsman job retry extract --memory 8Gi\n  raftsman job retry extract --rerun\n  \
+        raftsman job retry sweep --upload .\n  raftsman job retry extract-29966460 --latest\n  \
         raftsman job retry --all --dry-run"
     )]
     Retry(Box<retry::RetryArgs>),

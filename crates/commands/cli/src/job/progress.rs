@@ -2,6 +2,7 @@
 
 use api::job_state::{self, JobState};
 use api::text::printable;
+use api::verdict::{self, Verdict};
 use api::why::{self, Why};
 use api::{condition, dependency};
 use chrono::Utc;
@@ -11,6 +12,8 @@ use proto::batch_v1::{Job, JobStatus};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Progress {
     pub state: JobState,
+    /// Set if the state is Failed although nothing has failed: Skipped, or Blocked by a run that is paused or unknown.
+    pub not_run: Option<Verdict>,
     /// The active Pods, without those that are known to wait.
     pub running: i32,
     pub succeeded: i32,
@@ -30,8 +33,9 @@ impl Progress {
         let none = JobStatus::default();
         let status = job.status.as_ref().unwrap_or(&none);
         let Why { state, line, running, .. } = why::of(job, Utc::now());
+        let not_run = Verdict::ended(job).filter(|_| state == JobState::Failed && !verdict::has_failed(job));
         // Scripts look for the condition's reason, such as BackoffLimitExceeded.
-        let message = match state.condition(status).filter(|_| !line.is_empty()) {
+        let message = match state.condition(status).filter(|_| !line.is_empty() && not_run.is_none()) {
             Some(condition) => format!("{}: {line}", printable(&condition.reason)),
             None => line,
         };
@@ -39,6 +43,7 @@ impl Progress {
             .or_else(|| condition::find(&status.conditions, dependency::OUTPUTS_CONDITION));
         Progress {
             state,
+            not_run,
             running,
             succeeded: status.succeeded,
             failed: status.failed,
@@ -49,12 +54,17 @@ impl Progress {
         }
     }
 
+    /// For the STATUS column.
+    pub fn word(&self) -> &'static str {
+        self.not_run.map_or(self.state.word(), Verdict::word)
+    }
+
     /// One line: what `job watch` prints where there is no terminal.
     pub fn line(&self, name: &str) -> String {
         let Progress { running, succeeded, failed, .. } = self;
         let mut line = format!(
             "{name}   {}   {}   running {running}, succeeded {succeeded}, failed {failed}",
-            self.state.word(),
+            self.word(),
             self.completions
         );
         if !self.message.is_empty() {

@@ -9,6 +9,8 @@ use proto::core_v1::PersistentVolumeClaim;
 use super::template::TemplateArgs;
 use crate::connection::Session;
 
+const SHELLS: [&str; 6] = ["ash", "bash", "dash", "ksh", "sh", "zsh"];
+
 /// Such as `-c` or `-lc`.
 pub fn is_script_flag(word: &str) -> bool {
     word.starts_with('-') && !word.starts_with("--") && word.ends_with('c')
@@ -29,6 +31,32 @@ pub fn in_command(command: &[String]) -> Vec<String> {
         warnings.push(format!("only a shell expands ${name}; as an argument, write '$({name})'"));
     }
     warnings
+}
+
+/// `--signal` goes to the first process. A shell dies of it, unless it has a trap or has replaced itself with the program.
+pub fn signal_to_shell(template: &TemplateArgs, command: &[String]) -> Option<String> {
+    let (signal, _) = template.signal.filter(|_| hides_signals(command))?;
+    Some(format!(
+        "--signal sends {signal} only to the shell, which does not pass it on and may exit early; \
+         put `exec` before the last command, as in sh -c 'SETUP && exec PROGRAM'"
+    ))
+}
+
+fn hides_signals(command: &[String]) -> bool {
+    let is_shell = |word: &String| word.rsplit('/').next().is_some_and(|name| SHELLS.contains(&name));
+    let mut rest = command.iter().skip_while(|word| !is_shell(word)).skip_while(|word| !is_script_flag(word));
+    let Some(script) = rest.nth(1) else { return false };
+    let script = script.replace("&&", ";").replace("||", ";");
+    !script.split([';', '\n']).any(|step| {
+        let mut words =
+            step.split_whitespace().skip_while(|word| word.contains('=') || ["then", "else"].contains(word));
+        match (words.next(), words.next()) {
+            // `exec 2>&1` only redirects, and each command of a pipeline runs in a subshell.
+            (Some("exec"), Some(program)) => !program.contains(['<', '>']) && !step.contains('|'),
+            (Some("trap"), _) => words.last() != Some("EXIT"),
+            _ => false,
+        }
+    })
 }
 
 /// Docker would create the volume. The user may also have meant a relative path.
@@ -63,6 +91,21 @@ mod tests {
         ] {
             let words: Vec<String> = command.split('|').map(str::to_owned).collect();
             assert_eq!(super::in_command(&words).len(), count, "{command}");
+        }
+    }
+
+    #[test]
+    fn a_shell_hides_signals_unless_it_execs_or_traps() {
+        for (program, script, expected) in [
+            ("sh", "a && b", true),
+            ("/bin/bash", "exec 2>&1; a; b", true),
+            ("sh", "exec a | tee log", true),
+            ("sh", "trap 'rm x' EXIT; a", true),
+            ("sh", "a && X=1 exec b 2>&1", false),
+            ("sh", "trap 'kill -USR1 $!' USR1; a & wait", false),
+            ("python3", "a; b", false),
+        ] {
+            assert_eq!(super::hides_signals(&[program, "-c", script].map(str::to_owned)), expected, "{script}");
         }
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use api::job_changes::{DEFAULT_GPU, escape};
 use api::node_features::{DEADLINE_SIGNAL, RUN_DEADLINE};
+use api::stop_scope;
 use serde_json::{Value, json};
 
 use super::env_file::{self, EnvFile};
@@ -59,7 +60,7 @@ pub struct TemplateArgs {
     /// Send the command a signal this long (default: 60s) before its time limit or that of its queue, such as USR1@5m. The
     /// attempt then fails even if it exits with 0
     #[arg(long, value_name = "SIGNAL[@TIME]", value_parser = values::signal, help_heading = heading::LIMITS)]
-    signal: Option<(&'static str, u32)>,
+    pub(super) signal: Option<(&'static str, u32)>,
     /// Fail an attempt whose container has not started this long after it was assigned to a node
     #[arg(long, value_name = "DURATION", value_parser = values::seconds, help_heading = heading::LIMITS)]
     start_timeout: Option<u32>,
@@ -130,7 +131,7 @@ impl TemplateArgs {
             "startDeadlineSeconds": self.start_timeout,
             "deadlineSignal": self.signal.map(|(signal, seconds)| json!({"signal": signal, "secondsBefore": seconds})),
             "template": {
-                "metadata": {"labels": self.labels()},
+                "metadata": {"labels": self.labels(), "annotations": {stop_scope::ANNOTATION: stop_scope::SESSION}},
                 "spec": {
                     "restartPolicy": "Never",
                     "priorityClassName": self.priority_class,

@@ -5,7 +5,7 @@ use api::cause::{self, CauseJson};
 use api::meta::Object;
 use api::time::{self, Instant};
 use api::verdict::Verdict;
-use api::{cron_run, retry};
+use api::{cron_local_time, cron_run, retry};
 use apiserver_core::storage::commit::Change;
 use proto::batch_v1::{CronJob, Job, JobVerdict};
 use serde::{Deserialize, Serialize};
@@ -77,6 +77,12 @@ pub struct Details {
     pub cron_job_uid: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scheduled_time: Option<String>,
+    /// The same as the program sees it, with the offset of the CronJob's time zone.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scheduled_local_time: Option<String>,
+    /// It is a manual run with changes, or the retry of one, and does not affect the CronJob's health.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub changed: bool,
     /// The number of missed times, of which `scheduled_time` is the first.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub count: Option<usize>,
@@ -170,8 +176,18 @@ impl Details {
         }
     }
 
+    /// For a scheduled time without a Job.
+    pub fn of_time(cron_job: &CronJob, at: Option<Instant>) -> Details {
+        Details {
+            scheduled_time: at.map(time::rfc3339),
+            scheduled_local_time: at.map(|at| cron_local_time::in_zone_of(cron_job, at)),
+            ..Details::of_cron_job(cron_job)
+        }
+    }
+
     pub fn of_job(job: &Job, cron_job: Option<&CronJob>, now: Instant) -> Details {
         let (namespace, name, original) = (job.namespace(), job.name(), retry::known_as(job));
+        let was_changed = |cron_job| super::runs(cron_job).iter().any(|run| run.changed && run.name == original);
         Details {
             namespace: namespace.to_owned(),
             job: name.to_owned(),
@@ -179,6 +195,8 @@ impl Details {
             verdict: Verdict::of(job, now).word().to_owned(),
             retry_of: if original == name { String::new() } else { api::text::line(original, REASON_MAX) },
             scheduled_time: cron_job.and(cron_run::scheduled_time(job)).map(time::rfc3339),
+            scheduled_local_time: cron_job.and(cron_local_time::text(job)),
+            changed: cron_job.is_some_and(|cron_job| cron_run::is_trial(job) || was_changed(cron_job)),
             command: Command::on("raftsman job why", name, namespace).flag("--uid", job.uid()).line().to_owned(),
             ..cron_job.map(Details::of_cron_job).unwrap_or_default()
         }

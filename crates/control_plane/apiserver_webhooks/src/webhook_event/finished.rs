@@ -51,11 +51,8 @@ pub(super) fn run_recovered(cron_job: &CronJob, recovery: &Recovery<'_>, job: Op
     let Recovery { run, failure, was_only_blocked } = recovery;
     let verdict = cron_records::kind(run);
     let (reason, message) = recovery_text(verdict, &failure.name, run.name == failure.name && job.is_none_or(is_retry));
-    let deleted = || Details {
-        verdict: verdict.word().to_owned(),
-        scheduled_time: cron_records::time_of(run).map(time::rfc3339),
-        ..Details::of_cron_job(cron_job)
-    };
+    let deleted =
+        || Details { verdict: verdict.word().to_owned(), ..Details::of_time(cron_job, cron_records::time_of(run)) };
     let about = job.map_or_else(deleted, |job| Details::of_job(job, Some(cron_job), now));
     // The id names the failure, so runs that succeed at the same moment report one recovery.
     let finished = time::opt(&failure.finish_time).map(time::rfc3339).unwrap_or_default();

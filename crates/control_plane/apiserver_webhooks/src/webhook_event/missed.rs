@@ -3,11 +3,11 @@
 //! The controller gives up all overdue times in one write, so an outage of any length gives one event per CronJob.
 
 use api::advice::Command;
-use api::cron_gaps;
 use api::meta::Object;
 use api::schedule::{self, Schedule};
 use api::time::{self, Instant};
 use api::verdict::Verdict;
+use api::{cron_gaps, cron_local_time};
 use chrono::TimeDelta;
 use proto::batch_v1::CronJob;
 
@@ -38,27 +38,30 @@ pub(super) fn event(old: &CronJob, new: &CronJob, now: Instant) -> Option<Event>
     let until = time::opt(&status.settled_time).or_else(before_start).filter(|until| *until > since)?;
     let passed = schedule.passed(since, until, 1);
     let (first, last) = (schedule.next_after(since)?, *passed.times.last()?);
-    let rejected = cron_gaps::find(new, last).filter(|gap| cron_gaps::kind(gap) == Verdict::Rejected);
+    let explained = cron_gaps::find(new, last)
+        .filter(|gap| cron_gaps::kind(gap) == Verdict::Rejected || gap.reason == cron_gaps::CONCURRENCY_LIMIT);
+    let about = Details::of_time(old, Some(first));
+    let [from, to] = [first, last].map(|at| cron_local_time::in_zone_of(old, at));
     let (first, last) = (time::rfc3339(first), time::rfc3339(last));
     let count = passed.count.min(missed.saturating_add(skipped));
     let times = match count {
         0 => return None,
-        1 => format!("the run scheduled for {first} was missed"),
-        _ => format!("{count} runs scheduled from {first} to {last} were missed"),
+        1 => format!("the run scheduled for {from} was missed"),
+        _ => format!("{count} runs scheduled from {from} to {to} were missed"),
     };
     let is_edit = new.meta().generation != old.meta().generation && skipped == 0;
     let (reason, cause) = if is_edit { cron_gaps::SCHEDULE_CHANGED } else { cron_gaps::cause(old, skipped > 0) };
-    let (verdict, cause) = rejected.map_or((Verdict::Missed, cause), |gap| (Verdict::Rejected, gap.message.as_str()));
-    let backfill = Command::backfill(old.name(), old.namespace(), &first, &last);
+    let (verdict, cause) =
+        explained.map_or((Verdict::Missed, cause), |gap| (cron_gaps::kind(gap), gap.message.as_str()));
+    let backfill = Command::backfill(old.name(), old.namespace(), &from, &to);
     let data = Details {
-        scheduled_time: Some(first.clone()),
         last_scheduled_time: Some(last),
         count: Some(count),
         verdict: verdict.word().to_owned(),
         reason: reason.to_owned(),
         message: format!("{times}: {cause}"),
         next_step: format!("Run them later with {backfill}."),
-        ..Details::of_cron_job(old)
+        ..about
     };
     Some(Event::new(EventType::Missed, &[old.uid(), &first], now, data))
 }

@@ -19,7 +19,7 @@ use api::kind::Kind;
 use api::meta::{self, Object};
 use api::time::{self, Instant};
 use api::verdict::{self, Verdict};
-use api::{cron_health, cron_records, retry};
+use api::{cron_health, cron_records, cron_run, retry};
 use apiserver_core::job_lookup;
 use apiserver_core::storage::cache::{Caches, KindCache};
 use apiserver_core::storage::commit::Change;
@@ -57,11 +57,14 @@ impl Source<'_> {
             return Vec::new();
         }
         let cron_job = owner(self.caches, job);
+        // A dead man's switch must not take a trial or the repair of an old night for today's run.
+        let is_current =
+            || !cron_run::is_trial(job) && !cron_job.as_ref().is_some_and(|it| cron_run::is_for_earlier_time(it, job));
         let mut events = Vec::new();
         if verdict.is_failure() {
             let blocked = blocked::by(self.caches, job, cron_job.as_ref());
             events.push(finished::failed(job, cron_job.as_ref(), blocked, self.now));
-        } else if verdict == Verdict::Succeeded && reports_success && !api::cron_run::is_trial(job) {
+        } else if verdict == Verdict::Succeeded && reports_success && is_current() {
             events.push(finished::succeeded(job, cron_job.as_ref(), self.now));
         }
         if verdict.is_success() && may_recover {

@@ -67,6 +67,8 @@ pub struct Launch {
     pub limits: Limits,
     /// What tells it to end; `None`: SIGTERM.
     pub stop_signal: Option<i32>,
+    /// See [`api::stop_scope`].
+    pub stops_session: bool,
     /// Whether it reads what somebody who attaches to it writes.
     pub stdin: bool,
     /// A file that it reads instead.
@@ -176,6 +178,7 @@ pub fn launch(container: &Container, sources: &Sources, image: &Image, facts: &F
         sysctls: sysctl::of_ipc(spec),
         limits: limits::in_pod(spec, container),
         stop_signal: stop_signal::number(&image.config.stop_signal),
+        stops_session: api::stop_scope::is_session(facts.pod),
         stdin: container.stdin,
         stdin_file: None,
         terminal: container.tty,

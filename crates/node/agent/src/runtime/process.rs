@@ -194,6 +194,7 @@ impl ProcessRuntime {
             output_bytes_max: self.settings.log_max_bytes,
             output_files_max: self.settings.log_max_files,
             stop_signal: launch.stop_signal,
+            stops_session: launch.stops_session,
             sync: launch.sync.clone(),
             stdin_file: launch.stdin_file.clone(),
             ..Spec::default()

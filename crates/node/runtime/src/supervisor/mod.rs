@@ -12,6 +12,7 @@ mod launch;
 mod meter;
 mod oom_watch;
 mod reaper;
+mod session;
 mod shutdown;
 mod silence;
 mod supervise;
@@ -81,7 +82,8 @@ fn own(dir: &Path, namespaces: &[RawFd]) -> Result<(), String> {
             tell("started");
             shutdown::handle(&signals, &control, spec.grace_ms).map_err(during("signals"))?;
             let stop_signal = spec.stop_signal.unwrap_or(libc::SIGTERM);
-            let rules = Rules { first_pid, stop_signal, deadline, oom: OomWatch::start(&spec) };
+            let oom = OomWatch::start(&spec);
+            let rules = Rules { first_pid, stop_signal, stops_session: spec.stops_session, deadline, oom };
             let orders = control.try_clone().map_err(during("control"))?;
             let sources = Sources { stdout, stderr, input, control, signals };
             let mut meter = Meter::new(dir, &spec, first_pid);

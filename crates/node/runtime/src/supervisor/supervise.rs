@@ -20,6 +20,7 @@ use shim::output::{Files, Stream, Timestamps};
 use super::meter::Meter;
 use super::oom_watch::OomWatch;
 use super::reaper::{self, Ended};
+use super::session::Session;
 use super::silence::Deadline;
 
 /// How long the streams may stay open when no process of the container is left (somebody outside
@@ -49,6 +50,8 @@ pub struct Sources {
 pub struct Rules<'a> {
     pub first_pid: i32,
     pub stop_signal: i32,
+    /// Whether a stop extends to the [`Session`].
+    pub stops_session: bool,
     /// As it was when the container began.
     pub deadline: Option<Deadline<'a>>,
     pub oom: Option<OomWatch<'a>>,
@@ -88,6 +91,9 @@ struct Loop<'a> {
     times: Timestamps,
     /// Somebody may wait for what is written, in order to answer it. It is stored at once, not line by line.
     is_watched: bool,
+    /// How the first process ended. The container outlives it only while its `session` is stopping.
+    reaped: Option<Ended>,
+    session: Option<Session>,
     ended: Option<(Ended, i64)>,
     /// When SIGKILL follows, on the boot clock.
     kill_at: Option<u64>,
@@ -110,6 +116,8 @@ pub fn supervise(sources: Sources, rules: Rules, files: &mut Files, meter: &mut 
         is_watched: input.is_some(),
         streams: [Pipe::new(stdout, "stdout"), Pipe::new(stderr, "stderr")],
         times: Timestamps::default(),
+        reaped: None,
+        session: None,
         ended: None,
         kill_at: None,
         killing: false,
@@ -131,7 +139,7 @@ pub fn supervise(sources: Sources, rules: Rules, files: &mut Files, meter: &mut 
         if let Some(outcome) = state.outcome() {
             return Ok(outcome);
         }
-        let sample_at = state.ended.is_none().then(|| {
+        let sample_at = state.reaped.is_none().then(|| {
             meter.tick(clock::boot_ns());
             meter.due_ns
         });
@@ -192,21 +200,28 @@ impl Loop<'_> {
 
     fn stop_by(&mut self, at: u64, now_ns: u64) {
         if self.kill_at.is_none() && !self.killing && at > now_ns {
-            self.signal(self.rules.stop_signal);
-            // A stopped process can't take the signal.
-            self.signal(libc::SIGCONT);
+            if self.rules.stops_session && self.reaped.is_none() {
+                self.session = Some(Session::stop(self.rules.first_pid, self.rules.stop_signal));
+            } else {
+                self.signal(self.rules.stop_signal);
+                // A stopped process can't take the signal.
+                self.signal(libc::SIGCONT);
+            }
         }
         self.kill_at = Some(self.kill_at.map_or(at, |already| already.min(at)));
     }
 
     fn signal(&self, signal: i32) {
-        if self.ended.is_none() {
+        if self.reaped.is_none() {
             reaper::signal(self.rules.first_pid, signal);
         }
     }
 
     fn reap(&mut self) {
-        if let Some(ended) = reaper::reap(self.rules.first_pid) {
+        self.reaped = self.reaped.or(reaper::reap(self.rules.first_pid));
+        let Some(ended) = self.reaped.filter(|_| self.ended.is_none()) else { return };
+        self.session.take_if(|session| session.has_ended(self.killing, clock::boot_ns()));
+        if self.session.is_none() {
             self.ended = Some((ended, clock::wall_ns()));
             self.drained_by = Some(clock::boot_ns() + DRAIN.as_nanos() as u64);
         }
@@ -237,6 +252,7 @@ impl Loop<'_> {
         if !self.killing && self.kill_at.is_some_and(|at| now_ns >= at) {
             self.killing = true;
             self.signal(libc::SIGKILL);
+            self.session.iter_mut().for_each(|session| session.due_ns = now_ns);
         }
     }
 
@@ -282,9 +298,9 @@ impl Loop<'_> {
         let kill_at = self.kill_at.filter(|_| !self.killing);
         let flush_at = self.streams.iter().map(|pipe| pipe.flush_at);
         let oom_at = self.rules.oom.as_ref().map(|watch| watch.due_ns);
-        let due =
-            [kill_at, oom_at, self.silence_at, self.drained_by, sample_at].into_iter().chain(flush_at).flatten().min();
-        match due {
+        let scan_at = self.reaped.and(self.session.as_ref()).map(|session| session.due_ns);
+        let due = [kill_at, oom_at, scan_at, self.silence_at, self.drained_by, sample_at];
+        match due.into_iter().chain(flush_at).flatten().min() {
             None => -1,
             Some(at) => {
                 let ms = at.saturating_sub(now_ns).div_ceil(1_000_000).clamp(1, LONGEST_MS);

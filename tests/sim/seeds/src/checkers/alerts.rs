@@ -1,7 +1,7 @@
 //! Each failed Job and each missed run gets its outbox entry in the same revision, and each entry is delivered. `deserved`
 //! checks which events there should be, and which of them a known root cause makes redundant.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
@@ -24,11 +24,21 @@ pub fn check(record: &Record, findings: &mut Findings) {
     // A restore discards the events after its snapshot.
     let Some(branch) = record.branches.last() else { return };
     let written = branch.changes().filter_map(|(_, change)| Some((&change.key, change.after.as_ref()?)));
-    for (key, stored) in branch.initial.iter().chain(written) {
-        let Some(event) = outbox_event(key, stored) else { continue };
+    let all = branch.initial.iter().chain(written);
+    let events: Vec<_> = all.filter_map(|(key, stored)| Some((key, outbox_event(key, stored)?))).collect();
+    check_order(record, findings);
+    for (index, (key, event)) in events.iter().enumerate() {
+        // After a restore, the order of the initial keys is unknown.
+        let is_superseded = events.iter().enumerate().any(|(at, (other_key, other))| {
+            let is_later = at > index
+                || branch.initial.contains_key(*other_key)
+                || other.time("data.scheduledTime") > event.time("data.scheduledTime");
+            event["type"] == "recovered" && other["type"] == "failed" && subject(other) == subject(event) && is_later
+        });
         let may_be_redundant = event["type"] == "failed" && event.has("data.rootCause") || event.has("data.wasBlocked");
         if findings.exempts(may_have_expired(record), "clock jump beyond the retention")
             || findings.exempts(may_be_redundant, "has a root cause")
+            || findings.exempts(is_superseded, "superseded by a later failure")
         {
             continue;
         }
@@ -36,6 +46,34 @@ pub fn check(record: &Record, findings: &mut Findings) {
             |it: &Event| matches!(it, Event::Delivery { body, accepted: true, .. } if body["id"] == event["id"]);
         let holds = record.journal.iter().any(|entry| delivers(&entry.event));
         findings.require(holds, branch.ended, key, || format!("never delivered: {event}"));
+    }
+}
+
+/// The CronJob of an event, or else its Job with the retries.
+pub fn subject(event: &Value) -> (&str, &str) {
+    let names = ["data.cronJobUid", "data.retryOf", "data.job"].map(|path| event.text(path));
+    (event.text("data.namespace"), names.into_iter().find(|name| !name.is_empty()).unwrap_or_default())
+}
+
+/// No webhook first accepts a recovery after a failure that was written later.
+fn check_order(record: &Record, findings: &mut Findings) {
+    let [branch] = &record.branches[..] else { return };
+    let mut written = BTreeMap::new();
+    for (revision, change) in branch.changes() {
+        if let Some(event) = change.after.as_ref().and_then(|stored| outbox_event(&change.key, stored)) {
+            written.entry(event.text("id").to_owned()).or_insert(revision.number);
+        }
+    }
+    let (mut failed, mut seen) = (BTreeMap::new(), BTreeSet::new());
+    for entry in &record.journal {
+        let Event::Delivery { webhook, body, accepted: true } = &entry.event else { continue };
+        let Some(&revision) = written.get(body.text("id")) else { continue };
+        let latest = failed.entry((webhook, subject(body))).or_insert(0);
+        if body["type"] == "failed" {
+            *latest = revision.max(*latest);
+        } else if body["type"] == "recovered" && seen.insert((webhook, body.text("id"))) {
+            findings.require(*latest <= revision, entry.at, WEBHOOK, || format!("after a later failure: {body}"));
+        }
     }
 }
 

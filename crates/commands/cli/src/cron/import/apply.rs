@@ -120,6 +120,12 @@ fn announce(options: &Options<'_>, name: &str, verb: &str) {
 fn stamped(draft: &Draft<CronJob>, namespace: &str) -> CronJob {
     let mut spec = draft.manifest["spec"].clone();
     spec["suspend"] = Value::Null;
+    // Release 0.3 set no annotations here. They must not make an import after the upgrade discard the user's edits.
+    if let Some(template) = spec["jobTemplate"]["spec"]["template"].as_object_mut() {
+        let labels = template.get("metadata").and_then(|metadata| metadata.get("labels")).cloned();
+        template.retain(|key, _| key != "metadata" || labels.is_some());
+        template.extend(labels.map(|labels| ("metadata".to_owned(), serde_json::json!({"labels": labels}))));
+    }
     let mut cron_job = draft.in_namespace(namespace);
     cron_job.metadata_mut().annotations.insert(IMPORTED.to_owned(), digest(&spec.to_string()));
     cron_job

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::crontab::{Dialect, Entry, Line, LineError, Numbered};
 use super::naming::Names;
-use super::{host, schedule, shell};
+use super::{container_log, host, schedule, shell};
 use crate::connection::Connection;
 use crate::workload::cron_job::{PolicyArgs, Scheduled};
 use crate::workload::delivery::Draft;
@@ -130,6 +130,7 @@ impl Converter<'_> {
             _ => {
                 self.warn_of_host_paths(&value, None);
                 self.warnings.extend(shell::loopback(&value));
+                self.warnings.extend(container_log::warnings(&value));
             }
         }
         if self.settings.dialect == Dialect::Busybox && !["MAILTO", "SHELL", "PATH"].contains(&name.as_str()) {
@@ -170,8 +171,10 @@ impl Converter<'_> {
         self.warn_of_times(entry);
         self.warn_of_syntax(entry, &command, &input);
         self.warnings.extend(shell::host_dependencies(&command));
+        self.warnings.extend(container_log::warnings(&command));
         let (name, account) = (self.names.next(prefix, entry, &command), self.account(entry));
         let process = Process { argv: self.argv(&command, &input), ..self.environment(entry, account.as_ref()) };
+        self.warnings.extend(crate::workload::mistakes::signal_to_shell(template, &process.argv));
         let mut job_spec = template.job_spec(&process);
         let pod = &mut job_spec["template"]["spec"];
         pod["securityContext"]["supplementalGroups"] = json!(account.as_ref().map(host::supplementary_groups));
@@ -201,7 +204,11 @@ impl Converter<'_> {
     }
 
     fn argv(&self, command: &str, input: &str) -> Vec<String> {
-        let shell = self.shell();
+        let (shell, redirected) = (self.shell(), container_log::redirected(command));
+        let needs_copies =
+            redirected.is_some() || self.variables.values().any(|it| container_log::redirected(it).is_some());
+        let prefix = if needs_copies { container_log::COPY_STREAMS } else { "" };
+        let command = &*format!("{prefix}{}", redirected.as_deref().unwrap_or(command));
         let wrapped = |script| vec!["/bin/sh", "-c", script, "sh", input, shell, command];
         let argv = match input {
             _ if shell::has_background(command, shell) => wrapped(AWAIT_BACKGROUND),
@@ -236,6 +243,11 @@ impl Converter<'_> {
     /// The variables, the user and the working directory that cron would give the entry.
     fn environment(&mut self, entry: &Entry, account: Option<&User>) -> Process {
         let mut env = self.variables.clone();
+        for value in env.values_mut() {
+            if let Some(redirected) = container_log::redirected(value) {
+                *value = redirected;
+            }
+        }
         // Under cron, `date` shows the machine's local time. A container would show UTC.
         if !["UTC", "Etc/UTC"].contains(&self.settings.time_zone) {
             env.entry("TZ".to_owned()).or_insert_with(|| self.settings.time_zone.to_owned());

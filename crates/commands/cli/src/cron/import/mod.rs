@@ -5,6 +5,7 @@
 //! ```
 
 mod apply;
+mod container_log;
 mod convert;
 mod crontab;
 mod host;

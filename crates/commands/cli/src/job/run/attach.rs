@@ -6,6 +6,7 @@ use std::time::Duration;
 use api::advice::Command;
 use api::job_state::JobState;
 use api::meta::Object;
+use api::verdict::Verdict;
 use exit_code::{CLOSED_PIPE, Failure};
 use indicatif::ProgressDrawTarget;
 use nix::sys::stat::{SFlag, fstat};
@@ -140,6 +141,13 @@ async fn conclude(
     super::results::announce(session, &current).await;
     let is_pipe_closed = logs.as_ref().is_err_and(Failure::is_closed_pipe);
     let result = match (JobState::of(&current), logs) {
+        _ if progress.not_run == Some(Verdict::Skipped) => {
+            report("raftsman", &format!("Job {name} was skipped: {}", progress.message));
+            Ok(())
+        }
+        _ if progress.not_run == Some(Verdict::Blocked) => {
+            Err(Code::DependencyFailed.failure(format!("Job {name} did not run: {}", progress.message)))
+        }
         (JobState::Failed, logs) => {
             let pods = session.client.list::<Pod>(waiting::pods_of(job, "Failed")).await;
             let mut pods = pods.map_err(|error| Failure::from(error).and(&format!("Job {name} has failed")))?.items;

@@ -34,6 +34,7 @@ Exits with the command's exit code (128+N after signal N, 137 if out of memory),
   121  logs could not be printed           125  the container could not start
   122  it was cancelled or deleted         126  the command is not executable
   123  a dependency failed                 127  the command was not found
+A failure handler that is not needed exits with 0.
 Ctrl-C detaches and leaves the Job running; with -it, it goes to the command.
 
 Examples:
@@ -86,6 +87,7 @@ pub async fn run(args: RunArgs) -> Result<(), Failure> {
     let extra = Extra { with_stdin: args.streams.uploads_stdin(), may_exist: args.name.is_none() };
     let with_files = args.files.attach(draft, extra, delivery.dry_run, connection);
     delivery::warn(&crate::workload::mistakes::in_command(&workload.command));
+    delivery::warn(crate::workload::mistakes::signal_to_shell(&workload.template, &workload.command).as_slice());
     if delivery.dry_run != DryRun::None {
         return with_files.await?.dry_run(*delivery, connection).await;
     }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use api::cron_run;
 use api::job_state::JobState;
 use api::meta::Object;
+use api::verdict::Verdict;
 use client::Client;
 use client::watch::{Event, WatchOptions};
 use exit_code::Failure;
@@ -31,6 +32,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const CHECK_MAX: Duration = Duration::from_secs(10);
 /// The exit code of timeout(1).
 const TIMED_OUT: u8 = 124;
+/// Nothing has failed, but a Job lacked an upstream run. `job run` has the same code.
+const BLOCKED: u8 = 123;
 
 #[derive(Debug, clap::Args)]
 pub struct WatchArgs {
@@ -80,10 +83,12 @@ pub async fn run(args: WatchArgs) -> Result<(), Failure> {
         never = refusals => match never {},
     };
     watcher.display.close();
-    let waiting = watcher.waiting();
+    let (waiting, mut blocked) = (watcher.waiting(), None);
     for Watched { label, job, progress } in watcher.jobs.into_iter().filter(|one| one.progress.state.is_finished()) {
         progress.warning.iter().for_each(|warning| eprintln!("Warning: {warning}"));
-        if progress.state == JobState::Failed {
+        if progress.not_run == Some(Verdict::Blocked) {
+            blocked.get_or_insert(Failure::Exit(BLOCKED, format!("Job {label} did not run: {}", progress.message)));
+        } else if progress.state == JobState::Failed && progress.not_run.is_none() {
             let time = job.annotation(cron_run::SCHEDULED_TIMESTAMP).map(|time| format!(" (scheduled for {time})"));
             let message = format!("Job {label} failed: {}{}", progress.message, time.unwrap_or_default());
             report.failures.check(Err::<(), _>(Failure::Failed(message)))?;
@@ -91,6 +96,7 @@ pub async fn run(args: WatchArgs) -> Result<(), Failure> {
         report.add(job);
     }
     match end {
+        Some(Ok(())) if report.failures.is_empty() => report.finish(blocked.map_or(Ok(()), Err)),
         Some(end) => report.finish(end),
         None if report.failures.is_empty() => report.finish(Err(Failure::Exit(TIMED_OUT, waiting))),
         // Waiting longer would not make the command succeed.

@@ -46,7 +46,7 @@ pub(super) async fn serve(
     Ok(Response::new(messages.flatten().boxed()))
 }
 
-/// What to send for one step, and whether the call goes on. It ends without an error only for a completed Job.
+/// What to send for one step, and whether the call goes on. It ends without an error only for a completed or skipped Job.
 fn respond(step: Option<Followed>, sent: &mut JobProgress) -> (Vec<Result<Bytes, Status>>, bool) {
     let job = match step {
         Some(Followed::State(job)) => job,
@@ -60,14 +60,15 @@ fn respond(step: Option<Followed>, sent: &mut JobProgress) -> (Vec<Result<Bytes,
     if progress != *sent {
         messages.push(Ok(progress.encode_to_vec().into()));
     }
-    if state == JobState::Failed {
+    if state == JobState::Failed && Verdict::ended(&job) != Some(Verdict::Skipped) {
         let cause = progress.verdict.as_ref().map_or("", |verdict| &verdict.message);
         let mut why = format!("{}: {}", progress.reason, progress.message);
         if !why.contains(cause) {
             why = format!("{why}; {cause}");
         }
         let why = elide(&why, REASON_MAX);
-        messages.push(Err(Status::failed_precondition(format!("Job {} failed: {why}", quote(job.name())))));
+        let end = if verdict::has_failed(&job) { "failed" } else { "did not run" };
+        messages.push(Err(Status::failed_precondition(format!("Job {} {end}: {why}", quote(job.name())))));
     }
     *sent = progress;
     (messages, !state.is_finished())

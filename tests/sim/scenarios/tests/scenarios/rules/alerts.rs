@@ -7,7 +7,7 @@ use tests::cluster::Client;
 use tests::exposition::Exposition;
 use tests::patience::seconds;
 use tests::simulated;
-use tests::webhooks::receiver::Receiver;
+use tests::webhooks::receiver::{Receiver, Reply};
 use tests::webhooks::{add, create_cron_job};
 
 use crate::rules::{SOON, in_cluster};
@@ -101,14 +101,14 @@ fn a_pipeline_alerts_only_for_its_root_cause_and_a_backfill_clears_nothing() {
         assert_eq!(report["runs"][1]["rootCause"]["uid"], failed["jobUid"], "{report}");
 
         simulate(client, "extract", "run=1s");
+        let pings = heartbeat.accepted().len();
         let range = ["--from", "2029-03-01T00:00", "--to", "2029-03-01T00:02"];
         client.raftsman(&[&["cron", "backfill", "extract", "load"][..], &range].concat()).ok();
         sleep(seconds(20));
         assert_eq!(events(&all), ["failed extract Failed"]);
-        let pings = heartbeat.accepted().len();
         client.raftsman(&["cron", "run", "extract", "-e", "DRY=1"]).ok();
         sleep(SOON);
-        assert_eq!(heartbeat.accepted().len(), pings, "a run with changes proves nothing");
+        assert_eq!(heartbeat.accepted().len(), pings, "a backfill and a run with changes prove nothing");
         assert_health(client, "extract", "Failed", true);
 
         sleep_until(10);
@@ -288,5 +288,58 @@ fn a_run_whose_upstream_never_ends_or_is_suspended_is_late_once() {
         assert_eq!(events(&all), ["late load Waiting", "late mail Waiting"]);
         let late = all.wait_for("late", "cronJob", "load").body["data"].clone();
         assert_eq!((&late["rootCause"]["cronJob"], &late["blockedCount"]), (&json!("hangs"), &json!(1)), "{late}");
+    });
+}
+
+#[test]
+fn a_recovery_never_follows_a_later_failure_and_alerts_have_the_local_date() {
+    in_cluster(|client| {
+        let (client, all, slack) = (&client, Receiver::accepting(), Receiver::accepting());
+        let repaired = std::time::Instant::now() + seconds(60);
+        let picky = Receiver::start(move |request| {
+            let fails = request.body["type"] == "recovered" && std::time::Instant::now() < repaired;
+            Reply::Status(if fails { 503 } else { 204 })
+        });
+        for (name, receiver, format) in [("all", &all, "json"), ("picky", &picky, "json"), ("slack", &slack, "slack")] {
+            add(client, name, &receiver.url, &["--format", format]);
+        }
+        let nightly = json!({"schedule": "30 0 * * *", "timeZone": "Europe/Berlin"});
+        create_cron_job(client, "sync", "0", nightly, spec("run=1s", &json!([])));
+        for (day, exit) in [(2, 1), (3, 0), (4, 1)] {
+            let at = format!("2029-12-0{day}T00:30");
+            simulate(client, "sync", &format!("run=1s,exit={exit}"));
+            client.raftsman(&["cron", "backfill", "sync", "--from", &at, "--to", &at]).ok();
+            sleep(seconds(10));
+        }
+        let types = |receiver: &Receiver| -> Vec<Value> {
+            receiver.accepted().iter().map(|it| it.body["type"].clone()).collect()
+        };
+        assert_eq!(types(&picky), ["failed", "failed"], "the second does not wait for retries");
+        sleep(seconds(65));
+        assert_eq!(types(&picky), ["failed", "failed"]);
+        assert_eq!(types(&all), ["failed", "recovered", "failed"]);
+        let (first, local) = (all.accepted()[0].body["data"].clone(), "2029-12-02T00:30:00+01:00");
+        assert_eq!([&first["scheduledTime"], &first["scheduledLocalTime"]], ["2029-12-01T23:30:00Z", local]);
+        assert!(slack.accepted()[0].text.contains(local));
+    });
+}
+
+#[test]
+fn a_cron_job_whose_run_cannot_start_is_listed_as_stuck_and_deleting_it_names_its_dependents() {
+    in_cluster(|client| {
+        let schedule = json!({"schedule": "* * * * *", "concurrencyPolicy": "Forbid"});
+        create_cron_job(&client, "extract", "0", schedule.clone(), spec("run=1s", &json!([])));
+        sleep_until(10);
+        assert_health(&client, "extract", "Succeeded", false);
+        let job = json!({"template": {"spec": {"nodeSelector": {"pool": "none"}}}});
+        client.patch("cronjob", "extract", &json!({"spec": {"jobTemplate": {"spec": job}}}));
+        sleep_until(20);
+        let listed = client.raftsman(&["cron", "list", "-o", "wide"]).ok();
+        assert!(listed.contains(" Stuck ") && listed.contains("selector"), "{listed}");
+
+        create_cron_job(&client, "load", "0", schedule, spec("run=1s", &json!([{"cronJob": "extract"}])));
+        assert_eq!(client.raftsman(&["cron", "delete", "extract", "load", "--dry-run"]).stderr, "");
+        let deleted = client.raftsman(&["cron", "delete", "extract"]);
+        assert!(deleted.stderr.contains("load depends on extract"), "{deleted}");
     });
 }

@@ -65,13 +65,16 @@ fn runs_are_found_and_ordered_by_their_scheduled_time_in_the_zone_of_their_cron_
             ("--sort-by ended", &[20, 21, 19][..]),
             ("--sort-by scheduled", &[21, 20, 19]),
             ("--cron night --scheduled 2029-12-21", &[20]),
-            ("--scheduled 2029-12-21", &[21]),
+            ("--scheduled 2029-12-21", &[20]),
+            ("--scheduled 2029-12-21 --time-zone UTC", &[21]),
+            ("--scheduled-to 2029-12-20T02:00 --limit 1", &[19]),
+            ("--scheduled-from 2029-12-21 --limit 1", &[20]),
             ("--scheduled-from 2029-12-20 --scheduled-to 2029-12-21 --time-zone Asia/Tokyo", &[20, 19]),
         ] {
             let expected: Vec<String> = days.iter().map(|day| format!("2029-12-{day}T17:00:00Z")).collect();
             assert_eq!(column(&client, flags, "scheduledTime"), expected, "{flags}");
         }
         let table = client.raftsman(&["job", "history"]).ok();
-        assert!(table.contains("SCHEDULED") && table.contains("2029-12-19T17:00:00Z"), "{table}");
+        assert!(table.contains("SCHEDULED") && table.contains("2029-12-20T02:00:00+09:00"), "{table}");
     });
 }
