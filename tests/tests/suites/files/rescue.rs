@@ -1,5 +1,6 @@
 //! A tenant gets files that are not a result: those of earlier attempts, of running tasks, and of a failed collection.
 
+use serde_json::json;
 use tests::cluster::Cluster;
 use tests::patience::{until_ok, wait_for_text};
 use tests::process::assert_has;
@@ -8,7 +9,8 @@ use super::user::User;
 
 #[test]
 fn a_typo_in_collect_loses_nothing_even_after_the_job_is_deleted() {
-    let user = User::add(&Cluster::shared("files-rescue"));
+    let admin = Cluster::shared("files-rescue");
+    let user = User::add(&admin);
     let script = "echo weights > model.pth; ln -s $PWD/model.pth best";
     let failed = user.run(&format!("job run --name typo --collect model.pt --rm -- {script}")).fails(120);
     assert_has(&failed, &["job download typo", "--rescue"]);
@@ -19,7 +21,14 @@ fn a_typo_in_collect_loses_nothing_even_after_the_job_is_deleted() {
     assert_has(&user.run("job download typo --rescue --path absent").fails(1), &["\"absent\" does not exist"]);
 
     let other = User::add(&Cluster::shared("files-rescue-other"));
-    assert_has(&other.run("job download typo --rescue -n files-rescue").fails(4), &["forbidden"]);
+    let foreign = format!("job download typo --rescue -n {}", admin.namespace);
+    assert_has(&other.run(&foreign).fails(4), &["forbidden"]);
+    let mut role =
+        json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role", "metadata": {"name": "reader"}});
+    role["rules"] = json!([{"apiGroups": ["raftsman.io", "batch"], "resources": ["files", "jobs"], "verbs": ["get"]}]);
+    admin.create(&role);
+    admin.kubectl(&["create", "rolebinding", "reader", "--role=reader", "--group=system:authenticated"]).ok();
+    wait_for_text(&["cannot create"], || other.run(&foreign).fails(4));
     other.run("job run --name typo --collect a -- touch a").ok();
     assert_has(&other.run("job download typo --rescue").fails(1), &["no directory to rescue"]);
 }

@@ -10,6 +10,7 @@ use api::text::printable;
 use exit_code::Failure;
 use file_tree::{Limits, Modes, Options, Overwrite};
 use futures::{StreamExt, stream};
+use proto::batch_v1::Job;
 use proto::raftsman_v1::{
     BundleRef, HistoryListRequest, ListResultsRequest, ListResultsResponse, PodDirectory, TaskResult,
 };
@@ -184,7 +185,7 @@ impl Download {
         if self.args.partial && listed.results.iter().any(|result| result.other_attempts > 0) {
             report("raftsman", "other attempts have files too; --list shows them, and --attempt downloads them");
         }
-        let ListResultsRequest { namespace, job, uid, .. } = &self.request;
+        let ListResultsRequest { namespace, uid, .. } = &self.request;
         if listed.job_result == "Complete"
             && let Ok(explained) = self.session.client.explain_job(namespace, &listed.job, uid).await
             && let Some(outdated) = &explained.outdated
@@ -192,14 +193,13 @@ impl Download {
             report("Warning", &api::lineage::warning(outdated));
         }
         let Some(mut text) = shortfall(&listed, &self.selected, self.args.partial) else { return Ok(()) };
-        let on_nodes = from_node::list(&self.session, job, uid).await.unwrap_or_default().directories;
-        for (kept, hint) in [
-            (false, "; --live downloads the current files of running tasks"),
-            (true, "; --rescue downloads what could not be collected, while its node keeps it"),
-        ] {
-            if on_nodes.iter().any(|directory| directory.kept == kept && directory.unavailable.is_empty()) {
-                text += hint;
-            }
+        // Only the record is read, because scripts poll this command, and a list of directories asks every node.
+        if listed.job_result.is_empty() {
+            text += "; --live downloads the current files of running tasks";
+        } else if let Ok(record) = self.session.client.job_record(namespace, &listed.job, uid).await
+            && record.job.as_ref().is_some_and(needs_rescue)
+        {
+            text += "; --rescue downloads what could not be collected, while its node keeps it";
         }
         Err(Failure::Failed(text))
     }
@@ -285,6 +285,12 @@ impl Download {
         let Some((pod, failure)) = failures.next() else { return Ok(()) };
         Err(failure.and(&format!("the files of {} were not downloaded", pods(pod, failures.count()))))
     }
+}
+
+/// Whether a node could not store the files of one of the Job's Pods.
+pub fn needs_rescue(job: &Job) -> bool {
+    let mut failures = job.status.iter().flat_map(|status| &status.failures);
+    failures.any(|failure| [api::files::COLLECT_FAILED, api::checkpoint::FAILED].contains(&failure.reason.as_str()))
 }
 
 fn pods(first: &str, others: usize) -> String {

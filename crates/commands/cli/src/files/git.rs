@@ -75,7 +75,7 @@ fn git(root: &Path, arguments: &[&str]) -> io::Result<Vec<u8>> {
         // The key is not set.
         Some(1) if arguments[0] == "config" => Ok(Vec::new()),
         _ => Err(io::Error::other(
-            String::from_utf8_lossy(&output.stderr).lines().next().unwrap_or("it failed").to_owned(),
+            String::from_utf8_lossy(&output.stderr).split_whitespace().collect::<Vec<_>>().join(" "),
         )),
     }
 }

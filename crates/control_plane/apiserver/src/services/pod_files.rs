@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 
 use api::meta::{self, Object};
 use api::status::{self, StatusError};
-use api::{files, log_run, retry, time};
+use api::{checkpoint, condition, files, log_run, retry, time};
 use apiserver_core::agents::Answer;
 use apiserver_core::auth::{Attributes, Deed, OWN_GROUP, audit};
 use apiserver_core::job_lookup;
@@ -32,7 +32,7 @@ pub(crate) async fn list(
     request: &ListPodDirectoriesRequest,
 ) -> Result<PodDirectories, StatusError> {
     let ListPodDirectoriesRequest { namespace, job: name, uid } = request;
-    authorize(registry, ctx, namespace)?;
+    authorize(registry, ctx, "get", namespace)?;
     let named = job_lookup::find(registry, &registry.authorizer, ctx, namespace, name, uid).await?.job;
     let created = |job: &Job| time::opt(&job.metadata.as_ref()?.creation_timestamp);
     let is_retry = |job: &Job| job.name() != name && retry::known_as(job) == name && created(job) >= created(&named);
@@ -71,7 +71,8 @@ pub(crate) async fn read(
     request: ReadPodDirectoryRequest,
 ) -> Result<Answer, StatusError> {
     let ReadPodDirectoryRequest { namespace, source, paths } = &request;
-    authorize(registry, ctx, namespace)?;
+    // A directory has more than the results, so permission to read those is not enough.
+    ["get", "create"].into_iter().try_for_each(|verb| authorize(registry, ctx, verb, namespace))?;
     let is_valid = |path: &String| {
         (1..=PATH_BYTES_MAX).contains(&path.len())
             && !path.starts_with('/')
@@ -92,9 +93,9 @@ pub(crate) async fn read(
     registry.agents.read_files(&source.node, request).await
 }
 
-fn authorize(registry: &Registry, ctx: &RequestContext, namespace: &str) -> Result<(), StatusError> {
+fn authorize(registry: &Registry, ctx: &RequestContext, verb: &str, namespace: &str) -> Result<(), StatusError> {
     audit::namespace(namespace);
-    let attributes = Deed { namespace: Some(namespace), ..Deed::cluster_wide("get", OWN_GROUP, files::RESOURCE) };
+    let attributes = Deed { namespace: Some(namespace), ..Deed::cluster_wide(verb, OWN_GROUP, files::RESOURCE) };
     registry.authorizer.authorize(&ctx.identity, &Attributes::Resource(attributes))
 }
 
@@ -115,7 +116,8 @@ fn has_listed(responses: &HashMap<String, PodDirectories>, node: &str) -> bool {
 fn unavailable(pod: &Pod, responses: &HashMap<String, PodDirectories>) -> Option<PodDirectory> {
     let LogRun { job, job_uid, pod: name, pod_uid, index, node, .. } = log_run::of(pod, "", 0)?;
     let status = pod.status.as_ref()?;
-    let kept = status.reason == files::COLLECT_FAILED;
+    let kept = status.reason == files::COLLECT_FAILED
+        || condition::find(&status.conditions, checkpoint::CONDITION).is_some_and(|it| it.reason == checkpoint::FAILED);
     let unavailable = match has_listed(responses, &node) {
         true if kept => format!("node {node} no longer has its directory"),
         false if kept || status.phase == "Running" => {

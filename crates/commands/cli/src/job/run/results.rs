@@ -8,6 +8,7 @@ use proto::core_v1::Pod;
 
 use super::waiting::pods_of;
 use crate::connection::Session;
+use crate::files::download;
 use crate::workload::delivery::report;
 
 /// The Pods of a larger array are costly to list, so its first index stands for all.
@@ -16,6 +17,10 @@ const TASKS_MAX: i32 = 1_000;
 /// Prints the nodes' warnings, such as that a collected directory is empty, and the command that downloads the files.
 pub async fn announce(session: &Session, job: &Job) {
     let (state, Some(spec), Some(status)) = (JobState::of(job), &job.spec, &job.status) else { return };
+    if state.is_finished() && state != JobState::Complete && download::needs_rescue(job) {
+        let rescue = Command::new("raftsman job download").arg(job.name()).words("--rescue");
+        report("raftsman", &format!("the node keeps what it could not store for up to a day; get it with {rescue}"));
+    }
     if !api::files::collects(spec) || !state.is_finished() || status.succeeded + status.failed == 0 {
         return;
     }
@@ -24,7 +29,7 @@ pub async fn announce(session: &Session, job: &Job) {
         succeeded.label_selector += &format!(",{}=0", api::indexes::INDEX);
     }
     let pods = session.client.list::<Pod>(succeeded).await.map(|page| page.items).unwrap_or_default();
-    crate::files::download::warn(pods.iter().filter_map(|pod| {
+    download::warn(pods.iter().filter_map(|pod| {
         let stored = api::condition::find(&pod.status.as_ref()?.conditions, api::files::STORED_CONDITION)?;
         Some((stored.message.as_str(), pod.name()))
     }));
