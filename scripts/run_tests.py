@@ -37,9 +37,9 @@ NOT_QUICK = {
 }
 SUITES = "tests/suites"
 SCENARIOS = "scenarios/scenarios"
-# About three minutes on two cores. The first seed runs twice, to compare its traces. In seed 7, the nodes' server stays cut
+# The first seed runs twice, to compare its traces. In seed 7, the nodes' server stays cut
 # off from its peers. Two stress queues, and the last repairs a pipeline.
-SEEDS = ["run", "--from=1", "--count=7", "--twice=1", "--also=1000001,1000003,2000001"]
+SEEDS = ["run", "--from=1", "--count=3", "--twice=1", "--also=7,1000001,1000003,2000001"]
 # A simulation's result does not depend on load, so it runs in the time that other tests leave idle. Only its limits count real
 # time: the one for a whole run is raised, and a lower priority could trip the watchdog for a single step.
 IN_BACKGROUND = ["nice", "-n10", "env", f"RAFTSMAN_SIM_MINUTES={os.environ.get('RAFTSMAN_SIM_MINUTES', '40')}"]

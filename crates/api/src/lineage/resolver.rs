@@ -117,8 +117,12 @@ impl<'a> Resolver<'a> {
             let message = format!("{job} {verb} a result of {input} that {state}");
             Outdated { job: job.clone(), input, reason: reason.to_owned(), message, ..renewal }
         };
+        // A Job that has read a later, failed attempt has nothing from the success before that.
+        let mut of_successes = inputs
+            .iter()
+            .filter(|input| !self.attempts[&input.name].iter().skip(1).any(|it| is_from(input, &it.lineage)));
         // Renewing this result has no effect while an input is outdated itself.
-        if let Some((input, upstream)) = inputs.iter().find_map(|it| Some((it, self.outdated.get(&it.name)?))) {
+        if let Some((input, upstream)) = of_successes.find_map(|it| Some((it, self.outdated.get(&it.name)?))) {
             return Some(describe(input, "InputOutdated", "was computed from", "is outdated", upstream.clone()));
         }
         let input = inputs.iter().find(|input| {
@@ -131,9 +135,10 @@ impl<'a> Resolver<'a> {
             rerun_uid: if success.recorded_by.is_none() { success.lineage.uid.clone() } else { String::new() },
             ..Outdated::default()
         };
-        let (reason, verb) = match input.kept {
-            true => ("KeptWork", "keeps work that an earlier attempt computed from"),
-            false => ("InputReplaced", "was computed from"),
+        let (reason, verb) = if input.kept {
+            ("KeptWork", "keeps work that an earlier attempt computed from")
+        } else {
+            ("InputReplaced", "was computed from")
         };
         Some(describe(input, reason, verb, "has since been replaced", renewal))
     }

@@ -83,6 +83,15 @@ fn only_a_later_success_replaces_an_input_and_that_passes_downstream() {
 }
 
 #[test]
+fn a_handler_is_current_after_a_failed_rerun_but_not_after_a_cancelled_one() {
+    let (old, new) = (ok("a", 1), ok("a", 3));
+    let (b, failed) = (after(ok("b", 2), COMPLETE, &old), job("b-r1", 4, "Error"));
+    assert_eq!(judged(&[&new, &b, &failed, &after(ok("c", 5), FINISHED, &failed)]), "");
+    let cancelled = job("b-r1", 4, "Cancelled");
+    assert_eq!(judged(&[&old, &b, &cancelled, &after(ok("c", 5), FINISHED, &cancelled)]), "InputReplaced c");
+}
+
+#[test]
 fn a_retry_answers_for_the_work_that_it_keeps() {
     let (old, new) = (ok("a", 1), ok("a", 3));
     let first = after(job("b", 2, "Error"), COMPLETE, &old);

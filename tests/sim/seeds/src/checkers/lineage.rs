@@ -93,7 +93,7 @@ pub fn check_current(record: &Record, findings: &mut Findings) {
 }
 
 /// Whether the grid shows this step and all upstream of it as succeeded.
-fn is_green(grid: &Value, name: &str, column: i64) -> bool {
+pub fn is_green(grid: &Value, name: &str, column: i64) -> bool {
     let has_succeeded = |run: &Value| run.number("column") == column && run.text("verdict.verdict") == "Succeeded";
     grid.list("steps").iter().find(|step| step.text("name") == name).is_some_and(|step| {
         step.list("runs").iter().any(has_succeeded)

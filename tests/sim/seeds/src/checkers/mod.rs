@@ -34,6 +34,7 @@ mod views;
 mod watches;
 
 pub use deserved::{REPORTED_WITHIN, is_about, never_starts};
+pub use lineage::is_green;
 pub use quiescence::leftover;
 pub use replay::{Write, json, replay};
 pub use usage::RECORDED_WITHIN;

@@ -15,6 +15,7 @@ use tests::dice::Dice;
 use super::action::{Action, Target};
 use super::generate::{Generator, manifest, template};
 use super::user::{Failure, User};
+use crate::checkers::is_green;
 use crate::object::Object;
 use crate::record::Event;
 
@@ -95,12 +96,14 @@ fn repair(generator: &mut Generator, night: &str) -> Vec<Action> {
     }
 }
 
-/// Records the grid, and returns the commands that it advises for outdated runs.
+/// Records the grid, and returns the commands that it advises for outdated runs. A failure upstream needs a repair first.
 pub fn read_grid(user: &User) -> Result<BTreeSet<String>, Failure> {
     let revision = || Ok(user.send(Request::get("/api/v1/namespaces"))?.number("metadata.resourceVersion"));
     let (first, text, last) = (revision()?, user.command("cron history extract -o json")?, revision()?);
     let grid: Value = serde_json::from_str(&text).expect("the output is JSON");
-    let runs = grid.list("steps").iter().flat_map(|step| step.list("runs"));
+    let runs = grid.list("steps").iter().flat_map(|step| {
+        step.list("runs").iter().filter(|run| is_green(&grid, step.text("name"), run.number("column")))
+    });
     let commands = runs.filter_map(|run| run.text("outdated.command").strip_prefix("raftsman "));
     let commands = commands.map(str::to_owned).collect();
     user.journal.add(Event::Grid { revisions: first..=last, grid });
