@@ -1,5 +1,7 @@
 //! Dependencies, outputs, retries and CronJob runs in combination.
 
+mod advice;
+mod attempts;
 mod cron_runs;
 mod handlers;
 mod jobs;

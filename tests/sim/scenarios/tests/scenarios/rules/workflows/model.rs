@@ -151,6 +151,12 @@ impl Model {
                 {
                     continue;
                 }
+                let needed = self.blockers(job);
+                if chosen.contains_key(&at) || needed.iter().any(|parent| chosen.contains_key(parent)) {
+                    for other in needed.into_iter().chain([at]) {
+                        chosen.entry(other).or_insert(false);
+                    }
+                }
                 for on in &job.spec.depends_on {
                     let Some((parent, over)) = on.used.and_then(|by| Some((by, *chosen.get(&by)?))) else { continue };
                     if over || matches!(on.condition, Condition::Failed | Condition::Finished) {
@@ -164,12 +170,25 @@ impl Model {
         chosen
     }
 
+    /// The failed tries whose success a blocked Job lacks.
+    fn blockers(&self, job: &Job) -> Vec<usize> {
+        let has_failed = |job: &Job| job.result == Some(false) && !job.is_skipped;
+        let lacks = |on: &&Dependency| {
+            let used = on.used.map(|by| &self.jobs[by]);
+            let has_all = |it: &Job| (0..job.spec.size).all(|index| it.done.contains_key(&index));
+            let needs = on.condition == Condition::Complete || (on.condition == Condition::IndexComplete && !used.is_some_and(has_all));
+            needs && has_failed(job) && !job.causes.is_empty()
+        };
+        let parents = job.spec.depends_on.iter().filter(lacks).filter_map(|on| self.latest(&on.name));
+        parents.filter(|parent| has_failed(&self.jobs[*parent])).collect()
+    }
+
     pub fn retry(&mut self, start: usize) {
         let chosen = self.affected(start);
         for (&at, &over) in &chosen {
             let Job { base, mut spec, done, causes, .. } = self.jobs[at].clone();
             for on in &mut spec.depends_on {
-                on.decided_by.take_if(|by| chosen.contains_key(by) || causes.contains(by));
+                on.decided_by.take_if(|by| chosen.contains_key(by) || causes.contains(by) || self.latest(&on.name) != Some(*by));
             }
             let name = format!("{base}-r{}", self.jobs.iter().filter(|job| job.base == base).count());
             self.jobs.push(Job { name, base, spec, done: if over { BTreeMap::new() } else { done }, ..Job::default() });
@@ -215,6 +234,9 @@ impl Model {
 
     /// Backfills run one day at a time, in order, after the schedule has caught up.
     fn gets_slot(&self, job: &Job) -> bool {
+        if self.jobs.iter().take_while(|it| it.name != job.name).any(|it| it.base == job.base && it.result.is_none()) {
+            return false;
+        }
         let Some(run) = job.spec.run.filter(|_| !job.has_slot) else { return true };
         let is_before =
             |other: &Job| other.spec.run.is_some_and(|of| of.is_backfill && (other.has_slot || of.day < run.day));
