@@ -6,6 +6,7 @@ mod access;
 mod actions;
 mod browser;
 mod graph;
+mod pipelines;
 mod results;
 mod verdicts;
 mod views;

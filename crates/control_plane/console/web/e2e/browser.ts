@@ -42,8 +42,10 @@ export async function settled(page: Page): Promise<void> {
 export async function tabTo(page: Page, target: Locator): Promise<void> {
   await target.waitFor();
   await eventually(`the focus to reach ${target}`, async () => {
+    // Resolving a role takes far longer than a key press, so it is not repeated for each.
+    const handle = await target.elementHandle();
     for (let presses = 0; presses < 50; presses++) {
-      if (await target.evaluate((element) => element === document.activeElement)) return true;
+      if (await handle?.evaluate((element) => element === document.activeElement)) return true;
       await page.keyboard.press('Tab');
     }
     return false;

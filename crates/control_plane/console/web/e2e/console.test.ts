@@ -87,6 +87,7 @@ test('by keyboard alone: sign in, find the failed Job, read its logs, retry it a
   await activate(page, link('Logs'));
   await page.getByRole('log').getByText('connection refused').waitFor();
   await activate(page, button('Retry'));
+  await page.getByRole('dialog').getByText('1 Job will run again').waitFor();
   await activate(page, confirm('Retry'));
   await heading(`${NEEDLE}-r1`).waitFor();
   await text('Succeeded').waitFor();

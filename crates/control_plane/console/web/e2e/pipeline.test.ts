@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { after, afterEach, before, test } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
 import { activate, launch, openPage, settled, signIn, tabTo, violations } from './browser.ts';
-import { Cluster, eventually, job, jobSpec } from './cluster.ts';
+import { Cluster, eventually, job, jobPath, jobSpec } from './cluster.ts';
 
 const DAY = 86_400_000;
 const STEPS = ['extract', 'transform', 'load'];
@@ -59,10 +59,15 @@ before(async () => {
       .map((cronJob) => ({ cronJob }));
     const spec = { ...(name === 'transform' ? transform(50) : jobSpec('true')), dependsOn };
     const jobTemplate = { metadata: { labels: { step: name } }, spec };
-    const schedule = `0 ${new Date(LAST).getUTCHours()} * * *`;
+    const schedule = `0 ${new Date(LAST - 5 * 3_600_000).getUTCHours()} * * *`;
     await cluster.api('POST', CRON_JOBS, {
       metadata: { name },
-      spec: { schedule, successfulJobsHistoryLimit: name === 'transform' ? 40 : 3, jobTemplate },
+      spec: {
+        schedule,
+        timeZone: 'America/Lima',
+        successfulJobsHistoryLimit: name === 'transform' ? 40 : 3,
+        jobTemplate,
+      },
     });
   }
   cluster.raftsman('cron', 'backfill', ...STEPS, `--from=${iso(BAD)}`, `--to=${iso(BAD)}`);
@@ -81,11 +86,16 @@ after(async () => {
   await cluster.stop();
 });
 
-test('the switch to UTC applies at once, and is remembered', async () => {
+test('a run has the time zone of its schedule; the switch to UTC applies at once, and is remembered', async () => {
   await activate(page, page.getByRole('link', { name: 'load', exact: true }));
   await selected()
     .getByText(`${iso(BAD + 9 * 3_600_000).slice(11, 16)} GMT+9`)
     .waitFor();
+  await selected()
+    .getByRole('heading', { name: `${iso(BAD - 5 * 3_600_000).slice(11, 16)} GMT-5` })
+    .waitFor();
+  await page.getByText(/America\/Lima\s+· Next run/).waitFor();
+  await legend(/No run$/);
   await page.keyboard.press('z');
   await selected()
     .getByText(`${iso(BAD).slice(11, 16)} UTC`)
@@ -151,6 +161,12 @@ test('by keyboard: find the OOM kill in the grid, retry from the root cause with
   await page.keyboard.press('p');
   await selected().getByText(/OOM/).waitFor();
   await selected().getByText('48 of 50 succeeded').waitFor();
+  await selected()
+    .getByText(/all steps took/)
+    .waitFor();
+  await selected()
+    .getByText(new RegExp(`^Last log lines of ${FAILED}-(7|31)-`))
+    .waitFor();
   await tabTo(page, page.getByRole('grid'));
   await page.keyboard.press('ArrowDown');
   await selected().getByRole('link', { name: FAILED }).waitFor();
@@ -162,6 +178,7 @@ test('by keyboard: find the OOM kill in the grid, retry from the root cause with
     .waitFor();
   await dialog().getByText('Now: 2Gi').waitFor();
   await button('Retry with 4Gi').waitFor();
+  await dialog().getByText('2 Jobs will run again').waitFor();
   await dialog().getByLabel('Memory').fill('plenty');
   await page.keyboard.press('Enter');
   await dialog()
@@ -184,7 +201,7 @@ test('the retry shows its changes, its usage and its spec, but no Secret', async
   await page.keyboard.press('ArrowUp');
   await selected().getByText('with memory=4Gi').waitFor();
   await page.keyboard.press('Enter');
-  await page.getByRole('region', { name: 'Summary' }).getByText('memory=4Gi').waitFor();
+  await page.getByRole('region', { name: 'Summary' }).getByText('memory=4Gi', { exact: true }).waitFor();
   await page.getByRole('region', { name: 'Usage' }).getByText('3 GiB at its peak').waitFor();
   await requireAccessible();
   await page.keyboard.press('d');
@@ -194,6 +211,59 @@ test('the retry shows its changes, its usage and its spec, but no Secret', async
   await settled(page);
   await requireAccessible();
   assert.doesNotMatch(await page.content(), /hunter2/);
+});
+
+test('a rerun of several nights lists its Jobs, warns of old code first, and can use the current templates', async () => {
+  const template = jobSpec('echo fixed').template;
+  await cluster.api('PATCH', `${CRON_JOBS}/load`, { spec: { jobTemplate: { spec: { template } } } });
+  await page.goto(`${origin}/ui/cronjobs/default/transform?at=${LAST}`);
+  await selected().getByText('Succeeded').waitFor();
+  await page.getByRole('grid').press('Shift+ArrowLeft');
+  let release = () => {};
+  const held = new Promise<void>((resolve) => (release = resolve));
+  await page.route(/actions\/rerun/, (route) => held.then(() => route.continue()));
+  await button('Rerun from transform…').click();
+  // This confirmation comes before the warning, so it must not count.
+  await button('Rerun 2 Jobs').click();
+  release();
+  const warning = dialog()
+    .getByRole('status')
+    .getByText(/--latest/)
+    .first();
+  await warning.waitFor();
+  const names = NIGHTS.slice(-2).flatMap((at) => STEPS.slice(1).map((step) => `default/${step}-${at / 60_000}`));
+  assert.deepEqual(await dialog().getByLabel('Jobs that run again').getByRole('listitem').allInnerTexts(), names);
+  await dialog().getByLabel('current template').check();
+  await dialog().getByText('4 Jobs will run again').waitFor();
+  assert.equal(await warning.count(), 0);
+  await button('Rerun 2 Jobs').click();
+  await page.getByText('Retried 4 Jobs').waitFor();
+  await page.unrouteAll();
+  assert.match(JSON.stringify(await cluster.api('GET', jobPath('default', `load-${LAST / 60_000}-r1`))), /echo fixed/);
+  await cluster.waitForJob('default', `load-${LAST / 60_000}-r1`, 'Complete');
+});
+
+test('a night whose input was replaced is outdated until it is renewed', async () => {
+  cluster.raftsman('cron', 'backfill', 'extract', `--from=${iso(NIGHTS[1])}`, `--to=${iso(NIGHTS[1])}`);
+  await legend(/^Outdated 2 Succeeded 88/);
+  await page.keyboard.press('p');
+  await button('Renew…').click();
+  await dialog().getByText('2 Jobs will run again').waitFor();
+  await dialog().getByRole('button', { name: 'Rerun', exact: true }).click();
+  await legend(/^Succeeded 90 Retried$/);
+});
+
+test('the whole pipeline is paused, run and resumed', async () => {
+  for (const verb of ['Pause', 'Run', 'Resume']) {
+    await button(`${verb} pipeline`).click();
+    await button(`${verb} 3 CronJobs`).click();
+    if (verb === 'Pause') await button('Pause pipeline').waitFor({ state: 'hidden' });
+  }
+  await button('Resume pipeline').waitFor({ state: 'hidden' });
+  await page.getByRole('grid').press('End');
+  await selected().getByText('manual run').waitFor();
+  // One full column has replaced the oldest.
+  await legend(/^Succeeded 90 Retried$/);
 });
 
 test('a bulk retry of blocked Jobs retries their root cause once, and reports all of them', async () => {
@@ -208,6 +278,7 @@ test('a bulk retry of blocked Jobs retries their root cause once, and reports al
   await page.getByRole('link', { name: /^Blocked\s+3$/ }).waitFor();
   await activate(page, button('Retry their root causes…'));
   await dialog().getByRole('heading', { name: 'Retry Job a?' }).waitFor();
+  await dialog().getByText('4 Jobs will run again').waitFor();
   await page.keyboard.press('Enter');
   await page.getByText('Job a is retried as a-r1, with 3 Jobs that depend on it.').waitFor();
 });

@@ -58,6 +58,7 @@ pub(super) struct Filter<'a> {
     oldest: Instant,
     ended: Range<Instant>,
     scheduled: Range<Instant>,
+    zone: ScheduledZone,
     seconds: Range<i64>,
     verdicts: Vec<Verdict>,
     selector: LabelSelector,
@@ -66,6 +67,14 @@ pub(super) struct Filter<'a> {
     is_by_schedule: bool,
     /// The last entry of the previous page.
     before: Option<Position<'a>>,
+}
+
+/// The time zone in which a request means its range of scheduled times.
+#[derive(Clone, Copy)]
+pub(crate) enum ScheduledZone {
+    Utc,
+    /// That of each run, so that a date selects the runs whose programs saw that date.
+    Own,
 }
 
 impl<'a> Filter<'a> {
@@ -101,6 +110,7 @@ impl<'a> Filter<'a> {
                 at("scheduled_from", &request.scheduled_from),
                 at("scheduled_to", &request.scheduled_to),
             )?,
+            zone: ScheduledZone::Utc,
             seconds: Range::new(
                 ("min_duration_seconds", request.min_duration_seconds),
                 ("max_duration_seconds", request.max_duration_seconds),
@@ -111,6 +121,19 @@ impl<'a> Filter<'a> {
             is_by_schedule,
             before,
         })
+    }
+
+    pub fn in_zone(self, zone: ScheduledZone) -> Self {
+        Filter { zone, ..self }
+    }
+
+    fn scheduled_time(&self, entry: &Entry) -> Option<Instant> {
+        match self.zone {
+            ScheduledZone::Utc => entry.scheduled,
+            ScheduledZone::Own => {
+                entry.scheduled?.checked_add_signed(chrono::TimeDelta::seconds(entry.scheduled_offset.into()))
+            }
+        }
     }
 
     /// The words of the search that each Job in this namespace must match.
@@ -132,7 +155,7 @@ impl<'a> Filter<'a> {
             && (self.verdicts.is_empty() || self.verdicts.contains(&entry.verdict))
             && (causes.is_empty() || causes.iter().any(|cause| cause.eq_ignore_ascii_case(&entry.reason)))
             && self.ended.contains(Some(entry.end))
-            && self.scheduled.contains(entry.scheduled)
+            && self.scheduled.contains(self.scheduled_time(entry))
             && self.seconds.contains(entry.run_time.map(|time| time.num_seconds()))
             && self.before.is_none_or(|before| self.position(entry) < before)
     }

@@ -8,7 +8,7 @@ use apiserver_core::storage::job_record::Located;
 use apiserver_core::storage::job_record::index::Entry;
 use proto::raftsman_v1::{HistoryListRequest, HistoryListResponse};
 
-use super::filter::Filter;
+use super::filter::{Filter, ScheduledZone};
 use super::{catch_up, may_get, require_get, with_verdict};
 use crate::registry::Registry;
 
@@ -33,12 +33,22 @@ pub(crate) async fn list(
     ctx: &RequestContext,
     request: &HistoryListRequest,
 ) -> Result<HistoryListResponse, StatusError> {
+    list_in(registry, ctx, request, ScheduledZone::Utc).await
+}
+
+/// Like [`list`], with the range of scheduled times in `zone`.
+pub(crate) async fn list_in(
+    registry: &Registry,
+    ctx: &RequestContext,
+    request: &HistoryListRequest,
+    zone: ScheduledZone,
+) -> Result<HistoryListResponse, StatusError> {
     let namespace = if request.namespace.is_empty() { "default" } else { &request.namespace };
     if !request.all_namespaces {
         require_get(registry, ctx, namespace, &request.name)?;
     }
     let now = registry.now();
-    let filter = Filter::new(request, now, registry.history.cutoff(now))?;
+    let filter = Filter::new(request, now, registry.history.cutoff(now))?.in_zone(zone);
     catch_up(registry).await?;
     let names: Vec<String> = if request.all_namespaces {
         let all = registry.caches.kind(apiserver_core::model::strategy::namespaces()).view("", 0).objects;

@@ -16,6 +16,7 @@ import type { Workload } from './kubernetes.ts';
 /**
  * `POST /ui/api/actions/ACTION?ns=&name=&uid=` returns an `ActionResult`. Nodes and queues have no `ns`.
  * `retry`, `rerun` and `run` take `Changes` as an optional body, because the values of variables must stay out of URLs.
+ * That of `retry` and `rerun` may also have the booleans `latest` and `dryRun`.
  * `cancel` makes the Job fail as cancelled, and does not delete it. `retry` also works on a deleted Job.
  * `drain` cordons the node and evicts its Pods, without waiting for them.
  */
@@ -54,6 +55,7 @@ export type Backfill = {
   to: number,
   parallel: number,
   skipSucceeded: boolean,
+  rerun: boolean,
   dryRun: boolean,
 };
 
@@ -74,6 +76,10 @@ export type BackfillCounts = {
 
 export type BackfillResult = {
   steps: Array<BackfillCounts>,
+  /**
+   * The first 200 Jobs that are new attempts of existing ones.
+   */
+  repeated: Array<string>,
   warnings: Array<string>,
 };
 
@@ -108,13 +114,22 @@ export type CronRow = {
   uid: string,
   state: CronState,
   schedule: string,
-  timeZone?: string,
+  timeZone: string,
+  after: Array<Upstream>,
   /**
-   * The run that decides its health.
+   * Absent unless it is linked to other CronJobs.
+   */
+  pipeline?: PipelinePlace,
+  /**
+   * The CronJob upstream that makes it wait.
+   */
+  heldBy?: string,
+  /**
+   * The run that is stuck, or else the one that decides its health.
    */
   health?: RunVerdict,
   /**
-   * That run's verdict as the CLI prints it.
+   * The verdict of its health as the CLI prints it.
    */
   verdict?: string,
   /**
@@ -147,10 +162,14 @@ export type CronRun = {
   seconds?: number,
 };
 
-export type CronState = "failing" | "missed" | "active" | "paused";
+/**
+ * `stuck`: a run cannot start without a person. `waiting`: a CronJob upstream is paused or stuck.
+ */
+export type CronState = "failing" | "stuck" | "missed" | "waiting" | "active" | "paused";
 
 /**
- * `GET /ui/rows/crons?ns=&state=&q=&from=&rows=`: failing ones first, then by namespace and name.
+ * `GET /ui/rows/crons?ns=&state=&q=&from=&rows=`: pipelines with a problem first, then by namespace and name. The steps
+ * of a pipeline are together, upstream first.
  */
 export type CronsWindow = {
   /**
@@ -301,6 +320,11 @@ export type JobPage = {
    * Whether it collects files.
    */
   collects: boolean,
+  /**
+   * The digests of the uploads that this attempt ran. `GET /ui/api/result` takes them too.
+   */
+  uploads: Array<string>,
+  outdated?: Outdated,
   mayReadLogs: boolean,
   /**
    * What was left out of its record.
@@ -369,6 +393,10 @@ export type JobRow = {
    */
   scheduled?: number,
   /**
+   * The offset from UTC with which its program saw that time, such as `+01:00`.
+   */
+  scheduledZone?: string,
+  /**
    * What this retry or manual run changed, such as `memory=8Gi`.
    */
   changes?: Array<string>,
@@ -416,12 +444,13 @@ export type JobRow = {
  * - `ns`: empty means every namespace that the caller may list.
  * - `state`: comma-separated.
  * - `q`: words that must all occur in the namespace, name or `why`, ignoring case.
- * - `sort`: `created`, `name`, `duration`, or `state`, which puts failed Jobs first unless a retry has succeeded.
+ * - `sort`: `created`, `name`, `duration`, or `state`, which puts failed Jobs first.
  *   A leading `-` reverses. The default is `-created`.
  *
  * `GET /ui/rows/history?ns=&state=&q=&cron=&label=&cause=&since=&until=&scheduledSince=&scheduledUntil=&sort=&from=&rows=`
  * has the records of Jobs that have ended, deleted or not, newest first, and no `counts`. `sort=scheduled` orders by
  * scheduled time. `label` is a label selector. The four times are inclusive bounds of the end and of the scheduled time.
+ * With `local=true`, the latter two are dates and times in each run's own time zone, encoded as if that were UTC.
  */
 export type JobsWindow = {
   /**
@@ -638,6 +667,18 @@ export type OidcRedirect = {
 };
 
 /**
+ * Why a success was not computed from the current results of its dependencies.
+ */
+export type Outdated = {
+  why: string,
+  command: string,
+  /**
+   * The Job whose rerun renews it. Absent if only `command` can.
+   */
+  renew?: JobRow,
+};
+
+/**
  * `GET /ui/rows/pipeline?ns=&name=&since=&until=&columns=&detail=`: the latest `columns` scheduled times of a CronJob and
  * of those that are linked to it. `detail=true` is for one time, and returns at most 10 columns.
  */
@@ -655,11 +696,25 @@ export type Pipeline = {
    */
   manual: Array<number>,
   /**
+   * From the first start to the last end in each column, or -1.
+   */
+  seconds: Array<number>,
+  /**
+   * For each column, 0 if it has runs, and otherwise the number of scheduled times that it stands for.
+   */
+  emptyTimes: Array<number>,
+  mayReadLogs: boolean,
+  /**
    * The state for each letter: `a` is the first.
    */
   states: Array<RunState>,
   hasOlder: boolean,
   omittedSteps: number,
+};
+
+export type PipelinePlace = {
+  position: number,
+  steps: number,
 };
 
 /**
@@ -902,9 +957,15 @@ export type Retry = {
 };
 
 /**
- * A verdict of `api::verdict`. `suspended` is a Job that waits because it is suspended.
+ * A verdict of `api::verdict`, or a special case of one:
+ *
+ * - `suspended`: it waits because it is suspended.
+ * - `paused`: it was missed during a pause of its CronJob, or is blocked by such a time.
+ * - `unknown`: no record says whether it ran.
+ * - `repaired`: it failed, and a later attempt has succeeded. Only in the list of live Jobs.
+ * - `outdated`: it succeeded, and its input has been replaced since. Not in lists of Jobs.
  */
-export type RunState = "succeeded" | "failed" | "blocked" | "skipped" | "replaced" | "cancelled" | "missed" | "rejected" | "waiting" | "running" | "suspended";
+export type RunState = "succeeded" | "failed" | "blocked" | "skipped" | "replaced" | "cancelled" | "missed" | "rejected" | "waiting" | "running" | "suspended" | "paused" | "unknown" | "repaired" | "outdated";
 
 /**
  * How a run went. Without a `uid`, there is neither a Job nor a record of it.
@@ -922,9 +983,13 @@ export type Step = {
   name: string,
   uid: string,
   schedule: string,
-  timeZone?: string,
+  timeZone: string,
   paused: boolean,
-  dependsOn: Array<string>,
+  /**
+   * Absent while it is paused.
+   */
+  next?: number,
+  after: Array<Upstream>,
   /**
    * One letter of `Pipeline.states` for each column, in upper case if the run was retried. A space: nothing is known.
    */
@@ -950,6 +1015,11 @@ export type StepRun = {
    * Absent if neither the Job nor its record exists.
    */
   job?: JobRow,
+  outdated?: Outdated,
+  /**
+   * A failed Pod of this run, or of its root cause if it is blocked.
+   */
+  failedPod?: string,
 };
 
 /**
@@ -968,6 +1038,17 @@ export type Strip = {
    */
   succeeded: Array<number>,
   failed: Array<number>,
+};
+
+/**
+ * A dependency on a CronJob.
+ */
+export type Upstream = {
+  name: string,
+  /**
+   * Complete, Failed, Finished or IndexComplete.
+   */
+  condition: string,
 };
 
 /**

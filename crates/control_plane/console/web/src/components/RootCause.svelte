@@ -9,7 +9,7 @@
 </script>
 
 <p>
-  <strong>{root.state === 'succeeded' ? 'Not needed after' : 'Root cause'}:</strong>
+  <strong>{['succeeded', 'skipped'].includes(root.state) ? 'Not needed after' : 'Root cause'}:</strong>
   <a href={runHref(ns, root)}>{printable(root.name)}</a>
   <StateLabel state={root.state} />
   {printable(root.why)}

@@ -4,7 +4,19 @@ import { flags } from './changes.ts';
 import { shellWord } from './text.ts';
 
 export interface Target extends Partial<
-  Pick<JobRow, 'ns' | 'deleted' | 'why' | 'retryOf' | 'rootCause' | 'cron' | 'scheduled' | 'succeeded' | 'completions'>
+  Pick<
+    JobRow,
+    | 'ns'
+    | 'deleted'
+    | 'why'
+    | 'retryOf'
+    | 'rootCause'
+    | 'cron'
+    | 'scheduled'
+    | 'scheduledZone'
+    | 'succeeded'
+    | 'completions'
+  >
 > {
   name: string;
   uid: string;
@@ -62,7 +74,7 @@ export function actionsOf(target: Target): Action[] {
 }
 
 /** The `raftsman` and `kubectl` commands that have the same effect, where they exist. */
-export function commands(action: Action, target: Target, changes: Changes = {}): string[] {
+export function commands(action: Action, target: Target, changes: Changes = {}, latest = false): string[] {
   const name = shellWord(target.name);
   const object = target.ns ? `${name} -n ${shellWord(target.ns)}` : name;
   const url = `/apis/batch/v1/namespaces/${target.ns}/jobs/${target.name}/${action}`;
@@ -75,7 +87,7 @@ export function commands(action: Action, target: Target, changes: Changes = {}):
     case 'retry':
     case 'rerun':
       return [
-        `raftsman job retry ${object} --uid ${shellWord(target.uid)}${action === 'rerun' ? ' --rerun' : ''}${flags(changes)}`,
+        `raftsman job retry ${object} --uid ${shellWord(target.uid)}${action === 'rerun' ? ' --rerun' : ''}${latest ? ' --latest' : ''}${flags(changes)}`,
       ];
     case 'cancel':
       return [post];
@@ -103,7 +115,9 @@ export function commands(action: Action, target: Target, changes: Changes = {}):
 /** The Job whose retry repairs `job`: its root cause if it is blocked, and otherwise itself. */
 export function rootOf(job: Target): Target {
   const root = job.state === 'blocked' ? job.rootCause : undefined;
-  return root?.uid ? { ns: job.ns, name: root.name, uid: root.uid, why: root.why, actions: job.actions } : job;
+  return root?.uid
+    ? { ns: job.ns, name: root.name, uid: root.uid, why: root.why, cron: root.cron, actions: job.actions }
+    : job;
 }
 
 /** The root of each Job, once. */
@@ -113,6 +127,6 @@ export function rootsOf(jobs: Target[]): Target[] {
 }
 
 /** One command a line, for an action on several objects. */
-export function bulkCommand(action: Action, targets: Target[]): string {
-  return targets.map((target) => commands(action, target)[0]).join('\n');
+export function bulkCommand(action: Action, targets: Target[], latest = false): string {
+  return targets.map((target) => commands(action, target, {}, latest && Boolean(target.cron))[0]).join('\n');
 }

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { areas, columnAt, decode, problems, summarize } from './grid.ts';
+import { areas, columnAt, decode, extendSelection, problems, summarize } from './grid.ts';
 
 const rows = decode({
   states: ['succeeded', 'failed', 'blocked', 'skipped'],
@@ -29,4 +29,13 @@ test('a run belongs to the latest column that is not after it', () => {
     [5, 20, 25, 40, 45].map((time) => columnAt(times, second, time)),
     [-1, 1, 1, 3, 2],
   );
+});
+
+test('a range keeps its anchor, and single times can be added and removed', () => {
+  const times = [1, 2, 3, 4, 5];
+  assert.deepEqual(extendSelection(times, [4], 2, 'range'), [4, 2, 3]);
+  assert.deepEqual(extendSelection(times, [4, 2, 3], 5, 'range'), [4, 5]);
+  assert.deepEqual(extendSelection(times, [4, 2, 3], 3, 'toggle'), [4, 2]);
+  assert.deepEqual(extendSelection(times, [4], 1, 'toggle'), [1, 4]);
+  assert.deepEqual(extendSelection(times, [4, 2], 1), [1]);
 });

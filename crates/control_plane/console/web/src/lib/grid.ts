@@ -1,6 +1,7 @@
 // Reads the compact form of a pipeline, and turns it into a few SVG paths for each step.
-import type { Pipeline, RunState } from '../api/types.ts';
+import type { Pipeline, RunState, StepRun } from '../api/types.ts';
 import { count } from './format.ts';
+import type { Span } from './scale.ts';
 import { RUN_STATES, STATES } from './states.ts';
 
 export interface Cell {
@@ -16,8 +17,8 @@ export function decode({ steps, states }: Pick<Pipeline, 'states'> & { steps: { 
 }
 
 /** For each state, one path of rectangles that cover its cells. Neighbours share a rectangle. */
-export function areas(row: Rows[number], size: number): [RunState, string][] {
-  const paths = new Map<RunState, string>();
+export function areas<State>(row: (State | undefined)[], size: number): [State, string][] {
+  const paths = new Map<State, string>();
   for (let first = 0, end = 1; first < row.length; first = end++) {
     const state = row[first];
     while (end < row.length && row[end] === state) end++;
@@ -42,7 +43,7 @@ export function summarize(states: Rows[number]): string {
 }
 
 export function isProblem(state?: RunState): boolean {
-  return state !== undefined && STATES[state].tone === 'bad';
+  return state !== undefined && (STATES[state].tone === 'bad' || state === 'outdated');
 }
 
 /** The first step with a problem in each column that has one. Steps are in dependency order, so it is a root cause. */
@@ -55,4 +56,39 @@ export function problems(rows: Rows): Cell[] {
 export function columnAt(times: number[], row: Rows[number], time: number): number {
   const exact = times.findLastIndex((at, column) => at === time && row[column]);
   return exact >= 0 ? exact : times.findLastIndex((at, column) => at === time || (at < time && row[column]));
+}
+
+/** The request for the details of a cell. The time of a manual run has a fraction of a second, which `times` lacks. */
+export function detailParams({ steps, times }: Pipeline, { row, column }: Cell) {
+  const since = times[column] ?? 0;
+  return { name: steps[row]?.name, since, until: since + 1000, detail: true };
+}
+
+/** The cell's run in the response to that request. Undefined if it is the response for another cell. */
+export function detailOf(response: Pipeline, { steps, times }: Pipeline, cell: Cell): { run?: StepRun } | undefined {
+  const runs = response.steps.find(({ name }) => name === steps[cell.row]?.name)?.runs;
+  const time = times[cell.column] ?? 0;
+  const first = response.times.indexOf(time);
+  // Several columns can have the same time.
+  const column = first + cell.column - times.indexOf(time);
+  return runs && first >= 0 ? { run: runs.find((run) => run.column === column) } : undefined;
+}
+
+/** Extends a range up to the next scheduled column, because later steps may have later times. */
+export function wholeColumns({ times, manual, emptyTimes }: Pipeline, from: number, to: number): Span {
+  const next = times.find((at, column) => at > to && !manual.includes(column));
+  const isOpen = (emptyTimes[times.indexOf(to)] ?? 0) > 0;
+  return { from, to: next === undefined ? (isOpen ? Infinity : to) : next - 1000 };
+}
+
+/** How a click or a key changes the selected columns: with Shift a range, with Ctrl or Cmd one more or one fewer. */
+export type Extend = 'range' | 'toggle';
+
+/** The selected times after `at` was picked. The first is the anchor of a range. */
+export function extendSelection(times: number[], selected: number[], at: number, how?: Extend): number[] {
+  if (how === 'toggle') return selected.includes(at) ? selected.filter((time) => time !== at) : [at, ...selected];
+  const anchor = how === 'range' ? (selected[0] ?? at) : at;
+  return [
+    ...new Set([anchor, ...times.filter((time) => Math.min(anchor, at) <= time && time <= Math.max(anchor, at))]),
+  ];
 }

@@ -19,6 +19,7 @@ export const SHAPES = {
   arrow: 'M4.8 8h6.4M8.6 5.4L11.2 8l-2.6 2.6',
   ring: 'M8 5.4a2.6 2.6 0 100 5.2 2.6 2.6 0 000-5.2',
   bang: 'M8 4.6v4M8 11.3v.1',
+  again: 'M10.7 9.1a2.9 2.9 0 11-.5-3M10.8 4.6v2.1H8.7',
 };
 
 /** These are drawn on a filled square, so that the origin of a problem stands out from what it blocks. */
@@ -39,6 +40,10 @@ export const STATES: Record<State, { word: string; tone: Tone; shape: Shape }> =
   replaced: { word: 'Replaced', tone: 'bad', shape: 'arrow' },
   missed: { word: 'Missed', tone: 'bad', shape: 'ring' },
   rejected: { word: 'Rejected', tone: 'bad', shape: 'bang' },
+  unknown: { word: 'Unknown', tone: 'plain', shape: 'dashed' },
+  repaired: { word: 'Repaired', tone: 'plain', shape: 'check' },
+  outdated: { word: 'Outdated', tone: 'warn', shape: 'again' },
+  stuck: { word: 'Stuck', tone: 'bad', shape: 'bang' },
   missing: { word: 'Not created', tone: 'plain', shape: 'dashed' },
   failing: { word: 'Failing', tone: 'bad', shape: 'cross' },
   active: { word: 'Active', tone: 'good', shape: 'check' },
@@ -58,12 +63,15 @@ export const RUN_STATES = [
   'missed',
   'rejected',
   'blocked',
+  'outdated',
   'waiting',
   'running',
   'suspended',
   'succeeded',
   'skipped',
   'cancelled',
+  'paused',
+  'unknown',
 ] as const;
 
 /** The `backoffLimit` of a Job that limits failures per index instead. */

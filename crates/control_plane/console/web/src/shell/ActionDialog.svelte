@@ -11,21 +11,26 @@
   import { hasChanges, NO_FIELDS, readFields } from '../lib/changes.ts';
   import { count, dateTime, plural } from '../lib/format.ts';
   import { jobHref, withParams } from '../lib/routes.ts';
-  import { printable } from '../lib/text.ts';
+  import { printable, sentence } from '../lib/text.ts';
   import { overlay, type Proposal } from '../state/overlay.svelte.ts';
   import { router } from '../state/router.svelte.ts';
+  import Advice from '../views/job/Advice.svelte';
   import ChangeFields from './ChangeFields.svelte';
+  import { latestFor, previewRetry, type Preview } from './retryPreview.ts';
 
   const { proposal }: { proposal: Proposal } = $props();
 
-  const { action, targets: proposed, note, affected } = untrack(() => proposal);
+  const { action, targets: proposed, isChain, note, affected } = untrack(() => proposal);
   const { label, noun, effect: consequence, danger } = ACTIONS[action];
   const chosen = proposed.length === 1 ? proposed[0] : undefined;
-  const takesChanges = ['retry', 'rerun', 'run'].includes(action);
+  const repeats = action === 'retry' || action === 'rerun';
+  const takesChanges = repeats || action === 'run';
   const fullName = (target: Target) => (target.ns ? `${target.ns}/${target.name}` : target.name);
 
   let single = $state.raw(chosen && action === 'retry' ? rootOf(chosen) : chosen);
   let fields = $state({ ...NO_FIELDS });
+  let latest = $state(false);
+  let preview = $state.raw<Preview>();
   let running = $state(false);
   let done = $state(0);
   let failures = $state<{ target?: Target; text: string }[]>([]);
@@ -33,37 +38,62 @@
 
   const { changes, problem } = $derived(readFields(fields));
   const subject = $derived(single ? `${noun} ${single.name}` : plural(proposed.length, noun));
-  const lines = $derived(single ? commands(action, single, changes) : [bulkCommand(action, proposed)]);
+  const targets = $derived(single ? [single] : proposed);
+  const lines = $derived(single ? commands(action, single, changes, latest) : [bulkCommand(action, proposed, latest)]);
 
   /** Finds the latest attempt of the root cause. If that has succeeded, only the blocked Job is left to retry. */
   async function findRoot(root?: Target): Promise<void> {
     if (!root || root === chosen) return;
     const url = withParams('/ui/rows/job', { ns: root.ns, name: root.name, uid: root.uid, rows: 0, follow: false });
     const page = await json<JobPage>(url).catch(() => undefined);
-    const latest = page && splitAttempts(page.attempts, root.uid).attempts.at(-1);
-    if (latest) single = latest.state === 'succeeded' ? chosen : latest;
+    const last = page && splitAttempts(page.attempts, root.uid).attempts.at(-1);
+    if (last) single = last.state === 'succeeded' ? chosen : last;
   }
   const rootFound = findRoot(untrack(() => single));
+
+  let previews = 0;
+  async function loadPreview(): Promise<void> {
+    const own = ++previews;
+    preview = undefined;
+    await rootFound;
+    const isStale = () => closed || own !== previews;
+    const result = repeats ? await previewRetry(action, targets, latest, isStale) : undefined;
+    if (!isStale()) preview = result;
+  }
+  let previewed = loadPreview();
 
   async function confirm(close: () => void) {
     if (running) return;
     [done, failures] = [0, problem ? [{ text: problem }] : []];
     if (problem) return;
     running = true;
-    await rootFound;
+    const seen = preview?.warnings ?? [];
+    await previewed;
+    // A confirmation does not count for warnings that arrived after it.
+    if (preview?.warnings.some((warning) => !seen.includes(warning))) {
+      running = false;
+      return;
+    }
     // The dialog may be closed meanwhile, which ends a bulk action after its current request.
-    const [targets, body] = [single ? [single] : proposed, hasChanges(changes) ? changes : undefined];
+    const [all, body] = [targets, changes];
     // A retry includes dependents, which may be in the list too.
     const [retried, warnings]: [string[], string[]] = [[], []];
     const isRetried = (job?: Target) => job && retried.includes(`${job.ns}/${job.retryOf ?? job.name}`);
     let result: ActionResult | undefined;
-    for (const target of targets) {
-      if (closed) break;
+    for (const target of all) {
+      if (closed || (isChain && failures.length > 0)) break;
       const { ns, name, uid } = target;
       try {
         if (!isRetried(target)) {
-          result = await post<ActionResult>(withParams(`/ui/api/actions/${action}`, { ns, name, uid }), body);
-          warnings.push(...(result.warnings ?? []).map((warning) => `Warning: ${warning}`));
+          result = await post<ActionResult>(withParams(`/ui/api/actions/${action}`, { ns, name, uid }), {
+            ...body,
+            ...latestFor(target, latest),
+          });
+          warnings.push(
+            ...(result.warnings ?? [])
+              .filter((warning) => !seen.includes(warning))
+              .map((warning) => `Warning: ${warning}`),
+          );
           retried.push(...(result.retried ?? []).map((name) => `${ns}/${name}`));
         }
         done++;
@@ -74,8 +104,8 @@
       failures = failures.filter(({ target }) => !isRetried(target));
     }
     running = false;
-    const nouns = plural(targets.length, noun);
-    if (done < targets.length) {
+    const nouns = plural(all.length, noun);
+    if (done < all.length) {
       if (closed) overlay.toast = { text: `Done for ${done} of ${nouns}. ${failures[0]?.text ?? ''}`, failed: true };
       return;
     }
@@ -102,6 +132,7 @@
   {#if single?.ns}<p class="muted">
       Namespace: {single.ns}{#if single.scheduled}. Scheduled for {dateTime(
           single.scheduled,
+          single.scheduledZone,
         )}{/if}{#if single !== chosen}. This Job is the root cause that blocks {chosen?.name}.{/if}
     </p>{/if}
   {#if action === 'retry' && single?.why}
@@ -118,9 +149,35 @@
     {/if}
     {note}
   </p>
-  {#if !single}<NameList label="Affected {noun}s" names={proposed.map(fullName)} />{/if}
+  {#if targets.some((target) => target.cron) && repeats}
+    <label class="cluster">
+      <input type="checkbox" disabled={running} bind:checked={latest} onchange={() => (previewed = loadPreview())} />Use
+      each CronJob’s current template <code>--latest</code>
+    </label>
+  {/if}
+  {#if repeats}
+    <div class="stack" role="status">
+      {#if preview && preview.warnings.length > 2}
+        <div class="callout stack" data-tone="warn">
+          <strong>{plural(preview.warnings.length, 'warning')}</strong><NameList
+            label="Warnings"
+            names={preview.warnings}
+          />
+        </div>
+      {:else}
+        {#each preview?.warnings ?? [] as text (text)}<p class="callout" data-tone="warn">
+            <Advice text={sentence(text)} />
+          </p>{/each}
+      {/if}
+      <p class="caption">
+        {preview ? `${plural(preview.jobs.length, 'Job')} will run again` : 'Checking what will run…'}
+      </p>
+    </div>
+  {/if}
+  {#if preview?.jobs.length}<NameList label="Jobs that run again" names={preview.jobs} />
+  {:else if !single}<NameList label="Affected {noun}s" names={proposed.map(fullName)} />{/if}
   {#if affected?.length}<NameList label="Affected Pods" names={affected} />{/if}
-  {#if single && takesChanges}<ChangeFields target={single} isCron={action === 'run'} bind:fields />{/if}
+  {#if single && takesChanges}<ChangeFields target={single} isCron={action === 'run'} {latest} bind:fields />{/if}
   {#if single?.cron && hasChanges(changes)}
     <p class="callout" data-tone="warn">
       The next runs of {single.cron} keep the old values. To change them too:
@@ -137,7 +194,9 @@
     </p>
   {:else if failures.length > 0}
     <div class="stack" role="alert" data-tone="bad">
-      <strong class="toned">{failures.length} failed, {done} done</strong>
+      <strong class="toned">
+        {failures.length} failed, {done} done{isChain ? '; the rest was not attempted' : ''}
+      </strong>
       <NameList label="Errors" names={failures.map(({ text }) => text)} />
     </div>
   {/if}
@@ -150,7 +209,7 @@
           ? action === 'cancel'
             ? 'Cancel Job'
             : label + (changes.memory ? ` with ${printable(changes.memory)}` : '')
-          : `${label} ${subject}`}
+          : `${action === 'run' ? 'Run' : label} ${subject}`}
       </button>
     {/if}
   {/snippet}

@@ -9,18 +9,25 @@
   import { withParams } from '../lib/routes.ts';
   import { printable, shellWord } from '../lib/text.ts';
 
-  let { target, isCron, fields = $bindable() }: { target: Target; isCron: boolean; fields: Fields } = $props();
+  let {
+    target,
+    isCron,
+    latest,
+    fields = $bindable(),
+  }: { target: Target; isCron: boolean; latest: boolean; fields: Fields } = $props();
 
   let object = $state.raw<Manifest['object']>();
+  let prefilled: string | undefined;
   let explanation = $state.raw<Explanation>();
 
   // These are only hints, so the dialog works without them.
   $effect(() => {
     const { ns, name, uid } = target;
     const controller = new AbortController();
-    const get = <T,>(path: string) =>
-      json<T>(withParams(path, isCron ? { ns, cron: name } : { ns, name, uid }), { signal: controller.signal });
-    get<Manifest>('/ui/api/spec').then(
+    const template = isCron ? name : latest ? target.cron : undefined;
+    const get = <T,>(path: string, cron?: string) =>
+      json<T>(withParams(path, cron ? { ns, cron } : { ns, name, uid }), { signal: controller.signal });
+    get<Manifest>('/ui/api/spec', template).then(
       (manifest) => (object = manifest.object),
       () => undefined,
     );
@@ -32,7 +39,7 @@
     return () => controller.abort();
   });
 
-  const spec = $derived(isCron ? object?.spec?.jobTemplate?.spec : object?.spec);
+  const spec = $derived(object?.spec?.jobTemplate?.spec ?? object?.spec);
   const pod = $derived(spec?.template?.spec);
   const containers = $derived([...(pod?.containers ?? []), ...(pod?.initContainers ?? [])]);
   const chosen = $derived(fields.container || explanation?.failures[0]?.container);
@@ -49,10 +56,18 @@
     args: container?.args?.map(shellWord).join(' '),
   });
 
-  const ranOutOfMemory = $derived(target.state !== 'succeeded' && explanation?.failures[0]?.reason === 'OOMKilled');
+  // The current template may already have more memory, which a suggestion must not replace.
+  const ranOutOfMemory = $derived(
+    !latest && target.state !== 'succeeded' && explanation?.failures[0]?.reason === 'OOMKilled',
+  );
   $effect(() => {
     const suggested = ranOutOfMemory && explanation?.memory.suggested;
-    if (suggested) untrack(() => (fields.memory ||= suggested));
+    if (!suggested) return;
+    untrack(() => (fields.memory ||= suggested));
+    prefilled = suggested;
+  });
+  $effect(() => {
+    if (latest && untrack(() => fields.memory) === prefilled) fields.memory = '';
   });
 
   // The request names the container whose values are shown.

@@ -54,7 +54,7 @@
     role="switch"
     aria-checked={displayZone.utc}
     aria-keyshortcuts="z"
-    title="Show times in UTC instead of your time zone"
+    title="Show all times in UTC, instead of your time zone or the schedule’s"
     onclick={displayZone.toggle}
   >
     UTC

@@ -6,6 +6,8 @@ export interface Proposal {
   action: Action;
   /** Fixed when the dialog opens: the action hits exactly what is listed. */
   targets: Target[];
+  /** Each target needs those before it, so the first failure ends the action. */
+  isChain?: boolean;
   note?: string;
   /** Other objects that the action affects, such as the Pods of a drained node. */
   affected?: string[];

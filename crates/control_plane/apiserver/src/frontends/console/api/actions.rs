@@ -32,6 +32,7 @@ const EVICTIONS_AT_ONCE: usize = 32;
 words!(
     /// `POST /ui/api/actions/ACTION?ns=&name=&uid=` returns an `ActionResult`. Nodes and queues have no `ns`.
     /// `retry`, `rerun` and `run` take `Changes` as an optional body, because the values of variables must stay out of URLs.
+    /// That of `retry` and `rerun` may also have the booleans `latest` and `dryRun`.
     /// `cancel` makes the Job fail as cancelled, and does not delete it. `retry` also works on a deleted Job.
     /// `drain` cordons the node and evicts its Pods, without waiting for them.
     #[derive(Deserialize)]

@@ -123,6 +123,17 @@ impl Call {
         (uid.is_empty() || job.uid() == uid).then_some(job)
     }
 
+    /// One attempt in the request's namespace, live or from its record. `None` if it is gone, or `uid` is empty.
+    pub async fn attempt(&self, name: &str, uid: &str) -> Result<Option<Job>, StatusError> {
+        if uid.is_empty() {
+            return Ok(None);
+        }
+        match history::find(self.registry(), &self.ctx, &self.params.namespace, name, uid).await {
+            Err(error) if error.is_not_found() => Ok(None),
+            found => Ok(Some(found?.job)),
+        }
+    }
+
     /// The Job that `ns`, `name` and `uid` select: the live one, or else its record.
     ///
     /// # Errors

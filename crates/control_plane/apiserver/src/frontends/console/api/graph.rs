@@ -210,8 +210,7 @@ fn edges(nodes: &BTreeMap<String, Option<Job>>) -> Vec<GraphEdge> {
     let mut edges = Vec::new();
     for (to, job) in nodes.iter().filter_map(|(name, job)| Some((name, job.as_ref()?))) {
         for on in dependency::of(job).into_iter().filter(|on| nodes.contains_key(&on.name)) {
-            let state =
-                upstream::recorded(job, &on.name).map_or(dependency::STATE_WAITING, |known| known.state.as_str());
+            let state = upstream::edge_state(job, &on, nodes[&on.name].as_ref());
             edges.push(GraphEdge { from: on.name, to: to.clone(), condition: on.condition, state: state.to_owned() });
         }
     }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use api::meta::{Object, key_of};
 use api::status::StatusError;
-use api::{dependency, files, indexes, job_record, retry, time, verdict};
+use api::{dependency, files, indexes, job_changes, job_record, retry, time, verdict};
 use apiserver_files::log_archive::Runs;
 use proto::batch_v1::Job;
 use proto::core_v1::{Event, Pod};
@@ -16,10 +16,11 @@ use super::call::{Call, Subject, decode, derived_prefix, millis, non_empty};
 use super::contract::{Time, responses};
 use super::graph::{self, Graph};
 use super::jobs::{self, JobRow, JobSummary};
+use super::outdated::{self, Outdated};
 use super::pods::{self, PodSummary, PodsWindow, Strip};
 use super::summaries::Table;
-use crate::services::history;
 use crate::services::queues::Places;
+use crate::services::{history, lineage};
 
 const ATTEMPTS_MAX: usize = 20;
 const EVENTS_MAX: usize = 20;
@@ -49,6 +50,9 @@ responses!(
         has_graph: bool,
         /// Whether it collects files.
         collects: bool,
+        /// The digests of the uploads that this attempt ran. `GET /ui/api/result` takes them too.
+        uploads: Vec<String>,
+        outdated: Option<Outdated>,
         may_read_logs: bool,
         /// What was left out of its record.
         cut: Vec<String>,
@@ -141,6 +145,7 @@ pub(super) async fn compute(
     let may_read_logs = call.may::<Pod>("get", "log", namespace, "");
     let is_awaited = || call.may_list::<Job>(namespace) && has_dependents(call, job_table, &job);
     let live_row = || jobs::placed_row(call, &job, &mut Places::new(call.registry(), &call.ctx));
+    let outdated = lineage::outdated(call.registry(), &call.ctx, &job).filter(|outdated| outdated.job == job.name());
     let mut page = JobPage {
         attempts: attempts(call, &job).await?,
         graph: if call.params.graph { Some(graph::compute(call, &job, job_table, deleted_jobs).await?) } else { None },
@@ -153,6 +158,8 @@ pub(super) async fn compute(
         containers: containers(&job),
         has_graph: !dependency::of(&job).is_empty() || is_awaited(),
         collects: files::results_id(&job).is_some(),
+        uploads: job_changes::uploads(&job).into_iter().map(str::to_owned).collect(),
+        outdated: outdated::of(call, outdated).await?,
         may_read_logs,
         cut: cut.unwrap_or_default(),
         events: None,

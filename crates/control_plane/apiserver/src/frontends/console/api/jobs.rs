@@ -9,7 +9,7 @@ use api::status::StatusError;
 use api::time::{self, Instant};
 use api::verdict::{self, Verdict};
 use api::why::unsent_data;
-use api::{dependency, job_record, restore, retry};
+use api::{cron_local_time, dependency, job_record, restore, retry};
 use proto::batch_v1::Job;
 use proto::raftsman_v1::HistoryListRequest;
 
@@ -21,13 +21,13 @@ use super::queues::{self, QueuePosition};
 use super::summaries::{Entry, Summary, Table};
 use super::verdicts::{RunState, RunTime, RunVerdict, state_of};
 use super::window::Window;
-use crate::services::history;
+use crate::services::history::{self, ScheduledZone};
 use crate::services::queues::Places;
 
-/// In the order of `sort=state`, which does not separate the last three.
-const STATES: [RunState; 9] = {
+/// In the order of `sort=state`, which does not separate the last five.
+const STATES: [RunState; 11] = {
     use RunState::*;
-    [Failed, Replaced, Blocked, Waiting, Running, Suspended, Succeeded, Skipped, Cancelled]
+    [Failed, Replaced, Blocked, Waiting, Running, Suspended, Succeeded, Skipped, Cancelled, Paused, Repaired]
 };
 
 responses!(
@@ -36,12 +36,13 @@ responses!(
     /// - `ns`: empty means every namespace that the caller may list.
     /// - `state`: comma-separated.
     /// - `q`: words that must all occur in the namespace, name or `why`, ignoring case.
-    /// - `sort`: `created`, `name`, `duration`, or `state`, which puts failed Jobs first unless a retry has succeeded.
+    /// - `sort`: `created`, `name`, `duration`, or `state`, which puts failed Jobs first.
     ///   A leading `-` reverses. The default is `-created`.
     ///
     /// `GET /ui/rows/history?ns=&state=&q=&cron=&label=&cause=&since=&until=&scheduledSince=&scheduledUntil=&sort=&from=&rows=`
     /// has the records of Jobs that have ended, deleted or not, newest first, and no `counts`. `sort=scheduled` orders by
     /// scheduled time. `label` is a label selector. The four times are inclusive bounds of the end and of the scheduled time.
+    /// With `local=true`, the latter two are dates and times in each run's own time zone, encoded as if that were UTC.
     pub(super) struct JobsWindow {
         #[serde(flatten)]
         window: Window<JobRow, RunState>,
@@ -64,6 +65,8 @@ responses!(
         root_cause: Option<RunVerdict>,
         /// The time that a run of a CronJob is for.
         scheduled: Option<Time>,
+        /// The offset from UTC with which its program saw that time, such as `+01:00`.
+        scheduled_zone: Option<String>,
         /// What this retry or manual run changed, such as `memory=8Gi`.
         changes: Option<Vec<String>>,
         /// The milliseconds that it has run, without suspensions. While that grows, `runningSince` replaces it.
@@ -97,13 +100,20 @@ responses!(
     }
 );
 
+/// See [`retry::order`].
+type AttemptOrder = (Option<Instant>, u64);
+
 pub(super) struct JobSummary {
+    uid: Box<str>,
     state: RunState,
     created: i64,
     run_time: RunTime,
     pub cron: Option<Box<str>>,
     pub depends_on: Box<[String]>,
     is_retry: bool,
+    attempt: AttemptOrder,
+    /// It has not finished, and cannot start without a person.
+    pub has_obstacle: bool,
     /// `namespace/name reason why`, in lower case.
     text: Box<str>,
 }
@@ -114,12 +124,15 @@ impl Summary for JobSummary {
     fn of(job: Job, now: Instant) -> JobSummary {
         let why = verdict::explain(&job, now);
         JobSummary {
+            uid: job.uid().into(),
             state: state_of(&job, now),
             created: millis(&job.meta().creation_timestamp).unwrap_or_default(),
             run_time: RunTime::of(&job, now),
             cron: job_record::cron_job(&job).map(Box::from),
             depends_on: dependency::of(&job).into_iter().map(|on| on.name).collect(),
             is_retry: retry::known_as(&job) != job.name(),
+            attempt: retry::order(&job),
+            has_obstacle: api::why::obstacle::since(&job, now).is_some(),
             text: format!("{} {} {}", job.key(), why.reason, why.line).to_lowercase().into(),
         }
     }
@@ -163,6 +176,7 @@ pub(super) fn row(call: &Call, job: &Job, is_deleted: bool) -> JobRow {
         only_suspended: is_only_suspended(job).then_some(true),
         root_cause: verdict::root_cause(job).map(RunVerdict::of),
         scheduled: millis(&verdict.scheduled_time),
+        scheduled_zone: cron_local_time::of(job).map(|at| at.offset().to_string()),
         changes: status.map(|status| status.changes.clone()).filter(|changes| !changes.is_empty()),
         ran: run_time.ran,
         running_since: run_time.running_since,
@@ -225,16 +239,11 @@ pub(super) fn window(call: &Call, table: &Table<JobSummary>) -> Result<JobsWindo
     let scope = call.scope::<Job>(&params.namespace)?;
     let (snapshot, now) = (table.snapshot(call), call.ctx.now.timestamp_millis());
     let entries = snapshot.within(&scope);
-    let recovered = if column == "state" { recovered(call, &entries) } else { HashMap::new() };
-    let key = |entry: &Entry<JobSummary>, job: &JobSummary| match column {
+    let recovered = recovered(call, &entries);
+    let key = |job: &JobSummary, state| match column {
         "created" => (job.created, Reverse(0)),
         "duration" => (job.run_time.at(now).unwrap_or(-1), Reverse(0)),
-        "state" => {
-            let retried = || recovered.get(&(entry.object.namespace(), known_as(entry))).copied();
-            let is_repaired = STATES[..3].contains(&job.state) && retried() >= Some(job.created);
-            let state = if is_repaired { RunState::Succeeded } else { job.state };
-            (STATES[..6].iter().take_while(|other| **other != state).count() as i64, Reverse(job.created))
-        }
+        "state" => (STATES[..6].iter().take_while(|other| **other != state).count() as i64, Reverse(job.created)),
         _ => (0, Reverse(0)),
     };
     let matching = entries.iter().copied().enumerate().filter_map(|(position, entry)| {
@@ -242,14 +251,24 @@ pub(super) fn window(call: &Call, table: &Table<JobSummary>) -> Result<JobsWindo
         let is_wanted =
             params.matches(&job.text) && (params.cron.is_empty() || job.cron.as_deref() == Some(&params.cron));
         let name = if column == "name" { entry.object.name() } else { "" };
-        is_wanted.then(|| Listed { order: (key(entry, job), name), position, state: job.state, entry })
+        is_wanted.then(|| {
+            let has_live_repair = || recovered.get(&(entry.object.namespace(), known_as(entry))) > Some(&job.attempt);
+            let is_repaired =
+                STATES[..3].contains(&job.state) && (has_live_repair() || has_recorded_repair(call, entry));
+            let state = if is_repaired { RunState::Repaired } else { job.state };
+            Listed { order: (key(job, state), name), position, state, entry }
+        })
     });
     let order = |a: &Listed<'_>, b: &Listed<'_>| {
         if is_reversed { b.order.cmp(&a.order) } else { a.order.cmp(&b.order) }.then(a.position.cmp(&b.position))
     };
     let window = Window::of(matching.collect(), params, |listed| listed.state, order);
     let mut places = Places::new(call.registry(), &call.ctx);
-    Ok(JobsWindow { window: window.map(|listed| placed_row(call, &decode(&listed.entry.object), &mut places)) })
+    let row = |listed: Listed<'_>| {
+        let row = placed_row(call, &decode(&listed.entry.object), &mut places);
+        if listed.state == RunState::Repaired { JobRow { state: listed.state, ..row } } else { row }
+    };
+    Ok(JobsWindow { window: window.map(row) })
 }
 
 /// The row of a live Job, with its place in its queue.
@@ -262,17 +281,27 @@ pub(super) fn known_as(entry: &Entry<JobSummary>) -> &str {
     Some(entry.object.field("status.retryOf")).filter(|first| !first.is_empty()).unwrap_or(entry.object.name())
 }
 
-/// When the latest successful retry of each Job was created, by namespace and name. Such a failure needs no attention.
-fn recovered<'a>(call: &Call, entries: &[&'a Entry<JobSummary>]) -> HashMap<(&'a str, &'a str), i64> {
+/// The latest live retry of each Job that left nothing to do, by namespace and name.
+fn recovered<'a>(call: &Call, entries: &[&'a Entry<JobSummary>]) -> HashMap<(&'a str, &'a str), AttemptOrder> {
     let mut latest = HashMap::new();
     for &entry in entries {
         let job = entry.summary(call);
-        if job.is_retry && job.state == RunState::Succeeded {
-            let created = latest.entry((entry.object.namespace(), known_as(entry))).or_insert(job.created);
-            *created = job.created.max(*created);
+        if job.is_retry && matches!(job.state, RunState::Succeeded | RunState::Skipped) {
+            let attempt = latest.entry((entry.object.namespace(), known_as(entry))).or_insert(job.attempt);
+            *attempt = job.attempt.max(*attempt);
         }
     }
     latest
+}
+
+/// The retry that repaired a Job may have been deleted before it.
+fn has_recorded_repair(call: &Call, entry: &Entry<JobSummary>) -> bool {
+    let namespace = call.registry().namespace_uid(entry.object.namespace()).unwrap_or_default();
+    let index = call.registry().history.index();
+    let latest = index
+        .namespace(&namespace)
+        .and_then(|records| Some(records.latest_attempt(records.find(entry.object.name(), &entry.summary(call).uid)?)));
+    latest.is_some_and(|latest| latest.verdict.is_success())
 }
 
 struct Listed<'a> {
@@ -306,14 +335,15 @@ pub(super) async fn history(call: &Call) -> Result<JobsWindow, StatusError> {
         limit: params.rows.max(1) as u32,
         ..HistoryListRequest::default()
     };
-    let mut page = history::list(call.registry(), &call.ctx, &request).await?;
+    let zone = if params.local { ScheduledZone::Own } else { ScheduledZone::Utc };
+    let mut page = history::list_in(call.registry(), &call.ctx, &request, zone).await?;
     if request.verdicts.is_empty() && !params.states.is_empty() {
         page = Default::default();
     }
     let mut total = params.from as u64 + page.records.len() as u64 + page.remaining;
     if page.records.is_empty() && params.from > 0 {
-        let first =
-            history::list(call.registry(), &call.ctx, &HistoryListRequest { skip: 0, limit: 1, ..request }).await?;
+        let request = HistoryListRequest { skip: 0, limit: 1, ..request };
+        let first = history::list_in(call.registry(), &call.ctx, &request, zone).await?;
         total = total.min(first.records.len() as u64 + first.remaining);
     }
     let jobs = page.records.iter().filter_map(|record| record.job.as_ref()).take(params.rows);

@@ -13,6 +13,7 @@
 mod actions;
 mod call;
 mod contract;
+mod cron_groups;
 mod crons;
 mod download;
 mod explanation;
@@ -24,6 +25,7 @@ mod log_lines;
 mod logs;
 mod manifest;
 mod nodes;
+mod outdated;
 mod params;
 mod pipeline;
 mod pods;

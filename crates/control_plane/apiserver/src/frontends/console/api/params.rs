@@ -52,6 +52,7 @@ pub(super) struct Params {
     pub follow: bool,
     pub graph: bool,
     pub detail: bool,
+    pub local: bool,
 }
 
 impl Params {
@@ -95,6 +96,7 @@ impl Params {
             tail: number("tail", &text("tail"), TAIL_MAX)?.unwrap_or(TAIL_DEFAULT),
             follow: flag("follow", &text("follow"))?.unwrap_or(true),
             graph: flag("graph", &text("graph"))?.unwrap_or(false),
+            local: flag("local", &text("local"))?.unwrap_or(false),
             detail: flag("detail", &text("detail"))?.unwrap_or(false),
         };
         if !params.namespace.is_empty() && !api::names::dns_label(&params.namespace).is_empty() {

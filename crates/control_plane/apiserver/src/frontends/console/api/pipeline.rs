@@ -1,20 +1,32 @@
 //! `GET /ui/rows/pipeline`: the grid of `services::pipeline`, at a few bytes for each run.
 
+use api::meta::key_of;
+use api::schedule::Schedule;
 use api::status::StatusError;
 use api::time;
-use api::verdict::Verdict;
+use proto::batch_v1::{CronJob, Job};
+use proto::core_v1::Pod;
 use proto::raftsman_v1::{PipelineRequest, PipelineRun, PipelineStep};
 
 use super::actions::Actions;
-use super::call::{Call, millis, non_empty};
+use super::call::{Call, decode, millis, non_empty};
 use super::contract::{Time, responses};
-use super::crons;
+use super::crons::{self, Upstream};
 use super::jobs::{self, JobRow};
+use super::outdated::{self, Outdated};
 use super::verdicts::{self, RunState, RunVerdict};
-use crate::services::{history, pipeline};
+use crate::services::pipeline;
 
 /// The columns of a request for details, which reads a record for each.
 const DETAILS_MAX: u32 = 10;
+/// The states of cells, in the order of their letters.
+const STATES: [RunState; 13] = {
+    use RunState::*;
+    [
+        Succeeded, Failed, Blocked, Skipped, Replaced, Cancelled, Missed, Rejected, Waiting, Running, Paused, Unknown,
+        Outdated,
+    ]
+};
 
 responses!(
     /// `GET /ui/rows/pipeline?ns=&name=&since=&until=&columns=&detail=`: the latest `columns` scheduled times of a CronJob and
@@ -26,6 +38,11 @@ responses!(
         times: Vec<Time>,
         /// The columns that are manual runs.
         manual: Vec<usize>,
+        /// From the first start to the last end in each column, or -1.
+        seconds: Vec<i64>,
+        /// For each column, 0 if it has runs, and otherwise the number of scheduled times that it stands for.
+        empty_times: Vec<u32>,
+        may_read_logs: bool,
         /// The state for each letter: `a` is the first.
         states: Vec<RunState>,
         has_older: bool,
@@ -36,9 +53,11 @@ responses!(
         name: String,
         uid: String,
         schedule: String,
-        time_zone: Option<String>,
+        time_zone: String,
         paused: bool,
-        depends_on: Vec<String>,
+        /// Absent while it is paused.
+        next: Option<Time>,
+        after: Vec<Upstream>,
         /// One letter of `Pipeline.states` for each column, in upper case if the run was retried. A space: nothing is known.
         cells: String,
         /// The duration in each column, or -1.
@@ -56,6 +75,9 @@ responses!(
         changes: Vec<String>,
         /// Absent if neither the Job nor its record exists.
         job: Option<JobRow>,
+        outdated: Option<Outdated>,
+        /// A failed Pod of this run, or of its root cause if it is blocked.
+        failed_pod: Option<String>,
     }
 );
 
@@ -68,21 +90,26 @@ pub(super) async fn compute(call: &Call) -> Result<Pipeline, StatusError> {
         from: params.since.map(time::to_time),
         to: params.until.map(time::to_time),
         limit: if params.detail { DETAILS_MAX } else { params.columns },
+        empty_columns: !params.detail,
     };
     let mut grid = pipeline::get(call.registry(), &call.ctx, &request).await?;
     grid.steps.retain(|step| !params.detail || step.name == params.name);
     let mut steps = Vec::new();
     for step in grid.steps {
         let (cells, seconds) = compact(&step, grid.columns.len());
+        let cached = call.cache::<CronJob>().get(&key_of(&params.namespace, &step.name));
+        let cron_job: CronJob = cached.map(|object| decode(&object)).unwrap_or_default();
+        let schedule = Schedule::of(&cron_job).ok().filter(|_| !step.suspended);
         steps.push(Step {
             runs: if params.detail { Some(details(call, &step.runs).await?) } else { None },
             actions: crons::actions(call, &params.namespace, &step.name, step.suspended),
             name: step.name,
             uid: step.uid,
             schedule: step.schedule,
-            time_zone: non_empty(&step.time_zone),
+            time_zone: non_empty(&step.time_zone).unwrap_or_else(|| "UTC".to_owned()),
             paused: step.suspended,
-            depends_on: step.depends_on,
+            next: schedule.and_then(|schedule| schedule.next_after(call.ctx.now)).map(|at| at.timestamp_millis()),
+            after: crons::after(&cron_job),
             cells,
             seconds,
         });
@@ -92,7 +119,10 @@ pub(super) async fn compute(call: &Call) -> Result<Pipeline, StatusError> {
         steps,
         times: grid.columns.iter().map(|column| millis(&column.time).unwrap_or_default()).collect(),
         manual: manual.map(|(position, _)| position).collect(),
-        states: Verdict::ALL.map(verdicts::state).into(),
+        seconds: grid.columns.iter().map(|column| column.duration_seconds.unwrap_or(-1)).collect(),
+        empty_times: grid.columns.iter().map(|column| column.empty_times).collect(),
+        may_read_logs: call.may::<Pod>("get", "log", &params.namespace, ""),
+        states: STATES.into(),
         has_older: grid.has_older,
         omitted_steps: grid.omitted_steps,
     })
@@ -102,9 +132,9 @@ pub(super) async fn compute(call: &Call) -> Result<Pipeline, StatusError> {
 fn compact(step: &PipelineStep, columns: usize) -> (String, Vec<i64>) {
     let (mut cells, mut seconds) = (vec![' '; columns], vec![-1; columns]);
     for run in step.runs.iter().filter(|run| (run.column as usize) < columns) {
-        let verdict = run.verdict.as_ref().map(Verdict::stored);
+        let state = verdicts::cell_state(run);
         let letters = if run.attempts > 1 { 'A'..='Z' } else { 'a'..='z' };
-        let letter = letters.zip(Verdict::ALL).find(|(_, other)| Some(*other) == verdict);
+        let letter = letters.zip(STATES).find(|(_, other)| Some(*other) == state);
         cells[run.column as usize] = letter.map_or(' ', |(letter, _)| letter);
         seconds[run.column as usize] = run.duration_seconds.unwrap_or(-1);
     }
@@ -114,28 +144,34 @@ fn compact(step: &PipelineStep, columns: usize) -> (String, Vec<i64>) {
 async fn details(call: &Call, runs: &[PipelineRun]) -> Result<Vec<StepRun>, StatusError> {
     let mut details = Vec::new();
     for run in runs {
-        let Some(verdict) = &run.verdict else { continue };
-        let job = match verdict.uid.as_str() {
-            "" => None,
-            uid => match history::find(call.registry(), &call.ctx, &call.params.namespace, &verdict.job, uid).await {
-                Err(error) if error.is_not_found() => None,
-                found => Some(jobs::recorded_row(call, &found?.job)),
-            },
+        let Some((verdict, state)) = run.verdict.as_ref().zip(verdicts::cell_state(run)) else { continue };
+        let job = call.attempt(&verdict.job, &verdict.uid).await?;
+        let failed_pod = match (state, &run.root_cause) {
+            (RunState::Blocked, Some(root)) => call.attempt(&root.job, &root.uid).await?.as_ref().and_then(failed_pod),
+            (RunState::Failed, _) => job.as_ref().and_then(failed_pod),
+            _ => None,
         };
         details.push(StepRun {
             column: run.column,
-            verdict: RunVerdict::of(verdict),
+            verdict: RunVerdict::of(verdict).with_state(state),
             root_cause: run.root_cause.as_ref().map(RunVerdict::of),
             attempts: run.attempts,
             changes: run.changes.clone(),
-            job,
+            job: job.map(|job| jobs::recorded_row(call, &job)),
+            outdated: outdated::of(call, run.outdated.clone()).await?,
+            failed_pod,
         });
     }
     Ok(details)
 }
 
+fn failed_pod(job: &Job) -> Option<String> {
+    non_empty(&job.status.as_ref()?.failures.first()?.last_pod)
+}
+
 #[cfg(test)]
 mod tests {
+    use api::verdict::Verdict;
     use proto::batch_v1::JobVerdict;
 
     use super::*;
@@ -156,5 +192,30 @@ mod tests {
         ];
         let step = PipelineStep { runs, ..PipelineStep::default() };
         assert_eq!(compact(&step, 5), ("A bg ".to_owned(), vec![0, -1, 7, -1, -1]));
+    }
+
+    #[test]
+    fn paused_unknown_and_outdated_runs_have_states_of_their_own() {
+        let run = |verdict: Verdict, reason: &str| PipelineRun {
+            verdict: Some(JobVerdict {
+                verdict: verdict.word().into(),
+                reason: reason.into(),
+                ..JobVerdict::default()
+            }),
+            ..PipelineRun::default()
+        };
+        let blocked =
+            |reason| PipelineRun { root_cause: run(Verdict::Missed, reason).verdict, ..run(Verdict::Blocked, "") };
+        for (run, expected) in [
+            (run(Verdict::Missed, api::cron_gaps::SUSPENDED), RunState::Paused),
+            (run(Verdict::Missed, api::cron_records::NOT_FOUND), RunState::Unknown),
+            (blocked(api::cron_gaps::SUSPENDED), RunState::Paused),
+            (blocked(api::cron_gaps::CONCURRENCY_LIMIT), RunState::Blocked),
+            (PipelineRun { outdated: Some(Default::default()), ..run(Verdict::Succeeded, "") }, RunState::Outdated),
+        ] {
+            let (cells, _) = compact(&PipelineStep { runs: vec![run], ..PipelineStep::default() }, 1);
+            assert_eq!(STATES[usize::from(cells.as_bytes()[0] - b'a')], expected);
+        }
+        assert!(Verdict::ALL.iter().all(|it| STATES.contains(&verdicts::cell_state(&run(*it, "")).unwrap())));
     }
 }

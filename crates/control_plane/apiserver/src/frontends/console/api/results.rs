@@ -1,4 +1,5 @@
-//! `GET /ui/rows/results` lists the files that a Job has collected. `GET /ui/api/result` returns those of one task.
+//! `GET /ui/rows/results` lists the files that a Job has collected. `GET /ui/api/result` returns those of one task,
+//! or an upload that the Job ran.
 
 use std::sync::{Arc, Weak};
 
@@ -120,11 +121,7 @@ pub(super) async fn download(call: Call, downloads: &Downloads) -> Result<Respon
     let (namespace, id) = (call.params.namespace.clone(), call.params.result.clone());
     audit::namespace(&namespace);
     let job = call.subject().await?.job;
-    let results = list(&call, &job, Id::parse(&id).index.map(|index| index.to_string())).await?;
-    let Some(result) = results.into_iter().find(|result| result.id == id) else {
-        let message = format!("Job {} has no such result; it may have expired or been replaced", job.name());
-        return Err(status::failure(404, "NotFound", message));
-    };
+    let file = download_name(&call, &job, &id).await?;
     audit::annotate(files::RESULT_ANNOTATION, &id);
     let running = downloads.begin(&call.ctx.identity.name)?;
     let at = BundleRef { namespace, id, ..BundleRef::default() };
@@ -143,9 +140,23 @@ pub(super) async fn download(call: Call, downloads: &Downloads) -> Result<Respon
     let headers = [
         (CONTENT_TYPE, "application/x-tar".to_owned()),
         (CONTENT_LENGTH, bundle::chunk::bytes(&index).to_string()),
-        (CONTENT_DISPOSITION, format!("attachment; filename=\"{}\"", file_name(&job, &result))),
+        (CONTENT_DISPOSITION, format!("attachment; filename=\"{file}\"")),
     ];
     Ok((headers, Body::from_stream(chunks)).into_response())
+}
+
+/// # Errors
+/// 404 unless the bundle is an upload or a result of the Job.
+async fn download_name(call: &Call, job: &Job, id: &str) -> Result<String, StatusError> {
+    let name = job.name();
+    let (file, problem) = if files::is_digest(id) {
+        (api::job_changes::uploads(job).contains(&id).then(|| format!("{name}-code.tar")), "upload")
+    } else {
+        let results = list(call, job, Id::parse(id).index.map(|index| index.to_string())).await?;
+        let file = results.iter().find(|result| result.id == id).map(|result| file_name(job, result));
+        (file, "result; it may have expired or been replaced")
+    };
+    file.ok_or_else(|| status::failure(404, "NotFound", format!("Job {name} has no such {problem}")))
 }
 
 /// The service's first page, which is longer than any window.

@@ -7,28 +7,47 @@ use api::time::{self, Instant};
 use apiserver_core::auth::audit;
 use axum::body::Body;
 use proto::batch_v1::Job;
-use proto::raftsman_v1::{BackfillRequest, BackfillStep, CronJobRunRequest, JobChanges};
+use proto::raftsman_v1::{BackfillRequest, BackfillStep, CronJobRunRequest, JobRetryWithRequest};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde_json::{Map, Value};
 
 use super::actions::{ActionResult, JobRef};
 use super::call::{Call, millis, options, target};
 use super::contract::{Time, responses};
 use super::params::Params;
 use crate::frontends::rest::{CHANGES_BODY_MAX, Changes, read_body};
+use crate::registry::WriteOptions;
 use crate::services::cron_runs;
 
 /// The notes about single runs that a backfill shows.
 const NOTES_MAX: usize = 3;
 /// The times that it names for each CronJob.
 const TIMES_MAX: usize = 4;
+/// The Jobs that it names as running again.
+const REPEATED_MAX: usize = 200;
 
 async fn read<T: DeserializeOwned + Default>(body: Body) -> Result<T, StatusError> {
     let bytes = read_body(CHANGES_BODY_MAX, body).await?;
     if bytes.is_empty() {
         return Ok(T::default());
     }
-    serde_json::from_slice(&bytes).map_err(|error| status::bad_request(format!("invalid request body: {error}")))
+    serde_json::from_slice(&bytes).map_err(invalid_body)
+}
+
+fn invalid_body(error: impl std::fmt::Display) -> StatusError {
+    status::bad_request(format!("invalid request body: {error}"))
+}
+
+/// The options are in the body, where an older server rejects them. It would ignore a query parameter, and carry out a dry run.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct RetryBody {
+    latest: bool,
+    dry_run: bool,
+    /// Flattening `Changes` itself would let unknown fields pass.
+    #[serde(flatten)]
+    changes: Map<String, Value>,
 }
 
 fn created(job: &Job, message: String, warnings: Vec<String>) -> ActionResult {
@@ -43,8 +62,13 @@ fn authorize_creation(call: &Call) -> Result<(), StatusError> {
 
 pub(super) async fn retry(call: &Call, body: Body, rerun: bool) -> Result<ActionResult, StatusError> {
     let (Params { name, uid, .. }, permit) = (&call.params, call.permit::<Job>("create", "retry")?);
-    let changes = JobChanges::from(read::<Changes>(body).await?);
-    let retried = call.registry().retry_with(&call.ctx, permit, uid, &changes, rerun, &options()).await?;
+    let RetryBody { latest, dry_run, changes } = read(body).await?;
+    if dry_run {
+        audit::dry_run();
+    }
+    let changes = Some(serde_json::from_value::<Changes>(changes.into()).map_err(invalid_body)?.into());
+    let request = JobRetryWithRequest { uid: uid.clone(), changes, rerun, latest, ..JobRetryWithRequest::default() };
+    let retried = call.registry().retry_as(&call.ctx, permit, &request, &WriteOptions { dry_run, ..options() }).await?;
     let jobs = retried.jobs.items;
     let job = jobs.first().ok_or_else(|| status::internal_error("the retry created no Job"))?;
     let dependents = match jobs.len() - 1 {
@@ -77,12 +101,16 @@ pub(super) struct Backfill {
     to: Time,
     parallel: u32,
     skip_succeeded: bool,
+    #[serde(default)]
+    rerun: bool,
     dry_run: bool,
 }
 
 responses!(
     pub(super) struct BackfillResult {
         steps: Vec<BackfillCounts>,
+        /// The first 200 Jobs that are new attempts of existing ones.
+        repeated: Vec<String>,
         warnings: Vec<String>,
     }
 
@@ -100,7 +128,7 @@ responses!(
 
 pub(super) async fn backfill(call: &Call, body: Body) -> Result<BackfillResult, StatusError> {
     authorize_creation(call)?;
-    let Backfill { cron_jobs, from, to, parallel, skip_succeeded, dry_run } = read(body).await?;
+    let Backfill { cron_jobs, from, to, parallel, skip_succeeded, rerun, dry_run } = read(body).await?;
     if dry_run {
         audit::dry_run();
     }
@@ -112,16 +140,19 @@ pub(super) async fn backfill(call: &Call, body: Body) -> Result<BackfillResult, 
         to: text(to),
         parallelism: parallel,
         skip_succeeded,
+        rerun,
         dry_run: Vec::from_iter(dry_run.then(|| "All".to_owned())),
     };
     let response = cron_runs::backfill(call.registry(), &call.ctx, &request).await?;
     let runs = response.steps.iter().flat_map(|step| &step.runs);
+    let repeated =
+        runs.clone().filter(|run| run.state == "Retried").take(REPEATED_MAX).map(|run| run.job.clone()).collect();
     let mut notes = runs.map(|run| &run.message).filter(|note| !note.is_empty());
     let mut warnings: Vec<String> = response.warnings.iter().chain(notes.by_ref().take(NOTES_MAX)).cloned().collect();
     warnings.extend(
         Some(notes.count()).filter(|more| *more > 0).map(|more| format!("{more} more such notes are not shown")),
     );
-    Ok(BackfillResult { steps: response.steps.iter().map(summary).collect(), warnings })
+    Ok(BackfillResult { steps: response.steps.iter().map(summary).collect(), repeated, warnings })
 }
 
 fn summary(step: &BackfillStep) -> BackfillCounts {

@@ -2,15 +2,23 @@
 
 use api::job_state::{self, JobState};
 use api::time::Instant;
-use api::verdict::Verdict;
+use api::verdict::{self, Verdict};
+use api::{cron_gaps, cron_records};
 use chrono::{SubsecRound, TimeDelta};
 use proto::batch_v1::{Job, JobVerdict};
+use proto::raftsman_v1::PipelineRun;
 
 use super::call::{millis, non_empty};
 use super::contract::{Time, responses, words};
 
 words!(
-    /// A verdict of `api::verdict`. `suspended` is a Job that waits because it is suspended.
+    /// A verdict of `api::verdict`, or a special case of one:
+    ///
+    /// - `suspended`: it waits because it is suspended.
+    /// - `paused`: it was missed during a pause of its CronJob, or is blocked by such a time.
+    /// - `unknown`: no record says whether it ran.
+    /// - `repaired`: it failed, and a later attempt has succeeded. Only in the list of live Jobs.
+    /// - `outdated`: it succeeded, and its input has been replaced since. Not in lists of Jobs.
     pub(super) enum RunState {
         Succeeded,
         Failed,
@@ -23,6 +31,10 @@ words!(
         Waiting,
         Running,
         Suspended,
+        Paused,
+        Unknown,
+        Repaired,
+        Outdated,
     }
 );
 
@@ -38,7 +50,7 @@ responses!(
     }
 );
 
-pub(super) fn state(verdict: Verdict) -> RunState {
+fn state(verdict: Verdict) -> RunState {
     match verdict {
         Verdict::Succeeded => RunState::Succeeded,
         Verdict::Failed => RunState::Failed,
@@ -53,18 +65,40 @@ pub(super) fn state(verdict: Verdict) -> RunState {
     }
 }
 
+fn is_paused(run: &JobVerdict) -> bool {
+    Verdict::stored(run) == Verdict::Missed && run.reason == cron_gaps::SUSPENDED
+}
+
+pub(super) fn stored_state(run: &JobVerdict, root_cause: Option<&JobVerdict>) -> RunState {
+    match Verdict::stored(run) {
+        Verdict::Missed | Verdict::Blocked if is_paused(root_cause.unwrap_or(run)) => RunState::Paused,
+        Verdict::Missed if run.reason == cron_records::NOT_FOUND => RunState::Unknown,
+        verdict => state(verdict),
+    }
+}
+
+pub(super) fn cell_state(run: &PipelineRun) -> Option<RunState> {
+    let state = stored_state(run.verdict.as_ref()?, run.root_cause.as_ref());
+    Some(if run.outdated.is_some() { RunState::Outdated } else { state })
+}
+
 /// Of the Jobs that wait, those that are suspended are listed apart.
 pub(super) fn state_of(job: &Job, now: Instant) -> RunState {
     match Verdict::of(job, now) {
         Verdict::Waiting if JobState::of(job) == JobState::Suspended => RunState::Suspended,
+        Verdict::Blocked if verdict::root_cause(job).is_some_and(is_paused) => RunState::Paused,
         verdict => state(verdict),
     }
 }
 
 impl RunVerdict {
+    pub fn with_state(self, state: RunState) -> RunVerdict {
+        RunVerdict { state, ..self }
+    }
+
     pub fn of(verdict: &JobVerdict) -> RunVerdict {
         RunVerdict {
-            state: state(Verdict::stored(verdict)),
+            state: stored_state(verdict, None),
             name: verdict.job.clone(),
             uid: non_empty(&verdict.uid),
             cron: non_empty(&verdict.cron_job),

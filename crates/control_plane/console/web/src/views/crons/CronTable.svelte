@@ -10,13 +10,17 @@
   import { jobHref, pipelineHref, runHref } from '../../lib/routes.ts';
   import { position } from '../../lib/scale.ts';
   import { STATES } from '../../lib/states.ts';
+  import { conditions } from '../../lib/steps.ts';
   import { printable } from '../../lib/text.ts';
   import type { Range } from '../../lib/window.ts';
   import { clock } from '../../state/clock.svelte.ts';
+  import { router } from '../../state/router.svelte.ts';
   import RunBars from './RunBars.svelte';
 
   let { page, filters, range = $bindable() }: { page: CronsWindow; filters: string; range: Range } = $props();
 
+  /** Neighbouring rows may then belong to different pipelines. */
+  const isFiltered = $derived(Boolean(router.param('state') || router.param('q')));
   const HOUR = 3_600_000;
   const minute = $derived(Math.floor(clock.now / 60_000) * 60_000);
   const day = $derived({ from: minute, to: minute + 24 * HOUR });
@@ -47,7 +51,7 @@
       <div role="columnheader">Last 30 runs</div>
       <div role="columnheader" class="end">Next run</div>
       <div role="columnheader" class="day axis">
-        Next 24 hours
+        Next 24 hours, {zone(minute)}
         {#each quarters.filter((time) => Math.abs(position(day, time) - 50) < 45) as time (time)}
           <span class="tick number" aria-hidden="true" style:left="{position(day, time)}%">
             {timeOfDay(time, 'minute')}
@@ -58,29 +62,41 @@
     {/snippet}
     {#snippet cells(cron: CronRow)}
       {const open = $derived(cron.runs.filter((run) => isProblem(run.state)).length)}
-      {const needsRepair = $derived(cron.state === 'failing' || cron.state === 'missed')}
+      {const needsRepair = $derived(STATES[cron.state].tone === 'bad')}
       {const last = $derived(cron.health ?? cron.runs.at(-1))}
       <div role="cell" class="state">
         <StateLabel state={cron.state === 'failing' && cron.health ? cron.health.state : cron.state} />
       </div>
-      <div role="cell" class="cron">
+      <div
+        role="cell"
+        class={[
+          'cron',
+          cron.pipeline &&
+            !isFiltered && {
+              step: true,
+              follows: cron.pipeline.position > 0,
+              leads: cron.pipeline.position < cron.pipeline.steps - 1,
+            },
+        ]}
+      >
         <p class="clip">
           <a class="name" href={pipelineHref(cron.ns, cron.name)}>{cron.name}</a>
           <span class="muted">{cron.ns}</span>
+          {#if cron.pipeline?.position === 0}<span class="tag">pipeline of {cron.pipeline.steps} steps</span>{/if}
+          {#if cron.after.length > 0}<span class="caption" title={conditions(cron.after)}>
+              · {conditions(cron.after)}
+            </span>{/if}
         </p>
-        {#if last}
-          {const { word, tone } = $derived(STATES[last.state])}
+        {#if cron.heldBy}<p class="caption two-lines">Cannot start until {cron.heldBy} runs again</p>{:else if last}
+          {const { word, tone } = $derived(STATES[cron.state === 'stuck' ? 'stuck' : last.state])}
           <p class="caption two-lines">
             <a
-              class={['last', { toned: tone === 'bad' }]}
+              class={['last', { toned: tone === 'bad' || last.state === 'outdated' }]}
               data-tone={tone}
               href={runHref(cron.ns, { cron: cron.name, ...last })}
               title={printable(cron.why)}
             >
-              {[
-                cron.state === 'failing' || cron.state === 'missed' ? '' : word,
-                last.scheduled && scheduledTime(last.scheduled),
-              ]
+              {[needsRepair ? '' : word, last.scheduled && scheduledTime(last.scheduled, cron.timeZone)]
                 .filter(Boolean)
                 .join(' ')}{cron.why && `: ${printable(cron.why)}`}
             </a>
@@ -91,14 +107,14 @@
       </div>
       <div role="cell" class="schedule">
         <p class="clip" title={printable(cron.schedule)}><code>{printable(cron.schedule)}</code></p>
-        <p class="caption clip">{printable(cron.timeZone ?? 'UTC')}</p>
+        <p class="caption clip">{printable(cron.timeZone)}</p>
       </div>
       <div role="cell" class="runs"><RunBars {cron} /></div>
       <div role="cell" class="next end">
         <Ago time={cron.next} />{#if cron.next}<p class="caption number wide-only">
-            {weekday(cron.next)}
-            {timeOfDay(cron.next, 'minute')}
-            {zone(cron.next)}
+            {weekday(cron.next, cron.timeZone)}
+            {timeOfDay(cron.next, 'minute', cron.timeZone)}
+            {zone(cron.next, cron.timeZone)}
           </p>{/if}
       </div>
       <div role="cell" class="day" title={upcoming(cron)}>
@@ -120,11 +136,39 @@
 <style>
   .crons {
     --head: 2.75rem;
-    --columns: 5.25rem minmax(0, 3fr) 5.5rem 240px 6rem minmax(8.5rem, 1fr) 12.5rem;
+    --columns: 5.25rem minmax(0, 3fr) 5.5rem 210px 7rem minmax(9.5rem, 1fr) 12.5rem;
   }
   .cron,
   .schedule {
     min-width: 0;
+  }
+  /* A line through the rows joins the steps of a pipeline. */
+  .step {
+    position: relative;
+    padding-left: var(--s5);
+  }
+  .step::before,
+  .step::after {
+    content: '';
+    position: absolute;
+    background: var(--accent);
+  }
+  .step::before {
+    inset: 10px auto calc(100% - 10px) 4px;
+    width: 2px;
+  }
+  .follows::before {
+    top: calc(-1 * var(--row));
+  }
+  .leads::before {
+    bottom: calc(-1 * var(--row));
+  }
+  .step::after {
+    top: 5px;
+    left: 0;
+    width: 10px;
+    height: 10px;
+    border-radius: 50%;
   }
   .name {
     margin-right: var(--s1);
@@ -142,6 +186,7 @@
   .axis {
     position: relative;
     height: 2.125rem;
+    white-space: nowrap;
   }
   .tick {
     position: absolute;
@@ -193,6 +238,9 @@
     }
     .cron {
       grid-area: cron;
+    }
+    .step::before {
+      display: none;
     }
     .schedule {
       display: flex;

@@ -26,7 +26,7 @@
   <SearchBox placeholder="Filter by name" />
   <NamespaceSelect />
 </PageHeading>
-<StateFilter states={['failing', 'missed', 'active', 'paused']} counts={page?.counts} />
+<StateFilter states={['failing', 'stuck', 'missed', 'waiting', 'active', 'paused']} counts={page?.counts} />
 {#if !page}
   <Unavailable feed={live} what="the CronJobs" />
 {:else if page.total > 0}

@@ -28,7 +28,7 @@
         data-tone={tone}
         title={[
           word,
-          run.scheduled && dateTime(run.scheduled),
+          run.scheduled && dateTime(run.scheduled, cron.timeZone),
           run.seconds !== undefined && duration(run.seconds * 1000),
         ]
           .filter(Boolean)

@@ -4,6 +4,7 @@
   import Ago from '../../components/Ago.svelte';
   import StateLabel from '../../components/StateLabel.svelte';
   import { jobHref } from '../../lib/routes.ts';
+  import { printable } from '../../lib/text.ts';
 
   const { label, attempts, current }: { label: string; attempts: JobRow[]; current: string } = $props();
 </script>
@@ -14,6 +15,7 @@
     <a class="card" href={jobHref(attempt)} aria-current={attempt.uid === current ? 'page' : undefined}>
       <StateLabel state={attempt.state} />
       <span class="clip">{attempt.name}</span>
+      {#if attempt.changes}<span class="muted clip">with {printable(attempt.changes.join(', '))}</span>{/if}
       <span class="muted"><Ago time={attempt.created} /></span>
     </a>
   {/each}

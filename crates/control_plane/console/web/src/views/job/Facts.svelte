@@ -2,7 +2,7 @@
   import type { JobPage } from '../../api/types.ts';
   import RunTime from '../../components/RunTime.svelte';
   import { splitAttempts } from '../../lib/attempts.ts';
-  import { count, shortDateTime, UNKNOWN } from '../../lib/format.ts';
+  import { count, longTime, shortDateTime, UNKNOWN } from '../../lib/format.ts';
   import { queueHref } from '../../lib/routes.ts';
   import { neverRan, NO_BACKOFF_LIMIT } from '../../lib/states.ts';
   import { printable } from '../../lib/text.ts';
@@ -10,6 +10,7 @@
   import Progress from '../jobs/Progress.svelte';
   import Expected from '../queues/Expected.svelte';
   import Attempts from './Attempts.svelte';
+  import Download from './Download.svelte';
 
   const { page }: { page: JobPage } = $props();
 
@@ -54,7 +55,7 @@
         </div>
       {/if}
     {/if}
-    {#if job.scheduled}{@render fact('Scheduled for', shortDateTime(job.scheduled))}{/if}
+    {#if job.scheduled}{@render fact('Scheduled for', longTime(job.scheduled, job.scheduledZone))}{/if}
     {@render fact(started ? 'Started' : 'Created', shortDateTime(started ?? job.created))}
     {#if job.ended}{@render fact('Ended', shortDateTime(job.ended))}{/if}
     {@render fact(
@@ -64,6 +65,15 @@
           ? ''
           : ` (backoff limit ${count(page.backoffLimit)})`),
     )}
+    {#if page.uploads.length > 0}
+      <div>
+        <dt>Code</dt>
+        {#each new Set(page.uploads) as id (id)}
+          {const short = $derived(id.replace('sha256:', '').slice(0, 12))}
+          <dd><code title={id}>{short}</code> <Download {job} {id} file="{job.name}-code-{short}.tar" /></dd>
+        {/each}
+      </div>
+    {/if}
     {#if job.changes}{@render fact('Changed for this run', job.changes.join(', '))}{/if}
     {@render fact('Started by', page.createdBy)}
   </dl>

@@ -28,7 +28,8 @@
     <div class="cluster title">
       <h1>{printable(name)}</h1>
       {#if job}
-        <span class="badge" data-tone={STATES[job.state].tone} role="status"><StateLabel state={job.state} /></span>
+        {const state = $derived(page?.outdated && job.state === 'succeeded' ? 'outdated' : job.state)}
+        <span class="badge" data-tone={STATES[state].tone} role="status"><StateLabel {state} /></span>
         {#if job.deleted}<span class="tag">deleted</span>{/if}
       {/if}
     </div>

@@ -1,5 +1,6 @@
 <script lang="ts">
   import type { JobPage } from '../../api/types.ts';
+  import OutdatedNotice from '../../components/OutdatedNotice.svelte';
   import type { Range } from '../../lib/window.ts';
   import { explain } from '../../state/explanation.svelte.ts';
   import Facts from './Facts.svelte';
@@ -13,6 +14,7 @@
   const explained = explain(() => page.job);
 </script>
 
+{#if page.outdated}<OutdatedNotice outdated={page.outdated} />{/if}
 <Why {page} {explained} />
 {#if page.job.deleted}<p class="muted">This Job was deleted. This page shows its record.</p>{/if}
 <Facts {page} />

@@ -1,17 +1,14 @@
 <!-- The files that a Job has collected: one download for each task. -->
 <script lang="ts">
-  import { SvelteSet } from 'svelte/reactivity';
-  import { ApiError, download } from '../../api/http.ts';
-  import type { JobPage, ResultRow, Results } from '../../api/types.ts';
+  import type { JobPage, Results } from '../../api/types.ts';
   import Ago from '../../components/Ago.svelte';
   import Command from '../../components/Command.svelte';
   import Unavailable from '../../components/Unavailable.svelte';
   import { bytes, plural } from '../../lib/format.ts';
-  import { withParams } from '../../lib/routes.ts';
   import { hasEnded } from '../../lib/states.ts';
   import { shellWord } from '../../lib/text.ts';
   import { Live } from '../../state/feed.svelte.ts';
-  import { overlay } from '../../state/overlay.svelte.ts';
+  import Download from './Download.svelte';
 
   const { page }: { page: JobPage } = $props();
 
@@ -20,19 +17,6 @@
   const trail = $state<number[]>([]);
   const params = () => ({ ns, name, uid, from: trail.at(-1), rows: 12 });
   const live = new Live<Results>('results', params);
-  const saving = new SvelteSet<string>();
-
-  async function save({ id, file }: ResultRow) {
-    if (saving.has(id)) return;
-    saving.add(id);
-    try {
-      await download(withParams('/ui/api/result', { ns, name, uid, result: id }), file);
-    } catch (error) {
-      const cause = error instanceof ApiError ? error.message : 'it was interrupted, or is too large for this browser';
-      overlay.toast = { text: `Could not download ${file}: ${cause}`, failed: true };
-    }
-    saving.delete(id);
-  }
 </script>
 
 <section class="stack" aria-labelledby="results">
@@ -75,9 +59,7 @@
             <strong class="number">{row.index === undefined ? 'Files' : `Index ${row.index}`}</strong>
             {#if row.partial}<strong class="toned" data-tone="warn">Partial</strong>{/if}
             <span class="muted">{bytes(row.bytes)}, <Ago time={row.time} /></span>
-            <button class="button small quiet" onclick={() => save(row)}>
-              {saving.has(row.id) ? 'Downloading…' : 'Download'} <span class="hidden">{row.file}</span>
-            </button>
+            <Download job={page.job} id={row.id} file={row.file} />
           </li>
         {/each}
       </ul>
@@ -99,7 +81,7 @@
   li {
     padding: var(--s1) var(--s1) var(--s1) var(--s3);
   }
-  li button {
+  li :global(button) {
     margin-left: auto;
   }
   input {

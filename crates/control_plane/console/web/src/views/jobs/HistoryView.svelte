@@ -16,6 +16,7 @@
   import { clock } from '../../state/clock.svelte.ts';
   import { Live } from '../../state/feed.svelte.ts';
   import { router } from '../../state/router.svelte.ts';
+  import { displayZone } from '../../state/zone.svelte.ts';
   import CronFilter from './CronFilter.svelte';
   import JobTable from './JobTable.svelte';
 
@@ -35,11 +36,14 @@
   });
   const dates = $derived.by(() => {
     const { start, end, by } = router.params('start', 'end', 'by');
+    // The server compares a scheduled date with each run's local date.
+    const tz = by === 'scheduled' ? 'UTC' : undefined;
     // An invalid date goes to the server, which rejects it. Nothing has ended before 1970.
-    const [first, last] = [parseTime(start) ?? start, parseTime(end, 'last') ?? end].map((time) =>
+    const [first, last] = [parseTime(start, 'first', tz) ?? start, parseTime(end, 'last', tz) ?? end].map((time) =>
       typeof time === 'number' ? Math.max(0, time) : time,
     );
-    if (by === 'scheduled') return { since, sort: by, scheduledSince: first, scheduledUntil: last };
+    if (by === 'scheduled')
+      return { since, sort: by, scheduledSince: first, scheduledUntil: last, local: !displayZone.utc };
     return { since: first && since ? Math.max(Number(first), Number(since)) : first || since, until: last };
   });
   let expanded = $state(false);

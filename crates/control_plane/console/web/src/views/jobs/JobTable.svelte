@@ -5,7 +5,7 @@
   import RunTime from '../../components/RunTime.svelte';
   import StateLabel from '../../components/StateLabel.svelte';
   import VirtualTable from '../../components/VirtualTable.svelte';
-  import { count, dateTime, scheduledTime } from '../../lib/format.ts';
+  import { count, dateTime, scheduledTime, zone } from '../../lib/format.ts';
   import { beyondQueue } from '../../lib/queues.ts';
   import { jobHref, pipelineHref } from '../../lib/routes.ts';
   import { hasEnded, isQueued, runTime, STATES } from '../../lib/states.ts';
@@ -55,7 +55,7 @@
       <div role="columnheader"><span class="hidden">Actions</span></div>
     {/snippet}
     {#snippet cells(job: JobRow)}
-      {const settled = $derived(job.retriedAs?.state === 'succeeded')}
+      {const settled = $derived(job.state === 'repaired' || job.retriedAs?.state === 'succeeded')}
       <div role="cell" class={['state', { calm: settled || isQueued(job) }]}><StateLabel state={job.state} /></div>
       <div role="cell" class="job">
         <!-- The runs of a CronJob differ at the end of their names, so a long name loses its middle. -->
@@ -71,9 +71,10 @@
           {#if job.scheduled && job.cron}
             <a
               href={pipelineHref(job.ns, job.cron, job.scheduled)}
-              title="{dateTime(job.scheduled)}: show in the pipeline"
+              title="{dateTime(job.scheduled, job.scheduledZone)}: show in the pipeline"
             >
-              {scheduledTime(job.scheduled)}
+              {scheduledTime(job.scheduled, job.scheduledZone)}
+              <span class="caption">{zone(job.scheduled, job.scheduledZone)}</span>
             </a>
           {/if}
         </div>
@@ -104,7 +105,7 @@
       </div>
       <div role="cell" class="age muted end">
         {#if narrow.current && job.scheduled}
-          for {scheduledTime(job.scheduled)}
+          for {scheduledTime(job.scheduled, job.scheduledZone)}
         {:else}
           <span class="narrow-only">{sort ? 'created' : 'ended'}</span>
           <Ago time={sort ? job.created : job.ended} />
@@ -137,7 +138,7 @@
   }
   @media (width >= 1100px) {
     .scheduled {
-      --columns: 6rem minmax(0, 3fr) 4.5rem 6.75rem minmax(0, 5fr) 5.5rem 3.75rem 3.5rem 6.5rem;
+      --columns: 6rem minmax(0, 3fr) 4.5rem 8.75rem minmax(0, 5fr) 5.5rem 3.75rem 3.5rem 6.5rem;
     }
   }
   .when a {

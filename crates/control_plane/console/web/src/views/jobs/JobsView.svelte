@@ -17,6 +17,7 @@
   import JobTable from './JobTable.svelte';
 
   const STATES = ['failed', 'blocked', 'waiting', 'running', 'suspended', 'succeeded', 'skipped', 'cancelled'] as const;
+  const RARE = ['replaced', 'repaired', 'paused'] as const;
 
   const filters = $derived({ ...router.params('ns', 'state', 'q', 'cron'), sort: router.param('sort') || 'state' });
   let range = $state.raw(FIRST_RANGE);
@@ -41,7 +42,7 @@
   <NamespaceSelect />
   <CronFilter />
 </PageHeading>
-<StateFilter states={page?.counts.replaced ? [...STATES, 'replaced'] : STATES} counts={page?.counts} />
+<StateFilter states={[...STATES, ...RARE.filter((state) => page?.counts[state])]} counts={page?.counts} />
 {#if !page}
   <Unavailable feed={live} what="the Jobs" />
 {:else}

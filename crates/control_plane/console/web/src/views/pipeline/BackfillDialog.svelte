@@ -5,6 +5,7 @@
   import type { Backfill, BackfillResult, Step } from '../../api/types.ts';
   import Command from '../../components/Command.svelte';
   import Dialog from '../../components/Dialog.svelte';
+  import NameList from '../../components/NameList.svelte';
   import { count, inputTime, parseTime, plural, scheduledTime, zone } from '../../lib/format.ts';
   import { withParams } from '../../lib/routes.ts';
   import type { Span } from '../../lib/scale.ts';
@@ -13,24 +14,29 @@
   import { overlay } from '../../state/overlay.svelte.ts';
   import Advice from '../job/Advice.svelte';
 
-  const props: { ns: string; name: string; steps: Step[]; span?: Span; onclose: () => void } = $props();
+  const props: { ns: string; name: string; tz: string; steps: Step[]; span?: Span; onclose: () => void } = $props();
 
   /** The server creates up to 5,000 Jobs one by one, and stops if the request is aborted. */
   const CREATE_TIMEOUT = 30 * 60_000;
 
-  const { ns, name, steps, span } = untrack(() => props);
+  const { ns, name, tz, steps, span } = untrack(() => props);
   const [now, names] = [clock.now, steps.map((step) => step.name)];
+  const zoneName = zone(now, tz) === 'UTC' ? 'UTC' : printable(tz);
   let chosen = $state(names);
-  let first = $state(span ? inputTime(span.from) : `${inputTime(now - 7 * 86_400_000).slice(0, 10)}T00:00`);
-  let last = $state(inputTime(Math.min(now, span?.to ?? now)));
+  let first = $state(span ? inputTime(span.from, tz) : `${inputTime(now - 7 * 86_400_000, tz).slice(0, 10)}T00:00`);
+  let last = $state(inputTime(Math.min(now, span?.to ?? now), tz));
   let parallel = $state(1);
   let skipSucceeded = $state(true);
+  let rerun = $state(false);
   let running = $state(false);
   let error = $state('');
   let previewed = $state.raw<{ request: unknown; result: BackfillResult }>();
 
   const request = $derived.by((): Omit<Backfill, 'dryRun'> | undefined => {
-    const [from, end] = [parseTime(first), parseTime(last, 'last')];
+    // The fields have no seconds, so a selected range would grow to whole minutes.
+    const read = (text: string, end: 'first' | 'last', exact?: number) =>
+      exact !== undefined && text === inputTime(exact, tz) ? exact : parseTime(text, end, tz);
+    const [from, end] = [read(first, 'first', span?.from), read(last, 'last', span && Math.min(now, span.to))];
     if (from === undefined || end === undefined) return undefined;
     // Not later than the preview, which would add times that it has not shown.
     return {
@@ -38,7 +44,8 @@
       from,
       to: Math.min(end, now),
       parallel,
-      skipSucceeded,
+      skipSucceeded: skipSucceeded && !rerun,
+      rerun,
     };
   });
   const preview = $derived(previewed?.request === request ? previewed?.result : undefined);
@@ -74,13 +81,15 @@
 
 <Dialog title="Backfill past times" onclose={props.onclose} onsubmit={submit}>
   <p>
-    Creates a Job for each scheduled time in the range. A time whose Job still exists is left alone: retry that instead.
+    Creates a Job for each scheduled time in the range. {rerun
+      ? 'The runs that depend on them run again too.'
+      : 'A time whose Job still exists is left alone.'}
   </p>
   <div class="cluster range">
     <label>
-      From ({zone(now)})<input class="field" type="datetime-local" required data-default bind:value={first} />
+      From ({zoneName})<input class="field" type="datetime-local" required data-default bind:value={first} />
     </label>
-    <label>To ({zone(now)}), inclusive<input class="field" type="datetime-local" required bind:value={last} /></label>
+    <label>To ({zoneName}), inclusive<input class="field" type="datetime-local" required bind:value={last} /></label>
     <label>In parallel<input class="field" type="number" min="1" max="1000" required bind:value={parallel} /></label>
   </div>
   {#if names.length > 1}
@@ -92,8 +101,11 @@
     </fieldset>
   {/if}
   <label class="cluster">
-    <input type="checkbox" bind:checked={skipSucceeded} />Skip the times that have succeeded
+    <input type="checkbox" bind:checked={rerun} />Rerun the times that have already run, with the current templates
   </label>
+  {#if !rerun}<label class="cluster">
+      <input type="checkbox" bind:checked={skipSucceeded} />Skip the times that have succeeded
+    </label>{/if}
   <div class="stack" role="status">
     {#if preview}
       <table class="card">
@@ -105,7 +117,9 @@
               <td>{name}</td>
               <td>
                 {#if created > 0}<strong>{count(created)}:</strong>
-                  {times.map(scheduledTime).join(', ')}{created > times.length ? ', …' : ''}{:else}Nothing{/if}
+                  {times.map((time) => scheduledTime(time, tz)).join(', ')}{created > times.length
+                    ? ', …'
+                    : ''}{:else}Nothing{/if}
               </td>
               <td>
                 {[skipped && `${count(skipped)} succeeded`, existing && `${count(existing)} with a Job`]
@@ -119,6 +133,10 @@
           {/each}
         </tbody>
       </table>
+      {#if preview.repeated.length > 0}<p class="caption">
+          New attempts{preview.repeated.length >= 200 ? ' (the first 200)' : ''}
+        </p>
+        <NameList label="New attempts" names={preview.repeated} />{/if}
       {#each preview.warnings as warning, index (index)}<p class="callout" data-tone="warn">
           <Advice text={warning} />
         </p>{/each}
@@ -131,7 +149,7 @@
       <Command
         text="raftsman cron backfill {request.cronJobs.join(' ')} -n {ns} --from {rfc3339(request.from)} --to {rfc3339(
           request.to,
-        )} --parallel {parallel}{skipSucceeded ? ' --skip-succeeded' : ''}"
+        )} --parallel {parallel}{rerun ? ' --rerun' : skipSucceeded ? ' --skip-succeeded' : ''}"
       />
     </div>
   {/if}

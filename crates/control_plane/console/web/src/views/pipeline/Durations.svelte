@@ -1,9 +1,9 @@
-<!-- The durations of the selected step, as bars above the columns of the grid. -->
+<!-- The durations of the selected step or of all steps, as bars above the columns of the grid. -->
 <script lang="ts">
   import type { Pipeline } from '../../api/types.ts';
   import { duration } from '../../lib/format.ts';
-  import type { Cell, Rows } from '../../lib/grid.ts';
-  import { STATES, type Tone } from '../../lib/states.ts';
+  import { isProblem, type Cell, type Rows } from '../../lib/grid.ts';
+  import { hasEnded, STATES, type Tone } from '../../lib/states.ts';
 
   interface Props {
     pipeline: Pipeline;
@@ -16,8 +16,13 @@
 
   const HEIGHT = 72;
   const step = $derived(pipeline.steps[cell.row]);
-  const seconds = $derived(step?.seconds ?? []);
-  const states = $derived(rows[cell.row] ?? []);
+  let isTotal = $state(false);
+  const seconds = $derived(isTotal ? pipeline.seconds : (step?.seconds ?? []));
+  function overall(column: number) {
+    const all = rows.flatMap((row) => row[column] ?? []);
+    return all.find(isProblem) ?? all.find((state) => !hasEnded(state) || state === 'cancelled') ?? all[0];
+  }
+  const states = $derived(isTotal ? seconds.map((_, column) => overall(column)) : (rows[cell.row] ?? []));
   const longest = $derived(Math.max(0, ...seconds));
   const median = $derived.by(() => {
     const sorted = seconds.filter((time, column) => time >= 0 && states[column] === 'succeeded').sort((a, b) => a - b);
@@ -39,13 +44,16 @@
 
 <div class="line">
   <div class="caption">
-    <p class="clip"><span class="wide-only">Duration of&nbsp;</span><strong>{step?.name}</strong></p>
+    <p class="clip">
+      <span class="wide-only">Duration of&nbsp;</span><strong>{isTotal ? 'all steps' : step?.name}</strong>
+    </p>
     {#if seconds.some((time) => time >= 0)}<p class="clip">
         <span class="rule wide-only"></span>Max {duration(longest * 1000)}
       </p>{/if}
     {#if median !== undefined}<p class="clip">
         <span class="rule dashed wide-only"></span>Median {duration(median * 1000)}
       </p>{/if}
+    {#if rows.length > 1}<label><input type="checkbox" bind:checked={isTotal} />All steps</label>{/if}
   </div>
   <svg {width} height={HEIGHT} aria-hidden="true" {onclick}>
     <rect x={cell.column * size} width={size} height={HEIGHT} />
@@ -58,6 +66,14 @@
 <style>
   .line {
     padding-block: var(--s3) var(--s2);
+  }
+  label {
+    display: flex;
+    align-items: center;
+    gap: 7px;
+  }
+  input {
+    margin: 0;
   }
   strong {
     color: var(--text);

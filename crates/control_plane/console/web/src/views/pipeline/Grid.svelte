@@ -4,10 +4,11 @@
 -->
 <script lang="ts">
   import type { Pipeline, Step } from '../../api/types.ts';
-  import { day, duration, scheduledTime, timeOfDay, zone } from '../../lib/format.ts';
-  import { areas, summarize, type Cell, type Rows } from '../../lib/grid.ts';
+  import { day, duration, longTime, timeOfDay, year, zone } from '../../lib/format.ts';
+  import { areas, summarize, type Cell, type Extend, type Rows } from '../../lib/grid.ts';
   import { listHref } from '../../lib/routes.ts';
   import { STATES } from '../../lib/states.ts';
+  import { conditions } from '../../lib/steps.ts';
   import { printable } from '../../lib/text.ts';
   import { narrow } from '../../state/screen.ts';
   import Durations from './Durations.svelte';
@@ -18,9 +19,12 @@
     pipeline: Pipeline;
     rows: Rows;
     cell?: Cell;
-    onselect: (cell: Cell) => void;
+    /** The selected columns, if there are several. */
+    columns: number[];
+    tz: string;
+    onselect: (cell: Cell, how?: Extend) => void;
   }
-  const { ns, pipeline, rows, cell, onselect }: Props = $props();
+  const { ns, pipeline, rows, cell, columns, tz, onselect }: Props = $props();
 
   const { steps, times, manual } = $derived(pipeline);
   let available = $state(0);
@@ -34,6 +38,8 @@
     ),
   );
   const width = $derived(times.length * size);
+  /** A row has room for its condition, unless there are many. */
+  const height = $derived(steps.length > 12 ? size : Math.max(size, 32));
   /** Counted from the right, so that the latest time has a label. */
   const ticks = $derived.by(() => {
     const every = Math.ceil(60 / size);
@@ -41,26 +47,36 @@
       ([column]) => (times.length - 1 - column) % every === 0 && (column > 0 || size > 30),
     );
   });
+  const unselected = $derived(
+    columns.length > 0
+      ? areas(
+          times.map((_, column) => !columns.includes(column)),
+          size,
+        )[0]?.[1]
+      : undefined,
+  );
+  const stretches = $derived([...pipeline.emptyTimes.entries()].filter(([, number]) => number > 1));
   const marks = (step: Step) =>
     [...step.cells.matchAll(/[A-Z]/g)]
       .map(({ index }) => `M${(index + 0.93) * size} ${size * 0.07}v${size * 0.42}l${size * -0.42} ${size * -0.42}z`)
       .join('');
-  const about = (step: Step) =>
-    printable(
-      [`${step.schedule} ${step.timeZone ?? 'UTC'}`, step.dependsOn.length > 0 && `after ${step.dependsOn.join(', ')}`]
-        .filter(Boolean)
-        .join(', '),
-    );
+  const about = (step: Step) => printable(`${step.schedule} ${step.timeZone}. ${conditions(step.after)}`);
+  const startsYear = (tick: number) => year(ticks[tick]?.[1] ?? 0, tz) !== year(ticks[tick - 1]?.[1] ?? 0, tz);
 
   function describe({ row, column }: Cell): string {
     const [state, seconds = -1] = [rows[row]?.[column], steps[row]?.seconds[column]];
-    const parts = [steps[row]?.name, scheduledTime(times[column] ?? 0), state ? STATES[state].word : 'no run'];
+    const parts = [steps[row]?.name, longTime(times[column] ?? 0, tz), state ? STATES[state].word : 'no run'];
     return [...parts, ...(seconds < 0 ? [] : [duration(seconds * 1000)])].join(', ');
   }
 
   function columnOf(event: MouseEvent): number {
     const left = (event.currentTarget as Element).getBoundingClientRect().left;
     return Math.max(0, Math.min(times.length - 1, Math.floor((event.clientX - left) / size)));
+  }
+
+  function onclick(event: MouseEvent, row: number) {
+    const toggles = event.ctrlKey || event.metaKey;
+    onselect({ row, column: columnOf(event) }, event.shiftKey ? 'range' : toggles ? 'toggle' : undefined);
   }
 
   function onkeydown(event: KeyboardEvent) {
@@ -80,7 +96,10 @@
     if (!move) return;
     event.preventDefault();
     const within = (value: number, length: number) => Math.max(0, Math.min(length - 1, value));
-    onselect({ row: within(cell.row + move[0], steps.length), column: within(cell.column + move[1], times.length) });
+    onselect(
+      { row: within(cell.row + move[0], steps.length), column: within(cell.column + move[1], times.length) },
+      event.shiftKey ? 'range' : undefined,
+    );
   }
 
   // Not on every update, which would undo the user's scrolling.
@@ -95,7 +114,7 @@
 </script>
 
 <svg class="hidden" aria-hidden="true">
-  {#each pipeline.states as state (state)}
+  {#each [...pipeline.states, 'missing' as const] as state (state)}
     <pattern id="tile-{state}" viewBox="0 0 16 16" width={size} height={size} patternUnits="userSpaceOnUse">
       <Tile {state} />
     </pattern>
@@ -109,19 +128,19 @@
   style:--size="{size}px"
 >
   <div class="top">
-    {#if cell}<Durations
-        {pipeline}
-        {rows}
-        {cell}
-        {size}
-        onclick={(event) => onselect({ row: cell.row, column: columnOf(event) })}
-      />{/if}
+    {#if cell}<Durations {pipeline} {rows} {cell} {size} onclick={(event) => onclick(event, cell.row)} />{/if}
     <div class="line axis" aria-hidden="true">
-      <p class="caption">Scheduled<br />{zone(times.at(-1) ?? 0)}{manual.length > 0 ? ', ▾ manual' : ''}</p>
+      <p class="caption clip">
+        Scheduled<br />{zone(times.at(-1) ?? 0, tz) === 'UTC' ? 'UTC' : printable(tz)}{manual.length > 0
+          ? ', ▾ manual'
+          : ''}
+      </p>
       <div style:width="{width}px">
-        {#each ticks as [column, time] (column)}
+        {#each ticks as [column, time], tick (column)}
           <span class="tick number" style:left="{(column + 0.5) * size}px">
-            {day(time)}<br /><span class="muted">{timeOfDay(time, 'minute')}</span>
+            {#if startsYear(tick)}<strong>{year(time, tz)}</strong><br />{/if}{day(time, tz)}<br /><span class="muted">
+              {timeOfDay(time, 'minute', tz)}
+            </span>
           </span>
         {/each}
         {#each manual as column (column)}<span class="manual" style:left="{(column + 0.5) * size}px">▾</span>{/each}
@@ -131,20 +150,20 @@
   <div
     role="grid"
     tabindex="0"
-    aria-label="Runs by step and scheduled time. The arrow keys select a run, and Enter opens it"
+    aria-label="Runs by step and scheduled time. The arrow keys select a run, with Shift several times, and Enter opens it"
     aria-activedescendant={cell && `run-${place}`}
     {onkeydown}
   >
     {#each steps as step, row (step.name)}
       {const isSelected = $derived(cell?.row === row)}
-      <div role="row" class="line">
+      <div role="row" class="line" style:height="{height}px">
         <div role="rowheader" class={['step', { isSelected }]} title={about(step)}>
           <div class="clip">
             <a class="name" href={listHref('history', { ns, cron: step.name })} tabindex={isSelected ? 0 : -1}>
               {step.name}
             </a>
-            {#if size >= 30 && step.dependsOn.length > 0}<p class="after muted clip">
-                after {step.dependsOn.join(', ')}
+            {#if height >= 30 && step.after.length > 0}<p class="after muted clip">
+                {conditions(step.after)}
               </p>{/if}
           </div>
           {#if step.paused}<span class="tag">paused</span>{/if}
@@ -155,12 +174,20 @@
           id={isSelected ? `run-${place}` : undefined}
           aria-selected={isSelected}
           aria-label={cell && isSelected ? describe(cell) : summarize(rows[row] ?? [])}
-          onclick={(event) => onselect({ row, column: columnOf(event) })}
+          onclick={(event) => onclick(event, row)}
           onmousemove={(event) => (event.currentTarget.title = describe({ row, column: columnOf(event) }))}
         >
           <svg {width} height={size} aria-hidden="true">
-            {#each areas(rows[row] ?? [], size) as [state, d] (state)}<path {d} fill="url(#tile-{state})" />{/each}
-            <path class="retried" d={marks(step)} />
+            {#each areas(rows[row]?.map((state) => state ?? 'missing') ?? [], size) as [state, d] (state)}<path
+                {d}
+                fill="url(#tile-{state})"
+              />{/each}
+            {#each stretches as [column, number] (column)}
+              <text x={(column + 0.5) * size} y={size / 2} font-size={size * 0.34}>
+                {number > 99 ? '99+' : `×${number}`}
+              </text>
+            {/each}
+            <path class="retried" d={marks(step)} /><path class="unselected" d={unselected} />
           </svg>
           {#if cell && isSelected}<span class="cursor" style:left="{cell.column * size}px"></span>{/if}
         </div>
@@ -171,10 +198,10 @@
 
 <style>
   .scroller {
-    max-height: max(20rem, 100dvh - 21rem);
+    max-height: max(20rem, 100dvh - 15rem);
     overflow: auto;
     padding-bottom: var(--s3);
-    scroll-padding: 9.5rem var(--s4) var(--s3) calc(var(--side) + var(--size));
+    scroll-padding: 10.5rem var(--s4) var(--s3) calc(var(--side) + var(--size));
   }
   .scroller:has([role='grid']:focus-visible) {
     outline: 2px solid var(--accent);
@@ -200,8 +227,9 @@
     z-index: 1;
     left: 0;
     flex: none;
-    width: var(--side);
-    padding: 0 var(--s2) 0 var(--s3);
+    width: calc(var(--side) - var(--s2));
+    margin-right: var(--s2);
+    padding-left: var(--s3);
     background: var(--surface);
   }
   .step {
@@ -218,7 +246,7 @@
     box-shadow: inset 3px 0 var(--accent);
   }
   .axis {
-    height: 2.75rem;
+    height: 3.25rem;
   }
   .axis p {
     line-height: 1.25;
@@ -228,7 +256,9 @@
     position: relative;
   }
   [role='gridcell'] {
+    align-self: center;
     cursor: pointer;
+    user-select: none;
   }
   .tick,
   .manual {
@@ -246,6 +276,15 @@
   }
   [role='gridcell'] svg {
     display: block;
+  }
+  .unselected {
+    fill: var(--surface);
+    opacity: 0.7;
+  }
+  text {
+    fill: var(--muted);
+    text-anchor: middle;
+    dominant-baseline: central;
   }
   .retried {
     fill: var(--amber);

@@ -2,14 +2,21 @@
 <script lang="ts">
   import { untrack } from 'svelte';
   import type { Pipeline } from '../../api/types.ts';
-  import ActionButton from '../../components/ActionButton.svelte';
   import Notice from '../../components/Notice.svelte';
   import ParamInput from '../../components/ParamInput.svelte';
   import ParamSelect from '../../components/ParamSelect.svelte';
   import Unavailable from '../../components/Unavailable.svelte';
-  import { actionsOf } from '../../lib/actions.ts';
   import { count, inputTime, parseTime, plural } from '../../lib/format.ts';
-  import { columnAt, counts, decode, isProblem, problems, type Cell } from '../../lib/grid.ts';
+  import {
+    columnAt,
+    counts,
+    decode,
+    extendSelection,
+    isProblem,
+    problems,
+    type Cell,
+    type Extend,
+  } from '../../lib/grid.ts';
   import { listHref } from '../../lib/routes.ts';
   import type { Span } from '../../lib/scale.ts';
   import { STATES } from '../../lib/states.ts';
@@ -18,8 +25,10 @@
   import { router } from '../../state/router.svelte.ts';
   import BackfillDialog from './BackfillDialog.svelte';
   import Grid from './Grid.svelte';
+  import Heading from './Heading.svelte';
   import Selection from './Selection.svelte';
   import Tile from './Tile.svelte';
+  import Times from './Times.svelte';
 
   const { ns, name }: { ns: string; name: string } = $props();
 
@@ -30,12 +39,17 @@
     ['1000', 'Last 1,000 runs'],
   ] as const;
 
+  /** The time zone of the first step. It outlasts an error, because the request depends on it. */
+  let tz = $state('UTC');
   const end = $derived(router.param('end'));
   const live = new Live<Pipeline>('pipeline', () => {
-    const until = parseTime(end, 'last');
+    const until = parseTime(end, 'last', tz);
     return { ns, name, columns: router.param('last') || 30, until: until === undefined ? end : Math.max(0, until) };
   });
   const pipeline = $derived(live.value);
+  $effect.pre(() => {
+    if (pipeline?.steps[0]) tz = pipeline.steps[0].timeZone;
+  });
   const rows = $derived(pipeline ? decode(pipeline) : []);
   const found = $derived(problems(rows));
   const own = $derived(pipeline?.steps.find((step) => step.name === name));
@@ -53,10 +67,23 @@
     return row < 0 || column < 0 ? undefined : { row, column };
   });
 
+  let marked = $state.raw<number[]>([]);
+  const columns = $derived(
+    marked.length > 1 ? (pipeline?.times.flatMap((at, column) => (marked.includes(at) ? column : [])) ?? []) : [],
+  );
+
   let timer: ReturnType<typeof setTimeout> | undefined;
-  function select({ row, column }: Cell, remember = true) {
-    const [step, at] = [pipeline?.steps[row]?.name, pipeline?.times[column]];
-    if (step === undefined || at === undefined) return;
+  function select({ row, column }: Cell, how?: Extend, remember = true) {
+    const [step, times = []] = [pipeline?.steps[row]?.name, pipeline?.times];
+    const picked = times[column];
+    if (step === undefined || picked === undefined) return;
+    marked = extendSelection(
+      times,
+      marked.length > 1 ? marked : [times[cell?.column ?? column] ?? picked],
+      picked,
+      how,
+    );
+    const at = marked.includes(picked) ? picked : (marked[0] ?? picked);
     chosen = { step, at, column };
     // Browsers limit how often the URL may change, and an arrow key repeats faster.
     clearTimeout(timer);
@@ -69,19 +96,20 @@
     if (!pipeline || live.busy) return;
     const isTooOld = followsLink && !cell && pipeline.hasOlder && Number(linked.at) > 0;
     followsLink = false;
-    if (isTooOld) router.replace({ end: inputTime(Number(linked.at)).slice(0, 10) });
+    if (isTooOld) router.replace({ end: inputTime(Number(linked.at), tz).slice(0, 10) });
     else if (!cell) {
       const row = own ? pipeline.steps.indexOf(own) : 0;
       // An alert about this CronJob leads here, so its own problems come first.
       const affecting = found.findLast(({ column }) => isProblem(rows[row]?.[column]));
-      select(affecting ?? found.at(-1) ?? { row, column: pipeline.times.length - 1 }, false);
+      const latest = rows[row]?.findLastIndex(Boolean) ?? -1;
+      select(
+        affecting ?? found.at(-1) ?? { row, column: latest < 0 ? pipeline.times.length - 1 : latest },
+        undefined,
+        false,
+      );
     }
   });
 
-  const title = $derived.by(() => {
-    const [first, ...rest] = pipeline?.steps.map((step) => step.name) ?? [];
-    return rest.length > 0 ? `Pipeline ${first} → ${rest.at(-1)}` : `CronJob ${name}`;
-  });
   const previous = $derived(found.findLast(({ column }) => column < (cell?.column ?? 0)));
   const next = $derived(found.find(({ column }) => column > (cell?.column ?? 0)));
   let backfill = $state.raw<{ span?: Span }>();
@@ -89,33 +117,42 @@
 
 <svelte:head><title>{printable(name)} pipeline · Raftsman</title></svelte:head>
 
-<div>
-  <nav class="crumbs muted" aria-label="Breadcrumb">
-    <a href={listHref('crons')}>All schedules</a> / <a href={listHref('crons', { ns })}>{printable(ns)}</a>
-  </nav>
-  <div class="cluster spread">
-    <h1>{printable(title)}</h1>
-    <div class="cluster">
-      <ParamSelect param="last" label="Range" options={[...RANGES]} />
-      <ParamInput param="end" label="up to" type="date" />
-      {#if own}
-        <button
-          class="button"
-          disabled={!own.actions.run}
-          title={own.actions.run ? undefined : 'Your role does not allow this'}
-          onclick={() => (backfill = {})}
-        >
-          Backfill…
-        </button>
-        {#if pipeline?.steps.length === 1}
-          {#each actionsOf(own) as action (action)}<ActionButton
-              {action}
-              target={{ ns, ...own }}
-              hasKey={false}
-            />{/each}
-        {/if}
-      {/if}
-    </div>
+<Heading {ns} {name} {pipeline} onbackfill={() => (backfill = {})} />
+<div class="cluster spread">
+  <ul class="cluster" aria-label="Legend">
+    {#each counts(rows.flat()) as [state, number] (state)}
+      <li>
+        <svg viewBox="0 0 16 16" aria-hidden="true"><Tile {state} /></svg>{STATES[state].word}
+        <strong class="number">{count(number)}</strong>
+      </li>
+    {/each}
+    {#if rows.some((row) => row.includes(undefined))}
+      <li><svg viewBox="0 0 16 16" aria-hidden="true"><Tile state="missing" /></svg>No run</li>
+    {/if}
+    {#if pipeline?.steps.some((step) => step.cells !== step.cells.toLowerCase())}
+      <li>
+        <svg viewBox="0 0 16 16" aria-hidden="true"><path d="M15 1v12L3 1z" /></svg>Retried
+      </li>
+    {/if}
+  </ul>
+  <div class="cluster">
+    {#if pipeline && found.length > 0}
+      <span class="muted wide-only">
+        {count(found.length)} of {plural(pipeline.times.length, 'time')} had a problem
+      </span>
+      <button
+        class="button small"
+        aria-keyshortcuts="p"
+        aria-disabled={!previous}
+        onclick={() => previous && select(previous)}
+      >
+        Previous problem
+      </button>
+      <button class="button small" aria-keyshortcuts="n" aria-disabled={!next} onclick={() => next && select(next)}>
+        Next problem
+      </button>{/if}
+    <ParamSelect param="last" label="Range" options={[...RANGES]} />
+    <ParamInput param="end" label="up to" type="date" />
   </div>
 </div>
 {#if !pipeline}
@@ -131,48 +168,34 @@
     </p>
   </Notice>
 {:else}
-  <div class="cluster spread">
-    <ul class="cluster" aria-label="Legend">
-      {#each counts(rows.flat()) as [state, number] (state)}
-        <li>
-          <svg viewBox="0 0 16 16" aria-hidden="true"><Tile {state} /></svg>{STATES[state].word}
-          <strong class="number">{count(number)}</strong>
-        </li>
-      {/each}
-      {#if pipeline.steps.some((step) => step.cells !== step.cells.toLowerCase())}
-        <li>
-          <svg viewBox="0 0 16 16" aria-hidden="true"><path d="M15 1v12L3 1z" /></svg>Retried
-        </li>
-      {/if}
-    </ul>
-    {#if found.length > 0}
-      <div class="cluster">
-        <span class="muted wide-only">
-          {count(found.length)} of {plural(pipeline.times.length, 'scheduled time')} had a problem
-        </span>
-        <button
-          class="button small"
-          aria-keyshortcuts="p"
-          aria-disabled={!previous}
-          onclick={() => previous && select(previous)}
-        >
-          Previous problem
-        </button>
-        <button class="button small" aria-keyshortcuts="n" aria-disabled={!next} onclick={() => next && select(next)}>
-          Next problem
-        </button>
-      </div>
-    {/if}
+  <div class="panels" style:--columns={pipeline.times.length}>
+    <div class="stack">
+      <Grid {ns} {pipeline} {rows} {cell} {columns} {tz} onselect={select} />
+      <p class="caption wide-only">Shift-click or Ctrl-click selects several times.</p>
+      {#if pipeline.omittedSteps > 0}<p class="muted">{plural(pipeline.omittedSteps, 'more step')} not shown.</p>{/if}
+    </div>
+    {#if cell && columns.length > 1}
+      <Times {ns} {pipeline} {rows} row={cell.row} {columns} {tz} onbackfill={(span) => (backfill = { span })} />
+    {:else if cell}<Selection {ns} {pipeline} {cell} onbackfill={(span) => (backfill = { span })} />{/if}
   </div>
-  <Grid {ns} {pipeline} {rows} {cell} onselect={select} />
-  {#if pipeline.omittedSteps > 0}<p class="muted">{plural(pipeline.omittedSteps, 'more step')} not shown.</p>{/if}
-  {#if cell}<Selection {ns} {pipeline} {cell} onbackfill={(span) => (backfill = { span })} />{/if}
 {/if}
 {#if backfill && pipeline}
-  <BackfillDialog {ns} {name} steps={pipeline.steps} span={backfill.span} onclose={() => (backfill = undefined)} />
+  <BackfillDialog {ns} {name} {tz} steps={pipeline.steps} span={backfill.span} onclose={() => (backfill = undefined)} />
 {/if}
 
 <style>
+  .panels {
+    display: grid;
+    grid-template-columns: minmax(0, 1fr);
+    align-items: start;
+    gap: var(--s4);
+  }
+  @media (width >= 1200px) {
+    .panels {
+      /* The grid takes what its largest cells need, and the selection gets the rest. */
+      grid-template-columns: minmax(24rem, calc(236px + var(--columns) * 36px)) minmax(27rem, 1fr);
+    }
+  }
   ul {
     column-gap: var(--s4);
   }

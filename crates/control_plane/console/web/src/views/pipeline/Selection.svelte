@@ -1,17 +1,19 @@
-<!-- The selected run of a pipeline: its cause, and what can be done about it. -->
+<!-- The selected run of a pipeline: its cause, its last log lines, and what can be done about it. -->
 <script lang="ts">
   import type { Pipeline } from '../../api/types.ts';
   import ActionButton from '../../components/ActionButton.svelte';
+  import OutdatedNotice from '../../components/OutdatedNotice.svelte';
   import RootCause from '../../components/RootCause.svelte';
   import StateLabel from '../../components/StateLabel.svelte';
   import { actionsOf } from '../../lib/actions.ts';
-  import { duration, scheduledTime, weekday, zone } from '../../lib/format.ts';
-  import type { Cell } from '../../lib/grid.ts';
+  import { count, duration, inputTime, longTime } from '../../lib/format.ts';
+  import { detailOf, detailParams, wholeColumns, type Cell } from '../../lib/grid.ts';
   import { jobHref } from '../../lib/routes.ts';
   import type { Span } from '../../lib/scale.ts';
   import { neverRan, STATES } from '../../lib/states.ts';
   import { printable, sentence } from '../../lib/text.ts';
   import { Live } from '../../state/feed.svelte.ts';
+  import LogTail from './LogTail.svelte';
 
   const {
     ns,
@@ -24,40 +26,23 @@
   const time = $derived(pipeline.times[cell.column] ?? 0);
   const isManual = $derived(pipeline.manual.includes(cell.column));
   const seconds = $derived(step?.seconds[cell.column] ?? -1);
-  // The time of a manual run has a fraction of a second, which `times` lacks.
-  const live = new Live<Pipeline>('pipeline', () => ({
-    ns,
-    name: step?.name,
-    since: time,
-    until: time + 1000,
-    detail: true,
-  }));
-  /** Undefined while the stream still has another cell. */
-  const detail = $derived.by(() => {
-    const runs = live.value?.steps.find(({ name }) => name === step?.name)?.runs;
-    const first = live.value?.times.indexOf(time) ?? -1;
-    // Several columns can have the same time.
-    const column = first + cell.column - pipeline.times.indexOf(time);
-    return runs && first >= 0 ? { run: runs.find((run) => run.column === column) } : undefined;
-  });
+  const total = $derived(pipeline.seconds[cell.column] ?? -1);
+  const live = new Live<Pipeline>('pipeline', () => ({ ns, ...detailParams(pipeline, cell) }));
+  const emptyTimes = $derived(pipeline.emptyTimes[cell.column] ?? 0);
+  const detail = $derived(emptyTimes > 0 ? {} : live.value && detailOf(live.value, pipeline, cell));
   const run = $derived(detail?.run);
   const own = $derived(run?.verdict.scheduled ?? time);
-  /** Up to the next column, because later steps may have later times. */
-  const span = $derived.by(() => {
-    const next = pipeline.times.find((at, column) => at > own && !pipeline.manual.includes(column));
-    return { from: Math.min(time, run?.rootCause?.scheduled ?? time), to: next === undefined ? own : next - 1000 };
-  });
+  const span = $derived(wholeColumns(pipeline, Math.min(time, run?.rootCause?.scheduled ?? time), own));
   const job = $derived(run?.job);
   const state = $derived(run?.verdict.state);
-  const lacksJob = $derived(
-    detail && !isManual && (!run || (run.rootCause ?? run.verdict).state.match(/missed|rejected/)),
-  );
+  const logged = $derived(state === 'blocked' ? run?.rootCause : job && !neverRan(job) ? job : undefined);
+  const lacksJob = $derived(detail && !isManual && (!run || !(run.rootCause ?? run.verdict).uid));
 </script>
 
 <section class="card stack" data-tone={state ? STATES[state].tone : 'plain'} aria-label="Selected run">
   <div class="cluster spread">
     <div class="cluster title">
-      <h2>{step?.name}, {weekday(own)} {scheduledTime(own)} {zone(own)}</h2>
+      <h2>{step?.name}, {longTime(own, step?.timeZone)}</h2>
       {#if state}<span class="badge" role="status"><StateLabel {state} /></span>{/if}
       {#if isManual}<span class="tag">manual run</span>{/if}
     </div>
@@ -85,6 +70,7 @@
     </div>
   </div>
   {#if run}
+    {#if run.outdated}<OutdatedNotice outdated={run.outdated} />{/if}
     {#if run.rootCause}<RootCause {ns} root={run.rootCause} />{:else if run.verdict.why}<p>
         <strong>Cause:</strong>
         {sentence(printable(run.verdict.why))}
@@ -95,11 +81,23 @@
         job && neverRan(job) ? 'never started' : seconds >= 0 && `ran for ${duration(seconds * 1000)}`,
         job?.completions && job.completions > 1 && `${job.succeeded} of ${job.completions} succeeded`,
         run.attempts > 1 && `attempt ${run.attempts}`,
-        run.changes.length > 0 &&
-          `with ${printable(run.changes.join(', '))}, which the CronJob’s other runs do not get`,
+        run.changes.length > 0 && `with ${printable(run.changes.join(', '))}`,
+        total >= 0 && pipeline.steps.length > 1 && `all steps took ${duration(total * 1000)}`,
+        inputTime(own) !== inputTime(own, step?.timeZone) && `your time: ${longTime(own)}`,
       ]
         .filter(Boolean)
         .join(' · ')}
+    </p>
+    {#if logged?.uid && pipeline.mayReadLogs}
+      {#key `${logged.uid}/${run.failedPod}`}<LogTail
+          {ns}
+          name={logged.name}
+          uid={logged.uid}
+          pod={run.failedPod}
+        />{/key}
+    {/if}
+  {:else if emptyTimes > 1}<p class="muted">
+      No step has a known run for {count(emptyTimes)} scheduled times, beginning with this one.
     </p>
   {:else}
     <p class="muted">

@@ -23,6 +23,13 @@
     stroke-linecap: round;
     stroke-linejoin: round;
   }
+  .dashed rect {
+    fill: none;
+    stroke: var(--line-strong);
+    stroke-width: 0.5;
+    stroke-dasharray: 1.2 1.2;
+  }
+  .again rect,
   .bar rect {
     stroke: var(--tone);
     stroke-width: 0.6;
