@@ -118,7 +118,8 @@ fn the_last_copy_is_not_removed_and_a_new_server_stores_chunks_once() {
     until_ok(|| run("member list --check", api));
     assert_eq!(["a", "c"].map(|server| disk_mib(&team.data_dir(server))), [3, 3]);
     let (snapshot, restored) = (team.folder().join("snapshot"), team.folder().join("restored"));
-    run(&format!("snapshot save {}", text(&snapshot)), api).ok();
+    let save = format!("snapshot save {} --store-endpoints https://{}:2379", text(&snapshot), team.host("b"));
+    run(&save, ["--pki-dir", text(&data.join("pki"))]).ok();
     let restore =
         run(&format!("snapshot restore {} --without-recovery-key", text(&snapshot)), ["--data-dir", text(&restored)]);
     assert_has(&restore.stderr, &["lists 3 upload(s)", "restored/files/"]);

@@ -16,7 +16,7 @@ use proto::etcdserverpb::{
 use proto::raftsman_v1::RemoveMemberRequest;
 use tonic::transport::Channel;
 
-use super::store::{StoreSession, refused};
+use super::store::{StoreSession, best_status, refused};
 use target::{AnyTarget, StoreTarget};
 
 #[derive(Debug, Subcommand)]
@@ -94,9 +94,11 @@ pub async fn run(command: MemberCommand) -> Result<(), Failure> {
 }
 
 async fn remove(args: RemoveArgs) -> Result<(), Failure> {
-    let member = if let Some(client) = args.target.api()? {
+    let (member, version) = if let Some(client) = args.target.api()? {
+        let members = best_status(&client).await.map(|status| status.members).unwrap_or_default();
+        let version = members.iter().map(|member| member.cluster_version).max();
         let removed = client.remove_member_with(RemoveMemberRequest { member: args.member, force: args.force }).await?;
-        Member { id: removed.id, name: removed.name, ..Member::default() }
+        (Member { id: removed.id, name: removed.name, ..Member::default() }, version)
     } else {
         let (session, member) = find(&args.target.store, &args.member).await?;
         if !args.force {
@@ -105,11 +107,18 @@ async fn remove(args: RemoveArgs) -> Result<(), Failure> {
                 apiserver::require_other_copies(&member.name, &names, || files::copies(&session.channel)).await;
             checked.map_err(|error| Failure::Failed(error.message().to_owned()))?;
         }
+        let version = files::copies(&session.channel).await.ok().map(|copies| copies.version);
         let request = MemberRemoveRequest { id: member.id };
         ClusterClient::new(session.channel).member_remove(request).await.map_err(refused)?;
-        member
+        (member, version)
     };
     eprintln!("member {} was removed; its data directory can no longer be used", shown(&member));
+    if version.is_some_and(apiserver::Copies::are_unknown_at) {
+        eprintln!(
+            "Warning: at this cluster version, nothing has checked that other servers have its uploads and results. Keep \
+             its directory of files until raftsman_files_uncopied_bundles and raftsman_files_lost_bundles are 0 on them."
+        );
+    }
     Ok(())
 }
 

@@ -49,7 +49,8 @@ pub(super) fn with_copy(copies: &[String], stores: &BTreeSet<String>, own: &Stri
 /// Where the cluster's uploads and results are.
 #[derive(Default)]
 pub struct Copies {
-    version: u32,
+    /// The cluster version.
+    pub version: u32,
     holders: Vec<Holder>,
     usages: Usages,
 }
@@ -75,6 +76,11 @@ impl Copies {
         } else if key.starts_with(PREFIX) {
             self.usages.replace(key, None, Some(value));
         }
+    }
+
+    /// Whether a cluster of this version can have files, but does not record their copies.
+    pub fn are_unknown_at(version: u32) -> bool {
+        (api::files::SINCE..EXTENDED_SINCE).contains(&version)
     }
 
     /// The number of bundles that are sealed and not lost.

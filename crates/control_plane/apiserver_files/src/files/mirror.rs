@@ -24,6 +24,8 @@ const PASS_TIME: Duration = Duration::from_secs(30);
 const SCAN_INTERVAL: Duration = Duration::from_secs(6 * 3600);
 /// How long a directory without a record stays, in case a newer snapshot is restored.
 const ORPHAN_TIME: Duration = Duration::from_secs(7 * 86_400);
+/// Paces the rewriting of all records after an upgrade or a change of servers.
+const REWRITES_PER_PASS: usize = 6000;
 
 struct Mirror<'a> {
     files: &'a Files,
@@ -101,7 +103,7 @@ impl Mirror<'_> {
         self.checked.get(&record.value.directory) == Some(&record.revision)
     }
 
-    /// A conflict means that a record has changed, which causes another pass.
+    /// Each changed record causes another pass, which handles conflicts and the rest.
     async fn record_copies(&self, records: &[Record<Bundle>]) -> Result<(), StatusError> {
         let (own, stores) = (self.objects.tag().await?, copies::stores(&self.files.handles.caches));
         let mut changed = Vec::new();
@@ -118,6 +120,7 @@ impl Mirror<'_> {
                 copies.map(|copies| Record { value: Bundle { copies, ..record.value.clone() }, ..record.clone() }),
             );
         }
+        changed.truncate(REWRITES_PER_PASS);
         self.files.rewrite_all(&changed).await.map(drop)
     }
 

@@ -60,10 +60,12 @@ pub(super) enum Rank {
     Surplus,
     /// An upload whose Job may be about to be created.
     Fresh,
-    /// A partial result of an index that has succeeded, or a checkpoint from which nothing will continue.
+    /// A partial result of an index that has succeeded, or an earlier checkpoint of a Job that cannot continue.
     Superseded,
     /// An earlier checkpoint. A retry may have chosen it, which only the next checkpoint of its index reveals.
     Ancestor,
+    /// A partial result of an index that has a later one of at least its size.
+    Earlier,
     Partial,
 }
 
@@ -103,7 +105,10 @@ pub(super) fn kept(task: &[Stored]) -> Vec<&Stored> {
         return std::iter::successors(Some(best), parent).take(CHECKPOINTS_KEPT).collect();
     }
     // A series of early failures must not push out the attempt that got furthest.
-    let largest = (0..sealed.len()).rev().max_by_key(|at| sealed[*at].value.bytes);
+    let largest = (0..sealed.len())
+        .rev()
+        .filter(|at| sealed[*at].value.state != State::Counted)
+        .max_by_key(|at| sealed[*at].value.bytes);
     let count = ATTEMPTS_KEPT + usize::from(best.value.state == State::Counted);
     (0..sealed.len()).filter(|at| *at < count || Some(*at) == largest).map(|at| sealed[at]).collect()
 }
@@ -159,7 +164,7 @@ pub(super) fn expendable<'a>(records: &'a [Stored], uses: &Uses, now: i64) -> Ve
 }
 
 fn rank(record: &Stored, kept: &[&Stored], uses: &Uses, now: i64) -> Option<Rank> {
-    let Bundle { state, time, .. } = record.value;
+    let Bundle { state, time, bytes, .. } = record.value;
     let need = uses.users.get(Id::of_key(&record.key).group).map(|user| user.need);
     match (Kind::of(record), kept.iter().position(|it| it.key == record.key)) {
         _ if state == State::Counted || may_be_counted(record, uses) => None,
@@ -171,9 +176,11 @@ fn rank(record: &Stored, kept: &[&Stored], uses: &Uses, now: i64) -> Option<Rank
             _ => Some(Rank::Fresh),
         },
         (_, None) => Some(Rank::Surplus),
+        (Kind::Checkpoints, Some(0)) => None,
         (Kind::Checkpoints, _) if need.is_none() => Some(Rank::Superseded),
-        (Kind::Checkpoints, Some(at)) => (at > 0).then_some(Rank::Ancestor),
+        (Kind::Checkpoints, _) => Some(Rank::Ancestor),
         (Kind::Results, _) if kept[0].value.state == State::Counted => Some(Rank::Superseded),
+        (Kind::Results, Some(at)) if kept[..at].iter().any(|later| later.value.bytes >= bytes) => Some(Rank::Earlier),
         (Kind::Results, _) => Some(Rank::Partial),
     }
 }
@@ -258,6 +265,8 @@ mod tests {
         let mut task = Vec::from_iter((0..9).map(|n| stored(&format!("job/0/{n}"), State::Sealed, n, None)));
         task.iter_mut().zip(0..).for_each(|(record, n)| record.value.pod_created = Some(n));
         assert_eq!(pods(kept(&task)), "87654");
+        let ranks = Vec::from_iter(expendable(&task[7..], &uses(), NOW).into_iter().map(|it| it.0));
+        assert_eq!(ranks, [Rank::Earlier, Rank::Partial]);
         (task[1].value.bytes, task[7].value.state) = (1, State::Counted);
         assert_eq!(pods(kept(&task)), "7865431");
         assert_eq!(due(&task), ["job/0/0", "job/0/2"].map(|id| (id, Action::Delete)));
@@ -274,7 +283,10 @@ mod tests {
             record
         });
         assert_eq!(pods(kept(&task)), "edb");
-        assert_eq!(pods(expendable(&task, &uses(), NOW).into_iter().map(|it| it.1).collect()), "abcdx");
+        for uses in [uses(), Uses::default()] {
+            assert_eq!(pods(expendable(&task, &uses, NOW).into_iter().map(|it| it.1).collect()), "abcdx");
+        }
+        assert_eq!(expire(&task, &Uses::default(), DAY, NOW + 2 * DAY).len(), task.len());
     }
 
     #[test]

@@ -46,13 +46,28 @@ fn excess((used, limit): (Usage, Amount), added: Amount) -> Option<Amount> {
 }
 
 /// How many victims must go, given the bytes that each frees. `None` if all are not enough.
-fn enough(freed: impl IntoIterator<Item = u64>, needed: Amount) -> Option<usize> {
+fn enough(freed: &[u64], needed: Amount) -> Option<usize> {
     let mut sum = Amount::default();
-    let last = freed.into_iter().position(|bytes| {
+    let last = freed.iter().position(|bytes| {
         sum = Amount { bytes: sum.bytes + bytes, bundles: sum.bundles + 1 };
         sum.bytes >= needed.bytes && sum.bundles >= needed.bundles
     });
     last.map(|last| last + 1)
+}
+
+/// The victims that remain if each one of value is spared that the others make unnecessary, starting with the most valuable.
+fn necessary(victims: &[Candidate], freed: &[u64], needed: Amount) -> Vec<Candidate> {
+    let (mut bytes, mut bundles) = (freed.iter().sum::<u64>(), freed.len() as u64);
+    let mut remaining = Vec::new();
+    for (victim, freed) in victims.iter().zip(freed).rev() {
+        if victim.0 > Rank::Unused && bytes - freed >= needed.bytes && bundles > needed.bundles {
+            (bytes, bundles) = (bytes - freed, bundles - 1);
+        } else {
+            remaining.push(victim.clone());
+        }
+    }
+    remaining.reverse();
+    remaining
 }
 
 /// A checkpoint cannot wait, so it evicts the most. One partial result is worth no more than another.
@@ -191,11 +206,15 @@ impl Files {
         candidates.retain(|(rank, record)| *rank != Rank::Ancestor || new.supersedes(&record.key));
         candidates.sort_by_key(|(rank, record)| (*rank, record.value.time));
         // Nothing that cost compute goes if uploads are enough, even if the caller has to wait until they are old enough.
-        let Some(count) = self.count_victims(&candidates, new, needed).await? else { return Ok(false) };
+        let Some(count) = enough(&self.freed_by(&candidates, new).await?, needed) else { return Ok(false) };
         let needs_results = candidates[count - 1].0 > Rank::Fresh;
         candidates.retain(|(rank, _)| may_evict(new.bundle, *rank) && (needs_results || *rank <= Rank::Fresh));
-        let Some(count) = self.count_victims(&candidates, new, needed).await? else { return Ok(false) };
-        let mut victims = by_namespace(&candidates[..count]);
+        let freed = self.freed_by(&candidates, new).await?;
+        let Some(count) = enough(&freed, needed) else { return Ok(false) };
+        let fewer = necessary(&candidates[..count], &freed[..count], needed);
+        // A spared bundle may share chunks with the victims.
+        let are_enough = enough(&self.freed_by(&fewer, new).await?, needed).is_some();
+        let mut victims = by_namespace(if are_enough { &fewer } else { &candidates[..count] });
         for namespace in among {
             let own = victims.remove(namespace.uid.as_str()).unwrap_or_default();
             self.delete_records(namespace, own, Cause::Evicted).await?;
@@ -203,18 +222,13 @@ impl Files {
         Ok(true)
     }
 
-    async fn count_victims(
-        &self,
-        candidates: &[Candidate],
-        new: &Incoming<'_>,
-        needed: Amount,
-    ) -> Result<Option<usize>, StatusError> {
+    async fn freed_by(&self, candidates: &[Candidate], new: &Incoming<'_>) -> Result<Vec<u64>, StatusError> {
         let (mut freed, nothing) = (BTreeMap::new(), BundleIndex::default());
         for (uid, victims) in by_namespace(candidates) {
             let bytes = self.freed(uid, &victims, if uid == new.namespace.uid { new.index } else { &nothing }).await?;
             freed.extend(victims.into_iter().map(|victim| victim.key).zip(bytes));
         }
-        Ok(enough(candidates.iter().map(|(_, record)| freed[&record.key]), needed))
+        Ok(candidates.iter().map(|(_, record)| freed[&record.key]).collect())
     }
 }
 
@@ -242,7 +256,11 @@ mod tests {
 
     #[test]
     fn victims_go_only_if_that_makes_enough_room() {
-        let count = |(bytes, bundles)| enough([10; 3], Amount { bytes, bundles });
+        let count = |(bytes, bundles)| enough(&[10; 3], Amount { bytes, bundles });
         assert_eq!([(11, 0), (0, 1), (30, 0), (31, 0)].map(count), [Some(2), Some(1), Some(3), None]);
+        let victims = [1, 2, 3]
+            .map(|revision| (Rank::Partial, Record { key: String::new(), value: Bundle::default(), revision }));
+        let remaining = necessary(&victims, &[1, 1, 10], Amount { bytes: 11, bundles: 0 });
+        assert_eq!(Vec::from_iter(remaining.iter().map(|it| it.1.revision)), [1, 3]);
     }
 }
