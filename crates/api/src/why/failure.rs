@@ -224,62 +224,70 @@ pub(super) fn next_step(job: &Job, group: &JobFailure) -> String {
         node => Command::new("kubectl describe node").arg(node),
     };
     let tolerate = tolerate(job);
-    match (group.reason.as_str(), group.exit_code.and_then(signal_name)) {
-        (reason::OOM_KILLED, _) if !why.has(CauseType::MemoryLimit) => {
+    match group.reason.as_str() {
+        reason::OOM_KILLED if !why.has(CauseType::MemoryLimit) => {
             "Set resources.requests.memory to what the program needs, so that the node reserves it.".to_owned()
         }
-        (reason::OOM_KILLED, _) => {
+        reason::OOM_KILLED => {
             format!("Raise resources.limits.memory of container {}, or make it use less memory.", group.container)
         }
-        (reason::START_ERROR, _) => {
+        reason::START_ERROR => {
             "Correct the container's command: it must exist in the image and be executable.".to_owned()
         }
-        (reason::DEADLINE_EXCEEDED, _) if is_at_queue_limit(job, group) => format!(
+        reason::DEADLINE_EXCEEDED if is_at_queue_limit(job, group) => format!(
             "It reached its queue's run time limit. Set a longer limit of its own if the queue allows that, or see where it hung: {logs}."
         ),
-        (reason::DEADLINE_EXCEEDED, _) if is_at_job_deadline(group) => {
+        reason::DEADLINE_EXCEEDED if is_at_job_deadline(group) => {
             format!("Raise spec.activeDeadlineSeconds, or see where it hung: {logs}.")
         }
-        (reason::DEADLINE_EXCEEDED, _) => {
+        reason::DEADLINE_EXCEEDED => {
             format!("Raise activeDeadlineSeconds in the Pod template, or see where it hung: {logs}.")
         }
-        (reason::RUN_DEADLINE_EXCEEDED, _) => format!("See how far it got: {logs}."),
-        (crate::deadline_signal::SIGNALED, _) => format!("Give it more time, or let a retry resume its work: {logs}."),
-        (short, _) if short.starts_with("OutOf") => {
+        reason::RUN_DEADLINE_EXCEEDED => format!("See how far it got: {logs}."),
+        crate::deadline_signal::SIGNALED => format!("Give it more time, or let a retry resume its work: {logs}."),
+        short if short.starts_with("OutOf") => {
             format!("Use nodeSelector, not nodeName, to wait for room. See {node}.")
         }
-        (UNAVAILABLE, _) => files::unavailable_step(job, &why),
-        (COLLECT_FAILED, _) => files::collect_step(job, &why),
-        (checkpoint::FAILED, _) => files::checkpoint_step(job, &why),
-        (checkpoint::CONTINUED, _) => String::new(),
-        (reason::START_DEADLINE_EXCEEDED, _) => remedy::container(job, &why),
-        (reason::EVICTED, _) if is_preemption(group) => {
+        UNAVAILABLE => files::unavailable_step(job, &why),
+        COLLECT_FAILED => files::collect_step(job, &why),
+        checkpoint::FAILED => files::checkpoint_step(job, &why),
+        checkpoint::CONTINUED => String::new(),
+        reason::START_DEADLINE_EXCEEDED => remedy::container(job, &why),
+        reason::EVICTED if is_preemption(group) => {
             format!(
                 "A Pod of higher priority needed the node. Give the Job a higher priorityClassName, or run it with \
                  --checkpoint DIR, so that it continues by itself. {tolerate}"
             )
         }
-        (reason::EVICTED, _) if why.has(CauseType::StorageLimit) => {
+        reason::EVICTED if why.has(CauseType::StorageLimit) => {
             "Raise the storage limit that the message names, or write less data.".to_owned()
         }
-        (reason::EVICTED, _) => format!("See why the node evicted the Pod: {node}. {tolerate}"),
+        reason::EVICTED => format!("See why the node evicted the Pod: {node}. {tolerate}"),
         // After a killed shim or a reboot, the Pod has no DisruptionTarget condition.
-        ("ContainerStatusUnknown" | "Unknown", _) => format!("Check the node and its agent: {node}."),
-        (NODE_LOST | reason::NODE_UNREACHABLE | "NodeShutdown", _) => {
+        "ContainerStatusUnknown" | "Unknown" => format!("Check the node and its agent: {node}."),
+        NODE_LOST | reason::NODE_UNREACHABLE | "NodeShutdown" => {
             format!("Check the node and its agent: {node}. {tolerate}")
         }
         // Suspending a work queue after its first success can complete it.
-        (reason::DELETED, _) if JobState::of(job).is_finished() || is_work_queue(job) => {
+        reason::DELETED if JobState::of(job).is_finished() || is_work_queue(job) => {
             "A deleted Pod counts as failed.".to_owned()
         }
-        (reason::DELETED, _) => {
+        reason::DELETED => {
             format!(
                 "A deleted Pod counts as failed. To stop Pods without that, use {}.",
                 commands::steer(job, "suspend")
             )
         }
-        (reason::STOPPED, _) => String::new(),
-        (reason::UNHEALTHY, _) => format!("Check the container's probes and hooks, and read its logs: {logs}."),
+        reason::STOPPED => String::new(),
+        reason::UNHEALTHY => format!("Check the container's probes and hooks, and read its logs: {logs}."),
+        _ => exit_step(job, group),
+    }
+}
+
+/// The same for a container that has exited by itself.
+fn exit_step(job: &Job, group: &JobFailure) -> String {
+    let logs = commands::logs_of(job, group);
+    match (group.reason.as_str(), group.exit_code.and_then(signal_name)) {
         (reason::ERROR, Some("SIGKILL" | "SIGTERM")) => format!(
             "Find what sent the signal: the program itself, a failed probe, or a process on the node. Read the logs: {logs}.{}",
             commands::see_events(job)

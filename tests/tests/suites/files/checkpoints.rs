@@ -52,15 +52,18 @@ fn a_training_run_survives_a_preemption_a_move_a_timeout_and_a_fix() {
     let (admin, _first) = (members.admin(0, "default").new_namespace("lab"), agent(&members, "n1"));
     let (user, steps) = (User::add(&admin), members.folder().join("steps"));
     let done = || fs::read_to_string(&steps).unwrap_or_default();
-    let flags = format!("--upload . --collect model --checkpoint state/ --env STEPS={} -- exec sh train.sh", text(&steps));
+    let flags =
+        format!("--upload . --collect model --checkpoint state/ --env STEPS={} -- exec sh train.sh", text(&steps));
     user.write("train.sh", TRAIN.replace("HANGS", "3|6"));
     user.run(&format!("job run -d --name train {flags}")).ok();
     wait_for_text(&["123"], done);
 
     let _second = agent(&members, "n2");
     create_class(&admin, "urgent", 1000);
-    let urgent = "job run -d --name urgent --priority-class urgent --node-selector kubernetes.io/hostname=n1 --image any -- sleep 600";
-    admin.raftsman(&Vec::from_iter(urgent.split(' '))).ok();
+    let mut urgent = super::job_with_files("urgent", &json!({}), "exec sleep 600");
+    let pod = &mut urgent["spec"]["template"]["spec"];
+    (pod["priorityClassName"], pod["nodeSelector"]) = (json!("urgent"), json!({"kubernetes.io/hostname": "n1"}));
+    admin.create(&urgent);
     wait_for_text(&["456"], done);
     assert!(pods(&admin, "train").iter().any(|pod| pod["spec"]["nodeName"] == "n2"));
     admin.delete("job", "urgent");
@@ -80,7 +83,9 @@ fn a_training_run_survives_a_preemption_a_move_a_timeout_and_a_fix() {
 #[test]
 fn the_exit_code_continues_a_task_while_it_saves_and_up_to_the_limit() {
     let user = User::add(&Cluster::shared("checkpoint-continue"));
-    let run = |flags: &str, script: &str| user.run(&format!("job run {flags} --checkpoint state --checkpoint-exit-code 85 -- {script}"));
+    let run = |flags: &str, script: &str| {
+        user.run(&format!("job run {flags} --checkpoint state --checkpoint-exit-code 85 -- {script}"))
+    };
     let script = "printf $JOB_COMPLETION_INDEX >> state/own; [ $(wc -c < state/own) = 3 ] || exit 85";
     run("--name array --array 2 --collect state/own", script).ok();
     user.run("job download array").ok();
@@ -92,7 +97,7 @@ fn the_exit_code_continues_a_task_while_it_saves_and_up_to_the_limit() {
     ] {
         let ran = run(&format!("--name {name} --max-continuations 2"), &script);
         assert_eq!(ran.stdout, output, "{ran}");
-        ran.fails(85);
+        assert_has(&ran.fails(85), &[why]);
         assert_has(&user.run(&format!("job why {name}")).stdout, &[why]);
     }
 }
@@ -101,12 +106,12 @@ fn the_exit_code_continues_a_task_while_it_saves_and_up_to_the_limit() {
 fn a_retry_starts_from_the_chosen_checkpoint() {
     let admin = Cluster::shared("checkpoint-choice");
     let user = User::add(&admin);
-    let script = "echo saw $(ls state).; [ ! -e state/a ] || [ $(stat -c %Y state/a) = 1000 ] || echo touched; rm -f state/*
-                  case $SAVE in nothing) ;; huge) truncate -s 6G state/huge;; *) touch -d @1000 state/$SAVE;; esac; exit 1";
+    let script = "echo saw $(ls state).; [ ! -e state/a ] || [ $(stat -c %Y state/a) = 1700000000 ] || echo touched; rm -f state/*
+                  case $SAVE in nothing) ;; gone) rmdir state;; huge) truncate -s 6G state/huge;; *) touch -d @1700000000 state/$SAVE;; esac; exit 1";
     user.run(&format!("job run --name job --checkpoint state/ --env SAVE=a -- {script}")).fails(1);
     let retries = [
         ("torn", "a"),
-        ("nothing", "torn"),
+        ("gone", "torn"),
         ("nothing --from-checkpoint previous", "a"),
         ("b", "a"),
         ("huge", "b"),
@@ -119,7 +124,7 @@ fn a_retry_starts_from_the_chosen_checkpoint() {
         ends(&admin, &name, "Failed");
         assert_eq!(admin.kubectl(&["logs", &format!("job/{name}")]).ok(), format!("saw {seen}.\n"), "{flags}");
         if flags == "huge" {
-            assert_has(&user.run("job why job").stdout, &["CheckpointFailed", "5 GiB", "--rescue"]);
+            assert_has(&user.run(&format!("job why {name}")).stdout, &["CheckpointFailed", "5 GiB", "--rescue"]);
         }
     }
 }
@@ -128,7 +133,8 @@ fn a_retry_starts_from_the_chosen_checkpoint() {
 fn every_stop_stores_the_checkpoint_before_the_next_attempt() {
     let admin = Cluster::shared("checkpoint-stops");
     let user = User::add(&admin);
-    let reaches = |name: &str, attempt: &str| wait_for_text(&[attempt], || user.run(&format!("job logs {name}")).stdout);
+    let reaches =
+        |name: &str, attempt: &str| wait_for_text(&[attempt], || user.run(&format!("job logs {name}")).stdout);
     let script = format!("{COUNT}; [ $n != 4 ] || truncate -s 6G state/huge; echo attempt $n; exec sleep 600");
     user.run(&format!("job run -d --name job --checkpoint state/ -- {script}")).ok();
     reaches("job", "attempt 1");
@@ -166,6 +172,7 @@ fn files_that_fill_most_of_the_disk_are_stored() {
     user.run("job retry big").ok();
     ends(&admin, "big-r1", "Complete");
     user.run("job download big").ok();
-    let [partial, result] = ["failed/partial/state/model", "big/state/model"].map(|path| fs::read(user.path(path)).unwrap());
+    let [partial, result] =
+        ["failed/partial/state/model", "big/state/model"].map(|path| fs::read(user.path(path)).unwrap());
     assert!(result.len() == 20 << 20 && result == partial);
 }

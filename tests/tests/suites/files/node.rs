@@ -197,7 +197,7 @@ fn a_pod_without_all_its_results_fails_and_leaves_partial_ones() {
     for (name, _, why) in cases {
         assert_eq!(ended(&client, name, "Failed")["reason"] == "CollectFailed", name != "crashed");
         wait_for_why(&client, name, &[why]);
-assert_eq!(client.raftsman(&["job", "why", name]).stdout.contains("--rescue"), name != "crashed");
+        assert_eq!(client.raftsman(&["job", "why", name]).stdout.contains("--rescue"), name != "crashed");
     }
     for (name, ..) in cases {
         assert_eq!(partial(&client, name, "out/log").trim(), name);
@@ -209,7 +209,7 @@ assert_eq!(client.raftsman(&["job", "why", name]).stdout.contains("--rescue"), n
     client.create(&job(
         "linked",
         &files,
-        "echo best > epoch-9; ln -s ../epoch-9 src/best; ln -s /mnt/epoch-9 src/absolute",
+        "echo best > epoch-9; ln -s ../epoch-9 src/best; ln -s /tmp/epoch-9 src/absolute",
         json!({}),
     ));
     let results = download(&client, "linked");

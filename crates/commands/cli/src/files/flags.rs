@@ -20,13 +20,16 @@ const VOLUME: &str = "work";
 #[derive(Debug, clap::Args)]
 pub struct FileArgs {
     /// Copy a local file or directory into /work, which becomes the default working directory. Obeys .raftsmanignore, or
-    /// else .gitignore. Repeatable
+    /// else Git's ignore rules. Repeatable
     #[arg(long, value_name = "PATH[:DEST]", help_heading = heading::FILES)]
     upload: Vec<OsString>,
     /// Do not upload what matches this .gitignore pattern. Repeatable
     #[arg(long, value_name = "PATTERN", requires = "upload", value_parser = upload::pattern)]
     #[arg(help_heading = heading::FILES)]
     exclude: Vec<Pattern>,
+    /// Upload the targets of symlinks that point outside the uploads
+    #[arg(long, requires = "upload", help_heading = heading::FILES)]
+    follow_links: bool,
     /// Keep this path under /work for `job download` and for dependent Jobs. With a trailing slash, it starts as a
     /// directory. Repeatable
     #[arg(long, value_name = "PATH", value_parser = paths::collected, help_heading = heading::FILES)]
@@ -71,6 +74,7 @@ impl FileArgs {
             return Ok(draft);
         }
         let selection = upload::select(&self.upload, &self.exclude, &self.stored_paths())?;
+        let selection = selection.following_links(self.follow_links);
         let mut remote = None;
         if dry_run != DryRun::Client {
             let session = connection.open()?;

@@ -192,12 +192,7 @@ impl PodView {
         let output_damaged = message.is_some_and(is_damaged);
         let was_deleted = object.deletion.is_some() && meta.annotations.contains_key(INTERRUPTED);
         let is_tracked = object.has_finalizer(JOB_TRACKING);
-        let incidents = match is_tracked {
-            true => why::pod::incidents(&spec, &status, was_deleted),
-            false => Vec::from_iter(
-                why::files::checkpoint_incident(&status).filter(|it| it.reason == api::checkpoint::FAILED),
-            ),
-        };
+        let incidents = incidents(&spec, &status, is_tracked, was_deleted);
         let (wait, waits_since) = wait(&spec, &status, is_tracked || admission.is_some()).unzip();
         let claim_error = meta.annotations.get(api::volumes::CLAIM_ERROR);
         let was_cut_short = was_deleted || (object.deletion.is_some() && status.phase != Phase::Succeeded.word());
@@ -346,6 +341,13 @@ fn wait(spec: &PodSpec, status: &PodStatus, is_needed: bool) -> Option<(Arc<Pend
     let has_ended = matches!(Phase::of(&status.phase), Phase::Succeeded | Phase::Failed);
     let (wait, since) = (is_needed && !has_ended).then(|| why::pod::pending(spec, status))??;
     Some((LATEST.share(wait), since))
+}
+
+fn incidents(spec: &PodSpec, status: &PodStatus, is_tracked: bool, was_deleted: bool) -> Vec<JobFailure> {
+    if is_tracked {
+        return why::pod::incidents(spec, status, was_deleted);
+    }
+    Vec::from_iter(why::files::checkpoint_incident(status).filter(|it| it.reason == api::checkpoint::FAILED))
 }
 
 fn exits(status: &PodStatus) -> Vec<(String, i32)> {

@@ -11,7 +11,7 @@
 
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::{fs, io, slice};
+use std::{fs, io};
 
 use images::tree;
 use prost::Message;
@@ -25,7 +25,7 @@ use super::fetch::{Fetcher, reference};
 use super::results::Collection;
 use super::scratch::{ROOT, unblock};
 use super::status::Status;
-use super::volume::Owner;
+use super::volume::{Owner, is_direct};
 
 /// In a volume: the origin of the checkpoint that its Pod may store, and the digest of the content that it started with.
 const ORIGIN: &str = "checkpoint-origin";
@@ -86,7 +86,7 @@ impl Restore<'_> {
                 error => error,
             })?;
         }
-        let content = content(&Packer::open(program, volume, collection).await?, &checkpoint.path).await?;
+        let content = content(&Packer::new(program, volume, collection), &checkpoint.path).await?;
         fs::write(volume.join(CONTENT), content.unwrap_or_default())?;
         Ok(fs::write(volume.join(ORIGIN), origin.encode_to_vec())?)
     }
@@ -115,14 +115,16 @@ fn choose(
 }
 
 /// The digest of the directory without its modification times. `None`: it has no files.
-async fn content(packer: &Packer, path: &String) -> Result<Option<String>, Error> {
-    Ok(packer.hash(Mode::Content, slice::from_ref(path)).await?.archive.map(|source| source.digest()))
+async fn content(packer: &Packer, path: &str) -> Result<Option<String>, Error> {
+    Ok(packer.hash(Mode::Content, &[path.to_owned()]).await?.archive.map(|source| source.digest()))
 }
 
-/// The origin under which to store the directory. `None`: it is empty, or as it was restored.
-pub async fn if_new(packer: &Packer, volume: &Path, path: &String) -> Result<Option<CheckpointOrigin>, Error> {
+/// The origin under which to store the directory. `None`: it is missing, empty, or as it was restored.
+pub async fn if_new(packer: &Packer, volume: &Path, path: &str) -> Result<Option<CheckpointOrigin>, Error> {
     let restored = fs::read_to_string(volume.join(CONTENT))?;
-    if content(packer, path).await?.is_none_or(|content| content == restored) {
+    let root = volume.join(ROOT);
+    let is_missing = is_direct(&root, Path::new(path)) && root.join(path).try_exists().is_ok_and(|exists| !exists);
+    if is_missing || content(packer, path).await?.is_none_or(|content| content == restored) {
         return Ok(None);
     }
     Ok(Some(CheckpointOrigin::decode(&*fs::read(volume.join(ORIGIN))?).map_err(io::Error::other)?))

@@ -69,11 +69,12 @@ impl Packer {
     pub async fn open(program: &Path, volume: &Path, collection: &Collection) -> Result<Packer, Error> {
         let directory = volume.to_owned();
         unblock(move || volume::reopen(&directory)).await?;
-        Ok(Packer {
-            program: program.to_owned(),
-            root: volume.join(ROOT),
-            mount_paths: collection.mount_paths.join("\n"),
-        })
+        Ok(Packer::new(program, volume, collection))
+    }
+
+    /// For a volume that has just been created.
+    pub fn new(program: &Path, volume: &Path, collection: &Collection) -> Packer {
+        Packer { program: program.to_owned(), root: volume.join(ROOT), mount_paths: collection.mount_paths.join("\n") }
     }
 
     /// Lacks the mode and the paths.

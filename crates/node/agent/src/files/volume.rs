@@ -98,7 +98,7 @@ pub fn create(volume: &Path, tree: Option<&Path>, source: &FilesVolumeSource, ow
 }
 
 /// Whether no part of the path is a symlink.
-fn is_direct(root: &Path, path: &Path) -> bool {
+pub fn is_direct(root: &Path, path: &Path) -> bool {
     path.components().as_path().ancestors().all(|part| !root.join(part).is_symlink())
 }
 
@@ -113,12 +113,12 @@ fn has_files(root: &Path, path: &Path) -> bool {
 
 /// Checks an existing volume, and mounts it again after a reboot.
 pub fn reopen(volume: &Path) -> Result<(), Error> {
+    // The spool and a rescue may both find it unmounted.
+    static MOUNTING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
     let uses_cache = volume.join(ENTRY).is_symlink();
     if !marker::is_valid(volume)? || (uses_cache && !cache::is_intact(volume)?) {
         return Err(Error::Lost);
     }
-    // The spool and a rescue may both find it unmounted.
-    static MOUNTING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
     let _mounting = MOUNTING.lock();
     if uses_cache && volume.join(UPPER).try_exists()? && !is_mounted(&volume.join(ROOT))? {
         mount_overlay(volume, &volume.join(ENTRY).join(TREE))?;

@@ -1,9 +1,10 @@
-//! Prints what a node has done differently than the Job asked. Only the events of its Pods say so.
+//! Prints what a node has done differently than the Job asked. Mostly, only the events of its Pods say so.
 
 use std::collections::HashSet;
 use std::convert::Infallible;
 use std::time::Duration;
 
+use api::checkpoint;
 use api::job_state::CONTROLLER_UID;
 use api::meta::Object;
 use client::{Client, ListOptions};
@@ -40,9 +41,12 @@ impl<'a> NodeWarnings<'a> {
 
     pub async fn follow(&mut self) -> Infallible {
         let mut pause = EVENT_DELAY;
-        while self.are_possible() {
+        while self.are_possible() || self.has_checkpoint() {
             tokio::time::sleep(pause).await;
-            self.print().await;
+            self.print_checkpoints().await;
+            if self.are_possible() {
+                self.print().await;
+            }
             pause = POLL_MAX.min(pause * 2);
         }
         std::future::pending().await
@@ -50,10 +54,29 @@ impl<'a> NodeWarnings<'a> {
 
     /// Prints the rest, after the Job has ended.
     pub async fn finish(&mut self) {
+        self.print_checkpoints().await;
         if self.are_possible() {
             tokio::time::timeout(EVENT_DELAY, self.wait_for_events()).await.ok();
             self.print().await;
         }
+    }
+
+    fn has_checkpoint(&self) -> bool {
+        pod_spec(self.job).and_then(checkpoint::of_pod).is_some()
+    }
+
+    /// These are in the Job's status, because a preempted Pod is gone.
+    async fn print_checkpoints(&mut self) -> Option<()> {
+        self.has_checkpoint().then_some(())?;
+        let job: Job = self.client.get(self.job.namespace(), self.job.name()).await.ok()?;
+        for incident in job.status?.incidents {
+            let is_problem = [checkpoint::FAILED, checkpoint::NOT_CONTINUED].contains(&incident.reason.as_str());
+            let message = format!("Pod {} {}", incident.last_pod, api::why::failure::describe(&incident));
+            if is_problem && self.printed.insert(message.clone()) {
+                report("Warning", &message);
+            }
+        }
+        Some(())
     }
 
     /// The warnings precede the event `Created`.

@@ -185,7 +185,8 @@ impl<'a> Ended<'a> {
 
 /// Whether the Pod was stopped in a way that costs no retry.
 pub(super) fn is_displaced(pod: &PodView, spec: &JobSpec, is_queued: bool) -> bool {
-    let resumes = has_checkpoint(spec);
+    // A Pod that its node rejects would be replaced in a loop, without a back-off.
+    let resumes = has_checkpoint(spec) && (pod.started.is_some() || pod.deletion.is_some());
     (pod.disruption.is_some() && (is_queued || resumes))
         || (pod.preempted && (resumes || job_gang::min_count(spec).is_some()))
 }
