@@ -33,10 +33,16 @@ impl Client {
     }
 
     /// Retries a Job with changes, or reruns it. Returns the new Jobs, and warnings about what they do not repair. A server
-    /// that would ignore the changes returns an error for which [`Error::is_unimplemented`] holds.
+    /// that would ignore the changes returns an error for which [`Error::is_unimplemented`] holds, or the client returns Forbidden.
     pub async fn retry_job_with(&self, request: JobRetryWithRequest) -> Result<(Vec<Job>, Vec<String>), Error> {
+        let since = api::job_changes::version_for(&request);
+        if since > api::job_changes::SINCE {
+            // Release 0.3 has the RPC, and would ignore the newer fields.
+            api::job_changes::require_version(since, self.cluster_version().await?, &request.name)
+                .map_err(|error| Error::Api { status: Box::new(error.into_status()) })?;
+        }
         // A plain request is also a valid JobRetryRequest, which every release serves.
-        let is_plain = !request.rerun && request.changes.as_ref().is_none_or(api::job_changes::is_empty);
+        let is_plain = since < api::job_changes::SINCE;
         let path = if is_plain { "/raftsman.v1.JobService/Retry" } else { "/raftsman.v1.JobService/RetryWith" };
         let mut created = JobList::default();
         let metadata = self
@@ -54,7 +60,17 @@ impl Client {
 
     /// Creates the Jobs of past scheduled times. Servers before release 0.3 do not implement this.
     pub async fn backfill(&self, request: BackfillRequest) -> Result<BackfillResponse, Error> {
-        self.call(PathAndQuery::from_static("/raftsman.v1.CronJobService/Backfill"), request).await
+        let path = PathAndQuery::from_static("/raftsman.v1.CronJobService/Backfill");
+        if !request.rerun {
+            return self.call(path, request).await;
+        }
+        // This request also finds a server that responds.
+        let supported = api::cron_backfill::rerun::require_version(self.cluster_version().await?);
+        supported.map_err(|error| Error::Limit(error.to_string()))?;
+        // It can create thousands of Jobs, and stops if the client gives up.
+        let mut server = self.server();
+        server.call_timeout = std::time::Duration::from_secs(30 * 60);
+        self.call_on(&server, path, request).await
     }
 
     /// Makes this very Job fail, unless its result is already decided. Servers of release 0.1 return MethodNotAllowed.

@@ -23,6 +23,23 @@ pub(super) fn retry(job: &Job) -> Command {
     command("retry", job.namespace(), (job.name(), job.uid()))
 }
 
+/// Whether a retry with `--latest` is possible.
+pub(super) fn takes_template(job: &Job) -> bool {
+    crate::job_record::cron_job(job).is_some() && !crate::retry::template::has_parameters(job)
+}
+
+/// The flags with which a retry takes the user's fix. Empty if the fix can only be in the image or outside the Job.
+pub(super) fn fix_flags(job: &Job) -> String {
+    if !takes_template(job) {
+        return if crate::job_changes::uploads(job).is_empty() { "" } else { "--upload ." }.to_owned();
+    }
+    // The run has needed these, and `--latest` would drop them.
+    let changes = job.status.iter().flat_map(|status| &status.changes).filter_map(|entry| entry.split_once('='));
+    let limits = changes
+        .filter(|(key, value)| ["memory", "cpu", "gpus", "timeout", "task-timeout"].contains(key) && *value != "none");
+    limits.fold("--latest".to_owned(), |flags, (key, value)| format!("{flags} --{key} {}", crate::advice::quote(value)))
+}
+
 pub(super) fn logs(job: &Job) -> Command {
     command("logs", job.namespace(), (job.name(), job.uid()))
 }

@@ -87,6 +87,7 @@ fn repair(job: &Job, lead: &str, also: &[&JobFailure]) -> String {
         Some(retry(job).flag("--memory", memory).option("--container", commands::container(job, group)))
     };
     let oom_kill = failure::causes(job).take(1).chain(also.iter().copied()).find_map(more_memory);
+    let fix = commands::fix_flags(job);
     match (lead, oom_kill) {
         (reason::OOM_KILLED, Some(retry)) => format!(" To repeat the failed work with more memory, run {retry}."),
         (reason::RUN_DEADLINE_EXCEEDED, _) => {
@@ -94,7 +95,16 @@ fn repair(job: &Job, lead: &str, also: &[&JobFailure]) -> String {
             let longer = seconds.map_or("DURATION".to_owned(), commands::doubled);
             format!(" If it only needs longer, run {}.", retry(job).flag("--task-timeout", longer))
         }
+        (_, None) if commands::takes_template(job) => {
+            format!(" Then run {}, which uses the CronJob's current template.", retry(job).words(&fix))
+        }
         // A retry cannot change the command or the Pod's own deadline.
+        (reason::START_ERROR, _) if !fix.is_empty() => {
+            format!(
+                " If an uploaded file is wrong, fix it and run {}. Otherwise submit the Job again.",
+                retry(job).words(&fix)
+            )
+        }
         (reason::START_ERROR, _) => {
             format!(" Then submit the Job again. If the image is wrong, add --image to {}.", retry(job))
         }
@@ -103,6 +113,12 @@ fn repair(job: &Job, lead: &str, also: &[&JobFailure]) -> String {
             " Then submit the Job again.".to_owned()
         }
         (_, Some(retry)) => format!(" If the OOM kill caused it, retry with more memory: {retry}."),
+        (_, None) if !fix.is_empty() => {
+            format!(
+                " Then run {} in the project's directory. Without --upload, it runs the old files.",
+                retry(job).words(&fix)
+            )
+        }
         (_, None) => format!(" Then run {}, or submit a corrected Job.", retry(job)),
     }
 }
@@ -138,7 +154,12 @@ fn past_deadline(job: &Job, status: &JobStatus, lead: Option<Finding>) -> Findin
             let cause = waiting::reported(job, waiting, lead);
             causes.extend(cause.causes);
             let image = if waiting.reason.contains("Image") { ", with --image if the image is wrong" } else { "" };
-            let step = format!("{} Then run {}{image}. If it only needs longer, {raise}.", cause.next_step, retry(job));
+            let fix = if commands::takes_template(job) { commands::fix_flags(job) } else { String::new() };
+            let step = format!(
+                "{} Then run {}{image}. If it only needs longer, {raise}.",
+                cause.next_step,
+                retry(job).words(&fix)
+            );
             (format!("{line}; at that time: {}", cause.line), step)
         }
         (None, Some(lead)) => (

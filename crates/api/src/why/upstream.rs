@@ -1,18 +1,30 @@
 //! Why a Job failed without running: a Job that it depends on did not succeed, or it was not needed.
 
 use proto::batch_v1::{Job, JobStatus, JobVerdict};
+use proto::raftsman_v1::JobExplanation;
 
 use super::verdict::Verdict;
-use super::{Finding, commands, failure, reason, result};
+use super::{Finding, STEP_MAX, TEXT_MAX, commands, failure, pod_spec, reason, result};
+use crate::advice::Command;
 use crate::cause::{CauseType, Diagnosed};
 use crate::dependency::{self, STATE_FAILED};
+use crate::job_changes::uploads;
 use crate::meta::Object;
 use crate::quantity::Quantity;
+use crate::text;
+use crate::time::Instant;
+
+/// The root causes in an explanation, and those that one line or command names.
+const ROOTS_MAX: usize = 32;
+const NAMED_MAX: usize = 8;
 
 /// `line`: how the direct dependency ended.
 pub(super) fn cause(job: &Job, status: &JobStatus, reason: &str, line: &str) -> Finding {
     let is_skipped = Verdict::ended(job) == Some(Verdict::Skipped);
     match &status.root_cause {
+        Some(root) if Verdict::stored(root) == Verdict::Skipped => {
+            Finding::new(reason, format!("was not needed, because {} has not failed: {}", root.job, root.message), "")
+        }
         Some(root) if Verdict::stored(root) == Verdict::Succeeded => {
             Finding::new(reason, format!("was not needed, because {} succeeded", root.job), "")
         }
@@ -35,6 +47,7 @@ fn outcome(root: &JobVerdict) -> String {
     let how = match Verdict::stored(root) {
         Verdict::Cancelled => return "was cancelled".to_owned(),
         Verdict::Replaced => "was replaced",
+        Verdict::Missed if super::verdict::is_paused_or_unknown(root) => "has no result",
         Verdict::Missed => "was missed",
         Verdict::Rejected => "was rejected",
         _ => "failed",
@@ -53,15 +66,86 @@ fn root_step(job: &Job, status: &JobStatus, root: &JobVerdict) -> String {
         }
         None if has_no_job => format!("Create the Job {}. {}", root.job, after_backfill(job, status, root)),
         None => {
-            let memory = failure::memory_limit(root).filter(|_| root.reason == reason::OOM_KILLED);
-            let timeout =
-                root.diagnosis().count(CauseType::JobDeadline).filter(|_| root.reason == reason::DEADLINE_EXCEEDED);
-            let retry = command("retry")
-                .option("--memory", memory.map(|limit| Quantity::bytes(limit.saturating_mul(2))))
-                .option("--timeout", timeout.map(commands::doubled));
+            let fix = if root.cron_job.is_empty() { "" } else { "--latest" };
+            let retry = with_remedy(command("retry"), &[root], fix);
             format!("See {}. Then run {retry}, which also retries this Job.", command("why"))
         }
     }
+}
+
+/// Adds the flags that raise the limit at which these runs have failed, or else `fix`.
+fn with_remedy(retry: Command, roots: &[&JobVerdict], fix: &str) -> Command {
+    let with_reason = |reason: &'static str| roots.iter().filter(move |root| root.reason == reason);
+    let memory = with_reason(reason::OOM_KILLED).filter_map(|root| failure::memory_limit(*root)).max();
+    let timeout =
+        with_reason(reason::DEADLINE_EXCEEDED).filter_map(|root| root.diagnosis().count(CauseType::JobDeadline)).max();
+    retry
+        .option("--memory", memory.map(|limit| Quantity::bytes(limit.saturating_mul(2))))
+        .option("--timeout", timeout.map(commands::doubled))
+        .words(if memory.is_none() && timeout.is_none() { fix } else { "" })
+}
+
+/// Explains a blocked Job by `roots`, the attempts at which its repair has to start now. Without any, the stored cause stays.
+pub fn set_root_causes(explained: &mut JobExplanation, job: &Job, roots: &[&Job], now: Instant) {
+    let judged = roots.iter().take(ROOTS_MAX).map(|root| (*root, super::verdict::of(root, now)));
+    let mut judged: Vec<(&Job, JobVerdict)> = judged.collect();
+    // Only the named Jobs get changes, and a cancelled one is retried only if it is named.
+    let limits = [reason::OOM_KILLED, reason::DEADLINE_EXCEEDED, reason::RUN_DEADLINE_EXCEEDED];
+    judged.sort_by_key(|(_, it)| {
+        (Verdict::stored(it) != Verdict::Cancelled, !limits.contains(&&*it.reason), Verdict::stored(it))
+    });
+    explained.root_causes = judged.iter().map(|(_, verdict)| verdict.clone()).collect();
+    let Some((first, verdict)) = judged.first().filter(|(_, it)| Verdict::stored(it) != Verdict::Replaced) else {
+        return;
+    };
+    let retry = repair(&judged);
+    let why = commands::command("why", job.namespace(), (first.name(), first.uid()));
+    let step = match roots.len() {
+        _ if Verdict::stored(verdict) == Verdict::Blocked => {
+            format!("What blocked {} has been run again since. Run {retry}.", first.name())
+        }
+        1 => format!("See {why}. Then run {retry}, which also retries this Job."),
+        count => {
+            let names = Vec::from_iter(judged.iter().take(NAMED_MAX).map(|(root, _)| root.name())).join(", ");
+            let more = if count > NAMED_MAX { ", ..." } else { "" };
+            explained.message = text::line(&format!("blocked by {count} Jobs: {names}{more}"), TEXT_MAX);
+            explained
+                .notes
+                .extend(judged.iter().map(|(_, it)| text::line(&format!("{} {}", it.job, outcome(it)), TEXT_MAX)));
+            format!("See {why}, and likewise the others. Then run {retry}, which retries all of them and this Job.")
+        }
+    };
+    explained.next_step = text::line(&step, STEP_MAX);
+    if explained.root_cause.as_ref().is_some_and(|stored| roots.iter().all(|root| root.uid() != stored.uid)) {
+        explained.root_cause = Some(verdict.clone());
+    }
+}
+
+/// One retry for all `roots`. It names the first, and those that need the same changes.
+fn repair(roots: &[(&Job, JobVerdict)]) -> Command {
+    let (first, verdict) = &roots[0];
+    let is_alike = |(root, it): &&(&Job, JobVerdict)| it.reason == verdict.reason && uploads(root) == uploads(first);
+    let alike: Vec<&JobVerdict> = roots.iter().filter(is_alike).take(NAMED_MAX).map(|(_, it)| it).collect();
+    let retry = match alike[..] {
+        [_] => commands::retry(first),
+        _ => alike
+            .iter()
+            .fold(Command::new("raftsman job retry"), |retry, it| retry.arg(&it.job))
+            .flag("-n", first.namespace()),
+    };
+    let limit = pod_spec(first).and_then(|pod| pod.run_deadline_seconds);
+    let limit = limit.filter(|_| verdict.reason == reason::RUN_DEADLINE_EXCEEDED);
+    let raised = with_remedy(retry.clone(), &alike, "").option("--task-timeout", limit.map(commands::doubled));
+    if raised != retry {
+        // The other causes may need a fix.
+        return raised.words(if alike.len() < roots.len() && commands::takes_template(first) {
+            "--latest"
+        } else {
+            ""
+        });
+    }
+    let needs_fix = commands::takes_template(first) || Verdict::stored(verdict) == Verdict::Failed;
+    if needs_fix { retry.words(&commands::fix_flags(first)) } else { retry }
 }
 
 /// A retry has to start at the Job that depends on the root directly.

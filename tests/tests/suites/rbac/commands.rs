@@ -40,5 +40,10 @@ fn an_editor_manages_and_backfills_cron_jobs() {
     refused(&viewer, backfill, r#"cannot create resource "jobs""#);
     let runs = sh(&editor, &format!("{backfill}; r cron run daily -o name")).ok();
     assert_eq!(runs.lines().count(), 3, "{runs}");
+    admin.kubectl(&["create", "clusterrole", "retrier", "--verb=get,list,create", "--resource=jobs,jobs/retry"]).ok();
+    sh(&viewer, "r job watch daily-28928280").ok();
+    let latest = "r job retry daily-28928280 --rerun --latest --dry-run";
+    refused(&User::bound_to(&admin, "retrier", "retrier"), latest, r#"cannot get resource "cronjobs""#);
+    sh(&editor, latest).ok();
     sh(&editor, "r cron resume daily; r cron delete daily").ok();
 }

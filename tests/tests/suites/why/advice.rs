@@ -60,9 +60,10 @@ fn pasted_advice_leaves_a_namesake_in_the_contexts_namespace_alone() {
 
     cron(&staging, "true");
     let warning = ask(&format!("job retry {run}")).stderr;
-    let [cancel, backfill] = suggested(&warning)[..] else { panic!("{warning}") };
-    paste(&staging, cancel).ok();
-    paste(&staging, backfill).ok();
+    let [latest] = suggested(&warning)[..] else { panic!("{warning}") };
+    ends(&staging, &format!("{run}-r1"), "Failed");
+    paste(&staging, latest).ok();
+    ends(&staging, &format!("{run}-r2"), "Complete");
     assert_eq!((uid(), names(&production, "jobs")), (before, vec![run.to_owned()]));
     production.raftsman(&["job", "cancel", run]).ok();
 }

@@ -121,6 +121,7 @@ pub fn of(job: &Job) -> Option<Demand> {
     let has_ended = job.is_deleting() || ends.iter().any(|end| end.condition(status).is_some());
     let lacks_slot =
         cron_slot::needed_from(job).is_some() && !condition::is_true(&status.conditions, cron_slot::CONDITION);
+    let lacks_slot = lacks_slot || cron_slot::request(job).is_some();
     if has_ended || lacks_slot || spec.suspend == Some(true) || other_manager(spec).is_some() || parked(job).is_some() {
         return None;
     }

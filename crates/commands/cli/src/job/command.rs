@@ -22,15 +22,21 @@ fn words(container: &Container) -> Vec<String> {
     container.command.iter().chain(&container.args).map(|word| word.replace("$$", "$")).collect()
 }
 
-/// Adds `image` and `command` of the first container. They are null if the template is not known.
+/// Adds `uploads`, and `image` and `command` of the first container. They are null if the template is not known.
 pub fn add_to_json(object: &mut Value, job: &Job) {
     let first = containers(job).first();
     object["image"] = json!(first.map(|container| &container.image));
+    object["uploads"] = json!(first.map(|_| api::job_changes::uploads(job)));
     object["command"] = json!(first.map(words));
 }
 
 pub fn images(job: &Job) -> String {
     containers(job).iter().map(|container| container.image.as_str()).collect::<Vec<_>>().join(",")
+}
+
+/// The digests of the uploads, as `files download` takes them.
+pub fn code(job: &Job) -> String {
+    Vec::from_iter(api::job_changes::uploads(job).into_iter().map(api::job_changes::short_digest)).join(",")
 }
 
 /// The commands, quoted as for a shell. A cut is marked with `...`.

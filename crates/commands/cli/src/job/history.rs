@@ -60,7 +60,9 @@ pub async fn run(args: HistoryArgs) -> Result<(), Failure> {
         _ if rows.is_empty() => eprintln!("No records found."),
         _ => print!("{}", table(&rows, &args, now).render()),
     }
-    if remaining > 0 {
+    if remaining > 0 && args.filter.is_by_local_time() {
+        eprintln!("Showing the newest {} records. Use --limit 0 to show all.", rows.len());
+    } else if remaining > 0 {
         let (shown, all) = (rows.len(), rows.len() as u64 + remaining);
         eprintln!("Showing the newest {shown} of {all} records. Use --limit 0 to show all.");
     }
@@ -81,7 +83,7 @@ async fn fetch(session: &Session, args: &HistoryArgs) -> Result<(Vec<JobRecord>,
     let mut request = HistoryListRequest {
         namespace: session.namespace.clone(),
         all_namespaces: args.all_namespaces,
-        limit: if args.limit == 0 { u32::MAX } else { args.limit },
+        limit: if args.limit == 0 || args.filter.is_by_local_time() { u32::MAX } else { args.limit },
         ..args.filter.request(&zone, session.client.now())?
     };
     let mut records = Vec::new();
@@ -94,7 +96,11 @@ async fn fetch(session: &Session, args: &HistoryArgs) -> Result<(Vec<JobRecord>,
         }
         request.limit = request.limit.saturating_sub(page.records.len() as u32);
         request.r#continue = page.r#continue;
-        records.extend(page.records);
+        records.extend(page.records.into_iter().filter(|record| args.filter.keeps(record)));
+        if args.limit > 0 && records.len() > args.limit as usize {
+            let further = records.split_off(args.limit as usize).len() as u64;
+            return Ok((records, further));
+        }
         if request.limit == 0 || request.r#continue.is_empty() {
             return Ok((records, page.remaining));
         }
@@ -177,10 +183,11 @@ fn table(rows: &[Row<'_>], args: &HistoryArgs, now: Instant) -> Table {
         table.append_column("COMPLETIONS", rows.iter().map(|row| job_state::completions(row.job).replace(" of ", "/")));
         table.append_column("UID", rows.iter().map(|row| row.job.uid().to_owned()));
     }
-    let columns: [(&str, Cell); 4] = [
+    let columns: [(&str, Cell); 5] = [
         ("EVICTIONS", |row, _| (row.evictions() > 0).then(|| row.evictions().to_string())),
-        ("SCHEDULED", |row, _| verdict::scheduled_time(row.job).map(time::rfc3339)),
+        ("SCHEDULED", |row, _| api::cron_local_time::text(row.job)),
         ("CAUSE", |row, now| Verdict::of(row.job, now).is_failure().then(|| api::why::of(row.job, now).reason)),
+        ("CODE", |row, _| Some(command::code(row.job)).filter(|code| !code.is_empty())),
         ("CHANGES", |row, _| Some(row.changes().join(",")).filter(|changes| !changes.is_empty())),
     ];
     for (title, cell) in columns {
@@ -265,6 +272,7 @@ impl Row<'_> {
             "result": record.result,
             "verdict": Verdict::of(self.job, now).word(),
             "scheduledTime": verdict::scheduled_time(self.job).map(time::rfc3339),
+            "scheduledLocalTime": api::cron_local_time::text(self.job),
             "changes": self.changes(),
             "reason": why.reason,
             "message": why.line,

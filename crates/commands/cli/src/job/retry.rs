@@ -4,21 +4,25 @@ use std::collections::HashSet;
 
 use api::advice::Command;
 use api::job_state::JobState;
-use api::kind::Kind;
 use api::meta::Object;
-use api::{cron_run, job_changes, job_record, retry, time};
+use api::verdict::Verdict;
+use api::{job_changes, job_record, retry};
 use clap::Args;
 use exit_code::Failure;
-use proto::batch_v1::{CronJob, Job, JobSpec};
+use proto::batch_v1::Job;
 use proto::raftsman_v1::JobRetryWithRequest;
 
 use super::{history, tries};
 use crate::connection::Session;
 use crate::failures::Failures;
+use crate::files::replace::ReplaceArgs;
 use crate::report::{ActionArgs, Report};
 use crate::select::{self, Target};
 use crate::workload::changes::{self, ChangesArgs};
 use crate::workload::delivery;
+
+/// The API's limit for `also_change`.
+const NAMES_MAX: usize = 1000;
 
 #[derive(Debug, Args)]
 pub struct RetryArgs {
@@ -30,6 +34,14 @@ pub struct RetryArgs {
     /// Repeat the Job from the start, even if it has succeeded, and all Jobs that follow it
     #[arg(long)]
     rerun: bool,
+    /// Give this run of a CronJob, and the runs that follow it, each CronJob's current template
+    #[arg(long)]
+    latest: bool,
+    /// The checkpoint to continue from [default: latest]
+    #[arg(long, value_name = "WHICH", value_parser = ["latest", "previous", "none"])]
+    from_checkpoint: Option<String>,
+    #[command(flatten)]
+    files: ReplaceArgs,
     #[command(flatten)]
     changes: ChangesArgs,
 }
@@ -44,7 +56,8 @@ pub async fn run(args: RetryArgs) -> Result<(), Failure> {
     let mut targets = super::retired::targets(&args.action.selection).await?;
     let selected = targets.len();
     tries::drop_superseded(&mut targets);
-    targets.retain(|target| target.listed.as_ref().is_none_or(|job| JobState::of(job) == JobState::Failed));
+    let has_failed = |job: &Job| JobState::of(job) == JobState::Failed && Verdict::ended(job) != Some(Verdict::Skipped);
+    targets.retain(|target| target.listed.as_ref().is_none_or(has_failed));
     if targets.is_empty() {
         eprintln!("{}", if selected == 0 { "No Jobs found." } else { "None of the selected Jobs has failed." });
     }
@@ -54,9 +67,11 @@ pub async fn run(args: RetryArgs) -> Result<(), Failure> {
         uid: args.uid.unwrap_or_default(),
         changes: Some(args.changes.changes()).filter(|changes| !job_changes::is_empty(changes)),
         rerun: args.rerun,
+        latest: args.latest,
+        from_checkpoint: args.from_checkpoint.unwrap_or_default(),
         ..JobRetryWithRequest::default()
     };
-    let end = retry_all(&targets, &request, &mut report).await;
+    let end = retry_all(&targets, &request, &args.files, &mut report).await;
     report.finish(end)
 }
 
@@ -65,17 +80,28 @@ pub async fn run(args: RetryArgs) -> Result<(), Failure> {
 async fn retry_all(
     targets: &[Target<Job>],
     request: &JobRetryWithRequest,
+    files: &ReplaceArgs,
     report: &mut Report<Job>,
 ) -> Result<(), Failure> {
     let (mut retried, mut rejected, mut included) = (HashSet::new(), Vec::new(), Vec::new());
-    for (session, failed) in find_all(targets, &request.uid).await? {
-        let identity = tries::identity(&failed);
+    let mut all = find_all(targets, &request.uid).await?;
+    if !files.is_empty() {
+        // Nothing is uploaded for a Job that the retry of its dependency includes.
+        all.sort_by_key(|(_, job)| retry::roots::is_blocked(job));
+    }
+    let is_changed = request.changes.is_some() || !files.is_empty() || !request.from_checkpoint.is_empty();
+    for (position, (session, failed)) in all.iter().enumerate() {
+        let identity = tries::identity(failed);
         if retried.contains(&identity) {
-            included.push(identity.1);
+            included.extend(retry::roots::is_blocked(failed).then_some(identity.1));
             continue;
         }
         let (namespace, name) = (session.namespace.clone(), failed.name().to_owned());
-        let result = session.client.retry_job_with(JobRetryWithRequest { namespace, name, ..request.clone() }).await;
+        let later = all[position + 1..].iter().filter(|(other, _)| is_changed && other.namespace == namespace);
+        let also_change = later.take(NAMES_MAX).map(|(_, job)| retry::known_as(job).to_owned()).collect();
+        let own = JobRetryWithRequest { namespace, name, also_change, ..request.clone() };
+        let Some(own) = report.failures.check(with_uploads(session, failed, files, own).await)? else { continue };
+        let result = session.client.retry_job_with(own).await;
         let (created, warnings) = match result {
             Err(error) if error.is_conflict() => {
                 rejected.push((identity, error));
@@ -83,11 +109,13 @@ async fn retry_all(
             }
             result => report.failures.check(result.map_err(changes::failure))?.unwrap_or_default(),
         };
+        let is_uploaded = |job: &&Job| job_record::cron_job(job).is_none() && !job_changes::uploads(job).is_empty();
+        if let Some(job) = created.first().filter(is_uploaded).filter(|_| files.is_empty()) {
+            eprintln!("raftsman: {} runs the old uploaded files; local edits need --upload", job.name());
+        }
         for job in created {
             if retried.insert(tries::identity(&job)) {
-                let warning = template_warning(session, &job).await;
                 report.done(job, "created");
-                delivery::warn(warning.as_slice());
             }
         }
         delivery::warn(&warnings);
@@ -142,30 +170,33 @@ async fn find(session: &Session, name: &str, uid: &str) -> Result<Job, Failure> 
     Ok(record.job.unwrap_or_default())
 }
 
-/// A retry continues its Job, so it keeps that Job's spec when the CronJob has changed since.
-async fn template_warning(session: &Session, job: &Job) -> Option<String> {
-    let is_unchanged = job.status.as_ref().is_none_or(|status| status.changes.is_empty());
-    let owner = job.controller().filter(|owner| owner.kind == "CronJob" && is_unchanged)?;
-    let cron_job: CronJob = session.client.get(&session.namespace, &owner.name).await.ok()?;
-    if comparable(cron_run::by_hand(&cron_job, String::new())) == comparable(job.clone()) {
-        return None;
+/// The request with the uploads for this Job. A dry run stores none, so its request has none.
+async fn with_uploads(
+    session: &Session,
+    found: &Job,
+    files: &ReplaceArgs,
+    mut request: JobRetryWithRequest,
+) -> Result<JobRetryWithRequest, Failure> {
+    if files.is_empty() {
+        return Ok(request);
     }
-    let (name, first, cron) = (job.name(), retry::known_as(job), cron_job.name());
-    let start = match cron_run::time_of(&cron_job, first).and(cron_run::scheduled_time(job)).map(time::rfc3339) {
-        Some(at) => Command::backfill(cron, job.namespace(), &at, &at),
-        None => Command::on("raftsman cron run", cron, job.namespace()),
+    job_changes::require_version(job_changes::CODE_SINCE, session.client.cluster_version().await?, found.name())
+        .map_err(|error| client::Error::Api { status: Box::new(error.into_status()) })?;
+    // The preview has the spec of the latest attempt or template, and fails before a long upload.
+    let preview = JobRetryWithRequest { dry_run: vec!["All".to_owned()], ..request.clone() };
+    let job = match session.client.retry_job_with(preview).await {
+        Ok((jobs, _)) => jobs.into_iter().next().unwrap_or_default(),
+        // The old upload may have expired.
+        Err(error) if error.is_unauthorized() => {
+            let live = tries::all(session, retry::known_as(found)).await.ok().and_then(|mut all| all.pop());
+            live.unwrap_or_else(|| found.clone())
+        }
+        Err(error) => return Err(error.into()),
     };
-    let cancel = Command::on("raftsman job cancel", first, job.namespace());
-    Some(format!(
-        "job.batch/{name} uses the template of its first attempt, but the template of CronJob {cron} has changed. To use \
-         the new one, run {cancel}, then {start}"
-    ))
-}
-
-/// The spec without what differs from run to run.
-fn comparable(mut job: Job) -> JobSpec {
-    job.set_defaults();
-    let mut spec = JobSpec { selector: None, suspend: None, depends_on: Vec::new(), ..job.spec.unwrap_or_default() };
-    spec.template.get_or_insert_default().metadata.get_or_insert_default().labels.clear();
-    spec
+    let first = find(session, retry::known_as(found), "").await.ok();
+    let uploads = files.send(session, &job, first.as_ref().unwrap_or(found), !request.dry_run.is_empty()).await?;
+    if request.dry_run.is_empty() {
+        request.changes.get_or_insert_default().uploads = uploads;
+    }
+    Ok(request)
 }

@@ -51,7 +51,7 @@ impl ChangesArgs {
             env: self.env.iter().cloned().collect(),
             timeout_seconds: self.timeout.map(i64::from),
             task_timeout_seconds: self.task_timeout.map(i64::from),
-            args: Vec::new(),
+            ..JobChanges::default()
         }
     }
 }

@@ -1,21 +1,28 @@
 //! Applies the changes of a retry or a manual run to its Job, and lists them in `status.changes`.
 
 mod arguments;
+mod code;
 
 use std::collections::BTreeSet;
 
 use prost::Message;
 use proto::batch_v1::{Job, JobFailure};
 use proto::core_v1::{Container, EnvVar, PodSpec, PodTemplateSpec};
-use proto::raftsman_v1::JobChanges;
+use proto::raftsman_v1::{JobChanges, JobRetryWithRequest};
+
+pub use code::{short_digest, uploads};
 
 use crate::defaults::pull_policy;
+use crate::kind::Kind;
 use crate::log_run::DEFAULT_CONTAINER;
 use crate::quantity::Quantity;
+use crate::status::{self, StatusError};
 use crate::{meta, names, resources};
 
 /// The cluster version from which changes and reruns are accepted.
 pub const SINCE: u32 = 3;
+/// The cluster version from which a retry can take new uploads, current templates or another checkpoint.
+pub const CODE_SINCE: u32 = 4;
 /// Less than this is a mistaken unit, such as Docker's `512m` or Slurm's `512`.
 pub const MEMORY_MIN: i64 = 1_000_000;
 /// The resource of a GPU, unless the container or the request names another.
@@ -71,6 +78,33 @@ pub fn is_empty(changes: &JobChanges) -> bool {
     *changes == JobChanges::default()
 }
 
+/// The cluster version that a retry needs. An older server would ignore a part of the request.
+pub fn version_for(request: &JobRetryWithRequest) -> u32 {
+    let changes = request.changes.as_ref().filter(|changes| !is_empty(changes));
+    if request.latest || !request.from_checkpoint.is_empty() || changes.is_some_and(|it| !it.uploads.is_empty()) {
+        CODE_SINCE
+    } else if request.rerun || changes.is_some() {
+        SINCE
+    } else {
+        1
+    }
+}
+
+/// Checks the `current` cluster version for a request about the Job `name`.
+///
+/// # Errors
+/// 403 if it is below `since`.
+pub fn require_version(since: u32, current: u32, name: &str) -> Result<(), StatusError> {
+    if current >= since {
+        return Ok(());
+    }
+    let what = if since == SINCE { "changes and reruns" } else { "--latest, --upload and --from-checkpoint" };
+    let cause = format!(
+        "{what} require cluster version {since}, but the cluster is at version {current}; upgrade every server"
+    );
+    Err(status::forbidden(Job::INFO, name, &cause))
+}
+
 /// Changes a Job that is about to be created. `failures`, of its previous attempt, select the default container.
 ///
 /// # Errors
@@ -80,6 +114,7 @@ pub fn apply(job: &mut Job, changes: &JobChanges, failures: &[JobFailure]) -> Re
         return Ok(());
     }
     validate(changes)?;
+    crate::retry::template::remember(job);
     let spec = job.spec.get_or_insert_default();
     let mut entries = Vec::new();
     if let Some(seconds) = changes.timeout_seconds {
@@ -90,6 +125,10 @@ pub fn apply(job: &mut Job, changes: &JobChanges, failures: &[JobFailure]) -> Re
         let pod = spec.template.get_or_insert_default().spec.get_or_insert_default();
         pod.run_deadline_seconds = (seconds > 0).then_some(seconds);
         entries.push(format!("task-timeout={}", duration(seconds)));
+    }
+    if !changes.uploads.is_empty() {
+        entries
+            .push(code::replace(spec.template.get_or_insert_default().spec.get_or_insert_default(), &changes.uploads)?);
     }
     if changes_container(changes) {
         let template = spec.template.get_or_insert_default();
@@ -116,6 +155,7 @@ fn changes_container(changes: &JobChanges) -> bool {
         container: String::new(),
         timeout_seconds: None,
         task_timeout_seconds: None,
+        uploads: Vec::new(),
         ..changes.clone()
     })
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use proto::batch_v1::{Job, JobDependency, JobDependencyStatus};
 
-use super::known_as;
+use super::{Scope, known_as};
 use crate::cron_run;
 use crate::dependency::{self, FAILED, FINISHED, INDEX_COMPLETE, STATE_FAILED, STATE_MET, STATE_WAITING};
 use crate::indexes::Indexes;
@@ -107,16 +107,20 @@ pub fn blockers(job: &Job) -> Vec<String> {
 pub(super) fn affected<'a>(
     start: &'a Job,
     jobs: impl Iterator<Item = &'a Job>,
-    rerun: bool,
+    scope: &'a Scope,
 ) -> (Vec<&'a Job>, BTreeSet<&'a str>) {
     let mut followers: BTreeMap<String, Vec<Link<'a>>> = BTreeMap::new();
     // A Job that has not started follows the retry by itself.
-    for link in jobs.filter(|job| !is_unstarted(job)).flat_map(links) {
+    let (unstarted, started): (Vec<&Job>, Vec<&Job>) = jobs.partition(|job| is_unstarted(job));
+    for link in started.into_iter().flat_map(links) {
         followers.entry(link.on.name.clone()).or_default().push(link);
     }
     let (mut chosen, mut seen) = (vec![start], BTreeSet::from([start.uid()]));
-    let (mut start_over, mut next) = (BTreeSet::from_iter(rerun.then(|| start.uid())), VecDeque::from([start]));
+    chosen.extend(scope.others.iter().filter(|job| seen.insert(job.uid())));
+    let (mut start_over, mut next) =
+        (BTreeSet::from_iter(scope.rerun.then(|| start.uid())), VecDeque::from(chosen.clone()));
     while let Some(cause) = next.pop_front() {
+        start_over.extend(scope.reshapes(cause).then(|| cause.uid()));
         for link in followers.get(known_as(cause)).into_iter().flatten().filter(|link| link.is_on(cause)) {
             let job = link.job;
             let is_outdated = (start_over.contains(cause.uid()) || replaces_results(cause) || link.is_handler())
@@ -131,7 +135,27 @@ pub(super) fn affected<'a>(
             }
         }
     }
+    if !scope.renewed.is_empty() {
+        for job in waiting_for(&chosen, unstarted).into_iter().filter(|job| scope.renews(job)) {
+            chosen.push(job);
+            start_over.extend(scope.reshapes(job).then(|| job.uid()));
+        }
+    }
     (chosen, start_over)
+}
+
+/// Those of the `unstarted` Jobs that wait for one of `chosen`, however indirectly.
+fn waiting_for<'a>(chosen: &[&'a Job], unstarted: Vec<&'a Job>) -> Vec<&'a Job> {
+    let mut dependents: BTreeMap<String, Vec<&Job>> = BTreeMap::new();
+    for link in unstarted.into_iter().filter(|job| !job.is_deleting()).flat_map(links) {
+        dependents.entry(link.on.name).or_default().push(link.job);
+    }
+    let (mut found, mut next) = (BTreeMap::new(), chosen.to_vec());
+    while let Some(cause) = next.pop() {
+        let waiting = dependents.remove(known_as(cause)).into_iter().flatten();
+        next.extend(waiting.filter(|job| !is_backfill_chain(job, cause) && found.insert(job.name(), *job).is_none()));
+    }
+    found.into_values().collect()
 }
 
 /// Whether all Pods of the Job form one gang. Those that failed cannot run again without their peers.
@@ -155,7 +179,9 @@ fn is_unstarted(job: &Job) -> bool {
 pub fn unstarted_followers<'a>(retries: &[Job], jobs: &'a [Job], rerun: bool) -> Vec<&'a Job> {
     let names: BTreeSet<&str> = retries.iter().map(known_as).collect();
     let follows = |link: &Link<'_>| (rerun || link.is_handler()) && names.contains(link.on.name.as_str());
-    jobs.iter().filter(|job| is_unstarted(job) && links(job).iter().any(follows)).collect()
+    jobs.iter()
+        .filter(|job| is_unstarted(job) && !names.contains(known_as(job)) && links(job).iter().any(follows))
+        .collect()
 }
 
 /// Below cluster version 2 each run of a backfill waits for an earlier one, only to limit how many run at once.

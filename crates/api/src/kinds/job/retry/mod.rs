@@ -11,28 +11,37 @@
 //! know it by that name.
 
 mod followers;
+mod inputs;
+pub mod roots;
+mod scope;
+pub mod template;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Deref;
 
-use proto::batch_v1::{Job, JobFailure, JobStatus};
+use proto::batch_v1::{Job, JobDependencyStatus, JobFailure, JobStatus};
 use proto::meta_v1::ObjectMeta;
 
 use followers::{affected, links, runs_as_one};
 pub use followers::{blockers, unstarted_followers, upstream_names};
+use inputs::Upstream;
+pub use scope::{Current, Scope};
 
 use super::generated;
 use super::state::{JobState, ended_at, other_manager};
-use crate::cron_slot;
-use crate::dependency;
+use crate::advice::Command;
 use crate::indexes::is_indexed;
 use crate::meta::{self, Object};
 use crate::names::LABEL_MAX;
 use crate::time::Instant;
+use crate::{checkpoint, cron_slot, dependency, lineage};
 
 /// What kubectl has applied to the Job before, which says nothing of its retry.
 pub(crate) const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+
+/// The reason of the condition [`cron_slot::CONDITION`] while an earlier attempt of the Job still runs.
+pub const WAITING_FOR_ATTEMPT: &str = "WaitingForAttempt";
 
 /// Why a Job cannot run again.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -137,31 +146,80 @@ pub fn start<'a>(named: &'a Job, jobs: &'a [Job], rerun: bool) -> Result<&'a Job
 
 /// Those of the `deleted` Jobs that would run again with `start`, the nearest first. No Job in `jobs` has their names.
 pub fn deleted_followers<'a>(start: &'a Job, jobs: &'a [Job], deleted: &'a [Job], rerun: bool) -> Vec<&'a Job> {
-    let live: BTreeSet<&str> = jobs.iter().map(|job| job.uid()).collect();
-    let (mut chosen, _) = affected(start, by_name(jobs).into_values().chain(deleted), rerun);
-    chosen.retain(|job| !live.contains(job.uid()));
-    chosen
+    let scope = Scope { rerun, ..Scope::default() };
+    let by_uid: BTreeMap<&str, &Job> = deleted.iter().map(|job| (job.uid(), job)).collect();
+    repeated(start, jobs, deleted, &scope).iter().filter_map(|job| by_uid.get(job.uid()).copied()).collect()
+}
+
+/// The attempts among `jobs` and `deleted` that run again with `start`, in the order of [`Plan::retries`].
+pub fn repeated<'a>(start: &'a Job, jobs: &'a [Job], deleted: &'a [Job], scope: &'a Scope) -> Vec<&'a Job> {
+    affected(start, by_name(jobs).into_values().chain(deleted), scope).0
+}
+
+/// Whether the attempt has not finished and runs nothing. A retry cancels such an attempt, and waits for any other.
+pub fn is_idle(job: &Job) -> bool {
+    !JobState::of(job).is_finished() && job.status.as_ref().is_none_or(|status| status.start_time.is_none())
 }
 
 /// Runs `start` again, with those of `jobs` that failed or ran because of it. In a `rerun`, all of them start over.
 pub fn plan(start: &Job, jobs: &[Job], rerun: bool) -> Plan {
+    plan_in(start, jobs, &Scope { rerun, ..Scope::default() })
+}
+
+/// [`plan`] with current templates, further root causes and upstream results from the history.
+pub fn plan_in(start: &Job, jobs: &[Job], scope: &Scope) -> Plan {
     let meant = by_name(jobs);
-    let (chosen, start_over) = affected(start, meant.values().copied(), rerun);
+    let (chosen, start_over) = affected(start, meant.values().copied(), scope);
     let names: BTreeSet<&str> = jobs.iter().map(|job| job.name()).collect();
     let free = |job: &Job| {
         let mut names_of_it = (number(job) + 1..).map(|number| name(job, number));
         names_of_it.find(|name| !names.contains(name.as_str())).expect("there are fewer Jobs than numbers")
     };
     let repeated: BTreeMap<&str, &Job> = chosen.iter().map(|job| (known_as(job), *job)).collect();
-    Plan {
-        retries: chosen.iter().map(|job| retry(job, free(job), &repeated, start_over.contains(job.uid()))).collect(),
-        failures: decisive_failures(start),
-        warnings: meant.values().filter_map(|job| warning(job, &meant, &repeated)).collect(),
+    let has_lineage = scope.cluster_version >= lineage::SINCE;
+    let upstream = Upstream { current: &scope.upstream, meant: &meant, repeated: &repeated, has_lineage };
+    let mut warnings: Vec<String> = meant.values().filter_map(|job| warning(job, &upstream)).collect();
+    let mut retries = Vec::new();
+    for &job in &chosen {
+        let mut next = retry(job, free(job), upstream.inherited(job), start_over.contains(job.uid()));
+        if let Some(cron_job) = scope.template_for(job) {
+            template::renew(&mut next, cron_job);
+            warnings.extend(template::losses(job, &next, cron_job));
+        }
+        let keeps_checkpoint = scope.keeps_checkpoint && job.uid() == start.uid();
+        warnings.extend(keep_work(job, &mut next, &upstream, keeps_checkpoint));
+        retries.push(next);
     }
+    Plan { retries, failures: decisive_failures(start), warnings }
 }
 
-/// A failure that was overcome must not choose the container to change.
-fn decisive_failures(job: &Job) -> Vec<JobFailure> {
+/// Records what the work that `next` inherits from `job` was made from, and warns if that has been replaced.
+fn keep_work(job: &Job, next: &mut Job, upstream: &Upstream<'_>, keeps_checkpoint: bool) -> Vec<String> {
+    let path = |job: &Job| Some(checkpoint::of_job(job.spec.as_ref()?)?.path.clone());
+    let (name, replaced, is_moved) = (next.name().to_owned(), upstream.replaced(job), path(job) != path(next));
+    let (status, mut warnings) = (next.status.get_or_insert_default(), Vec::new());
+    let obstacle = match &replaced {
+        _ if is_moved => Some("its path has changed".to_owned()),
+        Some(input) if !keeps_checkpoint => Some(format!("the result of {input} has been replaced")),
+        _ => None,
+    };
+    if let Some(why) = obstacle
+        && status.checkpoints.take().is_some()
+    {
+        warnings.push(format!("{name} starts without the checkpoint of {}, because {why}", job.name()));
+    }
+    if status.succeeded > 0 || status.checkpoints.is_some() {
+        status.lineage = lineage::kept(job).filter(|_| upstream.has_lineage);
+        let rerun = Command::on("raftsman job retry", known_as(job), job.namespace()).words("--rerun");
+        warnings.extend(replaced.map(|input| {
+            format!("{name} keeps work that was computed from a replaced result of {input}; when it has finished, renew it with {rerun}")
+        }));
+    }
+    warnings
+}
+
+/// The failures that choose the container to change. One that was overcome must not.
+pub fn decisive_failures(job: &Job) -> Vec<JobFailure> {
     let status = job.status.iter().filter(|_| JobState::of(job) == JobState::Failed);
     let (decisive, others): (Vec<_>, _) =
         status.flat_map(|status| status.failures.iter().cloned()).partition(|failure| failure.decisive_pods > 0);
@@ -169,19 +227,21 @@ fn decisive_failures(job: &Job) -> Vec<JobFailure> {
 }
 
 /// What a retry of the `repeated` Jobs leaves undone for `job`.
-fn warning(job: &Job, meant: &BTreeMap<&str, &Job>, repeated: &BTreeMap<&str, &Job>) -> Option<String> {
+fn warning(job: &Job, upstream: &Upstream<'_>) -> Option<String> {
+    let Upstream { meant, repeated, current, .. } = upstream;
     let (name, links) = (job.name(), links(job));
     if !repeated.contains_key(known_as(job)) {
         let link = links.iter().find(|link| link.dooms() && is_repeated(link, repeated))?;
         let cause = &link.on.name;
         return Some(format!("{name} has not finished, but will fail because of {cause}; retry it when it has failed"));
     }
-    if !JobState::of(job).is_finished() {
-        return Some(format!("{name} is still running with the previous result, and is not stopped"));
+    if !JobState::of(job).is_finished() && !is_idle(job) {
+        return Some(format!("{name} is still running with the previous result, and its retry waits for it"));
     }
     // A CronJob keeps the results of its deleted runs.
     let mut awaited = links.iter().filter(|link| !link.is_met && link.on.cron_job.is_empty());
-    let gone = &awaited.find(|link| !meant.contains_key(link.on.name.as_str()))?.on.name;
+    let has_result = |name: &str| current.get(name).is_some_and(|job| JobState::of(job) == JobState::Complete);
+    let gone = &awaited.find(|link| !meant.contains_key(link.on.name.as_str()) && !has_result(&link.on.name))?.on.name;
     Some(format!("the retry of {name} waits for the Job {gone}, which does not exist; retry or create that one"))
 }
 
@@ -207,9 +267,9 @@ pub fn add_deleted(deleted: &Job, jobs: &mut Vec<Job>) -> Result<(), Error> {
     Ok(())
 }
 
-/// The Job that goes on where `job` has ended: with its successes, and with what it need not wait for any more. `repeated`:
-/// all Jobs that run again now. `start_over`: its successes do not count.
-fn retry(job: &Job, name: String, repeated: &BTreeMap<&str, &Job>, start_over: bool) -> Job {
+/// The Job that goes on where `job` has ended: with its successes, its checkpoints and the `dependencies` that are met.
+/// `start_over`: its successes and checkpoints do not count.
+fn retry(job: &Job, name: String, dependencies: Vec<JobDependencyStatus>, start_over: bool) -> Job {
     let meta = job.meta();
     let mut annotations = meta.annotations.clone();
     annotations.remove(LAST_APPLIED);
@@ -231,11 +291,8 @@ fn retry(job: &Job, name: String, repeated: &BTreeMap<&str, &Job>, start_over: b
         results_id: before.results_id,
         outputs: before.outputs,
         outputs_left_out: if counts { before.outputs_left_out } else { 0 },
-        dependencies: links(job)
-            .iter()
-            .filter(|link| link.is_met && !is_repeated(link, repeated))
-            .filter_map(|link| link.known.cloned())
-            .collect(),
+        dependencies,
+        checkpoints: job.status.as_ref().filter(|_| !start_over).and_then(|status| status.checkpoints.clone()),
         changes: job.status.as_ref().map(|status| status.changes.clone()).unwrap_or_default(),
         conditions: before
             .conditions
@@ -260,6 +317,13 @@ fn retry(job: &Job, name: String, repeated: &BTreeMap<&str, &Job>, start_over: b
 /// Which retry it is; 0 for a Job that is none.
 fn number(job: &Job) -> u64 {
     number_in(job.name()).filter(|_| known_as(job) != job.name()).unwrap_or_default().into()
+}
+
+/// The names that the attempts just before this one can have had. Deleting an attempt frees its name.
+pub fn earlier_names(job: &Job) -> impl Iterator<Item = String> {
+    const NEARBY: u64 = 8;
+    let numbers = number(job).saturating_sub(NEARBY).max(1)..=number(job) + NEARBY;
+    numbers.map(|number| name(job, number)).chain([known_as(job).to_owned()])
 }
 
 /// The number in a name that has the form of a retry's.

@@ -27,12 +27,12 @@ pub(super) async fn retry(
     // The first four fields of both requests are the same.
     let mut asked: pb::JobRetryWithRequest = decoded(request.into_inner())?;
     if method == "Retry" {
-        (asked.changes, asked.rerun) = (None, false);
+        let pb::JobRetryWithRequest { namespace, name, dry_run, uid, .. } = asked;
+        asked = pb::JobRetryWithRequest { namespace, name, dry_run, uid, ..Default::default() };
     }
     let (target, options) = (namespace::target(resource, &asked.namespace, &asked.name), options(&asked.dry_run)?);
     let permit = registry.permit(&ctx, "create", target, "retry").map_err(grpc)?;
-    let changes = asked.changes.unwrap_or_default();
-    let retried = registry.retry_with(&ctx, permit, &asked.uid, &changes, asked.rerun, &options).await.map_err(grpc)?;
+    let retried = registry.retry_as(&ctx, permit, &asked, &options).await.map_err(grpc)?;
     warnings::attach(Ok(retried.jobs.encode_to_vec().into()), &retried.warnings)
 }
 

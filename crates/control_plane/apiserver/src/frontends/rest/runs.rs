@@ -10,7 +10,9 @@ use apiserver_core::auth::Deed;
 use apiserver_core::model::resource::Target;
 use axum::response::Response;
 use http::header::CONTENT_TYPE;
-use proto::raftsman_v1::{BackfillRequest, BackfillResponse, BackfillRun, CronJobRunRequest, JobChanges};
+use proto::raftsman_v1::{
+    BackfillRequest, BackfillResponse, BackfillRun, CronJobRunRequest, JobChanges, JobRetryWithRequest,
+};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -21,7 +23,20 @@ use crate::services::cron_runs;
 /// Bytes of a body: the largest changes, and their JSON syntax.
 pub(crate) const BODY_MAX: usize = 256 << 10;
 /// What a caller who means `jobs/retrywith` may send to `jobs/retry`.
-const CHANGE_KEYS: [&str; 9] = ["changes", "rerun", "memory", "cpu", "gpus", "image", "env", "args", "timeoutSeconds"];
+const CHANGE_KEYS: [&str; 12] = [
+    "changes",
+    "rerun",
+    "latest",
+    "fromCheckpoint",
+    "uploads",
+    "memory",
+    "cpu",
+    "gpus",
+    "image",
+    "env",
+    "args",
+    "timeoutSeconds",
+];
 
 /// These routes need no permissions of their own, so that a role allows the same over REST, gRPC and the CLI.
 pub(super) fn authorized_as(deed: Deed<'_>) -> Deed<'_> {
@@ -46,6 +61,8 @@ pub(crate) struct Changes {
     timeout_seconds: Option<i64>,
     task_timeout_seconds: Option<i64>,
     args: Vec<String>,
+    #[cfg_attr(test, ts(skip))]
+    uploads: Vec<String>,
 }
 
 impl From<Changes> for JobChanges {
@@ -61,6 +78,7 @@ impl From<Changes> for JobChanges {
             timeout_seconds,
             task_timeout_seconds,
             args,
+            uploads,
         } = changes;
         JobChanges {
             container,
@@ -73,15 +91,19 @@ impl From<Changes> for JobChanges {
             task_timeout_seconds,
             args,
             gpu_resource,
+            uploads,
         }
     }
 }
 
 #[derive(Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 struct RetryBody {
     changes: Changes,
     rerun: bool,
+    latest: bool,
+    from_checkpoint: String,
+    also_change: Vec<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -99,6 +121,7 @@ struct BackfillBody {
     to: String,
     parallelism: u32,
     skip_succeeded: bool,
+    rerun: bool,
 }
 
 /// Unknown fields and parameters are errors, because a misspelled change would start an unchanged Job.
@@ -126,17 +149,20 @@ pub(super) async fn serve(mut call: Call, target: Target<'_>, subresource: &str)
         return Ok(answer::with_warnings(review::created(&job), &warnings));
     }
     if subresource == "backfill" {
-        let BackfillBody { mut cron_jobs, from, to, parallelism, skip_succeeded } = sent(&mut call).await?;
+        let BackfillBody { mut cron_jobs, from, to, parallelism, skip_succeeded, rerun } = sent(&mut call).await?;
         cron_jobs.push(name);
         let dry_run = call.query.all("dryRun");
-        let request = BackfillRequest { namespace, cron_jobs, from, to, parallelism, skip_succeeded, dry_run };
+        let request = BackfillRequest { namespace, cron_jobs, from, to, parallelism, skip_succeeded, dry_run, rerun };
         let response = cron_runs::backfill(&call.face.registry, &call.ctx, &request).await?;
         return Ok(answer::with_warnings(answer::json(201, &backfill_json(&response)), &response.warnings));
     }
     let permit = call.permit(target, "retry")?;
-    let RetryBody { changes, rerun } =
+    let RetryBody { changes, rerun, latest, from_checkpoint, also_change } =
         if subresource == "retry" { unchanged(&mut call).await? } else { sent(&mut call).await? };
-    let retried = call.face.registry.retry_with(&call.ctx, permit, &uid, &changes.into(), rerun, &options).await?;
+    let changes = Some(changes.into());
+    let request =
+        JobRetryWithRequest { uid, changes, rerun, latest, from_checkpoint, also_change, ..Default::default() };
+    let retried = call.face.registry.retry_as(&call.ctx, permit, &request, &options).await?;
     Ok(answer::with_warnings(review::created(&retried.jobs), &retried.warnings))
 }
 

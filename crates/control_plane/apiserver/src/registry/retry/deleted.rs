@@ -30,7 +30,7 @@ const SKEW: TimeDelta = TimeDelta::minutes(1);
 
 /// Why a deleted follower does not run again.
 #[derive(Debug, thiserror::Error)]
-enum LeftOut {
+pub(super) enum LeftOut {
     #[error("one retry restores at most {RESTORED_MAX} deleted Jobs")]
     TooMany,
     #[error("you may not read their records")]
@@ -50,7 +50,7 @@ impl Registry {
         ctx: &RequestContext,
         target: Target<'_>,
         uid: &str,
-        rerun: bool,
+        scope: &retry::Scope,
     ) -> Result<Job, StatusError> {
         let not_found = move || status::not_found(target.resource.info, target.name);
         let namespace_uid = self.namespace_uid(target.namespace).ok_or_else(not_found)?;
@@ -62,7 +62,7 @@ impl Registry {
         }
         let record = self.history.read_whole(&namespace_uid, &latest).await?.ok_or_else(not_found)?;
         let conflict = |why: String| status::conflict(target.resource.info, &latest.name, &why);
-        let would_repeat = repeats_successes(&record, rerun);
+        let would_repeat = repeats_successes(&record, scope.rerun);
         let job = job_record::for_retry(record).map_err(conflict)?;
         if would_repeat {
             let command = Command::on("raftsman job retry", target.name, target.namespace).words("--rerun");
@@ -70,7 +70,7 @@ impl Registry {
                 "it was deleted, and its record does not list all work that succeeded; to repeat the whole Job, run {command}"
             )));
         }
-        Ok(self.without_gone_owners(job))
+        Ok(self.without_gone_owners(job, scope))
     }
 
     pub(in crate::registry) fn latest_entry(
@@ -100,12 +100,14 @@ impl Registry {
         start: &Job,
         live: &HashSet<&str>,
         jobs: &mut Vec<Job>,
-        rerun: bool,
+        scope: &retry::Scope,
     ) -> Result<Vec<String>, StatusError> {
         let Some(namespace_uid) = self.namespace_uid(start.namespace()).map(Arc::<str>::from) else {
             return Ok(Vec::new());
         };
         let mut entries = threads::in_place(|| self.candidates(&namespace_uid, start, live, ctx.now));
+        let restored: HashSet<&str> = jobs.iter().map(retry::known_as).collect();
+        entries.retain(|entry| !restored.contains(known_as(entry)));
         let mut warnings = Vec::new();
         if entries.len() > SEARCHED_MAX {
             entries.truncate(SEARCHED_MAX);
@@ -113,13 +115,13 @@ impl Registry {
         }
         let located: Vec<_> = entries.iter().map(|entry| (namespace_uid.clone(), entry.clone())).collect();
         let deleted: Vec<Job> = self.history.read(&located).await?.into_iter().filter_map(|it| it.job).collect();
-        let followers = threads::in_place(|| retry::deleted_followers(start, jobs, &deleted, rerun));
+        let followers = threads::in_place(|| retry::repeated(start, jobs, &deleted, scope));
         let entries: HashMap<&str, &Entry> = entries.iter().map(|entry| (&*entry.uid, &**entry)).collect();
         let followers: Vec<&Entry> = followers.iter().filter_map(|job| entries.get(job.uid()).copied()).collect();
         let mut left_out: Vec<(String, Vec<&str>)> = Vec::new();
         for (position, entry) in followers.into_iter().enumerate() {
             let restored = match position {
-                ..RESTORED_MAX => self.restore(ctx, (start.namespace(), &namespace_uid), entry, rerun).await?,
+                ..RESTORED_MAX => self.restore(ctx, (start.namespace(), &namespace_uid), entry, scope).await?,
                 _ => Err(LeftOut::TooMany),
             };
             match restored.map_err(|why| why.to_string()) {
@@ -162,12 +164,12 @@ impl Registry {
         entries
     }
 
-    async fn restore(
+    pub(super) async fn restore(
         &self,
         ctx: &RequestContext,
         (namespace, namespace_uid): (&str, &str),
         entry: &Entry,
-        rerun: bool,
+        scope: &retry::Scope,
     ) -> Result<Result<Job, LeftOut>, StatusError> {
         let target = Target { resource: resource_of::<Job>(), namespace, name: &entry.name };
         if self.authorizer.permit(&ctx.identity, "get", target, "").is_err() {
@@ -176,17 +178,27 @@ impl Registry {
         if entry.verdict == Verdict::Cancelled {
             return Ok(Err(LeftOut::Cancelled));
         }
-        let record =
-            self.history.read_whole(namespace_uid, entry).await?.filter(|record| !repeats_successes(record, rerun));
+        let record = self
+            .history
+            .read_whole(namespace_uid, entry)
+            .await?
+            .filter(|record| !repeats_successes(record, scope.rerun));
         let job = record.and_then(|record| job_record::for_retry(record).ok()).ok_or(LeftOut::Incomplete);
         let is_orphaned = |job: &Job| !entry.cron_job.is_empty() && job.controller().is_none();
-        let job = job.map(|job| self.without_gone_owners(job));
+        let job = job.map(|job| self.without_gone_owners(job, scope));
         Ok(job.and_then(|job| if is_orphaned(&job) { Err(LeftOut::Orphaned) } else { Ok(job) }))
     }
 
-    /// With such an owner, the garbage collector would delete the retry at once.
-    fn without_gone_owners(&self, mut job: Job) -> Job {
+    /// With such an owner, the garbage collector would delete the retry at once. A run that gets the current template
+    /// belongs to the CronJob that has the name now.
+    fn without_gone_owners(&self, mut job: Job, scope: &retry::Scope) -> Job {
+        let successor = scope.template_for(&job).map(|cron_job| cron_job.uid().to_owned());
         let meta = job.metadata.get_or_insert_default();
+        if let Some((owner, uid)) =
+            meta.owner_references.iter_mut().find(|it| it.controller == Some(true)).zip(successor)
+        {
+            owner.uid = uid;
+        }
         meta.owner_references.retain(|owner| !self.is_gone(&meta.namespace, owner));
         job
     }

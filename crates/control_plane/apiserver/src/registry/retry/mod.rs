@@ -1,28 +1,48 @@
 //! `jobs/retry`: runs a Job again, and those that failed because of it. `api::retry` decides; here it is written.
 
+mod code;
 mod deleted;
 mod related;
+mod upstream;
 
 use std::collections::HashSet;
 use std::time::Duration;
 
+use api::checkpoint::Start;
+use api::job_state::{self, JobState};
 use api::meta::Object;
+use api::retry::{self, Scope, template};
 use api::time::Instant;
-use api::{clock, job_changes, retry, status};
+use api::{clock, job_changes, status};
 use apiserver_core::auth::Permit;
 use apiserver_core::model::context::RequestContext;
-use apiserver_core::model::resource::Target;
+use apiserver_core::model::object::AnyObject;
+use apiserver_core::model::resource::{Part, Target};
+use apiserver_core::storage::version;
 use proto::batch_v1::{Job, JobList};
 use proto::meta_v1::{ListMeta, ObjectMeta};
-use proto::raftsman_v1::JobChanges;
+use proto::raftsman_v1::JobRetryWithRequest;
 
 use super::ask::Check;
 use super::{Ask, GroupAsk, Registry, StatusError, WriteOptions};
+use upstream::Lookup;
 
 /// How many unstarted followers are checked, because a transaction has a limit.
 const CHECKS_MAX: usize = 32;
 /// How often a retry is decided again because one of them has changed.
 const ATTEMPTS_MAX: usize = 5;
+/// The names in `also_change`.
+const NAMES_MAX: usize = 1000;
+
+/// What a retry is decided from.
+struct Observed {
+    /// The latest attempt of the named Job.
+    start: Job,
+    /// The related Jobs, with the deleted ones that are retried.
+    jobs: Vec<Job>,
+    scope: Scope,
+    warnings: Vec<String>,
+}
 
 /// The result of a retry.
 #[derive(Debug)]
@@ -42,7 +62,7 @@ fn creation_time(retries: &[Job], jobs: &[Job], now: Instant) -> Instant {
 }
 
 impl Registry {
-    /// [`Registry::retry_with`] without changes.
+    /// [`Registry::retry_as`] without changes.
     ///
     /// # Errors
     /// The same.
@@ -53,90 +73,152 @@ impl Registry {
         uid: &str,
         options: &WriteOptions,
     ) -> Result<Retried, StatusError> {
-        self.retry_with(ctx, permit, uid, &JobChanges::default(), false, options).await
+        self.retry_as(ctx, permit, &JobRetryWithRequest { uid: uid.to_owned(), ..Default::default() }, options).await
     }
 
-    /// Creates the new Jobs, all in one group. A `uid` that is not empty selects one of the Jobs that had this name. A deleted
-    /// Job is retried from its record. With `rerun`, the Job may have succeeded, and starts over with all that follows it.
+    /// Creates the new Jobs, all in one group. A deleted Job is retried from its record. `permit` and `options` count instead
+    /// of the request's namespace, name and `dry_run`.
     ///
     /// # Errors
     /// 400 for invalid changes, 403 if its Pods could not run with them or the cluster version is too low, 404, 409 if the Job
     /// has not failed or somebody else runs it again, 413 if more depends on it than a group takes.
-    pub async fn retry_with(
+    pub async fn retry_as(
         &self,
         ctx: &RequestContext,
         permit: Permit<'_>,
-        uid: &str,
-        changes: &JobChanges,
-        rerun: bool,
+        request: &JobRetryWithRequest,
         options: &WriteOptions,
     ) -> Result<Retried, StatusError> {
         let target = permit.target();
         self.permit(ctx, "create", Target { name: "", ..target }, "")?;
+        if request.also_change.len() > NAMES_MAX {
+            return Err(status::bad_request(format!("at most {NAMES_MAX} other Jobs can be changed")));
+        }
         for _ in 0..ATTEMPTS_MAX {
             self.caches.consistent().await?;
-            if rerun || !job_changes::is_empty(changes) {
-                self.require_changes_supported(target)?;
+            job_changes::require_version(
+                job_changes::version_for(request),
+                version::current(&self.caches),
+                target.name,
+            )?;
+            let Observed { start, jobs, scope, mut warnings } = self.observe_retry(ctx, permit, request).await?;
+            let (repeated, mut plan) = threads::in_place(|| {
+                (retry::repeated(&start, &jobs, &[], &scope), retry::plan_in(&start, &jobs, &scope))
+            });
+            if request.latest {
+                self.require_templates(ctx, &repeated, &scope)?;
             }
-            let (mut plan, jobs) = self.plan_retry(ctx, permit, uid, rerun).await?;
             plan.retries.iter().try_for_each(|retry| self.require_results(retry))?;
             let ctx = &RequestContext { now: creation_time(&plan.retries, &jobs, ctx.now), ..ctx.clone() };
-            plan.warnings.extend(self.change_job(ctx, &mut plan.retries[0], changes, &plan.failures)?);
-            let waiting = retry::unstarted_followers(&plan.retries, &jobs, rerun);
-            if let Some(jobs) = self.create_retries(ctx, target, plan.retries, &waiting, options).await? {
-                return Ok(Retried { jobs, warnings: plan.warnings });
+            let waiting = retry::unstarted_followers(&plan.retries, &jobs, true);
+            let stale = repeated.iter().chain(&waiting).filter(|job| !request.latest && self.has_newer_template(job));
+            let newer_code: Vec<String> = stale.map(|job| retry::known_as(job).to_owned()).collect();
+            warnings.splice(..0, code::template_warning(&start, &newer_code, scope.rerun));
+            warnings.append(&mut plan.warnings);
+            warnings.extend(self.change_retries(ctx, request, &repeated, &mut plan.retries)?);
+            let waiting = retry::unstarted_followers(&plan.retries, &jobs, scope.rerun);
+            let mut cancellations = Vec::new();
+            for idle in repeated.iter().filter(|job| retry::is_idle(job)) {
+                match self.cancellation(ctx, target, idle) {
+                    Some(ask) => cancellations.push(ask),
+                    None => warnings.push(format!("you may not cancel {}, so it runs before its retry", idle.name())),
+                }
+            }
+            if let Some(jobs) = self.create_retries(ctx, target, plan.retries, cancellations, &waiting, options).await?
+            {
+                return Ok(Retried { jobs, warnings });
             }
         }
         let cause = "its dependent Jobs were modified concurrently; try again";
         Err(status::conflict(target.resource.info, target.name, cause))
     }
 
-    /// Also returns the related Jobs, with the deleted ones that are retried.
-    async fn plan_retry(
+    async fn observe_retry(
         &self,
         ctx: &RequestContext,
         permit: Permit<'_>,
-        uid: &str,
-        rerun: bool,
-    ) -> Result<(retry::Plan, Vec<Job>), StatusError> {
-        let target = permit.target();
+        request: &JobRetryWithRequest,
+    ) -> Result<Observed, StatusError> {
+        let (target, uid) = (permit.target(), request.uid.as_str());
+        let mut scope = Scope {
+            rerun: request.rerun,
+            keeps_checkpoint: code::checkpoint_start(request)?.is_some_and(|start| start != Start::None),
+            renewed: if request.latest {
+                super::runs::all(&self.caches, target.namespace).collect()
+            } else {
+                Vec::new()
+            },
+            cluster_version: version::current(&self.caches),
+            ..Scope::default()
+        };
         // A Job that is missing from this view has its record by the revision that is read next.
         let cached = self.caches.kind(target.resource).view(target.namespace, 0).objects;
         self.history.reached(self.caches.revision()).await?;
         let named = match self.current(ctx, &permit) {
             Ok(live) if uid.is_empty() || live.uid() == uid => live.decode().downcast::<Job>().unwrap_or_default(),
             Err(error) if !error.is_not_found() => return Err(error),
-            _ => self.recorded(ctx, target, uid, rerun).await?,
+            _ => self.recorded(ctx, target, uid, &scope).await?,
         };
         let conflict = |why: retry::Error| status::conflict(target.resource.info, named.name(), &why.to_string());
         let (mut live, mut jobs) = threads::in_place(|| (related::names(&cached), related::select(&cached, &named)));
         live.extend([named.name(), retry::known_as(&named)]);
         retry::add_deleted(&named, &mut jobs).map_err(conflict)?;
-        let start = threads::in_place(|| retry::start(&named, &jobs, rerun).cloned()).map_err(conflict)?;
+        if let Some(cron_job) = scope.template_for(&named) {
+            let attempts = jobs.iter_mut().filter(|job| retry::known_as(job) == retry::known_as(&named));
+            attempts.for_each(|job| template::drop_removed_dependencies(job, cron_job));
+            let latest = retry::start(&named, &jobs, true);
+            scope.rerun |= latest.is_ok_and(|job| JobState::of(job) == JobState::Complete && scope.renews(job));
+        }
+        let start = threads::in_place(|| retry::start(&named, &jobs, scope.rerun).cloned()).map_err(conflict)?;
         if let Some(root) = self.deleted_root_cause(&start, &live, ctx.now) {
             return Err(conflict(retry::Error::Blocked(root)));
         }
-        let warnings = self.restore_followers(ctx, &start, &live, &mut jobs, rerun).await?;
-        threads::in_place(|| related::add_relatives(&cached, &start, &mut jobs));
-        let mut plan = threads::in_place(|| retry::plan(&start, &jobs, rerun));
-        plan.warnings.splice(..0, warnings);
-        Ok((plan, jobs))
+        let lookup = Lookup::new(self, ctx, target.namespace, &cached);
+        // Each further root cause has followers of its own. The number of those causes is bounded.
+        let warnings = loop {
+            let known = scope.others.len();
+            let mut warnings = self.restore_followers(ctx, &start, &live, &mut jobs, &scope).await?;
+            threads::in_place(|| related::add_relatives(&cached, &start, &mut jobs));
+            warnings.extend(lookup.add_other_causes(&start, &mut jobs, &mut scope).await?);
+            if scope.others.len() == known {
+                break warnings;
+            }
+        };
+        let mut upstream = std::mem::take(&mut scope.upstream);
+        for job in retry::repeated(&start, &jobs, &[], &scope) {
+            lookup.load(job, retry::upstream_names(job), &mut upstream).await?;
+        }
+        Ok(Observed { start, jobs, scope: Scope { upstream, ..scope }, warnings })
     }
 
-    /// `None`: one of the `waiting` Jobs has changed meanwhile. If it has started on the old result, it needs a retry of its own.
+    /// Cancels an attempt unless it has changed since it was seen. `None` without the permission.
+    fn cancellation<'a>(&self, ctx: &RequestContext, jobs: Target<'a>, seen: &'a Job) -> Option<Ask<'a>> {
+        let (target, now) = (Target { name: seen.name(), ..jobs }, ctx.now);
+        let permit = self.authorizer.permit(&ctx.identity, "create", target, "cancel").ok()?;
+        let modify = move |_: &AnyObject| -> Result<AnyObject, StatusError> {
+            let mut job = seen.clone();
+            job_state::cancel(&mut job, now);
+            Ok(Box::new(job))
+        };
+        Some(Ask::Update { permit, part: Part::Status, modify: Box::new(modify), whole: false })
+    }
+
+    /// `None`: one of the `waiting` or cancelled Jobs has changed meanwhile, and may have started on the old result.
     async fn create_retries(
         &self,
         ctx: &RequestContext,
         target: Target<'_>,
         retries: Vec<Job>,
+        cancellations: Vec<Ask<'_>>,
         waiting: &[&Job],
         options: &WriteOptions,
     ) -> Result<Option<JobList>, StatusError> {
         let create = |job: Job| self.job_creation(ctx, target.namespace, job, options);
-        let writes = retries.into_iter().map(create).collect::<Result<Vec<Ask<'_>>, StatusError>>()?;
+        let mut writes = retries.into_iter().map(create).collect::<Result<Vec<Ask<'_>>, StatusError>>()?;
         let checks = waiting.iter().take(CHECKS_MAX).map(|job| self.unchanged(ctx, target, job.meta()));
         let checks = checks.collect::<Result<Vec<Check<'_>>, StatusError>>()?;
         let first_check = writes.len();
+        writes.extend(cancellations);
         let group = GroupAsk { writes, checks, fence: None };
         let answer =
             self.commit(ctx, &mut [group], options.dry_run, Duration::ZERO).await?.pop().expect("one answer a group");
@@ -145,7 +227,7 @@ impl Registry {
             answer => answer.map_err(|refused| refused.error)?,
         };
         let metadata = Some(ListMeta { resource_version: revision.to_string(), ..ListMeta::default() });
-        let items = done.into_iter().filter_map(|done| done.object.downcast::<Job>());
+        let items = done.into_iter().take(first_check).filter_map(|done| done.object.downcast::<Job>());
         Ok(Some(JobList { metadata, items: items.collect() }))
     }
 

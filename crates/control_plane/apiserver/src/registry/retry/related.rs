@@ -1,6 +1,6 @@
 //! Selects the Jobs of a namespace that can matter to a retry, so that the others are not decoded.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use api::meta::Object;
@@ -45,6 +45,16 @@ fn has_dependencies(job: &CachedObject) -> bool {
 /// The names of the Jobs, and of those that they retry.
 pub(super) fn names(all: &[Arc<CachedObject>]) -> HashSet<&str> {
     all.iter().flat_map(|job| [job.name(), job.field(RETRY_OF)]).collect()
+}
+
+/// The Jobs by the names of their first attempts.
+pub(super) fn attempts(all: &[Arc<CachedObject>]) -> HashMap<&str, Vec<&CachedObject>> {
+    let mut attempts: HashMap<&str, Vec<&CachedObject>> = HashMap::new();
+    for job in all {
+        let first = Some(job.field(RETRY_OF)).filter(|first| !first.is_empty());
+        attempts.entry(first.unwrap_or(job.name())).or_default().push(job);
+    }
+    attempts
 }
 
 /// The Jobs that have dependencies or occupy a retry's name, and the relatives of those and of `named`.

@@ -232,6 +232,12 @@ impl<'a> Turn<'a> {
     /// Asks for a slot of the Job's CronJob, or notes that it has one. Returns whether the Job must wait.
     pub(super) fn waits_for_slot(&mut self) -> bool {
         let job = &self.snapshot.job;
+        if let Some(earlier) = &self.snapshot.earlier_attempt {
+            let message = format!("{}the earlier attempt {earlier} to end", dependency::WAITING_FOR);
+            self.set_condition(cron_slot::CONDITION, false, api::retry::WAITING_FOR_ATTEMPT, &message);
+            self.look_again(Duration::from_secs(1));
+            return true;
+        }
         if let Some(cron_job) = cron_slot::needed_from(job).filter(|_| !self.snapshot.has_slot) {
             let message = format!("{}a free slot of the CronJob {cron_job}", dependency::WAITING_FOR);
             self.set_condition(cron_slot::CONDITION, false, "WaitingForSlot", &message);
@@ -239,7 +245,9 @@ impl<'a> Turn<'a> {
         }
         // The queue controller sees only the Job, so a queued one also records a slot that it did not have to ask for.
         if cron_slot::request(job).is_some() || (self.status.queue.is_some() && cron_slot::needed_from(job).is_some()) {
-            self.set_condition(cron_slot::CONDITION, true, "SlotGranted", "The CronJob has a free slot");
+            let message =
+                cron_slot::needed_from(job).map_or("No earlier attempt runs", |_| "The CronJob has a free slot");
+            self.set_condition(cron_slot::CONDITION, true, "SlotGranted", message);
         }
         false
     }

@@ -76,7 +76,7 @@ fn each_failed_day_of_a_backfill_can_be_retried_and_a_changed_template_is_named(
         let template = json!({"spec": {"containers": [{"name": "main", "image": "mended"}]}});
         stage.cli.patch("cronjob", "daily", &json!({"spec": {"jobTemplate": {"spec": {"template": template}}}}));
         let warning = stage.cli.raftsman(&["job", "retry", &days[1]]).stderr;
-        assert!(warning.contains("has changed") && warning.contains("--from 2025-03-02T02:00:00Z"), "{warning}");
+        assert!(warning.contains("has changed") && warning.contains("-n default --latest`"), "{warning}");
     });
 }
 

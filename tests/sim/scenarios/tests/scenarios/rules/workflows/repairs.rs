@@ -201,6 +201,9 @@ fn changes_and_reruns_need_cluster_version_3() {
         for command in ["job retry a --memory 1Gi", "job retry a --rerun", "cron run extract -e A=1"] {
             assert!(run(&stage.cli, command).fails(4).contains("require cluster version 3"), "{command}");
         }
+        for command in ["job retry a --latest", "job retry a --upload .", "job retry a --from-checkpoint none"] {
+            assert!(run(&stage.cli, command).fails(4).contains("require cluster version 4"), "{command}");
+        }
         assert_eq!(names(&stage.cli, "jobs"), ["a"]);
         run(&stage.cli, "job retry a").ok();
     });

@@ -1,0 +1,47 @@
+//! What a retry has to know apart from the related Jobs.
+
+use std::collections::BTreeMap;
+
+use proto::batch_v1::{CronJob, Job};
+
+use super::template;
+use crate::job_record;
+use crate::meta::Object;
+
+/// The attempt that each name means now. It may come from the history.
+pub type Current = BTreeMap<String, Job>;
+
+/// The default is a plain retry of one Job and its followers.
+#[derive(Debug, Default)]
+pub struct Scope {
+    /// The named Job starts over.
+    pub rerun: bool,
+    /// It continues from its checkpoint even if an input has been replaced.
+    pub keeps_checkpoint: bool,
+    /// The CronJobs whose runs get the current template.
+    pub renewed: Vec<CronJob>,
+    /// Further Jobs to retry, because they would block a follower again.
+    pub others: Vec<Job>,
+    /// Upstream Jobs. A name that is missing here means its latest live attempt.
+    pub upstream: Current,
+    /// Status fields above this version are not set.
+    pub cluster_version: u32,
+}
+
+impl Scope {
+    /// The CronJob whose current template the retry of `job` gets.
+    pub fn template_for(&self, job: &Job) -> Option<&CronJob> {
+        let name = job_record::cron_job(job)?;
+        self.renewed.iter().find(|cron_job| cron_job.name() == name)
+    }
+
+    /// Whether that is another template than `job` has.
+    pub fn renews(&self, job: &Job) -> bool {
+        self.template_for(job).is_some_and(|cron_job| template::has_changed(job, cron_job))
+    }
+
+    /// Whether the retry of `job` has other tasks or results, so that it must start over.
+    pub(super) fn reshapes(&self, job: &Job) -> bool {
+        self.template_for(job).is_some_and(|cron_job| !template::keeps_progress(job, cron_job))
+    }
+}
