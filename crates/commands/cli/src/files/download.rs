@@ -193,21 +193,27 @@ impl Download {
             report("Warning", &api::lineage::warning(outdated));
         }
         let Some(mut text) = shortfall(&listed, &self.selected, self.args.partial) else { return Ok(()) };
-        // Only the record is read, because scripts poll this command, and a list of directories asks every node.
         if listed.job_result.is_empty() {
             text += "; --live downloads the current files of running tasks";
-        } else if let Ok(record) = self.session.client.job_record(namespace, &listed.job, uid).await
-            && record.job.as_ref().is_some_and(needs_rescue)
-        {
+        } else if self.needs_rescue(&listed.job).await {
             text += "; --rescue downloads what could not be collected, while its node keeps it";
         }
         Err(Failure::Failed(text))
+    }
+
+    /// Reads only the record of a finished Job, because scripts poll downloads, and a list of directories asks every node.
+    async fn needs_rescue(&self, job: &str) -> bool {
+        let record = self.session.client.job_record(&self.request.namespace, job, &self.request.uid).await;
+        record.is_ok_and(|record| record.job.as_ref().is_some_and(needs_rescue))
     }
 
     /// `--attempt` and `--checkpoint`.
     async fn attempts(&self) -> Result<(), Failure> {
         attempts::require_support(&self.session).await?;
         let listed = self.listed().await?;
+        if self.needs_rescue(&listed.job).await {
+            report("Warning", "a node could not store the files of an attempt; --rescue gets them while it keeps them");
+        }
         let mut choice = attempts::Choice::new(self.args.attempt.as_deref());
         let wanted: Vec<_> = listed.results.iter().filter(|it| choice.takes(&it.job, &it.pod, it.index)).collect();
         if wanted.is_empty() {
@@ -289,7 +295,7 @@ impl Download {
 
 /// Whether a node could not store the files of one of the Job's Pods.
 pub fn needs_rescue(job: &Job) -> bool {
-    let mut failures = job.status.iter().flat_map(|status| &status.failures);
+    let mut failures = job.status.iter().flat_map(|status| status.failures.iter().chain(&status.incidents));
     failures.any(|failure| [api::files::COLLECT_FAILED, api::checkpoint::FAILED].contains(&failure.reason.as_str()))
 }
 

@@ -12,7 +12,7 @@ use proto::raftsman_v1::{
 use serde_json::json;
 
 use super::progress::{Meter, count, size};
-use super::remote;
+use super::{receipt, remote};
 use crate::connection::{Connection, Session};
 use crate::failures::Failures;
 use crate::print::{self, Format, Output, Table};
@@ -118,7 +118,7 @@ pub async fn download(args: DownloadArgs) -> Result<(), Failure> {
             api::files::UPLOADS_MAX
         )));
     }
-    let directory = args.directory.unwrap_or_else(|| format!("upload-{}", &typed[0][..12]).into());
+    let directory = args.directory.clone().unwrap_or_else(|| format!("upload-{}", &typed[0][..12]).into());
     if directory.exists() && !file_tree::children(&directory).map_err(Failure::failed)?.is_empty() {
         return Err(Failure::Failed(format!("{directory:?} is not empty; name another directory")));
     }
@@ -141,6 +141,11 @@ pub async fn download(args: DownloadArgs) -> Result<(), Failure> {
     }
     meter.finish();
     move_children(staging.path(), &directory).map_err(Failure::failed)?;
+    // The default directory is often inside the project, whose next upload should skip it.
+    if args.directory.is_none() {
+        let marker = directory.join(receipt::DEDICATED);
+        fs::create_dir_all(&marker).map_err(file_tree::Error::writing(&marker)).map_err(Failure::failed)?;
+    }
     println!("Downloaded {} to {}", count(files as usize, "file"), directory.display());
     Ok(())
 }

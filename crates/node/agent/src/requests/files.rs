@@ -30,18 +30,16 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 pub struct Reads(Mutex<HashMap<String, Weak<()>>>);
 
 impl Reads {
-    fn begin(&self, namespace: &str) -> Result<Arc<()>, Status> {
+    fn begin(&self, namespace: &str) -> Option<Arc<()>> {
         let mut all = self.0.lock();
         all.retain(|_, reads| reads.strong_count() > 0);
         let reads = all.entry(namespace.to_owned()).or_default();
         if reads.strong_count() >= READS_MAX {
-            let message =
-                format!("the node is already sending {READS_MAX} directories of this namespace; try again later");
-            return Err(failure(429, "TooManyRequests", message));
+            return None;
         }
         let read = reads.upgrade().unwrap_or_default();
         *reads = Arc::downgrade(&read);
-        Ok(read)
+        Some(read)
     }
 }
 
@@ -51,7 +49,14 @@ async fn directories(files: &Arc<Files>, namespace: &str) -> Result<Vec<Director
     Ok(all.into_iter().filter(|directory| directory.namespace == namespace).collect())
 }
 
-pub async fn list(request: &AgentListFilesRequest, files: &Arc<Files>, outlet: &Outlet) -> Result<(), Status> {
+pub async fn list(
+    request: &AgentListFilesRequest,
+    files: &Arc<Files>,
+    reads: &Reads,
+    outlet: &Outlet,
+) -> Result<(), Status> {
+    // Counted separately, so that long reads do not block lists.
+    let _list = reads.begin(&format!("{}/list", request.namespace)).ok_or_else(busy)?;
     let mut found = directories(files, &request.namespace).await?;
     found.retain(|directory| directory.source.job.starts_with(&request.job_prefix));
     found.sort_by_key(|directory| directory.time);
@@ -74,7 +79,7 @@ pub async fn read(
     reads: &Reads,
     outlet: &Outlet,
 ) -> Result<(), Status> {
-    let _read = reads.begin(&request.namespace)?;
+    let _read = reads.begin(&request.namespace).ok_or_else(busy)?;
     let ResultSource { job_uid, pod_uid, .. } = request.source.unwrap_or_default();
     let find = || async {
         let mut all = directories(files, &request.namespace).await?.into_iter();
@@ -119,6 +124,11 @@ async fn send(mut stdout: ChildStdout, outlet: &Outlet) -> Result<(), Status> {
     }
 }
 
+fn busy() -> Status {
+    let message = format!("the node is already sending {READS_MAX} directories of this namespace; try again later");
+    failure(429, "TooManyRequests", message)
+}
+
 fn gone() -> Status {
     let message = "its node no longer has this directory, because the Pod has ended or the directory has expired";
     failure(404, "NotFound", message.to_owned())
@@ -136,9 +146,9 @@ mod tests {
     fn running_reads_are_limited_for_each_namespace() {
         let reads = Reads::default();
         let mut running: Vec<_> = (0..READS_MAX).map(|_| reads.begin("ann").unwrap()).collect();
-        assert_eq!(reads.begin("ann").unwrap_err().code, 429);
-        assert!(reads.begin("bob").is_ok());
+        assert!(reads.begin("ann").is_none());
+        assert!(reads.begin("bob").is_some());
         running.pop();
-        assert!(reads.begin("ann").is_ok());
+        assert!(reads.begin("ann").is_some());
     }
 }

@@ -178,7 +178,11 @@ impl Requests {
                 }
             }
             Asked::ListFiles(request) => {
-                self.begin(id, 1, |outlet| async move { files::list(&request, &sandboxes.files, &outlet).await });
+                self.begin(
+                    id,
+                    1,
+                    |outlet| async move { files::list(&request, &sandboxes.files, &reads, &outlet).await },
+                );
             }
             Asked::ReadFiles(read) => self.begin(id, read.window, |outlet| async move {
                 files::read(read.request.unwrap_or_default(), &sandboxes.files, &reads, &outlet).await

@@ -21,6 +21,10 @@ pub async fn announce(session: &Session, job: &Job) {
         let rescue = Command::new("raftsman job download").arg(job.name()).words("--rescue");
         report("raftsman", &format!("the node keeps what it could not store for up to a day; get it with {rescue}"));
     }
+    if state.is_finished() && state != JobState::Complete && status.checkpoints.is_some() {
+        let download = Command::new("raftsman job download").arg(job.name()).words("--checkpoint");
+        report("raftsman", &format!("get its checkpoint, if it saved one, with {download}"));
+    }
     if !api::files::collects(spec) || !state.is_finished() || status.succeeded + status.failed == 0 {
         return;
     }
