@@ -124,7 +124,10 @@ fn a_retry_starts_from_the_chosen_checkpoint() {
         ends(&admin, &name, "Failed");
         assert_eq!(admin.kubectl(&["logs", &format!("job/{name}")]).ok(), format!("saw {seen}.\n"), "{flags}");
         if flags == "huge" {
-            assert_has(&user.run(&format!("job why {name}")).stdout, &["CheckpointFailed", "5 GiB", "--rescue"]);
+            assert_has(
+                &user.run(&format!("job why {name}")).stdout,
+                &["CheckpointFailed", "limit of 5368709120 bytes", "--rescue"],
+            );
         }
     }
 }

@@ -69,6 +69,7 @@ impl FileArgs {
     ) -> Result<Draft<K>, Failure> {
         let mut manifest = draft.manifest;
         self.declare(job_spec(&mut manifest))?;
+        super::replace::remember(&mut manifest, &self.upload, &self.exclude);
         let draft = Draft::<K>::new(manifest, connection)?;
         if !self.has_volume() && !with_stdin {
             return Ok(draft);
@@ -143,6 +144,7 @@ impl FileArgs {
         }
         let pod = &mut spec["template"]["spec"];
         push(&mut pod["volumes"], json!({"name": VOLUME, "files": self.source()}));
+        let is_timed = pod.get("runDeadlineSeconds").is_some();
         let container = &mut pod["containers"][0];
         for mount in
             container["volumeMounts"].as_array().into_iter().flatten().filter_map(|it| it["mountPath"].as_str())
@@ -157,6 +159,15 @@ impl FileArgs {
             }
         }
         push(&mut container["volumeMounts"], json!({"name": VOLUME, "mountPath": WORK}));
+        let command: Vec<String> =
+            serde_json::from_value(container.get("command").cloned().unwrap_or_default()).unwrap_or_default();
+        if self.checkpoint_exit_code.is_some() && is_timed && crate::workload::mistakes::hides_signals(&command) {
+            report(
+                "Warning",
+                "at --task-timeout the shell is stopped too, and does not pass on --checkpoint-exit-code; \
+                 put `exec` before the last command, as in sh -c 'SETUP && exec PROGRAM'",
+            );
+        }
         let directory = container["workingDir"].as_str().unwrap_or(WORK).to_owned();
         for (flag, path) in [("--collect", self.collect.first()), ("--checkpoint", self.checkpoint.as_ref())] {
             if let Some(path) = path.filter(|path| !Path::new(WORK).join(path).starts_with(&directory)) {

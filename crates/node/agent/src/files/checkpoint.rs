@@ -1,7 +1,7 @@
 //! Restores a task's checkpoint into a new volume, and stores it again if the attempt has changed it.
 //!
 //! Each checkpoint names the one from which it was made, and the servers list that chain from its newest link. A retry that goes
-//! back deletes nothing: it raises the Job's `rewinds`, and a Pod skips one link for each rewind since the newest was stored.
+//! back only raises the Job's `rewinds`, and a Pod skips one link for each rewind since the newest was stored.
 //!
 //! ```text
 //!  A <-- B (torn)     rewinds: 0

@@ -253,6 +253,16 @@ impl Files {
         }
     }
 
+    /// A path to which the Pod has written nothing: its checkpoint if it has one, or else a collected path.
+    pub fn unwritten_path(&self, pod: &Pod) -> Option<String> {
+        let collection = Collection::of(pod)?;
+        let root = Some(self.pods.join(uid(pod)).join(&collection.volume).join(ROOT)).filter(|root| root.exists())?;
+        let is_unwritten =
+            |path: &Path| root.join(path) != root && volume::is_direct(&root, path) && !volume::has_files(&root, path);
+        let paths = collection.checkpoint.map_or(collection.paths, |path| vec![path]);
+        paths.into_iter().find(|path| is_unwritten(Path::new(path)))
+    }
+
     pub fn is_kept(&self, pod_uid: &str) -> bool {
         directory::kept_since(&self.pods.join(pod_uid)).is_some()
     }

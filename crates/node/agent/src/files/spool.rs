@@ -136,6 +136,10 @@ impl Spool {
                 } else if let Err(error) = self.send(transfer, &path).await {
                     if count == 0 {
                         tracing::warn!(%error, "cannot store partial results; retrying");
+                        // Until there is room, only a rescue can get these files.
+                        if matches!(&error, Error::Transfer(error) if error.is_full()) && has_unsent_volume(&path) {
+                            let _ = directory::keep(&path);
+                        }
                     }
                     failures.insert(path, (count + 1, Instant::now() + RETRY.delay(count)));
                 }

@@ -103,7 +103,7 @@ pub fn is_direct(root: &Path, path: &Path) -> bool {
 }
 
 /// Whether a path other than the root is a file or a directory with entries. It follows no symlink.
-fn has_files(root: &Path, path: &Path) -> bool {
+pub fn has_files(root: &Path, path: &Path) -> bool {
     let is_direct = is_direct(root, path);
     let path = root.join(path);
     is_direct

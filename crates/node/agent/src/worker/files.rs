@@ -5,18 +5,20 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use api::cause::Diagnosis;
 use api::condition;
 use api::files::{COLLECT_FAILED, FETCHING, STORED_CONDITION, STORING, UNAVAILABLE};
-use chrono::{DateTime, Utc};
+use chrono::{DateTime, TimeDelta, Utc};
 use images::Image;
 use proto::core_v1::{PodCondition, PodStatus};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::decide::{Plan, overdue};
-use super::life::Blocked;
+use super::life::{Blocked, Life};
 use super::transfers::{Fetch, MESSAGE_MAX, TICK, Throttled, shortened};
 use super::{Worker, status};
 use crate::files::{Error, Owner};
 use crate::launch::user_of;
-use crate::types::spec;
+use crate::types::{EVICTED, spec};
+
+const LONG_RUN: TimeDelta = TimeDelta::seconds(60);
 
 impl Worker {
     /// Starts the fetch, once. It follows the first image pull, because the image may name the user who owns the files.
@@ -80,9 +82,24 @@ impl Worker {
         if !status::have_containers_succeeded(&self.pod, &self.lives)
             && api::checkpoint::of_pod(spec(&self.pod)).is_none()
         {
+            if let Some(path) = self.mistyped_path() {
+                self.shared.containers.sandboxes.files.keep(&self.name.uid);
+                let message = format!(
+                    "the collected path {path:?} has no files; `job download --rescue` gets the Pod's other files"
+                );
+                self.shared.teller.of_pod(&self.pod, "CollectWarning", &message);
+            }
             // The teardown tries again, and reports a failure.
             let _ = self.shared.containers.sandboxes.files.release(&self.name.uid);
         }
+    }
+
+    /// A path that is still empty after a long run, so the program may have written elsewhere. An evicted Pod must free its space.
+    pub(super) fn mistyped_path(&self) -> Option<String> {
+        let is_long =
+            self.lives.iter().filter_map(Life::exit).any(|exit| exit.finished_at - exit.started_at >= LONG_RUN);
+        let is_evicted = self.pod.status.as_ref().is_some_and(|status| status.reason == EVICTED);
+        (is_long && !is_evicted).then(|| self.shared.containers.sandboxes.files.unwritten_path(&self.pod))?
     }
 
     /// Stores what must be durable before the Pod's end is reported.

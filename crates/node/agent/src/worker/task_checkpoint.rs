@@ -71,6 +71,10 @@ impl Worker {
         if exits.any(|exit| ["Unknown", SYNC_FAILED].contains(&exit.reason.as_str())) {
             return Err(Error::Rejected("its files may be torn, because the node could not sync them".to_owned()));
         }
+        // In a gang, often only one rank saves.
+        if let Some(path) = self.mistyped_path().filter(|_| spec(&self.pod).gang.is_none()) {
+            return Err(Error::Rejected(format!("{path} has no files; check that the program saves there")));
+        }
         let (shared, pod, mut progress) = (self.shared.clone(), self.pod.clone(), Throttled::default());
         let status = progress.status.clone();
         let mut storing = Box::pin(shared.containers.sandboxes.files.store_checkpoint(&pod, asks_to_continue, &status));
