@@ -31,13 +31,26 @@ pub(super) fn takes_template(job: &Job) -> bool {
 /// The flags with which a retry takes the user's fix. Empty if the fix can only be in the image or outside the Job.
 pub(super) fn fix_flags(job: &Job) -> String {
     if !takes_template(job) {
-        return if crate::job_changes::uploads(job).is_empty() { "" } else { "--upload ." }.to_owned();
+        return if crate::job_changes::uploads(job).is_empty() { String::new() } else { upload_flags(job) };
     }
     // The run has needed these, and `--latest` would drop them.
     let changes = job.status.iter().flat_map(|status| &status.changes).filter_map(|entry| entry.split_once('='));
     let limits = changes
         .filter(|(key, value)| ["memory", "cpu", "gpus", "timeout", "task-timeout"].contains(key) && *value != "none");
     limits.fold("--latest".to_owned(), |flags, (key, value)| format!("{flags} --{key} {}", crate::advice::quote(value)))
+}
+
+/// Anybody who creates a Job can set the annotation, so no path outside the working directory and no hidden one is suggested.
+fn upload_flags(job: &Job) -> String {
+    let paths = job.annotation(crate::job_changes::UPLOAD_PATHS).unwrap_or(".").lines();
+    let is_plain = |path: &&str| {
+        !path.starts_with(['/', '-'])
+            && !path.contains('`')
+            && path.split(['/', ':']).all(|part| part == "." || !part.starts_with('.'))
+    };
+    let flags =
+        Vec::from_iter(paths.filter(is_plain).map(|path| format!("--upload {}", crate::advice::quote(path)))).join(" ");
+    if flags.is_empty() || flags.len() > super::TEXT_MAX { "--upload PATH".to_owned() } else { flags }
 }
 
 pub(super) fn logs(job: &Job) -> Command {

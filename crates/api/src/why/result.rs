@@ -113,7 +113,7 @@ fn repair(job: &Job, lead: &str, also: &[&JobFailure]) -> String {
             " Then submit the Job again.".to_owned()
         }
         (_, Some(retry)) => format!(" If the OOM kill caused it, retry with more memory: {retry}."),
-        (_, None) if !fix.is_empty() => {
+        (reason::ERROR | crate::files::COLLECT_FAILED | crate::files::UNAVAILABLE, None) if !fix.is_empty() => {
             format!(
                 " Then run {} in the project's directory. Without --upload, it runs the old files.",
                 retry(job).words(&fix)

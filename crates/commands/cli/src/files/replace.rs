@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 
 use api::job_changes::{self, short_digest};
+use api::meta::Object;
 use api::{checkpoint, files};
 use exit_code::Failure;
 use file_tree::Root;
@@ -21,7 +22,7 @@ pub struct ReplaceArgs {
     /// `job history` selects stored files. Repeatable
     #[arg(long, value_name = "PATH[:DEST]")]
     upload: Vec<OsString>,
-    /// Do not upload what matches this .gitignore pattern. Those of `job run` are not remembered. Repeatable
+    /// Do not upload what matches this .gitignore pattern, in addition to those of `job run`. Repeatable
     #[arg(long, value_name = "PATTERN", requires = "upload", value_parser = upload::pattern)]
     exclude: Vec<Pattern>,
     /// Upload the targets of symlinks that point outside the uploads
@@ -51,7 +52,11 @@ impl ReplaceArgs {
         let mut kept = files::collected(pod).and_then(files::source).map(|it| it.collect.clone()).unwrap_or_default();
         kept.extend(checkpoint::of_pod(pod).map(|checkpoint| checkpoint.path.clone()));
         let paths = Vec::from_iter(self.upload.iter().filter(|argument| as_digest(argument).is_none()).cloned());
-        let selection = upload::select(&paths, &self.exclude, &kept)?.following_links(self.follow_links);
+        let earlier = job.annotation(job_changes::UPLOAD_EXCLUDES).unwrap_or_default().lines();
+        let earlier = earlier.filter(|text| self.exclude.iter().all(|it| it.text != *text));
+        let excluded =
+            Vec::from_iter(earlier.filter_map(|text| upload::pattern(text).ok()).chain(self.exclude.clone()));
+        let selection = upload::select(&paths, &excluded, &kept)?.following_links(self.follow_links);
         let transfer = &remote::connect(session).await?;
 
         // Without the permission to list, no upload has a name.
@@ -86,8 +91,11 @@ impl ReplaceArgs {
         for (at, old_name) in old_names.iter().enumerate() {
             if layers.contains(&Layer::Old(at)) {
                 report("raftsman", &format!("keeping the upload {}", describe(at)));
-            } else if !old_name.is_empty() && new.iter().all(|it| it.name != *old_name) {
-                report("Warning", &format!("the retry has none of the files of the upload {}", describe(at)));
+            } else if !old_name.is_empty()
+                && digests.iter().all(|it| it != old[at])
+                && new.iter().all(|it| it.name != *old_name)
+            {
+                report("Warning", &format!("the new files replace the whole upload {}", describe(at)));
             }
         }
         let mut all: Vec<String> = Vec::new();
@@ -103,6 +111,18 @@ impl ReplaceArgs {
             report("Warning", &format!("the files are the same as those that Job {name} has run"));
         }
         Ok(all)
+    }
+}
+
+/// Records the flags in the manifest of a Job or CronJob, for the advice of `job why` and for a retry.
+pub(super) fn remember(manifest: &mut serde_json::Value, paths: &[OsString], excluded: &[Pattern]) {
+    let job = if manifest["kind"] == "CronJob" { &mut manifest["spec"]["jobTemplate"] } else { manifest };
+    let paths = Vec::from_iter(paths.iter().map(|path| path.to_string_lossy())).join("\n");
+    let excluded = Vec::from_iter(excluded.iter().map(|pattern| pattern.text.as_str())).join("\n");
+    for (key, lines) in [(job_changes::UPLOAD_PATHS, paths), (job_changes::UPLOAD_EXCLUDES, excluded)] {
+        if !lines.is_empty() && lines != "." {
+            job["metadata"]["annotations"][key] = lines.into();
+        }
     }
 }
 
@@ -139,7 +159,8 @@ enum Layer {
 fn layers(old: &[String], new: &[Argument], is_patched: bool) -> Option<Vec<Layer>> {
     let is_patch =
         |it: &Argument| it.is_part && !old.contains(&String::new()) && (is_patched || !old.contains(&it.name));
-    if new.len() >= old.len() && !new.iter().all(is_patch) {
+    let adds = new.iter().any(is_patch) && new.iter().all(|it| is_patch(it) || old.contains(&it.name));
+    if new.len() >= old.len() && !adds {
         return Some((0..new.len()).map(Layer::New).collect());
     }
     let mut layers = Vec::from_iter((0..old.len()).map(Layer::Old));

@@ -3,9 +3,7 @@
 use std::collections::HashSet;
 
 use api::advice::Command;
-use api::job_state::JobState;
 use api::meta::Object;
-use api::verdict::Verdict;
 use api::{job_changes, job_record, retry};
 use clap::Args;
 use exit_code::Failure;
@@ -56,8 +54,7 @@ pub async fn run(args: RetryArgs) -> Result<(), Failure> {
     let mut targets = super::retired::targets(&args.action.selection).await?;
     let selected = targets.len();
     tries::drop_superseded(&mut targets);
-    let has_failed = |job: &Job| JobState::of(job) == JobState::Failed && Verdict::ended(job) != Some(Verdict::Skipped);
-    targets.retain(|target| target.listed.as_ref().is_none_or(has_failed));
+    targets.retain(|target| target.listed.as_ref().is_none_or(api::verdict::has_failed));
     if targets.is_empty() {
         eprintln!("{}", if selected == 0 { "No Jobs found." } else { "None of the selected Jobs has failed." });
     }

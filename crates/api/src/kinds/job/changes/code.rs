@@ -6,6 +6,11 @@ use proto::core_v1::PodSpec;
 use super::Error;
 use crate::{files, meta};
 
+/// The annotation with the `--upload` arguments of `job run`, one on each line. Absent for only `.`.
+pub const UPLOAD_PATHS: &str = "raftsman.io/upload-paths";
+/// The same for `--exclude`.
+pub const UPLOAD_EXCLUDES: &str = "raftsman.io/upload-excludes";
+
 /// The digests in the Job's `files` volumes, in order. A record has them only when it is joined with its template.
 pub fn uploads(job: &Job) -> Vec<&str> {
     let pod = job.spec.as_ref().and_then(|spec| spec.template.as_ref()?.spec.as_ref());

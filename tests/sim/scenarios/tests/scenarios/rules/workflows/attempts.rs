@@ -101,7 +101,7 @@ fn latest_reaches_waiting_followers_and_starts_a_reshaped_array_over() {
         assert!(!run(stage, &format!("job retry {EXTRACT} --memory 1Gi")).stderr.contains("old code"));
         stage.finish(&attempt(stage, EXTRACT, 1, Some(1)), false, "");
         ends(&stage.cli, &format!("{EXTRACT}-r1"), "Failed");
-        assert!(why(stage, EXTRACT)["nextStep"].as_str().unwrap().contains("--latest --memory 1Gi`"));
+        assert!(why(stage, &format!("{EXTRACT}-r1"))["nextStep"].as_str().unwrap().contains("--latest --memory 1Gi`"));
         let preview = || run(stage, &format!("job retry {EXTRACT} --dry-run")).stderr;
         assert_eq!(preview(), "", "a change is no edit of the template");
         deploy(stage, "load", "fixed");
