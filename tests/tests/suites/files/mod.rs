@@ -4,6 +4,7 @@ mod checkpoints;
 mod cli;
 mod node;
 mod rescue;
+mod retry;
 mod servers;
 mod space;
 mod store;

@@ -113,6 +113,10 @@ fn last_result(cron: &CronJob, run: Option<&Run>) -> (String, String) {
         match Verdict::stored(health) {
             // Below cluster version 3 a record has no cause, and calls every other end a failure.
             failure if failure.is_failure() => order.is_eq() && (!run.verdict.is_final() || health.reason.is_empty()),
+            // The record knows which attempt decides: the Job may be a cancelled rerun, or older than a deleted one.
+            Verdict::Succeeded if order.is_eq() && exact.is_none_or(|at| at == run.scheduled) => {
+                !run.verdict.is_final() || run.verdict == Verdict::Succeeded
+            }
             _ => order.is_ge(),
         }
     };
@@ -256,6 +260,7 @@ mod tests {
             why: String::new(),
         };
         assert_eq!(last_result(&cron, Some(&failed(60_000))).0, "Complete");
+        assert_eq!(last_result(&cron, Some(&failed(60_400))).0, "Complete", "an earlier attempt");
         assert_eq!(last_result(&cron, Some(&failed(60_800))).0, "Failed");
     }
 

@@ -42,7 +42,7 @@ pub fn signal_to_shell(template: &TemplateArgs, command: &[String]) -> Option<St
     ))
 }
 
-fn hides_signals(command: &[String]) -> bool {
+pub fn hides_signals(command: &[String]) -> bool {
     let is_shell = |word: &String| word.rsplit('/').next().is_some_and(|name| SHELLS.contains(&name));
     let mut rest = command.iter().skip_while(|word| !is_shell(word)).skip_while(|word| !is_script_flag(word));
     let Some(script) = rest.nth(1) else { return false };
