@@ -211,12 +211,15 @@ pub fn has_record(cron_job: &CronJob, name: &str) -> bool {
     cron_job.status.iter().flat_map(|status| &status.runs).any(|run| run.name == name)
 }
 
-/// Whether the record of this Job's run is that of another attempt, which finished later.
-pub fn has_later_attempt(cron_job: &CronJob, job: &Job) -> bool {
+/// Whether the record of this Job's run is that of another attempt, which finished later, or is a success that
+/// outlasts this Job's cancellation before the time `asked`.
+pub fn outranks(cron_job: &CronJob, job: &Job, asked: Option<Instant>) -> bool {
     let mut runs = cron_job.status.iter().flat_map(|status| &status.runs);
     runs.find(|run| run.name == retry::known_as(job)).is_some_and(|run| {
+        let stands = kind(run) == Verdict::Succeeded && Verdict::ended(job) == Some(Verdict::Cancelled);
         run.lineage.as_ref().is_some_and(|it| it.uid != job.uid())
-            && ended_at(job).is_some_and(|ended| time::opt(&run.finish_time) > Some(ended))
+            && ended_at(job)
+                .is_some_and(|ended| time::opt(&run.finish_time) > Some(ended) || (stands && Some(ended) < asked))
     })
 }
 

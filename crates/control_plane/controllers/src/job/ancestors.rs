@@ -13,16 +13,21 @@ use api::dependency::{self, Verdict};
 use api::job_state::JobState;
 use api::meta::Object;
 use api::proto::batch_v1::{Job, JobDependency};
+use api::time::{self, Instant};
 use api::verdict;
 
 /// The ancestors that are examined for one dependency.
 const EXAMINED_MAX: usize = 10_000;
+
+/// How long a handler waits for an ancestor whose Pods cannot start.
+const STUCK_SECONDS: i64 = 300;
 
 /// An ancestor of `parent` that runs or is about to, if `parent` was blocked or skipped and so meets the dependency `on`.
 /// `resolve` returns the Job that a dependency of a Job refers to.
 pub(super) fn running(
     on: &JobDependency,
     parent: &Arc<Job>,
+    now: Instant,
     resolve: impl Fn(&Job, &JobDependency) -> Option<Arc<Job>>,
 ) -> Option<String> {
     let has_ended_early =
@@ -45,7 +50,8 @@ pub(super) fn running(
             is_ready &= !awaited.contains(&on.name) || is_decided(&on, ancestor.as_deref());
         }
         let has_pods = job.status.as_ref().is_some_and(|status| status.active > 0 || status.terminating > Some(0));
-        if !JobState::of(&job).is_finished() && (has_pods || is_ready) {
+        let is_stuck = || api::why::obstacle::since(&job, now).is_some_and(|at| time::later(at, STUCK_SECONDS) < now);
+        if !JobState::of(&job).is_finished() && (has_pods || is_ready) && !is_stuck() {
             return Some(job.name().to_owned());
         }
     }

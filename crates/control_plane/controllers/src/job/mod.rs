@@ -171,7 +171,7 @@ impl Controller for JobController {
         let sources =
             observe::Sources { informers: &self.informers, retired: &self.retired, past_runs: &self.past_runs };
         let parents = observe::parents(sources, &job);
-        let upstream = observe::upstream(sources, &job, &parents);
+        let upstream = observe::upstream(sources, &job, &parents, now);
         let waited_for = observe::is_waited_for(&self.informers, &job);
         let (unowned, failed) = (observe::candidates(all_pods, &job), observe::failed(all_pods, key, &job));
         let namespace = job.namespace().to_owned();

@@ -76,7 +76,7 @@ fn parent(sources: Sources<'_>, dependent: &Job, on: &JobDependency) -> Option<A
         let cron_job = || informers.cron_jobs.get(dependent.namespace(), &on.cron_job);
         JobState::of(job).is_finished()
             && needs_record(dependent, on)
-            && cron_job().is_some_and(|cron_job| cron_records::has_later_attempt(&cron_job.read(), job))
+            && cron_job().is_some_and(|cron_job| cron_records::outranks(&cron_job.read(), job, dependent.created_at()))
     };
     meant(&informers.jobs, dependent, &on.name)
         .filter(|job| !is_stale(job))
@@ -109,7 +109,12 @@ fn deleted_run(sources: Sources<'_>, dependent: &Job, on: &JobDependency) -> Opt
 }
 
 /// What lies behind the `parents` of a Job that has not finished.
-pub(super) fn upstream(sources: Sources<'_>, dependent: &Job, parents: &BTreeMap<String, Arc<Job>>) -> Upstream {
+pub(super) fn upstream(
+    sources: Sources<'_>,
+    dependent: &Job,
+    parents: &BTreeMap<String, Arc<Job>>,
+    now: api::time::Instant,
+) -> Upstream {
     let mut upstream = Upstream::default();
     let is_running = dependent.status.as_ref().is_some_and(api::job_state::has_started);
     if JobState::of(dependent).is_finished() || (is_running && dependency::awaited(dependent).is_empty()) {
@@ -117,7 +122,7 @@ pub(super) fn upstream(sources: Sources<'_>, dependent: &Job, parents: &BTreeMap
     }
     for on in dependency::of(dependent) {
         if let Some(job) = parents.get(&on.name) {
-            let ancestor = ancestors::running(&on, job, |job, on| parent(sources, job, on));
+            let ancestor = ancestors::running(&on, job, now, |job, on| parent(sources, job, on));
             upstream.running_ancestors.extend(ancestor.map(|ancestor| (on.name, ancestor)));
         } else if needs_record(dependent, &on)
             && let Some(cron_job) = sources.informers.cron_jobs.get(dependent.namespace(), &on.cron_job)

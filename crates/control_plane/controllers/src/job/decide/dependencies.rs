@@ -52,6 +52,7 @@ pub(super) fn judge(turn: &mut Turn<'_>) -> Gate {
         let (before, parent) = (known.get(on.name.as_str()).copied(), turn.parent(&on.name));
         let (mut status, taken) = match before {
             Some(before) if before.state == STATE_FAILED => (before.clone(), Ok(())),
+            _ if is_deferred(turn, on, before) => judge_one(on, None, &mut room),
             _ if on.condition == INDEX_COMPLETE => by_index::judge(turn, on, before, &mut gate, &mut room),
             Some(before) if before.state == STATE_MET => (before.clone(), Ok(())),
             _ if turn.snapshot.upstream.running_ancestors.contains_key(&on.name) => judge_one(on, None, &mut room),
@@ -69,6 +70,9 @@ pub(super) fn judge(turn: &mut Turn<'_>) -> Gate {
         gate.waits |= status.state == STATE_WAITING;
         turn.status.dependencies.push(status);
     }
+    if turn.snapshot.earlier_attempt.is_some() {
+        turn.look_again(Duration::from_secs(1));
+    }
     if gate.failed.is_none() {
         tell(turn, &dependencies);
     }
@@ -83,6 +87,13 @@ fn is_reopened(turn: &Turn<'_>, known: &JobDependencyStatus) -> bool {
         is_attempt && is_new && parent.uid() != known.uid
     };
     known.state == STATE_MET && !has_started(&turn.status) && turn.parent(&known.name).is_some_and(replaces)
+}
+
+/// The attempt that ends last decides a run's verdict, so no dependency fails this one while an earlier one runs.
+fn is_deferred(turn: &Turn<'_>, on: &JobDependency, before: Option<&JobDependencyStatus>) -> bool {
+    turn.snapshot.earlier_attempt.is_some()
+        && !before.is_some_and(dependency::is_settled)
+        && dependency::judge(&on.condition, turn.parent(&on.name)) != Verdict::Met
 }
 
 /// A Job that visibly uses missing outputs fails. Any other may use them from its image, so it gets a warning.
