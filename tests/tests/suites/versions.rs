@@ -5,6 +5,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
+mod files;
 mod queues;
 
 use std::collections::{BTreeMap, HashSet};
@@ -40,7 +41,12 @@ fn launch_old(members: &mut Members, index: usize, state: &str) {
 
 fn launch_old_with(members: &mut Members, index: usize, state: &str, flags: &[&str]) {
     members.set_binary(index, released());
-    members.launch_as(index, state, &[if released().is_some() { &[][..] } else { &HELD }, flags].concat(), &[]);
+    members.launch_as(
+        index,
+        state,
+        &[if released().is_some() { &[][..] } else { &HELD }, flags].concat(),
+        &[("RAFTSMAN_FILES_MIN_FREE", "0")],
+    );
 }
 
 fn upgrade(members: &mut Members, index: usize) {
@@ -112,6 +118,7 @@ fn three_servers_and_an_agent_are_upgraded_under_running_jobs() {
         r#""backoffLimit": 0, "completions": 40, "completionMode": "Indexed""#,
     ));
     client.wait_for("job", "long", seconds(60), |job| job["status"]["ready"] == 1);
+    let project = (old_release().1 == 3).then(|| files::Project::before(&members));
 
     // Until the last server is upgraded, each one can go back.
     upgrade(&mut members, 0);
@@ -138,6 +145,7 @@ fn three_servers_and_an_agent_are_upgraded_under_running_jobs() {
     if old_version < 3 {
         assert!(collect().fails(1).contains("requires cluster version 3"));
     }
+    project.iter().for_each(files::Project::while_mixed);
 
     upgrade(&mut members, 2);
     members.wait_listed(0, "clusterVersion", &json!(vec![proto::CLUSTER_VERSION; 3]));
@@ -155,6 +163,7 @@ fn three_servers_and_an_agent_are_upgraded_under_running_jobs() {
     assert_eq!(agent.stop(), Some(0));
     let _agent = members.agent("n1");
     client.wait_for_job("new", "Complete", seconds(60));
+    project.iter().for_each(files::Project::after);
 
     fs::write(shared.join("end"), "").unwrap();
     for name in ["long", "steps", "collect"] {

@@ -113,6 +113,9 @@ async fn remove(args: RemoveArgs) -> Result<(), Failure> {
         (member, version)
     };
     eprintln!("member {} was removed; its data directory can no longer be used", shown(&member));
+    if version.is_some_and(|version| version > 1) {
+        eprintln!("Any Job logs that it archived in its own directory are no longer available.");
+    }
     if version.is_some_and(apiserver::Copies::are_unknown_at) {
         eprintln!(
             "Warning: at this cluster version, nothing has checked that other servers have its uploads and results. Keep \

@@ -60,9 +60,9 @@ pub(super) enum Rank {
     Surplus,
     /// An upload whose Job may be about to be created.
     Fresh,
-    /// A partial result of an index that has succeeded, or an earlier checkpoint of a Job that cannot continue.
+    /// A partial result of an index that has succeeded, or a checkpoint that a retry is unlikely to choose.
     Superseded,
-    /// An earlier checkpoint. A retry may have chosen it, which only the next checkpoint of its index reveals.
+    /// The checkpoint before the current one, which a retry could choose.
     Ancestor,
     /// A partial result of an index that has a later one of at least its size.
     Earlier,
@@ -163,6 +163,12 @@ pub(super) fn expendable<'a>(records: &'a [Stored], uses: &Uses, now: i64) -> Ve
     found
 }
 
+/// The position in the chain from which the next attempt starts: one further for each rewind since `latest` was stored.
+fn current_checkpoint(latest: &Stored, uses: &Uses) -> usize {
+    let rewinds = uses.rewinds.get(Id::of_key(&latest.key).group).copied().unwrap_or_default();
+    rewinds.saturating_sub(latest.value.checkpoint.as_ref().map_or(0, |it| it.rewinds)) as usize
+}
+
 fn rank(record: &Stored, kept: &[&Stored], uses: &Uses, now: i64) -> Option<Rank> {
     let Bundle { state, time, bytes, .. } = record.value;
     let need = uses.users.get(Id::of_key(&record.key).group).map(|user| user.need);
@@ -176,9 +182,11 @@ fn rank(record: &Stored, kept: &[&Stored], uses: &Uses, now: i64) -> Option<Rank
             _ => Some(Rank::Fresh),
         },
         (_, None) => Some(Rank::Surplus),
-        (Kind::Checkpoints, Some(0)) => None,
-        (Kind::Checkpoints, _) if need.is_none() => Some(Rank::Superseded),
-        (Kind::Checkpoints, _) => Some(Rank::Ancestor),
+        (Kind::Checkpoints, Some(at)) => match at.saturating_sub(current_checkpoint(kept[0], uses)) {
+            0 => None,
+            1 if need.is_some() => Some(Rank::Ancestor),
+            _ => Some(Rank::Superseded),
+        },
         (Kind::Results, _) if kept[0].value.state == State::Counted => Some(Rank::Superseded),
         (Kind::Results, Some(at)) if kept[..at].iter().any(|later| later.value.bytes >= bytes) => Some(Rank::Earlier),
         (Kind::Results, _) => Some(Rank::Partial),
@@ -213,7 +221,7 @@ mod tests {
             ("ran", Need::Rerun(NOW + 1)),
             ("ran-before", Need::Rerun(NOW - 1)),
         ];
-        Uses { users: needs.map(user).into(), uncounted: ["pending".to_owned()].into() }
+        Uses { users: needs.map(user).into(), uncounted: ["pending".to_owned()].into(), ..Uses::default() }
     }
 
     fn due(records: &[Stored]) -> Vec<(&str, Action)> {
@@ -283,8 +291,9 @@ mod tests {
             record
         });
         assert_eq!(pods(kept(&task)), "edb");
-        for uses in [uses(), Uses::default()] {
-            assert_eq!(pods(expendable(&task, &uses, NOW).into_iter().map(|it| it.1).collect()), "abcdx");
+        let rewound = Uses { rewinds: [("needed".to_owned(), 1)].into(), ..uses() };
+        for (uses, expected) in [(uses(), "abcdx"), (Uses::default(), "abcdx"), (rewound, "abcx")] {
+            assert_eq!(pods(expendable(&task, &uses, NOW).into_iter().map(|it| it.1).collect()), expected);
         }
         assert_eq!(expire(&task, &Uses::default(), DAY, NOW + 2 * DAY).len(), task.len());
     }

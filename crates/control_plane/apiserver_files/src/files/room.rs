@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use api::advice::Command;
 use api::status::{self, StatusError};
 use api::{files, quantity};
-use apiserver_core::model::bundle::{Bundle, Usage, key, split_key};
+use apiserver_core::model::bundle::{Bundle, Usage, split_key};
 use apiserver_core::model::resource::resource_of;
 use apiserver_core::storage::handles::Handles;
 use apiserver_core::storage::records::Record;
@@ -75,7 +75,7 @@ fn may_evict(new: &Bundle, rank: Rank) -> bool {
     match rank {
         _ if new.checkpoint.is_some() => true,
         Rank::Fresh => false,
-        Rank::Partial => !new.partial,
+        Rank::Ancestor | Rank::Partial => !new.partial,
         _ => true,
     }
 }
@@ -87,15 +87,6 @@ pub(super) struct Incoming<'a> {
     pub index: &'a BundleIndex,
     /// What it replaces.
     pub old: Option<&'a Bundle>,
-}
-
-impl Incoming<'_> {
-    /// Whether it is a checkpoint of the same index as the bundle under `other`, and was made from a different one.
-    fn supersedes(&self, other: &str) -> bool {
-        let parent = self.bundle.checkpoint.as_ref().map(|it| key(&self.namespace.uid, &it.parent));
-        let task = |key: &str| key.rsplit_once('/').map(|(task, _)| task.to_owned());
-        parent.is_some_and(|parent| parent != other && task(&parent) == task(other))
-    }
 }
 
 type Candidate = (Rank, Record<Bundle>);
@@ -203,7 +194,6 @@ impl Files {
             }
         }
         candidates.retain(|(_, record)| new.old.is_none_or(|old| old.directory != record.value.directory));
-        candidates.retain(|(rank, record)| *rank != Rank::Ancestor || new.supersedes(&record.key));
         candidates.sort_by_key(|(rank, record)| (*rank, record.value.time));
         // Nothing that cost compute goes if uploads are enough, even if the caller has to wait until they are old enough.
         let Some(count) = enough(&self.freed_by(&candidates, new).await?, needed) else { return Ok(false) };
@@ -243,16 +233,6 @@ fn by_namespace(candidates: &[Candidate]) -> BTreeMap<&str, Vec<Record<Bundle>>>
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_its_own_index_evicts_an_earlier_checkpoint() {
-        let checkpoint = apiserver_core::model::bundle::Checkpoint { parent: "job/0/b".into(), ..Default::default() };
-        let bundle = &Bundle { checkpoint: Some(checkpoint), ..Bundle::default() };
-        let namespace = &Namespace { name: String::new(), uid: "ns".into() };
-        let new = Incoming { namespace, bundle, index: &BundleIndex::default(), old: None };
-        assert_eq!(["job/0/a", "job/0/b", "job/1/a"].map(|id| new.supersedes(&key("ns", id))), [true, false, false]);
-        assert!(!Incoming { bundle: &Bundle::default(), ..new }.supersedes(&key("ns", "job/0/a")));
-    }
 
     #[test]
     fn victims_go_only_if_that_makes_enough_room() {

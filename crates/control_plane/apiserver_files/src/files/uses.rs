@@ -6,7 +6,7 @@ use std::sync::Arc;
 use api::job_record::COMPLETE;
 use api::job_state::JOB_TRACKING;
 use api::status::StatusError;
-use api::{cron_records, meta};
+use api::{checkpoint, cron_records, meta};
 use apiserver_core::model::object::Object;
 use apiserver_core::model::resource::resource_of;
 use apiserver_core::model::workload;
@@ -44,6 +44,8 @@ pub(super) struct Uses {
     pub users: BTreeMap<String, User>,
     /// The UIDs of Pods that their Job may still count as a success.
     pub uncounted: BTreeSet<String>,
+    /// By ID of checkpoints, how often retries have chosen an earlier one.
+    pub rewinds: BTreeMap<String, u32>,
 }
 
 fn need_of(entry: &Entry) -> Need {
@@ -68,7 +70,8 @@ impl Uses {
     }
 
     fn add_cached(&mut self, object: &CachedObject) {
-        let Some(finished) = object.finished() else { return self.add_live(&*object.decode()) };
+        let finished = object.finished().filter(|it| !it.needed_files.iter().any(|id| checkpoint::is_id(id)));
+        let Some(finished) = finished else { return self.add_live(&*object.decode()) };
         for id in &finished.needed_files {
             let name = format!("{} {}", object.resource().info.kind, object.name());
             self.add(id, &User { name, need: Need::Retry });
@@ -81,6 +84,9 @@ impl Uses {
         let need = if is_finished { Need::Retry } else { Need::Run };
         let user = User { name: format!("{} {}", object.kind().kind, metadata.name), need };
         self.add_needed(object, &user);
+        if let Some(job) = object.downcast_ref() {
+            self.add_rewinds(job);
+        }
         // A more frequent CronJob reads the latest run of a rare one.
         let runs =
             object.downcast_ref::<CronJob>().and_then(|it| it.status.as_ref()).into_iter().flat_map(|it| &it.runs);
@@ -120,10 +126,18 @@ impl Uses {
         for batch in unsuccessful.chunks(BATCH) {
             for job in handles.history.read(batch).await?.into_iter().filter_map(|record| record.job) {
                 let user = user(&Object::metadata(&job).name, Need::Retry);
+                self.add_rewinds(&job);
                 workload::needed_results(&job).for_each(|id| self.add(id, &user));
             }
         }
         Ok(())
+    }
+
+    fn add_rewinds(&mut self, job: &Job) {
+        if let Some(series) = job.status.as_ref().and_then(|status| status.checkpoints.as_ref()) {
+            let known = self.rewinds.entry(series.id.clone()).or_default();
+            *known = series.rewinds.cast_unsigned().max(*known);
+        }
     }
 
     fn add_needed(&mut self, object: &dyn Object, user: &User) {
