@@ -47,6 +47,19 @@ fn a_job_is_outdated_through_a_deleted_one() {
 }
 
 #[test]
+fn an_earlier_attempt_cannot_end_after_the_one_that_replaces_it() {
+    let client = Cluster::shared("outdated");
+    client.create_from(&job("a", "exit ${CODE:-0}", r#""backoffLimit": 0"#));
+    client.create_from(&job("b", "trap exit TERM; sleep 600 & wait", r#""dependsOn": [{"name": "a"}]"#));
+    wait_until("b runs", || client.get("job", "b")["status"]["ready"] == 1);
+    run(&client, "job retry a --rerun --env CODE=1");
+    wait_for_text(&["failed: a"], || client.get("job", "b-r1")["status"].to_string());
+    assert_eq!(client.get("job", "b-r1")["status"]["dependencies"][0]["state"], "Waiting");
+    client.delete("job", "b");
+    ends(&client, "b-r1", "Failed");
+}
+
+#[test]
 fn a_night_is_outdated_when_only_its_cron_jobs_remember_it() {
     let cluster = Cluster::start(&["--runtime", "simulated", "--history-retention", "1s"]);
     let client = cluster.client();
