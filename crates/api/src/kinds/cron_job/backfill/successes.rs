@@ -52,8 +52,10 @@ mod tests {
 
     #[test]
     fn saturdays_success_counts_for_a_weekly_friday_but_not_for_a_weekday() {
-        for (schedule, expected) in [("0 0 * * 5", Some("extract-1440")), ("0 0 * * 1-5", None)] {
-            let cron_job = cron_job("extract", schedule, &[]);
+        for (schedule, expected) in [("0 0 * * 5", Some("extract-11520")), ("0 0 * * 1-5", None)] {
+            let mut cron_job = cron_job("extract", schedule, &[]);
+            // 10 January 1970.
+            cron_job.status.as_mut().unwrap().runs[0].name = "extract-12960".to_owned();
             let covered = of(&cron_job, &Schedule::of(&cron_job).unwrap());
             assert_eq!(covered.keys().next().map(String::as_str), expected);
         }
