@@ -148,6 +148,9 @@ async fn a_change_that_could_never_run_creates_nothing() {
         (json!({"changes": {"memory": "5Gi"}}), 403, "exceeds the quota of ClusterQueue"),
         (json!({"changes": {"memory": "1Gi", "gpus": 1}}), 403, "has no quota for nvidia.com/gpu"),
         (json!({"changes": {"memory": "lots"}}), 400, "invalid memory"),
+        (json!({"changes": {"uploads": ["."]}}), 400, "a digest from"),
+        (json!({"latest": true}), 409, "--latest needs a run of a CronJob"),
+        (json!({"fromCheckpoint": "oldest"}), 400, "expected latest, previous or none"),
         (json!({"changes": {"memroy": "1Gi"}}), 400, "unknown field `memroy`"),
     ];
     // The Job's three Pods run at once.

@@ -152,3 +152,75 @@ fn why_of_a_blocked_step_repairs_all_root_causes() {
 fn the_warning_about_old_code_repairs_the_night() {
     repair_by(Source::PlainRetry, &[&["bug"], &["bug", "bug"]]);
 }
+
+/// Runs every command of the next step that `why` prints. If that ends with another `job why`, it continues there.
+fn follow_all(stage: &Stage, why: &str) {
+    let explained: Value = serde_json::from_str(&run(stage, &format!("{why} -o json")).ok()).unwrap();
+    let step = explained["nextStep"].as_str().unwrap();
+    let commands = Vec::from_iter(step.split('`').filter_map(|part| part.strip_prefix("raftsman ")));
+    for command in &commands {
+        run(stage, command).ok();
+        settle(stage);
+    }
+    if let Some(next) = commands.last().filter(|last| last.starts_with("job why")) {
+        follow_all(stage, next);
+    }
+}
+
+/// The first of three steps gets this verdict without having failed.
+fn repair_of(verdict: &str) {
+    on_stage(|stage| {
+        let (stage, pager) = (&stage, Receiver::accepting());
+        add(&stage.cli, "pager", &pager.url, &["--events", "failed,recovered"]);
+        let now = || std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
+        let minute = (now() + 5) / 60 + 1;
+        for (name, after) in [("first", None), ("second", Some("first")), ("last", Some("second"))] {
+            let (schedule, deadline) = (format!("{} * * * *", minute % 60), after.is_none().then_some(3));
+            let spec =
+                json!({"schedule": schedule, "concurrencyPolicy": "Forbid", "startingDeadlineSeconds": deadline});
+            let after: Value = after.iter().map(|name| json!({"cronJob": name})).collect();
+            create_cron_job(&stage.cli, name, "0", spec, job_spec(json!({"dependsOn": after})));
+        }
+        if verdict == "Missed" {
+            run(stage, "cron run first").ok();
+        } else if verdict == "Rejected" {
+            let spec = json!({"hard": {"count/jobs.batch": "0"}});
+            stage
+                .cli
+                .create(&json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "q"}, "spec": spec}));
+        }
+        sleep(seconds(minute * 60 + 6 - now()));
+        if verdict == "Cancelled" {
+            run(stage, &format!("job cancel first-{minute}")).ok();
+        } else if verdict == "Rejected" {
+            stage.cli.delete("resourcequota", "q");
+        }
+        let last = format!("last-{minute}");
+        stage.until(|| {
+            settle(stage).iter().find(|job| job.name() == last).map(drop).ok_or_else(|| format!("no {last}"))
+        });
+        assert_eq!(why(stage, &last)["rootCause"]["verdict"], verdict);
+        pager.wait_for("failed", "cronJob", "second");
+
+        follow_all(stage, &format!("job why {last}"));
+        assert_eq!(JobState::of(retry::by_name(&settle(stage))[&*last]), JobState::Complete, "{}", why(stage, &last));
+        pager.wait_for("recovered", "cronJob", "second");
+        sleep(seconds(15));
+        assert_eq!(pager.accepted().iter().filter(|request| request.body["type"] == "recovered").count(), 1);
+    });
+}
+
+#[test]
+fn why_repairs_a_night_whose_first_run_was_cancelled() {
+    repair_of("Cancelled");
+}
+
+#[test]
+fn why_repairs_a_night_whose_first_run_was_missed() {
+    repair_of("Missed");
+}
+
+#[test]
+fn why_repairs_a_night_whose_first_run_was_rejected() {
+    repair_of("Rejected");
+}

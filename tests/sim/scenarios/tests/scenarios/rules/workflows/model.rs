@@ -176,7 +176,8 @@ impl Model {
         let lacks = |on: &&Dependency| {
             let used = on.used.map(|by| &self.jobs[by]);
             let has_all = |it: &Job| (0..job.spec.size).all(|index| it.done.contains_key(&index));
-            let needs = on.condition == Condition::Complete || (on.condition == Condition::IndexComplete && !used.is_some_and(has_all));
+            let needs = on.condition == Condition::Complete
+                || (on.condition == Condition::IndexComplete && !used.is_some_and(has_all));
             needs && has_failed(job) && !job.causes.is_empty()
         };
         let parents = job.spec.depends_on.iter().filter(lacks).filter_map(|on| self.latest(&on.name));
@@ -188,7 +189,8 @@ impl Model {
         for (&at, &over) in &chosen {
             let Job { base, mut spec, done, causes, .. } = self.jobs[at].clone();
             for on in &mut spec.depends_on {
-                on.decided_by.take_if(|by| chosen.contains_key(by) || causes.contains(by) || self.latest(&on.name) != Some(*by));
+                on.decided_by
+                    .take_if(|by| chosen.contains_key(by) || causes.contains(by) || self.latest(&on.name) != Some(*by));
             }
             let name = format!("{base}-r{}", self.jobs.iter().filter(|job| job.base == base).count());
             self.jobs.push(Job { name, base, spec, done: if over { BTreeMap::new() } else { done }, ..Job::default() });
