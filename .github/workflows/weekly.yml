@@ -30,6 +30,8 @@ jobs:
       # Each of 500 runs has its own 1,000 seeds, and a re-run repeats them. Queue seeds start at 1000000.
       - name: Run new seeds
         run: make sim FROM=$((500000 + GITHUB_RUN_NUMBER % 500 * 1000)) MINUTES=60 TWICE=4 FLAGS=--count=1000
+      - name: Run new pipeline seeds
+        run: make sim FROM=$((2500000 + GITHUB_RUN_NUMBER % 500 * 1000)) MINUTES=10 FLAGS=--count=1000
 
   upgrade:
     runs-on: ubuntu-24.04
