@@ -127,7 +127,11 @@ pub(super) fn not_started(job: &Job) -> Finding {
     }
     let (line, namespace) = (job_state::waits_for(job, status), job.namespace());
     if let Some(held) = cron_slot::request(job).filter(|held| held.reason == crate::retry::WAITING_FOR_ATTEMPT) {
-        return Finding::new(&held.reason, line, "It starts when that attempt has finished, or is deleted and has stopped.");
+        return Finding::new(
+            &held.reason,
+            line,
+            "It starts when that attempt has finished, or is deleted and has stopped.",
+        );
     }
     let Some(awaited) = status.dependencies.iter().find(|known| known.state == STATE_WAITING) else {
         let step = format!(

@@ -35,14 +35,8 @@ impl ReplaceArgs {
         self.upload.is_empty()
     }
 
-    /// Sends the files, or lists them in a dry run. Returns all uploads for the retry of `job`, whose first attempt was `first`.
-    pub async fn send(
-        &self,
-        session: &Session,
-        job: &Job,
-        first: &Job,
-        is_dry_run: bool,
-    ) -> Result<Vec<String>, Failure> {
+    /// The local files, without what the Job stores or has excluded.
+    fn select(&self, job: &Job) -> Result<super::scan::Selection, Failure> {
         let name = api::retry::known_as(job);
         let pod = job.spec.as_ref().and_then(|spec| spec.template.as_ref()?.spec.as_ref());
         let pod =
@@ -56,7 +50,19 @@ impl ReplaceArgs {
         let earlier = earlier.filter(|text| self.exclude.iter().all(|it| it.text != *text));
         let excluded =
             Vec::from_iter(earlier.filter_map(|text| upload::pattern(text).ok()).chain(self.exclude.clone()));
-        let selection = upload::select(&paths, &excluded, &kept)?.following_links(self.follow_links);
+        Ok(upload::select(&paths, &excluded, &kept)?.following_links(self.follow_links))
+    }
+
+    /// Sends the files, or lists them in a dry run. Returns all uploads for the retry of `job`, whose first attempt was `first`.
+    pub async fn send(
+        &self,
+        session: &Session,
+        job: &Job,
+        first: &Job,
+        is_dry_run: bool,
+    ) -> Result<Vec<String>, Failure> {
+        let name = api::retry::known_as(job);
+        let selection = self.select(job)?;
         let transfer = &remote::connect(session).await?;
 
         // Without the permission to list, no upload has a name.

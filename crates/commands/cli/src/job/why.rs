@@ -157,7 +157,9 @@ fn text(explained: &JobExplanation, job: &Job, retry: Option<&Job>) -> String {
     let scheduled = time::opt(&verdict.scheduled_time).map(time::rfc3339);
     let run_time = explained.run_seconds.and_then(TimeDelta::try_seconds).map(api::duration::human);
     let root = match (&explained.root_causes[..], &explained.root_cause) {
-        (all @ [_, _, ..], _) => format!(" (root causes: {})", Vec::from_iter(all.iter().map(|it| &*it.job)).join(", ")),
+        (all @ [_, _, ..], _) => {
+            format!(" (root causes: {})", Vec::from_iter(all.iter().map(|it| &*it.job)).join(", "))
+        }
         (_, root) => root.as_ref().map(|root| format!(" (root cause: {})", root.job)).unwrap_or_default(),
     };
     // The verdict is shown where it says more than the state.

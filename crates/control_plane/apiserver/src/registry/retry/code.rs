@@ -125,6 +125,9 @@ impl Registry {
             if let Some(start) = start {
                 checkpoint::start_from(new, start).map_err(|error| status::bad_request(error.to_string()))?;
             }
+            if start == Some(Start::Previous) && new.spec.as_ref().is_some_and(|spec| spec.completions > Some(1)) {
+                warnings.push(format!("every unfinished index of {} goes back by one checkpoint", new.name()));
+            }
             unchanged.extend(changes.uploads.is_empty().then_some(&*new));
         }
         warnings.extend(self.upload_warning(ctx, &unchanged));
