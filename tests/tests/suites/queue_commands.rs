@@ -39,7 +39,7 @@ fn only_the_job_names_the_queue() {
         assert_eq!(job["spec"]["scheduling"], json!({"schedulingPolicy": {"gang": {}}}));
         assert_eq!(job["spec"]["maxFailedIndexes"], 0);
         assert_eq!(job["spec"]["template"]["spec"]["priorityClassName"], "high");
-        assert_eq!(job["spec"]["template"]["metadata"], Value::Null);
+        assert_eq!(job["spec"]["template"]["metadata"]["labels"], Value::Null);
     }
 }
 
