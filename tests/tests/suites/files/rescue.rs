@@ -20,14 +20,15 @@ fn a_typo_in_collect_loses_nothing_even_after_the_job_is_deleted() {
     assert_eq!(["model.pth", "best"].map(|name| user.read(&format!("typo/rescue/{name}"))), ["weights\n"; 2]);
     assert_has(&user.run("job download typo --rescue --path absent").fails(1), &["\"absent\" does not exist"]);
 
-    let other = User::add(&Cluster::shared("files-rescue-other"));
+    let elsewhere = Cluster::shared("files-rescue-other");
+    let other = User::add(&elsewhere);
     let foreign = format!("job download typo --rescue -n {}", admin.namespace);
     assert_has(&other.run(&foreign).fails(4), &["forbidden"]);
     let mut role =
         json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role", "metadata": {"name": "reader"}});
     role["rules"] = json!([{"apiGroups": ["raftsman.io", "batch"], "resources": ["files", "jobs"], "verbs": ["get"]}]);
     admin.create(&role);
-    admin.kubectl(&["create", "rolebinding", "reader", "--role=reader", "--group=system:authenticated"]).ok();
+    admin.kubectl(&["create", "rolebinding", "reader", "--role=reader", "--user", &elsewhere.namespace]).ok();
     wait_for_text(&["cannot create"], || other.run(&foreign).fails(4));
     other.run("job run --name typo --collect a -- touch a").ok();
     assert_has(&other.run("job download typo --rescue").fails(1), &["no directory to rescue"]);
