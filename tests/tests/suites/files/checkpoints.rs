@@ -179,3 +179,33 @@ fn files_that_fill_most_of_the_disk_are_stored() {
         ["failed/partial/state/model", "big/state/model"].map(|path| fs::read(user.path(path)).unwrap());
     assert!(result.len() == 20 << 20 && result == partial);
 }
+
+#[test]
+fn a_lost_node_leaves_the_previous_checkpoint_in_force_also_when_it_returns() {
+    let members = servers();
+    let (admin, mut lost) = (members.admin(0, "default").new_namespace("lab"), agent(&members, "n1"));
+    let (user, steps) = (User::add(&admin), members.folder().join("steps"));
+    let done = || fs::read_to_string(&steps).unwrap_or_default();
+    let script = format!("{COUNT}; printf $n >> $STEPS; case $(cat $STEPS) in 1) exit 85;; 12) exec sleep 600;; esac");
+    let flags = format!("--checkpoint state/ --checkpoint-exit-code 85 --env STEPS={}", text(&steps));
+    user.run(&format!("job run -d --name job {flags} -- {script}")).ok();
+    wait_for_text(&["12"], done);
+    tests::jobs::wait_ready(&admin, "job", 1);
+
+    lost.kill();
+    admin.raftsman(&["node", "cordon", "n1"]).ok();
+    // The node controller writes this once the Pod's toleration of several minutes has passed.
+    let disruption = json!({"type": "DisruptionTarget", "status": "True", "reason": "DeletionByTaintManager"});
+    let status = json!({"status": {"phase": "Failed", "reason": "NodeLost", "conditions": [disruption]}});
+    let running = pods(&admin, "job").into_iter().find(|pod| pod["status"]["phase"] != "Failed").unwrap();
+    admin.patch("pod", &format!("{}/status", running["metadata"]["name"].as_str().unwrap()), &status);
+    let _other = agent(&members, "n2");
+    ends(&admin, "job", "Complete");
+    assert_eq!(done(), "122");
+
+    let _returned = agent(&members, "n1");
+    let volumes = members.folder().join("n1/agent/files/pods");
+    tests::patience::wait_until("the lost Pod is removed", || fs::read_dir(&volumes).unwrap().next().is_none());
+    user.run("job download job --checkpoint").ok();
+    assert_eq!(user.read("job/checkpoint/state/n"), "1\n");
+}
