@@ -105,6 +105,21 @@ mod tests {
     use crate::checkers::night::fixtures::Script;
 
     #[test]
+    fn only_a_later_failure_of_the_same_cron_job_excuses_a_missing_recovery() {
+        let failure = |job| json!({"jobUid": job, "cronJobUid": "cron", "verdict": "Failed"});
+        let mut script = Script::new();
+        script.day(20, "BackoffLimitExceeded");
+        script.send("failed", &failure("cron-20"));
+        script.day(22, "Complete");
+        script.run("other", "", json!({}), "BackoffLimitExceeded");
+        script.send("failed", &json!({"jobUid": "other", "job": "other", "verdict": "Failed"}));
+        script.expect(check, &["missing the recovery"]);
+        script.day(10, "BackoffLimitExceeded");
+        script.send("failed", &failure("cron-10"));
+        script.expect(check, &[]);
+    }
+
+    #[test]
     fn only_a_later_time_recovers_and_only_once() {
         let recovery = |day| json!({"cronJobUid": "cron", "scheduledTime": format!("2029-12-{day}T00:00:00Z")});
         let mut script = Script::new();
