@@ -40,6 +40,11 @@ pub(in crate::kinds) fn job_spec(spec: &JobSpec, path: &Path<'_>, warnings: &mut
             "{path}.template.spec.restartPolicy: with \"OnFailure\", the files of a failed attempt stay, and are collected too; use \"Never\""
         ));
     }
+    if crate::checkpoint::of_job(spec).is_some() && super::gang::min_count(spec) > Some(1) {
+        warnings.push(format!(
+            "{path}.scheduling: each rank of a gang has its own checkpoint, so the ranks of a lost node resume from an older step than the others; make the ranks agree on a step at their start, or save to a shared volume"
+        ));
+    }
     let indexed = spec.completion_mode.as_deref() == Some("Indexed");
     if indexed && spec.completions > Some(100_000) && spec.parallelism > Some(10_000) {
         warnings.push(format!("{path}: In Indexed Jobs with a number of completions higher than 10^5 and a parallelism higher than 10^4, Kubernetes might not be able to track completedIndexes when a big number of indexes fail"));
@@ -68,6 +73,16 @@ mod tests {
 
     fn job_of(json: &str) -> Job {
         proto::json::decode::<Job>(json.as_bytes()).expect("valid JSON").value
+    }
+
+    #[test]
+    fn only_a_gang_is_warned_that_its_checkpoints_can_diverge() {
+        for (policy, expected) in [("gang", true), ("basic", false)] {
+            let json = r#"{"spec":{"parallelism":2,"scheduling":{"schedulingPolicy":{"POLICY":{}}},
+                "template":{"spec":{"volumes":[{"name":"work","files":{"checkpoint":{"path":"state"}}}]}}}}"#;
+            let warnings = job(&job_of(&json.replace("POLICY", policy)), None);
+            assert_eq!(warnings.iter().any(|it| it.contains("older step")), expected, "{warnings:?}");
+        }
     }
 
     #[test]
