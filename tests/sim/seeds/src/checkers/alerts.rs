@@ -128,6 +128,7 @@ fn check_enqueued(step: &Step, completed: &BTreeSet<&str>, findings: &mut Findin
 mod tests {
     use serde_json::json;
 
+    use crate::checkers::night::fixtures::Script;
     use crate::checkers::replay::fixtures::*;
 
     #[test]
@@ -162,5 +163,19 @@ mod tests {
             ];
             assert_last_violates(super::check, writes, "0 failed events");
         }
+    }
+
+    #[test]
+    fn a_later_failure_of_its_own_job_lets_a_recovery_be_dropped_but_not_be_late() {
+        let mut script = Script::new();
+        script.send("failed", &json!({"job": "j"}));
+        let body = json!({"id": "r", "type": "recovered", "data": {"job": "j"}});
+        script.raw(&format!("{}r", super::OUTBOX), &json!({"event": body}));
+        script.send("failed", &json!({"job": "other"}));
+        script.expect(super::check, &["never delivered"]);
+        script.send("failed", &json!({"job": "j"}));
+        script.expect(super::check, &[]);
+        script.note(super::Event::Delivery { webhook: "all".to_owned(), body, accepted: true });
+        script.expect(super::check, &["after a later failure"]);
     }
 }

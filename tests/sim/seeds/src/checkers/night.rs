@@ -80,6 +80,14 @@ pub struct CronJob<'a> {
     pub was_rescheduled: bool,
 }
 
+impl CronJob<'_> {
+    /// In seconds. The workloads' other schedule is every minute.
+    pub fn period(&self) -> i64 {
+        let period = self.object.text("spec.schedule").strip_prefix("@every ").unwrap_or("60s");
+        period.trim_end_matches('s').parse().expect("a period is in seconds")
+    }
+}
+
 #[derive(Default)]
 pub struct Night<'a> {
     /// In the order of their creation.
@@ -237,11 +245,25 @@ impl<'a> Night<'a> {
             roots.push(Root::Missing(name));
         }
         // A handler is not needed after a paused or unknown run. After any other missing one, it runs.
-        for root in roots.iter_mut().filter(|root| on["condition"] == "Failed" && matches!(root, Root::Missing(_))) {
+        let is_paused_or_unknown =
+            |root: &Root| matches!(root, Root::Missing(name) if !is_recorded_as_missed(step, name));
+        for root in roots.iter_mut().filter(|root| on["condition"] == "Failed" && is_paused_or_unknown(root)) {
             *root = Root::NotNeeded;
         }
         roots
     }
+}
+
+/// Whether the run of this name lies in a gap of its CronJob. A name counts seconds or minutes.
+fn is_recorded_as_missed(step: &Step, run: &str) -> bool {
+    let Some((name, Ok(number))) = run.rsplit_once('-').map(|(name, number)| (name, number.parse::<i64>())) else {
+        return false;
+    };
+    step.all("CronJob")
+        .filter(|cron_job| cron_job.name() == name && !cron_job.is_deleting())
+        .flat_map(|cron_job| cron_job.list("status.gaps"))
+        .map(|gap| gap.time("firstTime")..=gap.time("lastTime"))
+        .any(|gap| gap.contains(&Some(number)) || gap.contains(&Some(number * 60)))
 }
 
 /// Only the CronJob controller deletes a run in the same revision in which it takes it off its list.
@@ -289,7 +311,7 @@ pub mod fixtures {
             self.0.branches[0].push(now, [write]);
         }
 
-        fn raw(&mut self, key: &str, value: &Value) {
+        pub fn raw(&mut self, key: &str, value: &Value) {
             self.write((key.to_owned(), Some(Stored::new(value.to_string().as_bytes()))));
         }
 

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{Alert, Inbox};
-use crate::checkers::night::{FAILURES, Night, Root, Run};
+use crate::checkers::night::{CronJob, FAILURES, Night, Root, Run};
 use crate::object::Object;
 use crate::record::Findings;
 
@@ -17,10 +17,7 @@ pub fn check(night: &Night, inbox: &Inbox, findings: &mut Findings) {
             let holds = inbox.about("failed", run).is_some() || run.roots.iter().any(is_told);
             inbox.require_sent(findings, holds, run.job, &format!("an alert: {:?} by {:?}", run.verdicts, run.roots));
         }
-        // A backfill or a retry reports its success only if no later scheduled time has come.
-        let created = run.job.time("metadata.creationTimestamp");
-        let is_current = run.is_scheduled() || run.time().is_none_or(|time| Some(time / 1_000) >= created);
-        if is_current && run.must_be(&["Succeeded"]) && inbox.watches(run, "succeeded", findings) {
+        if is_current(night, run) && run.must_be(&["Succeeded"]) && inbox.watches(run, "succeeded", findings) {
             inbox.require_sent(findings, inbox.about("succeeded", run).is_some(), run.job, "its success");
         }
     }
@@ -46,6 +43,15 @@ pub fn check(night: &Night, inbox: &Inbox, findings: &mut Findings) {
         let holds = !night.runs_of(alert.data().text("cronJobUid")).any(was_started);
         inbox.require_true(findings, holds, alert, "one of its times had a run");
     }
+}
+
+/// A backfill or a retry reports its success only if no later scheduled time had come when it was created.
+fn is_current(night: &Night, run: &Run) -> bool {
+    let Some(time) = run.time().filter(|_| !run.is_scheduled()) else { return true };
+    let cron_job = night.cron_jobs.get(run.job.owner()).filter(|it| !it.was_rescheduled);
+    // The time of a manual run has milliseconds, and the next scheduled time may follow at once.
+    let period = cron_job.filter(|_| time % 1_000 == 0).map_or(1, CronJob::period);
+    run.job.time("metadata.creationTimestamp") < Some(time / 1_000 + period)
 }
 
 fn check_blocked(inbox: &Inbox, run: &Run, alert: &Alert, findings: &mut Findings) {
@@ -90,6 +96,7 @@ mod tests {
 
     use super::super::check;
     use crate::checkers::night::fixtures::Script;
+    use crate::checkers::replay::fixtures::object;
 
     #[test]
     fn a_failure_has_one_alert_and_an_unneeded_handler_has_none() {
@@ -117,6 +124,43 @@ mod tests {
             script.expect(check, &["missing an alert"]);
             script.follow("load", "clean", "Complete");
             script.send("failed", &json!({"jobUid": "load", "verdict": "Blocked", "rootCause": {"jobUid": root}}));
+            script.expect(check, expected);
+        }
+    }
+
+    #[test]
+    fn a_backfill_must_report_its_success_until_the_next_time_has_come() {
+        for (created, expected) in [(29, &["missing its success"][..]), (30, &[])] {
+            let mut script = Script::new();
+            script.raw(
+                "/registry/raftsman.io/webhooks/ping",
+                &json!({"name": "ping", "settings": {"events": ["succeeded"]}}),
+            );
+            let annotations = json!({
+                "batch.kubernetes.io/cronjob-scheduled-timestamp": "2029-12-01T00:00:00Z",
+                "cronjob.kubernetes.io/instantiate": "manual",
+            });
+            let metadata =
+                json!({"annotations": annotations, "creationTimestamp": format!("2029-12-01T00:00:{created}Z")});
+            script.run("cron-1", "cron", json!({"metadata": metadata}), "Complete");
+            script.expect(check, expected);
+        }
+    }
+
+    #[test]
+    fn a_handler_may_be_skipped_after_an_unknown_run_but_not_after_a_missed_one() {
+        for (run, expected) in [("cron-30", &["missing an alert"][..]), ("cron-60", &[])] {
+            let mut script = Script::new();
+            let gap = json!({"firstTime": "1970-01-01T00:00:30Z", "lastTime": "1970-01-01T00:00:30Z"});
+            script.write(object(
+                "CronJob",
+                "cron",
+                "",
+                json!({"spec": {"schedule": "@every 30s"}, "status": {"gaps": [gap]}}),
+            ));
+            let spec = json!({"dependsOn": [{"name": run, "cronJob": "cron", "condition": "Failed"}]});
+            let status = json!({"dependencies": [{"name": run, "state": "Failed"}]});
+            script.run("handler", "", json!({"spec": spec, "status": status}), "DependencyFailed");
             script.expect(check, expected);
         }
     }

@@ -86,8 +86,7 @@ fn upstream_problem(night: &Night, inbox: &Inbox, alert: &Alert, run: &Run, sinc
     match verdict {
         "Running" => {
             let cron_job = night.cron_jobs.get(run.job.owner()).filter(|it| !it.was_rescheduled)?;
-            let period = cron_job.object.text("spec.schedule").strip_prefix("@every ").unwrap_or("60s");
-            let next = run.time()? / 1_000 + period.trim_end_matches('s').parse::<i64>().ok()?;
+            let next = run.time()? / 1_000 + cron_job.period();
             (next > since).then_some("the root cause may run until the next scheduled time")
         }
         "Waiting" => (root.created.second > since).then_some("the root cause had not waited for that long"),
