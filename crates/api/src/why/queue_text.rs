@@ -99,6 +99,7 @@ pub fn summary_json(queue: &QueueSummary) -> Value {
         "maxLength": queue.max_length,
         "settings": queue.settings,
         "quotas": quotas.collect::<Value>(),
+        "usedWithoutQuota": queue.used_without_quota,
         "admitted": queue.admitted,
         "waiting": queue.waiting,
         "notReady": queue.not_ready,

@@ -18,10 +18,30 @@ const USUAL_GRACE_SECONDS: i64 = 30;
 /// A Pod that has been granted is expected on its node within this time.
 pub(crate) const DUE_SECONDS: i64 = 5;
 
+/// Which victims one search considers, besides those that the preemptor outranks.
+#[derive(Clone, Copy)]
+pub(crate) struct Strategy {
+    /// The ground against other queues of its pool.
+    pub across: Option<Ground>,
+    /// Arrays with at most this minimum lose single Pods, and others are evicted whole.
+    pub splits_up_to: i32,
+    pub takes_uncovered: bool,
+    pub takes_oversized: bool,
+}
+
+/// What a victim in another queue of the pool has too much of. See [`crate::unlisted`].
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Excess {
+    Borrowed,
+    Uncovered,
+    Oversized(Name),
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct Victim {
     pub candidate: Candidate,
     pub ground: Ground,
+    pub excess: Excess,
     /// The seconds that it may take to stop.
     pub grace: i64,
     /// It includes Pods of an array that are about to be created, and can only then be preempted one by one.
@@ -152,20 +172,20 @@ impl<'a> Occupants<'a> {
     }
 
     /// The possible victims of a workload of `queue`, in the order in which they are taken, and when there may be more.
-    /// `across` is its ground against other queues of its pool. Arrays for which `is_whole` holds are not split into Pods.
     pub fn victims(
         &self,
         (queue, ask): (&Name, &Ask),
-        across: Option<Ground>,
-        is_whole: &dyn Fn(&Admitted) -> bool,
+        strategy: Strategy,
         now: Instant,
     ) -> (Vec<Victim>, Option<Instant>) {
         let (mut victims, mut more_at) = (Vec::new(), None);
         let is_due = |pod: &Occupant| due_until(pod, now).is_some();
         for (id, pods) in self.groups.iter().filter(|(id, _)| **id != ask.id) {
             let holder = self.engine.holders.get(id);
-            let Some((ground, priority)) = self.ground((queue, &ask.waiting), across, holder, pods) else { continue };
             let admitted = holder.map(|holder| &holder.admitted);
+            let excess = admitted.and_then(|victim| self.excess(&ask.waiting, victim, strategy));
+            let across = strategy.across.filter(|_| excess.is_some());
+            let Some((ground, priority)) = self.ground((queue, &ask.waiting), across, holder, pods) else { continue };
             let mut add = |unit: &[Occupant], pods: Option<i32>| {
                 let since = unit.iter().map(|pod| pod.since).max().max(admitted.map(|it| it.since)).unwrap_or(now);
                 let protected = admitted.filter(|_| ground == Ground::FairShare).map(|it| self.protection(queue, it));
@@ -182,17 +202,19 @@ impl<'a> Occupants<'a> {
                 let is_free =
                     !is_array && !unit.is_empty() && unit.iter().all(is_due) && !self.engine.starting.contains_key(id);
                 let cost = if is_free { 0 } else { grace.max(USUAL_GRACE_SECONDS) };
-                let candidate = Candidate { pods: uids, rank: (ground as u8, priority, cost), since };
+                let loss = unit.iter().map(|pod| pod.loss).sum();
+                let candidate = Candidate { pods: uids, rank: (ground as u8, priority, cost), loss, since };
                 victims.push(Victim {
                     candidate,
                     ground,
+                    excess: excess.clone().unwrap_or(Excess::Borrowed),
                     is_premature,
                     grace,
                     workload: holder.map(|_| id.clone()),
                     pods,
                 });
             };
-            if admitted.is_some_and(|it| it.min_count > 0 && !is_whole(it)) {
+            if admitted.is_some_and(|it| (1..=strategy.splits_up_to).contains(&it.min_count)) {
                 pods.chunks(1)
                     .rev()
                     .filter(|pod| pod[0].state == Occupancy::Running || is_due(&pod[0]))
@@ -202,8 +224,26 @@ impl<'a> Occupants<'a> {
             }
         }
         let sequence = |it: &Victim| it.workload.as_ref().map(|id| self.engine.holders[id].admitted.order.sequence);
-        victims.sort_by_cached_key(|it| (it.candidate.rank, Reverse((it.candidate.since, sequence(it)))));
+        victims.sort_by_cached_key(|it| {
+            (it.candidate.rank, it.candidate.loss, Reverse((it.candidate.since, sequence(it))))
+        });
         (victims, more_at)
+    }
+
+    /// `None` if the workload's queue is entitled to run it.
+    fn excess(&self, preemptor: &Waiting, victim: &Admitted, strategy: Strategy) -> Option<Excess> {
+        let (engine, queue) = (self.engine, &self.engine.queues[&victim.cluster_queue]);
+        let is_contested =
+            |name: &&str| preemptor.shape.requests.iter().any(|it| it.0 == *name) && engine.overuse(queue, name) > 0;
+        if strategy.takes_uncovered && !queue.layout.covers(&victim.requests) {
+            Some(Excess::Uncovered)
+        } else if strategy.takes_oversized
+            && let Some(resource) = engine.oversized(queue, &victim.requests).find(is_contested)
+        {
+            Some(Excess::Oversized(resource.into()))
+        } else {
+            engine.pools[&queue.pool].borrowers.contains(&victim.cluster_queue).then_some(Excess::Borrowed)
+        }
     }
 
     /// The ground on which a group may be preempted, and its priority in that respect.
@@ -226,9 +266,8 @@ impl<'a> Occupants<'a> {
             let in_queue = allows(queue.spec.within_queue, preemptor, victim).then_some((Ground::InQueue, priority));
             in_queue.or(by_class.filter(|_| priority <= preemptor.preemption_priority()))
         } else if self.engine.queues[&victim.cluster_queue].pool == queue.pool {
-            let borrows = self.engine.pools[&queue.pool].borrowers.contains(&victim.cluster_queue);
             let applies = |it: &Ground| *it == Ground::FairShare || allows(queue.spec.reclaim, preemptor, victim);
-            across.filter(|ground| borrows && applies(ground)).map(|ground| (ground, priority))
+            across.filter(applies).map(|ground| (ground, priority))
         } else {
             by_class
         }

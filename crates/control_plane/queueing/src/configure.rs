@@ -183,6 +183,8 @@ impl Engine {
             },
         };
         let all = layout::merge(own.iter().chain(&listed));
+        let has_owners = matches!(id, PoolId::Cohort(_)) && !listed.is_empty();
+        let resources = BTreeSet::from_iter(all.iter().filter(|_| has_owners).flat_map(|it| it.resources.clone()));
         let (mut quota, mut has_guarantees) = (Totals::default(), false);
         let cohort = Layout::new(&QueueSpec { groups: own.clone(), ..Default::default() }, &[], true);
         cohort.quotas.iter().for_each(|(slot, it)| quota.add(slot, it.limits.nominal));
@@ -192,6 +194,7 @@ impl Engine {
             // A queue that lists nothing borrows whatever its cohort has.
             let shared = if queue.spec.groups.is_empty() { &all } else { &own };
             queue.layout = Layout::new(&queue.spec, shared, inactive.is_none());
+            queue.layout.cohort_resources = resources.clone();
             for (slot, it) in &queue.layout.quotas {
                 quota.add(slot, it.limits.nominal - it.guaranteed);
                 has_guarantees |= it.guaranteed > 0 && inactive.is_none();

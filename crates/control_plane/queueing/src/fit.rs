@@ -52,6 +52,8 @@ pub(crate) struct Fit {
     pub least: Vec<(Name, i128)>,
     /// What one Pod needs of a node.
     pub per_pod: Vec<(Name, i128)>,
+    /// See [`crate::unlisted`].
+    pub is_covered: bool,
     /// It returns the quota of a grant after this many seconds at most.
     pub time_limit: Option<i64>,
 }
@@ -91,14 +93,16 @@ impl Fit {
             least.extend(amounts.map(|(index, amount)| (layout.quotas[index].0.resource.clone(), amount)));
             request.flavors = possible;
         }
-        let amounts = shape.amounts().into_iter().chain([(api::queue::PODS.to_owned(), 1)]);
+        let amounts = shape.amounts();
+        let is_covered = layout.covers(&amounts);
+        let amounts = amounts.into_iter().chain([(api::queue::PODS.to_owned(), 1)]);
         let amounts = amounts.filter(|(_, amount)| *amount > 0 && shape.needs_nodes);
         let per_pod = amounts.map(|(name, amount)| (name.into(), amount)).collect();
         let time_limit = [shape.time_limit, shape.pod_limit, spec.policy.run_seconds(shape.has_own_limit)]
             .into_iter()
             .flatten()
             .min();
-        Ok(Fit { shape: shape.clone(), queue: queue.clone(), requests, least, per_pod, time_limit })
+        Ok(Fit { shape: shape.clone(), queue: queue.clone(), requests, least, per_pod, is_covered, time_limit })
     }
 
     /// The combinations of flavors, in order of preference.

@@ -1,6 +1,6 @@
 //! A queue's effective quotas, in one array, so that testing a workload needs no lookups by name.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::queue::{CAPACITY_FLAVOR, PODS};
 
@@ -52,6 +52,8 @@ pub(crate) struct Group {
 pub(crate) struct Layout {
     pub groups: Vec<Group>,
     pub quotas: Vec<(Slot, Quota)>,
+    /// The resources that its cohort or any member lists. Empty unless a member has quota for a part of the nodes.
+    pub cohort_resources: BTreeSet<Name>,
     index: BTreeMap<Slot, usize>,
 }
 

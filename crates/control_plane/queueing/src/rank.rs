@@ -14,6 +14,7 @@ use api::time::Instant;
 use crate::amount::Name;
 use crate::fit::Fit;
 use crate::state::{Engine, Place, Pool, PoolId, Queue, Rank, Service, Tier};
+use crate::unlisted::is_device;
 
 /// The queues at the front of the line whose service is compared.
 const RIVALS_MAX: usize = 4;
@@ -41,7 +42,15 @@ fn dominant<'a>(amounts: impl Iterator<Item = (&'a Name, i128)>, total: impl Fn(
 /// The largest fraction of any resource that the queue would borrow with `more` added.
 pub(crate) fn borrowed_fraction(queue: &Queue, pool: &Pool, more: &[(Name, i128)]) -> f64 {
     let more = more.iter().map(|(resource, amount)| (resource, *amount));
-    fraction(queue.borrowed().map(|(slot, amount)| (&slot.resource, amount)).chain(more), pool)
+    let devices = queue.unlisted.all.iter().filter(|(resource, _)| is_device(resource));
+    let unlisted = devices.filter_map(|(name, amount)| Some((pool.lendable.get_key_value(name.as_str())?.0, *amount)));
+    fraction(queue.borrowed().map(|(slot, amount)| (&slot.resource, amount)).chain(unlisted).chain(more), pool)
+}
+
+/// The largest fraction that the queue uses of any nominal quota. It orders owners when the nodes do not suffice for all.
+fn used_fraction(queue: &Queue) -> f64 {
+    let fractions = queue.layout.quotas.iter().map(|(slot, it)| queue.used.get(slot) as f64 / it.limits.nominal as f64);
+    fractions.filter(|fraction| fraction.is_finite()).fold(0.0, f64::max)
 }
 
 /// Queues without weight are in a tier of their own, in which they count alike.
@@ -122,8 +131,8 @@ impl Engine {
             self.awaiting_nodes.remove(name);
             return;
         };
-        let (tier, share) = if fit.is_within(|index| queue.unused(index)) {
-            (Tier::Nominal, 0.0)
+        let (tier, share) = if fit.is_covered && fit.is_within(|index| queue.unused(index)) {
+            (Tier::Nominal, used_fraction(queue))
         } else if queue.spec.weight > 0.0 {
             (Tier::Borrowing, share(queue, pool, now))
         } else {

@@ -6,7 +6,7 @@ use api::meta::key_of;
 use api::proto::kueue_v1beta2::{RememberedUsage, RememberedUser};
 use api::queue::StopPolicy;
 
-use crate::amount::{Name, Slot, Totals};
+use crate::amount::{Amounts, Name, Slot, Totals};
 use crate::fit;
 use crate::layout::Layout;
 use crate::notice::{Notice, reason};
@@ -125,6 +125,11 @@ impl Engine {
             usage,
             remembered: remembered(queue, self.pools[&queue.pool].half_life()),
         })
+    }
+
+    /// What the workloads of a ClusterQueue use of the resources that it does not list.
+    pub fn unlisted_usage(&self, name: &str) -> Amounts {
+        self.queues.get(name).map(|queue| queue.unlisted.all.clone()).unwrap_or_default()
     }
 
     /// `None` if there is no such LocalQueue.

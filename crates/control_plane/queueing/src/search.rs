@@ -32,8 +32,18 @@ pub(crate) struct Start {
     pub ask: Ask,
     pub fit: Arc<Fit>,
     pub flavors: Flavoring,
-    /// The nodes on which it fits now, or what must stop first.
-    pub way: Result<Placement, Preemption>,
+    pub way: Way,
+}
+
+pub(crate) enum Way {
+    Fits(Placement),
+    Preempts(Preemption),
+}
+
+impl Start {
+    pub fn preempts(&self) -> bool {
+        matches!(self.way, Way::Preempts(_))
+    }
 }
 
 /// A workload that cannot start.
@@ -152,7 +162,7 @@ impl Search<'_> {
         let step = held.map_or(0, |held| held.count / BATCH_DIVISOR).max(shape.min_count);
         let batch = if shape.is_array && self.is_contended { step.min(wanted) } else { wanted };
         // An array stays in its first flavor, so that is chosen for all its Pods.
-        let (mut free, with_quota) = self.fit_now(fit, &options, if options.len() > 1 { wanted } else { batch });
+        let (free, with_quota) = self.fit_now(fit, &options, if options.len() > 1 { wanted } else { batch });
         let start = |(ask, flavors): &(Ask, Flavoring), way| Start {
             ask: ask.clone(),
             fit: fit.clone(),
@@ -169,28 +179,29 @@ impl Search<'_> {
                     Some((_, placement)) if !shape.is_array && placement.count < wanted => placement.count + 1,
                     Some(_) => continue,
                 };
-                match self.preempt(fit, option, (least, wanted)) {
-                    Some(found) if found.victims.iter().any(|victim| victim.is_premature) => {
-                        break;
-                    }
-                    Some(found) if found.may_be_needless && self.may_await_refusal() => {
-                        self.findings.awaits_refusal = true;
-                        break;
-                    }
-                    Some(found) if is_next || !found.victims.is_empty() => return Ok(start(option, Err(found))),
-                    Some(_) => break,
-                    None => {}
+                let Some(found) = self.preempt(fit, option, (least, wanted)) else { continue };
+                if self.postpones(&found) || (found.victims.is_empty() && !is_next) {
+                    break;
                 }
+                return Ok(start(option, Way::Preempts(found)));
             }
         }
-        if let Some((chosen, mut placement)) = free.take() {
+        if let Some((chosen, mut placement)) = free {
             placement.count = placement.count.min(batch);
             placement.nodes.truncate(usize::try_from(batch).unwrap_or_default());
-            return Ok(start(&options[chosen], Ok(placement)));
+            return Ok(start(&options[chosen], Way::Fits(placement)));
         }
         self.findings.lacks_nodes |= !with_quota.is_empty();
         let possible = options.into_iter().map(|(_, flavors)| flavors).collect();
         Err(Blocked { id: id.clone(), fit: fit.clone(), possible, with_quota })
+    }
+
+    /// Whether to wait for the outcome of recent grants, which may spare victims.
+    fn postpones(&mut self, found: &Preemption) -> bool {
+        let is_premature = found.victims.iter().any(|victim| victim.is_premature);
+        let awaits_refusal = !is_premature && found.may_be_needless && self.may_await_refusal();
+        self.findings.awaits_refusal |= awaits_refusal;
+        is_premature || awaits_refusal
     }
 
     /// This is bounded, because a backlog in a full namespace gets one such grant after another.
@@ -245,8 +256,8 @@ impl Search<'_> {
         let most = if fit.shape.is_array { most.min(PREEMPTING_MAX.max(least)) } else { most };
         let occupants = OnceCell::new();
         let mut search = |count: i32| {
-            let needs = &fit.amounts(flavors, count);
-            let preemptor = Preemptor { engine, name: &fit.queue, ask, count, needs, reserved, now };
+            let (needs, is_covered) = (&fit.amounts(flavors, count), fit.is_covered);
+            let preemptor = Preemptor { engine, name: &fit.queue, ask, count, needs, is_covered, reserved, now };
             preemptor.grounds(self.nodes).first()?;
             self.findings.lacks_victims = true;
             let effort = &mut self.findings.effort;

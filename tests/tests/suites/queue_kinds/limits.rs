@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster};
+use tests::patience::{eventually, seconds};
 
 use super::{
     QUEUE, V1BETA2, cluster_queue, flavor, has, job, kubectl, list, local_queue, place, pod, send, warnings, with,
@@ -54,8 +55,20 @@ fn nodes_and_run_times_are_checked_on_every_way_into_a_queue() {
     has(&patch("exact", json!({"activeDeadlineSeconds": 601})).fails(1), TOO_LONG);
     has(&kubectl(&client, &format!("label --overwrite job long {QUEUE}=default")).fails(1), TOO_LONG);
     flags_take_effect_in_the_default_queue(&client);
-    kubectl(&client, "annotate clusterqueue long raftsman.io/max-run-time=10m").ok();
+    let run = |line: &str| client.raftsman(&line.split(' ').collect::<Vec<_>>());
+    run("cron create yearly --schedule @yearly --image i --queue long --timeout 1h").ok();
+    assert_eq!(warnings(run("queue update long --max-run-time 1h")), "");
+    assert_eq!(warnings(run("queue update short --max-run-time 9m")), "");
+    has(&warnings(run("queue update long --max-run-time 10m")), "/yearly will be rejected");
     patch("long", json!({"activeDeadlineSeconds": 8000})).ok();
+
+    run("queue create counted --jobs 1").ok();
+    let endless = json!({"schedulerName": "other", "containers": [{"name": "c", "image": "i", "resources": {"requests": {"cpu": "1"}}}]});
+    client.create(&job_with("unlisted", "counted", json!({"template": {"spec": endless}})));
+    eventually(seconds(60), || {
+        let listed = run("queue list").ok();
+        if listed.contains("jobs 1/1, cpu 1 (no quota)") { Ok(()) } else { Err(listed) }
+    });
 }
 
 fn flags_take_effect_in_the_default_queue(client: &Client) {

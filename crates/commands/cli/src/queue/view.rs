@@ -73,7 +73,7 @@ fn table(queues: &[QueueSummary], all_namespaces: bool, wide: bool) -> Table {
     let mut table = Table::new(&[&["NAME", "STATE", "RUNNING", "WAITING", "NOT READY", "USED/QUOTA"], more].concat());
     let mut rows = Vec::new();
     for queue in queues {
-        let usage = or_none(&queue.quotas.iter().map(usage).collect::<Vec<_>>().join(", "));
+        let usage = or_none(&queue.quotas.iter().map(usage).chain(unlisted(queue)).collect::<Vec<_>>().join(", "));
         let mut row = |namespace: &str, name: &str, state: &str, counts: [i32; 3]| {
             let mut cells = vec![name.to_owned(), state.to_owned()];
             cells.extend(counts.map(|count| count.to_string()));
@@ -111,6 +111,10 @@ fn usage(quota: &QueueQuota) -> String {
     let flavor =
         if [FLAVOR, ""].contains(&quota.flavor.as_str()) { String::new() } else { format!(" ({})", quota.flavor) };
     format!("{} {}/{}{flavor}", flag_of(&quota.resource), quota.used, quota.nominal)
+}
+
+fn unlisted(queue: &QueueSummary) -> impl Iterator<Item = String> {
+    queue.used_without_quota.iter().map(|(resource, used)| format!("{} {used} (no quota)", flag_of(resource)))
 }
 
 pub async fn show(args: ShowArgs) -> Result<(), Failure> {
@@ -152,6 +156,7 @@ fn header(queue: &QueueSummary) -> String {
         let limits = limit("borrows", &quota.borrowing_limit) + &limit("lends", &quota.lending_limit);
         fields.push((if index == 0 { "Used/quota:" } else { "" }, usage(quota) + &limits));
     }
+    fields.push(("Also used:", unlisted(queue).collect::<Vec<_>>().join(", ")));
     fields.retain(|(_, value)| !value.is_empty());
     fields.iter().map(|(label, value)| format!("{label:13}{}\n", printable(value))).collect()
 }

@@ -7,6 +7,7 @@
 //!
 //! It cannot loop: a victim has a strictly lower priority, and the nomination keeps its replacement out of the freed room.
 
+mod loss;
 mod plan;
 mod victims;
 
@@ -14,6 +15,7 @@ use std::sync::Arc;
 
 use chrono::TimeDelta;
 
+pub use self::loss::Losses;
 use self::plan::Plan;
 pub use self::victims::Allowed;
 use self::victims::Search;

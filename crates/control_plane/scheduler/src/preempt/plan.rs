@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
 use std::sync::Arc;
 
-use super::victims::{Cost, Eviction, Search, Unit};
+use super::victims::{Cost, Eviction, Search, Unit, total};
 use crate::gang::quorum::Quorum;
 use crate::gang::{fit, topology};
 use crate::pass::gang_state::Owner;
@@ -49,7 +49,7 @@ impl Plan {
 
     /// Less is better.
     fn rank(&self) -> (Reverse<usize>, Cost) {
-        (Reverse(self.steps.len()), self.units().fold(Cost::default(), |sum, unit| sum.plus(unit.cost)))
+        (Reverse(self.steps.len()), total(self.units()))
     }
 }
 
@@ -109,6 +109,10 @@ fn greedy(
         search.trial.place(pod, node);
         plan.awaits_others |= !eviction.leaving.is_empty();
         plan.steps.push(Step { pod: pod.clone(), node, victims: eviction.victims });
+    }
+    // A gang waits for the victims of its last Pod too.
+    if quorum.count > 1 && !search.trial.end_in_time(plan.steps.iter().map(|step| (&step.pod, step.node))) {
+        plan.steps.clear();
     }
     search.trial.rollback(start);
     plan.steps.first_mut()?.victims.extend_from_slice(given);

@@ -4,31 +4,31 @@ use api::meta::Object;
 use api::proto::core_v1::Pod;
 use client::commit::GROUP_OPS_ETCD;
 
-use crate::gang::simulation::{Fault, Simulation, gang, host, is_delete, member, nomination, task};
 use crate::testing::{now, on, world};
+use crate::tests::queues::lab::{Fault, Lab, gang, host, is_delete, member, nomination, task};
 
 /// Nodes `a1`, `a2` and so on, with 4 CPUs and these Pods: name, CPUs and priority.
-fn cluster(nodes: &[&[(&str, usize, i32)]]) -> Simulation {
-    let mut sim = Simulation::new((1..=nodes.len()).map(|index| host(&format!("a{index}"), 4)).collect());
+fn cluster(nodes: &[&[(&str, usize, i32)]]) -> Lab {
+    let mut lab = Lab::of((1..=nodes.len()).map(|index| host(&format!("a{index}"), 4)).collect());
     for (index, pods) in nodes.iter().enumerate() {
         for (name, cpus, priority) in *pods {
             let mut pod = on(&format!("a{}", index + 1), task(name, *cpus, *priority));
-            pod.status.get_or_insert_default().start_time = Some(api::time::to_time(sim.store.time));
-            sim.submit([pod]);
-            sim.run(1);
+            pod.status.get_or_insert_default().start_time = Some(api::time::to_time(lab.instant()));
+            lab.create_all([pod]);
+            lab.tick(1);
         }
     }
-    sim
+    lab
 }
 
 /// The victims for these Pods, which must all run in the end.
 #[track_caller]
-fn victims(mut sim: Simulation, pods: Vec<Pod>) -> String {
+fn victims(mut lab: Lab, pods: Vec<Pod>) -> String {
     let count = pods.len();
-    sim.submit(pods);
-    sim.run(10);
-    assert_eq!(sim.running("p").len(), count);
-    sim.victims().join(" ")
+    lab.create_all(pods);
+    lab.tick(10);
+    assert_eq!(lab.nodes_of("p").len(), count);
+    lab.store.victims().join(" ")
 }
 
 #[test]
@@ -57,53 +57,53 @@ fn nobody_is_preempted_without_a_class_against_the_policy_or_to_no_avail() {
     let (mut raw, mut polite) = (task("raw", 1, 10), task("polite", 1, 10));
     raw.spec.as_mut().unwrap().resolved_priority_class = None;
     polite.spec.as_mut().unwrap().preemption_policy = Some("Never".into());
-    let mut sim = cluster(&[&[("low", 2, 0), ("high", 2, 20)]]);
-    sim.submit([raw, polite, task("equal", 1, 0), task("large", 3, 10)]);
-    sim.submit(gang("gang", 3, 1, 10));
-    sim.run(30);
-    assert!(sim.victims().is_empty() && sim.store.binds.is_empty());
+    let mut lab = cluster(&[&[("low", 2, 0), ("high", 2, 20)]]);
+    lab.create_all([raw, polite, task("equal", 1, 0), task("large", 3, 10)]);
+    lab.create_all(gang("gang", 3, 1, 10));
+    lab.tick(30);
+    assert!(lab.store.victims().is_empty() && lab.store.binds.is_empty());
 }
 
 #[test]
 fn a_preemptor_waits_for_its_victim_and_keeps_the_room() {
-    let mut sim = cluster(&[&[("low", 4, 0)], &[("spared", 4, 1)]]);
-    sim.submit([task("p", 4, 10)]);
-    sim.run(2);
-    assert_eq!(nomination(&sim.store.pods["p"]), "a1");
-    let event = sim.store.events.iter().find(|event| event.reason == "Preempted").unwrap();
+    let mut lab = cluster(&[&[("low", 4, 0)], &[("spared", 4, 1)]]);
+    lab.create_all([task("p", 4, 10)]);
+    lab.tick(2);
+    assert_eq!(nomination(&lab.store.pods["p"]), "a1");
+    let event = lab.store.events.iter().find(|event| event.reason == "Preempted").unwrap();
     assert_eq!((event.object.name.as_str(), event.message.as_str()), ("low", "Preempted by pod p on node a1"));
     // A number without a class puts it first in the queue.
     let mut again = task("low-again", 4, 1000);
     again.spec.as_mut().unwrap().resolved_priority_class = None;
-    sim.submit([again]);
-    sim.change_leader();
-    sim.run(2);
-    assert!(sim.running("p").is_empty(), "the victim has its grace period");
-    sim.run(3);
-    assert_eq!((sim.running("p"), sim.victims()), (vec!["a1"], vec!["low"]));
+    lab.create_all([again]);
+    lab.change_leader();
+    lab.tick(2);
+    assert!(lab.nodes_of("p").is_empty(), "the victim has its grace period");
+    lab.tick(3);
+    assert_eq!((lab.nodes_of("p"), lab.store.victims()), (vec!["a1"], vec!["low"]));
 }
 
 #[test]
 fn a_reservation_with_a_raw_priority_does_not_keep_a_preemptor_out() {
-    let mut sim = cluster(&[&[("low", 4, 0)]]);
+    let mut lab = cluster(&[&[("low", 4, 0)]]);
     let mut raw = task("raw", 4, 9000);
     raw.spec.as_mut().unwrap().resolved_priority_class = None;
-    sim.submit([raw]);
-    sim.run(65);
-    assert_eq!(nomination(&sim.store.pods["raw"]), "a1");
-    assert_eq!(victims(sim, vec![task("p", 4, 10)]), "low");
+    lab.create_all([raw]);
+    lab.tick(65);
+    assert_eq!(nomination(&lab.store.pods["raw"]), "a1");
+    assert_eq!(victims(lab, vec![task("p", 4, 10)]), "low");
 }
 
 #[test]
 fn a_reservation_without_progress_yields_to_a_preemptor_on_a_full_node() {
-    let mut sim = cluster(&[&[("driver", 2, 10), ("low", 2, 0)]]);
-    sim.submit([task("large", 4, 10)]);
-    sim.run(65);
-    sim.submit([task("executor", 2, 10)]);
-    sim.run(30);
-    assert_eq!((nomination(&sim.store.pods["large"]), sim.victims().len()), ("a1", 0));
-    sim.run(45);
-    assert_eq!((sim.running("executor"), sim.victims()), (vec!["a1"], vec!["low"]));
+    let mut lab = cluster(&[&[("driver", 2, 10), ("low", 2, 0)]]);
+    lab.create_all([task("large", 4, 10)]);
+    lab.tick(65);
+    lab.create_all([task("executor", 2, 10)]);
+    lab.tick(30);
+    assert_eq!((nomination(&lab.store.pods["large"]), lab.store.victims().len()), ("a1", 0));
+    lab.tick(45);
+    assert_eq!((lab.nodes_of("executor"), lab.store.victims()), (vec!["a1"], vec!["low"]));
 }
 
 #[test]
@@ -116,89 +116,91 @@ fn equal_preemptors_share_a_victim_or_get_one_each() {
 #[test]
 fn a_preemptor_tries_elsewhere_when_the_node_dies_or_the_victim_is_stuck() {
     for (is_tainted, seconds) in [(true, 10), (false, 45)] {
-        let mut sim = cluster(&[&[("first", 4, 0)], &[("second", 4, 1)]]);
-        sim.submit([task("p", 4, 10)]);
-        sim.run(2);
-        sim.frozen.push("a1".into());
+        let mut lab = cluster(&[&[("first", 4, 0)], &[("second", 4, 1)]]);
+        lab.create_all([task("p", 4, 10)]);
+        lab.tick(2);
+        lab.frozen.push("a1".into());
         if is_tainted {
-            sim.set_unreachable("a1", true);
+            lab.set_unreachable("a1", true);
         }
-        sim.run(seconds);
-        assert_eq!((sim.running("p"), sim.victims()), (vec!["a2"], vec!["first", "second"]));
+        lab.tick(seconds);
+        assert_eq!((lab.nodes_of("p"), lab.store.victims()), (vec!["a2"], vec!["first", "second"]));
     }
 }
 
 #[test]
 fn a_failed_deletion_costs_no_further_victim() {
     for fault in [Fault::RequestLost, Fault::ResponseLost, Fault::Rejected(0), Fault::LeaderDies] {
-        let mut sim = cluster(&[&[("low", 4, 0)], &[("spared", 4, 1)]]);
-        sim.fail(1, is_delete, fault);
-        assert_eq!(victims(sim, vec![task("p", 4, 10)]), "low", "{fault:?}");
+        let mut lab = cluster(&[&[("low", 4, 0)], &[("spared", 4, 1)]]);
+        lab.store.fail(1, is_delete, fault);
+        assert_eq!(victims(lab, vec![task("p", 4, 10)]), "low", "{fault:?}");
     }
 }
 
 /// Adds a running gang with one Pod of `cpus` on each of the nodes.
-fn with_gang(mut sim: Simulation, nodes: &[&str], cpus: usize, together: bool) -> Simulation {
+fn with_gang(mut lab: Lab, nodes: &[&str], cpus: usize, together: bool) -> Lab {
     for (mut pod, node) in gang("g", nodes.len(), cpus, 0).into_iter().zip(nodes) {
         pod.spec.as_mut().unwrap().gang.as_mut().unwrap().preempt_together = together;
-        sim.submit([on(node, pod)]);
+        lab.create_all([on(node, pod)]);
     }
-    sim
+    lab
 }
 
 #[test]
 fn a_gang_is_a_victim_as_a_whole_and_costs_all_its_pods() {
-    let sim = |together| with_gang(cluster(&[&[], &[], &[]]), &["a1", "a2", "a3"], 4, together);
-    assert_eq!(victims(sim(true), vec![task("p", 4, 10)]), "g-0 g-1 g-2");
-    assert_eq!(victims(sim(false), vec![task("p", 4, 10)]), "g-0");
-    let sim = with_gang(cluster(&[&[], &[], &[], &[("x", 2, 0), ("y", 2, 0)]]), &["a1", "a2", "a3"], 4, true);
-    assert_eq!(victims(sim, vec![task("p", 4, 10)]), "x y");
+    let lab = |together| with_gang(cluster(&[&[], &[], &[]]), &["a1", "a2", "a3"], 4, together);
+    assert_eq!(victims(lab(true), vec![task("p", 4, 10)]), "g-0 g-1 g-2");
+    assert_eq!(victims(lab(false), vec![task("p", 4, 10)]), "g-0");
+    let lab = with_gang(cluster(&[&[], &[], &[], &[("x", 2, 0), ("y", 2, 0)]]), &["a1", "a2", "a3"], 4, true);
+    assert_eq!(victims(lab, vec![task("p", 4, 10)]), "x y");
 }
 
 #[test]
 fn a_gang_spares_victims_that_a_preempted_gang_makes_unnecessary() {
-    let sim = with_gang(cluster(&[&[], &[], &[("single", 4, 0)]]), &["a1", "a2"], 4, true);
-    assert_eq!(victims(sim, gang("p", 2, 4, 10)), "g-0 g-1");
+    let lab = with_gang(cluster(&[&[], &[], &[("single", 4, 0)]]), &["a1", "a2"], 4, true);
+    assert_eq!(victims(lab, gang("p", 2, 4, 10)), "g-0 g-1");
 }
 
 #[test]
 fn a_gang_preempts_in_the_cheapest_domain() {
-    let mut sim = Simulation::new(["a1", "a2", "b1", "b2"].map(|name| host(name, 1)).into());
-    sim.submit([("a1", 0), ("a2", 5), ("b1", 1), ("b2", 1)].map(|(node, priority)| on(node, task(node, 1, priority))));
+    let mut lab = Lab::of(["a1", "a2", "b1", "b2"].map(|name| host(name, 1)).into());
+    lab.create_all(
+        [("a1", 0), ("a2", 5), ("b1", 1), ("b2", 1)].map(|(node, priority)| on(node, task(node, 1, priority))),
+    );
     let mut pods = gang("p", 2, 1, 10);
     pods.iter_mut().for_each(|pod| pod.spec.as_mut().unwrap().gang.as_mut().unwrap().topology_key = "rack".into());
-    assert_eq!(victims(sim, pods), "b1 b2");
+    assert_eq!(victims(lab, pods), "b1 b2");
 }
 
 #[test]
 fn a_new_leader_finishes_the_preemption_of_a_large_gang() {
     for nth in 1..=3 {
-        let mut sim = Simulation::new(vec![host("a1", 250)]);
-        sim.store.max_ops = GROUP_OPS_ETCD;
+        let mut lab = Lab::of(vec![host("a1", 250)]);
+        lab.store.max_ops = GROUP_OPS_ETCD;
         for mut pod in gang("g", 250, 1, 0) {
             // The first victims leave no trace.
             pod.spec.as_mut().unwrap().termination_grace_period_seconds = Some(0);
-            sim.submit([on("a1", pod)]);
+            lab.create_all([on("a1", pod)]);
         }
-        sim.fail(nth, is_delete, Fault::LeaderDies);
-        sim.submit([task("p", 1, 10)]);
-        sim.run(3);
-        assert_eq!((sim.leader_changes, sim.pods("g").count(), sim.running("p").len()), (1, 0, 1));
+        lab.store.fail(nth, is_delete, Fault::LeaderDies);
+        lab.create_all([task("p", 1, 10)]);
+        lab.tick(3);
+        assert_eq!((lab.leader_changes, lab.pods("g").count(), lab.nodes_of("p").len()), (1, 0, 1));
     }
 }
 
 #[test]
 fn the_new_pods_of_a_preempted_gang_wait_for_the_old_ones() {
-    let mut sim = with_gang(cluster(&[&[], &[]]), &["a1", "a2"], 4, true);
-    sim.submit([task("p", 4, 10)]);
-    sim.run(1);
-    sim.nodes.push(host("b1", 8));
-    sim.submit(["g-2", "g-3"].map(|name| member("g", 2, task(name, 4, 0))));
-    sim.change_leader();
-    sim.run(2);
-    assert!(sim.running("g").is_empty());
-    sim.run(5);
-    assert_eq!((sim.running("g").len(), sim.victims()), (2, vec!["g-0", "g-1"]));
+    let mut lab = with_gang(cluster(&[&[], &[]]), &["a1", "a2"], 4, true);
+    lab.create_all([task("p", 4, 10)]);
+    lab.tick(1);
+    lab.nodes.push(host("b1", 8));
+    lab.create_all(["g-2", "g-3"].map(|name| member("g", 2, task(name, 4, 0))));
+    lab.change_leader();
+    lab.tick(2);
+    assert!(lab.nodes_of("g").is_empty());
+    lab.tick(5);
+    assert_eq!((lab.nodes_of("g").len(), lab.store.victims()), (2, vec!["g-0", "g-1"]));
 }
 
 #[test]

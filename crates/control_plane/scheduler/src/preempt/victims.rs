@@ -10,6 +10,7 @@ use std::sync::Arc;
 use chrono::{DateTime, Utc};
 use queueing::nodes::{Candidate, Permits};
 
+use super::loss::Losses;
 use crate::gang::quorum::Quorum;
 use crate::model::pod::SeenPod;
 use crate::pass::gang_state::{Candidates, Owner, State};
@@ -18,11 +19,16 @@ use crate::placement::trial::Trial;
 use crate::state::cluster::{Cluster, NodeIndex, Placed};
 use crate::state::pending::WaitingPod;
 
-/// What it costs to preempt some Pods, in the order of Kubernetes' criteria for choosing a node. Less is better.
+/// How many spared units are tried in place of several victims on one node.
+const EXCHANGES_MAX: usize = 4;
+
+/// What it costs to preempt some Pods: Kubernetes' criteria for choosing a node, and the lost work. Less is better.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Cost {
     /// `None` without victims. A queue adds more than the priority: see [`Candidate::rank`].
     highest_priority: Option<(u8, i32, i64)>,
+    /// The work that the victims of the highest priority lose.
+    loss: i128,
     /// Each priority is offset to be positive, so that another victim never lowers the sum.
     priority_sum: i64,
     pods: usize,
@@ -31,13 +37,13 @@ pub struct Cost {
 }
 
 impl Cost {
-    fn of(placed: &Placed) -> Self {
-        Self::new((0, placed.pod.preemption_priority, 0), 1, placed.since)
+    fn of(placed: &Placed, losses: &Losses) -> Self {
+        Self::new((0, placed.pod.preemption_priority, 0), losses.of(placed), 1, placed.since)
     }
 
-    fn new(rank: (u8, i32, i64), pods: usize, since: DateTime<Utc>) -> Self {
+    fn new(rank: (u8, i32, i64), loss: i128, pods: usize, since: DateTime<Utc>) -> Self {
         let priority_sum = (i64::from(rank.1) - i64::from(i32::MIN) + 1) * pods as i64;
-        Self { highest_priority: Some(rank), priority_sum, pods, start: Reverse(since) }
+        Self { highest_priority: Some(rank), loss, priority_sum, pods, start: Reverse(since) }
     }
 
     #[must_use]
@@ -45,6 +51,7 @@ impl Cost {
         let (highest_priority, start) = (self.highest_priority, self.start).max((other.highest_priority, other.start));
         Self {
             highest_priority,
+            loss: [self, other].iter().filter(|it| it.highest_priority == highest_priority).map(|it| it.loss).sum(),
             priority_sum: self.priority_sum + other.priority_sum,
             pods: self.pods + other.pods,
             start,
@@ -71,8 +78,12 @@ pub struct Eviction {
 
 impl Eviction {
     pub fn cost(&self) -> Cost {
-        self.victims.iter().fold(Cost::default(), |sum, unit| sum.plus(unit.cost))
+        total(&self.victims)
     }
+}
+
+pub fn total<'a>(units: impl IntoIterator<Item = &'a Unit>) -> Cost {
+    units.into_iter().fold(Cost::default(), |sum, unit| sum.plus(unit.cost))
 }
 
 /// The victims that a queue allows its preemptor. They take the place of the Pods of lower priority.
@@ -98,8 +109,9 @@ impl<'a> Allowed<'a> {
     fn units(&self, pods: &[Arc<Placed>]) -> Vec<Unit> {
         let mut units: BTreeMap<usize, Unit> = BTreeMap::new();
         for (placed, index) in pods.iter().filter_map(|placed| Some((placed, *self.by_pod.get(&*placed.pod.uid)?))) {
-            let Candidate { pods, rank, since } = self.candidates[index];
-            let (gang, cost) = ((pods.len() > 1).then(|| Arc::clone(&pods[0])), Cost::new(*rank, pods.len(), *since));
+            let Candidate { pods, rank, loss, since } = self.candidates[index];
+            let (gang, cost) =
+                ((pods.len() > 1).then(|| Arc::clone(&pods[0])), Cost::new(*rank, *loss, pods.len(), *since));
             units.entry(index).or_insert(Unit { gang, pods: Vec::new(), cost }).pods.push(Arc::clone(placed));
         }
         units.into_values().collect()
@@ -125,6 +137,7 @@ pub struct Search<'a, 't> {
     owner: Owner,
     priority: i32,
     now: DateTime<Utc>,
+    losses: Losses,
     /// `None` for a gang that has a Pod whose priority is too high.
     gang_costs: HashMap<Owner, Option<Cost>>,
 }
@@ -132,13 +145,13 @@ pub struct Search<'a, 't> {
 impl<'a, 't> Search<'a, 't> {
     pub fn new(round: &'a mut Round<'t>, quorum: &Quorum, allowed: Option<Allowed<'a>>) -> Self {
         let priority = quorum.pods.iter().map(|pod| pod.preemption_priority).min().unwrap_or(i32::MIN);
-        let mut work = 0;
+        let mut work = round.trial.node_count() / 32;
         if allowed.is_none() && !round.state.this_pass.candidates.contains_key(&priority) {
             let found = candidates(&round.trial, |pod| {
                 (pod.preemption_priority < priority).then(|| (!round.state.is_leaving(pod), pod.preemption_priority))
             });
             round.state.this_pass.candidates.insert(priority, Arc::new(found));
-            work = round.trial.node_count() + round.trial.placed_count() / 8;
+            work += round.trial.node_count() + round.trial.placed_count() / 8;
         }
         let candidates = match &allowed {
             Some(allowed) => Arc::new(candidates(&round.trial, |pod| allowed.by_pod.get(&*pod.uid).copied())),
@@ -146,6 +159,7 @@ impl<'a, 't> Search<'a, 't> {
         };
         let (owner, gang_costs) = (Arc::clone(&quorum.key), HashMap::new());
         Self {
+            losses: Losses::new(&round.trial, round.now),
             trial: &mut round.trial,
             candidates,
             work,
@@ -196,10 +210,34 @@ impl<'a, 't> Search<'a, 't> {
                 Some(_) => victims.reverse(),
                 None => victims.sort_by_key(|unit| Reverse(unit.cost)),
             }
-            victims.retain(|unit| !self.spare(unit, pod, node));
+            victims = self.cheapest(&victims, pod, node);
         }
         self.trial.rollback(start);
         fits.then_some(Eviction { victims, leaving })
+    }
+
+    /// The victims among the removed `units`, which are sorted with the most important first.
+    fn cheapest(&mut self, units: &[Unit], pod: &WaitingPod, node: NodeIndex) -> Vec<Unit> {
+        let mut best = self.put_back(units.iter(), pod, node);
+        // Several cheap victims can lose more than one large one, so the newest of the others are each put back last.
+        let (cost, largest) = (total(&best), best.first().map(|unit| unit.cost));
+        let mut others = Vec::from_iter(units.iter().filter(|unit| Some(unit.cost) > largest && unit.cost < cost));
+        others.sort_by_key(|unit| unit.cost.start);
+        for last in others.into_iter().take(EXCHANGES_MAX) {
+            let other = self.put_back(units.iter().filter(|it| !std::ptr::eq(*it, last)).chain([last]), pod, node);
+            if total(&other) < total(&best) {
+                best = other;
+            }
+        }
+        best
+    }
+
+    /// The units that cannot be put back in this order. Leaves the trial unchanged.
+    fn put_back<'u>(&mut self, units: impl Iterator<Item = &'u Unit>, pod: &WaitingPod, node: NodeIndex) -> Vec<Unit> {
+        let start = self.trial.savepoint();
+        let victims = units.filter(|unit| !self.spare(unit, pod, node)).cloned().collect();
+        self.trial.rollback(start);
+        victims
     }
 
     /// Removes a gang from the trial. Returns the nodes that have gained room.
@@ -245,7 +283,11 @@ impl<'a, 't> Search<'a, 't> {
             } else if let Some(gang) = pod.gang.as_ref().filter(|gang| gang.preempt_together) {
                 gangs.entry(Arc::clone(&gang.key)).or_default().push(Arc::clone(placed));
             } else {
-                eviction.victims.push(Unit { gang: None, pods: vec![Arc::clone(placed)], cost: Cost::of(placed) });
+                eviction.victims.push(Unit {
+                    gang: None,
+                    pods: vec![Arc::clone(placed)],
+                    cost: Cost::of(placed, &self.losses),
+                });
             }
         }
         for (key, pods) in gangs {
@@ -257,7 +299,7 @@ impl<'a, 't> Search<'a, 't> {
     fn gang_cost(&mut self, key: &Owner) -> Option<Cost> {
         *self.gang_costs.entry(Arc::clone(key)).or_insert_with(|| {
             let running = self.trial.gang_members(key).filter(|member| !self.state.is_leaving(&member.pod));
-            let cost = running.fold(Cost::default(), |sum, member| sum.plus(Cost::of(member)));
+            let cost = running.fold(Cost::default(), |sum, member| sum.plus(Cost::of(member, &self.losses)));
             self.work += cost.pods / 8;
             let is_storing = self.trial.gang_members(key).any(|member| member.pod.is_storing);
             (!is_storing && cost.highest_priority < Some((0, self.priority, 0))).then_some(cost)

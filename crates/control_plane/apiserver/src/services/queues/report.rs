@@ -144,6 +144,7 @@ fn summary(snapshot: &Snapshot, engine: &Engine, name: &str, locals: &[&Local]) 
         let text = queue.annotation(key).filter(|text| queue_policy::problem(key, text).is_none())?;
         Some((key.trim_start_matches(PREFIX).to_owned(), text.to_owned()))
     };
+    let quantity = |(name, amount): (&String, &i128)| (name.clone(), queueing::quantity(name, *amount).to_string());
     let weight = spec.fair_sharing.and_then(|sharing| sharing.weight);
     QueueSummary {
         uid: queue.uid().to_owned(),
@@ -155,6 +156,7 @@ fn summary(snapshot: &Snapshot, engine: &Engine, name: &str, locals: &[&Local]) 
         max_length: queue::max_length(queue).map(i64::from),
         settings: KEYS.into_iter().filter_map(setting).collect(),
         quotas: report.usage.iter().map(quota).collect(),
+        used_without_quota: engine.unlisted_usage(name).iter().map(quantity).collect(),
         created: queue.meta().creation_timestamp,
         ..counted
     }

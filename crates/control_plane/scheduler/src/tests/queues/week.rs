@@ -117,7 +117,10 @@ fn a_week_of_a_research_cluster() {
         );
         println!("  preemptions that started nothing: {}", lab.in_vain.len());
         for kind in ["sweep", "small", "node", "gang"] {
-            println!("  Pods of {kind} Jobs: {}", lab.started.iter().filter(|(id, _)| id.starts_with(kind)).count());
+            let started = lab.started.iter().filter(|(id, _)| id.starts_with(kind)).count();
+            let lost = Vec::from_iter(lab.lost.iter().filter(|(id, _)| id.starts_with(kind)).map(|(_, lost)| *lost));
+            let (count, hours) = (lost.len(), lost.iter().sum::<i64>() / HOUR);
+            println!("  Pods of {kind} Jobs: {started}, of which {count} lost {hours} GPU-hours");
         }
         assert_eq!(lab.in_vain, []);
         assert!(total * 10 >= GPUS * lab.now * 8, "the cluster is busy");

@@ -8,13 +8,13 @@ use api::queue_policy::{self, MAX_RUN_TIME, QueuePolicy};
 use apiserver_core::model::object::Object;
 use apiserver_core::model::resource::Part;
 use apiserver_core::storage::version;
-use proto::batch_v1::Job;
+use proto::batch_v1::{CronJob, Job};
 use proto::core_v1::{Pod, PodSpec};
 use proto::kueue_v1beta2::{ClusterQueue, LocalQueue};
 use proto::meta_v1::ObjectMeta;
 
 use super::super::priority::workload_class;
-use super::{Effects, Request, cache, labels};
+use super::{Effects, Request, cache, labels, placement};
 use crate::registry::StatusError;
 
 /// A Job, a CronJob's template or a bare Pod.
@@ -61,6 +61,12 @@ impl<'a> Subject<'a> {
         limits.into_iter().flatten()
     }
 
+    /// Those to which a queue's maximum run time applies.
+    fn capped_limits(&self) -> impl Iterator<Item = (String, i64, bool)> {
+        let is_array = self.job.and_then(api::job_demand::array_minimum).is_some();
+        self.limits().filter(move |(.., is_per_pod)| *is_per_pod || !is_array)
+    }
+
     fn policy(&self, request: &Request<'_>, effects: &mut Effects) -> Option<QueuePolicy> {
         let name = self.queue.as_ref().filter(|_| version::current(&request.registry.caches) >= queue_policy::SINCE)?;
         effects.needs_fresh = true;
@@ -79,8 +85,7 @@ impl<'a> Subject<'a> {
             );
             errors.push(Error::forbidden(&Path::new(&self.pod_field("nodeName")), &detail));
         }
-        let is_array = self.job.and_then(api::job_demand::array_minimum).is_some();
-        for (field, seconds, _) in self.limits().filter(|(.., is_per_pod)| *is_per_pod || !is_array) {
+        for (field, seconds, _) in self.capped_limits() {
             if !old.is_some_and(|old| old.limits().any(|(known, before, _)| known == field && before >= seconds))
                 && let Some(max) =
                     self.policy(request, effects).and_then(|it| it.max_run_time).filter(|max| seconds > *max)
@@ -117,6 +122,29 @@ impl<'a> Subject<'a> {
             }
         });
     }
+}
+
+/// A warning if a ClusterQueue's new maximum run time rejects the runs of existing CronJobs.
+pub(super) fn rejected_cron_jobs(request: &Request<'_>, meta: &ObjectMeta, effects: &mut Effects) -> Option<String> {
+    let before = request.old.and_then(|old| QueuePolicy::of(old.metadata()).max_run_time);
+    let max = QueuePolicy::of(meta).max_run_time.filter(|max| Some(*max) != before)?;
+    effects.needs_fresh = true;
+    let mut rejected = cache::<CronJob>(request).view("", 0).objects.into_iter().filter_map(|cached| {
+        let cron_job = cached.decode().downcast::<CronJob>()?;
+        let template = cron_job.spec.as_ref()?.job_template.clone()?;
+        let run = Job { metadata: template.metadata, spec: template.spec, status: None };
+        let name = placement::label(run.meta()).unwrap_or(queue::DEFAULT_QUEUE);
+        let local = cache::<LocalQueue>(request).get(&key_of(cron_job.namespace(), name))?;
+        let exceeds = Subject::of_job(&run, None, "")?.capped_limits().any(|(_, seconds, _)| seconds > max);
+        (exceeds && local.field("spec.clusterQueue") == meta.name)
+            .then(|| key_of(cron_job.namespace(), cron_job.name()))
+    });
+    let (first, more) = (rejected.next()?, rejected.count());
+    let others = if more > 0 { format!(" and of {more} more") } else { String::new() };
+    Some(format!(
+        "metadata.annotations[{MAX_RUN_TIME}]: the runs of CronJob {first}{others} will be rejected; lower their time \
+         limits to {max} seconds"
+    ))
 }
 
 pub(super) fn check(request: &Request<'_>, object: &dyn Object, effects: &mut Effects) -> Result<(), StatusError> {

@@ -13,7 +13,7 @@ use proto::core_v1::{Namespace, Node};
 use proto::kueue_v1beta2::{ClusterQueue, ClusterQueueSpec, Cohort, LocalQueue, ResourceFlavor, ResourceGroup};
 use proto::meta_v1::ObjectMeta;
 
-use super::limits::Subject;
+use super::limits::{self, Subject};
 use super::{Effects, Request, cache, labels, placement};
 use crate::registry::StatusError;
 
@@ -25,6 +25,8 @@ pub(super) fn check(request: &Request<'_>, object: &dyn Object, effects: &mut Ef
         warn_of_flavors(request, &spec.resource_groups, "the queue admits nothing", effects);
         effects.warnings.extend(unknown_resource(request, &spec.resource_groups));
         effects.warnings.extend(end_of_sharing(request, &object.metadata().name, spec));
+        let rejected = limits::rejected_cron_jobs(request, object.metadata(), effects);
+        effects.warnings.extend(rejected);
         let since = queue_policy::SINCE;
         if version::current(&request.registry.caches) < since
             && QueuePolicy::of(object.metadata()) != QueuePolicy::default()

@@ -1,0 +1,113 @@
+//! An owner gets its quota, also against work that uses resources which no quota lists.
+
+use serde_json::{Value, json};
+
+use super::cases::lab;
+use super::lab::{Draft, FOREVER, GPU, Lab, job, object};
+
+/// Two nodes of 8 GPUs and 16 CPUs. The queues `a` and `b` each own half of the GPUs, and list nothing else.
+fn teams() -> Lab {
+    let mut lab = lab(2, &[("a", 8), ("b", 8)]);
+    let status = json!({"allocatable": {GPU: "8", "cpu": "16", "pods": "110"}});
+    (0..2).for_each(|number| lab.change_node(number, |node| node.status = Some(object(&status))));
+    lab.queues.ledger.engine.set_capacity([(GPU.into(), 16), ("cpu".into(), 32_000)].into());
+    lab
+}
+
+fn only_cpus(cpus: i64) -> Value {
+    let flavor = json!({"name": "any", "resources": [{"name": "cpu", "nominalQuota": cpus.to_string()}]});
+    json!({"metadata": {"annotations": {api::queue::QUOTA_CHECK: "IgnoreUndeclared"}},
+        "spec": {"resourceGroups": [{"coveredResources": ["cpu"], "flavors": [flavor]}]}})
+}
+
+fn using(queue: &str, gpus: i64, cpus: i64) -> Draft {
+    let requests = json!({GPU: gpus.to_string(), "cpu": cpus.to_string()});
+    job(queue, gpus, FOREVER).pod(json!({"containers": [{"resources": {"requests": requests}}]}))
+}
+
+/// The running Pods of `mine` and the number of victims, after enough time for reservations and for any loop.
+fn contest(mut lab: Lab, theirs: Draft, mine: Draft) -> (i64, usize) {
+    lab.run("theirs", theirs);
+    lab.advance(70);
+    lab.run("mine", mine);
+    lab.advance(30);
+    let outcome = (lab.running("mine"), lab.victims().len());
+    lab.advance(900);
+    assert_eq!((lab.running("mine"), lab.victims().len()), outcome);
+    outcome
+}
+
+#[test]
+fn a_sweep_without_gpus_yields_only_to_an_owner_that_reclaims() {
+    let sweep = || using("a", 0, 16).pods(99, 40);
+    assert_eq!(contest(teams(), sweep(), using("b", 1, 1)), (1, 1));
+    assert_eq!(contest(teams(), sweep(), using("b", 4, 16).gang(2)), (2, 2));
+    assert_eq!(contest(teams(), sweep(), using("b", 0, 1)), (0, 0), "it owns no CPU either");
+    assert_eq!(contest(teams(), sweep(), using("b", 5, 1).gang(2)), (0, 0), "it would borrow");
+    let mut lab = teams();
+    lab.queue("b", 8, json!({"spec": {"preemption": {"reclaimWithinCohort": "Never"}}}));
+    assert_eq!(contest(lab, sweep(), using("b", 1, 1)), (0, 0));
+}
+
+#[test]
+fn gpus_that_a_queue_does_not_list_are_reclaimed() {
+    for cpus in [0, 1] {
+        let mut lab = teams();
+        lab.queue("etl", 0, only_cpus(32));
+        assert_eq!(contest(lab, using("etl", 4, cpus).pods(99, 9), using("b", 1, 2)), (1, 1));
+    }
+}
+
+#[test]
+fn a_resource_that_only_others_list_is_taken_from_its_borrowers_but_not_from_its_owners() {
+    for (owned, outcome) in [(16, (1, 1)), (32, (0, 0))] {
+        let mut lab = teams();
+        lab.queue("etl", 0, only_cpus(owned));
+        lab.queue("lender", 0, only_cpus(32 - owned));
+        assert_eq!(contest(lab, using("etl", 0, 16).pods(99, 9), using("b", 1, 2)), outcome);
+    }
+}
+
+#[test]
+fn half_of_the_gpus_come_with_half_of_the_cpus() {
+    let greedy = || using("a", 1, 8).pods(99, 8);
+    assert_eq!(contest(teams(), greedy(), using("b", 1, 2)), (1, 1));
+    assert_eq!(contest(teams(), greedy(), using("b", 1, 2).pods(99, 16)), (8, 2));
+    assert_eq!(contest(teams(), greedy(), using("b", 1, 8)), (0, 0), "it is as greedy");
+    assert_eq!(contest(teams(), using("a", 1, 16).on(0), using("b", 1, 2).on(0)), (0, 0), "that is only half");
+}
+
+#[test]
+fn use_without_quota_is_reported_until_it_is_listed() {
+    let mut lab = teams();
+    lab.run("sweep", using("a", 0, 3).pods(9, 2));
+    assert_eq!(lab.queues.ledger.engine.unlisted_usage("a"), [("cpu".into(), 6000)].into());
+    lab.queue("a", 0, only_cpus(8));
+    lab.advance(1);
+    assert!(lab.queues.ledger.engine.unlisted_usage("a").is_empty());
+}
+
+#[test]
+fn owners_share_scarce_nodes_in_proportion_to_their_quotas() {
+    let mut lab = lab(1, &[("a", 24), ("b", 8)]);
+    ["a", "b"].into_iter().for_each(|name| lab.run(name, job(name, 1, 20).pods(999, 99)));
+    lab.advance(60);
+    assert_eq!((lab.running("a"), lab.running("b")), (6, 2));
+}
+
+#[test]
+fn fair_sharing_does_not_take_what_an_owner_reclaims_after_its_back_off() {
+    let mut lab = lab(1, &[("owner", 8)]);
+    let fair = json!({"raftsman.io/fair-preemption": "true", "raftsman.io/min-run-time": "1s"});
+    ["a", "b"].into_iter().for_each(|name| lab.queue(name, 0, json!({"metadata": {"annotations": fair}})));
+    let quick = |draft: Draft| draft.pod(json!({"terminationGracePeriodSeconds": 1}));
+    lab.run("a", quick(job("a", 4, FOREVER).pods(9, 2)));
+    let eviction = json!({"reason": "Preempted", "time": api::time::rfc3339(lab.instant())});
+    lab.run(
+        "mine",
+        job("owner", 8, FOREVER).with(json!({"status": {"queue": {"evictions": 3, "eviction": eviction}}})),
+    );
+    lab.run("b", quick(job("b", 4, FOREVER)));
+    lab.advance(60);
+    assert_eq!((lab.victims(), lab.running("mine")), (vec!["a", "a"], 1));
+}
