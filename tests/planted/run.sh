@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # run.sh [PATCH...]: applies each planted bug to a copy of HEAD, and runs seeds until one fails that passes without the bug.
+# A line "First seed: N" in a patch selects the kind of seeds.
 set -euo pipefail
 [ $# -gt 0 ] || set -- "$(dirname "$0")"/*.patch
 mapfile -t patches < <(realpath "$@")
@@ -29,7 +30,8 @@ for patch in "${patches[@]}"; do
     status=1
     continue
   fi
-  "$work/target/sim/sim-seeds" run --from "${FROM:-1}" --count "$seeds" --fail-fast >"$work/$name.log" || true
+  first=$(sed -n 's/^First seed: //p' "$patch")
+  "$work/target/sim/sim-seeds" run --from "${FROM:-${first:-1}}" --count "$seeds" --fail-fast >"$work/$name.log" || true
   seed=$(awk '$1 == "seed" && /FAILED/ { print $2 + 0 }' "$work/$name.log" | sort -n | head -1)
   if [ -z "$seed" ]; then
     echo "$name: NOT FOUND in $seeds seeds; see $work/$name.log"

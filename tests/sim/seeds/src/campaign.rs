@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::num::NonZeroUsize;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use std::{fmt, io, thread};
@@ -64,6 +65,9 @@ pub struct Campaign {
     /// Start no seed after a failure
     #[arg(long)]
     fail_fast: bool,
+    /// Write each seed's timeline, and its record for `recheck`, to this directory
+    #[arg(long, value_name = "DIR")]
+    save: Option<PathBuf>,
 }
 
 struct Outcome {
@@ -73,8 +77,8 @@ struct Outcome {
 }
 
 impl Outcome {
-    fn of(plan: &Plan) -> Outcome {
-        let (report, stderr) = simulate(plan).expect("the simulation can be started");
+    fn of(plan: &Plan, save: Option<&Path>) -> Outcome {
+        let (report, stderr) = simulate(plan, save).expect("the simulation can be started and saved");
         let summary = Summary::parse(&stderr).unwrap_or(Summary { trace: "none".into(), simulated: Duration::ZERO });
         let mut outcome = Outcome { seed: plan.seed, summary, report: Report::default() };
         match report {
@@ -84,9 +88,10 @@ impl Outcome {
         outcome
     }
 
-    fn checked(plan: &Plan, twice: bool) -> Outcome {
-        let mut outcome = Outcome::of(plan);
-        if let Some(second) = twice.then(|| Outcome::of(plan)).filter(|second| second.summary != outcome.summary) {
+    fn checked(plan: &Plan, twice: bool, save: Option<&Path>) -> Outcome {
+        let mut outcome = Outcome::of(plan, save);
+        if let Some(second) = twice.then(|| Outcome::of(plan, save)).filter(|second| second.summary != outcome.summary)
+        {
             outcome.fail("determinism", format!("a second run has the trace {}", second.summary.trace));
         }
         outcome
@@ -123,14 +128,23 @@ impl fmt::Display for Outcome {
 }
 
 /// Returns the report, unless the simulation has crashed or hung, and its stderr.
-fn simulate(plan: &Plan) -> io::Result<(Option<Report>, String)> {
+fn simulate(plan: &Plan, save: Option<&Path>) -> io::Result<(Option<Report>, String)> {
     let directory = tempfile::tempdir()?;
     let [stdin, stdout, stderr] = ["stdin", "stdout", "stderr"].map(|name| directory.path().join(name));
     fs::write(&stdin, serde_json::to_vec(plan)?)?;
     let mut command = sim::command(plan.seed, &std::env::current_exe()?);
     command.arg("inside").stdin(File::open(stdin)?).stdout(File::create(&stdout)?).stderr(File::create(&stderr)?);
-    let status = command.status()?;
-    let report = serde_json::from_slice(&fs::read(stdout)?).ok().filter(|_| status.success());
+    let status = command.args(save.map(|_| "--save")).status()?;
+    let output = fs::read_to_string(stdout)?;
+    let (report, record) = output.split_once('\n').unwrap_or_default();
+    let report = serde_json::from_str::<Report>(report).ok().filter(|_| status.success());
+    if let Some((directory, report)) = save.zip(report.as_ref()) {
+        fs::create_dir_all(directory)?;
+        fs::write(directory.join(format!("{}.timeline", plan.seed)), report.timeline.join("\n"))?;
+        if !record.is_empty() {
+            fs::write(directory.join(format!("{}.json", plan.seed)), record)?;
+        }
+    }
     Ok((report, format!("ended with {status}\n{}", fs::read_to_string(stderr)?)))
 }
 
@@ -155,7 +169,7 @@ impl Replay {
         }
         println!("{:?}", plan.settings);
         let chosen = self.steps.as_ref().map_or_else(|| plan.clone(), |steps| plan.only(steps));
-        let mut outcome = Outcome::checked(&chosen, self.twice);
+        let mut outcome = Outcome::checked(&chosen, self.twice, None);
         if self.timeline {
             println!("{}", outcome.report.timeline.join("\n"));
             print!("{}", Coverage::of([(self.seed, &outcome.report)]));
@@ -172,7 +186,7 @@ impl Replay {
         }
         println!("shrinking {} steps in at most {} runs", plan.steps.len(), self.shrink_runs);
         let kept = shrink(plan.steps.len(), &groups(&plan, &first.to_string()), self.shrink_runs, |kept| {
-            let smaller = Outcome::of(&plan.only(kept));
+            let smaller = Outcome::of(&plan.only(kept), None);
             let fails = smaller.report.violations.first().is_some_and(|violation| violation.checker == first.checker);
             if fails {
                 println!("  still fails with {} steps", kept.len());
@@ -200,7 +214,7 @@ impl Campaign {
             let is_over = self.minutes.is_some_and(|minutes| started.elapsed().as_secs() / 60 >= minutes)
                 || (self.fail_fast && has_failed.load(Ordering::SeqCst));
             let plan = (!is_over).then(|| Plan::generate(seed))?;
-            let outcome = Outcome::checked(&plan, index < self.twice);
+            let outcome = Outcome::checked(&plan, index < self.twice, self.save.as_deref());
             has_failed.fetch_or(!outcome.report.violations.is_empty(), Ordering::SeqCst);
             println!("{outcome}");
             Some(outcome)

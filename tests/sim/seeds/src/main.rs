@@ -12,12 +12,14 @@ mod plan;
 mod probe;
 mod record;
 mod run;
+mod saved;
 mod shrink;
 mod stored;
 mod timeline;
 mod workload;
 
 use std::io::Write;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
@@ -36,9 +38,18 @@ enum Command {
         #[arg(long)]
         json: bool,
     },
+    /// Run the queue checkers on records that `run --save` has written
+    Recheck {
+        #[arg(required = true)]
+        files: Vec<PathBuf>,
+    },
     /// Execute the plan on stdin, and write the report to stdout
     #[command(hide = true)]
-    Inside,
+    Inside {
+        /// Write the record on a second line
+        #[arg(long)]
+        save: bool,
+    },
 }
 
 fn main() -> ExitCode {
@@ -54,12 +65,13 @@ fn main() -> ExitCode {
             serde_json::to_writer(std::io::stdout(), &plan::Plan::generate(seed)).is_ok()
         }
         Command::Plan { seed, .. } => write!(std::io::stdout(), "{}", plan::Plan::generate(seed)).is_ok(),
-        Command::Inside => inside().is_ok(),
+        Command::Recheck { files } => files.iter().filter(|file| !saved::recheck(file)).count() == 0,
+        Command::Inside { save } => inside(save).is_ok(),
     };
     if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn inside() -> serde_json::Result<()> {
+fn inside(save: bool) -> std::io::Result<()> {
     assert!(tests::sim::is_active(), "this command needs a simulation");
     // Otherwise a panic in one thread could leave the others waiting, or a checker without its input.
     let report_panic = std::panic::take_hook();
@@ -68,5 +80,7 @@ fn inside() -> serde_json::Result<()> {
         std::process::exit(101);
     }));
     let plan = serde_json::from_reader(std::io::stdin().lock())?;
-    serde_json::to_writer(std::io::stdout(), &run::run(&plan))
+    let (report, record) = run::run(&plan);
+    let saved = save.then(|| saved::Saved::of(&record)).flatten().map(|it| serde_json::to_string(&it)).transpose()?;
+    write!(std::io::stdout(), "{}\n{}", serde_json::to_string(&report)?, saved.unwrap_or_default())
 }

@@ -48,7 +48,7 @@ pub struct Report {
     pub timeline: Vec<String>,
 }
 
-pub fn run(plan: &Plan) -> Report {
+pub fn run(plan: &Plan) -> (Report, Record) {
     let cluster = Cluster::new(plan.settings);
     let logs = || cluster.all().map(|index| cluster.host(index).log()).collect::<String>();
     let (startup, record) = scope(|threads| {
@@ -66,15 +66,18 @@ pub fn run(plan: &Plan) -> Report {
     }
     report.violations.sort_by_key(|violation| violation.at);
     for entry in &record.journal {
-        if let Event::Fault { kind, .. } = entry.event {
-            *report.faults.entry(kind.to_owned()).or_default() += 1;
-        }
+        let kind = match entry.event {
+            Event::Fault { kind, .. } => kind.to_owned(),
+            Event::NodeFault { fault, .. } => format!("node: {fault:?}"),
+            _ => continue,
+        };
+        *report.faults.entry(kind).or_default() += 1;
     }
     let logged = LOGGED.map(|(name, text)| (name, logs.matches(text).count() - startup.matches(text).count()));
     let effects = logged.into_iter().chain(node_outages(&record));
     report.effects = effects.map(|(name, count)| (name.to_owned(), count as u64)).collect();
     report.timeline = timeline::lines(&record, &report.violations, Family::of(plan.seed) != Family::General);
-    report
+    (report, record)
 }
 
 fn node_outages(record: &Record) -> [(&'static str, usize); 2] {

@@ -6,6 +6,9 @@ use super::replay::json;
 use crate::object::{Object, unix_time};
 use crate::record::{Findings, Record};
 
+/// A claim has this finalizer for as long as it exists.
+const CLAIM_PROTECTION: &str = "kubernetes.io/pvc-protection";
+
 pub fn check(record: &Record, findings: &mut Findings) {
     let Some(branch) = record.branches.last() else { return };
     let objects = || branch.last.iter().map(|(key, stored)| (key, json(stored))).filter(|(_, it)| !it.is_null());
@@ -36,8 +39,7 @@ pub fn leftover(object: &Value, all: &[&Value], now: i64) -> Option<&'static str
         "CronJob" if !object.list("status.active").is_empty() => "has active runs",
         "ResourceQuota" if !is_unused() => "is still in use",
         "ClusterQueue" if !is_zero(&["status.reservingWorkloads", "status.pendingWorkloads"]) => "is still in use",
-        "PersistentVolumeClaim" => return None,
-        _ if !object.list("metadata.finalizers").is_empty() => "still has a finalizer",
+        _ if object.list("metadata.finalizers").iter().any(|it| it != CLAIM_PROTECTION) => "still has a finalizer",
         _ if !owner.is_empty() && all.iter().all(|other| other.uid() != owner) => "has outlived its owner",
         _ => return None,
     })
@@ -48,6 +50,16 @@ mod tests {
     use serde_json::json;
 
     use crate::checkers::replay::fixtures::*;
+
+    #[test]
+    fn a_claim_may_keep_its_protection_but_not_outlive_its_owner() {
+        let claim = |finalizer: &str| {
+            object("PersistentVolumeClaim", "c", "j", json!({"metadata": {"finalizers": [finalizer]}}))
+        };
+        for (last, text) in [(("j".to_owned(), None), "outlived its owner"), (claim("other"), "finalizer")] {
+            assert_last_violates(super::check, [job("j", "Complete"), claim(super::CLAIM_PROTECTION), last], text);
+        }
+    }
 
     #[test]
     fn a_pod_must_not_outlive_its_job() {

@@ -11,7 +11,9 @@ pub fn check(trace: &Trace, findings: &mut Findings) {
         let Some(bound) = new.bound else { continue };
         let earlier = || members(new.job.uid()).filter(|old| old.created < new.created);
         let same_rank = earlier().filter(|old| old.pod.completion_index() == new.pod.completion_index());
-        let Some(replaced) = same_rank.max_by_key(|old| old.created).filter(|old| restarts(old, new)) else { continue };
+        let Some(replaced) = same_rank.max_by_key(|old| old.created).filter(|old| restarts(trace, old, new)) else {
+            continue;
+        };
         let survivor = earlier().find(|old| old.created <= replaced.created && old.ended > bound);
         findings.require(survivor.is_none(), bound, new.key, || {
             format!("starts beside {:?} of the previous attempt", survivor.map(|it| it.pod.name()))
@@ -35,10 +37,11 @@ pub fn check(trace: &Trace, findings: &mut Findings) {
 }
 
 /// Whether the end of `old` has ended its whole attempt.
-fn restarts(old: &PodTimes, new: &PodTimes) -> bool {
+fn restarts(trace: &Trace, old: &PodTimes, new: &PodTimes) -> bool {
+    let is_killed = new.job.has("status.queue") && trace.killer(old).is_some();
     new.job.restarts_whole()
         || new.job.number("status.queue.evictions") > old.job.number("status.queue.evictions")
-        || (old.pod.is_preempted() && !new.job.has("spec.scheduling.disruptionMode.single"))
+        || ((old.pod.is_preempted() || is_killed) && !new.job.has("spec.scheduling.disruptionMode.single"))
 }
 
 #[cfg(test)]

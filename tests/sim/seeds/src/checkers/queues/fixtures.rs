@@ -1,4 +1,5 @@
-//! Writes small records for tests. There are two nodes of 8 CPUs. The queues `red` and `blue` own 8 each, and `guest` none.
+//! Writes small records for tests. There are two nodes of 8 CPUs and 32 GiB. The queues `red` and `blue` own 8 CPUs
+//! each, and `guest` none.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,13 +7,15 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::trace::Trace;
-use crate::object::Object;
-use crate::record::{Branch, Findings, Record, Stored};
+use crate::object::{Object, unix_time};
+use crate::record::{Branch, ContainerRun, Entry, Event, Findings, NodeFault, Record, Stored};
 
 pub struct Script {
     /// Is merged into the spec of each new Job.
     pub spec: Value,
-    record: Record,
+    /// The GiB that each Pod of a new Job requests.
+    pub memory: i64,
+    pub record: Record,
     objects: BTreeMap<String, Value>,
 }
 
@@ -26,11 +29,12 @@ fn merge(object: &mut Value, patch: &Value) {
 impl Script {
     pub fn new() -> Script {
         let record = Record { branches: vec![Branch::default()], ..Record::default() };
-        let mut script = Script { spec: json!({}), record, objects: BTreeMap::new() };
-        let status = json!({"allocatable": {"cpu": "8"}, "conditions": [{"type": "Ready", "status": "True"}]});
+        let mut script = Script { spec: json!({}), memory: 0, record, objects: BTreeMap::new() };
+        let status =
+            json!({"allocatable": {"cpu": "8", "memory": "32Gi"}, "conditions": [{"type": "Ready", "status": "True"}]});
         script.commit(["n1", "n2"].map(|name| (name, json!({"kind": "Node", "status": status}))));
         for (name, cpus) in [("red", 8), ("blue", 8), ("guest", 0)] {
-            let groups = json!([{"flavors": [{"name": "any", "resources": [{"nominalQuota": cpus}]}]}]);
+            let groups = json!([{"flavors": [{"name": "any", "resources": [{"name": "cpu", "nominalQuota": cpus}]}]}]);
             let spec =
                 json!({"cohortName": "all", "preemption": {"reclaimWithinCohort": "Any"}, "resourceGroups": groups});
             script.commit([(name, json!({"kind": "ClusterQueue", "spec": spec}))]);
@@ -60,14 +64,16 @@ impl Script {
     }
 
     pub fn submit(&mut self, name: &str, queue: &str, cpus: i64) -> &mut Script {
-        let template = json!({"spec": {"containers": [{"resources": {"requests": {"cpu": cpus}}}]}});
+        let template =
+            json!({"spec": {"containers": [{"resources": {"requests": {"cpu": cpus, "memory": self.memory}}}]}});
         let spec = json!({"completions": 1, "parallelism": 1, "template": template});
         self.commit([(name, json!({"kind": "Job", "spec": spec, "status": {"queue": {"name": queue}}}))])
     }
 
     /// An admitted Job with the Pods `NAME-0` and so on, on these nodes.
     pub fn run(&mut self, name: &str, queue: &str, cpus: i64, nodes: &[&str]) -> &mut Script {
-        let admission = json!({"count": nodes.len(), "flavors": {"cpu": "any"}, "requests": {"cpu": cpus}});
+        let admission =
+            json!({"count": nodes.len(), "flavors": {"cpu": "any"}, "requests": {"cpu": cpus, "memory": self.memory}});
         let mut spec = json!({"completions": nodes.len(), "parallelism": nodes.len()});
         merge(&mut spec, &self.spec);
         self.submit(name, queue, cpus)
@@ -102,6 +108,61 @@ impl Script {
     pub fn preempt(&mut self, pod: &str) -> &mut Script {
         let conditions = json!([{"type": "DisruptionTarget", "status": "True", "reason": "PreemptionByScheduler"}]);
         self.commit([(pod, json!({"metadata": {"deletionTimestamp": ""}, "status": {"conditions": conditions}}))])
+    }
+
+    pub fn set(&mut self, name: &str, path: &str, value: Value) -> &mut Script {
+        self.commit([(name, path.rsplit('.').fold(value, |inner, field| json!({field: inner})))])
+    }
+
+    /// Sets a field to the time this many seconds from now.
+    pub fn set_time(&mut self, name: &str, path: &str, seconds: i64) -> &mut Script {
+        self.set(name, path, self.time(seconds))
+    }
+
+    pub fn time(&self, seconds: i64) -> Value {
+        let time = chrono::DateTime::from_timestamp(unix_time(self.record.branches[0].ended) + seconds, 0);
+        json!(time.expect("the time is in range").to_rfc3339())
+    }
+
+    pub fn condition(&mut self, name: &str, kind: &str, reason: &str) -> &mut Script {
+        self.set(name, "status.conditions", json!([{"type": kind, "status": "True", "reason": reason}]))
+    }
+
+    pub fn note(&mut self, event: Event) -> &mut Script {
+        self.record.journal.push(Entry { at: self.record.branches[0].ended, event });
+        self
+    }
+
+    pub fn act(&mut self, verb: &str, object: &str) -> &mut Script {
+        let started = self.record.branches[0].ended;
+        self.note(Event::Action { verb: verb.to_owned(), object: object.to_owned(), started, error: None })
+    }
+
+    /// Each bound Pod has run until now, unless it has ended.
+    pub fn crash(&mut self, node: &str) -> &mut Script {
+        for pod in self.objects.values().filter(|it| !it.node().is_empty()) {
+            let ended = (!pod.is_live()).then_some(Duration::ZERO);
+            if self.record.runs.iter().all(|run| run.pod_uid != pod.uid()) {
+                self.record.runs.push(ContainerRun { pod_uid: pod.uid().to_owned(), ended, ..ContainerRun::default() });
+            }
+        }
+        self.note(Event::NodeFault { node: node.to_owned(), fault: NodeFault::Crash })
+    }
+
+    pub fn unready(&mut self, node: &str) -> &mut Script {
+        self.set(node, "status.conditions", json!([]))
+    }
+
+    pub fn avoid(&mut self, job: &str, node: &str) -> &mut Script {
+        self.set(job, "status.avoidance.nodes", json!([{"name": node, "avoidedUntil": self.time(600)}]))
+    }
+
+    pub fn promise(&mut self, job: &str, count: i64, node: &str) -> &mut Script {
+        self.set(
+            job,
+            "status.queue.hold",
+            json!({"preempting": true, "count": count, "nodes": [node], "flavors": {"cpu": "any"}}),
+        )
     }
 
     /// Asserts that the checker checks something, and finds this many violations.

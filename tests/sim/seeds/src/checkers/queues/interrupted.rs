@@ -1,11 +1,16 @@
-//! A preempted or drained Pod of a queued Job counts as neither failed nor succeeded.
+//! A Pod of a queued Job that is preempted, drained or lost with its node counts as neither failed nor succeeded.
+
+use std::time::Duration;
 
 use serde_json::Value;
 
-use super::trace::Trace;
-use crate::checkers::replay::replay;
-use crate::object::Object;
+use super::trace::{PodTimes, Trace};
+use crate::checkers::replay::{Write, replay};
+use crate::object::{Object, unix_time};
 use crate::record::Findings;
+
+/// How often an index may lose its node for free, unless the Job says otherwise.
+const REQUEUE_LIMIT: i64 = 10;
 
 /// Whether a Pod of a queued Job was told to stop, by a preemption or a drain, before it ended.
 fn is_interrupted(pod: &Value, job: &Value) -> bool {
@@ -16,13 +21,74 @@ fn is_interrupted(pod: &Value, job: &Value) -> bool {
 }
 
 pub fn check(trace: &Trace, findings: &mut Findings) {
+    check_uncounted(trace, findings, is_interrupted);
+}
+
+/// The crash, reboot or loss of a node costs no retry and no time limit, and the interrupted attempt is no success.
+pub fn check_outages(trace: &Trace, findings: &mut Findings) {
+    let mut free = Vec::from_iter(trace.pods.values().filter(|it| it.job.has("status.queue") && trace.is_lost(it)));
+    free.retain(|it| {
+        !findings.exempts(is_beyond_limit(trace, it), "beyond the requeue limit")
+            && !findings.exempts(was_overdue(trace, it), "time limit reached before")
+    });
+    check_uncounted(trace, findings, |pod, _| free.iter().any(|it| it.pod.uid() == pod.uid()));
+    replay(trace.branch, |step| {
+        let timed_out = |job: &Value| job.list("status.conditions").iter().any(|it| it["reason"] == "DeadlineExceeded");
+        for job in step.writes("Job").filter(|job| timed_out(job.new) && !timed_out(job.old)) {
+            for lost in free.iter().filter(|it| it.job.uid() == job.new.uid()) {
+                check_time_limit(trace, findings, job, step.at, lost);
+            }
+        }
+    });
+}
+
+/// A Job that times out `at` has had its whole time since it gave up the lost Pod.
+fn check_time_limit(trace: &Trace, findings: &mut Findings, job: Write, at: Duration, lost: &PodTimes) {
+    let given_up = lost.deleted.unwrap_or(lost.ended).min(lost.ended);
+    let limits = ["spec.activeDeadlineSeconds", "status.queue.admission.runSeconds"];
+    let limit = limits.iter().filter_map(|path| job.old.at(path).as_u64()).min().unwrap_or_default();
+    if trace.killer(lost).is_some_and(|it| it.from <= given_up.min(at))
+        && !findings.exempts(!trace.is_exact, "time limit: faults")
+    {
+        // Stored times are rounded down to seconds.
+        findings.require(at.as_secs() + 1 >= given_up.as_secs() + limit, at, job.key, || {
+            format!("has timed out, although its {limit} s start again after the loss of {}", lost.pod.name())
+        });
+    }
+}
+
+fn is_beyond_limit(trace: &Trace, lost: &PodTimes) -> bool {
+    let same_index = trace.pods_of(lost.job).filter(|it| it.pod.completion_index() == lost.pod.completion_index());
+    let earlier = same_index.filter(|it| it.created < lost.created && trace.is_lost(it)).count() as i64;
+    earlier >= lost.job.at("spec.requeueLimit").as_i64().unwrap_or(REQUEUE_LIMIT)
+}
+
+/// Whether a time limit had passed when the Pod's node went down.
+fn was_overdue(trace: &Trace, lost: &PodTimes) -> bool {
+    let Some(outage) = trace.killer(lost) else { return false };
+    let (job, admission) = (lost.job, lost.job.at("status.queue.admission"));
+    let admitted = if admission.has("minCount") { lost.bound.map(unix_time) } else { admission.time("time") };
+    let limits =
+        [(job.time("status.startTime"), job.at("spec.activeDeadlineSeconds")), (admitted, admission.at("runSeconds"))];
+    let restarted = job.time("status.restarts.nodeFailureTime");
+    limits
+        .into_iter()
+        .filter_map(|(start, limit)| Some(start.max(restarted)? + limit.as_i64()?))
+        .any(|end| end <= unix_time(outage.from))
+}
+
+/// `is_interrupted` takes a Pod and its Job.
+fn check_uncounted(trace: &Trace, findings: &mut Findings, is_interrupted: impl Fn(&Value, &Value) -> bool) {
     replay(trace.branch, |step| {
         for job in step.writes("Job").filter(|job| job.new.has("status.queue")) {
             let released = step.writes("Pod").filter(|pod| pod.old.is_uncounted() && !pod.new.is_uncounted());
             let own = released.map(|pod| pod.old).filter(|pod| pod.owner() == job.new.uid());
             let (interrupted, others): (Vec<_>, Vec<_>) = own.partition(|pod| is_interrupted(pod, job.new));
             // A Job that fails for another reason counts all its Pods as failed.
-            let has_other_cause = |failure: &Value| failure["reason"] != "BackoffLimitExceeded" || !others.is_empty();
+            let has_other_cause = |failure: &Value| {
+                !matches!(failure.text("reason"), "BackoffLimitExceeded" | "FailedIndexes")
+                    || others.iter().any(|pod| !pod.is_live() || pod.is_deleting())
+            };
             if job.old.condition("FailureTarget").is_some()
                 || job.new.condition("FailureTarget").is_some_and(has_other_cause)
             {
@@ -30,10 +96,11 @@ pub fn check(trace: &Trace, findings: &mut Findings) {
                 continue;
             }
             let counted = job.increase("status.failed") + job.increase("status.succeeded");
+            let successes = others.iter().filter(|pod| pod.text("status.phase") == "Succeeded").count();
+            let is_explained = counted <= others.len() as i64 && job.increase("status.succeeded") <= successes as i64;
             for pod in interrupted {
-                findings.require(counted <= others.len() as i64, step.at, job.key, || {
-                    format!("counts its interrupted Pod {}", pod.name())
-                });
+                findings
+                    .require(is_explained, step.at, job.key, || format!("counts its interrupted Pod {}", pod.name()));
             }
         }
     });

@@ -12,9 +12,15 @@ pub fn check(trace: &Trace, findings: &mut Findings) {
     let seconds = |value: &Value| value.as_u64().map(Duration::from_secs);
     for times in trace.pods.values().filter(|it| it.job.has("status.queue")) {
         let (job, queue) = (times.job, trace.state_at(times.created).queue_of(times.job));
+        // Nothing can stop a Pod while its node is down, and the loss of any Pod starts its Job's run time again.
+        let resolved =
+            |pod| trace.outages_of(pod).filter(|it| it.from <= times.ended).map(|it| trace.resolved(it)).max();
+        let reachable = resolved(times).unwrap_or_default();
+        let restarted =
+            trace.pods_of(job).filter(|it| it.ended >= times.created).filter_map(resolved).max().unwrap_or_default();
         let mut require = |due: Duration, grace: Duration, limit: &str| {
             if times.ended + Duration::from_secs(1) >= due && !findings.exempts(!trace.is_exact, "faults") {
-                let deadline = trace.deadline(trace.deadline(due) + grace - REACTION);
+                let deadline = trace.deadline(trace.deadline(due.max(reachable)) + grace - REACTION);
                 findings.require(times.ended <= deadline, deadline, times.key, || {
                     format!("holds quota until {:.1?}, beyond its {limit}", times.ended)
                 });
@@ -24,7 +30,7 @@ pub fn check(trace: &Trace, findings: &mut Findings) {
         let grace = grace.min(time_to_stop(times.pod).unwrap_or_default());
         let own = seconds(job.at("spec.activeDeadlineSeconds")).or(queue.setting("default-run-time"));
         if let Some((limit, started)) = own.into_iter().chain(queue.setting("max-run-time")).min().zip(times.started) {
-            require(started + limit, grace, "run time");
+            require(started.max(restarted) + limit, grace, "run time");
         }
         // A Pod of a later wave waits for the Job's own Pods.
         if let Some((limit, bound)) =

@@ -2,13 +2,18 @@
 
 mod arrays;
 mod attempts;
+mod avoided;
+#[cfg(test)]
+mod boundaries;
 #[cfg(test)]
 mod fixtures;
 mod interrupted;
 mod limits;
+mod outages;
 mod permitted;
 mod preemption;
 mod progress;
+mod resource;
 mod shares;
 mod stand_ins;
 mod state;
@@ -21,12 +26,14 @@ use crate::record::{Findings, Record};
 
 type Checker = fn(&Trace, &mut Findings);
 
-const CHECKERS: [(&str, Checker); 12] = [
+const CHECKERS: [(&str, Checker); 14] = [
     ("permitted", permitted::check),
     ("sufficient", preemption::check_sufficient),
     ("minimal", preemption::check_minimal),
     ("preemptors", preemption::check_starts),
     ("interrupted", interrupted::check),
+    ("outages", interrupted::check_outages),
+    ("avoided", avoided::check),
     ("idle", progress::check_idle),
     ("finishes", progress::check_finishes),
     ("arrays", arrays::check),

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use super::resource::{self, Resource, Slot};
 use super::state::{Demand, Gone, State};
 use super::trace::{Trace, Victim};
 use crate::object::{Object, unix_time};
@@ -44,12 +45,10 @@ impl Case<'_, '_> {
     fn is_permitted(&self) -> bool {
         let Case { state, demand, victim, .. } = self;
         let class = |job: &Value| state.named("PriorityClass", job.text("spec.template.spec.priorityClassName"));
-        let can_stop =
-            |pod: &&Value| pod.node().is_empty() || state.named("Node", pod.node()).condition("Ready").is_some();
         if class(demand.job)["preemptionPolicy"] == "Never" || self.backs_off() {
             return false;
         }
-        if !demand.queue.is_null() && !victim.pods.iter().all(can_stop) {
+        if !demand.queue.is_null() && !victim.pods.iter().all(|pod| self.can_stop(pod)) {
             return false;
         }
         let (own, other) = (state.queue_of(demand.job), state.queue_of(victim.job));
@@ -60,6 +59,10 @@ impl Case<'_, '_> {
         let priority = victim.pods.iter().map(|pod| pod.number("spec.priority")).min().unwrap_or_default();
         class(demand.job).number("value") > priority
             || (own.name() == other.name() && self.allows("withinClusterQueue"))
+    }
+
+    fn can_stop(&self, pod: &Value) -> bool {
+        pod.node().is_empty() || self.state.named("Node", pod.node()).condition("Ready").is_some()
     }
 
     fn backs_off(&self) -> bool {
@@ -92,24 +95,28 @@ impl Case<'_, '_> {
         if self.demand.flavors() == [""] { "" } else { self.victim.job.flavor() }
     }
 
-    /// The most that the victim's queue borrows, with what is held for its own preemptors.
-    fn borrowed(&self, queue: &Value, flavor: &str, gone: &Gone) -> i64 {
-        self.state.used(queue, flavor, gone) + self.state.held_quota(queue, flavor, &self.demand)
-            - queue.quota(flavor).number("nominalQuota")
+    /// Quota that is only held for a queue's waiting Jobs is not borrowed.
+    fn borrowed(&self, queue: &Value, slot: Slot, gone: &Gone) -> i64 {
+        self.state.used(queue, slot, gone) - slot.nominal(queue)
     }
 
     /// What the preemptor's queue borrows once the preemptor runs.
-    fn borrowed_afterwards(&self, own: &Value) -> i64 {
+    fn borrowed_afterwards(&self, own: &Value, slot: Slot) -> i64 {
         let mut gone = self.trace.gone_with(self.victim, self.state);
         // A victim in its own queue may have finished before its eviction was written.
         let finishing = self.trace.finishing_with(self.victim, self.state);
         gone.extend(finishing.filter(|job| self.allows_against(job, "withinClusterQueue")).map(Object::uid));
-        self.state.used_at_least(own, self.flavor(), &gone) - own.quota(self.flavor()).number("nominalQuota")
-            + self.demand.min * self.demand.pod.cpus()
+        self.state.used_at_least(own, slot, &gone) - slot.nominal(own)
+            + self.demand.min * slot.resource.of(self.demand.pod)
     }
 
     /// Whether the queue still borrows before the last of its victims goes, in some order.
-    fn is_borrower(&self, queue: &Value) -> bool {
+    fn is_borrower(&self, queue: &Value, resource: Resource) -> bool {
+        if !resource.is_charged_by(queue) || resource.per_pod(self.victim.job) == 0 {
+            return false;
+        }
+        let is_leaving = |job: &&Value| job.is_stopping() && self.state.pods_of(job).all(|pod| self.can_stop(pod));
+        let leaving = || self.state.all("Job").filter(is_leaving).map(Object::uid);
         let is_alike = |it: &&Victim| {
             it.job.text("status.queue.name") == queue.name() && it.job.flavor() == self.victim.job.flavor()
         };
@@ -118,13 +125,66 @@ impl Case<'_, '_> {
         let victims: Vec<&Victim> = earlier.filter(is_alike).collect();
         victims.iter().any(|last| {
             let earlier = victims.iter().filter(|it| !std::ptr::eq(**it, *last)).flat_map(|it| it.uids());
-            self.borrowed(queue, self.flavor(), &earlier.collect()) > 0
+            self.borrowed(queue, resource.in_flavor(self.flavor()), &earlier.chain(leaving()).collect()) > 0
         })
     }
 
     fn reclaims(&self, own: &Value, other: &Value) -> bool {
+        let is_lent = |it: Resource| {
+            self.is_borrower(other, it) && self.borrowed_afterwards(own, it.in_flavor(self.flavor())) <= 0
+        };
         self.allows("reclaimWithinCohort")
-            && (!self.trace.is_exact || (self.is_borrower(other) && self.borrowed_afterwards(own) <= 0))
+            && (!self.trace.is_exact || self.demand.charged().any(is_lent) || self.reclaims_unlisted(own, other))
+    }
+
+    /// Use without quota counts as borrowing, against a preemptor that stays within its own quota.
+    fn reclaims_unlisted(&self, own: &Value, other: &Value) -> bool {
+        let (demand, pod) = (&self.demand, self.victim.job.at("spec.template"));
+        let owned =
+            |flavor| demand.charged().filter(|it| self.borrowed_afterwards(own, it.in_flavor(flavor)) <= 0).count();
+        let owned = demand.flavors().into_iter().map(owned).max().unwrap_or_default();
+        if owned == 0 || resource::charged(other, pod).next().is_none() {
+            return owned > 0;
+        }
+        let is_oversized =
+            |queue, pod, it: Resource| self.exceeds_allowance(queue, it, it.of(pod), |listed| listed.of(pod));
+        let is_modest = !resource::requested(demand.pod).any(|it| is_oversized(own, demand.pod, it));
+        let is_overused = |it: Resource| {
+            let used = self.state.used(other, it.in_flavor(""), &Gone::new());
+            is_oversized(other, pod, it) && self.exceeds_allowance(other, it, used, |listed| listed.owned_by(other))
+        };
+        let borrows_unlisted =
+            Resource::ALL.into_iter().any(|it| !it.is_charged_by(own) && self.is_borrower(other, it));
+        owned == demand.charged().count()
+            && (borrows_unlisted || (is_modest && resource::requested(demand.pod).any(is_overused)))
+    }
+
+    /// Whether `used` is a larger part of what nobody owns of an unlisted resource than each `listed` amount is of the cluster.
+    fn exceeds_allowance(
+        &self,
+        queue: &Value,
+        unlisted: Resource,
+        used: i64,
+        listed: impl Fn(Resource) -> i64,
+    ) -> bool {
+        let unowned = (self.allocatable(unlisted) - self.cohort_quota(unlisted)).max(0);
+        let mut charged = Resource::ALL.into_iter().filter(|it| it.is_charged_by(queue));
+        !unlisted.is_charged_by(queue) && charged.all(|it| used * self.allocatable(it) > unowned * listed(it))
+    }
+
+    fn allocatable(&self, resource: Resource) -> i64 {
+        self.state.all("Node").map(|node| resource.allocatable(node)).sum()
+    }
+
+    fn cohort_quota(&self, resource: Resource) -> i64 {
+        self.state.cohort(self.demand.queue).map(|queue| resource.owned_by(queue)).sum()
+    }
+
+    /// The queue's largest borrowed fraction of any resource, divided by its weight.
+    fn share(&self, queue: &Value, borrowed: impl Fn(Resource) -> i64) -> f64 {
+        let total = |it| Some(self.cohort_quota(it)).filter(|quota| *quota > 0).unwrap_or_else(|| self.allocatable(it));
+        let charged = Resource::ALL.into_iter().filter(|it| it.is_charged_by(queue));
+        charged.map(|it| borrowed(it) as f64 / (total(it) * queue.weight()) as f64).fold(0.0, f64::max)
     }
 
     fn is_fair(&self, own: &Value, other: &Value) -> bool {
@@ -138,10 +198,12 @@ impl Case<'_, '_> {
             until <= self.victim.at + Duration::from_secs(1)
         };
         let flavors = Demand { flavor: "", ..self.demand }.flavors();
-        let before: i64 = flavors.iter().map(|flavor| self.borrowed(other, flavor, &Gone::new()).max(0)).sum();
+        let before = self.share(other, |it| {
+            flavors.iter().map(|flavor| self.borrowed(other, it.in_flavor(flavor), &Gone::new()).max(0)).sum()
+        });
         (self.victim.pods.is_empty() || self.victim.pods.iter().any(has_run))
-            && self.is_borrower(other)
-            && self.borrowed_afterwards(own) * other.weight() < before * own.weight()
+            && self.demand.charged().any(|it| self.is_borrower(other, it))
+            && self.share(own, |it| self.borrowed_afterwards(own, it.in_flavor(self.flavor()))) < before
     }
 }
 

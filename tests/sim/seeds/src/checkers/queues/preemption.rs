@@ -1,13 +1,15 @@
 //! No work is destroyed for nothing: the victims make room for a preemptor, it needs each of them, and it then starts.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use serde_json::Value;
 
 use super::permitted::preemptors;
+use super::progress::back_off_end;
 use super::state::{Demand, Gone, Room, State};
 use super::trace::{LAG, Trace, Victim};
-use crate::object::Object;
+use crate::object::{Object, unix_time};
 use crate::record::Findings;
 
 /// The workloads that may preempt the victim, and fit once it and the other victims have gone.
@@ -52,8 +54,7 @@ pub fn check_minimal(trace: &Trace, findings: &mut Findings) {
             continue;
         }
         let found: Vec<_> = beneficiaries(trace, victim).collect();
-        let have_rivals = found.iter().all(|(state, demand)| has_rival(trace, victim, state, demand));
-        if findings.exempts(found.is_empty(), "no preemptor") || findings.exempts(have_rivals, "concurrent admission") {
+        if findings.exempts(found.is_empty(), "no preemptor") {
             continue;
         }
         let is_needed = found.iter().any(|(state, demand)| needs(trace, victim, state, demand));
@@ -63,17 +64,22 @@ pub fn check_minimal(trace: &Trace, findings: &mut Findings) {
     }
 }
 
-/// Whether another Job got room at the same time, which the state does not show yet.
-fn has_rival(trace: &Trace, victim: &Victim, state: &State, demand: &Demand) -> bool {
-    let states = trace.during(victim.at, victim.at + LAG).iter();
-    let jobs = states.flat_map(|later| later.all("Job").map(move |job| (later, job)));
-    jobs.filter(|(_, job)| job.uid() != demand.job.uid()).any(|(later, new)| {
-        let old = state.named("Job", new.name());
-        let is_newly_bound = |pod: &Value| !pod.node().is_empty() && state.named("Pod", pod.name()).node().is_empty();
-        (later.queue_of(new).is_null() && later.pods_of(new).any(is_newly_bound))
-            || new.admitted_pods() > old.admitted_pods()
-            || (!new.hold().is_null() && new.hold() != old.hold())
-    })
+/// The state with the room that other Jobs got at the same time, which it does not show yet.
+fn with_rivals<'a>(trace: &Trace<'a>, victim: &Victim, state: &State<'a>, demand: &Demand) -> State<'a> {
+    let has_room = |pod: &Value| !pod.node().is_empty() || pod.has("status.nominatedNodeName");
+    let mut merged = state.clone();
+    for later in trace.during(victim.at, victim.at + LAG) {
+        for new in later.all("Job").filter(|job| job.uid() != demand.job.uid()) {
+            let old = state.named("Job", new.name());
+            let has_gained =
+                new.admitted_pods() > old.admitted_pods() || (!new.hold().is_null() && new.hold() != old.hold());
+            if has_gained || later.queue_of(new).is_null() {
+                merged.put("Job", new);
+                later.pods_of(new).filter(|pod| has_room(pod)).for_each(|pod| merged.put("Pod", pod));
+            }
+        }
+    }
+    merged
 }
 
 fn needs<'a>(trace: &Trace<'a>, victim: &Victim<'a>, state: &State<'a>, demand: &Demand) -> bool {
@@ -86,11 +92,16 @@ fn needs<'a>(trace: &Trace<'a>, victim: &Victim<'a>, state: &State<'a>, demand: 
     let is_own = |job: &Value| job.text("status.queue.name") == demand.queue.name();
     // To reclaim, it must also make room within its nominal quota.
     let reclaims = is_own(victim.job) && trace.chosen_with(victim).any(|other| !is_own(other.job));
+    let contended = with_rivals(trace, victim, state, demand);
     demand.flavors().into_iter().any(|flavor| {
         let fitting = state.fitting(demand, flavor, Room::AtMost(&gone));
-        let unused = demand.queue.quota(flavor).number("nominalQuota") - state.used(demand.queue, flavor, &others);
-        let would_borrow = reclaims && unused < fitting * demand.pod.cpus();
-        fitting >= demand.min && (would_borrow || state.fitting(demand, flavor, Room::AtLeast(&others)) < fitting)
+        let would_borrow = reclaims
+            && demand.charged().any(|resource| {
+                let (queue, slot) = (demand.queue, resource.in_flavor(flavor));
+                let taken = contended.used(queue, slot, &others) + contended.held_quota(queue, slot, demand);
+                taken + fitting * resource.of(demand.pod) > slot.nominal(queue)
+            });
+        fitting >= demand.min && (would_borrow || contended.fitting(demand, flavor, Room::AtLeast(&others)) < fitting)
     })
 }
 
@@ -110,21 +121,19 @@ pub fn check_starts(trace: &Trace, findings: &mut Findings) {
             let is_urgent = job.has("spec.template.spec.priorityClassName") || job.number("status.queue.priority") > 0;
             is_urgent && state.named("Job", job.name()).is_null()
         };
-        let mut bound =
-            trace.pods.values().filter(|it| it.bound.is_some_and(|at| (victim.at..=deadline).contains(&at)));
-        let has_started = bound.any(|it| waiting.contains(it.job.name()) || overtakes(it.job));
-        let backs_off =
-            |job: &Value| job.number("status.failed") > state.named("Job", job.name()).number("status.failed");
-        let has_stopped = |later: &State| {
-            waiting
-                .iter()
-                .map(|name| later.named("Job", name))
-                .any(|job| job.is_null() || job.is_stopping() || backs_off(job))
-        };
-        // Its own time limit, its own eviction or the failure of one of its Pods may have come first.
-        let is_excused = trace.during(victim.at, deadline).iter().any(has_stopped);
+        let promised = promised(trace, victim);
+        let extended = after_back_off(trace, victim, &promised, deadline);
+        let has_started = trace.pods.values().any(|it| {
+            let by = if promised.contains(it.job.name()) { extended } else { deadline };
+            it.bound.is_some_and(|at| (victim.at..=by).contains(&at))
+                && (waiting.contains(it.job.name()) || overtakes(it.job))
+        });
+        let deadline = extended;
+        // Its own time limit, eviction or failure may have come first.
+        let is_excused = versions(trace, &promised, victim.at, deadline).any(|job| job.is_null() || job.is_stopping());
         if !has_started
             && (findings.exempts(is_excused, "preemptor stopped")
+                || findings.exempts(has_lost_node(trace, victim, &promised, deadline), "its node failed")
                 || findings.exempts(deadline > trace.branch.ended, "due after the end")
                 || findings.exempts(trace.has_outside_change(victim.at, deadline), "outside change"))
         {
@@ -134,6 +143,46 @@ pub fn check_starts(trace: &Trace, findings: &mut Findings) {
             format!("it was preempted, but none of {waiting:?} has started by {deadline:.1?}")
         });
     }
+}
+
+/// The versions of these Jobs in a period. One that has ended is `null`.
+fn versions<'a>(
+    trace: &Trace<'a>,
+    names: &BTreeSet<&str>,
+    from: Duration,
+    to: Duration,
+) -> impl Iterator<Item = &'a Value> {
+    trace.during(from, to).iter().flat_map(move |state| names.iter().map(move |name| state.named("Job", name)))
+}
+
+/// The beneficiaries that are recorded as preempting, or all if none is. Only what happens to these excuses a late start.
+fn promised<'a>(trace: &Trace<'a>, victim: &Victim<'a>) -> BTreeSet<&'a str> {
+    let all = names(beneficiaries(trace, victim));
+    let preempts = |job: &&Value| job.hold().at("preempting") == true || !(job.is_null() || job.has("status.queue"));
+    let recorded =
+        BTreeSet::from_iter(versions(trace, &all, victim.at, victim.at + LAG).filter(preempts).map(Object::name));
+    if recorded.is_empty() { all } else { recorded }
+}
+
+/// A preemptor whose Pod has failed may start after its back-off, but before it takes new victims.
+fn after_back_off<'a>(trace: &Trace<'a>, victim: &Victim, names: &BTreeSet<&'a str>, deadline: Duration) -> Duration {
+    let Some(end) = versions(trace, names, victim.at, deadline).filter_map(back_off_end).max() else { return deadline };
+    let end = trace.deadline(victim.at + Duration::from_secs((end - unix_time(victim.at)).max(0) as u64));
+    let again = trace.victims.iter().find(|it| it.at > deadline && !promised(trace, it).is_disjoint(names));
+    again.map_or(end, |it| it.at.min(end)).max(deadline)
+}
+
+/// Whether a node that was being freed for the preemptor has become unready, or has since failed its Pods.
+fn has_lost_node(trace: &Trace, victim: &Victim, names: &BTreeSet<&str>, deadline: Duration) -> bool {
+    let held = versions(trace, names, victim.at, deadline).flat_map(|job| job.hold().list("nodes"));
+    let freed = trace.chosen_with(victim).flat_map(|it| &it.pods).map(|pod| pod.node());
+    let nodes = BTreeSet::from_iter(held.filter_map(Value::as_str).chain(freed));
+    let avoided = |at| {
+        let state = trace.state_at(at);
+        BTreeSet::from_iter(names.iter().flat_map(|name| state.avoided(&state.whole(state.named("Job", name)))))
+    };
+    trace.turning_unready(victim.at, deadline).any(|node| nodes.contains(node.name()))
+        || avoided(deadline).difference(&avoided(victim.at.saturating_sub(LAG))).any(|node| nodes.contains(node))
 }
 
 #[cfg(test)]

@@ -1,14 +1,19 @@
 //! No Job waits beside room that it may use, and every Job that can run finishes.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use serde_json::Value;
 
-use super::state::{Demand, Gone, Room, State};
+use super::resource::held_flavor;
+use super::state::{Demand, Gone, Room, State, remaining};
 use super::trace::Trace;
 use crate::checkers::replay::json;
-use crate::object::Object;
+use crate::object::{Object, unix_time};
 use crate::record::Findings;
+
+/// The back-off of an index after its first failure. The workloads allow no second retry.
+const INDEX_BACK_OFF: Duration = Duration::from_secs(10);
 
 /// Checks each waiting Job once a second.
 pub fn check_idle(trace: &Trace, findings: &mut Findings) {
@@ -19,12 +24,14 @@ pub fn check_idle(trace: &Trace, findings: &mut Findings) {
     for at in trace.seconds().filter(|at| trace.deadline(*at) <= trace.branch.ended) {
         let (state, deadline) = (trace.state_at(at), trace.deadline(at));
         for demand @ Demand { job, .. } in state.demands().filter(|demand| !demand.queue.is_null()) {
-            if findings.exempts(!is_eligible(state, &demand), "back-off, stop policy, strict order or orphans") {
+            if findings.exempts(!is_eligible(trace, at, &demand), "back-off, stop policy, strict order or orphans") {
                 continue;
             }
             let is_idle = trace.during(at, deadline).iter().all(|state| {
-                let demand = state.demand(state.named("Job", job.name())).map(as_promised);
-                demand.is_some_and(|it| is_eligible(state, &it) && state.fits(&it, Room::AtLeast(&Gone::new())))
+                let demand = state.demand(state.named("Job", job.name())).map(|it| as_promised(state, it));
+                demand.is_some_and(|it| {
+                    is_eligible(trace, state.at.max(at), &it) && state.fits(&it, Room::AtLeast(&Gone::new()))
+                })
             });
             findings.require(!is_idle || !reported.insert(job.uid()), at, job.name(), || {
                 format!("fits quota and nodes, but still waits at {deadline:.1?}")
@@ -33,28 +40,49 @@ pub fn check_idle(trace: &Trace, findings: &mut Findings) {
     }
 }
 
-/// A preemptor waits for the flavor and the number of Pods for which its victims are stopping.
-fn as_promised(demand: Demand) -> Demand {
-    let hold = demand.job.hold();
+/// A preemptor stays in its flavor while Pods are stopping whose nodes, quota or ResourceQuota it may need.
+fn as_promised<'a>(state: &State<'a>, demand: Demand<'a>) -> Demand<'a> {
+    let (hold, flavor) = (demand.job.hold(), held_flavor(demand.job));
     if hold.at("preempting") != true {
         return demand;
     }
-    Demand { flavor: hold.text("flavors.cpu"), min: hold.number("count").min(demand.max), ..demand }
+    let is_awaited = |pod: &Value| {
+        let shares_quota = |job: &Value| job.flavor() == flavor && state.queue_of(job).shares_quota_with(demand.queue);
+        hold.list("nodes").iter().any(|node| node == pod.node())
+            || state.all("Job").any(|job| job.uid() == pod.owner() && shares_quota(job))
+            || state.all("ResourceQuota").any(|it| [pod.namespace(), demand.job.namespace()] == [it.namespace(); 2])
+    };
+    let stopping = state.stopping();
+    let has_victims = state.all("Pod").any(|pod| stopping.contains(pod.uid()) && is_awaited(pod));
+    if has_victims { Demand { flavor, ..demand } } else { demand }
+}
+
+/// The Unix time by which the Job's back-off has ended.
+pub fn back_off_end(job: &Value) -> Option<i64> {
+    job.time("status.backOff.until").max(job.time("status.waiting.until")).map(|second| second + 1)
+}
+
+/// Whether all the indexes for which the Job has no quota are in their own back-off.
+fn indexes_back_off(trace: &Trace, at: Duration, job: &Value) -> bool {
+    let failed = trace
+        .pods_of(job)
+        .filter(|it| it.pod.text("status.phase") == "Failed" && !it.pod.is_preempted() && !trace.is_lost(it));
+    let recent = failed.filter(|it| (it.ended..it.ended + INDEX_BACK_OFF).contains(&at));
+    job.number("spec.backoffLimitPerIndex") > 0 && remaining(job) - job.admitted_pods() <= recent.count() as i64
 }
 
 /// Whether no back-off, stop policy or strict order excludes it.
-fn is_eligible(state: &State, &Demand { job, queue, .. }: &Demand) -> bool {
-    let place = |job: &Value| (-job.number("status.queue.priority"), job.number("status.queue.sequence"));
-    let is_ahead = |other: Demand| {
-        other.queue.name() == queue.name() && place(other.job) < place(job) && state.is_feasible(other.job)
-    };
-    let is_blocked = queue.text("spec.queueingStrategy") == "StrictFIFO" && state.demands().any(is_ahead);
+fn is_eligible(trace: &Trace, at: Duration, &Demand { job, queue, .. }: &Demand) -> bool {
+    let state = trace.state_at(at);
+    let is_blocked = state
+        .all("Job")
+        .any(|other| state.blocks(other, job) && state.demand(other).is_some_and(|it| !it.queue.is_null()));
     // The Pods of a deleted Job are charged to a queue that the state does not show.
     let has_orphans = || {
         let mut stopping = state.all("Pod").filter(|pod| pod.is_deleting());
         stopping.any(|pod| state.all("Job").all(|job| job.uid() != pod.owner()))
     };
-    let backs_off = job.has("status.backOff") || job.has("status.waiting.until");
+    let backs_off = back_off_end(job) > Some(unix_time(at)) || indexes_back_off(trace, at, job);
     !(queue.is_null() || queue.is_held() || backs_off || is_blocked || has_orphans())
 }
 

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use super::resource::Resource;
 use super::state::{Gone, State};
 use super::trace::Trace;
 use crate::object::Object;
@@ -22,7 +23,12 @@ pub fn check(trace: &Trace, findings: &mut Findings) {
     for period in samples.chunk_by(|a, b| a.0 == b.0).filter(|it| it.len() >= WARM_UP + MEASURED_AT_LEAST) {
         let (names, last) = &period[period.len() - 1];
         let queues = || names.iter().map(|name| last.named("ClusterQueue", name));
-        let used = |queue| period[WARM_UP..].iter().map(|(_, state)| state.used(queue, "", &Gone::new())).sum::<i64>();
+        let used = |queue| {
+            period[WARM_UP..]
+                .iter()
+                .map(|(_, state)| state.used(queue, Resource::Cpu.in_flavor(""), &Gone::new()))
+                .sum::<i64>()
+        };
         for queue in queues().filter(|_| names.len() > 1) {
             let share = used(queue) as f64 / queues().map(used).sum::<i64>() as f64;
             let due = queue.weight() as f64 / queues().map(Object::weight).sum::<i64>() as f64;

@@ -3,8 +3,11 @@
 
 use std::time::Duration;
 
+use serde_json::Value;
+
+use super::resource::Resource;
 use super::state::State;
-use super::trace::{PodTimes, Trace};
+use super::trace::{LAG, PodTimes, Trace};
 use crate::object::Object;
 use crate::record::Findings;
 
@@ -21,8 +24,9 @@ pub fn check(trace: &Trace, findings: &mut Findings) {
 fn problem(trace: &Trace, times: &PodTimes, findings: &mut Findings) -> Option<String> {
     let PodTimes { pod, job, created, .. } = *times;
     let (state, placed) = (trace.state_at(created), times.bound.unwrap_or(times.ended));
-    if pod.cpus() != job.number("status.queue.admission.requests.cpu") {
-        return Some(format!("requests {} CPUs, which is not what its Job is charged", pod.cpus()));
+    let charge = |it: &Resource| job.at("status.queue.admission.requests")[it.name()].number("");
+    if let Some(it) = Resource::ALL.into_iter().find(|it| it.of(pod) != charge(it)) {
+        return Some(format!("requests {} of {}, but its Job is charged {}", it.of(pod), it.name(), charge(&it)));
     }
     let suits = |state: &State| state.suits(state.named("Node", pod.node()), job.at("spec.template"), job.flavor());
     if times.bound.is_some() && !trace.during(Default::default(), placed).iter().rev().any(suits) {
@@ -33,9 +37,9 @@ fn problem(trace: &Trace, times: &PodTimes, findings: &mut Findings) -> Option<S
     let is_peer = |it: &&PodTimes| it.job.uid() == job.uid() && it.job.at(time) == job.at(time);
     let first = trace.pods.values().filter(is_peer).min_by_key(|it| it.created)?;
     let granted = if job.array_minimum() == Some(1) { created } else { first.created };
-    let has_quota =
-        state.all("ResourceQuota").any(|it| it.text("metadata.namespace") == pod.text("metadata.namespace"));
-    let granted = if has_quota { granted.saturating_sub(SHORTAGE_GRACE) } else { granted };
+    let earliest = granted.saturating_sub(SHORTAGE_GRACE);
+    let was_short = trace.during(earliest, granted).iter().any(|it| it.at < granted && has_full_quota(it, job));
+    let granted = if was_short { earliest } else { granted };
     let decided = times.unschedulable.map_or(placed, |(at, _)| at);
     // A Pod without a queue may take that room if it has a higher priority.
     let is_overtaken = trace.pods.values().any(|it| {
@@ -43,8 +47,18 @@ fn problem(trace: &Trace, times: &PodTimes, findings: &mut Findings) -> Option<S
         is_urgent && it.created <= decided && it.bound.unwrap_or(it.ended) >= granted
     });
     let waits_for_peers = state.runs_in_waves(&state.whole(first.job), job.flavor());
+    let has_lost_node = trace.turning_unready(granted, decided).any(|node| state.suits(node, pod, job.flavor()));
+    // The room was kept before the Job began to avoid a node.
+    let avoided = |at| {
+        let state = trace.state_at(at);
+        state.avoided(&state.whole(state.named("Job", job.name())))
+    };
+    let avoided_before = avoided(granted.saturating_sub(LAG));
+    let avoids_more = avoided(decided).iter().any(|node| !avoided_before.contains(node));
     if findings.exempts(!trace.is_exact, "binding: faults")
         || findings.exempts(trace.has_outside_change(granted, decided), "binding: outside change")
+        || findings.exempts(has_lost_node, "binding: node unready")
+        || findings.exempts(avoids_more, "binding: node avoided since")
         || findings.exempts(is_overtaken, "binding: overtaken")
         || findings.exempts(waits_for_peers, "binding: runs in waves")
     {
@@ -54,6 +68,16 @@ fn problem(trace: &Trace, times: &PodTimes, findings: &mut Findings) -> Option<S
         Some((_, message)) => Some(format!("is unschedulable, although its Job is admitted: {message}")),
         None => (placed > trace.deadline(created)).then(|| format!("has no node until {placed:.1?}")),
     }
+}
+
+/// Whether a ResourceQuota has no room for the Pods that the Job must create together.
+fn has_full_quota(state: &State, job: &Value) -> bool {
+    let needed = Resource::Cpu.per_pod(job) * if job.is_gang() { job.admitted_pods() } else { 1 };
+    state.all("ResourceQuota").filter(|it| it.namespace() == job.namespace()).any(|quota| {
+        let [used, hard] =
+            ["status.used", "spec.hard"].map(|path| quota.at(path).get("requests.cpu").map(|it| it.number("")));
+        hard.is_some_and(|hard| used.unwrap_or_default() + needed > hard)
+    })
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! The cluster at one revision, and how many Pods of a workload fit it. The workloads request only CPUs, and the Pods of
-//! a Job are alike, so that is a sum over nodes and needs no search.
+//! The cluster at one revision, and how many Pods of a workload fit it. The Pods of a Job are alike, so that is a sum
+//! over nodes and needs no search.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -7,11 +7,14 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use super::resource::{self, Resource, Slot, held_flavor};
 use crate::object::{Object, unix_time};
 
 const UNLIMITED: i64 = i32::MAX as i64;
 /// In seconds.
 const RESERVE_AFTER: i64 = 60;
+/// For how many seconds an interrupted gang keeps free nodes after it has returned its quota.
+const GANG_KEPT: i64 = 120;
 
 /// The UIDs of Pods and Jobs that are taken to have ended.
 pub type Gone<'a> = BTreeSet<&'a str>;
@@ -28,9 +31,11 @@ pub struct State<'a> {
 pub enum Room<'a> {
     /// Nothing runs, and no node is cordoned or unready.
     Empty,
+    /// The same without the unready nodes.
+    Surviving,
     /// Nothing is held.
     AtMost(&'a Gone<'a>),
-    /// Whatever may be held is.
+    /// Whatever may be held is, and the Job uses no node that it may be avoiding.
     AtLeast(&'a Gone<'a>),
 }
 
@@ -49,12 +54,21 @@ pub struct Demand<'a> {
 }
 
 impl<'a> Demand<'a> {
+    pub fn charged(&self) -> impl Iterator<Item = Resource> {
+        resource::charged(self.queue, self.pod)
+    }
+
+    /// How many of its Pods fit these amounts.
+    fn within(&self, free: impl Fn(Resource) -> i64) -> i64 {
+        resource::requested(self.pod).map(|it| free(it).max(0) / it.of(self.pod)).min().unwrap_or(UNLIMITED)
+    }
+
     /// The empty name stands for any node and no quota.
     pub fn flavors(&self) -> Vec<&'a str> {
-        let listed = self.queue.at("spec.resourceGroups")[0].list("flavors");
+        let listed = Vec::from_iter(resource::flavors(self.queue));
         match self.flavor {
-            _ if listed.is_empty() => vec![""],
-            "" => listed.iter().map(|flavor| flavor.text("name")).collect(),
+            _ if listed.is_empty() || self.charged().next().is_none() => vec![""],
+            "" => listed,
             admitted => vec![admitted],
         }
     }
@@ -75,6 +89,12 @@ impl<'a> State<'a> {
     pub fn set(&mut self, kind: &'static str, objects: impl Iterator<Item = &'a Value>) {
         let is_current = |it: &&Value| if kind == "Job" { it.result().is_none() } else { it.is_live() };
         self.objects.insert(kind, objects.filter(is_current).collect());
+    }
+
+    /// Adds the object, or replaces its other version.
+    pub fn put(&mut self, kind: &'static str, object: &'a Value) {
+        let objects = self.all(kind).filter(|it| it.uid() != object.uid()).chain([object]).collect();
+        self.objects.insert(kind, objects);
     }
 
     pub fn all(&self, kind: &'static str) -> impl Iterator<Item = &'a Value> {
@@ -109,8 +129,7 @@ impl<'a> State<'a> {
 
     /// All that a queued Job can still run at once, as if it had no quota.
     pub fn whole(&self, job: &'a Value) -> Demand<'a> {
-        let remaining = job.at("spec.completions").as_i64().unwrap_or(UNLIMITED) - job.number("status.succeeded");
-        let max = remaining.min(job.number("spec.parallelism"));
+        let max = remaining(job).min(job.number("spec.parallelism"));
         let min = job.array_minimum().unwrap_or(max).min(max);
         Demand { job, pod: job.at("spec.template"), queue: self.queue_of(job), flavor: "", min, max }
     }
@@ -134,9 +153,19 @@ impl<'a> State<'a> {
         self.all("Job").filter_map(|job| self.demand(job))
     }
 
-    /// Whether the Job could run if it were alone.
+    /// Whether the Job could run if it were alone on the nodes that are ready.
     pub fn is_feasible(&self, job: &'a Value) -> bool {
-        self.fits(&self.whole(job), Room::Empty)
+        self.fits(&self.whole(job), Room::Surviving)
+    }
+
+    /// Whether the Job keeps the later Jobs of a strict queue waiting. It does so also while it waits for an unready node.
+    pub fn blocks(&self, job: &'a Value, later: &Value) -> bool {
+        let place = |job: &Value| (-job.number("status.queue.priority"), job.number("status.queue.sequence"));
+        let queue = self.queue_of(job);
+        queue.text("spec.queueingStrategy") == "StrictFIFO"
+            && queue.name() == later.text("status.queue.name")
+            && place(job) < place(later)
+            && self.fits(&self.whole(job), Room::Empty)
     }
 
     pub fn fits(&self, demand: &Demand, room: Room) -> bool {
@@ -155,7 +184,8 @@ impl<'a> State<'a> {
             nodes *= if self.runs_in_waves(demand, flavor) { demand.min } else { 1 };
             namespace *= demand.min;
         }
-        (self.free_quota(demand, flavor, room) / demand.pod.cpus().max(1)).min(nodes).min(namespace).min(demand.max)
+        let quota = demand.within(|resource| self.free_quota(demand, resource.in_flavor(flavor), room));
+        quota.min(nodes).min(namespace).min(demand.max)
     }
 
     pub fn runs_in_waves(&self, demand: &Demand, flavor: &str) -> bool {
@@ -163,21 +193,20 @@ impl<'a> State<'a> {
         is_plain && self.fitting_nodes(demand, flavor, Room::Empty) < demand.min
     }
 
-    /// The CPUs that a queue has granted in a flavor.
-    pub fn used(&self, queue: &Value, flavor: &str, gone: &Gone) -> i64 {
+    /// What the admitted Jobs of a queue request.
+    pub fn used(&self, queue: &Value, slot: Slot, gone: &Gone) -> i64 {
         let charge = |job: &Value| {
             let returned = self.pods_of(job).filter(|pod| gone.contains(pod.uid()) && job.array_minimum().is_some());
-            (job.admitted_pods() - returned.count() as i64) * job.at("spec.template").cpus()
+            (job.admitted_pods() - returned.count() as i64) * slot.resource.per_pod(job)
         };
-        self.holders(queue, flavor, gone).map(charge).sum()
+        self.holders(queue, slot.flavor, gone).map(charge).sum()
     }
 
     /// The same without the Pods of arrays that have ended, whose quota is about to be returned.
-    pub fn used_at_least(&self, queue: &Value, flavor: &str, gone: &Gone) -> i64 {
-        let arrays = self.holders(queue, flavor, gone).filter(|job| job.array_minimum().is_some());
-        let ended =
-            |job: &Value| (job.admitted_pods() - self.pods_of(job).count() as i64) * job.at("spec.template").cpus();
-        self.used(queue, flavor, gone) - arrays.map(ended).sum::<i64>()
+    pub fn used_at_least(&self, queue: &Value, slot: Slot, gone: &Gone) -> i64 {
+        let arrays = self.holders(queue, slot.flavor, gone).filter(|job| job.array_minimum().is_some());
+        let ended = |job: &Value| (job.admitted_pods() - self.pods_of(job).count() as i64) * slot.resource.per_pod(job);
+        self.used(queue, slot, gone) - arrays.map(ended).sum::<i64>()
     }
 
     fn holders(&self, queue: &Value, flavor: &str, gone: &Gone) -> impl Iterator<Item = &'a Value> {
@@ -185,43 +214,44 @@ impl<'a> State<'a> {
         jobs.filter(move |job| (flavor.is_empty() || job.flavor() == flavor) && !gone.contains(job.uid()))
     }
 
-    fn free_quota(&self, demand: &Demand, flavor: &str, room: Room) -> i64 {
-        let quota = demand.queue.quota(flavor);
+    fn free_quota(&self, demand: &Demand, slot: Slot, room: Room) -> i64 {
+        let quota = slot.quota(demand.queue);
         if quota.is_null() {
             return UNLIMITED;
         }
         let unused = |queue: &Value| {
-            let nominal = queue.quota(flavor).number("nominalQuota");
+            let nominal = slot.nominal(queue);
             match room {
-                Room::Empty => nominal,
-                Room::AtMost(gone) => nominal - self.used_at_least(queue, flavor, gone),
+                _ if !slot.resource.is_charged_by(queue) => 0,
+                Room::Empty | Room::Surviving => nominal,
+                Room::AtMost(gone) => nominal - self.used_at_least(queue, slot, gone),
                 Room::AtLeast(gone) => {
-                    let unused = nominal - self.used(queue, flavor, gone) - self.held_quota(queue, flavor, demand);
+                    let unused = nominal - self.used(queue, slot, gone) - self.held_quota(queue, slot, demand);
                     if queue.is_held() { unused.min(0) } else { unused }
                 }
             }
         };
         let limit = if quota.has("borrowingLimit") { quota.number("borrowingLimit") } else { UNLIMITED };
         let (own, shared) = (unused(demand.queue), self.cohort(demand.queue).map(unused).sum::<i64>());
-        let [in_queue, in_cohort] =
-            if matches!(room, Room::AtLeast(_)) { self.reserved(demand, flavor) } else { [0, 0] };
+        let [in_queue, in_cohort] = if matches!(room, Room::AtLeast(_)) { self.reserved(demand, slot) } else { [0, 0] };
         ((shared - in_cohort).max(own).min(shared).min(own + limit) - in_queue).max(0)
     }
 
-    /// A reservation of quota alone is not stored. These are the most CPUs that one may keep from this workload: for a Job
+    /// A reservation of quota alone is not stored. This is the most that one may keep from this workload: for a Job
     /// of its queue that has waited long, and against borrowing for a Job of another queue.
-    fn reserved(&self, demand: &Demand, flavor: &str) -> [i64; 2] {
+    fn reserved(&self, demand: &Demand, slot: Slot) -> [i64; 2] {
         let mut reserved = [0, 0];
         for other in self.others(demand).filter_map(|job| self.demand(job)) {
             let is_foreign = other.queue.name() != demand.queue.name();
             if (is_foreign || self.may_reserve(other.job))
                 && other.job.hold().is_null()
                 && other.queue.shares_quota_with(demand.queue)
-                && other.flavors().contains(&flavor)
-                && self.fitting(&other, flavor, Room::Empty) >= other.min
+                && other.flavors().contains(&slot.flavor)
+                && slot.resource.is_charged_by(other.queue)
+                && self.fitting(&other, slot.flavor, Room::Empty) >= other.min
             {
                 let most = &mut reserved[usize::from(is_foreign)];
-                *most = (*most).max(other.min * other.pod.cpus());
+                *most = (*most).max(other.min * slot.resource.of(other.pod));
             }
         }
         reserved
@@ -231,11 +261,11 @@ impl<'a> State<'a> {
         job.time("metadata.creationTimestamp").is_some_and(|created| created + RESERVE_AFTER <= unix_time(self.at))
     }
 
-    /// The most CPUs of a queue's quota that are held for other workloads than this one.
-    pub fn held_quota(&self, queue: &Value, flavor: &str, demand: &Demand) -> i64 {
+    /// The most of a queue's quota that is held for other workloads than this one.
+    pub fn held_quota(&self, queue: &Value, slot: Slot, demand: &Demand) -> i64 {
         let held = |job: &'a Value| {
-            let stored = job.hold().number("count") * i64::from(job.hold().text("flavors.cpu") == flavor);
-            (stored + self.unstored_hold(job) * i64::from(job.flavor() == flavor)) * job.at("spec.template").cpus()
+            let stored = job.hold().number("count") * i64::from(held_flavor(job) == slot.flavor);
+            (stored + self.unstored_hold(job) * i64::from(job.flavor() == slot.flavor)) * slot.resource.per_pod(job)
         };
         self.others(demand).filter(|job| job.text("status.queue.name") == queue.name()).map(held).sum()
     }
@@ -252,34 +282,80 @@ impl<'a> State<'a> {
 
     fn staying(&self, room: Room) -> impl Iterator<Item = &'a Value> {
         self.all("Pod").filter(move |pod| match room {
-            Room::Empty => false,
+            Room::Empty | Room::Surviving => false,
             Room::AtMost(gone) | Room::AtLeast(gone) => !gone.contains(pod.uid()),
         })
     }
 
-    /// The CPUs that another Job may hold without a bound Pod: for its admission, and for its `status.queue.hold`.
+    /// For how many unbound Pods another Job may hold room: for its admission, and for its `status.queue.hold`.
     fn held(&self, job: &'a Value, room: Room) -> [i64; 2] {
         let Room::AtLeast(gone) = room else { return [0, 0] };
         let is_array = job.array_minimum() == Some(1);
         let bound = self.pods_of(job).filter(|pod| !pod.node().is_empty() && (is_array || !gone.contains(pod.uid())));
         let missing = if gone.contains(job.uid()) { 0 } else { (job.admitted_pods() - bound.count() as i64).max(0) };
         [missing + self.unstored_hold(job), job.hold().number("count")]
-            .map(|pods| pods * job.at("spec.template").cpus())
     }
 
     fn fitting_namespace(&self, demand: &Demand, room: Room) -> i64 {
         let is_local = |it: &&Value| it.namespace() == demand.job.namespace();
         let fitting = self.all("ResourceQuota").filter(is_local).filter_map(|quota| {
             let hard = quota.at("spec.hard").get("requests.cpu")?.number("");
-            let held = self.others(demand).filter(is_local).flat_map(|job| self.held(job, room));
+            let held = self
+                .others(demand)
+                .filter(is_local)
+                .flat_map(|job| self.held(job, room).map(|pods| pods * Resource::Cpu.per_pod(job)));
             let used: i64 = self.staying(room).filter(is_local).map(Object::cpus).chain(held).sum();
             Some((hard - used).max(0) / demand.pod.cpus().max(1))
         });
         fitting.min().unwrap_or(UNLIMITED)
     }
 
+    /// For how many Pods a gang may keep free room, because it has lost a node.
+    fn kept_for_gang(&self, job: &'a Value, room: Room) -> i64 {
+        let other_causes =
+            ["", "Preempted", "ClusterQueueStopped", "LocalQueueStopped", "FailedCreate", "PodsReadyTimeout"];
+        if !matches!(room, Room::AtLeast(_))
+            || !job.is_gang()
+            || other_causes.contains(&job.text("status.queue.eviction.reason"))
+        {
+            return 0;
+        }
+        let returned =
+            job.list("status.conditions").iter().find(|it| it["type"] == "Admitted" && it["status"] == "False");
+        let has_expired =
+            returned.and_then(|it| it.time("lastTransitionTime")).is_some_and(|at| at + GANG_KEPT < unix_time(self.at));
+        if has_expired { 0 } else { self.whole(job).max }
+    }
+
+    /// The most nodes that the Job excludes. It excludes none that it cannot do without.
+    pub fn avoided<'d>(&self, demand: &Demand<'d>) -> Vec<&'d str> {
+        let is_strict = demand.job.at("status.avoidance.strict") == true;
+        let names = |with_suspects: bool| {
+            let is_suspect = |it: &Value| it.number("expirations") > 0 || (with_suspects && it.number("failures") > 0);
+            let entries = demand.job.list("status.avoidance.nodes").iter();
+            Vec::from_iter(
+                entries.filter(|it| it.has("avoidedUntil") || (is_strict && is_suspect(it))).map(|it| it.text("name")),
+            )
+        };
+        let in_any_flavor = Demand { flavor: "", ..*demand };
+        [names(true), names(false)]
+            .into_iter()
+            .find(|it| it.is_empty() || self.fits_without(&in_any_flavor, it))
+            .unwrap_or_default()
+    }
+
+    /// Whether the other usable nodes would fit it if they were empty.
+    pub fn fits_without(&self, demand: &Demand, excluded: &[&str]) -> bool {
+        demand.flavors().into_iter().any(|flavor| {
+            let others = self.all("Node").filter(|node| is_usable(node) && !excluded.contains(&node.name()));
+            let suitable = others.filter(|node| self.suits(node, demand.pod, flavor));
+            suitable.map(|node| demand.within(|it| it.allocatable(node))).sum::<i64>() >= demand.min
+        })
+    }
+
     fn fitting_nodes(&self, demand: &Demand, flavor: &str, room: Room) -> i64 {
-        let holders: Vec<_> = self.others(demand).map(|job| (job, self.held(job, room))).collect();
+        let holders = self.others(demand).map(|job| (job, self.held(job, room), self.kept_for_gang(job, room)));
+        let holders = Vec::from_iter(holders.filter(|(_, held, kept)| *held != [0, 0] || *kept > 0));
         let fitting = |node: &Value| {
             let name = node.name();
             let is_nominated = |pod: &Value| {
@@ -287,16 +363,27 @@ impl<'a> State<'a> {
                     && pod.text("status.nominatedNodeName") == name
                     && pod.owner() != demand.job.uid()
             };
-            let pods = self.staying(room).filter(|pod| pod.node() == name || is_nominated(pod));
-            let held = holders.iter().map(|&(job, [admitted, waiting])| {
-                admitted * i64::from(admitted > 0 && self.suits(node, job.at("spec.template"), job.flavor()))
-                    + waiting * i64::from(job.hold().list("nodes").iter().any(|held| held == name))
-            });
-            let used: i64 = pods.map(Object::cpus).chain(held).sum();
-            (node.number("status.allocatable.cpu") - used).max(0) / demand.pod.cpus().max(1)
+            let pods = Vec::from_iter(self.staying(room).filter(|pod| pod.node() == name || is_nominated(pod)));
+            let held = Vec::from_iter(holders.iter().map(|&(job, [admitted, waiting], kept)| {
+                let suits = |flavor: &str| self.suits(node, job.at("spec.template"), flavor);
+                let admitted = admitted * i64::from(suits(job.flavor()));
+                let kept = kept * i64::from(kept > 0 && self.whole(job).flavors().into_iter().any(suits));
+                (
+                    job,
+                    admitted.max(kept) + waiting * i64::from(job.hold().list("nodes").iter().any(|held| held == name)),
+                )
+            }));
+            demand.within(|resource| {
+                let held = held.iter().map(|(job, pods)| pods * resource.per_pod(job));
+                resource.allocatable(node) - pods.iter().map(|pod| resource.of(pod)).chain(held).sum::<i64>()
+            })
         };
-        let is_usable = |node: &Value| node.at("spec.unschedulable") != true && node.condition("Ready").is_some();
-        let nodes = self.all("Node").filter(|node| matches!(room, Room::Empty) || is_usable(node));
+        let avoided = if matches!(room, Room::AtLeast(_)) { self.avoided(demand) } else { Vec::new() };
+        let nodes = self.all("Node").filter(|node| match room {
+            Room::Empty => true,
+            Room::Surviving => node.condition("Ready").is_some(),
+            Room::AtMost(_) | Room::AtLeast(_) => is_usable(node) && !avoided.contains(&node.name()),
+        });
         nodes.filter(|node| self.suits(node, demand.pod, flavor)).map(fitting).sum()
     }
 
@@ -323,4 +410,14 @@ impl<'a> State<'a> {
             && node.list("spec.taints").iter().all(is_tolerated)
             && claims.all(is_reachable)
     }
+}
+
+/// The completions that have neither succeeded nor failed for good.
+pub fn remaining(job: &Value) -> i64 {
+    let settled = job.number("status.succeeded") + job.indexes("status.failedIndexes").len() as i64;
+    job.at("spec.completions").as_i64().unwrap_or(UNLIMITED) - settled
+}
+
+fn is_usable(node: &Value) -> bool {
+    node.at("spec.unschedulable") != true && node.condition("Ready").is_some()
 }

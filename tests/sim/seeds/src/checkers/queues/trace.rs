@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use super::outages::{self, Outage};
 use super::state::{Gone, State};
 use crate::checkers::replay::{Step, Write, replay};
 use crate::object::Object;
@@ -25,9 +26,10 @@ pub struct Trace<'a> {
     /// By UID.
     pub pods: BTreeMap<&'a str, PodTimes<'a>>,
     pub victims: Vec<Victim<'a>>,
-    /// There is no fault other than restarts of the only server, so no informer lags.
+    /// There is no fault other than failing hosts of nodes and restarts of the only server, so no informer lags.
     pub is_exact: bool,
-    restarts: Vec<Duration>,
+    pub restarts: Vec<Duration>,
+    pub outages: Vec<Outage<'a>>,
 }
 
 pub struct PodTimes<'a> {
@@ -44,6 +46,14 @@ pub struct PodTimes<'a> {
     pub ended: Duration,
     /// The scheduler's first message that it does not fit.
     pub unschedulable: Option<(Duration, &'a str)>,
+}
+
+impl PodTimes<'_> {
+    /// Whether its program exited with an error before anything stopped it.
+    pub fn has_failed_by_itself(&self) -> bool {
+        self.pod.at("status.containerStatuses")[0].number("state.terminated.exitCode") == 1
+            && self.deleted.is_none_or(|at| at > self.ended)
+    }
 }
 
 /// What can only be preempted together: a Job, a gang, or else one Pod.
@@ -74,7 +84,8 @@ impl<'a> Trace<'a> {
             }
         }
         let (states, pods, victims) = (vec![State::default()], BTreeMap::new(), Vec::new());
-        let mut trace = Trace { record, branch, states, pods, victims, is_exact, restarts };
+        let mut trace =
+            Trace { record, branch, states, pods, victims, is_exact, restarts, outages: outages::of(record) };
         replay(branch, |step| {
             if step.all("ClusterQueue").next().is_some() {
                 trace.follow(step);
@@ -155,6 +166,19 @@ impl<'a> Trace<'a> {
                 self.victims.push(Victim { key, at, job, pods: vec![pod], loses_admission: false, states });
             }
         }
+    }
+
+    pub fn pods_of(&self, job: &Value) -> impl Iterator<Item = &PodTimes<'a>> {
+        let uid = job.uid();
+        self.pods.values().filter(move |it| it.pod.owner() == uid)
+    }
+
+    /// The nodes that were ready at some point in this period, and unready at a later one.
+    pub fn turning_unready(&self, from: Duration, to: Duration) -> impl Iterator<Item = &'a Value> {
+        self.during(from.saturating_sub(LAG), to).windows(2).flat_map(|pair| {
+            let ready = pair[0].all("Node").filter(|node| node.condition("Ready").is_some());
+            ready.filter(|node| pair[1].named("Node", node.name()).condition("Ready").is_none())
+        })
     }
 
     fn index_at(&self, at: Duration) -> usize {

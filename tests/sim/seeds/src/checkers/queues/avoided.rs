@@ -1,0 +1,37 @@
+//! If another node could fit it, a Pod is not placed on a node that its Job avoids, and the first retry of a one-Pod Job is
+//! not placed where the Job failed. `idle` and `finishes` check that no Job avoids the only nodes that fit it.
+
+use super::state::{Demand, State};
+use super::trace::{PodTimes, REACTION, Trace};
+use crate::object::Object;
+use crate::record::Findings;
+
+pub fn check(trace: &Trace, findings: &mut Findings) {
+    for times in trace.pods.values().filter(|it| it.job.at("spec.avoidFailedNodes") != false) {
+        let entries = times.job.list("status.avoidance.nodes").iter().filter(|it| it.has("avoidedUntil"));
+        let avoided = Vec::from_iter(entries.map(|it| it.text("name")).chain(failed_node(trace, times)));
+        let Some(bound) = times.bound.filter(|_| !avoided.is_empty()) else { continue };
+        let has_choice = |state: &State| {
+            state.fits_without(&Demand { flavor: times.job.flavor(), ..state.whole(times.job) }, &avoided)
+        };
+        let states = trace.during(times.created.saturating_sub(REACTION), bound);
+        if findings.exempts(!trace.is_exact, "faults")
+            || findings.exempts(!states.iter().all(has_choice), "no other node")
+        {
+            continue;
+        }
+        findings.require(!avoided.contains(&times.pod.node()), bound, times.key, || {
+            format!("is placed on {}, where its Job has failed, although another node could fit it", times.pod.node())
+        });
+    }
+}
+
+/// Where the program of a one-Pod Job failed, if this Pod is its second.
+fn failed_node<'a>(trace: &Trace<'a>, retry: &PodTimes) -> Option<&'a str> {
+    if retry.job.number("spec.completions") != 1 {
+        return None;
+    }
+    let earlier = Vec::from_iter(trace.pods_of(retry.job).filter(|it| it.created < retry.created));
+    let [first] = earlier[..] else { return None };
+    first.has_failed_by_itself().then(|| first.pod.node())
+}
