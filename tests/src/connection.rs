@@ -103,17 +103,29 @@ pub struct Request {
     path: String,
     content_type: &'static str,
     body: Bytes,
+    user: Option<String>,
 }
 
 impl Request {
     pub fn get(path: &str) -> Request {
-        Request { method: "GET", path: path.to_owned(), content_type: "application/json", body: Bytes::new() }
+        Request {
+            method: "GET",
+            path: path.to_owned(),
+            content_type: "application/json",
+            body: Bytes::new(),
+            user: None,
+        }
     }
 
     /// The body of a `PATCH` is a JSON merge patch.
     pub fn write(method: &'static str, path: &str, body: &Value) -> Request {
         let content_type = if method == "PATCH" { "application/merge-patch+json" } else { "application/json" };
-        Request { method, path: path.to_owned(), content_type, body: body.to_string().into() }
+        Request { method, path: path.to_owned(), content_type, body: body.to_string().into(), user: None }
+    }
+
+    /// Impersonates an administrator with this name, if there is one.
+    pub fn by_admin(self, user: Option<&str>) -> Request {
+        Request { user: user.map(str::to_owned), ..self }
     }
 
     fn line(&self) -> String {
@@ -127,6 +139,9 @@ impl Request {
     async fn send_once(&self, target: &Target) -> Result<http::Response<Body>, Error> {
         let mut request = http::Request::builder().method(self.method).uri(&self.path);
         request = request.header("content-type", self.content_type).header("accept", "application/json, */*");
+        if let Some(user) = &self.user {
+            request = request.header("impersonate-user", user).header("impersonate-group", "system:masters");
+        }
         if let Some(token) = &target.token {
             request = request.header("authorization", format!("Bearer {token}"));
         }

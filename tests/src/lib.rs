@@ -17,6 +17,7 @@ pub mod jobs;
 pub mod joining;
 pub mod members;
 pub mod netns;
+pub mod node_faults;
 pub mod objects;
 pub mod patience;
 pub mod peers;

@@ -16,7 +16,7 @@ use crate::host::{Host, Role};
 use crate::observe::LOG_FILTER;
 use crate::plan::{NODES_SERVER, Settings, Victim};
 use crate::record::{Event, Journal};
-use crate::workload::contention::NODES;
+use crate::workload::contention::{GIB_PER_CPU, NODES};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long after the last fault a daemon may take to be ready, or a command to succeed.
@@ -154,8 +154,9 @@ impl Cluster {
         let line = match role {
             Role::Node if self.settings.queues.is_some() => {
                 let (.., cpus) = NODES.iter().find(|node| node.0 == name).expect("the table has every node");
-                // A simulated node has 64 CPUs.
-                format!("agent --runtime simulated --node-name {name} --node-ip {ip} --reserve cpu={}", 64 - cpus)
+                // A simulated node has 64 CPUs and 256 GiB.
+                let reserve = format!("cpu={},memory={}Gi", 64 - cpus, 256 - GIB_PER_CPU * cpus);
+                format!("agent --runtime simulated --node-name {name} --node-ip {ip} --reserve {reserve}")
             }
             Role::Node => {
                 format!("agent --runtime simulated --node-name {name} --node-ip {ip}")
@@ -166,7 +167,7 @@ impl Cluster {
             _ => format!("store --name {name} --pki-dir {pki} --listen-client {ip}:2379 --listen-peer {ip}:2380"),
         };
         host.args = line.split(' ').chain(flags.split_whitespace()).map(str::to_owned).collect();
-        host.role = role;
+        (host.role, host.reads_faults) = (role, role == Role::Node && self.settings.has_node_faults);
     }
 
     /// Makes a spare host a member.
@@ -264,7 +265,7 @@ impl Cluster {
     pub fn publish(&self) {
         let describe = |hosts: Vec<usize>| hosts.into_iter().map(|index| self.server(index));
         let node = |Server { name, log, .. }| Node { name, log };
-        let nodes = describe(self.with_role(&[Role::Node])).map(node).collect();
+        let nodes = describe(self.all().skip(self.hosts.len() - self.settings.nodes).collect()).map(node).collect();
         self.endpoints.set(describe(self.members()).collect(), nodes);
     }
 }

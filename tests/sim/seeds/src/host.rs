@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use libc::{SIGABRT, SIGCONT, SIGKILL, SIGSTOP, SIGTERM};
 use tests::cluster::Daemon;
+use tests::node_faults::FaultFile;
 use tests::patience::seconds;
 use tests::process::binary;
 use tests::sim::{self, Machine};
@@ -71,6 +72,8 @@ pub struct Host {
     /// `FAILPOINTS` for the next start only.
     pub failpoint: Option<String>,
     pub loses_power_at_failpoint: bool,
+    /// Whether its agent reads [`Host::faults`].
+    pub reads_faults: bool,
     /// How often its daemon has ended.
     pub exits: usize,
     journal: Journal,
@@ -98,6 +101,10 @@ impl Host {
 
     pub fn machine(&self) -> Machine {
         Machine::at(&self.data_dir)
+    }
+
+    pub fn faults(&self) -> FaultFile {
+        FaultFile::of(&self.data_dir)
     }
 
     pub fn url(&self, port: u16) -> String {
@@ -165,6 +172,7 @@ impl Host {
         let mut command = Command::new(binary("raftsman"));
         command.args(&self.args).arg("--data-dir").arg(&self.data_dir).envs(env.iter().cloned());
         command.envs(self.failpoint.take().map(|failpoint| ("FAILPOINTS", failpoint)));
+        command.envs(self.reads_faults.then(|| self.faults().env()));
         let log_start = fs::metadata(self.log_path()).map_or(0, |log| log.len() as usize);
         let daemon = Daemon::launch(self.data_dir.parent().expect("it is in the root"), &self.name, command);
         let had_full_disk = self.conditions.iter().any(|condition| matches!(condition, Condition::FreeSpace(_)));

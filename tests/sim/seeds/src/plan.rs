@@ -7,6 +7,7 @@ use ::tests::dice::Dice;
 use ::tests::patience::seconds;
 use serde::{Deserialize, Serialize};
 
+use crate::workload::contention::{Memory, Mix};
 use crate::workload::{self, Action, contention, repairs};
 
 /// The seeds from this one on stress queues.
@@ -56,6 +57,8 @@ pub struct Settings {
     /// Until then, the cluster version is held at 1.
     pub upgrade_at: Option<Duration>,
     pub queues: Option<QueueSeed>,
+    /// Whether the hosts of nodes fail, with their containers.
+    pub has_node_faults: bool,
     pub endless: Option<Endless>,
     /// Whether the work for the checker `progress` runs.
     pub has_probes: bool,
@@ -177,6 +180,10 @@ pub enum Kind {
     Lag,
     Replacement,
     Restore,
+    BrokenNode,
+    NodeCrash,
+    NodeReboot,
+    NodeLoss,
 }
 
 use Kind::*;
@@ -203,7 +210,7 @@ impl Plan {
             Family::Queues => Settings::of_queue_seed(seed),
             Family::Pipelines => return Plan::of_pipeline_seed(seed, rng),
         };
-        let Settings { duration, nodes, queues, .. } = settings;
+        let Settings { duration, nodes, queues, has_node_faults, .. } = settings;
         let mut faults = if matches!(queues, None | Some(Faults)) { all_faults(rng, &settings) } else { Vec::new() };
         // The registration of an old API server outlasts it by 15 s.
         let upgraded = settings.upgrade_at.map_or(Duration::ZERO, |at| at + seconds(20));
@@ -211,10 +218,20 @@ impl Plan {
             None if nodes == 0 => Vec::new(),
             None => workload::generate(rng, duration, nodes, upgraded),
             Some(Weights) => contention::weighted(rng, duration),
-            Some(kind) => contention::mixed(rng, duration, matches!(kind, Changes | Faults)),
+            Some(kind) => {
+                let mix = Mix {
+                    has_outside_changes: matches!(kind, Changes | Faults),
+                    has_node_faults,
+                    memory: Memory::of_seed(seed),
+                };
+                contention::mixed(rng, duration, mix)
+            }
         };
         if queues == Some(Failover) {
             faults = failovers(rng, &actions);
+        }
+        if has_node_faults {
+            faults.extend(node_faults(rng, &settings));
         }
         // This half is independent of the digits, which decide the kind of a seed.
         if nodes > 0 && seed.count_ones() % 2 == 1 {
@@ -229,7 +246,14 @@ impl Plan {
     /// One seed in four has three servers. In the others, the controllers' leader changes by a restart of the only one.
     fn of_pipeline_seed(seed: u64, rng: &mut Dice) -> Plan {
         let servers = if seed.is_multiple_of(4) { 3 } else { 1 };
-        let settings = Settings { servers, nodes: 1, queues: None, ..Settings::of_queue_seed(seed) };
+        let settings = Settings {
+            servers,
+            nodes: 1,
+            queues: None,
+            has_node_faults: false,
+            duration: seconds(40),
+            ..Settings::of_queue_seed(seed)
+        };
         let actions = repairs::generate(rng, settings.duration);
         let mut faults = failovers(rng, &actions);
         for (_, it) in faults.iter_mut().filter(|_| servers > 1) {
@@ -283,18 +307,21 @@ impl Settings {
             certificate_lifetime: (nodes > 0 && endless.is_none() && rng.roll(6) == 0).then_some(duration),
             upgrade_at: (endless.is_none() && rng.roll(8) == 0).then(|| rng.millis(3_000..12_000)),
             queues: None,
+            has_node_faults: false,
             endless,
             has_probes: nodes > 0,
         }
     }
 
-    /// The last digit decides the kind.
+    /// The last digit decides the kind, and the one before it whether nodes fail.
     fn of_queue_seed(seed: u64) -> Settings {
         let kinds =
             [Undisturbed, Failover, Changes, Weights, Faults, Undisturbed, Failover, Changes, Undisturbed, Faults];
         let kind = kinds[(seed % 10) as usize];
+        let has_node_faults = kind != Weights && seed / 10 % 10 >= 4;
         Settings {
-            duration: seconds(40),
+            // Node faults make work run twice.
+            duration: seconds(if has_node_faults { 30 } else { 40 }),
             servers: if kind == Faults { 3 } else { 1 },
             nodes: contention::NODES.len(),
             snapshot_count: 500,
@@ -302,6 +329,7 @@ impl Settings {
             certificate_lifetime: None,
             upgrade_at: None,
             queues: Some(kind),
+            has_node_faults,
             endless: None,
             has_probes: false,
         }
@@ -331,6 +359,22 @@ fn failovers(rng: &mut Dice, actions: &[(Duration, Action)]) -> Vec<(Duration, F
         (pick(rng, &arrivals) + rng.millis(0..delay), fault(rng, kind, Servers, 10..500))
     };
     [4..12, 22..34].map(restart).to_vec()
+}
+
+/// Two outages, and in half of the seeds a broken node. A loss comes first, because it takes 20 s to notice.
+fn node_faults(rng: &mut Dice, settings: &Settings) -> Vec<(Duration, Fault)> {
+    // A restore waits for every node.
+    let first = if settings.servers == 1 && rng.roll(3) == 0 { NodeLoss } else { NodeCrash };
+    let second = pick(rng, &[NodeCrash, NodeReboot, NodeReboot]);
+    let at = rng.millis(3_000..16_000);
+    let mut faults = vec![
+        (at, fault(rng, first, Node, 1_000..8_000)),
+        (at + rng.millis(0..18_000), fault(rng, second, Node, 1_000..8_000)),
+    ];
+    if rng.roll(2) == 0 {
+        faults.push((rng.millis(0..15_000), fault(rng, BrokenNode, Node, 10_000..30_000)));
+    }
+    faults
 }
 
 fn fault(rng: &mut Dice, kind: Kind, target: Target, millis: std::ops::Range<u64>) -> Fault {

@@ -213,6 +213,19 @@ pub struct Entry {
     pub event: Event,
 }
 
+/// What happens to the host of a node.
+#[derive(Clone, Copy, Debug, PartialEq, serde::Serialize, serde::Deserialize)]
+pub enum NodeFault {
+    /// Each container that starts exits with 1 after 100 ms.
+    FailsPods,
+    /// It loses power, and is soon back.
+    Crash,
+    /// It shuts down cleanly, and is soon back.
+    Reboot,
+    /// It loses power, and never returns.
+    Vanish,
+}
+
 /// `machine` is the name of a server or node.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Event {
@@ -220,6 +233,21 @@ pub enum Event {
     Fault {
         kind: &'static str,
         detail: String,
+    },
+    /// A node's fault has begun. Except with `FailsPods`, its containers have just ended.
+    NodeFault {
+        node: String,
+        fault: NodeFault,
+    },
+    /// That fault is over: new containers work, or the agent is ready again.
+    NodeRecovered {
+        node: String,
+        fault: NodeFault,
+    },
+    /// This Pod exits with 1 within 500 ms, because a member of its gang was on a `node` that went down.
+    PeerLost {
+        pod_uid: String,
+        node: String,
     },
     /// A daemon or command has failed, and no fault explains it.
     Broken {

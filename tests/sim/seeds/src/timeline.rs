@@ -14,6 +14,9 @@ pub fn lines(record: &Record, violations: &[Violation], shows_queues: bool) -> V
     for entry in &record.journal {
         let line = match &entry.event {
             Event::Fault { kind, detail } => (entry.at, format!("fault   {kind}: {}", detail.trim_end())),
+            Event::NodeFault { node, fault } => (entry.at, format!("fault   {fault:?} of {node}")),
+            Event::NodeRecovered { node, fault } => (entry.at, format!("        {node} has recovered from {fault:?}")),
+            Event::PeerLost { pod_uid, node } => (entry.at, format!("fault   Pod {pod_uid} loses a peer on {node}")),
             Event::Healed => (entry.at, "        all temporary faults have ended".to_owned()),
             Event::Repaired => (entry.at, "        the endless fault is repaired".to_owned()),
             Event::Probe(probe) => {
@@ -86,11 +89,16 @@ fn describe_job(job: &Value) -> String {
     }
     let hold = if job.hold().is_null() { String::new() } else { format!(", holds {}", job.hold()) };
     let (pods, cpus) = (job.number("spec.parallelism"), job.at("spec.template").cpus());
-    format!("{pods} x {cpus} CPUs in {:?}, {state}{hold}", job.text("status.queue.name"))
+    let memory = Some(job.at("spec.template").memory()).filter(|gib| *gib > 0);
+    let memory = memory.map(|gib| format!(" and {gib}Gi")).unwrap_or_default();
+    format!("{pods} x {cpus} CPUs{memory} in {:?}, {state}{hold}", job.text("status.queue.name"))
 }
 
 fn describe_pod(pod: &Value) -> String {
     match pod.node() {
+        _ if pod.text("status.phase") == "Failed" => {
+            format!("failed with {}", pod.at("status.containerStatuses")[0].at("state.terminated.exitCode"))
+        }
         _ if pod.is_null() || !pod.is_live() => "ended".to_owned(),
         _ if pod.is_deleting() => {
             format!("stopping {}", pod.condition("DisruptionTarget").map_or("", |it| it.text("reason")))

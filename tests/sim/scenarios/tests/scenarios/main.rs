@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
+mod broken_nodes;
 mod control_plane;
 mod cron_day;
 mod operations;

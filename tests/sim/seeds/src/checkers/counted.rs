@@ -49,9 +49,14 @@ fn failure(pod: &Value, job: &Value) -> [bool; 2] {
         has_ended && is_in_range(pod, job) && !success(pod, job)[0] && rule.is_none_or(|it| it["action"] != "Ignore");
     // Failures during the preemption of a gang, and results that a restore has lost, do not count.
     let is_excused = job.has("spec.scheduling") || job.annotation("raftsman.io/paused-by-restore") == "true";
-    // `interrupted` checks that a preempted or drained Pod is not counted.
-    let is_displaced = job.has("status.queue") && pod.condition("DisruptionTarget").is_some();
+    // `interrupted` checks that a preempted, drained or lost Pod is not counted.
+    let is_displaced = job.has("status.queue") && is_disrupted(pod);
     [may && pod.text("status.phase") == "Failed" && !is_excused && !is_displaced, may]
+}
+
+/// A simulated container has the reason `Unknown` only after its node has crashed.
+fn is_disrupted(pod: &Value) -> bool {
+    pod.condition("DisruptionTarget").is_some() || termination(pod)["reason"] == "Unknown"
 }
 
 fn is_in_range(pod: &Value, job: &Value) -> bool {
@@ -68,10 +73,7 @@ fn may_restart(step: &Step, job: Write, released: &[&Value]) -> bool {
         .all("Pod")
         .filter(|pod| pod.owner() == job.new.uid() && pod.is_uncounted())
         .chain(released.iter().copied());
-    job.new.is_gang()
-        && (job.new.restarts_whole()
-            || job.new.has("status.queue.eviction")
-            || members.any(|pod| pod.condition("DisruptionTarget").is_some()))
+    job.new.is_gang() && (job.new.restarts_whole() || job.new.has("status.queue.eviction") || members.any(is_disrupted))
 }
 
 fn check_counters(step: &Step, job: Write, pods: &[&Value], findings: &mut Findings) {
@@ -140,6 +142,22 @@ mod tests {
     use serde_json::json;
 
     use crate::checkers::replay::fixtures::*;
+
+    #[test]
+    fn only_a_crash_under_a_queued_job_is_free() {
+        for (queue, reason) in [(json!({"name": "q"}), "Error"), (json!(null), "Unknown")] {
+            let job = object("Job", "j", "", json!({"spec": {"parallelism": 1}, "status": {"queue": queue}}));
+            let status =
+                json!({"phase": "Failed", "containerStatuses": [{"state": {"terminated": {"reason": reason}}}]});
+            let pod =
+                |finalizer| object("Pod", "p", "j", json!({"metadata": {"finalizers": [finalizer]}, "status": status}));
+            assert_last_violates(
+                super::check,
+                [job, pod("batch.kubernetes.io/job-tracking"), pod("")],
+                "status.failed",
+            );
+        }
+    }
 
     #[test]
     fn a_released_pod_must_be_counted() {

@@ -22,11 +22,16 @@ pub fn check(record: &Record, findings: &mut Findings) {
             for pod in binds() {
                 let node = pod.new.text(NODE);
                 findings.require(!pod.old.has(NODE), step.at, pod.key, || format!("bound again, to {node:?}"));
-                let used: i64 = step.live_pods().filter(|pod| pod.text(NODE) == node).map(Object::cpus).sum();
-                let cpus =
-                    step.all("Node").find(|it| it.name() == node).map_or(0, |it| it.number("status.allocatable.cpu"));
-                findings
-                    .require(used <= cpus, step.at, pod.key, || format!("{node} has Pods for {used} of {cpus} CPUs"));
+                let pods = || step.live_pods().filter(|pod| pod.text(NODE) == node);
+                for (used, path, unit) in [
+                    (pods().map(Object::cpus).sum::<i64>(), "status.allocatable.cpu", "CPUs"),
+                    (pods().map(Object::memory).sum(), "status.allocatable.memory", "GiB"),
+                ] {
+                    let all = step.all("Node").find(|it| it.name() == node).map_or(0, |it| it.number(path));
+                    findings.require(used <= all, step.at, pod.key, || {
+                        format!("{node} has Pods for {used} of {all} {unit}")
+                    });
+                }
                 let (bound, needed) = (members[pod.new.text(GANG)], pod.new.number("spec.gang.minCount"));
                 if needed > 0 {
                     findings.require(bound >= needed, step.at, pod.key, || {

@@ -25,7 +25,9 @@ pub fn check(record: &Record, findings: &mut Findings) {
                 let count = job.new.number(COUNT);
                 findings.require(pods <= count, step.at, job.key, || format!("has {pods} Pods, but quota for {count}"));
                 if job.increase(COUNT) > 0 || job.increase("status.queue.admission.granted") > 0 {
-                    check_admission(step, job, &charged, findings);
+                    for resource in ["cpu", "memory"] {
+                        check_admission(step, job, resource, &charged, findings);
+                    }
                 }
             }
         });
@@ -44,26 +46,49 @@ fn check_namespace(step: &Step, pod: Write, findings: &mut Findings) {
     }
 }
 
-fn check_admission(step: &Step, job: Write, charged: &BTreeMap<&str, [&str; 2]>, findings: &mut Findings) {
+/// A ClusterQueue's entry for a resource in a flavor.
+fn quota<'a>(queue: &'a Value, flavor: &str, resource: &str) -> &'a Value {
+    let flavors = queue.at("spec.resourceGroups")[0].list("flavors").iter().filter(|it| it.text("name") == flavor);
+    flavors.flat_map(|it| it.list("resources")).find(|it| it["name"] == resource).unwrap_or(&Value::Null)
+}
+
+fn check_admission(
+    step: &Step,
+    job: Write,
+    resource: &str,
+    charged: &BTreeMap<&str, [&str; 2]>,
+    findings: &mut Findings,
+) {
     let (holds_quota, flavor) = (|job: &Value| job.result().is_none() && !job.is_deleting(), job.new.flavor());
+    let request = |pod: &Value| if resource == "cpu" { pod.cpus() } else { pod.memory() };
+    // A queue without any quota borrows everything.
+    let is_limited = |queue: &Value| {
+        let groups = queue.list("spec.resourceGroups");
+        groups.iter().all(|group| group.list("coveredResources").iter().any(|it| it == resource))
+    };
     let used = |queue: &Value| -> i64 {
         let account = [queue.name(), flavor];
         let jobs = step.all("Job").filter(|job| [job.text(QUEUE), job.flavor()] == account && holds_quota(job));
         let pods = step.live_pods().filter(|pod| charged.get(pod.uid()) == Some(&account));
         let orphans = pods.filter(|pod| !step.job_of(pod).is_some_and(holds_quota));
-        jobs.map(|job| job.number(COUNT) * job.at("spec.template").cpus()).chain(orphans.map(Object::cpus)).sum()
+        jobs.map(|job| job.number(COUNT) * request(job.at("spec.template"))).chain(orphans.map(request)).sum()
     };
-    let unused = |queue: &Value| queue.quota(flavor).number("nominalQuota") - used(queue);
+    let unused = |queue: &Value| quota(queue, flavor, resource).number("nominalQuota") - used(queue);
     let own = step.all("ClusterQueue").find(|queue| queue.name() == job.new.text(QUEUE)).unwrap_or(&Value::Null);
-    let mut free: i64 = step.all("ClusterQueue").filter(|queue| queue.shares_quota_with(own)).map(unused).sum();
+    if !is_limited(own) || request(job.new.at("spec.template")) == 0 {
+        return;
+    }
+    let mut free: i64 =
+        step.all("ClusterQueue").filter(|queue| queue.shares_quota_with(own) && is_limited(queue)).map(unused).sum();
     if flavor == "cluster-capacity" {
-        free += step.all("Node").map(|node| node.number("status.allocatable.cpu")).sum::<i64>();
+        free += step.all("Node").map(|node| node.at("status.allocatable")[resource].number("")).sum::<i64>();
     }
-    if own.quota(flavor).has("borrowingLimit") {
-        free = free.min(unused(own) + own.quota(flavor).number("borrowingLimit"));
+    if quota(own, flavor, resource).has("borrowingLimit") {
+        free = free.min(unused(own) + quota(own, flavor, resource).number("borrowingLimit"));
     }
-    findings
-        .require(free >= 0, step.at, job.key, || format!("its admission overdraws {} by {} CPUs", own.name(), -free));
+    findings.require(free >= 0, step.at, job.key, || {
+        format!("its admission overdraws {} by {} {resource}", own.name(), -free)
+    });
 }
 
 #[cfg(test)]
@@ -74,11 +99,14 @@ mod tests {
 
     #[test]
     fn admissions_must_fit_the_queue() {
-        let groups = json!([{"flavors": [{"resources": [{"nominalQuota": "6"}]}]}]);
-        let queue = object("ClusterQueue", "q", "", json!({"spec": {"resourceGroups": groups}}));
-        let template = json!({"spec": {"containers": [{"resources": {"requests": {"cpu": "2"}}}]}});
-        let status = json!({"queue": {"admission": {"clusterQueue": "q", "count": 2}}});
-        let job = |name| object("Job", name, "", json!({"spec": {"template": template}, "status": status}));
-        assert_last_violates(super::check, [queue, job("a"), job("b")], "overdraws q by 2");
+        for (name, quota, request) in [("cpu", "6", "2"), ("memory", "6Gi", "2Gi")] {
+            let flavors = json!([{"resources": [{"name": name, "nominalQuota": quota}]}]);
+            let groups = json!([{"coveredResources": [name], "flavors": flavors}]);
+            let queue = object("ClusterQueue", "q", "", json!({"spec": {"resourceGroups": groups}}));
+            let template = json!({"spec": {"containers": [{"resources": {"requests": {name: request}}}]}});
+            let status = json!({"queue": {"admission": {"clusterQueue": "q", "count": 2}}});
+            let job = |name| object("Job", name, "", json!({"spec": {"template": template}, "status": status}));
+            assert_last_violates(super::check, [queue, job("a"), job("b")], "overdraws q by 2");
+        }
     }
 }

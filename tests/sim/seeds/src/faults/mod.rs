@@ -1,6 +1,7 @@
 //! Injects one fault, waits, and ends it. Each runs on a thread of its own, so faults overlap.
 
 pub mod endless;
+mod nodes;
 pub mod operations;
 mod raft;
 
@@ -14,6 +15,7 @@ use crate::cluster::{Cluster, Stuck, wait_until};
 use crate::host::{Condition, DISK_STALL, Host, Role};
 use crate::observe::Observer;
 use crate::plan::{Fault, Kind, Target, pick};
+use crate::record::NodeFault;
 
 /// Each with the most passes before the crash.
 const FAILPOINTS: [(&str, u64); 9] = [
@@ -142,6 +144,10 @@ impl Injection<'_> {
                 sleep(lasts);
                 raft::compact(cluster, || observer.revision());
             }
+            Kind::BrokenNode => self.fail_node(NodeFault::FailsPods, false)?,
+            Kind::NodeCrash => self.fail_node(NodeFault::Crash, rng.roll(4) > 0)?,
+            Kind::NodeReboot => self.fail_node(NodeFault::Reboot, rng.roll(4) > 0)?,
+            Kind::NodeLoss => self.fail_node(NodeFault::Vanish, rng.roll(4) > 0)?,
             Kind::Lag => self.lag(rng),
             Kind::Replacement => operations::replace(cluster, self.hosts[0], rng)?,
             Kind::Restore => operations::restore(cluster, observer, lasts, rng)?,

@@ -25,10 +25,13 @@ pub trait Object {
         self.at(path).as_str().unwrap_or_default()
     }
 
-    /// Also reads the quantities of the workloads, which are whole numbers.
+    /// Also reads the quantities of the workloads, which are whole numbers. Memory is in GiB.
     fn number(&self, path: &str) -> i64 {
         match self.at(path) {
-            Value::String(text) => text.parse().unwrap_or_else(|_| panic!("{path}: invalid number: {text}")),
+            Value::String(text) => {
+                let (digits, shift) = text.strip_suffix("Ki").map_or((text.trim_end_matches("Gi"), 0), |kib| (kib, 20));
+                digits.parse::<i64>().unwrap_or_else(|_| panic!("{path}: invalid number: {text}")) >> shift
+            }
             other => other.as_i64().unwrap_or_default(),
         }
     }
@@ -146,6 +149,11 @@ pub trait Object {
         self.list("spec.containers").iter().map(|container| container.number("resources.requests.cpu")).sum()
     }
 
+    /// In GiB.
+    fn memory(&self) -> i64 {
+        self.list("spec.containers").iter().map(|container| container.number("resources.requests.memory")).sum()
+    }
+
     fn node(&self) -> &str {
         self.text("spec.nodeName")
     }
@@ -175,7 +183,8 @@ pub trait Object {
     }
 
     fn flavor(&self) -> &str {
-        self.text("status.queue.admission.flavors.cpu")
+        let flavors = self.at("status.queue.admission.flavors").as_object();
+        flavors.and_then(|flavors| flavors.values().next()?.as_str()).unwrap_or_default()
     }
 
     fn hold(&self) -> &Value {
@@ -188,12 +197,6 @@ pub trait Object {
             || self.is_suspended()
             || self.is_deleting()
             || ["FailureTarget", "SuccessCriteriaMet"].iter().any(|end| self.condition(end).is_some())
-    }
-
-    /// Of a ClusterQueue: its entry for the CPUs of this flavor.
-    fn quota(&self, flavor: &str) -> &Value {
-        let mut flavors = self.at("spec.resourceGroups")[0].list("flavors").iter();
-        flavors.find(|it| it.text("name") == flavor).map_or(&Value::Null, |it| &it["resources"][0])
     }
 
     fn shares_quota_with(&self, other: &Value) -> bool {

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use crate::endpoints::Node;
-use crate::record::{CacheSample, ContainerRun, FencedWrite, Record};
+use crate::record::{CacheSample, ContainerRun, Entry, Event, FencedWrite, NodeFault, Record};
 
 /// The `RUST_LOG` of every daemon.
 pub const LOG_FILTER: &str = "info,openraft=error,h2=warn,hyper=warn,tonic=warn,rustls=warn,\
@@ -41,9 +41,12 @@ pub fn read_server(server: &str, log: &Path, due: i64, record: &mut Record) -> b
     !latest.is_empty()
 }
 
-pub fn runs(nodes: &[Node]) -> Vec<ContainerRun> {
+pub fn runs(nodes: &[Node], journal: &[Entry]) -> Vec<ContainerRun> {
     let mut runs = BTreeMap::new();
     for node in nodes {
+        // No agent is left to log the ends.
+        let loss = Event::NodeFault { node: node.name.clone(), fault: NodeFault::Vanish };
+        let vanished = journal.iter().find(|entry| entry.event == loss).map(|entry| entry.at);
         for line in read(&node.log).lines().filter(|line| line.contains("simulated run")) {
             let run = ContainerRun {
                 node: node.name.clone(),
@@ -51,7 +54,7 @@ pub fn runs(nodes: &[Node]) -> Vec<ContainerRun> {
                 container: required(line, " container="),
                 number: required(line, " number="),
                 started: Duration::from_nanos(required(line, " started_ns=")),
-                ended: field(line, " ended_ns=").map(Duration::from_nanos),
+                ended: field(line, " ended_ns=").map(Duration::from_nanos).or(vanished),
             };
             runs.insert((run.started, &node.name, run.pod_uid.clone(), run.container.clone()), run);
         }

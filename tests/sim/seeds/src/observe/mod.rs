@@ -108,7 +108,14 @@ impl Observer {
         self.shared.lock().branch.contents = contents;
         self.close_branch();
         let Record { branches, gaps, .. } = self.record.into_inner().expect("no holder panics");
-        Record { branches, gaps, journal: self.journal.entries(), runs: logs::runs(&self.endpoints.nodes()), ..found }
+        let journal = self.journal.entries();
+        Record { branches, gaps, runs: logs::runs(&self.endpoints.nodes(), &journal), journal, ..found }
+    }
+
+    /// The stored objects of a kind, also while no server responds.
+    pub fn objects(&self, kind: &str) -> Vec<serde_json::Value> {
+        let state = self.shared.lock();
+        state.branch.last.values().filter(|it| it.kind == kind).map(|it| crate::checkers::json(it).clone()).collect()
     }
 
     fn open_branch(&self, is_restored: bool) {

@@ -9,21 +9,50 @@ use tests::patience::seconds;
 
 use super::action::{Action, Target};
 use super::generate::{Generator, TEAM, manifest, template};
+use super::user::USER_LABEL;
 use crate::object::Object;
 
 /// The name, flavor and CPUs of each node.
 pub const NODES: [(&str, &str, u64); 4] = [("n1", "old", 8), ("n2", "old", 8), ("n3", "new", 12), ("n4", "new", 4)];
+/// The memory of nodes and quotas.
+pub const GIB_PER_CPU: u64 = 4;
 const QUEUE_LABEL: &str = "kueue.x-k8s.io/queue-name";
 
+/// The role of the second resource.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Memory {
+    Unused,
+    /// Every queue has a quota for it.
+    Listed,
+    /// Pods request it, but some or all queues do not list it. `guest` may list nothing else.
+    Unlisted,
+}
+
+impl Memory {
+    pub fn of_seed(seed: u64) -> Memory {
+        [Memory::Unused, Memory::Listed, Memory::Unlisted][((seed / 100 + seed / 10) % 3) as usize]
+    }
+}
+
+#[derive(Clone, Copy)]
+pub struct Mix {
+    pub has_outside_changes: bool,
+    pub has_node_faults: bool,
+    pub memory: Memory,
+}
+
 /// Borrowers fill the cluster, and then Jobs of all kinds arrive.
-pub fn mixed(rng: &mut Dice, duration: Duration, has_outside_changes: bool) -> Vec<(Duration, Action)> {
+pub fn mixed(rng: &mut Dice, duration: Duration, mix: Mix) -> Vec<(Duration, Action)> {
+    let Mix { has_outside_changes, memory, .. } = mix;
     let mut generator = Generator::new(rng, duration);
     generator.mixed_nodes();
-    generator.owners_and_borrowers();
+    generator.owners_and_borrowers(memory);
+    let has_rivals = generator.chance(25);
     let (mut at, mut cpus) = (seconds(2), 0);
     while at + seconds(3) < duration {
         let borrows = cpus < 36 || (at < duration / 2 && generator.chance(20));
-        let job = if borrows { generator.borrower() } else { generator.arrival() };
+        let mut job = if borrows { generator.borrower(has_rivals) } else { generator.arrival(has_rivals) };
+        generator.vary(&mut job, mix);
         cpus += job.number("spec.parallelism") * job.at("spec.template").cpus();
         generator.create(at, &job);
         // The API server would reject a new size for the others.
@@ -52,12 +81,17 @@ pub fn weighted(rng: &mut Dice, duration: Duration) -> Vec<(Duration, Action)> {
         objects.extend(queue(
             "lender",
             &json!({}),
-            json!({"cohortName": "all", "resourceGroups": groups(&[("any", 32)])}),
+            json!({"cohortName": "all", "resourceGroups": groups(&["cpu"], &[("any", 32)])}),
         ));
     }
     for ((name, weight), place) in ["red", "blue", "guest"].into_iter().zip(weights).zip(0..) {
         let mut spec = json!({"cohortName": "all", "fairSharing": {"weight": weight.to_string()}});
-        generator.maybe(if has_lender { 100 } else { 0 }, &mut spec, "resourceGroups", [groups(&[("any", 0)])]);
+        generator.maybe(
+            if has_lender { 100 } else { 0 },
+            &mut spec,
+            "resourceGroups",
+            [groups(&["cpu"], &[("any", 0)])],
+        );
         objects.extend(queue(name, &settings, spec));
         let run = format!("run={}ms,stop=1s", 3_500 + generator.rng.roll(3_000));
         let mut job = generator.queued("array", name, [8, 100, 4], &run);
@@ -69,9 +103,16 @@ pub fn weighted(rng: &mut Dice, duration: Duration) -> Vec<(Duration, Action)> {
     generator.finish()
 }
 
-fn groups(quotas: &[(&str, u64)]) -> Value {
-    let flavor = |(name, cpus): &(&str, u64)| json!({"name": name, "resources": [{"name": "cpu", "nominalQuota": cpus.to_string()}]});
-    json!([{"coveredResources": ["cpu"], "flavors": Vec::from_iter(quotas.iter().map(flavor))}])
+fn groups(resources: &[&str], quotas: &[(&str, u64)]) -> Value {
+    let quota = |name: &str, cpus: u64| {
+        let amount = if name == "cpu" { cpus.to_string() } else { format!("{}Gi", GIB_PER_CPU * cpus) };
+        json!({"name": name, "nominalQuota": amount})
+    };
+    let flavor = |(name, cpus): &(&str, u64)| {
+        let resources = Vec::from_iter(resources.iter().map(|resource| quota(resource, *cpus)));
+        json!({"name": name, "resources": resources})
+    };
+    json!([{"coveredResources": resources, "flavors": Vec::from_iter(quotas.iter().map(flavor))}])
 }
 
 fn queue(name: &str, annotations: &Value, mut spec: Value) -> [Value; 3] {
@@ -109,7 +150,7 @@ impl Generator<'_> {
     }
 
     /// `red` and `blue` own all nodes' worth of quota, and `guest` only borrows. `solo` competes with them for nodes.
-    fn owners_and_borrowers(&mut self) {
+    fn owners_and_borrowers(&mut self, memory: Memory) {
         let new = json!({"nodeLabels": {"model": "new"}, "tolerations": tolerations("new")});
         let claim = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}});
         let hard = json!({"requests.cpu": self.pick(["8", "12", "16"])});
@@ -123,8 +164,15 @@ impl Generator<'_> {
             manifest("ResourceQuota", TEAM, "quota", json!({"spec": {"hard": hard}})),
         ];
         let (fairness, new) = (self.fairness(), self.pick([8, 12]));
+        let (cpu, both) = (&["cpu"][..], &["cpu", "memory"][..]);
+        let (of_owners, of_guest) = match memory {
+            Memory::Unused => (cpu, cpu),
+            Memory::Listed => (both, both),
+            Memory::Unlisted => self.pick([(cpu, cpu), (cpu, cpu), (both, cpu), (both, &both[1..])]),
+        };
         for (name, old, new) in [("red", 8, new), ("blue", 8, 16 - new), ("guest", 0, 0), ("solo", 8, 4)] {
-            let mut spec = json!({"resourceGroups": groups(&[("old", old), ("new", new)]), "preemption": {}});
+            let listed = if name == "guest" { of_guest } else { of_owners };
+            let mut spec = json!({"resourceGroups": groups(listed, &[("old", old), ("new", new)]), "preemption": {}});
             let within = ["LowerPriority", "LowerPriority", "LowerOrNewerEqualPriority"];
             self.maybe(70, &mut spec["preemption"], "withinClusterQueue", within);
             self.maybe(20, &mut spec, "queueingStrategy", ["StrictFIFO"]);
@@ -132,10 +180,14 @@ impl Generator<'_> {
                 spec["cohortName"] = json!("all");
                 spec["fairSharing"] = json!({"weight": self.pick(["1", "1", "3"])});
                 self.maybe(90, &mut spec["preemption"], "reclaimWithinCohort", ["Any", "Any", "Any", "LowerPriority"]);
-                self.maybe(15, &mut spec["resourceGroups"][0]["flavors"][0]["resources"][0], "borrowingLimit", ["4"]);
+                let limit = if listed[0] == "cpu" { "4" } else { "16Gi" };
+                self.maybe(15, &mut spec["resourceGroups"][0]["flavors"][0]["resources"][0], "borrowingLimit", [limit]);
             }
             let mut settings = fairness.clone();
             settings["raftsman.io/requeue-after"] = json!("8s");
+            self.maybe(50, &mut settings, "raftsman.io/quota-check", ["IgnoreUndeclared"]);
+            let is_strict = spec["queueingStrategy"] == "StrictFIFO";
+            self.maybe(if is_strict { 0 } else { 30 }, &mut settings, "raftsman.io/fair-users", ["true"]);
             self.maybe(if name == "red" { 40 } else { 8 }, &mut settings, "raftsman.io/default-run-time", ["6s"]);
             self.maybe(30, &mut settings, "raftsman.io/max-run-time", ["15s"]);
             self.maybe(50, &mut settings, "raftsman.io/max-grace-period", ["2s"]);
@@ -169,7 +221,8 @@ impl Generator<'_> {
         };
         let fails = run < seconds(8) && self.chance(if kind == "ranks" { 60 } else { 8 });
         let (stop, exit) = (self.pick([0, 1, 1, 1, 2, 2, 7]), if fails { "1,percent=40" } else { "0" });
-        let mut job = self.queued(kind, queue, size, &format!("run={}ms,stop={stop}s,exit={exit}", run.as_millis()));
+        let behaviour = format!("run={}ms,stop={stop}s,exit={exit}", run.as_millis());
+        let mut job = self.queued(kind, queue, size, &behaviour);
         job["spec"]["backoffLimit"] = json!(u8::from(fails));
         let minimum = json!({"kueue.x-k8s.io/job-min-parallelism": "2"});
         self.maybe(if kind == "array" && size[0] > 2 { 25 } else { 0 }, &mut job["metadata"], "annotations", [minimum]);
@@ -190,21 +243,47 @@ impl Generator<'_> {
         job
     }
 
-    fn borrower(&mut self) -> Value {
+    /// Adds the second user, the second resource, and retries for a broken node to use.
+    fn vary(&mut self, job: &mut Value, mix: Mix) {
+        self.maybe(40, &mut job["metadata"]["labels"], USER_LABEL, ["bob"]);
+        if mix.memory != Memory::Unused {
+            let gib = (job.at("spec.template").cpus() * self.pick([1, 2, 4, 4, 7])).min(32);
+            let requests = &mut job["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"];
+            self.maybe(85, requests, "memory", [format!("{gib}Gi")]);
+        }
+        if mix.has_node_faults && job.name().starts_with("array") {
+            job["spec"]["backoffLimit"] = json!(100);
+            job["spec"]["backoffLimitPerIndex"] = json!(self.pick([0, 1]));
+        } else if mix.has_node_faults {
+            self.maybe(40, &mut job["spec"], "backoffLimit", [1]);
+        }
+    }
+
+    /// With rivals, `blue` runs Jobs that are slow to stop, and preempts them itself while `red` reclaims.
+    fn borrower(&mut self, has_rivals: bool) -> Value {
         let kind = self.pick(["job", "job", "job", "claim", "array", "array", "gang", "ranks"]);
         let (queue, run) = (self.pick(["guest", "guest", "guest", "blue"]), self.rng.millis(12_000..22_000));
+        if has_rivals && self.chance(50) {
+            return self.queued("slow", "blue", [1, 1, 4], &format!("run={}ms,stop=7s", run.as_millis()));
+        }
         self.any_job(kind, queue, run)
     }
 
-    fn arrival(&mut self) -> Value {
+    fn arrival(&mut self, has_rivals: bool) -> Value {
         let rare = self.pick(["hopeless", "hopeless", "never"]);
         let kind = self.pick(["job", "claim", "whole", "whole", "array", "gang", "ranks", "peers", "unqueued", rare]);
         let queue = self.pick(["red", "red", "red", "red", "blue", "blue", "guest", "solo"]);
         let run = self.rng.millis(1_500..6_000) + seconds(self.pick([0, 0, 0, 0, 10]));
-        let mut job = self.any_job(kind, queue, run);
+        let is_rival = has_rivals && self.chance(35);
+        let mut job = if is_rival { self.any_job("whole", "blue", run) } else { self.any_job(kind, queue, run) };
         self.maybe(30, &mut job["spec"]["template"]["spec"], "priorityClassName", ["urgent", "urgent", "polite"]);
-        self.maybe(20, &mut job["metadata"]["labels"], "kueue.x-k8s.io/priority-class", ["first"]);
-        if kind == "unqueued" {
+        self.maybe(
+            if is_rival { 100 } else { 20 },
+            &mut job["metadata"]["labels"],
+            "kueue.x-k8s.io/priority-class",
+            ["first"],
+        );
+        if kind == "unqueued" && !is_rival {
             job["metadata"]["labels"] = json!({});
         }
         job

@@ -64,7 +64,8 @@ fn poll(user: &User, is_stalled: bool, awaits_alerts: bool) -> Result<Vec<i64>, 
 }
 
 /// Cancels the Jobs that could not run even alone, but only when all others have finished, because they must block none.
-/// The exception is an unqueued one, whose pending Pod uses its ResourceQuota as in Kubernetes.
+/// The exceptions are an unqueued one, whose pending Pod uses its ResourceQuota as in Kubernetes, and one that keeps its place
+/// until a lost node returns.
 fn cancel_infeasible(user: &User, objects: &[Value]) -> Result<(), Failure> {
     let jobs = || objects.iter().filter(|it| it["kind"] == "Job" && it.result().is_none());
     let has_flavors = objects.iter().any(|it| it["kind"] == "Node" && it.has("metadata.labels.model"));
@@ -81,8 +82,12 @@ fn cancel_infeasible(user: &User, objects: &[Value]) -> Result<(), Failure> {
         let lacks_quota = other.list("status.waiting.causes").iter().any(|cause| cause["type"] == "QuotaExceeded");
         lacks_quota && !job.has("status.queue") && job.namespace() == other.namespace()
     };
-    for job in infeasible.iter().filter(|job| feasible.iter().all(|other| may_block(job, other))) {
-        user.perform(&Action::Cancel(Target::of(job)));
+    for job in infeasible {
+        let awaits_node = (job.is_gang() && job.has("status.queue.eviction"))
+            || feasible.iter().any(|other| state.blocks(job, other));
+        if awaits_node || feasible.iter().all(|other| may_block(job, other)) {
+            user.perform(&Action::Cancel(Target::of(job)));
+        }
     }
     Ok(())
 }

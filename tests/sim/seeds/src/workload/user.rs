@@ -19,6 +19,8 @@ use crate::object::Object;
 use crate::probe;
 use crate::record::{Event, Journal};
 
+/// An object with this label is created by the user that it names.
+pub const USER_LABEL: &str = "user";
 const ATTEMPTS: usize = 20;
 const TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -116,7 +118,8 @@ impl User {
 
     fn write(&self, method: &'static str, path: &str, body: &Value) -> Result<(), Failure> {
         let started = tests::sim::now();
-        let response = self.send(Request::write(method, path, body))?;
+        let response =
+            self.send(Request::write(method, path, body).by_admin(body["metadata"]["labels"][USER_LABEL].as_str()))?;
         self.journal.add(Event::Acknowledged { started, is_deletion: method == "DELETE", response });
         Ok(())
     }

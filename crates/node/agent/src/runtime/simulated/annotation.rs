@@ -30,6 +30,8 @@ pub struct Simulation {
     pub output: String,
     /// How long a container takes to exit after its stop signal.
     pub stop: Duration,
+    /// Its exit code then, instead of 143.
+    pub trap: Option<i32>,
     /// Whether its runs are recorded on disk.
     pub record: bool,
     /// With a lower memory limit, the container is OOM-killed.
@@ -65,6 +67,7 @@ impl Simulation {
             match part.split_once('=')? {
                 ("run", value) => simulation.run = parse_with_unit(value, "s").ok()?,
                 ("stop", value) => simulation.stop = parse_with_unit(value, "s").ok()?,
+                ("trap", value) => simulation.trap = Some(value.parse().ok()?),
                 ("exit", value) => simulation.exit = value.parse().ok()?,
                 ("reason", value) if is_plain(value) => simulation.reason = Some(value.to_owned()),
                 ("memory", value) => simulation.memory = Some(bytes(value)?),

@@ -8,9 +8,10 @@ use api::silence::NODE_UNREACHABLE;
 use chrono::{DateTime, TimeDelta, Utc};
 use proto::core_v1::Pod;
 use serde::{Deserialize, Serialize};
-use shim::record::Usage;
+use shim::record::{SHUTDOWN, Usage};
 
 use super::annotation::Simulation;
+use super::faults::{Faults, Outage};
 use crate::runtime::Deadline;
 use crate::types::{Exit, Run, StartId};
 
@@ -21,6 +22,8 @@ pub struct Container {
     pub started: Duration,
     pub ends: Duration,
     pub has_ended: bool,
+    #[serde(default)]
+    pub is_older_than_boot: bool,
     started_wall_ns: i64,
     hash: u64,
     /// How long after the last renewal it gets its stop signal, and the grace period from then on.
@@ -39,6 +42,7 @@ impl Container {
             started: now,
             ends: now.saturating_add(simulation.run),
             has_ended: false,
+            is_older_than_boot: false,
             started_wall_ns: wall.timestamp_nanos_opt().unwrap_or_default(),
             hash,
             fence: deadline.map(|deadline| (deadline.after.saturating_sub(deadline.grace), deadline.grace)),
@@ -52,10 +56,33 @@ impl Container {
         let ends = at.saturating_add(self.simulation.stop.min(grace));
         if ends < self.ends {
             self.simulation.run = self.simulation.run.saturating_sub(self.ends - ends);
-            self.simulation.exit = if self.simulation.stop > grace { 137 } else { 143 };
+            self.simulation.exit = if self.simulation.stop > grace { 137 } else { self.simulation.trap.unwrap_or(143) };
             self.simulation.reason.take_if(|reason| reason != NODE_UNREACHABLE);
             self.ends = ends;
         }
+    }
+
+    /// Makes it exit with 1 at `at`.
+    pub fn fail(&mut self, at: Duration) {
+        (self.ends, self.simulation.run) = (at, at.saturating_sub(self.started));
+        (self.simulation.exit, self.simulation.reason) = (1, None);
+    }
+
+    /// Applies the first outage since its start. It ends as `runtime::ends` and the shim record it for a real container.
+    pub fn apply_outage(&mut self, faults: &Faults, now: Duration, renewed: impl FnOnce() -> Option<Duration>) {
+        let Some(&Outage { at, is_clean }) = faults.outages.iter().find(|it| it.at >= self.started) else { return };
+        self.advance(at, renewed);
+        if !self.has_ended {
+            let it = &mut self.simulation;
+            if is_clean {
+                (it.exit, it.reason, it.run) = (it.trap.unwrap_or(143), Some(SHUTDOWN.to_owned()), at - self.started);
+            } else {
+                (it.exit, it.reason, it.run) = (255, Some("Unknown".to_owned()), now.saturating_sub(self.started));
+                it.output = "the node rebooted while the container was running".to_owned();
+            }
+            (self.ends, self.has_ended) = (at, true);
+        }
+        self.is_older_than_boot = true;
     }
 
     /// Applies what has happened until `now`, and returns when the next thing is due.

@@ -6,6 +6,7 @@
 
 mod annotation;
 mod container;
+mod faults;
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -18,6 +19,7 @@ use atomic_file::{DEFAULT_MODE, Durability, parent, sync_dir, write_atomic};
 use checksum::Checksum;
 use chrono::Utc;
 use container::Container;
+use faults::Faults;
 use parking_lot::Mutex;
 use proto::core_v1::Pod;
 use shim::renewal::Renewal;
@@ -53,7 +55,16 @@ impl Supervisor {
     fn advance(&self, lease: &Path, grace: Option<Duration>) -> (Run, Duration) {
         let mut container = self.container.lock();
         let before = container.clone();
-        let next = container.advance(now(), || Some(Duration::from_nanos(Renewal::read(lease)?.sent_ns)));
+        let renewed = || Some(Duration::from_nanos(Renewal::read(lease)?.sent_ns));
+        let mut poll = Duration::MAX;
+        if let Some(faults) = Faults::read() {
+            container.apply_outage(&faults, now(), renewed);
+            if faults.failed_pods.contains(&self.id.pod_uid) && now() < container.ends {
+                container.fail(now());
+            }
+            poll = now() + faults::POLL_INTERVAL;
+        }
+        let next = container.advance(now(), renewed).min(poll);
         if let Some(grace) = grace {
             container.stop(now(), grace);
             self.stopped.notify_waiters();
@@ -197,9 +208,22 @@ impl Runtime for SimulatedRuntime {
         Ok(runs.iter().map(|supervisor| (supervisor.id.clone(), supervisor.advance(&self.lease, None).0)).collect())
     }
 
+    fn is_older_than_boot(&self, id: &StartId) -> bool {
+        self.find(id).is_some_and(|supervisor| supervisor.container.lock().is_older_than_boot)
+    }
+
     async fn start(&self, start: Start<'_>) -> Result<Run, RuntimeError> {
         let started_at = Utc::now();
-        let container = Container::new(start.id, start.pod, start.deadline, now(), started_at);
+        let mut container = Container::new(start.id, start.pod, start.deadline, now(), started_at);
+        if let Some(faults) = Faults::read() {
+            if faults.fails_starts {
+                return Err(RuntimeError::at(&self.records)(io::Error::other("simulated fault of the node")));
+            }
+            if faults.fails_pods {
+                container.fail(container.started + Duration::from_millis(100));
+            }
+            container.simulation.record = true;
+        }
         self.add(start.id.clone(), container).map_err(RuntimeError::at(&self.records))?;
         Ok(Run::Running { started_at })
     }
@@ -234,7 +258,8 @@ impl Runtime for SimulatedRuntime {
     }
 
     fn checkpoint(&self, pod_uid: &str) -> Option<Pod> {
-        checkpoint::read(&self.directory(pod_uid)?, &self.checksum)
+        let is_of_this_boot = self.pods.lock().get(pod_uid)?.iter().any(|it| !it.container.lock().is_older_than_boot);
+        checkpoint::read(&self.directory(pod_uid)?, &self.checksum).filter(|_| is_of_this_boot)
     }
 
     async fn release(&self, pod_uid: &str) -> Result<(), RuntimeError> {
