@@ -10,7 +10,7 @@ use crate::why::{reason, unsent_data};
 use crate::{job_record, time};
 
 /// Each follows a count of nodes.
-const NODE_PHRASES: [(&str, CauseType); 23] = [
+const NODE_PHRASES: [(&str, CauseType); 24] = [
     ("node(s) were unschedulable", Cordoned),
     ("node(s) had untolerated taint", UntoleratedTaint),
     ("node(s) didn't match Pod's node affinity/selector", NodeSelector),
@@ -23,6 +23,7 @@ const NODE_PHRASES: [(&str, CauseType); 23] = [
     ("node(s) didn't satisfy existing pods anti-affinity rules", PodAffinity),
     ("node(s) didn't match pod topology spread", PodAffinity),
     ("node(s) were reserved for other pods", ReservedForOthers),
+    ("node(s) were avoided after failures of this job", CauseType::AvoidedNode),
     ("node(s) didn't match PersistentVolume's node affinity", VolumeAffinity),
     ("node(s) didn't find available persistent volumes", VolumeUnavailable),
     ("node(s) need an agent upgrade to mount persistent volumes", VolumeUnavailable),

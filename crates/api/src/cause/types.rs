@@ -38,6 +38,8 @@ types! {
     /// Affinity or anti-affinity to other Pods, or a topology spread constraint.
     PodAffinity,
     ReservedForOthers,
+    /// Earlier Pods of the Job failed there.
+    AvoidedNode,
     /// The node cannot reach a bound volume.
     VolumeAffinity,
     /// No volume can be bound or mounted.

@@ -59,6 +59,7 @@ pub(crate) fn pod_spec(spec: &PodSpec, at: &Path<'_>, owner_says_restart: bool, 
     if let Some(affinity) = &spec.affinity {
         affinity::affinity(affinity, &at.child("affinity"), errors);
     }
+    crate::avoidance::validate_pod(spec, at, errors);
     scheduling::gates(&spec.scheduling_gates, &at.child("schedulingGates"), errors);
     scheduling::spread(&spec.topology_spread_constraints, &at.child("topologySpreadConstraints"), errors);
     scheduling::tolerations(&spec.tolerations, &at.child("tolerations"), errors);

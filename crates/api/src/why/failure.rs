@@ -200,7 +200,7 @@ fn is_work_queue(job: &Job) -> bool {
 }
 
 /// Whether the deadline that stopped these Pods came from the Job's queue.
-fn is_at_queue_limit(job: &Job, group: &JobFailure) -> bool {
+pub(super) fn is_at_queue_limit(job: &Job, group: &JobFailure) -> bool {
     if is_at_job_deadline(group) {
         return failing_condition(job).is_some_and(|it| it.diagnosis().has(CauseType::QueueRunLimit));
     }
@@ -264,7 +264,12 @@ pub(super) fn next_step(job: &Job, group: &JobFailure) -> String {
         }
         reason::EVICTED => format!("See why the node evicted the Pod: {node}. {tolerate}"),
         // After a killed shim or a reboot, the Pod has no DisruptionTarget condition.
-        "ContainerStatusUnknown" | "Unknown" => format!("Check the node and its agent: {node}."),
+        "ContainerStatusUnknown" | "Unknown" => {
+            format!("Check the node and its agent: {node}. With --requeue, such a failure uses no retry.")
+        }
+        crate::requeue::LIMIT_EXCEEDED => {
+            format!("Check whether the program brings its nodes down: {node}. If not, raise the limit with --requeue=N.")
+        }
         NODE_LOST | reason::NODE_UNREACHABLE | "NodeShutdown" => {
             format!("Check the node and its agent: {node}. {tolerate}")
         }
@@ -287,7 +292,12 @@ pub(super) fn next_step(job: &Job, group: &JobFailure) -> String {
 /// The same for a container that has exited by itself.
 fn exit_step(job: &Job, group: &JobFailure) -> String {
     let logs = commands::logs_of(job, group);
+    let warning = job.spec.as_ref().and_then(|spec| spec.deadline_signal.as_ref());
     match (group.reason.as_str(), group.exit_code.and_then(signal_name)) {
+        (reason::ERROR, Some(signal)) if warning.is_some_and(|it| it.signal == signal) => format!(
+            "{signal} announces its time limit (--signal), and killed it. Handle the signal, and in a shell start the program \
+             with exec. See how far it got: {logs}."
+        ),
         (reason::ERROR, Some("SIGKILL" | "SIGTERM")) => format!(
             "Find what sent the signal: the program itself, a failed probe, or a process on the node. Read the logs: {logs}.{}",
             commands::see_events(job)

@@ -8,6 +8,7 @@
 //!
 //! [`of`] needs only the Job, so it also works after the Pods are gone, and on a record without a Pod template.
 
+mod avoidance;
 #[cfg(test)]
 mod cause_tests;
 pub mod commands;
@@ -16,6 +17,7 @@ mod explanation_json;
 pub mod failure;
 pub mod files;
 mod log_tail;
+pub(crate) mod lost_pod;
 pub mod node;
 pub mod obstacle;
 pub mod pod;
@@ -117,6 +119,7 @@ fn with_lead(job: &Job, now: Instant, lead: Option<Finding>) -> (Why, Vec<Cause>
             }
         },
     };
+    let found = lost_pod::add(job, found);
     let found = match unsent_data::of_job(job) {
         None => found,
         Some(loss) if found.reason.is_empty() => {

@@ -33,6 +33,7 @@ pub(super) fn status(new: &Job, old: &Job, errors: &mut Errors) {
     indexes(new, &after, &before, errors);
     never_back(new, &after, &before, errors);
     causes(&after, errors);
+    crate::avoidance::validate_status(&after, errors);
     queue(&after, errors);
 }
 

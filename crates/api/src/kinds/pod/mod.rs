@@ -108,6 +108,7 @@ impl Kind for Pod {
             // Clients that are built from the Kubernetes schema drop these fields.
             spec.gang = spec.gang.take().or_else(|| old.gang.clone());
             spec.job_deadline = spec.job_deadline.or(old.job_deadline);
+            spec.avoided_nodes = spec.avoided_nodes.take().or_else(|| old.avoided_nodes.clone());
             spec.deadline_signal = spec.deadline_signal.take().or_else(|| old.deadline_signal.clone());
         }
         tolerate(spec, NOT_READY, Some(TOLERATION_SECONDS));

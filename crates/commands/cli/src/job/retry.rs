@@ -8,7 +8,7 @@ use api::{job_changes, job_record, retry};
 use clap::Args;
 use exit_code::Failure;
 use proto::batch_v1::Job;
-use proto::raftsman_v1::JobRetryWithRequest;
+use proto::raftsman_v1::{JobChanges, JobRetryWithRequest};
 
 use super::{history, tries};
 use crate::connection::Session;
@@ -38,6 +38,12 @@ pub struct RetryArgs {
     /// The checkpoint to continue from [default: latest]
     #[arg(long, value_name = "WHICH", value_parser = ["latest", "previous", "none"])]
     from_checkpoint: Option<String>,
+    /// Run no Pod on this node. Repeatable
+    #[arg(long, value_name = "NODE", value_delimiter = ',')]
+    avoid_node: Vec<String>,
+    /// Submit the retry to this queue [default: the Job's]
+    #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    queue: Option<String>,
     #[command(flatten)]
     files: ReplaceArgs,
     #[command(flatten)]
@@ -59,10 +65,12 @@ pub async fn run(args: RetryArgs) -> Result<(), Failure> {
         eprintln!("{}", if selected == 0 { "No Jobs found." } else { "None of the selected Jobs has failed." });
     }
     let mut report = args.action.change.report(&args.action.selection).always_list();
+    let changes =
+        JobChanges { avoid_nodes: args.avoid_node, queue: args.queue.unwrap_or_default(), ..args.changes.changes() };
     let request = JobRetryWithRequest {
         dry_run: Vec::from_iter(report.is_dry_run.then(|| "All".to_owned())),
         uid: args.uid.unwrap_or_default(),
-        changes: Some(args.changes.changes()).filter(|changes| !job_changes::is_empty(changes)),
+        changes: Some(changes).filter(|changes| !job_changes::is_empty(changes)),
         rerun: args.rerun,
         latest: args.latest,
         from_checkpoint: args.from_checkpoint.unwrap_or_default(),

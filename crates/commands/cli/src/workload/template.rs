@@ -50,6 +50,9 @@ pub struct TemplateArgs {
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(i32).range(0..))]
     #[arg(help_heading = heading::LIMITS)]
     retries: i32,
+    /// Keep using the nodes and GPUs on which Pods of the Job have failed
+    #[arg(long, help_heading = heading::PLACEMENT)]
+    no_avoid_failed_nodes: bool,
     /// Fail the Job after this long, such as 90s or 1h30m. Includes retries and all tasks of an array, but not the wait
     /// for dependencies or in a queue
     #[arg(long, value_name = "DURATION", value_parser = values::seconds, help_heading = heading::LIMITS)]
@@ -129,6 +132,7 @@ impl TemplateArgs {
             "backoffLimit": self.retries,
             "activeDeadlineSeconds": self.timeout,
             "startDeadlineSeconds": self.start_timeout,
+            "avoidFailedNodes": self.no_avoid_failed_nodes.then_some(false),
             "deadlineSignal": self.signal.map(|(signal, seconds)| json!({"signal": signal, "secondsBefore": seconds})),
             "template": {
                 "metadata": {"labels": self.labels(), "annotations": {stop_scope::ANNOTATION: stop_scope::SESSION}},

@@ -27,8 +27,8 @@ const FIRST_EXTENSION: u32 = 1000;
 /// The schema version of a gRPC client that states none: the last one whose clients could not.
 const UNSTATED_VERSION: u32 = 2;
 /// No update can remove these, whatever it sends.
-const SERVER_OWNED: [&str; 6] =
-    ["gang", "jobDeadline", "resolvedPriorityClass", "ephemeralContainers", "createdBy", "changes"];
+const SERVER_OWNED: [&str; 7] =
+    ["gang", "jobDeadline", "avoidedNodes", "resolvedPriorityClass", "ephemeralContainers", "createdBy", "changes"];
 /// The paths that one warning names.
 const NAMED_MAX: usize = 8;
 

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use api::meta::Object;
 use api::ports::DeclaredPorts;
 use api::proto::core_v1::{
-    Affinity, Container, ContainerPort, NodeSelectorTerm, Pod, PodSpec, PreferredSchedulingTerm, Toleration,
+    Affinity, AvoidedNodes, Container, ContainerPort, NodeSelectorTerm, Pod, PodSpec, PreferredSchedulingTerm,
+    Toleration,
 };
 use api::proto::meta_v1::ObjectMeta;
 use api::volumes;
@@ -58,6 +59,8 @@ pub struct Class {
     pub required_terms: Option<Vec<NodeSelectorTerm>>,
     pub preferred_terms: Vec<PreferredSchedulingTerm>,
     pub tolerations: Vec<Toleration>,
+    /// Where its Job has failed.
+    pub avoided: Option<Box<AvoidedNodes>>,
     /// What the node's agent must support.
     pub node_features: Vec<String>,
     pub host_ports: Vec<HostPort>,
@@ -104,6 +107,11 @@ impl Class {
         self.plain.as_deref().unwrap_or(self).id
     }
 
+    /// Whether it stays off some nodes while others could fit it.
+    pub fn excludes_nodes(&self) -> bool {
+        self.avoided.as_ref().is_some_and(|avoided| api::avoidance::excluded(avoided).next().is_some())
+    }
+
     /// Without rules about other Pods, and without claims.
     pub fn new(spec: &PodSpec) -> Self {
         let affinity = spec.affinity.as_ref();
@@ -120,6 +128,7 @@ impl Class {
             tolerations: tolerations(spec),
             node_features: node_features(spec),
             host_ports: host_ports(spec),
+            avoided: spec.avoided_nodes.clone().map(Box::new),
             declared: DeclaredPorts::of(spec),
             rules: Vec::new(),
             claims: Vec::new(),
@@ -194,6 +203,7 @@ pub fn needs(spec: &PodSpec) -> PodSpec {
         init_containers: pared(&spec.init_containers),
         resources: spec.resources.clone(),
         overhead: spec.overhead.clone(),
+        avoided_nodes: spec.avoided_nodes.clone(),
         node_selector: spec.node_selector.clone(),
         affinity: node_affinity.map(|asked| Affinity { node_affinity: Some(asked), ..Default::default() }),
         tolerations: tolerations(spec),

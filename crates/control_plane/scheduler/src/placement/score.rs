@@ -47,9 +47,11 @@ pub struct Leaning {
 }
 
 pub fn leaning(class: &Class, name: &str, offer: &Offer) -> Leaning {
+    // An avoided node counts as one more PreferNoSchedule taint.
+    let is_avoided = class.avoided.iter().flat_map(|it| it.broken.iter().chain(&it.suspect)).any(|node| node == name);
     Leaning {
         preference: affinity::preference(&class.preferred_terms, name, &offer.labels),
-        discouraging: taint::discouraging(&offer.taints, &class.tolerations) as i64,
+        discouraging: taint::discouraging(&offer.taints, &class.tolerations) as i64 + i64::from(is_avoided),
     }
 }
 

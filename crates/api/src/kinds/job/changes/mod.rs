@@ -2,6 +2,7 @@
 
 mod arguments;
 mod code;
+mod placement;
 
 use std::collections::BTreeSet;
 
@@ -81,7 +82,8 @@ pub fn is_empty(changes: &JobChanges) -> bool {
 /// The cluster version that a retry needs. An older server would ignore a part of the request.
 pub fn version_for(request: &JobRetryWithRequest) -> u32 {
     let changes = request.changes.as_ref().filter(|changes| !is_empty(changes));
-    if request.latest || !request.from_checkpoint.is_empty() || changes.is_some_and(|it| !it.uploads.is_empty()) {
+    let is_newer = |it: &JobChanges| !it.uploads.is_empty() || !it.avoid_nodes.is_empty() || !it.queue.is_empty();
+    if request.latest || !request.from_checkpoint.is_empty() || changes.is_some_and(is_newer) {
         CODE_SINCE
     } else if request.rerun || changes.is_some() {
         SINCE
@@ -98,7 +100,11 @@ pub fn require_version(since: u32, current: u32, name: &str) -> Result<(), Statu
     if current >= since {
         return Ok(());
     }
-    let what = if since == SINCE { "changes and reruns" } else { "--latest, --upload and --from-checkpoint" };
+    let what = if since == SINCE {
+        "changes and reruns"
+    } else {
+        "--avoid-node, --queue, --latest, --upload and --from-checkpoint"
+    };
     let cause = format!(
         "{what} require cluster version {since}, but the cluster is at version {current}; upgrade every server"
     );
@@ -115,8 +121,8 @@ pub fn apply(job: &mut Job, changes: &JobChanges, failures: &[JobFailure]) -> Re
     }
     validate(changes)?;
     crate::retry::template::remember(job);
+    let mut entries = placement::apply(job, changes);
     let spec = job.spec.get_or_insert_default();
-    let mut entries = Vec::new();
     if let Some(seconds) = changes.timeout_seconds {
         spec.active_deadline_seconds = (seconds > 0).then_some(seconds);
         entries.push(format!("timeout={}", duration(seconds)));
@@ -142,9 +148,11 @@ pub fn apply(job: &mut Job, changes: &JobChanges, failures: &[JobFailure]) -> Re
     }
     let listed = &mut job.status.get_or_insert_default().changes;
     for entry in entries.iter().map(|entry| meta::cut(entry, ENTRY_MAX)) {
-        // Arguments add up; any other change replaces an earlier one.
+        // Arguments and avoided nodes add up; any other change replaces an earlier one.
         let key = |entry: &str| entry.split('=').next().unwrap_or_default().to_owned();
-        listed.retain(|earlier| key(earlier) != key(entry) || key(entry).rsplit('/').next() == Some("args"));
+        listed.retain(|earlier| {
+            key(earlier) != key(entry) || matches!(key(entry).rsplit('/').next(), Some("args" | "avoid-node"))
+        });
         listed.push(entry.to_owned());
     }
     if listed.len() > ENTRIES_MAX { Err(Error::TooLarge) } else { Ok(()) }
@@ -156,12 +164,14 @@ fn changes_container(changes: &JobChanges) -> bool {
         timeout_seconds: None,
         task_timeout_seconds: None,
         uploads: Vec::new(),
+        avoid_nodes: Vec::new(),
+        queue: String::new(),
         ..changes.clone()
     })
 }
 
 fn validate(changes: &JobChanges) -> Result<(), Error> {
-    if changes.encoded_len() > BYTES_MAX || changes.env.len() > ENTRIES_MAX {
+    if changes.encoded_len() > BYTES_MAX || changes.env.len() + changes.avoid_nodes.len() > ENTRIES_MAX {
         return Err(Error::TooLarge);
     }
     let require = |is_valid: bool, field, value: &str, expected| {
@@ -178,6 +188,10 @@ fn validate(changes: &JobChanges) -> Result<(), Error> {
     require((0..=i32::MAX.into()).contains(&seconds), "task timeout", &seconds.to_string(), "0 to 2147483647 seconds")?;
     let resource = &changes.gpu_resource;
     require(resource.is_empty() || resource.contains('/'), "GPU resource", resource, "a name such as amd.com/gpu")?;
+    require(names::label_value(&changes.queue).is_empty(), "queue", &changes.queue, "the name of a LocalQueue")?;
+    for node in &changes.avoid_nodes {
+        require(names::dns_subdomain(node).is_empty(), "node", node, "a name from `raftsman node list`")?;
+    }
     for name in changes.env.keys() {
         // The rest could be a value.
         let shown = name.split('=').next().unwrap_or_default();

@@ -63,6 +63,10 @@ pub(crate) struct Changes {
     args: Vec<String>,
     #[cfg_attr(test, ts(skip))]
     uploads: Vec<String>,
+    #[cfg_attr(test, ts(skip))]
+    avoid_nodes: Vec<String>,
+    #[cfg_attr(test, ts(skip))]
+    queue: String,
 }
 
 impl From<Changes> for JobChanges {
@@ -79,6 +83,8 @@ impl From<Changes> for JobChanges {
             task_timeout_seconds,
             args,
             uploads,
+            avoid_nodes,
+            queue,
         } = changes;
         JobChanges {
             container,
@@ -92,6 +98,8 @@ impl From<Changes> for JobChanges {
             args,
             gpu_resource,
             uploads,
+            avoid_nodes,
+            queue,
         }
     }
 }

@@ -11,7 +11,7 @@ use api::{dependency, meta};
 use super::fate::{Ended, Pods};
 use super::ledger::Ledger;
 use super::turn::Turn;
-use super::{backoff, failures, interruptions, placement, room, waiting};
+use super::{avoid, backoff, failures, interruptions, placement, room, waiting};
 use crate::cache::pod_view::{Failures, PodView};
 use crate::job::{inputs, outputs, template};
 use crate::runtime::plan::Write;
@@ -146,6 +146,7 @@ fn create_due(
         inputs::mount(pod.spec.get_or_insert_default(), &dependencies, &turn.status.dependencies, *index);
         api::checkpoint::stamp(pod.spec.get_or_insert_default(), turn.status.checkpoints.as_ref());
         placement::stamp(turn, &mut pod, together);
+        avoid::stamp(turn, pod.spec.get_or_insert_default(), failures.is_some_and(|it| it.all() > 0));
         let write = Write::create(pod);
         bytes += write.encoded_len();
         turn.write(write);

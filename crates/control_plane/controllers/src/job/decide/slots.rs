@@ -50,7 +50,7 @@ pub(super) fn judge<'a>(spec: &JobSpec, pods: &Pods<'a>, all: &Ledger, shut: &In
 }
 
 /// How many Pods are to run.
-fn wanted(spec: &JobSpec, pods: &Pods<'_>, all: &Ledger) -> usize {
+pub(super) fn wanted(spec: &JobSpec, pods: &Pods<'_>, all: &Ledger) -> usize {
     let parallelism = spec.parallelism.unwrap_or(1);
     let wanted = match spec.completions {
         Some(completions) => completions.saturating_sub(all.succeeded()).min(parallelism),

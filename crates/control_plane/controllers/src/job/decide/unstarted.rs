@@ -20,7 +20,7 @@ use queueing::REQUEUED;
 
 use super::fate::Pods;
 use super::turn::{Turn, count};
-use super::{interruptions, room};
+use super::{blame, interruptions, room};
 use crate::cache::pod_view::{Phase, PodView};
 
 /// A Pod that the scheduler has refused for this long has lost the place for which it was admitted.
@@ -49,6 +49,7 @@ pub(super) fn judge<'a>(turn: &mut Turn<'_>, pods: &mut Pods<'a>, work: Work) ->
     }
     let (first, is_repeated) = (*overdue.first()?, requeues(turn) > 0);
     let wait = first.stall()?;
+    blame::record_unstarted(turn, &overdue);
     let is_new = back_off(turn).is_none();
     if is_new && turn.has_queue_policies() {
         turn.status.queue.iter_mut().for_each(|queue| queue.requeues = queue.requeues.saturating_add(1));

@@ -1,0 +1,48 @@
+//! Where a Job's Pods have failed, and what it avoids as a result.
+
+use proto::batch_v1::{Job, JobNode};
+
+use super::{commands, failure};
+use crate::job_state::JobState;
+use crate::{avoidance, time};
+
+/// The notes for `job why`.
+pub(super) fn notes(job: &Job) -> Vec<String> {
+    let Some(memory) = job.status.as_ref().and_then(|status| status.avoidance.as_ref()) else { return Vec::new() };
+    let mut notes = Vec::from_iter(shared_place(job, &memory.nodes));
+    if !matches!(JobState::of(job), JobState::Running | JobState::Waiting) {
+        return notes;
+    }
+    for node in memory.nodes.iter().filter(|node| avoidance::is_suspect(node)) {
+        let (who, until) = match time::opt(&node.avoided_until) {
+            Some(until) => ("the Job avoids", Some(until)),
+            None if memory.strict => ("retries avoid", time::opt(&memory.strict_until)),
+            None => continue,
+        };
+        let until = until.map(|until| format!(" until {}", time::rfc3339(until))).unwrap_or_default();
+        notes.push(format!("{who} {}{until}, unless no other could fit its Pods", place(node)));
+    }
+    notes
+}
+
+fn shared_place(job: &Job, nodes: &[JobNode]) -> Option<String> {
+    let [node] = Vec::from_iter(nodes.iter().filter(|node| node.last_failure_time.is_some()))[..] else { return None };
+    // One failure on the only node that the Job has used says nothing about that node.
+    let is_telling = node.failures > 1 || nodes.len() > 1 || !node.devices.is_empty();
+    if !is_telling || failure::causes(job).any(|group| group.last_node != node.name) {
+        return None;
+    }
+    let mut note = format!("all failures were on {}", place(node));
+    if JobState::of(job) == JobState::Failed {
+        note += &format!(". If there are other nodes, try {}", commands::retry(job).flag("--avoid-node", &node.name));
+    }
+    Some(note)
+}
+
+fn place(node: &JobNode) -> String {
+    match &node.devices[..] {
+        [] => format!("node {}", node.name),
+        [device] => format!("node {} (device {device})", node.name),
+        devices => format!("node {} (devices {})", node.name, devices.join(", ")),
+    }
+}

@@ -1,0 +1,211 @@
+//! What a Job avoids, and for how long.
+
+use api::cause::CauseType;
+use chrono::TimeDelta;
+use serde_json::{Value, json};
+
+use super::world::World;
+use crate::cache::pod_view::{Phase, PodView};
+
+fn job(spec: &Value) -> World {
+    let mut world = World::of(spec);
+    world.settle();
+    world
+}
+
+fn indexed(size: i32, mut spec: Value) -> World {
+    (spec["completionMode"], spec["completions"], spec["parallelism"]) = (json!("Indexed"), json!(size), json!(size));
+    job(&spec)
+}
+
+fn sweep() -> World {
+    indexed(20, json!({"backoffLimitPerIndex": 1, "backoffLimit": 1000}))
+}
+
+fn pod(world: &mut World, index: i32) -> &mut PodView {
+    let mut alive = world.pods.values_mut().filter(|pod| !pod.is_terminal() && pod.deletion.is_none());
+    alive.find(|pod| pod.index.unwrap_or(0) == index).unwrap()
+}
+
+/// Reports the phase of a task's Pod, which the controller has yet to see.
+fn report<'w>(world: &'w mut World, index: i32, node: &str, phase: Phase) -> &'w mut PodView {
+    let name = pod(world, index).name.clone();
+    if phase == Phase::Failed {
+        world.exit(&name, 1)
+    } else {
+        world.report(&name, phase)
+    }
+    let pod = world.pods.get_mut(&name).unwrap();
+    pod.node = node.into();
+    pod
+}
+
+fn fail(world: &mut World, indexes: impl IntoIterator<Item = i32>, node: &str) {
+    for index in indexes {
+        report(world, index, node, Phase::Failed);
+        world.settle();
+    }
+}
+
+fn run(world: &mut World, index: i32, node: &str) {
+    report(world, index, node, Phase::Running);
+    world.settle();
+}
+
+fn excluded(world: &mut World, index: i32) -> String {
+    let avoided = pod(world, index).avoided_nodes.clone().unwrap_or_default();
+    Vec::from_iter(api::avoidance::excluded(&avoided).cloned()).join(",")
+}
+
+fn notes(world: &World) -> String {
+    api::why::explanation::of(&world.job, world.now, Vec::new()).notes.join("\n")
+}
+
+#[test]
+fn three_failures_exclude_a_node_for_doubling_periods_and_retries_never_try_it() {
+    let world = &mut sweep();
+    run(world, 0, "good");
+    fail(world, 1..3, "bad");
+    world.wait(10);
+    assert_eq!([excluded(world, 1), excluded(world, 19)], ["bad", ""]);
+    for (probe, period) in [(3, 600), (4, 1200)] {
+        fail(world, [probe], "bad");
+        world.wait(period - 1);
+        assert_eq!([excluded(world, 1), excluded(world, 19)], ["bad", "bad"]);
+        assert!(notes(world).contains("were on node bad\nthe Job avoids node bad until 1970-"), "{}", notes(world));
+        world.wait(1);
+        assert_eq!([excluded(world, 1), excluded(world, 19)], ["bad", ""]);
+    }
+    assert_eq!((world.status().failed, pod(world, 1).index_failures.counted), (4, 1));
+    run(world, 5, "bad");
+    world.wait(10);
+    assert_eq!(excluded(world, 1), "", "the node has recovered");
+}
+
+#[test]
+fn two_broken_nodes_are_avoided_until_the_job_fails_everywhere() {
+    let world = &mut sweep();
+    fail(world, 1..4, "a");
+    fail(world, 4..7, "b");
+    assert_eq!(excluded(world, 19), "", "nothing shows that it can work");
+    run(world, 0, "c");
+    fail(world, [7], "c");
+    assert_eq!(excluded(world, 19), "a,b");
+    fail(world, [0], "c");
+    world.wait(10);
+    assert_eq!([excluded(world, 1), excluded(world, 19), notes(world)], [""; 3]);
+}
+
+#[test]
+fn older_pods_and_crash_loops_do_not_show_that_a_node_works() {
+    let world = &mut sweep();
+    run(world, 0, "bad");
+    world.wait(60);
+    report(world, 9, "looping", Phase::Failed).phase = Phase::Running;
+    fail(world, 1..4, "bad");
+    assert_eq!(excluded(world, 19), "");
+    run(world, 4, "good");
+    report(world, 0, "bad", Phase::Succeeded);
+    world.wait(60);
+    assert_eq!(excluded(world, 19), "bad");
+}
+
+#[test]
+fn a_single_retry_waits_once_and_keeps_half_of_its_time_limit() {
+    for (spec, wait) in [(json!({}), 120), (json!({"activeDeadlineSeconds": 100}), 50)] {
+        let world = &mut job(&spec);
+        fail(world, [0], "a");
+        world.wait(wait - 1);
+        assert_eq!((excluded(world, 0).as_str(), world.decide().requeue_after.unwrap().as_secs()), ("a", 1));
+        world.wait(1);
+        assert_eq!((excluded(world, 0).as_str(), world.status().failed), ("", 1));
+        fail(world, [0], "a");
+        world.wait(20);
+        assert_eq!(excluded(world, 0), "");
+    }
+}
+
+#[test]
+fn a_job_with_a_bug_waits_two_minutes_in_all_for_a_full_node() {
+    let array = indexed(4, json!({"backoffLimitPerIndex": 3, "backoffLimit": 1000}));
+    for (mut world, failures) in [(job(&json!({"backoffLimit": 3})), 4), (array, 16)] {
+        // The wait includes the first back-off.
+        for _ in 0..=120 + 20 + 40 {
+            for index in world.alive().iter().map(|pod| pod.index.unwrap_or(0)) {
+                if excluded(&mut world, index).is_empty() {
+                    fail(&mut world, [index], "free");
+                }
+            }
+            world.wait(1);
+        }
+        assert_eq!((world.status().failed, world.status().active), (failures, 0));
+    }
+}
+
+#[test]
+fn a_retry_does_not_wait_forever_for_tasks_that_wait_for_it() {
+    let world = &mut indexed(2, json!({"backoffLimitPerIndex": 1}));
+    run(world, 0, "good");
+    fail(world, [1], "a");
+    world.wait(3600);
+    assert_eq!(excluded(world, 1), "a");
+    world.wait(600);
+    assert_eq!(excluded(world, 1), "");
+}
+
+#[test]
+fn an_interrupted_retry_still_avoids_the_node_hours_later() {
+    let world = &mut job(&json!({}));
+    fail(world, [0], "bad");
+    world.wait(10);
+    run(world, 0, "good");
+    world.wait(7200);
+    let name = pod(world, 0).name.clone();
+    world.preempt(&name);
+    world.wait(20);
+    assert_eq!(excluded(world, 0), "bad");
+}
+
+#[test]
+fn a_gang_blames_the_rank_that_failed_first() {
+    for (restart, is_seen_first) in [("", false), ("", true), ("All", false)] {
+        let scheduling = json!({"schedulingPolicy": {"gang": {}}, "restart": restart});
+        let world = &mut indexed(2, json!({"scheduling": scheduling}));
+        run(world, 0, "good");
+        report(world, 1, "bad", Phase::Failed);
+        if is_seen_first {
+            world.settle();
+        }
+        world.now += TimeDelta::milliseconds(100);
+        fail(world, [0], "good");
+        world.wait(30);
+        assert_eq!([excluded(world, 0), excluded(world, 1)], ["bad"; 2]);
+    }
+}
+
+#[test]
+fn a_device_is_avoided_until_a_pod_works_on_it() {
+    let world = &mut sweep();
+    report(world, 0, "a", Phase::Failed).devices = ["x/gpu=0".to_owned()].into();
+    report(world, 1, "a", Phase::Running).devices = ["x/gpu=1".to_owned()].into();
+    world.wait(10);
+    let [device] = &world.last_spec.avoided_devices[..] else { panic!("{:?}", world.last_spec) };
+    assert_eq!((&*device.node, &*device.name, device.until.is_some()), ("a", "x/gpu=0", true));
+    assert!(notes(world).contains("all failures were on node a (device x/gpu=0)"));
+    report(world, 2, "a", Phase::Succeeded).devices = ["x/gpu=0".to_owned()].into();
+    world.settle();
+    assert_eq!(world.last_spec.avoided_devices, []);
+}
+
+#[test]
+fn nothing_is_avoided_after_opting_out_at_a_memory_limit_or_in_an_older_cluster() {
+    for case in ["opt-out", "memory", "version"] {
+        let world = &mut job(&json!({"avoidFailedNodes": case != "opt-out"}));
+        world.cluster_version = if case == "version" { 3 } else { 4 };
+        let cause = &mut report(world, 0, "a", Phase::Failed).failure.as_mut().unwrap().cause;
+        cause.causes.extend((case == "memory").then(|| CauseType::MemoryLimit.counted(1 << 20)));
+        world.wait(10);
+        assert_eq!((world.created.len(), &world.last_spec.avoided_nodes), (2, &None), "{case}");
+        assert_eq!(world.status().avoidance.is_some(), case == "opt-out");
+    }
+}

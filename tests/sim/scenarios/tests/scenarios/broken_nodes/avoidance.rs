@@ -1,0 +1,112 @@
+//! A Job avoids the nodes on which only it fails.
+
+use serde_json::{Value, json};
+use tests::jobs::pods;
+use tests::patience::seconds;
+use tests::queue_fixture::{Fixture, Manifest, job};
+
+use super::on_nodes;
+
+/// Thirty tasks, of which a node runs two at once.
+fn sweep(name: &str, queue: &str, retries: u32) -> Manifest {
+    let limits = json!({"backoffLimit": null, "backoffLimitPerIndex": retries});
+    job(name, queue, 32).indexed(30, 30).spec(limits).simulate("run=1500ms")
+}
+
+fn retried(name: &str, queue: &str, cpus: u32) -> Manifest {
+    job(name, queue, cpus).spec(json!({"backoffLimit": 1}))
+}
+
+fn on(node: &str) -> Value {
+    json!({"nodeSelector": {"kubernetes.io/hostname": node}})
+}
+
+fn why(lab: &Fixture, name: &str) -> String {
+    lab.raftsman(&["job", "why", name]).stdout
+}
+
+#[test]
+fn a_sweep_loses_at_most_six_tasks_and_none_with_one_retry() {
+    on_nodes(3, |nodes, lab| {
+        lab.queue("create lab --cpu 192");
+        nodes.faults("n3").fail_pods(true);
+        for (name, queue, retries, end) in
+            [("a", "", 0, "Failed"), ("b", "", 1, "Complete"), ("c", "lab", 1, "Complete")]
+        {
+            lab.submit(sweep(name, queue, retries));
+            let job = lab.wait_for_job(name, end, seconds(20));
+            assert!((3..=6).contains(&job["status"]["failed"].as_u64().unwrap()), "{job}");
+        }
+        assert!(why(lab, "a").contains("all failures were on node n3"), "{}", why(lab, "a"));
+        assert_eq!(lab.list("events", "").iter().filter(|event| event["reason"] == "AvoidingNode").count(), 3);
+        lab.raftsman(&["job", "retry", "a", "--avoid-node", "n3", "--queue", "lab"]).ok();
+        let retry = lab.wait_for_job("a-r1", "Complete", seconds(10));
+        assert_eq!(retry["status"]["queue"]["name"], "lab");
+    });
+}
+
+#[test]
+fn a_job_with_a_bug_fails_after_its_back_off_alone() {
+    on_nodes(2, |_, lab| {
+        lab.queue("create lab --cpu 128");
+        let jobs = [
+            sweep("sweep", "", 1).indexed(8, 8),
+            sweep("queued", "lab", 1).indexed(8, 8),
+            retried("single", "lab", 1),
+            retried("tied", "", 1).pod(on("n1")),
+            retried("wide", "", 40)
+                .indexed(2, 2)
+                .spec(json!({"scheduling": {"schedulingPolicy": {"gang": {}}, "restart": "All"}})),
+        ];
+        jobs.into_iter().for_each(|job| lab.submit(job.simulate("run=100ms,exit=1")));
+        let start = tests::sim::now();
+        for name in ["sweep", "queued", "single", "tied", "wide"] {
+            lab.wait_for_job(name, "Failed", seconds(15));
+        }
+        assert!(tests::sim::now() - start < seconds(15));
+    });
+}
+
+#[test]
+fn retries_wait_for_a_busy_node_without_quota_until_it_goes_away() {
+    on_nodes(2, |nodes, lab| {
+        lab.queue("create lab --cpu 128");
+        lab.start(job("busy", "", 64).pod(on("n1")));
+        nodes.faults("n2").fail_pods(true);
+        let gang = json!({"scheduling": {"schedulingPolicy": {"gang": {}}, "restart": "All"}});
+        lab.submit(retried("gang", "lab", 4).indexed(2, 2).spec(gang));
+        lab.submit(retried("plain", "", 4));
+        lab.submit(retried("queued", "lab", 4));
+        lab.submit(
+            retried("sweep", "lab", 4).indexed(2, 2).spec(json!({"backoffLimit": null, "backoffLimitPerIndex": 1})),
+        );
+        lab.submit(retried("stubborn", "", 4).spec(json!({"avoidFailedNodes": false})));
+        lab.wait_for_job("stubborn", "Failed", seconds(15));
+        for name in ["gang", "queued", "sweep"] {
+            lab.wait_for("job", name, seconds(15), |job| job["status"]["queue"]["admission"]["count"].is_null());
+        }
+        for text in ["1 node(s) were avoided after failures of this job", "retries avoid node n2 until"] {
+            assert!(why(lab, "plain").contains(text), "{}", why(lab, "plain"));
+        }
+
+        // Other Jobs still get the node.
+        nodes.faults("n2").fail_pods(false);
+        lab.start(job("other", "lab", 4));
+        lab.runs(&["busy", "other"]);
+        lab.raftsman(&["node", "cordon", "n1"]).ok();
+        lab.runs(&["busy", "gang", "gang", "other", "plain", "queued", "sweep", "sweep"]);
+    });
+}
+
+#[test]
+fn a_job_that_cannot_start_on_a_node_is_requeued_to_another() {
+    on_nodes(2, |nodes, lab| {
+        lab.queue("create lab --cpu 128 --requeue-after 2s");
+        nodes.faults("n1").fail_starts(true);
+        lab.start(job("ballast", "", 32).pod(on("n2")));
+        lab.submit(job("hook", "lab", 4));
+        lab.wait_for_pods("hook", seconds(5), |pods| pods.iter().any(|pod| pod["spec"]["nodeName"] == "n1"));
+        lab.wait(15, |running| running == ["ballast", "hook"]);
+        assert_eq!(pods(lab, "hook")[0]["spec"]["avoidedNodes"]["suspect"], json!(["n1"]));
+    });
+}
