@@ -71,9 +71,6 @@ fn checkpoint(own: &FilesCheckpoint, at: &Path<'_>, errors: &mut Errors) {
             errors.push(Error::invalid(&at.child(field), value, &format!("must be between 1 and {max}, inclusive")));
         }
     }
-    if own.max_continuations.is_some() && own.exit_code.is_none() {
-        errors.push(Error::forbidden(&at.child("maxContinuations"), "requires `exitCode`"));
-    }
     let is_valid = checkpoint::is_id(&own.id) && names::dns_label(&own.id).is_empty();
     if !own.id.is_empty() && !is_valid {
         errors.push(Error::invalid(&at.child("id"), &own.id, "must be the status.checkpoints.id of a Job"));
@@ -200,7 +197,7 @@ mod tests {
             ("../a", None, None, "", "c.path"),
             ("a", Some(0), None, "", "c.exitCode"),
             ("a", Some(85), Some(10_001), "", "c.maxContinuations"),
-            ("a", None, Some(1), "", "c.maxContinuations"),
+            ("a", None, Some(1), "", ""),
             ("a", None, None, "1b", "c.id"),
         ] {
             let own = FilesCheckpoint { path: path.into(), exit_code, max_continuations, id: id.into(), rewinds: 0 };

@@ -62,7 +62,7 @@ pub fn of(job: &Job, now: Instant, mut evidence: Vec<Evidence>) -> JobExplanatio
         why.line = "waits for the Job controller, which has not seen it yet".to_owned();
         why.next_step = "Check that the controllers run: `raftsman status`.".to_owned();
     }
-    let of_queue = queue::notes(job).into_iter().map(|note| text::line(&note, TEXT_MAX));
+    let others = super::avoidance::notes(job).into_iter().chain(queue::notes(job)).map(|note| text::line(&note, TEXT_MAX));
     let condition = failure::failing_condition(job);
     JobExplanation {
         namespace: job.namespace().to_owned(),
@@ -79,7 +79,7 @@ pub fn of(job: &Job, now: Instant, mut evidence: Vec<Evidence>) -> JobExplanatio
         verdict: Some(printable(&verdict::of(job, now))),
         root_cause: verdict::root_cause(job).map(printable),
         changes: status.iter().flat_map(|status| &status.changes).map(|it| text::line(it, TEXT_MAX)).collect(),
-        notes: status.iter().flat_map(|status| &status.incidents).map(|it| incident(job, it)).chain(of_queue).collect(),
+        notes: status.iter().flat_map(|status| &status.incidents).map(|it| incident(job, it)).chain(others).collect(),
         run_seconds: job_state::run_time(job, now).map(|time| time.num_seconds()),
         ..JobExplanation::default()
     }

@@ -81,7 +81,7 @@ fn next_step(job: &Job, queue: &str, reason: &str, why: &Diagnosis) -> String {
         ),
         reason::WAITING_FOR_PREEMPTED if why.has(CauseType::NodeUnreachable) => {
             "Check that node's agent: `raftsman node list`. Otherwise its Pods are removed when their toleration expires, by \
-             default after 5 minutes.".to_owned()
+             default after 5 minutes, unless `raftsman status` reports that eviction is paused.".to_owned()
         }
         reason::WAITING_FOR_PREEMPTED => "It starts when the Pods of the preempted Jobs have stopped.".to_owned(),
         reason::EXCEEDS_MAX_QUOTA => format!(

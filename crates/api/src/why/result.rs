@@ -95,6 +95,11 @@ fn repair(job: &Job, lead: &str, also: &[&JobFailure]) -> String {
             let longer = seconds.map_or("DURATION".to_owned(), commands::doubled);
             format!(" If it only needs longer, run {}.", retry(job).flag("--task-timeout", longer))
         }
+        (reason::DEADLINE_EXCEEDED, _)
+            if failure::causes(job).take(1).any(|it| failure::is_at_queue_limit(job, it)) =>
+        {
+            format!(" Then run {}, which also takes --task-timeout.", retry(job))
+        }
         (_, None) if commands::takes_template(job) => {
             format!(" Then run {}, which uses the CronJob's current template.", retry(job).words(&fix))
         }
@@ -127,7 +132,7 @@ fn past_queue_limit(job: &Job, message: &str) -> Finding {
     let queue = queue::of_job(job).map_or("QUEUE", |place| &place.name);
     let step = format!(
         "See how far it got: {}. If it only needs longer, add --timeout to {}, up to the max-run-time in {}. Only \
-         an administrator can raise that.",
+         an administrator can raise that. A Job with --checkpoint continues past it.",
         logs(job),
         retry(job),
         Command::on("raftsman queue show", queue, job.namespace())

@@ -3,7 +3,7 @@
 use proto::batch_v1::{Job, JobWaiting};
 
 use super::remedy::{self, gang_size};
-use super::{Finding, RESUBMIT, commands, files, pod_spec, queue, reason, running, unsent_data};
+use super::{Finding, RESUBMIT, commands, files, lost_pod, pod_spec, queue, reason, running, unsent_data};
 use crate::advice::Command;
 use crate::cause::{CauseType, Diagnosed, Diagnosis};
 use crate::dependency::{self, STATE_PARTIAL, STATE_WAITING};
@@ -229,18 +229,15 @@ fn obstructed(job: &Job, reason: &str, why: &Diagnosis) -> Finding {
         ),
         reason::NODE_NOT_FOUND if pod_spec(job).is_some_and(|spec| spec.node_name.is_empty()) => (
             format!("waits for node {node}, which has been deleted"),
-            "Its Pods are removed shortly, and count as failed. Their replacements need another node: see \
-             `raftsman node list`."
-                .to_owned(),
+            format!("{} Their replacements need another node: see `raftsman node list`.", lost_pod::step(job, node)),
         ),
         reason::NODE_NOT_FOUND => (
             format!("waits for node {node}, which does not exist"),
             format!("Join that node, or correct nodeName in the Pod template {RESUBMIT}. See `raftsman node list`."),
         ),
-        reason::NODE_UNREACHABLE => (
-            format!("waits for node {node}, which is unreachable"),
-            format!("{agent} Its Pods are replaced when their toleration for that expires, by default in 5 minutes."),
-        ),
+        reason::NODE_UNREACHABLE => {
+            (format!("waits for node {node}, which is unreachable"), format!("{agent} {}", lost_pod::step(job, node)))
+        }
         reason::NOT_STARTED => (format!("waits for node {node} to start the Pod"), agent),
         reason::CONTAINER_CREATING => (
             format!("waits for its container to be created ({message})"),

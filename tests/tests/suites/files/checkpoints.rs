@@ -5,7 +5,7 @@ use std::fs;
 use std::process::Command;
 
 use serde_json::json;
-use tests::cluster::{Cluster, Daemon};
+use tests::cluster::{Client, Cluster, Daemon};
 use tests::jobs::{create_class, ends, pods};
 use tests::members::{Members, Program, Setup};
 use tests::patience::{until_ok, wait_for_text};
@@ -78,6 +78,7 @@ fn a_training_run_survives_a_preemption_a_move_a_timeout_and_a_fix() {
     user.run("job download train").ok();
     user.run("job download undisturbed").ok();
     assert_eq!(user.read("train/model"), user.read("undisturbed/model"));
+    a_job_continues_past_its_run_time_behind_those_that_wait(&admin, &user);
 }
 
 #[test]
@@ -100,6 +101,20 @@ fn the_exit_code_continues_a_task_while_it_saves_and_up_to_the_limit() {
         assert_has(&ran.fails(85), &[why]);
         assert_has(&user.run(&format!("job why {name}")).stdout, &[why]);
     }
+}
+
+/// A queue is cluster-wide, so this cannot use the shared cluster.
+fn a_job_continues_past_its_run_time_behind_those_that_wait(admin: &Client, user: &User) {
+    let queue = "slices";
+    admin.raftsman(&["queue", "create", queue, "--pods", "1", "--default-run-time", "10s"]).ok();
+    let script = format!("{COUNT}; trap 'exit 0' TERM; [ $n = 2 ] || sleep 600 & wait");
+    user.run(&format!("job run -d --name long --queue {queue} --checkpoint state -- {script}")).ok();
+    user.run(&format!("job run -d --name next --queue {queue} --timeout 1h -- true")).ok();
+    ends(admin, "long", "Complete");
+    let [long, next] = ["long", "next"].map(|name| admin.get("job", name)["status"].take());
+    assert!(long["restarts"]["continuations"] == 1 && long["failed"].is_null(), "{long}");
+    assert!(long["queue"]["sequence"].as_i64() > next["queue"]["sequence"].as_i64(), "{long} {next}");
+    assert_eq!(next["succeeded"], 1);
 }
 
 #[test]

@@ -26,6 +26,23 @@ fn separate_streams_are_exact_from_the_node_and_after_deletion() {
 }
 
 #[test]
+fn output_that_an_interruption_has_repeated_is_an_error() {
+    let (client, directory) = (Cluster::shared("run-repeated"), tempfile::tempdir().unwrap());
+    let text = format!("mkdir {}/ran || exec echo row; echo row; exec sleep 600", directory.path().display());
+    let mut command = script(&client, "job run --name copy --requeue --separate-streams", &text);
+    let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    BufReader::new(child.stdout.as_mut().unwrap()).read_line(&mut String::new()).unwrap();
+    let pod = client.list("pods", "").remove(0);
+    let name = tests::fields::name(&pod);
+    let eviction = serde_json::json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}});
+    let path = format!("/api/v1/namespaces/{}/pods/{name}/eviction", client.namespace);
+    tests::connection::Request::write("POST", &path, &eviction).call(client.kubeconfig().as_ref()).unwrap();
+    let output = child.wait_with_output().unwrap();
+    assert_has(&String::from_utf8_lossy(&output.stderr), &["succeeded, but", "interrupted attempt"]);
+    assert_eq!(output.status.code(), Some(121));
+}
+
+#[test]
 fn ignored_input_and_merged_binary_output_cause_warnings() {
     let client = Cluster::shared("run-merged");
     let ran = Ran::with_input(&mut script(&client, "job run", "printf '\\0' >&2"), b"data");

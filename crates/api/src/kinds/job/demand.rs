@@ -15,6 +15,7 @@ use crate::dependency::{self, INDEX_COMPLETE, STATE_MET, STATE_PARTIAL};
 use crate::indexes::{Indexes, is_indexed};
 use crate::meta::Object;
 use crate::quantity::Quantity;
+use crate::requeue::counted_from;
 use crate::time::{self, Instant};
 use crate::why::reason;
 use crate::{condition, cron_slot, limit_range, queue, queue_policy, resources};
@@ -199,13 +200,13 @@ pub fn max_run_seconds(job: &Job) -> Option<i64> {
 /// When an admitted Job with this status reaches its `max-exec-time-seconds`.
 pub fn execution_deadline(job: &Job, status: &JobStatus) -> Option<Instant> {
     let admitted = time::opt(&status.queue.as_ref()?.admission.as_ref()?.time)?;
-    Some(time::later(admitted, execution_seconds(job, status)?))
+    Some(time::later(counted_from(status, admitted), execution_seconds(job, status)?))
 }
 
 /// When an admitted Job reaches its queue's run time limit. An array has that limit on each Pod instead.
 pub fn run_deadline(status: &JobStatus) -> Option<Instant> {
     let admission = status.queue.as_ref()?.admission.as_ref().filter(|admission| admission.min_count == 0)?;
-    Some(time::later(time::opt(&admission.time)?, admission.run_seconds?))
+    Some(time::later(counted_from(status, time::opt(&admission.time)?), admission.run_seconds?))
 }
 
 /// When a started Job is stopped at the latest.
@@ -216,7 +217,7 @@ pub fn deadline(job: &Job) -> Option<Instant> {
 /// The same for a status that is not stored yet.
 pub fn deadline_with(job: &Job, status: &JobStatus) -> Option<Instant> {
     let active = time::opt(&status.start_time).zip(job.spec.as_ref()?.active_deadline_seconds);
-    let active = active.map(|(start, seconds)| time::later(start, seconds));
+    let active = active.map(|(start, seconds)| time::later(counted_from(status, start), seconds));
     [active, execution_deadline(job, status), run_deadline(status)].into_iter().flatten().min()
 }
 

@@ -12,7 +12,7 @@ use crate::selector::LabelSelector;
 use crate::validate::meta::label_selector;
 use crate::validate::pod_spec::{self, Owner};
 use crate::validate::{IMMUTABLE, complain, files, immutable, non_negative};
-use crate::{condition, dependency, names};
+use crate::{condition, dependency, names, requeue};
 
 const INDEXED_PARALLELISM_MAX: i32 = 100_000;
 const FAILED_INDEXES_MAX: i32 = 100_000;
@@ -106,6 +106,10 @@ pub(crate) fn job_spec(spec: &JobSpec, at: &Path<'_>, errors: &mut Errors) {
     non_negative(spec.backoff_limit_per_index.map(i64::from), &at.child("backoffLimitPerIndex"), errors);
     non_negative(spec.keep_failed_pods.map(i64::from), &at.child("keepFailedPods"), errors);
     pod_spec::deadline_signal(spec.deadline_signal.as_ref(), &at.child("deadlineSignal"), errors);
+    if let Some(limit) = spec.requeue_limit.filter(|limit| !(0..=requeue::LIMIT_MAX).contains(limit)) {
+        let detail = format!("must be between 0 and {}, inclusive", requeue::LIMIT_MAX);
+        errors.push(Error::invalid(&at.child("requeueLimit"), limit, &detail));
+    }
     files::job_spec(spec, at, errors);
     pod_spec::deadline(spec.start_deadline_seconds, &at.child("startDeadlineSeconds"), errors);
     if spec.max_failed_indexes.is_some() {

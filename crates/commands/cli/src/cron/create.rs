@@ -79,6 +79,7 @@ pub async fn run(args: CreateArgs) -> Result<(), Failure> {
         return draft.dry_run(*delivery, connection).await;
     }
     let session = connection.open()?;
+    workload.check_requeue(&session).await?;
     let replaced = if args.replace { Some(replace(&session, &draft.object).await) } else { None };
     let (created, verb) = match replaced {
         Some(Ok(replaced)) => (replaced, "replaced"),

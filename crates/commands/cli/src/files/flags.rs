@@ -42,8 +42,9 @@ pub struct FileArgs {
     #[arg(long, value_name = "CODE", requires = "checkpoint", help_heading = heading::FILES)]
     #[arg(value_parser = clap::value_parser!(u8).range(1..))]
     checkpoint_exit_code: Option<u8>,
-    /// How often --checkpoint-exit-code continues each task, at most 10000 [default: 100]
-    #[arg(long, value_name = "N", requires = "checkpoint_exit_code", help_heading = heading::FILES)]
+    /// How often --checkpoint-exit-code continues each task, and how often it continues past its queue's run time
+    /// limit. At most 10000 [default: 100]
+    #[arg(long, value_name = "N", requires = "checkpoint", help_heading = heading::FILES)]
     #[arg(value_parser = clap::value_parser!(i32).range(1..=i64::from(api::checkpoint::CONTINUATIONS_MAX)))]
     max_continuations: Option<i32>,
     /// Do not mount the results of the Jobs in --after at /inputs/NAME

@@ -48,6 +48,12 @@ pub struct WorkloadArgs {
     /// When one index of the gang fails, stop all and start them again together. Each restart uses one of the --retries
     #[arg(long, requires = "gang", help_heading = heading::ARRAYS)]
     restart_all: bool,
+    /// Run a task again if its node crashes, reboots or is lost, without using a retry or its time limit, up to N times (10
+    /// without =N, at most 1000). Drains and preemptions then use no retry either. Queued Jobs do this by default
+    #[arg(long, value_name = "N", num_args = 0..=1, require_equals = true, default_missing_value = "10")]
+    #[arg(value_parser = clap::value_parser!(i32).range(0..=i64::from(api::requeue::LIMIT_MAX)))]
+    #[arg(help_heading = heading::LIMITS)]
+    requeue: Option<i32>,
     /// Wait for another Job (in `cron create`: a CronJob), and get its output as $OUTPUT_<NAME>. CONDITION is Complete
     /// (default), Failed, Finished or IndexComplete. Repeatable
     #[arg(long, value_name = "NAME[=CONDITION]", value_delimiter = ',', value_parser = after::parse)]
@@ -89,6 +95,7 @@ impl WorkloadArgs {
             // Its peers would wait for a failed index forever.
             spec["maxFailedIndexes"] = json!(0);
         }
+        spec["requeueLimit"] = json!(self.requeue);
         spec["dependsOn"] = self.after.iter().map(|dependency| dependency.manifest(bare)).collect();
         template::without_unset(spec)
     }
@@ -97,6 +104,17 @@ impl WorkloadArgs {
     pub fn job_metadata(&self) -> Value {
         let minimum = (!self.gang && self.array > Some(1) && self.parallel != Some(1)).then_some("1");
         json!({"labels": self.template.job_labels(), "annotations": {api::queue::MIN_PARALLELISM: minimum}})
+    }
+
+    /// Older servers would drop `requeueLimit` silently.
+    pub async fn check_requeue(&self, session: &Session) -> Result<(), exit_code::Failure> {
+        let since = api::requeue::SINCE;
+        if self.requeue.is_some() && session.client.cluster_version().await? < since {
+            return Err(exit_code::Failure::Failed(format!(
+                "--requeue needs cluster version {since}; upgrade every server"
+            )));
+        }
+        Ok(())
     }
 
     /// Warns of what is valid, but probably not meant. An attached command hears of missing host paths from the node.

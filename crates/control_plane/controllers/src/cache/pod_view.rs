@@ -17,7 +17,7 @@ use api::silence::{NODE_LOST, NODE_UNREACHABLE};
 use api::time::{self, Instant};
 use api::why::pod::{Failure, Pending};
 use api::why::reason::{CONTAINER_CREATING, CRASH_LOOP};
-use api::{condition, files, indexes, job_gang, meta, why};
+use api::{condition, files, indexes, job_gang, meta, requeue, why};
 use parking_lot::Mutex;
 
 use crate::cache::object_view::{ObjectView, View};
@@ -123,6 +123,14 @@ pub struct PodView {
     pub preempted: bool,
     /// Its condition `DisruptionTarget`, if it was stopped before it had finished and for no fault of its own.
     pub disruption: Option<Box<PodCondition>>,
+    /// How its node has cut its work short. Only until its Job has counted it.
+    pub node_failure: Option<Box<PodCondition>>,
+    /// Its Job excuses that failure. Set only in the Job controller's copy.
+    pub is_requeued: bool,
+    /// Its annotation [`requeue::PING`], or 0.
+    pub ping: u64,
+    /// The latest of them that its node has answered.
+    pub observed_ping: u64,
     /// When the first of its main containers started, as far as its status still tells.
     pub started: Option<Instant>,
     /// Its containers have succeeded, and its node stores its results or has just done so.
@@ -133,6 +141,10 @@ pub struct PodView {
     pub is_nominated: bool,
     /// `spec.gang.minCount`; 0 if it is not in a gang.
     pub gang_min_count: i32,
+    /// `spec.avoidedNodes`, until it is bound.
+    pub avoided_nodes: Option<Box<api::proto::core_v1::AvoidedNodes>>,
+    /// `status.devices`.
+    pub devices: Box<[String]>,
     /// Its place in a queue, or the quota that it is charged.
     pub queue: Option<Box<PodQueue>>,
     /// Set once it is bound.
@@ -181,9 +193,7 @@ impl PodView {
         let asked_to_end = || asked_to_end(object.deletion?, meta.deletion_grace_period_seconds.unwrap_or_default());
         let ready = condition::find(&status.conditions, "Ready");
         let ready_since = ready.and_then(|ready| time::opt(&ready.last_transition_time));
-        let ended: Option<Vec<Instant>> = lasting(&spec, &status).map(finished_at).collect();
-        let finished = ended
-            .and_then(|ended| ended.into_iter().max())
+        let finished = last_exit(&spec, &status)
             .or_else(|| ready_since.filter(|_| ready.is_some_and(|ready| ready.status == "False")))
             .or_else(asked_to_end);
         let number = |key: &str| meta.annotations.get(key)?.parse::<i32>().ok().filter(|number| *number >= 0);
@@ -204,11 +214,17 @@ impl PodView {
             disruption: disruption(&status, was_deleted || (was_cut_short && spec.node_name.is_empty())),
             started: status.container_statuses.iter().filter_map(started_at).min(),
             is_storing: is_storing(&status),
+            node_failure: is_tracked.then(|| requeue::node_failure(&spec, &status)).flatten().map(Box::new),
+            is_requeued: false,
+            ping: meta.annotations.get(requeue::PING).and_then(|ping| ping.parse().ok()).unwrap_or(0),
+            observed_ping: status.observed_ping.parse().unwrap_or(0),
             admission,
             is_nominated: !status.nominated_node_name.is_empty(),
             gang_min_count: spec.gang.as_ref().map_or(0, |gang| gang.min_count),
             wait: wait.map(|wait| pod_claims::explain(wait, &meta.annotations)),
             has_claim_error: claim_error.is_some(),
+            avoided_nodes: spec.avoided_nodes.clone().filter(|_| spec.node_name.is_empty()).map(Box::new),
+            devices: status.devices.as_slice().into(),
             waits_since: waits_since.flatten(),
             failure: is_tracked.then(|| why::pod::failure(&spec, &status, was_deleted)).flatten().map(Box::new),
             incidents: incidents.into(),
@@ -226,9 +242,7 @@ impl PodView {
             ready: condition::is_true(&status.conditions, "Ready"),
             ready_since,
             exits: exits(&status),
-            result_unknown: containers()
-                .filter_map(|container| container.state.as_ref()?.terminated.as_ref())
-                .any(|ended| ended.reason == "ContainerStatusUnknown"),
+            result_unknown: containers().any(has_unknown_result),
             restarts: sum(containers().map(|container| container.restart_count)),
             failed_restarts: sum(containers().map(|container| container.failed_restarts)),
             finished,
@@ -376,7 +390,7 @@ fn disruption(status: &PodStatus, was_deleted: bool) -> Option<Box<PodCondition>
     let is_blameless = match status.reason.as_str() {
         NODE_LOST | NODE_UNREACHABLE => true,
         reason if found.reason == "TerminationByKubelet" => reason.is_empty() || reason.starts_with("OutOf"),
-        _ => was_deleted,
+        _ => was_deleted && found.reason != requeue::RUN_TIME_LIMIT,
     };
     is_blameless.then(|| Box::new(found.clone()))
 }
@@ -415,6 +429,14 @@ fn lasting<'a>(spec: &'a PodSpec, status: &'a PodStatus) -> impl Iterator<Item =
         spec.init_containers.iter().any(|init| init.name == status.name && is_sidecar(init))
     };
     status.container_statuses.iter().chain(status.init_container_statuses.iter().filter(runs_on))
+}
+
+fn last_exit(spec: &PodSpec, status: &PodStatus) -> Option<Instant> {
+    lasting(spec, status).map(finished_at).collect::<Option<Vec<Instant>>>()?.into_iter().max()
+}
+
+fn has_unknown_result(container: &ContainerStatus) -> bool {
+    container.state.iter().flat_map(|state| &state.terminated).any(|ended| ended.reason == "ContainerStatusUnknown")
 }
 
 fn finished_at(container: &ContainerStatus) -> Option<Instant> {

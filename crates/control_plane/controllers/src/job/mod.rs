@@ -53,6 +53,7 @@ pub fn sample_pod(job: &Job) -> api::proto::core_v1::Pod {
     let spec = pod.spec.get_or_insert_default();
     if let Some(status) = &job.status {
         inputs::mount(spec, &api::dependency::of(job), &status.dependencies, None);
+        spec.avoided_nodes = api::avoidance::next_nodes(job, status);
     }
     spec.gang = job.spec.as_ref().and_then(|spec| api::job_gang::of_pod(spec, job.uid(), 1));
     if let Some(admission) = api::job_demand::held(job) {
@@ -189,8 +190,8 @@ impl Controller for JobController {
             limits: self.limits(key, &job, directive.as_ref()),
             directive,
             stalls: pods.iter().filter_map(|pod| self.stalls.read(pod).map(|time| (pod.uid.clone(), time))).collect(),
+            nodes: self.nodes.problems(&job, &pods),
             job,
-            nodes: self.nodes.problems(&pods),
             pods,
             stopped_peak: stopped.peak,
             stopped_with_incident: stopped.with_incident,

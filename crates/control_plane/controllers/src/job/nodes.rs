@@ -1,20 +1,30 @@
 //! The nodes that hold up a Job's Pods: those that do not exist or are unreachable.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use api::condition;
+use api::meta::Object;
+use api::proto::batch_v1::Job;
+use api::proto::coordination_v1::Lease;
 use api::proto::core_v1::Node;
 use api::why::node::TroubledNodes;
 use api::why::reason;
 use client::{Informer, WorkQueue};
 use parking_lot::Mutex;
 
-use super::decide::NodeProblems;
-use crate::cache::informers::{Informers, NODE};
+use super::decide::{Heartbeat, NodeProblems};
+use crate::cache::informers::{Informers, NODE, NODE_LEASES};
 use crate::cache::pod_view::PodView;
 
+/// An agent renews its Lease every 10 seconds, and not within 15 of a reboot.
+const RENEWAL_GAP_MAX: chrono::TimeDelta = chrono::TimeDelta::seconds(13);
+
+/// By node: its latest renewal, and the latest that vouches for its Pods.
+type Heartbeats = Arc<Mutex<HashMap<String, (Heartbeat, Heartbeat)>>>;
+
 pub(super) struct Nodes {
+    heartbeats: Heartbeats,
     informer: Informer<Node>,
     troubled: Arc<Mutex<TroubledNodes>>,
 }
@@ -39,16 +49,43 @@ impl Nodes {
                 requeue(&delta.key);
             }
         });
-        Nodes { informer: informers.nodes.clone(), troubled }
+        Nodes { informer: informers.nodes.clone(), troubled, heartbeats: follow_leases(&informers.leases) }
     }
 
-    pub(super) fn problems(&self, pods: &[Arc<PodView>]) -> NodeProblems {
-        let bound = pods.iter().filter(|pod| !pod.node.is_empty() && !pod.is_terminal());
+    pub(super) fn problems(&self, job: &Job, pods: &[Arc<PodView>]) -> NodeProblems {
+        let bound = pods.iter().filter(|pod| !pod.node.is_empty() && (!pod.is_terminal() || pod.interrupted));
         let names: HashSet<&str> = bound.map(|pod| pod.node.as_str()).collect();
         let of = |name: &str| problem(self.informer.get_key(name).as_deref()).map(|reason| (name.to_owned(), reason));
+        let is_needed = api::job_demand::deadline(job).is_some() || pods.iter().any(|pod| pod.gang_min_count > 0);
+        let heartbeat = |name: &&str| self.heartbeats.lock().get(*name).map(|(_, it)| ((*name).to_owned(), *it));
+        let heartbeats = names.iter().filter(|_| is_needed).filter_map(heartbeat).collect();
         let reasons = names.into_iter().filter_map(of).collect();
-        NodeProblems { reasons, troubled: self.troubled.lock().clone() }
+        NodeProblems { reasons, heartbeats, troubled: self.troubled.lock().clone() }
     }
+}
+
+/// After a reboot or a partition, an agent renews its Lease before it reports the Pods that have ended. So the first renewal after
+/// a gap counts only when the next has followed.
+fn follow_leases(leases: &Informer<Lease>) -> Heartbeats {
+    let heartbeats = Heartbeats::default();
+    let all = heartbeats.clone();
+    leases.on_change(move |delta| {
+        let lease = delta.new.as_ref().or(delta.old.as_ref()).filter(|lease| lease.namespace() == NODE_LEASES);
+        let (Some(lease), mut all) = (lease, all.lock()) else { return };
+        let renewed =
+            |lease: &Option<Arc<Lease>>| api::time::from_micro_time(&lease.as_ref()?.spec.as_ref()?.renew_time?);
+        let Some(at) = renewed(&delta.new) else {
+            all.remove(lease.name());
+            return;
+        };
+        let gap = renewed(&delta.old).map(|before| (at - before).abs());
+        let new = Heartbeat { revision: lease.resource_version().parse().unwrap_or(0), seen: chrono::Utc::now() };
+        let (latest, vouching) = all.entry(lease.name().to_owned()).or_default();
+        if let Some(gap) = gap.filter(|gap| !gap.is_zero()) {
+            (*vouching, *latest) = (if gap <= RENEWAL_GAP_MAX { new } else { *latest }, new);
+        }
+    });
+    heartbeats
 }
 
 fn problem(node: Option<&Node>) -> Option<&'static str> {

@@ -3,6 +3,7 @@
 use api::cause::{CauseType, Diagnosis};
 use api::deadline_signal::SIGNALED;
 use api::meta::Object;
+use api::requeue::{PING, PING_MAX};
 use api::silence::NODE_UNREACHABLE;
 use api::time::to_time;
 use api::why::reason::{RUN_DEADLINE_EXCEEDED, START_DEADLINE_EXCEEDED};
@@ -66,6 +67,7 @@ pub fn status(
         reason,
         message,
         causes,
+        observed_ping: api::meta::cut(pod.annotation(PING).unwrap_or_default(), PING_MAX).to_owned(),
         host_ip: host_ip.clone(),
         host_ips: vec![HostIp { ip: host_ip }],
         pod_ips: if ip.is_empty() { Vec::new() } else { vec![PodIp { ip: ip.clone() }] },
@@ -303,7 +305,14 @@ impl Context<'_> {
             message: exit.message.clone(),
             causes: exit.causes.clone(),
             started_at: Some(to_time(exit.started_at)),
-            finished_at: Some(to_time(exit.finished_at)),
+            finished_at: Some(match &spec(self.pod).gang {
+                // The Job blames the rank that failed first, and its peers follow within the same second.
+                Some(_) if exit.code != 0 => {
+                    let nanos = exit.finished_at.timestamp_subsec_nanos().try_into().ok();
+                    api::proto::meta_v1::Time { nanos, ..to_time(exit.finished_at) }
+                }
+                _ => to_time(exit.finished_at),
+            }),
             container_id,
             peak_memory_bytes: exit.usage.peak_memory_bytes.and_then(|bytes| bytes.try_into().ok()),
             cpu_milliseconds: exit.usage.cpu_milliseconds.and_then(|milliseconds| milliseconds.try_into().ok()),

@@ -127,7 +127,11 @@ pub fn start<'a>(named: &'a Job, jobs: &'a [Job], rerun: bool) -> Result<&'a Job
     let start = meant.get(known_as(named)).copied().unwrap_or(named);
     let subject = if start.name() == named.name() { "it".to_owned() } else { format!("its retry {}", start.name()) };
     match (JobState::of(start), start.spec.as_ref().and_then(other_manager)) {
-        (state, _) if !state.is_finished() => return Err(Error::Unfinished(subject, state.word())),
+        (state, _) if !state.is_finished() => {
+            let blocked =
+                crate::why::lost_pod::describe(start).map(|(wait, step)| format!("{subject} {wait}. {step} The Job"));
+            return Err(Error::Unfinished(blocked.unwrap_or(subject), state.word()));
+        }
         (JobState::Complete, _) if !rerun => return Err(Error::Complete(subject)),
         _ if start.is_deleting() => return Err(Error::Deleting(subject)),
         (_, Some(manager)) => return Err(Error::Managed(subject, manager.to_owned())),

@@ -2,7 +2,8 @@
 //!
 //! An unfinished line is held for a moment, and then shown. If another log prints before it ends, it gets a line break.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
@@ -24,6 +25,8 @@ pub struct Console {
     warns_of_binary: Cell<bool>,
     created: Cell<u64>,
     active: Cell<usize>,
+    /// The Pods that have written to stdout, of the writers that name theirs.
+    pub printed: RefCell<BTreeSet<String>>,
 }
 
 impl Console {
@@ -35,7 +38,7 @@ impl Console {
     pub fn writer(&self, prefix: String) -> Writer<'_> {
         self.active.set(self.active.get() + 1);
         let id = self.created.replace(self.created.get() + 1);
-        Writer { console: self, id, prefix, is_stderr: false, held: Vec::new(), flush_at: None }
+        Writer { console: self, id, prefix, pod: None, is_stderr: false, held: Vec::new(), flush_at: None }
     }
 }
 
@@ -44,6 +47,8 @@ pub struct Writer<'a> {
     console: &'a Console,
     id: u64,
     prefix: String,
+    /// Until it has written to stdout.
+    pub pod: Option<String>,
     /// Where `held` goes.
     is_stderr: bool,
     held: Vec<u8>,
@@ -53,6 +58,7 @@ pub struct Writer<'a> {
 impl Writer<'_> {
     pub fn write(&mut self, bytes: &[u8], is_stderr: bool) -> Result<(), Failure> {
         self.switch(is_stderr)?;
+        self.console.printed.borrow_mut().extend(self.pod.take_if(|_| !is_stderr && !bytes.is_empty()));
         if bytes.contains(&0) && self.console.warns_of_binary.take() {
             report(
                 "Warning",

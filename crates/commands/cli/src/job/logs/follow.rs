@@ -43,7 +43,8 @@ pub async fn follow(session: &Session, args: &Options, job: Job, console: &Conso
         due.notes.iter().for_each(|note| report("raftsman", note));
         for (key, request, run) in due.reads {
             let request = args.complete(request);
-            let writer = console.writer(args.prefix(has_several_pods, &request));
+            let mut writer = console.writer(args.prefix(has_several_pods, &request));
+            writer.pod = args.separate_streams.then(|| request.pod.clone());
             reading.push(async move { (key, read(&session.client, request, run, writer).await) });
         }
         if let Some(End::Finished(finished)) = &end

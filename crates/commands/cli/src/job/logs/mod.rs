@@ -164,10 +164,15 @@ pub async fn run(LogsArgs { selection, options: mut args, exact, uid }: LogsArgs
 }
 
 /// Like `job logs --follow` for exactly this Job, which is in the session's namespace.
-pub async fn follow_job(session: &Session, job: &Job, separate_streams: bool) -> Result<(), Failure> {
+/// With `separate_streams`, also returns the Pods that have written to stdout.
+pub async fn follow_job(
+    session: &Session,
+    job: &Job,
+    separate_streams: bool,
+) -> (Result<(), Failure>, std::collections::BTreeSet<String>) {
     let console = if separate_streams { Console::default() } else { Console::warning_of_binary() };
-    follow::follow(session, &Options { follow: true, separate_streams, ..Options::default() }, job.clone(), &console)
-        .await
+    let options = Options { follow: true, separate_streams, ..Options::default() };
+    (follow::follow(session, &options, job.clone(), &console).await, console.printed.take())
 }
 
 /// Like `job logs` for exactly this Job, which is in the session's namespace.

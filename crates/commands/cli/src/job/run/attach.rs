@@ -1,5 +1,6 @@
 //! Stays with a Job until it has ended, its container turns out to be unable to start, or a signal arrives.
 
+use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::node_warnings::NodeWarnings;
 use super::outcome::{self, Code};
 use super::streams::Streams;
-use super::{deleted_pod, terminal, waiting};
+use super::{deleted_pod, repeats, terminal, waiting};
 use crate::connection::{Connection, Session};
 use crate::job::progress::Progress;
 use crate::job::{bar, cancel, logs, tries};
@@ -50,7 +51,7 @@ pub async fn attach(session: &Session, connection: &Connection, job: &Job, how: 
     let logs = tokio::select! {
         logs = logs::follow_job(session, job, how.streams == Streams::Separate), if !is_terminal => logs,
         shown = terminal::interact(session, connection, job), if is_terminal => match shown {
-            Ok(shown) => shown,
+            Ok(shown) => (shown, BTreeSet::new()),
             Err(failure) => return give_up(session, job, failure).await,
         },
         never = warnings.follow(), if !is_terminal => match never {},
@@ -111,25 +112,19 @@ async fn give_up(session: &Session, job: &Job, failure: Failure) -> Result<(), F
     })
 }
 
-/// `logs`: how following the logs has ended.
+/// `logs`: how following the logs has ended. `printed`: the Pods that have written to a separate stdout.
 async fn conclude(
     session: &Session,
     job: &Job,
-    logs: Result<(), Failure>,
+    (logs, printed): (Result<(), Failure>, BTreeSet<String>),
     detached: &str,
     how: Attachment,
 ) -> Result<(), Failure> {
     let name = job.name();
-    let unknown = |error| Failure::from(error).and(detached);
-    let current = match session.client.get::<Job>(&session.namespace, name).await {
-        Ok(current) if current.uid() == job.uid() && JobState::of(&current) != JobState::Terminating => current,
-        Err(error) if !error.is_not_found() => return Err(unknown(error)),
-        // It may have been retired, or deleted by its TTL.
-        _ => match tries::recorded_end(&session.client, job).await.map_err(unknown)? {
-            Some(ended) => ended,
-            None => return Err(Code::Deleted.failure(format!("Job {name} was deleted before its result was read"))),
-        },
-    };
+    let current = read_again(session, job).await.map_err(|error| Failure::from(error).and(detached))?;
+    let current =
+        current.ok_or_else(|| Code::Deleted.failure(format!("Job {name} was deleted before its result was read")))?;
+    let is_repeated = current.status.as_ref().is_some_and(|status| repeats::by_interruption(status, &printed));
     let progress = Progress::of(&current);
     if let Some(shown) = status_line::current() {
         bar::update(shown, &progress);
@@ -160,6 +155,10 @@ async fn conclude(
             }
             Err(failure)
         }
+        (JobState::Complete, _) if is_repeated && !is_pipe_closed => {
+            let problem = "stdout also has the output of an interrupted attempt; discard it, or use --collect";
+            return Err(Code::LogsLost.failure(format!("Job {name} succeeded, but {problem}")));
+        }
         (JobState::Complete, Ok(())) => Ok(()),
         (JobState::Complete, Err(_)) if is_pipe_closed => Err(Failure::Exit(CLOSED_PIPE, String::new())),
         // The Job is kept in spite of --rm, because its logs may still be readable.
@@ -181,6 +180,17 @@ async fn conclude(
         eprintln!("Warning: Job {name} could not be deleted: {error}");
     }
     result
+}
+
+async fn read_again(session: &Session, job: &Job) -> Result<Option<Job>, client::Error> {
+    match session.client.get::<Job>(&session.namespace, job.name()).await {
+        Ok(current) if current.uid() == job.uid() && JobState::of(&current) != JobState::Terminating => {
+            Ok(Some(current))
+        }
+        Err(error) if !error.is_not_found() => Err(error),
+        // It may have been retired, or deleted by its TTL.
+        _ => tries::recorded_end(&session.client, job).await,
+    }
 }
 
 fn already_gone(error: client::Error) -> Result<(), client::Error> {

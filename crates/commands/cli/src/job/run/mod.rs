@@ -4,6 +4,7 @@ mod attach;
 mod deleted_pod;
 mod node_warnings;
 mod outcome;
+mod repeats;
 mod results;
 mod streams;
 mod terminal;
@@ -95,6 +96,7 @@ pub async fn run(args: RunArgs) -> Result<(), Failure> {
         return Err(Failure::Usage("-o needs --detach or --dry-run, because the logs go to stdout".to_owned()));
     }
     let session = connection.open()?;
+    workload.check_requeue(&session).await?;
     args.streams.check(&session).await?;
     let draft = with_files.await?;
     let job = match args.name {

@@ -43,6 +43,9 @@ pub fn of_failed(job: &Job, pods: &[Pod]) -> Failure {
         "DependencyFailed" => {
             return Code::DependencyFailed.failure(format!("Job {name} failed: {}", condition.message));
         }
+        "DeadlineExceeded" if condition.diagnosis().has(CauseType::QueueRunLimit) => {
+            return Code::Timeout.failure(format!("Job {name} timed out: {}", condition.message));
+        }
         "DeadlineExceeded" => {
             let seconds = spec.active_deadline_seconds.unwrap_or_default();
             let waited = status.waiting.map(|waiting| format!(" ({}: {})", waiting.reason, waiting.message));
@@ -55,7 +58,10 @@ pub fn of_failed(job: &Job, pods: &[Pod]) -> Failure {
     }
     let failed_indexes = status.failed_indexes.unwrap_or_default();
     let (index, attempts) = (deciding_index(job), attempts(job, pods));
+    let lead = api::why::failure::causes(job).next().filter(|it| it.reason == api::requeue::LIMIT_EXCEEDED);
+    let by_nodes = lead.map(api::why::describe).unwrap_or_default();
     let (code, cause) = match attempts.iter().max_by_key(|pod| pod.created_at()) {
+        _ if !by_nodes.is_empty() => (Code::Other as u8, by_nodes),
         Some(pod) => of_pod(pod),
         // With IndexComplete, an index fails without a Pod when it has failed in the dependency.
         None if !status.dependencies.is_empty() && status.failed == 0 => {

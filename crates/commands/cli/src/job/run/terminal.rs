@@ -27,7 +27,7 @@ type Shown = Result<(), Failure>;
 /// After an error, the caller must cancel the Job, whose command may wait for input forever.
 pub async fn interact(session: &Session, connection: &Connection, job: &Job) -> Result<Shown, Failure> {
     let Some((input, output)) = interrupt::guard(connect(session, connection, job)).await? else {
-        return Ok(interrupt::guard(logs::follow_job(session, job, true)).await);
+        return Ok(interrupt::guard(async { logs::follow_job(session, job, true).await.0 }).await);
     };
     // A closed terminal cancels the Job. A lost connection does not.
     Ok(match interrupt::guard(relay(input, output)).await? {

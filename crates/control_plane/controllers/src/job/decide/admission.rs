@@ -268,7 +268,7 @@ fn has_outgrown(turn: &Turn<'_>, admission: &JobAdmission) -> bool {
 }
 
 /// From now on its Pods are stopped without being counted. Like a suspension, this resets `activeDeadlineSeconds`.
-fn evict(turn: &mut Turn<'_>, reason: &str, why: &Diagnosis) {
+pub(super) fn evict(turn: &mut Turn<'_>, reason: &str, why: &Diagnosis) {
     let (message, time) = (text::line(&why.message, WAIT_MESSAGE_MAX), Some(to_time(turn.snapshot.now)));
     turn.set_condition(EVICTED, true, reason, &message);
     turn.normal(&if reason == PREEMPTED { reason.to_owned() } else { format!("EvictedDueTo{reason}") }, &message);
@@ -276,7 +276,9 @@ fn evict(turn: &mut Turn<'_>, reason: &str, why: &Diagnosis) {
         failures::add_preemption(turn, &format!("by its queue: {message}"));
     }
     // Otherwise a Job that never starts would never reach its deadline.
-    if reason != PODS_READY_TIMEOUT {
+    if reason != PODS_READY_TIMEOUT
+        || turn.snapshot.nodes.reasons.values().any(|it| *it == api::silence::NODE_UNREACHABLE)
+    {
         turn.status.start_time = None;
     }
     interruptions::begin(turn, interruptions::occasion(reason, &message, time));
@@ -325,9 +327,10 @@ fn has_waited_too_long(turn: &mut Turn<'_>) -> bool {
 
 fn release(turn: &mut Turn<'_>, work: Work) {
     let now = turn.snapshot.now;
+    let admitted = queue(turn).admission.take().and_then(|admission| time::opt(&admission.time)).unwrap_or(now);
+    let counted_from = api::requeue::counted_from(&turn.status, admitted);
     let queue = queue(turn);
-    let admitted = queue.admission.take().and_then(|admission| time::opt(&admission.time)).unwrap_or(now);
-    let seconds = ((now - admitted).num_milliseconds().max(0) + 500) / 1000;
+    let seconds = ((now - counted_from).num_milliseconds().max(0) + 500) / 1000;
     queue.past_execution_seconds = queue.past_execution_seconds.saturating_add(seconds);
     let parks = |eviction: &JobEviction| [FAILED_CREATE, PODS_READY_TIMEOUT].contains(&eviction.reason.as_str());
     match queue.eviction.clone().filter(parks) {

@@ -79,7 +79,9 @@ impl<'a> Pods<'a> {
             match (pod.is_tracked(), pod.is_terminal()) {
                 (true, true) if awaits_peers(pod) => sorted.active.push(pod),
                 (true, true) => sorted.ended.push(Ended::of(pod, spec, is_queued)),
-                (true, false) if leaves && !only_replace_failed(spec) => {
+                // The time limits start again when it is counted, so it must have ended by then.
+                (true, false) if pod.is_requeued && pod.in_grace => sorted.leaving.push(pod),
+                (true, false) if pod.is_requeued || (leaves && !only_replace_failed(spec)) => {
                     sorted.deleted.push(pod);
                     sorted.ended.push(Ended::of(pod, spec, is_queued));
                 }
@@ -108,6 +110,12 @@ impl<'a> Pods<'a> {
         }
     }
 
+    /// Treats these Pods as active, so that they are neither counted nor replaced yet.
+    pub(super) fn defer(&mut self, is_meant: impl Fn(&Ended<'a>) -> bool) {
+        self.active.extend(self.ended.extract_if(.., |ended| is_meant(ended)).map(|ended| ended.pod));
+        self.deleted = self.ended.iter().map(|ended| ended.pod).filter(|pod| !pod.is_terminal()).collect();
+    }
+
     /// The Job fails, and with it whatever has not ended. Their indexes are not to blame.
     pub(super) fn fail_all(&mut self, spec: &JobSpec) {
         let (held, released): (Vec<_>, Vec<_>) = self.leaving.drain(..).partition(|pod| pod.is_tracked());
@@ -126,7 +134,7 @@ impl<'a> Pods<'a> {
 
     /// The stopping Pods that are replaced only when they have ended.
     pub(super) fn keeping_slots(&self, spec: &JobSpec) -> Vec<&'a PodView> {
-        if !self.is_queued && !only_replace_failed(spec) && !has_checkpoint(spec) {
+        if !self.is_queued && !only_replace_failed(spec) && !outlives_disruptions(spec) {
             return Vec::new();
         }
         self.leaving.iter().chain(&self.strays).chain(&self.deleted).copied().collect()
@@ -156,7 +164,7 @@ impl<'a> Ended<'a> {
         // A Pod that always restarts ends only because it was stopped, so its exit code means nothing.
         let exit_code_decides = || {
             let template = spec.template.as_ref().and_then(|template| template.spec.as_ref());
-            let is_kubernetes = !is_queued && !has_checkpoint(spec) && !policy::covers_disruption(spec, pod);
+            let is_kubernetes = !is_queued && !outlives_disruptions(spec) && !policy::covers_disruption(spec, pod);
             is_kubernetes && only_replace_failed(spec) && template.is_none_or(|pod| pod.restart_policy != "Always")
         };
         let outcome = if is_excused || (is_indexed(spec) && !pod.index.is_some_and(exists)) {
@@ -186,9 +194,18 @@ impl<'a> Ended<'a> {
 /// Whether the Pod was stopped in a way that costs no retry.
 pub(super) fn is_displaced(pod: &PodView, spec: &JobSpec, is_queued: bool) -> bool {
     // A Pod that its node rejects would be replaced in a loop, without a back-off.
-    let resumes = has_checkpoint(spec) && (pod.started.is_some() || pod.deletion.is_some());
-    (pod.disruption.is_some() && (is_queued || resumes))
+    let resumes = outlives_disruptions(spec) && (pod.started.is_some() || pod.deletion.is_some());
+    // Such a node has a taint, so the next Pod goes elsewhere.
+    let is_turned_away = pod.failure.as_ref().is_some_and(|it| it.cause.reason == api::node_health::OUT_OF_SERVICE);
+    pod.is_requeued
+        || is_turned_away
+        || (pod.disruption.is_some() && (is_queued || resumes))
         || (pod.preempted && (resumes || job_gang::min_count(spec).is_some()))
+}
+
+/// Whether a disruption uses no retry even outside a queue.
+fn outlives_disruptions(spec: &JobSpec) -> bool {
+    spec.requeue_limit.is_some() || has_checkpoint(spec)
 }
 
 /// A node reports the end of such a Pod only after it has stored the checkpoint, which the replacement needs.

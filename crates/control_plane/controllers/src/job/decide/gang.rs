@@ -30,7 +30,7 @@ fn is_displaced(turn: &Turn<'_>, pod: &PodView) -> bool {
 }
 
 /// An uncounted Pod whose preemption or disruption stops the whole gang.
-fn displaced<'a>(turn: &Turn<'a>) -> Option<&'a PodView> {
+pub(super) fn displaced<'a>(turn: &Turn<'a>) -> Option<&'a PodView> {
     let pods = job_gang::is_preempted_whole(turn.spec).then_some(&turn.snapshot.pods)?;
     pods.iter().map(|pod| &**pod).find(|pod| pod.is_tracked() && is_displaced(turn, pod))
 }

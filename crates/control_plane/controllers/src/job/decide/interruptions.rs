@@ -61,7 +61,7 @@ pub(super) fn add(turn: &mut Turn<'_>, pod: &PodView) {
 pub(super) fn note_lost_worker(turn: &mut Turn<'_>) {
     let is_suspended = turn.spec.suspend == Some(true) && !turn.is_paused_by_restore();
     let is_lost = |pod: &PodView| pod.interrupted || pod.disruption.is_some() || (is_suspended && !pod.is_terminal());
-    let is_work_queue = turn.spec.completions.is_none() && turn.status.queue.is_some();
+    let is_work_queue = turn.spec.completions.is_none() && api::requeue::limit(&turn.snapshot.job).is_some();
     if is_work_queue && turn.snapshot.pods.iter().any(|pod| pod.is_tracked() && is_lost(pod)) {
         turn.set_condition(WORKER_INTERRUPTED, true, "PodInterrupted", "A worker was stopped, and must run again");
     }

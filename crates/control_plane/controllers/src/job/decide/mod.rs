@@ -7,6 +7,8 @@
 //!                                          |
 //!                 belong: which Pods are the Job's        dependencies: may it start?
 //!                                          |
+//!       requeue, liveness, continuation: a node's failure and a queue's limit are not the Job's failure
+//!                                          |
 //!                    fate: what each Pod means for the Job (policy has the user's rules)
 //!                                          |
 //!                         ledger: what the Pods came to, counted and all
@@ -36,9 +38,12 @@
 mod admission;
 mod array;
 mod attempt;
+mod avoid;
 mod backoff;
 mod belong;
+mod blame;
 mod by_index;
+mod continuation;
 pub(super) mod dependencies;
 mod failures;
 mod fate;
@@ -47,8 +52,10 @@ mod gate;
 mod index_failures;
 mod interruptions;
 mod ledger;
+mod liveness;
 mod placement;
 mod policy;
+mod requeue;
 mod room;
 mod root_cause;
 mod scale;
@@ -63,7 +70,11 @@ mod array_tests;
 #[cfg(test)]
 mod attempt_tests;
 #[cfg(test)]
+mod avoid_tests;
+#[cfg(test)]
 mod cause_tests;
+#[cfg(test)]
+mod continuation_tests;
 #[cfg(test)]
 mod gang_tests;
 #[cfg(test)]
@@ -76,6 +87,8 @@ mod late_report_tests;
 mod property_tests;
 #[cfg(test)]
 mod queue_tests;
+#[cfg(test)]
+mod requeue_tests;
 #[cfg(test)]
 mod result_tests;
 #[cfg(test)]
@@ -93,6 +106,7 @@ use api::job_state::{JobState, other_manager};
 use api::meta::{self, Object};
 use api::proto::batch_v1::{Job, JobSpec, JobWaiting};
 use api::quota::Shortage;
+use api::requeue::counted_from;
 use api::time::{self, Instant};
 use api::{dependency, job_gang};
 
@@ -104,6 +118,7 @@ use crate::runtime::rejected::Rejected;
 use fate::Pods;
 use gate::Gate;
 use ledger::Ledger;
+pub use liveness::Heartbeat;
 pub use room::Limits;
 use scale::Predecessors;
 use slots::Slots;
@@ -172,6 +187,7 @@ pub fn decide(snapshot: &Snapshot, is_taken: &dyn Fn(&str) -> bool) -> Decision 
     let job = &*snapshot.job;
     let no_spec = JobSpec::default();
     let spec = job.spec.as_ref().unwrap_or(&no_spec);
+    let snapshot = &*requeue::attribute(snapshot, spec);
     let mut turn = Turn::new(snapshot, spec);
     if let Some(manager) = other_manager(spec) {
         // Our own finalizer is ours to take off, whoever runs the Job.
@@ -196,6 +212,13 @@ pub fn decide(snapshot: &Snapshot, is_taken: &dyn Fn(&str) -> bool) -> Decision 
     if belong::settle(&mut turn) {
         return turn.plan("adopting or releasing Pods");
     }
+    for step in [liveness::await_nodes, continuation::advance] {
+        step(&mut turn, &mut pods);
+        if turn.has_writes() {
+            turn.more();
+            return turn.plan("pinging or stopping Pods");
+        }
+    }
     run(turn, pods, is_taken)
 }
 
@@ -218,6 +241,7 @@ fn run(mut turn: Turn<'_>, mut pods: Pods<'_>, is_taken: &dyn Fn(&str) -> bool) 
         None if gate.waits || turn.waits_for_slot() => JobState::Waiting,
         None => JobState::Running,
     };
+    avoid::update(&mut turn, state, &pods, &all);
     let mut work = work(&turn, state, &all);
     if turn.status.queue.is_some() {
         state = admission::advance(&mut turn, state, &mut pods, &mut work);
@@ -296,7 +320,8 @@ fn judge_end(turn: &mut Turn<'_>, gate: &Gate, pods: &Pods<'_>, all: &Ledger) ->
         spec,
         now: turn.snapshot.now,
         leading_for: turn.snapshot.leading_for,
-        started: turn.started(),
+        started: turn.started().map(|at| counted_from(&turn.status, at)),
+        defers_limits: turn.defers_limits,
         stops_pods: spec.suspend == Some(true) && !turn.is_paused_by_restore(),
         has_lost_workers: job_demand::has_lost_workers(&turn.status),
         run_limit: job_demand::run_deadline(&turn.status).zip(run_seconds),
@@ -328,11 +353,13 @@ fn watch_deadlines(turn: &mut Turn<'_>, state: JobState) {
         return;
     }
     let now = turn.snapshot.now;
-    let active = time::opt(&turn.status.start_time).and_then(|started| verdict::time_left(turn.spec, started, now));
+    let started = time::opt(&turn.status.start_time).map(|at| counted_from(&turn.status, at));
+    let active = started.and_then(|started| verdict::time_left(turn.spec, started, now));
     let execution = job_demand::execution_deadline(&turn.snapshot.job, &turn.status);
     let execution = execution.into_iter().chain(job_demand::run_deadline(&turn.status)).min();
     let execution = execution.filter(|_| state == JobState::Running).map(|at| (at - now).to_std().unwrap_or_default());
-    if let Some(left) = active.into_iter().chain(execution).min() {
+    if let Some(left) = active.into_iter().chain(execution).min().filter(|left| !(left.is_zero() && turn.defers_limits))
+    {
         // A deadline that has passed may be waiting for the nodes' reports.
         let reports = verdict::REPORTS_WITHIN.saturating_sub(turn.snapshot.leading_for);
         turn.look_again(if left.is_zero() { reports } else { left });
@@ -384,7 +411,10 @@ fn slots<'a>(
         }
         let most = if turn.array.is_some() { array::PENDING_MAX } else { free(admission.count) };
         slots.limit(pods, admission.count, if work.runnable > 0 { most } else { 0 });
+    } else if job_demand::has_lost_workers(&turn.status) && slots.missing.is_empty() && pods.lingering() == 0 {
+        slots.missing.extend((turn::count(pods.alive()) < spec.parallelism.unwrap_or(1)).then_some(None));
     }
+    avoid::adapt(turn, pods, &mut slots);
     let unmade = job_gang::min_count(spec).and_then(|_| gang::adapt(turn, pods, work, &mut slots));
     (slots, unmade)
 }

@@ -20,7 +20,7 @@ use super::array::Budget;
 use super::fate::{Ended, Outcome, Pods};
 use super::index_failures::{self, IndexFailures};
 use super::ledger::Ledger;
-use super::{Decision, Needs, Snapshot, failures, interruptions};
+use super::{Decision, Needs, Snapshot, continuation, failures, interruptions, requeue};
 use crate::cache::pod_view::{JOB_TRACKING, Phase, PodView};
 use crate::job::outputs;
 use crate::runtime::plan::{EventDraft, Plan, Write};
@@ -39,6 +39,8 @@ pub(super) struct Turn<'a> {
     pub is_newly_admitted: bool,
     /// The only change is the reason for which it waits in its queue.
     pub only_informs: bool,
+    /// Deadlines and container restarts do not fail the Job yet: a node may have failed, or a checkpoint is being stored.
+    pub defers_limits: bool,
     /// Set for an admitted array.
     pub array: Option<Budget>,
     /// Why the Pods that this turn releases uncounted were interrupted, if not by an eviction or their own disruption.
@@ -62,6 +64,7 @@ impl<'a> Turn<'a> {
             needs: Needs::default(),
             is_newly_admitted: false,
             only_informs: false,
+            defers_limits: false,
             array: None,
             occasion: None,
             strays: false,
@@ -172,7 +175,9 @@ impl<'a> Turn<'a> {
         }
         self.keep_output(ended);
         self.report_interruption(ended);
+        continuation::count(self, ended);
         if ended.outcome == Outcome::Void {
+            requeue::count(self, ended.pod);
             self.index_failures.save(ended.pod);
             interruptions::add(self, ended.pod);
         }
@@ -377,6 +382,7 @@ impl<'a> Turn<'a> {
     pub(super) fn finish(mut self, state: JobState, pods: &Pods<'_>) -> Decision {
         self.write_counters();
         self.count_pods(pods);
+        super::waiting::note_lost_pod(&mut self, pods);
         if matches!(state, JobState::Succeeding | JobState::Failing) {
             self.end(state, pods);
         }

@@ -36,6 +36,8 @@ pub(super) struct Facts<'a> {
     pub run_limit: Option<(Instant, i64)>,
     /// When it has been admitted for as long as its label `max-exec-time-seconds` allows.
     pub execution_deadline: Option<Instant>,
+    /// Deadlines and container restarts do not fail it yet.
+    pub defers_limits: bool,
     pub gate: &'a Gate,
     pub pods: &'a Pods<'a>,
     /// With all Pods that have ended.
@@ -91,16 +93,21 @@ fn pod_fails_job(facts: &Facts<'_>) -> Option<End> {
 /// With restartPolicy Never, Pods that failed count. With OnFailure and Always their containers are restarted instead, so the
 /// restarts of Pods that still live count; with Always only those after a non-zero exit, for the user asked for the others.
 fn past_backoff_limit(facts: &Facts<'_>) -> Option<End> {
-    let limit = facts.spec.backoff_limit.unwrap_or(6);
-    let pod = facts.spec.template.as_ref().and_then(|template| template.spec.as_ref());
-    let alive = facts.pods.active.iter();
+    let is_past = facts.all.failed() > facts.spec.backoff_limit.unwrap_or(6)
+        || (!facts.defers_limits && excess_restarts(facts.spec, facts.pods).is_some());
+    fails("BackoffLimitExceeded", "Job has reached the specified backoff limit").filter(|_| is_past)
+}
+
+/// The container restarts that count, if they have reached the backoffLimit.
+pub(super) fn excess_restarts(spec: &JobSpec, pods: &Pods<'_>) -> Option<i32> {
+    let pod = spec.template.as_ref().and_then(|template| template.spec.as_ref());
+    let alive = pods.active.iter();
     let restarts = match pod.map_or("Never", |pod| &pod.restart_policy) {
         "OnFailure" => sum(alive.map(|pod| pod.restarts)),
         "Always" => sum(alive.map(|pod| pod.failed_restarts)),
         _ => 0,
     };
-    let is_past = facts.all.failed() > limit || restarts >= limit.max(1);
-    fails("BackoffLimitExceeded", "Job has reached the specified backoff limit").filter(|_| is_past)
+    (restarts >= spec.backoff_limit.unwrap_or(6).max(1)).then_some(restarts)
 }
 
 fn past_deadline(facts: &Facts<'_>) -> Option<End> {
@@ -121,7 +128,7 @@ fn past_run_limit(facts: &Facts<'_>) -> Option<End> {
 
 /// Whether a deadline has passed, and the Job's Pods had not done its work by then.
 fn has_missed(facts: &Facts<'_>, deadline: Instant) -> bool {
-    let Ok(overdue) = (facts.now - deadline).to_std() else { return false };
+    let Some(overdue) = (facts.now - deadline).to_std().ok().filter(|_| !facts.defers_limits) else { return false };
     let Pods { ended, active, .. } = facts.pods;
     if !ended.iter().all(|it| it.outcome == Outcome::Succeeded && it.finished.is_some_and(|at| at < deadline)) {
         return true;

@@ -23,6 +23,8 @@ use crate::cache::pod_view::PodView;
 pub struct NodeProblems {
     /// The reason, NodeNotFound or NodeUnreachable, by the name of the node.
     pub reasons: BTreeMap<String, &'static str>,
+    /// By the name of the node, if it has a Lease. Only for a gang or a Job with a deadline.
+    pub heartbeats: BTreeMap<String, super::Heartbeat>,
     /// Of all nodes in the cluster.
     pub troubled: TroubledNodes,
 }
@@ -78,6 +80,18 @@ pub(super) fn stop(turn: &mut Turn<'_>, active: &[&PodView], is_new_state: bool)
         turn.status.waiting = None;
     } else if is_new_state && turn.records_causes() {
         freeze(turn, active);
+    }
+}
+
+/// In any state, names the node that keeps a deleted Pod from ending, unless the Job goes on without that Pod.
+pub(super) fn note_lost_pod(turn: &mut Turn<'_>, pods: &super::Pods<'_>) {
+    let lost =
+        pods.leaving.iter().filter_map(|pod| Some((&pod.node, *turn.snapshot.nodes.reasons.get(&pod.node)?))).min();
+    let is_blocked = pods.active.is_empty() && turn.active_change <= 0 && turn.status.waiting.is_none();
+    if let Some((node, reason)) = lost.filter(|_| is_blocked && turn.records_causes()) {
+        let since = turn.snapshot.job.status.as_ref().and_then(|status| status.waiting.as_ref()?.since);
+        let waiting = of(Pending::obstacle(reason, Diagnosis::new(node, CauseType::Node.named(node))));
+        turn.status.waiting = Some(JobWaiting { since: since.or(Some(to_time(turn.snapshot.now))), ..waiting });
     }
 }
 

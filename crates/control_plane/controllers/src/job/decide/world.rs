@@ -266,6 +266,7 @@ impl World {
                 pod.object.finalizers.extend(write.add_finalizers);
                 pod.object.owners.retain(|owner| !write.remove_owner_uids.contains(&owner.uid));
                 pod.object.owners.extend(write.add_owners);
+                pod.ping = write.annotations.get(api::requeue::PING).map_or(pod.ping, |ping| ping.parse().unwrap());
                 pod.object.resource_version = version;
                 self.sweep(&write.name);
             }

@@ -63,7 +63,7 @@ pub(super) fn mutate(request: &Request<'_>, job: &mut Job, effects: &mut Effects
         (Part::Main, Some(place)) => update(request, job, old, place.clone(), effects),
         (Part::Main, None) => update_unqueued(request, job, old, effects),
         (_, place) => {
-            keep_place(request, job, old, place);
+            keep_place(request, job, old, place, effects);
             Ok(())
         }
     }
@@ -105,7 +105,8 @@ fn enter(request: &Request<'_>, job: &mut Job, effects: &mut Effects) -> Result<
     // A Job without labels gets those of its Pods, which the queue label would prevent.
     job.complete();
     job.metadata.get_or_insert_default().labels.insert(QUEUE_LABEL.to_owned(), name);
-    job.status.get_or_insert_default().queue = Some(place);
+    let status = job.status.get_or_insert_default();
+    (status.queue, status.restarts) = (Some(place), None);
     Ok(true)
 }
 
@@ -157,15 +158,23 @@ fn update_unqueued(request: &Request<'_>, job: &mut Job, old: &Job, effects: &mu
     Ok(())
 }
 
-/// The Job controller writes the admission and the evictions. Nobody else does, and no status write changes the rest.
-fn keep_place(request: &Request<'_>, job: &mut Job, old: &Job, stored: Option<&JobQueueStatus>) {
+/// The Job controller writes the admission and the evictions. Nobody else does, and no status write changes the rest,
+/// except that a continuation moves the Job to the back.
+fn keep_place(request: &Request<'_>, job: &mut Job, old: &Job, stored: Option<&JobQueueStatus>, effects: &mut Effects) {
     let sent = job.status.as_mut().and_then(|status| status.queue.take());
     let Some(stored) = stored else { return };
     labels::keep(job.metadata.get_or_insert_default(), old.meta());
+    if !everything(&request.ctx.identity) {
+        // They extend the queue's run time limit.
+        job.status.get_or_insert_default().restarts = old.status.as_ref().and_then(|status| status.restarts.clone());
+    }
+    let continuations =
+        |job: &Job| job.status.as_ref().and_then(|it| it.restarts.as_ref()).map_or(0, |it| it.continuations);
+    let is_continued = continuations(job) > continuations(old);
     let place = match sent.filter(|_| everything(&request.ctx.identity)) {
         Some(sent) => JobQueueStatus {
             name: stored.name.clone(),
-            sequence: stored.sequence,
+            sequence: if is_continued { placement::next_sequence(request, effects) } else { stored.sequence },
             priority: stored.priority,
             priority_from_class: stored.priority_from_class,
             ..sent

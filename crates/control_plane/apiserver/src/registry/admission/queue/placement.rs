@@ -88,11 +88,16 @@ fn warn_if_absent(request: &Request<'_>, name: &str, at: &str, effects: &mut Eff
 
 /// Moves `place` to the end of the queue `name`.
 pub(super) fn enqueue(request: &Request<'_>, name: &str, place: &mut JobQueueStatus, effects: &mut Effects) {
-    effects.needs_fresh = true;
     length::reserve(request, &place.name, name, effects);
     name.clone_into(&mut place.name);
+    place.sequence = next_sequence(request, effects);
+}
+
+/// A number that is behind every queued workload.
+pub(super) fn next_sequence(request: &Request<'_>, effects: &mut Effects) -> i64 {
+    effects.needs_fresh = true;
     let stored = cache::<Job>(request).last_sequence().max(cache::<Pod>(request).last_sequence());
-    place.sequence = request.registry.queue_sequence.next(stored);
+    request.registry.queue_sequence.next(stored)
 }
 
 /// Moves a waiting workload to the end of another queue.

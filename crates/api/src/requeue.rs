@@ -1,0 +1,74 @@
+//! `spec.requeueLimit`: a Pod that ends with its node runs again, without using a retry or the Job's time.
+
+use proto::batch_v1::{Job, JobStatus};
+use proto::core_v1::{ContainerState, ContainerStatus, PodCondition, PodSpec, PodStatus};
+
+use crate::cause::{CauseType, Diagnosed};
+use crate::condition;
+use crate::resources::is_sidecar;
+use crate::silence::{NODE_LOST, NODE_UNREACHABLE};
+use crate::time::{self, Instant};
+
+/// The cluster version from which `spec.requeueLimit` and `status.restarts` are stored.
+pub const SINCE: u32 = 4;
+/// The limit of a queued Job that sets none.
+pub const LIMIT_DEFAULT: i32 = 10;
+/// The largest limit.
+pub const LIMIT_MAX: i32 = 1000;
+/// The reason of an interruption by a node's crash, reboot or loss.
+pub const NODE_FAILURE: &str = "NodeFailure";
+/// The reason of such a failure beyond the limit.
+pub const LIMIT_EXCEEDED: &str = "RequeueLimitExceeded";
+/// The reason with which a Job that has a checkpoint is stopped at its queue's run time limit.
+pub const RUN_TIME_LIMIT: &str = "RunTimeLimit";
+/// A Pod annotation that its agent copies to `status.observedPing`.
+pub const PING: &str = "raftsman.io/ping";
+/// Bytes that are copied.
+pub const PING_MAX: usize = 64;
+
+/// How many node failures are free for each task. `None` if the Job counts them as Kubernetes does.
+pub fn limit(job: &Job) -> Option<i32> {
+    job.spec.as_ref()?.requeue_limit.or_else(|| job.status.as_ref()?.queue.as_ref().map(|_| LIMIT_DEFAULT))
+}
+
+/// From when a time limit counts that began at `start`.
+pub fn counted_from(status: &JobStatus, start: Instant) -> Instant {
+    status.restarts.as_ref().and_then(|it| time::opt(&it.node_failure_time)).map_or(start, |at| at.max(start))
+}
+
+/// Describes a node's failure like a `DisruptionTarget` condition.
+pub fn disruption(node: &str, what: &str) -> PodCondition {
+    PodCondition { reason: NODE_FAILURE.to_owned(), message: format!("node {node} {what}"), ..PodCondition::default() }
+}
+
+/// How the Pod's node has cut its work short, if it has. Agents of all releases report these reasons.
+pub fn node_failure(spec: &PodSpec, status: &PodStatus) -> Option<PodCondition> {
+    let is_stopped =
+        || condition::find(&status.conditions, "DisruptionTarget").is_some_and(|it| it.reason == NODE_FAILURE);
+    let is_work = |it: &&ContainerStatus| {
+        status.reason == "VolumeSyncFailed"
+            || !spec.init_containers.iter().any(|init| init.name == it.name && is_sidecar(init))
+    };
+    let containers = status.container_statuses.iter().chain(status.init_container_statuses.iter().filter(is_work));
+    let mut states =
+        containers.flat_map(|it| it.state.iter().chain(it.last_state.iter().filter(|_| status.phase != "Succeeded")));
+    let what = match status.reason.as_str() {
+        NODE_LOST | NODE_UNREACHABLE => "became unreachable",
+        _ if is_stopped() => "became unreachable",
+        reason if !reason.is_empty() && status.diagnosis().has(CauseType::FilesLost) => "lost the Pod's files",
+        _ => states.find_map(ended_by_node)?,
+    };
+    Some(disruption(&spec.node_name, what))
+}
+
+fn ended_by_node(state: &ContainerState) -> Option<&'static str> {
+    let exit = state.terminated.as_ref()?;
+    match exit.reason.as_str() {
+        "Unknown" => Some("rebooted"),
+        "NodeShutdown" => Some("shut down"),
+        NODE_UNREACHABLE => Some("became unreachable"),
+        // A container that is deleted before it starts has this reason too.
+        "ContainerStatusUnknown" => time::opt(&exit.started_at).map(|_| "lost the container"),
+        _ => None,
+    }
+}

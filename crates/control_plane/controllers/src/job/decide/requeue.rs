@@ -1,0 +1,138 @@
+//! A node's failure is not the Job's. Up to `spec.requeueLimit`, a Pod that it ends is treated like one that a drain has stopped.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use api::indexes::{Indexes, is_indexed};
+use api::proto::batch_v1::{JobFailure, JobSpec, JobTaskCount};
+use api::proto::core_v1::PodCondition;
+use api::requeue::{self, LIMIT_EXCEEDED, NODE_FAILURE};
+use api::time::{Instant, to_time};
+use api::why::{failure, pod::Failure};
+use api::{job_demand, job_gang};
+use chrono::TimeDelta;
+
+use super::Snapshot;
+use super::turn::{Turn, exactly};
+use crate::cache::pod_view::{Phase, PodView};
+
+/// A Pod that has run again for this long since a reboot is not replaced any more, as after an upgrade.
+const RECOVERED_AFTER: TimeDelta = TimeDelta::minutes(10);
+
+/// With the default tolerations, a lost Pod is given up within this time.
+pub(super) const LOSS_WITHIN: TimeDelta = TimeDelta::minutes(10);
+
+/// Whether the Job has Pods running on nodes that are not known to have failed.
+pub(super) fn runs_elsewhere(snapshot: &Snapshot) -> bool {
+    let mut running = snapshot.pods.iter().filter(|pod| pod.is_tracked() && pod.phase == Phase::Running);
+    running.any(|pod| !pod.is_requeued && !snapshot.nodes.reasons.contains_key(&pod.node))
+}
+
+/// The latest time from which the time limits of a Job may count while its other Pods run on. An array that loses a different
+/// task each time gets no more than one task could.
+fn last_restart(turn: &Turn<'_>) -> Option<Instant> {
+    let started = turn.started()?;
+    let attempt =
+        job_demand::deadline_with(&turn.snapshot.job, &turn.status)? - requeue::counted_from(&turn.status, started);
+    started.checked_add_signed((attempt + LOSS_WITHIN).checked_mul(limit(turn.snapshot)?)?)
+}
+
+/// The Job's limit, if it has one and can still run.
+pub(super) fn limit(snapshot: &Snapshot) -> Option<i32> {
+    let is_open = snapshot.cluster_version >= requeue::SINCE && super::decided_end(&snapshot.job).is_none();
+    requeue::limit(&snapshot.job).filter(|_| is_open)
+}
+
+/// Whether the Pod's task has not used up `limit`. The Pods of a Job without indexes share the limits of all its tasks.
+pub(super) fn is_below(counts: &[JobTaskCount], limit: i32, spec: &JobSpec, pod: &PodView) -> bool {
+    let tasks = if is_indexed(spec) { 1 } else { spec.completions.or(spec.parallelism).unwrap_or(1).max(1) };
+    count_of(counts, pod) < limit.saturating_mul(tasks)
+}
+
+fn count_of(counts: &[JobTaskCount], pod: &PodView) -> i32 {
+    let has_task = |it: &&JobTaskCount| Indexes::known(&it.indexes, i32::MAX).contains(pod.index.unwrap_or(0));
+    counts.iter().find(has_task).map_or(0, |it| it.count)
+}
+
+/// Adds one to the count of the Pod's task, and forgets the `settled` tasks.
+pub(super) fn increment(counts: &mut Vec<JobTaskCount>, pod: &PodView, settled: &Indexes) {
+    let (count, task) = (count_of(counts, pod).saturating_add(1), Indexes::from_iter([pod.index.unwrap_or(0)]));
+    if counts.iter().all(|it| it.count != count) {
+        counts.push(JobTaskCount { indexes: String::new(), count });
+    }
+    let others = settled.union(&task).missing(i32::MAX);
+    counts.retain_mut(|it| {
+        let kept = Indexes::known(&it.indexes, i32::MAX).common(&others);
+        it.indexes = if it.count == count { kept.union(&task) } else { kept }.to_string();
+        !it.indexes.is_empty()
+    });
+}
+
+/// Whether a failure of the Pod's node would be free.
+pub(super) fn is_covered(snapshot: &Snapshot, spec: &JobSpec, pod: &PodView) -> bool {
+    let restarts = snapshot.job.status.as_ref().and_then(|status| status.restarts.as_ref());
+    limit(snapshot).is_some_and(|limit| is_below(restarts.map_or(&[], |it| &it.node_failures), limit, spec, pod))
+}
+
+fn cause(snapshot: &Snapshot, pod: &PodView) -> Option<PodCondition> {
+    let has_recovered = pod.ready && pod.ready_since.is_some_and(|since| snapshot.now - since > RECOVERED_AFTER);
+    let is_given_up = pod.interrupted && snapshot.nodes.reasons.contains_key(&pod.node);
+    let reported = pod.node_failure.as_deref().filter(|_| !has_recovered || pod.interrupted).cloned();
+    reported.or_else(|| is_given_up.then(|| requeue::disruption(&pod.node, "became unreachable")))
+}
+
+/// Marks each Pod that has failed with its node: as disrupted, or beyond the limit as failed for that reason.
+pub(super) fn attribute<'a>(snapshot: &'a Snapshot, spec: &JobSpec) -> Cow<'a, Snapshot> {
+    let mut marked = Cow::Borrowed(snapshot);
+    let Some(limit) = limit(snapshot) else { return marked };
+    for (at, pod) in snapshot.pods.iter().enumerate().filter(|(_, pod)| pod.is_tracked()) {
+        let Some(mut cause) = cause(snapshot, pod) else { continue };
+        let pod = Arc::make_mut(&mut marked.to_mut().pods[at]);
+        pod.interrupted = true;
+        pod.incidents = pod.incidents.iter().filter(|it| it.exit_code.is_none()).cloned().collect();
+        if is_covered(snapshot, spec, pod) {
+            cause.last_transition_time = Some(to_time(snapshot.now));
+            pod.disruption.get_or_insert_with(|| Box::new(cause.clone()));
+            (pod.is_requeued, pod.node_failure) = (true, Some(Box::new(cause)));
+            pod.exits.clear();
+        } else {
+            let message = format!("{}, and the task has no requeue left (requeueLimit {limit})", cause.message);
+            let message = api::text::line(&message, failure::MESSAGE_MAX);
+            let cause = JobFailure { reason: LIMIT_EXCEEDED.to_owned(), message, ..JobFailure::default() };
+            (pod.disruption, pod.failure) = (None, Some(Box::new(Failure { cause, is_past: false })));
+        }
+    }
+    // The exit codes of ranks that have lost a peer must not match a FailJob rule.
+    if job_gang::is_preempted_whole(spec) && marked.pods.iter().any(|pod| pod.is_requeued) {
+        let failed = marked.to_mut().pods.iter_mut().filter(|pod| !pod.exits.is_empty());
+        failed.for_each(|pod| Arc::make_mut(pod).exits.clear());
+    }
+    marked
+}
+
+/// Records a Pod that is released to run again, and restarts the Job's time limits.
+pub(super) fn count(turn: &mut Turn<'_>, pod: &PodView) {
+    let Some(cause) = pod.node_failure.as_ref().filter(|_| pod.is_requeued) else { return };
+    let last = last_restart(turn).filter(|_| runs_elsewhere(turn.snapshot));
+    let restarts = turn.status.restarts.get_or_insert_default();
+    increment(&mut restarts.node_failures, pod, &turn.counted.settled());
+    if last.is_none_or(|last| turn.snapshot.now <= last) {
+        restarts.node_failure_time = Some(exactly(turn.snapshot.now));
+    }
+    report(turn, pod, NODE_FAILURE, &format!("{}, which used no retry", cause.message));
+}
+
+/// Adds an event and an incident.
+pub(super) fn report(turn: &mut Turn<'_>, pod: &PodView, reason: &str, message: &str) {
+    turn.warning(reason, &format!("Pod {}: {message}", pod.name));
+    let incident = JobFailure {
+        reason: reason.to_owned(),
+        message: api::text::line(message, failure::MESSAGE_MAX),
+        pods: 1,
+        last_pod: pod.name.clone(),
+        last_node: pod.node.clone(),
+        last_time: Some(to_time(turn.snapshot.now)),
+        ..JobFailure::default()
+    };
+    failure::record(&mut turn.status.incidents, incident);
+}

@@ -1,0 +1,234 @@
+//! Node failures, in each order in which they and their consequences can be noticed.
+
+use api::job_state::JobState;
+use api::requeue;
+use serde_json::{Value, json};
+
+use super::Heartbeat;
+use super::queue_tests::queued;
+use super::world::World;
+use crate::cache::pod_view::Phase;
+
+/// Starts the Job's Pods, the last of them on the node `far`, whose Lease is old. Returns the first and the last.
+fn start(world: &mut World) -> (String, String) {
+    world.settle();
+    world.grant();
+    world.report_all(Phase::Running);
+    let mut pods = world.alive();
+    pods.sort_by_key(|pod| pod.index);
+    let (first, last) = (pods[0].name.clone(), pods.pop().unwrap().name.clone());
+    world.pods.get_mut(&last).unwrap().node = "far".into();
+    world.nodes.heartbeats.insert("far".into(), Heartbeat::default());
+    world.nodes.reasons.clear();
+    world.settle();
+    (first, last)
+}
+
+fn reboot(world: &mut World, name: &str, phase: Phase) {
+    let pod = world.pods.get_mut(name).unwrap();
+    (pod.node_failure, pod.exits) = (Some(Box::new(requeue::disruption("far", "rebooted"))), vec![("c".into(), 255)]);
+    world.report(name, phase);
+    world.settle();
+}
+
+fn answer(world: &mut World, name: &str) {
+    let pod = world.pods.get_mut(name).unwrap();
+    pod.observed_ping = pod.ping;
+    world.settle();
+}
+
+/// A queued Job and one with `requeueLimit`, both without retries.
+fn both(pods: i32, mut spec: Value) -> [World; 2] {
+    (spec["completions"], spec["parallelism"]) = (json!(pods), json!(pods));
+    (spec["completionMode"], spec["backoffLimit"]) = (json!("Indexed"), json!(0));
+    let in_queue = queued(&spec);
+    spec["requeueLimit"] = json!(requeue::LIMIT_DEFAULT);
+    [in_queue, World::of(&spec)]
+}
+
+fn gangs() -> impl Iterator<Item = World> {
+    let policy = json!({"rules": [{"action": "FailJob", "onExitCodes": {"operator": "NotIn", "values": [3]}}]});
+    let specs = [json!({}), json!({"activeDeadlineSeconds": 50}), json!({"podFailurePolicy": policy})];
+    specs.into_iter().flat_map(|spec| [(spec.clone(), ""), (spec, "All")]).flat_map(|(mut spec, restart)| {
+        spec["scheduling"] = json!({"schedulingPolicy": {"gang": {}}, "restart": restart});
+        both(2, spec)
+    })
+}
+
+#[track_caller]
+fn assert_runs(world: &World, created: usize) {
+    let status = world.status();
+    let seen = (JobState::of(&world.job), status.failed, status.succeeded, world.created.len());
+    assert_eq!(seen, (JobState::Running, 0, 0, created), "{:?}", world.job);
+}
+
+#[test]
+fn reboots_are_free_up_to_the_limit_and_never_a_success() {
+    for mut world in both(1, json!({"activeDeadlineSeconds": 50, "podReplacementPolicy": "Failed"})) {
+        for attempt in 1..=11 {
+            let (_, pod) = start(&mut world);
+            world.wait(40);
+            assert_runs(&world, attempt);
+            reboot(&mut world, &pod, [Phase::Failed, Phase::Succeeded][attempt % 2]);
+        }
+        let why = api::why::of(&world.job, world.now);
+        assert_eq!((why.state, &*why.reason), (JobState::Failed, requeue::LIMIT_EXCEEDED));
+        assert!(why.line.contains("node far rebooted"), "{}", why.line);
+    }
+}
+
+#[test]
+fn other_jobs_and_older_clusters_count_a_reboot() {
+    let [mut old, mut plain] = both(1, json!({}));
+    (old.cluster_version, plain.job.spec.as_mut().unwrap().requeue_limit) = (3, None);
+    for mut world in [old, plain] {
+        let (_, pod) = start(&mut world);
+        reboot(&mut world, &pod, Phase::Failed);
+        assert_eq!((JobState::of(&world.job), world.status().restarts), (JobState::Failed, None));
+    }
+}
+
+#[test]
+fn each_task_has_its_own_limit() {
+    let [_, mut world] = both(30, json!({}));
+    start(&mut world);
+    world.alive().iter().for_each(|pod| reboot(&mut world, &pod.name, Phase::Failed));
+    assert_runs(&world, 60);
+    assert_eq!(world.status().restarts.unwrap().node_failures[0].indexes, "0-29");
+}
+
+#[test]
+fn a_gang_restarts_whole_although_its_survivor_ends_first() {
+    for (phase, is_noticed) in [Phase::Failed, Phase::Succeeded].into_iter().flat_map(|it| [(it, false), (it, true)]) {
+        for mut world in gangs() {
+            let (survivor, lost) = start(&mut world);
+            world.pods.get_mut(&survivor).unwrap().exits.extend((phase == Phase::Failed).then(|| ("c".into(), 1)));
+            world.report(&survivor, phase);
+            world.wait(20);
+            if is_noticed {
+                world.pods.get_mut(&lost).unwrap().in_grace = true;
+                world.nodes.reasons.insert("far".into(), api::silence::NODE_UNREACHABLE);
+                world.wait(400);
+                let why = api::why::of(&world.job, world.now);
+                assert!(why.line.contains("far, which is unreachable"), "{}", why.line);
+            }
+            assert_eq!(world.created.len(), 2);
+            reboot(&mut world, &lost, Phase::Failed);
+            start(&mut world);
+            assert_runs(&world, 4);
+        }
+    }
+}
+
+#[test]
+fn a_gang_with_a_bug_fails_when_its_nodes_answer_or_renew() {
+    for (mut world, is_old_agent) in gangs().flat_map(|world| [(world.clone(), false), (world, true)]) {
+        let (buggy, peer) = start(&mut world);
+        world.exit(&buggy, 1);
+        world.settle();
+        assert_runs(&world, 2);
+        if is_old_agent {
+            world.nodes.heartbeats.insert("far".into(), Heartbeat { revision: 1000, seen: world.now });
+            world.settle();
+        } else {
+            answer(&mut world, &peer);
+        }
+        assert_eq!(JobState::of(&world.job), JobState::Failing);
+    }
+}
+
+#[test]
+fn a_gang_in_the_mode_single_replaces_only_the_lost_pod() {
+    let scheduling = json!({"schedulingPolicy": {"gang": {}}, "disruptionMode": {"single": {}}});
+    for mut world in both(2, json!({"scheduling": scheduling, "activeDeadlineSeconds": 50})) {
+        let (_, lost) = start(&mut world);
+        world.wait(40);
+        reboot(&mut world, &lost, Phase::Failed);
+        world.wait(49);
+        assert_runs(&world, 3);
+    }
+}
+
+#[test]
+fn a_deadline_waits_for_a_silent_node_and_then_starts_again() {
+    for mut world in both(1, json!({"activeDeadlineSeconds": 50})) {
+        let (_, lost) = start(&mut world);
+        world.wait(60);
+        assert!(world.look().requeue_after.is_some_and(|delay| !delay.is_zero()));
+        reboot(&mut world, &lost, Phase::Failed);
+        let (_, slow) = start(&mut world);
+        for (seconds, state) in [(49, JobState::Running), (1, JobState::Failing)] {
+            world.wait(seconds);
+            answer(&mut world, &slow);
+            assert_eq!(JobState::of(&world.job), state);
+        }
+    }
+}
+
+#[test]
+fn pods_on_healthy_nodes_do_not_escape_the_deadline() {
+    let [_, mut world] = both(30, json!({"activeDeadlineSeconds": 1000}));
+    start(&mut world);
+    let mut silent = world.clone();
+    silent.nodes.reasons.insert("far".into(), api::silence::NODE_UNREACHABLE);
+    silent.wait(1600);
+    assert_runs(&silent, 30);
+    silent.wait(1);
+    assert!(api::why::of(&silent.job, silent.now).line.contains("unreachable"));
+    assert_eq!(JobState::of(&silent.job), JobState::Failing);
+
+    world.nodes.heartbeats.clear();
+    let survived = world.alive().into_iter().take_while(|pod| {
+        reboot(&mut world, &pod.name, Phase::Failed);
+        world.wait(800);
+        JobState::of(&world.job) == JobState::Running
+    });
+    assert_eq!(survived.count(), 21);
+}
+
+#[test]
+fn container_restarts_that_a_reboot_causes_are_free() {
+    let template = json!({"spec": {"restartPolicy": "OnFailure"}});
+    for mut world in both(2, json!({"template": template, "scheduling": {"schedulingPolicy": {"gang": {}}}})) {
+        let (survivor, lost) = start(&mut world);
+        world.pods.get_mut(&survivor).unwrap().restarts = 2;
+        world.wait(20);
+        world.pods.get_mut(&lost).unwrap().restarts = 1;
+        reboot(&mut world, &lost, Phase::Running);
+        assert!(world.alive().iter().all(|pod| pod.deletion.is_some()));
+        world.report_all(Phase::Failed);
+        start(&mut world);
+        assert_runs(&world, 4);
+    }
+}
+
+#[test]
+fn a_work_queue_replaces_a_lost_worker_after_a_success() {
+    let mut world = World::of(&json!({"parallelism": 2, "requeueLimit": 1}));
+    let (done, lost) = start(&mut world);
+    world.report(&done, Phase::Succeeded);
+    reboot(&mut world, &lost, Phase::Failed);
+    assert_eq!((JobState::of(&world.job), world.alive().len()), (JobState::Running, 1));
+    world.report_all(Phase::Succeeded);
+    world.settle();
+    assert_eq!(JobState::of(&world.job), JobState::Complete);
+}
+
+#[test]
+fn what_agents_report_tells_a_nodes_failure_from_the_programs() {
+    let exit = |reason: &str| json!({"terminated": {"reason": reason, "startedAt": "2026-01-01T00:00:00Z"}});
+    for (phase, reason, container, expected) in [
+        ("Failed", "NodeUnreachable", json!({"state": exit("Error")}), true),
+        ("Failed", "DeadlineExceeded", json!({"state": exit("Unknown")}), true),
+        ("Failed", "", json!({"state": exit("ContainerStatusUnknown")}), true),
+        ("Failed", "", json!({"state": {"terminated": {"reason": "ContainerStatusUnknown"}}}), false),
+        ("Failed", "Evicted", json!({"state": exit("Error")}), false),
+        ("Running", "", json!({"lastState": exit("Unknown")}), true),
+        ("Succeeded", "", json!({"lastState": exit("Unknown")}), false),
+        ("Succeeded", "", json!({"state": exit("NodeShutdown")}), true),
+    ] {
+        let text = json!({"phase": phase, "reason": reason, "containerStatuses": [container]}).to_string();
+        let status = api::proto::json::decode(text.as_bytes()).unwrap().value;
+        assert_eq!(requeue::node_failure(&Default::default(), &status).is_some(), expected, "{text}");
+    }
+}
