@@ -144,6 +144,13 @@ groups:
         annotations:
           summary: "No controller is running Jobs."
 
+      - alert: RaftsmanNodeUnhealthy
+        expr: raftsman_agent_unhealthy > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The health check of {{ $labels.instance }} fails. Run: raftsman node list"
+
       - alert: RaftsmanNodeNotReady
         expr: max by (cluster) (sum without (ready) (raftsman_nodes{ready!="true"})) > 0
         for: 5m

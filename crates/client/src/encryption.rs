@@ -29,6 +29,12 @@ impl Client {
         self.read(path, pb::ConfirmRecoveryKeyRequest { proof }).await
     }
 
+    /// What the unfinished Pods of each node hold.
+    pub async fn node_usage(&self) -> Result<pb::NodeUsages, Error> {
+        self.read(PathAndQuery::from_static("/raftsman.v1.StatusService/GetNodeUsage"), pb::GetClusterStatusRequest {})
+            .await
+    }
+
     /// Needs no quorum.
     pub async fn cluster_status(&self) -> Result<pb::ClusterStatus, Error> {
         self.read(PathAndQuery::from_static("/raftsman.v1.StatusService/Get"), pb::GetClusterStatusRequest {}).await

@@ -94,6 +94,103 @@ fn a_device_is_had_by_one_container_at_a_time() {
     assert_eq!(fs::read_to_string(folder.join("hooks")).unwrap(), "hook\nhook\n");
 }
 
+fn wait_for_listing(client: &Client, words: &str) {
+    eventually(seconds(60), || {
+        let listed = client.raftsman(&["node", "list"]).ok().split_whitespace().collect::<Vec<_>>().join(" ");
+        if listed.contains(words) { Ok(()) } else { Err(listed) }
+    });
+}
+
+#[test]
+fn a_health_check_takes_the_node_out_of_service_and_back() {
+    let directory = tempfile::tempdir().unwrap();
+    let [done, mount] = ["done", "mount"].map(|name| directory.path().join(name).display().to_string());
+    let check = format!("until [ -e {done} ]; do sleep 0.1; done; [ -e {mount} ] || ! echo no mount");
+    let flags = |interval| ["--node-name", "n1", "--health-check", check.as_str(), "--health-check-interval", interval];
+    let mut cluster = Cluster::start(&flags("1s"));
+    let client = cluster.client();
+    let wait_for_taint = |client: &Client, wanted: bool| {
+        client.wait_for("node", "n1", seconds(30), |it| {
+            it["spec"].to_string().contains("raftsman.io/unhealthy") == wanted
+        })
+    };
+    client.kubectl(&["create", "job", "early", "--image=any", "--", "sleep", "600"]).ok();
+    client.wait_for("job", "early", seconds(30), |job| job["status"].to_string().contains("first health check"));
+    fs::write(&done, "").unwrap();
+    client.wait_for("job", "early", seconds(30), |job| job["status"].to_string().contains("no mount"));
+    for command in [&["job", "why", "early"][..], &["node", "list"], &["status"]] {
+        let printed = client.raftsman(command).stdout;
+        assert!(printed.contains("health check failed: no mount"), "{printed}");
+    }
+    wait_for_listing(&client, "n1 Ready,Unhealthy");
+
+    client.raftsman(&["node", "cordon", "n1"]).ok();
+    fs::write(&mount, "").unwrap();
+    assert_eq!(wait_for_taint(&client, false)["spec"]["unschedulable"], true);
+    client.raftsman(&["node", "uncordon", "n1"]).ok();
+    let runs = |pods: &[Value]| matches!(pods, [pod] if pod["status"]["phase"] == "Running");
+    client.wait_for_pods("early", seconds(30), runs);
+
+    // Only the failed Pod can trigger the next check.
+    cluster.kill_and_restart(&flags("1h"));
+    let client = cluster.client();
+    create(&client, "breaks", &format!("rm {mount}; exit 1"), json!({}), json!({}));
+    wait_for_listing(&client, "1 - 1/1 health check failed");
+    wait_for_taint(&client, true);
+    client.wait_for_pods("early", seconds(30), runs);
+
+    cluster.kill_and_restart(&["--node-name", "n1"]);
+    assert!(!wait_for_taint(&cluster.client(), false)["status"].to_string().contains("Unhealthy"));
+}
+
+#[test]
+fn a_faulty_gpu_is_avoided_disabled_and_missed() {
+    let directory = tempfile::tempdir().unwrap();
+    let at = |name: &str| directory.path().join(name).display().to_string();
+    let describe = |names: &[&str]| {
+        let device = |name: &&str| json!({"name": name, "containerEdits": {"env": [format!("GPU={name}")]}});
+        let spec =
+            json!({"cdiVersion": "0.6.0", "kind": "a.com/gpu", "devices": Vec::from_iter(names.iter().map(device))});
+        fs::write(at("new"), spec.to_string()).unwrap();
+        fs::rename(at("new"), at("gpu.json")).unwrap();
+    };
+    describe(&["0", "1"]);
+    let cluster = Cluster::start(&["--node-name", "n1", "--cdi-spec-dir", &at("")]);
+    let client = cluster.client();
+    let start = |name: &str| {
+        let avoids =
+            json!({"avoidedDevices": [{"node": "n1", "name": "a.com/gpu=0", "until": "2200-01-01T00:00:00Z"}]});
+        let script = format!("until [ -e {} ]; do sleep 0.1; done", at(name));
+        create(&client, name, &script, avoids, json!({"resources": {"limits": {"a.com/gpu": "1"}}}));
+    };
+    let has = |name: &str, phase: &str, gpu: &str| {
+        assert_eq!(client.wait_for_pod(name, phase)["status"]["devices"], json!([gpu]))
+    };
+    start("first");
+    has("first", "Running", "a.com/gpu=1");
+    start("second");
+    client.wait_for("pod", "second", seconds(30), |pod| pod["status"].to_string().contains("other than a.com/gpu=0"));
+    fs::write(at("first"), "").unwrap();
+    has("first", "Succeeded", "a.com/gpu=1");
+    has("second", "Running", "a.com/gpu=1");
+
+    assert!(client.raftsman(&["node", "disable-gpu", "n1", "7"]).fails(1).contains("a.com/gpu=0, a.com/gpu=1"));
+    assert_eq!(client.raftsman(&["node", "disable-gpu", "n1", "1"]).ok().trim(), "node/n1 a.com/gpu=1 disabled");
+    wait_for_listing(&client, "1 1/2 - disabled: a.com/gpu=1");
+    start("third");
+    ["second", "third"].iter().for_each(|name| fs::write(at(name), "").unwrap());
+    has("second", "Succeeded", "a.com/gpu=1");
+    has("third", "Succeeded", "a.com/gpu=0");
+
+    client.kubectl(&["delete", "node", "n1", "--wait=false"]).ok();
+    client.wait_for("node", "n1", seconds(60), |node| node["spec"]["disabledDevices"] == json!(["a.com/gpu=1"]));
+
+    describe(&["1"]);
+    client.raftsman(&["node", "enable-gpu", "n1", "a.com/gpu=1"]).ok();
+    wait_for_listing(&client, "0 0/1 - missing: a.com/gpu=0");
+    client.wait_for_events("", seconds(30), "DeviceMissing");
+}
+
 #[test]
 fn a_node_short_of_disk_says_so_and_turns_out_who_uses_most() {
     let reserve = ["--reserve", "cpu=500m,memory=1Gi"];

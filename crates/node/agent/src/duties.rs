@@ -20,6 +20,7 @@ use crate::monitor::quota;
 use crate::monitor::watcher::Watcher;
 use crate::node::Identity;
 use crate::node::allocation::Allocation;
+use crate::node::health_check::Verdict;
 use crate::node::heartbeat::Heartbeat;
 use crate::node::holder::NameInUse;
 use crate::node::residents::Residents;
@@ -102,6 +103,7 @@ pub async fn run(
         client: client.clone(),
         allocation: Allocation::new(&identity.names, identity.allocatable),
         containers,
+        fitness: registration.heartbeat.fitness.clone(),
         reporter: reporter.clone(),
         logs: logs.clone(),
         teller: Teller { recorder: recorder.clone() },
@@ -121,7 +123,12 @@ pub async fn run(
     let mut pods = Pods::new(client.clone(), shared.clone(), nodes);
     let unknown = pods.resume().await;
     let local = async {
-        tokio::join!(sandboxes.run_network(&unknown, warn), follow_network, quota::run(&shared));
+        tokio::join!(
+            sandboxes.run_network(&unknown, warn),
+            follow_network,
+            quota::run(&shared),
+            check_health(&shared, &host)
+        );
     };
     let registered = async {
         tokio::join!(
@@ -136,6 +143,16 @@ pub async fn run(
         );
     };
     alongside(Box::pin(registration.hold(&shared, &unknown, Box::pin(registered))), Box::pin(local)).await
+}
+
+async fn check_health(shared: &Shared, node: &str) {
+    let announce = |verdict: &Verdict| {
+        let ((reason, message), is_failing) = (verdict.describe(), *verdict != Verdict::Passed);
+        tracing::info!(message);
+        shared.metrics.unhealthy.set(is_failing.into());
+        shared.teller.node(node, is_failing, reason, message);
+    };
+    shared.fitness.run(announce).await;
 }
 
 /// Stops the containers of all Pods, so that the next agent reports them as disrupted.

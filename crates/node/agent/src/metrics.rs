@@ -56,6 +56,7 @@ pub struct Metrics {
     renewals: Family<[Label; 1], Counter>,
     renewal_duration: Histogram,
     renewed_at: Gauge,
+    pub unhealthy: Gauge,
 }
 
 fn add<M: Metric + Clone>(registry: &mut Registry, name: &str, metric: M, help: &str) -> M {
@@ -95,7 +96,9 @@ impl Metrics {
         let renewal_duration = add(registry, "raftsman_agent_lease_renewal_duration_seconds", buckets, help);
         let help = "Unix time of the last successful renewal of the node's Lease, or 0 before the first";
         let renewed_at = add(registry, "raftsman_agent_lease_renewal_timestamp_seconds", Gauge::default(), help);
+        let help = "1 while the node's health check fails, otherwise 0";
         let metrics = Metrics {
+            unhealthy: add(registry, "raftsman_agent_unhealthy", Gauge::default(), help),
             running_pods,
             running_containers: containers.get_or_create_owned(&[("container_state", "running")]),
             started_pods,

@@ -12,6 +12,7 @@ use crate::events::Teller;
 use crate::log_spool::Uploader;
 use crate::metrics::Metrics;
 use crate::node::allocation::Allocation;
+use crate::node::fitness::Fitness;
 use crate::node::residents::{Residents, Seat};
 use crate::node::state::State;
 use crate::report::Reporter;
@@ -22,6 +23,7 @@ use crate::types::is_terminal;
 pub struct Shared {
     pub client: Client,
     pub allocation: Allocation,
+    pub fitness: Arc<Fitness>,
     pub containers: Containers,
     pub reporter: Arc<Reporter>,
     pub logs: Arc<Uploader>,

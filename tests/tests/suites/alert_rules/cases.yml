@@ -157,6 +157,7 @@ tests:
       - {series: 'raftsman_capacity_level{instance="b", resource="store"}', values: 0x9 1x30}
       - {series: 'raftsman_controllers_leading{instance="a"}', values: 1x4 0x35}
       - {series: 'raftsman_controllers_leading{instance="b"}', values: 0x5 1x3 0x30}
+      - {series: 'raftsman_agent_unhealthy{instance="a"}', values: 0x10 1x30}
       - {series: 'raftsman_nodes{instance="a", ready="unknown"}', values: 0x9 1x30}
       - {series: 'raftsman_nodes{instance="b", ready="unknown"}', values: 0x9 1x30}
     promql_expr_test:
@@ -176,3 +177,4 @@ tests:
           - {labels: '{alertname="RaftsmanClusterFull"}', value: 1}
           - {labels: '{alertname="RaftsmanControllersNotLeading"}', value: 1}
           - {labels: '{alertname="RaftsmanNodeNotReady"}', value: 1}
+          - {labels: '{alertname="RaftsmanNodeUnhealthy"}', value: 1}

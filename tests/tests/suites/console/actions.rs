@@ -119,6 +119,10 @@ fn a_node_shows_only_the_callers_pods_and_is_drained() {
             Err(log)
         }
     });
+    admin.act_with(&format!("cordon?name={name}"), &json!({"reason": "two\nlines"}), 422);
+    admin.act_with(&format!("cordon?name={name}"), &json!({"reason": "new disks"}), 200);
+    assert_eq!(admin.get("/ui/rows/nodes?")["rows"][0]["notes"][0], "cordoned: new disks");
+    admin.act(&format!("uncordon?name={name}"), 200);
     let (_, metrics) = admin.send("GET", "/metrics");
     assert!(metrics.contains(r#"resource="console",subresource="actions",code="403"} 1"#), "{metrics}");
 }

@@ -86,7 +86,7 @@ fn requests(method: &MethodDescriptor, namespace: &str, name: &str) -> Expected 
         | ("CredentialService", "List" | "Revoke")
         | ("KeyService", "List" | "RotateClusterKey" | "StepSigningKey")
         | ("MemberService", "List" | "Remove")
-        | ("StatusService", "Get")
+        | ("StatusService", "Get" | "GetNodeUsage")
         | ("UsageService", "GetCursor" | "Add")
         | ("WebhookService", "Create" | "Update" | "List" | "Delete" | "Test")
         | ("UserService", "CreateToken" | "ListTokens" | "RevokeTokens" | "Tenancy") => Denied(vec![json!({})]),

@@ -50,10 +50,8 @@ pub fn readiness(node: &Node) -> String {
         Some(_) => "NotReady",
         None => "Unknown",
     };
-    match node.spec.as_ref().is_some_and(|spec| spec.unschedulable) {
-        true => format!("{word},SchedulingDisabled"),
-        false => word.to_string(),
-    }
+    let cordon = if crate::maintenance::is_cordoned(node) { ",SchedulingDisabled" } else { "" };
+    format!("{word}{cordon}{}", crate::node_health::problem(node).map_or("", |_| ",Unhealthy"))
 }
 
 fn roles(node: &Node) -> String {

@@ -40,6 +40,7 @@ impl Kind for Node {
     /// What it can give is what it has, unless it says less. An agent registers its Node with the status, so a new one keeps it.
     fn set_defaults(&mut self) {
         let spec = self.spec.get_or_insert_default();
+        crate::maintenance::normalize(spec);
         // As in Kubernetes, podCIDR is the first of podCIDRs, and wins if they disagree.
         match spec.pod_cidrs.first() {
             Some(first) if spec.pod_cidr.is_empty() => spec.pod_cidr = first.clone(),
@@ -60,6 +61,8 @@ impl Kind for Node {
 
     fn validate(&self, old: Option<&Self>, errors: &mut Errors) {
         validate_pod_cidrs(self, old, errors);
+        crate::maintenance::validate(self, errors);
+        crate::devices::validate(self, errors);
         let taints = self.spec.as_ref().map_or(&[][..], |spec| &spec.taints);
         let at = Path::new("spec.taints");
         let mut seen = BTreeSet::new();

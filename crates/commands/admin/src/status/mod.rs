@@ -7,6 +7,7 @@ mod capacity;
 mod clocks;
 mod gather;
 mod network;
+mod nodes;
 mod render;
 mod report;
 mod retirement;

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use chrono::{DateTime, Utc};
 use cli::print::Table;
 
-use super::report::{Backup, Certificate, Member, Node, Report};
+use super::nodes::Node;
+use super::report::{Backup, Certificate, Member, Report};
 
 /// Rows of the node table without `-o wide`.
 const NODES_MAX: usize = 10;
@@ -108,14 +109,14 @@ fn members(members: &[Member]) -> String {
 /// Nodes with a problem come first.
 fn nodes(nodes: &[Node], wide: bool) -> String {
     let mut sorted: Vec<&Node> = nodes.iter().collect();
-    sorted.sort_by_key(|node| (node.ready, node.conditions.is_empty()));
+    sorted.sort_by_key(|node| (node.ready, !node.needs_attention(), std::cmp::Reverse(node.recently_failed)));
     let shown = if wide { nodes.len() } else { nodes.len().min(NODES_MAX) };
-    let mut table = Table::new(&["NODE", "STATUS", "VERSION"]);
+    let mut table = Table::new(&[&["NODE", "STATUS", "VERSION"][..], &api::node_health::COLUMNS[..]].concat());
     for node in &sorted[..shown] {
         let mut status = vec![if node.ready { "Ready" } else { "NotReady" }];
         status.extend(node.unschedulable.then_some("SchedulingDisabled"));
         status.extend(node.conditions.iter().map(String::as_str));
-        table.row([node.name.clone(), status.join(","), node.version.clone()]);
+        table.row([node.name.clone(), status.join(","), node.version.clone()].into_iter().chain(node.cells.clone()));
     }
     match nodes.len() - shown {
         0 => table.render(),

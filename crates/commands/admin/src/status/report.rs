@@ -13,6 +13,7 @@ use server::known_members::KnownMember;
 
 use super::capacity::Capacity;
 use super::network::Network;
+use super::nodes::{self, Node};
 use super::retirement::Retirement;
 
 /// Names in one message. The rest are counted.
@@ -92,15 +93,6 @@ pub struct Member {
     pub database_bytes: Option<i64>,
     pub alarms: Vec<String>,
     pub error: Option<String>,
-}
-
-#[derive(Debug, Serialize)]
-pub struct Node {
-    pub name: String,
-    pub ready: bool,
-    pub unschedulable: bool,
-    pub conditions: Vec<String>,
-    pub version: String,
 }
 
 #[derive(Debug, Serialize)]
@@ -290,24 +282,9 @@ impl Report {
     }
 
     fn add_nodes(&mut self, nodes: Vec<NodeHealth>) {
-        let nodes = nodes.into_iter().map(|NodeHealth { name, ready, unschedulable, conditions, version, .. }| Node {
-            name,
-            ready: ready == "True",
-            unschedulable,
-            conditions,
-            version,
-        });
-        let nodes: Vec<Node> = nodes.collect();
-        let down: Vec<String> = nodes.iter().filter(|node| !node.ready).map(|node| node.name.clone()).collect();
-        if !down.is_empty() {
-            self.warning("NodeNotReady", format!("nodes that are not ready: {}", names(down)));
-        }
-        let is_pressure = |condition: &String| !condition.starts_with("Network");
-        let pressed = nodes.iter().filter(|node| node.ready && node.conditions.iter().any(is_pressure));
-        let pressed: Vec<String> =
-            pressed.map(|node| format!("{} ({})", node.name, node.conditions.join(", "))).collect();
-        if !pressed.is_empty() {
-            self.warning("NodePressure", format!("nodes that are short of resources: {}", names(pressed)));
+        let nodes: Vec<Node> = nodes.into_iter().map(Node::from).collect();
+        for (reason, text, affected) in nodes::warnings(&nodes) {
+            self.warning(reason, format!("{text}: {}", names(affected)));
         }
         self.nodes = Some(nodes);
     }

@@ -1,10 +1,11 @@
 //! `raftsman node list`
 
 use api::duration;
-use api::time;
+use api::{node_health, time};
 use chrono::Utc;
 use exit_code::Failure;
 use proto::core_v1::Node;
+use proto::raftsman_v1::{NodeHealth, NodeUsages};
 
 use crate::failures::Failures;
 use crate::listing::ListArgs;
@@ -13,7 +14,9 @@ use crate::print::Table;
 pub async fn run(args: ListArgs<Node>) -> Result<(), Failure> {
     let (session, mut failures) = (args.filter.connection.open()?, Failures::default());
     let nodes = args.filter.find(&session, &mut failures).await?;
-    args.print(nodes, failures, table)
+    // Unknown with an older server, or without the permission.
+    let usage = if args.is_table() { session.client.node_usage().await.ok() } else { None };
+    args.print(nodes, failures, |nodes, wide| table(nodes, usage.as_ref(), wide))
 }
 
 fn name(node: &Node) -> &str {
@@ -27,12 +30,13 @@ fn status_of(node: &Node) -> String {
     pressures.fold(api::node_readiness(node), |text, condition| format!("{text},{}", condition.r#type))
 }
 
-fn table(nodes: &[Node], wide: bool) -> Table {
+fn table(nodes: &[Node], usage: Option<&NodeUsages>, wide: bool) -> Table {
     let now = Utc::now();
     let mut header = vec!["NAME", "STATUS", "AGE", "CPU", "MEMORY", "PODS"];
     if wide {
         header.extend(["VERSION", "OS-IMAGE", "RUNTIME"]);
     }
+    header.extend(node_health::COLUMNS);
     let mut table = Table::new(&header);
     for node in nodes {
         let status = node.status.clone().unwrap_or_default();
@@ -53,6 +57,8 @@ fn table(nodes: &[Node], wide: bool) -> Table {
             let info = status.node_info.unwrap_or_default();
             row.extend([info.kubelet_version, info.os_image, info.container_runtime_version]);
         }
+        let usage = usage.map(|all| all.nodes.get(name(node)).copied().unwrap_or_default());
+        row.extend(node_health::cells(&NodeHealth { usage, ..node_health::summarize(node) }));
         table.row(row);
     }
     table

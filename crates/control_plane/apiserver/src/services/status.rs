@@ -3,26 +3,28 @@
 //! Everything is read from one member of the store with serializable reads, not from the cache. So it works without a quorum,
 //! and the CLI can run the same code against the store while no API server responds.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
 use api::kind::Kind;
 use api::meta::Object;
-use api::network::{self, SETTINGS_KEY, Settings};
+use api::network::{SETTINGS_KEY, Settings};
+use api::node_health;
 use api::status::StatusError;
 use apiserver_core::metrics::Metrics;
 use apiserver_core::model::keys;
+use apiserver_core::model::resource;
 use apiserver_core::storage::client::{Storage, StoreEndpoint, StoreServer, members, unavailable};
 use apiserver_core::storage::encryption::{DATA_KEYS, DataKeys};
 use apiserver_core::storage::records;
 use bytes::Bytes;
 use prost::Message;
 use proto::coordination_v1::Lease;
-use proto::core_v1::Node;
+use proto::core_v1::{Node, Pod};
 use proto::etcdserverpb::RangeRequest;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::mvccpb::KeyValue;
-use proto::raftsman_v1::{ClusterStatus, EncryptionState, NodeHealth, RecoveryKeyState};
+use proto::raftsman_v1::{ClusterStatus, EncryptionState, NodeHealth, NodeUsages, RecoveryKeyState};
 use serde::de::DeserializeOwned;
 use tonic::Status;
 
@@ -45,7 +47,39 @@ pub(crate) async fn get(registry: &Registry) -> Result<ClusterStatus, StatusErro
     status.lost_files = apiserver_files::files::lost(registry);
     let members = Vec::from_iter(status.members.iter().map(|member| member.name.clone()));
     status.uncopied_files = apiserver_files::files::Copies::cached(&registry.caches).uncopied(&members);
+    if let Ok(mut usage) = node_usage(registry).await {
+        status.nodes.iter_mut().for_each(|node| node.usage = Some(usage.nodes.remove(&node.name).unwrap_or_default()));
+    }
     Ok(status)
+}
+
+/// Reads the cache, and decodes only the Pods of nodes with GPUs.
+pub(crate) async fn node_usage(registry: &Registry) -> Result<NodeUsages, StatusError> {
+    if !registry.caches.ready() {
+        return Err(api::status::service_unavailable("the server is starting"));
+    }
+    let nodes = crate::registry::runs::all::<Node>(&registry.caches, "");
+    let pods = registry.caches.kind(resource::pods()).view("", 0).objects;
+    let counting = threads::blocking(move || {
+        let with_gpus: HashSet<String> =
+            nodes.map(|node| node_health::summarize(&node)).filter(|it| it.gpus > 0).map(|it| it.name).collect();
+        let mut all = NodeUsages::default();
+        for pod in pods {
+            let node = pod.field("spec.nodeName");
+            if node.is_empty() || !api::drain::occupies_node(pod.field("status.phase")) {
+                continue;
+            }
+            let usage = all.nodes.entry(node.to_owned()).or_default();
+            usage.pods += 1;
+            if with_gpus.contains(node)
+                && let Some(spec) = pod.decode().downcast::<Pod>().and_then(|pod| pod.spec)
+            {
+                usage.gpus = usage.gpus.saturating_add(api::devices::gpus(&api::resources::pod_requests(&spec)));
+            }
+        }
+        all
+    });
+    counting.await.map_err(|error| api::status::internal_error(error.to_string()))
 }
 
 /// The status without an API server. It lacks the counts of Secrets.
@@ -106,7 +140,7 @@ impl Reader<'_> {
     async fn nodes(&self) -> Result<Vec<NodeHealth>, StatusError> {
         let prefix = api::storage::range_prefix(api::storage::DEFAULT_PREFIX, Node::INFO, "");
         let decode = |kv: &KeyValue| Node::decode(api::storage::unwrap(&kv.value).ok()?.raw).ok();
-        Ok(self.under(&prefix).await?.iter().filter_map(decode).map(node_health).collect())
+        Ok(self.under(&prefix).await?.iter().filter_map(decode).map(|node| node_health::summarize(&node)).collect())
     }
 
     async fn node_clocks(&self) -> Result<BTreeMap<String, i64>, StatusError> {
@@ -156,21 +190,5 @@ impl Reader<'_> {
         let mut kv = KvClient::new(server.line.clone()).max_decoding_message_size(usize::MAX);
         let response = apiserver_core::storage::client::in_time(READ_TIMEOUT, kv.range(request)).await;
         response.map(|response| response.kvs).map_err(|error| unavailable(&error))
-    }
-}
-
-fn node_health(node: Node) -> NodeHealth {
-    let pod_network = network::has_pod_network(&node);
-    let network_problem = network::problem(&node).map(|problem| problem.message.clone()).unwrap_or_default();
-    let status = node.status.unwrap_or_default();
-    let (ready, others): (Vec<_>, Vec<_>) = status.conditions.into_iter().partition(|one| one.r#type == "Ready");
-    NodeHealth {
-        name: node.metadata.unwrap_or_default().name,
-        ready: ready.into_iter().next().map_or_else(|| "Unknown".to_owned(), |ready| ready.status),
-        unschedulable: node.spec.is_some_and(|spec| spec.unschedulable),
-        conditions: others.into_iter().filter(|one| one.status == "True").map(|one| one.r#type).collect(),
-        version: status.node_info.unwrap_or_default().kubelet_version,
-        pod_network,
-        network_problem,
     }
 }

@@ -15,7 +15,13 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use api::devices::{self, DISABLED, ENABLED, LISTED_MAX, MISSING};
+use api::meta::Object;
+use atomic_file::Durability;
+use chrono::{DateTime, Utc};
 use parking_lot::Mutex;
+use proto::core_v1::{AvoidedDevice, Node, NodeDevice};
+use tokio::sync::Notify;
 
 pub use edits::apply;
 use spec::Device;
@@ -23,6 +29,47 @@ pub use spec::Edits;
 
 /// The file with the devices of a container, one a line. It is removed when the container has ended.
 pub(crate) const HELD: &str = "devices";
+/// A copy of [`HELD`] that stays, for the Pod's status.
+pub(crate) const GIVEN: &str = "devices.given";
+/// The Node's UID and its `spec.disabledDevices`, one per line. They apply before a new agent has read the Node, and outlive it.
+const DISABLED_FILE: &str = "disabled-devices";
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("not enough {kind} devices: {requested} requested, {available} available")]
+    TooFew { kind: String, requested: usize, available: usize },
+    #[error("Waiting for a device other than {0}, on which a Pod of this Job has failed")]
+    Avoided(String),
+    #[error("{path}: {source}", path = path.display())]
+    File { path: PathBuf, source: io::Error },
+}
+
+/// The devices in the Node's status. The counts are by kind.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Inventory {
+    pub capacity: BTreeMap<String, usize>,
+    pub allocatable: BTreeMap<String, usize>,
+    pub listed: Vec<NodeDevice>,
+}
+
+#[derive(Default)]
+struct Ledger {
+    disabled: BTreeSet<String>,
+    /// The Node that `disabled` is from.
+    node_uid: String,
+    /// Every device that the node has had, with the number of its latest allocation.
+    known: BTreeMap<String, u64>,
+    allocations: u64,
+    has_seen_node: bool,
+}
+
+fn full_name(kind: &str, device: &Device) -> String {
+    format!("{kind}={}", device.names[0])
+}
+
+fn is_among(names: &BTreeSet<String>, kind: &str, device: &Device) -> bool {
+    device.names.iter().any(|name| names.contains(&format!("{kind}={name}")))
+}
 
 /// The devices of this node.
 pub struct Devices {
@@ -30,19 +77,71 @@ pub struct Devices {
     descriptions: Vec<PathBuf>,
     /// The folders of the Pods, each with those of its containers and their starts.
     pods: PathBuf,
-    /// Had by who chooses.
-    turn: Mutex<()>,
+    /// Locked during an allocation.
+    ledger: Mutex<Ledger>,
+    /// Wakes the Pods that wait for a device, so that they get it before a Pod that is scheduled later.
+    pub(crate) freed: Notify,
 }
 
 impl Devices {
     pub fn new(descriptions: Vec<PathBuf>, data: &Path) -> Devices {
-        Devices { descriptions, pods: data.join("pods"), turn: Mutex::default() }
+        let disabled = fs::read_to_string(data.join(DISABLED_FILE)).unwrap_or_default();
+        let mut lines = disabled.lines().map(str::to_owned);
+        let ledger =
+            Ledger { node_uid: lines.next().unwrap_or_default(), disabled: lines.collect(), ..Ledger::default() };
+        Devices { descriptions, pods: data.join("pods"), ledger: Mutex::new(ledger), freed: Notify::new() }
     }
 
-    /// How many there are of each kind now, and what is wrong with the descriptions.
-    pub fn count(&self) -> (BTreeMap<String, usize>, Vec<String>) {
+    /// If the Node was deleted and registered again, adds the disabled devices that it has lost. Returns whether there are any.
+    pub fn restore(&self, node: &mut Node) -> bool {
+        let ledger = self.ledger.lock();
+        let is_lost = |name: &&String| node.uid() != ledger.node_uid && !devices::disabled(node).contains(name);
+        let lost: Vec<String> = ledger.disabled.iter().filter(is_lost).cloned().collect();
+        node.spec.get_or_insert_default().disabled_devices.extend_from_slice(&lost);
+        !lost.is_empty()
+    }
+
+    /// Applies the Node's disabled devices, and returns whether the inventory may have changed.
+    pub fn observe(&self, node: &Node) -> bool {
+        let mut ledger = self.ledger.lock();
+        let is_first = !std::mem::replace(&mut ledger.has_seen_node, true);
+        // A device may not have come back from a reboot. One that was already reported as missing is forgotten.
+        for device in devices::reported(node).iter().filter(|it| is_first && it.state != MISSING) {
+            ledger.known.entry(device.name.clone()).or_default();
+        }
+        let disabled: BTreeSet<String> = devices::disabled(node).iter().cloned().collect();
+        if disabled == ledger.disabled && (disabled.is_empty() || node.uid() == ledger.node_uid) {
+            return is_first;
+        }
+        (ledger.disabled, ledger.node_uid) = (disabled, node.uid().to_owned());
+        let (file, text) = (
+            self.pods.with_file_name(DISABLED_FILE),
+            format!("{}\n{}", node.uid(), devices::disabled(node).join("\n")),
+        );
+        if let Err(error) = atomic_file::write_atomic(&file, text, 0o600, Durability::Unsynced) {
+            tracing::warn!(%error, "cannot record the disabled devices");
+        }
+        true
+    }
+
+    /// What the node has now, and what is wrong with the descriptions.
+    pub fn inventory(&self) -> (Inventory, Vec<String>) {
         let (kinds, problems) = self.usable();
-        (kinds.into_iter().map(|(kind, devices)| (kind, devices.len())).collect(), problems)
+        let (mut ledger, mut inventory, mut states) = (self.ledger.lock(), Inventory::default(), BTreeMap::new());
+        for (kind, devices) in kinds {
+            let enabled = inventory.allocatable.entry(kind.clone()).or_default();
+            for device in &devices {
+                let is_enabled = !is_among(&ledger.disabled, &kind, device);
+                *enabled += usize::from(is_enabled);
+                ledger.known.entry(full_name(&kind, device)).or_default();
+                states.insert(full_name(&kind, device), if is_enabled { ENABLED } else { DISABLED });
+            }
+            inventory.capacity.insert(kind, devices.len());
+        }
+        let listed =
+            |name: &String| NodeDevice { name: name.clone(), state: states.remove(name).unwrap_or(MISSING).into() };
+        inventory.listed = ledger.known.keys().take(LISTED_MAX).map(listed).collect();
+        (inventory, problems)
     }
 
     /// The described devices whose files all exist, and why the others are left out.
@@ -58,34 +157,73 @@ impl Devices {
         (kinds, problems)
     }
 
-    /// Gives the container that starts in this folder whole devices that no other has: what changes for it. Errors say what is
-    /// missing.
-    pub fn hand_out(&self, start: &Path, wanted: &BTreeMap<String, usize>) -> Result<Vec<Edits>, String> {
+    /// Gives the container that starts in this directory whole devices that no other has, and returns their edits.
+    pub fn hand_out(
+        &self,
+        start: &Path,
+        wanted: &BTreeMap<String, usize>,
+        avoided: &[AvoidedDevice],
+    ) -> Result<Vec<Edits>, Error> {
         if wanted.is_empty() {
             return Ok(Vec::new());
         }
-        let _turn = self.turn.lock();
-        let (kinds, _) = self.usable();
-        let held = self.held(start).map_err(|error| format!("{}: {error}", self.pods.display()))?;
+        let mut ledger = self.ledger.lock();
         let (mut given, mut edits) = (Vec::new(), Vec::<Edits>::new());
-        for (kind, count) in wanted {
-            let is_free = |device: &&Device| !device.names.iter().any(|name| held.contains(&format!("{kind}={name}")));
-            let free: Vec<&Device> = kinds.get(kind).into_iter().flatten().filter(is_free).collect();
-            if free.len() < *count {
-                return Err(format!("not enough {kind} devices: {count} requested, {} available", free.len()));
+        let chosen = self.choose(&ledger, start, wanted, avoided, Utc::now())?;
+        ledger.allocations += 1;
+        let number = ledger.allocations;
+        for (name, device) in chosen {
+            ledger.known.insert(name.clone(), number);
+            given.push(name);
+            // What all devices of a file need is done once.
+            if !edits.contains(&device.shared) {
+                edits.push(device.shared);
             }
-            for device in &free[..*count] {
-                given.push(format!("{kind}={}", device.names[0]));
-                // What all devices of a file need is done once.
-                if !edits.contains(&device.shared) {
-                    edits.push(device.shared.clone());
-                }
-                edits.push(device.own.clone());
-            }
+            edits.push(device.own);
         }
-        let file = start.join(HELD);
-        fs::write(&file, given.join("\n")).map_err(|error| format!("{}: {error}", file.display()))?;
+        for path in [GIVEN, HELD].map(|file| start.join(file)) {
+            fs::write(&path, given.join("\n")).map_err(|source| Error::File { path, source })?;
+        }
         Ok(edits)
+    }
+
+    /// The [`Error::Avoided`] that [`Devices::hand_out`] would return now.
+    pub fn reason_to_wait(&self, wanted: &BTreeMap<String, usize>, avoided: &[AvoidedDevice]) -> Option<Error> {
+        let chosen = self.choose(&self.ledger.lock(), &self.pods, wanted, avoided, Utc::now());
+        chosen.err().filter(|error| matches!(error, Error::Avoided(_)))
+    }
+
+    /// Takes the least recently allocated devices, and avoided ones last.
+    fn choose(
+        &self,
+        ledger: &Ledger,
+        start: &Path,
+        wanted: &BTreeMap<String, usize>,
+        avoided: &[AvoidedDevice],
+        now: DateTime<Utc>,
+    ) -> Result<Vec<(String, Device)>, Error> {
+        let ((mut kinds, _), mut chosen) = (self.usable(), Vec::new());
+        let held = self.held(start).map_err(|source| Error::File { path: self.pods.clone(), source })?;
+        let is_avoided = |name: &str| avoided.iter().any(|it| it.name == name);
+        let is_excluded =
+            |name: &str| avoided.iter().any(|it| it.name == name && api::time::opt(&it.until) > Some(now));
+        for (kind, &requested) in wanted {
+            let enabled = kinds.remove(kind).into_iter().flatten().filter(|it| !is_among(&ledger.disabled, kind, it));
+            let mut devices: Vec<_> = enabled.map(|device| (full_name(kind, &device), device)).collect();
+            let can_wait = devices.iter().filter(|(name, _)| !is_excluded(name)).count() >= requested;
+            devices.retain(|(_, device)| !is_among(&held, kind, device));
+            if devices.len() < requested {
+                return Err(Error::TooFew { kind: kind.clone(), requested, available: devices.len() });
+            }
+            devices
+                .sort_by_cached_key(|(name, _)| (is_excluded(name), is_avoided(name), ledger.known.get(name).copied()));
+            devices.truncate(requested);
+            if let Some((name, _)) = devices.last().filter(|(name, _)| can_wait && is_excluded(name)) {
+                return Err(Error::Avoided(name.clone()));
+            }
+            chosen.append(&mut devices);
+        }
+        Ok(chosen)
     }
 
     /// What all containers but one have, such as `nvidia.com/gpu=0`.
@@ -121,34 +259,4 @@ fn is_gone(error: &io::Error) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_device_has_one_container_until_that_has_ended() {
-        let folder = tempfile::tempdir().unwrap();
-        let start = |pod: &str| {
-            let start = folder.path().join("pods").join(pod).join("main/0");
-            fs::create_dir_all(&start).unwrap();
-            start
-        };
-        let description = r#"{"cdiVersion": "0.6.0", "kind": "a.com/x", "containerEdits": {"env": ["ALL=1"]}, "devices": [
-            {"name": "one", "containerEdits": {"env": ["X=1"]}}, {"name": "two", "containerEdits": {"env": ["X=2"]}}]}"#;
-        fs::write(folder.path().join("x.json"), description).unwrap();
-        let devices = Devices::new(vec![folder.path().to_owned()], folder.path());
-        assert_eq!(devices.count(), ([("a.com/x".to_owned(), 2)].into(), Vec::new()));
-        let wanted = |count| BTreeMap::from([("a.com/x".to_owned(), count)]);
-        let hand_out = |pod: &str, count| {
-            let edits = devices.hand_out(&start(pod), &wanted(count))?;
-            Ok::<Vec<String>, String>(edits.into_iter().flat_map(|edits| edits.env).collect())
-        };
-        assert_eq!(hand_out("a", 1).unwrap(), ["ALL=1", "X=1"]);
-        assert_eq!(hand_out("a", 1).unwrap(), ["ALL=1", "X=1"], "a start that is tried again");
-        assert_eq!(hand_out("b", 2).unwrap_err(), "not enough a.com/x devices: 2 requested, 1 available");
-        assert_eq!(hand_out("b", 1).unwrap(), ["ALL=1", "X=2"]);
-        assert!(hand_out("c", 1).is_err());
-        fs::remove_file(start("a").join(HELD)).unwrap();
-        assert_eq!(hand_out("c", 1).unwrap(), ["ALL=1", "X=1"]);
-        assert!(devices.hand_out(&start("d"), &[("b.com/y".to_owned(), 1)].into()).is_err(), "no such kind");
-    }
-}
+mod tests;

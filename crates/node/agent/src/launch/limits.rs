@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use proto::core_v1::{Container, PodSpec, ResourceRequirements};
+use proto::core_v1::{AvoidedDevice, Container, PodSpec, ResourceRequirements};
 
 /// Over which a CPU limit is counted.
 pub const CPU_PERIOD_US: i64 = 100_000;
@@ -24,6 +24,8 @@ pub struct Limits {
     pub oom_score: i64,
     /// How many whole devices it gets, by their kind.
     pub devices: BTreeMap<String, usize>,
+    /// Those of this node.
+    pub avoided_devices: Vec<AvoidedDevice>,
 }
 
 impl Default for Limits {
@@ -34,7 +36,8 @@ impl Default for Limits {
 
 /// An ephemeral container cannot state resources, so it gets the Pod's limits. It still goes first when memory is short.
 pub fn in_pod(spec: &PodSpec, container: &Container) -> Limits {
-    let own = limits(container);
+    let avoided = spec.avoided_devices.iter().take(api::devices::LISTED_MAX).filter(|it| it.node == spec.node_name);
+    let own = Limits { avoided_devices: avoided.cloned().collect(), ..limits(container) };
     if crate::types::ephemeral(spec, &container.name).is_none() {
         return own;
     }
@@ -57,6 +60,7 @@ pub fn limits(container: &Container) -> Limits {
         |quantity| nanos(quantity).map_or(0, |nanos| usize::try_from(nanos / 1_000_000_000).unwrap_or(usize::MAX));
     Limits {
         devices: devices.map(|(name, amount)| (name.clone(), count(amount))).filter(|(_, count)| *count > 0).collect(),
+        avoided_devices: Vec::new(),
         memory_bytes: memory.filter(|bytes| *bytes > 0),
         cpu_quota_us: cpu_limit
             .filter(|millis| *millis > 0)

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_network::network;
+use api::devices::{ENABLED, MISSING};
 use chrono::Utc;
 use images::tree::Size;
 use pacing::Complaint;
@@ -98,6 +99,7 @@ impl Watcher {
     /// Never ends.
     pub async fn run(mut self, node: &str, shared: &Shared) {
         let mut told = State::new(Utc::now()).pressures;
+        let mut devices = Vec::<proto::core_v1::NodeDevice>::new();
         // Who has to go is chosen among all Pods.
         shared.renewals.first_list().await;
         // The first look could not reclaim anything yet, so its verdict on the disk must not last.
@@ -111,6 +113,15 @@ impl Watcher {
             }
             self.note(&short);
             self.note_backlog(&shared.logs.spool);
+            let now = self.state.borrow().devices.listed.clone();
+            for device in &now {
+                let before = devices.iter().find(|it| it.name == device.name);
+                if before.map_or(ENABLED, |it| it.state.as_str()) != device.state {
+                    let message = format!("Device {} is {}", device.name, device.state.to_lowercase());
+                    shared.teller.node(node, device.state == MISSING, &format!("Device{}", device.state), message);
+                }
+            }
+            devices = now;
             let pressures = self.state.borrow().pressures;
             for (now, _) in pressures.iter().zip(told).filter(|(now, before)| now.holds != before.holds) {
                 let reason = format!("Node{}", now.fact().0);
@@ -201,7 +212,7 @@ impl Watcher {
 
     /// Notes what has changed.
     fn note(&mut self, short: &[Shortage]) {
-        let (devices, problems) = self.machine.devices.count();
+        let (devices, problems) = self.machine.devices.inventory();
         if problems != self.problems {
             problems.iter().for_each(|problem| tracing::warn!(problem, "ignoring an invalid CDI spec or device"));
             self.problems = problems;

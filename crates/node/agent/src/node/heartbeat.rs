@@ -10,8 +10,10 @@ use pacing::{Complaint, Throttle};
 use tokio::sync::Notify;
 
 use super::Identity;
+use super::fitness::Fitness;
 use super::holder::{Claimant, NameInUse};
 use super::lease::{LeaseKeeper, Renewed};
+use super::state::State;
 use crate::metrics::Metrics;
 use crate::silence::Renewals;
 
@@ -32,6 +34,9 @@ pub struct Heartbeat<'a> {
     report_warnings: Throttle,
     metrics: Arc<Metrics>,
     failed: Arc<Notify>,
+    pub fitness: Arc<Fitness>,
+    /// The state before the report that completed the registration.
+    registered: State,
 }
 
 impl<'a> Heartbeat<'a> {
@@ -42,6 +47,7 @@ impl<'a> Heartbeat<'a> {
         claimant: Claimant,
         metrics: Arc<Metrics>,
         failed: Arc<Notify>,
+        fitness: Arc<Fitness>,
     ) -> Heartbeat<'a> {
         let leases = LeaseKeeper::new(client.clone(), claimant, &identity.names);
         Heartbeat {
@@ -52,6 +58,8 @@ impl<'a> Heartbeat<'a> {
             report_warnings: Throttle::default(),
             metrics,
             failed,
+            fitness,
+            registered: identity.state.borrow().clone(),
         }
     }
 
@@ -62,6 +70,7 @@ impl<'a> Heartbeat<'a> {
     /// Registers the nodes and acquires their Leases. The status of an existing Node is written only then, because until then
     /// it may be another agent's.
     pub async fn acquire(&mut self) -> Result<(), NameInUse> {
+        self.fitness.first_result().await;
         let mut is_registered = false;
         loop {
             if !is_registered {
@@ -75,6 +84,7 @@ impl<'a> Heartbeat<'a> {
             }
             if is_registered {
                 let renewed = self.renew().await?;
+                self.registered = self.identity.state.borrow().clone();
                 if renewed.all_at.is_some() && self.report().await {
                     return Ok(());
                 }
@@ -95,7 +105,7 @@ impl<'a> Heartbeat<'a> {
     pub async fn keep(mut self, lease_file: &Path, renewals: &Renewals) -> NameInUse {
         let (mut reported, mut renewed) = (Instant::now(), Instant::now());
         let mut state = self.identity.state.clone();
-        let mut told = state.borrow().clone();
+        let mut told = self.registered.clone();
         let (mut complaint, mut is_due) = (Complaint::default(), false);
         let mut was_alive = true;
         loop {
@@ -136,6 +146,15 @@ impl<'a> Heartbeat<'a> {
         self.metrics.lease_renewal(renewed.all_at.is_some(), begun.elapsed());
         if let Some(refused) = renewed.refused.take() {
             return Err(refused);
+        }
+        if let Some(mut node) = renewed.node.take().filter(|_| renewed.all_at.is_some()) {
+            if !self.fitness.devices.restore(&mut node) {
+                self.fitness.observe(&node);
+            } else if let Ok(Ok(stored)) = tokio::time::timeout(REPORT_WITHIN, self.client.update(*node)).await {
+                self.fitness.observe(&stored);
+            } else if self.report_warnings.allows(Instant::now()) {
+                tracing::warn!("cannot restore the Node's spec.disabledDevices; the devices stay disabled; retrying");
+            }
         }
         if renewed.error.is_some() {
             self.failed.notify_one();

@@ -63,6 +63,8 @@ pub struct Renewed {
     pub rolled_back: bool,
     /// Another agent holds a node, and this one has to exit.
     pub refused: Option<NameInUse>,
+    /// The Node as it was read, if there is only one.
+    pub node: Option<Box<Node>>,
 }
 
 /// What renewing one Lease came to.
@@ -147,6 +149,7 @@ impl LeaseKeeper {
             renewed.doubted |= readiness(&node) != Some("True");
             kept.is_unreachable = readiness(&node) == Some("Unknown");
             kept.owner = Some(owner(&node));
+            renewed.node = alone.then(|| Box::new(node));
         }
         Ok(())
     }

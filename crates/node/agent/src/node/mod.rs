@@ -5,10 +5,13 @@ pub(crate) mod address_tracker;
 pub(crate) mod allocation;
 pub mod capacity;
 pub mod eviction;
+pub(crate) mod fitness;
+pub mod health_check;
 pub(crate) mod heartbeat;
 pub mod holder;
 mod lease;
 pub mod network_problem;
+mod recent_pods;
 pub mod residents;
 pub mod shortage;
 pub mod state;
@@ -46,6 +49,8 @@ pub struct Identity {
     pub host_roots: Vec<String>,
     /// Reported instead of the host's machine ID, kernel and OS image.
     pub fixed_host: Option<NodeSystemInfo>,
+    /// Positive for a temporary node.
+    pub expire_after_seconds: i32,
 }
 
 impl Identity {
@@ -69,17 +74,19 @@ impl Identity {
     fn status(&self, name: &str, now: DateTime<Utc>) -> NodeStatus {
         let address = |kind: &str, address: &str| NodeAddress { r#type: kind.to_owned(), address: address.to_owned() };
         let state = self.state.borrow().clone();
-        let with_devices = |amounts: Capacity| -> BTreeMap<String, Quantity> {
-            let devices =
-                state.devices.iter().map(|(kind, count)| (kind.clone(), Quantity { string: count.to_string() }));
+        let with_devices = |amounts: Capacity, counts: &BTreeMap<String, usize>| -> BTreeMap<String, Quantity> {
+            let devices = counts.iter().map(|(kind, count)| (kind.clone(), Quantity { string: count.to_string() }));
             amounts.quantities().into_iter().chain(devices).collect()
         };
         let features = api::node_features::DECLARED.iter().copied();
         let features: BTreeSet<&str> = features.chain(state.network.feature()).collect();
         let ip = state.findings.address.map_or_else(|| self.ip.clone(), |ip| ip.to_string());
         NodeStatus {
-            capacity: with_devices(self.capacity),
-            allocatable: with_devices(self.allocatable),
+            capacity: with_devices(self.capacity, &state.devices.capacity),
+            allocatable: with_devices(self.allocatable, &state.devices.allocatable),
+            devices: state.devices.listed.clone(),
+            recent_pods: state.recent_pods,
+            expire_after_seconds: self.expire_after_seconds,
             addresses: vec![address("InternalIP", &ip), address("Hostname", name)],
             conditions: conditions(&state, now),
             node_info: Some(self.info()),
@@ -132,6 +139,14 @@ fn conditions(state: &State, now: DateTime<Utc>) -> Vec<NodeCondition> {
     let pressures = pressures.map(|told| condition(told.condition, told.holds, told.fact(), told.since));
     let waiting = ("HasLogBacklog", "has container logs that wait for the log archive");
     let backlog = state.log_backlog.map(|since| condition(api::log_run::BACKLOG, true, waiting, since));
+    let health = state.health.as_ref().map(|(verdict, since)| {
+        let ((reason, message), holds) = (verdict.describe(), *verdict != health_check::Verdict::Passed);
+        NodeCondition {
+            reason: reason.to_owned(),
+            message,
+            ..condition(api::node_health::UNHEALTHY, holds, ("", ""), *since)
+        }
+    });
     let ready = condition("Ready", true, ("Ready", "is posting ready status"), now);
     state
         .findings
@@ -139,6 +154,7 @@ fn conditions(state: &State, now: DateTime<Utc>) -> Vec<NodeCondition> {
         .into_iter()
         .chain(pressures)
         .chain(backlog)
+        .chain(health)
         .chain([ready])
         .collect()
 }
@@ -157,6 +173,16 @@ pub async fn register(client: &Client, identity: &Identity, now: DateTime<Utc>) 
 /// Makes the Node objects where they are missing, and leaves the others as they are.
 async fn create(client: &Client, identity: &Identity, now: DateTime<Utc>) -> Result<(), Error> {
     let nodes = identity.names.iter().map(|name| identity.node(name, now));
+    // Below cluster version 4, servers drop these from an update, but would reject the creation.
+    let nodes = nodes.map(|node| Node {
+        status: node.status.map(|status| NodeStatus {
+            devices: Vec::new(),
+            recent_pods: None,
+            expire_after_seconds: 0,
+            ..status
+        }),
+        ..node
+    });
     commit_each(client, nodes.map(Write::create).collect(), |status| status.reason == "AlreadyExists").await
 }
 

@@ -1,17 +1,20 @@
 //! The part of a Node's status that changes while its agent runs.
 
-use std::collections::BTreeMap;
-
 use agent_network::network;
 use chrono::{DateTime, Utc};
+use proto::core_v1::RecentPods;
 
+use super::health_check::Verdict;
 use super::network_problem::Findings;
+use crate::cdi::Inventory;
 
 /// What changes of a node while it runs.
 #[derive(Clone, Debug, PartialEq)]
 pub struct State {
-    /// How many it has of each kind.
-    pub devices: BTreeMap<String, usize>,
+    pub devices: Inventory,
+    /// The result of the health check, if there is one, and since when it has been passing or failing.
+    pub health: Option<(Verdict, DateTime<Utc>)>,
+    pub recent_pods: Option<RecentPods>,
     pub pressures: [Pressure; 3],
     pub network: network::State,
     pub findings: Findings,
@@ -46,7 +49,9 @@ impl State {
         let pressure = |condition| Pressure { condition, holds: false, since: now };
         let pressures = ["MemoryPressure", "DiskPressure", "PIDPressure"].map(pressure);
         State {
-            devices: BTreeMap::new(),
+            devices: Inventory::default(),
+            health: None,
+            recent_pods: None,
             pressures,
             network: network::State::default(),
             findings: Findings::default(),

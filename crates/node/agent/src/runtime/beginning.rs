@@ -77,7 +77,8 @@ impl Beginning {
         let made_from = self.memory.take(&id.pod_uid, &format!("{}.{}", id.container, id.number));
         made_from.and_then(|folder| symlink(folder, dir.join(RUN))).map_err(&failed)?;
         self.spec.write(&dir.join(RUN)).map_err(&failed)?;
-        let edits = self.devices.hand_out(dir, &launch.limits.devices).map_err(RuntimeError::Devices)?;
+        let edits = self.devices.hand_out(dir, &launch.limits.devices, &launch.limits.avoided_devices);
+        let edits = edits.map_err(RuntimeError::Devices)?;
         fill(dir, id, launch, &self.joined, &edits, &self.programs, self.settings).map_err(&failed)?;
         let shim = self.programs.shims.spawn(dir, lock, &self.joined.descriptors());
         let mut shim = shim.map_err(RuntimeError::at(Path::new(SHIM)))?;

@@ -13,7 +13,7 @@ pub enum RuntimeError {
     #[error("invalid directory name {0:?}")]
     Name(String),
     #[error("{0}")]
-    Devices(String),
+    Devices(crate::cdi::Error),
     #[error("the target container {0:?} is not running")]
     Target(String),
     /// The node cannot run containers as it is set up.

@@ -27,7 +27,7 @@ pub const POSTSTOP: &str = "poststop";
 pub const LOG_RUN: &str = "log-run";
 /// What [`LOG_RUN`] is renamed to when the run needs no further upload.
 pub const LOG_RUN_DONE: &str = "log-run.done";
-const KEPT: [&str; 8] = ["lock", "start", "interruption", "exit", RUN, LAST_WORDS, LOG_RUN, LOG_RUN_DONE];
+const KEPT: [&str; 9] = ["lock", "start", "interruption", "exit", cdi::GIVEN, RUN, LAST_WORDS, LOG_RUN, LOG_RUN_DONE];
 /// The kernel makes this file for an overlay that is never synced.
 const OVERLAY_MARK: &str = "work/work/incompat/volatile/dirty";
 

@@ -18,6 +18,7 @@ pub mod decide;
 mod drain;
 mod ephemeral;
 mod files;
+mod fitness;
 pub mod life;
 pub mod mailbox;
 mod provisional;
@@ -103,6 +104,8 @@ struct Worker {
     /// The API has shown the Pod as started on this node, so an agent that takes the node over would not start it again.
     is_accepted: bool,
     gone: bool,
+    /// It is among the node's recent Pods, or had finished before this worker began.
+    is_counted: bool,
     /// See [`provisional`].
     is_provisional: bool,
     /// Set from just before the first start until the final status.
@@ -144,6 +147,7 @@ pub async fn run(
     let fence_grace = fence_grace(&spec(&pod).tolerations, grace_of(&pod).to_std().unwrap_or_default());
     let _short = shared.renewals.take_in(ends_after.map(|after| after.saturating_sub(fence_grace)));
     let mut worker = Worker {
+        is_counted: pod.status.as_ref().is_some_and(|status| is_terminal(&status.phase)),
         metrics: PodMetrics::new(shared.metrics.clone()),
         sandbox: Sandbox::new(shared.containers.sandboxes.clone()),
         shared,
@@ -277,6 +281,7 @@ impl Worker {
         }
         let name = member.container.name.clone();
         self.checks.end(&name);
+        self.shared.fitness.devices.freed.notify_waiters();
         self.lives[index].current = Some(Run::Exited(exit));
         self.lives[index].stop_by = None;
     }
@@ -294,12 +299,14 @@ impl Worker {
             }
         };
         let window = self.start_window();
+        let avoids_devices = !spec(&self.pod).avoided_devices.is_empty();
         let facts = Facts { pod: &self.pod, node: &self.node };
         let is_evicted = self.pod.status.as_ref().is_some_and(|status| status.reason == EVICTED);
         tokio::select! {
             news = self.mailbox.take() => self.hear(news),
             Some((index, exit)) = self.ends.next(), if !self.ends.is_empty() => self.ended(index, exit),
             () = alarm => {}
+            () = self.shared.fitness.devices.freed.notified(), if avoids_devices => self.end_hold(),
             (id, health) = self.checks.next() => self.found_out(&id, health),
             () = self.shared.renewals.permit(window), if plan.held => {}
             () = self.shared.renewals.exclusive(), if self.is_provisional => {}

@@ -12,7 +12,7 @@ use super::decide::Plan;
 use super::life::Blocked;
 use crate::launch::Launch;
 use crate::launch::downward::Facts;
-use crate::runtime::{Deadline, Start};
+use crate::runtime::{Deadline, RuntimeError, Start};
 use crate::sandbox;
 use crate::traffic;
 use crate::types::{CANNOT_RUN, Exit, Role, Run, StartId, members, spec};
@@ -37,6 +37,8 @@ impl Worker {
     }
 
     async fn try_start(&mut self, index: usize, plan: &Plan, tenure: u64) -> ControlFlow<()> {
+        self.require_healthy_node(index)?;
+        self.await_devices(index)?;
         self.admit().await?;
         self.await_fetch(plan).await?;
         let mut files = self.set_up_sandbox().await?;
@@ -150,7 +152,10 @@ impl Worker {
                     // The teardown tries again, and reports a failure.
                     let _ = self.shared.containers.runtime.release(&self.name.uid).await;
                 }
-                self.block(index, "RunContainerError", error.to_string().into());
+                // Another Pod took the device first, so the next attempt waits for one.
+                if !matches!(error, RuntimeError::Devices(crate::cdi::Error::Avoided(_))) {
+                    self.block(index, "RunContainerError", error.to_string().into());
+                }
             }
         }
     }

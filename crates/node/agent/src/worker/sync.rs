@@ -77,6 +77,7 @@ impl Worker {
 
     /// Reports the status if it has changed, and returns the channel for the response.
     pub(super) fn report(&mut self, over: bool) -> Option<Receiver<Answer>> {
+        self.note_devices();
         self.metrics.set_running(self.lives.iter().filter(|life| life.is_running()).count());
         let mut circumstances = self.circumstances(self.shared.renewals.standing());
         circumstances.now = self.exited_at.unwrap_or(circumstances.now);
@@ -110,6 +111,7 @@ impl Worker {
         let is_lost = self.pod.status.as_ref().is_some_and(|status| status.reason == NODE_LOST);
         let silent = self.has_ended() && !self.must_report && (self.reported.is_none() || is_lost);
         let answer = if silent { None } else { self.report(true) };
+        self.count_outcome();
         self.save_outcome();
         if let Some(answer) = answer
             && answered(answer).await == Answer::Gone

@@ -42,4 +42,11 @@ impl StatusService for Service {
     async fn get(&self, _: Request<pb::GetClusterStatusRequest>) -> Result<Response<pb::ClusterStatus>, Status> {
         crate::services::status::get(&self.0).await.map(Response::new).map_err(grpc)
     }
+
+    async fn get_node_usage(
+        &self,
+        _: Request<pb::GetClusterStatusRequest>,
+    ) -> Result<Response<pb::NodeUsages>, Status> {
+        crate::services::status::node_usage(&self.0).await.map(Response::new).map_err(grpc)
+    }
 }

@@ -55,6 +55,7 @@ const OWN: &[(&str, &str, &str, &str)] = &[
     ("PodFile", "List", "get", "files"),
     ("PodFile", "Read", "get", "files"),
     ("Status", "Get", "get", "clusterstatus"),
+    ("Status", "GetNodeUsage", "get", "clusterstatus"),
     ("Usage", "Add", "update", "claims"),
     ("Usage", "GetCursor", "update", "claims"),
     ("User", "CreateToken", "create", "usertokens"),

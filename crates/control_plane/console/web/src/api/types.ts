@@ -18,6 +18,7 @@ import type { Workload } from './kubernetes.ts';
  * `retry`, `rerun` and `run` take `Changes` as an optional body, because the values of variables must stay out of URLs.
  * That of `retry` and `rerun` may also have the booleans `latest` and `dryRun`.
  * `cancel` makes the Job fail as cancelled, and does not delete it. `retry` also works on a deleted Job.
+ * `cordon` takes an optional body with the string `reason`.
  * `drain` cordons the node and evicts its Pods, without waiting for them.
  */
 export type Action = "retry" | "rerun" | "cancel" | "suspend" | "resume" | "run" | "pause" | "unpause" | "cordon" | "uncordon" | "drain" | "hold" | "release";
@@ -598,6 +599,10 @@ export type NodeRow = {
    * Conditions that need attention, such as DiskPressure.
    */
   problems: Array<string>,
+  /**
+   * Its health check's message, cordon, disabled devices, recent failures and the like.
+   */
+  notes?: Array<string>,
   version: string,
   created: number,
   /**

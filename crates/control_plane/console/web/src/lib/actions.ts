@@ -74,7 +74,7 @@ export function actionsOf(target: Target): Action[] {
 }
 
 /** The `raftsman` and `kubectl` commands that have the same effect, where they exist. */
-export function commands(action: Action, target: Target, changes: Changes = {}, latest = false): string[] {
+export function commands(action: Action, target: Target, changes: Changes = {}, latest = false, reason = ''): string[] {
   const name = shellWord(target.name);
   const object = target.ns ? `${name} -n ${shellWord(target.ns)}` : name;
   const url = `/apis/batch/v1/namespaces/${target.ns}/jobs/${target.name}/${action}`;
@@ -102,6 +102,7 @@ export function commands(action: Action, target: Target, changes: Changes = {}, 
       return [`raftsman cron resume ${object}`, patch('cronjob', false)];
     case 'cordon':
     case 'uncordon':
+      if (reason) return [`raftsman node cordon ${name} --reason=${shellWord(reason)}`];
       return [`raftsman node ${action} ${name}`, `kubectl ${action} ${name}`];
     case 'drain':
       return [`raftsman node drain ${name}`, `kubectl drain ${name} --force --delete-emptydir-data`];

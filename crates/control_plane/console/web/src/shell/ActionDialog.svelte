@@ -30,6 +30,7 @@
   let single = $state.raw(chosen && action === 'retry' ? rootOf(chosen) : chosen);
   let fields = $state({ ...NO_FIELDS });
   let latest = $state(false);
+  let reason = $state('');
   let preview = $state.raw<Preview>();
   let running = $state(false);
   let done = $state(0);
@@ -39,7 +40,9 @@
   const { changes, problem } = $derived(readFields(fields));
   const subject = $derived(single ? `${noun} ${single.name}` : plural(proposed.length, noun));
   const targets = $derived(single ? [single] : proposed);
-  const lines = $derived(single ? commands(action, single, changes, latest) : [bulkCommand(action, proposed, latest)]);
+  const lines = $derived(
+    single ? commands(action, single, changes, latest, reason) : [bulkCommand(action, proposed, latest)],
+  );
 
   /** Finds the latest attempt of the root cause. If that has succeeded, only the blocked Job is left to retry. */
   async function findRoot(root?: Target): Promise<void> {
@@ -75,7 +78,7 @@
       return;
     }
     // The dialog may be closed meanwhile, which ends a bulk action after its current request.
-    const [all, body] = [targets, changes];
+    const [all, body] = [targets, reason ? { reason } : changes];
     // A retry includes dependents, which may be in the list too.
     const [retried, warnings]: [string[], string[]] = [[], []];
     const isRetried = (job?: Target) => job && retried.includes(`${job.ns}/${job.retryOf ?? job.name}`);
@@ -176,6 +179,9 @@
   {/if}
   {#if preview?.jobs.length}<NameList label="Jobs that run again" names={preview.jobs} />
   {:else if !single}<NameList label="Affected {noun}s" names={proposed.map(fullName)} />{/if}
+  {#if action === 'cordon'}
+    <label class="stack">Reason (optional)<input class="field" maxlength="256" bind:value={reason} /></label>
+  {/if}
   {#if affected?.length}<NameList label="Affected Pods" names={affected} />{/if}
   {#if single && takesChanges}<ChangeFields target={single} isCron={action === 'run'} {latest} bind:fields />{/if}
   {#if single?.cron && hasChanges(changes)}

@@ -34,6 +34,7 @@ words!(
     /// `retry`, `rerun` and `run` take `Changes` as an optional body, because the values of variables must stay out of URLs.
     /// That of `retry` and `rerun` may also have the booleans `latest` and `dryRun`.
     /// `cancel` makes the Job fail as cancelled, and does not delete it. `retry` also works on a deleted Job.
+    /// `cordon` takes an optional body with the string `reason`.
     /// `drain` cordons the node and evicts its Pods, without waiting for them.
     #[derive(Deserialize)]
     pub(super) enum Action {
@@ -112,7 +113,7 @@ async fn dispatch(call: &Call, action: Action, body: Body) -> Result<ActionResul
         Action::Run => runs::run(call, body).await?,
         Action::Pause => said("CronJob", "paused", pause(call, true).await?),
         Action::Unpause => said("CronJob", "resumed", pause(call, false).await?),
-        Action::Cordon => said("Node", "cordoned", cordon(call, true).await?),
+        Action::Cordon => said("Node", "cordoned", cordon_with_reason(call, body).await?),
         Action::Uncordon => said("Node", "uncordoned", cordon(call, false).await?),
         Action::Drain => drain(call).await?,
         Action::Hold => said("Queue", "held", stop(call, StopPolicy::Hold).await?),
@@ -175,6 +176,20 @@ async fn pause(call: &Call, paused: bool) -> Result<bool, StatusError> {
 async fn cordon(call: &Call, cordoned: bool) -> Result<bool, StatusError> {
     let change = |node: &mut Node| {
         drain::set_cordoned(node, cordoned);
+        Ok(())
+    };
+    patch(call, change).await
+}
+
+async fn cordon_with_reason(call: &Call, body: Body) -> Result<bool, StatusError> {
+    #[derive(Default, Deserialize)]
+    struct CordonBody {
+        reason: Option<String>,
+    }
+    call.permit::<Node>("patch", "")?;
+    let CordonBody { reason } = runs::read(body).await?;
+    let change = |node: &mut Node| {
+        api::maintenance::cordon(node, reason.as_deref(), None);
         Ok(())
     };
     patch(call, change).await

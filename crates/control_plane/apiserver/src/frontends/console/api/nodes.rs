@@ -2,11 +2,11 @@
 
 use std::collections::{HashMap, HashSet};
 
-use api::condition;
 use api::meta::Object;
 use api::quantity::Quantity;
 use api::status::StatusError;
 use api::time::Instant;
+use api::{condition, node_health};
 use apiserver_core::storage::cache::CachedObject;
 use proto::core_v1::{Node, Pod};
 
@@ -48,6 +48,8 @@ responses!(
         state: NodeState,
         /// Conditions that need attention, such as DiskPressure.
         problems: Vec<String>,
+        /// Its health check's message, cordon, disabled devices, recent failures and the like.
+        notes: Option<Vec<String>>,
         version: String,
         created: Time,
         /// When it last became ready or not ready.
@@ -73,6 +75,8 @@ pub(super) struct NodeSummary {
     uid: String,
     state: NodeState,
     is_cordoned: bool,
+    is_cordon_planned: bool,
+    notes: Vec<String>,
     problems: Vec<String>,
     version: String,
     created: i64,
@@ -84,11 +88,17 @@ impl Summary for NodeSummary {
     type Kind = Node;
 
     fn of(mut node: Node, _: Instant) -> NodeSummary {
+        let health = node_health::summarize(&node);
+        let (mut notes, failed, finished) =
+            (node_health::notes(&health), health.recently_failed, health.recently_finished);
+        notes.extend((failed > 0).then(|| format!("{failed} of {finished} recent Pods failed")));
         let status = node.status.take().unwrap_or_default();
         let is_cordoned = node.spec.as_ref().is_some_and(|spec| spec.unschedulable);
-        let problems = status.conditions.iter().filter(|one| {
-            one.status == "True" && (one.r#type.ends_with("Pressure") || one.r#type.starts_with("Network"))
-        });
+        let is_problem =
+            |it: &String| it.ends_with("Pressure") || it.starts_with("Network") || it == node_health::UNHEALTHY;
+        let mut problems: Vec<String> = health.conditions.into_iter().filter(is_problem).collect();
+        problems.extend(node_health::is_failing(failed, finished).then(|| "FailingPods".to_owned()));
+        problems.extend(health.missing_devices.first().map(|_| "DeviceMissing".to_owned()));
         let amounts = status.allocatable.iter();
         let amounts = amounts.filter_map(|(name, amount)| Some((name.clone(), Quantity::parse(&amount.string).ok()?)));
         NodeSummary {
@@ -99,7 +109,9 @@ impl Summary for NodeSummary {
                 (true, false) => NodeState::Ready,
             },
             is_cordoned,
-            problems: problems.map(|one| one.r#type.clone()).collect(),
+            is_cordon_planned: !health.cordon_start.is_empty(),
+            notes,
+            problems,
             version: status.node_info.as_ref().map(|info| info.kubelet_version.clone()).unwrap_or_default(),
             created: millis(&node.meta().creation_timestamp).unwrap_or_default(),
             since: condition::find(&status.conditions, "Ready").and_then(|ready| millis(&ready.last_transition_time)),
@@ -158,12 +170,14 @@ pub(super) fn window(
             NodePod { ns: pod.object.namespace().to_owned(), name: pod.object.name().to_owned(), job }
         };
         let toggle = if node.is_cordoned { Action::Uncordon } else { Action::Cordon };
+        let cancel = if node.is_cordon_planned { Action::Uncordon } else { toggle };
         let may_patch = call.may::<Node>("patch", "", "", name);
         NodeRow {
             name: name.to_owned(),
             uid: node.uid.clone(),
             state: node.state,
             problems: node.problems.clone(),
+            notes: (!node.notes.is_empty()).then(|| node.notes.clone()),
             version: node.version.clone(),
             created: node.created,
             since: node.since,
@@ -171,7 +185,7 @@ pub(super) fn window(
             requested: sees_all_pods.then(requested),
             pod_count: pods.len(),
             pods: pods.iter().take(PODS_MAX).map(pod).collect(),
-            actions: [(toggle, may_patch), (Action::Drain, may_patch && may_evict)].into(),
+            actions: [(toggle, may_patch), (cancel, may_patch), (Action::Drain, may_patch && may_evict)].into(),
         }
     };
     let totals = NodeTotals { allocatable, requested: sees_all_pods.then_some(requested) };

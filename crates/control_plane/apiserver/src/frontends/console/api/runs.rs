@@ -27,7 +27,7 @@ const TIMES_MAX: usize = 4;
 /// The Jobs that it names as running again.
 const REPEATED_MAX: usize = 200;
 
-async fn read<T: DeserializeOwned + Default>(body: Body) -> Result<T, StatusError> {
+pub(super) async fn read<T: DeserializeOwned + Default>(body: Body) -> Result<T, StatusError> {
     let bytes = read_body(CHANGES_BODY_MAX, body).await?;
     if bytes.is_empty() {
         return Ok(T::default());

@@ -29,9 +29,9 @@
   </div>
   {#if node.state === 'down'}
     <p>
-      Not ready{#if node.since}&nbsp;for {duration(clock.now - node.since)}{/if}{'uncordon' in node.actions
-        ? ', and cordoned'
-        : ''}. Run <code>raftsman doctor</code> on it, and check that the agent is running.
+      Not ready{#if node.since}&nbsp;for {duration(clock.now - node.since)}{/if}{'cordon' in node.actions
+        ? ''
+        : ', and cordoned'}. Run <code>raftsman doctor</code> on it, and check that the agent is running.
     </p>
   {:else if node.state === 'cordoned'}
     <p>Accepts no new Pods until it is uncordoned.</p>
@@ -39,6 +39,7 @@
   {#if node.problems.length > 0}
     <p class="toned" data-tone="warn"><strong>{printable(node.problems.join(', '))}</strong></p>
   {/if}
+  {#each node.notes ?? [] as text (text)}<p class="note">{printable(text)}</p>{/each}
   <Meters allocatable={node.allocatable} requested={node.state === 'down' ? undefined : node.requested} />
   <div class="bottom">
     {#if node.podCount > 0}
@@ -71,6 +72,9 @@
   .card:not(.ready) {
     border-color: var(--fill);
     background: var(--tint);
+  }
+  .note {
+    overflow-wrap: anywhere;
   }
   .top {
     display: flex;

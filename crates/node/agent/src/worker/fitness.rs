@@ -1,0 +1,89 @@
+//! Keeps a Pod off an unhealthy node and off the devices that it avoids, and records what it used and how it ended.
+
+use std::collections::BTreeSet;
+use std::ops::ControlFlow::{self, Break, Continue};
+
+use api::node_health::{self, OUT_OF_SERVICE};
+use chrono::{TimeDelta, Utc};
+
+use super::Worker;
+use super::life::{Blocked, DISRUPTION};
+use crate::cdi;
+use crate::launch::limits;
+use crate::node::allocation::{WAITING, is_scheduled};
+use crate::node::fitness::Objection;
+use crate::types::{members, spec};
+
+const HEALTH_RETRY: TimeDelta = TimeDelta::milliseconds(200);
+/// A device that is freed ends the wait sooner.
+const DEVICE_RETRY: TimeDelta = TimeDelta::seconds(2);
+
+impl Worker {
+    /// Applies to the same Pods as the taint does.
+    pub(super) fn require_healthy_node(&mut self, index: usize) -> ControlFlow<()> {
+        let objection = self.shared.fitness.objection((Utc::now() - self.since).to_std().unwrap_or_default());
+        let applies = |_: &Objection| {
+            is_scheduled(&self.pod)
+                && self.lives.iter().all(|life| life.starts == 0)
+                && api::taint::first_untolerated(&[node_health::taint()], &spec(&self.pod).tolerations).is_some()
+        };
+        match objection.filter(applies) {
+            None => return Continue(()),
+            Some(Objection::Wait(message)) => self.hold(index, message, HEALTH_RETRY),
+            Some(Objection::Reject(message)) => {
+                self.lives.iter_mut().for_each(|life| life.blocked = None);
+                self.disrupt(&message);
+                self.fail(OUT_OF_SERVICE, message.into());
+            }
+        }
+        Break(())
+    }
+
+    /// A faulty device is always free. The waiting Pod keeps its share of the node, so the scheduler sends no more Pods to it.
+    pub(super) fn await_devices(&mut self, index: usize) -> ControlFlow<()> {
+        if spec(&self.pod).avoided_devices.is_empty() {
+            return Continue(());
+        }
+        let wanted = limits::in_pod(spec(&self.pod), self.member(index).container);
+        let Some(why) = self.shared.fitness.devices.reason_to_wait(&wanted.devices, &wanted.avoided_devices) else {
+            return Continue(());
+        };
+        self.hold(index, why.to_string(), DEVICE_RETRY);
+        Break(())
+    }
+
+    fn hold(&mut self, index: usize, message: String, retry: TimeDelta) {
+        let blocked = Some(Blocked { reason: WAITING.to_owned(), why: message.into(), until: Utc::now() + retry });
+        let held = self.lives.iter_mut().enumerate().filter(|(at, life)| *at == index || life.starts == 0);
+        held.for_each(|(_, life)| life.blocked.clone_from(&blocked));
+    }
+
+    pub(super) fn end_hold(&mut self) {
+        let held = self.lives.iter_mut().flat_map(|life| &mut life.blocked).filter(|it| it.reason == WAITING);
+        held.for_each(|blocked| blocked.until = Utc::now());
+    }
+
+    /// Sets `status.devices` from the runtime's records.
+    pub(super) fn note_devices(&mut self) {
+        let mut devices = BTreeSet::new();
+        for member in members(spec(&self.pod)).filter(|it| !limits::limits(it.container).devices.is_empty()) {
+            let Some(number) = self.lives[member.index].starts.checked_sub(1) else { continue };
+            let Some(pod) = self.shared.containers.runtime.directory(&self.name.uid) else { return };
+            let file = pod.join(&member.container.name).join(number.to_string()).join(cdi::GIVEN);
+            devices.extend(std::fs::read_to_string(file).unwrap_or_default().lines().map(str::to_owned));
+        }
+        if !devices.is_empty() {
+            self.pod.status.get_or_insert_default().devices =
+                devices.into_iter().take(api::devices::LISTED_MAX).collect();
+        }
+    }
+
+    /// Counts the finished Pod once, unless it was stopped from outside.
+    pub(super) fn count_outcome(&mut self) {
+        let Some(status) = &self.pod.status else { return };
+        let was_stopped = self.is_ending() || api::condition::is_true(&status.conditions, DISRUPTION);
+        if !std::mem::replace(&mut self.is_counted, true) && !was_stopped {
+            self.shared.fitness.pod_finished(status.phase == "Failed");
+        }
+    }
+}
