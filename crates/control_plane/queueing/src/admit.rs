@@ -16,6 +16,7 @@ use std::time::Duration;
 use api::time::{self, Instant};
 
 use crate::amount::Name;
+use crate::kept::{Kept, Phase};
 use crate::nodes::Nodes;
 use crate::pass::Pass;
 use crate::rank;
@@ -56,6 +57,7 @@ impl Engine {
         self.review_parked(nodes, now);
         self.restore_holds(nodes, now);
         self.restore_room(nodes);
+        self.follow_nodes(nodes);
         let (mut turns, mut served) = (BTreeMap::new(), 0);
         let mut ready: Vec<Pass> = Vec::new();
         for (pool, dirty) in self.changed_pools(nodes, now) {
@@ -95,6 +97,7 @@ impl Engine {
             }
         }
         self.prune();
+        self.has_decided = true;
         std::mem::take(&mut self.decisions)
     }
 
@@ -109,7 +112,7 @@ impl Engine {
         }
         let mut pools: BTreeMap<PoolId, BTreeSet<Name>> = BTreeMap::new();
         if std::mem::replace(&mut self.seen.all, nodes.versions().all) != self.seen.all {
-            self.dirty.extend(self.promises.values().map(|promise| promise.fit.queue.clone()));
+            self.dirty.extend(self.kept.rooms(Phase::Promised).map(|promise| promise.fit.queue.clone()));
             for name in self.awaiting_nodes.clone() {
                 // A pass may end before it reaches this queue, which may have got victims or a reservation.
                 self.wake_at(&name, time::later(now, 1));
@@ -142,7 +145,7 @@ impl Engine {
         pass.blocked.iter().for_each(|name| self.join_line(name, pass.now));
         let pool = self.pool_mut(&pass.pool);
         if pass.reserver.is_none() {
-            pool.reservation.end();
+            pool.reservation = None;
         }
 
         pool.lacks_nodes_since = pass.lacks_nodes.then(|| pool.lacks_nodes_since.unwrap_or(pass.now));
@@ -220,7 +223,7 @@ impl Engine {
         let first = Search { engine: self, queue, rooms: &rooms, hold, nodes, findings, is_contended, now }.first(head);
         // Under StrictFIFO, the next workload may preempt too, but must not start before an earlier preemptor.
         let is_behind = strict && self.promised(name).any(|id| self.waiting[id].order < head.0.0);
-        if let Some(start) = first.filter(|start| !is_behind || start.way.is_err()) {
+        if let Some(start) = first.filter(|start| !is_behind || start.preempts()) {
             self.end_reservations(name, &start.ask.id);
             self.start(start, pass, nodes);
             return Outcome::Advanced;
@@ -233,23 +236,19 @@ impl Engine {
 
         let mut below_ceiling = Rooms::below_ceiling(queue);
         let head = blocked.id.clone();
-        let claim = self.reserve(blocked, (&rooms, &below_ceiling), pass, nodes);
-        if claim.binds_queue {
-            rooms.reserve(&claim.needs, claim.start, now);
-            below_ceiling.reserve(&claim.needs, claim.start, now);
-        }
+        let (in_pool, is_capped) = self.reserve(blocked, [&mut rooms, &mut below_ceiling], pass, nodes);
         let queue = &self.queues[name];
         let mut search = Search { engine: self, queue, rooms: &rooms, hold, nodes, findings, is_contended, now };
         if let Some(start) = (!strict).then(|| search.later()).flatten() {
             self.start(start, pass, nodes);
             return Outcome::Advanced;
         }
-        if claim.is_first {
+        if in_pool.is_some() {
             pass.reserver = Some((name.clone(), head));
-            pass.hold = claim.binds_pool.then(|| room::Hold::new(queue, &claim.needs, claim.start));
+            pass.hold = in_pool.filter(Kept::binds);
         }
         let could_preempt = queue.spec.within_queue != Policy::Never && !queue.holders.is_empty();
-        let is_full = claim.is_capped && (strict || below_ceiling.excludes_all(&queue.layout, &queue.minima));
+        let is_full = is_capped && (strict || below_ceiling.excludes_all(&queue.layout, &queue.minima));
         if is_full && !could_preempt { Outcome::Parked } else { Outcome::Blocked }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! A promise keeps the preemptor's quota and nodes until its victims have stopped. Each pass checks that it can still be kept.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api::proto::batch_v1::{JobAdmission, JobHold};
@@ -11,16 +11,18 @@ use api::time::{self, Instant};
 
 use crate::amount::Totals;
 use crate::balance::Balance;
+use crate::bookings::Booking;
 use crate::candidates::{DUE_SECONDS, Occupants, Victim};
 use crate::fit::Fit;
+use crate::kept::{Kept, Phase};
 use crate::nodes::{Ask, Nodes, Placement};
-use crate::notice::{self, Notice, reason};
+use crate::notice::{Notice, reason};
 use crate::pass::Pass;
 use crate::room::Rooms;
-use crate::search::{Findings, Search, Start};
+use crate::search::{Findings, Search, Start, Way};
 use crate::spec::Ground;
-use crate::state::{Decision, Engine, Promise, Reserver};
-use crate::workload::{Admitted, Id};
+use crate::state::{Decision, Engine};
+use crate::workload::{Admitted, Id, Waiting};
 
 /// How often a promise is checked for victims that will not stop, and for lost nodes.
 const REVIEW_SECONDS: i64 = 2;
@@ -38,17 +40,18 @@ impl Engine {
     pub(crate) fn start(&mut self, Start { ask, fit, flavors, way }: Start, pass: &mut Pass, nodes: &mut dyn Nodes) {
         self.pool_mut(&pass.pool).lacks_nodes_since = None;
         let preemption = match way {
-            Ok(placement) => return self.grant(&ask, (&fit, &flavors), &placement, nodes, pass.now),
-            Err(preemption) => preemption,
+            Way::Fits(placement) => return self.grant(&ask, (&fit, &flavors), &placement, nodes, pass.now),
+            Way::Preempts(preemption) => preemption,
         };
-        let earlier =
-            self.promised(&fit.queue).filter(|_| self.queues[&fit.queue].spec.strict).map(|id| self.promises[id].due);
+        let earlier = self
+            .promised(&fit.queue)
+            .filter(|_| self.queues[&fit.queue].spec.strict)
+            .filter_map(|id| self.kept[Phase::Promised][id].start);
         let start = earlier.chain([time::later(pass.now, preemption.grace)]).max();
-        let hold =
-            notice::hold(fit.flavor_names(&flavors, &self.queues[&fit.queue].layout), &preemption.placement, start);
-        let promise = Promise::new(fit.clone(), flavors, preemption.placement, hold, pass.now);
-        self.set_aside(&promise, 1, pass);
-        self.promise(&ask, promise, nodes);
+        let booking = Booking { placement: preemption.placement, ..Booking::new(fit.clone(), flavors) };
+        self.set_aside(&booking, 1, pass);
+        self.delist(&ask.id);
+        self.promise(&ask.id, Kept::promise(booking, start, pass.now), nodes);
         for Victim { candidate, ground, workload, pods, .. } in preemption.victims {
             let notice = preempted(ground, workload.as_ref().map_or("", |id| &self.holders[id].admitted.cluster_queue));
             let preemptor = (fit.queue.clone(), ground);
@@ -62,42 +65,60 @@ impl Engine {
         }
     }
 
-    fn promise(&mut self, ask: &Ask, promise: Promise, nodes: &mut dyn Nodes) {
-        self.delist(&ask.id);
+    /// Records a new or changed promise. The workload must be in no class.
+    fn promise(&mut self, id: &Id, promise: Kept<Booking>, nodes: &mut dyn Nodes) {
+        let Booking { fit, flavors, placement, .. } = &promise.room;
+        self.withdrawn.push(id.clone());
+        self.occupy(&self.ask(id, fit, flavors, nodes, self.now), placement, Phase::Promised, nodes);
+        self.wake_at(&fit.queue, time::later(self.now, REVIEW_SECONDS));
+        self.kept.insert(id.clone(), promise);
+        self.decisions.extend(self.notice(id).map(|notice| Decision::Wait { id: id.clone(), notice }));
+    }
+
+    /// Puts stand-ins on the nodes, in place of what was kept for the workload in an earlier phase.
+    fn occupy(&mut self, ask: &Ask, placement: &Placement, phase: Phase, nodes: &mut dyn Nodes) {
         self.tell(nodes);
-        nodes.keep(ask, &promise.placement, true);
-        self.wake_at(&promise.fit.queue, time::later(promise.reviewed, REVIEW_SECONDS));
-        self.decisions.push(Decision::Wait { id: ask.id.clone(), notice: promise.notice.clone() });
-        self.promises.insert(ask.id.clone(), promise);
+        if self.kept.remove(Phase::Vacated, &ask.id).is_some() {
+            nodes.release_vacated(&ask.id);
+        }
+        nodes.keep(ask, placement, phase);
+    }
+
+    /// The same promise for Pods of another shape, if its flavors suit them.
+    pub(crate) fn refit(&self, promise: &Kept<Booking>, waiting: &Waiting) -> Option<Kept<Booking>> {
+        let old = &promise.room;
+        let fit = self.evaluate(&waiting.shape).0.filter(|fit| fit.queue == old.fit.queue)?;
+        // Further Pods need no quota for another Job, and so may use fewer resource groups.
+        let flavors = fit.flavorings().into_iter().find(|it| it.iter().all(|flavor| old.flavors.contains(flavor)))?;
+        Some(promise.with(Booking { fit, flavors, ..old.clone() }))
     }
 
     /// Ends outranked promises, whose workloads would be admitted only to be preempted. They stay if no workload of higher
     /// priority can start without them either, because their victims would then have stopped for nothing.
     pub(crate) fn yield_promises(&mut self, pass: &mut Pass, nodes: &mut dyn Nodes) {
         let now = pass.now;
-        let is_due = |promise: &Promise| promise.yields_from.is_some_and(|at| at <= now);
-        let names = self.promises.values().filter(|it| is_due(it)).map(|it| it.fit.queue.clone());
+        let is_due = |booking: &Booking| booking.outranked_from.is_some_and(|at| at <= now);
+        let names = self.kept.rooms(Phase::Promised).filter(|it| is_due(it)).map(|it| it.fit.queue.clone());
         for name in BTreeSet::from_iter(names.filter(|name| self.queues[name].pool == pass.pool)) {
-            let outranked: BTreeMap<Id, Promise>;
-            (outranked, self.promises) =
-                std::mem::take(&mut self.promises).into_iter().partition(|(_, it)| is_due(it) && it.fit.queue == name);
+            let outranked = self.kept.take_if(Phase::Promised, |_, it| is_due(&it.room) && it.room.fit.queue == name);
             for (id, promise) in &outranked {
                 nodes.withdraw(id);
-                self.set_aside(promise, -1, pass);
+                self.set_aside(&promise.room, -1, pass);
             }
-            let lowest = outranked.keys().map(|id| self.waiting[id].preemption_priority()).min();
+            let lowest = outranked.iter().map(|(id, _)| self.waiting[id].preemption_priority()).min();
             let (queue, findings) = (&self.queues[&name], &mut Findings::default());
             let rooms = &Rooms::new(queue, &self.pools[&pass.pool], None, now);
             let rival = Search { engine: self, queue, rooms, hold: None, nodes, findings, is_contended: true, now }
                 .startable_above(lowest);
             self.searches_paid_until = findings.effort.paid_until(self.searches_paid_until.max(now));
-            for (id, promise) in outranked {
-                self.promises.insert(id.clone(), Promise { yields_from: findings.effort.retry_at, ..promise.clone() });
+            for (id, mut promise) in outranked {
+                promise.room.outranked_from = findings.effort.retry_at;
                 if Some(self.waiting[&id].preemption_priority()) < rival {
+                    self.kept.insert(id.clone(), promise);
                     self.requeue(&id);
                 } else {
-                    nodes.keep(&self.ask(&id, &promise.fit, &promise.flavors, nodes, now), &promise.placement, true);
-                    self.set_aside(&promise, 1, pass);
+                    self.set_aside(&promise.room, 1, pass);
+                    self.promise(&id, promise, nodes);
                 }
             }
             self.tell(nodes);
@@ -107,38 +128,77 @@ impl Engine {
     /// Admits the preemptors whose victims have stopped, and gives up those whose victims never will. The one with the earliest expected
     /// start goes first, so that a slow victim delays only its own preemptor.
     pub(crate) fn keep_promises(&mut self, pass: &mut Pass, nodes: &mut dyn Nodes) {
-        let lacks_pods = |id: &Id| self.holders.get(id).is_some_and(|it| (nodes.pods(id) as i32) < it.admitted.count);
-        self.starting.retain(|id, until| pass.now < *until && lacks_pods(id));
-        let own = self.promises.iter().filter(|(_, promise)| self.queues[&promise.fit.queue].pool == pass.pool);
-        let mut own: Vec<(Id, Promise)> = own.map(|(id, promise)| (id.clone(), promise.clone())).collect();
-        own.sort_by_key(|(id, promise)| (promise.due, self.waiting[id].order));
+        let unbound = |id: &Id| self.holders.get(id).map_or(0, |it| it.admitted.count - nodes.pods(id) as i32);
+        self.kept.take_if(Phase::Granted, |id, kept| !kept.awaits_bind(unbound(id), pass.now));
+        let own = self.kept[Phase::Promised].iter().filter(|(_, it)| self.queues[&it.room.fit.queue].pool == pass.pool);
+        let mut own = Vec::from_iter(own.map(|(id, promise)| (promise.start, self.waiting[id].order, id.clone())));
+        own.sort_unstable();
         // Each review visits all Pods.
-        let interval = REVIEW_SECONDS + self.promises.len() as i64 / 4;
-        for (id, mut promise) in own {
-            let (Promise { fit, flavors, .. }, count) = (&promise, promise.placement.count);
-            let ask = self.ask(&id, fit, flavors, nodes, pass.now);
-            let has_quota = Balance::new(self, &fit.queue, None).fits(&fit.amounts(flavors, count));
-            if let Some(placement) = has_quota.then(|| nodes.fit(&ask, (count, count), &[])).flatten() {
-                self.grant(&ask, (fit, flavors), &placement, nodes, pass.now);
-                self.starting.insert(id, time::later(pass.now, DUE_SECONDS));
-                continue;
-            }
-            if !(0..interval).contains(&(pass.now - promise.reviewed).num_seconds()) {
-                let Some(placement) = self.fit_when_left(&ask, (fit, flavors), count, nodes) else {
+        let interval = REVIEW_SECONDS + self.kept[Phase::Promised].len() as i64 / 4;
+        for (.., id) in own {
+            self.redeem(&id, nodes);
+            let Some(mut promise) = self.kept[Phase::Promised].get(&id).cloned() else { continue };
+            if promise.is_idle_for(interval, pass.now) {
+                let Booking { fit, flavors, placement, .. } = &promise.room;
+                let ask = self.ask(&id, fit, flavors, nodes, pass.now);
+                let Some(placement) = self.fit_when_left(&ask, (fit, flavors), placement.count, nodes) else {
                     self.requeue(&id);
                     self.tell(nodes);
                     continue;
                 };
-                if placement != promise.placement {
-                    nodes.withdraw(&id);
-                    nodes.keep(&ask, &placement, true);
+                promise.renew(self.next_serial, pass.now);
+                if std::mem::replace(&mut promise.room.placement, placement) != promise.room.placement {
+                    self.promise(&id, promise.clone(), nodes);
                 }
-                (promise.placement, promise.reviewed) = (placement, pass.now);
             }
-            self.wake_at(&promise.fit.queue, time::later(promise.reviewed, interval));
-            self.set_aside(&promise, 1, pass);
-            self.promises.insert(id, promise);
+            self.wake_at(&promise.room.fit.queue, time::later(promise.since(), interval));
+            self.set_aside(&promise.room, 1, pass);
+            self.kept.insert(id, promise);
         }
+    }
+
+    /// Grants what fits of a promise. The rest stays promised.
+    fn redeem(&mut self, id: &Id, nodes: &mut dyn Nodes) {
+        let mut promise = self.kept[Phase::Promised][id].clone();
+        let Booking { fit, flavors, .. } = &promise.room;
+        let ask = self.ask(id, fit, flavors, nodes, self.now);
+        let Some(granted) = self.redeemable(&ask, &promise.room, nodes) else { return };
+        self.grant(&ask, (fit, flavors), &granted, nodes, self.now);
+        if fit.shape.is_array {
+            self.clear_hold(id);
+        }
+        self.kept.insert(id.clone(), promise.clone().grant(time::later(self.now, DUE_SECONDS)));
+        let Some(more) = self.waiting.get(id).filter(|_| granted.count < promise.room.placement.count) else { return };
+        let rest = &mut promise.room.placement;
+        rest.count = (rest.count - granted.count).min(self.wanted(id));
+        for node in &granted.nodes {
+            rest.nodes.iter().position(|it| it == node).map(|position| rest.nodes.remove(position));
+        }
+        rest.nodes.truncate(rest.count as usize);
+        if let Some(rest) = self.refit(&promise, more) {
+            self.delist(id);
+            self.promise(id, rest, nodes);
+        }
+    }
+
+    /// The promised Pods that can start now: all of them, or some of an array.
+    fn redeemable(&self, ask: &Ask, booking: &Booking, nodes: &mut dyn Nodes) -> Option<Placement> {
+        let (Booking { fit, flavors, placement, .. }, all) = (booking, booking.placement.count);
+        let balance = Balance::new(self, &fit.queue, None);
+        let quota = fit.most(flavors, |index| balance.surplus((index, 0)));
+        let whole = (quota >= all).then(|| nodes.fit(ask, (all, all), &[])).flatten();
+        let (least, most) = (fit.shape.min_count, quota.min(all - 1).min(self.wanted(&ask.id)));
+        let is_earlier = |other: &Id| self.waiting[other].order < ask.waiting.order;
+        let is_behind = || self.queues[&fit.queue].spec.strict && self.promised(&fit.queue).any(is_earlier);
+        if whole.is_some() || !fit.shape.is_array || most < least || is_behind() {
+            return whole;
+        }
+        let mut part = nodes.fit(&Ask { preferred: placement.nodes.clone(), ..ask.clone() }, (least, most), &[])?;
+        // Its victims may still fill its ResourceQuota, in which the whole promise is counted.
+        let fits = |count: &i32| self.fits_namespace(&fit.shape, count - all, std::iter::empty(), nodes);
+        part.count = [part.count, least].into_iter().find(fits)?;
+        part.nodes.truncate(part.count as usize);
+        Some(part)
     }
 
     /// Where the workload starts once the Pods that are leaving have ended.
@@ -156,7 +216,7 @@ impl Engine {
     }
 
     /// Charges a promise for the rest of the pass if `sign` is 1, and undoes that if it is -1.
-    fn set_aside(&mut self, promise: &Promise, sign: i128, pass: &mut Pass) {
+    fn set_aside(&mut self, promise: &Booking, sign: i128, pass: &mut Pass) {
         let (name, mut totals) = (&promise.fit.queue, Totals::default());
         for (index, amount) in promise.fit.amounts(&promise.flavors, promise.placement.count) {
             totals.add(&self.queues[name].layout.quotas[index].0, amount);
@@ -174,23 +234,32 @@ impl Engine {
     pub(crate) fn restore_holds(&mut self, nodes: &mut dyn Nodes, now: Instant) {
         self.stored_holds.sort_by_key(|(_, hold)| !hold.preempting);
         for (id, hold) in std::mem::take(&mut self.stored_holds) {
-            let Some(waiting) = self.waiting.get(&id).filter(|_| !self.promises.contains_key(&id)) else { continue };
+            if self.kept[Phase::Promised].contains_key(&id) {
+                continue;
+            }
+            self.clear_hold(&id);
+            let Some(waiting) = self.waiting.get(&id) else { continue };
             let (Some(fit), since) = (self.evaluate(&waiting.shape).0, waiting.since) else { continue };
             let count = hold.count.min(self.wanted(&id)).max(fit.shape.min_count);
             for flavors in fit.flavorings() {
                 let names = fit.flavor_names(&flavors, &self.queues[&fit.queue].layout);
-                if !hold.flavors.is_empty() && names != hold.flavors {
+                if !hold.flavors.is_empty() && names.iter().any(|(name, flavor)| hold.flavors.get(name) != Some(flavor))
+                {
                     continue;
                 }
                 let ask = Ask { since, preferred: hold.nodes.clone(), ..self.ask(&id, &fit, &flavors, nodes, now) };
                 if !hold.preempting {
-                    nodes.reserve(&ask, true);
-                    self.set_reserver(&fit.queue.clone(), Some(Reserver { id, fit, flavors }));
+                    self.request_nodes(&ask, Booking::new(fit, flavors), true, nodes);
                     break;
                 }
                 if let Some(placement) = self.fit_when_left(&ask, (&fit, &flavors), count, nodes) {
-                    let hold = notice::hold(names, &placement, time::opt(&hold.expected_start));
-                    self.promise(&ask, Promise::new(fit, flavors, placement, hold, now), nodes);
+                    let booking = Booking { placement, ..Booking::new(fit, flavors) };
+                    self.delist(&id);
+                    self.promise(
+                        &id,
+                        Kept::promise(booking, time::opt(&hold.expected_start).or(Some(now)), now),
+                        nodes,
+                    );
                     break;
                 }
             }
@@ -216,8 +285,7 @@ impl Engine {
             self.set_admitted(id.clone(), ask.waiting.admitted(&admission));
             self.decisions.push(Decision::Grant { id, admission });
         }
-        self.tell(nodes);
-        nodes.keep(ask, placement, false);
+        self.occupy(ask, placement, Phase::Granted, nodes);
         self.note_admission(&fit.queue, now);
     }
 

@@ -15,6 +15,7 @@ use api::time::Instant;
 
 use crate::amount::Name;
 use crate::charge::Charge;
+use crate::kept::Phase;
 use crate::nodes::Nodes;
 use crate::notice::Notice;
 use crate::spec::Ground;
@@ -240,10 +241,8 @@ impl Ledger {
                 self.touched.insert(id.clone());
                 continue;
             }
-            match workload {
-                // A notice without a hold stays, because the Job may not have removed its stored hold yet.
-                Some(Workload::Admitted(_)) => record.wait = record.wait.take().filter(|it| it.hold.is_none()),
-                _ => record.eviction = None,
+            if !matches!(workload, Some(Workload::Admitted(_))) {
+                record.eviction = None;
             }
             if workload.is_none() && record.pods.is_none() {
                 self.records.remove(id);
@@ -303,8 +302,8 @@ impl Ledger {
                 record.eviction = Some(notice);
                 // A preemptor needs the back-off of a stored eviction, or it would take new victims at once. A bare Pod has
                 // no condition in which to refuse a grant.
-                record.may_revoke =
-                    !self.engine.starting.contains_key(&id) && matches!(record.subject, Some(Subject::Job(_)));
+                record.may_revoke = !self.engine.kept[Phase::Granted].contains_key(&id)
+                    && matches!(record.subject, Some(Subject::Job(_)));
             }
             Decision::Wait { notice, .. } => record.wait = Some(notice),
         }

@@ -6,6 +6,7 @@ use api::cause::Diagnosis;
 use api::proto::kueue_v1beta2::ResourceFlavorSpec;
 use api::time::Instant;
 
+use crate::kept::{Kept, Phase};
 use crate::workload::{Id, Waiting};
 
 /// A waiting workload in one combination of flavors.
@@ -55,6 +56,8 @@ pub struct Occupant {
     pub priority: i32,
     /// The seconds that it may take to stop.
     pub grace: i64,
+    /// The work that stopping it destroys: its size times the time that it has run.
+    pub loss: i128,
     pub since: Instant,
 }
 
@@ -77,18 +80,9 @@ pub struct Candidate {
     pub pods: Vec<Id>,
     /// The lowest is taken first: its kind, its priority and its grace period.
     pub rank: (u8, i32, i64),
+    /// The sum of [`Occupant::loss`], which decides between equal ranks.
+    pub loss: i128,
     pub since: Instant,
-}
-
-/// The nodes that a workload has reserved.
-#[derive(Clone, Debug, Default)]
-pub struct Reserved {
-    /// Empty until the scheduler has reviewed the request.
-    pub nodes: Vec<String>,
-    /// Others may use them until then.
-    pub start: Option<Instant>,
-    /// The workload of each queued Pod on them.
-    pub awaited: Vec<Id>,
 }
 
 /// Counters that grow with each change.
@@ -144,14 +138,29 @@ pub trait Nodes {
     }
 
     /// Puts stand-ins on the nodes. Those of a preemptor stay until [`Nodes::withdraw`], and others until its Pods replace them.
-    fn keep(&mut self, ask: &Ask, placement: &Placement, is_preemptor: bool) {}
+    fn keep(&mut self, ask: &Ask, placement: &Placement, phase: Phase) {}
+
+    /// Holds free room for up to `count` Pods of an interrupted gang, in place of what it held before.
+    fn hold_vacated(&mut self, ask: &Ask, count: i32) {}
+
+    fn release_vacated(&mut self, id: &Id) {}
+
+    /// Moves the stand-ins of admitted workloads off the nodes that no longer take their Pods, as far as others have room.
+    /// `reshaped` describes the workloads whose Pods have changed.
+    fn relocate(&mut self, reshaped: &[Ask]) {}
 
     /// Asks for a reservation, unless that has been done. With `at_once` it does not wait for the next review.
     fn reserve(&mut self, ask: &Ask, at_once: bool) {}
 
-    /// `None` if it has not asked, is too young, or has had to yield.
-    fn reserved(&self, id: &Id) -> Option<Reserved> {
+    /// The nodes that it has reserved, which are empty until the scheduler has reviewed the request. `None` if it has not asked,
+    /// is too young, or has had to yield.
+    fn reserved(&self, id: &Id) -> Option<Kept<Vec<String>>> {
         None
+    }
+
+    /// The workload of each queued Pod on these nodes.
+    fn workloads_on(&self, nodes: &[String]) -> Vec<Id> {
+        Vec::new()
     }
 
     /// The workloads that have reserved nodes.

@@ -1,15 +1,9 @@
 //! Why a workload waits or is evicted, or why a queue is inactive.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api::cause::Diagnosis;
 use api::proto::batch_v1::JobHold;
-use api::time::{self, Instant};
-
-use crate::nodes::Placement;
-
-const HOLD_NODES_MAX: usize = 64;
 
 /// A condition's reason and message.
 #[derive(Clone, Debug, PartialEq)]
@@ -24,11 +18,6 @@ impl Notice {
     pub fn new(reason: &'static str, why: impl Into<Diagnosis>) -> Arc<Notice> {
         Arc::new(Notice { reason, why: why.into(), hold: None })
     }
-}
-
-pub(crate) fn hold(flavors: BTreeMap<String, String>, placement: &Placement, start: Option<Instant>) -> JobHold {
-    let nodes = BTreeSet::from_iter(&placement.nodes).into_iter().take(HOLD_NODES_MAX).cloned().collect();
-    JobHold { flavors, count: placement.count, nodes, preempting: false, expected_start: start.map(time::to_time) }
 }
 
 /// Kueue's reasons.

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use api::time::Instant;
 
-use crate::amount::Name;
-use crate::room::Hold;
+use crate::amount::{Name, Totals};
+use crate::kept::Kept;
 use crate::state::PoolId;
 use crate::workload::Id;
 
@@ -19,7 +19,8 @@ pub(crate) struct Pass {
     pub blocked: Vec<Name>,
     /// The queue and workload that have the pool's reservation, even if it has yielded.
     pub reserver: Option<(Name, Id)>,
-    pub hold: Option<Hold>,
+    /// The quota that is kept for that workload, against the borrowing of other queues.
+    pub hold: Option<Kept<Totals>>,
     /// The queues that are charged for promises until the pass ends.
     pub set_aside: Vec<Name>,
     /// Only the nodes have changed, and no queue has been served yet.

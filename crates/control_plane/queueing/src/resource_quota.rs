@@ -10,6 +10,7 @@ use api::resources::parse_amounts;
 use api::time::Instant;
 
 use crate::amount::Name;
+use crate::kept::Phase;
 use crate::nodes::{Ask, Nodes};
 use crate::state::{Engine, Holder};
 use crate::workload::Shape;
@@ -48,7 +49,7 @@ impl Engine {
         let namespace = shape.namespace();
         let Some(quotas) = self.resource_quotas.get(namespace) else { return true };
         let gone = gone.map(|(it, pods)| (it.admitted.shape.as_ref(), -pods.unwrap_or(it.admitted.count), 0));
-        let promised = self.promises.values().map(|it| (Some(&it.fit.shape), it.placement.count, 0));
+        let promised = self.kept.rooms(Phase::Promised).map(|it| (Some(&it.fit.shape), it.placement.count, 0));
         let holders = self.locals_in(namespace).flat_map(|(_, local)| &local.holders);
         let held = holders.map(|id| {
             let admitted = &self.holders[id].admitted;
@@ -85,8 +86,12 @@ impl Engine {
     /// Whether these Pods would take room in a ResourceQuota that a preemptor counts on.
     pub(crate) fn crowds_preemptor(&self, ask: &Ask, count: i32, nodes: &dyn Nodes) -> bool {
         let namespace = ask.waiting.shape.namespace();
-        let starting = self.starting.keys().filter_map(|id| self.holders.get(id)?.admitted.shape.as_ref());
-        self.promises.values().map(|promise| &promise.fit.shape).chain(starting).any(|it| it.namespace() == namespace)
+        let starting = self.kept[Phase::Granted].keys().filter_map(|id| self.holders.get(id)?.admitted.shape.as_ref());
+        self.kept
+            .rooms(Phase::Promised)
+            .map(|promise| &promise.fit.shape)
+            .chain(starting)
+            .any(|it| it.namespace() == namespace)
             && !self.fits_namespace(&ask.waiting.shape, count, std::iter::empty(), nodes)
     }
 }

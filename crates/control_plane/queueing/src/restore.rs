@@ -2,6 +2,7 @@
 
 use crate::balance::Balance;
 use crate::candidates::Occupants;
+use crate::kept::Phase;
 use crate::nodes::{Ask, Nodes};
 use crate::state::{Engine, Holder};
 use crate::workload::{Admitted, Id};
@@ -17,7 +18,7 @@ struct Unplaced<'a> {
 
 impl Engine {
     pub(crate) fn restore_room(&mut self, nodes: &mut dyn Nodes) {
-        if std::mem::replace(&mut self.has_restored_room, true) {
+        if self.has_decided {
             return;
         }
         let unplaced = self.unplaced(nodes);
@@ -46,16 +47,20 @@ impl Engine {
         }
     }
 
+    /// Describes one more Pod of an admitted workload. Its shape has the node selector of its flavors already.
+    pub(crate) fn ask_as_holder(&self, id: &Id) -> Option<Ask> {
+        let (waiting, (flavors, rivals, preferred)) = (self.admitted(id)?.next_pod()?, Default::default());
+        let (time_limit, since) = (waiting.shape.time_limit, waiting.since);
+        Some(Ask { id: id.clone(), waiting, flavors, time_limit, since, rivals, preferred })
+    }
+
     /// In the order of admission.
     fn unplaced(&self, nodes: &dyn Nodes) -> Vec<Unplaced<'_>> {
         let holders = self.holders.iter().filter(|(_, holder)| !holder.is_stopping());
         let mut all = Vec::from_iter(holders.filter_map(|(id, Holder { admitted, .. })| {
             let pods = admitted.count - nodes.pods(id) as i32;
-            let waiting = admitted.next_pod().filter(|_| pods > 0)?;
-            // The shape has the node selector of its flavors already.
-            let ((flavors, preferred), time_limit) = (Default::default(), waiting.shape.time_limit);
-            let rivals = nodes.reservers().into_iter().map(|id| (id, true)).collect();
-            let ask = Ask { id: id.clone(), waiting, flavors, time_limit, since: admitted.since, rivals, preferred };
+            let rivals = (pods > 0).then(|| nodes.reservers().into_iter().map(|id| (id, true)).collect())?;
+            let ask = Ask { rivals, ..self.ask_as_holder(id)? };
             Some(Unplaced { ask, admitted, pods })
         }));
         all.sort_by_key(|it| (it.admitted.since, it.admitted.order));
@@ -69,7 +74,7 @@ impl Unplaced<'_> {
         let Self { ask, pods, .. } = self;
         // A preemptor and its victims both count on their node, and so may cover the room that was kept there.
         let placement = nodes.fit(ask, (*pods, *pods), &[]).or_else(|| nodes.fit(ask, (1, *pods), leaving));
-        placement.inspect(|it| nodes.keep(ask, it, false)).is_some_and(|it| it.count == *pods)
+        placement.inspect(|it| nodes.keep(ask, it, Phase::Granted)).is_some_and(|it| it.count == *pods)
     }
 
     fn release(&self, nodes: &mut dyn Nodes) {

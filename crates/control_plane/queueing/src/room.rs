@@ -4,6 +4,7 @@ use api::time::{self, Instant};
 
 use crate::amount::Totals;
 use crate::fit::{Fit, Flavoring};
+use crate::kept::Kept;
 use crate::layout::{Layout, UNLIMITED};
 use crate::minima::Minima;
 use crate::state::{Pool, Queue};
@@ -14,14 +15,6 @@ pub(crate) struct Room {
     /// Without borrowing.
     pub own: i128,
     pub all: i128,
-}
-
-/// The quota of a pool that is kept for a blocked workload, against the borrowing of other queues.
-#[derive(Clone, Debug)]
-pub(crate) struct Hold {
-    pub totals: Totals,
-    /// When that workload starts at the latest, if time limits show it.
-    pub start: Option<Instant>,
 }
 
 /// The room in each slot of a queue's layout.
@@ -35,13 +28,13 @@ pub(crate) struct Rooms {
 }
 
 impl Rooms {
-    pub fn new(queue: &Queue, pool: &Pool, hold: Option<&Hold>, now: Instant) -> Rooms {
+    pub fn new(queue: &Queue, pool: &Pool, hold: Option<&Kept<Totals>>, now: Instant) -> Rooms {
         let (mut free, mut spare) = (Vec::new(), Vec::new());
         for (slot, quota) in &queue.layout.quotas {
             let (used, pool_free) = (queue.used.get(slot), pool.free(slot));
             let all = quota.available(used, pool_free);
             let own = all.min(quota.limits.nominal - used);
-            let reserved = hold.map_or(0, |hold| hold.totals.get(slot));
+            let reserved = hold.map_or(0, |hold| hold.room.get(slot));
             free.push(Room { own, all });
             spare.push(Room { own, all: own.max(quota.available(used, pool_free - reserved)) });
         }
@@ -83,28 +76,26 @@ fn seconds_until(start: Option<Instant>, now: Instant) -> Option<i64> {
     start.map(|start| (start - now).num_seconds())
 }
 
-impl Hold {
-    /// The part of `needs` that the queue would draw from its pool.
-    pub fn new(queue: &Queue, needs: &[(usize, i128)], start: Option<Instant>) -> Hold {
-        let mut totals = Totals::default();
-        for (index, amount) in needs {
-            let (slot, quota) = &queue.layout.quotas[*index];
-            let used = queue.used.get(slot);
-            totals.add(slot, quota.drawn(used + amount) - quota.drawn(used));
-        }
-        Hold { totals, start }
+/// The part of `needs` that the queue would draw from its pool.
+pub(crate) fn drawn(queue: &Queue, needs: &[(usize, i128)]) -> Totals {
+    let mut totals = Totals::default();
+    for (index, amount) in needs {
+        let (slot, quota) = &queue.layout.quotas[*index];
+        let used = queue.used.get(slot);
+        totals.add(slot, quota.drawn(used + amount) - quota.drawn(used));
     }
+    totals
 }
 
 /// True only if no waiting workload of the pool fits beside `hold`.
-pub(crate) fn is_exhausted(pool: &Pool, hold: Option<&Hold>, now: Instant) -> bool {
+pub(crate) fn is_exhausted(pool: &Pool, hold: Option<&Kept<Totals>>, now: Instant) -> bool {
     let earliest_end = pool.minima.shortest_time_limit().map(|seconds| time::later(now, seconds));
     let hold = hold.filter(|hold| earliest_end.zip(hold.start).is_none_or(|(end, start)| end > start));
     pool.minima.excludes_all(|resource, least| {
         // A queue with guaranteed quota may need only a little of the pool.
         let least = if pool.has_guarantees { 1 } else { least };
         let mut slots = pool.quota.iter().filter(|(slot, _)| slot.resource == *resource);
-        slots.all(|(slot, _)| pool.free(slot) - hold.map_or(0, |hold| hold.totals.get(slot)) < least)
+        slots.all(|(slot, _)| pool.free(slot) - hold.map_or(0, |hold| hold.room.get(slot)) < least)
     })
 }
 

@@ -19,13 +19,14 @@ use api::time::Instant;
 
 use crate::amount::{Amounts, Name, Slot, Totals};
 use crate::average::Average;
-use crate::fit::{Fit, Flavoring, Flavors};
+use crate::bookings::Bookings;
+use crate::fit::{Fit, Flavors};
+use crate::kept::{Kept, Phase, Timeout};
 use crate::layout::Layout;
 use crate::minima::Minima;
-use crate::nodes::{Placement, Versions};
-use crate::notice::{Notice, reason};
+use crate::nodes::Versions;
+use crate::notice::Notice;
 use crate::recent_grants::RecentGrants;
-use crate::reservation::{Reservation, Timeout};
 use crate::spec::{Ground, GroupSpec, LocalSpec, QueueSpec};
 use crate::workload::{Admitted, Id, Order, Shape, Waiting};
 
@@ -71,14 +72,16 @@ pub struct Engine {
     pub(crate) waiting: HashMap<Id, Waiting>,
     pub(crate) holders: HashMap<Id, Holder>,
     pub(crate) next_serial: u64,
-    /// The waiting workloads that have preempted, and so are in no class.
-    pub(crate) promises: BTreeMap<Id, Promise>,
-    /// The admitted preemptors whose Pods are not on nodes yet, and until when those are expected.
-    pub(crate) starting: BTreeMap<Id, Instant>,
+    /// A workload with a promise is in no class. Of the grants, only those of preemptors are recorded.
+    pub(crate) kept: Bookings,
+    /// The gangs that may keep the room of their last attempt.
+    pub(crate) interrupted: BTreeSet<Id>,
+    /// The holders whose Pods may need other nodes than before.
+    pub(crate) reshaped: BTreeSet<Id>,
     pub(crate) recent_grants: RecentGrants,
     pub(crate) stored_holds: Vec<(Id, JobHold)>,
-    /// Whether the workloads that an earlier leader has admitted have got their stand-ins.
-    pub(crate) has_restored_room: bool,
+    /// False during the first round of a leader, which restores what an earlier one has kept.
+    pub(crate) has_decided: bool,
     /// The classes that fit no usable node, with their queue and whether they have claims.
     pub(crate) parked: BTreeMap<Arc<Shape>, (Name, bool)>,
     /// Those of them that must be tried again, from `review_from` on.
@@ -151,7 +154,7 @@ pub(crate) struct Pool {
     pub ending: BTreeSet<(Instant, Id)>,
     /// The holders whose Pods end one by one, and which are therefore not in `ending`.
     pub arrays: BTreeSet<Id>,
-    pub reservation: Reservation,
+    pub reservation: Option<Kept<Stalled>>,
     /// The queue and workload that have the reservation.
     pub reserver: Option<(Name, Id)>,
     /// Since the last pass, quota has become available to members that are not dirty.
@@ -170,36 +173,8 @@ impl Pool {
     }
 }
 
-/// The quota and nodes that a preemptor gets once its victims have stopped.
-#[derive(Clone, Debug)]
-pub(crate) struct Promise {
-    pub fit: Arc<Fit>,
-    pub flavors: Flavoring,
-    pub placement: Placement,
-    pub notice: Arc<Notice>,
-    pub due: Instant,
-    pub reviewed: Instant,
-    /// A workload that could preempt this one has arrived, and may be able to take its place from this time.
-    pub yields_from: Option<Instant>,
-}
-
-impl Promise {
-    pub fn new(fit: Arc<Fit>, flavors: Flavoring, placement: Placement, hold: JobHold, now: Instant) -> Promise {
-        let due = api::time::opt(&hold.expected_start).unwrap_or(now);
-        let (why, hold) =
-            ("waiting for preempted workloads to stop".into(), Some(JobHold { preempting: true, ..hold }));
-        let notice = Arc::new(Notice { reason: reason::WAITING_FOR_PREEMPTED, why, hold });
-        Promise { fit, flavors, placement, notice, due, reviewed: now, yields_from: None }
-    }
-}
-
-/// A workload that has asked the scheduler for a reservation.
-#[derive(Clone, Debug)]
-pub(crate) struct Reserver {
-    pub id: Id,
-    pub fit: Arc<Fit>,
-    pub flavors: Flavoring,
-}
+/// The queue that has reserved quota, and its timeout, which grows when the first workload passes it after a yield.
+pub(crate) type Stalled = Option<(Name, std::time::Duration)>;
 
 /// What a workload that waits for nodes has been told, and when that is renewed.
 #[derive(Clone, Debug)]
@@ -261,6 +236,7 @@ pub(crate) struct Queue {
     pub used: Totals,
     /// The part of `used` that is set aside for preemptors during a pass.
     pub promised: Totals,
+    pub unlisted: crate::unlisted::UnlistedUse,
     /// By their priority as victims.
     pub holders: BTreeSet<(i32, Id)>,
     /// The first workload of each class that can be admitted.
@@ -269,7 +245,8 @@ pub(crate) struct Queue {
     pub users: BTreeMap<Name, User>,
     /// Of the largest fraction that it borrows.
     pub average: Average,
-    pub reserver: Option<Reserver>,
+    /// Its workload that has asked the scheduler for a reservation.
+    pub reserver: Option<Id>,
     /// The workload with a known start that has yielded, and until when others may use its quota.
     pub extension: Option<(Id, Instant)>,
     pub node_waits: BTreeMap<Id, NodeWait>,
@@ -279,7 +256,7 @@ pub(crate) struct Queue {
     pub searches_from: Instant,
     /// Since when its preemptions have waited for other Jobs to refuse their grants.
     pub awaits_refusal_since: Option<Instant>,
-    pub reservation: Reservation,
+    pub reservation: Option<Kept<Stalled>>,
     /// The timeouts of its reservations in the queue and in the cohort.
     pub queue_timeout: Timeout,
     pub cohort_timeout: Timeout,
@@ -298,7 +275,7 @@ impl Queue {
 
     /// Whether a workload can start in these flavors without borrowing.
     pub fn owns(&self, fit: &Fit, flavors: &[usize]) -> bool {
-        fit.most(flavors, |index| self.unused(index)) >= fit.shape.min_count
+        fit.is_covered && fit.most(flavors, |index| self.unused(index)) >= fit.shape.min_count
     }
 
     /// `None` unless the queue is shared fairly between users.
@@ -391,24 +368,23 @@ impl Engine {
 
     /// The workloads of a queue that have a promise.
     pub(crate) fn promised(&self, name: &Name) -> impl Iterator<Item = &Id> {
-        self.promises.iter().filter(move |(_, promise)| promise.fit.queue == *name).map(|(id, _)| id)
+        self.kept[Phase::Promised].iter().filter(move |(_, promise)| promise.room.fit.queue == *name).map(|(id, _)| id)
     }
 
-    /// `None` unless this workload has asked the scheduler for a reservation.
-    pub(crate) fn reserver(&self, id: &Id) -> Option<(&Queue, &Reserver)> {
-        let queue = &self.queues[&self.locals[&self.waiting.get(id)?.shape.local_queue].spec.as_ref()?.cluster_queue];
-        queue.reserver.as_ref().filter(|reserver| reserver.id == *id).map(|reserver| (queue, reserver))
-    }
-
-    pub(crate) fn set_reserver(&mut self, name: &Name, reserver: Option<Reserver>) {
-        let before = std::mem::replace(&mut self.queue_mut(name).0.reserver, reserver);
-        self.withdrawn.extend(before.map(|before| before.id));
+    pub(crate) fn clear_reserver(&mut self, name: &Name) {
+        self.queue_mut(name).0.reserver.clone().iter().for_each(|id| self.stop_reserving(id));
     }
 
     pub(crate) fn stop_reserving(&mut self, id: &Id) {
-        if let Some((_, reserver)) = self.reserver(id) {
-            self.set_reserver(&reserver.fit.queue.clone(), None);
+        if let Some(kept) = self.kept.remove(Phase::Reserved, id) {
+            self.queue_mut(&kept.room.fit.queue).0.reserver = None;
+            self.withdrawn.push(id.clone());
         }
+    }
+
+    /// What a workload holds, including its grants.
+    pub fn admitted(&self, id: &Id) -> Option<&Admitted> {
+        self.holders.get(id).map(|holder| &holder.admitted)
     }
 
     pub(crate) fn pool_mut(&mut self, id: &PoolId) -> &mut Pool {

@@ -9,6 +9,7 @@ use api::queue::StopPolicy;
 
 use crate::amount::{self, Name, Totals};
 use crate::fit::{self, Fit};
+use crate::kept::Phase;
 use crate::notice::{Notice, reason};
 use crate::spec::{Ground, Policy};
 use crate::state::{Class, Decision, Engine, Holder, Place};
@@ -39,6 +40,13 @@ impl Engine {
             Some(known) if known.admitted == admitted => return,
             Some(known) => {
                 let (serial, is_evicted) = (known.serial, known.is_evicted);
+                if admitted
+                    .shape
+                    .as_ref()
+                    .is_some_and(|new| known.admitted.shape.as_ref().is_none_or(|old| old.pod != new.pod))
+                {
+                    self.reshaped.insert(id.clone());
+                }
                 if admitted.count < known.admitted.count {
                     self.note_release(&admitted.cluster_queue, serial);
                 }
@@ -50,6 +58,7 @@ impl Engine {
                 (self.next_serial - 1, false)
             }
         };
+        self.interrupted.extend(admitted.shape.as_ref().and_then(|it| it.keeps_room_until).map(|_| id.clone()));
         self.link(id.clone(), Holder { admitted, serial, totals: Totals::default(), is_evicted });
         self.ask_for_more(id);
     }
@@ -61,9 +70,15 @@ impl Engine {
             .admitted
             .next_pod()
             .filter(|_| holder.admitted.wanted > holder.admitted.count && !holder.is_stopping());
-        let is_promised =
-            more.is_some() && self.promises.get(&id).is_some_and(|promise| promise.fit.shape.held.is_some());
-        if !is_promised && self.waiting.get(&id) != more.as_ref() {
+        if self.waiting.get(&id) == more.as_ref() {
+            return;
+        }
+        let promise = self.kept[Phase::Promised].get(&id).filter(|it| it.room.fit.shape.held.is_some());
+        if let Some((promise, more)) = promise.and_then(|it| Some((self.refit(it, more.as_ref()?)?, more.clone()?))) {
+            // Its next review moves it off the nodes that the new Pods cannot use.
+            self.kept.insert(id.clone(), promise);
+            self.waiting.insert(id, more);
+        } else {
             self.remove_waiting(&id);
             more.into_iter().for_each(|more| self.add_waiting(id.clone(), more));
         }
@@ -72,10 +87,10 @@ impl Engine {
     fn note_release(&mut self, name: &Name, serial: u64) {
         let (queue, pool) = self.queue_mut(name);
         pool.is_freed = true;
-        queue.reservation.note_release(serial);
+        queue.reservation.iter_mut().for_each(|kept| kept.note_end(serial));
         // A queue that stays within its nominal quota is not bound by the reservation, and takes that quota again.
         if pool.borrowers.contains(name) || pool.reserver.as_ref().is_some_and(|(reserver, _)| reserver == name) {
-            pool.reservation.note_release(serial);
+            pool.reservation.iter_mut().for_each(|kept| kept.note_end(serial));
         }
     }
 
@@ -124,6 +139,7 @@ impl Engine {
     fn account(&mut self, holder: &Holder, sign: i128) {
         let (name, key) = (&holder.admitted.cluster_queue, &holder.admitted.local_queue);
         self.charge(name, &holder.totals, sign);
+        self.queue_mut(name).0.count_unlisted(&holder.admitted, sign);
         if let Some(user) = self.queue_mut(name).0.user(&holder.admitted.user) {
             holder.totals.iter().for_each(|(slot, amount)| user.used.add(slot, sign * amount));
         }
@@ -162,6 +178,7 @@ impl Engine {
         let may_preempt = is_new && !waiting.shape.never_preempts;
         self.local_mut(&key).pending += usize::from(is_new);
         self.touch_local(&key);
+        self.interrupted.extend(waiting.shape.keeps_room_until.map(|_| id.clone()));
         self.waiting.insert(id.clone(), waiting);
         self.enlist(&id);
         let Some(spec) = self.locals[&key]
@@ -171,9 +188,11 @@ impl Engine {
         else {
             return;
         };
-        for (other, promise) in self.promises.iter_mut().filter(|(_, it)| it.fit.queue == spec.cluster_queue) {
+        for (other, promise) in
+            self.kept.rooms_mut(Phase::Promised).filter(|(_, it)| it.fit.queue == spec.cluster_queue)
+        {
             if self.waiting[other].preemption_priority() < priority {
-                promise.yields_from = Some(self.now);
+                promise.outranked_from = Some(self.now);
             }
         }
     }
@@ -195,21 +214,24 @@ impl Engine {
     pub(crate) fn requeue(&mut self, id: &Id) {
         if self.drop_promise(id) {
             self.enlist(id);
-            // An admitted workload gets no other notice, and would keep its stored hold.
-            if self.holders.contains_key(id) {
-                let notice = self.evaluate(&self.waiting[id].shape).1;
-                self.decisions.push(Decision::Wait { id: id.clone(), notice });
-            }
         }
     }
 
     /// Returns whether the waiting workload had a promise.
     fn drop_promise(&mut self, id: &Id) -> bool {
-        let Some(promise) = self.promises.remove(id) else { return false };
-        self.queue_mut(&promise.fit.queue).1.is_freed = true;
-        self.dirty.insert(promise.fit.queue.clone());
+        let Some(promise) = self.kept.remove(Phase::Promised, id) else { return false };
+        self.queue_mut(&promise.room.fit.queue).1.is_freed = true;
+        self.dirty.insert(promise.room.fit.queue.clone());
         self.withdrawn.push(id.clone());
+        self.clear_hold(id);
         true
+    }
+
+    /// An admitted workload gets no other notice, and would keep its stored hold.
+    pub(crate) fn clear_hold(&mut self, id: &Id) {
+        if let Some(admitted) = self.admitted(id) {
+            self.decisions.push(Decision::Wait { id: id.clone(), notice: waiting_for_quota(&admitted.cluster_queue) });
+        }
     }
 
     /// Adds a waiting workload to its class.
@@ -286,8 +308,8 @@ impl Engine {
         });
         match fit {
             Ok(fit) => {
-                let message = format!("waiting for quota in ClusterQueue {}", fit.queue);
-                (Some(Arc::new(fit)), Notice::new(reason::WAITING_FOR_QUOTA, message))
+                let notice = waiting_for_quota(&fit.queue);
+                (Some(Arc::new(fit)), notice)
             }
             Err(notice) => (None, notice),
         }
@@ -320,4 +342,8 @@ impl Engine {
         }
         Ok(name)
     }
+}
+
+fn waiting_for_quota(queue: &str) -> Arc<Notice> {
+    Notice::new(reason::WAITING_FOR_QUOTA, format!("waiting for quota in ClusterQueue {queue}"))
 }

@@ -1,21 +1,25 @@
 //! The workloads that the nodes block. Those that fit no usable node leave the line, and the others are told why they wait.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::cause::{CauseType, Diagnosis};
 use api::placement::NEVER_FITS;
+use api::proto::batch_v1::JobHold;
 use api::time::{self, Instant};
 
 use crate::amount::Name;
+use crate::bookings::Booking;
 use crate::fit::{Fit, Flavoring};
+use crate::kept::{Kept, Phase};
 use crate::nodes::{Nodes, Obstacle, Placement};
-use crate::notice::{self, Notice, reason};
+use crate::notice::{Notice, reason};
 use crate::search::Blocked;
 use crate::state::{Engine, NodeWait};
 use crate::workload::{Id, Shape};
 
+const HOLD_NODES_MAX: usize = 64;
 /// A claim is often created together with its Job, which must not lose its place under StrictFIFO for it.
 const CLAIM_GRACE_SECONDS: i64 = 2;
 /// Shorter waits for nodes are not worth a write.
@@ -30,13 +34,26 @@ const PAUSE_PER_CLASS: Duration = Duration::from_millis(1);
 impl Engine {
     /// Why a workload waits.
     pub(crate) fn notice(&self, id: &Id) -> Option<Arc<Notice>> {
-        if let Some(promise) = self.promises.get(id) {
-            return Some(promise.notice.clone());
+        if let Some(promise) = self.kept[Phase::Promised].get(id) {
+            let (why, hold) = ("waiting for preempted workloads to stop".into(), Some(self.stored_hold(promise)));
+            return Some(Arc::new(Notice { reason: reason::WAITING_FOR_PREEMPTED, why, hold }));
         }
         let shape = &self.waiting.get(id)?.shape;
         let class = &self.locals[&shape.local_queue].classes[shape];
         let own = class.fit.as_ref().and_then(|fit| self.queues[&fit.queue].node_waits.get(id)?.notice.clone());
         own.or_else(|| Some(class.notice.clone()))
+    }
+
+    /// The value of `status.queue.hold`.
+    fn stored_hold(&self, kept: &Kept<Booking>) -> JobHold {
+        let Booking { fit, flavors, placement, .. } = &kept.room;
+        JobHold {
+            flavors: fit.flavor_names(flavors, &self.queues[&fit.queue].layout),
+            count: placement.count,
+            nodes: BTreeSet::from_iter(&placement.nodes).into_iter().take(HOLD_NODES_MAX).cloned().collect(),
+            preempting: kept.phase() == Phase::Promised,
+            expected_start: kept.start.map(time::to_time),
+        }
     }
 
     /// `None` if the nodes of some flavor would take the workload once other Pods have ended.
@@ -128,10 +145,10 @@ impl Engine {
     pub(crate) fn note_waits(&mut self, name: &Name, blocked: &[Blocked], nodes: &mut dyn Nodes, now: Instant) {
         let (mut before, mut waits) = (std::mem::take(&mut self.queue_mut(name).0.node_waits), BTreeMap::new());
         for Blocked { id, fit, with_quota, .. } in blocked {
-            let reserved = self.reserver(id).and_then(|(_, reserver)| Some((reserver, nodes.reserved(id)?)));
-            let hold = reserved.filter(|(_, it)| !it.nodes.is_empty()).map(|(reserver, reserved)| {
-                let placement = Placement { count: fit.shape.min_count, nodes: reserved.nodes };
-                notice::hold(fit.flavor_names(&reserver.flavors, &self.queues[name].layout), &placement, reserved.start)
+            let reserved = self.kept[Phase::Reserved].get(id).and_then(|it| Some((&it.room, nodes.reserved(id)?)));
+            let hold = reserved.filter(|(_, it)| !it.room.is_empty()).map(|(booking, reserved)| {
+                let placement = Placement { count: fit.shape.min_count, nodes: reserved.room.clone() };
+                self.stored_hold(&reserved.with(Booking { placement, ..booking.clone() }))
             });
             if (with_quota.is_empty() && hold.is_none()) || self.holders.contains_key(id) {
                 continue;

@@ -15,6 +15,7 @@ use api::{condition, job_demand, job_gang, queue, resources};
 use prost::Message;
 
 use crate::amount::{self, Amounts, Name};
+use crate::interrupted::keeps_room_until;
 
 /// The condition of a Job that was parked and asks again only because its back-off has ended. It does not preempt.
 pub const REQUEUED: &str = api::condition::REQUEUED;
@@ -84,6 +85,8 @@ pub struct Shape {
     pub preempts_below: Option<i32>,
     /// The end of its back-off after an eviction.
     pub preempts_from: Option<Instant>,
+    /// It is a gang that a node has interrupted, and keeps free room until then.
+    pub keeps_room_until: Option<Instant>,
     /// It is stopped this many seconds after its admission.
     pub time_limit: Option<i64>,
     /// The same for each Pod of an array.
@@ -139,6 +142,7 @@ impl Shape {
             has_own_limit: job_demand::has_own_limit(job),
             priority_from_class: place.priority_from_class,
             preempts_from: preempted.map(|at| time::later(at, back_off)),
+            keeps_room_until: keeps_room_until(job),
             never_preempts: condition::is_true(&status.conditions, REQUEUED),
             ..Shape::new(&key_of(job.namespace(), &place.name), template, &job_demand::pod_requests(job, limit_ranges))
         };
@@ -201,7 +205,7 @@ pub struct Admitted {
     pub count: i32,
     /// If this is above `count`, it waits for the difference.
     pub wanted: i32,
-    /// The shape of one more Pod. It may be unset unless the workload wants more, or its namespace has a ResourceQuota.
+    /// The shape of one more Pod. It may be unset unless the workload wants more or keeps room, or its namespace has a ResourceQuota.
     pub shape: Option<Arc<Shape>>,
     /// The fewest Pods with which an array runs; 0 for a workload that is evicted whole.
     pub min_count: i32,
@@ -318,7 +322,9 @@ impl Workload {
             }
             _ => 0,
         };
-        let shape = (wanted > admission.count).then(|| Shape::of_job(job, limit_ranges)).flatten().map(Arc::new);
+        let keeps_room = job.status.as_ref()?.back_off.is_some() || keeps_room_until(job).is_some();
+        let shape =
+            (wanted > admission.count || keeps_room).then(|| Shape::of_job(job, limit_ranges)).flatten().map(Arc::new);
         let (name, user) = (job.name().into(), job.status.as_ref()?.created_by.as_str().into());
         Some(Workload::Admitted(Admitted {
             name,

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use pacing::Backoff;
+use queueing::Phase;
 
 use crate::model::pod::{SeenPod, Stage, Uid};
 use crate::pace::Pace;
@@ -17,7 +18,7 @@ use crate::report::Reporter;
 use crate::reservations::Reservations;
 use crate::settings::Settings;
 use crate::state::cluster::Cluster;
-use crate::state::holds::{Hold, HoldKind};
+use crate::state::holds::Hold;
 use crate::state::pending::{Pending, Rank, Reported, WaitingPod};
 use crate::writes::act::Outcome;
 use crate::{decide, gang};
@@ -92,6 +93,7 @@ impl Scheduler {
     pub fn forget_queues(&mut self) {
         let pending = self.pending.heads(None).flat_map(|(queue, _)| self.pending.pods(queue)).map(|pod| &pod.seen);
         let all = pending.chain(self.cluster.all_placed().map(|placed| &placed.pod));
+        let all = all.chain(self.cluster.holds().iter().map(|hold| &hold.pod));
         self.queued = Queued::default();
         for pod in Vec::from_iter(all.filter(|pod| pod.role().is_some()).cloned()) {
             self.reservations.end(pod.owner());
@@ -156,7 +158,7 @@ impl Scheduler {
             }
             if let Some(node) = pod.stored_nomination().and_then(|name| self.cluster.index_of(name)) {
                 let reservation = stored.message.as_deref().and_then(api::placement::Reservation::of);
-                let kind = if reservation.is_some() { HoldKind::Reservation } else { HoldKind::Nomination };
+                let kind = if reservation.is_some() { Phase::Reserved } else { Phase::Promised };
                 let start = reservation.and_then(|reservation| reservation.start);
                 self.pending.isolate(&pod.uid);
                 self.cluster.hold(Hold { pod: Arc::clone(&pod.seen), node, kind, rank: pod.rank, start });

@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 use api::cause::{CauseType, Diagnosis};
 use chrono::TimeDelta;
+use queueing::Phase;
 
 use self::fit::Misfit;
 use self::quorum::{NotReady, Quorum};
@@ -23,7 +24,6 @@ use crate::pass::gang_state::{PassCache, Shape};
 use crate::pass::round::{Attempt, Round};
 use crate::placement::reserve::Demand;
 use crate::state::cluster::Cluster;
-use crate::state::holds::HoldKind;
 use crate::state::pending::{Pending, QueueId};
 
 /// The Pods of a large gang are created in several steps, so missing ones are reported only after this time.
@@ -96,7 +96,7 @@ fn place(round: &mut Round, queue: QueueId, quorum: &Quorum) -> Attempt {
     if quorum.is_starting {
         // Other Pods of it already run, so it keeps what room there is.
         for (uid, node) in partial {
-            if round.trial.nomination(&uid) != Some((node, HoldKind::Nomination)) {
+            if round.trial.nomination(&uid) != Some((node, Phase::Promised)) {
                 round.nominate(&uid, node);
             }
         }
@@ -134,7 +134,7 @@ fn shape(cluster: &Cluster, quorum: &Quorum) -> Option<Shape> {
 /// Frees the room that the queue's Pods hold from a preemption or a stored reservation.
 fn discard_nominations(round: &mut Round, queue: QueueId) {
     let uids = round.pending.pods(queue).map(|pod| &pod.uid);
-    let nominated = uids.filter(|uid| matches!(round.trial.nomination(uid), Some((_, HoldKind::Nomination))));
+    let nominated = uids.filter(|uid| matches!(round.trial.nomination(uid), Some((_, Phase::Promised))));
     for uid in nominated.cloned().collect::<Vec<_>>() {
         round.clear_nomination(&uid);
     }
@@ -147,8 +147,6 @@ pub fn demand(cluster: &Cluster, pending: &Pending, queue: QueueId) -> Option<De
     Some(Demand { pods: quorum.pods, count: quorum.count, domains })
 }
 
-#[cfg(test)]
-pub(crate) mod simulation;
 #[cfg(test)]
 mod simulation_tests;
 #[cfg(test)]

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use chrono::{DateTime, Utc};
+use queueing::Phase;
 
 use crate::model::class::Class;
 use crate::model::pod::Stage;
 use crate::pass::gang_state::{Owner, State};
 use crate::placement::filter;
 use crate::state::cluster::{Cluster, NodeIndex};
-use crate::state::holds::HoldKind;
 use crate::state::pending::{Pending, QueueId, WaitingPod};
 
 #[derive(Debug)]
@@ -86,8 +86,8 @@ impl Quorum {
     /// The Pods that have a nomination, with their nodes.
     pub fn nominated<'a>(&'a self, cluster: &'a Cluster) -> impl Iterator<Item = (&'a WaitingPod, NodeIndex)> {
         self.pods.iter().filter_map(|pod| match cluster.nomination(&pod.uid)? {
-            (node, HoldKind::Nomination) => Some((pod, node)),
-            (_, HoldKind::Reservation) => None,
+            (node, Phase::Promised) => Some((pod, node)),
+            _ => None,
         })
     }
 

@@ -9,6 +9,7 @@ use api::proto::meta_v1::ObjectMeta;
 use api::{condition, priority, time};
 use chrono::{DateTime, Utc};
 use prost::Message;
+use queueing::Phase;
 
 use crate::model::class::Class;
 use crate::model::gang_marks;
@@ -35,22 +36,9 @@ pub enum Stage {
     /// It uses resources of this node, also while it terminates.
     Placed(String),
     /// It is not stored, and represents a Pod of a queued workload.
-    StandIn(Role),
+    StandIn(Phase),
     /// It has ended, was deleted before it had a node, has a scheduling gate, or belongs to another scheduler.
     Apart,
-}
-
-/// What a stand-in is for. A new Pod replaces the first in this order.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Role {
-    /// It keeps room for a Pod that has quota.
-    Granted,
-    /// It keeps the room of a Pod that has ended, until that is replaced or its quota is returned.
-    Vacated,
-    /// It keeps room for a preemptor. The node is overcommitted until the victims have ended.
-    Promised,
-    /// It is tried on nodes, and may reserve them.
-    Waiting,
 }
 
 /// What the API has stored of a waiting Pod.
@@ -203,7 +191,7 @@ impl SeenPod {
     }
 
     /// `None` for a real Pod.
-    pub fn role(&self) -> Option<Role> {
+    pub fn role(&self) -> Option<Phase> {
         if let Stage::StandIn(role) = self.stage { Some(role) } else { None }
     }
 

@@ -5,6 +5,7 @@
 use std::collections::{HashMap, HashSet};
 
 use chrono::{DateTime, Utc};
+use queueing::Phase;
 
 use crate::model::class::Class;
 use crate::model::node::Offer;
@@ -15,7 +16,7 @@ use crate::placement::filter;
 use crate::state::census::Census;
 use crate::state::cluster::{Cluster, NodeIndex};
 use crate::state::fit_index::{Rank, Summary};
-use crate::state::holds::{Hold, HoldKind};
+use crate::state::holds::Hold;
 use crate::state::pending::WaitingPod;
 
 /// A pending Pod, or a lower bound for several, as holds see it.
@@ -89,7 +90,7 @@ impl<'a> Applicant<'a> {
     fn must_respect(&self, hold: &Hold, cluster: &Cluster) -> bool {
         // Anyone can get an early rank by writing a number, so rank alone must not keep a preemptor out.
         let is_ahead = hold.pod.preemption_priority >= self.preemption_priority
-            && (hold.kind == HoldKind::Nomination || hold.rank < self.rank);
+            && (hold.kind != Phase::Reserved || hold.rank < self.rank);
         let overridden = cluster.holds().overrides.iter().find(|(owner, _)| owner == hold.pod.owner());
         overridden.map_or(is_ahead, |(_, binds)| *binds)
             && self.owner != Some(&**hold.pod.owner())

@@ -73,12 +73,10 @@ pub type Plan = Vec<(WaitingPod, NodeIndex)>;
 /// is left as it was.
 pub fn plan(trial: &mut Trial, demand: &Demand, limits: &Limits) -> Option<Plan> {
     let planner = Planner { groups: demand.groups(), count: demand.count, limits };
-    let start = trial.savepoint();
     let mut best: Option<(usize, Plan)> = None;
     for domain in demand.domains(trial) {
         let nodes = planner.candidates(trial, domain);
-        let found = planner.fill(trial, &nodes);
-        trial.rollback(start);
+        let found = planner.fill_in_time(trial, nodes);
         best = best.into_iter().chain(found).min_by_key(|(emptied, _)| *emptied);
     }
     best.filter(|(emptied, _)| *emptied > 0).map(|(_, plan)| plan)
@@ -124,6 +122,20 @@ impl Planner<'_> {
             amounts.map(|(_, wanted, [all, taken])| (wanted + taken - all) * i128::from(MOST) / taken.max(1));
         let start = start_on(index, &[&pod.seen], trial).unwrap_or(DateTime::<Utc>::MAX_UTC);
         Some((start, shortages.max().unwrap_or_default()))
+    }
+
+    /// As [`Planner::fill`], without the nodes whose planned cordons the expected start would miss. Leaves the trial unchanged.
+    fn fill_in_time(&self, trial: &mut Trial, mut nodes: Vec<NodeIndex>) -> Option<(usize, Plan)> {
+        loop {
+            let before = trial.savepoint();
+            let found = self.fill(trial, &nodes);
+            trial.rollback(before);
+            let (_, plan) = found.as_ref()?;
+            let start = expected_start(plan.iter().map(|(pod, node)| (&*pod.seen, *node)), trial).unwrap_or(trial.now);
+            let is_late = |pod: &WaitingPod, node: NodeIndex| filter::outlasts(pod, trial.node(node), start);
+            let Some((pod, _)) = plan.iter().find(|(pod, node)| is_late(pod, *node)) else { return found };
+            nodes.retain(|node| !is_late(pod, *node));
+        }
     }
 
     /// Places Pods in free room first, and then empties nodes one by one. Returns the number of emptied nodes too.

@@ -1,25 +1,22 @@
 //! The room that admitted workloads keep on nodes. Each Pod for which one is charged is a real Pod or a stand-in, so nodes and
 //! quota are taken and returned at the same moment.
-//!
-//! ```text
-//!  grant --> Granted --its Pod is created--> real Pod --ends--> Vacated --the quota is returned--> free
-//!                                               ^------------------'  the Pod is replaced
-//! ```
 
-use std::collections::{BTreeMap, HashMap};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use chrono::{DateTime, Utc};
+use queueing::Phase;
 
 use crate::decide;
 use crate::gang::quorum::Quorum;
-use crate::gang::stop;
-use crate::model::pod::{Role, SeenPod, Stage, Uid};
+use crate::gang::{fit, stop};
+use crate::model::pod::{SeenPod, Stage, Uid};
 use crate::pass::round::Round;
 use crate::placement::trial::Trial;
 use crate::placement::volume_needs::VolumeNeeds;
+use crate::reservations::is_lost;
 use crate::state::cluster::{Cluster, NodeIndex, Placed};
-use crate::state::holds::HoldKind;
 use crate::state::pending::{QueueId, WaitingPod};
 
 /// A Pod's creation time and name.
@@ -33,10 +30,13 @@ pub struct Admitted {
     arrived: BTreeMap<Uid, BTreeMap<Arrival, Uid>>,
     /// Whether `arrived` includes the Pods that were pending before the engine was attached.
     has_adopted: bool,
+    /// The workloads that may have stand-ins on nodes which no longer take their Pods, as of this version of the nodes.
+    stranded: BTreeSet<Uid>,
+    nodes_version: u64,
 }
 
 /// A stand-in to keep on a node. It is in no gang, so gang scheduling does not count it.
-pub fn kept(pod: &SeenPod, role: Role, cluster: &Cluster) -> SeenPod {
+pub fn kept(pod: &SeenPod, role: Phase, cluster: &Cluster) -> SeenPod {
     let uid = format!("kept:{}", cluster.next_serial()).into();
     SeenPod { uid, stage: Stage::StandIn(role), gang: None, deletion: None, is_storing: false, ..pod.clone() }
 }
@@ -44,7 +44,7 @@ pub fn kept(pod: &SeenPod, role: Role, cluster: &Cluster) -> SeenPod {
 /// Whether each Pod fits in place of a stand-in. Reservations and preemptors have been planned around those, so they are
 /// ignored. Leaves the trial unchanged.
 pub fn fit_instead(trial: &mut Trial, pods: &[WaitingPod], stand_ins: &[Arc<Placed>]) -> bool {
-    fit_ignoring(&[HoldKind::Reservation], trial, pods, stand_ins)
+    fit_ignoring(&[Phase::Vacated, Phase::Reserved], trial, pods, stand_ins)
 }
 
 /// A nominated Pod and its victims both count on their node, and so may cover the room of a stand-in. Returns whether the Pods fit
@@ -59,16 +59,16 @@ fn fit_during_preemption(round: &mut Round, pods: &[WaitingPod], stand_ins: &[Ar
     }
     let fits_later = fit_instead(trial, pods, stand_ins);
     trial.rollback(start);
-    fits_later && fit_ignoring(&[HoldKind::Reservation, HoldKind::Nomination], trial, pods, stand_ins)
+    fits_later && fit_ignoring(&[Phase::Vacated, Phase::Reserved, Phase::Promised], trial, pods, stand_ins)
 }
 
-fn fit_ignoring(kinds: &[HoldKind], trial: &mut Trial, pods: &[WaitingPod], stand_ins: &[Arc<Placed>]) -> bool {
+fn fit_ignoring(kinds: &[Phase], trial: &mut Trial, pods: &[WaitingPod], stand_ins: &[Arc<Placed>]) -> bool {
     let holds = trial.holds().iter().filter(|hold| kinds.contains(&hold.kind));
     let mut ignored: Vec<_> = holds.map(|hold| (Arc::clone(hold.pod.owner()), false)).collect();
     ignored.dedup();
     let (start, overrides) = (trial.savepoint(), std::mem::replace(&mut trial.cluster.holds.overrides, ignored));
     for stand_in in stand_ins {
-        let promised = trial.node(stand_in.node).pods.iter().filter(|it| it.pod.role() == Some(Role::Promised));
+        let promised = trial.node(stand_in.node).pods.iter().filter(|it| it.pod.role() == Some(Phase::Promised));
         for placed in Vec::from_iter(promised.chain([stand_in]).cloned()) {
             trial.remove(&placed.pod.uid);
         }
@@ -85,7 +85,7 @@ fn fit_ignoring(kinds: &[HoldKind], trial: &mut Trial, pods: &[WaitingPod], stan
 /// The stand-ins that new Pods of a workload may replace, in the order in which they do.
 fn vacancies(workload: &str, cluster: &Cluster) -> Vec<Arc<Placed>> {
     let mut all =
-        Vec::from_iter(cluster.stand_ins_of(workload).filter(|it| it.pod.role() < Some(Role::Promised)).cloned());
+        Vec::from_iter(cluster.stand_ins_of(workload).filter(|it| it.pod.role() < Some(Phase::Promised)).cloned());
     all.sort_by_key(|placed| placed.pod.role());
     all
 }
@@ -131,14 +131,47 @@ impl Admitted {
     }
 
     /// The Pod is no longer on its node.
-    pub fn pod_left(&self, placed: &Placed, cluster: &mut Cluster) {
+    pub fn pod_left(&mut self, placed: &Placed, cluster: &mut Cluster) {
         let Some((workload, count)) = placed.pod.workload.as_ref().and_then(|it| self.counts.get_key_value(it)) else {
             return;
         };
         let is_charged = cluster.pods_of(workload).len() + vacancies(workload, cluster).len() < *count;
         if is_charged && cluster.node(placed.node).offer.is_some() {
-            cluster.admit(&Arc::new(kept(&placed.pod, Role::Vacated, cluster)), placed.node, placed.since);
+            cluster.admit(&Arc::new(kept(&placed.pod, Phase::Vacated, cluster)), placed.node, placed.since);
+            self.stranded.insert(Arc::clone(workload));
         }
+    }
+
+    /// The workload's next Pods are like `pod`, for example because it now avoids a node.
+    pub fn reshape(&mut self, workload: &Uid, pod: &SeenPod, trial: &mut Trial) {
+        for placed in vacancies(workload, trial) {
+            if [pod, &placed.pod].iter().any(|it| is_lost(it, placed.node, trial.now, trial)) {
+                let pod = SeenPod { class: Arc::clone(&pod.class), ..SeenPod::clone(&placed.pod) };
+                trial.settle(kept(&pod, pod.role().unwrap_or(Phase::Granted), trial), placed.node);
+                trial.discard(&placed.pod.uid);
+                self.stranded.insert(Arc::clone(workload));
+            }
+        }
+    }
+
+    /// Moves stand-ins off lost nodes. Those for which there is no room stay, and are tried again in each pass.
+    pub fn relocate(&mut self, trial: &mut Trial) {
+        if std::mem::replace(&mut self.nodes_version, trial.nodes_version) != self.nodes_version {
+            self.stranded.extend(self.counts.keys().filter(|it| trial.stand_ins_of(it).len() > 0).cloned());
+        }
+        self.stranded.retain(|workload| {
+            for placed in vacancies(workload, trial) {
+                let pod = &placed.pod;
+                if is_lost(pod, placed.node, trial.now, trial) {
+                    // It has had its turn, so no reservation is ahead of it.
+                    let (rank, concerns) = ((Reverse(i32::MAX), i64::MIN, 0), trial.census().concerns(&pod.marks));
+                    let Some(node) = trial.find(&WaitingPod::new(Arc::clone(pod), rank, concerns)) else { return true };
+                    trial.discard(&pod.uid);
+                    trial.settle(SeenPod::clone(pod), node);
+                }
+            }
+            false
+        });
     }
 
     /// Gives new Pods the nodes of their stand-ins.
@@ -162,8 +195,19 @@ impl Admitted {
     }
 }
 
+/// Whether the gang fits any nodes once it has given up its stand-ins. Leaves the trial unchanged.
+fn fits_without(trial: &mut Trial, quorum: &Quorum, stand_ins: &[Arc<Placed>]) -> bool {
+    let start = trial.savepoint();
+    for placed in stand_ins {
+        trial.remove(&placed.pod.uid);
+    }
+    let fits = fit::place(trial, quorum).is_ok();
+    trial.rollback(start);
+    fits
+}
+
 /// Places a Pod, or its gang, instead of the first vacancies. If it does not fit there, it gives them up and is scheduled as
-/// usual. Returns false if it must wait for the rest of its gang or for its claims.
+/// usual. Returns false if it must wait for the rest of its gang, for its claims, or for a node in place of a lost one.
 fn replace(round: &mut Round, queue: QueueId, pod: &WaitingPod, vacancies: &mut Vec<Arc<Placed>>) -> bool {
     let quorum = match &pod.gang {
         Some(gang) if stop::is_in_progress(round, &gang.key, queue) => None,
@@ -180,6 +224,9 @@ fn replace(round: &mut Round, queue: QueueId, pod: &WaitingPod, vacancies: &mut 
     let fits = taken >= quorum.count
         && (fit_instead(&mut round.trial, &quorum.pods, stand_ins)
             || fit_during_preemption(round, &quorum.pods, stand_ins));
+    if !fits && quorum.count > 1 && !round.could_preempt(pod) && !fits_without(&mut round.trial, &quorum, vacancies) {
+        return false;
+    }
     let free = |placed: Arc<Placed>| -> NodeIndex {
         round.trial.discard(&placed.pod.uid);
         placed.node

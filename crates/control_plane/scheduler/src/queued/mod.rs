@@ -5,19 +5,19 @@ mod admitted;
 mod stand_in;
 
 use std::cmp::Reverse;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use api::cause::Diagnosis;
 use api::time::Instant;
-use queueing::Id;
-use queueing::nodes::{Ask, Candidate, Nodes, Obstacle, Occupancy, Occupant, Permits, Placement, Reserved, Versions};
+use queueing::nodes::{Ask, Candidate, Nodes, Obstacle, Occupancy, Occupant, Permits, Placement, Versions};
+use queueing::{Id, Kept, Phase};
 
 use self::admitted::Admitted;
 pub use self::stand_in::describe;
 use self::stand_in::{StandIn, StandIns};
 use crate::gang::{fit, topology};
-use crate::model::pod::Role;
+use crate::model::pod::SeenPod;
 use crate::model::resources::Resources;
 use crate::pass::preempt_plan::{Cause, Preemption};
 use crate::pass::round::Round;
@@ -25,6 +25,7 @@ use crate::preempt::{self, Allowed};
 use crate::reservations::Reservations;
 use crate::settings::Settings;
 use crate::state::cluster::{NodeIndex, Placed};
+use crate::state::holds::Hold;
 use crate::state::pending::Rank;
 
 /// Decides about queued workloads within a pass.
@@ -91,20 +92,29 @@ impl<'a, 'r> View<'a, 'r> {
     }
 
     fn promised(&self, id: &Id) -> Vec<Arc<Placed>> {
-        self.round.trial.stand_ins_of(id).filter(|it| it.pod.role() == Some(Role::Promised)).cloned().collect()
+        self.round.trial.stand_ins_of(id).filter(|it| it.pod.role() == Some(Phase::Promised)).cloned().collect()
+    }
+
+    /// By node.
+    fn vacated(&self, id: &Id) -> impl Iterator<Item = &Hold> {
+        self.round
+            .trial
+            .holds()
+            .iter()
+            .filter(move |it| it.kind == Phase::Vacated && it.pod.workload.as_ref() == Some(id))
     }
 
     fn names(&self, nodes: impl IntoIterator<Item = NodeIndex>) -> Vec<String> {
         nodes.into_iter().map(|node| self.round.trial.node(node).name.clone()).collect()
     }
 
-    fn occupant(&self, placed: &Placed) -> Occupant {
+    fn occupant(&self, placed: &Placed, losses: &preempt::Losses) -> Occupant {
         let (pod, Round { trial, state, now, .. }) = (&placed.pod, &*self.round);
         let is_stuck = trial.node(placed.node).offer.as_ref().is_none_or(|offer| offer.is_unready)
             || state.awaited_until(pod, *now).is_some_and(|until| until <= *now);
         let grace = pod.deletion.map_or(pod.grace, |end| (end - *now).num_seconds());
         let (state, grace) = match pod.role() {
-            Some(Role::Vacated) => (Occupancy::Leaving, 0),
+            Some(Phase::Vacated) => (Occupancy::Leaving, 0),
             Some(_) => (Occupancy::Expected, 0),
             None if is_stuck => (Occupancy::Stuck, grace),
             None if state.is_leaving(pod) => (Occupancy::Leaving, grace),
@@ -119,6 +129,7 @@ impl<'a, 'r> View<'a, 'r> {
             state,
             priority: pod.preemption_priority,
             grace,
+            loss: losses.of(placed),
             since: placed.since,
         }
     }
@@ -196,7 +207,7 @@ impl Nodes for View<'_, '_> {
         let pods = Vec::from_iter(stand_in.pods(ask, needed, self.round).take(promised.len()));
         let without = Vec::from_iter(without.iter().chain(promised.iter().map(|placed| &placed.pod.uid)).cloned());
         let nodes = self.attempt(ask, &without, |round| {
-            if promised.len() >= needed && admitted::fit_instead(&mut round.trial, &pods, &promised) {
+            if (needed..=most).contains(&promised.len()) && admitted::fit_instead(&mut round.trial, &pods, &promised) {
                 return Some(promised.iter().map(|placed| placed.node).collect());
             }
             Some(place(round, &stand_in, ask, most)).filter(|nodes| nodes.len() >= needed)
@@ -218,12 +229,54 @@ impl Nodes for View<'_, '_> {
         self.attempt(ask, &[], |round| Some(stand_in.explain(ask, count, round))).unwrap_or_default()
     }
 
-    fn keep(&mut self, ask: &Ask, placement: &Placement, is_preemptor: bool) {
+    fn keep(&mut self, ask: &Ask, placement: &Placement, phase: Phase) {
         let Some(stand_in) = self.stand_in(ask) else { return };
-        let (trial, role) = (&mut self.round.trial, if is_preemptor { Role::Promised } else { Role::Granted });
+        let trial = &mut self.round.trial;
         for node in Vec::from_iter(placement.nodes.iter().filter_map(|name| trial.index_of(name))) {
-            trial.settle(admitted::kept(&stand_in.pod, role, trial), node);
+            trial.settle(admitted::kept(&stand_in.pod, phase, trial), node);
         }
+    }
+
+    fn hold_vacated(&mut self, ask: &Ask, count: i32) {
+        let Some(stand_in) = self.stand_in(ask) else { return };
+        let held = Vec::from_iter(self.vacated(&ask.id).map(|hold| hold.node));
+        let rivals = ask.rivals.iter().map(|(id, may_take)| (stand_in::owner(id), !may_take));
+        self.round.trial.cluster.holds.overrides = rivals.collect();
+        let mut nodes = place(self.round, &stand_in, ask, usize::try_from(count).unwrap_or_default());
+        self.round.trial.cluster.holds.overrides.clear();
+        nodes.sort_unstable();
+        if nodes != held {
+            self.release_vacated(&ask.id);
+            for (waiting, node) in stand_in.pods(ask, nodes.len(), self.round).zip(nodes) {
+                let pod =
+                    Arc::new(SeenPod { uid: format!("vacated:{}", waiting.uid).into(), ..SeenPod::clone(&waiting) });
+                self.round.trial.cluster.hold(Hold {
+                    pod,
+                    node,
+                    kind: Phase::Vacated,
+                    rank: waiting.rank,
+                    start: None,
+                });
+            }
+        }
+    }
+
+    fn release_vacated(&mut self, id: &Id) {
+        for uid in Vec::from_iter(self.vacated(id).map(|hold| Arc::clone(&hold.pod.uid))) {
+            self.round.trial.cluster.release(&uid);
+            self.round.pass.wake_by(self.round.now);
+        }
+    }
+
+    fn relocate(&mut self, reshaped: &[Ask]) {
+        for ask in reshaped {
+            if self.round.trial.stand_ins_of(&ask.id).len() > 0
+                && let Some(stand_in) = self.stand_in(ask)
+            {
+                self.queued.admitted.reshape(&ask.id, &stand_in.pod, &mut self.round.trial);
+            }
+        }
+        self.queued.admitted.relocate(&mut self.round.trial);
     }
 
     fn reserve(&mut self, ask: &Ask, at_once: bool) {
@@ -239,20 +292,23 @@ impl Nodes for View<'_, '_> {
         self.round.pass.wake_by(api::time::later(self.round.now, 1));
     }
 
-    fn reserved(&self, id: &Id) -> Option<Reserved> {
-        let (reviews, Round { trial, pending, now, .. }) = (*self.queued.asked.get(id)?, &*self.round);
-        let Some(holds) = self.reservations.holds().find(|holds| holds[0].pod.workload.as_ref() == Some(id)) else {
+    fn reserved(&self, id: &Id) -> Option<Kept<Vec<String>>> {
+        let (reviews, Round { pending, now, .. }) = (*self.queued.asked.get(id)?, &*self.round);
+        let Some(kept) = self.reservations.granted().iter().find(|it| it.room.workload() == Some(id)) else {
             let created = pending.head(pending.gang_queue(&stand_in::owner(id))?)?.created;
             return (reviews == self.reservations.reviews && *now - created >= self.settings.reserve_after?)
-                .then(Reserved::default);
+                .then(|| Kept::reserve(Vec::new(), 0, *now));
         };
-        let nodes: BTreeSet<NodeIndex> = holds.iter().map(|hold| hold.node).collect();
-        let awaited = nodes.iter().flat_map(|node| &trial.node(*node).pods).filter_map(|it| it.pod.workload.clone());
-        Some(Reserved { awaited: awaited.collect(), nodes: self.names(nodes), start: holds[0].start })
+        Some(kept.with(self.names(kept.room.nodes.iter().copied())))
+    }
+
+    fn workloads_on(&self, nodes: &[String]) -> Vec<Id> {
+        let nodes = nodes.iter().filter_map(|name| self.round.trial.index_of(name));
+        nodes.flat_map(|node| &self.round.trial.node(node).pods).filter_map(|it| it.pod.workload.clone()).collect()
     }
 
     fn reservers(&self) -> Vec<Id> {
-        self.reservations.holds().filter_map(|holds| holds[0].pod.role().and(holds[0].pod.workload.clone())).collect()
+        self.reservations.granted().iter().filter_map(|it| it.room.workload().cloned()).collect()
     }
 
     fn withdraw(&mut self, id: &Id) {
@@ -291,8 +347,9 @@ impl Nodes for View<'_, '_> {
     }
 
     fn occupants(&self) -> Vec<Occupant> {
-        let placed = self.round.trial.all_placed().filter(|placed| placed.pod.role() != Some(Role::Promised));
-        placed.map(|placed| self.occupant(placed)).collect()
+        let placed = self.round.trial.all_placed().filter(|placed| placed.pod.role() != Some(Phase::Promised));
+        let losses = preempt::Losses::new(&self.round.trial, self.round.now);
+        placed.map(|placed| self.occupant(placed, &losses)).collect()
     }
 
     fn make_room(

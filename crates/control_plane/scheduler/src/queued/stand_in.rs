@@ -11,13 +11,13 @@ use api::proto::kueue_v1beta2::ResourceFlavorSpec;
 use api::proto::meta_v1::ObjectMeta;
 use api::{priority, volumes};
 use prost::Message;
-use queueing::Shape;
 use queueing::nodes::{Ask, Obstacle};
+use queueing::{Phase, Shape};
 
 use crate::gang::quorum::Quorum;
 use crate::gang::{fit, topology};
 use crate::model::class;
-use crate::model::pod::{self, Gang, Lifetime, Pools, Role, SeenPod, Stage, Uid};
+use crate::model::pod::{self, Gang, Lifetime, Pools, SeenPod, Stage, Uid};
 use crate::pass::round::Round;
 use crate::placement::volume_needs::{Blocked, VolumeNeeds};
 use crate::placement::{diagnosis, filter};
@@ -51,6 +51,7 @@ pub fn describe(shape: &mut Shape, pod: Pod) {
         priority: spec.priority,
         priority_class_name: spec.priority_class_name,
         resolved_priority_class: spec.resolved_priority_class,
+        termination_grace_period_seconds: spec.termination_grace_period_seconds,
         active_deadline_seconds: spec.active_deadline_seconds,
         ..needs
     };
@@ -120,7 +121,7 @@ impl StandIn {
         }
         let pod = SeenPod {
             uid: Arc::clone(&ask.id),
-            stage: Stage::StandIn(Role::Waiting),
+            stage: Stage::StandIn(Phase::Reserved),
             workload: Some(Arc::clone(&ask.id)),
             created: ask.waiting.since,
             lifetime: Lifetime { seconds: ask.time_limit, deadline: None },
@@ -193,6 +194,7 @@ impl StandIn {
             node.offer.as_ref().is_some_and(|offer| {
                 volumes.iter().all(|volumes| volumes.are_reachable(&node.name, offer))
                     && (!now || filter::admits(class, &node.name, offer).is_ok())
+                    && !(now && filter::outlasts(&self.pod, node, round.now))
             })
         };
         let domains = topology::domains(cluster, &self.quorum(ask, all.min(2), round));
@@ -214,7 +216,13 @@ impl StandIn {
             return Ok(least);
         }
         let is_temporary = capacity(false) >= least || !diagnosis::is_known(cluster);
-        Err(Obstacle { why: self.explain(ask, least, round), never_fits: !is_temporary, is_temporary, has_claims })
+        let closing = cluster.offers().filter(|(_, node, _)| filter::outlasts(&self.pod, node, round.now)).count();
+        let (mut why, reason) = (self.explain(ask, least, round), filter::PLANNED_CORDON);
+        // Busy nodes report only what they lack.
+        if is_temporary && closing > 0 && !why.has(api::cause::CauseType::Cordoned) {
+            why = why.and(Diagnosis::new(format!("{closing} {reason}."), reason.cause(closing)));
+        }
+        Err(Obstacle { why, never_fits: !is_temporary, is_temporary, has_claims })
     }
 }
 

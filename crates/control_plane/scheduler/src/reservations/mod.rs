@@ -1,38 +1,36 @@
 //! Grants and ends reservations, which keep small Pods from starving large Pods and gangs.
 //!
-//! ```text
-//!   waiting --(waited long, among the first few)--> reserved --(fits on any nodes)--> placed
-//!      ^                                               |
-//!      +--(node lost, an earlier Pod needs the node, or no progress: see `stalls`)--+
-//! ```
-//!
-//! The holds in the cluster are the reservation. This module only tracks its progress.
+//! [`Kept`] decides when one yields. This module chooses its nodes, reports progress on them, and mirrors it in the cluster's holds.
+//! A reservation also ends when its node is lost, or an earlier Pod needs that.
 
 mod stalls;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
+use queueing::{Kept, Phase};
 
 use crate::gang;
-use crate::model::pod::earliest;
+use crate::model::pod::{SeenPod, earliest};
 use crate::pace::Pace;
 use crate::pass::round::Round;
 use crate::placement::backfill::Applicant;
-use crate::placement::filter;
 use crate::placement::reserve::{self, Demand, Limits, Plan};
+use crate::placement::volume_needs::VolumeNeeds;
+use crate::placement::{avoided, filter};
 use crate::settings::Settings;
 use crate::state::cluster::{Cluster, NodeIndex};
 use crate::state::fit_index::Summary;
-use crate::state::holds::{Hold, HoldKind};
+use crate::state::holds::Hold;
 use crate::state::pending::{QueueId, Rank, WaitingPod};
 use stalls::Stalls;
 
 /// The most Pods and gangs that have a reservation at one time.
 pub const RESERVATIONS_MAX: usize = 4;
 /// A nomination ends when none of its nodes has had a terminating Pod for this long.
-const NOMINATION_IDLE_MAX: TimeDelta = TimeDelta::seconds(15);
+const NOMINATION_IDLE_SECONDS: i64 = 15;
 /// A review spends about this many evaluations of nodes and Pods on plans that fail at the front of the backlog, and as
 /// many further back.
 const PLANNING_BUDGET: usize = 20_000;
@@ -41,61 +39,37 @@ const PLANNING_COST_MIN: usize = 1_000;
 /// A reservation without progress checks whether it keeps out any of this many preemptors.
 const PREEMPTORS_CHECKED: usize = 64;
 
+/// The nodes that one Pod or gang has reserved.
 #[derive(Debug)]
-struct Reservation {
+pub struct Site {
     owner: Arc<str>,
     rank: Rank,
     /// Not empty. As of the last review.
     holds: Vec<Hold>,
-    nodes: BTreeSet<NodeIndex>,
-    /// The Pods that it waits for are those on its nodes with a lower serial number. Backfilled Pods are no progress.
-    serial: u64,
+    pub nodes: BTreeSet<NodeIndex>,
+    /// The number of Pods on them that it waits for.
     awaited: usize,
-    progress_at: DateTime<Utc>,
-    /// It has yielded to the Pods that end by then.
-    extended_until: Option<DateTime<Utc>>,
+    /// See [`Kept::review`].
+    latest: Option<DateTime<Utc>>,
 }
 
-impl Reservation {
-    fn new(owner: Arc<str>, holds: Vec<Hold>, cluster: &Cluster, now: DateTime<Utc>) -> Self {
-        let rank = holds.iter().map(|hold| hold.rank).min().unwrap_or_default();
+impl Site {
+    fn reserve(owner: Arc<str>, holds: Vec<Hold>, round: &Round) -> Kept<Site> {
+        let (rank, start) = (holds.iter().map(|hold| hold.rank).min().unwrap_or_default(), holds[0].start);
         let nodes = holds.iter().map(|hold| hold.node).collect();
-        let mut new = Self {
-            owner,
-            rank,
-            holds,
-            nodes,
-            serial: cluster.next_serial(),
-            awaited: 0,
-            progress_at: now,
-            extended_until: None,
-        };
-        new.awaited = new.count_awaited(cluster);
-        new
+        let site = Site { owner, rank, holds, nodes, awaited: 0, latest: None };
+        let mut kept = Kept::reserve(site, round.trial.next_serial(), round.now);
+        (kept.start, kept.room.awaited) = (start, count_awaited(&kept, &round.trial));
+        kept
     }
 
-    fn count_awaited(&self, cluster: &Cluster) -> usize {
-        self.nodes.iter().map(|node| stalls::count_before(self.serial, *node, cluster)).sum()
+    fn members(&self) -> impl Iterator<Item = (&SeenPod, NodeIndex)> {
+        self.holds.iter().map(|hold| (&*hold.pod, hold.node))
     }
 
-    fn start(&self) -> Option<DateTime<Utc>> {
-        self.holds.first()?.start
-    }
-
-    /// The expected start moves later only once it is overdue. Otherwise each backfilled Pod could make room for the next.
-    fn update_start(&mut self, round: &mut Round) {
-        let members = self.holds.iter().map(|hold| (&*hold.pod, hold.node));
-        let promised = self.start().filter(|start| round.now - *start < reserve::OVERDUE_AFTER);
-        let start = earliest(promised, reserve::expected_start(members, &round.trial));
-        let start = start.map(|start| self.extended_until.map_or(start, |until| start.max(until)));
-        for hold in self.holds.iter_mut().filter(|hold| hold.start != start) {
-            hold.start = start;
-            round.hold(hold.clone());
-        }
-    }
-
-    fn is_queued(&self) -> bool {
-        self.holds.iter().any(|hold| hold.pod.role().is_some())
+    /// `None` unless it is for the stand-ins of a queued workload.
+    pub fn workload(&self) -> Option<&Arc<str>> {
+        self.holds[0].pod.role().and(self.holds[0].pod.workload.as_ref())
     }
 
     /// Whether it keeps a pending Pod out of free room. Anti-affinity can do that on any node.
@@ -137,10 +111,10 @@ impl Reservation {
 #[derive(Debug, Default)]
 pub struct Reservations {
     /// By rank. No two share a node.
-    granted: Vec<Reservation>,
+    granted: Vec<Kept<Site>>,
     stalls: Stalls,
-    /// When each owner of a nomination last waited for a terminating Pod.
-    nominations: HashMap<Arc<str>, DateTime<Utc>>,
+    /// By owner. A terminating Pod on one of its nodes counts as progress.
+    nominations: HashMap<Arc<str>, Kept<()>>,
     /// Where the search for further candidates continues.
     cursor: Option<Rank>,
     pace: Pace<1000>,
@@ -153,7 +127,9 @@ impl Reservations {
     pub fn review(&mut self, round: &mut Round, settings: &Settings) {
         let opened = round.trial.changes.opened.iter();
         let is_urgent = opened.filter(|node| self.stalls.update(**node, &round.trial)).count() > 0;
-        if self.pace.begin(round.now) || is_urgent {
+        let resumes =
+            |it: &Kept<Site>| it.phase() == Phase::Yielded && count_awaited(it, &round.trial) < it.room.awaited;
+        if self.pace.begin(round.now) || is_urgent || self.granted.iter().any(resumes) {
             self.reviews += 1;
             release_lost_nodes(round);
             self.expire_nominations(round);
@@ -171,24 +147,25 @@ impl Reservations {
 
     /// The number of reservations, and of their nodes.
     pub fn count(&self) -> (usize, usize) {
-        (self.granted.len(), self.granted.iter().map(|reservation| reservation.nodes.len()).sum())
+        (self.granted.len(), self.granted.iter().map(|reservation| reservation.room.nodes.len()).sum())
     }
 
     /// The reservation of the Pod or its gang, for its message.
     pub fn describe(&self, pod: &WaitingPod, cluster: &Cluster) -> Option<api::placement::Reservation> {
-        let reservation = self.granted.iter().find(|reservation| reservation.owner == *pod.owner())?;
-        let hold = cluster.holds().of_pod(&pod.uid).filter(|hold| hold.kind == HoldKind::Reservation)?;
+        let reservation = self.granted.iter().find(|reservation| reservation.room.owner == *pod.owner())?;
+        let hold = cluster.holds().of_pod(&pod.uid).filter(|hold| hold.kind == Phase::Reserved)?;
         let node = cluster.node(hold.node).name.clone();
-        Some(api::placement::Reservation { node, other_nodes: reservation.nodes.len() - 1, start: hold.start })
+        Some(api::placement::Reservation { node, other_nodes: reservation.room.nodes.len() - 1, start: hold.start })
     }
 
     fn expire_nominations(&mut self, round: &mut Round) {
         let before = std::mem::take(&mut self.nominations);
-        for (owner, holds) in round.trial.holds().by_owner(HoldKind::Nomination) {
+        for (owner, holds) in round.trial.holds().by_owner(Phase::Promised) {
             let is_draining = |hold: &Hold| round.trial.node(hold.node).pods.iter().any(|it| it.pod.marks.leaving);
-            let since = before.get(&owner).copied().filter(|_| !holds.iter().any(is_draining)).unwrap_or(round.now);
-            if round.now - since < NOMINATION_IDLE_MAX {
-                self.nominations.insert(owner, since);
+            let kept = before.get(&owner).filter(|it| it.since() <= round.now && !holds.iter().any(is_draining));
+            let kept = kept.cloned().unwrap_or_else(|| Kept::promise((), None, round.now));
+            if !kept.is_idle_for(NOMINATION_IDLE_SECONDS, round.now) {
+                self.nominations.insert(owner, kept);
             } else {
                 holds.iter().for_each(|hold| round.clear_nomination(&hold.pod.uid));
                 round.pending.activate_owner(&owner);
@@ -199,74 +176,90 @@ impl Reservations {
     /// Adopts the reservations of an earlier leader, and ends those that no longer cover their owner's demand.
     fn follow_holds(&mut self, round: &mut Round, settings: &Settings) {
         let mut before = std::mem::take(&mut self.granted);
-        for (owner, holds) in round.trial.holds().by_owner(HoldKind::Reservation) {
+        for (owner, holds) in round.trial.holds().by_owner(Phase::Reserved) {
             let demand = queue_of(&owner, round).and_then(|queue| demand(queue, round));
             let is_complete = demand.is_some_and(|demand| demand.count <= holds.len());
-            let mut reservation = Reservation::new(owner, holds, &round.trial, round.now);
-            let known = before.iter().position(|old| old.owner == reservation.owner && old.nodes == reservation.nodes);
+            let mut reservation = Site::reserve(owner, holds, round);
+            let known = before
+                .iter()
+                .position(|old| old.room.owner == reservation.room.owner && old.room.nodes == reservation.room.nodes);
             if let Some(position) = known {
-                reservation = Reservation { holds: reservation.holds, ..before.swap_remove(position) };
+                before[position].room.holds = reservation.room.holds;
+                reservation = before.swap_remove(position);
             }
             if is_complete && settings.reserve_after.is_some() {
-                reservation.update_start(round);
                 self.granted.push(reservation);
             } else {
-                reservation.release(round);
+                reservation.room.release(round);
             }
         }
-        self.granted.sort_by_key(|reservation| reservation.rank);
+        self.granted.sort_by_key(|reservation| reservation.room.rank);
     }
 
-    /// A reservation without progress yields if it is in the way. If it is not, it moves to other nodes if it can.
     fn check_progress(&mut self, round: &mut Round, settings: &Settings) {
-        for mut reservation in std::mem::take(&mut self.granted) {
-            let awaited = reservation.count_awaited(&round.trial);
-            if std::mem::replace(&mut reservation.awaited, awaited) > awaited || reservation.progress_at > round.now {
-                reservation.progress_at = round.now;
+        let (serial, now) = (round.trial.next_serial(), round.now);
+        for mut kept in std::mem::take(&mut self.granted) {
+            if count_awaited(&kept, &round.trial) < kept.room.awaited {
+                kept.renew(serial, now);
             }
-            let timeout = self.stalls.timeout(&reservation.owner).unwrap_or(settings.reservation_timeout);
-            // Queued Jobs often run for hours, so one holds out for half as long as it has already waited for nodes.
-            let waited = TimeDelta::seconds(reservation.progress_at.timestamp().saturating_sub(reservation.rank.1));
-            let timeout = if reservation.is_queued() { timeout.max(waited / 2) } else { timeout };
-            if round.now - reservation.progress_at < timeout {
-                self.granted.push(reservation);
-                continue;
-            }
-            // With a known start it yields only once, to work that at most doubles its remaining wait.
-            let known = reserve::expected_start(reservation.holds.iter().map(|it| (&*it.pod, it.node)), &round.trial);
-            if let Some(start) = known.filter(|_| reservation.is_queued()) {
-                reservation
-                    .extended_until
-                    .get_or_insert(api::time::later(start, (start - round.now).num_seconds().max(0)));
-                reservation.update_start(round);
-                self.granted.push(reservation);
-                continue;
-            }
-            let mut unready = reserve::unready(reservation.holds.iter().map(|it| (&*it.pod, it.node)), &round.trial);
-            if unready.is_empty() {
-                unready.extend(&reservation.nodes);
-            }
-            // A queued workload also keeps quota, and those that it holds back are not pending here.
-            let holds_back = reservation.is_queued() || round.state.held_back_at >= Some(reservation.progress_at);
-            let is_in_the_way = holds_back || reservation.is_in_the_way(round) || reservation.blocks_preemptor(round);
-            if is_in_the_way || self.can_move(&reservation, &unready, round) {
-                for node in unready {
-                    self.stalls.add(node, &reservation.holds, reservation.rank, timeout, &round.trial);
+            // The expected start moves later only once it is overdue. Otherwise each backfilled Pod could make room for the next.
+            let known = reserve::expected_start(kept.room.members(), &round.trial);
+            let start = earliest(kept.start.filter(|start| now - *start < reserve::OVERDUE_AFTER), known);
+            // Queued Jobs often run for hours, so one holds out for half as long as it has already waited for nodes. Only they
+            // insist on a known start: the work that unqueued Pods wait for often has no time limit, and could never pass.
+            let is_queued = kept.room.workload().is_some();
+            let waited = if is_queued { kept.since().timestamp().saturating_sub(kept.room.rank.1) } else { 0 };
+            let initial = settings.reservation_timeout.max(TimeDelta::seconds(waited) / 2);
+            let timeout = self.stalls.timeout(&kept.room.owner).at_least(initial.to_std().unwrap_or_default());
+            let mut latest = kept.room.latest;
+            kept.start = start.filter(|_| is_queued && known.is_some());
+            kept.review(timeout, &mut latest, serial, now);
+            if !kept.binds() {
+                if self.gives_up(&kept, start, timeout, round) {
+                    continue;
                 }
-                round.pass.yields += usize::from(is_in_the_way);
-                reservation.release(round);
-            } else {
-                self.granted.push(Reservation { progress_at: round.now, ..reservation });
+                kept.renew(serial, now);
             }
+            kept.start = kept.start.or(start);
+            (kept.room.latest, kept.room.awaited) = (latest, count_awaited(&kept, &round.trial));
+            for hold in kept.room.holds.iter_mut().filter(|hold| hold.start != kept.start) {
+                hold.start = kept.start;
+                round.hold(hold.clone());
+            }
+            self.granted.push(kept);
         }
     }
 
-    fn can_move(&self, reservation: &Reservation, unready: &[NodeIndex], round: &mut Round) -> bool {
-        let has_end_in_sight = reservation.start().is_some_and(|start| start > round.now);
-        let demand = queue_of(&reservation.owner, round).and_then(|queue| demand(queue, round));
-        let mut limits = self.limits(reservation.rank, None);
+    /// A stalled reservation releases its nodes if it is in the way, or if it has no end in sight and can move to others.
+    fn gives_up(
+        &mut self,
+        kept: &Kept<Site>,
+        start: Option<DateTime<Utc>>,
+        timeout: Duration,
+        round: &mut Round,
+    ) -> bool {
+        let site = &kept.room;
+        let mut unready = reserve::unready(site.members(), &round.trial);
+        if unready.is_empty() {
+            unready.extend(&site.nodes);
+        }
+        // A queued workload also keeps quota, and those that it holds back are not pending here.
+        let holds_back = site.workload().is_some() || round.state.held_back_at >= Some(kept.since());
+        let is_in_the_way = holds_back || site.is_in_the_way(round) || site.blocks_preemptor(round);
+        let gives_up = is_in_the_way || (start <= Some(round.now) && self.can_move(site, &unready, round));
+        if gives_up {
+            unready.iter().for_each(|node| self.stalls.add(*node, &site.holds, site.rank, timeout, &round.trial));
+            round.pass.yields += usize::from(is_in_the_way);
+            site.release(round);
+        }
+        gives_up
+    }
+
+    fn can_move(&self, site: &Site, unready: &[NodeIndex], round: &mut Round) -> bool {
+        let demand = queue_of(&site.owner, round).and_then(|queue| demand(queue, round));
+        let mut limits = self.limits(site.rank, None);
         limits.stalled.extend(unready.iter().map(|node| (*node, u64::MAX)));
-        !has_end_in_sight && demand.is_some_and(|demand| reserve::plan(&mut round.trial, &demand, &limits).is_some())
+        demand.is_some_and(|demand| reserve::plan(&mut round.trial, &demand, &limits).is_some())
     }
 
     /// Tries the front of the backlog in every review. Pods there that cannot reserve do not hide the others, because the
@@ -283,11 +276,11 @@ impl Reservations {
             let is_candidate = |(_, head): &(QueueId, &WaitingPod)| {
                 round.now - head.created >= delay
                     && !self.nominations.contains_key(head.owner())
-                    && self.granted.iter().all(|reservation| reservation.owner != *head.owner())
+                    && self.granted.iter().all(|reservation| reservation.room.owner != *head.owner())
             };
             let (queue, head) = round.pending.heads(from).find(is_candidate)?;
             let rank = head.rank;
-            if self.granted.get(RESERVATIONS_MAX - 1).is_some_and(|last| last.rank < rank) {
+            if self.granted.get(RESERVATIONS_MAX - 1).is_some_and(|last| last.room.rank < rank) {
                 return None;
             }
             if spent >= PLANNING_BUDGET {
@@ -309,21 +302,21 @@ impl Reservations {
         plan.map(|plan| self.add(plan, rank, round)).is_some()
     }
 
-    /// The holds of each reservation, as of the last review.
-    pub fn holds(&self) -> impl Iterator<Item = &[Hold]> {
-        self.granted.iter().map(|reservation| &*reservation.holds)
+    /// As of the last review.
+    pub fn granted(&self) -> &[Kept<Site>] {
+        &self.granted
     }
 
     /// The owner no longer waits.
     pub fn end(&mut self, owner: &str) {
-        self.granted.retain(|reservation| *reservation.owner != *owner);
+        self.granted.retain(|reservation| *reservation.room.owner != *owner);
     }
 
     /// With `only`, the stalls of other owners are ignored.
     fn limits(&self, rank: Rank, only: Option<&Arc<str>>) -> Limits {
-        let earlier = self.granted.iter().filter(|reservation| reservation.rank < rank);
+        let earlier = self.granted.iter().filter(|reservation| reservation.room.rank < rank);
         Limits {
-            closed: earlier.flat_map(|it| it.nodes.iter().copied()).collect(),
+            closed: earlier.flat_map(|it| it.room.nodes.iter().copied()).collect(),
             stalled: self.stalls.for_rank(rank, only),
         }
     }
@@ -332,13 +325,14 @@ impl Reservations {
     fn add(&mut self, plan: Plan, rank: Rank, round: &mut Round) {
         let Some(owner) = plan.first().map(|(pod, _)| Arc::clone(pod.owner())) else { return };
         let start = reserve::expected_start(plan.iter().map(|(pod, node)| (&*pod.seen, *node)), &round.trial);
-        let hold =
-            |(pod, node): (WaitingPod, _)| Hold { pod: pod.seen, node, kind: HoldKind::Reservation, rank, start };
-        let new = Reservation::new(owner, plan.into_iter().map(hold).collect(), &round.trial, round.now);
-        new.holds.iter().for_each(|hold| round.hold(hold.clone()));
-        self.granted.extract_if(.., |old| !old.nodes.is_disjoint(&new.nodes)).for_each(|old| old.release(round));
-        self.granted.insert(self.granted.partition_point(|old| old.rank < rank), new);
-        self.granted.drain(self.granted.len().min(RESERVATIONS_MAX)..).for_each(|old| old.release(round));
+        let hold = |(pod, node): (WaitingPod, _)| Hold { pod: pod.seen, node, kind: Phase::Reserved, rank, start };
+        let new = Site::reserve(owner, plan.into_iter().map(hold).collect(), round);
+        new.room.holds.iter().for_each(|hold| round.hold(hold.clone()));
+        self.granted
+            .extract_if(.., |old| !old.room.nodes.is_disjoint(&new.room.nodes))
+            .for_each(|old| old.room.release(round));
+        self.granted.insert(self.granted.partition_point(|old| old.room.rank < rank), new);
+        self.granted.drain(self.granted.len().min(RESERVATIONS_MAX)..).for_each(|old| old.room.release(round));
     }
 }
 
@@ -351,18 +345,29 @@ pub fn demand(queue: QueueId, round: &Round) -> Option<Demand> {
     Some(Demand { pods: vec![head.clone()], count: 1, domains: None })
 }
 
+fn count_awaited(kept: &Kept<Site>, cluster: &Cluster) -> usize {
+    kept.room.nodes.iter().map(|node| stalls::count_before(kept.serial(), *node, cluster)).sum()
+}
+
 fn queue_of(owner: &str, round: &Round) -> Option<QueueId> {
     round.pending.queue_of(owner).or_else(|| round.pending.gang_queue(owner))
 }
 
-/// Ends the holds on nodes that are gone, cordoned, tainted, relabelled or too small.
+/// Whether the node cannot take the Pod at `start`, even if it is empty: it is gone, cordoned, tainted, relabelled, too small
+/// or avoided.
+pub fn is_lost(pod: &SeenPod, index: NodeIndex, start: DateTime<Utc>, cluster: &Cluster) -> bool {
+    let (class, node) = (&pod.class, cluster.node(index));
+    node.offer.as_ref().is_none_or(|offer| {
+        filter::admits(class, &node.name, offer).is_err()
+            || !filter::fits(class, offer, &Default::default())
+            || filter::outlasts(pod, node, start)
+            || VolumeNeeds::of(&class.claims, cluster)
+                .is_ok_and(|it| avoided::nodes(pod, &it, cluster).contains(&index))
+    })
+}
+
 fn release_lost_nodes(round: &mut Round) {
-    let is_lost = |hold: &&Hold| {
-        let (class, node) = (&hold.pod.class, round.trial.node(hold.node));
-        node.offer.as_ref().is_none_or(|offer| {
-            filter::admits(class, &node.name, offer).is_err() || !filter::fits(class, offer, &Default::default())
-        })
-    };
+    let is_lost = |it: &&Hold| is_lost(&it.pod, it.node, it.start.unwrap_or_default().max(round.now), &round.trial);
     let lost: Vec<_> = round.trial.holds().iter().filter(is_lost).map(|hold| Arc::clone(&hold.pod)).collect();
     for pod in lost {
         round.clear_nomination(&pod.uid);

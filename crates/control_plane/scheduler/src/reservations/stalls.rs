@@ -6,17 +6,15 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
-use chrono::TimeDelta;
+use queueing::Timeout;
 
 use crate::model::node::NodeState;
 use crate::model::resources::Resources;
 use crate::state::cluster::{Cluster, NodeIndex};
 use crate::state::holds::Hold;
 use crate::state::pending::Rank;
-
-/// How much an owner's timeout grows when the Pods that it has given up on have made room after all.
-const TIMEOUT_GROWTH: i32 = 4;
 
 #[derive(Debug)]
 struct Stall {
@@ -31,7 +29,7 @@ struct Stall {
     /// What the owner had reserved on the node.
     wanted: Resources,
     /// The timeout that has expired.
-    timeout: TimeDelta,
+    timeout: Duration,
 }
 
 impl Stall {
@@ -46,12 +44,12 @@ impl Stall {
 pub struct Stalls {
     by_node: HashMap<NodeIndex, Vec<Stall>>,
     /// The timeouts that have grown, by owner.
-    timeouts: HashMap<Arc<str>, TimeDelta>,
+    timeouts: HashMap<Arc<str>, Timeout>,
 }
 
 impl Stalls {
     /// The owner of these holds has waited for the present Pods of the node until its timeout.
-    pub fn add(&mut self, node: NodeIndex, holds: &[Hold], rank: Rank, timeout: TimeDelta, cluster: &Cluster) {
+    pub fn add(&mut self, node: NodeIndex, holds: &[Hold], rank: Rank, timeout: Duration, cluster: &Cluster) {
         let Some(owner) = holds.first().map(|hold| Arc::clone(hold.pod.owner())) else { return };
         let mut wanted = Resources::default();
         holds.iter().filter(|hold| hold.node == node).for_each(|hold| wanted.add(&hold.pod.class.requested));
@@ -70,9 +68,8 @@ impl Stalls {
         self.by_node.iter().filter_map(|(node, stalls)| Some((*node, serial(stalls)?))).collect()
     }
 
-    /// `None` unless it has grown.
-    pub fn timeout(&self, owner: &str) -> Option<TimeDelta> {
-        self.timeouts.get(owner).copied()
+    pub fn timeout(&self, owner: &str) -> Timeout {
+        self.timeouts.get(owner).copied().unwrap_or_default()
     }
 
     /// Accounts for the Pods that have left the node. Returns whether some owner can now count on the node again.
@@ -82,9 +79,7 @@ impl Stalls {
         for stall in stalls.iter_mut() {
             let pods = count_before(stall.serial, node, cluster);
             if std::mem::replace(&mut stall.pods, pods) > pods && stall.has_made_room(cluster.node(node)) {
-                let grown = stall.timeout.checked_mul(TIMEOUT_GROWTH).unwrap_or(stall.timeout);
-                let timeout = self.timeouts.entry(Arc::clone(&stall.owner)).or_insert(grown);
-                *timeout = grown.max(*timeout);
+                self.timeouts.entry(Arc::clone(&stall.owner)).or_default().grow(stall.timeout);
                 has_changed = true;
             }
         }

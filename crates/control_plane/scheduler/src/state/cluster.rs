@@ -10,6 +10,7 @@ use std::sync::Arc;
 use api::meta::Object;
 use api::proto::core_v1::Node;
 use chrono::{DateTime, Utc};
+use queueing::Phase;
 
 use crate::model::class::Class;
 use crate::model::marks::Labels;
@@ -17,7 +18,7 @@ pub use crate::model::node::{NodeIndex, Placed};
 use crate::model::node::{NodeState, Offer};
 use crate::model::pod::{SeenPod, Uid};
 use crate::state::census::Census;
-use crate::state::holds::{Hold, HoldKind, Holds};
+use crate::state::holds::{Hold, Holds};
 use crate::state::storage::Storage;
 
 /// What has happened since the last pass that may let a parked Pod fit.
@@ -164,7 +165,7 @@ impl Cluster {
     }
 
     /// Where a pending Pod holds room.
-    pub fn nomination(&self, uid: &str) -> Option<(NodeIndex, HoldKind)> {
+    pub fn nomination(&self, uid: &str) -> Option<(NodeIndex, Phase)> {
         self.holds.of_pod(uid).map(|hold| (hold.node, hold.kind))
     }
 

@@ -4,24 +4,19 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use chrono::{DateTime, Utc};
+use queueing::Phase;
 
 use crate::model::node::NodeIndex;
 use crate::model::pod::{SeenPod, Uid};
 use crate::state::fit_index::Rank;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum HoldKind {
-    /// For a preemptor, or a gang that is being bound. It excludes Pods of equal or lower preemption priority.
-    Nomination,
-    /// For a Pod that has waited long. It excludes the later ones among those, unless they end before the expected start.
-    Reservation,
-}
-
+/// One Pod's part of what is kept for its owner. It excludes Pods of equal or lower preemption priority. A reservation excludes
+/// only the later ones among those, unless they end before the expected start.
 #[derive(Debug, Clone)]
 pub struct Hold {
     pub pod: Arc<SeenPod>,
     pub node: NodeIndex,
-    pub kind: HoldKind,
+    pub kind: Phase,
     pub rank: Rank,
     /// The expected start of a reservation, if deadlines determine it.
     pub start: Option<DateTime<Utc>>,
@@ -49,7 +44,7 @@ impl Holds {
     }
 
     /// The holds of one kind, by [`SeenPod::owner`].
-    pub fn by_owner(&self, kind: HoldKind) -> BTreeMap<Arc<str>, Vec<Hold>> {
+    pub fn by_owner(&self, kind: Phase) -> BTreeMap<Arc<str>, Vec<Hold>> {
         let mut owners: BTreeMap<Arc<str>, Vec<Hold>> = BTreeMap::new();
         for hold in self.iter().filter(|hold| hold.kind == kind) {
             owners.entry(Arc::clone(hold.pod.owner())).or_default().push(hold.clone());

@@ -9,6 +9,7 @@ use proto::raftsman_v1::QueueEstimate;
 use queueing::{Admitted, Decision, Engine, Id, Waiting, Workload};
 
 use super::run_times::Runs;
+use super::tasks::Arrays;
 
 /// A Job that outlasts all earlier runs is still expected to end at any moment, for as long again plus these seconds.
 const OVERDUE_SECONDS: i64 = 10;
@@ -66,6 +67,7 @@ pub(super) struct Forecast {
     pub subjects: HashMap<Id, Subject>,
     /// For each ClusterQueue whose backlog is not all here: how many of its workloads are.
     pub partial: HashMap<String, usize>,
+    pub arrays: Arrays,
     /// When admitted workloads return their quota.
     ends: BTreeMap<(Instant, Id), Basis>,
     end_of: HashMap<Id, Instant>,
@@ -82,16 +84,28 @@ impl Forecast {
         self.ends.insert((at, id), basis);
     }
 
+    fn step_array(&mut self, id: Id, engine: &mut Engine, now: Instant) {
+        self.arrays
+            .step(&id, engine, now)
+            .into_iter()
+            .for_each(|at| self.end_at(id.clone(), (at, Basis::Deadlines), false));
+    }
+
     /// The first admission of each workload that `engine` admits from `now` on.
     pub fn run(mut self, mut engine: Engine, mut now: Instant) -> HashMap<Id, Estimate> {
         let (mut starts, mut bases) = (HashMap::new(), BTreeSet::new());
+        let mut grown = BTreeSet::from_iter(self.arrays.tasks.keys().cloned());
         for _ in 0..STEPS_MAX {
-            for decision in engine.decide(&mut queueing::nodes::Unlimited, now) {
+            for decision in engine.decide(&mut self.arrays, now) {
                 match decision {
                     Decision::Grant { id, admission } => {
                         let Some(Subject { waiting: Some(waiting), runs }) = self.subjects.get(&id) else { continue };
                         if let Some(end) = expected_end(&waiting.admitted(&admission), runs, now) {
+                            self.arrays.tasks.remove(&id);
                             self.end_at(id.clone(), end, false);
+                        } else if let Some(tasks) = self.arrays.tasks.get_mut(&id) {
+                            tasks.admit(&admission);
+                            grown.insert(id.clone());
                         }
                         starts.entry(id).or_insert_with(|| {
                             self.partial
@@ -101,9 +115,11 @@ impl Forecast {
                         });
                     }
                     Decision::Evict { id, .. } => self.end_at(id, (now, Basis::Preemption), true),
-                    Decision::Grow { .. } | Decision::Shrink { .. } | Decision::Wait { .. } => {}
+                    Decision::Grow { id, .. } => grown.extend([id]),
+                    Decision::Shrink { .. } | Decision::Wait { .. } => {}
                 }
             }
+            std::mem::take(&mut grown).into_iter().for_each(|id| self.step_array(id, &mut engine, now));
             // The rest of that backlog would compete from here on.
             if self.partial.values().any(|left| *left == 0) {
                 break;
@@ -114,6 +130,10 @@ impl Forecast {
             while let Some(end) = self.ends.first_entry().filter(|end| end.key().0 <= now) {
                 let ((_, id), basis) = end.remove_entry();
                 bases.insert(basis);
+                if self.arrays.tasks.contains_key(&id) && !self.evicted.contains(&id) {
+                    self.step_array(id, &mut engine, now);
+                    continue;
+                }
                 let again = self.subjects.get(&id).filter(|_| self.evicted.remove(&id));
                 engine.set(id, again.and_then(|subject| subject.waiting.clone()).map(Workload::Waiting));
             }

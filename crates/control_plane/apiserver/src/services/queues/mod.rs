@@ -17,6 +17,7 @@ mod reader;
 mod report;
 mod run_times;
 mod snapshot;
+mod tasks;
 
 use api::status::{self, StatusError};
 

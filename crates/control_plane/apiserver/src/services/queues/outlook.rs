@@ -24,6 +24,7 @@ use super::forecast::{Basis, Estimate, Forecast, Subject, expected_end};
 use super::reader::Reader;
 use super::run_times::{RunTimes, Runs};
 use super::snapshot::{Holder, Member, Snapshot, all};
+use super::tasks::Tasks;
 use crate::registry::Registry;
 
 /// The waiting workloads of one queue that a forecast includes.
@@ -81,6 +82,7 @@ impl<'a> Outlook<'a> {
                 outlook.lacks_nodes |=
                     matches!(stored_refusal(&object), Some((reason::WAITING_FOR_NODES | reason::UNSCHEDULABLE, _)));
                 let runs = object.downcast_ref::<Job>().map(|job| run_times.of(job)).unwrap_or_default();
+                forecast.arrays.tasks.extend(object.downcast_ref().and_then(Tasks::of).map(|it| (id(&object), it)));
                 forecast.subjects.insert(id(&object), Subject { waiting: outlook.add_waiting(&object), runs });
             }
             if snapshot.waiting_count(name) > outlook.horizon {
@@ -103,6 +105,12 @@ impl<'a> Outlook<'a> {
         } else if let Some((at, basis)) = stopped.or_else(|| expected_end(&holder.admitted, &runs, now)) {
             forecast.end_at(holder.id.clone(), (at, basis), holder.admitted.stopping);
             self.ends.insert(holder.id.clone(), Estimate { at, bases: BTreeSet::from([basis]) });
+        } else if let Some((mut tasks, admission)) =
+            object.downcast_ref().and_then(|job| Tasks::of(job).zip(job_demand::held(job)))
+        {
+            tasks.admit(admission);
+            tasks.started.extend(tasks.time_limit.into_iter().flat_map(|_| holder.started()));
+            forecast.arrays.tasks.insert(holder.id.clone(), tasks);
         }
         if let Some(place) = object.downcast_mut::<Job>().and_then(|job| job.status.as_mut()?.queue.as_mut()) {
             place.admission = None;

@@ -45,6 +45,11 @@ impl Holder {
         self.pods.iter().map(|pod| pod.field("spec.nodeName")).filter(|node| !node.is_empty()).collect()
     }
 
+    /// When its Pods have started.
+    pub fn started(&self) -> impl Iterator<Item = time::Instant> {
+        self.pods.iter().filter_map(|pod| time::opt(&pod.decode().downcast::<Pod>()?.status?.start_time))
+    }
+
     pub fn is_idle(&self) -> bool {
         !self.admitted.stopping && self.pods.iter().all(|pod| pod.field("status.phase") != "Running")
     }

@@ -7,10 +7,11 @@
 //! `pending` counts only Pods that nothing but quota holds back, because the queue may preempt for them.
 
 use api::job_demand::{self, Work};
-use api::proto::batch_v1::JobAdmission;
+use api::proto::batch_v1::{JobAdmission, JobHold};
 
 use super::fate::Pods;
 use super::turn::{Turn, count};
+use crate::directives::Directive;
 
 /// Bounds `admission.pending`, and with it the cost of a reconcile.
 pub(super) const PENDING_MAX: usize = 100_000;
@@ -37,6 +38,25 @@ pub(super) fn budget(turn: &mut Turn<'_>, pods: &Pods<'_>, work: Work) -> Option
     admission.min_count = minimum.min(work.runnable).max(1);
     let allowed = (admission.count - stored).max(floor(admission) - alive).min(admission.count - alive);
     Some(Budget { allowed: usize::try_from(allowed).unwrap_or_default(), due: 0 })
+}
+
+fn promise(turn: &Turn<'_>) -> Option<JobHold> {
+    let hold = match &turn.snapshot.directive {
+        Some(Directive::Wait(notice)) => &notice.hold,
+        _ => &turn.status.queue.as_ref()?.hold,
+    };
+    hold.clone().filter(|hold| hold.preempting && turn.array.is_some())
+}
+
+/// The missing Pods for which the array has preempted. Its back-off does not delay them, or their room would go back to its
+/// victims. They are the last ones, so that the failed indexes still wait.
+pub(super) fn promised<'m>(turn: &Turn<'_>, missing: &'m [Option<i32>]) -> Option<&'m [Option<i32>]> {
+    Some(&missing[missing.len().saturating_sub(usize::try_from(promise(turn)?.count).ok()?)..])
+}
+
+/// What stays promised beside the Pods that this reconcile has created.
+pub(super) fn rest_of_promise(turn: &Turn<'_>) -> Option<JobHold> {
+    promise(turn).map(|it| JobHold { count: it.count - turn.active_change.max(0), ..it }).filter(|it| it.count > 0)
 }
 
 /// The count that stays charged between Pods.

@@ -114,3 +114,20 @@ fn an_array_without_pods_keeps_its_flavor_while_its_victims_stop() {
     world.wait(60);
     assert_eq!(world.held(), None, "a hold that nobody removes must not keep it for ever");
 }
+
+#[test]
+fn a_back_off_does_not_delay_the_pods_for_which_an_array_has_preempted() {
+    let mut world = array(4);
+    world.grant();
+    world.report(&world.created[0].clone(), Phase::Succeeded);
+    assert_eq!(quota(&mut world), (3, 1, 3));
+    let hold = Some(JobHold { preempting: true, count: 1, ..Default::default() });
+    world.direct(Directive::Wait(Arc::new(Notice { reason: "WaitingForPreemptedWorkloads", why: "".into(), hold })));
+    world.report(&world.created[1].clone(), Phase::Failed);
+    assert_eq!(quota(&mut world), (2, 1, 2));
+    world.grant();
+    assert_eq!((quota(&mut world), world.status().queue.unwrap().hold), ((3, 0, 3), None));
+    assert_eq!(world.pods[&world.created[4]].index, Some(4), "the failed index waits");
+    world.wait(10);
+    assert_eq!(quota(&mut world), (3, 1, 3));
+}

@@ -1,0 +1,179 @@
+//! Capacity that is kept for a Job: reserved, promised, granted or vacated.
+
+use api::proto::batch_v1::{JobEviction, JobHold};
+use serde_json::json;
+
+use super::cases::lab;
+use super::lab::{Draft, FOREVER, Lab, job, object};
+
+const HOURS_4: i64 = 4 * 3600;
+
+fn slow(draft: Draft) -> Draft {
+    draft.pod(json!({"terminationGracePeriodSeconds": 200}))
+}
+
+fn cordon(lab: &mut Lab, node: usize, is_cordoned: bool) {
+    lab.change_node(node, |node| node.spec.get_or_insert_default().unschedulable = is_cordoned);
+}
+
+fn hold(lab: &Lab, name: &str) -> Option<JobHold> {
+    lab.jobs[name].notice.as_ref()?.hold.clone()
+}
+
+/// Ends the Job's last Pod, without a reconcile.
+fn end_pod(lab: &mut Lab, name: &str) {
+    let (uid, _) = lab.jobs.get_mut(name).unwrap().tasks.pop_last().unwrap();
+    lab.store.remove(&uid);
+}
+
+fn kept_on(lab: &Lab, name: &str) -> Vec<String> {
+    lab.world.cluster.stand_ins_of(name).map(|it| lab.world.cluster.node(it.node).name.clone()).collect()
+}
+
+/// `gang` has run on both nodes, and is evicted while n0 is cordoned. Its Pod there takes longer to end. `small` is waiting.
+fn interrupted(queue: &str, reason: &str) -> Lab {
+    let mut lab = lab(2, &[("owner", 99), ("guest", 0)]);
+    lab.run("gang", job(queue, 8, FOREVER).gang(2));
+    lab.run("small", job(queue, 1, FOREVER));
+    lab.advance(90);
+    cordon(&mut lab, 0, true);
+    let eviction =
+        JobEviction { reason: reason.into(), time: Some(api::time::to_time(lab.instant())), ..Default::default() };
+    lab.jobs.get_mut("gang").unwrap().job.status.as_mut().unwrap().queue.as_mut().unwrap().eviction = Some(eviction);
+    for _ in 0..2 {
+        end_pod(&mut lab, "gang");
+        lab.reconcile(&"gang".into(), None);
+        lab.advance(10);
+    }
+    lab
+}
+
+#[test]
+fn an_interrupted_gang_keeps_its_other_node_also_under_a_new_leader() {
+    for reason in [api::drain::EVICTION, api::requeue::NODE_FAILURE, "DeletionByTaintManager"] {
+        let mut lab = interrupted("owner", reason);
+        lab.change_leader();
+        lab.advance(20);
+        cordon(&mut lab, 0, false);
+        lab.advance(1);
+        assert_eq!((lab.running("gang"), lab.started_at("small")), (2, None), "{reason}");
+    }
+}
+
+#[test]
+fn an_interrupted_gang_keeps_room_only_briefly_and_not_from_its_owner() {
+    let mut lab = interrupted("owner", api::drain::EVICTION);
+    lab.advance(200);
+    assert_eq!((lab.started_at("small"), lab.world.cluster.holds().iter().count()), (Some(92 + 120), 0));
+    assert_eq!(interrupted("owner", "Preempted").running("small"), 1);
+    let mut lab = interrupted("guest", api::drain::EVICTION);
+    lab.run("mine", job("owner", 8, FOREVER));
+    assert_eq!(lab.running("mine"), 1);
+}
+
+#[test]
+fn an_admitted_gang_keeps_its_room_while_its_new_pods_lack_a_node() {
+    let mut lab = lab(2, &[("q", 99)]);
+    lab.run("gang", job("q", 8, FOREVER).gang(2));
+    lab.run("small", job("q", 1, FOREVER));
+    cordon(&mut lab, 0, true);
+    (0..2).for_each(|_| end_pod(&mut lab, "gang"));
+    lab.reconcile(&"gang".into(), None);
+    lab.advance(5);
+    cordon(&mut lab, 0, false);
+    lab.advance(1);
+    assert_eq!((lab.running("gang"), lab.started_at("small")), (2, None));
+}
+
+#[test]
+fn the_room_of_a_retry_moves_off_an_unusable_node_before_waiting_jobs_get_any() {
+    let changes: [fn(&mut Lab); 4] = [
+        |lab| cordon(lab, 0, true),
+        |lab| {
+            lab.change_node(0, |it| it.spec = Some(object(&json!({"taints": [{"key": "k", "effect": "NoSchedule"}]}))))
+        },
+        |lab| lab.world.cluster.node_gone("n0"),
+        |lab| {
+            let template = lab.jobs.get_mut("retry").unwrap().job.spec.as_mut().unwrap().template.as_mut().unwrap();
+            template.spec.as_mut().unwrap().avoided_nodes = Some(object(&json!({"broken": ["n0"]})));
+            lab.observe(&"retry".into());
+        },
+    ];
+    for change in changes {
+        let mut lab = lab(2, &[("q", 99)]);
+        lab.run("retry", job("q", 8, FOREVER));
+        lab.run("short", job("q", 8, 5));
+        lab.run("later", job("q", 8, FOREVER));
+        end_pod(&mut lab, "retry");
+        lab.advance(1);
+        assert_eq!(kept_on(&lab, "retry"), ["n0"]);
+        change(&mut lab);
+        lab.advance(9);
+        assert_eq!(kept_on(&lab, "retry"), ["n1"]);
+    }
+}
+
+#[test]
+fn a_promise_and_its_stored_hold_move_off_a_cordoned_node() {
+    let mut lab = lab(2, &[("owner", 8), ("guest", 0)]);
+    lab.run("victim", job("guest", 8, FOREVER).on(0));
+    cordon(&mut lab, 1, true);
+    lab.run("mine", job("owner", 8, FOREVER));
+    [(0, true), (1, false)].into_iter().for_each(|(node, is_cordoned)| cordon(&mut lab, node, is_cordoned));
+    lab.advance(3);
+    assert_eq!(hold(&lab, "mine").unwrap().nodes, ["n1"]);
+    lab.advance(30);
+    assert_eq!((lab.running("mine"), lab.victims().len()), (1, 1));
+}
+
+#[test]
+fn a_preempting_array_starts_each_task_that_fits() {
+    for changes_leader in [false, true] {
+        let mut lab = lab(1, &[("owner", 8), ("guest", 0)]);
+        lab.run("quick", job("guest", 2, FOREVER));
+        lab.run("slow", slow(job("guest", 6, FOREVER)));
+        lab.run("array", job("owner", 2, FOREVER).pods(9, 4));
+        lab.advance(30);
+        if changes_leader {
+            lab.change_leader();
+        }
+        lab.advance(1);
+        assert_eq!((lab.running("array"), hold(&lab, "array").map(|it| it.count)), (1, Some(3)));
+        lab.advance(170);
+        assert_eq!((lab.running("array"), hold(&lab, "array"), lab.victims()), (4, None, vec!["quick", "slow"]));
+    }
+}
+
+#[test]
+fn a_sweep_with_time_limits_does_not_take_back_a_reserved_node() {
+    for (cohort, quota, gap) in [("lab", 8, 75), ("lab", 99, 75), ("", 8, 75), ("lab", 8, 1500), ("", 8, 1500)] {
+        let mut lab = lab(1, &[]);
+        lab.queue("q", quota, json!({"spec": {"cohortName": cohort}}));
+        let task = |seconds| job("q", 4, seconds).with(json!({"spec": {"activeDeadlineSeconds": HOURS_4}}));
+        lab.submit("first", task(2 * gap));
+        lab.submit("second", task(3 * gap));
+        lab.run("whole", job("q", 8, 10));
+        (0..4).for_each(|number| lab.submit(&format!("task{number}"), task(2 * gap)));
+        lab.advance(3 * gap);
+        assert_eq!(lab.started_at("whole"), Some(3 * gap), "{cohort}, {quota}");
+    }
+}
+
+#[test]
+fn a_priority_class_keeps_its_victims_room_if_the_hold_was_not_stored() {
+    for (quota, victims_queue, is_first) in [(99, "q", true), (99, "other", true), (99, "q", false), (16, "q", true)] {
+        let mut lab = lab(1, &[("q", quota)]);
+        lab.queue("other", 99, json!({"spec": {"cohortName": ""}}));
+        lab.run("quick", job(victims_queue, 4, FOREVER));
+        lab.run("slow", slow(job(victims_queue, 4, FOREVER)));
+        if !is_first {
+            lab.run("polite", job("q", 8, FOREVER).class(9).pod(json!({"preemptionPolicy": "Never"})));
+        }
+        lab.run("high", job("q", 8, FOREVER).class(9));
+        lab.jobs.get_mut("high").unwrap().notice = None;
+        lab.change_leader();
+        lab.advance(210);
+        let case = format!("{quota}, {victims_queue}, {is_first}");
+        assert_eq!((lab.running("high"), lab.victims()), (1, vec!["quick", "slow"]), "{case}");
+    }
+}
