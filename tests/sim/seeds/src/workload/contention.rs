@@ -48,7 +48,7 @@ pub fn mixed(rng: &mut Dice, duration: Duration, mix: Mix) -> Vec<(Duration, Act
     generator.mixed_nodes();
     generator.owners_and_borrowers(memory);
     let has_rivals = generator.chance(25);
-    let (mut at, mut cpus) = (seconds(2), 0);
+    let (mut at, mut cpus) = (seconds(2), if has_rivals { generator.rival_preemptors() } else { 0 });
     while at + seconds(3) < duration {
         let borrows = cpus < 36 || (at < duration / 2 && generator.chance(20));
         let mut job = if borrows { generator.borrower(has_rivals) } else { generator.arrival(has_rivals) };
@@ -257,6 +257,23 @@ impl Generator<'_> {
         } else if mix.has_node_faults {
             self.maybe(40, &mut job["spec"], "backoffLimit", [1]);
         }
+    }
+
+    /// `blue` runs within its quota, and will borrow once its own victim has stopped. Meanwhile `red` wants its other
+    /// node. Returns the CPUs that they take.
+    fn rival_preemptors(&mut self) -> i64 {
+        let jobs = [(800, "blue", "n1", 4), (900, "blue", "n2", 4), (1_500, "blue", "n1", 8), (1_950, "red", "n2", 8)];
+        for (millis, queue, node, cpus) in jobs {
+            let behaviour = if cpus == 4 { "run=9s,stop=7s" } else { "run=3s" };
+            let mut job = self.queued("rival", queue, [1, 1, cpus], behaviour);
+            if cpus == 8 {
+                job["metadata"]["labels"]["kueue.x-k8s.io/priority-class"] = json!("first");
+            }
+            let pod = &mut job["spec"]["template"]["spec"];
+            (pod["nodeSelector"], pod["tolerations"]) = (json!({"name": node}), tolerations("old"));
+            self.create(Duration::from_millis(millis), &job);
+        }
+        16
     }
 
     /// With rivals, `blue` runs Jobs that are slow to stop, and preempts them itself while `red` reclaims.

@@ -1,6 +1,10 @@
 //! Nodes that fail every Pod, crash, reboot or vanish.
 
+mod avoidance;
 mod full_cluster;
 mod harness;
+mod kept;
+mod lost_nodes;
+mod requeue;
 
 use harness::on_nodes;
