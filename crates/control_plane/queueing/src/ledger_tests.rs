@@ -73,6 +73,28 @@ fn a_deleted_job_holds_quota_for_pods_that_the_informer_has_not_reported_yet() {
 }
 
 #[test]
+fn a_deleted_queue_leaves_no_state_once_its_jobs_have_ended() {
+    for has_ended in [true, false] {
+        let mut ledger = one_at_a_time();
+        let end = |ledger: &mut Ledger| {
+            ["a", "b"].into_iter().for_each(|name| ledger.observe(&name.into(), Subject::Job(name.into()), 3, None));
+            grants(ledger);
+        };
+        observe(&mut ledger, "a", 1, true);
+        observe(&mut ledger, "b", 2, false);
+        grants(&mut ledger);
+        if has_ended {
+            end(&mut ledger);
+        }
+        ledger.engine.set_cluster_queue("q", None);
+        ledger.engine.set_local_queue("ns", "q", None);
+        grants(&mut ledger);
+        end(&mut ledger);
+        assert!(ledger.engine.queues.is_empty() && ledger.engine.locals.is_empty() && ledger.engine.pools.is_empty());
+    }
+}
+
+#[test]
 fn a_new_leader_charges_the_pods_of_a_job_that_it_never_saw() {
     let mut ledger = one_at_a_time();
     observe(&mut ledger, "b", 2, false);

@@ -9,7 +9,7 @@ use client::commit::GROUP_OPS_ETCD;
 use proptest::prelude::Rng;
 use proptest::test_runner::{RngAlgorithm, TestRng};
 
-use super::simulation::{Fault, Simulation, host, member, node_of, nomination, task};
+use crate::tests::queues::lab::{Fault, Lab, host, member, node_of, nomination, task};
 
 const NODES: [&str; 4] = ["a1", "a2", "b1", "b2"];
 const CPUS: usize = 32;
@@ -76,8 +76,8 @@ impl Job {
         pod
     }
 
-    fn step(&mut self, sim: &mut Simulation) {
-        let running = sim.running(&self.name);
+    fn step(&mut self, lab: &mut Lab) {
+        let running = lab.nodes_of(&self.name);
         assert!(!self.is_in_one_rack || running.iter().all(|node| node[..1] == running[0][..1]), "{self:?}");
         let running = running.len();
         self.has_started |= running == self.size;
@@ -86,21 +86,21 @@ impl Job {
         assert!(self.partial_for < PARTIAL_MAX, "only {running} Pods run: {self:?}");
         self.remaining -= usize::from(running == self.size);
         if self.remaining == 0 {
-            let names: Vec<String> = sim.pods(&self.name).map(|pod| pod.name().to_owned()).collect();
-            return names.iter().for_each(|name| sim.store.remove(name));
+            let names: Vec<String> = lab.pods(&self.name).map(|pod| pod.name().to_owned()).collect();
+            return names.iter().for_each(|name| lab.store.remove(name));
         }
-        if sim.pods(&self.name).all(|pod| node_of(pod).is_empty()) {
+        if lab.pods(&self.name).all(|pod| node_of(pod).is_empty()) {
             (self.has_begun, self.has_started, self.is_preempted) = (false, false, false);
         }
         if !self.is_preempted {
-            let pods: Vec<Pod> = (sim.pods(&self.name).count()..self.size).map(|_| self.new_pod()).collect();
-            sim.submit(pods);
+            let pods: Vec<Pod> = (lab.pods(&self.name).count()..self.size).map(|_| self.new_pod()).collect();
+            lab.create_all(pods);
         }
     }
 }
 
 struct Run {
-    sim: Simulation,
+    lab: Lab,
     jobs: BTreeMap<String, Job>,
     random: Random,
     clock: usize,
@@ -112,50 +112,50 @@ impl Run {
         println!("seed {seed}");
         let mut random = Random::new(seed);
         let jobs = (0..6).map(|index| Job::random(index, &mut random)).map(|job| (job.name.clone(), job)).collect();
-        let mut sim = Simulation::new(NODES.map(|name| host(name, CPUS)).into());
-        (sim.store.max_ops, sim.watch_batch) = (GROUP_OPS_ETCD, [3, 50, usize::MAX][random.below(3)]);
+        let mut lab = Lab::of(NODES.map(|name| host(name, CPUS)).into());
+        (lab.store.max_ops, lab.watch_batch) = (GROUP_OPS_ETCD, [3, 50, usize::MAX][random.below(3)]);
         let mut faults = Random::new(!seed);
-        sim.store.faults = Box::new(move |writes| {
+        lab.store.faults = Box::new(move |writes| {
             let all = [Fault::RequestLost, Fault::ResponseLost, Fault::Rejected(0), Fault::LeaderDies];
             all.get(faults.below(if writes.len() > 1 { 16 } else { 200 })).copied().unwrap_or(Fault::None)
         });
-        Self { sim, jobs, random, clock: 0, victims: 0 }
+        Self { lab, jobs, random, clock: 0, victims: 0 }
     }
 
     fn step(&mut self) {
         if self.clock < TURMOIL {
             self.disturb();
         } else if self.clock == TURMOIL {
-            self.sim.store.faults = Box::new(|_| Fault::None);
-            NODES.iter().for_each(|node| self.sim.set_unreachable(node, false));
+            self.lab.store.faults = Box::new(|_| Fault::None);
+            NODES.iter().for_each(|node| self.lab.set_unreachable(node, false));
         }
-        self.sim.run(1);
+        self.lab.tick(1);
         self.clock += 1;
         self.check_writes();
         let mut used: HashMap<&str, usize> = HashMap::new();
-        for pod in self.sim.store.pods.values().filter(|pod| !node_of(pod).is_empty()) {
+        for pod in self.lab.store.pods.values().filter(|pod| !node_of(pod).is_empty()) {
             *used.entry(node_of(pod)).or_default() += self.jobs[&pod.name()[..3]].cpus;
         }
         assert!(used.values().all(|cpus| *cpus <= CPUS), "a node is overcommitted: {used:?}");
         for job in self.jobs.values_mut().filter(|job| job.arrival < self.clock && job.remaining > 0) {
-            job.step(&mut self.sim);
+            job.step(&mut self.lab);
         }
     }
 
     fn disturb(&mut self) {
         let node = NODES[self.random.below(NODES.len())];
-        let names: Vec<String> = self.sim.store.pods.keys().cloned().collect();
+        let names: Vec<String> = self.lab.store.pods.keys().cloned().collect();
         match self.random.below(30) {
-            0 => self.sim.change_leader(),
-            1 => self.sim.set_unreachable(node, true),
-            2..=9 => self.sim.set_unreachable(node, false),
-            10..=12 if !names.is_empty() => self.sim.store.remove(&names[self.random.below(names.len())]),
+            0 => self.lab.change_leader(),
+            1 => self.lab.set_unreachable(node, true),
+            2..=9 => self.lab.set_unreachable(node, false),
+            10..=12 if !names.is_empty() => self.lab.store.remove(&names[self.random.below(names.len())]),
             _ => {}
         }
     }
 
     fn check_writes(&mut self) {
-        for group in std::mem::take(&mut self.sim.store.binds) {
+        for group in std::mem::take(&mut self.lab.store.binds) {
             let job = self.jobs.get_mut(&group[0].name()[..3]).unwrap();
             if job.size > 1 && !job.has_begun {
                 let is_reserved = job.size > GROUP_OPS_ETCD && group.iter().all(|pod| !nomination(pod).is_empty());
@@ -165,7 +165,7 @@ impl Run {
             job.has_started |= group.len() == job.size;
         }
         let highest = self.jobs.values().map(|job| job.priority).max();
-        for name in std::mem::take(&mut self.sim.store.deletions).into_iter().flatten() {
+        for name in std::mem::take(&mut self.lab.store.deletions).into_iter().flatten() {
             let job = self.jobs.get_mut(&name[..3]).unwrap();
             assert!(
                 Some(job.priority) < highest || !job.has_started || job.is_preempted,
@@ -191,7 +191,7 @@ fn no_gang_partly_starts_and_every_gang_that_fits_the_cluster_finishes() {
             assert!(run.clock < 1500, "not all Jobs have finished: {:#?}", run.jobs);
         }
         victims += run.victims;
-        leader_changes += run.sim.leader_changes;
+        leader_changes += run.lab.leader_changes;
     }
     assert!(victims > 0 && leader_changes > 0, "the runs are too tame");
 }
@@ -206,7 +206,7 @@ fn preemption_ends_although_no_job_does() {
         (0..60).for_each(|_| run.step());
         assert_eq!(run.victims, before, "{:#?}", run.jobs);
         let highest = run.jobs.values().map(|job| job.priority).max();
-        let runs = |job: &Job| Some(job.priority) == highest && run.sim.running(&job.name).len() == job.size;
+        let runs = |job: &Job| Some(job.priority) == highest && run.lab.nodes_of(&job.name).len() == job.size;
         assert!(run.jobs.values().any(runs), "no Job of the highest priority runs: {:#?}", run.jobs);
     }
 }

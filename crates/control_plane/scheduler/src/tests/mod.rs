@@ -1,9 +1,10 @@
 //! Tests of whole scheduling passes.
 
+mod cordons;
 mod passes;
 mod properties;
-mod queues;
+pub mod queues;
+mod quota;
 mod reservations;
 mod rules;
-pub mod simulation;
 mod volumes;

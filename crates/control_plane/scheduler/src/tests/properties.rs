@@ -9,7 +9,7 @@ use crate::placement::trial::Trial;
 use crate::state::cluster::Cluster;
 use crate::state::pending::WaitingPod;
 use crate::testing::{World, node, now, pod};
-use crate::tests::simulation::Simulation;
+use crate::tests::queues::lab::Lab;
 
 #[derive(Debug, Clone, Copy)]
 struct Shape {
@@ -135,19 +135,19 @@ proptest! {
         packs in any::<bool>(),
         pods in prop::collection::vec((shapes(0..8), 0..8_i64), 10..40),
     ) {
-        let mut sim = Simulation::new(settings(packs), &nodes(count));
+        let mut lab = Lab::with_nodes(settings(packs), &nodes(count));
         for (index, (shape, pause)) in pods.into_iter().enumerate() {
-            sim.submit(build(&format!("p{index}"), shape), shape.seconds);
-            sim.run(pause);
-            let time = sim.time();
-            sim.settle();
-            for pod in waiting(&sim.world) {
-                prop_assert_eq!(Trial::new(&mut sim.world.cluster, time).find(&pod), None, "{}", pod.uid);
+            lab.create(build(&format!("p{index}"), shape), shape.seconds);
+            lab.tick(pause);
+            let time = lab.instant();
+            lab.settle();
+            for pod in waiting(&lab.world) {
+                prop_assert_eq!(Trial::new(&mut lab.world.cluster, time).find(&pod), None, "{}", pod.uid);
             }
         }
     }
 
-    /// The simulation also checks in each step that no node is overcommitted.
+    /// The lab also checks in each step that no node is overcommitted.
     #[test]
     fn every_pod_that_fits_an_empty_cluster_starts_under_a_stream_of_small_ones(
         count in 1..4_usize,
@@ -156,23 +156,23 @@ proptest! {
         small_seconds in prop::collection::vec(5..400_i64, 1..6),
         leader_changes in prop::collection::vec(0..500_i64, 0..3),
     ) {
-        let mut sim = Simulation::new(settings(packs), &nodes(count));
+        let mut lab = Lab::with_nodes(settings(packs), &nodes(count));
         let names: Vec<String> = (0..large.len()).map(|index| format!("large{index}")).collect();
         let mut small = small_seconds.iter().cycle().enumerate();
-        while !names.iter().all(|name| sim.has_started(name)) {
-            prop_assert!(sim.clock < 20_000, "started: {:?}", sim.starts.keys().take(large.len()));
-            if sim.clock == 3 {
-                names.iter().zip(&large).for_each(|(name, shape)| sim.submit(build(name, *shape), shape.seconds));
+        while !names.iter().all(|name| lab.has_started(name)) {
+            prop_assert!(lab.now < 20_000, "started: {:?}", lab.starts.keys().take(large.len()));
+            if lab.now == 3 {
+                names.iter().zip(&large).for_each(|(name, shape)| lab.create(build(name, *shape), shape.seconds));
             }
-            while sim.world.pending.len() < large.len() + 4 * count && let Some((index, seconds)) = small.next() {
+            while lab.world.pending.len() < large.len() + 4 * count && let Some((index, seconds)) = small.next() {
                 let (gpus, has_deadline) = (u32::from(index % 3 == 0), index % 5 == 0);
                 let shape = Shape { cpus: 1, gpus, has_port: false, rule: 3, app: 1, seconds: *seconds, has_deadline };
-                sim.submit(build(&format!("small{index}"), shape), *seconds);
+                lab.create(build(&format!("small{index}"), shape), *seconds);
             }
-            if leader_changes.contains(&sim.clock) {
-                sim.change_leader();
+            if leader_changes.contains(&lab.now) {
+                lab.change_leader();
             }
-            sim.step();
+            lab.tick(1);
         }
     }
 }

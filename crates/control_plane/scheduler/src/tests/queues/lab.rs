@@ -1,5 +1,11 @@
-//! A cluster of nodes with 8 GPUs, on the real ledger, engine and scheduler. It stands in for the Job controller and the agents,
-//! and jumps from event to event.
+//! The scheduler's test cluster: the real ledger, engine, scheduler and write path, on a store that can fail. It stands in for the
+//! Job controller and the agents, and jumps from event to event.
+
+mod drafts;
+mod pods;
+pub mod quota;
+mod store;
+mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,15 +13,17 @@ use std::sync::Arc;
 use api::meta::Object;
 use api::proto::batch_v1::{Job, JobAdmission, JobEviction, JobInterruption, JobQueueStatus};
 use api::proto::core_v1::{Node, Pod};
-use api::proto::json::{Json, decode};
 use api::proto::kueue_v1beta2::ClusterQueue;
 use api::time::{self, Instant, to_time};
 use api::{job_demand, job_gang};
 use queueing::nodes::Nodes;
-use queueing::{Charge, Directive, Id, Ledger, Notice, Subject, Update, Workload};
+use queueing::{Charge, Directive, Id, Ledger, Notice, Phase, Subject, Update, Workload};
 use serde_json::{Value, json};
 
-use crate::model::pod::Role;
+use self::drafts::merge;
+pub use self::drafts::{Draft, groups, job, object};
+pub use self::pods::{gang, host, member, node_of, nomination, task};
+pub use self::store::{Fault, Store, is_bind, is_delete};
 use crate::testing::{self, World};
 use crate::{Admission, Settings};
 
@@ -23,65 +31,6 @@ pub const GPU: &str = "nvidia.com/gpu";
 pub const FOREVER: i64 = 1_000_000_000;
 /// While nothing else happens, the scheduler's reviews are this far apart instead of a second.
 const IDLE_STEP: i64 = 60;
-
-pub fn object<T: Json>(value: &Value) -> T {
-    decode(value.to_string().as_bytes()).unwrap().value
-}
-
-fn merge(into: &mut Value, patch: Value) {
-    match patch {
-        Value::Object(fields) if into.is_object() => fields.into_iter().for_each(|(key, it)| merge(&mut into[key], it)),
-        other => *into = other,
-    }
-}
-
-/// GPUs by flavor.
-pub fn groups(quotas: &[(&str, i64)]) -> Value {
-    let flavor = |(name, gpus): &(&str, i64)| json!({"name": name, "resources": [{"name": GPU, "nominalQuota": gpus.to_string()}]});
-    json!([{"coveredResources": [GPU], "flavors": Vec::from_iter(quotas.iter().map(flavor))}])
-}
-
-#[derive(Clone)]
-pub struct Draft {
-    job: Value,
-    gpus: i64,
-    seconds: i64,
-}
-
-pub fn job(queue: &str, gpus: i64, seconds: i64) -> Draft {
-    let pod = json!({"terminationGracePeriodSeconds": 30, "containers": [{"resources": {"requests": {GPU: gpus.to_string()}}}]});
-    let job = json!({"spec": {"completions": 1, "template": {"spec": pod}}, "status": {"queue": {"name": queue}}});
-    Draft { job, gpus, seconds }
-}
-
-impl Draft {
-    pub fn with(mut self, patch: Value) -> Draft {
-        merge(&mut self.job, patch);
-        self
-    }
-
-    pub fn pod(self, spec: Value) -> Draft {
-        self.with(json!({"spec": {"template": {"spec": spec}}}))
-    }
-
-    pub fn on(self, node: usize) -> Draft {
-        self.pod(json!({"nodeSelector": {"name": format!("n{node}")}}))
-    }
-
-    pub fn pods(self, completions: i64, parallelism: i64) -> Draft {
-        self.with(json!({"spec": {"completions": completions, "parallelism": parallelism}}))
-    }
-
-    pub fn gang(self, size: i64) -> Draft {
-        self.pods(size, size).with(json!({"spec": {"scheduling": {"schedulingPolicy": {"gang": {}}}}}))
-    }
-
-    pub fn class(self, value: i32) -> Draft {
-        let queue = json!({"priority": value, "priorityFromClass": true});
-        self.with(json!({"status": {"queue": queue}}))
-            .pod(json!({"priority": value, "resolvedPriorityClass": {"value": value}}))
-    }
-}
 
 pub struct Task {
     pub pod: Pod,
@@ -138,12 +87,28 @@ pub struct Lab {
     pub world: World,
     pub queues: Queues,
     settings: Settings,
-    nodes: Vec<Node>,
+    pub nodes: Vec<Node>,
+    pub store: Store,
+    /// The scheduler makes a pass after this many changes.
+    pub watch_batch: usize,
+    /// Unqueued Pods on these nodes never end.
+    pub frozen: Vec<String>,
+    /// Of the unqueued Pods that have not started.
+    run_times: BTreeMap<String, i64>,
+    /// When and where each unqueued Pod has started.
+    pub starts: BTreeMap<String, (i64, String)>,
+    pub quota: quota::Workloads,
+    is_quota_only: bool,
+    /// The messages whose causes have been checked.
+    checked: BTreeSet<String>,
+    pub yields: usize,
+    pub leader_changes: usize,
     specs: BTreeMap<String, ClusterQueue>,
     pub now: i64,
     serial: i64,
     /// The unfinished Jobs.
     pub jobs: BTreeMap<Id, Run>,
+    /// The time, the workload and the Pod. Either name is empty if there is none.
     ends: BTreeSet<(i64, Id, String)>,
     preemptors: BTreeSet<Id>,
     /// The Job of each Pod that has started, with the time.
@@ -155,26 +120,61 @@ pub struct Lab {
 }
 
 impl Lab {
-    /// The flavor `any` has all nodes, and `even` and `odd` have half of them each.
+    /// Nodes with 8 GPUs. The flavor `any` has all nodes, and `even` and `odd` have half of them each.
     pub fn new(nodes: usize, settings: Settings) -> Lab {
         let node = |number: usize| {
             let (name, half) = (format!("n{number}"), ["even", "odd"][number % 2]);
             let metadata = json!({"name": name, "labels": {"name": name, "half": half}});
             object(&json!({"metadata": metadata, "status": {"allocatable": {GPU: "8", "pods": "110"}}}))
         };
+        Lab::with_nodes(settings, &Vec::from_iter((0..nodes).map(node)))
+    }
+
+    pub fn with_nodes(settings: Settings, nodes: &[Node]) -> Lab {
         let (queues, specs, now, serial, jobs, ends, preemptors, started, lost, in_vain) = Default::default();
-        let (world, nodes) = (testing::world(&[], Vec::new()), (0..nodes).map(node).collect());
-        let mut lab =
-            Lab { world, queues, settings, nodes, specs, now, serial, jobs, ends, preemptors, started, lost, in_vain };
+        let (frozen, run_times, starts, quota, is_quota_only, checked, yields, leader_changes) = Default::default();
+        let (world, nodes, store, watch_batch) =
+            (testing::world(&[], Vec::new()), nodes.to_vec(), Store::new(), usize::MAX);
+        let mut lab = Lab {
+            world,
+            queues,
+            settings,
+            nodes,
+            store,
+            watch_batch,
+            frozen,
+            run_times,
+            starts,
+            quota,
+            is_quota_only,
+            checked,
+            yields,
+            leader_changes,
+            specs,
+            now,
+            serial,
+            jobs,
+            ends,
+            preemptors,
+            started,
+            lost,
+            in_vain,
+        };
         lab.change_leader();
-        lab
+        Lab { leader_changes: 0, ..lab }
     }
 
     /// Forgets all that is not stored.
     pub fn change_leader(&mut self) {
         let old = std::mem::take(&mut self.queues).ledger.engine;
-        let pods = self.jobs.values().flat_map(|run| run.tasks.values()).map(|task| task.pod.clone());
-        self.world = World::new(self.settings, &self.nodes, pods.collect());
+        // A test may have removed tasks.
+        let is_task = |name: &String| self.jobs.values().any(|run| run.tasks.contains_key(name));
+        self.store.pods.retain(|name, pod| pod.annotation(queueing::CHARGE_ANNOTATION).is_none() || is_task(name));
+        self.store.watch.clear();
+        (self.store.is_fenced, self.leader_changes) = (false, self.leader_changes + 1);
+        self.world = World::new(self.settings, &self.nodes, self.store.pods.values().cloned().collect());
+        self.world.take_over();
+        ["f", "g"].into_iter().for_each(|name| self.engine().set_flavor(name, Some(&Default::default())));
         for (name, labels) in [("any", json!({})), ("even", json!({"half": "even"})), ("odd", json!({"half": "odd"}))] {
             self.queues.ledger.engine.set_flavor(name, Some(&object(&json!({"spec": {"nodeLabels": labels}}))));
         }
@@ -183,6 +183,7 @@ impl Lab {
                 old.queue_report(&name).and_then(|it| it.remembered);
             self.set_queue(&name, queue);
         }
+        self.restore_workloads();
         for id in Vec::from_iter(self.jobs.keys().cloned()) {
             self.observe(&id);
             let hold = self.jobs[&id].notice.as_ref().and_then(|notice| notice.hold.clone());
@@ -240,7 +241,7 @@ impl Lab {
         self.queues.updates.clear();
     }
 
-    fn observe(&mut self, id: &Id) {
+    pub fn observe(&mut self, id: &Id) {
         let run = self.jobs.get_mut(id).unwrap();
         run.version += 1;
         let mut workload = Workload::of_job(&run.job, &[]);
@@ -286,9 +287,10 @@ impl Lab {
             let meta = pod.metadata.as_mut().unwrap();
             (meta.name, meta.uid, meta.creation_timestamp) = (uid.clone(), uid.clone(), Some(to_time(now)));
             Charge::of_job(&run.job, &admission).stamp(meta);
-            self.world.see_at(pod.clone(), now);
+            self.store.put(pod.clone());
             run.tasks.insert(uid, Task { pod, started: None, ends: 0 });
         }
+        self.deliver(usize::MAX);
         self.observe(id);
     }
 
@@ -301,7 +303,6 @@ impl Lab {
             (Some(self.now), self.now + run.seconds - self.started.len() as i64 * 7919 % spread);
         task.pod.spec.as_mut().unwrap().node_name = node;
         task.pod.status.get_or_insert_default().start_time = Some(to_time(now));
-        self.world.see_at(task.pod.clone(), now);
         self.ends.insert((task.ends, id.clone(), uid.to_owned()));
         self.started.push((id.clone(), self.now));
     }
@@ -314,7 +315,9 @@ impl Lab {
         self.ends.remove(&(task.ends, id.clone(), uid.to_owned()));
         self.ends.insert((self.now + grace, id.clone(), uid.to_owned()));
         task.pod.metadata.as_mut().unwrap().deletion_timestamp = Some(to_time(time::later(now, grace)));
-        self.world.see_at(task.pod.clone(), now);
+        if self.store.pods.get(uid).is_some_and(|stored| !stored.is_deleting()) {
+            self.store.put(task.pod.clone());
+        }
         let run_seconds = self.now + grace - task.started.unwrap_or(self.now);
         self.lost.push((id.clone(), run_seconds * run.gpus));
         run.place_mut().interruptions.push(JobInterruption { run_seconds, ..Default::default() });
@@ -347,24 +350,31 @@ impl Lab {
     }
 
     /// Runs passes until nothing more happens at this time. Returns whether the scheduler has a timer.
-    fn settle(&mut self) -> bool {
-        for _ in 0..1000 {
-            let now = self.instant();
-            let pass = self.world.pass_with(Some(&mut self.queues), now);
-            let is_quiet = pass.is_empty() && self.queues.updates.is_empty() && pass.wake_at.is_none_or(|at| at > now);
-            for placement in pass.placements.into_iter().chain(pass.gangs.into_iter().flatten()) {
-                placement.pod.workload.iter().for_each(|id| self.bind(id, &placement.pod.uid, placement.node.clone()));
-            }
-            for victim in pass.preemptions.iter().flat_map(|preemption| &preemption.victims) {
-                match &victim.pod.workload {
-                    Some(id) => self.delete(id, &victim.pod.uid),
-                    None => self.world.pod_gone(&victim.pod.uid),
+    pub fn settle(&mut self) -> bool {
+        if self.is_quota_only {
+            self.decide_quota();
+            return false;
+        }
+        let (now, has_queues) = (self.instant(), !self.specs.is_empty() || !self.jobs.is_empty());
+        for _ in 0..if has_queues { 1000 } else { 10_000 } {
+            self.deliver(self.watch_batch);
+            let pass = self.world.pass_with(if has_queues { Some(&mut self.queues) } else { None }, now);
+            let (wake_at, is_current) = (pass.wake_at, self.queues.updates.is_empty() && self.store.watch.is_empty());
+            let is_quiet = pass.is_empty() && is_current && wake_at.is_none_or(|at| at > now);
+            self.write(pass);
+            match (has_queues, is_quiet) {
+                (false, false) => continue,
+                (false, true) => {
+                    // A queued preemptor does overcommit its nodes, until its victims have stopped.
+                    self.assert_not_overcommitted();
+                    return wake_at.is_some();
                 }
+                (true, _) => {}
             }
             for Update { id, issued, .. } in std::mem::take(&mut self.queues.updates) {
                 issued.into_iter().for_each(|(directive, _)| self.follow(&id, directive));
             }
-            let promised = self.world.cluster.all_placed().filter(|it| it.pod.role() == Some(Role::Promised));
+            let promised = self.world.cluster.all_placed().filter(|it| it.pod.role() == Some(Phase::Promised));
             let promised: BTreeSet<Id> = promised.filter_map(|it| it.pod.workload.clone()).collect();
             let is_outranked = |run: &Run| {
                 self.jobs
@@ -379,7 +389,7 @@ impl Lab {
             self.in_vain.extend(self.preemptors.difference(&promised).filter(still_asks).cloned());
             self.preemptors = promised;
             if is_quiet {
-                return pass.wake_at.is_some();
+                return wake_at.is_some();
             }
         }
         panic!("the decisions do not come to rest at {}", self.now);
@@ -399,19 +409,28 @@ impl Lab {
             let next = [review, timer, end].into_iter().flatten().fold(until, i64::min);
             observe(self, next - self.now);
             self.now = next;
-            // The Pods of a gang end together.
-            let first = self.ends.first().map(|(_, id, _)| id.clone());
-            while let Some((_, id, uid)) =
-                self.ends.first().filter(|it| it.0 == next && Some(&it.1) == first.as_ref()).cloned()
-            {
-                self.ends.pop_first();
+            self.end_next();
+        }
+    }
+
+    /// Ends what is due of one workload, so that the Pods of a gang end together. Returns whether anything was due.
+    fn end_next(&mut self) -> bool {
+        let Some((_, id, _)) = self.ends.first().filter(|it| it.0 <= self.now).cloned() else { return false };
+        while self.ends.first().is_some_and(|it| it.0 <= self.now && it.1 == id) {
+            let (.., uid) = self.ends.pop_first().unwrap();
+            if id.is_empty() {
+                self.end_pod(uid);
+            } else if uid.is_empty() {
+                self.end_workload(&id);
+            } else {
                 let run = self.jobs.get_mut(&id).unwrap();
                 run.job.status.as_mut().unwrap().succeeded +=
                     i32::from(!run.tasks.remove(&uid).unwrap().pod.is_deleting());
-                self.world.pod_gone(&uid);
+                self.store.remove(&uid);
                 self.reconcile(&id, None);
             }
         }
+        true
     }
 
     pub fn advance(&mut self, seconds: i64) {

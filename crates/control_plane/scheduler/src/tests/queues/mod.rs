@@ -1,7 +1,11 @@
 //! The queue engine and the scheduler together.
 
 mod cases;
-mod lab;
+mod failed_writes;
+mod kept;
+pub mod lab;
+mod least_work;
 mod needless_victims;
+mod owners;
 mod properties;
 mod week;

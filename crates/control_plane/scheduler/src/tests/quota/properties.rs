@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use queueing::reason::EXCEEDS_MAX_QUOTA;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 
-use super::world::{FOREVER, Job, World, job};
-use crate::reason::EXCEEDS_MAX_QUOTA;
+use crate::tests::queues::lab::quota::{Job, job};
+use crate::tests::queues::lab::{FOREVER, Lab};
 
 const RESOURCES: [&str; 2] = ["cpu", "memory"];
 const FLAVORS: [&str; 2] = ["f", "g"];
@@ -65,11 +66,9 @@ impl Limits {
 }
 
 struct Case {
-    seed: u64,
     rng: StdRng,
-    world: World,
-    limits: Vec<Limits>,
-    specs: Vec<Value>,
+    lab: Lab,
+    quotas: Quotas,
     jobs: BTreeMap<String, (usize, Job)>,
 }
 
@@ -77,17 +76,11 @@ impl Case {
     fn new(seed: u64) -> Case {
         let mut rng = StdRng::seed_from_u64(seed);
         let limits: Vec<Limits> = (0..QUEUES).map(|_| Limits::random(&mut rng)).collect();
-        let specs = limits.iter().map(|limits| limits.spec(&mut rng)).collect();
-        let mut case = Case { seed, rng, world: World::new(), limits, specs, jobs: BTreeMap::new() };
-        case.world = case.configured();
-        case
-    }
-
-    fn configured(&self) -> World {
-        let mut world = World::new();
-        world.engine.set_flavor("g", Some(&Default::default()));
-        self.specs.iter().enumerate().for_each(|(queue, spec)| world.queue(&queue.to_string(), spec.clone()));
-        world
+        let mut lab = Lab::without_nodes();
+        for (queue, limits) in limits.iter().enumerate() {
+            lab.queue_with(&queue.to_string(), limits.spec(&mut rng));
+        }
+        Case { rng, lab, quotas: Quotas { seed, limits }, jobs: BTreeMap::new() }
     }
 
     fn submit(&mut self, seconds: i64) {
@@ -101,12 +94,28 @@ impl Case {
             time_limit: rng.random_bool(0.3).then_some(seconds + 5),
             ..job(&queue.to_string(), 0, seconds)
         };
-        self.world.submit(&name, job.clone());
+        self.lab.enqueue(&name, job.clone());
         self.jobs.insert(name, (queue, job));
     }
 
-    fn used(&self, queue: usize, flavor: &str, resource: &str) -> i64 {
-        let admissions = self.world.running.values().map(|running| &running.admission);
+    fn advance(&mut self, until: i64) {
+        let check = |lab: &Lab, _| {
+            self.quotas.assert_respected(lab);
+            assert!(lab.lost.len() <= 20 * self.jobs.len(), "seed {}: preemption loops", self.quotas.seed);
+        };
+        self.lab.watch(until - self.lab.now, check);
+        check(&self.lab, 0);
+    }
+}
+
+struct Quotas {
+    seed: u64,
+    limits: Vec<Limits>,
+}
+
+impl Quotas {
+    fn used(lab: &Lab, queue: usize, flavor: &str, resource: &str) -> i64 {
+        let admissions = lab.quota.running.values().map(|running| &running.admission);
         let own = admissions.filter(|it| it.cluster_queue == queue.to_string());
         let charged = own.filter(|it| it.flavors.get(resource).is_some_and(|it| it == flavor));
         charged.map(|it| it.requests[resource].string.parse::<i64>().unwrap() * i64::from(it.count)).sum()
@@ -119,10 +128,10 @@ impl Case {
         self.limits.iter().copied().enumerate().filter(move |(other, limits)| shares(*other) && flavor < limits.flavors)
     }
 
-    fn assert_within_quota(&self) {
+    fn assert_respected(&self, lab: &Lab) {
         for (queue, limits) in self.limits.iter().enumerate() {
             for (flavor, resource) in (0..FLAVORS.len()).flat_map(|flavor| RESOURCES.map(|name| (flavor, name))) {
-                let used = |queue| self.used(queue, FLAVORS[flavor], resource);
+                let used = |queue| Self::used(lab, queue, FLAVORS[flavor], resource);
                 let ceiling = limits.borrowing.map_or(i64::MAX, |limit| limits.nominal + limit);
                 let taken: i64 = self.sharing(queue, flavor).map(|(other, it)| used(other).max(it.kept())).sum();
                 let quota: i64 = self.sharing(queue, flavor).map(|(_, it)| it.nominal).sum();
@@ -139,17 +148,6 @@ impl Case {
             self.sharing(queue, 0).filter(|(other, _)| *other != queue).map(|(_, it)| it.nominal - it.kept()).sum();
         need <= own.nominal + lent.min(own.borrowing.unwrap_or(lent))
     }
-
-    /// Runs until nothing is left to happen before `until`.
-    fn advance(&mut self, until: i64) {
-        self.world.decide();
-        self.assert_within_quota();
-        while self.world.step(until) {
-            self.assert_within_quota();
-            assert!(self.world.evicted.len() <= 20 * self.jobs.len(), "seed {}: preemption loops", self.seed);
-        }
-        self.world.now = until;
-    }
 }
 
 #[test]
@@ -161,26 +159,23 @@ fn quota_is_never_overdrawn_and_every_job_that_fits_starts() {
             let (seconds, pause) = (pick(&mut case.rng, &[1, 5, 30, 200]), pick(&mut case.rng, &[0, 0, 1, 10]));
             case.submit(seconds);
             match case.rng.random_range(0..30) {
-                0 => case.world.change_leader(case.configured().engine),
+                0 => case.lab.change_leader(),
                 1 => {
                     let queue = case.rng.random_range(0..QUEUES);
-                    case.specs[queue] = case.limits[queue].spec(&mut case.rng);
-                    case.world.queue(&queue.to_string(), case.specs[queue].clone());
+                    let spec = case.quotas.limits[queue].spec(&mut case.rng);
+                    case.lab.queue_with(&queue.to_string(), spec);
                 }
                 _ => {}
             }
-            case.advance(case.world.now + pause);
+            case.advance(case.lab.now + pause);
         }
         case.advance(FOREVER);
         for (name, (queue, job)) in &case.jobs {
-            let expected = if case.fits_empty_cluster(*queue, job) { (true, "") } else { (false, EXCEEDS_MAX_QUOTA) };
-            assert_eq!(
-                (case.world.started_at(name).is_some(), case.world.reason(name)),
-                expected,
-                "seed {seed}: {name}"
-            );
+            let expected =
+                if case.quotas.fits_empty_cluster(*queue, job) { (true, "") } else { (false, EXCEEDS_MAX_QUOTA) };
+            assert_eq!((case.lab.started_at(name).is_some(), case.lab.reason(name)), expected, "seed {seed}: {name}");
         }
-        evictions += case.world.evicted.len();
+        evictions += case.lab.lost.len();
     }
     assert!(evictions > 0, "the cases must exercise preemption");
 }
@@ -192,42 +187,42 @@ fn preemption_among_jobs_that_never_end_comes_to_rest() {
         for _ in 0..40 {
             case.submit(FOREVER);
             let pause = pick(&mut case.rng, &[0, 1, 10]);
-            case.advance(case.world.now + pause);
+            case.advance(case.lab.now + pause);
         }
         case.advance(FOREVER / 2);
-        assert!(case.world.evicted.last().is_none_or(|(at, _)| *at < 100_000), "seed {seed}");
+        assert!(case.lab.quota.last_eviction < 100_000, "seed {seed}");
     }
 }
 
 #[test]
 fn a_large_job_starts_although_small_ones_keep_arriving() {
     for seed in seeds() {
-        let (mut rng, mut world) = (StdRng::seed_from_u64(seed), World::new());
+        let (mut rng, mut lab) = (StdRng::seed_from_u64(seed), Lab::without_nodes());
         let (queues, size) = (rng.random_range(1..=3), rng.random_range(3..=8));
-        world.cohort("c", 8);
+        lab.cohort("c", 8);
         for queue in 0..queues {
-            world.queue(
+            lab.queue_with(
                 &queue.to_string(),
                 json!({"cohortName": "c", "fairSharing": {"weight": pick(&mut rng, &["1", "3"])}}),
             );
         }
-        world.decide();
+        lab.settle();
         let longest = pick(&mut rng, &[10, 100, 1000]);
         for round in 0..400 {
             if round == 5 {
-                world.submit("large", job("0", size, 1));
+                lab.enqueue("large", job("0", size, 1));
             }
             for queue in 0..queues {
-                while world.engine.queue_report(&queue.to_string()).is_some_and(|report| report.pending < 9) {
+                while lab.engine().queue_report(&queue.to_string()).is_some_and(|report| report.pending < 9) {
                     let name = format!("small{}", rng.random::<u64>());
-                    world.submit(&name, job(&queue.to_string(), 1, rng.random_range(longest / 2..=longest)));
+                    lab.enqueue(&name, job(&queue.to_string(), 1, rng.random_range(longest / 2..=longest)));
                 }
             }
-            world.advance(longest / 4);
-            if world.started_at("large").is_some() {
+            lab.advance(longest / 4);
+            if lab.started_at("large").is_some() {
                 break;
             }
         }
-        assert!(world.started_at("large").is_some(), "seed {seed}");
+        assert!(lab.started_at("large").is_some(), "seed {seed}");
     }
 }

@@ -1,0 +1,6 @@
+//! The queue engine without nodes.
+
+mod cohorts;
+mod preemption;
+mod properties;
+mod queues;
