@@ -31,9 +31,14 @@ pub fn pod_selector(node: &str) -> String {
     FINISHED.iter().fold(format!("spec.nodeName={node}"), |selector, phase| format!("{selector},status.phase!={phase}"))
 }
 
-/// Cordons or uncordons a node. Returns whether it changed.
+/// Cordons or uncordons a node. Either replaces a planned cordon. Returns whether it changed.
 pub fn set_cordoned(node: &mut Node, is_cordoned: bool) -> bool {
-    std::mem::replace(&mut node.spec.get_or_insert_default().unschedulable, is_cordoned) != is_cordoned
+    if is_cordoned {
+        return crate::maintenance::cordon(node, None, None);
+    }
+    let spec = node.spec.get_or_insert_default();
+    let was_planned = spec.cordon.take().is_some();
+    std::mem::take(&mut spec.unschedulable) || was_planned
 }
 
 /// Displayed as `namespace/name`.

@@ -8,10 +8,12 @@ use proto::raftsman_v1::JobExplanation;
 
 use crate::cause::{CauseType, Diagnosis};
 use crate::meta::Object;
-use crate::{condition, network, text};
+use crate::{condition, maintenance, network, text};
 
 /// Bytes of a node's name and message. With the scheduler's message and all counts, it must fit into `status.waiting`.
-const QUOTE_MAX: usize = 280;
+const QUOTE_MAX: usize = 270;
+/// The cordons that an explanation lists.
+const CORDONS_MAX: usize = 3;
 
 /// A condition that keeps Pods off a node.
 pub(super) struct Trouble {
@@ -23,7 +25,7 @@ pub(super) struct Trouble {
     pub next_step: &'static str,
 }
 
-pub(super) const TROUBLES: [Trouble; 6] = [
+pub(super) const TROUBLES: [Trouble; 7] = [
     Trouble {
         condition: ("Ready", "Unknown"),
         words: "node(s) are unreachable",
@@ -35,6 +37,13 @@ pub(super) const TROUBLES: [Trouble; 6] = [
         words: "node(s) are not ready",
         cause: CauseType::NodeNotReady,
         next_step: "Fix what the Ready condition in `kubectl describe nodes` reports.",
+    },
+    Trouble {
+        condition: (crate::node_health::UNHEALTHY, "True"),
+        words: "node(s) are unhealthy",
+        cause: CauseType::NodeUnhealthy,
+        next_step: "Fix what the health check reports; `raftsman node list` shows it for each node. The node then takes \
+                    Pods again by itself.",
     },
     Trouble {
         condition: (network::UNAVAILABLE, "True"),
@@ -131,6 +140,32 @@ pub fn add_network_problem(explained: &mut JobExplanation, mut nodes: impl Itera
     };
     let step = format!("{} If the Job uses the network, note that its node {quote}.", explained.next_step);
     explained.next_step = step.trim_start().to_owned();
+}
+
+/// Reports that Pods of the Job are not being replaced, if eviction is paused on one of their nodes.
+pub fn add_eviction_pause(explained: &mut JobExplanation, mut nodes: impl Iterator<Item = Node>) {
+    let describe = |node: Node| Some(format!("node {}: {}", node.name(), maintenance::eviction_pause(&node)?));
+    let Some(pause) = nodes.find_map(describe) else { return };
+    let pause = text::line(&pause, 2 * QUOTE_MAX);
+    if explained.reason == super::reason::NODE_UNREACHABLE {
+        explained.next_step = format!("Its Pods stay on {pause}.");
+    } else {
+        explained.notes.push(pause);
+    }
+}
+
+/// Adds the reasons and start times of cordons, if any keep the Job waiting.
+pub fn add_cordons<I: Iterator<Item = Node>>(explained: &mut JobExplanation, nodes: impl FnOnce() -> I) {
+    if !explained.causes.iter().any(|cause| cause.r#type == CauseType::Cordoned.word()) {
+        return;
+    }
+    let note = |node: Node| {
+        node.spec.as_ref()?.cordon.as_ref()?;
+        let rule = maintenance::cordon_start(&node)
+            .map_or("", |_| "; a Job starts there only if its --timeout and grace period end before then");
+        Some(format!("node {} is {}{rule}", node.name(), maintenance::describe_cordon(&node)?))
+    };
+    explained.notes.extend(nodes().filter_map(note).take(CORDONS_MAX));
 }
 
 #[cfg(test)]

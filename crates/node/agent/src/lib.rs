@@ -58,6 +58,7 @@ use metrics::Metrics;
 use monitor::watcher::{Machine, Watcher};
 use node::Identity;
 use node::address_tracker::AddressTracker;
+use node::fitness::Fitness;
 use node::heartbeat::Heartbeat;
 use node::holder::{Claimant, NameInUse};
 use node::shortage::Threshold;
@@ -97,12 +98,15 @@ pub struct Config {
     /// Whether containers run in images, rather than all on the node's own root.
     pub needs_overlay: bool,
     pub max_pods: u32,
+    /// Positive for a temporary node.
+    pub expire_after_seconds: i32,
     /// What the node keeps for itself.
     pub reserved: Vec<Capacity>,
     /// When Pods have to go because the node is short of something.
     pub thresholds: Vec<Threshold>,
     /// Folders in which vendors describe devices.
     pub descriptions: Vec<PathBuf>,
+    pub health_check: Option<node::health_check::HealthCheck>,
     pub images: images::Settings,
     /// `raftsman-runtime`.
     pub runtime_program: PathBuf,
@@ -157,6 +161,7 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
     let host_roots = config.images.host_roots();
     let images = Arc::new(Images::open(config.images).map_err(Error::Images)?);
     let allocatable = capacity.for_pods(&config.reserved, &machine.thresholds);
+    let devices = machine.devices.clone();
     let watcher = Watcher::new(machine, traffic::reported_network(&*runtime, &sandboxes));
     let identity = Identity {
         names: config.nodes.clone(),
@@ -166,6 +171,7 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
         state: watcher.state(),
         runtime_version: format!("{}://{}", runtime.name(), env!("CARGO_PKG_VERSION")),
         version: config.version.clone(),
+        expire_after_seconds: config.expire_after_seconds,
         host_roots,
         fixed_host: runtime.is_simulated().then(node::simulated_host),
     };
@@ -177,7 +183,8 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
         Containers { runtime: runtime.clone(), client: client.clone(), images, sandboxes: sandboxes.clone() };
     let claimant =
         Claimant::new(id, &config.data_dir, &lease_file, &identity.ip, config.is_embedded).map_err(failed)?;
-    let heartbeat = Heartbeat::new(&client, &identity, claimant, metrics, config.lease_failed);
+    let fitness = Fitness::new(config.health_check, devices, watcher.sender());
+    let heartbeat = Heartbeat::new(&client, &identity, claimant, metrics, config.lease_failed, fitness);
     let serve = async {
         let services = (containers, logs.clone());
         let registration = duties::Registration { heartbeat, data_dir: &config.data_dir, ready: config.ready };

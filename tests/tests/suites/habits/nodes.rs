@@ -42,6 +42,25 @@ fn nodes_are_cordoned_drained_and_uncordoned() {
     let piped = sh(&client, "r node list -l '!rack' -o name | xargs raftsman node uncordon").ok();
     assert_eq!(piped, "node/n-2 uncordoned\n");
     assert_eq!(running(), "n-2");
+
+    for flags in ["--at 1800", "--at 2020-01-01T00:00:00Z", "--at 400d", &format!("--reason {}", "x".repeat(257))] {
+        assert_has(&sh(&client, &format!("r node cordon n-2 {flags}")).fails(2), "invalid value");
+    }
+    let planned = sh(&client, "r node cordon n-2 --at 1h --reason disks");
+    assert_has(&planned.stderr, "on node n-2 may not end in time: it has no deadline");
+    assert_has(&planned.ok(), "node/n-2 cordoned from ");
+    client.create(&tests::simulated::job("short", "run=0s", json!({"activeDeadlineSeconds": 600})));
+    client.wait_for("job", "short", seconds(60), |job| job["status"]["succeeded"] == 1);
+    client.create(&tests::simulated::job("endless", "run=1h", json!({})));
+    eventually(seconds(60), || {
+        let why = sh(&client, "r job why endless").stdout;
+        if why.contains("node n-2 is cordoned from") && why.contains("disks") { Ok(()) } else { Err(why) }
+    });
+    assert_has(&sh(&client, "r node drain n-2 --at 2s").ok(), " evicted");
+    let spec = || json_of(&client, "r node get n-2 -o json")["spec"].take();
+    assert_eq!(spec()["cordon"], json!({"reason": "disks"}));
+    client.kubectl(&["uncordon", "n-2"]).ok();
+    assert_eq!(spec()["cordon"], Value::Null);
 }
 
 #[test]

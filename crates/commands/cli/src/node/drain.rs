@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use api::drain::{self, Drain, NodeClient, PodRef, Then};
 use api::kind::Kind;
+use api::maintenance;
 use api::meta::Object;
 use api::status::{self, StatusError};
 use clap::Args;
@@ -15,9 +16,9 @@ use proto::core_v1::{Node, Pod};
 use proto::meta_v1::DeleteOptions;
 use tokio::time::Instant;
 
-use super::cordon;
+use super::cordon::CordonArgs;
 use crate::failures::Failures;
-use crate::report::{ActionArgs, Report};
+use crate::report::Report;
 use crate::select::Target;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -25,7 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Debug, Args)]
 pub struct DrainArgs {
     #[command(flatten)]
-    action: ActionArgs<Node>,
+    cordon: CordonArgs,
     /// How long to wait for the Pods of each node to terminate, such as 90s or 1h30m; 0 means no limit
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = duration::parse)]
     timeout: Duration,
@@ -38,7 +39,7 @@ pub struct DrainArgs {
 }
 
 pub async fn run(args: DrainArgs) -> Result<(), Failure> {
-    let (targets, mut report) = args.action.start::<Node>().await?;
+    let (targets, mut report) = args.cordon.action.start::<Node>().await?;
     let (mut found, mut failures) = (Vec::new(), Failures::default());
     for target in targets {
         found.extend(failures.check(target.get().await)?.map(|_| target));
@@ -47,27 +48,52 @@ pub async fn run(args: DrainArgs) -> Result<(), Failure> {
     // All first, so that no replacement Pod lands on a node that is drained next.
     let (mut cordoned, mut drains) = (Vec::new(), HashMap::new());
     for target in targets {
-        let remote = Remote { target, is_dry_run: report.is_dry_run, has_changed: false };
+        let remote = Remote { target, args: &args.cordon, is_dry_run: report.is_dry_run, has_changed: false };
         let Some(drain) = report.failures.check(Drain::begin(remote, args.grace_period).await)? else { continue };
         let Remote { target, has_changed, .. } = drain.client();
         let node = target.get().await?;
         if *has_changed {
-            report.progress(&node, "cordoned");
+            report.progress(&node, &maintenance::describe_cordon(&node).unwrap_or_default());
         }
         cordoned.push(Target::listed(&target.session, node));
         drains.insert(target.name.clone(), drain);
     }
     let act = async |target: &Target<Node>, report: &mut Report<Node>| -> Result<(), Failure> {
         let drain = drains.get_mut(&target.name).expect("each cordoned node has a drain");
+        let node = match args.cordon.at.filter(|_| !report.is_dry_run) {
+            Some(start) => await_cordon(target, start).await?,
+            None => target.get().await?,
+        };
         evict_and_wait(drain, &target.name, args.timeout, report).await?;
-        report.done(target.get().await?, "drained");
+        report.done(node, "drained");
         Ok(())
     };
     report.each(&cordoned, act).await
 }
 
+/// Waits until a planned cordon has started. Meanwhile it may be postponed or cancelled.
+async fn await_cordon(Target { session, name, .. }: &Target<Node>, start: api::time::Instant) -> Result<Node, Failure> {
+    if let Ok(left) = (start - chrono::Utc::now()).to_std() {
+        eprintln!(
+            "Waiting until {} to evict. If you interrupt this, only the cordon starts then.",
+            api::time::rfc3339(start)
+        );
+        tokio::time::sleep(left).await;
+    }
+    loop {
+        let node: Node = session.client.get("", name).await?;
+        if maintenance::is_cordoned(&node) {
+            return Ok(node);
+        }
+        if maintenance::cordon_start(&node).is_none() {
+            return Err(Failure::Failed(format!("node {name} was not drained, because it has been uncordoned")));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
 async fn evict_and_wait(
-    drain: &mut Drain<Remote>,
+    drain: &mut Drain<Remote<'_>>,
     name: &str,
     timeout: Duration,
     report: &mut Report<Node>,
@@ -90,7 +116,8 @@ async fn evict_and_wait(
 }
 
 /// A node behind the gRPC API. That has no Eviction, so a Pod is deleted with the condition that an eviction sets.
-struct Remote {
+struct Remote<'a> {
+    args: &'a CordonArgs,
     /// After the cordon, it has the node as that left it.
     target: Target<Node>,
     is_dry_run: bool,
@@ -98,11 +125,11 @@ struct Remote {
     has_changed: bool,
 }
 
-impl NodeClient for Remote {
+impl NodeClient for Remote<'_> {
     type Error = client::Error;
 
     async fn cordon(&mut self) -> Result<(), client::Error> {
-        let (node, has_changed) = cordon::set(&self.target, true, self.is_dry_run).await?;
+        let (node, has_changed) = self.args.apply(&self.target, self.is_dry_run).await?;
         (self.target.listed, self.has_changed) = (Some(node), has_changed);
         Ok(())
     }

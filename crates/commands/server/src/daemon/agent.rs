@@ -3,8 +3,10 @@
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use agent::node::capacity::Capacity;
+use agent::node::health_check::HealthCheck;
 use agent::node::shortage::Threshold;
 use agent::runtime::Settings;
 use api::release::git_version;
@@ -60,6 +62,9 @@ pub struct NodeArgs {
     /// Maximum number of Pods on the node
     #[arg(long, value_name = "N", env = "RAFTSMAN_MAX_PODS", default_value_t = 110, value_parser = clap::value_parser!(u32).range(1..))]
     pub max_pods: u32,
+    /// Mark the node as temporary, such as a spot instance: its Node is deleted after this long without a heartbeat, from 1m to 30d
+    #[arg(long, value_name = "DURATION", env = "RAFTSMAN_TEMPORARY", num_args = 0..=1, default_missing_value = "15m", value_parser = expiry_seconds)]
+    pub temporary: Option<i32>,
     /// Use a directory as the root file system of an image instead of pulling it (repeatable). The name `*` matches all other
     /// images, so `*=/` runs them on this machine's own files
     #[arg(long, value_name = "NAME=DIR", env = "RAFTSMAN_IMAGE_ROOT", value_parser = image_root)]
@@ -81,6 +86,16 @@ pub struct NodeArgs {
         default_value = "/etc/cdi,/var/run/cdi"
     )]
     pub cdi_spec_dir: Vec<PathBuf>,
+    /// Shell command that checks the node, such as 'mountpoint /data'. It runs at startup, periodically and after a Pod fails.
+    /// While it fails, the node takes no new Pods [default: none]
+    #[arg(long, value_name = "COMMAND", env = "RAFTSMAN_HEALTH_CHECK")]
+    health_check: Option<String>,
+    /// Time between health checks, from 1s to 24h
+    #[arg(long, value_name = "DURATION", env = "RAFTSMAN_HEALTH_CHECK_INTERVAL", default_value = "1m", value_parser = check_duration)]
+    health_check_interval: Duration,
+    /// Time after which a health check is killed, from 1s to 24h. Two timeouts in a row count as a failure
+    #[arg(long, value_name = "DURATION", env = "RAFTSMAN_HEALTH_CHECK_TIMEOUT", default_value = "30s", value_parser = check_duration)]
+    health_check_timeout: Duration,
     #[command(flatten)]
     pub dns: super::dns::DnsArgs,
     #[command(flatten)]
@@ -120,6 +135,18 @@ impl ContainerArgs {
             log_max_files: self.container_log_max_files,
         }
     }
+}
+
+fn expiry_seconds(text: &str) -> Result<i32, &'static str> {
+    let seconds = pacing::duration::parse(text).ok().and_then(|expiry| i32::try_from(expiry.as_secs()).ok());
+    seconds
+        .filter(|seconds| (60..=30 * 86_400).contains(seconds))
+        .ok_or("expected a duration from 1m to 30d, such as 15m")
+}
+
+fn check_duration(text: &str) -> Result<Duration, &'static str> {
+    let duration = pacing::duration::parse(text).ok().filter(|duration| (1..=86_400).contains(&duration.as_secs()));
+    duration.ok_or("expected a duration from 1s to 24h, such as 30s")
 }
 
 fn log_size(text: &str) -> Result<u64, &'static str> {
@@ -368,9 +395,15 @@ pub async fn start(components: &mut Components, node: Node) -> Result<(), Failur
         log_spool_bytes: node.args.containers.log_spool_size,
         needs_overlay: node.args.mounts_overlays(),
         max_pods: node.args.max_pods,
+        expire_after_seconds: node.args.temporary.unwrap_or_default(),
         reserved: node.args.reserve,
         thresholds: node.args.eviction_hard,
         descriptions: node.args.cdi_spec_dir,
+        health_check: node.args.health_check.filter(|command| !command.is_empty()).map(|command| HealthCheck {
+            command,
+            interval: node.args.health_check_interval,
+            timeout: node.args.health_check_timeout,
+        }),
         runtime_program,
         metrics: node.metrics,
         end_containers: node.end_containers,

@@ -31,8 +31,25 @@ impl Registry {
         let bytes = || if version::current(&self.caches) >= cause::SINCE { cause::BYTES_MAX } else { 0 };
         if let Some(pod) = object.downcast_mut::<Pod>() {
             pod.status.iter_mut().for_each(|status| cause::limit_in_pod(status, bytes()));
+            // Agents report devices at any cluster version, too.
+            let devices =
+                if version::current(&self.caches) >= api::node_health::SINCE { api::devices::LISTED_MAX } else { 0 };
+            pod.status.iter_mut().for_each(|status| status.devices.truncate(devices));
+            if version::current(&self.caches) < api::requeue::SINCE {
+                pod.status.iter_mut().for_each(|status| status.observed_ping.clear());
+            }
         } else if let Some(job) = object.downcast_mut::<Job>() {
             job.status.iter_mut().for_each(|status| cause::limit_in_job(status, bytes()));
+        }
+    }
+
+    /// A new agent must be able to report during an upgrade. Its first report afterwards stores these fields.
+    pub(super) fn limit_node_status(&self, object: &mut dyn Object) {
+        if let Some(status) = object.downcast_mut::<Node>().and_then(|node| node.status.as_mut())
+            && version::current(&self.caches) < api::maintenance::SINCE
+        {
+            status.expire_after_seconds = 0;
+            (status.devices, status.recent_pods) = (Vec::new(), None);
         }
     }
 

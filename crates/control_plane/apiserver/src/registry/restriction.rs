@@ -47,7 +47,10 @@ pub(super) fn require_changed(identity: &Identity, new: &dyn Object, old: &dyn O
     }
     let (Some(node), Some(before)) = (new.downcast_ref::<Node>(), old.downcast_ref::<Node>()) else { return Ok(()) };
     let refuse = |why: &str| Err(status::forbidden(new.kind(), &new.metadata().name, why));
-    if node.spec.clone().unwrap_or_default() != before.spec.clone().unwrap_or_default() {
+    let mut spec = node.spec.clone().unwrap_or_default();
+    // It may disable more of its devices, which it could withhold anyway, but enable none.
+    spec.disabled_devices.truncate(api::devices::disabled(before).len());
+    if spec != before.spec.clone().unwrap_or_default() {
         return refuse("an agent may not change the spec of its node");
     }
     let (meta, was) = (new.metadata(), old.metadata());
@@ -123,6 +126,13 @@ mod tests {
         );
         let open = Node { spec: Some(NodeSpec { unschedulable: true, ..NodeSpec::default() }), ..node(&[]) };
         assert_eq!(code(&node(&[]), &open), Some(403));
+        let mut planned = node(&[]);
+        api::maintenance::cordon(&mut planned, None, Some(Default::default()));
+        assert_eq!(code(&node(&[]), &planned), Some(403), "cancelling a planned cordon");
+        let without = |device: &str| Node { spec: Some(NodeSpec { disabled_devices: vec![device.into()], ..NodeSpec::default() }), ..node(&[]) };
+        assert_eq!(code(&without("a/b=0"), &node(&[])), None);
+        assert_eq!(code(&node(&[]), &without("a/b=0")), Some(403), "enabling a device");
+        assert_eq!(code(&without("a/b=1"), &without("a/b=0")), Some(403));
         assert_eq!(require_created(&agent, &labelled).expect_err("a pool").code(), 403);
         assert!(require_changed(&Identity::internal(), &node(&[("pool", "b")]), &labelled).is_ok());
         let event = |length| Event { message: "x".repeat(length), ..Event::default() };

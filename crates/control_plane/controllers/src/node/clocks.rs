@@ -31,8 +31,8 @@ pub struct Clocks {
     since: Moment,
     /// When it was last known to run.
     awake: Moment,
-    /// When most nodes were last seen silent.
-    frozen: Moment,
+    /// When eviction from each node was last seen paused.
+    frozen: HashMap<String, Moment>,
 }
 
 impl Clocks {
@@ -80,6 +80,7 @@ impl Clocks {
 
     pub fn forget(&mut self, node: &str) {
         self.registered.remove(node);
+        self.frozen.remove(node);
         if let Some(heard) = self.heard.remove(node) {
             self.responsive.remove(&(heard, node.to_owned()));
         }
@@ -112,14 +113,14 @@ impl Clocks {
         self.absent.remove(node);
     }
 
-    /// Notes that most nodes are silent, which is hardly their fault.
-    pub fn freeze(&mut self, now: Moment) {
-        self.frozen = now;
+    /// Notes that eviction from the node is paused.
+    pub fn freeze(&mut self, node: &str, now: Moment) {
+        self.frozen.insert(node.to_owned(), now);
     }
 
     /// For how long that has not been so.
-    pub fn trusted_for(&self, now: Moment) -> Duration {
-        now.saturating_sub(self.frozen)
+    pub fn trusted_for(&self, node: &str, now: Moment) -> Duration {
+        now.saturating_sub(self.frozen.get(node).copied().unwrap_or_default())
     }
 }
 

@@ -6,16 +6,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::condition;
 use api::meta::{Object, object_reference};
 use api::proto::core_v1::{Node, NodeCondition, Taint};
 use api::proto::meta_v1::ObjectMeta;
 use api::silence::UNREACHABLE;
 use api::taint::{NO_EXECUTE, NO_SCHEDULE, UNSCHEDULABLE};
 use api::time;
+use api::{condition, maintenance};
 use chrono::{DateTime, Utc};
 
-use super::eviction;
+use super::{eviction, mass_loss};
 use crate::cache::pod_view::PodView;
 use crate::runtime::plan::{EventDraft, Plan, Write};
 
@@ -25,7 +25,8 @@ pub const NOT_READY: &str = "node.kubernetes.io/not-ready";
 const VOUCHED: [&str; 4] = ["Ready", "MemoryPressure", "DiskPressure", "PIDPressure"];
 
 /// What a node says that it lacks, and the taint that keeps further Pods away.
-const PRESSURES: [(&str, &str); 4] = [
+const PRESSURES: [(&str, &str); 5] = [
+    (api::node_health::UNHEALTHY, api::node_health::TAINT),
     (api::network::UNAVAILABLE, api::network::UNAVAILABLE_TAINT),
     ("MemoryPressure", "node.kubernetes.io/memory-pressure"),
     ("DiskPressure", "node.kubernetes.io/disk-pressure"),
@@ -39,6 +40,8 @@ pub struct Snapshot {
     pub node: Option<Arc<Node>>,
     /// The Pods on it; where none has to go, only those whose deletion is unfinished.
     pub pods: Vec<Arc<PodView>>,
+    /// Whether any is unfinished, including those that `pods` omits because a write to them was rejected.
+    pub has_pods: bool,
     /// Its Lease (namespace, name, uid, resourceVersion) as it was when `silent_for` was last set back.
     pub lease: Option<ObjectMeta>,
     /// For how long this process has seen no sign of life, and could have seen one. Of a node that isn't registered: for how long
@@ -46,7 +49,7 @@ pub struct Snapshot {
     pub silent_for: Duration,
     /// After so long it counts as unreachable.
     pub grace: Duration,
-    /// Most nodes are silent.
+    /// Eviction from it is paused.
     pub frozen: bool,
     /// For how long that has not been so.
     pub trusted_for: Duration,
@@ -69,12 +72,16 @@ pub fn decide(snapshot: &Snapshot) -> Plan {
     {
         return plan;
     }
-    if let Some(plan) = taint(node, snapshot.now) {
+    if let Some(plan) = taint(node, snapshot.now).or_else(|| mass_loss::report(node, snapshot)) {
         return plan;
     }
     let mut plan = eviction::finish_deletions(eviction::of_node(node, snapshot), snapshot);
     if !snapshot.is_silent() {
         plan.look_again(snapshot.grace - snapshot.silent_for);
+    }
+    if let Some(start) = maintenance::cordon_start(node) {
+        // The wall clock may jump meanwhile.
+        plan.look_again((start - snapshot.now).to_std().unwrap_or_default().min(snapshot.grace));
     }
     plan
 }
@@ -125,7 +132,7 @@ fn doubt(node: &Node, now: DateTime<Utc>) -> Option<Plan> {
     })
 }
 
-/// Makes the taints that the node's conditions and its cordon call for; `None`: they are as they should be.
+/// Starts a planned cordon, and sets the taints for the node's conditions and cordon. `None` if nothing changes.
 fn taint(node: &Node, now: DateTime<Utc>) -> Option<Plan> {
     let conditions = node.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
     let trouble = match condition::find(conditions, "Ready").map(|ready| ready.status.as_str()) {
@@ -134,7 +141,8 @@ fn taint(node: &Node, now: DateTime<Utc>) -> Option<Plan> {
         // A node that has just been registered says nothing yet, and offers nothing.
         _ => None,
     };
-    let cordoned = node.spec.as_ref().is_some_and(|spec| spec.unschedulable);
+    let cordon_starts = maintenance::cordon_start(node).is_some_and(|start| start <= now);
+    let cordoned = cordon_starts || maintenance::is_cordoned(node);
     let short = PRESSURES.iter().filter(|(kind, _)| condition::is_true(conditions, kind));
     let wanted = trouble
         .into_iter()
@@ -148,10 +156,11 @@ fn taint(node: &Node, now: DateTime<Utc>) -> Option<Plan> {
     };
     let is = |taint: &Taint, (key, effect): (&str, &str)| taint.key == key && taint.effect == effect;
     let mut tainted = node.clone();
+    let mut changed = cordon_starts && maintenance::cordon(&mut tainted, None, None);
     let taints = &mut tainted.spec.get_or_insert_default().taints;
     let before = taints.len();
     taints.retain(|taint| !managed(taint) || wanted.iter().any(|wanted| is(taint, *wanted)));
-    let mut changed = taints.len() != before;
+    changed |= taints.len() != before;
     for (key, effect) in wanted {
         if !taints.iter().any(|taint| is(taint, (key, effect))) {
             taints.push(Taint {

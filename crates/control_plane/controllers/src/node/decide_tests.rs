@@ -3,16 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::condition;
 use api::kind::Kind;
 use api::proto::coordination_v1::Lease;
 use api::proto::core_v1::{Node, NodeCondition, NodeSpec, NodeStatus, Pod, PodSpec, Taint, Toleration};
 use api::proto::meta_v1::ObjectMeta;
 use api::proto::raftsman_v1::{object, write::Op};
 use api::time;
+use api::{condition, maintenance};
 use chrono::{DateTime, TimeDelta, Utc};
 
 use super::decide::most_are_silent;
+use super::mass_loss::Losses;
 use super::{Snapshot, decide, is_sign_of_life};
 use crate::cache::pod_view::PodView;
 use crate::runtime::plan::{Plan, Precondition};
@@ -61,6 +62,7 @@ fn snapshot(node: Option<Node>, silent: u64, pods: Vec<PodView>) -> Snapshot {
     Snapshot {
         name: "n1".into(),
         node: node.map(Arc::new),
+        has_pods: pods.iter().any(|pod| !pod.is_terminal()),
         pods: pods.into_iter().map(Arc::new).collect(),
         lease: Some(ObjectMeta { name: "n1".into(), resource_version: "7".into(), ..Default::default() }),
         silent_for: after(silent),
@@ -209,7 +211,10 @@ fn the_taints_age_decides_nothing() {
 #[test]
 fn while_most_nodes_are_silent_nothing_is_concluded() {
     let frozen = Snapshot { frozen: true, ..lost(100_000, vec![pod("hasty", Some(0))]) };
+    let frozen = Snapshot { node: Some(written_node(&decide(&frozen))), ..frozen };
+    assert!(maintenance::eviction_pause(frozen.node.as_ref().unwrap()).is_some());
     assert_eq!(written(&decide(&frozen)), ["again in 5 s"]);
+    assert_eq!(maintenance::eviction_pause(&written_node(&decide(&Snapshot { frozen: false, ..frozen }))), None);
     // And afterwards every clock begins anew.
     let thawed = Snapshot { trusted_for: after(30), ..lost(100_000, vec![pod("hasty", Some(0))]) };
     assert_eq!(written(&decide(&thawed)), ["again in 80 s"]);
@@ -294,4 +299,66 @@ fn a_toleration_that_no_clock_can_hold_is_for_ever() {
         let tainted = Taint { key: key.into(), effect: "NoExecute".into(), ..Default::default() };
         assert!(super::eviction::leaves_at(&pod, &tainted, at(0)) > Some(at(1 << 40)));
     }
+}
+
+fn written_node(plan: &Plan) -> Arc<Node> {
+    let [write] = &plan.writes[..] else { panic!("{:?}", written(plan)) };
+    let (Op::Update(wrapped) | Op::UpdateStatus(wrapped)) = write.op() else { panic!("not an update") };
+    let Some(object::Object::Node(node)) = &wrapped.object else { panic!("not a Node") };
+    Arc::new(Node::clone(node))
+}
+
+#[test]
+fn a_planned_cordon_becomes_an_ordinary_one() {
+    let mut planned = node("True", &[]);
+    maintenance::cordon(&mut planned, Some("disks"), Some(at(7)));
+    let before = snapshot(Some(planned), 1, vec![]);
+    assert_eq!(written(&decide(&before)), ["again in 7 s"]);
+    let plan = decide(&Snapshot { now: at(7), ..before });
+    assert_eq!(written(&plan)[0], "taints node.kubernetes.io/unschedulable:NoSchedule");
+    assert_eq!(maintenance::describe_cordon(&written_node(&plan)).unwrap(), "cordoned: disks");
+}
+
+#[test]
+fn a_temporary_node_expires_only_when_that_is_safe() {
+    let temporary = |silent, pods| {
+        let mut lost = lost(silent, pods);
+        Arc::make_mut(lost.node.as_mut().unwrap()).status.as_mut().unwrap().expire_after_seconds = 60;
+        lost
+    };
+    let expires = |snapshot: &Snapshot| written(&decide(snapshot)).contains(&"delete n1".to_owned());
+    let mut due = temporary(60, vec![]);
+    assert!(expires(&due) && !expires(&temporary(59, vec![])) && !expires(&lost(100_000, vec![])));
+    assert_eq!(decide(&due).preconditions, [Precondition::seen(Lease::INFO, due.lease.as_ref().unwrap())]);
+    assert!(!expires(&temporary(400, vec![pod("fencing", Some(300))])));
+    assert!(!expires(&temporary(100_000, vec![pod("forever", None)])));
+    assert!(!expires(&Snapshot { trusted_for: after(59), ..temporary(900, vec![]) }));
+    let paused = Snapshot { frozen: true, ..temporary(900, vec![]) };
+    assert!(!expires(&Snapshot { node: Some(written_node(&decide(&paused))), ..paused }));
+    maintenance::cordon(Arc::make_mut(due.node.as_mut().unwrap()), None, Some(at(9)));
+    assert!(!expires(&due), "its agent would return without the cordon");
+}
+
+#[test]
+fn only_nodes_that_were_lost_together_pause_eviction() {
+    // The number of paused nodes after an hour, given the times of the losses.
+    let paused = |times: &[i64], all, expiry| {
+        let nodes = Vec::from_iter(times.iter().map(|second| {
+            let mut lost = node("Unknown", &[]);
+            let status = lost.status.as_mut().unwrap();
+            status.conditions[0].last_transition_time = Some(time::to_time(at(*second)));
+            status.expire_after_seconds = expiry;
+            lost
+        }));
+        let mut losses = Losses::default();
+        nodes.iter().for_each(|node| losses.update(None, Some(node)));
+        nodes.iter().for_each(|node| losses.update(Some(node), Some(node)));
+        nodes.iter().filter(|node| losses.pauses(node, after(3600), (times.len(), all))).count()
+    };
+    assert_eq!(paused(&[0, 0, 301], 5, 0), 0);
+    assert_eq!(paused(&[0, 0, 300], 5, 0), 3);
+    assert_eq!(paused(&[0, 1, 2, 9000], 5, 0), 3, "a later loss neither ends the pause nor joins it");
+    assert_eq!(paused(&[0, 1000, 2000, 9000, 9001, 9002], 8, 0), 3, "dead nodes do not dilute a partition");
+    assert_eq!(paused(&[0, 1, 2], 5, 60), 0, "temporary nodes");
+    assert_eq!(paused(&[0, 9000], 2, 60), 2, "no node is reachable");
 }

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use api::condition;
 use api::kind::Kind;
-use api::meta::Object;
+use api::maintenance;
+use api::meta::{Object, object_reference};
 use api::proto::coordination_v1::Lease;
 use api::proto::core_v1::{Node, Pod, PodCondition, PodStatus, Taint};
-use api::proto::meta_v1::{DeleteOptions, ObjectMeta};
+use api::proto::meta_v1::{DeleteOptions, ObjectMeta, Preconditions};
 use api::silence::{self, NODE_LOST, Stay, UNREACHABLE, stay};
 use api::taint::NO_EXECUTE;
 use api::time;
@@ -23,8 +24,8 @@ use crate::runtime::plan::{EventDraft, Plan, Precondition, Write};
 const TIME_SCALE: &str = "raftsman.io/simulate-time-scale";
 /// Pods that are dealt with in one group.
 const EVICTIONS_MAX: usize = 60;
-/// While most nodes are silent no Pod is given up; so soon we look again.
-const FROZEN_LOOK: Duration = Duration::from_secs(5);
+/// How often a lost node is checked for the start or end of a pause, which depends on other nodes.
+pub const FROZEN_LOOK: Duration = Duration::from_secs(5);
 
 /// Whether any Pod may have to leave this node.
 pub fn evicts(node: &Node) -> bool {
@@ -55,15 +56,36 @@ pub fn of_node(node: &Node, snapshot: &Snapshot) -> Plan {
     let mut plan = give_up(snapshot, &disruption, lost_for, |pod| {
         silence::lost_after(&pod.tolerations, grace).map(|after| grace + (after - grace) / scale)
     });
+    // Its Pods are given up first, so that expiry never shortens their fencing.
+    if !snapshot.has_pods && expiry(node).is_some_and(|after| lost_for >= after / scale) {
+        plan = expire(node);
+    }
     if !plan.writes.is_empty() {
         plan.preconditions.push(unrenewed(snapshot));
     }
     plan
 }
 
+/// After how long without a renewal the Node is deleted. A cordoned one stays, or its agent could register again without the cordon.
+pub fn expiry(node: &Node) -> Option<Duration> {
+    maintenance::expires_after(node).filter(|_| maintenance::describe_cordon(node).is_none() && !node.is_deleting())
+}
+
+fn expire(node: &Node) -> Plan {
+    let seen =
+        Preconditions { uid: Some(node.uid().into()), resource_version: Some(node.meta().resource_version.clone()) };
+    let options = DeleteOptions { preconditions: Some(seen), ..Default::default() };
+    let message = format!("Deleted the temporary node {}, which was unreachable", node.name());
+    Plan {
+        writes: vec![Write::delete(Node::INFO, "", node.name(), options)],
+        events: vec![EventDraft::normal(object_reference(node), "NodeExpired", message)],
+        ..Plan::nothing("the temporary node has expired")
+    }
+}
+
 /// By how much the wait after the node's grace period is shortened. That wait lets a node kill its containers first, so only a
 /// simulated node, which has none, may shorten it.
-fn time_scale(node: &Node) -> u32 {
+pub fn time_scale(node: &Node) -> u32 {
     let info = node.status.as_ref().and_then(|status| status.node_info.as_ref());
     let is_simulated = info.is_some_and(|info| info.container_runtime_version.starts_with("simulated://"));
     let scale = node.annotation(TIME_SCALE).filter(|_| is_simulated).and_then(|text| text.parse().ok());

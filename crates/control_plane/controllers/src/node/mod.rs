@@ -9,13 +9,14 @@
 //! ```
 //!
 //! Silence is counted from when this process saw the last renewal, by its own clock and never by the node's. If it could have
-//! missed a renewal, it begins to count anew. The store fails the Pods only if it knows of no later renewal either. While most
-//! nodes look lost, it is hardly their fault, and no Pod is failed. A node that answers, but is tainted `NoExecute`, ends its
+//! missed a renewal, it begins to count anew. The store fails the Pods only if it knows of no later renewal either. If most
+//! nodes were lost together, none of their Pods is failed (`mass_loss`). A node that answers, but is tainted `NoExecute`, ends its
 //! Pods itself: they are deleted as a user would delete them.
 
 mod clocks;
 mod decide;
 mod eviction;
+mod mass_loss;
 
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
@@ -36,6 +37,7 @@ use crate::runtime::rejected::Rejected;
 
 use clocks::{Clocks, Moment};
 pub use decide::{Snapshot, decide};
+use mass_loss::Losses;
 
 /// How long a node may be silent before it counts as unreachable, unless the user says otherwise; an agent renews its Lease
 /// every 10 s.
@@ -44,6 +46,7 @@ pub const GRACE: Duration = Duration::from_secs(50);
 pub struct Nodes {
     informers: Arc<Informers>,
     clocks: Arc<Mutex<Clocks>>,
+    losses: Arc<Mutex<Losses>>,
     grace: Duration,
 }
 
@@ -54,7 +57,10 @@ impl Nodes {
         let clocks = Arc::new(Mutex::new(Clocks::default()));
         stay_awake(&clocks);
         let (wake, heard) = (queue.clone(), clocks.clone());
+        let losses = Arc::new(Mutex::new(Losses::default()));
+        let lost = losses.clone();
         informers.nodes.on_change(move |delta| {
+            lost.lock().update(delta.old.as_deref(), delta.new.as_deref());
             let mut clocks = heard.lock();
             match &delta.new {
                 None => clocks.forget(&delta.key),
@@ -94,13 +100,7 @@ impl Nodes {
                 queue.add(&*pod.node);
             }
         });
-        Self { informers: Arc::clone(informers), clocks, grace }
-    }
-
-    /// Whether most nodes are silent; asked only where one is.
-    fn is_frozen(&self, clocks: &mut Clocks, now: Moment) -> bool {
-        let (silent, all) = clocks.count_silent(self.grace, now);
-        decide::most_are_silent(silent, all)
+        Self { informers: Arc::clone(informers), clocks, losses, grace }
     }
 }
 
@@ -120,16 +120,27 @@ impl Controller for Nodes {
         if node.is_some() || pods.is_empty() {
             clocks.not_absent(key);
         }
-        let frozen = node.is_some() && !pods.is_empty() && silent_for >= self.grace && self.is_frozen(&mut clocks, at);
+        let has_pods = pods.iter().any(|pod| !pod.is_terminal());
+        // Only then is there anything to pause.
+        let lost =
+            node.as_deref().filter(|node| silent_for >= self.grace && (has_pods || eviction::expiry(node).is_some()));
+        let frozen =
+            lost.is_some_and(|node| self.losses.lock().pauses(node, silent_for, clocks.count_silent(self.grace, at)));
+        let may_pause = lost.is_some();
         if frozen {
-            clocks.freeze(at);
+            clocks.freeze(key, at);
         }
         // Not the informer's Lease: that may be newer than the renewal from which the silence is counted.
-        let (lease, trusted_for) = (clocks.lease_of(key), clocks.trusted_for(at));
+        let (lease, trusted_for) = (clocks.lease_of(key), clocks.trusted_for(key, at));
         drop(clocks);
         pods.retain(|pod| rejected.allows(pod));
         let (name, grace) = (key.to_owned(), self.grace);
-        decide(&Snapshot { name, node, pods, lease, silent_for, grace, frozen, trusted_for, now })
+        let mut plan =
+            decide(&Snapshot { name, node, pods, has_pods, lease, silent_for, grace, frozen, trusted_for, now });
+        if may_pause {
+            plan.look_again(eviction::FROZEN_LOOK);
+        }
+        plan
     }
 
     fn took_over(&self) {

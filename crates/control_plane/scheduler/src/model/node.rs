@@ -20,6 +20,8 @@ pub struct Offer {
     pub labels: BTreeMap<String, String>,
     pub taints: Vec<Taint>,
     pub unschedulable: bool,
+    /// When a planned cordon starts.
+    pub cordon_start: Option<DateTime<Utc>>,
     /// Its condition `Ready` is false or unknown, so its Pods may not stop when they are deleted.
     pub is_unready: bool,
     pub allocatable: Resources,
@@ -41,8 +43,10 @@ impl Offer {
         let features = status.map(|status| status.declared_features.clone()).unwrap_or_default();
         Self {
             labels: node.metadata.as_ref().map(|metadata| metadata.labels.clone()).unwrap_or_default(),
-            taints: spec.taints,
+            // Not waiting for the node controller keeps Pods off a node that registers as unhealthy.
+            taints: spec.taints.into_iter().chain(api::node_health::problem(node).map(|_| api::node_health::taint())).collect(),
             unschedulable: spec.unschedulable,
+            cordon_start: api::maintenance::cordon_start(node),
             is_unready: status
                 .and_then(|it| api::condition::find(&it.conditions, "Ready"))
                 .is_some_and(|it| it.status != "True"),

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use api::cause::Diagnosis;
 use chrono::{DateTime, Utc};
+use queueing::Phase;
 
 use crate::model::pod::Uid;
 use crate::pass::gang_state::State;
@@ -12,7 +13,7 @@ use crate::placement::backfill::Applicant;
 use crate::placement::filter;
 use crate::placement::trial::Trial;
 use crate::state::cluster::{Cluster, NodeIndex};
-use crate::state::holds::{Hold, HoldKind};
+use crate::state::holds::Hold;
 use crate::state::pending::{Pending, QueueId, WaitingPod};
 
 /// The result of trying a gang.
@@ -56,13 +57,7 @@ impl<'a> Round<'a> {
     /// Holds room for a pending Pod against Pods of equal or lower preemption priority.
     pub fn nominate(&mut self, uid: &str, node: NodeIndex) {
         if let Some(pod) = self.pending.get(uid) {
-            self.hold(Hold {
-                pod: Arc::clone(&pod.seen),
-                node,
-                kind: HoldKind::Nomination,
-                rank: pod.rank,
-                start: None,
-            });
+            self.hold(Hold { pod: Arc::clone(&pod.seen), node, kind: Phase::Promised, rank: pod.rank, start: None });
         }
     }
 
@@ -93,7 +88,7 @@ impl<'a> Round<'a> {
             (applicant.requested, applicant.class) = (&queue.smallest, None);
             state.has_free(&queue.smallest)
         } else {
-            filter::with_room(&head.class, state).is_some()
+            filter::with_room(&head.class, state).is_some() && !filter::outlasts(head, state, self.now)
         };
         has_room.then(|| applicant.is_permitted(node, &self.trial))
     }

@@ -8,9 +8,11 @@ use std::fmt;
 
 use crate::model::class::Class;
 use crate::model::node::{Load, NodeState, Offer};
+use crate::model::pod::SeenPod;
 use crate::model::resources;
 use api::cause::{Cause, CauseType};
 use api::selector::node as affinity;
+use api::time::Instant;
 use api::{node_features, taint};
 
 /// Why a node was refused; sorted and counted over all nodes it becomes the FailedScheduling message.
@@ -39,6 +41,8 @@ impl fmt::Display for Reason {
 }
 
 const UNSCHEDULABLE: Reason = Reason::new(CauseType::Cordoned, "node(s) were unschedulable");
+pub const PLANNED_CORDON: Reason =
+    Reason::new(CauseType::Cordoned, "node(s) were unschedulable for Pods that may not end before a planned cordon");
 const UNTOLERATED: Reason = Reason::new(CauseType::UntoleratedTaint, "node(s) had untolerated taint(s)");
 const AFFINITY: Reason = Reason::new(CauseType::NodeSelector, "node(s) didn't match Pod's node affinity/selector");
 const FEATURES: Reason = Reason::new(CauseType::NodeFeature, "node(s) didn't match Pod's required features");
@@ -63,16 +67,25 @@ pub fn admits(class: &Class, name: &str, offer: &Offer) -> Result<(), Reason> {
 
 /// Why the node keeps the Pod away, if it does.
 pub fn repels(class: &Class, offer: &Offer) -> Option<Reason> {
-    let tolerates_cordon = || {
-        class
-            .tolerations
-            .iter()
-            .any(|toleration| taint::tolerates(toleration, taint::UNSCHEDULABLE, "", taint::NO_SCHEDULE))
-    };
-    if offer.unschedulable && !tolerates_cordon() {
+    if offer.unschedulable && !tolerates_cordon(class) {
         return Some(UNSCHEDULABLE);
     }
     taint::first_untolerated(&offer.taints, &class.tolerations).map(|_| UNTOLERATED)
+}
+
+fn tolerates_cordon(class: &Class) -> bool {
+    class
+        .tolerations
+        .iter()
+        .any(|toleration| taint::tolerates(toleration, taint::UNSCHEDULABLE, "", taint::NO_SCHEDULE))
+}
+
+/// Whether a planned cordon keeps the Pod off the node if it starts at `start`. Its end is the one that backfill assumes.
+pub fn outlasts(pod: &SeenPod, node: &NodeState, start: Instant) -> bool {
+    node.offer.as_ref().and_then(|offer| offer.cordon_start).is_some_and(|cordon| {
+        let limit = pod.lifetime.end(start).map(|end| end.max(start));
+        !api::maintenance::ends_in_time(limit, pod.grace, cordon) && !tolerates_cordon(&pod.class)
+    })
 }
 
 /// Whether the Pod asks for such a node.
@@ -122,7 +135,7 @@ pub fn reasons(class: &Class, node: &NodeState, offer: &Offer) -> Vec<Reason> {
 
 /// Whether the node admits the Pod once cordons and the taints for node conditions are gone.
 pub fn admits_when_healthy(class: &Class, name: &str, offer: &Offer) -> bool {
-    let mut lasting = offer.taints.iter().filter(|taint| !taint.key.starts_with("node.kubernetes.io/"));
+    let mut lasting = offer.taints.iter().filter(|taint| !taint.key.starts_with("node.kubernetes.io/") && taint.key != api::node_health::TAINT);
     lasting.all(|it| taint::first_untolerated(std::slice::from_ref(it), &class.tolerations).is_none())
         && is_wanted(class, name, offer)
         && node_features::missing(&class.node_features, &offer.features).is_none()

@@ -3,6 +3,7 @@
 //! A trial changes the real [`Cluster`] and keeps an undo log, so every filter sees the tentative state: resources, ports,
 //! inter-Pod affinity, topology spread, volumes and holds. Single Pods, gangs, reservations and preemption all use it.
 
+use std::cell::OnceCell;
 use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::ops::Deref;
@@ -14,6 +15,7 @@ use api::volumes::Binding;
 use chrono::{DateTime, Utc};
 
 use crate::model::pod::SeenPod;
+use crate::placement::avoided;
 use crate::placement::backfill::{Applicant, ClosedDomains};
 use crate::placement::diagnosis;
 use crate::placement::domains::Topology;
@@ -155,12 +157,18 @@ impl<'a> Trial<'a> {
         !self.fitting(pod, &[node]).is_empty()
     }
 
+    /// Whether these Pods end before planned cordons, if they start together once the removed Pods have stopped.
+    pub fn end_in_time<'p>(&self, mut pods: impl Iterator<Item = (&'p WaitingPod, NodeIndex)>) -> bool {
+        let start = vacated_at(&self.steps, self, self.now);
+        pods.all(|(pod, node)| !filter::outlasts(pod, self.node(node), start))
+    }
+
     /// Those of the nodes on which the Pod fits.
     pub fn fitting(&mut self, pod: &WaitingPod, nodes: &[NodeIndex]) -> Vec<NodeIndex> {
         let has_room = |node: &NodeIndex| filter::with_room(&pod.class, self.cluster.node(*node)).is_some();
         let mut nodes: Vec<NodeIndex> = nodes.iter().copied().filter(has_room).collect();
         if !nodes.is_empty() {
-            let constraints = Constraints::of(pod, self.cluster, &mut self.topology, self.now);
+            let constraints = Constraints::of(pod, self.cluster, &mut self.topology, self.now, &self.steps);
             nodes.retain(|node| constraints.as_ref().is_ok_and(|it| it.objection(*node).is_none()));
         }
         nodes
@@ -185,7 +193,7 @@ impl<'a> Trial<'a> {
             return None;
         }
         let ranking = self.rankings.get_mut(&pod.class.needs_id())?;
-        Constraints::of(pod, self.cluster, &mut self.topology, self.now).ok()?.best(ranking)
+        Constraints::of(pod, self.cluster, &mut self.topology, self.now, &self.steps).ok()?.best(ranking)
     }
 
     /// As [`Trial::find`], among some nodes.
@@ -198,7 +206,7 @@ impl<'a> Trial<'a> {
         }
         let mut ranking = Ranking::among(&pod.class, self.cluster, nodes.iter().copied());
         ranking.best(self.cluster)?;
-        Constraints::of(pod, self.cluster, &mut self.topology, self.now).ok()?.best(&mut ranking)
+        Constraints::of(pod, self.cluster, &mut self.topology, self.now, &self.steps).ok()?.best(&mut ranking)
     }
 
     /// See [`VolumeNeeds::describe`].
@@ -216,7 +224,7 @@ impl<'a> Trial<'a> {
         if !self.has_room(pod) {
             return diagnosis::explain(&pod.class, self.cluster, |_| None);
         }
-        let constraints = Constraints::of(pod, self.cluster, &mut self.topology, self.now).ok()?;
+        let constraints = Constraints::of(pod, self.cluster, &mut self.topology, self.now, &self.steps).ok()?;
         diagnosis::explain(&pod.class, self.cluster, |node| constraints.objection(node))
     }
 }
@@ -235,11 +243,25 @@ impl Drop for Trial<'_> {
     }
 }
 
+/// When the Pods that a trial has removed will have stopped, if they are preempted now.
+fn vacated_at(steps: &[Step], cluster: &Cluster, now: DateTime<Utc>) -> DateTime<Utc> {
+    let removed =
+        steps.iter().filter_map(|step| if let Step::Removed(placed) = step { Some(&placed.pod) } else { None });
+    let victims = removed.filter(|pod| pod.role().is_none() && !cluster.is_placed(&pod.uid));
+    victims.map(|pod| pod.deletion.unwrap_or_else(|| api::time::later(now, pod.grace))).fold(now, Ord::max)
+}
+
 /// What restricts a Pod among the nodes that have room for it.
 struct Constraints<'a> {
     cluster: &'a Cluster,
     volumes: VolumeNeeds<'a>,
+    avoided: Vec<NodeIndex>,
     applicant: Applicant<'a>,
+    pod: &'a SeenPod,
+    now: DateTime<Utc>,
+    steps: &'a [Step],
+    /// See [`vacated_at`]. Only planned cordons need it.
+    start: OnceCell<DateTime<Utc>>,
     /// `None` if no inter-Pod rule affects the Pod.
     rules: Option<(Surroundings, ClosedDomains<'a>)>,
 }
@@ -250,6 +272,7 @@ impl<'a> Constraints<'a> {
         cluster: &'a Cluster,
         topology: &mut Topology,
         now: DateTime<Utc>,
+        steps: &'a [Step],
     ) -> Result<Self, Blocked> {
         let volumes = VolumeNeeds::of(&pod.class.claims, cluster)?;
         let applicant = Applicant::of(pod, now);
@@ -259,18 +282,33 @@ impl<'a> Constraints<'a> {
                 ClosedDomains::of(pod, &applicant, cluster),
             )
         });
-        Ok(Self { cluster, volumes, applicant, rules })
+        Ok(Self {
+            cluster,
+            avoided: avoided::nodes(pod, &volumes, cluster, now),
+            volumes,
+            applicant,
+            pod,
+            now,
+            steps,
+            start: OnceCell::new(),
+            rules,
+        })
     }
 
     fn objection(&self, index: NodeIndex) -> Option<Reason> {
         let node = self.cluster.node(index);
         let offer = node.offer.as_ref()?;
+        let start = || *self.start.get_or_init(|| vacated_at(self.steps, self.cluster, self.now));
+        if offer.cordon_start.is_some() && filter::outlasts(self.pod, node, start()) {
+            return Some(filter::PLANNED_CORDON);
+        }
         let is_held = || {
             self.rules.as_ref().is_some_and(|(_, closed)| closed.contains(offer))
                 || !self.applicant.is_permitted(index, self.cluster)
         };
         self.volumes
             .objection(index, &node.name, offer)
+            .or_else(|| self.avoided.contains(&index).then_some(avoided::REASON))
             .or_else(|| self.rules.as_ref()?.0.objection(index))
             .or_else(|| is_held().then_some(Reason::new(CauseType::ReservedForOthers, RESERVED_FOR_OTHERS)))
     }

@@ -74,7 +74,7 @@ impl WaitingPod {
 
     /// Whether more than a node's own state decides if it fits there.
     pub fn has_relations(&self) -> bool {
-        self.is_ruled() || !self.class.claims.is_empty()
+        self.is_ruled() || !self.class.claims.is_empty() || self.class.excludes_nodes()
     }
 
     fn queue_key(&self) -> Key {
@@ -85,6 +85,7 @@ impl WaitingPod {
             class: self.class.id,
             concerns: Arc::clone(&self.concerns),
             lifetime: self.lifetime,
+            grace: self.grace,
             priority: (self.priority, self.preemption_priority, self.may_preempt),
         }
     }
@@ -100,6 +101,7 @@ enum Key {
         class: usize,
         concerns: Concerns,
         lifetime: Lifetime,
+        grace: i64,
         priority: (i32, i32, bool),
     },
     Owner(Arc<str>),
