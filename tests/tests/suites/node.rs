@@ -166,6 +166,10 @@ fn a_faulty_gpu_is_avoided_disabled_and_missed() {
     let has = |name: &str, phase: &str, gpu: &str| {
         assert_eq!(client.wait_for_pod(name, phase)["status"]["devices"], json!([gpu]))
     };
+    let run = "job run --detach --name retried --image any --retries 1 --gpus 1 --gpu-resource a.com/gpu -- sh -c";
+    client.raftsman(&Vec::from_iter(run.split(' ').chain(["[ $GPU = 1 ]"]))).ok();
+    client.wait_for_job("retried", "Complete", seconds(60));
+    assert!(client.raftsman(&["job", "why", "retried"]).stdout.contains("on node n1 (device a.com/gpu=0)"));
     start("first");
     has("first", "Running", "a.com/gpu=1");
     start("second");
@@ -176,7 +180,7 @@ fn a_faulty_gpu_is_avoided_disabled_and_missed() {
 
     assert!(client.raftsman(&["node", "disable-gpu", "n1", "7"]).fails(1).contains("a.com/gpu=0, a.com/gpu=1"));
     assert_eq!(client.raftsman(&["node", "disable-gpu", "n1", "1"]).ok().trim(), "node/n1 a.com/gpu=1 disabled");
-    wait_for_listing(&client, "1 1/2 - disabled: a.com/gpu=1");
+    wait_for_listing(&client, "1 1/2 1/3 disabled: a.com/gpu=1");
     start("third");
     ["second", "third"].iter().for_each(|name| fs::write(at(name), "").unwrap());
     has("second", "Succeeded", "a.com/gpu=1");
@@ -187,7 +191,7 @@ fn a_faulty_gpu_is_avoided_disabled_and_missed() {
 
     describe(&["1"]);
     client.raftsman(&["node", "enable-gpu", "n1", "a.com/gpu=1"]).ok();
-    wait_for_listing(&client, "0 0/1 - missing: a.com/gpu=0");
+    wait_for_listing(&client, "0 0/1 1/5 missing: a.com/gpu=0");
     client.wait_for_events("", seconds(30), "DeviceMissing");
 }
 
