@@ -147,6 +147,8 @@ impl Engine {
     fn unload(&mut self, name: &Name) -> Vec<(Id, Holder)> {
         self.queues[name].locals.clone().iter().for_each(|key| self.withdraw_classes(key));
         self.leave_line(name);
+        // Their flavors are indices into the old layout. The next round books them again.
+        self.kept.take_if(crate::Phase::Vacated, |_, kept| kept.room.fit.queue == *name);
         let ids: Vec<Id> = self.queues[name].holders.iter().map(|(_, id)| id.clone()).collect();
         ids.into_iter().filter_map(|id| self.unlink(&id).map(|holder| (id, holder))).collect()
     }
@@ -234,7 +236,7 @@ impl Engine {
     /// Takes the waiting workloads of a LocalQueue out of its ClusterQueue.
     fn withdraw_classes(&mut self, key: &Name) {
         if let Some(spec) = self.local_mut(key).spec.clone() {
-            self.set_reserver(&spec.cluster_queue, None);
+            self.clear_reserver(&spec.cluster_queue);
             let promised = self.promised(&spec.cluster_queue);
             let own = promised.filter(|id| self.waiting[*id].shape.local_queue == *key);
             own.cloned().collect::<Vec<Id>>().iter().for_each(|id| self.requeue(id));

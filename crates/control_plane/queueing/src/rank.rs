@@ -126,7 +126,7 @@ impl Engine {
             Service { share: borrowed / weight(queue), total, at: now, is_waiting: !queue.heads.is_empty() };
         let Some(((order, _), fit)) = heads(queue, pool, now).next().map(|(place, fit)| (place.clone(), fit.clone()))
         else {
-            queue.reservation.end();
+            queue.reservation = None;
             queue.node_waits.clear();
             self.awaiting_nodes.remove(name);
             return;

@@ -10,7 +10,9 @@ use crate::candidates::{DUE_SECONDS, Occupants};
 use crate::fit::{Fit, Flavoring};
 use crate::nodes::{Ask, Nodes, Placement};
 use crate::rank::{self, Head};
-use crate::room::{Hold, Rooms};
+use crate::amount::Totals;
+use crate::kept::{Kept, Phase};
+use crate::room::Rooms;
 use crate::state::{Engine, Queue};
 use crate::victims::{Effort, Preemption, Preemptor};
 use crate::workload::Id;
@@ -76,7 +78,7 @@ pub(crate) struct Search<'a> {
     pub engine: &'a Engine,
     pub queue: &'a Queue,
     pub rooms: &'a Rooms,
-    pub hold: Option<&'a Hold>,
+    pub hold: Option<&'a Kept<Totals>>,
     pub nodes: &'a mut dyn Nodes,
     pub findings: &'a mut Findings,
     /// Other queues or users are waiting too.
@@ -111,7 +113,8 @@ impl Search<'_> {
         let has_quota = |fit: &Fit| fit.is_within(|index| rooms.for_limit(fit.time_limit)[index].all);
         for (_, head) in heads.by_ref().take(PREEMPTORS_MAX).filter(|(_, it)| queue.spec.preempts() || has_quota(it.1))
         {
-            match self.attempt(head, true, false) {
+            // An earlier leader may have preempted for its PriorityClass, without storing the promise.
+            match self.attempt(head, true, !self.engine.has_decided && head.1.shape.preempts_below > Some(0)) {
                 Ok(start) => return Some(start),
                 Err(blocked) => self.findings.blocked.push(blocked),
             }
@@ -226,7 +229,7 @@ impl Search<'_> {
             }
             if self.engine.crowds_preemptor(ask, most, self.nodes) {
                 self.findings.lacks_victims = true;
-                self.findings.effort.retry_by(self.engine.starting.values().min().copied());
+                self.findings.effort.retry_by(self.engine.kept[Phase::Granted].values().filter_map(|it| it.start).min());
                 self.findings.effort.retry_by(self.engine.namespace_retry_at(ask));
                 continue;
             }
@@ -245,7 +248,7 @@ impl Search<'_> {
         (ask, flavors): &(Ask, Flavoring),
         (least, most): (i32, i32),
     ) -> Option<Preemption> {
-        let (engine, now, reserved) = (self.engine, self.now, self.hold.map(|hold| &hold.totals));
+        let (engine, now, reserved) = (self.engine, self.now, self.hold.map(|hold| &hold.room));
         let free = fit.most(flavors, |index| self.rooms.free[index].all);
         // Evicting does not help if the quota is free and only a reservation is in the way.
         if free >= least && fit.most(flavors, |index| self.rooms.for_limit(fit.time_limit)[index].all) < least {
@@ -290,22 +293,6 @@ impl Engine {
     pub(crate) fn ask(&self, id: &Id, fit: &Fit, flavors: &[usize], nodes: &dyn Nodes, now: Instant) -> Ask {
         let (queue, waiting) = (&self.queues[&fit.queue], &self.waiting[id]);
         let pool = &self.pools[&queue.pool];
-        let rival = |other: Id| {
-            let (other_queue, reserver) = self.reserver(&other).filter(|(it, _)| it.pool == queue.pool)?;
-            let size = |fit: &Fit| rank::fraction(fit.least.iter().map(|(resource, amount)| (resource, *amount)), pool);
-            let may_take = if !std::ptr::eq(other_queue, queue) {
-                // Small Jobs of a queue that is only just ahead in line would keep a large Job from ever getting its nodes.
-                let deserves = 2.0 * size(fit) > size(&reserver.fit)
-                    || 2.0 * rank::share(queue, pool, now) < rank::share(other_queue, pool, now);
-                !other_queue.owns(&reserver.fit, &reserver.flavors)
-                    && (queue.owns(fit, flavors) || (other_queue.rank.is_some() && deserves))
-            } else if queue.users.len() > 1 {
-                rank::heads(queue, pool, now).next().is_some_and(|((_, first), _)| first == id)
-            } else {
-                waiting.order < self.waiting[&other].order
-            };
-            Some((other, may_take))
-        };
         let spec = |index: &usize| self.flavors.get(&queue.layout.quotas[*index].0.flavor).cloned();
         Ask {
             id: id.clone(),
@@ -314,7 +301,7 @@ impl Engine {
             time_limit: fit.time_limit,
             since: pool.lacks_nodes_since.map_or(now, |since| since.max(waiting.since)),
             preferred: Vec::new(),
-            rivals: nodes.reservers().into_iter().filter_map(rival).collect(),
+            rivals: self.rivals(id, (fit, flavors), nodes),
         }
     }
 }

@@ -11,6 +11,7 @@ use super::rules::{Choice, Credit, Shortfall};
 use super::{Preemption, Preemptor};
 use crate::balance::Balance;
 use crate::candidates::{Excess, Victim, allows};
+use crate::kept::Phase;
 use crate::nodes::Nodes;
 use crate::spec::Ground;
 
@@ -150,7 +151,7 @@ impl Choice<'_, '_> {
             pods.take_if(|pods| {
                 workload
                     .as_ref()
-                    .is_some_and(|id| *pods >= engine.holders[id].admitted.count && !engine.promises.contains_key(id))
+                    .is_some_and(|id| *pods >= engine.holders[id].admitted.count && !engine.kept[Phase::Promised].contains_key(id))
             });
         }
         victims

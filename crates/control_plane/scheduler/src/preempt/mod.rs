@@ -14,6 +14,7 @@ mod victims;
 use std::sync::Arc;
 
 use chrono::TimeDelta;
+use queueing::Phase;
 
 pub use self::loss::Losses;
 use self::plan::Plan;
@@ -24,7 +25,6 @@ use crate::gang::stop;
 use crate::pass::preempt_plan::{Cause, Preemption, Victim};
 use crate::pass::round::Round;
 use crate::state::cluster::Placed;
-use crate::state::holds::HoldKind;
 use crate::state::pending::QueueId;
 
 /// This many equivalent Pods share one search.
@@ -69,7 +69,7 @@ pub fn attempt(round: &mut Round, queue: QueueId) {
     round.state.search_pauses.begin(key, pause.clamp(PAUSE_MIN, PAUSE_MAX), now);
     if !quorum.is_starting {
         for pod in &quorum.pods {
-            if matches!(round.trial.nomination(&pod.uid), Some((_, HoldKind::Nomination))) {
+            if matches!(round.trial.nomination(&pod.uid), Some((_, Phase::Promised))) {
                 round.clear_nomination(&pod.uid);
             }
         }
