@@ -122,8 +122,8 @@ impl Engine {
         nodes: &dyn Nodes,
     ) -> [Option<Kept<()>>; 2] {
         let (id, name, serial, now) = (&blocked.id, &blocked.fit.queue, self.next_serial, self.now);
-        let is_old =
-            !self.queues[name].spec.strict && now >= time::later(self.waiting[id].since, RESERVE_AFTER_SECONDS);
+        let created = self.waiting[id].since;
+        let is_old = !self.queues[name].spec.strict && now >= time::later(created, RESERVE_AFTER_SECONDS);
         let start = (is_old || is_first).then(|| Balance::new(self, name, None).start_time(needs, nodes));
         let start = start.flatten().filter(|start| now < time::later(*start, OVERDUE_SECONDS));
         let (queue, pool) = self.queue_mut(name);
@@ -132,7 +132,9 @@ impl Engine {
         let mut review = |reservation: &mut Option<Kept<Stalled>>, timeout| {
             let kept = reservation.get_or_insert_with(|| Kept::reserve(None, serial, now));
             kept.start = start;
-            if let Some(due) = kept.review(timeout, &mut latest, serial, now) {
+            // As on nodes, it holds out for half as long as it has waited, but here only if its start is known.
+            let least = start.and_then(|at| ((kept.since() - created) / 2).min((at - kept.since()) / 4).to_std().ok());
+            if let Some(due) = kept.review(least.unwrap_or_default().max(timeout), &mut latest, serial, now) {
                 (kept.room, wake) = (Some((name.clone(), timeout)), wake.into_iter().chain([due]).min());
             }
             kept.with(())

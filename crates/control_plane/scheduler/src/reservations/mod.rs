@@ -362,7 +362,7 @@ pub fn is_lost(pod: &SeenPod, index: NodeIndex, start: DateTime<Utc>, cluster: &
             || !filter::fits(class, offer, &Default::default())
             || filter::outlasts(pod, node, start)
             || VolumeNeeds::of(&class.claims, cluster)
-                .is_ok_and(|it| avoided::nodes(pod, &it, cluster).contains(&index))
+                .is_ok_and(|it| avoided::nodes(pod, &it, cluster, start).contains(&index))
     })
 }
 
