@@ -409,7 +409,10 @@ impl Lab {
             let next = [review, timer, end].into_iter().flatten().fold(until, i64::min);
             observe(self, next - self.now);
             self.now = next;
-            self.end_next();
+            // Without the scheduler, nothing happens between events.
+            if !self.end_next() && self.is_quota_only && timer != Some(next) {
+                return;
+            }
         }
     }
 
