@@ -55,6 +55,10 @@ impl Case<'_, '_> {
         if own.name() != other.name() && own.shares_quota_with(other) {
             return self.reclaims(own, other) || self.is_fair(own, other);
         }
+        // A Job that waits in the victim's own queue must not justify what another queue has done.
+        if victim.message.contains("of the cohort") {
+            return false;
+        }
         // A Pod that is older than its class does not have the class's priority.
         let priority = victim.pods.iter().map(|pod| pod.number("spec.priority")).min().unwrap_or_default();
         class(demand.job).number("value") > priority

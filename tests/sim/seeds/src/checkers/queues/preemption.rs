@@ -67,12 +67,16 @@ pub fn check_minimal(trace: &Trace, findings: &mut Findings) {
 /// The state with the room that other Jobs got at the same time, which it does not show yet.
 fn with_rivals<'a>(trace: &Trace<'a>, victim: &Victim, state: &State<'a>, demand: &Demand) -> State<'a> {
     let has_room = |pod: &Value| !pod.node().is_empty() || pod.has("status.nominatedNodeName");
+    // A later hold takes nothing from a promise that stands.
+    let [before, after] = [victim.at.saturating_sub(LAG), victim.at + LAG]
+        .map(|at| trace.state_at(at).named("Job", demand.job.name()).hold());
+    let is_promised = before.at("preempting") == true && before == after;
     let mut merged = state.clone();
     for later in trace.during(victim.at, victim.at + LAG) {
         for new in later.all("Job").filter(|job| job.uid() != demand.job.uid()) {
             let old = state.named("Job", new.name());
-            let has_gained =
-                new.admitted_pods() > old.admitted_pods() || (!new.hold().is_null() && new.hold() != old.hold());
+            let has_gained = new.admitted_pods() > old.admitted_pods()
+                || (!is_promised && !new.hold().is_null() && new.hold() != old.hold());
             if has_gained || later.queue_of(new).is_null() {
                 merged.put("Job", new);
                 later.pods_of(new).filter(|pod| has_room(pod)).for_each(|pod| merged.put("Pod", pod));

@@ -30,7 +30,7 @@ pub fn check_idle(trace: &Trace, findings: &mut Findings) {
             let is_idle = trace.during(at, deadline).iter().all(|state| {
                 let demand = state.demand(state.named("Job", job.name())).map(|it| as_promised(state, it));
                 demand.is_some_and(|it| {
-                    is_eligible(trace, state.at.max(at), &it) && state.fits(&it, Room::AtLeast(&Gone::new()))
+                    state.fits(&it, Room::AtLeast(&Gone::new())) && is_eligible(trace, state.at.max(at), &it)
                 })
             });
             findings.require(!is_idle || !reported.insert(job.uid()), at, job.name(), || {
@@ -74,9 +74,10 @@ fn indexes_back_off(trace: &Trace, at: Duration, job: &Value) -> bool {
 /// Whether no back-off, stop policy or strict order excludes it.
 fn is_eligible(trace: &Trace, at: Duration, &Demand { job, queue, .. }: &Demand) -> bool {
     let state = trace.state_at(at);
-    let is_blocked = state
-        .all("Job")
-        .any(|other| state.blocks(other, job) && state.demand(other).is_some_and(|it| !it.queue.is_null()));
+    let is_blocked = queue.text("spec.queueingStrategy") == "StrictFIFO"
+        && state
+            .all("Job")
+            .any(|other| state.blocks(other, job) && state.demand(other).is_some_and(|it| !it.queue.is_null()));
     // The Pods of a deleted Job are charged to a queue that the state does not show.
     let has_orphans = || {
         let mut stopping = state.all("Pod").filter(|pod| pod.is_deleting());

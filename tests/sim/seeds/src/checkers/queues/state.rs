@@ -175,7 +175,7 @@ impl<'a> State<'a> {
     /// How many of its Pods fit the quota, the ResourceQuota and the nodes.
     pub fn fitting(&self, demand: &Demand, flavor: &str, room: Room) -> i64 {
         let mut nodes = self.fitting_nodes(demand, flavor, room);
-        if demand.queue.is_null() {
+        if demand.queue.is_null() || nodes == 0 {
             return nodes.min(demand.max);
         }
         let mut namespace = self.fitting_namespace(demand, room);
@@ -290,6 +290,9 @@ impl<'a> State<'a> {
     /// For how many unbound Pods another Job may hold room: for its admission, and for its `status.queue.hold`.
     fn held(&self, job: &'a Value, room: Room) -> [i64; 2] {
         let Room::AtLeast(gone) = room else { return [0, 0] };
+        if job.admitted_pods() == 0 {
+            return [0, job.hold().number("count")];
+        }
         let is_array = job.array_minimum() == Some(1);
         let bound = self.pods_of(job).filter(|pod| !pod.node().is_empty() && (is_array || !gone.contains(pod.uid())));
         let missing = if gone.contains(job.uid()) { 0 } else { (job.admitted_pods() - bound.count() as i64).max(0) };
@@ -311,13 +314,10 @@ impl<'a> State<'a> {
     }
 
     /// For how many Pods a gang may keep free room, because it has lost a node.
-    fn kept_for_gang(&self, job: &'a Value, room: Room) -> i64 {
+    fn kept_for_gang(&self, job: &'a Value) -> i64 {
         let other_causes =
             ["", "Preempted", "ClusterQueueStopped", "LocalQueueStopped", "FailedCreate", "PodsReadyTimeout"];
-        if !matches!(room, Room::AtLeast(_))
-            || !job.is_gang()
-            || other_causes.contains(&job.text("status.queue.eviction.reason"))
-        {
+        if !job.is_gang() || other_causes.contains(&job.text("status.queue.eviction.reason")) {
             return 0;
         }
         let returned =
@@ -354,7 +354,8 @@ impl<'a> State<'a> {
     }
 
     fn fitting_nodes(&self, demand: &Demand, flavor: &str, room: Room) -> i64 {
-        let holders = self.others(demand).map(|job| (job, self.held(job, room), self.kept_for_gang(job, room)));
+        let holders = matches!(room, Room::AtLeast(_)).then(|| self.others(demand)).into_iter().flatten();
+        let holders = holders.map(|job| (job, self.held(job, room), self.kept_for_gang(job)));
         let holders = Vec::from_iter(holders.filter(|(_, held, kept)| *held != [0, 0] || *kept > 0));
         let fitting = |node: &Value| {
             let name = node.name();
@@ -366,7 +367,7 @@ impl<'a> State<'a> {
             let pods = Vec::from_iter(self.staying(room).filter(|pod| pod.node() == name || is_nominated(pod)));
             let held = Vec::from_iter(holders.iter().map(|&(job, [admitted, waiting], kept)| {
                 let suits = |flavor: &str| self.suits(node, job.at("spec.template"), flavor);
-                let admitted = admitted * i64::from(suits(job.flavor()));
+                let admitted = admitted * i64::from(admitted > 0 && suits(job.flavor()));
                 let kept = kept * i64::from(kept > 0 && self.whole(job).flavors().into_iter().any(suits));
                 (
                     job,

@@ -63,6 +63,8 @@ pub struct Victim<'a> {
     /// As it was before.
     pub job: &'a Value,
     pub pods: Vec<&'a Value>,
+    /// The cause that it was given.
+    pub message: &'a str,
     loses_admission: bool,
     /// The number of states before it.
     states: usize,
@@ -116,7 +118,8 @@ impl<'a> Trace<'a> {
             return;
         }
         let (key, at, job, states) = (write.key, step.at, write.old, self.states.len());
-        let victim = |pods, loses_admission| Victim { key, at, job, pods, loses_admission, states };
+        let message = write.new.text("status.queue.eviction.message");
+        let victim = |pods, loses_admission| Victim { key, at, job, pods, message, loses_admission, states };
         let pods = before.pods_of(job).filter(|pod| !pod.is_deleting());
         if job.array_minimum() == Some(1) {
             self.victims.extend(pods.map(|pod| victim(vec![pod], false)));
@@ -163,7 +166,8 @@ impl<'a> Trace<'a> {
             None if job.is_stopping() => {}
             None => {
                 let states = self.states.len();
-                self.victims.push(Victim { key, at, job, pods: vec![pod], loses_admission: false, states });
+                let message = new.condition("DisruptionTarget").map_or("", |it| it.text("message"));
+                self.victims.push(Victim { key, at, job, pods: vec![pod], message, loses_admission: false, states });
             }
         }
     }
@@ -175,10 +179,13 @@ impl<'a> Trace<'a> {
 
     /// The nodes that were ready at some point in this period, and unready at a later one.
     pub fn turning_unready(&self, from: Duration, to: Duration) -> impl Iterator<Item = &'a Value> {
-        self.during(from.saturating_sub(LAG), to).windows(2).flat_map(|pair| {
-            let ready = pair[0].all("Node").filter(|node| node.condition("Ready").is_some());
-            ready.filter(|node| pair[1].named("Node", node.name()).condition("Ready").is_none())
-        })
+        let pairs = self.during(from.saturating_sub(LAG), to).windows(2);
+        pairs
+            .filter(|pair| !pair[0].all("Node").map(std::ptr::from_ref).eq(pair[1].all("Node").map(std::ptr::from_ref)))
+            .flat_map(|pair| {
+                let ready = pair[0].all("Node").filter(|node| node.condition("Ready").is_some());
+                ready.filter(|node| pair[1].named("Node", node.name()).condition("Ready").is_none())
+            })
     }
 
     fn index_at(&self, at: Duration) -> usize {

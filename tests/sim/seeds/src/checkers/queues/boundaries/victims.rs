@@ -199,3 +199,23 @@ fn only_the_failure_of_its_own_node_excuses_a_preemptor() {
         freed(script).avoid("owner", node).wait(9);
     });
 }
+
+#[test]
+fn a_preemptor_in_the_victims_queue_does_not_justify_a_reclaim() {
+    boundary(
+        permitted::check,
+        ["a workload ranks higher", "another queue of the cohort reclaims"],
+        |script, message| {
+            script.run("a", "red", 8, &["n1"]).submit("other", "blue", 8).submit("owner", "red", 8);
+            rank_owner(script, 1).set("a", "status.queue.eviction.message", json!(message)).evict("a");
+        },
+    );
+}
+
+#[test]
+fn a_rivals_hold_takes_no_room_from_an_earlier_promise() {
+    boundary(check_minimal, [0, 1], |script, seconds| {
+        script.run("a", "guest", 4, &["n1"]).submit("owner", "red", 6).promise("owner", 1, "n2").wait(seconds);
+        script.evict("a").submit("rival", "guest", 3).promise("rival", 1, "n2");
+    });
+}

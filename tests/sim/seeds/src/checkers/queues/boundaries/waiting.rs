@@ -29,7 +29,7 @@ fn a_preemptor_ignores_other_flavors_only_while_its_victims_stop() {
             "status.queue.hold.flavors.cpu",
             json!("full"),
         );
-        script.end("busy-0", phase).wait(9);
+        script.end("busy-0", phase).set("busy", "status.queue.admission.count", json!(0)).wait(9);
     });
 }
 
