@@ -47,6 +47,7 @@ types! {
     ClaimInUse,
     NodeUnreachable,
     NodeNotReady,
+    NodeUnhealthy,
     NetworkUnavailable,
     DiskPressure,
     MemoryPressure,

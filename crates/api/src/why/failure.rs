@@ -264,9 +264,7 @@ pub(super) fn next_step(job: &Job, group: &JobFailure) -> String {
         }
         reason::EVICTED => format!("See why the node evicted the Pod: {node}. {tolerate}"),
         // After a killed shim or a reboot, the Pod has no DisruptionTarget condition.
-        "ContainerStatusUnknown" | "Unknown" => {
-            format!("Check the node and its agent: {node}. With --requeue, such a failure uses no retry.")
-        }
+        "ContainerStatusUnknown" | "Unknown" => format!("Check the node and its agent: {node}. See --requeue."),
         crate::requeue::LIMIT_EXCEEDED => {
             format!("Check whether the program brings its nodes down: {node}. If not, raise the limit with --requeue=N.")
         }

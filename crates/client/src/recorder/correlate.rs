@@ -1,7 +1,7 @@
 //! Which events are written.
 //!
 //! If the same thing happens to the same object again within ten minutes, the Event that is there gets a higher count. One object
-//! may cause 25 events at once, and one more every five minutes after that. So a Job of 10,000 Pods has 25 `SuccessfulCreate`,
+//! may cause 25 events of each type at once, and one more every five minutes after that. So a Job of 10,000 Pods has 25 `SuccessfulCreate`,
 //! not 10,000. These are the limits of Kubernetes' own recorder.
 
 use std::collections::HashMap;
@@ -62,7 +62,8 @@ pub(super) struct Correlator {
 impl Correlator {
     pub(super) fn judge(&mut self, draft: &EventDraft, now: DateTime<Utc>) -> Verdict {
         let object = object_id(draft);
-        if !self.buckets.entry(object.clone()).or_default().take(RATE, 1.0, now.into()) {
+        // The routine events of a large Job must not use up the budget for its warnings.
+        if !self.buckets.entry(format!("{object}/{}", draft.warning)).or_default().take(RATE, 1.0, now.into()) {
             return Verdict::Drop;
         }
         let sameness = Sameness {

@@ -41,7 +41,13 @@ pub(crate) fn binding_ask<'a>(
 /// Writes the node and the condition PodScheduled.
 fn assign(pod: &mut Pod, name: &str, node: &str, now: proto::meta_v1::Time) -> Result<(), StatusError> {
     let conflict = |cause: &str| status::conflict(status::Subject { group: "", resource: "pods/binding" }, name, cause);
-    if pod.metadata.as_ref().is_some_and(api::meta::is_deleting) {
+    // Its Job deletes it next, and would not count a run.
+    let is_given_up = |meta: &proto::meta_v1::ObjectMeta| {
+        meta.annotations.contains_key(api::job_state::INTERRUPTED)
+            && meta.owner_references.iter().any(|owner| owner.kind == "Job")
+            && !api::meta::has_finalizer(meta, api::job_state::JOB_TRACKING)
+    };
+    if pod.metadata.as_ref().is_some_and(|meta| api::meta::is_deleting(meta) || is_given_up(meta)) {
         return Err(conflict(&format!("pod {name} is being deleted, cannot be assigned to a host")));
     }
     let spec = pod.spec.get_or_insert_default();

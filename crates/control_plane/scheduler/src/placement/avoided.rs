@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use api::cause::CauseType;
+use api::time::Instant;
 
 use crate::model::pod::SeenPod;
 use crate::placement::diagnosis;
@@ -13,9 +14,10 @@ use crate::state::cluster::{Cluster, NodeIndex};
 pub const REASON: Reason = Reason::new(CauseType::AvoidedNode, "node(s) were avoided after failures of this job");
 
 /// The nodes that the Pod must not use now: all that it excludes, or else the broken ones, or else none.
-pub fn nodes(pod: &SeenPod, volumes: &VolumeNeeds<'_>, cluster: &Cluster) -> Vec<NodeIndex> {
+pub fn nodes(pod: &SeenPod, volumes: &VolumeNeeds<'_>, cluster: &Cluster, start: Instant) -> Vec<NodeIndex> {
     let Some(avoided) = pod.class.avoided.as_ref().filter(|_| pod.class.excludes_nodes()) else { return Vec::new() };
-    let fits = |count: usize, without: &[NodeIndex]| could_fit(pod, count, without, volumes, cluster);
+    let closing = Vec::from_iter(cluster.offers().filter(|it| filter::outlasts(pod, it.1, start)).map(|it| it.0));
+    let fits = |count, without: &[NodeIndex]| could_fit(pod, count, &[without, &closing].concat(), volumes, cluster);
     // Pods that never fit together run in waves.
     let count = usize::try_from(avoided.together).ok().filter(|count| *count > 1 && fits(*count, &[])).unwrap_or(1);
     let all = Vec::from_iter(api::avoidance::excluded(avoided).filter_map(|name| cluster.index_of(name)));

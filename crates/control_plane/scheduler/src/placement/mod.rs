@@ -1,6 +1,6 @@
 //! Filters and scores nodes, and tries placements on the cluster.
 
-mod avoided;
+pub mod avoided;
 pub mod backfill;
 pub mod diagnosis;
 mod domains;

@@ -1,7 +1,7 @@
 //! The changes to where a Job runs.
 
 use proto::batch_v1::Job;
-use proto::core_v1::{NodeSelectorRequirement, PodSpec};
+use proto::core_v1::{NodeSelectorRequirement, NodeSelectorTerm, PodSpec};
 use proto::raftsman_v1::JobChanges;
 
 use crate::queue::QUEUE_LABEL;
@@ -24,12 +24,15 @@ fn exclude(pod: &mut PodSpec, node: &str) {
     let affinity = pod.affinity.get_or_insert_default().node_affinity.get_or_insert_default();
     let required = affinity.required_during_scheduling_ignored_during_execution.get_or_insert_default();
     let terms = &mut required.node_selector_terms;
-    // An empty term matches no node, and must not begin to.
-    terms.retain(|term| *term != Default::default());
-    terms.resize_with(terms.len().max(1), Default::default);
     let other =
         NodeSelectorRequirement { key: "metadata.name".into(), operator: "NotIn".into(), values: vec![node.into()] };
-    for term in terms.iter_mut().filter(|term| !term.match_fields.contains(&other)) {
+    if terms.is_empty() {
+        terms.push(NodeSelectorTerm { match_fields: vec![other.clone()], ..Default::default() });
+    }
+    // An empty term matches no node, and must not begin to.
+    for term in
+        terms.iter_mut().filter(|term| **term != NodeSelectorTerm::default() && !term.match_fields.contains(&other))
+    {
         term.match_fields.push(other.clone());
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use api::job_state::{INTERRUPTED, JOB_TRACKING};
 use api::kind::Kind;
 use api::proto::batch_v1::JobWaiting;
 use api::proto::core_v1::Pod;
@@ -201,7 +202,12 @@ pub(super) fn end_uncounted(turn: &mut Turn<'_>, surplus: &[&PodView]) {
             turn.why(format!("released {released} of {}", surplus.len()));
             break;
         }
-        turn.release(pod);
+        if pod.node.is_empty() && turn.status.avoidance.is_some() {
+            // A broken node always has room. The annotation keeps the Pod from being bound before it is deleted.
+            turn.write(Write::release(Pod::INFO, &pod.seen(), JOB_TRACKING).annotated(INTERRUPTED, "true"));
+        } else {
+            turn.release(pod);
+        }
         failures::release_uncounted(turn, pod);
         turn.index_failures.save(pod);
         interruptions::add(turn, pod);

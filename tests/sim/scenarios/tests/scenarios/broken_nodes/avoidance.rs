@@ -10,7 +10,9 @@ use super::on_nodes;
 /// Thirty tasks, of which a node runs two at once.
 fn sweep(name: &str, queue: &str, retries: u32) -> Manifest {
     let limits = json!({"backoffLimit": null, "backoffLimitPerIndex": retries});
-    job(name, queue, 32).indexed(30, 30).spec(limits).simulate("run=1500ms")
+    let mut sweep = job(name, queue, 32).indexed(30, 30).spec(limits).simulate("run=1500ms");
+    sweep.0["metadata"]["annotations"] = json!({"kueue.x-k8s.io/job-min-parallelism": "1"});
+    sweep
 }
 
 fn retried(name: &str, queue: &str, cpus: u32) -> Manifest {
@@ -77,9 +79,8 @@ fn retries_wait_for_a_busy_node_without_quota_until_it_goes_away() {
         lab.submit(retried("gang", "lab", 4).indexed(2, 2).spec(gang));
         lab.submit(retried("plain", "", 4));
         lab.submit(retried("queued", "lab", 4));
-        lab.submit(
-            retried("sweep", "lab", 4).indexed(2, 2).spec(json!({"backoffLimit": null, "backoffLimitPerIndex": 1})),
-        );
+        let small = json!({"resources": {"requests": {"cpu": "4"}}});
+        lab.submit(sweep("sweep", "lab", 1).indexed(2, 2).simulate("run=100h").container(small));
         lab.submit(retried("stubborn", "", 4).spec(json!({"avoidFailedNodes": false})));
         lab.wait_for_job("stubborn", "Failed", seconds(15));
         for name in ["gang", "queued", "sweep"] {
@@ -108,5 +109,21 @@ fn a_job_that_cannot_start_on_a_node_is_requeued_to_another() {
         lab.wait_for_pods("hook", seconds(5), |pods| pods.iter().any(|pod| pod["spec"]["nodeName"] == "n1"));
         lab.wait(15, |running| running == ["ballast", "hook"]);
         assert_eq!(pods(lab, "hook")[0]["spec"]["avoidedNodes"]["suspect"], json!(["n1"]));
+    });
+}
+
+#[test]
+fn a_pod_that_its_job_is_replacing_is_not_bound() {
+    on_nodes(1, |_, lab| {
+        // This Job never deletes the Pod.
+        lab.submit(job("owner", "", 1).spec(json!({"managedBy": "example.com/other"})));
+        let uid = &lab.list("jobs", "")[0]["metadata"]["uid"];
+        let mut pod = job("replaced", "", 1).bare_pod();
+        pod["metadata"]["ownerReferences"] =
+            json!([{"apiVersion": "batch/v1", "kind": "Job", "name": "owner", "uid": uid}]);
+        pod["metadata"]["annotations"]["raftsman.io/interrupted"] = json!("true");
+        lab.create(&pod);
+        lab.start(job("later", "", 1));
+        assert!(lab.wait_for_pod("replaced", "Pending")["spec"]["nodeName"].is_null());
     });
 }
