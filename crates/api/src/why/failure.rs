@@ -266,7 +266,7 @@ pub(super) fn next_step(job: &Job, group: &JobFailure) -> String {
         // After a killed shim or a reboot, the Pod has no DisruptionTarget condition.
         "ContainerStatusUnknown" | "Unknown" => format!("Check the node and its agent: {node}. See --requeue."),
         crate::requeue::LIMIT_EXCEEDED => {
-            format!("Check whether the program brings its nodes down: {node}. If not, raise the limit with --requeue=N.")
+            format!("Check whether the program brings its nodes down: {node}. A retry gets new requeues.")
         }
         NODE_LOST | reason::NODE_UNREACHABLE | "NodeShutdown" => {
             format!("Check the node and its agent: {node}. {tolerate}")
