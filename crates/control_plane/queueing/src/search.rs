@@ -153,8 +153,10 @@ impl Search<'_> {
         let ask = |flavors: Flavoring| (self.engine.ask(id, fit, &flavors, self.nodes, self.now), flavors);
         let mut options: Vec<(Ask, Flavoring)> = fit.flavorings().into_iter().map(ask).collect();
         options.retain(|(ask, _)| self.nodes.obstacle(ask).is_none());
-        if options.iter().any(|(ask, _)| !self.nodes.runs_in_waves(ask)) {
-            options.retain(|(ask, _)| !self.nodes.runs_in_waves(ask));
+        if options.len() > 1 {
+            let mut drawbacks = |ask: &Ask| (self.nodes.runs_in_waves(ask), self.nodes.dropped_exclusions(ask));
+            let least = options.iter().map(|(ask, _)| drawbacks(ask)).min();
+            options.retain(|(ask, _)| Some(drawbacks(ask)) == least);
         }
         if self.queue.spec.avoids_borrowing {
             options.sort_by_key(|(_, flavors)| fit.most(flavors, |index| rooms[index].own) < shape.min_count);
