@@ -129,6 +129,12 @@ fn repair(job: &Job, lead: &str, also: &[&JobFailure]) -> String {
 }
 
 fn past_queue_limit(job: &Job, message: &str) -> Finding {
+    let mut incidents = job.status.iter().flat_map(|status| &status.incidents);
+    if let Some(refusal) = incidents.find(|it| it.reason == crate::checkpoint::NOT_CONTINUED) {
+        let rule = "It continues only if it saves in its checkpoint directory, for example on SIGTERM or --signal";
+        let step = format!("{rule}, and up to --max-continuations. {} resumes it.", retry(job));
+        return Finding::new(reason::DEADLINE_EXCEEDED, failure::describe(refusal), step);
+    }
     let queue = queue::of_job(job).map_or("QUEUE", |place| &place.name);
     let step = format!(
         "See how far it got: {}. If it only needs longer, add --timeout to {}, up to the max-run-time in {}. Only \

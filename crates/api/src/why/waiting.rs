@@ -251,7 +251,7 @@ fn obstructed(job: &Job, reason: &str, why: &Diagnosis) -> Finding {
         reason::PODS_READY_TIMEOUT => timed_out(job, why),
         "WaitingForResources" => (
             format!("waits for room on its node: {message}"),
-            "It starts when other Pods on that node have stopped.".to_owned(),
+            "It starts when other Pods on that node have stopped, and any health check of the node passes.".to_owned(),
         ),
         reason::CRASH_LOOP => (format!("waits to restart (CrashLoopBackOff) after {message}"), read_logs(job)),
         unsent_data::DRAINING => (

@@ -186,8 +186,7 @@ impl PodView {
         let (queue, accounting) = (PodQueue::of(&pod), PodUsage::of(&pod, rate));
         let (admission, has_long_log) = (admission(&pod), api::log_run::exceeds_archive(&pod));
         let meta = pod.metadata.unwrap_or_default();
-        let spec = pod.spec.unwrap_or_default();
-        let status = pod.status.unwrap_or_default();
+        let (spec, status) = (pod.spec.unwrap_or_default(), pod.status.unwrap_or_default());
         let containers = || status.init_container_statuses.iter().chain(&status.container_statuses);
         let object = ObjectView::new(Pod::INFO, &meta);
         let asked_to_end = || asked_to_end(object.deletion?, meta.deletion_grace_period_seconds.unwrap_or_default());
@@ -204,7 +203,6 @@ impl PodView {
         let is_tracked = object.has_finalizer(JOB_TRACKING);
         let incidents = incidents(&spec, &status, is_tracked, was_deleted);
         let (wait, waits_since) = wait(&spec, &status, is_tracked || admission.is_some()).unzip();
-        let claim_error = meta.annotations.get(api::volumes::CLAIM_ERROR);
         let was_cut_short = was_deleted || (object.deletion.is_some() && status.phase != Phase::Succeeded.word());
         PodView {
             queue,
@@ -222,7 +220,7 @@ impl PodView {
             is_nominated: !status.nominated_node_name.is_empty(),
             gang_min_count: spec.gang.as_ref().map_or(0, |gang| gang.min_count),
             wait: wait.map(|wait| pod_claims::explain(wait, &meta.annotations)),
-            has_claim_error: claim_error.is_some(),
+            has_claim_error: meta.annotations.contains_key(api::volumes::CLAIM_ERROR),
             avoided_nodes: spec.avoided_nodes.clone().filter(|_| spec.node_name.is_empty()).map(Box::new),
             devices: status.devices.as_slice().into(),
             waits_since: waits_since.flatten(),
@@ -388,9 +386,10 @@ fn is_damaged(message: &str) -> bool {
 fn disruption(status: &PodStatus, was_deleted: bool) -> Option<Box<PodCondition>> {
     let found = condition::find(&status.conditions, "DisruptionTarget").filter(|it| it.status == "True")?;
     let is_blameless = match status.reason.as_str() {
+        _ if found.reason == requeue::RUN_TIME_LIMIT => false,
         NODE_LOST | NODE_UNREACHABLE => true,
         reason if found.reason == "TerminationByKubelet" => reason.is_empty() || reason.starts_with("OutOf"),
-        _ => was_deleted && found.reason != requeue::RUN_TIME_LIMIT,
+        _ => was_deleted,
     };
     is_blameless.then(|| Box::new(found.clone()))
 }

@@ -60,7 +60,11 @@ impl Nodes {
         let heartbeat = |name: &&str| self.heartbeats.lock().get(*name).map(|(_, it)| ((*name).to_owned(), *it));
         let heartbeats = names.iter().filter(|_| is_needed).filter_map(heartbeat).collect();
         let reasons = names.into_iter().filter_map(of).collect();
-        NodeProblems { reasons, heartbeats, troubled: self.troubled.lock().clone() }
+        let mut troubled = self.troubled.lock().clone();
+        if pods.iter().any(|pod| pod.node.is_empty()) {
+            troubled.retain(|name| self.informer.get_key(name).is_some_and(|node| api::why::node::selects(job, &node)));
+        }
+        NodeProblems { reasons, heartbeats, troubled }
     }
 }
 

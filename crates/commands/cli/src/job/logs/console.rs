@@ -25,6 +25,8 @@ pub struct Console {
     warns_of_binary: Cell<bool>,
     created: Cell<u64>,
     active: Cell<usize>,
+    /// The log of an attempt that ended with its node may be incomplete, because the Job repeats it.
+    pub excuses_lost_attempts: bool,
     /// The Pods that have written to stdout, of the writers that name theirs.
     pub printed: RefCell<BTreeSet<String>>,
 }

@@ -1,5 +1,6 @@
 //! `job logs --follow`: reads every run of every Pod that the Job has or gets, until the Job has ended.
 
+use std::collections::HashSet;
 use std::convert::Infallible;
 use std::pin::pin;
 
@@ -14,7 +15,7 @@ use proto::core_v1::Pod;
 use tokio::sync::mpsc;
 
 use super::console::Console;
-use super::read::{Outage, RETRY_AFTER, read};
+use super::read::{Outage, Outcome, RETRY_AFTER, read};
 use super::schedule::Schedule;
 use super::{Options, Tally, archive, list_pods, select};
 use crate::connection::Session;
@@ -35,8 +36,10 @@ pub async fn follow(session: &Session, args: &Options, job: Job, console: &Conso
     let mut tracking = pin!(track(session, &job, sender));
     let (mut reading, mut end) = (FuturesUnordered::new(), None);
     let mut is_inventory_final = JobState::of(&job).is_finished();
+    let (mut incomplete, mut lost) = (Vec::new(), HashSet::new());
     let end = loop {
         while let Ok((pod, is_deleted)) = changes.try_recv() {
+            lost.extend(name_if_lost(&pod));
             schedule.update(pod, is_deleted);
         }
         let due = schedule.due();
@@ -45,7 +48,7 @@ pub async fn follow(session: &Session, args: &Options, job: Job, console: &Conso
             let request = args.complete(request);
             let mut writer = console.writer(args.prefix(has_several_pods, &request));
             writer.pod = args.separate_streams.then(|| request.pod.clone());
-            reading.push(async move { (key, read(&session.client, request, run, writer).await) });
+            reading.push(async move { (key, request.pod.clone(), read(&session.client, request, run, writer).await) });
         }
         if let Some(End::Finished(finished)) = &end
             && reading.is_empty()
@@ -62,13 +65,18 @@ pub async fn follow(session: &Session, args: &Options, job: Job, console: &Conso
         }
         tokio::select! {
             ended = &mut tracking, if end.is_none() => end = Some(ended?),
-            Some((pod, is_deleted)) = changes.recv() => schedule.update(pod, is_deleted),
-            Some((key, outcome)) = reading.next() => {
+            Some((pod, is_deleted)) = changes.recv() => {
+                lost.extend(name_if_lost(&pod));
+                schedule.update(pod, is_deleted);
+            }
+            Some((key, pod, outcome)) = reading.next() => {
                 schedule.finish(&key);
+                incomplete.extend(matches!(outcome, Ok(Outcome::Incomplete)).then_some(pod));
                 tally.add(outcome?);
             }
         }
     };
+    tally.incomplete -= incomplete.iter().filter(|pod| console.excuses_lost_attempts && lost.contains(*pod)).count();
     tally.pods = schedule.pods_seen();
     // A Job with a TTL may finish and be deleted between two polls, and have no record.
     let has_ttl = job.spec.as_ref().is_some_and(|spec| spec.ttl_seconds_after_finished.is_some());
@@ -81,6 +89,11 @@ pub async fn follow(session: &Session, args: &Options, job: Job, console: &Conso
         }
         End::Deleted => Err(Failure::Failed(format!("Job {} was deleted before it finished", job.name()))),
     }
+}
+
+/// The name of a Pod that has failed with its node.
+fn name_if_lost(pod: &Pod) -> Option<String> {
+    api::requeue::node_failure(pod.spec.as_ref()?, pod.status.as_ref()?).map(|_| pod.name().to_owned())
 }
 
 /// Pods can finish and be deleted while the watch is interrupted, as it is when stdout blocks for long.

@@ -170,7 +170,8 @@ pub async fn follow_job(
     job: &Job,
     separate_streams: bool,
 ) -> (Result<(), Failure>, std::collections::BTreeSet<String>) {
-    let console = if separate_streams { Console::default() } else { Console::warning_of_binary() };
+    let mut console = if separate_streams { Console::default() } else { Console::warning_of_binary() };
+    console.excuses_lost_attempts = api::requeue::limit(job).is_some();
     let options = Options { follow: true, separate_streams, ..Options::default() };
     (follow::follow(session, &options, job.clone(), &console).await, console.printed.take())
 }

@@ -41,9 +41,9 @@ impl<'a> NodeWarnings<'a> {
 
     pub async fn follow(&mut self) -> Infallible {
         let mut pause = EVENT_DELAY;
-        while self.are_possible() || self.has_checkpoint() {
+        while self.are_possible() || self.may_restart() {
             tokio::time::sleep(pause).await;
-            self.print_checkpoints().await;
+            self.print_restarts().await;
             if self.are_possible() {
                 self.print().await;
             }
@@ -54,23 +54,31 @@ impl<'a> NodeWarnings<'a> {
 
     /// Prints the rest, after the Job has ended.
     pub async fn finish(&mut self) {
-        self.print_checkpoints().await;
+        self.print_restarts().await;
         if self.are_possible() {
             tokio::time::timeout(EVENT_DELAY, self.wait_for_events()).await.ok();
             self.print().await;
         }
     }
 
-    fn has_checkpoint(&self) -> bool {
-        pod_spec(self.job).and_then(checkpoint::of_pod).is_some()
+    fn may_restart(&self) -> bool {
+        pod_spec(self.job).and_then(checkpoint::of_pod).is_some() || api::requeue::limit(self.job).is_some()
     }
 
     /// These are in the Job's status, because a preempted Pod is gone.
-    async fn print_checkpoints(&mut self) -> Option<()> {
-        self.has_checkpoint().then_some(())?;
+    async fn print_restarts(&mut self) -> Option<()> {
+        self.may_restart().then_some(())?;
         let job: Job = self.client.get(self.job.namespace(), self.job.name()).await.ok()?;
-        for incident in job.status?.incidents {
-            let is_problem = [checkpoint::FAILED, checkpoint::NOT_CONTINUED].contains(&incident.reason.as_str());
+        let status = job.status?;
+        if let Some(count @ 1..) = status.restarts.map(|it| it.continuations) {
+            let message = format!("continuing past the queue's run time limit, from a checkpoint ({count} so far)");
+            if self.printed.insert(message.clone()) {
+                report("raftsman", &message);
+            }
+        }
+        for incident in status.incidents {
+            let is_problem = [checkpoint::FAILED, checkpoint::NOT_CONTINUED, api::requeue::NODE_FAILURE]
+                .contains(&incident.reason.as_str());
             let message = format!("Pod {} {}", incident.last_pod, api::why::failure::describe(&incident));
             if is_problem && self.printed.insert(message.clone()) {
                 report("Warning", &message);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use api::field::{Error as FieldError, Path};
 use api::status::{self, StatusError};
 use api::time;
-use apiserver_core::auth::is_component;
+use apiserver_core::auth::{everything, is_component};
 use apiserver_core::model::context::RequestContext;
 use apiserver_core::model::object::AnyObject;
 use apiserver_core::model::omissions::{Evidence, Omissions};
@@ -244,7 +244,10 @@ fn write<'a>(
             Ask::Delete {
                 permit,
                 options: DeleteOptions {
-                    disruption: delete.disruption,
+                    // That reason restarts a queue's run time limit, so a tenant may not give it.
+                    disruption: delete
+                        .disruption
+                        .filter(|it| it.reason != api::requeue::NODE_FAILURE || everything(&ctx.identity)),
                     disruption_causes: delete.disruption_causes,
                     retire: delete.retire,
                     ..options

@@ -67,7 +67,8 @@ pub(super) fn advance(turn: &mut Turn<'_>, state: JobState, pods: &mut Pods<'_>,
     if !holds_quota(turn) {
         ask(turn, state, *work);
         turn.array = array::budget(turn, pods, *work);
-        update_hold(turn, work.can_start() && !holds_quota(turn) && job_demand::parked_with(&turn.status).is_none());
+        let may_wait = !holds_quota(turn) || turn.array.is_some();
+        update_hold(turn, work.can_start() && may_wait && job_demand::parked_with(&turn.status).is_none());
     } else if turn.admission().is_some() {
         keep(turn, state, pods, work);
     }
@@ -85,7 +86,7 @@ fn update_hold(turn: &mut Turn<'_>, waits: bool) {
     let hold = match &turn.snapshot.directive {
         _ if !waits || !turn.has_queue_policies() => None,
         Some(Directive::Wait(notice)) => notice.hold.clone(),
-        Some(Directive::Grant(_)) if holds_quota(turn) => None,
+        Some(Directive::Grant(_)) if holds_quota(turn) => array::rest_of_promise(turn),
         _ => return,
     };
     let may_defer = turn.only_informs || turn.is_unchanged();

@@ -16,6 +16,7 @@ use api::{deadline_signal, job_demand};
 
 use super::fate::{Ended, Outcome, Pods};
 use super::turn::Turn;
+use super::verdict::REPORTS_WITHIN;
 use super::{admission, gang, interruptions, requeue};
 use crate::cache::pod_view::{Phase, PodView};
 
@@ -75,6 +76,11 @@ impl Slice {
     }
 }
 
+/// Whether the Job as a whole may continue past its queue's limit.
+pub(super) fn applies_to_job(turn: &Turn<'_>) -> bool {
+    Slice::of(turn).is_some_and(|slice| slice.end.is_some())
+}
+
 fn has_saved(pod: &PodView) -> bool {
     pod.conditions.iter().any(|(kind, status)| kind == checkpoint::CONDITION && status == "True")
 }
@@ -84,7 +90,14 @@ pub(super) fn advance(turn: &mut Turn<'_>, pods: &mut Pods<'_>) {
     let Some(slice) = Slice::of(turn).filter(|_| requeue::limit(turn.snapshot).is_some()) else { return };
     let is_running = turn.admission().is_some() && turn.spec.suspend != Some(true) && gang::displaced(turn).is_none();
     if let Some(end) = slice.end.filter(|end| is_running && time::later(turn.snapshot.now, slice.lead) >= *end) {
-        end_slice(turn, pods, &slice, end <= turn.snapshot.now);
+        // If the limit passed during an outage, Pods that seem to run may have finished in time.
+        let (overdue, leading_for) = ((turn.snapshot.now - end).to_std().ok(), turn.snapshot.leading_for);
+        let awaits_reports = overdue > Some(leading_for) && leading_for < REPORTS_WITHIN;
+        if awaits_reports {
+            turn.defers_limits = true;
+            turn.look_again(REPORTS_WITHIN.saturating_sub(leading_for));
+        }
+        end_slice(turn, pods, &slice, overdue.is_some() && !awaits_reports);
     }
     let eviction = turn.status.queue.as_ref().and_then(|queue| queue.eviction.as_ref());
     for ended in pods.ended.iter_mut().filter(|it| it.failure().is_some()) {

@@ -55,6 +55,31 @@ fn a_job_continues_while_it_saves_and_up_to_the_limit() {
 }
 
 #[test]
+fn a_success_during_an_outage_is_kept() {
+    let [mut world, ..] = jobs();
+    world.grant_with(JobAdmission { run_seconds: Some(60), ..Default::default() });
+    world.report_all(Phase::Running);
+    world.leading_since = Some(api::time::later(world.now, 100));
+    world.wait(100);
+    world.report_all(Phase::Succeeded);
+    world.settle();
+    assert_eq!(JobState::of(&world.job), JobState::Complete);
+}
+
+#[test]
+fn a_lost_sibling_does_not_move_the_limit() {
+    let [_, _, mut world, ..] = jobs();
+    world.grant_with(JobAdmission { run_seconds: Some(60), ..Default::default() });
+    world.report_all(Phase::Running);
+    world.wait(30);
+    let lost = world.created[0].clone();
+    world.pods.get_mut(&lost).unwrap().node_failure = Some(Box::new(api::requeue::disruption("n1", "rebooted")));
+    world.report(&lost, Phase::Failed);
+    world.settle();
+    assert_eq!(run_slice(&mut world, 20, true), (1, false));
+}
+
+#[test]
 fn an_early_failure_and_the_jobs_own_limit_are_final() {
     for mut world in jobs() {
         assert_eq!(run_slice(&mut world.clone(), 30, true), (0, true));

@@ -57,7 +57,7 @@ pub(super) fn add(turn: &mut Turn<'_>, pod: &PodView) {
     }
 }
 
-/// A worker that is stopped may hold an unfinished item, so a queued work queue must start another even after a success.
+/// A worker that is stopped may hold an unfinished item, so a work queue that requeues starts another even after a success.
 pub(super) fn note_lost_worker(turn: &mut Turn<'_>) {
     let is_suspended = turn.spec.suspend == Some(true) && !turn.is_paused_by_restore();
     let is_lost = |pod: &PodView| pod.interrupted || pod.disruption.is_some() || (is_suspended && !pod.is_terminal());

@@ -63,16 +63,20 @@ pub(super) fn await_nodes(turn: &mut Turn<'_>, pods: &mut Pods<'_>) {
     let deadline = job_demand::deadline_with(&snapshot.job, &turn.status).filter(|at| *at <= snapshot.now);
     // A silent node may never be given up. A gang is stopped below, but other Pods must not run without a limit.
     if !is_gang
-        && deadline.is_some_and(|at| snapshot.now - at > requeue::LOSS_WITHIN)
+        && deadline.is_some_and(|at| snapshot.now - at >= requeue::LOSS_WITHIN)
         && requeue::runs_elsewhere(snapshot)
     {
         return;
+    }
+    if let Some(end) = deadline.map(|at| at + requeue::LOSS_WITHIN).filter(|end| *end > snapshot.now) {
+        turn.look_at(end);
     }
     turn.defers_limits = snapshot.pods.iter().any(|pod| pod.is_requeued);
     let lacks_quota = turn.status.queue.is_some() && turn.admission().is_none();
     if lacks_quota || spec.suspend == Some(true) || gang::displaced(turn).is_some() {
         return;
     }
+    requeue::excuse_wait(turn, pods);
     // A gang that restarts whole withholds its successes anyway.
     let is_suspect = |it: &Ended<'_>| {
         let counts = it.failure().is_some() || (it.outcome == Outcome::Succeeded && !job_gang::restarts_whole(spec));

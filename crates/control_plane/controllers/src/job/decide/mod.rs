@@ -302,7 +302,8 @@ fn create(
     if !turn.is_newly_admitted {
         if let Some(left) = all.back_off().left(turn.snapshot.now) {
             turn.back_off(left);
-            return None;
+            let promised = array::promised(turn, &slots.missing)?;
+            return scale::create(turn, promised, work.together, predecessors, is_taken);
         }
         if let Some(waiting) = unstarted::back_off(turn) {
             return Some(waiting);

@@ -8,6 +8,7 @@ use api::proto::batch_v1::{JobFailure, JobSpec, JobTaskCount};
 use api::proto::core_v1::PodCondition;
 use api::requeue::{self, LIMIT_EXCEEDED, NODE_FAILURE};
 use api::time::{Instant, to_time};
+use api::why::reason::{NODE_NOT_FOUND, NODE_UNREACHABLE};
 use api::why::{failure, pod::Failure};
 use api::{job_demand, job_gang};
 use chrono::TimeDelta;
@@ -113,13 +114,30 @@ pub(super) fn attribute<'a>(snapshot: &'a Snapshot, spec: &JobSpec) -> Cow<'a, S
 /// Records a Pod that is released to run again, and restarts the Job's time limits.
 pub(super) fn count(turn: &mut Turn<'_>, pod: &PodView) {
     let Some(cause) = pod.node_failure.as_ref().filter(|_| pod.is_requeued) else { return };
-    let last = last_restart(turn).filter(|_| runs_elsewhere(turn.snapshot));
+    // Running Pods get their deadlineSignal at the old limit, so a Job that continues past that limit keeps it.
+    let keeps_limits = runs_elsewhere(turn.snapshot)
+        && (super::continuation::applies_to_job(turn)
+            || last_restart(turn).is_some_and(|last| last < turn.snapshot.now));
     let restarts = turn.status.restarts.get_or_insert_default();
     increment(&mut restarts.node_failures, pod, &turn.counted.settled());
-    if last.is_none_or(|last| turn.snapshot.now <= last) {
+    if !keeps_limits {
         restarts.node_failure_time = Some(exactly(turn.snapshot.now));
     }
     report(turn, pod, NODE_FAILURE, &format!("{}, which used no retry", cause.message));
+}
+
+/// A node can also fail under a Pod that is already counted and stopping. If the whole Job waits for that Pod, this costs no time.
+pub(super) fn excuse_wait(turn: &mut Turn<'_>, pods: &super::Pods<'_>) {
+    let waiting = turn.status.waiting.as_ref().filter(|it| it.pods == 0 && pods.active.is_empty());
+    let was_blocked = waiting.is_some_and(|it| [NODE_UNREACHABLE, NODE_NOT_FOUND].contains(&it.reason.as_str()));
+    if !was_blocked || limit(turn.snapshot) == Some(0) {
+        return;
+    }
+    if pods.leaving.iter().any(|pod| turn.snapshot.nodes.reasons.contains_key(&pod.node)) {
+        turn.defers_limits = true;
+    } else {
+        turn.status.restarts.get_or_insert_default().node_failure_time = Some(exactly(turn.snapshot.now));
+    }
 }
 
 /// Adds an event and an incident.

@@ -171,7 +171,7 @@ fn pods_on_healthy_nodes_do_not_escape_the_deadline() {
     start(&mut world);
     let mut silent = world.clone();
     silent.nodes.reasons.insert("far".into(), api::silence::NODE_UNREACHABLE);
-    silent.wait(1600);
+    silent.wait(1599);
     assert_runs(&silent, 30);
     silent.wait(1);
     assert!(api::why::of(&silent.job, silent.now).line.contains("unreachable"));
@@ -184,6 +184,20 @@ fn pods_on_healthy_nodes_do_not_escape_the_deadline() {
         JobState::of(&world.job) == JobState::Running
     });
     assert_eq!(survived.count(), 21);
+}
+
+#[test]
+fn a_node_that_dies_during_its_drain_costs_no_time() {
+    let [_, mut world] = both(1, json!({"activeDeadlineSeconds": 50}));
+    let (_, pod) = start(&mut world);
+    world.disrupt(&pod, api::drain::EVICTION);
+    world.settle();
+    world.nodes.reasons.insert("far".into(), api::silence::NODE_UNREACHABLE);
+    world.settle();
+    world.wait(400);
+    reboot(&mut world, &pod, Phase::Failed);
+    world.wait(49);
+    assert_runs(&world, 2);
 }
 
 #[test]

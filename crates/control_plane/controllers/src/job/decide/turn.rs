@@ -477,7 +477,8 @@ fn is_news(old: Option<&JobWaiting>, new: Option<&JobWaiting>) -> bool {
     let (Some(old), Some(new)) = (old, new) else { return old != new };
     let (before, after) = (old.diagnosis(), new.diagnosis());
     // The causes do not have all that these messages say, such as the size of the largest node.
-    let says_more = after.has(CauseType::Other) || (after.has(CauseType::NeverFits) && before.causes == after.causes);
+    let has_details = after.has(CauseType::NeverFits) || after.has(CauseType::NodeUnhealthy);
+    let says_more = after.has(CauseType::Other) || (has_details && before.causes == after.causes);
     let only_counts_differ = || !says_more && !after.causes.is_empty() && before.outline() == after.outline();
     let has_other_causes = !old.causes.is_empty() && before.outline() != after.outline();
     let is_same = (old.message == new.message && !has_other_causes)
