@@ -1,8 +1,8 @@
 //! If another node could fit it, a Pod is not placed on a node that its Job avoids, and the first retry of a one-Pod Job is
 //! not placed where the Job failed. `idle` and `finishes` check that no Job avoids the only nodes that fit it.
 
-use super::state::{Demand, State};
-use super::trace::{PodTimes, REACTION, Trace};
+use super::state::{Demand, Room, State};
+use super::trace::{LAG, PodTimes, REACTION, Trace};
 use crate::object::Object;
 use crate::record::Findings;
 
@@ -11,8 +11,12 @@ pub fn check(trace: &Trace, findings: &mut Findings) {
         let entries = times.job.list("status.avoidance.nodes").iter().filter(|it| it.has("avoidedUntil"));
         let avoided = Vec::from_iter(entries.map(|it| it.text("name")).chain(failed_node(trace, times)));
         let Some(bound) = times.bound.filter(|_| !avoided.is_empty()) else { continue };
+        // A Job stays in its flavor while it has Pods.
+        let has_pods = trace.pods_of(times.job).any(|it| it.created < times.created && it.ended + LAG > times.created);
         let has_choice = |state: &State| {
-            state.fits_without(&Demand { flavor: times.job.flavor(), ..state.whole(times.job) }, &avoided)
+            let whole = Demand { flavor: if has_pods { times.job.flavor() } else { "" }, ..state.whole(times.job) };
+            let mut options = whole.flavors().into_iter().map(|flavor| Demand { flavor, ..whole });
+            options.any(|it| state.fits_without(&it, &avoided) && state.fits(&it, Room::Empty))
         };
         let states = trace.during(times.created.saturating_sub(REACTION), bound);
         if findings.exempts(!trace.is_exact, "faults")

@@ -161,3 +161,26 @@ fn an_admitted_pod_may_lose_a_node_only_after_its_grant() {
         });
     }
 }
+
+#[test]
+fn a_job_without_pods_leaves_a_flavor_whose_only_node_it_avoids() {
+    for allowed in [("Running", 8), ("Failed", 0)] {
+        boundary(avoided::check, [allowed, ("Failed", 8)], |script, (phase, quota)| {
+            let flavors = [("any", 8), ("other", quota)]
+                .map(|(name, cpus)| json!({"name": name, "resources": [{"name": "cpu", "nominalQuota": cpus}]}));
+            script.commit([("any", json!({"kind": "ResourceFlavor", "spec": {"nodeLabels": {"model": "x"}}}))]);
+            script.set("n1", "metadata.labels.model", json!("x")).set(
+                "red",
+                "spec.resourceGroups",
+                json!([{"flavors": flavors}]),
+            );
+            script
+                .run("a", "red", 4, &["n1"])
+                .end("a-0", phase)
+                .avoid("a", "n1")
+                .wait(10)
+                .pod("again", "a", 1, "n1")
+                .wait(1);
+        });
+    }
+}
