@@ -320,8 +320,8 @@ impl Settings {
         let kind = kinds[(seed % 10) as usize];
         let has_node_faults = kind != Weights && seed / 10 % 10 >= 4;
         Settings {
-            // Node faults make work run twice.
-            duration: seconds(if has_node_faults { 30 } else { 40 }),
+            // Node faults make work run twice. The faults of three servers need the full time.
+            duration: seconds(if has_node_faults && kind != Faults { 30 } else { 40 }),
             servers: if kind == Faults { 3 } else { 1 },
             nodes: contention::NODES.len(),
             snapshot_count: 500,
@@ -461,6 +461,15 @@ mod tests {
         assert!(any(|s| s.nodes == 0) && any(|s| s.servers == 5) && any(|s| s.duration == LONG));
         assert!(any(|s| s.certificate_lifetime.is_some()) && any(|s| s.upgrade_at.is_some()));
         assert_eq!(plans[0], Plan::generate(1));
+    }
+
+    #[test]
+    fn a_hundred_queue_seeds_cover_every_node_fault() {
+        let plans: Vec<Plan> = (FIRST_QUEUE_SEED..).take(100).map(Plan::generate).collect();
+        for kind in [BrokenNode, NodeCrash, NodeReboot, NodeLoss] {
+            let has = |plan: &Plan| plan.steps.iter().any(|step| matches!(step.1, Step::Fault(f) if f.kind == kind));
+            assert!((5..55).contains(&plans.iter().filter(|plan| has(plan)).count()), "{kind:?}");
+        }
     }
 
     #[test]
