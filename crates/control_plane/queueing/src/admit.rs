@@ -57,6 +57,7 @@ impl Engine {
         self.review_parked(nodes, now);
         self.restore_holds(nodes, now);
         self.restore_room(nodes);
+        self.leave_avoided_flavors(nodes);
         self.follow_nodes(nodes);
         let (mut turns, mut served) = (BTreeMap::new(), 0);
         let mut ready: Vec<Pass> = Vec::new();

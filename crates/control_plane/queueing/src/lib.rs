@@ -18,6 +18,7 @@ mod candidates;
 mod charge;
 mod configure;
 mod fit;
+mod flavor_change;
 mod grant;
 mod interrupted;
 mod kept;

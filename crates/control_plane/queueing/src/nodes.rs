@@ -122,6 +122,11 @@ pub trait Nodes {
         false
     }
 
+    /// How many of the nodes that it avoids it may use nevertheless, because the others could not fit it.
+    fn dropped_exclusions(&mut self, ask: &Ask) -> usize {
+        0
+    }
+
     /// Finds nodes for as many Pods as possible from `least` to `most`, as if the Pods `without` were gone.
     fn fit(&mut self, ask: &Ask, (least, most): (i32, i32), without: &[Id]) -> Option<Placement> {
         Some(Placement { count: most, nodes: Vec::new() })

@@ -78,6 +78,8 @@ pub struct Engine {
     pub(crate) interrupted: BTreeSet<Id>,
     /// The holders whose Pods may need other nodes than before.
     pub(crate) reshaped: BTreeSet<Id>,
+    /// The holders that avoid nodes, and may need other flavors for that.
+    pub(crate) avoiding: BTreeSet<Id>,
     pub(crate) recent_grants: RecentGrants,
     pub(crate) stored_holds: Vec<(Id, JobHold)>,
     /// False during the first round of a leader, which restores what an earlier one has kept.

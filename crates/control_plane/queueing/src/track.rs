@@ -59,12 +59,13 @@ impl Engine {
             }
         };
         self.interrupted.extend(admitted.shape.as_ref().and_then(|it| it.keeps_room_until).map(|_| id.clone()));
+        self.avoiding.extend(admitted.shape.as_ref().and_then(|it| it.own_placement.as_ref()).map(|_| id.clone()));
         self.link(id.clone(), Holder { admitted, serial, totals: Totals::default(), is_evicted });
         self.ask_for_more(id);
     }
 
     /// The further Pods that a holder wants wait at its place in line.
-    fn ask_for_more(&mut self, id: Id) {
+    pub(crate) fn ask_for_more(&mut self, id: Id) {
         let holder = &self.holders[&id];
         let more = holder
             .admitted

@@ -77,6 +77,8 @@ pub struct Shape {
     pub requests: Vec<(String, String)>,
     /// An encoded Pod with only what decides its placement.
     pub pod: Vec<u8>,
+    /// For an admitted Job that avoids nodes and could change its flavors: a Pod with its own node selector and tolerations.
+    pub own_placement: Option<Vec<u8>>,
     /// False if it gets only quota, because another scheduler or a gate decides when its Pods are placed.
     pub needs_nodes: bool,
     /// Orders it among other pools and unqueued Pods.
@@ -147,7 +149,9 @@ impl Shape {
             ..Shape::new(&key_of(job.namespace(), &place.name), template, &job_demand::pod_requests(job, limit_ranges))
         };
         if let Some(admission) = job_demand::held(job) {
-            return Some(shape.within(admission));
+            let may_move = status.avoidance.is_some() && (admission.min_count == 1 || status.active == 0);
+            let own_placement = may_move.then(|| shape.pod.clone());
+            return Some(Shape { own_placement, ..shape.within(admission) });
         }
         let job_demand::Demand { count, min_count } = job_demand::of(job)?;
         Some(Shape { count, min_count, together: job_gang::min_count(spec).unwrap_or(0).min(min_count), ..shape })
@@ -322,7 +326,8 @@ impl Workload {
             }
             _ => 0,
         };
-        let keeps_room = job.status.as_ref()?.back_off.is_some() || keeps_room_until(job).is_some();
+        let keeps_room = job.status.iter().any(|it| it.back_off.is_some() || it.avoidance.is_some())
+            || keeps_room_until(job).is_some();
         let shape =
             (wanted > admission.count || keeps_room).then(|| Shape::of_job(job, limit_ranges)).flatten().map(Arc::new);
         let (name, user) = (job.name().into(), job.status.as_ref()?.created_by.as_str().into());

@@ -21,6 +21,8 @@ use crate::model::pod::SeenPod;
 use crate::model::resources::Resources;
 use crate::pass::preempt_plan::{Cause, Preemption};
 use crate::pass::round::Round;
+use crate::placement::avoided;
+use crate::placement::volume_needs::VolumeNeeds;
 use crate::preempt::{self, Allowed};
 use crate::reservations::Reservations;
 use crate::settings::Settings;
@@ -199,6 +201,14 @@ impl Nodes for View<'_, '_> {
     fn runs_in_waves(&mut self, ask: &Ask) -> bool {
         let shape = &ask.waiting.shape;
         shape.together == 0 && shape.min_count > 1 && self.stand_in(ask).is_some_and(|it| matches!(it.together, Ok(1)))
+    }
+
+    fn dropped_exclusions(&mut self, ask: &Ask) -> usize {
+        let Some(StandIn { pod, .. }) = self.stand_in(ask) else { return 0 };
+        let (Some(wanted), cluster) = (&pod.class.avoided, &*self.round.trial) else { return 0 };
+        let Ok(volumes) = VolumeNeeds::of(&pod.class.claims, cluster) else { return 0 };
+        let wanted = api::avoidance::excluded(wanted).filter_map(|name| cluster.index_of(name)).count();
+        wanted.saturating_sub(avoided::nodes(&pod, &volumes, cluster, self.round.now).len())
     }
 
     fn fit(&mut self, ask: &Ask, (least, most): (i32, i32), without: &[Id]) -> Option<Placement> {

@@ -4,7 +4,7 @@ use api::proto::batch_v1::{JobEviction, JobHold};
 use serde_json::json;
 
 use super::cases::lab;
-use super::lab::{Draft, FOREVER, Lab, job, object};
+use super::lab::{Draft, FOREVER, Lab, groups, job, object};
 
 const HOURS_4: i64 = 4 * 3600;
 
@@ -175,5 +175,27 @@ fn a_priority_class_keeps_its_victims_room_if_the_hold_was_not_stored() {
         lab.advance(210);
         let case = format!("{quota}, {victims_queue}, {is_first}");
         assert_eq!((lab.running("high"), lab.victims()), (1, vec!["quick", "slow"]), "{case}");
+    }
+}
+
+#[test]
+fn a_job_leaves_a_flavor_whose_only_node_it_avoids_unless_it_is_tied_to_it() {
+    let tied = json!({"nodeSelector": {"half": "even"}});
+    for (tasks, pod, node, evictions) in [(1, json!({}), "n1", 1), (9, json!({}), "n1", 1), (1, tied, "n0", 0)] {
+        let mut lab = lab(2, &[]);
+        lab.queue("q", 0, json!({"spec": {"resourceGroups": groups(&[("even", 8), ("odd", 8)])}}));
+        lab.run("retry", job("q", 8, FOREVER).pods(tasks, 1).pod(pod));
+        let job = &mut lab.jobs.get_mut("retry").unwrap().job;
+        job.status.as_mut().unwrap().avoidance = Some(Default::default());
+        let template = job.spec.as_mut().unwrap().template.as_mut().unwrap();
+        template.spec.as_mut().unwrap().avoided_nodes = Some(object(&json!({"broken": ["n0"]})));
+        lab.observe(&"retry".into());
+        lab.advance(1);
+        end_pod(&mut lab, "retry");
+        lab.advance(1);
+        lab.reconcile(&"retry".into(), None);
+        lab.advance(1);
+        assert_eq!((lab.nodes_of("retry"), lab.jobs["retry"].place().evictions), (vec![node], evictions), "{tasks}");
+        assert!(lab.victims().is_empty());
     }
 }
