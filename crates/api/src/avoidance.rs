@@ -4,6 +4,7 @@ use proto::batch_v1::{Job, JobAvoidance, JobNode, JobSpec, JobStatus};
 use proto::core_v1::{AvoidedNodes, PodSpec};
 
 use crate::field::{Error, Errors, Path};
+use crate::time::{self, Instant};
 use crate::{job_demand, job_gang};
 
 /// The cluster version from which Jobs remember where their Pods failed.
@@ -44,6 +45,20 @@ pub fn next_nodes(job: &Job, status: &JobStatus) -> Option<AvoidedNodes> {
 /// The nodes that the Pod does not use while others could fit it.
 pub fn excluded(avoided: &AvoidedNodes) -> impl Iterator<Item = &String> {
     avoided.broken.iter().chain(avoided.suspect.iter().filter(|_| avoided.strict))
+}
+
+/// The broken nodes that the Job's backlog of waiting Pods may not know of, each with the end of its period. Queued Jobs and
+/// gangs have no such backlog.
+pub fn closed_to_backlog(job: &Job) -> impl Iterator<Item = (&String, Instant)> {
+    let is_gang = job.spec.as_ref().and_then(job_gang::min_count).is_some();
+    let memory = job.status.as_ref().filter(|it| it.queue.is_none() && !is_gang).and_then(|it| it.avoidance.as_ref());
+    memory.into_iter().flat_map(|it| &it.nodes).filter_map(|it| Some((&it.name, time::opt(&it.avoided_until)?)))
+}
+
+/// Whether the Pod was given a broken node only because it is older than that finding. Its Job is about to replace it.
+pub fn is_misplaced(job: &Job, pod: &PodSpec, now: Instant) -> bool {
+    closed_to_backlog(job).any(|(node, until)| *node == pod.node_name && now < until)
+        && pod.avoided_nodes.as_ref().is_none_or(|known| !known.broken.contains(&pod.node_name))
 }
 
 pub(crate) fn validate_pod(spec: &PodSpec, at: &Path<'_>, errors: &mut Errors) {

@@ -1,17 +1,21 @@
 //! A Pod's subresources that write: `binding` and `eviction`.
 
 use api::field::{Error, Path};
+use api::meta::Object;
 use api::status;
 use apiserver_core::auth::Permit;
 use apiserver_core::model::context::RequestContext;
 use apiserver_core::model::object::AnyObject;
-use apiserver_core::model::resource::Part;
+use apiserver_core::model::resource::{Part, resource_of};
+use proto::batch_v1::Job;
 use proto::core_v1::{Binding, Pod, PodCondition};
 use proto::policy_v1::Eviction;
 use proto::raftsman_v1::Disruption;
 
 use super::ask::Ask;
 use super::{DeleteOptions, Registry, StatusError, WriteOptions};
+
+const BINDING: status::Subject<'static> = status::Subject { group: "", resource: "pods/binding" };
 
 /// The ask that gives the Pod its node. `uid` and `revision` are compared where they are not empty.
 pub(crate) fn binding_ask<'a>(
@@ -40,7 +44,7 @@ pub(crate) fn binding_ask<'a>(
 
 /// Writes the node and the condition PodScheduled.
 fn assign(pod: &mut Pod, name: &str, node: &str, now: proto::meta_v1::Time) -> Result<(), StatusError> {
-    let conflict = |cause: &str| status::conflict(status::Subject { group: "", resource: "pods/binding" }, name, cause);
+    let conflict = |cause: &str| status::conflict(BINDING, name, cause);
     // Its Job deletes it next, and would not count a run.
     let is_given_up = |meta: &proto::meta_v1::ObjectMeta| {
         meta.annotations.contains_key(api::job_state::INTERRUPTED)
@@ -72,6 +76,19 @@ fn assign(pod: &mut Pod, name: &str, node: &str, now: proto::meta_v1::Time) -> R
 }
 
 impl Registry {
+    /// A node that fails Pods quickly would take many more of them while their Job replaces its backlog.
+    pub(super) fn check_binding(&self, bound: &AnyObject, now: api::time::Instant) -> Result<(), StatusError> {
+        let Some(pod) = bound.downcast_ref::<Pod>() else { return Ok(()) };
+        let job = pod.controller().and_then(|owner| {
+            let cached = self.caches.kind(resource_of::<Job>()).get(&api::meta::key_of(pod.namespace(), &owner.name));
+            cached.filter(|it| it.closes_nodes)?.decode().downcast::<Job>().filter(|job| job.uid() == owner.uid)
+        });
+        if job.zip(pod.spec.as_ref()).is_some_and(|(job, spec)| api::avoidance::is_misplaced(&job, spec, now)) {
+            return Err(status::conflict(BINDING, pod.name(), "its Job avoids that node, and is replacing the Pod"));
+        }
+        Ok(())
+    }
+
     /// `pods/binding`: gives the Pod its node.
     ///
     /// # Errors

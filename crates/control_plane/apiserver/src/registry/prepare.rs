@@ -213,7 +213,8 @@ impl Registry {
             Part::Status => strategy.prepare_status(&mut *new, &**old, ctx.now),
             Part::Finalize => strategy.prepare_finalize(&mut *new, &**old),
             Part::EphemeralContainers => super::ephemeral_containers::prepare(&mut *new, &**old),
-            Part::Binding | Part::Metadata => {}
+            Part::Binding => self.check_binding(&new, ctx.now)?,
+            Part::Metadata => {}
         }
         history::keep_origin(&mut new, old);
         self.limit_causes(&mut *new);

@@ -40,6 +40,8 @@ pub struct CachedObject {
     pub lease: i64,
     /// Whether this is a Job that a CronJob owns, or a manual run of one.
     pub is_cron_run: bool,
+    /// Whether this is a Job that keeps its waiting Pods off some node. Binds decode only these.
+    pub closes_nodes: bool,
     finished: Option<Finished>,
     at_rest: Option<Arc<AtRest>>,
     /// The JSON while some watcher is sending it; gone when the last of them is done.
@@ -93,6 +95,9 @@ impl CachedObject {
             sequence: super::waiting::sequence(&*object),
             lease: 0,
             is_cron_run: workload::is_cron_run(&*object),
+            closes_nodes: object
+                .downcast_ref()
+                .is_some_and(|job| api::avoidance::closed_to_backlog(job).next().is_some()),
             finished: Finished::of(&*object),
             at_rest: None,
             json: Mutex::default(),
@@ -125,6 +130,7 @@ impl CachedObject {
             sequence: self.sequence,
             lease: self.lease,
             is_cron_run: self.is_cron_run,
+            closes_nodes: self.closes_nodes,
             finished: self.finished.clone(),
             at_rest: self.at_rest.clone(),
             json: Mutex::default(),

@@ -164,7 +164,13 @@ pub(super) fn adapt<'a>(turn: &mut Turn<'_>, pods: &Pods<'a>, slots: &mut Slots<
     };
     let mut surplus = Vec::from_iter(pods.active.iter().copied().filter(|pod| pod.node.is_empty() && is_outdated(pod)));
     surplus.retain(|pod| turn.may_write(pod));
-    if slots.surplus.is_empty() && !surplus.is_empty() {
+    if !surplus.is_empty()
+        && after.broken.iter().any(|node| !before.broken.contains(node))
+        && turn.status.queue.is_none()
+    {
+        // The stored status stops their binds to that node. Writing them too could conflict with a bind, and delay it.
+        turn.more();
+    } else if slots.surplus.is_empty() && !surplus.is_empty() {
         // The scheduler takes the oldest next.
         surplus.sort_by_key(|pod| (pod.created, pod.index));
         *slots = Slots { surplus, missing: Vec::new() };

@@ -123,7 +123,19 @@ fn a_pod_that_its_job_is_replacing_is_not_bound() {
             json!([{"apiVersion": "batch/v1", "kind": "Job", "name": "owner", "uid": uid}]);
         pod["metadata"]["annotations"]["raftsman.io/interrupted"] = json!("true");
         lab.create(&pod);
-        lab.start(job("later", "", 1));
-        assert!(lab.wait_for_pod("replaced", "Pending")["spec"]["nodeName"].is_null());
+        let nodes = json!([{"name": "n1", "failures": 3, "avoidedUntil": "2100-01-01T00:00:00Z"}]);
+        lab.patch("job", "owner/status", &json!({"status": {"avoidance": {"nodes": nodes}}}));
+        // The second knows of the broken node, and has no other.
+        for (name, avoided) in [("outdated", Value::Null), ("current", json!({"broken": ["n1"]}))] {
+            let mut other = job(name, "", 1).bare_pod();
+            other["metadata"]["ownerReferences"] = pod["metadata"]["ownerReferences"].clone();
+            other["metadata"]["ownerReferences"][0]["controller"] = json!(true);
+            other["spec"]["avoidedNodes"] = avoided;
+            lab.create(&other);
+        }
+        lab.wait_for_pod("current", "Running");
+        for name in ["replaced", "outdated"] {
+            assert!(lab.wait_for_pod(name, "Pending")["spec"]["nodeName"].is_null(), "{name}");
+        }
     });
 }
