@@ -80,5 +80,7 @@ fn a_second_drain_shortens_the_grace_period_of_terminating_pods() {
     assert_has(&sh(&client, "r node drain n --timeout 1").fails(1), "or set --grace-period");
     let pods = client.kubectl(&["get", "pods", "-o=json"]).ok();
     assert!(pods.contains("stubborn") && !pods.contains("DisruptionTarget"), "it stops for its deletion: {pods}");
+    let lifted = "set -o pipefail; r node drain n --timeout 60 | { read -r evicted; r node uncordon n; cat; }";
+    assert_has(&sh(&client, lifted).fails(1), "it has been uncordoned");
     assert_has(&sh(&client, "r node drain n --timeout 60 --grace-period 1").ok(), "node/n drained");
 }

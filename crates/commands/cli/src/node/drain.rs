@@ -86,10 +86,14 @@ async fn await_cordon(Target { session, name, .. }: &Target<Node>, start: api::t
             return Ok(node);
         }
         if maintenance::cordon_start(&node).is_none() {
-            return Err(Failure::Failed(format!("node {name} was not drained, because it has been uncordoned")));
+            return Err(Failure::Failed(uncordoned(name)));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+fn uncordoned(node: &str) -> String {
+    format!("node {node} was not drained, because it has been uncordoned")
 }
 
 async fn evict_and_wait(
@@ -138,7 +142,17 @@ impl NodeClient for Remote<'_> {
         let options = ListOptions { field_selector: drain::pod_selector(&self.target.name), ..ListOptions::default() };
         let reference =
             |pod: &Pod| PodRef { namespace: pod.namespace().into(), name: pod.name().into(), uid: pod.uid().into() };
-        Ok(self.target.session.client.list::<Pod>(options).await?.items.iter().map(reference).collect())
+        let (client, name) = (&self.target.session.client, &self.target.name);
+        let pods = client.list::<Pod>(options).await?.items;
+        // It is read after the Pods, so none that was scheduled since an uncordon is evicted.
+        match client.get::<Node>("", name).await {
+            Ok(node) if !self.is_dry_run && !maintenance::is_cordoned(&node) => {
+                let status = status::failure(409, "Conflict", uncordoned(name)).into_status().into();
+                Err(client::Error::Api { status })
+            }
+            Err(error) if !error.is_not_found() => Err(error),
+            _ => Ok(pods.iter().map(reference).collect()),
+        }
     }
 
     async fn evict(
