@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use proto::batch_v1::Job;
 use proto::core_v1::Node;
 use proto::raftsman_v1::JobExplanation;
 
 use crate::cause::{CauseType, Diagnosis};
 use crate::meta::Object;
+use crate::selector::node::{any_term_matches, selector_matches};
 use crate::{condition, maintenance, network, text};
 
 /// Bytes of a node's name and message. With the scheduler's message and all counts, it must fit into `status.waiting`.
@@ -96,6 +98,13 @@ impl TroubledNodes {
         self.quote() != before
     }
 
+    /// Forgets the nodes whose names fail the test.
+    pub fn retain(&mut self, keeps: impl Fn(&str) -> bool) {
+        if !self.0.iter().flat_map(BTreeMap::keys).all(|name| keeps(name)) {
+            Arc::make_mut(&mut self.0).iter_mut().for_each(|nodes| nodes.retain(|name, _| keeps(name)));
+        }
+    }
+
     /// Sentences to append to a scheduler's message, each with a leading space.
     pub fn describe(&self) -> String {
         let present = self.0.iter().zip(&TROUBLES).filter(|(nodes, _)| !nodes.is_empty());
@@ -118,6 +127,15 @@ impl TroubledNodes {
         let (name, message) = reporting.find_map(|(nodes, _)| nodes.iter().find(|(_, message)| !message.is_empty()))?;
         Some(format!(" Node {}.", quote(name, message)))
     }
+}
+
+/// Whether the Job's node selector and affinity allow the node. The state of other nodes does not explain its wait.
+pub fn selects(job: &Job, node: &Node) -> bool {
+    let Some(pod) = job.spec.as_ref().and_then(|spec| spec.template.as_ref()?.spec.as_ref()) else { return true };
+    let affinity = pod.affinity.as_ref().and_then(|affinity| affinity.node_affinity.as_ref());
+    let required = affinity.and_then(|it| it.required_during_scheduling_ignored_during_execution.as_ref());
+    selector_matches(&pod.node_selector, &node.meta().labels)
+        && required.is_none_or(|it| any_term_matches(&it.node_selector_terms, node.name(), &node.meta().labels))
 }
 
 fn quote(node: &str, message: &str) -> String {
@@ -197,5 +215,19 @@ mod tests {
         }
         let more_digits = 4 * TROUBLES.len();
         assert!(super::super::pod::WAIT_MESSAGE_MAX + nodes.describe().len() + more_digits <= 1024);
+    }
+
+    #[test]
+    fn only_nodes_that_the_job_selects_are_quoted() {
+        let job = br#"{"spec": {"template": {"spec": {"nodeSelector": {"rack": "b"}}}}}"#;
+        let job = proto::json::decode::<Job>(job).unwrap().value;
+        let mut all = ["a", "b"].map(|name| node(name, (crate::node_health::UNHEALTHY, "True"), "no mount"));
+        all[1].metadata.get_or_insert_default().labels.insert("rack".into(), "b".into());
+        let mut nodes = TroubledNodes::default();
+        for node in &all {
+            nodes.update(None, Some(node));
+        }
+        nodes.retain(|name| all.iter().any(|node| node.name() == name && selects(&job, node)));
+        assert_eq!(nodes.describe(), " 1 node(s) are unhealthy. Node b reports: no mount.");
     }
 }

@@ -98,7 +98,7 @@ impl Explainer {
             let pods = self.active_pods(&job);
             explanation::add_running_pods(&mut explained, &job, &pods);
             api::why::node::add_network_problem(&mut explained, self.nodes_of(&job, &pods));
-            self.add_maintenance(&mut explained, &pods);
+            self.add_maintenance(&mut explained, &job, &pods);
             explained.live = self.live_usage(ctx, &job, &pods).await;
         }
         if explained.deleted || api::queue::of_job(&job).is_none() || JobState::of(&job).is_finished() {
@@ -115,12 +115,12 @@ impl Explainer {
         .await
     }
 
-    fn add_maintenance(&self, explained: &mut JobExplanation, pods: &[Pod]) {
+    fn add_maintenance(&self, explained: &mut JobExplanation, job: &Job, pods: &[Pod]) {
         let nodes = self.registry.caches.kind(resource_of::<Node>());
         let used = BTreeSet::from_iter(pods.iter().map(node_of)).into_iter();
         api::why::node::add_eviction_pause(explained, used.filter_map(|name| nodes.get(name)?.decode().downcast()));
         let all = || nodes.view("", 0).objects.into_iter().filter_map(|node| node.decode().downcast::<Node>());
-        api::why::node::add_cordons(explained, all);
+        api::why::node::add_cordons(explained, || all().filter(|node| api::why::node::selects(job, node)));
     }
 
     /// The Job's Pods that are on a node and have not ended.

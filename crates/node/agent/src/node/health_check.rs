@@ -52,7 +52,12 @@ pub(super) struct Runner {
 impl Runner {
     /// Returns `None` for a timeout that does not follow another one.
     pub async fn check(&mut self, check: &HealthCheck) -> Option<Verdict> {
-        let timed_out = Verdict::Failed(format!("timed out twice in a row, after {:?} each", check.timeout));
+        let last = self.overdue.as_ref().and_then(|run| run.output.last_line()).map(|line| format!(": {line}"));
+        let timed_out = Verdict::Failed(format!(
+            "timed out twice in a row, after {:?} each{}",
+            check.timeout,
+            last.unwrap_or_default()
+        ));
         // Processes in uninterruptible sleep survive SIGKILL, and must not pile up. Zombies have closed the pipe.
         if let Some(run) = &mut self.overdue
             && timeout(check.timeout, run.output.read()).await.is_err()
@@ -92,6 +97,14 @@ struct Output {
 }
 
 impl Output {
+    fn last_line(&self) -> Option<String> {
+        String::from_utf8_lossy(&self.tail)
+            .trim_end()
+            .lines()
+            .next_back()
+            .map(|line| api::text::log_line(line, LINE_BYTES))
+    }
+
     async fn read(&mut self) {
         while self.pipe.read_buf(&mut self.tail).await.is_ok_and(|bytes| bytes > 0) {
             self.tail.drain(..self.tail.len().saturating_sub(TAIL_BYTES));
@@ -119,9 +132,7 @@ impl Run {
             return Ok(Verdict::Passed);
         }
         timeout(DRAIN, self.output.read()).await.ok();
-        let output = String::from_utf8_lossy(&self.output.tail);
-        let line = output.trim_end().lines().next_back();
-        Ok(Verdict::Failed(line.map_or_else(|| status.to_string(), |line| api::text::log_line(line, LINE_BYTES))))
+        Ok(Verdict::Failed(self.output.last_line().unwrap_or_else(|| status.to_string())))
     }
 
     fn kill(&mut self) {

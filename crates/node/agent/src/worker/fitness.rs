@@ -81,7 +81,9 @@ impl Worker {
     /// Counts the finished Pod once, unless it was stopped from outside.
     pub(super) fn count_outcome(&mut self) {
         let Some(status) = &self.pod.status else { return };
-        let was_stopped = self.is_ending() || api::condition::is_true(&status.conditions, DISRUPTION);
+        let was_stopped = self.is_ending()
+            || api::condition::is_true(&status.conditions, DISRUPTION)
+            || api::requeue::node_failure(spec(&self.pod), status).is_some();
         if !std::mem::replace(&mut self.is_counted, true) && !was_stopped {
             self.shared.fitness.pod_finished(status.phase == "Failed");
         }

@@ -77,7 +77,7 @@ impl<'a> Places<'a> {
             place.entry =
                 holder.map(|it| Outlook::new(self.registry, self.snapshot(), &[], self.ctx.now).holder_entry(it));
         }
-        let without_nodes = unschedulable(job).map(|why| self.with_node_troubles(why));
+        let without_nodes = unschedulable(job).map(|why| self.with_node_troubles(job, why));
         if job_demand::held(job).is_some()
             || job_demand::of(job).is_none()
             || (place.position == 0 && without_nodes.is_some())
@@ -111,10 +111,10 @@ impl<'a> Places<'a> {
     }
 
     /// The scheduler sees only the taints of nodes that are unreachable or under pressure.
-    fn with_node_troubles(&self, why: Diagnosis) -> Arc<Notice> {
+    fn with_node_troubles(&self, job: &Job, why: Diagnosis) -> Arc<Notice> {
         let mut troubled = TroubledNodes::default();
         if why.has(CauseType::UntoleratedTaint) && !why.has(CauseType::NeverFits) {
-            for node in all::<Node>(&self.registry.caches, "") {
+            for node in all::<Node>(&self.registry.caches, "").filter(|node| api::why::node::selects(job, node)) {
                 troubled.update(None, Some(&node));
             }
         }
