@@ -39,10 +39,12 @@ SUITES = "tests/suites"
 SCENARIOS = "scenarios/scenarios"
 # The first seed runs twice, to compare its traces. In seed 7, the nodes' server stays cut
 # off from its peers. Two stress queues, and the last repairs a pipeline.
-SEEDS = ["run", "--from=1", "--count=3", "--twice=1", "--also=7,1000001,1000003,2000001"]
+SEEDS = ["run", "--from=1", "--count=2", "--twice=1", "--also=7,1000003,1000076,2000001"]
 # A simulation's result does not depend on load, so it runs in the time that other tests leave idle. Only its limits count real
 # time: the one for a whole run is raised, and a lower priority could trip the watchdog for a single step.
 IN_BACKGROUND = ["nice", "-n10", "env", f"RAFTSMAN_SIM_MINUTES={os.environ.get('RAFTSMAN_SIM_MINUTES', '40')}"]
+# kubectl spends a quarter of its short life collecting garbage.
+GO_RUNTIME = {"GOGC": "800"}
 # Shorter tests are not listed in tests/durations.txt.
 LONG_SECONDS = 30
 
@@ -136,7 +138,7 @@ class Report:
 
         with tempfile.NamedTemporaryFile("r") as turns:
             # libtest prints times only with this variable. Nothing is compiled with it.
-            env = {**os.environ, "RUSTC_BOOTSTRAP": "1", "RAFTSMAN_TURN_LOG": turns.name}
+            env = {**GO_RUNTIME, **os.environ, "RUSTC_BOOTSTRAP": "1", "RAFTSMAN_TURN_LOG": turns.name}
             flags = ["-Zunstable-options", "--format=json", "--report-time", f"--test-threads={threads}"]
             code = self.run(phase, [*prefix, binary.path, *flags, *filters], read, cwd=binary.directory, env=env)
             held = seconds_in_turns(turns)

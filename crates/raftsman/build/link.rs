@@ -29,3 +29,11 @@ pub fn fold_identical_functions() {
 pub fn wrap_random_device() {
     println!("cargo::rustc-link-arg=-Wl,--wrap=_ZNSt13random_device9_M_getvalEv");
 }
+
+/// Relocating the unoptimized executable takes half the time of a short command, and the tests run thousands. Releases
+/// stay position-independent.
+pub fn fixed_address_for_development() {
+    if cargo_var("PROFILE") == "debug" && cargo_var("TARGET") == "x86_64-unknown-linux-gnu" {
+        println!("cargo::rustc-link-arg-bin=raftsman=-no-pie");
+    }
+}

@@ -11,6 +11,7 @@ fn main() {
     link::static_libstdcxx();
     link::wrap_random_device();
     link::fold_identical_functions();
+    link::fixed_address_for_development();
 }
 
 /// A variable that Cargo sets for every build script.

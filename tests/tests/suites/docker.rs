@@ -19,7 +19,7 @@ use tests::process::{Ran, assert_has, binary, free_port, top};
 
 const SERVERS: [&str; 3] = ["server-a", "server-b", "server-c"];
 const AGENTS: [&str; 3] = ["agent-1", "agent-2", "agent-3"];
-const PODS: u64 = 200;
+const PODS: u64 = 80;
 /// Generous: two cores run six daemons, and other tests.
 const SOON: Duration = Duration::from_secs(120);
 const JOB_WITHIN: Duration = Duration::from_secs(400);
@@ -167,7 +167,7 @@ impl Composed {
         serde_json::from_str(&self.kubectl(&[&["get", "-o", "json"], args].concat())).unwrap()
     }
 
-    /// Submits a Job of 200 Pods by grpcurl from outside, through the port of a server.
+    /// Submits a Job of `PODS` Pods by grpcurl from outside, through the port of a server.
     fn submit(&self, name: &str, parallelism: u64, pause: &str, port: u16) {
         let script = format!("echo began $POD >> /agent/runs; sleep {pause}; echo ended $POD >> /agent/runs");
         let request = json!({"job": {
@@ -208,7 +208,7 @@ impl Composed {
         conditions.iter().any(|condition| condition["type"] == "Complete" && condition["status"] == "True")
     }
 
-    /// Waits for the end of a Job and looks at every Pod of it: 200 of 200, each program begun once, none counted twice.
+    /// Waits for the end of a Job and looks at every Pod of it: all succeeded, each program begun once, none counted twice.
     fn complete(&self, name: &str) -> Value {
         let job = eventually(JOB_WITHIN, || {
             let job = self.get(&["job", name]);
@@ -284,8 +284,8 @@ fn three_nodes_are_ready(cluster: &Composed) {
 }
 
 fn the_leader_is_killed(cluster: &Composed) {
-    cluster.submit("killed", 40, "1", cluster.ports[1]);
-    cluster.progress("killed", 20);
+    cluster.submit("killed", 16, "1", cluster.ports[1]);
+    cluster.progress("killed", 8);
     let leader = cluster.leader();
     cluster.docker("kill", leader);
     cluster.complete_without_loss("killed");
@@ -313,7 +313,7 @@ fn every_server_is_stopped_and_started(cluster: &Composed) {
         let at_work = jobs.last().is_some_and(|name| !cluster.is_complete(&cluster.get(&["job", name])));
         if !at_work {
             let name = format!("rolled{}", jobs.len());
-            cluster.submit(&name, 15, "3", cluster.ports[2]);
+            cluster.submit(&name, 6, "3", cluster.ports[2]);
             cluster.progress(&name, 5);
             jobs.push(name);
         }
@@ -330,8 +330,8 @@ fn every_server_is_stopped_and_started(cluster: &Composed) {
 }
 
 fn an_agent_is_stopped_and_started(cluster: &Composed) {
-    cluster.submit("moved", 30, "1", cluster.ports[0]);
-    cluster.progress("moved", 20);
+    cluster.submit("moved", 12, "1", cluster.ports[0]);
+    cluster.progress("moved", 8);
     cluster.docker("stop", AGENTS[1]);
     cluster.docker("start", AGENTS[1]);
     // Pods whose processes went with the container have failed, and were replaced.

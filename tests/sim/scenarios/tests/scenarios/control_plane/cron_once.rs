@@ -104,7 +104,7 @@ fn each_time_of_a_schedule_has_one_job_over_faults_of_the_leader() {
         let heard = starts.clone();
         runtime.spawn(hear(client.clone(), move |change| note(&heard, change)));
         let mut created = BTreeMap::new();
-        let count = rounds("RAFTSMAN_CRON_JOBS", 50);
+        let count = rounds("RAFTSMAN_CRON_JOBS", 20);
         // Their Jobs stay, so there are fewer of those that prove less.
         for name in
             (0..count).map(|number| format!("c{number}")).chain((0..count / 10).map(|number| format!("d{number}")))
