@@ -167,4 +167,25 @@ mod tests {
         };
         assert_last_violates(super::check, [job, pod("batch.kubernetes.io/job-tracking"), pod("")], "status.failed");
     }
+
+    #[test]
+    fn a_gang_keeps_a_success_beside_a_rank_that_failed_by_itself() {
+        let job = object(
+            "Job",
+            "j",
+            "",
+            json!({"spec": {"parallelism": 2, "scheduling": {"schedulingPolicy": {"gang": {"minCount": 2}}}}}),
+        );
+        let pod = |name, finalizer, phase, reason| {
+            let status = json!({"phase": phase, "containerStatuses": [{"state": {"terminated": {"reason": reason}}}]});
+            object("Pod", name, "j", json!({"metadata": {"finalizers": [finalizer]}, "status": status}))
+        };
+        let tracking = "batch.kubernetes.io/job-tracking";
+        let [tracked, released] = [tracking, ""].map(|finalizer| pod("p", finalizer, "Succeeded", "Completed"));
+        assert_last_violates(
+            super::check,
+            [job, pod("peer", tracking, "Failed", "Error"), tracked, released],
+            "status.succeeded",
+        );
+    }
 }
