@@ -61,3 +61,19 @@ fn cluster_admin_in_a_namespace_reaches_nothing_cluster_scoped() {
     sh(&admin, "k delete rolebinding user").ok();
     assert_denied(&user, "CommitService/Commit", &json!({}), r#"cannot create resource "commits""#);
 }
+
+/// That reason restarts a queue's run time limit.
+#[test]
+fn a_tenant_cannot_attribute_a_deletion_to_a_node_failure() {
+    let admin = Cluster::shared("rbac-disruption");
+    let user = User::bound_to(&admin, "user", "edit");
+    for (name, reason, stored) in [("drained", "EvictionByEvictionAPI", true), ("forged", "NodeFailure", false)] {
+        let spec = json!({"nodeName": "absent", "containers": [{"name": "main", "image": "busybox"}]});
+        admin.create(&json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}));
+        let delete =
+            json!({"resource": "pods", "namespace": admin.namespace, "name": name, "disruption": {"reason": reason}});
+        assert_eq!(commit(&user, &json!({"delete": delete})), "");
+        let pod = sh(&admin, &format!("k get pod {name} -o json; k delete pod {name} --force")).ok();
+        assert_eq!(pod.contains(reason), stored, "{pod}");
+    }
+}
