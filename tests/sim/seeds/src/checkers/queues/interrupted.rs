@@ -7,10 +7,12 @@ use serde_json::Value;
 use super::trace::{PodTimes, Trace};
 use crate::checkers::replay::{Write, replay};
 use crate::object::{Object, unix_time};
-use crate::record::Findings;
+use crate::record::{Event, Findings};
 
 /// How often an index may lose its node for free, unless the Job says otherwise.
 const REQUEUE_LIMIT: i64 = 10;
+/// A write can be recorded slightly after its response.
+const OBSERVED_WITHIN: Duration = Duration::from_millis(100);
 
 /// Whether a Pod of a queued Job was told to stop, by a preemption or a drain, before it ended.
 fn is_interrupted(pod: &Value, job: &Value) -> bool {
@@ -30,6 +32,7 @@ pub fn check_outages(trace: &Trace, findings: &mut Findings) {
     free.retain(|it| {
         !findings.exempts(is_beyond_limit(trace, it), "beyond the requeue limit")
             && !findings.exempts(was_overdue(trace, it), "time limit reached before")
+            && !findings.exempts(was_deleted_first(trace, it), "deleted by a user before the outage was known")
     });
     check_uncounted(trace, findings, |pod, _| free.iter().any(|it| it.pod.uid() == pod.uid()));
     replay(trace.branch, |step| {
@@ -55,6 +58,18 @@ fn check_time_limit(trace: &Trace, findings: &mut Findings, job: Write, at: Dura
             format!("has timed out, although its {limit} s start again after the loss of {}", lost.pod.name())
         });
     }
+}
+
+/// A user's deletion costs a retry on a healthy node too. It is counted at once, unless the node is known to be down.
+fn was_deleted_first(trace: &Trace, lost: &PodTimes) -> bool {
+    let pods = format!("Pod {}-", lost.job.name());
+    let unknowing = lost.deleted.filter(|at| trace.outages_of(lost).all(|outage| *at < trace.resolved(outage)));
+    trace.record.journal.iter().any(|entry| match (&entry.event, unknowing) {
+        (Event::Action { verb, object, started, .. }, Some(at)) => {
+            verb == "delete" && object.starts_with(&pods) && (*started..=entry.at + OBSERVED_WITHIN).contains(&at)
+        }
+        _ => false,
+    })
 }
 
 fn is_beyond_limit(trace: &Trace, lost: &PodTimes) -> bool {
@@ -119,6 +134,18 @@ mod tests {
             script.run("a", "red", 4, &["n1"]).preempt("a-0");
             script.commit([("a-0", json!({"metadata": {"finalizers": []}})), ("a", json!({"status": {counter: 1}}))]);
             script.expect(super::check, violations);
+        }
+    }
+
+    #[test]
+    fn a_lost_pod_counts_only_if_a_user_deletes_it_before_the_loss_is_known() {
+        for (deleted, after, violations) in [("Pod a-*", 3, 0), ("Pod other-*", 3, 1), ("Pod a-*", 30, 1)] {
+            let mut script = Script::new();
+            script.run("a", "red", 4, &["n1", "n1"]).crash("n1").wait(after).act("delete", deleted);
+            script.set_time("a-0", "metadata.deletionTimestamp", 30);
+            script.commit([("a-0", json!({"metadata": {"finalizers": []}})), ("a", json!({"status": {"failed": 1}}))]);
+            script.commit([("a-1", json!({"metadata": {"finalizers": []}})), ("a", json!({"status": {"active": 0}}))]);
+            script.expect(super::check_outages, violations);
         }
     }
 }
