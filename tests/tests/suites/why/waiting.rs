@@ -179,7 +179,9 @@ fn the_state_of_the_nodes_is_explained_and_a_failure_outlives_its_node() {
     explained(&client, "taint", "Waiting", ["Unschedulable", "untolerated taint", "add a toleration"]);
 
     team.daemon("n1").signal(libc::SIGSTOP);
-    explained(&client, "long", "Waiting", ["NodeUnreachable", "node n1, which is unreachable", "agent on n1"]);
+    // It is the only node, so its Pods are not replaced after 5 minutes.
+    let step = "stay on node n1: eviction is paused";
+    explained(&client, "long", "Waiting", ["NodeUnreachable", "node n1, which is unreachable", step]);
     client.delete("node", "n1");
     explained(&client, "long", "Waiting", ["NodeNotFound", "node n1", "raftsman node list"]);
     client.delete("job", "first");
