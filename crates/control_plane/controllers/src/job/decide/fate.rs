@@ -116,6 +116,13 @@ impl<'a> Pods<'a> {
         self.deleted = self.ended.iter().map(|ended| ended.pod).filter(|pod| !pod.is_terminal()).collect();
     }
 
+    /// Leaves drained and preempted Pods uncounted until they have ended, as `podReplacementPolicy: Failed` does.
+    pub(super) fn await_disrupted(&mut self) {
+        let is_stopping = |it: &mut Ended<'a>| it.outcome == Outcome::Void && is_being_disrupted(it.pod);
+        self.leaving.extend(self.ended.extract_if(.., is_stopping).map(|ended| ended.pod));
+        self.deleted = self.ended.iter().map(|ended| ended.pod).filter(|pod| !pod.is_terminal()).collect();
+    }
+
     /// The Job fails, and with it whatever has not ended. Their indexes are not to blame.
     pub(super) fn fail_all(&mut self, spec: &JobSpec) {
         let (held, released): (Vec<_>, Vec<_>) = self.leaving.drain(..).partition(|pod| pod.is_tracked());
@@ -154,6 +161,11 @@ impl<'a> Pods<'a> {
     pub(super) fn alive(&self) -> usize {
         self.active.len() + self.lingering()
     }
+}
+
+/// Whether an uncounted Pod has been drained or preempted, and its node has yet to report its end.
+pub(super) fn is_being_disrupted(pod: &PodView) -> bool {
+    pod.is_tracked() && pod.disruption.is_some() && pod.in_grace && !pod.is_terminal()
 }
 
 impl<'a> Ended<'a> {

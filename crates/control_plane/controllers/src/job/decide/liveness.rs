@@ -19,7 +19,7 @@ use api::time::Instant;
 use api::why::reason::NODE_NOT_FOUND;
 use api::{job_demand, job_gang};
 
-use super::fate::{Ended, Outcome, Pods};
+use super::fate::{Ended, Outcome, Pods, is_being_disrupted};
 use super::turn::Turn;
 use super::{gang, requeue, verdict};
 use crate::cache::pod_view::{Phase, PodView};
@@ -77,6 +77,10 @@ pub(super) fn await_nodes(turn: &mut Turn<'_>, pods: &mut Pods<'_>) {
         return;
     }
     requeue::excuse_wait(turn, pods);
+    if !is_gang && job_demand::deadline_with(&snapshot.job, &turn.status).is_some() {
+        // Their nodes may have failed already, which must restart the time limits.
+        pods.await_disrupted();
+    }
     // A gang that restarts whole withholds its successes anyway.
     let is_suspect = |it: &Ended<'_>| {
         let counts = it.failure().is_some() || (it.outcome == Outcome::Succeeded && !job_gang::restarts_whole(spec));
@@ -134,5 +138,6 @@ fn unproven<'a>(turn: &Turn<'_>, pods: &Pods<'a>, symptoms: &Symptoms, ping: u64
     let matters = |pod: &&PodView| {
         since.is_some() || (pod.created < symptoms.deadline && requeue::is_covered(turn.snapshot, turn.spec, pod))
     };
-    pods.active.iter().copied().filter(is_unproven).filter(matters).collect()
+    let stopping = pods.leaving.iter().filter(|pod| is_being_disrupted(pod) && !pod.is_requeued);
+    pods.active.iter().chain(stopping).copied().filter(is_unproven).filter(matters).collect()
 }

@@ -246,3 +246,24 @@ fn what_agents_report_tells_a_nodes_failure_from_the_programs() {
         assert_eq!(requeue::node_failure(&Default::default(), &status).is_some(), expected, "{text}");
     }
 }
+
+#[test]
+fn preempting_a_pod_does_not_hide_the_failure_of_its_node() {
+    for (preempted_at, has_crashed) in [(45, true), (55, true), (45, false)] {
+        let [_, mut world] = both(2, json!({"activeDeadlineSeconds": 50}));
+        let (_, pod) = start(&mut world);
+        world.wait(preempted_at);
+        world.pods.get_mut(&pod).unwrap().in_grace = true;
+        world.preempt(&pod);
+        world.settle();
+        world.wait(10);
+        if has_crashed {
+            reboot(&mut world, &pod, Phase::Failed);
+            world.wait(49);
+            assert_runs(&world, 3);
+        } else {
+            answer(&mut world, &pod);
+            assert_eq!(JobState::of(&world.job), JobState::Failing);
+        }
+    }
+}
