@@ -200,8 +200,10 @@ impl<'a> Occupants<'a> {
                 let is_premature = is_array && unit.iter().any(is_due);
                 let uids = unit.iter().map(|pod| pod.uid.clone()).collect();
                 // Taking back a grant without Pods destroys no work, unless others have been preempted for it.
-                let is_free =
-                    !is_array && !unit.is_empty() && unit.iter().all(is_due) && !self.engine.kept[Phase::Granted].contains_key(id);
+                let is_free = !is_array
+                    && !unit.is_empty()
+                    && unit.iter().all(is_due)
+                    && !self.engine.kept[Phase::Granted].contains_key(id);
                 let cost = if is_free { 0 } else { grace.max(USUAL_GRACE_SECONDS) };
                 let loss = unit.iter().map(|pod| pod.loss).sum();
                 let candidate = Candidate { pods: uids, rank: (ground as u8, priority, cost), loss, since };

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use api::time::Instant;
 
+use crate::amount::Totals;
 use crate::candidates::{DUE_SECONDS, Occupants};
 use crate::fit::{Fit, Flavoring};
+use crate::kept::{Kept, Phase};
 use crate::nodes::{Ask, Nodes, Placement};
 use crate::rank::{self, Head};
-use crate::amount::Totals;
-use crate::kept::{Kept, Phase};
 use crate::room::Rooms;
 use crate::state::{Engine, Queue};
 use crate::victims::{Effort, Preemption, Preemptor};
@@ -231,7 +231,9 @@ impl Search<'_> {
             }
             if self.engine.crowds_preemptor(ask, most, self.nodes) {
                 self.findings.lacks_victims = true;
-                self.findings.effort.retry_by(self.engine.kept[Phase::Granted].values().filter_map(|it| it.start).min());
+                self.findings
+                    .effort
+                    .retry_by(self.engine.kept[Phase::Granted].values().filter_map(|it| it.start).min());
                 self.findings.effort.retry_by(self.engine.namespace_retry_at(ask));
                 continue;
             }

@@ -129,7 +129,10 @@ mod tests {
         let mut planned = node(&[]);
         api::maintenance::cordon(&mut planned, None, Some(Default::default()));
         assert_eq!(code(&node(&[]), &planned), Some(403), "cancelling a planned cordon");
-        let without = |device: &str| Node { spec: Some(NodeSpec { disabled_devices: vec![device.into()], ..NodeSpec::default() }), ..node(&[]) };
+        let without = |device: &str| Node {
+            spec: Some(NodeSpec { disabled_devices: vec![device.into()], ..NodeSpec::default() }),
+            ..node(&[])
+        };
         assert_eq!(code(&without("a/b=0"), &node(&[])), None);
         assert_eq!(code(&node(&[]), &without("a/b=0")), Some(403), "enabling a device");
         assert_eq!(code(&without("a/b=1"), &without("a/b=0")), Some(403));

@@ -149,9 +149,9 @@ impl Choice<'_, '_> {
         let engine = self.preemptor.engine;
         for Victim { workload, pods, .. } in &mut victims {
             pods.take_if(|pods| {
-                workload
-                    .as_ref()
-                    .is_some_and(|id| *pods >= engine.holders[id].admitted.count && !engine.kept[Phase::Promised].contains_key(id))
+                workload.as_ref().is_some_and(|id| {
+                    *pods >= engine.holders[id].admitted.count && !engine.kept[Phase::Promised].contains_key(id)
+                })
             });
         }
         victims

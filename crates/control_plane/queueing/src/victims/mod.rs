@@ -150,7 +150,11 @@ impl<'a> Preemptor<'a> {
         let all = occupants.leaving(balance(), i64::MAX);
         // Another preemptor may be waiting for the slow ones, and this one must not evict on its behalf.
         let is_impatient = all.grace > PATIENCE_SECONDS
-            && self.engine.kept.rooms(Phase::Promised).all(|it| self.engine.queues[&it.fit.queue].pool != self.queue().pool);
+            && self
+                .engine
+                .kept
+                .rooms(Phase::Promised)
+                .all(|it| self.engine.queues[&it.fit.queue].pool != self.queue().pool);
         let prompt = is_impatient.then(|| occupants.leaving(balance(), PATIENCE_SECONDS));
         let lacks_job = self.needs.iter().any(|it| &*self.slot(it.0).resource == JOBS && all.balance.surplus(*it) < 0);
         let (strategies, unused) = (self.strategies(lacks_job, nodes, effort), &occupants.unused_grants(self.now));

@@ -44,7 +44,11 @@ impl Offer {
         Self {
             labels: node.metadata.as_ref().map(|metadata| metadata.labels.clone()).unwrap_or_default(),
             // Not waiting for the node controller keeps Pods off a node that registers as unhealthy.
-            taints: spec.taints.into_iter().chain(api::node_health::problem(node).map(|_| api::node_health::taint())).collect(),
+            taints: spec
+                .taints
+                .into_iter()
+                .chain(api::node_health::problem(node).map(|_| api::node_health::taint()))
+                .collect(),
             unschedulable: spec.unschedulable,
             cordon_start: api::maintenance::cordon_start(node),
             is_unready: status

@@ -135,7 +135,10 @@ pub fn reasons(class: &Class, node: &NodeState, offer: &Offer) -> Vec<Reason> {
 
 /// Whether the node admits the Pod once cordons and the taints for node conditions are gone.
 pub fn admits_when_healthy(class: &Class, name: &str, offer: &Offer) -> bool {
-    let mut lasting = offer.taints.iter().filter(|taint| !taint.key.starts_with("node.kubernetes.io/") && taint.key != api::node_health::TAINT);
+    let mut lasting = offer
+        .taints
+        .iter()
+        .filter(|taint| !taint.key.starts_with("node.kubernetes.io/") && taint.key != api::node_health::TAINT);
     lasting.all(|it| taint::first_untolerated(std::slice::from_ref(it), &class.tolerations).is_none())
         && is_wanted(class, name, offer)
         && node_features::missing(&class.node_features, &offer.features).is_none()
