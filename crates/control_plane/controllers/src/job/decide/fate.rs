@@ -117,7 +117,7 @@ impl<'a> Pods<'a> {
     }
 
     /// Leaves drained and preempted Pods uncounted until they have ended, as `podReplacementPolicy: Failed` does.
-    pub(super) fn await_disrupted(&mut self) {
+    pub(super) fn defer_disrupted(&mut self) {
         let is_stopping = |it: &mut Ended<'a>| it.outcome == Outcome::Void && is_being_disrupted(it.pod);
         self.leaving.extend(self.ended.extract_if(.., is_stopping).map(|ended| ended.pod));
         self.deleted = self.ended.iter().map(|ended| ended.pod).filter(|pod| !pod.is_terminal()).collect();

@@ -79,7 +79,7 @@ pub(super) fn await_nodes(turn: &mut Turn<'_>, pods: &mut Pods<'_>) {
     requeue::excuse_wait(turn, pods);
     if !is_gang && job_demand::deadline_with(&snapshot.job, &turn.status).is_some() {
         // Their nodes may have failed already, which must restart the time limits.
-        pods.await_disrupted();
+        pods.defer_disrupted();
     }
     // A gang that restarts whole withholds its successes anyway.
     let is_suspect = |it: &Ended<'_>| {
