@@ -224,9 +224,12 @@ test('a queue shows its Jobs in order, and can be held and resumed', async () =>
   const metadata = { labels: { 'kueue.x-k8s.io/queue-name': 'nightly' } };
   // Its Pod is never scheduled, so it holds the quota without a container.
   const pod = { schedulingGates: [{ name: 'example.com/never' }] };
-  await cluster.createJob('team-a', job('holder', 'true', { metadata, pod, spec: { activeDeadlineSeconds: 36_000 } }));
+  const container = { resources: { requests: { cpu: '100m' } } };
+  const spec = { activeDeadlineSeconds: 36_000 };
+  await cluster.createJob('team-a', job('holder', 'true', { metadata, pod, container, spec }));
   await cluster.createJob('team-a', job('next', 'true', { metadata }));
   await text(/1 admitted,\s+1 waiting/).waitFor();
+  await text('Used without quota: CPU 100m').waitFor();
   const found = await violations(page);
   await activate(page, link('nightly'));
   await page.getByRole('table', { name: 'Admitted Jobs' }).getByRole('link', { name: 'holder' }).waitFor();

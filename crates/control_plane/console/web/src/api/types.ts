@@ -843,6 +843,7 @@ export type QueueRow = {
   weight: string,
   maxLength?: number,
   quotas: Array<Quota>,
+  usedWithoutQuota: { [key in string]: string },
   admitted: number,
   waiting: number,
   /**

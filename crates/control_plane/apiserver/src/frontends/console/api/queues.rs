@@ -60,6 +60,7 @@ responses!(
         weight: String,
         max_length: Option<i64>,
         quotas: Vec<Quota>,
+        used_without_quota: BTreeMap<String, String>,
         admitted: i32,
         waiting: i32,
         /// Its Jobs that ask for no quota now, for example because they are suspended.
@@ -187,6 +188,7 @@ fn row(call: &Call, queue: QueueSummary) -> QueueRow {
         weight: queue.weight,
         max_length: queue.max_length,
         quotas: queue.quotas.into_iter().map(quota).collect(),
+        used_without_quota: queue.used_without_quota,
         admitted: queue.admitted,
         waiting: queue.waiting,
         not_ready: queue.not_ready,

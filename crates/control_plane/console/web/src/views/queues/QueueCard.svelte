@@ -21,7 +21,7 @@
     <StateLabel state={queue.state} />
   </div>
   {#if queue.why}<p>{sentence(printable(queue.why))}.</p>{/if}
-  {#if queue.state !== 'missing'}<Quotas quotas={queue.quotas} most={6} />{/if}
+  {#if queue.state !== 'missing'}<Quotas {queue} most={6} />{/if}
   <div class="line bottom">
     <p class="number">
       <strong>{count(queue.admitted)}</strong> admitted, <strong>{count(queue.waiting)}</strong> waiting

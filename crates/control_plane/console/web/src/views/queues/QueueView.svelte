@@ -45,7 +45,7 @@
   <div class="summary">
     <section class="card stack" aria-labelledby="quota">
       <h2 id="quota">Quota <span class="caption">used / own</span></h2>
-      <Quotas quotas={queue.quotas} />
+      <Quotas {queue} />
     </section>
     <section class="card" aria-label="Settings">
       <dl>

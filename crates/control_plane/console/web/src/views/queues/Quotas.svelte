@@ -1,10 +1,13 @@
-<!-- What a queue's Jobs hold, out of its own quota. -->
+<!-- What a queue's Jobs hold, out of its own quota and without one. -->
 <script lang="ts">
-  import type { Quota } from '../../api/types.ts';
+  import type { QueueRow, Quota } from '../../api/types.ts';
   import Gauge from '../../components/Gauge.svelte';
-  import { resourceName } from '../../lib/queues.ts';
+  import { amounts, resourceName } from '../../lib/queues.ts';
 
-  const { quotas, most = Infinity }: { quotas: Quota[]; most?: number } = $props();
+  const { queue, most = Infinity }: { queue: QueueRow; most?: number } = $props();
+  const quotas = $derived(queue.quotas);
+  // A 0.3 server does not send the field.
+  const unlisted = $derived(amounts({ ...queue.usedWithoutQuota }));
 
   const isAmbiguous = (quota: Quota) => quotas.some((it) => it.resource === quota.resource && it !== quota);
 </script>
@@ -29,6 +32,7 @@
 {:else}
   <p class="caption">No quota</p>
 {/if}
+{#if unlisted}<p class="caption">Used without quota: {unlisted}</p>{/if}
 
 <style>
   dl {
