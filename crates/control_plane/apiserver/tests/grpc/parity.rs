@@ -22,7 +22,7 @@ enum Verb {
     UpdateStatus,
 }
 
-#[derive(Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 struct Verdict {
     /// 0 for success.
     code: i32,
@@ -38,6 +38,13 @@ impl Verdict {
         let causes = error.details.unwrap_or_default().causes.into_iter();
         let causes = causes.map(|cause| [cause.field, cause.reason, without_uids(&cause.message)]).collect();
         Verdict { code: error.code, message: without_uids(&error.message), causes, warnings }
+    }
+
+    /// REST sends the Status as Kubernetes does, without Raftsman's typed causes.
+    fn over_rest(&self) -> Verdict {
+        let mut verdict = self.clone();
+        verdict.causes.retain(|[_, reason, _]| !reason.starts_with("raftsman.io/"));
+        verdict
     }
 }
 
@@ -127,16 +134,28 @@ async fn compare(plane: &Plane, info: &KindInfo, verb: Verb, object: &Value, see
     let envelope = api::storage::wrap(&info.api_version(), info.kind, &message);
     assert_eq!(rest(plane, info, verb, "application/vnd.kubernetes.protobuf", envelope).await, expected, "{case}");
     let typed = grpc(plane, info, verb, &message).await;
-    if typed.message.contains("(shortened") {
+    let expected = if typed.message.contains("(shortened") {
         assert_eq!((typed.code, &typed.causes[0][..2]), (expected.code, &expected.causes[0][..2]), "{case}");
+        expected
     } else {
-        assert_eq!(typed, expected, "{case}");
-    }
+        assert_eq!(typed.over_rest(), expected, "{case}");
+        typed
+    };
     // A Commit records no field managers, so it validates the `managedFields` that the other ways replace.
     if object["metadata"]["managedFields"].is_null() || expected.code == 400 {
         assert_eq!(commit(plane, info, verb, &message).await, expected, "Commit, {case}");
     }
     expected
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_grpc_and_commit_carry_typed_causes() {
+    let plane = plane::start().await;
+    let info = api::kind::ALL.iter().find(|info| info.kind == "Pod").expect("a known kind");
+    let mut pod = objects::valid("Pod", "new");
+    pod["spec"]["serviceAccountName"] = "absent".into();
+    let verdict = compare(&plane, info, Verb::Create, &pod, 0).await;
+    assert_eq!(verdict.causes, [["absent", "raftsman.io/ServiceAccountMissing", ""]]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
