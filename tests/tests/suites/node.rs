@@ -271,7 +271,9 @@ fn who_writes_more_than_its_limit_has_to_go() {
 #[test]
 fn top_shows_what_is_in_use() {
     let client = Cluster::shared("top");
-    create(&client, "busy", "while :; do :; done", json!({}), json!({}));
+    // Without a limit, its cgroup takes a whole CPU from the agent and the other tests.
+    let limited = json!({"resources": {"requests": {"cpu": "10m"}, "limits": {"cpu": "100m"}}});
+    create(&client, "busy", "while :; do :; done", json!({}), limited);
     create(&client, "idle", "sleep 600", json!({}), json!({}));
     for pod in ["busy", "idle"] {
         client.wait_for_pod(pod, "Running");

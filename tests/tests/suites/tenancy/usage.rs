@@ -5,7 +5,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 use tests::cluster::Cluster;
 use tests::fields::{each, parse};
-use tests::patience::{seconds, wait_for_text};
+use tests::patience::{eventually, seconds, wait_for_text};
 use tests::process::{Ran, assert_has, binary};
 
 use super::Tenant;
@@ -44,7 +44,12 @@ fn usage_outlives_its_namespace_and_is_hidden_from_other_tenants() {
     let tenths = ["cpuHours", "memoryGiBHours", "gpuHours"].map(|it| (10.0 * hours(it) / hours("podHours")).round());
     assert_eq!(tenths, [5.0, 30.0, 20.0]);
     let header = "user,podHours,cpuHours,memoryGiBHours,gpuHours\n";
-    assert_has(&usage(&tenant, &["--by=user", "-ocsv"]).ok(), &[&format!("{header}{user},{},", hours("podHours"))]);
+    // The Pod's last seconds may be stored between the two reads.
+    eventually(seconds(60), || {
+        let start = format!("{header}{user},{},", visible(&tenant)[0]["podHours"].as_f64().unwrap());
+        let csv = usage(&tenant, &["--by=user", "-ocsv"]).ok();
+        if csv.starts_with(&start) { Ok(()) } else { Err(format!("{csv:?} does not start with {start:?}")) }
+    });
     assert_eq!(usage(&tenant, &["--by=user", "-ocsv", "--to=2020-01-01"]).ok(), header);
     for (bad, cause) in [("--from=9999-01-01", "is after"), ("--to=2026-02-30", "--to"), ("--by=day,day", "each once")]
     {
