@@ -10,10 +10,8 @@ use std::time::Duration;
 use api::job_state::INTERRUPTED;
 use api::kind::Kind;
 use api::proto::batch_v1::{JobAdmission, JobFailure, JobUsage};
-use api::proto::core_v1::{ContainerStatus, Pod, PodCondition, PodSpec, PodStatus, Toleration};
+use api::proto::core_v1::{Pod, PodCondition, PodSpec, PodStatus, Toleration};
 use api::proto::meta_v1::OwnerReference;
-use api::resources::is_sidecar;
-use api::silence::{NODE_LOST, NODE_UNREACHABLE};
 use api::time::{self, Instant};
 use api::why::pod::{Failure, Pending};
 use api::why::reason::{CONTAINER_CREATING, CRASH_LOOP};
@@ -24,12 +22,13 @@ use crate::cache::object_view::{ObjectView, View};
 use crate::cache::pod_address::PodAddress;
 use crate::cache::pod_claims::{self, PodClaim};
 use crate::cache::pod_queue::PodQueue;
+use crate::cache::pod_status::{
+    disruption, exits, has_unknown_result, incidents, is_damaged, is_disrupted, is_storing, last_exit, message,
+    started_at,
+};
 use crate::cache::pod_usage::{PodUsage, Rate};
 
 pub use api::job_state::JOB_TRACKING;
-
-/// An agent keeps at most this many bytes of a termination message, so a message of this length may have been cut.
-const OUTPUT_MAX: usize = 4096;
 
 /// Where a Pod is in its life. The last two are final.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -133,6 +132,8 @@ pub struct PodView {
     pub observed_ping: u64,
     /// When the first of its main containers started, as far as its status still tells.
     pub started: Option<Instant>,
+    /// `spec.jobDeadline`.
+    pub job_deadline: Option<Instant>,
     /// Its containers have succeeded, and its node stores its results or has just done so.
     pub is_storing: bool,
     /// Of an admitted bare Pod. `max_grace_seconds` is set only if it is below the Pod's own grace period.
@@ -189,12 +190,11 @@ impl PodView {
         let (spec, status) = (pod.spec.unwrap_or_default(), pod.status.unwrap_or_default());
         let containers = || status.init_container_statuses.iter().chain(&status.container_statuses);
         let object = ObjectView::new(Pod::INFO, &meta);
-        let asked_to_end = || asked_to_end(object.deletion?, meta.deletion_grace_period_seconds.unwrap_or_default());
         let ready = condition::find(&status.conditions, "Ready");
         let ready_since = ready.and_then(|ready| time::opt(&ready.last_transition_time));
         let finished = last_exit(&spec, &status)
             .or_else(|| ready_since.filter(|_| ready.is_some_and(|ready| ready.status == "False")))
-            .or_else(asked_to_end);
+            .or_else(|| asked_to_end(object.deletion?, meta.deletion_grace_period_seconds.unwrap_or_default()));
         let number = |key: &str| meta.annotations.get(key)?.parse::<i32>().ok().filter(|number| *number >= 0);
         let [counted, ignored] = [indexes::FAILURES, indexes::IGNORED_FAILURES].map(|key| number(key).unwrap_or(0));
         let message = message(&status).filter(|_| object.has_finalizer(JOB_TRACKING));
@@ -211,6 +211,7 @@ impl PodView {
             preempted: was_cut_short && is_disrupted(&status, job_gang::PREEMPTED),
             disruption: disruption(&status, was_deleted || (was_cut_short && spec.node_name.is_empty())),
             started: status.container_statuses.iter().filter_map(started_at).min(),
+            job_deadline: time::opt(&spec.job_deadline),
             is_storing: is_storing(&status),
             node_failure: is_tracked.then(|| requeue::node_failure(&spec, &status)).flatten().map(Box::new),
             is_requeued: false,
@@ -355,49 +356,6 @@ fn wait(spec: &PodSpec, status: &PodStatus, is_needed: bool) -> Option<(Arc<Pend
     Some((LATEST.share(wait), since))
 }
 
-fn incidents(spec: &PodSpec, status: &PodStatus, is_tracked: bool, was_deleted: bool) -> Vec<JobFailure> {
-    if is_tracked {
-        return why::pod::incidents(spec, status, was_deleted);
-    }
-    Vec::from_iter(why::files::checkpoint_incident(status).filter(|it| it.reason == api::checkpoint::FAILED))
-}
-
-fn exits(status: &PodStatus) -> Vec<(String, i32)> {
-    let failed = |container: &ContainerStatus| {
-        let code = container.state.as_ref()?.terminated.as_ref()?.exit_code;
-        (code != 0).then(|| (container.name.clone(), code))
-    };
-    status.container_statuses.iter().chain(&status.init_container_statuses).filter_map(failed).collect()
-}
-
-/// What the first container has left that has left anything, if all succeeded.
-fn message(status: &PodStatus) -> Option<&str> {
-    let succeeded = Phase::of(&status.phase) == Phase::Succeeded;
-    let ended = status.container_statuses.iter().filter_map(|container| container.state.as_ref()?.terminated.as_ref());
-    ended.map(|ended| ended.message.as_str()).find(|message| succeeded && !message.trim_end().is_empty())
-}
-
-/// The agent replaces bytes that are not UTF-8, and an environment variable cannot hold NUL.
-fn is_damaged(message: &str) -> bool {
-    message.len() >= OUTPUT_MAX || message.contains(['\0', char::REPLACEMENT_CHARACTER])
-}
-
-/// A Pod that its node evicts for memory or disk may have caused the shortage, and would do so again.
-fn disruption(status: &PodStatus, was_deleted: bool) -> Option<Box<PodCondition>> {
-    let found = condition::find(&status.conditions, "DisruptionTarget").filter(|it| it.status == "True")?;
-    let is_blameless = match status.reason.as_str() {
-        _ if found.reason == requeue::RUN_TIME_LIMIT => false,
-        NODE_LOST | NODE_UNREACHABLE => true,
-        reason if found.reason == "TerminationByKubelet" => reason.is_empty() || reason.starts_with("OutOf"),
-        _ => was_deleted,
-    };
-    is_blameless.then(|| Box::new(found.clone()))
-}
-
-fn is_storing(status: &PodStatus) -> bool {
-    why::files::storing(status).is_some() || condition::is_true(&status.conditions, files::STORED_CONDITION)
-}
-
 fn admission(pod: &Pod) -> Option<Box<JobAdmission>> {
     let mut admission = api::queue::of_pod(pod.metadata.as_ref()?)?.admission?;
     admission.max_grace_seconds = capped_grace(pod.spec.as_ref()?, &admission);
@@ -410,41 +368,9 @@ pub fn capped_grace(spec: &PodSpec, admission: &JobAdmission) -> Option<i64> {
     admission.max_grace_seconds.filter(|most| *most < spec.termination_grace_period_seconds.unwrap_or(DEFAULT_SECONDS))
 }
 
-fn started_at(container: &ContainerStatus) -> Option<Instant> {
-    [&container.last_state, &container.state].into_iter().flatten().find_map(|state| match &state.running {
-        Some(running) => time::opt(&running.started_at),
-        None => time::opt(&state.terminated.as_ref()?.started_at),
-    })
-}
-
-fn is_disrupted(status: &PodStatus, reason: &str) -> bool {
-    let disruption = condition::find(&status.conditions, "DisruptionTarget");
-    disruption.is_some_and(|disruption| disruption.status == "True" && disruption.reason == reason)
-}
-
-/// The containers that run until their Pod ends: sidecars, but no other init containers.
-fn lasting<'a>(spec: &'a PodSpec, status: &'a PodStatus) -> impl Iterator<Item = &'a ContainerStatus> {
-    let runs_on = |status: &&ContainerStatus| {
-        spec.init_containers.iter().any(|init| init.name == status.name && is_sidecar(init))
-    };
-    status.container_statuses.iter().chain(status.init_container_statuses.iter().filter(runs_on))
-}
-
-fn last_exit(spec: &PodSpec, status: &PodStatus) -> Option<Instant> {
-    lasting(spec, status).map(finished_at).collect::<Option<Vec<Instant>>>()?.into_iter().max()
-}
-
-fn has_unknown_result(container: &ContainerStatus) -> bool {
-    container.state.iter().flat_map(|state| &state.terminated).any(|ended| ended.reason == "ContainerStatusUnknown")
-}
-
-fn finished_at(container: &ContainerStatus) -> Option<Instant> {
-    time::opt(&container.state.as_ref()?.terminated.as_ref()?.finished_at)
-}
-
 #[cfg(test)]
 mod tests {
-    use api::proto::core_v1::{ContainerState, ContainerStateTerminated};
+    use api::proto::core_v1::{ContainerState, ContainerStateTerminated, ContainerStatus};
     use api::proto::meta_v1::{ObjectMeta, Time};
 
     use super::*;
@@ -477,23 +403,6 @@ mod tests {
     }
 
     #[test]
-    fn only_a_pod_that_was_stopped_for_no_fault_of_its_own_is_disrupted() {
-        for (cause, reason, was_deleted, expected) in [
-            ("EvictionByEvictionAPI", "", true, true),
-            ("EvictionByEvictionAPI", "", false, false),
-            ("DeletionByPodGC", NODE_LOST, false, true),
-            ("TerminationByKubelet", NODE_UNREACHABLE, false, true),
-            ("TerminationByKubelet", "", false, true),
-            ("TerminationByKubelet", "Evicted", false, false),
-        ] {
-            let (r#type, status) = ("DisruptionTarget".into(), "True".into());
-            let conditions = vec![PodCondition { r#type, status, reason: cause.into(), ..Default::default() }];
-            let status = PodStatus { conditions, reason: reason.into(), ..Default::default() };
-            assert_eq!(disruption(&status, was_deleted).is_some(), expected, "{cause} {reason}");
-        }
-    }
-
-    #[test]
     fn numbers_that_nothing_can_hold_do_no_harm() {
         let at = api::proto::meta_v1::Time { seconds: Some(1_800_000_000), nanos: None };
         let restarted = || ContainerStatus { restart_count: i32::MAX, failed_restarts: i32::MAX, ..Default::default() };
@@ -506,19 +415,6 @@ mod tests {
             let status = PodStatus { container_statuses: vec![restarted(), restarted()], ..Default::default() };
             let pod = PodView::of(Pod { metadata: Some(metadata), status: Some(status), ..Default::default() });
             assert_eq!((pod.finished, pod.restarts, pod.failed_restarts), (pod.deletion, i32::MAX, i32::MAX));
-        }
-    }
-
-    #[test]
-    fn a_pod_is_blamed_for_its_own_excess_but_not_for_a_node_that_has_shrunk() {
-        for (reason, is_blameless) in [("Evicted", false), ("OutOfcpu", true)] {
-            let condition =
-                serde_json::json!({"type": "DisruptionTarget", "status": "True", "reason": "TerminationByKubelet"});
-            let status = serde_json::json!({"reason": reason, "conditions": [condition]}).to_string();
-            assert_eq!(
-                disruption(&api::proto::json::decode(status.as_bytes()).unwrap().value, false).is_some(),
-                is_blameless
-            );
         }
     }
 }
