@@ -21,7 +21,7 @@ use super::{admission, gang, interruptions, requeue};
 use crate::cache::pod_view::{Phase, PodView};
 
 /// Allows for rounded times, and for a node whose clock is slightly ahead.
-const SLACK_SECONDS: i64 = 2;
+pub(super) const SLACK_SECONDS: i64 = 2;
 const CONTINUES: &str = "it reached the run time limit, and continues from its checkpoint at the back of the queue";
 
 /// The queue's limit, for a Job that may continue past it.

@@ -3,9 +3,10 @@
 use api::meta::Object;
 use api::proto::core_v1::Pod;
 use api::time::to_time;
-use api::{job_demand, job_gang, names, queue};
+use api::{job_gang, names, queue};
 use queueing::Charge;
 
+use super::requeue;
 use super::turn::Turn;
 use crate::cache::pod_view::capped_grace;
 
@@ -23,7 +24,7 @@ pub(super) fn stamp(turn: &Turn<'_>, pod: &mut Pod, together: i32) {
     }
     let (meta, spec) = (pod.metadata.get_or_insert_default(), pod.spec.get_or_insert_default());
     spec.gang = job_gang::of_pod(turn.spec, job.uid(), together);
-    spec.job_deadline = job_demand::deadline_with(job, &turn.status).map(to_time);
+    spec.job_deadline = requeue::pod_deadline(turn).map(to_time);
     // The API server trusts these keys from a controller, and templates that an older release stored were not checked.
     meta.annotations.retain(|key, _| !key.starts_with(queue::POD_STATUS));
     meta.finalizers.retain(|key| !key.starts_with(queue::POD_STATUS));

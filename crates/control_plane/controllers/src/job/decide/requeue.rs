@@ -3,17 +3,19 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use api::deadline_signal::SIGNALED;
 use api::indexes::{Indexes, is_indexed};
 use api::proto::batch_v1::{JobFailure, JobSpec, JobTaskCount};
 use api::proto::core_v1::PodCondition;
 use api::requeue::{self, LIMIT_EXCEEDED, NODE_FAILURE};
-use api::time::{Instant, to_time};
-use api::why::reason::{NODE_NOT_FOUND, NODE_UNREACHABLE};
+use api::time::{self, Instant, to_time};
+use api::why::reason::{DEADLINE_EXCEEDED, NODE_NOT_FOUND, NODE_UNREACHABLE, RUN_DEADLINE_EXCEEDED};
 use api::why::{failure, pod::Failure};
 use api::{job_demand, job_gang};
 use chrono::TimeDelta;
 
 use super::Snapshot;
+use super::continuation::SLACK_SECONDS;
 use super::turn::{Turn, exactly};
 use crate::cache::pod_view::{Phase, PodView};
 
@@ -22,6 +24,10 @@ const RECOVERED_AFTER: TimeDelta = TimeDelta::minutes(10);
 
 /// With the default tolerations, a lost Pod is given up within this time.
 pub(super) const LOSS_WITHIN: TimeDelta = TimeDelta::minutes(10);
+
+const SIGNALED_EARLY: &str = "it got the signal for a time limit that a node failure has extended, which used no retry";
+const LIMIT_RESTARTED: &str = "A node failure has restarted the time limit. Pods that are already running may outlast a \
+    reservation or a planned cordon, and get any deadline signal before the old limit";
 
 /// Whether the Job has Pods running on nodes that are not known to have failed.
 pub(super) fn runs_elsewhere(snapshot: &Snapshot) -> bool {
@@ -32,10 +38,20 @@ pub(super) fn runs_elsewhere(snapshot: &Snapshot) -> bool {
 /// The latest time from which the time limits of a Job may count while its other Pods run on. An array that loses a different
 /// task each time gets no more than one task could.
 fn last_restart(turn: &Turn<'_>) -> Option<Instant> {
-    let started = turn.started()?;
-    let attempt =
-        job_demand::deadline_with(&turn.snapshot.job, &turn.status)? - requeue::counted_from(&turn.status, started);
-    started.checked_add_signed((attempt + LOSS_WITHIN).checked_mul(limit(turn.snapshot)?)?)
+    turn.started()?.checked_add_signed((time_limit(turn)? + LOSS_WITHIN).checked_mul(limit(turn.snapshot)?)?)
+}
+
+fn time_limit(turn: &Turn<'_>) -> Option<TimeDelta> {
+    let deadline = job_demand::deadline_with(&turn.snapshot.job, &turn.status)?;
+    Some(deadline - requeue::counted_from(&turn.status, turn.started()?))
+}
+
+/// The `jobDeadline` of a new Pod. While an expired limit waits for a node, the Pod survives only if that limit restarts. With
+/// a deadline in the past it would be signaled at once, and fit before every reservation and planned cordon.
+pub(super) fn pod_deadline(turn: &Turn<'_>) -> Option<Instant> {
+    let (deadline, now) = (job_demand::deadline_with(&turn.snapshot.job, &turn.status)?, turn.snapshot.now);
+    let restarted = time_limit(turn).filter(|_| turn.defers_limits && deadline <= now);
+    Some(restarted.map_or(deadline, |limit| now + limit))
 }
 
 /// The Job's limit, if it has one and can still run.
@@ -82,12 +98,39 @@ fn cause(snapshot: &Snapshot, pod: &PodView) -> Option<PodCondition> {
     reported.or_else(|| is_given_up.then(|| requeue::disruption(&pod.node, "became unreachable")))
 }
 
-/// Marks each Pod that has failed with its node: as disrupted, or beyond the limit as failed for that reason.
+/// A Pod's `jobDeadline` is immutable, so its signal comes early once a node failure has restarted the Job's limit. Returns a
+/// disruption if the Pod failed after that signal, and before the one for the current limit was due.
+fn early_signal(snapshot: &Snapshot, spec: &JobSpec, pod: &PodView) -> Option<PodCondition> {
+    let restarted = time::opt(&snapshot.job.status.as_ref()?.restarts.as_ref()?.node_failure_time)?;
+    let template = spec.template.as_ref()?.spec.as_ref()?;
+    let lead = spec.deadline_signal.as_ref().or(template.deadline_signal.as_ref())?.seconds_before;
+    let latest_signaled = time::later(pod.finished?, lead + SLACK_SECONDS).timestamp();
+    let is_early = pod.created? < restarted
+        && pod.job_deadline?.timestamp() <= latest_signaled
+        && job_demand::deadline(&snapshot.job).is_none_or(|current| current.timestamp() > latest_signaled);
+    let was_stopped =
+        pod.interrupted || [DEADLINE_EXCEEDED, RUN_DEADLINE_EXCEEDED].contains(&&*pod.failure.as_ref()?.cause.reason);
+    (is_early && pod.phase == Phase::Failed && pod.started.is_some() && !was_stopped).then(|| PodCondition {
+        reason: SIGNALED.to_owned(),
+        message: SIGNALED_EARLY.to_owned(),
+        last_transition_time: Some(to_time(snapshot.now)),
+        ..PodCondition::default()
+    })
+}
+
+/// Marks each Pod that has failed with its node: as disrupted, or beyond the limit as failed for that reason. One that was
+/// being drained or preempted anyway stays disrupted.
 pub(super) fn attribute<'a>(snapshot: &'a Snapshot, spec: &JobSpec) -> Cow<'a, Snapshot> {
     let mut marked = Cow::Borrowed(snapshot);
     let Some(limit) = limit(snapshot) else { return marked };
     for (at, pod) in snapshot.pods.iter().enumerate().filter(|(_, pod)| pod.is_tracked()) {
-        let Some(mut cause) = cause(snapshot, pod) else { continue };
+        let Some(mut cause) = cause(snapshot, pod) else {
+            if let Some(signal) = early_signal(snapshot, spec, pod) {
+                let pod = Arc::make_mut(&mut marked.to_mut().pods[at]);
+                (pod.disruption, pod.failure, pod.exits) = (Some(Box::new(signal)), None, Vec::new());
+            }
+            continue;
+        };
         let pod = Arc::make_mut(&mut marked.to_mut().pods[at]);
         pod.interrupted = true;
         pod.incidents = pod.incidents.iter().filter(|it| it.exit_code.is_none()).cloned().collect();
@@ -96,7 +139,7 @@ pub(super) fn attribute<'a>(snapshot: &'a Snapshot, spec: &JobSpec) -> Cow<'a, S
             pod.disruption.get_or_insert_with(|| Box::new(cause.clone()));
             (pod.is_requeued, pod.node_failure) = (true, Some(Box::new(cause)));
             pod.exits.clear();
-        } else {
+        } else if !pod.preempted && pod.disruption.as_ref().is_none_or(|it| it.reason != api::drain::EVICTION) {
             let message = format!("{}, and the task has no requeue left (requeueLimit {limit})", cause.message);
             let message = api::text::line(&message, failure::MESSAGE_MAX);
             let cause = JobFailure { reason: LIMIT_EXCEEDED.to_owned(), message, ..JobFailure::default() };
@@ -113,6 +156,9 @@ pub(super) fn attribute<'a>(snapshot: &'a Snapshot, spec: &JobSpec) -> Cow<'a, S
 
 /// Records a Pod that is released to run again, and restarts the Job's time limits.
 pub(super) fn count(turn: &mut Turn<'_>, pod: &PodView) {
+    if pod.disruption.as_ref().is_some_and(|it| it.reason == SIGNALED) {
+        turn.warning(SIGNALED, &format!("Pod {}: {SIGNALED_EARLY}", pod.name));
+    }
     let Some(cause) = pod.node_failure.as_ref().filter(|_| pod.is_requeued) else { return };
     // Running Pods get their deadlineSignal at the old limit, so a Job that continues past that limit keeps it.
     let keeps_limits = runs_elsewhere(turn.snapshot)
@@ -120,8 +166,12 @@ pub(super) fn count(turn: &mut Turn<'_>, pod: &PodView) {
             || last_restart(turn).is_some_and(|last| last < turn.snapshot.now));
     let restarts = turn.status.restarts.get_or_insert_default();
     increment(&mut restarts.node_failures, pod, &turn.counted.settled());
-    if !keeps_limits {
-        restarts.node_failure_time = Some(exactly(turn.snapshot.now));
+    let now = exactly(turn.snapshot.now);
+    if !keeps_limits && restarts.node_failure_time != Some(now) {
+        restarts.node_failure_time = Some(now);
+        if time_limit(turn).is_some() && runs_elsewhere(turn.snapshot) {
+            turn.warning("TimeLimitRestarted", LIMIT_RESTARTED);
+        }
     }
     report(turn, pod, NODE_FAILURE, &format!("{}, which used no retry", cause.message));
 }

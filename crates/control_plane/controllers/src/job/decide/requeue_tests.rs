@@ -267,3 +267,66 @@ fn preempting_a_pod_does_not_hide_the_failure_of_its_node() {
         }
     }
 }
+
+#[test]
+fn a_drain_stays_free_when_its_node_fails_beyond_the_limit() {
+    let [_, mut world] = both(1, json!({"activeDeadlineSeconds": 50}));
+    world.change(|spec| spec.requeue_limit = Some(0));
+    let (_, pod) = start(&mut world);
+    world.pods.get_mut(&pod).unwrap().in_grace = true;
+    world.disrupt(&pod, api::drain::EVICTION);
+    world.settle();
+    reboot(&mut world, &pod, Phase::Failed);
+    assert_runs(&world, 2);
+}
+
+#[test]
+fn a_signal_before_an_outdated_limit_costs_no_retry() {
+    let signal = json!({"signal": "SIGUSR1", "secondsBefore": 10});
+    for mut world in both(2, json!({"activeDeadlineSeconds": 100, "deadlineSignal": signal})) {
+        let (survivor, lost) = start(&mut world);
+        world.wait(40);
+        reboot(&mut world, &lost, Phase::Failed);
+        world.report_all(Phase::Running);
+        let replacement = world.created[2].clone();
+        for (pod, at, is_free) in
+            [(&survivor, 80, false), (&survivor, 90, true), (&survivor, 130, false), (&replacement, 90, false)]
+        {
+            let mut world = world.clone();
+            world.wait(at - 40);
+            world.exit(pod, 138);
+            world.settle();
+            if is_free {
+                assert_runs(&world, 4);
+            } else {
+                assert_eq!(JobState::of(&world.job), JobState::Failing, "{pod} at {at}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_limit_that_moves_under_running_pods_warns_once() {
+    let limit = json!({"activeDeadlineSeconds": 50});
+    for (spec, lost, expected) in [(limit.clone(), 2, 1), (limit, 3, 0), (json!({}), 2, 0)] {
+        let [_, mut world] = both(3, spec);
+        start(&mut world);
+        world.wait(40);
+        for pod in world.pods.values_mut().take(lost) {
+            (pod.phase, pod.node_failure) = (Phase::Failed, Some(Box::new(requeue::disruption("far", "rebooted"))));
+        }
+        assert_eq!(world.look().events.iter().filter(|it| it.reason == "TimeLimitRestarted").count(), expected);
+    }
+}
+
+#[test]
+fn a_pod_that_starts_while_the_limit_awaits_a_node_has_a_future_deadline() {
+    let mut world =
+        World::of(&json!({"parallelism": 2, "completions": 3, "requeueLimit": 1, "activeDeadlineSeconds": 50}));
+    let (healthy, _) = start(&mut world);
+    world.wait(60);
+    world.report(&healthy, Phase::Succeeded);
+    world.settle();
+    assert_eq!(world.created.len(), 3);
+    assert_eq!(api::time::opt(&world.last_spec.job_deadline), Some(api::time::later(world.now, 50)));
+}
