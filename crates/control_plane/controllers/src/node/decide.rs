@@ -38,7 +38,7 @@ pub struct Snapshot {
     pub name: String,
     /// `None`: Pods name it, but it isn't registered.
     pub node: Option<Arc<Node>>,
-    /// The Pods on it; where none has to go, only those whose deletion is unfinished.
+    /// The Pods on it; where none has to go and no cordon starts, only those whose deletion is unfinished.
     pub pods: Vec<Arc<PodView>>,
     /// Whether any is unfinished, including those that `pods` omits because a write to them was rejected.
     pub has_pods: bool,
@@ -72,7 +72,7 @@ pub fn decide(snapshot: &Snapshot) -> Plan {
     {
         return plan;
     }
-    if let Some(plan) = taint(node, snapshot.now).or_else(|| mass_loss::report(node, snapshot)) {
+    if let Some(plan) = taint(node, snapshot).or_else(|| mass_loss::report(node, snapshot)) {
         return plan;
     }
     let mut plan = eviction::finish_deletions(eviction::of_node(node, snapshot), snapshot);
@@ -132,8 +132,20 @@ fn doubt(node: &Node, now: DateTime<Utc>) -> Option<Plan> {
     })
 }
 
+pub fn is_cordon_due(node: &Node, now: DateTime<Utc>) -> bool {
+    maintenance::cordon_start(node).is_some_and(|start| start <= now)
+}
+
+fn warn_of_late_pods(node: &Node, pods: &[Arc<PodView>]) -> Option<EventDraft> {
+    let (late, name) = (pods.iter().filter(|pod| !pod.is_terminal()).count(), node.name());
+    let message = format!(
+        "The planned cordon has started with {late} of the node's Pods unfinished. `raftsman node drain {name}` evicts them"
+    );
+    (late > 0).then(|| EventDraft::warning(object_reference(node), "CordonedWithPods", message))
+}
+
 /// Starts a planned cordon, and sets the taints for the node's conditions and cordon. `None` if nothing changes.
-fn taint(node: &Node, now: DateTime<Utc>) -> Option<Plan> {
+fn taint(node: &Node, snapshot: &Snapshot) -> Option<Plan> {
     let conditions = node.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
     let trouble = match condition::find(conditions, "Ready").map(|ready| ready.status.as_str()) {
         Some("Unknown") => Some(UNREACHABLE),
@@ -141,7 +153,7 @@ fn taint(node: &Node, now: DateTime<Utc>) -> Option<Plan> {
         // A node that has just been registered says nothing yet, and offers nothing.
         _ => None,
     };
-    let cordon_starts = maintenance::cordon_start(node).is_some_and(|start| start <= now);
+    let cordon_starts = is_cordon_due(node, snapshot.now);
     let cordoned = cordon_starts || maintenance::is_cordoned(node);
     let short = PRESSURES.iter().filter(|(kind, _)| condition::is_true(conditions, kind));
     let wanted = trouble
@@ -166,7 +178,7 @@ fn taint(node: &Node, now: DateTime<Utc>) -> Option<Plan> {
             taints.push(Taint {
                 key: key.to_owned(),
                 effect: effect.to_owned(),
-                time_added: Some(time::to_time(now)),
+                time_added: Some(time::to_time(snapshot.now)),
                 ..Default::default()
             });
             changed = true;
@@ -174,6 +186,7 @@ fn taint(node: &Node, now: DateTime<Utc>) -> Option<Plan> {
     }
     changed.then(|| Plan {
         writes: vec![Write::update(tainted)],
+        events: Vec::from_iter(warn_of_late_pods(node, &snapshot.pods).filter(|_| cordon_starts)),
         requeue_after: Some(Duration::ZERO),
         ..Plan::nothing("updating taints to match node conditions")
     })

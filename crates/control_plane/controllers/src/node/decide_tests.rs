@@ -320,6 +320,16 @@ fn a_planned_cordon_becomes_an_ordinary_one() {
 }
 
 #[test]
+fn a_planned_cordon_warns_of_unfinished_pods() {
+    let mut planned = node("True", &[]);
+    maintenance::cordon(&mut planned, None, Some(at(0)));
+    let done = PodView { phase: crate::cache::pod_view::Phase::Succeeded, ..pod("done", None) };
+    assert!(decide(&snapshot(Some(planned.clone()), 1, vec![done.clone()])).events.is_empty());
+    let plan = decide(&snapshot(Some(planned), 1, vec![done, pod("late", None)]));
+    assert!(matches!(&plan.events[..], [it] if it.warning && it.message.contains("1 of")), "{plan:?}");
+}
+
+#[test]
 fn a_temporary_node_expires_only_when_that_is_safe() {
     let temporary = |silent, pods| {
         let mut lost = lost(silent, pods);

@@ -107,8 +107,8 @@ impl Nodes {
 impl Controller for Nodes {
     fn plan(&self, key: &str, now: DateTime<Utc>, rejected: &Rejected) -> Plan {
         let node = self.informers.nodes.get("", key);
-        let evicts = node.as_ref().is_none_or(|node| eviction::evicts(node));
-        let mut pods = self.informers.pods.by_index(if evicts { NODE } else { UNFINISHED_DELETIONS }, key);
+        let needs_all = node.as_ref().is_none_or(|node| eviction::evicts(node) || decide::is_cordon_due(node, now));
+        let mut pods = self.informers.pods.by_index(if needs_all { NODE } else { UNFINISHED_DELETIONS }, key);
         let at = moment();
         let mut clocks = self.clocks.lock();
         clocks.wake(at);
