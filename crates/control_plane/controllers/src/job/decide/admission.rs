@@ -296,11 +296,17 @@ pub(super) fn give_back(turn: &mut Turn<'_>, pods: &Pods<'_>, work: Work) {
         return;
     }
     let (needed, array) = (alive.max(work.runnable).max(work.together), turn.array);
-    // During an eviction the count stays, because a preempting Job waits for all of it anyway.
-    if let JobQueueStatus { admission: Some(admission), eviction: None, .. } = queue(turn) {
-        match array {
-            Some(budget) => budget.settle(admission, pods.alive()),
-            None => admission.count = admission.count.min(needed),
+    let awaits_node = pods.leaving.iter().any(|pod| turn.snapshot.nodes.reasons.contains_key(&pod.node));
+    if let JobQueueStatus { admission: Some(admission), eviction, .. } = queue(turn) {
+        match (eviction, array) {
+            (None, Some(budget)) => budget.settle(admission, pods.alive()),
+            (None, None) => admission.count = admission.count.min(needed),
+            // Its last Pods take minutes to be given up, and then it is parked.
+            (Some(eviction), _) if awaits_node && eviction.reason == PODS_READY_TIMEOUT => {
+                admission.count = admission.count.min(alive.max(admission.min_count));
+            }
+            // A preempting Job waits for the whole count anyway, and an interrupted gang keeps room for it.
+            (Some(_), _) => {}
         }
     }
     let waits = turn.admission().is_some_and(|admission| admission.pending > 0);

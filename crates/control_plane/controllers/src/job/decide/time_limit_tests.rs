@@ -62,6 +62,24 @@ fn a_job_that_does_not_start_parks_for_longer_each_time() {
 }
 
 #[test]
+fn a_gang_that_did_not_start_is_charged_only_for_its_pod_on_an_unreachable_node() {
+    let mut world =
+        queued(&json!({"parallelism": 3, "completions": 3, "scheduling": {"schedulingPolicy": {"gang": {}}}}));
+    world.grant();
+    world.report_all(Phase::Running);
+    let frozen = newest(&world);
+    world.stall(&frozen, api::why::reason::NOT_STARTED);
+    world.pods.get_mut(&frozen).unwrap().node = "far".into();
+    world.nodes.reasons.insert("far".into(), api::silence::NODE_UNREACHABLE);
+    world.wait(300);
+    for (pod, held) in world.created.clone().iter().zip([Some(2), Some(1), None]) {
+        world.report(pod, Phase::Failed);
+        world.settle();
+        assert_eq!((world.held(), world.created.len()), (held, 3));
+    }
+}
+
+#[test]
 fn pulls_and_transfers_do_not_count() {
     let mut world = single();
     world.grant();

@@ -11,7 +11,7 @@ use tests::process::assert_has;
 use tests::queue_fixture::job;
 use tests::queues::wait_held;
 
-use super::{on_nodes, owner_and_guest, set_policy};
+use super::{on_nodes, on_server, owner_and_guest, set_policy};
 use crate::rules::{SOON, assert_elapsed, post};
 
 #[test]
@@ -33,6 +33,30 @@ fn a_pod_that_does_not_start_returns_its_quota() {
         lab.runs(&["early"]);
         let status = &lab.get("job", "early")["status"];
         assert!(status["failed"].is_null() && status["queue"]["evictions"] == 1, "{status}");
+    });
+}
+
+#[test]
+fn a_gang_with_an_unstarted_pod_on_a_lost_node_returns_its_other_quota() {
+    on_server(|members, lab| {
+        let mut agents = ["n1", "n2"].map(|node| members.simulated_agent(node));
+        lab.queue("create q --cpu 128");
+        set_policy(lab, "q", "requeue-after", "5s");
+        agents[1].kill();
+        lab.submit(job("gang", "q", 64).indexed(2, 2).spec(json!({"scheduling": {"schedulingPolicy": {"gang": {}}}})));
+        lab.submit(job("next", "q", 64));
+        lab.wait(30, |running| running == ["next"]);
+        assert_eq!(lab.get("job", "gang")["status"]["queue"]["admission"]["count"], 1);
+    });
+}
+
+#[test]
+fn a_planned_cordon_warns_of_a_pod_that_outlasts_it() {
+    on_nodes(1, |lab| {
+        lab.start(job("late", "", 1));
+        lab.raftsman(&["node", "cordon", &lab.node_of("late"), "--at", "2s"]).ok();
+        sleep(seconds(4));
+        assert!(lab.list("events", "").iter().any(|event| event["reason"] == "CordonedWithPods"));
     });
 }
 
