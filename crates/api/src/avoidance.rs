@@ -11,6 +11,8 @@ use crate::{job_demand, job_gang};
 pub const SINCE: u32 = 4;
 /// Entries of each list of nodes, devices or Pods.
 pub const LIST_MAX: usize = 16;
+/// Entries of `spec.avoidedDevices`. A Job remembers [`LIST_MAX`] devices on each of as many nodes.
+const DEVICES_MAX: usize = LIST_MAX * LIST_MAX;
 
 /// Whether the Job has not opted out, and leaves the choice of nodes to the built-in scheduler.
 pub fn is_enabled(spec: &JobSpec) -> bool {
@@ -62,6 +64,7 @@ pub fn is_misplaced(job: &Job, pod: &PodSpec, now: Instant) -> bool {
 }
 
 pub(crate) fn validate_pod(spec: &PodSpec, at: &Path<'_>, errors: &mut Errors) {
+    errors.extend(too_many(&at.child("avoidedDevices"), spec.avoided_devices.len(), DEVICES_MAX));
     let Some(avoided) = &spec.avoided_nodes else { return };
     errors.extend(too_many(&at.child("avoidedNodes.broken"), avoided.broken.len(), LIST_MAX));
     errors.extend(too_many(&at.child("avoidedNodes.suspect"), avoided.suspect.len(), LIST_MAX));

@@ -154,6 +154,9 @@ fn tip(error: &clap::Error, path: &str, words: &[String]) -> Option<String> {
             "job submit" => find(COMMANDS, "sbatch")
                 .map(|tip| format!("this command takes manifests; for a script, {tip}"))
                 .filter(|_| ["--image", "--array"].contains(&word.as_str()) || find(WORKLOAD_FLAGS, &word).is_some()),
+            "job retry" if word == "--requeue" => {
+                Some("a retry keeps the Job's setting; pass --requeue to `job run` or `cron create`".to_owned())
+            }
             "job list" | "job get" | "job cancel" | "job history" => find(SELECTION_FLAGS, &word),
             _ => None,
         },

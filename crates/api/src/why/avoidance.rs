@@ -2,12 +2,15 @@
 
 use proto::batch_v1::{Job, JobNode};
 
-use super::{commands, failure};
+use super::{commands, failure, pod_spec};
 use crate::job_state::JobState;
 use crate::{avoidance, time};
 
 /// The notes for `job why`.
 pub(super) fn notes(job: &Job) -> Vec<String> {
+    if let Some(note) = retries_in_place(job) {
+        return vec![note];
+    }
     let Some(memory) = job.status.as_ref().and_then(|status| status.avoidance.as_ref()) else { return Vec::new() };
     let mut notes = Vec::from_iter(shared_place(job, &memory.nodes));
     if !matches!(JobState::of(job), JobState::Running | JobState::Waiting) {
@@ -23,6 +26,27 @@ pub(super) fn notes(job: &Job) -> Vec<String> {
         notes.push(format!("{who} {}{until}, unless no other could fit its Pods", place(node)));
     }
     notes
+}
+
+/// For a Job whose containers have used up its retries without leaving their nodes.
+fn retries_in_place(job: &Job) -> Option<String> {
+    let is_in_place = pod_spec(job)?.restart_policy == "OnFailure"
+        && job.spec.as_ref()?.backoff_limit != Some(0)
+        && failure::failing_condition(job)?.reason == "BackoffLimitExceeded";
+    let lead = failure::causes(job).next().filter(|_| is_in_place)?;
+    let node = &lead.last_node;
+    if node.is_empty() || lead.exit_code.is_none() || failure::memory_limit(lead).is_some() {
+        return None;
+    }
+    let place = match failure::total(job) {
+        ..=1 => format!("all attempts were on node {node}"),
+        _ => format!("each Pod made all its attempts on one node, the last on {node}"),
+    };
+    Some(format!(
+        "{place}, because restartPolicy is OnFailure. With restartPolicy: Never, retries can move. If there are other nodes, \
+         try {}",
+        commands::retry(job).flag("--avoid-node", node)
+    ))
 }
 
 fn shared_place(job: &Job, nodes: &[JobNode]) -> Option<String> {

@@ -66,11 +66,14 @@ fn the_failure_that_exceeds_the_limit_leads_and_oom_kills_follow() {
 }
 
 #[test]
-fn a_rule_for_disruptions_is_advised_only_where_it_would_match() {
-    for (reason, is_advised) in [("NodeShutdown", true), ("ContainerStatusUnknown", false), ("Unknown", false)] {
+fn requeueing_is_advised_after_a_node_failure_unless_the_job_has_it() {
+    for reason in ["NodeShutdown", "ContainerStatusUnknown", "Unknown", "NodeLost", "NodeUnreachable", "Evicted"] {
         let status = json!({"failures": [{"reason": reason, "pods": 1, "decisivePods": 1, "lastTime": at(2)}]});
-        let step = of(&job(json!({}), "BackoffLimitExceeded", status), NOW).next_step;
-        assert_eq!(step.contains("DisruptionTarget"), is_advised, "{reason}: {step}");
+        let step = |spec| of(&job(spec, "BackoffLimitExceeded", status.clone()), NOW).next_step;
+        let plain = step(json!({}));
+        assert!(plain.contains("new Jobs with --requeue") && plain.contains("job retry j"), "{reason}: {plain}");
+        assert_eq!(plain.contains("DisruptionTarget"), reason == "Evicted", "{reason}: {plain}");
+        assert!(!step(json!({"requeueLimit": 1})).contains("--requeue"), "{reason}");
     }
 }
 

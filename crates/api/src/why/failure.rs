@@ -216,6 +216,14 @@ fn tolerate(job: &Job) -> String {
     format!("{rule}{}.", if crate::queue::of_job(job).is_some() { "" } else { exit })
 }
 
+/// A sentence with a leading space. `job retry` cannot add the setting.
+fn requeue(job: &Job) -> &'static str {
+    match crate::requeue::limit(job) {
+        None => " To survive node failures and drains, create new Jobs with --requeue (spec.requeueLimit).",
+        Some(_) => "",
+    }
+}
+
 /// A sentence that says how to remove the cause.
 pub(super) fn next_step(job: &Job, group: &JobFailure) -> String {
     let (logs, why) = (commands::logs_of(job, group), group.diagnosis());
@@ -262,14 +270,12 @@ pub(super) fn next_step(job: &Job, group: &JobFailure) -> String {
         reason::EVICTED if why.has(CauseType::StorageLimit) => {
             "Raise the storage limit that the message names, or write less data.".to_owned()
         }
-        reason::EVICTED => format!("See why the node evicted the Pod: {node}. {tolerate}"),
-        // After a killed shim or a reboot, the Pod has no DisruptionTarget condition.
-        "ContainerStatusUnknown" | "Unknown" => format!("Check the node and its agent: {node}. See --requeue."),
+        reason::EVICTED => format!("See why the node evicted the Pod: {node}. {tolerate}{}", requeue(job)),
         crate::requeue::LIMIT_EXCEEDED => {
             format!("Check whether the program brings its nodes down: {node}. A retry gets new requeues.")
         }
-        NODE_LOST | reason::NODE_UNREACHABLE | "NodeShutdown" => {
-            format!("Check the node and its agent: {node}. {tolerate}")
+        NODE_LOST | reason::NODE_UNREACHABLE | "NodeShutdown" | "ContainerStatusUnknown" | "Unknown" => {
+            format!("Check the node and its agent: {node}.{}", requeue(job))
         }
         // Suspending a work queue after its first success can complete it.
         reason::DELETED if JobState::of(job).is_finished() || is_work_queue(job) => {

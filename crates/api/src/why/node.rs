@@ -172,13 +172,12 @@ pub fn add_eviction_pause(explained: &mut JobExplanation, mut nodes: impl Iterat
     }
 }
 
-/// Adds the reasons and start times of cordons, if any keep the Job waiting.
+/// Names the cordoned nodes, with reasons and start times, if cordons keep the Job waiting.
 pub fn add_cordons<I: Iterator<Item = Node>>(explained: &mut JobExplanation, nodes: impl FnOnce() -> I) {
     if !explained.causes.iter().any(|cause| cause.r#type == CauseType::Cordoned.word()) {
         return;
     }
     let note = |node: Node| {
-        node.spec.as_ref()?.cordon.as_ref()?;
         let rule = maintenance::cordon_start(&node)
             .map_or("", |_| "; a Job starts there only if its --timeout and grace period end before then");
         Some(format!("node {} is {}{rule}", node.name(), maintenance::describe_cordon(&node)?))

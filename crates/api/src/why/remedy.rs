@@ -14,6 +14,7 @@ use crate::quantity::Quantity;
 
 /// Remedies that are offered for a Pod that nodes refuse for different reasons.
 const STEPS_MAX: usize = 3;
+const OUT_OF_SERVICE: &str = "The nodes that could run it are out of service; `raftsman node list` shows why.";
 
 /// Whether the remedy is to create one missing object.
 pub(super) fn is_creation(why: &Diagnosis) -> bool {
@@ -113,11 +114,21 @@ fn volumes(job: &Job, why: &Diagnosis) -> Option<String> {
 }
 
 /// The scheduler reports each node's first objection. Those of the nodes that came closest to fitting are first here.
-fn node_steps(job: &Job, why: &Diagnosis) -> [Option<String>; 8] {
+fn node_steps(job: &Job, why: &Diagnosis) -> [Option<String>; 9] {
     let scarcest = why.all(Insufficient).max_by_key(|cause| cause.count);
     let troubled = TROUBLES.iter().filter_map(|trouble| why.count(trouble.cause)).fold(0, i64::saturating_add);
     let trouble = TROUBLES.iter().filter(|it| why.has(it.cause)).max_by_key(|trouble| why.count(trouble.cause));
+    // Unless the Pod never fits, some node matches it. The labels and taints of the others are then beside the point.
+    let has_match = !why.has(NeverFits);
+    // A queue stores no node conditions, but they are the only taints that it waits out.
+    let is_down = has_match && super::refusal(job).is_some() && why.has(UntoleratedTaint) && !why.has(Cordoned);
+    let trouble = trouble.map(|trouble| trouble.next_step).or(is_down.then_some(OUT_OF_SERVICE));
+    let is_pinned = has_match && why.has(NodeSelector) && (trouble.is_some() || why.has_any(&[Cordoned, AvoidedNode]));
     [
+        why.has(AvoidedNode).then(|| {
+            "The Job avoids the nodes on which it has failed. It starts when another node has room, or the avoidance expires."
+                .to_owned()
+        }),
         why.has(PodAffinity).then(|| {
             format!("Add a node that satisfies the Pod's affinity and spread rules, or relax them {RESUBMIT}.")
         }),
@@ -129,16 +140,18 @@ fn node_steps(job: &Job, why: &Diagnosis) -> [Option<String>; 8] {
         scarcest.map(|resource| resource_step(job, &resource.name, why.has(NeverFits))),
         why.has_any(&[TooManyPods, PortsInUse])
             .then(|| "It starts when other Pods finish. To start it sooner, add a node.".to_owned()),
-        trouble.map(|trouble| trouble.next_step.to_owned()),
-        selector_step(job).filter(|_| why.has(NodeSelector)),
-        (why.count(UntoleratedTaint) > Some(troubled)).then(|| {
+        trouble.map(str::to_owned),
+        (why.has(Cordoned) && (has_match || !why.has_any(&[NodeSelector, UntoleratedTaint]))).then(|| {
+            "Find the nodes with a current or planned cordon with `raftsman node list`. Wait until their maintenance is \
+             over, or uncordon one: see `raftsman node uncordon --help`."
+                .to_owned()
+        }),
+        selector_step(job).filter(|_| why.has(NodeSelector) && !is_pinned),
+        (why.count(UntoleratedTaint) > Some(troubled) && !is_pinned && !is_down).then(|| {
             format!(
                 "Find the taint with `kubectl describe nodes`. Remove it (`kubectl taint node NODE KEY-`), or add a \
                  toleration {RESUBMIT}."
             )
-        }),
-        why.has(Cordoned).then(|| {
-            "Find the cordoned nodes with `raftsman node list`, and uncordon one: see `raftsman node uncordon --help`.".to_owned()
         }),
     ]
 }

@@ -295,3 +295,54 @@ fn a_queues_limit_is_not_blamed_on_the_jobs_own_deadline() {
     let why = of(&failed("DeadlineExceeded", crate::job_demand::RUN_LIMIT_EXCEEDED, json!([])), NOW);
     assert!(why.line.contains("its queue") && why.next_step.contains("max-run-time"), "{why:?}");
 }
+
+#[test]
+fn a_pinned_job_is_told_why_its_node_is_out_of_service() {
+    for (causes, is_queued, remedy) in [
+        ("Cordoned", false, "uncordon"),
+        ("Cordoned", true, "uncordon"),
+        ("Cordoned UntoleratedTaint", false, "uncordon"),
+        ("UntoleratedTaint NodeUnhealthy", false, "health check"),
+        ("UntoleratedTaint NodeUnreachable", true, "Start the agents"),
+        ("UntoleratedTaint", true, "out of service"),
+        ("AvoidedNode", false, "avoids"),
+        ("Cordoned NeverFits", false, "Label a node"),
+        ("Cordoned NeverFits", true, "Label a node"),
+    ] {
+        let typed =
+            Value::from_iter(causes.split(' ').chain(["NodeSelector"]).map(|it| json!({"type": it, "count": 1})));
+        let refusal = json!({"type": "QuotaReserved", "status": "False", "reason": "Unschedulable", "causes": typed});
+        let status = match is_queued {
+            true => json!({"queue": {"name": "q"}, "conditions": [refusal]}),
+            false => json!({"active": 1, "waiting": {"reason": "Unschedulable", "pods": 1, "causes": typed}}),
+        };
+        let step = of(&job(json!({"template": {"spec": {"nodeSelector": {"a": "b"}}}}), status), NOW).next_step;
+        assert!(step.contains(remedy) && !step.contains("For other nodes"), "{causes}: {step}");
+    }
+}
+
+#[test]
+fn retries_in_place_name_their_node() {
+    let notes = |policy: &str, limit: i32, pods: i32| {
+        let failures = json!([{"reason": "Error", "exitCode": 1, "pods": pods, "lastNode": "n1"}]);
+        let spec = json!({"backoffLimit": limit, "template": {"spec": {"restartPolicy": policy}}});
+        let job = Job { spec: job(spec, json!({})).spec, ..failed("BackoffLimitExceeded", "", failures) };
+        explanation::of(&job, NOW, Vec::new()).notes.concat()
+    };
+    let one = notes("OnFailure", 3, 1);
+    assert!(one.starts_with("all attempts were on node n1") && one.contains("restartPolicy: Never"), "{one}");
+    assert!(notes("OnFailure", 3, 2).starts_with("each Pod made all its attempts on one node"));
+    assert_eq!([notes("Never", 3, 1), notes("OnFailure", 0, 1)], ["", ""]);
+}
+
+#[test]
+fn what_a_pod_avoids_is_bounded() {
+    let errors = |nodes: usize, devices: usize| {
+        let avoided = json!({"broken": vec!["n"; nodes], "suspect": vec!["n"; nodes]});
+        let pod = json!({"avoidedNodes": avoided, "avoidedDevices": vec![json!({"node": "n"}); devices]});
+        let (job, mut errors) = (job(json!({"template": {"spec": pod}}), json!({})), crate::field::Errors::default());
+        crate::avoidance::validate_pod(super::pod_spec(&job).unwrap(), &crate::field::Path::new("spec"), &mut errors);
+        errors.len()
+    };
+    assert_eq!([errors(16, 256), errors(16, 257), errors(17, 256)], [0, 1, 2]);
+}

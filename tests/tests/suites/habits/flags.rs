@@ -39,6 +39,7 @@ fn usage_errors_say_what_is_wrong_before_anything_is_contacted() {
         ("job cancel a -- --dry-run", "nothing was done"),
         ("cron delete -- a --dry-run", "nothing was done"),
         ("job retry a EPOCHS=5", "nothing was done"),
+        ("job retry a --requeue=3", "pass --requeue to `job run`"),
         ("rm a", "use `raftsman job cancel NAME`"),
         ("job run -o jsn", "a similar value exists"),
         ("job -n", "a value is required"),

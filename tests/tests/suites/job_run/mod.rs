@@ -87,7 +87,7 @@ fn only_a_generated_name_is_marked() {
 fn three_cron_jobs_pass_a_value() {
     let client = Cluster::shared("run-chain");
     for (step, text) in [
-        ("extract", "echo 21 > /dev/termination-log"),
+        ("extract --requeue --no-avoid-failed-nodes", "echo 21 > /dev/termination-log"),
         ("transform --after extract", "echo $((OUTPUT_EXTRACT * 2)) > /dev/termination-log"),
         ("load --after cronjob.batch/transform", "echo loaded $OUTPUT_TRANSFORM"),
     ] {
@@ -98,6 +98,8 @@ fn three_cron_jobs_pass_a_value() {
         client.raftsman(&["cron", "run", step, "--name", &format!("{step}-now")]).ok();
     }
     assert_eq!(client.raftsman(&["job", "logs", "-f", "load-now"]).ok(), "loaded 42\n");
+    let spec = &client.get("job", "extract-now")["spec"];
+    assert_eq!((spec["requeueLimit"].as_i64(), spec["avoidFailedNodes"].as_bool()), (Some(10), Some(false)));
 }
 
 /// A `job run` in the background, with its stderr in a file.

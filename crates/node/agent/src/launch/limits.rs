@@ -36,7 +36,7 @@ impl Default for Limits {
 
 /// An ephemeral container cannot state resources, so it gets the Pod's limits. It still goes first when memory is short.
 pub fn in_pod(spec: &PodSpec, container: &Container) -> Limits {
-    let avoided = spec.avoided_devices.iter().take(api::devices::LISTED_MAX).filter(|it| it.node == spec.node_name);
+    let avoided = spec.avoided_devices.iter().filter(|it| it.node == spec.node_name);
     let own = Limits { avoided_devices: avoided.cloned().collect(), ..limits(container) };
     if crate::types::ephemeral(spec, &container.name).is_none() {
         return own;

@@ -198,6 +198,18 @@ fn a_device_is_avoided_until_a_pod_works_on_it() {
 }
 
 #[test]
+fn a_pod_avoids_no_more_than_validation_allows() {
+    let world = &mut sweep();
+    for index in 0..20 {
+        report(world, index, &format!("n{index}"), Phase::Failed).devices =
+            (0..20).map(|it| format!("x/gpu={it}")).collect();
+    }
+    world.wait(10);
+    let spec = &world.last_spec;
+    assert_eq!((spec.avoided_nodes.as_ref().unwrap().suspect.len(), spec.avoided_devices.len()), (16, 256));
+}
+
+#[test]
 fn nothing_is_avoided_after_opting_out_at_a_memory_limit_or_in_an_older_cluster() {
     for case in ["opt-out", "memory", "version"] {
         let world = &mut job(&json!({"avoidFailedNodes": case != "opt-out"}));

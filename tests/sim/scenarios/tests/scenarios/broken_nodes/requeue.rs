@@ -44,6 +44,9 @@ fn a_crash_costs_no_retry_and_no_time_and_a_bug_still_fails_at_once() {
         }
         lab.runs(&["gang", "gang", "gang", "queued", "timed"]);
         assert_has(&lab.raftsman(&["job", "why", "timed"]).stdout, &["node n2 rebooted"]);
+        let advice = ["describe node n2", "new Jobs with --requeue", "job retry plain"];
+        assert_has(&lab.raftsman(&["job", "why", "plain"]).stdout, &advice);
+        lab.raftsman(&["job", "retry", "plain"]).ok();
 
         nodes.fail_pod(&pods(lab, "gang").into_iter().find(tests::jobs::is_running).unwrap());
         wait_failed("gang", 1);
