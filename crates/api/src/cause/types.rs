@@ -99,6 +99,8 @@ types! {
     /// Names the reason for which Pods waited until their Job returned its quota. The causes of that wait follow.
     Unstarted,
     QueueRunLimit,
+    /// The Job fits its queue's own quota, but unqueued Pods or those of other cohorts use the nodes.
+    UsedOutsideCohort,
 
     // Of nodes.
     /// Names the node that a Pod waits for.

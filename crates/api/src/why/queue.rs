@@ -44,6 +44,9 @@ fn verb(eviction: &JobEviction) -> &'static str {
 pub(super) fn waiting(job: &Job, place: &JobQueueStatus, reason: &str, why: &Diagnosis) -> Finding {
     let message = why.message.as_str();
     let mut line = match (reason, message) {
+        (reason::WAITING_FOR_QUOTA, _) if why.has(CauseType::ReservedForOthers) => {
+            format!("waits for quota in the queue {}: {message}", place.name)
+        }
         (reason::WAITING_FOR_QUOTA, _) => format!("waits for quota in the queue {}", place.name),
         (reason::WAITING_FOR_NODES, _) => {
             format!("waits for nodes in the queue {}: {}", place.name, message.trim_end_matches('.'))
@@ -73,6 +76,17 @@ fn next_step(job: &Job, queue: &str, reason: &str, why: &Diagnosis) -> String {
         reason::WAITING_FOR_QUOTA | reason::WAITING_FOR_NODES if is_requeued => format!(
             "Its Pods did not start last time, so it preempts nothing and waits for free room; see {show}. Once that cause \
              is fixed, {} and then {} let it preempt again.", commands::steer(job, "suspend"), commands::steer(job, "resume")
+        ),
+        reason::WAITING_FOR_NODES if why.has(CauseType::UsedOutsideCohort) => format!(
+            "The quota is free, but reclaims nodes only within its cohort. The Job starts when enough of those Pods have \
+             ended; one with a higher PriorityClass preempts them. To prevent this, an administrator can put the queues that \
+             share nodes in one cohort, and label the namespaces {}=true.{}",
+            queue::REQUIRE_QUEUE, partial_start(job).unwrap_or_default()
+        ),
+        reason::WAITING_FOR_QUOTA | reason::WAITING_FOR_NODES if why.has(CauseType::ReservedForOthers) => format!(
+            "It starts after the work that goes first. Except within a strict queue, a Job may pass if its time limit ends it \
+             before that work can start. See {show}.{}",
+            partial_start(job).unwrap_or_default()
         ),
         reason::WAITING_FOR_QUOTA => format!("It starts when its turn comes and enough quota is free. See {show}."),
         reason::WAITING_FOR_NODES => format!(

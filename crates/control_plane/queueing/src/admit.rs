@@ -235,7 +235,7 @@ impl Engine {
             return Outcome::Blocked;
         }
 
-        let mut below_ceiling = Rooms::below_ceiling(queue);
+        let mut below_ceiling = Rooms::below_ceiling(queue, now);
         let head = blocked.id.clone();
         let (in_pool, is_capped) = self.reserve(blocked, [&mut rooms, &mut below_ceiling], pass, nodes);
         let queue = &self.queues[name];

@@ -14,10 +14,14 @@
 //!
 //! A reservation must yield, because running work may be waiting for work that it holds back. Its owner still starts in the
 //! end: either its [`Timeout`] outgrows the run time of the work in its way, or its start is known and moves only once.
+//! The executors of a driver in its way need no yield: see [`Awaited`].
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::time::{self, Instant};
+
+use crate::awaited::{Awaited, Running};
 
 const TIMEOUT_GROWTH: u32 = 4;
 const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
@@ -45,6 +49,9 @@ pub struct Kept<Room> {
     pub room: Room,
     /// When the owner starts at the latest, if time limits or grace periods determine that.
     pub start: Option<Instant>,
+    pub awaited: Arc<Awaited>,
+    /// The first start that was known.
+    first_start: Option<Instant>,
     phase: Phase,
     /// When it last made progress.
     since: Instant,
@@ -56,7 +63,18 @@ pub struct Kept<Room> {
 
 impl<Room> Kept<Room> {
     fn new(phase: Phase, room: Room, now: Instant) -> Self {
-        Kept { room, start: None, phase, since: now, serial: 0, has_progressed: false, has_yielded: false }
+        let (start, awaited, first_start) = Default::default();
+        Kept {
+            room,
+            start,
+            awaited,
+            first_start,
+            phase,
+            since: now,
+            serial: 0,
+            has_progressed: false,
+            has_yielded: false,
+        }
     }
 
     pub fn reserve(room: Room, next_serial: u64, now: Instant) -> Self {
@@ -89,8 +107,9 @@ impl<Room> Kept<Room> {
 
     /// The same state for other capacity, such as the quota that goes with reserved nodes.
     pub fn with<Other>(&self, room: Other) -> Kept<Other> {
-        let Kept { start, phase, since, serial, has_progressed, has_yielded, .. } = *self;
-        Kept { room, start, phase, since, serial, has_progressed, has_yielded }
+        let Kept { start, first_start, phase, since, serial, has_progressed, has_yielded, .. } = *self;
+        let awaited = self.awaited.clone();
+        Kept { room, start, awaited, first_start, phase, since, serial, has_progressed, has_yielded }
     }
 
     pub fn phase(&self) -> Phase {
@@ -126,6 +145,19 @@ impl<Room> Kept<Room> {
         if self.phase == Phase::Yielded {
             (self.phase, self.serial) = (Phase::Reserved, next_serial);
         }
+    }
+
+    /// Sets a reservation's start, and notes the work that ends by then.
+    pub fn expect_start<'a>(&mut self, start: Option<Instant>, running: impl Iterator<Item = Running<'a>>) {
+        (self.start, self.first_start) = (start, self.first_start.or(start));
+        let mut awaited = Awaited { end: start, ..Awaited::default() };
+        for work in running.take_while(|_| start.is_some()).filter(|it| Some(it.end) <= start) {
+            awaited.workloads.extend(work.workload.cloned());
+            // Executors may delay the start. A driver that is backfilled into that delay must not delay it again.
+            let may_delay = work.serial < self.serial || Some(work.end) <= self.first_start;
+            awaited.accounts.extend(work.account.filter(|_| may_delay).cloned());
+        }
+        self.awaited = Arc::new(awaited);
     }
 
     /// Applies the stall rule to a reservation whose `start` is current. Returns when it yields, unless it has.

@@ -12,6 +12,7 @@
 mod admit;
 mod amount;
 mod average;
+mod awaited;
 mod balance;
 mod bookings;
 mod candidates;
@@ -45,6 +46,7 @@ mod victims;
 mod workload;
 
 pub use amount::{Amounts, Name, capacity_of, quantity};
+pub use awaited::{Awaited, Running, creator_account, driver_account};
 pub use charge::{ANNOTATION as CHARGE_ANNOTATION, Charge};
 pub use kept::{Kept, Phase, Timeout};
 pub use ledger::{Counted, Directive, Issued, Ledger, Subject, Update};

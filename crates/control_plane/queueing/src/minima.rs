@@ -45,7 +45,8 @@ impl Minima {
         for (resource, amount) in &fit.per_pod {
             self.per_pod.entry(resource.clone()).or_default().add(*amount, times);
         }
-        if let Some(seconds) = fit.time_limit {
+        // The executors of a driver may pass a reservation with any time limit.
+        if let Some(seconds) = fit.shape.creator.as_ref().map(|_| 0).or(fit.time_limit) {
             self.time_limits.add(seconds.into(), times);
         }
     }

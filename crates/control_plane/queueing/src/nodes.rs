@@ -137,6 +137,11 @@ pub trait Nodes {
         false
     }
 
+    /// Whether some full node would have room for one of its Pods if only the workloads of its pool ran there.
+    fn is_crowded_out(&mut self, ask: &Ask, is_in_pool: &dyn Fn(&Id) -> bool) -> bool {
+        false
+    }
+
     /// Why it does not fit now.
     fn explain(&mut self, ask: &Ask) -> Diagnosis {
         Diagnosis::default()

@@ -8,6 +8,7 @@ use std::time::Duration;
 use api::time::{self, Instant};
 
 use crate::amount::{Name, Totals};
+use crate::awaited::Running;
 use crate::balance::{Balance, Needs};
 use crate::bookings::Booking;
 use crate::fit::{Fit, Flavoring};
@@ -65,8 +66,8 @@ impl Engine {
             self.reserve_quota(blocked, &needs, is_first, nodes)
         };
         if let Some(kept) = in_queue {
-            rooms.reserve(&needs, kept.start, now);
-            below_ceiling.reserve(&needs, kept.start, now);
+            rooms.reserve(&needs, &kept);
+            below_ceiling.reserve(&needs, &kept);
         }
         (in_pool.map(|kept| kept.with(room::drawn(&self.queues[name], &needs))), is_capped)
     }
@@ -126,12 +127,21 @@ impl Engine {
         let is_old = !self.queues[name].spec.strict && now >= time::later(created, RESERVE_AFTER_SECONDS);
         let start = (is_old || is_first).then(|| Balance::new(self, name, None).start_time(needs, nodes));
         let start = start.flatten().filter(|start| now < time::later(*start, OVERDUE_SECONDS));
-        let (queue, pool) = self.queue_mut(name);
+        let queue = self.queues.get_mut(name).expect("it is being served");
+        let (pool, holders) = (self.pools.get_mut(&queue.pool).expect("each queue has a pool"), &self.holders);
+        let whole = pool.ending.iter().take_while(|(end, _)| Some(*end) <= start).map(|(end, id)| {
+            let holder = &holders[id];
+            Running { serial: holder.serial, end: *end, workload: None, account: holder.admitted.account.as_ref() }
+        });
+        // An array keeps its serial number while its tasks change, so as a driver it could delay the start without end.
+        let running = whole.chain(pool.arrays.iter().filter_map(|id| {
+            Some(Running { serial, end: nodes.ends(id).into_iter().min()?, workload: Some(id), account: None })
+        }));
         let mut latest = queue.extension.take().filter(|(reserver, _)| reserver == id).map(|(_, at)| at);
         let mut wake = start.map(|start| time::later(start, OVERDUE_SECONDS));
         let mut review = |reservation: &mut Option<Kept<Stalled>>, timeout| {
             let kept = reservation.get_or_insert_with(|| Kept::reserve(None, serial, now));
-            kept.start = start;
+            kept.expect_start(start, running.clone());
             // As on nodes, it holds out for half as long as it has waited, but here only if its start is known.
             let least = start.and_then(|at| ((kept.since() - created) / 2).min((at - kept.since()) / 4).to_std().ok());
             if let Some(due) = kept.review(least.unwrap_or_default().max(timeout), &mut latest, serial, now) {

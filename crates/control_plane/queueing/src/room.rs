@@ -23,8 +23,9 @@ pub(crate) struct Rooms {
     pub free: Vec<Room>,
     /// `free` without what is reserved.
     spare: Vec<Room>,
-    /// A workload whose time limit is at most this ends before any reserving workload starts, so it may use `free`.
-    backfill_seconds: Option<i64>,
+    /// A workload that may pass all of these may use `free`.
+    reservations: Vec<Kept<()>>,
+    now: Instant,
 }
 
 impl Rooms {
@@ -38,42 +39,44 @@ impl Rooms {
             free.push(Room { own, all });
             spare.push(Room { own, all: own.max(quota.available(used, pool_free - reserved)) });
         }
-        Rooms { free, spare, backfill_seconds: hold.map_or(Some(i64::MAX), |hold| seconds_until(hold.start, now)) }
+        Rooms { free, spare, reservations: Vec::from_iter(hold.map(|hold| hold.with(()))), now }
     }
 
     /// The room that the queue's own limits leave, whatever its cohort has.
-    pub fn below_ceiling(queue: &Queue) -> Rooms {
+    pub fn below_ceiling(queue: &Queue, now: Instant) -> Rooms {
         let all = queue.layout.quotas.iter().map(|(slot, quota)| quota.available(queue.used.get(slot), UNLIMITED));
         let free: Vec<Room> = all.map(|all| Room { own: 0, all }).collect();
-        Rooms { spare: free.clone(), free, backfill_seconds: Some(i64::MAX) }
+        Rooms { spare: free.clone(), free, reservations: Vec::new(), now }
     }
 
-    /// Keeps `needs` for a workload of this queue that starts at `start` at the latest.
-    pub fn reserve(&mut self, needs: &[(usize, i128)], start: Option<Instant>, now: Instant) {
+    /// Keeps `needs` for a workload of this queue.
+    pub fn reserve(&mut self, needs: &[(usize, i128)], kept: &Kept<()>) {
         for (index, amount) in needs {
             let Room { own, all } = self.spare[*index];
             self.spare[*index] = Room { own: own.min(all - amount), all: all - amount };
         }
-        self.backfill_seconds = self.backfill_seconds.min(seconds_until(start, now));
+        self.reservations.push(kept.clone());
     }
 
-    /// The room for a workload with this time limit.
-    pub fn for_limit(&self, time_limit: Option<i64>) -> &[Room] {
-        let ends_in_time = time_limit.zip(self.backfill_seconds).is_some_and(|(limit, seconds)| limit <= seconds);
-        if ends_in_time { &self.free } else { &self.spare }
+    pub fn for_workload(&self, id: &str, fit: &Fit) -> &[Room] {
+        self.usable(fit.time_limit, Some(id), fit.shape.creator.as_deref())
+    }
+
+    fn usable(&self, time_limit: Option<i64>, id: Option<&str>, creator: Option<&str>) -> &[Room] {
+        let passes = |Kept { start, awaited, .. }: &Kept<()>| {
+            let seconds = awaited.deadline(id, *start).map(|end| (end - self.now).num_seconds());
+            awaited.exempts(creator) || time_limit.is_some_and(|limit| Some(limit) <= seconds)
+        };
+        if self.reservations.iter().all(passes) { &self.free } else { &self.spare }
     }
 
     /// True only if none of the shapes in `minima` fits.
     pub fn excludes_all(&self, layout: &Layout, minima: &Minima) -> bool {
-        let rooms = self.for_limit(minima.shortest_time_limit());
+        let rooms = self.usable(minima.shortest_time_limit(), None, None);
         minima.excludes_all(|resource, least| {
             layout.quotas.iter().zip(rooms).all(|((slot, _), room)| slot.resource != *resource || room.all < least)
         })
     }
-}
-
-fn seconds_until(start: Option<Instant>, now: Instant) -> Option<i64> {
-    start.map(|start| (start - now).num_seconds())
 }
 
 /// The part of `needs` that the queue would draw from its pool.

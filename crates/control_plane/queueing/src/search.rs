@@ -12,7 +12,7 @@ use crate::fit::{Fit, Flavoring};
 use crate::kept::{Kept, Phase};
 use crate::nodes::{Ask, Nodes, Placement};
 use crate::rank::{self, Head};
-use crate::room::Rooms;
+use crate::room::{Room, Rooms};
 use crate::state::{Engine, Queue};
 use crate::victims::{Effort, Preemption, Preemptor};
 use crate::workload::Id;
@@ -110,9 +110,8 @@ impl Search<'_> {
     pub fn later(&mut self) -> Option<Start> {
         let (queue, rooms) = (self.queue, self.rooms);
         let mut heads = rank::heads(queue, &self.engine.pools[&queue.pool], self.now).enumerate().skip(1);
-        let has_quota = |fit: &Fit| fit.is_within(|index| rooms.for_limit(fit.time_limit)[index].all);
-        for (_, head) in heads.by_ref().take(PREEMPTORS_MAX).filter(|(_, it)| queue.spec.preempts() || has_quota(it.1))
-        {
+        let has_quota = |((_, id), fit): Head| fit.is_within(|index| rooms.for_workload(id, fit)[index].all);
+        for (_, head) in heads.by_ref().take(PREEMPTORS_MAX).filter(|(_, it)| queue.spec.preempts() || has_quota(*it)) {
             // An earlier leader may have preempted for its PriorityClass, without storing the promise.
             match self.attempt(head, true, !self.engine.has_decided && head.1.shape.preempts_below > Some(0)) {
                 Ok(start) => return Some(start),
@@ -127,7 +126,7 @@ impl Search<'_> {
             return None;
         }
         let mut trials = 0;
-        for (position, head) in heads.filter(|(_, head)| has_quota(head.1)) {
+        for (position, head) in heads.filter(|(_, head)| has_quota(*head)) {
             let is_too_large = head.1.per_pod.iter().any(|(resource, amount)| self.nodes.headroom(resource) < *amount);
             if is_too_large || (trials >= TRIALS_MAX && position < queue.sweep.0) {
                 self.findings.lacks_nodes = true;
@@ -149,7 +148,7 @@ impl Search<'_> {
 
     /// Only the workload that `is_next` may claim what stopping workloads free without evicting any itself.
     fn attempt(&mut self, ((_, id), fit): Head, may_preempt: bool, is_next: bool) -> Result<Start, Blocked> {
-        let (shape, rooms) = (&fit.shape, self.rooms.for_limit(fit.time_limit));
+        let (shape, rooms) = (&fit.shape, self.rooms.for_workload(id, fit));
         let ask = |flavors: Flavoring| (self.engine.ask(id, fit, &flavors, self.nodes, self.now), flavors);
         let mut options: Vec<(Ask, Flavoring)> = fit.flavorings().into_iter().map(ask).collect();
         options.retain(|(ask, _)| self.nodes.obstacle(ask).is_none());
@@ -167,7 +166,7 @@ impl Search<'_> {
         let step = held.map_or(0, |held| held.count / BATCH_DIVISOR).max(shape.min_count);
         let batch = if shape.is_array && self.is_contended { step.min(wanted) } else { wanted };
         // An array stays in its first flavor, so that is chosen for all its Pods.
-        let (free, with_quota) = self.fit_now(fit, &options, if options.len() > 1 { wanted } else { batch });
+        let (free, with_quota) = self.fit_now(fit, rooms, &options, if options.len() > 1 { wanted } else { batch });
         let start = |(ask, flavors): &(Ask, Flavoring), way| Start {
             ask: ask.clone(),
             fit: fit.clone(),
@@ -218,10 +217,11 @@ impl Search<'_> {
     fn fit_now(
         &mut self,
         fit: &Fit,
+        rooms: &[Room],
         options: &[(Ask, Flavoring)],
         wanted: i32,
     ) -> (Option<(usize, Placement)>, Vec<Flavoring>) {
-        let (rooms, least) = (self.rooms.for_limit(fit.time_limit), fit.shape.min_count);
+        let least = fit.shape.min_count;
         let (mut best, mut with_quota) = (None::<(usize, Placement)>, Vec::new());
         for (position, (ask, flavors)) in options.iter().enumerate() {
             let most = fit.most(flavors, |index| rooms[index].all).min(wanted);
@@ -255,7 +255,7 @@ impl Search<'_> {
         let (engine, now, reserved) = (self.engine, self.now, self.hold.map(|hold| &hold.room));
         let free = fit.most(flavors, |index| self.rooms.free[index].all);
         // Evicting does not help if the quota is free and only a reservation is in the way.
-        if free >= least && fit.most(flavors, |index| self.rooms.for_limit(fit.time_limit)[index].all) < least {
+        if free >= least && fit.most(flavors, |index| self.rooms.for_workload(&ask.id, fit)[index].all) < least {
             return None;
         }
         let not_before =

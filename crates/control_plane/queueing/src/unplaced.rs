@@ -141,6 +141,19 @@ impl Engine {
         is_parked
     }
 
+    /// Tells an owner that its nodes are used by work from which it cannot reclaim them.
+    fn outsiders(&self, id: &Id, fit: &Fit, flavors: &Flavoring, nodes: &mut dyn Nodes) -> Option<Diagnosis> {
+        let queue = Some(&self.queues[&fit.queue]).filter(|queue| queue.owns(fit, flavors))?;
+        let is_in_pool = |id: &Id| {
+            let promised = || self.kept[Phase::Promised].get(id).map(|it| &it.room.fit.queue);
+            let name = self.admitted(id).map(|it| &it.cluster_queue).or_else(promised);
+            name.and_then(|name| self.queues.get(name)).is_none_or(|other| other.pool == queue.pool)
+        };
+        let text = "Pods without a queue, or of queues outside its cohort, use the room that it needs.";
+        let ask = self.ask(id, fit, flavors, nodes, self.now);
+        nodes.is_crowded_out(&ask, &is_in_pool).then(|| Diagnosis::new(text, CauseType::UsedOutsideCohort))
+    }
+
     /// Renews the notices of a queue's workloads that have quota but no nodes, or have reserved nodes.
     pub(crate) fn note_waits(&mut self, name: &Name, blocked: &[Blocked], nodes: &mut dyn Nodes, now: Instant) {
         let (mut before, mut waits) = (std::mem::take(&mut self.queue_mut(name).0.node_waits), BTreeMap::new());
@@ -160,6 +173,8 @@ impl Engine {
                 let explain = |it| self.in_flavor(fit, it, nodes.explain(&self.ask(id, fit, it, nodes, now)));
                 let why = with_quota.iter().map(explain).reduce(Diagnosis::and);
                 let why = why.unwrap_or_else(|| self.evaluate(&fit.shape).1.why.clone());
+                let outsiders = with_quota.iter().find_map(|it| self.outsiders(id, fit, it, nodes));
+                let why = why.and(outsiders.unwrap_or_default());
                 let notice = Some(Arc::new(Notice { reason, why, hold }));
                 wait = NodeWait { due: time::later(now, REPORT_AGAIN_SECONDS), notice };
                 self.unannounced.push(id.clone());

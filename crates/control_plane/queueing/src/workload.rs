@@ -15,6 +15,7 @@ use api::{condition, job_demand, job_gang, queue, resources};
 use prost::Message;
 
 use crate::amount::{self, Amounts, Name};
+use crate::awaited::{creator_account, driver_account};
 use crate::interrupted::keeps_room_until;
 
 /// The condition of a Job that was parked and asks again only because its back-off has ended. It does not preempt.
@@ -73,6 +74,8 @@ pub struct Shape {
     pub held: Option<(Name, BTreeMap<String, String>)>,
     /// Who created it.
     pub user: Name,
+    /// See [`creator_account`]. Unlike `user`, it is also set for a bare Pod.
+    pub creator: Option<Name>,
     /// The quantities that each Pod requests, by resource.
     pub requests: Vec<(String, String)>,
     /// An encoded Pod with only what decides its placement.
@@ -139,6 +142,7 @@ impl Shape {
         let shape = Shape {
             is_array,
             user: status.created_by.as_str().into(),
+            creator: creator_account(&status.created_by),
             time_limit: job_demand::max_run_seconds(job),
             pod_limit: template.active_deadline_seconds.filter(|_| is_array),
             has_own_limit: job_demand::has_own_limit(job),
@@ -194,6 +198,8 @@ pub struct Waiting {
 pub struct Admitted {
     pub name: Name,
     pub user: Name,
+    /// See [`driver_account`].
+    pub account: Option<Name>,
     pub order: Order,
     pub priority_from_class: bool,
     /// When it was admitted.
@@ -237,6 +243,7 @@ impl Admitted {
             wanted: 0,
             name: Name::default(),
             user: Name::default(),
+            account: None,
             shape: None,
             min_count: admission.min_count,
             granted: admission.granted,
@@ -330,10 +337,11 @@ impl Workload {
             || keeps_room_until(job).is_some();
         let shape =
             (wanted > admission.count || keeps_room).then(|| Shape::of_job(job, limit_ranges)).flatten().map(Arc::new);
-        let (name, user) = (job.name().into(), job.status.as_ref()?.created_by.as_str().into());
+        let (name, user) = (job.name().into(), job.status.as_ref()?.created_by.as_str());
         Some(Workload::Admitted(Admitted {
             name,
-            user,
+            user: user.into(),
+            account: spec.template.as_ref().and_then(|it| driver_account(job.namespace(), it.spec.as_ref()?, user)),
             wanted,
             shape,
             stopping,
@@ -349,10 +357,12 @@ impl Workload {
             return None;
         }
         let time_limit = spec.active_deadline_seconds.into_iter().chain(queue::max_exec_seconds(pod.meta())).min();
+        let user = pod.status.as_ref().map_or("", |status| &status.created_by);
         if let Some(admitted) = Admitted::of(pod.namespace(), &status) {
             let started = pod.status.as_ref().and_then(|status| time::opt(&status.start_time));
             let ends = time_limit.map(|seconds| time::later(started.unwrap_or(admitted.since), seconds));
-            return Some(Workload::Admitted(Admitted { count: 1, ends, stopping: pod.is_deleting(), ..admitted }));
+            let (account, stopping) = (driver_account(pod.namespace(), spec, user), pod.is_deleting());
+            return Some(Workload::Admitted(Admitted { count: 1, ends, account, stopping, ..admitted }));
         }
         // Behind another gate it could not use its quota.
         if pod.is_deleting() || !queue::is_gated(pod) || spec.scheduling_gates.len() > 1 {
@@ -360,6 +370,7 @@ impl Workload {
         }
         let shape = Shape::new(&key_of(pod.namespace(), &status.name), spec, &resources::pod_requests(spec));
         let has_own_limit = time_limit.or(spec.run_deadline_seconds).is_some();
-        Some(Workload::Waiting(Waiting::new(pod, &status, Shape { time_limit, has_own_limit, ..shape })))
+        let shape = Shape { time_limit, has_own_limit, creator: creator_account(user), ..shape };
+        Some(Workload::Waiting(Waiting::new(pod, &status, shape)))
     }
 }

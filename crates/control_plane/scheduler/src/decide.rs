@@ -40,7 +40,7 @@ pub fn place_all(round: &mut Round, last: Option<Rank>) -> bool {
 
 fn may_fit(round: &Round, summary: &Summary, node: NodeIndex) -> bool {
     round.trial.node(node).has_free(&summary.requested)
-        && (summary.may_own_hold || Applicant::of_summary(summary, round.now).is_permitted(node, &round.trial))
+        && (summary.may_pass_hold || Applicant::of_summary(summary, round.now).is_permitted(node, &round.trial))
 }
 
 /// Places the head of the queue or its gang, or else parks it.

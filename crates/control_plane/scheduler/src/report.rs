@@ -265,7 +265,10 @@ impl Batch<'_, '_> {
         if let Some(disk) = &explanation.full_disk {
             return and(disk.describe(pod.namespace()));
         }
-        let Some(never_fits) = &explanation.never_fits else { return (Arc::clone(&explanation.text), None) };
+        let Some(never_fits) = &explanation.never_fits else {
+            let reserver = self.round.trial.describe_reserver(pod, &explanation.text);
+            return reserver.map_or_else(|| (Arc::clone(&explanation.text), None), and);
+        };
         // A Job reports this at once. Other Pods start with Kubernetes' exact text.
         let from = pod.created + self.never_fits_after;
         if from <= self.round.now || pod.stored().is_some_and(|stored| stored.is_of_job) {

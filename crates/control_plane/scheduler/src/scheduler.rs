@@ -161,7 +161,7 @@ impl Scheduler {
                 let kind = if reservation.is_some() { Phase::Reserved } else { Phase::Promised };
                 let start = reservation.and_then(|reservation| reservation.start);
                 self.pending.isolate(&pod.uid);
-                self.cluster.hold(Hold { pod: Arc::clone(&pod.seen), node, kind, rank: pod.rank, start });
+                self.cluster.hold(Hold::new(Arc::clone(&pod.seen), node, kind, pod.rank, start));
             }
             self.pending.reported_mut(&pod.uid).into_iter().for_each(|reported| *reported = stored.clone());
         }

@@ -115,6 +115,10 @@ pub struct SeenPod {
     pub lifetime: Lifetime,
     /// The queued Job or bare Pod that is charged for it.
     pub workload: Option<Uid>,
+    /// See [`queueing::creator_account`].
+    pub creator: Option<Arc<str>>,
+    /// See [`queueing::driver_account`]. Only set once it is bound.
+    pub account: Option<Arc<str>>,
     /// `terminationGracePeriodSeconds`.
     pub grace: i64,
     /// Its work is done, so preempting it would only lose its results.
@@ -133,6 +137,8 @@ impl SeenPod {
     pub fn of(pod: &Pod, pools: &mut Pools) -> Self {
         let (spec, status) = (pod.spec.as_ref(), pod.status.as_ref());
         let job_deadline = spec.and_then(|spec| time::opt(&spec.job_deadline));
+        let creator = status.map_or("", |status| &status.created_by);
+        let bound = spec.filter(|spec| !spec.node_name.is_empty());
         let deletion = time::opt(&pod.meta().deletion_timestamp);
         Self {
             uid: pod.uid().into(),
@@ -155,6 +161,8 @@ impl SeenPod {
                 deadline: earliest(job_deadline, deletion),
             },
             workload: workload(pod),
+            creator: queueing::creator_account(creator),
+            account: bound.and_then(|spec| queueing::driver_account(pod.namespace(), spec, creator)),
             grace: spec.and_then(|spec| spec.termination_grace_period_seconds).unwrap_or_default(),
             is_storing: status.and_then(api::why::files::storing).is_some(),
         }

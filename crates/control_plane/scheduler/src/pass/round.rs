@@ -57,7 +57,7 @@ impl<'a> Round<'a> {
     /// Holds room for a pending Pod against Pods of equal or lower preemption priority.
     pub fn nominate(&mut self, uid: &str, node: NodeIndex) {
         if let Some(pod) = self.pending.get(uid) {
-            self.hold(Hold { pod: Arc::clone(&pod.seen), node, kind: Phase::Promised, rank: pod.rank, start: None });
+            self.hold(Hold::new(Arc::clone(&pod.seen), node, Phase::Promised, pod.rank, None));
         }
     }
 

@@ -23,6 +23,9 @@ use crate::state::pending::WaitingPod;
 #[derive(Debug, Clone, Copy)]
 pub struct Applicant<'a> {
     pub owner: Option<&'a str>,
+    /// Set while a queued workload is tried for admission.
+    pub workload: Option<&'a str>,
+    pub creator: Option<&'a str>,
     pub rank: Rank,
     pub preemption_priority: i32,
     /// Its latest end if it starts now.
@@ -36,6 +39,8 @@ impl<'a> Applicant<'a> {
     pub fn of(pod: &'a WaitingPod, now: DateTime<Utc>) -> Self {
         Self {
             owner: Some(pod.owner()),
+            workload: pod.workload.as_deref().filter(|_| pod.role() == Some(Phase::Reserved)),
+            creator: pod.creator.as_deref(),
             rank: pod.rank,
             preemption_priority: pod.preemption_priority,
             end: pod.lifetime.end(now),
@@ -47,6 +52,8 @@ impl<'a> Applicant<'a> {
     pub fn of_summary(summary: &'a Summary, now: DateTime<Utc>) -> Self {
         Self {
             owner: None,
+            workload: None,
+            creator: None,
             rank: summary.rank,
             preemption_priority: summary.preemption_priority,
             end: summary.lifetime.end(now),
@@ -66,7 +73,7 @@ impl<'a> Applicant<'a> {
             }
             held.add(&hold.pod.class.requested);
             // `None` is the minimum.
-            start = start.min(hold.start);
+            start = start.min(hold.awaited.deadline(self.workload, hold.start));
         }
         let fits_beside = |taken: &Resources| {
             let mut amounts = self.requested.compared([&held, taken, &offer.allocatable]);
@@ -87,6 +94,16 @@ impl<'a> Applicant<'a> {
         fits_beside(&remaining)
     }
 
+    /// Which queued workload keeps it off this node, and until when. Only one of its own namespace is named.
+    pub fn describe_reserver(&self, namespace: &str, node: NodeIndex, cluster: &Cluster) -> Option<String> {
+        let mut holds = cluster.holds().on_node(node).iter().filter(|it| self.must_respect(it, cluster));
+        let Hold { pod, awaited, .. } = holds.find(|it| it.kind == Phase::Reserved && it.pod.role().is_some())?;
+        let named = (pod.namespace() == namespace).then(|| format!("the queued workload {}", pod.name));
+        let who = named.as_deref().unwrap_or("a queued workload of another namespace");
+        let when = awaited.end.map_or("when running Pods end".into(), |at| format!("by {}", api::time::rfc3339(at)));
+        Some(format!("Node {} is reserved for {who}, which is expected to start {when}.", cluster.node(node).name))
+    }
+
     fn must_respect(&self, hold: &Hold, cluster: &Cluster) -> bool {
         // Anyone can get an early rank by writing a number, so rank alone must not keep a preemptor out.
         let is_ahead = hold.pod.preemption_priority >= self.preemption_priority
@@ -94,7 +111,8 @@ impl<'a> Applicant<'a> {
         let overridden = cluster.holds().overrides.iter().find(|(owner, _)| owner == hold.pod.owner());
         overridden.map_or(is_ahead, |(_, binds)| *binds)
             && self.owner != Some(&**hold.pod.owner())
-            && self.end.zip(hold.start).is_none_or(|(end, start)| end > start)
+            && !hold.awaited.exempts(self.creator)
+&& self.end.zip(hold.awaited.deadline(self.workload, hold.start)).is_none_or(|(end, start)| end > start)
             // A trial may have placed the holder.
             && !cluster.is_placed(&hold.pod.uid)
     }

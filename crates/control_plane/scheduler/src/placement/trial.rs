@@ -227,6 +227,14 @@ impl<'a> Trial<'a> {
         let constraints = Constraints::of(pod, self.cluster, &mut self.topology, self.now, &self.steps).ok()?;
         diagnosis::explain(&pod.class, self.cluster, |node| constraints.objection(node))
     }
+
+    /// See [`Applicant::describe_reserver`]. It is not part of `why`, because Pods of several namespaces share that.
+    pub fn describe_reserver(&self, pod: &WaitingPod, why: &Diagnosis) -> Option<Diagnosis> {
+        why.find(CauseType::ReservedForOthers)?;
+        let (applicant, held) = (Applicant::of(pod, self.now), self.holds().iter().map(|hold| hold.node));
+        let mut held = held.filter(|node| filter::with_room(&pod.class, self.node(*node)).is_some());
+        held.find_map(|node| applicant.describe_reserver(pod.namespace(), node, self)).map(Diagnosis::from)
+    }
 }
 
 impl Deref for Trial<'_> {

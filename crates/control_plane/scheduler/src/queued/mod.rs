@@ -21,8 +21,8 @@ use crate::model::pod::SeenPod;
 use crate::model::resources::Resources;
 use crate::pass::preempt_plan::{Cause, Preemption};
 use crate::pass::round::Round;
-use crate::placement::avoided;
 use crate::placement::volume_needs::VolumeNeeds;
+use crate::placement::{avoided, filter};
 use crate::preempt::{self, Allowed};
 use crate::reservations::Reservations;
 use crate::settings::Settings;
@@ -233,6 +233,18 @@ impl Nodes for View<'_, '_> {
         pod.is_some_and(|pod| pod.has_relations() && self.round.trial.has_room(&pod))
     }
 
+    fn is_crowded_out(&mut self, ask: &Ask, is_in_pool: &dyn Fn(&Id) -> bool) -> bool {
+        let Some(StandIn { pod, .. }) = self.stand_in(ask) else { return false };
+        let usable =
+            self.round.trial.offers().filter(|(_, node, it)| filter::admits(&pod.class, &node.name, it).is_ok());
+        usable.filter(|(_, node, _)| !node.has_free(&pod.class.requested)).any(|(_, node, offer)| {
+            let mut taken = Resources::default();
+            let own = node.pods.iter().filter(|it| it.pod.workload.as_ref().is_some_and(is_in_pool));
+            own.for_each(|placed| taken.add(&placed.pod.class.requested));
+            pod.class.requested.fits(&offer.allocatable, &taken)
+        })
+    }
+
     fn explain(&mut self, ask: &Ask) -> Diagnosis {
         let Some(stand_in) = self.stand_in(ask) else { return Diagnosis::default() };
         let count = stand_in.together.clone().unwrap_or(1);
@@ -260,13 +272,7 @@ impl Nodes for View<'_, '_> {
             for (waiting, node) in stand_in.pods(ask, nodes.len(), self.round).zip(nodes) {
                 let pod =
                     Arc::new(SeenPod { uid: format!("vacated:{}", waiting.uid).into(), ..SeenPod::clone(&waiting) });
-                self.round.trial.cluster.hold(Hold {
-                    pod,
-                    node,
-                    kind: Phase::Vacated,
-                    rank: waiting.rank,
-                    start: None,
-                });
+                self.round.trial.cluster.hold(Hold::new(pod, node, Phase::Vacated, waiting.rank, None));
             }
         }
     }

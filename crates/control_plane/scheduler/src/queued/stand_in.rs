@@ -123,6 +123,8 @@ impl StandIn {
             uid: Arc::clone(&ask.id),
             stage: Stage::StandIn(Phase::Reserved),
             workload: Some(Arc::clone(&ask.id)),
+            name: (*ask.waiting.name).into(),
+            creator: ask.waiting.shape.creator.clone(),
             created: ask.waiting.since,
             lifetime: Lifetime { seconds: ask.time_limit, deadline: None },
             may_preempt: false,
@@ -175,7 +177,9 @@ impl StandIn {
             })
         };
         round.trial.rollback(start);
-        text.unwrap_or_else(|| "its volumes are being bound.".into())
+        let why = text.unwrap_or_else(|| "its volumes are being bound.".into());
+        let reserver = quorum.pods.first().and_then(|pod| round.trial.describe_reserver(pod, &why));
+        why.and(reserver.unwrap_or_default())
     }
 
     /// Compares the workload with empty nodes.

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
-use queueing::{Kept, Phase};
+use queueing::{Kept, Phase, Running};
 
 use crate::gang;
 use crate::model::pod::{SeenPod, earliest};
@@ -212,7 +212,12 @@ impl Reservations {
             let initial = settings.reservation_timeout.max(TimeDelta::seconds(waited) / 2);
             let timeout = self.stalls.timeout(&kept.room.owner).at_least(initial.to_std().unwrap_or_default());
             let mut latest = kept.room.latest;
-            kept.start = start.filter(|_| is_queued && known.is_some());
+            let pods = kept.room.nodes.clone().into_iter().flat_map(|node| &round.trial.node(node).pods);
+            let running = pods.filter(|it| it.pod.role().is_none()).filter_map(|placed| {
+                let (workload, account) = (placed.pod.workload.as_ref(), placed.pod.account.as_ref());
+                Some(Running { serial: placed.serial, end: placed.end?, workload, account })
+            });
+            kept.expect_start(start.filter(|_| is_queued && known.is_some()), running);
             kept.review(timeout, &mut latest, serial, now);
             if !kept.binds() {
                 if self.gives_up(&kept, start, timeout, round) {
@@ -222,8 +227,8 @@ impl Reservations {
             }
             kept.start = kept.start.or(start);
             (kept.room.latest, kept.room.awaited) = (latest, count_awaited(&kept, &round.trial));
-            for hold in kept.room.holds.iter_mut().filter(|hold| hold.start != kept.start) {
-                hold.start = kept.start;
+            for hold in kept.room.holds.iter_mut().filter(|it| it.start != kept.start || it.awaited != kept.awaited) {
+                (hold.start, hold.awaited) = (kept.start, Arc::clone(&kept.awaited));
                 round.hold(hold.clone());
             }
             self.granted.push(kept);
@@ -325,7 +330,7 @@ impl Reservations {
     fn add(&mut self, plan: Plan, rank: Rank, round: &mut Round) {
         let Some(owner) = plan.first().map(|(pod, _)| Arc::clone(pod.owner())) else { return };
         let start = reserve::expected_start(plan.iter().map(|(pod, node)| (&*pod.seen, *node)), &round.trial);
-        let hold = |(pod, node): (WaitingPod, _)| Hold { pod: pod.seen, node, kind: Phase::Reserved, rank, start };
+        let hold = |(pod, node): (WaitingPod, _)| Hold::new(pod.seen, node, Phase::Reserved, rank, start);
         let new = Site::reserve(owner, plan.into_iter().map(hold).collect(), round);
         new.room.holds.iter().for_each(|hold| round.hold(hold.clone()));
         self.granted

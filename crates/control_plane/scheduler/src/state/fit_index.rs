@@ -19,8 +19,8 @@ pub struct Summary {
     pub requested: Resources,
     pub lifetime: Lifetime,
     pub preemption_priority: i32,
-    /// One of the Pods may be the owner of a hold, which does not exclude its owner.
-    pub may_own_hold: bool,
+    /// One of the Pods may be the owner of a hold, or an executor that it exempts.
+    pub may_pass_hold: bool,
 }
 
 impl Summary {
@@ -33,7 +33,7 @@ impl Summary {
             requested,
             lifetime: left.lifetime.shorter(right.lifetime),
             preemption_priority: left.preemption_priority.max(right.preemption_priority),
-            may_own_hold: left.may_own_hold || right.may_own_hold,
+            may_pass_hold: left.may_pass_hold || right.may_pass_hold,
         })
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use chrono::{DateTime, Utc};
-use queueing::Phase;
+use queueing::{Awaited, Phase};
 
 use crate::model::node::NodeIndex;
 use crate::model::pod::{SeenPod, Uid};
@@ -20,6 +20,13 @@ pub struct Hold {
     pub rank: Rank,
     /// The expected start of a reservation, if deadlines determine it.
     pub start: Option<DateTime<Utc>>,
+    pub awaited: Arc<Awaited>,
+}
+
+impl Hold {
+    pub fn new(pod: Arc<SeenPod>, node: NodeIndex, kind: Phase, rank: Rank, start: Option<DateTime<Utc>>) -> Hold {
+        Hold { pod, node, kind, rank, start, awaited: Arc::default() }
+    }
 }
 
 #[derive(Debug, Default)]

@@ -85,6 +85,7 @@ impl WaitingPod {
             class: self.class.id,
             concerns: Arc::clone(&self.concerns),
             lifetime: self.lifetime,
+            creator: self.creator.clone(),
             grace: self.grace,
             priority: (self.priority, self.preemption_priority, self.may_preempt),
         }
@@ -101,6 +102,7 @@ enum Key {
         class: usize,
         concerns: Concerns,
         lifetime: Lifetime,
+        creator: Option<Arc<str>>,
         grace: i64,
         priority: (i32, i32, bool),
     },
@@ -299,7 +301,7 @@ impl Pending {
             requested: queue.smallest.clone(),
             lifetime: head.lifetime,
             preemption_priority: head.preemption_priority,
-            may_own_hold: matches!(queue.key, Key::Owner(_)),
+            may_pass_hold: matches!(queue.key, Key::Owner(_)) || head.creator.is_some(),
         })
     }
 

@@ -259,3 +259,21 @@ fn a_host_network_pod_runs_where_the_pod_network_is_unavailable() {
     let lines = decide(&[node], vec![pod_with("a", ""), pod_with("b", "'hostNetwork':true")]);
     assert_eq!(lines, ["b -> n1", "a: 0/1 nodes are available: 1 node(s) had untolerated taint(s)."]);
 }
+
+#[test]
+fn a_retry_excludes_its_failed_node_unless_a_volume_ties_it_there() {
+    for avoided in ["'broken':['n1']", "'suspect':['n1'],'strict':true"] {
+        for (class, expected) in [("local", "retry -> n1"), ("shared", "were avoided after failures")] {
+            let mut scene = Scene::new(vec![user("failed", &["c"])]).claim("c", class, "ReadWriteOnce");
+            assert_eq!(scene.step(), ["failed -> n1 +pvc-c"]);
+            scene.world.pod_gone("failed");
+            // With n2 busy, a mere preference for it would not keep the retry off n1.
+            let port = "'containers':[{'ports':[{'containerPort':80,'hostPort':80}]}]";
+            let volume = "'volumes':[{'name':'c','persistentVolumeClaim':{'claimName':'c'}}]";
+            scene.world.see_at(pod_with("busy", &format!("{port},'nodeName':'n2'")), now());
+            scene.world.see_at(pod_with("retry", &format!("{port},{volume},'avoidedNodes':{{{avoided}}}")), now());
+            let lines = scene.step();
+            assert!(lines.concat().contains(expected), "{avoided}, {class}: {lines:?}");
+        }
+    }
+}

@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use api::cause::{CauseType, Diagnosed, Diagnosis};
 use api::meta::Object;
+use api::time::Instant;
 use api::why::node::TroubledNodes;
-use api::why::{self, reason};
+use api::why::{self, queue_text, reason};
 use api::{job_demand, queue};
 use apiserver_core::model::context::RequestContext;
 use apiserver_core::model::object::AnyObject;
@@ -84,7 +85,7 @@ impl<'a> Places<'a> {
         {
             return Some((place, without_nodes.filter(|_| job_demand::of(job).is_some())));
         }
-        let mut reader = Reader::new(self.registry, &self.ctx.identity);
+        let (mut reader, now) = (Reader::new(self.registry, &self.ctx.identity), self.ctx.now);
         let (snapshot, outlook) = self.outlook(&place.cluster_queue)?;
         let object: AnyObject = Box::new(job.clone());
         let Some((_, explanation)) = outlook.explain(&object) else { return Some((place, None)) };
@@ -107,7 +108,8 @@ impl<'a> Places<'a> {
         let is_unseen = explanation.notice.reason == reason::WAITING_FOR_QUOTA
             && explanation.short.is_empty()
             && stored_refusal(&object).is_none();
-        Some((place, without_nodes.or((!is_unseen).then_some(explanation.notice))))
+        let notice = behind_first(&place, &explanation, now).unwrap_or(explanation.notice);
+        Some((place, without_nodes.or((!is_unseen).then_some(notice))))
     }
 
     /// The scheduler sees only the taints of nodes that are unreachable or under pressure.
@@ -142,6 +144,17 @@ impl<'a> Places<'a> {
 /// Why a Job fits no usable node.
 fn unschedulable(job: &Job) -> Option<Diagnosis> {
     why::refusal(job).filter(|it| it.reason == reason::UNSCHEDULABLE).map(Diagnosed::diagnosis)
+}
+
+/// For a Job whose quota is free, but that has not passed the first of its queue.
+fn behind_first(place: &QueuePlace, Explanation { notice, short }: &Explanation, now: Instant) -> Option<Arc<Notice>> {
+    let first = place.ahead.first().filter(|it| it.position == 1 && short.is_empty())?;
+    let start = queue_text::when(first.expected_start.as_ref()?, now);
+    let text =
+        format!("{} {}/{} goes first, and is expected to start {start}", first.kind, first.namespace, first.name);
+    let is_unexplained = notice.reason == reason::WAITING_FOR_QUOTA
+        || (notice.reason == reason::WAITING_FOR_NODES && notice.why.causes.is_empty());
+    is_unexplained.then(|| Notice::new(notice.reason, Diagnosis::new(text, CauseType::ReservedForOthers)))
 }
 
 fn no_estimate(outlook: &Outlook<'_>, Explanation { notice, short }: &Explanation, position: usize) -> String {

@@ -1,5 +1,6 @@
 //! The queue engine and the scheduler together.
 
+mod awaited;
 mod cases;
 mod failed_writes;
 mod kept;

@@ -1,7 +1,9 @@
 //! An owner gets its quota, also against work that uses resources which no quota lists.
 
+use api::cause::CauseType;
 use serde_json::{Value, json};
 
+use super::awaited::unqueued;
 use super::cases::lab;
 use super::lab::{Draft, FOREVER, GPU, Lab, job, object};
 
@@ -110,4 +112,52 @@ fn fair_sharing_does_not_take_what_an_owner_reclaims_after_its_back_off() {
     lab.run("b", quick(job("b", 4, FOREVER)));
     lab.advance(60);
     assert_eq!((lab.victims(), lab.running("mine")), (vec!["a", "a"], 1));
+}
+
+/// The node is full of staggered work with a backlog: unqueued Pods, or Jobs of a queue in this cohort.
+fn crowded(cohort: Option<&str>, seconds: i64) -> Lab {
+    let mut lab = lab(1, &[("owner", 8)]);
+    lab.queue("other", 99, json!({"spec": {"cohortName": cohort.unwrap_or_default()}}));
+    (0..4).for_each(|number| add_work(&mut lab, cohort, seconds * (number + 1) / 2));
+    lab
+}
+
+fn add_work(lab: &mut Lab, cohort: Option<&str>, seconds: i64) {
+    let name = format!("theirs{}", lab.now);
+    match cohort {
+        Some(_) => lab.submit(&name, job("other", 4, seconds)),
+        None => lab.create(unqueued("ns", &name, 4, ""), seconds),
+    }
+    lab.advance(1);
+}
+
+#[test]
+fn a_stream_of_work_outside_the_cohort_does_not_starve_an_owner() {
+    for (cohort, seconds) in [(None, 40), (None, 1000), (Some("far"), 40), (Some("far"), 1000)] {
+        let mut lab = crowded(cohort, seconds);
+        lab.run("mine", job("owner", 8, FOREVER));
+        for _ in 0..20 {
+            add_work(&mut lab, cohort, seconds);
+            lab.advance(seconds / 4);
+        }
+        assert_eq!(
+            (lab.running("mine"), lab.victims().len() + lab.store.victims().len()),
+            (1, 0),
+            "{cohort:?}, {seconds}"
+        );
+    }
+}
+
+#[test]
+fn an_owner_is_told_of_work_outside_its_cohort_which_a_priority_class_preempts() {
+    for (cohort, is_outside) in [(None, true), (Some("far"), true), (Some("lab"), false)] {
+        let mut lab = crowded(cohort, 1000);
+        lab.run("mine", job("owner", 8, FOREVER));
+        lab.advance(2);
+        let why = &lab.jobs["mine"].notice.as_ref().unwrap().why;
+        assert_eq!(why.has(CauseType::UsedOutsideCohort), is_outside, "{cohort:?}: {why}");
+        lab.run("urgent", job("owner", 8, FOREVER).class(9));
+        lab.advance(31);
+        assert_eq!(lab.running("urgent"), i64::from(is_outside), "{cohort:?}");
+    }
 }

@@ -46,6 +46,30 @@ fn free_quota_promises_no_start_without_a_node() {
 }
 
 #[test]
+fn a_job_with_free_quota_is_told_who_goes_first_or_uses_its_nodes() {
+    scenario(|| {
+        let cluster = Cluster::start(&["--runtime", "simulated"]);
+        let [other, lab] = ["secret", "lab"].map(|name| Fixture::new(cluster.client().new_namespace(name)));
+        other.queue("create secret --cpu 60 --strict --default-run-time 1h");
+        lab.queue("create q --cpu 60");
+        other.start(job("secret-1", "secret", 40));
+        other.submit(job("large", "secret", 60));
+        other.submit(job("small", "secret", 1));
+        wait_held(&other, "small", "WaitingForQuota");
+        assert_has(
+            &other.raftsman(&["job", "why", "small"]).ok(),
+            &["Job secret/large goes first, and is expected to start in"],
+        );
+
+        lab.submit(job("mine", "q", 60));
+        wait_held(&lab, "mine", "WaitingForNodes");
+        let text = lab.raftsman(&["job", "why", "mine"]).ok();
+        assert_has(&text, &["outside its cohort", "PriorityClass", "require-queue=true"]);
+        assert!(!text.contains("secret"), "{text}");
+    });
+}
+
+#[test]
 fn a_preemption_is_explained_to_both_sides_without_naming_the_other_team() {
     scenario(|| {
         let (nodes, flags) = (vec!["n1".into()], vec!["--node-grace=20".into()]);
