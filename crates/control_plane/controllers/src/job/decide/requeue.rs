@@ -160,12 +160,17 @@ pub(super) fn count(turn: &mut Turn<'_>, pod: &PodView) {
         turn.warning(SIGNALED, &format!("Pod {}: {SIGNALED_EARLY}", pod.name));
     }
     let Some(cause) = pod.node_failure.as_ref().filter(|_| pod.is_requeued) else { return };
+    increment(&mut turn.status.restarts.get_or_insert_default().node_failures, pod, &turn.counted.settled());
+    restart_limits(turn);
+    report(turn, pod, NODE_FAILURE, &format!("{}, which used no retry", cause.message));
+}
+
+pub(super) fn restart_limits(turn: &mut Turn<'_>) {
     // Running Pods get their deadlineSignal at the old limit, so a Job that continues past that limit keeps it.
     let keeps_limits = runs_elsewhere(turn.snapshot)
         && (super::continuation::applies_to_job(turn)
             || last_restart(turn).is_some_and(|last| last < turn.snapshot.now));
     let restarts = turn.status.restarts.get_or_insert_default();
-    increment(&mut restarts.node_failures, pod, &turn.counted.settled());
     let now = exactly(turn.snapshot.now);
     if !keeps_limits && restarts.node_failure_time != Some(now) {
         restarts.node_failure_time = Some(now);
@@ -173,7 +178,6 @@ pub(super) fn count(turn: &mut Turn<'_>, pod: &PodView) {
             turn.warning("TimeLimitRestarted", LIMIT_RESTARTED);
         }
     }
-    report(turn, pod, NODE_FAILURE, &format!("{}, which used no retry", cause.message));
 }
 
 /// A node can also fail under a Pod that is already counted and stopping. If the whole Job waits for that Pod, this costs no time.

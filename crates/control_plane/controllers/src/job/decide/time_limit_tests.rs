@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use api::job_state::JobState;
 use api::proto::batch_v1::JobAdmission;
+use api::why::reason::NOT_STARTED;
 use api::{condition, job_demand};
 use serde_json::json;
 
@@ -68,7 +69,7 @@ fn a_gang_that_did_not_start_is_charged_only_for_its_pod_on_an_unreachable_node(
     world.grant();
     world.report_all(Phase::Running);
     let frozen = newest(&world);
-    world.stall(&frozen, api::why::reason::NOT_STARTED);
+    world.stall(&frozen, NOT_STARTED);
     world.pods.get_mut(&frozen).unwrap().node = "far".into();
     world.nodes.reasons.insert("far".into(), api::silence::NODE_UNREACHABLE);
     world.wait(300);
@@ -108,6 +109,22 @@ fn the_jobs_own_deadlines_outlast_a_requeue() {
     assert_eq!(JobState::of(&world.job), JobState::Running, "the node gets the time to fail the Pod");
     world.wait(1);
     assert_eq!(JobState::of(&world.job), JobState::Failing);
+}
+
+#[test]
+fn waiting_for_a_node_that_never_responds_costs_no_time() {
+    for (stall, limit, is_free) in [(NOT_STARTED, 1, true), (NOT_STARTED, 0, false), ("FailedMount", 1, false)] {
+        for mut world in [single(), queued(&json!({"parallelism": 2, "completions": 9}))] {
+            world.change(|spec| (spec.active_deadline_seconds, spec.requeue_limit) = (Some(400), Some(limit)));
+            world.grant();
+            world.report_all(Phase::Running);
+            world.stall(&newest(&world), stall);
+            world.nodes.reasons.clear();
+            world.wait(300);
+            world.wait(399);
+            assert_eq!(JobState::of(&world.job) != JobState::Failing, is_free, "{stall}: {:?}", world.job);
+        }
+    }
 }
 
 #[test]

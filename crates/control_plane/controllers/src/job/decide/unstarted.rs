@@ -14,13 +14,13 @@ use api::cause::{CauseType, Diagnosis};
 use api::job_demand::{self, Work};
 use api::proto::batch_v1::{JobCondition, JobWaiting};
 use api::time::{self, Instant, to_time};
-use api::why::reason::{PODS_READY_TIMEOUT, UNSCHEDULABLE};
+use api::why::reason::{NOT_STARTED, PODS_READY_TIMEOUT, UNSCHEDULABLE};
 use api::{condition, job_gang};
 use queueing::REQUEUED;
 
 use super::fate::Pods;
 use super::turn::{Turn, count};
-use super::{blame, interruptions, room};
+use super::{blame, interruptions, requeue, room};
 use crate::cache::pod_view::{Phase, PodView};
 
 /// A Pod that the scheduler has refused for this long has lost the place for which it was admitted.
@@ -63,6 +63,7 @@ pub(super) fn judge<'a>(turn: &mut Turn<'_>, pods: &mut Pods<'a>, work: Work) ->
         turn.diagnose(REQUEUED, true, PODS_READY_TIMEOUT, &why);
         turn.probe(REQUEUED);
     }
+    excuse_silent_nodes(turn, &overdue, is_whole);
     if is_whole {
         return Some((PODS_READY_TIMEOUT, why));
     }
@@ -70,6 +71,19 @@ pub(super) fn judge<'a>(turn: &mut Turn<'_>, pods: &mut Pods<'a>, work: Work) ->
     turn.occasion = Some(interruptions::occasion(PODS_READY_TIMEOUT, &why.message, Some(to_time(now))));
     pods.overdue = overdue;
     None
+}
+
+/// A node that has not acknowledged its Pod has failed, even if its Lease has yet to expire. That costs no time limit.
+fn excuse_silent_nodes(turn: &mut Turn<'_>, overdue: &[&PodView], is_whole: bool) {
+    let is_silent = |pod: &&PodView| pod.stall().is_some_and(|wait| wait.reason == NOT_STARTED);
+    if !overdue.iter().any(is_silent) || requeue::limit(turn.snapshot).is_none_or(|limit| requeues(turn) > limit) {
+        return;
+    }
+    if is_whole {
+        turn.status.start_time = None;
+    } else {
+        requeue::restart_limits(turn);
+    }
 }
 
 /// When a stalled Pod is overdue.
