@@ -59,10 +59,11 @@ pub struct Queues {
 
 impl Queues {
     pub fn start(informers: &Arc<Informers>, queue: WorkQueue, config: &Config<'_>) -> Queues {
-        let (stalls, stalled) = (StallClocks::follow(&informers.pods, |pod| pod.admission.is_some()), queue.clone());
+        let (stalls, limited) = (StallClocks::follow(&informers.pods, |pod| pod.admission.is_some()), queue.clone());
         informers.pods.on_change(move |delta| {
-            if delta.new.as_ref().is_some_and(|pod| pod.admission.is_some() && pod.stall().is_some()) {
-                stalled.add(Key::Pod(&delta.key).to_string());
+            let Some(pod) = &delta.new else { return };
+            if (pod.admission.is_some() && pod.stall().is_some()) || pods::orphan_deadline(pod).is_some() {
+                limited.add(Key::Pod(&delta.key).to_string());
             }
         });
         let link = config.link.clone();
@@ -93,7 +94,8 @@ impl Controller for Queues {
                 let pod = informers.pods.get_key(key)?;
                 let directive = self.directives.get(pod.queue.as_ref()?.workload_uid(&pod.uid), &pod.resource_version);
                 let directed = directive.and_then(|it| pods::decide(&pod, &it, informers.cluster_version.get()));
-                directed.or_else(|| pods::end_unstarted(&pod, self.stalls.read(&pod), now))
+                let unstarted = || pods::end_unstarted(&pod, self.stalls.read(&pod), now);
+                directed.or_else(unstarted).or_else(|| pods::end_orphan(&pod, now))
             }
             Key::ClusterQueue(name) => {
                 let (queue, report) = (informers.queues.cluster_queues.get_key(name)?, self.reports.get(key)?);

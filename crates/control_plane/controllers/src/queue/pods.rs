@@ -7,7 +7,7 @@ use api::proto::batch_v1::JobAdmission;
 use api::proto::core_v1::Pod;
 use api::proto::meta_v1::DeleteOptions;
 use api::time::{self, Instant};
-use api::why::reason::PODS_READY_TIMEOUT;
+use api::why::reason::{DEADLINE_EXCEEDED, PODS_READY_TIMEOUT};
 use api::{job_demand, queue};
 use client::{EventDraft, Write};
 
@@ -51,16 +51,32 @@ pub fn end_unstarted(pod: &PodView, stalled_for: Option<Duration>, now: Instant)
     let (admission, wait) = (pod.admission.as_deref()?, pod.stall().filter(|_| pod.deletion.is_none())?);
     let seconds = job_demand::requeue_after(admission)?;
     let due = time::later(pod.stalled_since(stalled_for, now).max(time::opt(&admission.time)?), seconds);
-    let mut plan = Plan::nothing("the Pod has not started");
+    let (reason, cause) = (&wait.reason, &wait.why);
+    let cause = format!("it did not start in {seconds}s: {reason}: {cause}");
+    Some(delete_at(pod, due, now, PODS_READY_TIMEOUT, &cause))
+}
+
+/// The time limit of a Pod that holds quota, and has no Job left to enforce that limit.
+pub fn orphan_deadline(pod: &PodView) -> Option<Instant> {
+    let is_running = matches!(pod.queue.as_deref()?, PodQueue::Charged(_)) && pod.deletion.is_none() && !pod.is_storing;
+    pod.job_deadline.filter(|_| is_running && pod.job_key().is_none())
+}
+
+/// Reservations rely on the time limit, and deleting a Job must not lift its queue's maximum.
+pub fn end_orphan(pod: &PodView, now: Instant) -> Option<Plan> {
+    Some(delete_at(pod, orphan_deadline(pod)?, now, DEADLINE_EXCEEDED, "it reached the time limit of its former Job"))
+}
+
+fn delete_at(pod: &PodView, due: Instant, now: Instant, reason: &str, cause: &str) -> Plan {
+    let mut plan = Plan::nothing("enforcing a time limit of the Pod");
     if due > now {
         plan.requeue_after = (due - now).to_std().ok();
     } else {
-        let (reason, cause) = (&wait.reason, &wait.why);
-        let message = format!("Deleted to return its quota, because it did not start in {seconds}s: {reason}: {cause}");
-        plan.writes.push(delete(pod).because(PODS_READY_TIMEOUT, &message));
-        plan.events.push(EventDraft::warning(pod.reference(), PODS_READY_TIMEOUT, message));
+        let message = format!("Deleted to return its quota, because {cause}");
+        plan.writes.push(delete(pod).because(reason, &message));
+        plan.events.push(EventDraft::warning(pod.reference(), reason, message));
     }
-    Some(plan)
+    plan
 }
 
 fn delete(pod: &PodView) -> Write {

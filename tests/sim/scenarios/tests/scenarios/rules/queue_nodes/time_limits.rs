@@ -12,7 +12,7 @@ use tests::queue_fixture::job;
 use tests::queues::wait_held;
 
 use super::{on_nodes, on_server, owner_and_guest, set_policy};
-use crate::rules::{SOON, assert_elapsed, post};
+use crate::rules::{SOON, assert_elapsed, delete_with, post};
 
 #[test]
 fn a_pod_that_does_not_start_returns_its_quota() {
@@ -57,6 +57,20 @@ fn a_planned_cordon_warns_of_a_pod_that_outlasts_it() {
         lab.raftsman(&["node", "cordon", &lab.node_of("late"), "--at", "2s"]).ok();
         sleep(seconds(4));
         assert!(lab.list("events", "").iter().any(|event| event["reason"] == "CordonedWithPods"));
+    });
+}
+
+#[test]
+fn an_orphaned_pod_keeps_the_time_limit_of_its_job() {
+    on_nodes(1, |lab| {
+        lab.queue("create q --cpu 1 --max-run-time 6s");
+        lab.start(job("orphan", "q", 1));
+        lab.start(job("unqueued", "", 1).spec(json!({"activeDeadlineSeconds": 3})));
+        lab.submit(job("next", "q", 1));
+        ["orphan", "unqueued"].into_iter().for_each(|name| delete_with(lab, "job", name, "Orphan"));
+        sleep(seconds(3));
+        lab.runs(&["orphan", "unqueued"]);
+        lab.wait(6, |running| running == ["next", "unqueued"]);
     });
 }
 
