@@ -16,7 +16,8 @@ pub fn check(trace: &Trace, findings: &mut Findings) {
             _ => false,
         });
         // Its controller may not have seen the start yet.
-        let is_overdue = job.text("status.waiting.reason") == "PodsReadyTimeout";
+        let is_unstarted = times.started > Some(at) && job.condition("Requeued").is_some();
+        let is_overdue = is_unstarted || job.text("status.waiting.reason") == "PodsReadyTimeout";
         let is_exempt = findings.exempts(is_overdue, "start timed out")
             || findings.exempts(job.is_null() || job.is_stopping(), "whole Job stopped")
             || findings.exempts(is_users_doing, "outside change");

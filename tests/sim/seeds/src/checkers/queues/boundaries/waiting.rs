@@ -137,3 +137,17 @@ fn an_array_stops_a_pod_only_for_a_cause_of_its_own() {
         });
     }
 }
+
+#[test]
+fn a_requeued_array_stops_only_a_pod_whose_start_is_not_stored_yet() {
+    for wrong in [("Running", "Requeued"), ("Pending", "Admitted")] {
+        boundary(arrays::check, [("Pending", "Requeued"), wrong], |script, (phase, condition)| {
+            script.spec = json!({"completions": 9});
+            let owned = json!({"ownerReferences": [{"uid": "a"}]});
+            let pod = json!({"kind": "Pod", "metadata": owned, "spec": {"nodeName": "n2"}, "status": {"phase": phase}});
+            script.run("a", "red", 4, &["n1"]).commit([("late", pod)]).condition("a", condition, "PodsReadyTimeout");
+            script.wait(1).set("late", "metadata.deletionTimestamp", json!("")).wait(1);
+            script.set("late", "status.phase", json!("Running")).wait(1);
+        });
+    }
+}
