@@ -112,7 +112,7 @@ impl<'a> Applicant<'a> {
         overridden.map_or(is_ahead, |(_, binds)| *binds)
             && self.owner != Some(&**hold.pod.owner())
             && !hold.awaited.exempts(self.creator)
-&& self.end.zip(hold.awaited.deadline(self.workload, hold.start)).is_none_or(|(end, start)| end > start)
+            && self.end.zip(hold.awaited.deadline(self.workload, hold.start)).is_none_or(|(end, start)| end > start)
             // A trial may have placed the holder.
             && !cluster.is_placed(&hold.pod.uid)
     }
