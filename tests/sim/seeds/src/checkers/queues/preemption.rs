@@ -86,9 +86,18 @@ fn with_rivals<'a>(trace: &Trace<'a>, victim: &Victim, state: &State<'a>, demand
     merged
 }
 
+/// Whether `other` was preempted for a Job that did not exist yet when `victim` was.
+fn is_for_newer_job<'a>(trace: &Trace<'a>, victim: &Victim, other: &Victim<'a>) -> bool {
+    let (before, after) = (trace.state_at(victim.at), trace.state_at(other.at + LAG));
+    let preempts = |name| after.named("Job", name).hold().at("preempting") == true;
+    other.at > victim.at
+        && names(preemptors(trace, other)).into_iter().any(|name| before.named("Job", name).is_null() && preempts(name))
+}
+
 fn needs<'a>(trace: &Trace<'a>, victim: &Victim<'a>, state: &State<'a>, demand: &Demand) -> bool {
     let gone = trace.gone_with(victim, state);
-    let mut others: Gone = &gone - &victim.uids().collect();
+    let unforeseen = trace.chosen_with(victim).filter(|other| is_for_newer_job(trace, victim, other));
+    let mut others: Gone = &gone - &unforeseen.chain([victim]).flat_map(Victim::uids).collect();
     if demand.queue.is_null() {
         // As in Kubernetes, a Pod need not wait for Pods that others have stopped.
         others = &others & &trace.chosen_with(victim).flat_map(Victim::uids).collect();

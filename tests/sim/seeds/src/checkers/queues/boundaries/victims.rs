@@ -219,3 +219,18 @@ fn a_rivals_hold_takes_no_room_from_an_earlier_promise() {
         script.evict("a").submit("rival", "guest", 3).promise("rival", 1, "n2");
     });
 }
+
+#[test]
+fn the_victim_of_a_newer_job_makes_no_earlier_victim_needless() {
+    for wrong in [("blue", false), ("guest", true)] {
+        boundary(check_minimal, [("blue", true), wrong], |script, (queue, is_promised)| {
+            script.run("a", "guest", 2, &["n1"]).run("own", "red", 6, &["n1"]).run("b", "guest", 8, &["n2"]);
+            script.submit("owner", "red", 2).wait(1).evict("a");
+            script.record.branches[0].ended += std::time::Duration::from_millis(200);
+            script.submit("newer", queue, 4).evict("b");
+            if is_promised {
+                script.promise("newer", 1, "n2");
+            }
+        });
+    }
+}
