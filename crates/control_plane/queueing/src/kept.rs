@@ -43,6 +43,16 @@ pub enum Phase {
     Yielded,
 }
 
+/// The work whose executors may delay a reservation. This must not follow the start or each yield: a driver that is backfilled
+/// into one delay would cause the next.
+#[derive(Clone, Copy, Debug, Default)]
+struct Drivers {
+    /// Work that was running when the reservation began.
+    below_serial: u64,
+    /// Also work that ends by the first known start, or by the one that the owner's first yield has set.
+    ending_by: Option<Instant>,
+}
+
 /// Kept capacity. `Room` describes it: amounts of quota, nodes, or both.
 #[derive(Clone, Debug)]
 pub struct Kept<Room> {
@@ -50,8 +60,7 @@ pub struct Kept<Room> {
     /// When the owner starts at the latest, if time limits or grace periods determine that.
     pub start: Option<Instant>,
     pub awaited: Arc<Awaited>,
-    /// The first start that was known.
-    first_start: Option<Instant>,
+    drivers: Drivers,
     phase: Phase,
     /// When it last made progress.
     since: Instant,
@@ -63,22 +72,13 @@ pub struct Kept<Room> {
 
 impl<Room> Kept<Room> {
     fn new(phase: Phase, room: Room, now: Instant) -> Self {
-        let (start, awaited, first_start) = Default::default();
-        Kept {
-            room,
-            start,
-            awaited,
-            first_start,
-            phase,
-            since: now,
-            serial: 0,
-            has_progressed: false,
-            has_yielded: false,
-        }
+        let (start, awaited, drivers) = Default::default();
+        Kept { room, start, awaited, drivers, phase, since: now, serial: 0, has_progressed: false, has_yielded: false }
     }
 
     pub fn reserve(room: Room, next_serial: u64, now: Instant) -> Self {
-        Kept { serial: next_serial, ..Kept::new(Phase::Reserved, room, now) }
+        let drivers = Drivers { below_serial: next_serial, ending_by: None };
+        Kept { serial: next_serial, drivers, ..Kept::new(Phase::Reserved, room, now) }
     }
 
     /// It is the owner's turn, but there is nothing that it can reserve.
@@ -107,9 +107,9 @@ impl<Room> Kept<Room> {
 
     /// The same state for other capacity, such as the quota that goes with reserved nodes.
     pub fn with<Other>(&self, room: Other) -> Kept<Other> {
-        let Kept { start, first_start, phase, since, serial, has_progressed, has_yielded, .. } = *self;
+        let Kept { start, drivers, phase, since, serial, has_progressed, has_yielded, .. } = *self;
         let awaited = self.awaited.clone();
-        Kept { room, start, awaited, first_start, phase, since, serial, has_progressed, has_yielded }
+        Kept { room, start, awaited, drivers, phase, since, serial, has_progressed, has_yielded }
     }
 
     pub fn phase(&self) -> Phase {
@@ -149,12 +149,11 @@ impl<Room> Kept<Room> {
 
     /// Sets a reservation's start, and notes the work that ends by then.
     pub fn expect_start<'a>(&mut self, start: Option<Instant>, running: impl Iterator<Item = Running<'a>>) {
-        (self.start, self.first_start) = (start, self.first_start.or(start));
+        (self.start, self.drivers.ending_by) = (start, self.drivers.ending_by.or(start));
         let mut awaited = Awaited { end: start, ..Awaited::default() };
         for work in running.take_while(|_| start.is_some()).filter(|it| Some(it.end) <= start) {
             awaited.workloads.extend(work.workload.cloned());
-            // Executors may delay the start. A driver that is backfilled into that delay must not delay it again.
-            let may_delay = work.serial < self.serial || Some(work.end) <= self.first_start;
+            let may_delay = work.serial < self.drivers.below_serial || Some(work.end) <= self.drivers.ending_by;
             awaited.accounts.extend(work.account.filter(|_| may_delay).cloned());
         }
         self.awaited = Arc::new(awaited);
@@ -186,6 +185,7 @@ impl<Room> Kept<Room> {
         if let Some(start) = self.start {
             let doubled = time::later(start, (start - now).num_seconds().max(0));
             self.start = Some(start.max(*latest.get_or_insert(doubled)));
+            self.drivers.ending_by = *latest;
         }
         None
     }

@@ -133,9 +133,10 @@ impl Engine {
             let holder = &holders[id];
             Running { serial: holder.serial, end: *end, workload: None, account: holder.admitted.account.as_ref() }
         });
-        // An array keeps its serial number while its tasks change, so as a driver it could delay the start without end.
+        // An array keeps its serial number while its tasks change, so only their ends can qualify it as a driver.
         let running = whole.chain(pool.arrays.iter().filter_map(|id| {
-            Some(Running { serial, end: nodes.ends(id).into_iter().min()?, workload: Some(id), account: None })
+            let account = holders[id].admitted.account.as_ref();
+            Some(Running { serial, end: nodes.ends(id).into_iter().min()?, workload: Some(id), account })
         }));
         let mut latest = queue.extension.take().filter(|(reserver, _)| reserver == id).map(|(_, at)| at);
         let mut wake = start.map(|start| time::later(start, OVERDUE_SECONDS));

@@ -95,3 +95,44 @@ fn an_array_in_the_way_gets_nothing_back_however_far_apart_its_tasks_end() {
         assert_eq!(&*lab.started[2].0, "whole", "{queue:?}");
     }
 }
+
+/// Each Job is admitted as another ends, and so never during a yield, which would grow the timeout.
+#[test]
+fn a_workflow_engine_that_shares_the_default_account_does_not_starve_the_reserver() {
+    for queue in QUEUES {
+        let mut lab = one_node(queue);
+        for round in 0..12 {
+            lab.run(&format!("task{round}"), limited(600, "", "system:serviceaccount:ns:default"));
+            lab.run(&format!("bystander{round}"), limited(598, "", "ann"));
+            if round == 1 {
+                lab.submit("whole", job("q", 8, 10));
+            }
+            lab.advance(299);
+        }
+        assert!(lab.started_at("whole").is_some(), "{queue:?}");
+    }
+}
+
+#[test]
+fn a_driver_that_a_yield_lets_in_gets_its_executors() {
+    for queue in QUEUES {
+        let mut lab = behind_driver(queue, 900);
+        lab.run("late", limited(1000, "late", "ann"));
+        lab.advance(200);
+        lab.run("executor", job("q", 1, 9).with(json!({"status": {"createdBy": "system:serviceaccount:ns:late"}})));
+        assert_eq!((lab.running("late"), lab.running("executor")), (1, 1), "{queue:?}");
+    }
+}
+
+#[test]
+fn the_tasks_of_an_array_are_drivers_too() {
+    for queue in QUEUES {
+        let mut lab = one_node(queue);
+        let pod = json!({"activeDeadlineSeconds": HOURS_4, "serviceAccountName": "driver"});
+        lab.run("drivers", job("q", 1, HOURS_4).pods(9, 2).pod(pod));
+        lab.run("whole", job("q", 8, 10));
+        lab.advance(130);
+        lab.run("executor", job("q", 1, 9).with(json!({"status": {"createdBy": DRIVER}})));
+        assert_eq!(lab.running("executor"), 1, "{queue:?}");
+    }
+}
