@@ -123,7 +123,8 @@ fn node_steps(job: &Job, why: &Diagnosis) -> [Option<String>; 9] {
     // A queue stores no node conditions, but they are the only taints that it waits out.
     let is_down = has_match && super::refusal(job).is_some() && why.has(UntoleratedTaint) && !why.has(Cordoned);
     let trouble = trouble.map(|trouble| trouble.next_step).or(is_down.then_some(OUT_OF_SERVICE));
-    let is_pinned = has_match && why.has(NodeSelector) && (trouble.is_some() || why.has_any(&[Cordoned, AvoidedNode]));
+    let is_closed = trouble.is_some() || why.has_any(&[Cordoned, AvoidedNode, ReservedForOthers]);
+    let is_pinned = has_match && why.has(NodeSelector) && is_closed;
     [
         why.has(AvoidedNode).then(|| {
             "The Job avoids the nodes on which it has failed. It starts when another node has room, or the avoidance expires."
@@ -133,8 +134,8 @@ fn node_steps(job: &Job, why: &Diagnosis) -> [Option<String>; 9] {
             format!("Add a node that satisfies the Pod's affinity and spread rules, or relax them {RESUBMIT}.")
         }),
         why.has(ReservedForOthers).then(|| {
-            "Nodes are kept free for Pods that have waited longer. A Job may use them if its activeDeadlineSeconds ends \
-             it before those Pods can start."
+            "Nodes are kept free for Pods that have waited longer. If time limits determine when those start, a new Job may \
+             use the nodes if its --timeout (activeDeadlineSeconds) ends it before then."
                 .to_owned()
         }),
         scarcest.map(|resource| resource_step(job, &resource.name, why.has(NeverFits))),

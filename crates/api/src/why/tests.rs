@@ -306,6 +306,7 @@ fn a_pinned_job_is_told_why_its_node_is_out_of_service() {
         ("UntoleratedTaint NodeUnreachable", true, "Start the agents"),
         ("UntoleratedTaint", true, "out of service"),
         ("AvoidedNode", false, "avoids"),
+        ("ReservedForOthers", false, "a new Job may"),
         ("Cordoned NeverFits", false, "Label a node"),
         ("Cordoned NeverFits", true, "Label a node"),
     ] {
