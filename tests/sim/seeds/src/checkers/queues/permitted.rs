@@ -127,9 +127,16 @@ impl Case<'_, '_> {
         // A later victim may belong to another decision. If it does not, its own check covers this one.
         let earlier = self.trace.chosen_with(self.victim).filter(|it| it.at <= self.victim.at);
         let victims: Vec<&Victim> = earlier.filter(is_alike).collect();
+        // A preemptor that is reclaimed as soon as it has its grant may store that grant after the other victims have stopped.
+        let is_unstored = |it: &&Victim| {
+            let stored = self.state.named("Job", it.job.name());
+            stored.admitted_pods() == 0 && stored.hold().at("preempting") == true && it.at > self.victim.at
+        };
+        let unstored = self.trace.chosen_with(self.victim).filter(is_alike).find(is_unstored);
+        let granted = unstored.map_or(0, |it| it.job.admitted_pods() * resource.per_pod(it.job));
         victims.iter().any(|last| {
             let earlier = victims.iter().filter(|it| !std::ptr::eq(**it, *last)).flat_map(|it| it.uids());
-            self.borrowed(queue, resource.in_flavor(self.flavor()), &earlier.chain(leaving()).collect()) > 0
+            self.borrowed(queue, resource.in_flavor(self.flavor()), &earlier.chain(leaving()).collect()) + granted > 0
         })
     }
 

@@ -234,3 +234,21 @@ fn the_victim_of_a_newer_job_makes_no_earlier_victim_needless() {
         });
     }
 }
+
+#[test]
+fn a_promise_counts_as_borrowed_only_if_it_is_granted_and_reclaimed_too() {
+    for wrong in [(true, false), (false, true)] {
+        boundary(permitted::check, [(true, true), wrong], |script, (is_promised, is_reclaimed)| {
+            script.run("a", "blue", 4, &["n1"]).submit("late", "blue", 4).submit("owner", "red", 8);
+            if is_promised {
+                script.promise("late", 3, "n2");
+            }
+            script.wait(1).evict("a");
+            script.record.branches[0].ended += std::time::Duration::from_millis(1);
+            script.run("late", "blue", 4, &["n1", "n2", "n2"]);
+            if is_reclaimed {
+                script.evict("late");
+            }
+        });
+    }
+}
