@@ -34,6 +34,11 @@ pub fn preemptors<'t, 'a>(
     demands.filter(move |&(state, demand)| Case { trace, state, demand, victim }.is_permitted())
 }
 
+/// Only the message records the ground of a preemption.
+fn is_by_other_queue(victim: &Victim) -> bool {
+    victim.message.contains("of the cohort")
+}
+
 struct Case<'t, 'a> {
     trace: &'t Trace<'a>,
     state: &'t State<'a>,
@@ -56,7 +61,7 @@ impl Case<'_, '_> {
             return self.reclaims(own, other) || self.is_fair(own, other);
         }
         // A Job that waits in the victim's own queue must not justify what another queue has done.
-        if victim.message.contains("of the cohort") {
+        if is_by_other_queue(victim) {
             return false;
         }
         // A Pod that is older than its class does not have the class's priority.
@@ -126,7 +131,10 @@ impl Case<'_, '_> {
         };
         // A later victim may belong to another decision. If it does not, its own check covers this one.
         let earlier = self.trace.chosen_with(self.victim).filter(|it| it.at <= self.victim.at);
-        let victims: Vec<&Victim> = earlier.filter(is_alike).collect();
+        // Two decisions of one pass are written together, so the queue's own may have been the second.
+        let may_follow =
+            |it: &Victim| it.at == self.victim.at && is_by_other_queue(self.victim) && !is_by_other_queue(it);
+        let victims: Vec<&Victim> = earlier.filter(is_alike).filter(|it| !may_follow(it)).collect();
         // A preemptor that is reclaimed as soon as it has its grant may store that grant after the other victims have stopped.
         let is_unstored = |it: &&Victim| {
             let stored = self.state.named("Job", it.job.name());

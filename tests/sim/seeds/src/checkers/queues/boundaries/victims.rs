@@ -252,3 +252,17 @@ fn a_promise_counts_as_borrowed_only_if_it_is_granted_and_reclaimed_too() {
         });
     }
 }
+
+#[test]
+fn a_queues_own_victim_ends_its_borrowing_only_if_it_came_first() {
+    let (own, reclaimed) = ("a workload ranks higher", "another queue of the cohort reclaims");
+    for wrong in [(own, 1), (reclaimed, 0)] {
+        boundary(permitted::check, [(own, 0), wrong], |script, (message, milliseconds)| {
+            let eviction = |message| json!({"evictions": 1, "eviction": {"reason": "Preempted", "message": message}});
+            script.run("a", "red", 8, &["n1"]).run("b", "red", 8, &["n2"]).submit("lender", "blue", 8);
+            rank_owner(script.submit("owner", "red", 8), 1).set("a", "status.queue", eviction(message));
+            script.record.branches[0].ended += std::time::Duration::from_millis(milliseconds);
+            script.set("b", "status.queue", eviction(reclaimed));
+        });
+    }
+}
