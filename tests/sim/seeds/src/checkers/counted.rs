@@ -54,9 +54,11 @@ fn failure(pod: &Value, job: &Value) -> [bool; 2] {
     [may && pod.text("status.phase") == "Failed" && !is_excused && !is_displaced, may]
 }
 
-/// A simulated container has the reason `Unknown` only after its node has crashed.
+/// A simulated container has the reason `Unknown` only after its node has crashed. After a restore, its node may have no record of it.
 fn is_disrupted(pod: &Value) -> bool {
-    pod.condition("DisruptionTarget").is_some() || termination(pod)["reason"] == "Unknown"
+    let exit = termination(pod);
+    let is_lost = exit["reason"] == "ContainerStatusUnknown" && exit["startedAt"].is_string();
+    pod.condition("DisruptionTarget").is_some() || exit["reason"] == "Unknown" || is_lost
 }
 
 fn is_in_range(pod: &Value, job: &Value) -> bool {
@@ -145,10 +147,16 @@ mod tests {
 
     #[test]
     fn only_a_crash_under_a_queued_job_is_free() {
-        for (queue, reason) in [(json!({"name": "q"}), "Error"), (json!(null), "Unknown")] {
+        let (queued, started) = (Some(json!({"name": "q"})), Some("2030-01-01T00:00:00Z"));
+        for (queue, reason, started) in [
+            (&queued, "Error", started),
+            (&None, "Unknown", started),
+            (&None, "ContainerStatusUnknown", started),
+            (&queued, "ContainerStatusUnknown", None),
+        ] {
             let job = object("Job", "j", "", json!({"spec": {"parallelism": 1}, "status": {"queue": queue}}));
-            let status =
-                json!({"phase": "Failed", "containerStatuses": [{"state": {"terminated": {"reason": reason}}}]});
+            let exit = json!({"reason": reason, "startedAt": started});
+            let status = json!({"phase": "Failed", "containerStatuses": [{"state": {"terminated": exit}}]});
             let pod =
                 |finalizer| object("Pod", "p", "j", json!({"metadata": {"finalizers": [finalizer]}, "status": status}));
             assert_last_violates(
