@@ -211,11 +211,9 @@ pub(super) fn enqueue_changes(informers: &Informers, queue: &WorkQueue) {
         move |delta| job_changed(&jobs, &queue, delta)
     });
     informers.cluster_version.on_rise({
-        // Running arrays begin to return their quota Pod by Pod.
+        // Running arrays begin to return their quota Pod by Pod, and stuck Jobs to store the cause that alerts need.
         let (jobs, queue) = (informers.jobs.clone(), queue.clone());
-        move || {
-            jobs.list().iter().filter(|job| job.is_queued && job.has_active_pods).for_each(|job| queue.add(key(job)))
-        }
+        move || jobs.list().iter().filter(|job| job.has_active_pods).for_each(|job| queue.add(key(job)))
     });
     informers.cron_jobs.on_change({
         let (jobs, queue) = (informers.jobs.clone(), queue.clone());

@@ -32,3 +32,20 @@ fn the_first_gang_after_an_upgrade_is_a_gang() {
         assert_eq!(pod["spec"]["gang"]["minCount"], 2, "{pod}");
     });
 }
+
+#[test]
+fn a_job_that_waits_through_an_upgrade_reports_why() {
+    scenario(|| {
+        let mut members = simulated::prepare(1);
+        members.launch_as(0, "new", &["--max-cluster-version", "1"], &[]);
+        members.wait_ready(0);
+        members.stop(0);
+        members.restart(0);
+        members.wait_ready(0);
+        // The old server's registration still holds the version back, and no node exists.
+        let client = members.admin(0, "default");
+        client.create(&tests::queue_fixture::job("stuck", "", 1).0);
+        assert!(client.get("job", "stuck")["status"]["createdBy"].is_null(), "the version has risen already");
+        client.wait_for("job", "stuck", seconds(40), |job| job["status"]["waiting"]["reason"] == "Unschedulable");
+    });
+}
