@@ -137,6 +137,8 @@ pub fn attend(dir: &Path, pid: i32, user: u32, mut socket: UnixStream, others: &
     // Until the first process has opened it: one that nobody has open has ended.
     io::copy(&mut socket, &mut io::sink()).map_err(failed)?;
     drop(program);
+    // Before the container starts, because the agent cannot open a FIFO without a reader. For writing too, so that it has no end.
+    let sizes = File::options().read(true).write(true).open(dir.join("size"));
     // SAFETY: this program has one thread, so the child may do anything.
     match unsafe { libc::fork() } {
         -1 => Err(failed(io::Error::last_os_error())),
@@ -145,8 +147,7 @@ pub fn attend(dir: &Path, pid: i32, user: u32, mut socket: UnixStream, others: &
             // SAFETY: nothing in this process uses them any more.
             others.iter().for_each(|descriptor| drop(unsafe { OwnedFd::from_raw_fd(*descriptor) }));
             let shown = terminal.show();
-            // Open for both directions, so that it has no end.
-            if let Ok(sizes) = File::options().read(true).write(true).open(dir.join("size")) {
+            if let Ok(sizes) = sizes {
                 thread::spawn(move || terminal.follow(sizes));
             }
             // What can't be shown is over.

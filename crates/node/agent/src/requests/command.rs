@@ -56,7 +56,8 @@ async fn carry(process: Process, outlet: &Outlet, mut inlet: Inlet) -> std::io::
                 code = handle.wait() => break code,
                 Ok(()) = sizes.changed() => {}
             }
-            handle.resize(*sizes.borrow_and_update());
+            let size = *sizes.borrow_and_update();
+            handle.resize(size).await;
         };
         exited.cancel();
         code
@@ -140,15 +141,14 @@ impl Drop for LastInput<'_> {
 async fn type_in<T>(dir: &Path, stdin: bool, ends_input: bool, mut inlet: Inlet) -> T {
     // Whoever runs without a stdin or a terminal has no such FIFO.
     let open = |name| pipe::OpenOptions::new().open_sender(dir.join(name)).ok();
-    let (mut keys, screen) = (open("stdin").filter(|_| stdin), open("size"));
+    let (mut keys, mut screen) = (open("stdin").filter(|_| stdin), open("size"));
     let last = || ends_input.then(|| LastInput(dir));
     let on_cancel = screen.as_ref().and_then(|_| last());
     let mut sizes = inlet.sizes.clone();
     let resize = async {
-        while let (Ok(()), Some(screen)) = (sizes.changed().await, &screen) {
+        while let (Ok(()), Some(screen)) = (sizes.changed().await, &mut screen) {
             let (columns, rows) = *sizes.borrow_and_update();
-            // A size that finds no room is followed by others.
-            screen.try_write(format!("{columns} {rows}\n").as_bytes()).ok();
+            screen.write_all(format!("{columns} {rows}\n").as_bytes()).await.ok();
         }
     };
     let write = async {
@@ -188,4 +188,30 @@ fn ended_with(code: i32) -> Status {
     let details = StatusDetails { causes: vec![cause], ..StatusDetails::default() };
     let message = format!("command terminated with non-zero exit code: exit status {code}");
     Status { details: Some(details), ..failure(0, "NonZeroExitCode", message) }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use tokio::sync::{Semaphore, mpsc};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_size_that_arrives_before_the_fifo_is_open_reaches_the_terminal() {
+        let dir = tempfile::tempdir().unwrap();
+        let fifo = dir.path().join("size");
+        nix::unistd::mkfifo(&fifo, nix::sys::stat::Mode::S_IRWXU).unwrap();
+        let mut terminal = pipe::OpenOptions::new().read_write(true).open_receiver(fifo).unwrap();
+        let outlet = Outlet { id: 1, room: Arc::new(Semaphore::new(1)), sender: mpsc::channel(1).0 };
+        let (feed, inlet) = super::super::session::input(outlet);
+        feed.resize((150, 33));
+        let mut line = [0; 7];
+        tokio::select! {
+            () = type_in(dir.path(), false, false, inlet) => {}
+            _ = tokio::time::timeout(Duration::from_secs(30), terminal.read_exact(&mut line)) => {}
+        }
+        assert_eq!(&line, b"150 33\n");
+    }
 }

@@ -126,13 +126,18 @@ impl Stdin {
 
     /// Says that the input is complete. Fails only when the command has ended.
     pub async fn end(self) -> io::Result<()> {
-        loop {
-            self.line.writable().await?;
-            // A write of less than PIPE_BUF is atomic.
-            match self.line.try_write(b"end-input\n") {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                written => return written.map(drop),
-            }
+        send_control(&self.line, "end-input\n").await
+    }
+}
+
+/// Even an empty pipe refuses `try_write` until the reactor has polled it.
+async fn send_control(pipe: &pipe::Sender, message: &str) -> io::Result<()> {
+    loop {
+        pipe.writable().await?;
+        // A write of less than PIPE_BUF is atomic.
+        match pipe.try_write(message.as_bytes()) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+            written => return written.map(drop),
         }
     }
 }
@@ -145,9 +150,9 @@ impl Handle {
         Ok(status.code().unwrap_or(137))
     }
 
-    /// Tells how large the terminal is. Where many sizes wait already, this one is lost.
-    pub fn resize(&self, (columns, rows): (u16, u16)) {
-        self.line.try_write(format!("{columns} {rows}\n").as_bytes()).ok();
+    /// Sets the terminal's size, unless the command has ended.
+    pub async fn resize(&self, (columns, rows): (u16, u16)) {
+        send_control(&self.line, &format!("{columns} {rows}\n")).await.ok();
     }
 }
 
