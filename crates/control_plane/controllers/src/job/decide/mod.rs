@@ -212,6 +212,9 @@ pub fn decide(snapshot: &Snapshot, is_taken: &dyn Fn(&str) -> bool) -> Decision 
     if belong::settle(&mut turn) {
         return turn.plan("adopting or releasing Pods");
     }
+    if array::awaits_resource_quota(&mut turn, &pods) {
+        return turn.plan("waiting for the status of a ResourceQuota");
+    }
     for step in [liveness::await_nodes, continuation::advance] {
         step(&mut turn, &mut pods);
         if turn.has_writes() {
