@@ -1,5 +1,6 @@
-//! Seccomp programs in classic BPF.
+//! Seccomp programs in classic BPF, and the device filter in eBPF.
 
+pub mod devices;
 pub mod ranges;
 
 use std::io;

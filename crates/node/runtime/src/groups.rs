@@ -1,63 +1,111 @@
 //! The control group that holds a container to its limits.
 //!
-//! Newer machines have one tree of groups for all resources. There libcgroups does the work. Older ones have a tree for each resource.
+//! Newer machines have one tree of groups for all resources. There libcgroups does the work, except for the device filter.
+//! Older ones have a tree for each resource.
 //! libcgroups knows them, too. But it reads the list of mounts once for each tree, and makes groups in trees that limit nothing: a tenth of a
 //! container's start. So these few files we write ourselves.
 
+use std::error::Error;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use libcgroups::common::{CgroupConfig, CgroupManager, ControllerOpt, create_cgroup_manager};
 use libcontainer::container::Container;
-use libcontainer::oci_spec::runtime::{LinuxResources, Spec};
+use libcontainer::oci_spec::runtime::{LinuxDeviceCgroup, LinuxDeviceType, LinuxResources, Spec};
 
-use crate::create::{STATE, whole};
+use crate::bpf::devices;
+use crate::create::{STATE, annotation, whole};
 use crate::user;
 
 const TREES: &str = "/sys/fs/cgroup";
 /// Those of the older trees that have limits, or tell what a container uses.
 const OLD: [&str; 5] = ["cpu", "cpuacct", "devices", "memory", "pids"];
-/// Every container may make the files of all devices, and use these: null, zero, full, random, urandom, tty, console, ptmx, terminals, tun.
-const DEVICES: [&str; 12] = [
-    "c *:* m",
-    "b *:* m",
-    "c 1:3 rwm",
-    "c 1:5 rwm",
-    "c 1:7 rwm",
-    "c 1:8 rwm",
-    "c 1:9 rwm",
-    "c 5:0 rwm",
-    "c 5:1 rwm",
-    "c 5:2 rwm",
-    "c 136:* rwm",
-    "c 10:200 rwm",
-];
+/// The controllers of cgroup v2 that have limits.
+const UNIFIED: [&str; 3] = ["cpu", "memory", "pids"];
 
 /// Puts this process into the container's group, and with it all that it makes.
 pub fn join(spec: &Spec) -> Result<(), String> {
     // A normal user may make no groups, and asks for none.
     let resources = spec.linux().as_ref().and_then(|linux| linux.resources().as_ref());
     let Some(resources) = resources else { return Ok(()) };
-    let (config, in_user_namespace) = (config(spec), user::is_in_user_namespace());
-    if !Path::new(TREES).join("cgroup.controllers").exists() {
+    let joined = match (Path::new(TREES).join("cgroup.controllers").exists(), user::is_in_user_namespace()) {
+        (true, in_user_namespace) => join_unified(spec, resources, in_user_namespace),
         // Only the node's own root may make groups in the older trees.
-        let joined = if in_user_namespace { Ok(()) } else { join_old(&config.cgroup_path, resources) };
-        return joined.map_err(|error| format!("cannot set up the container's cgroup: {error}"));
+        (false, true) => Ok(()),
+        (false, false) => join_old(&config(spec).cgroup_path, resources).map_err(Into::into),
+    };
+    joined.map_err(|error| {
+        let mut message = format!("cannot set up the container's cgroup: {}", whole(&*error));
+        let missing = missing_controllers().join(", ");
+        if !missing.is_empty() {
+            message += &format!(". The node lacks these cgroup controllers: {missing}; run `raftsman doctor` there");
+        }
+        message
+    })
+}
+
+fn missing_controllers() -> Vec<&'static str> {
+    match fs::read_to_string(Path::new(TREES).join("cgroup.controllers")) {
+        Ok(listed) => UNIFIED.into_iter().filter(|name| !listed.split_whitespace().any(|it| it == *name)).collect(),
+        Err(_) => OLD.into_iter().filter(|tree| !Path::new(TREES).join(tree).join("tasks").exists()).collect(),
     }
+}
+
+fn join_unified(spec: &Spec, resources: &LinuxResources, in_user_namespace: bool) -> Result<(), Box<dyn Error>> {
+    let config = config(spec);
     let group = Path::new(TREES).join(config.cgroup_path.strip_prefix("/").unwrap_or(&config.cgroup_path));
-    let manager = create_cgroup_manager(config).map_err(|error| whole(&error))?.with_rootless(in_user_namespace);
+    // An earlier attempt may have left the group, with a filter for other devices. If it stays, both filters apply.
+    let _ = fs::remove_dir(&group);
+    let manager = create_cgroup_manager(config)?.with_rootless(in_user_namespace);
     // This process, in the type that libcgroups takes.
     let this = Container::default().set_pid(std::process::id().cast_signed()).pid();
-    this.map_or(Ok(()), |this| manager.add_task(this)).map_err(|error| whole(&error))?;
+    this.map_or(Ok(()), |this| manager.add_task(this))?;
+    if annotation(spec, shim::spec::devices::UNFILTERED).is_none() {
+        filter_devices(&group, resources).map_err(|error| format!("cannot attach the device filter: {error}"))?;
+    }
     let mut resources = resources.clone();
     let files = resources.unified_mut().take().unwrap_or_default();
     let limits =
         ControllerOpt { resources: &resources, disable_oom_killer: false, oom_score_adj: None, freezer_state: None };
-    manager.apply(&limits).map_err(|error| whole(&error))?;
+    manager.apply(&limits)?;
     // A kernel without swap or without the memory controller lacks some of these files. libcgroups would fail on them.
-    let mut files = files.iter().map(|(name, value)| (group.join(name), value)).filter(|(file, _)| file.exists());
-    files.try_for_each(|(file, value)| fs::write(&file, value).map_err(|error| format!("{}: {error}", file.display())))
+    for (file, value) in files.iter().map(|(name, value)| (group.join(name), value)).filter(|(file, _)| file.exists()) {
+        fs::write(&file, value).map_err(|error| format!("{}: {error}", file.display()))?;
+    }
+    Ok(())
+}
+
+fn filter_devices(group: &Path, resources: &LinuxResources) -> io::Result<()> {
+    let program = devices::compile(&device_rules(resources)).map_err(io::Error::other)?;
+    program.map_or(Ok(()), |program| devices::attach(&program, group))
+}
+
+/// Fails if the kernel refuses a device filter for a temporary, empty group on cgroup v2.
+pub fn check_device_filter() -> io::Result<()> {
+    // Agents in containers share the hierarchy, and may have the same PID.
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos();
+    let group = Path::new(TREES).join(format!("raftsman-check-{now}"));
+    // Then no container starts either. That is no reason to run them unfiltered once it has been fixed.
+    let Ok(()) = fs::create_dir(&group) else { return Ok(()) };
+    let deny_all = LinuxDeviceCgroup::default();
+    let attached = filter_devices(&group, LinuxResources::default().set_devices(Some(vec![deny_all])));
+    let _ = fs::remove_dir(&group);
+    attached
+}
+
+/// The container's own rules, then those of every container. `mknod` is left to the capability, which the runtime itself needs.
+pub fn device_rules(resources: &LinuxResources) -> Vec<LinuxDeviceCgroup> {
+    let allow = |kind, major: Option<u32>, minor: Option<u32>, access: &str| {
+        let mut rule = LinuxDeviceCgroup::default();
+        rule.set_allow(true).set_typ(Some(kind)).set_access(Some(access.to_owned()));
+        rule.set_major(major.map(i64::from)).set_minor(minor.map(i64::from));
+        rule
+    };
+    let mknod = [LinuxDeviceType::C, LinuxDeviceType::B].map(|kind| allow(kind, None, None, "m"));
+    let usable =
+        shim::spec::devices::DEFAULT.map(|(major, minor)| allow(LinuxDeviceType::C, Some(major), minor, "rwm"));
+    resources.devices().iter().flatten().cloned().chain(mknod).chain(usable).collect()
 }
 
 /// Puts this process into the group that [`join`] has created.
@@ -126,10 +174,9 @@ fn limits(resources: &LinuxResources) -> Vec<(&'static str, &'static str, String
         limit("cpu", "cfs_quota_us", cpu.quota().map(|quota| quota.to_string()));
     }
     limit("pids", "max", resources.pids().map(|pids| pids.limit().to_string()));
-    for rule in resources.devices().iter().flatten() {
+    for rule in device_rules(resources) {
         limit("devices", if rule.allow() { "allow" } else { "deny" }, Some(rule.to_string()));
     }
-    DEVICES.iter().for_each(|device| limit("devices", "allow", Some(device.to_string())));
     limits
 }
 

@@ -39,6 +39,7 @@ const USAGE: &str = "usage: raftsman-runtime fork-server PADDING (run by the age
        raftsman-runtime exec DIRECTORY LINE pipes|input|terminal COMMAND... (run by the agent)
        raftsman-runtime poststop DIRECTORY (run by the agent)
        raftsman-runtime check [DIRECTORY] (run by the agent)
+       raftsman-runtime check-devices (run by the agent)
        raftsman-runtime filter < PROFILE (run by the agent)
        raftsman-runtime unpack DIRECTORY < LAYER (run by the agent)
        raftsman-runtime extract DIRECTORY UID GID < TAR (run by the agent)
@@ -59,6 +60,7 @@ fn main() -> ExitCode {
         // The agent asks before it takes Pods.
         ["check"] => user::check().map(|()| 0),
         ["check", dir] => user::become_root().and_then(|()| root::check(Path::new(dir))).map(|()| 0),
+        ["check-devices"] => groups::check_device_filter().map(|()| 0).map_err(|error| error.to_string()),
         ["hook", stage, hook] => Ok(hooks::run(stage, hook)),
         ["poststop", dir] => hooks::poststop(Path::new(dir)),
         ["filter"] => {

@@ -1,6 +1,8 @@
 //! The file `spec` says what the shim holds its container to. It holds `key=value` fields, each ended by a NUL byte, for a path may
 //! hold everything else. What the container itself is stands in `run/config.json`, which only `raftsman-runtime` reads.
 
+pub mod devices;
+
 use std::ffi::OsString;
 use std::fs;
 use std::io;
