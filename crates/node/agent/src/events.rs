@@ -1,9 +1,10 @@
 //! The events of a Pod's containers, in a kubelet's words.
 
 use client::{EventDraft, Recorder};
-use proto::core_v1::{Container, ObjectReference, Pod};
+use proto::core_v1::{Container, ObjectReference, Pod, PodSpec};
 
-use crate::types::{CANNOT_RUN, Cause, Condemned, Member, Restart, Role, Run, members, spec};
+use crate::runtime::enforcement::Unenforced;
+use crate::types::{CANNOT_RUN, Cause, Condemned, Member, Restart, Role, Run, ephemeral, members, spec};
 
 /// Tells events; simulated containers have none, since their number would be that of the Pods under test.
 pub struct Teller {
@@ -13,18 +14,32 @@ pub struct Teller {
 impl Teller {
     pub fn started(&self, pod: &Pod, container: &Container, run: &Run) {
         let name = &container.name;
-        let mut limits = container.resources.iter().flat_map(|resources| resources.limits.keys());
-        if limits.any(|resource| resource == "cpu" || resource == "memory") && !nix::unistd::geteuid().is_root() {
-            let message =
-                format!("Node {} is rootless, and does not enforce CPU and memory limits", spec(pod).node_name);
-            self.warning(pod, container, "LimitsNotEnforced", message);
-        }
+        self.unsupported(pod, &ignored_at_start(pod, container));
         self.normal(pod, container, "Created", format!("Created container: {name}"));
         match run {
             Run::Exited(exit) if exit.reason == CANNOT_RUN => {
                 self.failed(pod, container, &exit.message);
             }
             _ => self.normal(pod, container, "Started", format!("Started container {name}")),
+        }
+    }
+
+    pub fn unenforced(&self, pod: &Pod, container: &Container, gaps: &[Unenforced]) {
+        for gap in gaps {
+            let problem = match gap {
+                Unenforced::Limits => "is rootless, and does not enforce CPU and memory limits".to_owned(),
+                Unenforced::Swap => {
+                    "has no swap accounting, so memory limits do not cover swap; run `raftsman doctor` there".to_owned()
+                }
+                Unenforced::Devices { cause, exposed } => format!(
+                    "has no device filter ({cause}), so only file permissions keep the container from reading and writing the \
+                     devices of {}; run `raftsman doctor` there",
+                    exposed.join(", ")
+                ),
+            };
+            let reason =
+                if matches!(gap, Unenforced::Devices { .. }) { "DevicesNotFiltered" } else { "LimitsNotEnforced" };
+            self.warning(pod, container, reason, format!("Node {} {problem}", spec(pod).node_name));
         }
     }
 
@@ -123,6 +138,20 @@ impl Teller {
             recorder.record(EventDraft::warning(reference(pod, Some(container)), reason, message));
         }
     }
+}
+
+/// What the check of a new Pod's spec does not see: the fields of an ephemeral container, and the AppArmor annotation.
+fn ignored_at_start(pod: &Pod, container: &Container) -> Vec<String> {
+    let mut fields = Vec::new();
+    if ephemeral(spec(pod), &container.name).is_some() {
+        let ignored = api::warnings::ignored(&PodSpec { containers: vec![container.clone()], ..PodSpec::default() });
+        fields.extend(ignored.iter().map(|field| field.replacen("containers", "ephemeralContainers", 1)));
+    }
+    let key = format!("container.apparmor.security.beta.kubernetes.io/{}", container.name);
+    if pod.metadata.as_ref().and_then(|it| it.annotations.get(&key)).is_some_and(|profile| profile != "unconfined") {
+        fields.push(format!("metadata.annotations[{key}]"));
+    }
+    fields
 }
 
 fn reference(pod: &Pod, container: Option<&Container>) -> ObjectReference {

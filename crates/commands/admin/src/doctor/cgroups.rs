@@ -21,7 +21,6 @@ pub struct Facts {
     unwritable: Option<String>,
     /// The visible root is a child cgroup with processes of its own, so it cannot pass controllers down.
     is_occupied: bool,
-    is_in_user_namespace: bool,
 }
 
 pub fn gather() -> Facts {
@@ -42,15 +41,15 @@ pub fn gather() -> Facts {
     // The machine's real root has no `cgroup.type`.
     let is_occupied =
         root.join("cgroup.type").exists() && read(&root.join("cgroup.procs")).is_some_and(|pids| !pids.is_empty());
-    // Only the initial namespace maps all 2^32 - 1 users.
-    let is_in_user_namespace = read(Path::new("/proc/self/uid_map")).is_some_and(|map| !map.contains("4294967295"));
-    Facts { is_v2: unified.is_some(), controllers, unwritable, is_occupied, is_in_user_namespace }
+    Facts { is_v2: unified.is_some(), controllers, unwritable, is_occupied }
 }
 
-pub fn judge(is_root: bool, facts: &Facts) -> Check {
+pub fn judge(are_used: bool, facts: &Facts) -> Check {
     let (version, needed) = if facts.is_v2 { ("v2", V2) } else { ("v1", V1) };
-    if !is_root || facts.is_in_user_namespace {
-        let message = format!("cgroup {version}, unused when rootless: CPU and memory limits are not enforced");
+    if !are_used {
+        let message = format!(
+            "cgroup {version}, unused when rootless: CPU and memory limits are not enforced, nor is the PID limit"
+        );
         return Check::warning(NAME, message, "run as root on the host if Pods need limits");
     }
     if !facts.is_v2 && facts.controllers.is_empty() {
@@ -62,6 +61,8 @@ pub fn judge(is_root: bool, facts: &Facts) -> Check {
     if !missing.is_empty() {
         let fix = "enable them in the kernel: remove cgroup_disable= from its command line, or on a Raspberry Pi add \
                    cgroup_enable=memory; then reboot";
+        let mount = format!("run `mount -t cgroup -o NAME cgroup {ROOT}/NAME` for each; if that fails, ");
+        let fix = if facts.is_v2 { fix.to_owned() } else { mount + fix };
         return Check::failure(NAME, format!("cgroup {version} lacks controllers: {}", missing.join(", ")), fix);
     }
     let in_container = format!("start the container with `--cgroupns=host -v {ROOT}:{ROOT}`");
@@ -99,6 +100,5 @@ mod tests {
     #[test]
     fn rootless_needs_none_and_enforces_no_limits() {
         judge(false, &Facts::default()).assert(Status::Warning, &["not enforced"]);
-        judge(true, &Facts { is_in_user_namespace: true, ..with(false, V1) }).assert(Status::Warning, &[]);
     }
 }

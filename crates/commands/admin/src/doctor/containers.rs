@@ -16,8 +16,12 @@ const MEMFD_NOEXEC: Sysctl = Sysctl { name: "vm.memfd_noexec", forbids: "2", all
 const NAMESPACE_SYSCTLS: [Sysctl; 3] = [
     Sysctl { name: "user.max_user_namespaces", forbids: "0", allows: "10000" },
     Sysctl { name: "kernel.unprivileged_userns_clone", forbids: "0", allows: "1" },
-    Sysctl { name: "kernel.apparmor_restrict_unprivileged_userns", forbids: "1", allows: "0" },
+    APPARMOR_USERNS,
 ];
+const APPARMOR_USERNS: Sysctl =
+    Sysctl { name: "kernel.apparmor_restrict_unprivileged_userns", forbids: "1", allows: "0" };
+const APPARMOR_FIX: &str = "copy deploy/apparmor/raftsman (in the tarball: share/raftsman/apparmor/raftsman) to \
+    /etc/apparmor.d, check that it lists this executable's path, and run `sudo apparmor_parser -r /etc/apparmor.d/raftsman`";
 
 /// A kernel setting with a value that stops containers, and one that does not.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -48,7 +52,7 @@ enum Trial {
 }
 
 pub struct Runtime {
-    path: PathBuf,
+    pub path: PathBuf,
     namespaces: Trial,
     /// Those that have their forbidding value.
     forbidding: Vec<Sysctl>,
@@ -103,6 +107,8 @@ impl Runtime {
             format!("grant CAP_SYS_ADMIN; start a container with `--cap-add SYS_ADMIN` and {unconfined}")
         } else if sysctls.is_empty() {
             format!("run as root, or allow user namespaces in the security policy; start a container with {unconfined}")
+        } else if sysctls == [APPARMOR_USERNS] {
+            format!("{APPARMOR_FIX}; or, to allow all programs, {}", sysctl_fix(&sysctls))
         } else {
             format!("{}; or run Raftsman as root", sysctl_fix(&sysctls))
         };
@@ -194,6 +200,7 @@ mod tests {
             let fix = format!("sysctl -w {}={}`", sysctl.name, sysctl.allows);
             refused(&[sysctl], false).assert(Status::Failure, &["EPERM", &fix]);
         }
+        refused(&[APPARMOR_USERNS], false).assert(Status::Failure, &["apparmor_parser -r /etc/apparmor.d/raftsman"]);
         refused(&[], false).assert(Status::Failure, &["seccomp=unconfined"]);
         refused(&NAMESPACE_SYSCTLS, true).assert(Status::Failure, &["CAP_SYS_ADMIN"]);
         // An AppArmor profile for the executable lifts Ubuntu's restriction, whatever the sysctl says.

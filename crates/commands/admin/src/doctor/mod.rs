@@ -1,11 +1,12 @@
 //! `raftsman doctor`: checks whether this machine can run a daemon, and says how to fix it if not.
 //!
 //! Each module has two halves: `gather` collects facts about the machine, and a pure `judge` turns them into checks. The only
-//! thing written is a scratch directory, which is removed again.
+//! things written are a scratch directory and an empty cgroup, which are removed again.
 
 mod ca_roots;
 mod cgroups;
 mod clock;
+mod confinement;
 mod connectivity;
 mod containers;
 mod disk;
@@ -20,6 +21,7 @@ pub mod target;
 
 use std::path::PathBuf;
 
+use agent::runtime::enforcement::Enforcement;
 use chrono::Utc;
 use exit_code::Failure;
 use nix::unistd::geteuid;
@@ -122,8 +124,13 @@ fn examine(targets: &[Target], is_root: bool, runtime: RuntimeBinary) -> Vec<Che
     checks.push(kernel::judge(&kernel::gather(), node.is_some()));
     let runtime = node.map(|_| Runtime::gather(runtime));
     if let Some(runtime) = &runtime {
-        checks.push(cgroups::judge(is_root, &cgroups::gather()));
+        let host = Enforcement::probe(&runtime.path);
+        checks.push(cgroups::judge(host.has_cgroups, &cgroups::gather()));
         checks.extend(runtime.judge(is_root));
+        // Otherwise the results would mislead.
+        if checks.iter().all(|check| check.status != Status::Failure) {
+            checks.extend(confinement::judge(&host, &confinement::gather()));
+        }
     }
     for target in targets {
         let needs = &target.needs;

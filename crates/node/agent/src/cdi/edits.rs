@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::spec::{DeviceNode, Edits, Hook, Mount};
 
 /// Errors say which device is not there.
-pub fn apply(config: &mut Value, edits: &Edits) -> io::Result<()> {
+pub fn apply(config: &mut Value, edits: &Edits, is_rootless: bool) -> io::Result<()> {
     for variable in &edits.env {
         let name = variable.split_once('=').map_or(variable.as_str(), |(name, _)| name);
         let is_it =
@@ -18,6 +18,12 @@ pub fn apply(config: &mut Value, edits: &Edits) -> io::Result<()> {
     }
     for node in &edits.device_nodes {
         add_node(config, node).map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", node.path)))?;
+        if is_rootless && !node.host_path.is_empty() && node.host_path != node.path {
+            // Without mknod, libcontainer would bind what the node has at the container's path, which may be another device.
+            let mount =
+                json!({ "type": "bind", "source": node.host_path, "destination": node.path, "options": ["bind"] });
+            replace(list(config, "mounts"), |known| known["destination"] == *node.path, mount);
+        }
     }
     for Mount { host_path, container_path, r#type, options } in &edits.mounts {
         let kind = if r#type.is_empty() { "bind" } else { r#type };
@@ -38,6 +44,8 @@ pub fn apply(config: &mut Value, edits: &Edits) -> io::Result<()> {
 
 fn add_node(config: &mut Value, node: &DeviceNode) -> io::Result<()> {
     let (kind, numbers) = match node.source() {
+        // The kernel has no separate type for unbuffered character devices.
+        None if node.r#type == "u" => ("c".to_owned(), [node.major, node.minor]),
         None => (node.r#type.clone(), [node.major, node.minor]),
         Some(path) => on_this_node(path)?,
     };
@@ -114,7 +122,7 @@ mod tests {
             "additionalGids": [44],
         }))
         .unwrap();
-        apply(&mut config, &edits).unwrap();
+        apply(&mut config, &edits, false).unwrap();
         let expected = json!({
             "process": { "env": ["PATH=/bin", "GPU=0"], "user": { "uid": 7, "gid": 8, "additionalGids": [44] } },
             "mounts": [
@@ -137,6 +145,6 @@ mod tests {
         assert_eq!(config, expected);
         let missing =
             Edits { device_nodes: vec![DeviceNode { path: "/dev/gone".into(), ..Default::default() }], ..edits };
-        assert!(apply(&mut config, &missing).unwrap_err().to_string().starts_with("/dev/gone: No such file"));
+        assert!(apply(&mut config, &missing, false).unwrap_err().to_string().starts_with("/dev/gone: No such file"));
     }
 }

@@ -144,6 +144,14 @@ impl Devices {
         (inventory, problems)
     }
 
+    /// Whether a device of this kind has `permissions` that forbid reading or writing.
+    pub fn has_restricted(&self, kind: &str) -> bool {
+        let devices = self.usable().0.remove(kind).unwrap_or_default();
+        let mut nodes =
+            devices.iter().flat_map(|device| device.own.device_nodes.iter().chain(&device.shared.device_nodes));
+        nodes.any(|node| !node.permissions.is_empty() && "rw".chars().any(|access| !node.permissions.contains(access)))
+    }
+
     /// The described devices whose files all exist, and why the others are left out.
     fn usable(&self) -> (BTreeMap<String, Vec<Device>>, Vec<String>) {
         let (mut kinds, mut problems) = spec::read(&self.descriptions);

@@ -6,7 +6,7 @@ use std::path::Path;
 use proto::core_v1::{Container, PodSpec};
 use serde_json::Value;
 
-/// Docker's set without two. MKNOD: where the kernel has one tree of control groups, nothing else would keep a container from the
+/// Docker's set without two. MKNOD: on a host without a device filter, nothing else would keep a container from the
 /// node's disks. NET_RAW: on the node's network it would show a container the traffic of all others.
 const DEFAULT: [&str; 12] = [
     "AUDIT_WRITE",

@@ -62,8 +62,29 @@ pub fn give_weight() {
 
 /// Whether there is swap, and cgroup v1 can limit it.
 pub fn limits_swap() -> bool {
-    let has_swap = fs::read_to_string("/proc/swaps").is_ok_and(|table| table.lines().count() > 1);
-    has_swap && Path::new(TREES).join("memory/memory.memsw.limit_in_bytes").exists()
+    has_swap() && !is_unified() && accounts_swap(Path::new(TREES))
+}
+
+/// Whether containers can exceed their memory limits by swapping.
+pub fn has_unaccounted_swap() -> bool {
+    has_swap() && !accounts_swap(Path::new(TREES))
+}
+
+fn has_swap() -> bool {
+    fs::read_to_string("/proc/swaps").is_ok_and(|table| table.lines().count() > 1)
+}
+
+fn accounts_swap(trees: &Path) -> bool {
+    if !trees.join("cgroup.controllers").exists() {
+        return trees.join("memory/memory.memsw.limit_in_bytes").exists();
+    }
+    // The root has no limits, so any child with the memory controller has to tell. It may be removed meanwhile.
+    let mut groups = fs::read_dir(trees).into_iter().flatten().flatten().map(|entry| entry.path());
+    let shows = |group: PathBuf| match group.join("memory.swap.max").exists() {
+        true => Some(true),
+        false => group.join("memory.max").exists().then_some(false),
+    };
+    groups.find_map(shows).unwrap_or(true)
 }
 
 /// Removes the group of a container that has ended. Blocking.
@@ -162,4 +183,23 @@ fn start_id(name: &str) -> Option<StartId> {
 /// A line `NAME NUMBER`.
 fn field(text: &str, name: &str) -> Option<u64> {
     text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.trim().parse().ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn swap_accounting_is_found_in_both_versions() {
+        for (files, expected) in [
+            ("memory/memory.limit_in_bytes", false),
+            ("memory/memory.memsw.limit_in_bytes", true),
+            ("cgroup.controllers a/memory.max", false),
+            ("cgroup.controllers a/memory.max a/memory.swap.max", true),
+        ] {
+            let trees = tempfile::tempdir().unwrap();
+            files.split(' ').for_each(|file| fs::create_dir_all(trees.path().join(file)).unwrap());
+            assert_eq!(accounts_swap(trees.path()), expected, "{files}");
+        }
+    }
 }

@@ -17,6 +17,7 @@ use super::programs::Programs;
 use super::settings::Settings;
 use super::{bundle, cgroup, devices, own_files};
 use crate::cdi;
+use crate::launch::security::Security;
 use crate::launch::sharing::Circle;
 use crate::launch::{Access, Launch, Mount};
 use crate::types::StartId;
@@ -59,9 +60,7 @@ pub fn fill(
     }
     let (_, open_files_max) = getrlimit(Resource::RLIMIT_NOFILE)?;
     let is_root = geteuid().is_root();
-    if !is_root {
-        fit_to_normal_user(&mut launch)?;
-    } else if launch.security.privileged {
+    if is_root && launch.security.privileged {
         launch.security.keep_to(&fs::read_to_string("/proc/self/status")?);
     }
     let machine = bundle::Machine {
@@ -78,7 +77,7 @@ pub fn fill(
         bundle::strip_for_pause(&mut config);
     }
     config["annotations"]["raftsman.io/volatile"] = is_volatile.to_string().into();
-    if let Some(filter) = programs.filter(&launch.security)? {
+    if let Some(filter) = programs.filter(&for_seccomp(&launch))? {
         config["annotations"]["raftsman.io/filter"] = filter.into();
     }
     if launch.sharing.processes == Circle::Pod && joined.path("pid").is_none() {
@@ -87,7 +86,10 @@ pub fn fill(
     if let Some(namespace) = joined.path("user") {
         config["annotations"]["raftsman.io/user-namespace"] = namespace.into();
     }
-    edits.iter().try_for_each(|edits| cdi::apply(&mut config, edits))?;
+    if programs.enforcement.unfiltered.is_some() {
+        config["annotations"][shim::spec::devices::UNFILTERED] = "true".into();
+    }
+    edits.iter().try_for_each(|edits| cdi::apply(&mut config, edits, programs.enforcement.is_rootless))?;
     if config["hooks"]["poststop"].is_array() {
         File::create(dir.join(RUN).join(POSTSTOP))?;
     }
@@ -106,18 +108,12 @@ fn link_image(dir: &Path, launch: &Launch) -> io::Result<()> {
     }
 }
 
-/// What an agent can't give that is not root itself is refused, or left out where it changes little.
-fn fit_to_normal_user(launch: &mut Launch) -> io::Result<()> {
-    let refused = [
-        (
-            (launch.user.uid, launch.user.gid) != (0, 0),
-            "can only run as UID 0 and GID 0, which map to the agent's user on the host",
-        ),
-        (launch.sharing.processes == Circle::Node, "cannot use hostPID"),
-    ];
-    if let Some((_, why)) = refused.iter().find(|(is_asked, _)| *is_asked) {
-        return Err(io::Error::other(format!("this node's agent is rootless, so its containers {why}")));
+/// NCCL needs the NUMA memory policy calls, which the default seccomp profile ties to `SYS_NICE`. A container with devices gets
+/// these calls, but not the capability.
+fn for_seccomp(launch: &Launch) -> Security {
+    let mut security = launch.security.clone();
+    if !launch.limits.devices.is_empty() {
+        security.capabilities.insert("SYS_NICE".to_owned());
     }
-    launch.user.groups.clear();
-    Ok(())
+    security
 }

@@ -8,6 +8,7 @@ use proto::core_v1::Pod;
 use shim::record::Interruption;
 
 use super::cgroup::Usage;
+use super::enforcement::Unenforced;
 use super::error::RuntimeError;
 use super::exec;
 use crate::launch::Launch;
@@ -59,6 +60,11 @@ pub trait Runtime: Send + Sync + 'static {
     /// Makes a start. When this returns, the start is on record; unless it has ended already (a program that can't be run is
     /// an end, not an error), [`Runtime::wait`] gives its end. After an error nothing has run.
     async fn start(&self, start: Start<'_>) -> Result<Run, RuntimeError>;
+
+    /// The restrictions that this container should have, and that the host cannot apply.
+    async fn unenforced(&self, _launch: &Launch) -> Vec<Unenforced> {
+        Vec::new()
+    }
 
     /// The end of a start; at once where it has ended already. Cancel-safe.
     async fn wait(&self, id: &StartId) -> Exit;

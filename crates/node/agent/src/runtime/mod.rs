@@ -6,6 +6,7 @@ mod cgroup;
 mod checkpoint;
 mod devices;
 mod ends;
+pub mod enforcement;
 mod error;
 pub mod exec;
 mod exits;

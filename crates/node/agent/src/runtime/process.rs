@@ -23,6 +23,7 @@ use tokio::sync::Semaphore;
 
 use super::beginning::Beginning;
 use super::ends::{recover_start, wait_for_end};
+use super::enforcement::Unenforced;
 use super::folder::SIDECAR;
 use super::leftovers::Trash;
 use super::listing::{is_plain, names};
@@ -250,6 +251,15 @@ impl Runtime for ProcessRuntime {
             self.hold(&start.id.pod_uid, start.launch.namespaces.clone()).await?;
         }
         self.make(start.id, start.launch.clone(), start.deadline).await
+    }
+
+    async fn unenforced(&self, launch: &Launch) -> Vec<Unenforced> {
+        if !self.programs.enforcement.may_concern(launch) {
+            return Vec::new();
+        }
+        let (programs, devices, launch) = (self.programs.clone(), self.devices.clone(), launch.clone());
+        let gaps = threads::blocking(move || programs.enforcement.gaps(&launch, &devices));
+        gaps.await.expect("looking at files does not panic")
     }
 
     async fn wait(&self, id: &StartId) -> Exit {

@@ -7,6 +7,7 @@ use std::sync::Mutex;
 
 use shim::fork_server::ForkServer;
 
+use super::enforcement::Enforcement;
 use super::error::RuntimeError;
 use super::seccomp;
 use crate::launch::security::{Filter, Security};
@@ -19,6 +20,7 @@ pub struct Programs {
     /// Unless this is a sealed memory file, the runtime copies itself into one.
     runtime: PathBuf,
     pub shims: ForkServer,
+    pub enforcement: Enforcement,
     /// Those that containers have had. It takes a process to work one out.
     filters: Mutex<Vec<(Security, String)>>,
 }
@@ -26,8 +28,12 @@ pub struct Programs {
 impl Programs {
     /// Asks the runtime whether this machine lets it create containers.
     pub fn check(runtime: PathBuf) -> Result<Programs, RuntimeError> {
-        let programs = Programs { shims: ForkServer::new(runtime.clone()), runtime, filters: Mutex::default() };
+        let (shims, enforcement) = (ForkServer::new(runtime.clone()), Enforcement::probe(&runtime));
+        let programs = Programs { shims, enforcement, runtime, filters: Mutex::default() };
         programs.run("check", None).map_err(|error| RuntimeError::Unfit(error.to_string()))?;
+        if let Enforcement { is_rootless: false, unfiltered: Some(cause), .. } = &programs.enforcement {
+            tracing::warn!(%cause, "containers run without a device filter; run `raftsman doctor`");
+        }
         Ok(programs)
     }
 

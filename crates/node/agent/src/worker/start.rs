@@ -132,6 +132,7 @@ impl Worker {
             }
             Err(cannot) => return self.block(index, cannot.reason, cannot.why),
         };
+        let unenforced = self.shared.containers.runtime.unenforced(&launch).await;
         // Before the start, so that no container ever runs without a checkpoint.
         let is_first = !std::mem::replace(&mut self.keeps_checkpoint, true);
         self.save_checkpoint();
@@ -144,6 +145,7 @@ impl Worker {
         match self.shared.containers.runtime.start(start).await {
             Ok(run) => {
                 self.track_log(&id).await;
+                self.shared.teller.unenforced(&self.pod, self.member(index).container, &unenforced);
                 self.started(index, id, image, run);
             }
             Err(error) => {

@@ -14,7 +14,7 @@ use proto::core_v1::{Event, Pod};
 use crate::job::command::pod_spec;
 use crate::workload::delivery::report;
 
-const REASONS: [&str; 3] = ["HostPathCreated", "HostPathMissing", "LimitsNotEnforced"];
+const REASONS: [&str; 4] = ["DevicesNotFiltered", "HostPathCreated", "HostPathMissing", "LimitsNotEnforced"];
 /// A node collects its events for a second, so a short Job ends before they are written.
 const EVENT_DELAY: Duration = Duration::from_secs(2);
 /// A larger array is not short, and its Pods are costly to list.
