@@ -1,12 +1,18 @@
 //! A streamed response (a watch, a followed log) ends when the credential or the permission that opened it has ended, or
 //! when the server loses the quorum.
+//!
+//! | The credential | A watch | A log, download or exec session |
+//! |---|---|---|
+//! | is an ID token that expires | ends normally | continues for [`OIDC_SESSION`] from its start |
+//! | is another that expires | ends normally | fails |
+//! | is revoked, also after it has expired | fails | fails |
 
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use api::status::StatusError;
+use api::status::{self, StatusError};
 use apiserver_core::auth::{Authenticator, Credential, Permissions, revocation};
 use apiserver_core::model::context::Identity;
 use apiserver_core::storage::client::quorum::Quorum;
@@ -14,30 +20,17 @@ use axum::body::Body;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::header::CONTENT_TYPE;
-use http::{HeaderMap, Response};
-use http_body::{Body as _, Frame, SizeHint};
+use http::{HeaderMap, Response, Uri};
+use http_body::{Body as _, Frame};
 use proto::meta_v1::Status;
-use tokio::time::Sleep;
+use tokio::time::{Instant, sleep};
 
 /// How often the credential of an open answer is looked at.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 /// The same for a console session, whose user expects signing out to take effect at once.
 const SESSION_LOOK_EVERY: Duration = Duration::from_secs(1);
-/// An ID token may last only minutes, and a shell or a copy cannot resume with the next one.
+/// An ID token may last only minutes, and a shell, a copy or a log cannot resume with the next one.
 const OIDC_SESSION: Duration = Duration::from_secs(12 * 3600);
-
-/// Ends the answer when `credential` is good no more.
-pub(crate) fn bound(
-    response: Response<Body>,
-    authenticator: Arc<Authenticator>,
-    credential: Credential,
-) -> Response<Body> {
-    // One whose length is known is sent at once.
-    if response.body().size_hint().exact().is_some() {
-        return response;
-    }
-    response.map(|body| Body::new(Lasting { body, authenticator, credential, look: None }))
-}
 
 /// Runs a request's handler. If the response is a stream, it ends when a permission that opened it is removed.
 pub(crate) async fn while_permitted(handler: impl Future<Output = Response<Body>>) -> Response<Body> {
@@ -55,13 +48,12 @@ pub(crate) fn while_quorum(response: Response<Body>, quorum: &Quorum) -> Respons
     if response.body().size_hint().exact().is_some() {
         return response;
     }
-    let ending = match Ending::of(&response) {
-        Ending::Trailers => Ending::Unavailable,
-        ending => ending,
-    };
-    let quorum = quorum.clone();
-    let lost = Box::pin(async move { quorum.lost().await });
-    response.map(|body| Body::new(WithQuorum { open: Some((body, lost)), ending }))
+    let (ending, quorum) = (Ending::of(&response).resumable(), quorum.clone());
+    let lost = Box::pin(async move {
+        quorum.lost().await;
+        Some(ending.frame(quorum_lost()))
+    });
+    response.map(|body| Body::new(Until(Some((body, lost)))))
 }
 
 /// The error of a request or stream that the loss of the quorum interrupts.
@@ -89,6 +81,10 @@ impl Ending {
         response.extensions().get().copied().unwrap_or(if is_grpc { Ending::Trailers } else { Ending::Abort })
     }
 
+    fn resumable(self) -> Ending {
+        if matches!(self, Ending::Trailers) { Ending::Unavailable } else { self }
+    }
+
     fn frame(self, error: StatusError) -> Result<Frame<Bytes>, axum::Error> {
         let status = match self {
             Ending::Abort => return Err(axum::Error::new(error)),
@@ -96,34 +92,36 @@ impl Ending {
             Ending::Trailers => crate::frontends::grpc_status::grpc(error),
             Ending::Unavailable => tonic::Status::unavailable(error.message()),
         };
-        let mut trailers = HeaderMap::new();
-        status.add_header(&mut trailers).map_err(axum::Error::new)?;
-        Ok(Frame::trailers(trailers))
+        trailers(&status)
     }
 }
 
-struct WithQuorum {
-    /// The stream, and the wait for the loss; `None` after it.
-    open: Option<(Body, BoxFuture<'static, ()>)>,
-    ending: Ending,
+fn trailers(status: &tonic::Status) -> Result<Frame<Bytes>, axum::Error> {
+    let mut trailers = HeaderMap::new();
+    status.add_header(&mut trailers).map_err(axum::Error::new)?;
+    Ok(Frame::trailers(trailers))
 }
 
-impl http_body::Body for WithQuorum {
+type LastFrame = Option<Result<Frame<Bytes>, axum::Error>>;
+
+/// A stream, and the wait for what interrupts it; `None` after that.
+struct Until(Option<(Body, BoxFuture<'static, LastFrame>)>);
+
+impl http_body::Body for Until {
     type Data = Bytes;
     type Error = axum::Error;
 
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         let this = self.get_mut();
-        let Some((body, lost)) = &mut this.open else { return Poll::Ready(None) };
-        if lost.as_mut().poll(cx).is_pending() {
-            return Pin::new(body).poll_frame(cx);
-        }
-        this.open = None;
-        Poll::Ready(Some(this.ending.frame(quorum_lost())))
+        let Some((body, interrupted)) = &mut this.0 else { return Poll::Ready(None) };
+        // Before the body, so that a stream that always has data is interrupted too.
+        let Poll::Ready(last) = interrupted.as_mut().poll(cx) else { return Pin::new(body).poll_frame(cx) };
+        this.0 = None;
+        Poll::Ready(last)
     }
 
     fn is_end_stream(&self) -> bool {
-        self.open.as_ref().is_none_or(|(body, _)| body.is_end_stream())
+        self.0.as_ref().is_none_or(|(body, _)| body.is_end_stream())
     }
 }
 
@@ -155,7 +153,32 @@ impl http_body::Body for Permitted {
     }
 }
 
-/// The credential of a request whose connection stops speaking HTTP. Such a request finds it in its extensions.
+/// Why a stream may not continue.
+#[derive(Clone)]
+pub(crate) enum Lapse {
+    /// The client can resume with its next credential.
+    Expired,
+    Rejected(StatusError),
+}
+
+impl From<Lapse> for StatusError {
+    fn from(lapse: Lapse) -> StatusError {
+        match lapse {
+            Lapse::Expired => {
+                status::failure(401, "Unauthorized", "the credential of this stream has expired; open it again")
+            }
+            Lapse::Rejected(error) if is_final(&error) => error,
+            Lapse::Rejected(_) => status::failure(401, "Unauthorized", "the credential has expired or was revoked"),
+        }
+    }
+}
+
+/// After any other rejection, such as that of a retired key, the client may already have a replacement.
+fn is_final(error: &StatusError) -> bool {
+    [status::CREDENTIAL_REVOKED, status::USER_BLOCKED].iter().any(|cause| status::has_cause(error.status(), cause))
+}
+
+/// The credential of an open stream. A request whose connection stops speaking HTTP finds it in its extensions.
 #[derive(Clone)]
 pub(crate) struct Standing {
     pub authenticator: Arc<Authenticator>,
@@ -164,58 +187,71 @@ pub(crate) struct Standing {
 }
 
 impl Standing {
-    /// Returns when the credential is good no more.
-    pub async fn ended(&self) {
-        let (proof, begun) = (&self.identity.proof, tokio::time::Instant::now());
-        let outlasts_token = || {
-            proof.listed.starts_with(revocation::OIDC)
-                && proof.session.is_empty()
-                && begun.elapsed() < OIDC_SESSION
-                && revocation::check(&self.authenticator.caches, proof).is_ok()
+    /// If the response is a stream, it ends with the credential.
+    pub fn bound(self, response: Response<Body>, uri: &Uri) -> Response<Body> {
+        if response.body().size_hint().exact().is_some() {
+            return response;
+        }
+        let ending = Ending::of(&response);
+        let is_watch = match ending {
+            Ending::Chunk(_) => true,
+            Ending::Trailers | Ending::Unavailable => uri.path().ends_with("/Watch"),
+            Ending::Abort => uri.path().starts_with("/ui/rows/"),
         };
-        while outlasts_token() || self.authenticator.identify(&self.credential).is_ok() {
-            tokio::time::sleep(LOOK_EVERY).await;
-        }
+        let ended = Box::pin(async move {
+            Some(match (self.ended(is_watch).await, ending) {
+                (Lapse::Expired, Ending::Trailers) if is_watch => trailers(&tonic::Status::ok("")),
+                (Lapse::Expired, _) if is_watch => return None,
+                (Lapse::Rejected(error), Ending::Trailers) if is_final(&error) => ending.frame(error),
+                (lapse, Ending::Trailers) => ending.resumable().frame(lapse.into()),
+                // kubectl exits with 0 after an ERROR event.
+                (lapse, _) => Ending::Abort.frame(lapse.into()),
+            })
+        });
+        response.map(|body| Body::new(Until(Some((body, ended)))))
     }
-}
 
-struct Lasting {
-    body: Body,
-    authenticator: Arc<Authenticator>,
-    credential: Credential,
-    /// Made when the answer first waits for something to say: most never do.
-    look: Option<Pin<Box<Sleep>>>,
-}
-
-impl http_body::Body for Lasting {
-    type Data = Bytes;
-    type Error = axum::Error;
-
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        let every = if self.credential.session.is_some() { SESSION_LOOK_EVERY } else { LOOK_EVERY };
+    /// Returns when the stream has to end.
+    pub async fn ended(&self, is_watch: bool) -> Lapse {
+        let (begun, is_session) = (Instant::now(), self.credential.session.is_some());
         loop {
-            // Before the body, so that a stream that always has data is checked too.
-            if self.look.as_mut().is_some_and(|look| look.as_mut().poll(cx).is_ready()) {
-                if self.authenticator.identify(&self.credential).is_err() {
-                    return Poll::Ready(Some(Err(axum::Error::new(
-                        "the credential that opened this stream has expired or was revoked",
-                    ))));
-                }
-                self.look = Some(Box::pin(tokio::time::sleep(every)));
-                continue;
+            sleep(if is_session { SESSION_LOOK_EVERY } else { LOOK_EVERY }).await;
+            let mut lapse = self.lapse();
+            if is_session && matches!(lapse, Some(Lapse::Expired)) {
+                // This refreshes the session. It needs a task, because a stream is not polled while its client reads nothing.
+                let this = self.clone();
+                threads::spawn(async move { this.authenticator.authenticate(&this.credential).await }).await.ok();
+                lapse = self.lapse();
             }
-            match Pin::new(&mut self.body).poll_frame(cx) {
-                Poll::Pending if self.look.is_none() => self.look = Some(Box::pin(tokio::time::sleep(every))),
-                polled => return polled,
+            match lapse {
+                Some(Lapse::Expired) if !is_watch && self.has_id_token() && begun.elapsed() < OIDC_SESSION => {}
+                Some(lapse) => return lapse,
+                None => {}
             }
         }
     }
 
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
+    fn has_id_token(&self) -> bool {
+        self.identity.proof.listed.starts_with(revocation::OIDC)
     }
 
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
+    fn lapse(&self) -> Option<Lapse> {
+        let Standing { authenticator, credential, identity } = self;
+        let error = match authenticator.identify(credential) {
+            // The stream was authorized with the groups of a token that the session has since replaced.
+            Ok(current) => return (self.has_id_token() && current.groups != identity.groups).then_some(Lapse::Expired),
+            Err(error) => error,
+        };
+        // An expired token is rejected before revocations are looked up.
+        if let Err(revoked) = revocation::check(&authenticator.caches, &identity.proof) {
+            return Some(Lapse::Rejected(revoked));
+        }
+        let has_expired = match credential.origin() {
+            None => status::has_cause(error.status(), status::TOKEN_EXPIRED),
+            // The provider may also have withdrawn the token's key by now.
+            Some(_) if self.has_id_token() => true,
+            Some(origin) => authenticator.end_of(&origin) <= authenticator.storage.clock.now().timestamp(),
+        };
+        Some(if has_expired { Lapse::Expired } else { Lapse::Rejected(error) })
     }
 }

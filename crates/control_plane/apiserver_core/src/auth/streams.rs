@@ -82,14 +82,17 @@ impl Permissions {
 
     /// Returns once a permission has been removed.
     pub async fn removed(self) -> StatusError {
-        if let Some((authorizer, ..)) = self.0.first() {
+        if let Some((authorizer, identity, _)) = self.0.first() {
             let mut changes = authorizer.index().subscribe();
             loop {
                 if let Err(error) = self.check() {
                     return error;
                 }
-                if changes.changed().await.is_err() {
-                    break;
+                tokio::select! {
+                    biased;
+                    changed = changes.changed() => if changed.is_err() { break },
+                    // A block of the impersonated user changes no role.
+                    () = tokio::time::sleep(std::time::Duration::from_secs(5)), if identity.impersonation.is_some() => {}
                 }
             }
         }

@@ -21,7 +21,7 @@ use tokio_util::task::TaskTracker;
 
 use super::super::Call;
 use super::wire::{Framing, Wire};
-use crate::frontends::lasting::{Standing, quorum_lost};
+use crate::frontends::lasting::{Lapse, Standing, quorum_lost};
 
 /// SPDY's name in `Upgrade`, and the header that says what is spoken in it.
 const SPDY: &str = "SPDY/3.1";
@@ -49,6 +49,8 @@ pub struct Upgrade {
     handshake: Handshake,
     message_max: usize,
     standing: Option<Standing>,
+    is_watch: bool,
+    lapsed: Option<oneshot::Sender<Lapse>>,
     draining: CancellationToken,
     quorum: Quorum,
     tasks: TaskTracker,
@@ -99,6 +101,8 @@ impl Upgrade {
             handshake,
             message_max,
             standing,
+            is_watch: false,
+            lapsed: None,
             draining,
             quorum: call.registry().committer.storage().quorum.clone(),
             tasks: call.registry().caches.upgraded.clone(),
@@ -129,6 +133,13 @@ impl Upgrade {
         })
     }
 
+    /// Completes when the credential ends. The caller then has a few seconds to close the connection.
+    pub(super) fn lapse(&mut self, is_watch: bool) -> oneshot::Receiver<Lapse> {
+        let (sender, receiver) = oneshot::channel();
+        (self.is_watch, self.lapsed) = (is_watch, Some(sender));
+        receiver
+    }
+
     /// What will be spoken.
     pub fn protocol(&self) -> &str {
         &self.handshake.protocol
@@ -156,17 +167,20 @@ impl Upgrade {
     {
         let response = self.handshake.answer();
         let Upgrade { connection, message_max, standing, draining, quorum, tasks, place, interrupt, held, .. } = self;
-        let (permissions, grace) = (Permissions::current(), self.grace);
+        let (permissions, grace, is_watch, lapsed) = (Permissions::current(), self.grace, self.is_watch, self.lapsed);
         tasks.spawn(async move {
             let ended = async {
-                match standing {
-                    Some(standing) => standing.ended().await,
-                    None => std::future::pending().await,
+                let Some(standing) = standing else { return std::future::pending().await };
+                let lapse = standing.ended(is_watch).await;
+                if let Some(lapsed) = lapsed {
+                    lapsed.send(lapse.clone()).ok();
+                    tokio::time::sleep(grace).await;
                 }
+                lapse
             };
             let interrupted = async {
                 let error = tokio::select! {
-                    () = ended => status::failure(401, "Unauthorized", "the credential has expired or was revoked"),
+                    lapse = ended => StatusError::from(lapse),
                     () = draining.cancelled() => status::service_unavailable("the API server is shutting down"),
                     () = quorum.lost() => quorum_lost(),
                 };
