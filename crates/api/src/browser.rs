@@ -10,10 +10,15 @@ use crate::status::{self, StatusError};
 
 /// Returns a one-time sign-in code.
 pub const CODE_PATH: &str = "/ui/auth/code";
-/// Creates, describes and ends a session.
+/// Creates, describes, renews and ends a session.
 pub const SESSION_PATH: &str = "/ui/auth/session";
 /// The response header with the build ID of this server's console. Servers without a console do not send it.
 pub const BUILD_HEADER: HeaderName = HeaderName::from_static("raftsman-build");
+/// The request header with the page's half of a session.
+pub const KEY_HEADER: &str = "raftsman-session-key";
+/// The request header in which `raftsman ui` offers its current token, as `Bearer TOKEN`. It authenticates no request, and only
+/// replaces the ID token behind a code or session of the same user.
+pub const RENEWAL_HEADER: &str = "raftsman-renewal";
 /// How the names of session cookies start.
 pub const COOKIE_PREFIX: &str = "raftsman-session-";
 

@@ -56,7 +56,16 @@ async fn run(args: UiArgs, on_signals: OnSignals) -> Result<(), Failure> {
     let path = path(args.page.as_deref(), &session.namespace, args.connection.namespace_flag().is_some())?;
     let upstream = Upstream::new(session.client, args.connection.config()?.server_name);
     if let Some(url) = &args.url {
-        println!("{}", console_proxy::link(url, &path, upstream.code().await?.as_deref()));
+        let (code, token_expires) = upstream.code_with_expiry().await?;
+        println!("{}", console_proxy::link(url, &path, code.as_deref()));
+        // Plain HTTP leads to a proxy, which renews the session.
+        if let Some(end) = token_expires.filter(|_| url.starts_with("https:")) {
+            eprintln!(
+                "Warning: this link and its session end with your ID token, at {}. For a longer session, choose \
+                 \"Use single sign-on\" at {url}/ui/, or run `raftsman ui` without --url.",
+                api::text::printable(&end)
+            );
+        }
         return Ok(());
     }
     let mut proxy = Proxy::bind("--listen", args.listen.as_deref()).await?;

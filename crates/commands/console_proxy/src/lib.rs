@@ -5,6 +5,7 @@
 //! ```
 //!
 //! The proxy adds no credential: any local process can connect to it. Only the browser's own session authenticates a request.
+//! The kubeconfig's token is offered only to renew a single sign-on session of the same user.
 
 mod launch;
 mod upstream;

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use api::browser::{BUILD_HEADER, CODE_PATH};
+use api::browser::{BUILD_HEADER, CODE_PATH, KEY_HEADER, RENEWAL_HEADER, SESSION_PATH};
 use axum::body::Body;
 use bytes::Bytes;
 use client::servers::Server;
@@ -16,6 +16,8 @@ use serde::Deserialize;
 use tonic::codegen::Service;
 
 const CODE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a request waits for the credential plugin, for example after the machine was suspended.
+const TOKEN_WAIT: Duration = Duration::from_secs(5);
 /// Bytes of the response with a code.
 const CODE_RESPONSE_MAX: usize = 64 << 10;
 
@@ -53,6 +55,8 @@ struct CodeResponse {
     /// A string, or the number of an HTTP status.
     code: serde_json::Value,
     message: String,
+    #[serde(rename = "tokenExpires")]
+    token_expires: Option<String>,
 }
 
 impl Upstream {
@@ -63,11 +67,16 @@ impl Upstream {
 
     /// A one-time sign-in code for the kubeconfig's user; `None` if the cluster has no authentication.
     pub async fn code(&self) -> Result<Option<String>, Failure> {
+        Ok(self.code_with_expiry().await?.0)
+    }
+
+    /// Also returns when the ID token behind the code expires, if it has one.
+    pub async fn code_with_expiry(&self) -> Result<(Option<String>, Option<String>), Failure> {
         let timed_out = |_| Failure::Unreachable("the request for a sign-in code timed out".to_owned());
         tokio::time::timeout(CODE_TIMEOUT, self.request_code()).await.map_err(timed_out)?
     }
 
-    async fn request_code(&self) -> Result<Option<String>, Failure> {
+    async fn request_code(&self) -> Result<(Option<String>, Option<String>), Failure> {
         // This finds a running server, learns of the others, and explains a bad credential as every command does.
         match self.client.servers().await {
             Err(error) if !error.is_unimplemented() => return Err(error.into()),
@@ -77,16 +86,49 @@ impl Upstream {
         let response = self.send(&request, Bytes::new(), true, |server| Ok(server.clone())).await;
         let (head, body) = response.map_err(Failure::failed)?.into_parts();
         let body = axum::body::to_bytes(body, CODE_RESPONSE_MAX).await.map_err(Failure::failed)?;
-        let CodeResponse { code, message } = serde_json::from_slice(&body).unwrap_or_default();
+        let CodeResponse { code, message, token_expires } = serde_json::from_slice(&body).unwrap_or_default();
         match head.status.as_u16() {
-            200 | 201 => Ok(code.as_str().map(str::to_owned)),
+            200 | 201 => Ok((code.as_str().map(str::to_owned), token_expires)),
             401 | 403 => Err(Failure::Denied(message)),
             status => Err(Failure::Failed(format!("cannot get a sign-in code (HTTP {status}): {message}"))),
         }
     }
 
-    /// Sends a browser's request without the kubeconfig's credentials.
+    /// Sends a browser's request. If its session is rejected and can be renewed, sends it again.
     pub(super) async fn forward(&self, request: &Parts, body: Bytes) -> Result<Response<Body>, Error> {
+        if self.client.server().authorization.is_none() || request.headers.contains_key(http::header::AUTHORIZATION) {
+            return self.send_anonymously(request, body).await;
+        }
+        if request.method == Method::POST && request.uri.path() == SESSION_PATH {
+            return self.offer_token(request.clone(), body).await;
+        }
+        let response = self.send_anonymously(request, body.clone()).await?;
+        if response.status() != StatusCode::UNAUTHORIZED || !request.headers.contains_key(KEY_HEADER) {
+            return Ok(response);
+        }
+        let mut renewal = request.clone();
+        (renewal.method, renewal.uri) = (Method::PUT, http::Uri::from_static(SESSION_PATH));
+        let renewed = self.offer_token(renewal, Bytes::new()).await?;
+        match renewed.status().as_u16() {
+            200 => self.send_anonymously(request, body).await,
+            429 | 500.. => Ok(renewed),
+            _ => Ok(response),
+        }
+    }
+
+    async fn offer_token(&self, mut request: Parts, body: Bytes) -> Result<Response<Body>, Error> {
+        // A call with an expired token waits for the next one.
+        tokio::time::timeout(TOKEN_WAIT, self.client.servers()).await.ok();
+        if let Some(Ok(mut token)) =
+            self.client.server().authorization.map(|token| HeaderValue::from_bytes(token.as_bytes()))
+        {
+            token.set_sensitive(true);
+            request.headers.insert(RENEWAL_HEADER, token);
+        }
+        self.send_anonymously(&request, body).await
+    }
+
+    async fn send_anonymously(&self, request: &Parts, body: Bytes) -> Result<Response<Body>, Error> {
         let is_read = matches!(request.method, Method::GET | Method::HEAD);
         self.send(request, body, is_read, |server| self.anonymous(&server.url)).await
     }

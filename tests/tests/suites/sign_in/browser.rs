@@ -21,5 +21,5 @@ fn in_chromium_a_session_is_safe_from_foreign_pages_and_neighboring_ports() {
 
 #[test]
 fn single_sign_on_and_workload_identity_work_with_a_real_provider_and_library() {
-    run("oidc.test.ts", 9);
+    run("oidc.test.ts", 11);
 }

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::provider::{self, IdentityProvider};
 use super::revocation;
-use super::session::{Origin, Secret, Stored};
+use super::session::{OIDC_SEALED_MAX, Origin, Secret, Stored};
 use crate::storage::cache::Caches;
 use crate::storage::records::{self, Record, Records, Transaction};
 
@@ -20,6 +20,8 @@ use crate::storage::records::{self, Record, Records, Transaction};
 const CLAIM_SECONDS: i64 = 20;
 /// How long a request whose token has expired waits for a new one.
 const WAIT: Duration = Duration::from_secs(5);
+/// Attempts to store the result, a second apart. The provider may no longer accept the old refresh token.
+const COMMITS: u32 = 10;
 const POLL: Duration = Duration::from_millis(50);
 
 #[derive(Clone)]
@@ -73,17 +75,24 @@ impl Refresher {
         let (client, unchanged) = (self.provider.client()?, |revision| Transaction::default().require(&key, revision));
         let claim = Stored { refreshing_until: self.now.timestamp() + CLAIM_SECONDS, ..value.clone() };
         let Some(claimed) = self.records.commit(unchanged(revision).put(&key, &claim)).await? else { return Ok(()) };
+        let end = |reason: &dyn std::fmt::Display| {
+            tracing::info!(user = claim.user, %reason, "ending a console session");
+            unchanged(claimed).delete(&key)
+        };
         let outcome = match client.refresh(&old).await {
-            Ok(new) => {
-                let record = self.secret.seal(&Origin::Oidc(new), Stored { nonce: pki::seal::random(), ..value });
-                unchanged(claimed).put(&key, &record)
-            }
-            Err(error @ oidc::Error::Refused(_)) => {
-                tracing::info!(user = value.user, %error, "ending a console session");
-                unchanged(claimed).delete(&key)
-            }
+            Ok(new) => match self.secret.seal(&Origin::Oidc(new), Stored { nonce: pki::seal::random(), ..value }) {
+                record if record.sealed.len() > OIDC_SEALED_MAX => end(&"its new tokens are too large"),
+                record => unchanged(claimed).put(&key, &record),
+            },
+            Err(error @ oidc::Error::Refused(_)) => end(&error),
             Err(error) => return Err(provider::failed(error)),
         };
+        for _ in 1..COMMITS {
+            if self.records.commit(outcome.clone()).await.is_ok() {
+                return Ok(());
+            }
+            sleep(Duration::from_secs(1)).await;
+        }
         self.records.commit(outcome).await.map(drop)
     }
 }

@@ -7,7 +7,7 @@
 //! A session's secret has two halves: a cookie, which scripts cannot read, and a key that the page sends as a header. Cookies
 //! ignore ports, so a web server in a Pod on the same host is sent the cookie, but never the key.
 
-use api::browser::COOKIE_PREFIX;
+use api::browser::{COOKIE_PREFIX, KEY_HEADER};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use chrono::{DateTime, Utc};
@@ -18,13 +18,13 @@ use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::StoredCertificate;
 use super::revocation::SESSION;
+use super::{Authenticator, StoredCertificate, UserToken};
 use crate::model::context::Proof;
 use crate::storage::cache::Caches;
 
-/// The request header with the page's half of a session.
-const KEY_HEADER: &str = "raftsman-session-key";
+/// Bytes of an encrypted ID token with its refresh token: 96 KiB, in base64.
+pub const OIDC_SEALED_MAX: usize = 128 << 10;
 
 /// What a [`Secret`] is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,6 +51,25 @@ pub enum Origin {
     Certificate(StoredCertificate),
     /// A sign-in at the identity provider, which the servers refresh.
     Oidc(oidc::Tokens),
+}
+
+impl Authenticator {
+    /// When a credential expires, in Unix seconds. `i64::MAX` if it has no expiry, or the servers refresh it.
+    pub fn end_of(&self, origin: &Origin) -> i64 {
+        let end = match origin {
+            Origin::Certificate(certificate) => Some(certificate.ends),
+            Origin::Oidc(tokens) => (tokens.refresh_token.is_none() || tokens.is_reused).then(|| tokens.expires()),
+            Origin::Token(token) => {
+                let hash = UserToken::hash(token);
+                match self.tokens.find(&hash).or_else(|| UserToken::find(&self.caches, &hash)) {
+                    Some(found) => found.expires,
+                    None => Some(oidc::Tokens { id_token: token.clone(), ..Default::default() }.expires())
+                        .filter(|exp| *exp > 0),
+                }
+            }
+        };
+        end.unwrap_or(i64::MAX)
+    }
 }
 
 /// What the store holds of a code or session.

@@ -25,6 +25,11 @@ export async function listen(directory: string, handler: RequestListener): Promi
 
 export class IdentityProvider {
   readonly disabled = new Set<string>();
+  /** The users whose refresh token was revoked. */
+  readonly revoked = new Set<string>();
+  groups = ['research', 'system:masters'];
+  /** An authorization request with this scope is refused. */
+  refusedScope = '';
   url = '';
   isDown = false;
   /** The lifetime of ID tokens. */
@@ -64,10 +69,16 @@ export class IdentityProvider {
           sub,
           email: `${sub}@example.com`,
           email_verified: true,
-          groups: ['research', 'system:masters'],
+          groups: this.groups,
         };
         return this.disabled.has(sub) ? undefined : { accountId: sub, claims: () => claims };
       },
+    });
+    provider.on('refresh_token.destroyed', (token) => this.revoked.add(token.accountId));
+    provider.use(async (context, next) => {
+      const { scope, state, redirect_uri } = context.query;
+      if (!String(scope).split(' ').includes(this.refusedScope)) return next();
+      context.redirect(`${redirect_uri}?error=invalid_scope&state=${state}`);
     });
     // Its pages would load a font from the internet.
     provider.use(async (context, next) => {

@@ -6,7 +6,9 @@
   import { session } from './state/session.svelte.ts';
 
   history.scrollRestoration = 'manual';
-  addEventListener(SESSION_ENDED, () => session.ended());
+  addEventListener(SESSION_ENDED, (event) => session.ended((event as CustomEvent).detail));
+  // A hidden tab has no streams, and providers end a sign-in that is not refreshed for a while.
+  setInterval(() => session.whoami && session.refresh(), 60_000);
   void session.start();
 </script>
 

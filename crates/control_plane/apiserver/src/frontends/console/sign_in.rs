@@ -5,15 +5,18 @@
 //!            \--------------------------------POST session-------^
 //!  POST oidc --> the provider --> its code --POST session--------^
 //! ```
+//!
+//! The servers refresh a session from the provider's code. They never get the CLI's refresh token, which two holders cannot share.
+//! Instead, the proxy of `raftsman ui` renews its sessions with the CLI's current ID token (`PUT session`).
 
 use std::sync::Arc;
 
-use api::browser::{CODE_PATH, SESSION_PATH};
+use api::browser::{CODE_PATH, RENEWAL_HEADER, SESSION_PATH};
 use api::status::{self, StatusError};
-use apiserver_core::auth::session::{self, Kind, Origin, Secret, Stored};
-use apiserver_core::auth::{AUTHENTICATED, Authenticator, Credential, is_component, provider};
+use apiserver_core::auth::session::{self, Kind, OIDC_SEALED_MAX, Origin, Secret, Stored};
+use apiserver_core::auth::{AUTHENTICATED, Authenticator, Credential, is_component, provider, revocation};
 use apiserver_core::model::context::Identity;
-use apiserver_core::storage::records::Transaction;
+use apiserver_core::storage::records::{Transaction, Update};
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -23,7 +26,9 @@ use chrono::DateTime;
 use http::header::SET_COOKIE;
 use http::request::Parts;
 use http::{HeaderValue, StatusCode};
+use oidc::{Attempt, Provider, Setback};
 use serde::{Deserialize, Serialize};
+use tokio::time::{Duration, Instant, sleep};
 
 use super::quota;
 use crate::frontends::rest::read_body;
@@ -32,13 +37,14 @@ use crate::registry::Registry;
 
 const CODE_SECONDS: i64 = 10 * 60;
 const SESSION_SECONDS: i64 = 12 * 60 * 60;
+/// How long signing out waits for a refresh.
+const REFRESH_WAIT: Duration = Duration::from_secs(2);
 /// Bytes of a request body. Anybody may send one.
 const BODY_MAX: usize = 1024;
 /// The same with an identity provider, whose codes can be long.
 const OIDC_BODY_MAX: usize = 8 << 10;
 /// Bytes of an encrypted credential in the store.
 const SEALED_MAX: usize = 8 << 10;
-const OIDC_SEALED_MAX: usize = 32 << 10;
 /// GET tells whether there is an identity provider, and POST begins a sign-in there.
 const OIDC_PATH: &str = "/ui/auth/oidc";
 
@@ -61,6 +67,11 @@ struct NewSession {
     #[serde(default)]
     #[cfg_attr(test, ts(as = "Option<String>"))]
     redirect: String,
+    /// From `OidcRedirect`.
+    #[cfg_attr(test, ts(optional, type = "object"))]
+    attempt: Option<Attempt>,
+    /// The provider's `error` and `error_description`, in place of a code.
+    refusal: Option<(String, String)>,
 }
 
 /// `GET /ui/auth/session`
@@ -81,6 +92,9 @@ struct CreatedSession {
     whoami: Whoami,
     /// The page's half of the session. The other half is a cookie.
     key: String,
+    warnings: Vec<String>,
+    /// Another attempt, which may get a refresh token.
+    retry: Option<OidcRedirect>,
 }
 
 /// `GET /ui/auth/oidc`
@@ -97,6 +111,33 @@ struct OidcRedirect {
     url: String,
     state: String,
     verifier: String,
+    /// Absent at first, because servers of release 0.3 reject it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional, type = "object"))]
+    attempt: Option<Attempt>,
+}
+
+impl OidcRedirect {
+    fn new(client: &Provider, redirect: &str, attempt: Option<Attempt>) -> Result<Self, StatusError> {
+        let begun = client.begin(redirect, attempt.unwrap_or_default()).map_err(provider::failed)?;
+        Ok(OidcRedirect { url: begun.url, state: begun.state, verifier: begun.verifier, attempt })
+    }
+}
+
+/// What a new code or session stands for.
+struct Grant {
+    origin: Origin,
+    user: Arc<Identity>,
+    /// Whether it may outlast its present token, because `raftsman ui` can bring the next one.
+    is_renewable: bool,
+    /// Uses up the code, and deletes the session that this one replaces.
+    transaction: Transaction,
+}
+
+impl Grant {
+    fn new(origin: Origin, user: Arc<Identity>) -> Grant {
+        Grant { origin, user, is_renewable: false, transaction: Transaction::default() }
+    }
 }
 
 /// The response to `raftsman ui`.
@@ -105,6 +146,9 @@ struct IssuedCode {
     code: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     expires: Option<String>,
+    /// When its ID token expires, if it stands for one.
+    #[serde(rename = "tokenExpires", skip_serializing_if = "Option::is_none")]
+    token_expires: Option<String>,
 }
 
 pub(super) fn router(registry: Arc<Registry>, authenticator: Arc<Authenticator>, is_tls: bool) -> Router {
@@ -112,13 +156,14 @@ pub(super) fn router(registry: Arc<Registry>, authenticator: Arc<Authenticator>,
     let code = async |State(this): This, request: Parts| respond(this.issue_code(&request).await);
     let create = async |State(this): This, request: Parts, body: Body| respond(this.create(&request, body).await);
     let describe = async |State(this): This, request: Parts| respond(this.describe(&request));
+    let renew = async |State(this): This, request: Parts| respond(this.renew(&request).await);
     let end = async |State(this): This, request: Parts| respond(this.end(&request).await);
     let offered = async |State(this): This| Json(OidcOffer { enabled: this.authenticator.provider.is_some() });
     let begin = async |State(this): This, body: Body| respond(this.begin_oidc(body).await);
     Router::new()
         .route(OIDC_PATH, post(begin).get(offered))
         .route(CODE_PATH, post(code))
-        .route(SESSION_PATH, post(create).get(describe).delete(end))
+        .route(SESSION_PATH, post(create).get(describe).put(renew).delete(end))
         .with_state(Arc::new(SignIn { registry, authenticator, is_tls }))
 }
 
@@ -136,37 +181,46 @@ impl SignIn {
         // With `--insecure` the caller has no credential, and a browser needs none either.
         let Some(origin) = origin_of(request) else { return Ok(Json(IssuedCode::default()).into_response()) };
         let code = Secret::random(&mut rand::rng());
-        let stored = self.store(&Secret::code(&code), &origin, caller, Transaction::default()).await?;
-        Ok((StatusCode::CREATED, Json(IssuedCode { code: Some(code), expires: rfc3339(stored.expires) }))
-            .into_response())
+        let is_renewable = has_id_token(caller);
+        let token_expires = rfc3339(self.authenticator.end_of(&origin)).filter(|_| is_renewable);
+        let stored =
+            self.store(&Secret::code(&code), Grant { is_renewable, ..Grant::new(origin, caller.clone()) }).await?;
+        let issued = IssuedCode { code: Some(code), expires: rfc3339(stored.expires), token_expires };
+        Ok((StatusCode::CREATED, Json(issued)).into_response())
     }
 
     /// A session that the request presents does not authenticate it. It is replaced.
     async fn create(&self, request: &Parts, body: Body) -> Result<Response, StatusError> {
         reject_impersonation(request)?;
         let limit = if self.authenticator.provider.is_some() { OIDC_BODY_MAX } else { BODY_MAX };
-        let NewSession { code, verifier, redirect } = parse(&read_body(limit, body).await?)?;
-        let (origin, user, mut transaction) = match (code, verifier) {
-            (Some(code), None) => self.redeem(&Secret::code(&code)).await?,
-            (Some(code), Some(verifier)) => {
-                let client = self.authenticator.require_provider()?.client()?;
-                let tokens = client.redeem(code, verifier, &redirect).await.map_err(provider::failed)?;
-                let user = self.authenticator.authenticate(&Credential::bearer(&tokens.id_token)).await?;
-                (Origin::Oidc(tokens), user, Transaction::default())
-            }
-            (None, _) => {
+        let new = parse(&read_body(limit, body).await?)?;
+        let grant = match (&new.code, &new.verifier, &new.refusal) {
+            (Some(_), Some(_), _) | (_, _, Some(_)) => return self.complete_oidc(request, new).await,
+            (Some(code), None, None) => self.redeem(request, &Secret::code(code)).await?,
+            (None, _, None) => {
                 let missing = || unauthorized("sign in with a link from `raftsman ui`, or with a token");
-                (origin_of(request).ok_or_else(missing)?, caller(request)?.clone(), Transaction::default())
+                Grant::new(origin_of(request).ok_or_else(missing)?, caller(request)?.clone())
             }
         };
-        let replaced = session::presented(&request.headers);
+        self.open(request, grant, Vec::new(), None).await
+    }
+
+    async fn open(
+        &self,
+        request: &Parts,
+        mut grant: Grant,
+        warnings: Vec<String>,
+        retry: Option<OidcRedirect>,
+    ) -> Result<Response, StatusError> {
+        let (replaced, user) = (session::presented(&request.headers), grant.user.clone());
         if let Some((old, _)) = &replaced {
-            transaction = transaction.delete(&old.store_key());
+            // Its refresh token is not revoked, because some providers would end the new one with it.
+            grant.transaction = grant.transaction.delete(&old.store_key());
         }
         let (key, cookie) = (Secret::random(&mut rand::rng()), Secret::random(&mut rand::rng()));
-        let stored = self.store(&Secret::session(&key, &cookie), &origin, &user, transaction).await?;
+        let stored = self.store(&Secret::session(&key, &cookie), grant).await?;
 
-        let created = CreatedSession { whoami: whoami(&user, Some(&stored)), key: key.clone() };
+        let created = CreatedSession { whoami: whoami(&user, Some(stored.expires)), key: key.clone(), warnings, retry };
         let mut response = (StatusCode::CREATED, Json(created)).into_response();
         self.set_cookie(&mut response, &session::cookie_name(&key), &cookie, SESSION_SECONDS);
         if let Some((_, name)) = replaced {
@@ -179,39 +233,93 @@ impl SignIn {
     async fn begin_oidc(&self, body: Body) -> Result<Response, StatusError> {
         let client = self.authenticator.require_provider()?.client()?;
         let redirect = parse(&read_body(BODY_MAX, body).await?)?.redirect;
-        let begun = client.authorize(&redirect).map_err(provider::failed)?;
-        Ok(Json(OidcRedirect { url: begun.url, state: begun.state, verifier: begun.verifier }).into_response())
+        Ok(Json(OidcRedirect::new(&client, &redirect, None)?).into_response())
     }
 
-    /// What a code stands for, and the transaction that uses it up.
-    async fn redeem(&self, code: &Secret) -> Result<(Origin, Arc<Identity>, Transaction), StatusError> {
+    /// If another attempt may do better, the response has it as `retry`, whether that is a session or an error.
+    async fn complete_oidc(&self, request: &Parts, new: NewSession) -> Result<Response, StatusError> {
+        let NewSession { code, verifier, redirect, attempt, refusal } = new;
+        let (client, attempt) = (self.authenticator.require_provider()?.client()?, attempt.unwrap_or_default());
+        let retry =
+            |setback: Setback<'_>| OidcRedirect::new(&client, &redirect, Some(client.retry(attempt, setback)?)).ok();
+        let tokens = match refusal {
+            Some((error, description)) => Err(oidc::Error::response(&error, &description)),
+            None => client.complete(code.unwrap_or_default(), verifier.unwrap_or_default(), &redirect, attempt).await,
+        };
+        let tokens = match tokens {
+            Ok(tokens) => tokens,
+            Err(error) => return refuse(retry(Setback::Failed(&error)), provider::failed(error)),
+        };
+        let user = match self.authenticator.authenticate(&Credential::bearer(&tokens.id_token)).await {
+            Err(error) if status::has_cause(error.status(), status::CREDENTIAL_REVOKED) => {
+                let error = unauthorized(&format!("{error}; {}", client.sign_out_advice()));
+                return refuse(retry(Setback::Revoked), error.caused_by(status::CREDENTIAL_REVOKED));
+            }
+            user => user?,
+        };
+        let next = tokens.refresh_token.is_none().then(|| retry(Setback::NoRefreshToken)).flatten();
+        let warnings = client.warnings(&tokens);
+        self.open(request, Grant::new(Origin::Oidc(tokens), user), warnings, next).await
+    }
+
+    async fn redeem(&self, request: &Parts, code: &Secret) -> Result<Grant, StatusError> {
         let key = code.store_key();
         let record = self.registry.records().get::<Stored>(&key).await?.ok_or_else(invalid_code)?;
         let origin = code.open(&record.value, self.registry.now()).ok_or_else(invalid_code)?;
+        let transaction = Transaction::default().require(&key, record.revision).delete(&key);
+        if let Some(offer) = self.offer(request).await.ok().filter(|offer| self.renews(offer, code, &record.value)) {
+            return Ok(Grant { transaction, ..offer });
+        }
         let user = self.authenticator.identify(&Credential { session: Some(code.clone()), ..Credential::default() });
-        let user = user.map_err(|error| if error.code() == 401 { invalid_code() } else { error })?;
-        Ok((origin, user, Transaction::default().require(&key, record.revision).delete(&key)))
+        let is_invalid =
+            |error: &StatusError| error.code() == 401 && !status::has_cause(error.status(), status::USER_BLOCKED);
+        let user = user.map_err(|error| if is_invalid(&error) { invalid_code() } else { error })?;
+        Ok(Grant { transaction, ..Grant::new(origin, user) })
     }
 
-    /// Adds a code or session to `transaction`, and commits that.
-    async fn store(
-        &self,
-        secret: &Secret,
-        origin: &Origin,
-        user: &Identity,
-        transaction: Transaction,
-    ) -> Result<Stored, StatusError> {
+    /// The token in [`RENEWAL_HEADER`].
+    async fn offer(&self, request: &Parts) -> Result<Grant, StatusError> {
+        let authorization =
+            request.headers.get(RENEWAL_HEADER).and_then(|value| value.to_str().ok()).map(str::to_owned);
+        let credential = Credential { authorization, ..Credential::default() };
+        let origin = credential.origin().ok_or_else(status::unauthorized)?;
+        Ok(Grant { is_renewable: true, ..Grant::new(origin, self.authenticator.authenticate(&credential).await?) })
+    }
+
+    /// Whether `offer` may replace the token in `stored`: both are ID tokens of one user, and no revocation would be undone.
+    fn renews(&self, offer: &Grant, secret: &Secret, stored: &Stored) -> bool {
+        has_id_token(&offer.user)
+            && offer.user.proof.listed == stored.proof.listed
+            && revocation::check(&self.registry.caches, &stored.proof).is_ok()
+            && matches!(secret.open(stored, self.registry.now()), Some(Origin::Token(_)))
+    }
+
+    /// The session's end stays as it is, so one that was not opened as renewable gains no time.
+    async fn renew(&self, request: &Parts) -> Result<Response, StatusError> {
+        let (secret, _) = session::presented(&request.headers).ok_or_else(status::unauthorized)?;
+        let offer = self.offer(request).await?;
+        apiserver_core::auth::audit::name(&offer.user.name);
+        let replace = |old: Option<Stored>| {
+            let mut stored = old.filter(|old| self.renews(&offer, &secret, old)).ok_or_else(status::unauthorized)?;
+            // Revoking the first token or the current one ends the session.
+            stored.proof.aliases = [&offer.user.proof.aliases[..], std::slice::from_ref(&offer.user.proof.id)].concat();
+            Ok((Update::Put(secret.seal(&offer.origin, Stored { nonce: pki::seal::random(), ..stored })), ()))
+        };
+        self.registry.records().update(&secret.store_key(), replace).await?;
+        Ok(Json(serde_json::Map::new()).into_response())
+    }
+
+    /// Adds a code or session to the grant's transaction, and commits that.
+    async fn store(&self, secret: &Secret, grant: Grant) -> Result<Stored, StatusError> {
+        let Grant { ref origin, ref user, is_renewable, transaction } = grant;
         apiserver_core::auth::audit::name(&user.name);
         if is_component(user) {
             return Err(forbidden("the credential of a node or of the control plane cannot sign in to the console"));
         }
         let now = self.registry.now().timestamp();
         let expires = now + if secret.kind() == Kind::Code { CODE_SECONDS } else { SESSION_SECONDS };
-        let (expires, sealed_max) = match origin {
-            Origin::Certificate(certificate) => (expires.min(certificate.ends), SEALED_MAX),
-            Origin::Token(_) => (expires, SEALED_MAX),
-            Origin::Oidc(_) => (expires, OIDC_SEALED_MAX),
-        };
+        let expires = if is_renewable { expires } else { expires.min(self.authenticator.end_of(origin)) };
+        let sealed_max = if has_id_token(user) { OIDC_SEALED_MAX } else { SEALED_MAX };
         let record =
             Stored { user: user.name.clone(), proof: user.proof.clone(), created: now, expires, ..Stored::default() };
         let stored = secret.seal(origin, record);
@@ -234,20 +342,46 @@ impl SignIn {
     }
 
     fn describe(&self, request: &Parts) -> Result<Response, StatusError> {
-        let stored = session_of(request).and_then(|secret| secret.find(&self.registry.caches));
-        Ok(Json(whoami(caller(request)?, stored.as_ref())).into_response())
+        let expires = session_of(request).and_then(|secret| {
+            let stored = secret.find(&self.registry.caches)?;
+            // The provider may have turned out to send no new ID tokens.
+            let signed_in =
+                secret.open(&stored, self.registry.now()).filter(|origin| matches!(origin, Origin::Oidc(_)));
+            Some(signed_in.map_or(stored.expires, |origin| stored.expires.min(self.authenticator.end_of(&origin))))
+        });
+        Ok(Json(whoami(caller(request)?, expires)).into_response())
     }
 
     /// Both halves suffice. The credential behind them may be invalid now, and could become valid again.
     async fn end(&self, request: &Parts) -> Result<Response, StatusError> {
         let (secret, cookie) = session::presented(&request.headers).ok_or_else(status::unauthorized)?;
-        let records = self.registry.records();
-        let record = records.get::<Stored>(&secret.store_key()).await?.ok_or_else(status::unauthorized)?;
-        apiserver_core::auth::audit::name(&record.value.user);
-        records.commit(Transaction::default().delete(&record.key)).await?;
-        let mut response = Json(serde_json::Map::new()).into_response();
+        // A refresh that is under way replaces the token to revoke.
+        let is_refreshing = |stored: Stored| self.registry.now().timestamp() < stored.refreshing_until;
+        let deadline = Instant::now() + REFRESH_WAIT;
+        while secret.find(&self.registry.caches).is_some_and(is_refreshing) && Instant::now() < deadline {
+            sleep(REFRESH_WAIT / 40).await;
+        }
+        let delete = |old: Option<Stored>| Ok((Update::Delete, old.ok_or_else(status::unauthorized)?));
+        let stored = self.registry.records().update(&secret.store_key(), delete).await?;
+        apiserver_core::auth::audit::name(&stored.user);
+        let mut body = serde_json::Map::new();
+        if let Some(Origin::Oidc(tokens)) = secret.open(&stored, DateTime::UNIX_EPOCH)
+            && let Err(error) = self.revoke(tokens).await
+        {
+            tracing::warn!(user = stored.user, %error, "cannot revoke the refresh token of a console session");
+            let warning = format!("The refresh token was deleted, but not revoked: {error}.");
+            body.insert("warning".to_owned(), warning.into());
+        }
+        let mut response = Json(body).into_response();
         self.set_cookie(&mut response, &cookie, "", 0);
         Ok(response)
+    }
+
+    /// In its own task, because the user may close the tab.
+    async fn revoke(&self, tokens: oidc::Tokens) -> Result<(), StatusError> {
+        let client = self.authenticator.require_provider()?.client()?;
+        let revoked = threads::spawn(async move { client.revoke(&tokens).await }).await;
+        revoked.map_err(|error| status::internal_error(error.to_string()))?.map_err(provider::failed)
     }
 
     fn set_cookie(&self, response: &mut Response, name: &str, value: &str, seconds: i64) {
@@ -255,6 +389,17 @@ impl SignIn {
         let line = format!("{name}={value}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Strict{secure}");
         response.headers_mut().append(SET_COOKIE, HeaderValue::from_str(&line).expect("names and values are hex"));
     }
+}
+
+fn refuse(retry: Option<OidcRedirect>, error: StatusError) -> Result<Response, StatusError> {
+    let Some(retry) = retry else { return Err(error) };
+    let mut body: serde_json::Value = serde_json::from_slice(&proto::json::to_vec(error.status())).unwrap_or_default();
+    body["retry"] = serde_json::json!(retry);
+    Ok((StatusCode::UNAUTHORIZED, Json(body)).into_response())
+}
+
+fn has_id_token(user: &Identity) -> bool {
+    user.proof.listed.starts_with(revocation::OIDC)
 }
 
 /// The error quotes nothing of the body, which may hold a secret.
@@ -287,8 +432,8 @@ fn reject_impersonation(request: &Parts) -> Result<(), StatusError> {
     Ok(())
 }
 
-fn whoami(user: &Identity, session: Option<&Stored>) -> Whoami {
-    let expires = session.and_then(|stored| rfc3339(stored.expires));
+fn whoami(user: &Identity, expires: Option<i64>) -> Whoami {
+    let expires = expires.and_then(rfc3339);
     Whoami { user: user.name.clone(), groups: user.groups.clone(), expires }
 }
 

@@ -286,6 +286,7 @@ fn describe_console(method: &Method, path: &str) -> Option<RequestInfo> {
     Some(RequestInfo::from(&match (method.as_str(), path) {
         ("POST", browser::CODE_PATH) => own("create", "consolecodes"),
         ("POST", browser::SESSION_PATH) => own("create", "consolesessions"),
+        ("PUT", browser::SESSION_PATH) => own("update", "consolesessions"),
         ("DELETE", browser::SESSION_PATH) => own("delete", "consolesessions"),
         ("GET", "/ui/api/download") => {
             Attributes::Resource(Deed { verb: "get", resource: "pods", subresource: "log", ..Deed::default() })

@@ -1,21 +1,26 @@
 // Requests to the API server, with the page's half of the session.
 import type { Status } from './kubernetes.ts';
+import type { OidcRedirect } from './types.ts';
 
 /** Where the session key is kept. The other half of a session is an HttpOnly cookie. */
 export const KEY_ITEM = 'raftsman.sessionKey';
-/** Sent on `window` when the server no longer accepts the session. */
+/** Sent on `window` when the server no longer accepts the session. Its detail is the `ApiError`. */
 export const SESSION_ENDED = 'raftsman:session-ended';
 
 const RELOADED_ITEM = 'raftsman.reloaded';
 const TIMEOUT = 30_000;
 
+type ErrorBody = Partial<Status> & { retry?: OidcRedirect };
+
 export class ApiError extends Error {
   /** The HTTP status code, or 0 if no response arrived. */
   readonly code: number;
+  readonly body: ErrorBody | undefined;
 
-  constructor(code: number, message: string) {
+  constructor(code: number, message: string, body?: ErrorBody) {
     super(message);
     this.code = code;
+    this.body = body;
   }
 
   /** The same request may succeed later. */
@@ -52,13 +57,15 @@ export async function request(url: string, init: RequestInit = {}): Promise<Resp
   const response = await fetch(url, { cache: 'no-store', ...init, headers });
   if ((init.method ?? 'GET') === 'GET') checkBuild(response);
   if (response.ok) return response;
+  const body = (await response.json().catch(() => undefined)) as ErrorBody | undefined;
+  const message = body?.message ?? `The server responded with status ${response.status}.`;
+  const error = new ApiError(response.status, message, body);
   if (response.status === 401 && !url.startsWith('/ui/auth/')) {
     // Another tab has signed in since this request left.
     if (key !== localStorage.getItem(KEY_ITEM)) return request(url, init);
-    window.dispatchEvent(new Event(SESSION_ENDED));
+    window.dispatchEvent(new CustomEvent(SESSION_ENDED, { detail: error }));
   }
-  const status = (await response.json().catch(() => undefined)) as Partial<Status> | undefined;
-  throw new ApiError(response.status, status?.message ?? `The server responded with status ${response.status}.`);
+  throw error;
 }
 
 export async function json<T>(url: string, init: RequestInit = {}, timeout = TIMEOUT): Promise<T> {

@@ -4,6 +4,7 @@ export interface Status {
   code: number;
   reason: string;
   message: string;
+  details?: { causes?: { reason?: string }[] };
 }
 
 export interface Container {

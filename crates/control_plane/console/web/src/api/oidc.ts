@@ -6,9 +6,7 @@ const OIDC = '/ui/auth/oidc';
 const PENDING_ITEM = 'raftsman.signIn';
 const redirect = `${location.origin}/ui/`;
 
-interface Pending {
-  state: string;
-  verifier: string;
+interface Pending extends Omit<OidcRedirect, 'url'> {
   /** The page to return to. */
   page: string;
 }
@@ -17,21 +15,24 @@ export async function isOffered(): Promise<boolean> {
   return (await json<OidcOffer>(OIDC).catch(() => undefined))?.enabled ?? false;
 }
 
-export async function leaveForProvider(): Promise<void> {
-  const { url, state, verifier } = await post<OidcRedirect>(OIDC, { redirect } satisfies NewSession);
-  const pending: Pending = { state, verifier, page: location.pathname + location.search };
+/** Begins a sign-in, or its `next` attempt. */
+export async function leaveForProvider(next?: OidcRedirect): Promise<void> {
+  const { url, ...begun } = next ?? (await post<OidcRedirect>(OIDC, { redirect } satisfies NewSession));
+  const pending: Pending = { ...begun, page: location.pathname + location.search };
   sessionStorage.setItem(PENDING_ITEM, JSON.stringify(pending));
   location.assign(url);
 }
 
-/** If the provider has just sent the user back: restores the URL, and returns the request for a session, or the refusal. */
-export function returnFromProvider(): { grant?: NewSession; refusal?: string } | undefined {
+/** If the provider has just sent the user back: restores the URL, and returns the request for a session. */
+export function returnFromProvider(): NewSession | undefined {
   const pending = JSON.parse(sessionStorage.getItem(PENDING_ITEM) ?? 'null') as Pending | null;
   const query = new URLSearchParams(location.search);
   if (!pending || query.get('state') !== pending.state) return undefined;
   sessionStorage.removeItem(PENDING_ITEM);
   history.replaceState(null, '', pending.page);
   const code = query.get('code');
-  if (code) return { grant: { code, verifier: pending.verifier, redirect } };
-  return { refusal: `The identity provider refused: ${query.get('error_description') ?? query.get('error')}` };
+  const { verifier, attempt } = pending;
+  if (code) return { code, verifier, redirect, attempt };
+  const text = (name: string) => query.get(name)?.slice(0, 1000) ?? '';
+  return { refusal: [text('error'), text('error_description')], redirect, attempt };
 }

@@ -101,6 +101,11 @@ export type CreatedSession = {
    * The page's half of the session. The other half is a cookie.
    */
   key: string,
+  warnings: Array<string>,
+  /**
+   * Another attempt, which may get a refresh token.
+   */
+  retry: OidcRedirect | null,
   user: string,
   groups: Array<string>,
   /**
@@ -583,6 +588,14 @@ export type NewSession = {
    * The console's URL, to which the provider returns.
    */
   redirect?: string,
+  /**
+   * From `OidcRedirect`.
+   */
+  attempt?: object,
+  /**
+   * The provider's `error` and `error_description`, in place of a code.
+   */
+  refusal?: [string, string],
 };
 
 export type NodePod = {
@@ -669,6 +682,10 @@ export type OidcRedirect = {
   url: string,
   state: string,
   verifier: string,
+  /**
+   * Absent at first, because servers of release 0.3 reject it.
+   */
+  attempt?: object,
 };
 
 /**

@@ -1,11 +1,19 @@
 // Signing in and out, and what the signed-in user may see.
 import { ApiError, json, KEY_ITEM } from '../api/http.ts';
-import { returnFromProvider } from '../api/oidc.ts';
-import type { CreatedSession, Me, NewSession, Whoami } from '../api/types.ts';
+import { leaveForProvider, returnFromProvider } from '../api/oidc.ts';
+import type { CreatedSession, Me, NewSession, OidcRedirect, Whoami } from '../api/types.ts';
 import { clock } from './clock.svelte.ts';
+import { overlay } from './overlay.svelte.ts';
 import { router } from './router.svelte.ts';
 
 const SESSION = '/ui/auth/session';
+const ENDED = 'Your session has ended. Sign in again to return to this page.';
+const EXPIRED = 'Your ID token has expired. Run `raftsman login`, and keep `raftsman ui` running.';
+
+const causeOf = (error: ApiError) => error.body?.details?.causes?.[0]?.reason;
+/** The session still exists, and `raftsman ui` can renew it. */
+const isExpired = (error: ApiError) => causeOf(error) === 'TokenExpired';
+const explain = (error: ApiError) => (causeOf(error) === 'UserBlocked' ? error.message : ENDED);
 
 class Session {
   phase = $state<'starting' | 'unreachable' | 'signed-out' | 'signed-in'>('starting');
@@ -27,14 +35,17 @@ class Session {
     }
     const returned = returnFromProvider();
     if (returned) {
-      this.#grant = returned.grant;
-      this.notice = returned.refusal ?? '';
+      this.#grant = returned;
       router.sync();
     }
     try {
-      await this.#enter((await this.#redeem()) ?? (await this.#resume()));
+      const { whoami, retry, warning } = await this.#redeem();
+      if (retry) return await leaveForProvider(retry);
+      await this.#enter(whoami ?? (await this.#resume()));
+      if (returned && warning) overlay.toast = { text: warning, warns: true };
     } catch (thrown) {
       const error = ApiError.from(thrown);
+      if (isExpired(error)) return this.#awaitToken();
       if (error.code !== 401) this.notice = error.message;
       this.#leave(error.transient ? 'unreachable' : 'signed-out');
       if (error.transient) this.#retry = setTimeout(() => void this.start(), 2000);
@@ -47,20 +58,28 @@ class Session {
   }
 
   async signOut(): Promise<void> {
+    let warning;
     try {
-      await json(SESSION, { method: 'DELETE' });
+      ({ warning } = await json<{ warning?: string }>(SESSION, { method: 'DELETE' }));
     } catch (error) {
       if (ApiError.from(error).code !== 401) throw error;
     }
     localStorage.removeItem(KEY_ITEM);
-    this.notice = 'You have signed out.';
+    this.notice = `You have signed out. ${warning ?? ''}`;
     this.#leave('signed-out');
   }
 
-  ended(): void {
+  ended(error: ApiError): void {
     if (this.phase !== 'signed-in') return;
-    this.notice = 'Your session has ended. Sign in again to return to this page.';
+    if (isExpired(error)) return this.#awaitToken();
+    this.notice = explain(error);
     this.#leave('signed-out');
+  }
+
+  #awaitToken(): void {
+    this.notice ||= EXPIRED;
+    this.#leave('signed-out');
+    this.#retry = setTimeout(() => void this.start(), 10_000);
   }
 
   /** Reads the user's namespaces and the server's clock again. A failure keeps the known values. */
@@ -73,7 +92,7 @@ class Session {
     clock.now = this.me.now;
   }
 
-  async #create(body: NewSession, headers: Record<string, string> = {}): Promise<Whoami> {
+  async #create(body: NewSession, headers: Record<string, string> = {}): Promise<Omit<CreatedSession, 'key'>> {
     const { key, ...whoami } = await json<CreatedSession>(SESSION, {
       method: 'POST',
       headers: { 'Content-Type': 'application/json', ...headers },
@@ -84,28 +103,32 @@ class Session {
   }
 
   /** A link that is opened twice fails here, and the session that it made the first time continues. */
-  async #redeem(): Promise<Whoami | undefined> {
-    if (!this.#grant) return undefined;
-    let whoami;
+  async #redeem(): Promise<{ whoami?: Whoami; retry?: OidcRedirect | null; warning?: string }> {
+    if (!this.#grant) return {};
+    let outcome;
     try {
-      whoami = await this.#create(this.#grant);
+      // Servers of release 0.3 send no warnings.
+      const { retry, warnings = [], ...whoami } = await this.#create(this.#grant);
+      outcome = { whoami, retry, warning: warnings.join('; ') };
     } catch (thrown) {
       const error = ApiError.from(thrown);
-      if (error.transient && error.code !== 429) throw error;
+      if (error.transient && error.code !== 429 && !this.#grant?.refusal) throw error;
       this.notice = error.message;
+      outcome = { retry: error.body?.retry, warning: error.message };
     }
     this.#grant = undefined;
-    return whoami;
+    return outcome;
   }
 
   async #resume(): Promise<Whoami> {
     const key = localStorage.getItem(KEY_ITEM);
     try {
       return await json<Whoami>(SESSION);
-    } catch (error) {
-      if (!key || ApiError.from(error).code !== 401) throw error;
+    } catch (thrown) {
+      const error = ApiError.from(thrown);
+      if (!key || error.code !== 401 || isExpired(error)) throw error;
       if (key === localStorage.getItem(KEY_ITEM)) localStorage.removeItem(KEY_ITEM);
-      this.notice ||= 'Your session has ended. Sign in again to return to this page.';
+      if (!this.notice || this.notice === EXPIRED) this.notice = explain(error);
       return json<Whoami>(SESSION);
     }
   }
