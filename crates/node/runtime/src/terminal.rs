@@ -5,7 +5,7 @@
 //!
 //! ```text
 //!   create                                    first process
-//!   opens a terminal of the container
+//!   opens a terminal below it ◀────────────── sends its root directory
 //!   tells its number ───────────────────────▶ opens /dev/pts/NUMBER
 //!   forks who attends it ◀─────────────────── closes the socket
 //! ```
@@ -14,7 +14,7 @@ use std::error::Error;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
-use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::sync::Arc;
@@ -37,9 +37,13 @@ pub struct Terminal(File);
 impl Terminal {
     /// A new terminal, among those of the container to which the process belongs. Also gives the side of the program.
     pub fn open(pid: i32) -> Result<(Terminal, File), String> {
+        let root = File::open(format!("/proc/{pid}/root"));
+        Terminal::open_in(root.map_err(|error| format!("cannot allocate a terminal: {error}"))?.into())
+    }
+
+    fn open_in(root: OwnedFd) -> Result<(Terminal, File), String> {
         let failed = |error: &dyn Error| format!("cannot allocate a terminal: {}", whole(error));
         // The container may have put anything there, so no link leads out of it.
-        let root = File::open(format!("/proc/{pid}/root")).map_err(|error| failed(&error))?;
         let found = Root::from_fd(root).resolve("dev/pts/ptmx").map_err(|error| failed(&error))?;
         let seen = found.try_clone().map_err(|error| failed(&error))?;
         let seen = File::from(OwnedFd::from(seen)).metadata().map_err(|error| failed(&error))?;
@@ -131,7 +135,11 @@ impl Shown {
 /// Opens the terminal of a new container and attends it in a process of its own. `dir/size` is a FIFO for its sizes.
 pub fn attend(dir: &Path, pid: i32, user: u32, mut socket: UnixStream, others: &[RawFd]) -> Result<(), String> {
     let failed = |error: io::Error| format!("cannot set up a terminal: {error}");
-    let (terminal, program) = Terminal::open(pid)?;
+    // The first process is not dumpable yet, so a rootless agent cannot open its `/proc/PID/root`.
+    let root = shim::socket::receive(&socket, &mut [0]).map_err(failed)?.1.pop();
+    let root =
+        root.ok_or_else(|| format!("cannot set up a terminal: process {pid} did not send its root directory"))?;
+    let (terminal, program) = Terminal::open_in(root)?;
     own_stream(program.as_raw_fd(), user);
     writeln!(socket, "{}", terminal.number().map_err(failed)?).map_err(failed)?;
     // Until the first process has opened it: one that nobody has open has ended.
@@ -162,6 +170,8 @@ pub fn attend(dir: &Path, pid: i32, user: u32, mut socket: UnixStream, others: &
 pub fn take(socket: RawFd) -> io::Result<()> {
     // SAFETY: it was inherited for this, and nothing else in this process uses it.
     let mut socket = BufReader::new(unsafe { UnixStream::from_raw_fd(socket) });
+    let root = File::options().read(true).custom_flags(libc::O_PATH).open("/")?;
+    shim::socket::send(socket.get_ref(), &[0], &[root.as_raw_fd()])?;
     let mut number = String::new();
     socket.read_line(&mut number)?;
     let terminal = File::options().read(true).write(true).open(format!("/dev/pts/{}", number.trim()))?;
