@@ -29,6 +29,9 @@ pub const DEADLINE_SIGNAL: &str = "DeadlineSignal";
 /// The agent reports when deleting a finished Pod could lose its log; see [`crate::log_run::keeps_logs`]. No Pod can require it.
 pub const LOG_RETENTION: &str = "LogRetention";
 
+/// The agent runs as a normal user. No Pod can require it.
+pub const ROOTLESS: &str = "Rootless";
+
 /// The features of this release's agent, sorted.
 pub const DECLARED: &[&str] = &[
     CHECKPOINTS,

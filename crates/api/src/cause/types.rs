@@ -117,6 +117,10 @@ types! {
     MountPath,
     CommandNotFound,
     CommandNotExecutable,
+    /// A rootless node cannot run the container's user or group.
+    RootlessUser,
+    /// Names the kind of program that could not change an owner or its user on a rootless node.
+    UnmappedId,
     /// Counts the bytes.
     MemoryLimit,
     StorageLimit,

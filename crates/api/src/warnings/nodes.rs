@@ -7,8 +7,10 @@ use proto::core_v1::{Node, PodSpec};
 use crate::field::{Path, quote};
 use crate::meta::Object;
 use crate::network;
+use crate::node_features::ROOTLESS;
 use crate::ports::DeclaredPorts;
 use crate::quantity::Quantity;
+use crate::why::rootless::RUN_AS_ROOT;
 
 /// Distinct extended resources of one spec that are looked up.
 const RESOURCES_MAX: usize = 4;
@@ -40,6 +42,26 @@ pub fn without_pod_network(spec: &PodSpec, at: &Path<'_>, is_parallel: bool, any
              with --pod-network"
         )
     })
+}
+
+/// What does not work because every node is rootless.
+pub fn without_root(spec: &PodSpec, at: &Path<'_>, any: AnyNode<'_>) -> Option<String> {
+    let containers = || spec.init_containers.iter().chain(&spec.containers);
+    let (user, group) = spec.security_context.as_ref().map_or((None, None), |it| (it.run_as_user, it.run_as_group));
+    let mut ids = containers().flat_map(|container| match &container.security_context {
+        Some(own) => [own.run_as_user.or(user), own.run_as_group.or(group)],
+        None => [user, group],
+    });
+    let mut limits = containers().flat_map(|it| &it.resources).flat_map(|it| it.limits.keys());
+    let problem = if ids.any(|id| id > Some(0)) {
+        format!("containers of another user or group than root do not start; {RUN_AS_ROOT}")
+    } else if limits.any(|name| name == "cpu" || name == "memory") {
+        "CPU and memory limits are not enforced; that needs an agent that runs as root".to_owned()
+    } else {
+        return None;
+    };
+    let has_root = |node: &Node| node.status.iter().flat_map(|it| &it.declared_features).all(|it| it != ROOTLESS);
+    (!any(&has_root)).then(|| format!("{at}: every node is rootless, so {problem}"))
 }
 
 /// The node labels and extended resources that no node has, such as those of a cloud's node pools.

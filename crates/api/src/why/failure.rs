@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use proto::batch_v1::{Job, JobCondition, JobFailure};
 
-use super::{Finding, commands, files, pod_spec, reason, remedy};
+use super::{Finding, commands, files, pod_spec, reason, remedy, rootless};
 use crate::advice::Command;
 use crate::cause::{CauseType, Diagnosed};
 use crate::checkpoint;
@@ -54,9 +54,10 @@ pub fn record(groups: &mut Vec<JobFailure>, new: JobFailure) {
     groups.push(new);
 }
 
-/// Whether the two have the same reason, container and exit code.
+/// Whether the two have the same reason, container and exit code, and need the same remedy on a rootless node.
 pub fn is_same(one: &JobFailure, other: &JobFailure) -> bool {
     (&one.reason, &one.container, one.exit_code) == (&other.reason, &other.container, other.exit_code)
+        && rootless::step_of(one) == rootless::step_of(other)
 }
 
 /// The position of the group that must make room for a new one.
@@ -296,6 +297,9 @@ pub(super) fn next_step(job: &Job, group: &JobFailure) -> String {
 /// The same for a container that has exited by itself.
 fn exit_step(job: &Job, group: &JobFailure) -> String {
     let logs = commands::logs_of(job, group);
+    if let Some(remedy) = rootless::remedy(group) {
+        return format!("{remedy} Read the logs: {logs}.");
+    }
     let warning = job.spec.as_ref().and_then(|spec| spec.deadline_signal.as_ref());
     match (group.reason.as_str(), group.exit_code.and_then(signal_name)) {
         (reason::ERROR, Some(signal)) if warning.is_some_and(|it| it.signal == signal) => format!(

@@ -26,6 +26,7 @@ pub mod queue_text;
 pub mod reason;
 mod remedy;
 mod result;
+pub mod rootless;
 #[cfg(test)]
 mod tests;
 pub mod unsent_data;

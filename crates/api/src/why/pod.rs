@@ -268,7 +268,7 @@ fn of_container(spec: &PodSpec, status: &ContainerStatus, exit: &ContainerStateT
         exit_code: Some(exit.exit_code),
         last_time: exit.finished_at,
         message: text::line(&why.message, failure::MESSAGE_MAX),
-        causes: if has_causes { stored(&why) } else { Vec::new() },
+        causes: if has_causes { stored(&why) } else { cause::bounded(&exit.causes, verdict::CAUSES_MAX) },
         ..JobFailure::default()
     }
 }

@@ -243,6 +243,8 @@ pub(super) fn container(job: &Job, why: &Diagnosis) -> String {
         format!("Create the ConfigMap: {}.", create("kubectl create configmap", name))
     } else if why.has(KeyMissing) {
         "Add the key to the Secret or ConfigMap.".to_owned()
+    } else if why.has(RootlessUser) {
+        "Submit the Job again with --user 0:0, or for a node whose agent runs as root.".to_owned()
     } else if why.has(MountPath) {
         format!("The Pod starts when that path is usable in the volume. Otherwise correct the mount {RESUBMIT}.")
     } else if why.has(FetchingFiles) {

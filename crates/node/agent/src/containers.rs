@@ -1,6 +1,8 @@
 //! What a worker needs to start a container: the runtime, its image, its Pod's sandbox, and the ConfigMaps and Secrets of its
 //! variables.
 
+mod rootless;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -103,6 +105,9 @@ impl Containers {
         sandbox.add_sources(facts, container, &mut sources);
         let mut launch = launch(container, &sources, image, facts)?;
         sandbox.enter(facts.pod, container, &mut launch).await?;
+        if !nix::unistd::geteuid().is_root() {
+            rootless::adapt(&mut launch)?;
+        }
         Ok(launch)
     }
 

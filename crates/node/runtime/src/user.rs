@@ -90,8 +90,9 @@ fn refused(error: Errno) -> String {
 /// `raftsman doctor` takes the first sentence as the cause.
 fn forbidden(cause: &str) -> String {
     format!(
-        "this machine does not allow user namespaces for normal users ({cause}). Run Raftsman as root, or set whichever of \
-         these sysctls exist: user.max_user_namespaces=10000 kernel.unprivileged_userns_clone=1 \
+        "this machine does not allow user namespaces for normal users ({cause}). On Ubuntu, install Raftsman's AppArmor \
+         profile, as `raftsman doctor` shows. Otherwise run Raftsman as root, or set whichever of these sysctls exist: \
+         user.max_user_namespaces=10000 kernel.unprivileged_userns_clone=1 \
          kernel.apparmor_restrict_unprivileged_userns=0"
     )
 }

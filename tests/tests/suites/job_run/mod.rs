@@ -3,6 +3,7 @@
 mod exit_codes;
 pub mod flags;
 mod manifests;
+mod rootless;
 mod skipped;
 mod stopping;
 mod streams;

@@ -63,7 +63,7 @@ fn start_on_terminal(client: &Client, arguments: &str) -> Child {
 }
 
 /// The exit code and the screen.
-fn on_terminal(client: &Client, arguments: &str, typed: &str) -> (Option<i32>, String) {
+pub(super) fn on_terminal(client: &Client, arguments: &str, typed: &str) -> (Option<i32>, String) {
     let mut child = start_on_terminal(client, arguments);
     let mut keyboard = child.stdin.take().unwrap();
     keyboard.write_all(typed.as_bytes()).unwrap();

@@ -78,7 +78,9 @@ impl Identity {
             let devices = counts.iter().map(|(kind, count)| (kind.clone(), Quantity { string: count.to_string() }));
             amounts.quantities().into_iter().chain(devices).collect()
         };
-        let features = api::node_features::DECLARED.iter().copied();
+        let is_rootless = self.fixed_host.is_none() && !nix::unistd::geteuid().is_root();
+        let rootless = is_rootless.then_some(api::node_features::ROOTLESS);
+        let features = api::node_features::DECLARED.iter().copied().chain(rootless);
         let features: BTreeSet<&str> = features.chain(state.network.feature()).collect();
         let ip = state.findings.address.map_or_else(|| self.ip.clone(), |ip| ip.to_string());
         NodeStatus {

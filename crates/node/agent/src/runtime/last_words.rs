@@ -5,6 +5,7 @@ use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+use api::why::{reason, rootless, signal_name};
 use container_log::read::{Reader, Request};
 use proto::core_v1::Container;
 use shim::output::LAST_WORDS;
@@ -21,13 +22,17 @@ const OUTPUT_LINES: usize = 80;
 pub async fn add(exit: &mut Exit, runtime: &dyn Runtime, id: &StartId, container: &Container) {
     if let Some(folder) = runtime.output(id) {
         add_from(&folder, exit, container).await;
+        if exit.reason == reason::ERROR && signal_name(exit.code).is_none() && !nix::unistd::geteuid().is_root() {
+            let log = printed(&folder, rootless::LOG_LINES, rootless::LOG_BYTES).await;
+            exit.causes.extend(rootless::cause_in(&log));
+        }
     }
 }
 
 async fn add_from(folder: &Path, exit: &mut Exit, container: &Container) {
     let mut words = written(&folder.join(LAST_WORDS));
     if words.is_empty() && exit.code != 0 && container.termination_message_policy == "FallbackToLogsOnError" {
-        words = printed(folder).await;
+        words = printed(folder, OUTPUT_LINES, OUTPUT_BYTES).await;
     }
     if !words.is_empty() {
         let separator = if exit.message.is_empty() { "" } else { ": " };
@@ -61,13 +66,13 @@ fn written(path: &Path) -> String {
     read.map(|_| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default()
 }
 
-async fn printed(folder: &Path) -> String {
-    let request = Request { tail: Some(OUTPUT_LINES), ..Request::default() };
+async fn printed(folder: &Path, lines: usize, bytes_max: usize) -> String {
+    let request = Request { tail: Some(lines), ..Request::default() };
     let Ok(mut reader) = Reader::open(folder.to_owned(), request) else { return String::new() };
     let mut bytes = Vec::new();
     while let Ok(Some(chunk)) = reader.next_chunk().await {
         bytes.extend(chunk.data);
-        bytes.drain(..bytes.len().saturating_sub(OUTPUT_BYTES));
+        bytes.drain(..bytes.len().saturating_sub(bytes_max));
     }
     String::from_utf8_lossy(&bytes).into_owned()
 }

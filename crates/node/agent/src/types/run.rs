@@ -38,7 +38,7 @@ pub struct Exit {
     /// `Completed`, `Error`, `StartError`, `ContainerStatusUnknown` ...
     pub reason: String,
     pub message: String,
-    /// Set for a `StartError`, unless an older shim has recorded it.
+    /// Set for a `StartError`, unless an older shim has recorded it, and for an `Error` that a rootless node explains.
     pub causes: Vec<Cause>,
     pub started_at: DateTime<Utc>,
     pub finished_at: DateTime<Utc>,

@@ -135,7 +135,8 @@ fn of_nodes(request: &Request<'_>, workload: &Workload<'_>) -> Vec<String> {
     let readable = |wanted: &dyn Fn(&Node) -> bool| !may(request, "list", Node::INFO, "", "") || any(wanted);
     let at = Path::new(workload.at);
     let mut found = warnings::unschedulable(workload.spec, &at, &readable);
-    // This needs no permission, because any Pod can see whether it has a network of its own.
+    // These need no permission, because any Pod can see whether it has a network or a user namespace of its own.
     found.extend(warnings::without_pod_network(workload.spec, &at, workload.is_parallel, &any));
+    found.extend(warnings::without_root(workload.spec, &at, &any));
     found
 }
