@@ -12,7 +12,7 @@ fn recording() -> (Value, Vec<Value>) {
 fn defaults(setup: &Value) -> Rules {
     Rules {
         issuer: setup["issuer"].as_str().unwrap().into(),
-        client_id: "app".into(),
+        audiences: vec!["console".into(), "app".into()],
         algorithms: vec![Algorithm::RS256],
         username_claim: "sub".into(),
         ..Rules::default()

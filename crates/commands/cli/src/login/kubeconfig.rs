@@ -84,7 +84,7 @@ impl Kubeconfig {
 
     /// Settings that the user has added to the three entries stay.
     pub fn write(mut self, cluster: &client::Config, namespace: Option<&str>) -> Result<(), Failure> {
-        let (name, program) = (self.context.clone(), std::env::current_exe().map_err(Failure::failed)?);
+        let (name, program) = (self.context.clone(), invoked_path().map_err(Failure::failed)?);
         let [mut server, mut user, mut context] =
             KINDS.map(|kind| json!(self.entry(kind).as_object().cloned().unwrap_or_default()));
         server["server"] = json!(cluster.servers[0]);
@@ -111,6 +111,18 @@ impl Kubeconfig {
         println!("The current context of {} is {name}.", self.path.display());
         Ok(())
     }
+}
+
+/// This binary's path with its symbolic links, because an upgrade may remove their present target.
+fn invoked_path() -> io::Result<PathBuf> {
+    let (target, name) = (std::env::current_exe()?, PathBuf::from(std::env::args_os().next().unwrap_or_default()));
+    let candidates = if name.components().count() > 1 {
+        vec![name]
+    } else {
+        std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()).map(|it| it.join(&name)).collect()
+    };
+    let found = candidates.into_iter().find(|path| path.canonicalize().is_ok_and(|path| path == target));
+    std::path::absolute(found.unwrap_or(target))
 }
 
 /// A file that is missing or empty is a new kubeconfig.

@@ -2,6 +2,7 @@
 //!
 //! The tokens are in a file of their own. The kubeconfig runs `raftsman login --get-token FILE` as a credential plugin.
 
+mod attempts;
 mod browser;
 mod kubeconfig;
 mod saved;
@@ -10,11 +11,13 @@ use std::path::PathBuf;
 
 use api::text::printable;
 use clap::Args;
-use client::{Config, Identity};
+use client::Config;
 use exit_code::Failure;
 use oidc::{Provider, Registration};
 use proto::raftsman_v1::IdentityProvider;
 
+use self::attempts::SignedIn;
+use self::browser::Browser;
 use self::kubeconfig::Kubeconfig;
 use self::saved::{Saved, TokenFile};
 use crate::connection::{Connection, connect};
@@ -47,7 +50,8 @@ pub struct LoginArgs {
     /// Port of the redirect URI http://localhost:PORT; 0 picks a free one
     #[arg(long, value_name = "PORT", default_value_t = 8000, conflicts_with = "device")]
     port: u16,
-    /// Client secret, for a provider that requires one even from desktop applications
+    /// Client secret, for a provider that requires one even from desktop applications [default: the one that the server
+    /// publishes, or the last one given]
     #[arg(long, value_name = "SECRET", env = "RAFTSMAN_OIDC_CLIENT_SECRET", hide_env_values = true)]
     client_secret: Option<String>,
     /// Refresh the sign-in in this file if necessary, and print its token as an ExecCredential; the kubeconfig runs this
@@ -65,38 +69,44 @@ pub struct LogoutArgs {
 
 pub async fn run(args: LoginArgs) -> Result<(), Failure> {
     if let Some(path) = &args.get_token {
-        println!("{}", TokenFile::lock(path)?.credential().await?);
+        println!("{}", saved::credential(path).await?);
         return Ok(());
     }
     let named = args.server.as_ref().map(|server| server.host());
     let kubeconfig = Kubeconfig::read(&args.connection, named)?;
     let (cluster, path) = (cluster(&args, &kubeconfig)?, kubeconfig.token_file()?);
-    let IdentityProvider { issuer, client_id, ca, extra_scopes } =
-        connect(cluster.clone())?.identity_provider().await?;
-    let earlier = TokenFile::lock(&path)?.read().ok().map(|saved| saved.registration);
-    let earlier = earlier.filter(|earlier| (&earlier.issuer, &earlier.client_id) == (&issuer, &client_id));
-    let client_secret = args.client_secret.or_else(|| earlier?.client_secret);
-    let registration = Registration { issuer, client_id, client_secret, ca, extra_scopes };
+    let mut published = connect(cluster.clone())?.identity_provider().await?;
+    if args.device && !published.device_client_id.is_empty() {
+        published.client_id.clone_from(&published.device_client_id);
+        published.client_secret.clone_from(&published.device_client_secret);
+    }
+    let is_secret_published = args.client_secret.is_none() && !published.client_secret.is_empty();
+    let registration = registration(published, args.client_secret, TokenFile::lock(&path)?.read().ok());
 
     let provider = Provider::discover(&registration).await.map_err(saved::failure)?;
-    let tokens = if args.device {
-        let show =
-            |url: &str, code: &str| eprintln!("Open {} and confirm the code {}", printable(url), printable(code));
-        provider.device(show).await.map_err(saved::failure)?
-    } else {
-        browser::sign_in(&provider, args.port, !args.no_browser).await?
-    };
-    let signed_in = connect(Config { identity: Identity::Token(tokens.id_token.clone()), ..cluster.clone() })?;
-    let user = signed_in.whoami().await?;
-    if tokens.refresh_token.is_none() {
-        eprintln!(
-            "Warning: the provider has issued no refresh token, so this sign-in ends with its ID token; allow the client offline access"
-        );
+    let mut browser = if args.device { None } else { Some(Browser::listen(args.port, !args.no_browser).await?) };
+    let result = attempts::sign_in(&provider, &cluster, browser.as_mut()).await;
+    if let Some(browser) = browser {
+        browser.close(result.is_ok()).await;
     }
-    TokenFile::lock(&path)?.write(&Saved { registration, tokens })?;
-    println!("Signed in as {}, in the groups {}.", printable(&user.username), printable(&user.groups.join(", ")));
+    let SignedIn { tokens, user, groups } = result?;
+    let saved = Saved { registration, is_secret_published, tokens, outage: None };
+    saved.warn(&[]);
+    TokenFile::lock(&path)?.write(&saved)?;
+    println!("Signed in as {}, in the groups {}.", printable(&user), printable(&groups.join(", ")));
     // The file may have changed while the user was signing in.
     Kubeconfig::read(&args.connection, Some(&kubeconfig.context))?.write(&cluster, args.connection.namespace_flag())
+}
+
+/// Of an earlier sign-in, only a secret that the user gave for the same client is reused.
+fn registration(published: IdentityProvider, secret: Option<String>, earlier: Option<Saved>) -> Registration {
+    let IdentityProvider { issuer, client_id, ca, extra_scopes, omit_default_scopes, groups_claim, .. } = published;
+    let earlier = earlier.filter(|saved| !saved.is_secret_published).map(|saved| saved.registration);
+    let earlier = earlier.filter(|earlier| (&earlier.issuer, &earlier.client_id) == (&issuer, &client_id));
+    let is_set = |secret: &String| !secret.is_empty();
+    let secret = secret.or(Some(published.client_secret).filter(is_set)).or_else(|| earlier?.client_secret);
+    let (client_secret, auth_params) = (secret.filter(is_set), published.auth_params.into_iter().collect());
+    Registration { issuer, client_id, client_secret, ca, omit_default_scopes, extra_scopes, auth_params, groups_claim }
 }
 
 fn cluster(args: &LoginArgs, kubeconfig: &Kubeconfig) -> Result<Config, Failure> {
@@ -125,7 +135,7 @@ impl LogoutArgs {
         crate::dispatch::block_on(async {
             let kubeconfig = Kubeconfig::read(&self.connection, None)?;
             let file = TokenFile::lock(&kubeconfig.token_file()?)?;
-            let Saved { registration, tokens } = file.read()?;
+            let Saved { registration, tokens, .. } = file.read()?;
             file.remove()?;
             if let Err(error) = async { Provider::discover(&registration).await?.revoke(&tokens).await }.await {
                 eprintln!("Warning: a copy of the refresh token would still work: {}", printable(&error.to_string()));

@@ -16,11 +16,46 @@ use serde_json::{Value, json};
 pub const PLUGIN_VERSION: &str = "client.authentication.k8s.io/v1";
 /// Seconds until the next attempt while the provider is unavailable.
 const RETRY: i64 = 10;
+/// While the token is valid, a failed refresh is not repeated for this many times as long as it took.
+const BACKOFF: i64 = 6;
 
 #[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Saved {
     pub registration: Registration,
+    /// Whether the client secret is from the server, rather than from the user.
+    #[serde(default)]
+    pub is_secret_published: bool,
     pub tokens: Tokens,
+    pub outage: Option<Outage>,
+}
+
+impl Saved {
+    fn warnings(&self) -> Vec<String> {
+        self.tokens.warnings(self.registration.groups_claim.as_deref())
+    }
+
+    pub fn warn(&self, known: &[String]) {
+        for warning in self.warnings().iter().filter(|warning| !known.contains(warning)) {
+            eprintln!("Warning: {warning}");
+        }
+    }
+}
+
+/// The last refresh, if the provider was unavailable. Times are Unix milliseconds.
+#[derive(Serialize, Deserialize)]
+pub struct Outage {
+    begun: i64,
+    ended: i64,
+    error: String,
+}
+
+impl Outage {
+    /// Whether a command that started at `started` skips its own refresh. Otherwise commands would time out one after another.
+    fn applies(&self, started: i64, now: i64, has_valid_token: bool) -> bool {
+        let seconds = if has_valid_token { ((self.ended - self.begun) / 1000 * BACKOFF).min(60) } else { 0 };
+        self.ended <= now && started < self.ended + seconds * 1000
+    }
 }
 
 /// It is locked, because providers end a sign-in whose refresh token is used twice.
@@ -58,27 +93,39 @@ impl TokenFile {
     pub fn remove(&self) -> Result<(), Failure> {
         fs::remove_file(&self.path).map_err(|error| cannot("remove", &self.path, &error))
     }
+}
 
-    /// An ExecCredential. It expires when the next refresh is due, so that the caller returns while the token is still valid.
-    pub async fn credential(&self) -> Result<Value, Failure> {
-        let again = |failure: Failure| failure.and("run `raftsman login`");
-        let (mut saved, now) = (self.read().map_err(again)?, || Utc::now().timestamp());
-        let mut due = saved.tokens.refresh_at();
-        if due <= now() {
-            match async { Provider::discover(&saved.registration).await?.refresh(&saved.tokens).await }.await {
-                Ok(tokens) => {
-                    (due, saved.tokens) = (tokens.refresh_at(), tokens);
-                    self.write(&saved)?;
-                }
-                Err(error @ oidc::Error::Refused(_)) => return Err(again(failure(error))),
-                Err(_) if now() < saved.tokens.expires() => due = saved.tokens.expires().min(now() + RETRY),
-                Err(error) => return Err(failure(error)),
+/// An ExecCredential. It expires when the next refresh is due, so that the caller returns while the token is still valid.
+pub async fn credential(path: &Path) -> Result<Value, Failure> {
+    let again = |failure: Failure| failure.and("run `raftsman login`");
+    let (now, millis) = (|| Utc::now().timestamp(), || Utc::now().timestamp_millis());
+    let (started, file) = (millis(), TokenFile::lock(path)?);
+    let (mut saved, begun) = (file.read().map_err(again)?, millis());
+    let is_down = saved.outage.as_ref().is_some_and(|it| it.applies(started, begun, now() < saved.tokens.expires()));
+    if saved.tokens.refresh_at() <= now() && !is_down {
+        match async { Provider::discover(&saved.registration).await?.refresh(&saved.tokens).await }.await {
+            Ok(tokens) => {
+                let known = saved.warnings();
+                (saved.tokens, saved.outage) = (tokens, None);
+                file.write(&saved)?;
+                saved.warn(&known);
+            }
+            Err(error @ oidc::Error::Refused(_)) => return Err(again(failure(error))),
+            Err(oidc::Error::Unavailable(error)) => {
+                saved.outage = Some(Outage { begun, ended: millis(), error });
+                // The token works without this record.
+                file.write(&saved).ok();
             }
         }
-        let due = DateTime::from_timestamp(due, 0).map(api::time::rfc3339);
-        let status = json!({"token": saved.tokens.id_token, "expirationTimestamp": due});
-        Ok(json!({"apiVersion": PLUGIN_VERSION, "kind": "ExecCredential", "status": status}))
     }
+    let due = match saved.outage {
+        None => saved.tokens.refresh_at(),
+        Some(_) if now() < saved.tokens.expires() => saved.tokens.expires().min(now() + RETRY),
+        Some(outage) => return Err(failure(oidc::Error::Unavailable(outage.error))),
+    };
+    let due = DateTime::from_timestamp(due, 0).map(api::time::rfc3339);
+    let status = json!({"token": saved.tokens.id_token, "expirationTimestamp": due});
+    Ok(json!({"apiVersion": PLUGIN_VERSION, "kind": "ExecCredential", "status": status}))
 }
 
 pub fn failure(error: oidc::Error) -> Failure {

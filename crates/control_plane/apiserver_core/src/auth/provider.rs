@@ -1,10 +1,12 @@
 //! The OpenID Connect provider. One background task fetches its keys, so only its own tokens ever wait for it.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::status::{self, StatusError};
 use oidc::{KeySet, Provider, Registration, Rejection, Rules};
+use sha2::{Digest, Sha256};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -12,8 +14,8 @@ use super::authenticated;
 use super::revocation::{OIDC, jwt_id};
 use crate::model::context::{Identity, Proof};
 
-/// A key that the provider has withdrawn is accepted for this long.
-const FETCH_EVERY: Duration = Duration::from_secs(300);
+/// A key that the provider has withdrawn is accepted for this long, and an outage goes unnoticed.
+const FETCH_EVERY: Duration = Duration::from_secs(45);
 const RETRY: Duration = Duration::from_secs(10);
 /// Anybody can cause a fetch with a made-up token.
 const PAUSE: Duration = Duration::from_secs(2);
@@ -23,10 +25,52 @@ const WAIT: Duration = Duration::from_secs(8);
 /// The `--oidc-*` flags.
 #[derive(Clone, Debug)]
 pub struct OidcConfig {
-    /// How to reach the provider.
+    /// The console's client. Its secret stays on the servers.
     pub registration: Registration,
+    /// The client of `raftsman login`, if it has its own.
+    pub cli: Option<Registration>,
+    /// The same for `raftsman login --device`.
+    pub device: Option<Registration>,
     /// Which tokens to accept.
     pub rules: Rules,
+}
+
+impl OidcConfig {
+    /// The client for `raftsman login`. Anybody may read it.
+    pub fn published(&self) -> Registration {
+        self.cli.clone().unwrap_or_else(|| Registration { client_secret: None, ..self.registration.clone() })
+    }
+
+    /// The settings by flag, for comparing servers. Of a secret it tells only whether there is one.
+    pub fn settings(&self) -> BTreeMap<&'static str, String> {
+        fn list(items: impl Iterator<Item = String>) -> String {
+            Vec::from_iter(items.collect::<BTreeSet<_>>()).join(",")
+        }
+        let OidcConfig { registration, cli, device, rules } = self;
+        let clients = [Some(registration), cli.as_ref(), device.as_ref()];
+        let ids = clients.map(|client| client.map(|it| it.client_id.clone()).unwrap_or_default());
+        let when = |holds: bool, text: &str| if holds { text.to_owned() } else { String::new() };
+        let secrets = clients.map(|client| when(client.is_some_and(|it| it.client_secret.is_some()), "set"));
+        let (scopes, ca) = (list(registration.extra_scopes.iter().cloned()), &registration.ca);
+        let mut all = BTreeMap::from([
+            ("--oidc-issuer-url", rules.issuer.clone()),
+            ("--oidc-ca-file", when(!ca.is_empty(), &format!("sha256:{:.16x}", Sha256::digest(ca)))),
+            ("--oidc-scope", when(registration.omit_default_scopes, &scopes)),
+            ("--oidc-extra-scope", when(!registration.omit_default_scopes, &scopes)),
+            ("--oidc-auth-param", list(registration.auth_params.iter().map(|(key, value)| format!("{key}={value}")))),
+            ("--oidc-extra-audience", list(rules.audiences.iter().filter(|it| !ids.contains(it)).cloned())),
+            ("--oidc-signing-algs", list(rules.algorithms.iter().map(|it| format!("{it:?}")))),
+            ("--oidc-username-claim", rules.username_claim.clone()),
+            ("--oidc-username-prefix", rules.username_prefix.clone()),
+            ("--oidc-groups-claim", rules.groups_claim.clone().unwrap_or_default()),
+            ("--oidc-groups-prefix", rules.groups_prefix.clone()),
+            ("--oidc-required-claim", list(rules.required_claims.iter().map(|(key, value)| format!("{key}={value}")))),
+        ]);
+        all.extend(["--oidc-client-id", "--oidc-cli-client-id", "--oidc-device-client-id"].into_iter().zip(ids));
+        let files = ["--oidc-client-secret-file", "--oidc-cli-client-secret-file", "--oidc-device-client-secret-file"];
+        all.extend(files.into_iter().zip(secrets));
+        all
+    }
 }
 
 #[derive(Default)]
@@ -35,6 +79,8 @@ struct Fetched {
     known: Option<(Arc<Provider>, Arc<KeySet>)>,
     /// When the last finished attempt began.
     attempted: Option<Instant>,
+    /// Why it failed.
+    error: Option<String>,
 }
 
 pub struct IdentityProvider {
@@ -50,22 +96,27 @@ impl IdentityProvider {
 
     /// Runs until it is dropped.
     pub async fn run(self: Arc<Self>) {
-        let mut logged = None;
         loop {
             let begun = Instant::now();
             let result = self.fetch().await;
             let error = result.as_ref().err().map(ToString::to_string);
             match &error {
-                _ if error == logged => {}
+                _ if error == self.problem() => {}
                 Some(error) => tracing::warn!("{error}; other credentials are not affected"),
                 None => tracing::info!("the identity provider is reachable again"),
             }
-            logged = error;
-            self.fetched
-                .send_modify(|old| *old = Fetched { known: result.ok().or(old.known.take()), attempted: Some(begun) });
+            let interval = if error.is_some() { RETRY } else { FETCH_EVERY };
+            self.fetched.send_modify(|old| {
+                *old = Fetched { known: result.ok().or(old.known.take()), attempted: Some(begun), error }
+            });
             sleep(PAUSE).await;
-            timeout(if logged.is_some() { RETRY } else { FETCH_EVERY }, self.wanted.notified()).await.ok();
+            timeout(interval, self.wanted.notified()).await.ok();
         }
+    }
+
+    /// Why the last fetch of the discovery document and the keys failed, if it did.
+    pub fn problem(&self) -> Option<String> {
+        self.fetched.borrow().error.clone()
     }
 
     async fn fetch(&self) -> Result<(Arc<Provider>, Arc<KeySet>), oidc::Error> {

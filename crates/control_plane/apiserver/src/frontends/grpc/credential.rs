@@ -29,7 +29,18 @@ impl CredentialService for Service {
 
     async fn get_provider(&self, _: Request<pb::GetProviderRequest>) -> Result<Response<pb::IdentityProvider>, Status> {
         let provider = self.0.authenticator.require_provider().map_err(grpc)?;
-        let oidc::Registration { issuer, client_id, ca, extra_scopes, .. } = provider.config.registration.clone();
-        Ok(Response::new(pb::IdentityProvider { issuer, client_id, ca, extra_scopes }))
+        let (client, device) = (provider.config.published(), provider.config.device.clone().unwrap_or_default());
+        Ok(Response::new(pb::IdentityProvider {
+            issuer: client.issuer,
+            client_id: client.client_id,
+            client_secret: client.client_secret.unwrap_or_default(),
+            ca: client.ca,
+            extra_scopes: client.extra_scopes,
+            omit_default_scopes: client.omit_default_scopes,
+            auth_params: client.auth_params.into_iter().collect(),
+            groups_claim: client.groups_claim,
+            device_client_id: device.client_id,
+            device_client_secret: device.client_secret.unwrap_or_default(),
+        }))
     }
 }
