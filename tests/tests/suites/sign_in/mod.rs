@@ -4,6 +4,7 @@
 
 mod browser;
 mod files;
+mod login;
 mod proxy;
 mod revocation;
 mod servers;
