@@ -23,6 +23,7 @@ pub mod ephemeral_containers;
 pub mod field;
 pub mod fields;
 pub mod files;
+pub mod header_limit;
 pub mod indexes;
 pub mod kind;
 pub mod kinds;

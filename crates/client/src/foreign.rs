@@ -38,7 +38,7 @@ impl Service<Request<Body>> for GrpcOnly {
             match response.status().as_u16() {
                 _ if is_grpc || headers.contains_key("grpc-status") => Ok(response),
                 // A 429 or a 5xx can come from a load balancer in front of Raftsman.
-                code @ (200 | 401 | 403..=406 | 415) => Err(NotGrpc(code).into()),
+                code @ (200 | 401 | 403..=406 | 415 | 431) => Err(NotGrpc(code).into()),
                 _ => Ok(response),
             }
         })
@@ -48,6 +48,13 @@ impl Service<Request<Body>> for GrpcOnly {
 /// The error for a plain HTTP rejection of a gRPC request, if `status` is one.
 pub(crate) fn recognize(server: &str, status: &tonic::Status) -> Option<Error> {
     let response = connection_error::find::<NotGrpc>(status)?;
+    if response.0 == 431 {
+        return Some(Error::Limit(format!(
+            "{server} rejects the size of the request headers: servers before release 0.4 accept 16 KiB, and a proxy may \
+             accept less; upgrade the servers, or, {}",
+            api::header_limit::REMEDY
+        )));
+    }
     Some(Error::Config(format!("{server} is not a Raftsman API server: {response}; {ADVICE}")))
 }
 
@@ -78,6 +85,7 @@ mod tests {
                 format!("http://a:1 is not a Raftsman API server: it returned HTTP {code} to a gRPC request;");
             assert!(error.is_unimplemented() && error.to_string().starts_with(&expected), "{error}");
         }
+        assert!(matches!(error_for(431, "text/plain").await, Error::Limit(text) if text.contains("16 KiB")));
         assert!(error_for(502, "text/html").await.is_unreachable());
         assert!(error_for(200, "application/grpc+proto").await.is_unreachable());
     }

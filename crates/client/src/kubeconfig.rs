@@ -5,7 +5,8 @@
 
 use std::path::PathBuf;
 
-use base64::Engine;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use serde_json::{Value, json};
 
 use crate::config::{Config, Identity, Source};
 pub use error::KubeconfigError;
@@ -33,21 +34,29 @@ pub(crate) fn read(paths: &[PathBuf], context: Option<&str>) -> Result<Config, K
     }
 }
 
+/// What [`reread`] keeps between calls.
+#[derive(Default)]
+pub(crate) struct Known {
+    merged: Option<Merged>,
+    /// Without this, the plugin runs again.
+    pub issued: Option<Issued>,
+    pub has_plugin: bool,
+}
+
 /// As [`read`], but reuses what is `known` while the kubeconfigs are unchanged. The files that they name are always read.
-pub(crate) async fn reread(
-    source: &Source,
-    known: &mut Option<(Merged, Option<Issued>)>,
-) -> Result<Config, KubeconfigError> {
-    let current = known.take().filter(|(merged, _)| merged.is_current());
-    let (merged, issued) =
-        known.insert(current.map_or_else(|| Merged::read(&source.paths).map(|merged| (merged, None)), Ok)?);
-    let (config, plugin) = resolve(merged, &source.paths, Some(&source.context))?;
+pub(crate) async fn reread(source: &Source, known: &mut Known) -> Result<Config, KubeconfigError> {
+    if !known.merged.as_ref().is_some_and(Merged::is_current) {
+        *known = Known::default();
+    }
+    let merged = known.merged.take().map_or_else(|| Merged::read(&source.paths), Ok)?;
+    let (config, plugin) = resolve(known.merged.insert(merged), &source.paths, Some(&source.context))?;
+    known.has_plugin = plugin.is_some();
     let Some(plugin) = plugin else { return Ok(config) };
-    let valid = match issued.take().filter(|issued| chrono::Utc::now() < issued.expires) {
+    let valid = match known.issued.take().filter(|issued| chrono::Utc::now() < issued.expires) {
         Some(valid) => valid,
         None => plugin.run_quietly().await?,
     };
-    Ok(Config { identity: issued.insert(valid).identity.clone(), ..config })
+    Ok(Config { identity: known.issued.insert(valid).identity.clone(), ..config })
 }
 
 /// Also returns the plugin that provides the identity. As in kubectl, a token or a certificate takes precedence.
@@ -75,8 +84,23 @@ fn resolve(
             .then(|| Source { paths: paths.to_vec(), context: context.name.clone() }),
         server_cache: None,
     };
-    let plugin = user.filter(|user| user.has("exec") && config.identity == Identity::Anonymous).map(Plugin::of);
+    let user = user.filter(|user| user.has("exec") && config.identity == Identity::Anonymous);
+    let plugin = user.map(|user| Plugin::of(user, || cluster_info(&config, &merged.typed(cluster))));
     Ok((config, plugin.transpose()?))
+}
+
+/// `spec.cluster` of an ExecCredential.
+fn cluster_info(config: &Config, cluster: &Value) -> Value {
+    let mut extensions = cluster["extensions"].as_array().into_iter().flatten();
+    let extension = extensions.find(|it| it["name"] == "client.authentication.k8s.io/exec");
+    let fields = [
+        ("server", json!(config.servers[0])),
+        ("tls-server-name", json!(config.server_name)),
+        ("certificate-authority-data", json!(config.ca.as_ref().map(|ca| BASE64_STANDARD.encode(ca)))),
+        ("disable-compression", cluster["disable-compression"].clone()),
+        ("config", json!(extension.map(|it| &it["extension"]))),
+    ];
+    fields.into_iter().filter(|(_, value)| !value.is_null()).collect()
 }
 
 fn require_supported(cluster: &Entry) -> Result<(), KubeconfigError> {
@@ -153,6 +177,6 @@ fn identity(user: &Entry) -> Result<Identity, KubeconfigError> {
 fn pem(entry: &Entry, key: &str) -> Result<Option<Vec<u8>>, KubeconfigError> {
     let Some(data) = entry.text(&format!("{key}-data"))? else { return entry.file_content(key) };
     let compact: String = data.split_whitespace().collect();
-    let decoded = base64::engine::general_purpose::STANDARD.decode(compact);
+    let decoded = BASE64_STANDARD.decode(compact);
     decoded.map(Some).map_err(|_| entry.invalid(format!("{key}-data is not valid base64")))
 }

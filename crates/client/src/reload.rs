@@ -10,6 +10,8 @@ use crate::kubeconfig;
 use crate::servers::{Server, Servers};
 
 const INTERVAL: Duration = Duration::from_secs(1);
+/// The pause after a credential plugin has failed in the background.
+const PLUGIN_RETRY: Duration = Duration::from_secs(5);
 /// How long a call waits for a credential plugin to replace an expired token: the first one, and those of a command that is
 /// under way.
 const FIRST_WAIT: Duration = Duration::from_secs(3);
@@ -17,9 +19,15 @@ const WAIT: Duration = Duration::from_secs(120);
 /// With a wrong clock, every new token has expired too.
 const TOKENS_MAX: u32 = 3;
 
-/// If `status` rejects an expired token, gives `server` the next one. Returns whether to send the call again, which was not executed.
+/// If `status` rejects a token, gives `server` the next one. Returns whether to send the call again, which was not executed.
 pub(crate) async fn await_token(servers: &Servers, server: &mut Server, status: &tonic::Status, tried: u32) -> bool {
-    if !is_expired(status) || tried >= TOKENS_MAX {
+    if status.code() != tonic::Code::Unauthenticated || tried >= TOKENS_MAX {
+        return false;
+    }
+    if tried == 0 {
+        tokio::time::timeout(WAIT, Box::pin(rerun_plugin(servers, server))).await.ok();
+    }
+    if !is_expired(status) && (tried > 0 || servers.current().authorization == server.authorization) {
         return false;
     }
     let limit = if servers.has_responded.load(Ordering::Relaxed) { WAIT } else { FIRST_WAIT };
@@ -29,6 +37,20 @@ pub(crate) async fn await_token(servers: &Servers, server: &mut Server, status: 
     let is_replaced = tokio::time::timeout(limit, replaced).await.is_ok();
     server.authorization = servers.current().authorization;
     is_replaced
+}
+
+/// As in kubectl, a 401 invalidates what a plugin has returned, whatever its expiry. Calls that fail together run it once.
+async fn rerun_plugin(servers: &Servers, rejected: &Server) {
+    let mut known = servers.kubeconfig.lock().await;
+    if let Some(source) = servers.config().source.filter(|_| !rejected.is_superseded()) {
+        known.issued = None;
+        // The caller reports the 401, and `run` logs an error that persists.
+        if let Ok(config) = kubeconfig::reread(&source, &mut known).await
+            && known.has_plugin
+        {
+            servers.set_credentials(config.ca, config.identity).ok();
+        }
+    }
 }
 
 pub(crate) fn is_expired(status: &tonic::Status) -> bool {
@@ -41,17 +63,19 @@ pub(crate) fn is_expired(status: &tonic::Status) -> bool {
 
 /// Runs until the client is dropped. Unusable content is logged once, and the previous credentials stay in use.
 pub(crate) async fn run(servers: Weak<Servers>, source: Source) {
-    let (mut parsed, mut last_error) = (None, None);
+    let (mut pause, mut last_error) = (INTERVAL, None);
     loop {
-        tokio::time::sleep(INTERVAL).await;
+        tokio::time::sleep(pause).await;
         let Some(servers) = servers.upgrade() else { return };
-        let error = match kubeconfig::reread(&source, &mut parsed).await {
+        let mut known = servers.kubeconfig.lock().await;
+        let error = match kubeconfig::reread(&source, &mut known).await {
             Ok(config) => servers.set_credentials(config.ca, config.identity).err().map(|error| error.to_string()),
             Err(error) => Some(error.to_string()),
         };
         if let Some(error) = error.as_ref().filter(|_| error != last_error) {
             tracing::warn!(%error, "cannot reload the kubeconfig; still using the previous credentials");
         }
+        pause = if known.has_plugin && error.is_some() { PLUGIN_RETRY } else { INTERVAL };
         last_error = error;
     }
 }

@@ -64,6 +64,9 @@ impl Server {
             })?),
             _ => None,
         };
+        // Far beyond the limit, a server closes the connection without a response.
+        api::header_limit::check(authorization.as_ref().map_or(0, |value| value.as_bytes().len()))
+            .map_err(|error| Error::Limit(error.message().to_owned()))?;
         let line = match &config.line {
             Some(line) => line.clone(),
             None => Line::Network(endpoint(config, url)?.connect_lazy()),
@@ -165,6 +168,8 @@ pub(crate) struct Servers {
     pub(crate) clock: Clock,
     /// Whether any call has succeeded.
     pub(crate) has_responded: AtomicBool,
+    /// Locked while the credentials are reloaded, so that one plugin runs at a time.
+    pub(crate) kubeconfig: tokio::sync::Mutex<crate::kubeconfig::Known>,
 }
 
 struct State {
@@ -195,6 +200,7 @@ impl Servers {
             for_files: Mutex::default(),
             clock: Clock::default(),
             has_responded: AtomicBool::new(false),
+            kubeconfig: tokio::sync::Mutex::default(),
         })
     }
 

@@ -107,6 +107,17 @@ impl Merged {
         self.entries.iter().filter(|entry| entry.kind == "context")
     }
 
+    /// The settings of an entry with YAML's numbers and booleans, which [`Entry::settings`] has as strings.
+    pub fn typed(&self, entry: &Entry) -> Value {
+        let typed = || {
+            let (_, bytes) = self.contents.iter().find(|(path, _)| *path == entry.file)?;
+            let mut siblings = self.entries.iter().filter(|it| it.file == entry.file && it.kind == entry.kind);
+            let index = siblings.position(|it| it.name == entry.name)?;
+            Some(manifest::read_one(bytes).ok()?.value[format!("{}s", entry.kind)][index][entry.kind].clone())
+        };
+        typed().unwrap_or_else(|| entry.settings.clone())
+    }
+
     fn find(&self, kind: &'static str, name: &str) -> Result<&Entry, KubeconfigError> {
         let found = self.entries.iter().find(|entry| entry.kind == kind && entry.name == name);
         found.ok_or_else(|| KubeconfigError::Undefined { files: self.files.clone(), kind, name: name.to_owned() })

@@ -3,7 +3,6 @@
 use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
-use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use serde::Deserialize;
@@ -14,8 +13,6 @@ use super::merged::Entry;
 use crate::config::Identity;
 
 const VERSIONS: [&str; 2] = ["client.authentication.k8s.io/v1", "client.authentication.k8s.io/v1beta1"];
-/// The pause after a failure in the background.
-const RETRY: Duration = Duration::from_secs(5);
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -25,6 +22,7 @@ struct Settings {
     args: Option<Vec<String>>,
     env: Option<Vec<Variable>>,
     interactive_mode: Option<String>,
+    install_hint: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -36,6 +34,8 @@ struct Variable {
 pub(crate) struct Plugin {
     user: Entry,
     settings: Settings,
+    /// Set with `provideClusterInfo`.
+    cluster: Option<Value>,
 }
 
 /// What a plugin has returned.
@@ -45,12 +45,15 @@ pub(crate) struct Issued {
 }
 
 impl Plugin {
-    pub(super) fn of(user: &Entry) -> Result<Plugin, KubeconfigError> {
+    pub(super) fn of(user: &Entry, cluster_info: impl FnOnce() -> Value) -> Result<Plugin, KubeconfigError> {
         let settings = Settings::deserialize(&user.settings["exec"]).ok();
         let settings = settings.filter(|it| VERSIONS.contains(&it.api_version.as_str()) && !it.command.is_empty());
         let expected =
             || user.invalid(format!("exec needs the apiVersion {}, a command, and lists as args and env", VERSIONS[0]));
-        Ok(Plugin { user: user.clone(), settings: settings.ok_or_else(expected)? })
+        let mut exec = user.clone();
+        exec.settings = user.settings["exec"].clone();
+        let cluster = exec.flag("provideClusterInfo")?.then(cluster_info);
+        Ok(Plugin { user: user.clone(), settings: settings.ok_or_else(expected)?, cluster })
     }
 
     /// Runs it at the start of a command, where it may talk to the user.
@@ -61,19 +64,18 @@ impl Plugin {
 
     /// Runs it in the background.
     pub(crate) async fn run_quietly(&self) -> Result<Issued, KubeconfigError> {
-        let issued = self.parse(tokio::process::Command::from(self.command(false)).output().await);
-        if issued.is_err() {
-            tokio::time::sleep(RETRY).await;
-        }
-        issued
+        self.parse(tokio::process::Command::from(self.command(false)).output().await)
     }
 
     fn command(&self, is_interactive: bool) -> Command {
         let Settings { api_version, command: name, args, env, .. } = &self.settings;
         let directory = self.user.file.parent().unwrap_or(Path::new("."));
         let mut command = Command::new(if name.contains('/') { directory.join(name) } else { PathBuf::from(name) });
-        let info =
+        let mut info =
             json!({"kind": "ExecCredential", "apiVersion": api_version, "spec": {"interactive": is_interactive}});
+        if let Some(cluster) = &self.cluster {
+            info["spec"]["cluster"] = cluster.clone();
+        }
         command
             .args(args.iter().flatten())
             .envs(env.iter().flatten().map(|variable| (&variable.name, &variable.value)));
@@ -90,7 +92,8 @@ impl Plugin {
         let failed = |problem: String| {
             self.user.invalid(format!("the credential plugin {} {}", self.settings.command, problem.trim()))
         };
-        let output = output.map_err(|error| failed(format!("cannot be started: {error}")))?;
+        let hint = self.settings.install_hint.as_ref().map(|hint| format!("; {hint}")).unwrap_or_default();
+        let output = output.map_err(|error| failed(format!("cannot be started: {error}{hint}")))?;
         if !output.status.success() {
             return Err(failed(format!("failed ({}) {}", output.status, String::from_utf8_lossy(&output.stderr))));
         }

@@ -111,7 +111,7 @@ fn missing_and_unsupported_settings_are_errors() {
 async fn rereading_follows_the_kubeconfig_and_the_files_that_it_names() {
     let directory = tempfile::tempdir().unwrap();
     let source = Source { paths: vec![directory.path().join("config")], context: "dev".into() };
-    let mut parsed = None;
+    let mut parsed = Known::default();
     for (file, text, expected) in [
         ("config", TEXT, Some("secret")),
         ("config", "[", None),
@@ -135,11 +135,30 @@ async fn a_plugin_runs_again_only_when_its_token_has_expired() {
         "exec: {{apiVersion: client.authentication.k8s.io/v1beta1, command: cat, args: [{output:?}], env: null}}"
     );
     std::fs::write(&source.paths[0], TEXT.replace("token: secret", &exec)).unwrap();
-    let mut known = None;
+    let mut known = Known::default();
     for (printed, year, expected) in [("one", 2000, "one"), ("two", 3000, "two"), ("three", 3000, "two")] {
         let status =
             serde_json::json!({"status": {"token": printed, "expirationTimestamp": format!("{year}-01-01T00:00:00Z")}});
         std::fs::write(&output, status.to_string()).unwrap();
         assert_eq!(token(reread(&source, &mut known).await.unwrap()), expected);
+    }
+}
+
+#[test]
+fn a_plugin_gets_the_cluster_only_if_it_asks() {
+    let seen = tempfile::NamedTempFile::new().unwrap();
+    let extensions = "extensions: [{name: client.authentication.k8s.io/exec, extension: {port: 1, id: '2'}}]";
+    let cluster = json!({
+        "server": "https://127.0.0.1:6443", "certificate-authority-data": "LS0tCg==", "config": {"port": 1, "id": "2"}
+    });
+    for (asks, expected) in [(true, cluster), (false, Value::Null)] {
+        let exec = json!({
+            "apiVersion": "client.authentication.k8s.io/v1", "provideClusterInfo": asks, "command": "sh",
+            "args": ["-c", r#"echo "$KUBERNETES_EXEC_INFO" >$0; echo '{"status": {"token": "t"}}'"#, seen.path()],
+        });
+        let text = TEXT.replace("insecure-skip-tls-verify: false", extensions);
+        merge(&[&text.replace("token: secret", &format!("exec: {exec}"))]).unwrap();
+        let info: Value = serde_json::from_slice(&std::fs::read(&seen).unwrap()).unwrap();
+        assert_eq!(info["spec"]["cluster"], expected);
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use api::meta::Object;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use client::servers::Server;
 use client::{Client, Config, Identity};
 use exit_code::Failure;
 use futures::stream::{SplitSink, SplitStream};
@@ -92,17 +93,17 @@ pub async fn open(
     let query = pairs.collect::<Vec<_>>().join("&");
     let path = format!("/api/v1/namespaces/{}/pods/{}/{subresource}?{query}", pod.namespace(), pod.name());
     let current = client.server();
-    let mut opened = upgrade(config, &current.url, &path).await;
+    let mut opened = upgrade(config, &current, &path).await;
     for other in client.each_server().iter().filter(|server| !server.is(&current)) {
         if matches!(opened, Err(Error::Connect(..) | Error::Refused(StatusCode::SERVICE_UNAVAILABLE, _))) {
-            opened = upgrade(config, &other.url, &path).await.or(opened);
+            opened = upgrade(config, other, &path).await.or(opened);
         }
     }
     let (sink, messages) = opened?.split();
     Ok((Input(sink), Output { messages, stderr: Vec::new() }))
 }
 
-async fn upgrade(config: &Config, server: &str, path: &str) -> Result<Socket, Error> {
+async fn upgrade(config: &Config, server: &Server, path: &str) -> Result<Socket, Error> {
     let attempt = async {
         let response = request(config, server, path).await?;
         let code = response.status();
@@ -112,14 +113,14 @@ async fn upgrade(config: &Config, server: &str, path: &str) -> Result<Socket, Er
         }
         let body = Limited::new(response.into_body(), MESSAGE_BYTES_MAX).collect().await?.to_bytes();
         let message = serde_json::from_slice::<Status>(&body).map(|status| status.message);
-        Ok::<_, Cause>(Err(Error::Refused(code, message.unwrap_or_else(|_| format!("{server} returned {code}")))))
+        Ok::<_, Cause>(Err(Error::Refused(code, message.unwrap_or_else(|_| format!("{} returned {code}", server.url)))))
     };
     let responded = tokio::time::timeout(TIMEOUT, attempt).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
-    responded.map_err(|cause| Error::Connect(server.to_owned(), cause))?
+    responded.map_err(|cause| Error::Connect(server.url.to_string(), cause))?
 }
 
-async fn request(config: &Config, server: &str, path: &str) -> Result<Response<Incoming>, Cause> {
-    let url: Uri = server.parse()?;
+async fn request(config: &Config, server: &Server, path: &str) -> Result<Response<Incoming>, Cause> {
+    let url: Uri = server.url.parse()?;
     let authority = url.authority().ok_or("the URL has no host")?;
     let (host, is_plain) = (authority.host().trim_matches(['[', ']']), url.scheme_str() == Some("http"));
     let socket = TcpStream::connect((host, url.port_u16().unwrap_or(if is_plain { 80 } else { 443 }))).await?;
@@ -139,8 +140,9 @@ async fn request(config: &Config, server: &str, path: &str) -> Result<Response<I
         .header(header::SEC_WEBSOCKET_VERSION, "13")
         .header(header::SEC_WEBSOCKET_KEY, BASE64_STANDARD.encode(rand::random::<[u8; 16]>()))
         .header(header::SEC_WEBSOCKET_PROTOCOL, "v5.channel.k8s.io");
-    if let Identity::Token(token) = &config.identity {
-        request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
+    // The token in `config` may have expired while the Pod was pending.
+    if let Some(token) = &server.authorization {
+        request = request.header(header::AUTHORIZATION, token.as_bytes());
     }
     Ok(sender.send_request(request.body(String::new())?).await?)
 }

@@ -14,8 +14,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use api::browser;
 use api::status::StatusError;
+use api::{browser, header_limit};
 use apiserver_core::auth::request_info::is_rpc;
 use apiserver_core::auth::{Authenticator, Certificate, Credential, audit, session};
 use apiserver_core::model::context::Identity;
@@ -58,6 +58,8 @@ const REFUSED: Duration = Duration::from_secs(2);
 /// Streams that one HTTP/2 connection may have open. It is the same for everybody, because the limit is announced before a
 /// request can show a token.
 const STREAMS: u32 = 1024;
+/// Bytes of a request's URL and headers that are read. It exceeds the limit on headers, because hyper's own 431 has no message.
+const HEAD_BYTES_MAX: usize = 2 * header_limit::BYTES_MAX;
 
 /// What is served, and to whom.
 pub(crate) struct Listen {
@@ -260,6 +262,10 @@ impl Port {
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
         let (mut head, body) = request.into_parts();
+        let header_bytes = head.headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
+        if let Err(error) = header_limit::check(header_bytes) {
+            return refusal(&head, error);
+        }
         let credential = credential(&mut head, visitor);
         if credential.authorization.is_some() && !head.headers.contains_key("x-forwarded-for") {
             // Some WebSocket libraries always send an origin. A foreign page has no token, and a wrong one never falls back
@@ -287,11 +293,13 @@ impl Port {
             let (authenticator, credential) = (self.listen.authenticator.clone(), credential.clone());
             head.extensions.insert(Standing { authenticator, credential, identity: identity.clone() });
         }
+        let uri = head.uri.clone();
         let request = Request::from_parts(head, body);
         let serving = self.listen.fairness.serve(&identity, visitor.source, request, &self.listen.router);
         let response = record.observe(lasting::while_permitted(serving)).await;
         match credential.is_shown() {
-            true => lasting::bound(response, self.listen.authenticator.clone(), credential),
+            true => Standing { authenticator: self.listen.authenticator.clone(), credential, identity }
+                .bound(response, &uri),
             false => response,
         }
     }
@@ -392,12 +400,12 @@ impl std::fmt::Debug for Inside {
 
 fn builder() -> auto::Builder<TokioExecutor> {
     let mut builder = auto::Builder::new(TokioExecutor::new());
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(HEAD).max_buf_size(64 << 10);
+    builder.http1().timer(TokioTimer::new()).header_read_timeout(HEAD).max_buf_size(HEAD_BYTES_MAX);
     builder
         .http2()
         .timer(TokioTimer::new())
         .max_concurrent_streams(STREAMS)
-        .max_header_list_size(16 << 10)
+        .max_header_list_size(HEAD_BYTES_MAX as u32)
         .initial_stream_window_size(1 << 20)
         .initial_connection_window_size(4 << 20)
         .keep_alive_interval(Duration::from_secs(30))

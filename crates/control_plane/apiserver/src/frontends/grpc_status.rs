@@ -138,7 +138,7 @@ fn code(error: &StatusError) -> Code {
         (409, _) => Code::Aborted,
         (410, _) => Code::OutOfRange,
         (412, _) => Code::FailedPrecondition,
-        (413 | 429, _) => Code::ResourceExhausted,
+        (413 | 429 | 431, _) => Code::ResourceExhausted,
         (405, _) => Code::Unimplemented,
         (503, _) => Code::Unavailable,
         (504, _) => Code::DeadlineExceeded,
