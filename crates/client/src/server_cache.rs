@@ -17,7 +17,7 @@ pub fn read(path: &Path) -> Vec<String> {
 }
 
 /// Replaces the file atomically if its content differs.
-pub(crate) fn write(path: &Path, urls: &[String]) -> io::Result<()> {
+pub fn write(path: &Path, urls: &[String]) -> io::Result<()> {
     if read(path) == urls {
         return Ok(());
     }

@@ -203,6 +203,16 @@ pub(crate) async fn warn_of_absent_servers(client: &Client) {
     }
 }
 
+/// Keeps the learned servers when the CA or the servers of a kubeconfig have changed to those of `config`.
+pub fn remember_servers(config: &Config, in_use: &str, listed: &[String]) {
+    let others = listed.iter().filter(|url| *url != in_use).cloned();
+    let urls: Vec<String> = std::iter::once(in_use.to_owned()).chain(others).collect();
+    if let Some(path) = server_cache(config) {
+        // As in every command, the cache is optional.
+        client::server_cache::write(&path, &urls).ok();
+    }
+}
+
 /// Where the CLI remembers the servers that it has learned of, for this cluster and these configured servers.
 fn server_cache(config: &Config) -> Option<PathBuf> {
     let home = || variable("HOME").map(|home| Path::new(&home).join(".cache"));

@@ -91,6 +91,31 @@ impl Credentials {
         }
         edited.iter().try_for_each(|(path, text)| files::write(path, text, Access::Owner))
     }
+
+    /// Replaces the URL `old` in the clusters that have this CA.
+    pub fn replace_server(&self, paths: &[PathBuf], old: &str, new: &str) -> Result<(), Error> {
+        let is_old = |url: &str| url.trim().trim_start_matches("https://") == old.trim_start_matches("https://");
+        for path in paths {
+            let parse = |text: &str| manifest::read_one(text.as_bytes()).ok().map(|document| document.value);
+            let text = files::read(path)?;
+            let mut document = parse(&text).ok_or_else(|| invalid(path, "it is not valid YAML"))?;
+            let clusters = document.get_mut("clusters").and_then(Value::as_array_mut).into_iter().flatten();
+            for cluster in clusters.filter_map(|entry| entry.get_mut("cluster")?.as_object_mut()) {
+                let is_own = has_value(cluster, "certificate-authority", &self.ca, atomic_file::parent(path));
+                if let Some(Value::String(urls)) = cluster.get_mut("server").filter(|_| is_own) {
+                    *urls =
+                        urls.split(',').map(|url| if is_old(url) { new } else { url }).collect::<Vec<_>>().join(",");
+                }
+            }
+            if parse(&text).as_ref() != Some(&document) {
+                // Replacing it in the text keeps comments and layout.
+                let inline = Some(text.replace(old, new)).filter(|text| parse(text).as_ref() == Some(&document));
+                let text = inline.unwrap_or_else(|| manifest::write(&document, manifest::Strings::OneLine));
+                files::write(&path.canonicalize().unwrap_or_else(|_| path.clone()), &text, Access::Owner)?;
+            }
+        }
+        Ok(())
+    }
 }
 
 /// The new text, and for each change whether it applied.
@@ -132,18 +157,22 @@ fn replace_inline(text: &str, change: &Change<'_>) -> Option<String> {
 
 /// A value that was in a file of its own becomes inline, so that a certificate and its key change together.
 fn replace_field(entry: &mut Map<String, Value>, change: &Change<'_>, directory: &Path) -> bool {
-    let inline = format!("{}-data", change.field);
-    let text = |field: &str| entry.get(field).and_then(Value::as_str).filter(|text| !text.is_empty());
-    let value = match text(&inline) {
-        Some(data) => STANDARD.decode(data.split_whitespace().collect::<String>()).ok(),
-        None => text(change.field).and_then(|file| std::fs::read(directory.join(file)).ok()),
-    };
-    let is_old = value.is_some_and(|value| String::from_utf8_lossy(&value) == change.old);
+    let is_old = has_value(entry, change.field, change.old, directory);
     if is_old {
         entry.remove(change.field);
-        entry.insert(inline, STANDARD.encode(change.new).into());
+        entry.insert(format!("{}-data", change.field), STANDARD.encode(change.new).into());
     }
     is_old
+}
+
+/// Whether `FIELD-data`, or else the file that `FIELD` names, holds `expected`.
+fn has_value(entry: &Map<String, Value>, field: &str, expected: &str, directory: &Path) -> bool {
+    let text = |field: &str| entry.get(field).and_then(Value::as_str).filter(|text| !text.is_empty());
+    let value = match text(&format!("{field}-data")) {
+        Some(data) => STANDARD.decode(data.split_whitespace().collect::<String>()).ok(),
+        None => text(field).and_then(|file| std::fs::read(directory.join(file)).ok()),
+    };
+    value.is_some_and(|value| String::from_utf8_lossy(&value) == expected)
 }
 
 fn invalid(path: &Path, problem: impl ToString) -> Error {
@@ -179,6 +208,22 @@ mod tests {
         old.replace(std::slice::from_ref(&path), &new).unwrap();
         assert_eq!(std::fs::read_to_string(&path).unwrap(), text(["new-ca", "new-certificate", "new-key"]));
         assert!(old.replace(&[path], &new).unwrap_err().to_string().contains("changed during the renewal"));
+    }
+
+    #[test]
+    fn a_server_is_replaced_only_as_a_whole_url_and_in_its_own_cluster() {
+        let directory = tempfile::tempdir().unwrap();
+        let paths = [directory.path().join("config")];
+        let document = |own: &str| {
+            let clusters = [(own, "ours"), ("https://a:1", "theirs")].map(|(server, ca)| {
+                serde_json::json!({"cluster": {"server": server, "certificate-authority-data": STANDARD.encode(ca)}})
+            });
+            serde_json::json!({"clusters": clusters})
+        };
+        std::fs::write(&paths[0], document("https://a:10, a:1").to_string()).unwrap();
+        credentials("ours", "", "").replace_server(&paths, "https://a:1", "https://b:1").unwrap();
+        let written = manifest::read_one(&std::fs::read(&paths[0]).unwrap()).unwrap();
+        assert_eq!(written.value, document("https://a:10,https://b:1"));
     }
 
     #[test]

@@ -1,11 +1,13 @@
 //! Certificate renewal, recovery after expiry, CA rotation and adoption.
 
+mod addresses;
 mod adoption;
 mod expiry;
 mod keys;
 mod load;
 mod revocation;
 mod rotation;
+mod tokens;
 mod unmanaged;
 
 use std::path::{Path, PathBuf};

@@ -1,5 +1,7 @@
 //! `raftsman certificate renew`: a kubeconfig through the API, or a server's files from the CA keys on its disk.
 
+mod servers;
+
 use std::path::{Path, PathBuf};
 
 use chrono::Utc;
@@ -94,7 +96,7 @@ fn require_own(path: &Path, keyring: &Keyring) -> Result<(), Failure> {
     )))
 }
 
-/// Updates the CA bundle of the selected kubeconfig, and renews its certificate `always` or if it is due. Returns the new one.
+/// Updates the CA bundle and the servers of the selected kubeconfig, and renews its certificate `always` or if it is due. Returns the new one.
 pub(super) async fn kubeconfig(
     connection: &Connection,
     always: bool,
@@ -110,13 +112,19 @@ pub(super) async fn kubeconfig(
     }
     let client = connect(config.clone())?;
     let checked = client.check_certificate(&old.certificate).await?;
-    if old.certificate.is_empty() || !(always || checked.renew) {
+    let (listed, in_use) = (client.servers().await?, client.server().url);
+    let renewed = if old.certificate.is_empty() || !(always || checked.renew) {
         renew::trust(&old, checked.ca_bundle, paths)?;
-        return Ok(None);
+        None
+    } else {
+        match renew::exchange_for(key, &client, Method::Renew, &old, paths).await {
+            Ok(new) => new.info(),
+            Err(RenewError::Server(error)) => return Err(error.into()),
+            Err(error) => return Err(Failure::failed(error)),
+        }
+    };
+    if !paths.is_empty() {
+        servers::update(connection, listed, &in_use).await?;
     }
-    match renew::exchange_for(key, &client, Method::Renew, &old, paths).await {
-        Ok(new) => Ok(new.info()),
-        Err(RenewError::Server(error)) => Err(error.into()),
-        Err(error) => Err(Failure::failed(error)),
-    }
+    Ok(renewed)
 }
