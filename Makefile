@@ -37,6 +37,7 @@
 # make test-nfs        test NFS volumes in an emulated Debian
 # make test-dns-outage  test DNS and connections with the agent stopped for two minutes
 # make test-ecosystem  test Spark, Airflow, Helm and other tools
+# make test-keycloak   test sign-in, refresh and revocation against Keycloak
 # make test-rbac       compare RBAC with kube-apiserver on 5,000 random requests
 # make test-pod-security  compare Pod Security with kube-apiserver on 5,000 random Pods
 # make test-certificates  run Jobs through five certificate renewals and a CA rotation
@@ -64,7 +65,7 @@ LAST_RELEASE := 5b7a147
 # Releases link our own build of RocksDB, which runs on older systems than conda-forge's.
 RELEASE := ROCKSDB_LIB_DIR="$(RAFTSMAN_CACHE)/rocksdb"
 
-.PHONY: help console screenshots test-console demo demo-cluster build dist test test-failover test-quick sim sim-planted durations python test-install test-upgrade test-chaos test-queues test-files test-full test-network test-cgroup2 test-nfs test-dns-outage test-ecosystem test-rbac test-pod-security test-certificates test-s3 docs verify verify-rust verify-others audit fix bench bench-failover bench-queues bench-week bench-age bench-nodes bench-kubernetes peers images rocksdb invalidate
+.PHONY: help console screenshots test-console demo demo-cluster build dist test test-failover test-quick sim sim-planted durations python test-install test-upgrade test-chaos test-queues test-files test-full test-network test-cgroup2 test-nfs test-dns-outage test-ecosystem test-keycloak test-rbac test-pod-security test-certificates test-s3 docs verify verify-rust verify-others audit fix bench bench-failover bench-queues bench-week bench-age bench-nodes bench-kubernetes peers images rocksdb invalidate
 
 help:
 	@grep '^# make' Makefile | cut -c3-
@@ -89,7 +90,10 @@ build: invalidate
 	@echo "built $(TARGET)/release/raftsman"
 
 # All other tests may have run on conda-forge's RocksDB. Those in peer:: need etcd.
-dist: build
+dist:
+	@scripts/needs.sh build
+	@scripts/dist.sh --check dist
+	@$(MAKE) --no-print-directory build
 	$(RELEASE) CARGO_TARGET_DIR="$(TARGET)/dist" cargo test --locked --package store -- --skip peer::
 	scripts/dist.sh "$(TARGET)/release/raftsman" dist
 
@@ -204,6 +208,10 @@ test-dns-outage: rocksdb peers
 test-ecosystem: rocksdb peers
 	cargo build --locked --workspace --bins
 	tests/ecosystem/run.sh "$(TARGET)/debug"
+
+test-keycloak: rocksdb peers
+	cargo build --locked --workspace --bins
+	tests/keycloak/run.sh "$(TARGET)/debug"
 
 test-rbac: rocksdb
 	scripts/peers.sh etcd kube-apiserver

@@ -57,7 +57,10 @@ demo_cluster() {
   command -v curl >/dev/null || want curl
   [ "${DOCKER:-1}" != 0 ] || return 0
   timeout 20 docker ps >/dev/null 2>&1 || return 0
-  { command -v docker-compose || docker compose version; } >/dev/null 2>&1 || want docker-compose
+  if ! { command -v docker-compose || docker compose version; } >/dev/null 2>&1; then
+    # Ubuntu's docker-compose is version 1, which cannot give the agents the host's cgroup namespace.
+    if grep -qsx ID=ubuntu /etc/os-release; then want docker-compose-v2; else want docker-compose; fi
+  fi
   # Optional: images.sh needs it where no registry is reachable.
   if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
     command -v debootstrap >/dev/null || want debootstrap

@@ -246,7 +246,7 @@ def run_all(report: Report) -> None:
         if units := compiled.result():
             run_units(report, units, {})
         report.step("the console's unit tests", [ROOT / "scripts/console.sh", "unit"])
-        report.step("the tests of this script", [sys.executable, "-B", "-m", "unittest", "discover", "-q", "-s", "scripts/tests"])
+        report.step("the tests of the scripts", [sys.executable, "-B", "-m", "unittest", "discover", "-q", "-s", "scripts/tests"])
         simulated.result()
 
 

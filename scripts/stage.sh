@@ -12,6 +12,7 @@ install -D -m 644 -t "$out/lib/systemd/system" deploy/systemd/*.service
 install -D -m 644 deploy/systemd/raftsman.sysusers "$out/lib/sysusers.d/raftsman.conf"
 install -D -m 644 -t "$out/share/raftsman" deploy/systemd/*.toml deploy/host/*.conf
 install -D -m 644 -t "$out/lib/systemd/network" deploy/host/*.network
+install -D -m 644 -t "$out/share/raftsman/apparmor" deploy/apparmor/raftsman
 
 mkdir -p "$out/share/man/man1"
 "$raftsman" generate man "$out/share/man/man1"
@@ -23,5 +24,5 @@ completion fish fish/vendor_completions.d/raftsman.fish
 
 # The same layout as in the repository, so that the manual's links work.
 mkdir -p "$out/share/doc/raftsman"
-cp -r --parents --no-preserve=mode ./*.md LICENSE NOTICE docs proto deploy/{examples,host,systemd,grafana.json,prometheus.yml,alerts.yml,mixin-rules.yml,docker-compose*.yml} \
+cp -r --parents --no-preserve=mode ./*.md LICENSE NOTICE docs proto deploy/{apparmor,examples,host,systemd,grafana.json,prometheus.yml,alerts.yml,mixin-rules.yml,docker-compose*.yml} \
   "$out/share/doc/raftsman"

@@ -20,7 +20,8 @@ jobs:
   test:
     if: github.event_name != 'schedule'
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    # About an hour on two fast cores, plus RocksDB and the Go peers. Two vCPUs of a hosted runner can take twice as long.
+    timeout-minutes: 240
     container:
       image: rust:1.95-bookworm
       # The tests run containers, and create network namespaces and cgroups.

@@ -19,9 +19,9 @@ jobs:
           - { arch: x86_64, runner: ubuntu-24.04 }
           - { arch: aarch64, runner: ubuntu-24.04-arm }
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 90
+    timeout-minutes: 180
     container:
-      # On Debian 12 the executable needs no more than glibc 2.34, which `make dist` checks.
+      # On Debian 12 the executable needs no more than glibc 2.34, which MAX_GLIBC enforces.
       image: rust:1.95-bookworm
       # The demo below runs containers.
       options: --privileged --cgroupns=host
@@ -36,7 +36,7 @@ jobs:
         run: grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - name: Let Git read the checkout, which another user owns
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: make dist
+      - run: make dist MAX_GLIBC=2.34
       - name: Install the package and run a Job
         run: |
           scripts/needs.sh demo

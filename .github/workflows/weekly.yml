@@ -16,7 +16,7 @@ defaults:
 jobs:
   seeds:
     runs-on: ubuntu-24.04
-    timeout-minutes: 150
+    timeout-minutes: 240
     container:
       image: rust:1.95-bookworm
       # The simulation creates namespaces and mounts.
@@ -35,7 +35,7 @@ jobs:
 
   upgrade:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 180
     container:
       image: rust:1.95-bookworm
       # The tests run containers, and create network namespaces and cgroups.

@@ -1,7 +1,7 @@
 //! The tree that the tarball and the .deb are made of.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use tests::cluster::Daemon;
@@ -9,33 +9,15 @@ use tests::netns::Network;
 use tests::process::{Ran, binary, deployed, top};
 use tests::turn::LIGHT;
 
-/// The files that a shell pattern matches below `directory`.
-fn matching(directory: &Path, pattern: &str) -> Vec<String> {
-    let script = format!("for file in {pattern}; do [ ! -f \"$file\" ] || echo \"$file\"; done");
-    let ran = Ran::run(Command::new("bash").args(["-O", "globstar", "-c", &script]).current_dir(directory));
-    ran.ok().lines().map(str::to_owned).collect()
-}
-
+/// `scripts/tests/test_packaging.py` packs such a tree.
 #[test]
-fn the_deb_takes_every_file_of_the_tarball() {
+fn the_staged_tree_has_the_man_pages_and_the_manual() {
     let _turn = LIGHT.take();
     let stage = tempfile::tempdir().unwrap();
     Ran::run(Command::new(top().join("scripts/stage.sh")).arg(binary("raftsman")).arg(stage.path())).ok();
 
-    let manifest: toml::Table = fs::read_to_string(top().join("crates/raftsman/Cargo.toml")).unwrap().parse().unwrap();
-    let mut packed = Vec::new();
-    for asset in manifest["package"]["metadata"]["deb"]["assets"].as_array().unwrap() {
-        let pattern = asset[0].as_str().unwrap().strip_prefix("target/release/stage/").unwrap();
-        let files = matching(stage.path(), pattern);
-        assert!(!files.is_empty(), "{pattern} matches nothing");
-        packed.extend(files);
-    }
-    let mut staged = matching(stage.path(), "**/*");
-    staged.sort();
-    packed.sort();
-    assert_eq!(packed, staged);
     for file in ["share/man/man1/raftsman-job-run.1.gz", "share/doc/raftsman/docs/operations/install.md"] {
-        assert!(staged.iter().any(|staged| staged == file), "{file} is missing");
+        assert!(stage.path().join(file).is_file(), "{file} is missing");
     }
 }
 

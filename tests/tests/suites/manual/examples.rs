@@ -142,10 +142,10 @@ fn the_readme_shows_why_the_cluster_did_not_start() {
     let address = taken.local_addr().unwrap().to_string();
     let mut readme = Page::read("README.md");
     readme.blocks.retain(|block| block.section == "run");
-    // Without a kubeconfig, kubectl would try localhost:8080.
-    readme.blocks[0].text.insert_str(0, "kubectl() { false; }\n");
+    // The harness reports the output of a block that fails.
+    readme.blocks[0].text.push_str("\nfalse\n");
     let problems = run(&readme, &address).concat();
-    assert!(problems.contains(&address), "{problems}");
+    assert!(problems.contains(&address) && !problems.contains("No such process"), "{problems}");
 }
 
 #[test]
