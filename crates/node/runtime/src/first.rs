@@ -47,7 +47,8 @@ pub fn make(dir: &Path, mut spec: Spec, at_the_gate: AtTheGate) -> Result<i32, S
         let root = root.map_or_else(|| mount_root(dir, &spec), root::keep);
         let became = root.and_then(|root| {
             groups::join(&spec)?;
-            at_the_gate.dev.set(mounts.mount(&root)?);
+            let (dev, _mount_points) = mounts.mount(dir, &root)?;
+            at_the_gate.dev.set(dev);
             become_container(&spec, &root, container.clone(), at_the_gate, line)
         });
         // After the container has been reported as ready, only its log is left to say why it does not start.

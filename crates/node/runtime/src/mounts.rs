@@ -6,6 +6,7 @@
 //! path. So another container that is writing a volume can't put a link in the way that leads to the node's files.
 
 mod dev;
+mod host;
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -22,11 +23,14 @@ use libcontainer::syscall::syscall::create_syscall;
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2, readlinkat};
 use nix::sys::stat::{Mode, SFlag, fstat, mkdirat, mknodat};
+use nix::unistd::{AccessFlags, access};
+use shim::mount_points::{self, MARK, is_marked};
 
 use crate::create::{annotation, whole};
 use crate::groups;
 use crate::root::open;
 pub use dev::DevVolume;
+use host::Root;
 
 /// The option of a mount with the path in its source that is mounted instead of all of it.
 const INSIDE: &str = "inside=";
@@ -78,8 +82,9 @@ impl Mounts {
         Mounts { mounts, shown, working_dir, kept, image_volumes, is_read_only, cgroup }
     }
 
-    /// For the container's first process. A volume at `/dev` is returned, to be attached later.
-    pub fn mount(&self, root: &Path) -> Result<Option<DevVolume>, String> {
+    /// For the container's first process. A volume at `/dev` is returned, to be attached later. So are the locks on mount points of the
+    /// host, which must stay open until the shim has its own.
+    pub fn mount(&self, dir: &Path, root: &Path) -> Result<(Option<DevVolume>, Vec<File>), String> {
         // Through a link they would be mounted elsewhere. libcontainer would then hide and protect the wrong files of `/proc`, and make devices
         // among the node's files.
         if let Some(name) = ["dev", "proc", "sys"].iter().find(|name| root.join(name).is_symlink()) {
@@ -87,31 +92,32 @@ impl Mounts {
         }
         let namespaces = Namespaces::try_from(Some(&self.shown)).map_err(|error| whole(&error))?;
         namespaces.apply_namespaces(|_| true).map_err(|error| whole(&error))?;
-        let root = open(root)?;
+        let mut root = Root::open(dir, root)?;
         for path in &self.image_volumes {
-            self.image_volume(&root, path)
+            self.image_volume(&mut root, path)
                 .map_err(|error| format!("cannot set up the image's VOLUME {}: {}", path.display(), whole(&*error)))?;
         }
         let failed = |mount: &Mount, error: Box<dyn Error>| {
             format!("error mounting {:?} to rootfs at {:?}: {}", source(mount), mount.destination(), whole(&*error))
         };
         for mount in self.mounts.iter().filter(|mount| !dev::is_volume(mount)) {
-            self.mount_one(&root, mount).map_err(|error| failed(mount, error))?;
+            self.mount_one(&mut root, mount).map_err(|error| failed(mount, error))?;
         }
+        root.seal().map_err(|error| format!("cannot make a tmpfs of mount points read-only: {}", whole(&*error)))?;
         // After the mounts, so that a read-only volume refuses it.
-        place(&root, &self.working_dir, true).map_err(|error| {
+        place(&mut root, &self.working_dir, true).map_err(|error| {
             format!("cannot create the working directory {}: {}", self.working_dir.display(), whole(&*error))
         })?;
-        let Some(mount) = self.mounts.iter().rfind(|mount| dev::is_volume(mount)) else { return Ok(None) };
-        let volume = detached(mount).and_then(|volume| DevVolume::new(volume, &root, &self.mounts));
-        volume.map(Some).map_err(|error| failed(mount, error))
+        let Some(mount) = self.mounts.iter().rfind(|mount| dev::is_volume(mount)) else { return Ok((None, root.held)) };
+        let volume = detached(mount).and_then(|volume| DevVolume::new(volume, &root.file, &self.mounts));
+        volume.map(|volume| (Some(volume), root.held)).map_err(|error| failed(mount, error))
     }
 
     /// Creates a `VOLUME` of the image. As a mount of its own, it stays writable when the root becomes read-only.
-    fn image_volume(&self, root: &File, path: &Path) -> Result<(), Box<dyn Error>> {
+    fn image_volume(&self, root: &mut Root, path: &Path) -> Result<(), Box<dyn Error>> {
         // A path that is a file in the image, or below one, is no volume.
         let Ok(found) = place(root, path, true) else { return Ok(()) };
-        let is_kept = |path: &PathBuf| find(root, path, IN_ROOT).is_ok_and(|kept| is_same(&kept, &found));
+        let is_kept = |path: &PathBuf| find(&root.file, path, IN_ROOT).is_ok_and(|kept| is_same(&kept, &found));
         if self.is_read_only && !self.kept.iter().any(is_kept) {
             attach(&copy(&found, true)?, &found)?;
         }
@@ -119,7 +125,7 @@ impl Mounts {
     }
 
     /// Shows a container its own cgroup v1 directories, in a tmpfs.
-    fn mount_cgroups(&self, root: &File, mount: &Mount) -> Result<(), Box<dyn Error>> {
+    fn mount_cgroups(&self, root: &mut Root, mount: &Mount) -> Result<(), Box<dyn Error>> {
         let mut tmpfs = mount.clone();
         tmpfs.set_typ(Some("tmpfs".to_owned()));
         let top = file_system(&tmpfs, Path::new("tmpfs"), &["mode=755".to_owned()])?;
@@ -134,14 +140,14 @@ impl Mounts {
         Ok(create_syscall().mount_setattr(top.as_fd(), Path::new(""), flags, &attributes, size_of::<MountAttr>())?)
     }
 
-    fn mount_one(&self, root: &File, mount: &Mount) -> Result<(), Box<dyn Error>> {
+    fn mount_one(&self, root: &mut Root, mount: &Mount) -> Result<(), Box<dyn Error>> {
         if mount.typ().as_deref() == Some("cgroup") {
             return self.mount_cgroups(root, mount);
         }
         let new = detached(mount)?;
         let is_folder = is_folder(&new)?;
         let place = place(root, mount.destination(), is_folder)?;
-        let is_place = |path: &&PathBuf| find(root, path, IN_ROOT).is_ok_and(|kept| is_same(&kept, &place));
+        let is_place = |path: &&PathBuf| find(&root.file, path, IN_ROOT).is_ok_and(|kept| is_same(&kept, &place));
         if is_bind(mount)
             && is_folder
             && let Some(kept) = self.kept.iter().find(is_place)
@@ -161,7 +167,9 @@ fn detached(mount: &Mount) -> Result<OwnedFd, Box<dyn Error>> {
     let options = parse_mount(mount)?;
     let new = if is_bind(mount) {
         let below = mount.options().iter().flatten().any(|option| option == "rbind");
-        copy(&part_of_node(source(mount), &options.data)?, below)?
+        let source = part_of_node(source(mount), &options.data)?;
+        host::unmark(&source);
+        copy(&source, below)?
     } else {
         file_system(mount, source(mount), &options.data)?
     };
@@ -185,47 +193,65 @@ fn attach(mount: &OwnedFd, place: &OwnedFd) -> Result<(), SyscallError> {
 }
 
 /// A folder or a file of the container. What is missing is made, as container engines do.
-fn place(root: &File, target: &Path, wants_folder: bool) -> Result<OwnedFd, Box<dyn Error>> {
+fn place(root: &mut Root, target: &Path, wants_folder: bool) -> Result<OwnedFd, Box<dyn Error>> {
     let mut links_left = LINKS_MAX;
     make_place(root, target, wants_folder, &mut links_left)
 }
 
 fn make_place(
-    root: &File,
+    root: &mut Root,
     target: &Path,
     wants_folder: bool,
     links_left: &mut usize,
 ) -> Result<OwnedFd, Box<dyn Error>> {
     let target = Path::new("/").join(target);
-    let found = match find(root, &target, IN_ROOT) {
-        Err(Errno::ENOENT) => {
-            let (parent_path, name) = target.parent().zip(target.file_name()).ok_or("invalid mount path")?;
-            let parent = make_place(root, parent_path, true, links_left)?;
-            if let Ok(link) = readlinkat(&parent, name) {
-                // A dangling link: its target is created, within the root.
-                *links_left = links_left.checked_sub(1).ok_or(Errno::ELOOP)?;
-                return make_place(root, &parent_path.join(link), wants_folder, links_left);
+    for _ in 0..TRIES {
+        let found = match find(&root.file, &target, IN_ROOT) {
+            Err(Errno::ENOENT) => {
+                create(root, &target, wants_folder, links_left)?;
+                continue;
             }
-            let made = match wants_folder {
-                true => mkdirat(&parent, name, Mode::from_bits_truncate(0o755)),
-                false => mknodat(&parent, name, SFlag::S_IFREG, Mode::from_bits_truncate(0o644), 0),
-            };
-            match made {
-                // Another container of the Pod was faster, in a volume that both have.
-                Err(Errno::EEXIST) => {}
-                Err(Errno::EROFS) => {
-                    return Err(format!("{target:?} does not exist, and is not created in a read-only volume").into());
-                }
-                made => made?,
+            found => found?,
+        };
+        if is_marked(fstat(&found)?.st_mode) {
+            root.hold(&found)?;
+            // Its last user may have removed it just before.
+            if !find(&root.file, &target, IN_ROOT).is_ok_and(|now| is_same(&now, &found)) {
+                continue;
             }
-            find(root, &target, IN_ROOT)?
         }
-        found => found?,
+        return match (wants_folder, is_folder(&found)?) {
+            (true, false) => Err("not a directory".into()),
+            (false, true) => Err("is a directory".into()),
+            _ => Ok(found),
+        };
+    }
+    Err(Errno::ENOENT.into())
+}
+
+/// Creates a missing path, or covers its parent so that the next call can.
+fn create(root: &mut Root, target: &Path, wants_folder: bool, links_left: &mut usize) -> Result<(), Box<dyn Error>> {
+    let (parent_path, name) = target.parent().zip(target.file_name()).ok_or("invalid mount path")?;
+    let parent = make_place(root, parent_path, true, links_left)?;
+    if let Ok(link) = readlinkat(&parent, name) {
+        // A dangling link: its target is created, within the root.
+        *links_left = links_left.checked_sub(1).ok_or(Errno::ELOOP)?;
+        return make_place(root, &parent_path.join(link), wants_folder, links_left).map(drop);
+    }
+    let mark = match root.host_path(&parent) {
+        Some(path) if !root.is_sealed && access(&path, AccessFlags::W_OK).is_err() => return root.cover(&parent),
+        Some(path) => mount_points::record(&root.dir, &path.join(name)).map(|()| MARK)?,
+        None => 0,
     };
-    match (wants_folder, is_folder(&found)?) {
-        (true, false) => Err("not a directory".into()),
-        (false, true) => Err("is a directory".into()),
-        _ => Ok(found),
+    let made = match wants_folder {
+        true => mkdirat(&parent, name, Mode::from_bits_truncate(0o755 | mark)),
+        false => mknodat(&parent, name, SFlag::S_IFREG, Mode::from_bits_truncate(0o644 | mark), 0),
+    };
+    match made {
+        // Another container was faster, on the host or in a volume that both have.
+        Err(Errno::EEXIST) => Ok(()),
+        Err(Errno::EROFS) => Err(format!("{target:?} does not exist, and is not created in a read-only volume").into()),
+        made => Ok(made?),
     }
 }
 
@@ -241,9 +267,9 @@ fn is_folder(file: &OwnedFd) -> Result<bool, Errno> {
     Ok(SFlag::from_bits_truncate(fstat(file)?.st_mode) & SFlag::S_IFMT == SFlag::S_IFDIR)
 }
 
-fn is_same(one: &OwnedFd, other: &OwnedFd) -> bool {
+fn is_same(one: &impl AsFd, other: &impl AsFd) -> bool {
     let id = |file| fstat(file).map(|about| (about.st_dev, about.st_ino));
-    id(one).is_ok_and(|one| id(other) == Ok(one))
+    id(one.as_fd()).is_ok_and(|one| id(other.as_fd()) == Ok(one))
 }
 
 /// A file or folder of the node, or what lies in it by a path among the options.

@@ -10,6 +10,7 @@
 //! | `run` | agent | before the shim is started; a link into memory, to `config.json`: what the container is, as an OCI runtime reads it |
 //! | `control` | shim | a FIFO, before `start`; takes lines `stop MILLISECONDS` and `end-input` |
 //! | `stdin` | agent | a FIFO, where the container has a stdin: who attaches writes to it |
+//! | `mount-points` | runtime | before it creates or uses a temporary mount point on the host, see [`mount_points`] |
 //! | `start` | shim | durable before the container's program runs |
 //! | `output.N` | shim | what the container prints; N grows by one when a file is full |
 //! | `run/usage` | shim | after each sample that differs: the memory and CPU time so far |
@@ -30,6 +31,7 @@ pub mod control;
 pub mod disk;
 pub mod exit_codes;
 pub mod fork_server;
+pub mod mount_points;
 pub mod oom;
 pub mod output;
 pub mod peak;

@@ -117,6 +117,9 @@ fn clear_and_tell(dir: &Path, id: &StartId, trash: &Trash, released: impl FnOnce
     {
         tracing::warn!(pod = id.pod_uid, container = id.container, %error, "a poststop hook failed");
     }
+    if let Err(error) = shim::mount_points::release(dir) {
+        tracing::warn!(pod = id.pod_uid, container = id.container, %error, "cannot remove a mount point from the host");
+    }
     // `clear_files` tries again, and reports an error.
     let _ = fs::remove_file(dir.join(cdi::HELD));
     let message = last_words::shorten(dir);

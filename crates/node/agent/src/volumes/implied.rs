@@ -1,8 +1,5 @@
 //! Volumes that a Pod has without naming them. They are added to the Pod as this agent knows it; its object stays as it is.
 
-use std::path::Path;
-
-use nix::unistd::AccessFlags;
 use proto::core_v1::{
     Container, DownwardApiProjection, DownwardApiVolumeFile, EmptyDirVolumeSource, HostPathVolumeSource,
     ObjectFieldSelector, PodSpec, ProjectedVolumeSource, ServiceAccountTokenProjection, Volume, VolumeMount,
@@ -22,11 +19,11 @@ const MEMORY: &str = "Memory";
 const MEMORY_AT: &str = "/dev/shm";
 const MEMORY_SIZE: &str = "64Mi";
 
-/// `is_on_node`: containers of this image run on the node's own root. Mounting the token there leaves an empty directory on the
-/// node, so they get it only if the Pod asks for a token and the agent can create that directory.
+/// `is_on_node`: containers of this image run on the node's own root. Mounting the token there needs a mount point on the
+/// node, so they get it only if the Pod asks for a token.
 pub fn add(spec: &mut PodSpec, is_on_node: impl Fn(&str) -> bool) {
     if spec.automount_service_account_token != Some(false) {
-        let also_on_node = asks_for_token(spec) && can_mount_at(Path::new(ACCESS_AT));
+        let also_on_node = asks_for_token(spec);
         add_one(spec, ACCESS, ACCESS_AT, access(), |container| also_on_node || !is_on_node(&container.image));
     }
     if spec.host_ipc {
@@ -43,12 +40,6 @@ pub fn add(spec: &mut PodSpec, is_on_node: impl Fn(&str) -> bool) {
 
 fn asks_for_token(spec: &PodSpec) -> bool {
     spec.automount_service_account_token == Some(true) || !["", "default"].contains(&spec.service_account_name.as_str())
-}
-
-/// Whether this directory of the node exists or can be created.
-fn can_mount_at(path: &Path) -> bool {
-    let existing = path.ancestors().find(|ancestor| ancestor.exists());
-    existing.is_some_and(|existing| existing == path || nix::unistd::access(existing, AccessFlags::W_OK).is_ok())
 }
 
 /// Adds a volume, and mounts it where the Pod has put nothing else.

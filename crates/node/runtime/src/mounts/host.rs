@@ -1,0 +1,105 @@
+//! Missing mount points in a container whose root is the host's own.
+//!
+//! | The runtime may write the parent directory | The mount point is |
+//! |---|---|
+//! | Yes | On the host while it is in use, see [`shim::mount_points`]. Covering the parent would lose the files that the container adds to it |
+//! | No | In a read-only tmpfs that covers the parent in this container, and has a bind mount of each of its entries |
+
+use std::error::Error;
+use std::fs::{self, File, Permissions};
+use std::io;
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::{Path, PathBuf};
+
+use libcontainer::oci_spec::runtime::Mount;
+use libcontainer::syscall::linux::{self, MountAttr};
+use libcontainer::syscall::syscall::create_syscall;
+use nix::sys::stat::fstat;
+use shim::mount_points::{self, MARK, is_marked};
+
+use super::{attach, copy, file_system, is_same};
+use crate::root::open;
+
+/// A container's root while its mounts are attached.
+pub struct Root {
+    pub file: File,
+    /// The container's directory.
+    pub dir: PathBuf,
+    pub held: Vec<File>,
+    /// Nothing more may be covered.
+    pub is_sealed: bool,
+    is_host: bool,
+    covers: Vec<OwnedFd>,
+}
+
+impl Root {
+    pub fn open(dir: &Path, path: &Path) -> Result<Root, String> {
+        let file = open(path)?;
+        let is_host = is_same(&file, &open(Path::new("/"))?);
+        Ok(Root { file, dir: dir.to_owned(), held: Vec::new(), is_sealed: false, is_host, covers: Vec::new() })
+    }
+
+    /// Where the host has this file of the container. `None` in an image or a volume.
+    pub fn host_path(&self, file: &OwnedFd) -> Option<PathBuf> {
+        let root = self.is_host.then(|| fs::read_link(path_of(&self.file)))?.ok()?;
+        let path = Path::new("/").join(fs::read_link(path_of(file)).ok()?.strip_prefix(root).ok()?);
+        is_same(&open(&path).ok()?, file).then_some(path)
+    }
+
+    /// Keeps other containers from removing a marked mount point.
+    pub fn hold(&mut self, found: &OwnedFd) -> io::Result<()> {
+        let Some(path) = self.host_path(found) else { return Ok(()) };
+        mount_points::record(&self.dir, &path)?;
+        self.held.extend(mount_points::hold(&path)?);
+        Ok(())
+    }
+
+    /// Covers a directory with a tmpfs that shows the same entries.
+    pub fn cover(&mut self, directory: &OwnedFd) -> Result<(), Box<dyn Error>> {
+        let entries = fs::read_dir(path_of(directory))?.collect::<io::Result<Vec<_>>>()?;
+        let mut tmpfs = Mount::default();
+        tmpfs.set_typ(Some("tmpfs".to_owned()));
+        let cover = file_system(&tmpfs, Path::new("tmpfs"), &["mode=755".to_owned()])?;
+        attach(&cover, directory)?;
+        for entry in entries {
+            let (kind, place) = (entry.file_type()?, path_of(&cover).join(entry.file_name()));
+            // The descriptor still leads below the cover. An entry may have been removed meanwhile.
+            if let Ok(target) = fs::read_link(entry.path()) {
+                symlink(target, place)?;
+            } else if let Ok(source) = open(&entry.path()) {
+                let created = if kind.is_dir() { fs::create_dir(&place) } else { fs::write(&place, "") };
+                created?;
+                attach(&copy(&source.into(), true)?, &open(&place)?.into())?;
+            }
+        }
+        if is_same(directory, &self.file) {
+            self.file = cover.try_clone()?.into();
+        }
+        self.covers.push(cover);
+        Ok(())
+    }
+
+    /// Makes the covers read-only, because what is written there would be lost.
+    pub fn seal(&mut self) -> Result<(), Box<dyn Error>> {
+        let read_only = MountAttr { attr_set: linux::MOUNT_ATTR_RDONLY, attr_clr: 0, propagation: 0, userns_fd: 0 };
+        let (calls, size) = (create_syscall(), size_of::<MountAttr>());
+        self.is_sealed = true;
+        for cover in &self.covers {
+            calls.mount_setattr(cover.as_fd(), Path::new(""), linux::AT_EMPTY_PATH, &read_only, size)?;
+        }
+        Ok(())
+    }
+}
+
+/// The source of a volume is the user's, even if it began as another container's mount point.
+pub fn unmark(source: &OwnedFd) {
+    if let Some(mode) = fstat(source).ok().map(|about| about.st_mode).filter(|mode| is_marked(*mode)) {
+        // This fails for another user's file, which the volume may still use.
+        let _ = fs::set_permissions(path_of(source), Permissions::from_mode(mode & !MARK));
+    }
+}
+
+fn path_of(file: &impl AsRawFd) -> PathBuf {
+    format!("/proc/self/fd/{}", file.as_raw_fd()).into()
+}
