@@ -1,9 +1,11 @@
 //! `kubectl debug`: ephemeral containers, copies of Pods, and Pods on a node.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
+use std::path::PathBuf;
+
 use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster};
-use tests::patience::seconds;
+use tests::patience::{eventually, seconds};
 use tests::process::Ran;
 
 fn spec(script: &str) -> Value {
@@ -69,6 +71,38 @@ fn ephemeral_containers_see_their_target_and_do_not_change_the_jobs_result() {
     client.wait_for_job("j", "Complete", seconds(60));
     assert_eq!(wait_for(&client, name, "stays", "terminated")["state"]["terminated"]["exitCode"], 137);
     assert!(debug(&client, name, "late", &[], "true").stderr.contains("will not start; use kubectl debug --copy-to"));
+}
+
+#[test]
+fn an_ephemeral_container_gets_sigterm_and_time_to_handle_it() {
+    let (client, directory) = (Cluster::shared("debug-stop"), tempfile::tempdir().unwrap());
+    let cases: [(&str, bool, &[&str]); 5] = [
+        ("init-exits", true, &[]),
+        ("init-target-exits", true, &["--target=main"]),
+        ("init-deleted", true, &[]),
+        ("target-deleted", false, &["--target=main"]),
+        ("apart-exits", false, &[]),
+    ];
+    let file = |name: &str, state: &str| directory.path().join(format!("{name}.{state}"));
+    let expect = |path: PathBuf| eventually(seconds(60), || path.metadata().map_err(|_| format!("no {path:?}")));
+    for (name, is_shared, flags) in cases {
+        let [end, ready, saved] = ["end", "ready", "saved"].map(|state| file(name, state));
+        let mut spec = spec(&format!("trap exit TERM; until [ -e {end:?} ]; do sleep 0.1 & wait; done"));
+        spec["shareProcessNamespace"] = json!(is_shared);
+        client.create(&pod(name, &spec));
+        client.wait_for_pod(name, "Running");
+        let script = format!("trap 'sleep 0.1; : > {saved:?}; exit' TERM; : > {ready:?}; sleep 600 & wait");
+        debug(&client, name, "debugger", flags, &script).ok();
+        expect(ready);
+        if name.ends_with("deleted") {
+            client.kubectl(&["delete", "pod", name]).ok();
+        } else {
+            std::fs::write(end, "").unwrap();
+            client.wait_for_pod(name, "Succeeded");
+        }
+    }
+    let killed: Vec<_> = cases.iter().filter(|(name, ..)| !file(name, "saved").exists()).collect();
+    assert!(killed.is_empty(), "{killed:?}");
 }
 
 #[test]

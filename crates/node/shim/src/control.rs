@@ -8,6 +8,8 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::time::Duration;
 
+/// The grace period of an ephemeral container. An interactive shell ignores SIGTERM, and must not delay the Pod's result for long.
+pub const EPHEMERAL_GRACE: Duration = Duration::from_secs(1);
 /// Of a line that does not end.
 const PENDING_BYTES_MAX: usize = 4096;
 

@@ -26,7 +26,7 @@ use security::{Security, security};
 use sharing::{Circle, Pinned, Sharing, sharing};
 pub use user::{User, user as user_of};
 
-use crate::types::{Role, ephemeral, members, spec};
+use crate::types::{Role, members, spec};
 
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
@@ -148,8 +148,7 @@ pub fn launch(container: &Container, sources: &Sources, image: &Image, facts: &F
     }
     let cwd = [&container.working_dir, &image.config.working_dir].into_iter().find(|dir| !dir.is_empty());
     let mut sharing = sharing(spec);
-    let target = ephemeral(spec, &container.name).map(|own| own.target_container_name.clone());
-    let pid_target = target.filter(|target| !target.is_empty() && sharing.processes == Circle::Alone);
+    let pid_target = sharing::pid_target(spec, &container.name).map(str::to_owned);
     if pid_target.is_some() {
         sharing.processes = Circle::Pod;
     }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use proto::core_v1::PodSpec;
 
-use crate::types::{Restart, members};
+use crate::types::{Restart, ephemeral, members};
 
 /// Who is in one namespace of the kernel with a container.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -49,6 +49,12 @@ pub fn sharing(spec: &PodSpec) -> Sharing {
 pub fn runs_once_alone(spec: &PodSpec) -> bool {
     !has_company(spec)
         && members(spec).all(|it| it.restart == Restart::Never && it.container.restart_policy_rules.is_empty())
+}
+
+/// The container whose own PID namespace this ephemeral container joins.
+pub fn pid_target<'a>(spec: &'a PodSpec, name: &str) -> Option<&'a str> {
+    let target = ephemeral(spec, name)?.target_container_name.as_str();
+    (!target.is_empty() && sharing(spec).processes == Circle::Alone).then_some(target)
 }
 
 /// Whether a container of the Pod may meet another.

@@ -17,6 +17,7 @@ use proto::core_v1::Pod;
 
 use super::backoff;
 use super::life::Life;
+use crate::launch::sharing::pid_target;
 use crate::types::{EVICTED, LAST_GRACE, Member, Role, Run, is_terminal, members, spec};
 
 /// One effect; `index` counts the Pod's containers, the init containers first.
@@ -71,8 +72,7 @@ impl Silence {
 const GRACE_S: i64 = 30;
 /// A Pod that uses more than it may has no time to use still more. As with a kubelet.
 const EVICTION_GRACE: TimeDelta = TimeDelta::seconds(1);
-/// An interactive shell ignores SIGTERM, and must not delay the Pod's result by a whole grace period.
-const EPHEMERAL_GRACE: TimeDelta = TimeDelta::seconds(1);
+const EPHEMERAL_GRACE: TimeDelta = TimeDelta::seconds(shim::control::EPHEMERAL_GRACE.as_secs().cast_signed());
 /// After the end of a container's grace, before the agent does itself what the shim has not done.
 const AFTER_GRACE: Duration = Duration::from_secs(5);
 
@@ -258,10 +258,16 @@ fn end(pod: &Pod, lives: &[Life], grace: TimeDelta, circumstances: Circumstances
     for member in &ephemeral {
         stop(*member, &lives[member.index], grace.min(EPHEMERAL_GRACE), circumstances, plan);
     }
-    for member in &others {
+    // A target's exit kills the ephemeral containers in its PID namespace, so they get their grace period first.
+    let has_time = |it: &&Member| lives[it.index].stop_by.is_none_or(|by| circumstances.boot < by);
+    let waits = |member: &Member| {
+        let mut targets = ephemeral.iter().filter(has_time).filter_map(|it| pid_target(spec(pod), &it.container.name));
+        grace > EPHEMERAL_GRACE && targets.any(|target| target == member.container.name)
+    };
+    for member in others.iter().filter(|member| !waits(member)) {
         stop(*member, &lives[member.index], grace, circumstances, plan);
     }
-    if others.is_empty() {
+    if others.is_empty() && !sidecars.last().is_some_and(waits) {
         stop_sidecars(&sidecars, lives, grace, circumstances, plan);
     }
     plan.over = sidecars.is_empty() && others.is_empty() && ephemeral.is_empty();

@@ -8,6 +8,7 @@
 //!
 //! Everything that the agent knows of a container it reads from these files, never from memory.
 
+mod debuggers;
 mod launch;
 mod meter;
 mod oom_watch;
@@ -27,7 +28,7 @@ use std::time::Duration;
 use shim::output::Files;
 use shim::record::{Exit, FENCED, SHUTDOWN, Start};
 use shim::spec::Spec;
-use shim::{clock, control, oom};
+use shim::{clock, control, mount_points, oom};
 
 use crate::create::RUN;
 use launch::Waiting;
@@ -68,6 +69,8 @@ fn own(dir: &Path, namespaces: &[RawFd]) -> Result<(), String> {
     let (stdin, input) = launch::input(dir).map_err(during("stdin"))?.unzip();
     let stdin = spec.stdin_file.as_ref().map(File::open).transpose().map_err(during("stdin"))?.or(stdin);
     let waiting = launch::make(&spec, dir, stdin, namespaces).map_err(|error| error.to_string())?;
+    let held: io::Result<Vec<_>> = mount_points::recorded(dir).iter().map(|path| mount_points::hold(path)).collect();
+    let held = held.map_err(during("cannot lock a mount point on the host"))?;
     // Making the container took a while. Nothing is on record still.
     if let Err(why) = permit_start(&mut deadline) {
         waiting.abandon();
@@ -88,11 +91,17 @@ fn own(dir: &Path, namespaces: &[RawFd]) -> Result<(), String> {
             let sources = Sources { stdout, stderr, input, control, signals };
             let mut meter = Meter::new(dir, &spec, first_pid);
             let outcome = supervise::supervise(sources, rules, &mut files, &mut meter).map_err(during("supervise"))?;
-            init_pid.into_iter().for_each(reaper::end_namespace);
+            if let Some(init_pid) = init_pid {
+                debuggers::stop(dir);
+                reaper::end_namespace(init_pid);
+            }
             let exit = exit_of(&outcome, start.started_ns, &spec, files.lost_bytes);
             volumes.sync(Exit { usage: meter.finish(&outcome.ended), ..exit }, outcome.kill_at, orders)
         }
     };
+    drop(held);
+    // The agent tries again, and reports an error.
+    let _ = mount_points::release(dir);
     if let Err(error) = files.sync() {
         // How the container ended is worth more than that its output is safe.
         log(&format!("cannot store the container's logs: {error}"));
