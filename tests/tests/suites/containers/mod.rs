@@ -1,7 +1,9 @@
 //! Containers behave as under a kubelet: limits, processes, mounts and shutdown.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
+mod confinement;
 mod devices;
+mod host_root;
 mod image_config;
 mod limits;
 mod process;
@@ -9,6 +11,7 @@ mod recording;
 mod settings;
 mod short_tasks;
 mod stopping;
+mod training;
 mod usage;
 
 use serde_json::{Value, json};
