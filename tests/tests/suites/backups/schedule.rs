@@ -43,4 +43,15 @@ fn a_missed_time_is_caught_up_once_and_a_full_disk_only_delays_it() {
     members.restart(0);
     assert_eq!(wait_for_metric("raftsman_snapshot_last_success_timestamp_seconds"), taken_at);
     assert_eq!(scrape(&metrics).unwrap().value("raftsman_snapshots_total", ""), Some(0.0));
+
+    // A deleted snapshot is reported for as long as it cannot be replaced. The open file keeps its space.
+    let file = fs::read_dir(disk.path()).unwrap().next().unwrap().unwrap().path();
+    let _open = fs::File::open(&file).unwrap();
+    disk.fill(0);
+    fs::remove_file(&file).unwrap();
+    let status = || members.admin(0, "default").raftsman(&["status"]).stdout;
+    wait_for_text(&["Last backup:   none", "no longer exists", "not enough space"], status);
+    disk.free();
+    wait_for_text(&[&format!("ago): {}", text(&file))], status);
+    assert!(file.exists() && !status().contains("no longer exists"));
 }

@@ -54,6 +54,10 @@ pub(crate) async fn list(directory: &Path) -> Result<Vec<Entry>, Error> {
     .await
 }
 
+pub(crate) async fn exists(path: &Path) -> Result<bool, Error> {
+    blocking("read", path, Path::try_exists).await
+}
+
 pub(crate) async fn revision(path: &Path) -> Result<i64, Error> {
     blocking("read", path, |path| store::backup::revision(fs::File::open(path)?)).await
 }

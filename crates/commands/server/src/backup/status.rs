@@ -9,6 +9,7 @@ pub(crate) const PREFIX: &str = "/registry/raftsman.io/snapshots/status/";
 pub(crate) const VERSION: u32 = 1;
 /// How long after its scheduled time a snapshot may still be in progress without a warning.
 const GRACE: TimeDelta = TimeDelta::minutes(30);
+const REPLACEMENT: &str = "a server with that --snapshot-destination takes another; if none has it, set it on one";
 
 /// A snapshot that was written and verified.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,6 +25,12 @@ pub struct Taken {
     pub revision: i64,
     /// Whether it is on a disk of `server`, and so would be lost with it.
     pub local: bool,
+}
+
+impl Taken {
+    pub(crate) fn is_gone_with_server(&self, members: &[String]) -> bool {
+        self.local && !members.contains(&self.server)
+    }
 }
 
 /// An attempt that went wrong.
@@ -42,6 +49,8 @@ pub struct Record {
     pub version: u32,
     pub destination: String,
     pub last: Option<Taken>,
+    /// The last snapshot, from when it was found missing until another is taken.
+    pub lost: Option<Taken>,
     /// Set if the latest attempt failed, or could not delete old snapshots.
     pub failure: Option<Failed>,
     /// The first scheduled time after the latest attempt.
@@ -76,13 +85,11 @@ pub fn summarize(values: &[impl AsRef<[u8]>], members: &[String], now: DateTime<
     let mut warnings = Vec::new();
     let latest = records.iter().filter_map(|record| Some(record.last.as_ref()?.time)).max();
     for record in &mut records {
-        if let Some(Taken { location, server, time, .. }) =
-            record.last.take_if(|it| it.local && !members.contains(&it.server))
+        if let Some(Taken { location, server, time, .. }) = record.last.take_if(|it| it.is_gone_with_server(members))
             && Some(time) == latest
         {
             warnings.push(format!(
-                "the snapshot {location} is gone with server {server}, which is no longer a member; until the next \
-                 scheduled one, take one with `raftsman snapshot save`"
+                "the snapshot {location} is gone with server {server}, which is no longer a member; {REPLACEMENT}"
             ));
         }
     }
@@ -97,6 +104,9 @@ pub fn summarize(values: &[impl AsRef<[u8]>], members: &[String], now: DateTime<
     let only_local = last.is_some() && active.iter().filter_map(|record| record.last.as_ref()).all(|taken| taken.local);
 
     for record in active {
+        if let Some(Taken { location, server, .. }) = &record.lost {
+            warnings.push(format!("the last snapshot, {location} from {server}, no longer exists; {REPLACEMENT}"));
+        }
         if let Some(Failed { time, server, error }) = &record.failure {
             warnings.push(format!("the scheduled snapshot on {server} failed at {}: {error}", timestamp(*time)));
         }
@@ -144,7 +154,14 @@ mod tests {
     fn record(at: i64, local: bool) -> Record {
         let (time, location, server) = (hour(at), "file".to_owned(), "a".to_owned());
         let taken = Taken { scheduled: time, time, location, server, bytes: 1, revision: 1, local };
-        Record { version: VERSION, destination: "there".into(), last: Some(taken), failure: None, next: hour(at + 1) }
+        Record {
+            version: VERSION,
+            destination: "there".into(),
+            last: Some(taken),
+            lost: None,
+            failure: None,
+            next: hour(at + 1),
+        }
     }
 
     fn summary(records: &[Record], at: i64) -> Summary {

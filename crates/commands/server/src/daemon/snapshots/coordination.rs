@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::lease_client::LeaseClient;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{
-    Compare, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, PutRequest, RangeRequest, RequestOp,
-    TxnRequest,
+    Compare, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, MemberListRequest, PutRequest, RangeRequest,
+    RequestOp, TxnRequest,
 };
 use tonic::Status;
 use transport::Line;
@@ -61,12 +62,22 @@ impl Keys {
         KvClient::new(self.store.clone()).range(request).await.is_ok_and(|response| response.get_ref().count > 0)
     }
 
+    pub async fn members(&self) -> Result<Vec<String>, Status> {
+        let list =
+            ClusterClient::new(self.store.clone()).member_list(MemberListRequest { linearizable: false }).await?;
+        Ok(list.into_inner().members.into_iter().map(|member| member.name).collect())
+    }
+
+    pub async fn is_claimed(&self) -> Result<bool, Status> {
+        let request = RangeRequest { key: self.claim.clone(), ..Default::default() };
+        Ok(!KvClient::new(self.store.clone()).range(request).await?.get_ref().kvs.is_empty())
+    }
+
     /// `None` if another server has the claim, or has changed the record since `state`.
     pub async fn claim(&self, state: &State, server: &str) -> Result<Option<Claim>, Status> {
         let mut kv = KvClient::new(self.store.clone());
         // Waiting for another server costs no writes.
-        let existing = kv.range(RangeRequest { key: self.claim.clone(), ..Default::default() }).await?;
-        if !existing.get_ref().kvs.is_empty() {
+        if self.is_claimed().await? {
             return Ok(None);
         }
         let grant = LeaseGrantRequest { ttl: CLAIM_SECONDS, ..Default::default() };

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use apiserver::ClusterClock;
 use chrono::{DateTime, Utc};
+use tokio::time::Instant;
 use tonic::Code;
 use tracing::Instrument;
 use transport::Line;
@@ -12,17 +13,20 @@ use super::coordination::{Keys, State};
 use super::flags::Settings;
 use super::metrics::Metrics;
 use super::take::{self, Error};
+use crate::backup::location::Location;
 use crate::backup::name::Name;
 use crate::backup::status::{self, Failed, Record, Taken};
 
-/// The longest sleep, so that a step of the clock or a suspended machine delays a snapshot by no more than this.
-const SLEEP_MAX: Duration = Duration::from_secs(60);
 /// How often a server checks on another one that is taking the snapshot.
 const POLL: Duration = Duration::from_secs(1);
 /// Longer than [`POLL`], so that another server gets its turn after a failure.
 const RETRY_FIRST: Duration = Duration::from_secs(3);
 const RETRY_MAX: Duration = Duration::from_secs(300);
 const KEYRING_WAIT: Duration = Duration::from_secs(60);
+/// How often a server checks that the last snapshot still exists. Requests to a bucket cost money. A step of the clock or a
+/// suspended machine delays a snapshot by no more than this.
+const CHECK_DIRECTORY: Duration = Duration::from_secs(5);
+const CHECK_BUCKET: Duration = Duration::from_secs(30);
 
 pub struct Schedule {
     settings: Settings,
@@ -55,9 +59,21 @@ impl Schedule {
         self.wait_for_keyring().await;
         self.clock.known().await;
         let (mut done, mut retry) = (None, RETRY_FIRST);
+        let check = if matches!(self.settings.destination, Location::S3(_)) { CHECK_BUCKET } else { CHECK_DIRECTORY };
+        // Replacements back off, because something may delete or move every snapshot as soon as it is written.
+        let (mut replace_at, mut backoff) = (Instant::now(), check);
         loop {
-            let mut pause = SLEEP_MAX;
+            let mut pause = check;
             let latest = self.settings.schedule.latest(self.clock.now());
+            // The check must not delay the first attempt at a snapshot that is due.
+            let lost = if latest == done || retry > RETRY_FIRST { self.detect_loss().await } else { Ok(false) };
+            let is_lost =
+                lost.inspect_err(|error| tracing::debug!(%error, "cannot check the last snapshot")).unwrap_or(false);
+            if done.is_some() && done != latest {
+                (replace_at, backoff) = (Instant::now(), check);
+            } else if done.is_some() && is_lost && Instant::now() >= replace_at {
+                (done, replace_at, backoff) = (None, Instant::now() + backoff, backoff * 2);
+            }
             if let Some(scheduled) = latest.filter(|_| latest != done) {
                 let span = tracing::info_span!("snapshot", scheduled = %status::timestamp(scheduled));
                 match self.serve(scheduled).instrument(span).await {
@@ -70,7 +86,7 @@ impl Schedule {
                 }
             }
             let next = latest.and_then(|latest| self.settings.schedule.next_after(latest));
-            let until_next = next.map_or(SLEEP_MAX, |next| (next - self.clock.now()).to_std().unwrap_or_default());
+            let until_next = next.map_or(RETRY_MAX, |next| (next - self.clock.now()).to_std().unwrap_or_default());
             // After a failure the others go first, also if the next time has come.
             let least = if latest == done { Duration::ZERO } else { POLL };
             tokio::time::sleep(pause.min(until_next).max(least)).await;
@@ -87,6 +103,25 @@ impl Schedule {
         if tokio::time::timeout(KEYRING_WAIT, stored).await.is_err() {
             tracing::warn!("cannot confirm that the CAs are in the store; snapshots may lack them");
         }
+    }
+
+    /// Whether the last snapshot no longer exists. Records that for `raftsman status`, which also makes its time due again.
+    async fn detect_loss(&self) -> Result<bool, Error> {
+        let state = self.keys.read().await?;
+        let Some(record) = &state.record else { return Ok(false) };
+        let Some(last) = &record.last else { return Ok(record.lost.is_some()) };
+        let members = self.keys.members().await?;
+        // The same path may be another directory here, so the check is left to the server that wrote the file.
+        let is_ours = last.server == self.server || !members.contains(&last.server);
+        let name = Name { scheduled: last.scheduled, cluster: state.cluster };
+        let is_lost = last.is_gone_with_server(&members) || (is_ours && !take::exists(&self.settings, name).await?);
+        // The holder of the claim applies the retention before it records its snapshot.
+        if !is_lost || self.keys.is_claimed().await? {
+            return Ok(false);
+        }
+        self.keys.write(&state, &Record { last: None, lost: Some(last.clone()), ..record.clone() }).await?;
+        tracing::warn!("the last snapshot, {} from {}, no longer exists", last.location, last.server);
+        Ok(true)
     }
 
     fn report(&self, error: &Error) {
@@ -129,6 +164,7 @@ impl Schedule {
             version: status::VERSION,
             destination: self.settings.destination.to_string(),
             last: taken.as_ref().ok().cloned().or(previous),
+            lost: state.record.as_ref().and_then(|record| record.lost.clone()).filter(|_| taken.is_err()),
             failure: taken.as_ref().err().or(pruned.as_ref().err()).map(failed),
             next: self.settings.schedule.next_after(now).unwrap_or(now),
         };

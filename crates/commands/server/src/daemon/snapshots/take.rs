@@ -82,6 +82,17 @@ pub async fn take(
     Ok(Taken { scheduled: name.scheduled, time, location, server: server.to_owned(), bytes, revision, local })
 }
 
+pub async fn exists(settings: &Settings, name: Name) -> Result<bool, Error> {
+    bounded(settings, async {
+        Ok(match &settings.destination {
+            Location::Path(path) => directory::exists(&path.join(name.to_string())).await?,
+            // Unlike a request for the object, a listing tells a missing snapshot from a missing permission.
+            bucket => bucket.list(&settings.s3).await?.iter().any(|entry| entry.name == name),
+        })
+    })
+    .await
+}
+
 /// Applies the retention to the cluster of `current`.
 pub async fn prune(settings: &Settings, current: Name) -> Result<(), Error> {
     bounded(settings, async {

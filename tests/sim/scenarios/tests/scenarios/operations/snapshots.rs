@@ -6,7 +6,7 @@ use std::fs;
 use serde_json::json;
 use tests::bucket::{Bucket, SECRET};
 use tests::members::{Members, Program, Setup};
-use tests::patience::{eventually, seconds, wait_for_text};
+use tests::patience::{eventually, seconds, wait_for_text, wait_until};
 use tests::process::{raftsman, text};
 use tests::sim::scenario;
 use tests::small_disk::large_secret;
@@ -81,6 +81,25 @@ fn a_bucket_keeps_the_last_times_whoever_wrote_them() {
         assert!(ambiguous.contains("2 clusters") && ambiguous.contains(all.last().unwrap()), "{ambiguous}");
         assert!(verify("s3://backups/typo").fails(1).contains("does not exist"));
         assert!(verify("s3://typo/prod").fails(1).contains("NoSuchBucket"));
+    });
+}
+
+#[test]
+fn a_deleted_object_is_replaced_but_an_unreadable_bucket_is_no_loss() {
+    scenario(|| {
+        let bucket = Bucket::start();
+        let flags =
+            strings(&[["--snapshot-schedule", "@yearly", "--snapshot-destination", URL], bucket.flags()].concat());
+        let members = Members::start_with(Setup { count: 1, flags, ..Setup::of(Program::Server) });
+        wait_for_text(&[SAVED], || members.log(0));
+        bucket.contents().denies = true;
+        let before = bucket.contents().requests.len();
+        wait_until("it has checked twice", || bucket.contents().requests.len() >= before + 2);
+        assert!(!members.log(0).contains("no longer exists"));
+
+        bucket.contents().denies = false;
+        bucket.contents().objects.clear();
+        wait_until("it has taken another", || bucket.contents().objects.len() == 1);
     });
 }
 
