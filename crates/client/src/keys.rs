@@ -23,6 +23,12 @@ impl Client {
         self.read(path, request).await.map(|response: pb::StepSigningKeyResponse| response.waiting_for)
     }
 
+    /// Records what has been published, for `raftsman status`.
+    pub async fn record_publication(&self, publication: pb::KeyPublication) -> Result<(), Error> {
+        let path = PathAndQuery::from_static("/raftsman.v1.KeyService/RecordPublication");
+        self.read(path, publication).await.map(|_: pb::RecordPublicationResponse| ())
+    }
+
     /// The issuer of service account tokens, and its public keys.
     pub async fn token_issuer(&self) -> Result<pb::TokenIssuer, Error> {
         self.read(PathAndQuery::from_static("/raftsman.v1.KeyService/GetIssuer"), pb::GetIssuerRequest {}).await

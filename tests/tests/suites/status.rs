@@ -4,13 +4,14 @@
 
 use std::process::Command;
 
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmType};
 use serde_json::{Value, json};
 use tests::cluster::Cluster;
 use tests::members::{Members, Program, Setup};
-use tests::patience::{eventually, seconds};
-use tests::process::{Ran, binary};
+use tests::patience::{eventually, seconds, until_ok};
+use tests::process::{Ran, assert_has, binary, text};
 use tests::store_client::block_on;
 use tests::team::{self, Team};
 
@@ -114,4 +115,37 @@ fn it_shows_backups_and_expired_certificates_of_a_stopped_server() {
     assert_eq!(stopped["backup"]["location"], running["backup"]["location"]);
     let expired = report(&args, 3, |report| has(report, "errors", "CertificateExpired"));
     assert!(column(&expired, "errors", "message").to_string().contains("certificate renew"), "{expired}");
+}
+
+#[test]
+fn it_names_the_server_that_differs_and_the_backup_of_a_removed_one_is_replaced() {
+    let server_flags = vec!["--snapshot-schedule=@yearly".to_owned()];
+    let mut team = Team::prepare(team::Setup { server_flags, ..team::Setup::default() });
+    let (provider, secret) = (team.api_url("stopped-provider"), team.folder().join("secret"));
+    std::fs::write(&secret, "hunter2").unwrap();
+    team.init("a", &["--oidc-issuer-url", &provider, "--oidc-client-id=x", "--oidc-client-secret-file", text(&secret)]);
+    report(&["--data-dir", text(&team.data_dir("a"))], 0, |report| report["backup"]["server"] == "a");
+    team.join_server("b", &["--history-retention=7d", "--reserve-after=60s"]);
+    let (admin, data) = (team.admin_at("b"), team.data_dir("b"));
+    let args = ["--data-dir", text(&data)];
+    let found =
+        report(&args, 0, |it| has(it, "warnings", "ProviderUnreachable") && has(it, "warnings", "SettingsDiffer"))
+            .to_string();
+    let issuer = format!("--oidc-issuer-url differs between servers ({provider} on a; not set on b)");
+    assert_has(&found, &[&issuer, "--history-retention differs", "may fail on server a"]);
+    assert!(found.matches("SettingsDiffer").count() == 2 && !found.contains("hunter2"), "{found}");
+
+    let parts = [json!({"alg": "RS256"}), json!({"iss": provider}), json!("signature")];
+    let token = parts.map(|part| BASE64_URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
+    assert_has(&admin.kubectl_as(&token, &["get", "--raw", "/api"]).fails(1), &["--oidc-issuer-url"]);
+
+    team.stop("b");
+    team.start_as("b", &["server"]);
+    report(&args, 0, |report| report.to_string().matches("SettingsDiffer").count() == 1);
+
+    until_ok(|| admin.raftsman(&["member", "remove", "a"]));
+    team.kill("a");
+    let left = report(&args, 0, |report| report["backup"]["server"] == "b");
+    assert!(!has(&left, "warnings", "SettingsDiffer") && !has(&left, "warnings", "ProviderUnreachable"), "{left}");
+    assert!(std::fs::exists(left["backup"]["location"].as_str().unwrap()).unwrap());
 }

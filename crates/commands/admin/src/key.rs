@@ -10,13 +10,14 @@ use cli::AdminConnection;
 use cli::print::{self, Format, Output, Table};
 use client::Client;
 use exit_code::Failure;
-use proto::raftsman_v1::{KeyList, KeyStatus, TokenIssuer};
+use proto::raftsman_v1::{KeyList, KeyPublication, KeyStatus, TokenIssuer};
 use serde_json::json;
 use server::backup::location::Location;
 use server::backup::s3::{Bucket, S3Flags};
 use tokio::time::Instant;
 
 use crate::certificate::{timestamp, wait};
+use crate::status::key_ids;
 
 #[derive(Debug, Subcommand)]
 pub enum KeyCommand {
@@ -203,6 +204,7 @@ fn list(keys: &KeyList, format: Format) -> Result<(), Failure> {
 
 async fn publish(client: &Client, location: &Location, s3: &S3Flags) -> Result<(), Failure> {
     let found = client.token_issuer().await?;
+    let key_ids = key_ids(found.key_set.as_bytes()).unwrap_or_default();
     for (path, json) in [(Issuer::KEY_SET_PATH, found.key_set), (Issuer::CONFIGURATION_PATH, found.configuration)] {
         match location {
             Location::S3(url) => Bucket::open(url, s3)?.put_json(url, path, json).await?,
@@ -214,6 +216,13 @@ async fn publish(client: &Client, location: &Location, s3: &S3Flags) -> Result<(
             }
         }
         println!("Wrote {location}/{path}");
+    }
+    let location = match location {
+        Location::Path(path) => std::path::absolute(path).map_err(Failure::failed)?.display().to_string(),
+        Location::S3(url) => url.to_string(),
+    };
+    if let Err(error) = client.record_publication(KeyPublication { location, key_ids }).await {
+        eprintln!("Warning: cannot record this for `raftsman status`, which needs an admin and release 0.4.0: {error}");
     }
     match found.issuer.as_str() {
         ISSUER => {

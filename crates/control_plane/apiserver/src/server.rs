@@ -1,5 +1,6 @@
 //! Builds the layers, starts their background tasks, and serves the API port until shutdown.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -40,6 +41,7 @@ use crate::services::advertiser::{Advertisement, Advertiser};
 use crate::services::certificates::{self, Certificates};
 use crate::services::gauges::Gauges;
 use crate::services::network_view::NetworkViews;
+use crate::services::status::servers::Report;
 use crate::services::{
     bootstrap, credentials, encryption, event_limit, history, keys, network, quota_status, role_aggregation,
     system_services, token_controller, users,
@@ -84,6 +86,8 @@ pub struct Config {
     pub fairness: fairness::Config,
     /// What clients learn of this server; `None` keeps it off the list.
     pub advertise: Option<Advertisement>,
+    /// By flag, the settings that `raftsman status` compares between servers. No secrets.
+    pub shared_settings: BTreeMap<String, String>,
     /// Hashes of bearer tokens. A managed server may lack the file.
     pub tokens: Option<PathBuf>,
     /// Whether the identity `system:simulated-nodes` is accepted.
@@ -384,6 +388,7 @@ async fn announce(backends: &Backends, config: Config, ready: Ready) -> Error {
         return outdated.into();
     }
     let name = config.advertise.as_ref().map_or(&config.files.name, |own| &own.name).clone();
+    let report = Report::new(&name, config.files.is_member, config.shared_settings);
     let monitor = Monitor::new(registry.handles.clone(), registry.capacity.clone(), name, &mut config.metrics.lock());
     let id = registration.id().to_owned();
     let advertiser =
@@ -395,14 +400,15 @@ async fn announce(backends: &Backends, config: Config, ready: Ready) -> Error {
         }
         bootstrap::initialize(registry, ready.address.port(), config.fallback_storage_class).await;
         // So that a kubeconfig written right after the start names this server. `run` retries a failure.
-        advertiser.advertise().await.ok();
+        let _retried = tokio::join!(advertiser.advertise(), report.publish(&backends.authenticator, &id));
         let listener = ready.address;
         if let Some(told) = config.ready {
             // Whoever asked may have gone away.
             told.send(ready).ok();
         }
         let objects = bootstrap::complete(registry, config.fallback_storage_class);
-        tokio::join!(advertiser.run(), objects, system_services::run(registry, listener));
+        let reporting = report.run(&backends.authenticator, &id);
+        tokio::join!(advertiser.run(), reporting, objects, system_services::run(registry, listener));
         std::future::pending().await
     };
     tokio::select! {

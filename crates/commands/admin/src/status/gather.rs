@@ -10,9 +10,12 @@ use connection_error::Cause;
 use data_dir::member::MemberFiles;
 use data_dir::server_record::Record;
 use exit_code::Failure;
+use http_client::{Proxy, Trust};
+use proto::raftsman_v1::KeyState;
 use server::known_members::{self, KnownMember};
 use tonic::{Code, Status};
 
+use super::keys::{FetchError, KeySets, key_ids};
 use super::report::{Certificate, Facts};
 use super::{StatusArgs, clocks};
 use crate::store::best_status;
@@ -20,6 +23,8 @@ use crate::store::best_status;
 const DEFAULT_STORE: &str = "https://127.0.0.1:2379";
 /// For the requests that follow a response, which the server answers from its cache.
 const DETAIL_TIMEOUT: Duration = Duration::from_secs(10);
+const KEY_SET_TIMEOUT: Duration = Duration::from_secs(3);
+const KEY_SET_BYTES_MAX: usize = 1 << 20;
 
 /// The facts, and why there is no [`Facts::cluster`] if there is none.
 ///
@@ -51,7 +56,7 @@ pub async fn gather(args: &StatusArgs) -> Result<(Facts, Option<Failure>), Failu
         let asked = match config.and_then(|config| Ok((config, connection.open()?.client))) {
             Ok((config, client)) => {
                 facts.certificates.extend(client_certificate(&config));
-                from_api(&client, &mut facts).await
+                from_api(&client, config.ca.as_deref().unwrap_or_default(), &mut facts).await
             }
             Err(failure) if pki_dir.is_none() && !names_store => return Err(failure),
             Err(failure) => Err(failure),
@@ -101,12 +106,17 @@ async fn from_store(members: Vec<KnownMember>, pki_dir: Option<&Path>, facts: &m
     Err(Failure::Unreachable("no server responds".to_owned()))
 }
 
-async fn from_api(client: &Client, facts: &mut Facts) -> Result<(), Failure> {
+async fn from_api(client: &Client, ca: &[u8], facts: &mut Facts) -> Result<(), Failure> {
     let status = best_status(client).await?;
     facts.skewed_clocks = clocks::skewed(&status, Utc::now());
     facts.source = Some(client.server().url.to_string());
-    let (certificates, tenancy, servers) =
-        tokio::join!(detail(client.list_certificates()), detail(client.tenancy_warnings("")), detail(client.servers()));
+    let (certificates, tenancy, servers, key_sets) = tokio::join!(
+        detail(client.list_certificates()),
+        detail(client.tenancy_warnings("")),
+        detail(client.servers()),
+        key_sets(status.keys.as_ref(), ca)
+    );
+    facts.key_sets = key_sets;
     // `raftsman dev` advertises no URL.
     facts.is_dev = servers.is_ok_and(|servers| servers.is_empty())
         && matches!(&status.members[..], [member] if member.name == "dev");
@@ -127,6 +137,37 @@ async fn from_api(client: &Client, facts: &mut Facts) -> Result<(), Failure> {
         facts.ca_rotation = list.rotation;
     }
     Ok(())
+}
+
+async fn key_sets(keys: Option<&KeyState>, ca: &[u8]) -> KeySets {
+    let mut fetches = Vec::new();
+    for url in keys.into_iter().flat_map(|keys| keys.earlier_key_set_urls.iter().chain([&keys.key_set_url])) {
+        fetches.extend((!url.is_empty()).then_some(async move { (url.clone(), key_set(url, ca).await) }));
+    }
+    futures::future::join_all(fetches).await.into_iter().collect()
+}
+
+/// Fetches the published keys without credentials, as a verifier does.
+async fn key_set(url: &str, ca: &[u8]) -> Result<Vec<String>, FetchError> {
+    let failed = |error| FetchError::Request(connection_error::root(&error).to_string());
+    let mut trust = Trust::system();
+    // The issuer may be a load balancer in front of the servers. A kubeconfig need not have a CA.
+    trust.add_pem(&String::from_utf8_lossy(ca)).ok();
+    let http = http_client::builder(&trust, Proxy::FromEnvironment).timeout(KEY_SET_TIMEOUT).build().map_err(failed)?;
+    let mut response = http.get(url).send().await.map_err(failed)?;
+    match response.status().as_u16() {
+        200 => {}
+        404 | 410 => return Ok(Vec::new()),
+        code => return Err(FetchError::Status(code)),
+    }
+    let mut body = Vec::new();
+    while let Some(chunk) = response.chunk().await.map_err(failed)? {
+        body.extend(chunk);
+        if body.len() > KEY_SET_BYTES_MAX {
+            return Err(FetchError::Invalid);
+        }
+    }
+    key_ids(&body).ok_or(FetchError::Invalid)
 }
 
 async fn detail<T>(request: impl Future<Output = Result<T, client::Error>>) -> Result<T, String> {

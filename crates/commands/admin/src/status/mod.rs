@@ -6,11 +6,13 @@
 mod capacity;
 mod clocks;
 mod gather;
+mod keys;
 mod network;
 mod nodes;
 mod render;
 mod report;
 mod retirement;
+mod servers;
 
 use std::path::PathBuf;
 
@@ -21,6 +23,7 @@ use cli::print::{self, Format};
 use exit_code::Failure;
 use exit_code::output::advice;
 
+pub(crate) use keys::key_ids;
 use report::Report;
 
 pub const HELP: &str = "\

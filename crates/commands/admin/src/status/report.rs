@@ -15,6 +15,7 @@ use super::capacity::Capacity;
 use super::network::Network;
 use super::nodes::{self, Node};
 use super::retirement::Retirement;
+use super::{keys, servers};
 
 /// Names in one message. The rest are counted.
 const NAMES_MAX: usize = 5;
@@ -35,6 +36,7 @@ pub struct Facts {
     pub skewed_clocks: Option<(String, Vec<String>)>,
     pub certificates: Vec<Certificate>,
     pub ca_rotation: Option<CaRotation>,
+    pub key_sets: keys::KeySets,
     pub tenancy: Vec<String>,
     /// The newest snapshot file on this machine.
     pub local_snapshot: Option<(DateTime<Utc>, PathBuf)>,
@@ -151,7 +153,13 @@ impl Report {
             );
         }
         match facts.cluster {
-            Some(cluster) => report.add_cluster(cluster, facts.is_dev, now),
+            Some(cluster) => {
+                report.warnings.extend(servers::warnings(&cluster.servers));
+                report.warnings.extend(keys::rotations(&cluster, facts.ca_rotation.as_ref()));
+                report.warnings.extend(cluster.keys.iter().flat_map(|state| keys::published(state, &facts.key_sets)));
+                report.unavailable.extend(keys::unchecked(&cluster, &facts.key_sets));
+                report.add_cluster(cluster, facts.is_dev, now);
+            }
             None => {
                 report.add_nothing(facts.local_snapshot);
                 report.add_silent_members(facts.silent_members);
@@ -404,7 +412,7 @@ fn alarm_advice(alarm: &str) -> &'static str {
     }
 }
 
-fn names(mut names: Vec<String>) -> String {
+pub fn names(mut names: Vec<String>) -> String {
     let more = names.len().saturating_sub(NAMES_MAX);
     names.truncate(NAMES_MAX);
     if more > 0 { format!("{} and {more} more", names.join(", ")) } else { names.join(", ") }

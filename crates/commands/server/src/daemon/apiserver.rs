@@ -17,6 +17,7 @@ use super::metrics::Metrics;
 use super::pod_defaults::PodDefaults;
 use super::ready::Ready;
 use super::requests::{RequestFlags, Requests};
+use super::shared_settings::{self, SharedSettings};
 use super::version::VersionFlags;
 use super::{group, renewal};
 
@@ -106,6 +107,7 @@ pub async fn run(args: ApiserverArgs, components: &mut Components) -> Result<Rea
         log_archive,
         job_files,
         advertise: None,
+        shared_settings: SharedSettings::new(),
         encrypt_new_cluster: true,
         allow_simulated_nodes: args.allow_simulated_nodes,
         pod_defaults: args.pod_defaults,
@@ -159,6 +161,8 @@ pub struct Apiserver {
     pub log_archive: apiserver::blobs::Config,
     pub job_files: apiserver::blobs::Config,
     pub advertise: Option<Advertisement>,
+    /// Those of the other components in this process.
+    pub shared_settings: SharedSettings,
     /// Whether a new cluster encrypts Secrets from the start, given a cluster key.
     pub encrypt_new_cluster: bool,
     pub allow_simulated_nodes: bool,
@@ -182,7 +186,7 @@ impl Apiserver {
         if files.is_none() && !self.requests.sni.is_empty() {
             return Err(Failure::Usage("--tls-sni-cert-key needs TLS; remove it or --insecure".to_owned()));
         }
-        let config = apiserver::Config {
+        let mut config = apiserver::Config {
             store: self.store,
             tls: files.map(|files| apiserver::TlsFiles {
                 cert: files.path("api.crt"),
@@ -205,6 +209,7 @@ impl Apiserver {
             log_archive: self.log_archive,
             files: self.job_files,
             advertise: self.advertise,
+            shared_settings: self.shared_settings,
             tokens: files.map(|files| files.path("tokens.json")),
             allow_simulated_nodes: self.allow_simulated_nodes,
             insecure_admin: files.is_none(),
@@ -215,6 +220,7 @@ impl Apiserver {
             metrics: self.metrics,
             ready: None,
         };
+        config.shared_settings.extend(shared_settings::of_apiserver(&config));
         let run = |said, stop| apiserver::run(apiserver::Config { ready: Some(said), ..config }, port.listener, stop);
         components.start("apiserver", run).await
     }

@@ -16,7 +16,7 @@ use super::listen::Bound;
 use super::metrics::Metrics;
 use super::pod_defaults::PodDefaults;
 use super::requests::Requests;
-use super::{controllers, remote, renewal, scheduler, snapshots};
+use super::{controllers, remote, renewal, scheduler, shared_settings, snapshots};
 
 /// How long handing over leadership may hold up a stop.
 const HAND_OVER_MAX: Duration = Duration::from_secs(10);
@@ -97,6 +97,7 @@ impl Member {
                 url,
                 is_member,
             }),
+            shared_settings: shared_settings::of_member(self.node_grace, &self.scheduler, self.snapshots.as_ref()),
             encrypt_new_cluster: self.encrypt_new_cluster,
             allow_simulated_nodes: self.allow_simulated_nodes,
             pod_defaults: self.pod_defaults,

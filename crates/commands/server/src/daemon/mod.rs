@@ -46,6 +46,7 @@ mod restart;
 pub mod scheduler;
 mod scheduler_flags;
 pub mod server;
+mod shared_settings;
 mod sizes;
 mod snapshots;
 pub mod store;

@@ -3,6 +3,8 @@
 //! Everything is read from one member of the store with serializable reads, not from the cache. So it works without a quorum,
 //! and the CLI can run the same code against the store while no API server responds.
 
+pub(crate) mod servers;
+
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
@@ -44,6 +46,7 @@ pub(crate) async fn get(registry: &Registry) -> Result<ClusterStatus, StatusErro
     if let Some(encryption) = status.encryption.as_mut().filter(|_| registry.caches.ready()) {
         encryption.secrets = Some(encryption::manage::count(&registry.caches));
     }
+    status.keys = registry.caches.ready().then(|| crate::services::keys::state::get(registry));
     status.lost_files = apiserver_files::files::lost(registry);
     let members = Vec::from_iter(status.members.iter().map(|member| member.name.clone()));
     status.uncopied_files = apiserver_files::files::Copies::cached(&registry.caches).uncopied(&members);
@@ -97,13 +100,14 @@ async fn collect(storage: &Storage) -> Result<ClusterStatus, Status> {
     let responding = members.iter().filter(|member| member.server.is_some());
     let newest = responding.max_by_key(|member| (member.has_quorum(), member.health.revision));
     let store = Reader(newest.and_then(|member| member.server.as_ref()));
-    let (nodes, encryption, recovery_key, snapshots, network, node_clocks) = tokio::join!(
+    let (nodes, encryption, recovery_key, snapshots, network, node_clocks, reports) = tokio::join!(
         store.nodes(),
         store.encryption(),
         store.recovery_key(),
         store.under(SNAPSHOT_RECORDS),
         store.network_settings(),
-        store.node_clocks()
+        store.node_clocks(),
+        store.under(servers::RECORDS)
     );
     // Nodes measure their offset from the cluster's time, which only an API server knows.
     let node_clocks = node_clocks.ok().filter(|_| storage.told_time().is_some()).unwrap_or_default();
@@ -125,6 +129,7 @@ async fn collect(storage: &Storage) -> Result<ClusterStatus, Status> {
         ("encryption", encryption.map(|state| status.encryption = Some(state))),
         ("recoveryKey", recovery_key.map(|state| status.recovery_key = state)),
         ("network", network.map(|settings| status.network_settings = settings)),
+        ("servers", reports.map(|kvs| status.servers = servers::current(kvs, &status.members))),
         ("backup", snapshots.map(|kvs| status.snapshot_records = kvs.iter().map(|kv| kv.value.to_vec()).collect())),
     ];
     for (section, error) in errors {

@@ -13,6 +13,7 @@ use crate::backup::location::Location;
 use crate::backup::s3::S3Flags;
 
 const DEFAULT_SCHEDULE: &str = "0 */6 * * *";
+const DEFAULT_ID: &str = "default";
 const DEFAULT_RETENTION: u16 = 8;
 
 #[derive(Clone, Debug, clap::Args)]
@@ -34,7 +35,8 @@ pub struct SnapshotFlags {
 #[derive(Clone, Debug)]
 enum When {
     Off,
-    At(Box<Schedule>),
+    /// With its text.
+    At(Box<Schedule>, String),
 }
 
 fn when(text: &str) -> Result<When, String> {
@@ -49,12 +51,13 @@ fn when(text: &str) -> Result<When, String> {
     let expected = "expected five cron fields such as \"0 */6 * * *\", \"@every 30m\" or \"off\"";
     let schedule = Schedule::parse(text, None).map_err(|error| format!("{error}; {expected}"))?;
     schedule.next_after(Utc::now()).ok_or("this schedule never fires; use \"off\" to disable snapshots")?;
-    Ok(When::At(Box::new(schedule)))
+    Ok(When::At(Box::new(schedule), Vec::from_iter(text.split_whitespace()).join(" ")))
 }
 
 /// The checked flags.
 pub struct Settings {
     pub(super) schedule: Schedule,
+    schedule_text: String,
     pub(super) destination: Location,
     /// Equal on the servers that share the work. Those with the default destination share it too, although each has its own
     /// directory.
@@ -68,6 +71,14 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// The flags and values that must be equal on the servers that have this destination.
+    pub fn shared(&self) -> [(String, String); 2] {
+        let scope =
+            if self.destination_id == DEFAULT_ID { String::new() } else { format!(" for {}", self.destination) };
+        [("--snapshot-retention", self.retention.to_string()), ("--snapshot-schedule", self.schedule_text.clone())]
+            .map(|(flag, value)| (format!("{flag}{scope}"), value))
+    }
+
     pub(super) fn is_enabled(&self) -> bool {
         self.is_requested || self.is_managed()
     }
@@ -85,7 +96,7 @@ impl SnapshotFlags {
         files: Option<&MemberFiles>,
         has_store: bool,
     ) -> Result<Option<Settings>, Failure> {
-        let When::At(schedule) =
+        let When::At(schedule, schedule_text) =
             self.snapshot_schedule.clone().map_or_else(|| when(DEFAULT_SCHEDULE), Ok).map_err(Failure::Usage)?
         else {
             return Ok(None);
@@ -107,7 +118,7 @@ impl SnapshotFlags {
         let given = self.snapshot_destination.as_deref().map(Location::parse).transpose().map_err(invalid)?;
         let destination_id = match &given {
             Some(location) => format!("{:.16x}", Sha256::digest(location.to_string().trim_end_matches('/'))),
-            None => "default".to_owned(),
+            None => DEFAULT_ID.to_owned(),
         };
         let destination = match given.unwrap_or_else(|| Location::default_in(data_dir)) {
             Location::Path(path) => Location::Path(outside_store(&path, data_dir)?),
@@ -115,6 +126,7 @@ impl SnapshotFlags {
         };
         Ok(Some(Settings {
             schedule: *schedule,
+            schedule_text,
             destination,
             destination_id,
             retention: self.snapshot_retention.unwrap_or(DEFAULT_RETENTION).into(),

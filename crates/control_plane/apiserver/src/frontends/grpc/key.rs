@@ -6,7 +6,7 @@ use tonic::{Request, Response, Status};
 
 use crate::frontends::grpc_status::grpc;
 use crate::services::certificates::Manager;
-use crate::services::keys::{self, cluster, signing};
+use crate::services::keys::{self, cluster, signing, state};
 
 pub(super) struct Service(pub Manager);
 
@@ -29,6 +29,14 @@ impl KeyService for Service {
     ) -> Result<Response<pb::StepSigningKeyResponse>, Status> {
         let waiting_for = signing::step(&self.0, request.get_ref()).await.map_err(grpc)?;
         Ok(Response::new(pb::StepSigningKeyResponse { waiting_for }))
+    }
+
+    async fn record_publication(
+        &self,
+        request: Request<pb::KeyPublication>,
+    ) -> Result<Response<pb::RecordPublicationResponse>, Status> {
+        state::record(&self.0.registry, request.into_inner()).await.map_err(grpc)?;
+        Ok(Response::new(pb::RecordPublicationResponse {}))
     }
 
     async fn get_issuer(&self, _: Request<pb::GetIssuerRequest>) -> Result<Response<pb::TokenIssuer>, Status> {

@@ -3,6 +3,7 @@
 pub(crate) mod cluster;
 mod exchange;
 pub(crate) mod signing;
+pub(crate) mod state;
 
 use api::status::StatusError;
 use apiserver_core::auth::ServiceAccountKeys;
