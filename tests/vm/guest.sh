@@ -1,10 +1,12 @@
 #!/bin/bash
-# Runs inside the guest of run.sh: starts a server and an agent from their units, and tests container limits.
+# Runs inside the guest of run.sh: starts a server and an agent from their units, and tests container limits and
+# confinement.
 set -euo pipefail
 # shellcheck source=tests/vm/checks.sh
 . /mnt/checks.sh
 export KUBECONFIG=/root/pki/admin.kubeconfig
 
+modprobe loop
 mkswap --quiet /dev/vdc
 swapon /dev/vdc
 expect "the cgroup file system" "$(stat --file-system --format %T /sys/fs/cgroup)" cgroup2fs
@@ -36,6 +38,15 @@ node-name = "n1"
 kubeconfig = "/etc/raftsman/node-n1.kubeconfig"
 image-root = ["*=/srv/image"]
 TOML
+truncate -s 1M /root/denied /root/granted
+denied=$(losetup --find --show /root/denied)
+granted=$(losetup --find --show /root/granted)
+mkdir /etc/cdi
+cat >/etc/cdi/disk.yaml <<YAML
+cdiVersion: 0.6.0
+kind: example.com/disk
+devices: [{name: a, containerEdits: {deviceNodes: [{path: /dev/granted, hostPath: $granted}]}}]
+YAML
 useradd --system raftsman
 chown -R raftsman: /etc/raftsman
 systemctl daemon-reload
@@ -52,7 +63,33 @@ expect "the init process of job run" \
   "$(raftsman job run --image busybox --memory 64Mi -- cat /proc/1/comm /proc/1/cgroup /proc/self/cgroup /sys/fs/cgroup/memory.max | xargs)" \
   "raftsman-init 0::/ 0::/ 67108864"
 
+kubectl create -f - <<YAML
+apiVersion: v1
+kind: Pod
+metadata: {name: devices}
+spec:
+  volumes: [{name: disk, hostPath: {path: $denied}}]
+  containers:
+  - name: main
+    image: busybox
+    command: [sleep, "3600"]
+    volumeMounts: [{name: disk, mountPath: /denied, readOnly: true}]
+    resources: {limits: {example.com/disk: 1}}
+YAML
+write() { kubectl exec devices -- sh -c "exec 2>&1; echo x >$1 && echo allowed; true" | sed 's/.*Operation not permitted/refused/'; }
+check_devices() { # WHEN
+  soon kubectl exec devices -- true
+  expect "a hostPath device $1" "$(write /denied)" refused
+  expect "a CDI device $1" "$(write /dev/granted)" allowed
+}
+check_devices "in a new container"
+systemctl daemon-reload
+systemctl restart raftsman-agent
+check_devices "after daemon-reload and a restart of the agent"
+
 RAFTSMAN_BIN=/usr/local/bin RAFTSMAN_PEERS=/usr/local/bin RAFTSMAN_TEST_PKI=/root/pki RAFTSMAN_TEST_SLOWDOWN=5 \
-  /mnt/suites --test-threads 1 --color never containers::limits:: | tee /root/results
-grep -Eq '^test result: ok\. [1-9][0-9]* passed' /root/results || { echo "no test ran"; exit 1; }
+  /mnt/suites --test-threads 1 --color never containers::limits:: containers::confinement:: | tee /root/results
+for file in limits confinement; do
+  grep -q "^test containers::$file::" /root/results || { echo "no test of $file ran"; exit 1; }
+done
 passed

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the container limit tests on cgroup v2 with swap, in an emulated Debian that starts Raftsman from deploy/systemd.
+# Runs the container limit and confinement tests on cgroup v2 with swap, in an emulated Debian that starts Raftsman from deploy/systemd.
 #   run.sh DIR     DIR has raftsman
 # RAFTSMAN_SUITES names a built test binary to use instead of cargo's.
 set -euo pipefail

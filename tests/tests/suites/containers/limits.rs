@@ -17,7 +17,7 @@ fn limited() -> Value {
 }
 
 /// A namespace on the cluster whose credentials are in the directory `RAFTSMAN_TEST_PKI`, or else on the shared one.
-fn namespace(name: &str) -> Client {
+pub fn namespace(name: &str) -> Client {
     let Some(pki) = std::env::var_os("RAFTSMAN_TEST_PKI") else { return Cluster::shared(name) };
     let client = Client::at(Path::new(&pki), name);
     client.create_namespace();
