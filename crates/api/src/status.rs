@@ -270,6 +270,12 @@ pub fn unauthorized() -> StatusError {
 /// The reason of the cause in a 401 for an expired ID token.
 pub const TOKEN_EXPIRED: &str = "TokenExpired";
 
+/// The reason of the cause in a 401 for a revoked credential. The user may authenticate again.
+pub const CREDENTIAL_REVOKED: &str = "CredentialRevoked";
+
+/// The reason of the cause in a 401 for a blocked user. No credential works until an administrator lifts the block.
+pub const USER_BLOCKED: &str = "UserBlocked";
+
 /// 403; `name` may be empty.
 pub fn forbidden<'a>(subject: impl Into<Subject<'a>>, name: &str, cause: &str) -> StatusError {
     let subject = subject.into();

@@ -1,4 +1,4 @@
-//! Users' tokens, and the tenancy report.
+//! Users' tokens and blocks, and the tenancy report.
 
 use http::uri::PathAndQuery;
 use proto::raftsman_v1 as pb;
@@ -28,6 +28,25 @@ impl Client {
         let request = pb::RevokeUserTokensRequest { user: user.to_owned(), id: id.to_owned() };
         let response: pb::RevokeUserTokensResponse = self.call(path, request).await?;
         Ok(response.tokens)
+    }
+
+    /// Blocks a user. Returns warnings about what the block does not end.
+    pub async fn block_user(&self, request: pb::BlockUserRequest) -> Result<Vec<String>, Error> {
+        let path = PathAndQuery::from_static("/raftsman.v1.UserService/Block");
+        self.call(path, request).await.map(|response: pb::BlockUserResponse| response.warnings)
+    }
+
+    /// Lifts a block. Returns the IDs of the listed credentials that work again.
+    pub async fn unblock_user(&self, user: &str) -> Result<Vec<String>, Error> {
+        let path = PathAndQuery::from_static("/raftsman.v1.UserService/Unblock");
+        let response: pb::UnblockUserResponse = self.call(path, pb::UnblockUserRequest { user: user.into() }).await?;
+        Ok(response.credential_ids)
+    }
+
+    /// The blocked users.
+    pub async fn user_blocks(&self) -> Result<Vec<pb::UserBlock>, Error> {
+        let path = PathAndQuery::from_static("/raftsman.v1.UserService/ListBlocks");
+        self.read(path, pb::ListUserBlocksRequest {}).await.map(|response: pb::ListUserBlocksResponse| response.blocks)
     }
 
     /// Where tenants are not separated: in `namespace`, or in the whole cluster if it is empty.

@@ -95,8 +95,8 @@ const SERVICES: Layers = &[
         "usage",
         "users",
     ],
-    &["bootstrap", "explain", "join", "keys", "network_view", "status"],
-    &["credentials"],
+    &["bootstrap", "explain", "join", "keys", "network_view"],
+    &["credentials", "status"],
 ];
 
 const FRONTENDS: Layers = &[
@@ -126,7 +126,7 @@ const RAFTSMAN: Layers = &[
 
 const CLI: Layers = &[
     &["connection", "dispatch", "failures", "interrupt", "name", "pod_stream", "print"],
-    &["select"],
+    &["access", "select"],
     &["listing", "report"],
     &["restored", "workload"],
     &["files"],
@@ -186,7 +186,7 @@ const DAEMON: Layers = &[
     &["data_lock", "dev_console", "known_members", "listen", "snapshots"],
     &["address_change", "metrics", "requests"],
     &["bound_store", "remote"],
-    &["blobs"],
+    &["blobs", "shared_settings"],
     &["scheduler"],
     &["controllers", "group", "job_files", "log_archive", "renewal"],
     &["apiserver", "store"],

@@ -6,6 +6,7 @@
 #[macro_use]
 extern crate exit_code;
 
+mod access;
 pub mod completion;
 pub mod connection;
 mod credential;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use api::meta::Object;
+use apiserver::auth::block::BLOCKED;
 use apiserver::auth::{ServiceAccountKeys, UserToken};
 use apiserver::credentials::Revived;
 use apiserver::encryption::{self, DataKeys};
@@ -77,6 +78,7 @@ pub struct Inventory {
     has_skipped_cas: bool,
     credentials: Credentials,
     revived: Revived,
+    blocked_users: Vec<String>,
     pub files: apiserver::Copies,
     lost_secrets: Vec<String>,
     /// The ServiceAccounts that a Pod or a binding names.
@@ -94,6 +96,7 @@ impl Inventory {
             has_skipped_cas: false,
             credentials,
             revived: Revived::default(),
+            blocked_users: Vec::new(),
             files: apiserver::Copies::default(),
             lost_secrets,
             used_accounts,
@@ -147,6 +150,8 @@ impl Inventory {
         if key.starts_with(UserToken::PREFIX) {
             let valid = UserToken::parse(value).filter(|token| token.is_valid(self.now));
             self.credentials.user_tokens.extend(valid.map(|token| Token { id: token.id, subject: token.user }));
+        } else if let Some(user) = key.strip_prefix(BLOCKED) {
+            self.blocked_users.push(user.to_owned());
         } else if key.starts_with(join::PREFIX) {
             let token = serde_json::from_slice::<JoinToken>(value).ok();
             let valid = token.filter(|token| token.is_valid(self.now.timestamp()));
@@ -267,6 +272,15 @@ impl Inventory {
                  was taken,\nand any RBAC binding that you removed. Revoke them again once the server runs.{revived}"
             ));
         }
+        if !revived.is_empty() || !self.blocked_users.is_empty() {
+            let blocked =
+                if self.blocked_users.is_empty() { "nobody".to_owned() } else { self.blocked_users.join(", ") };
+            paragraphs.push(format!(
+                "Warning: users whom you blocked after the snapshot regain their access. Block them again with\n\
+                 `raftsman user block NAME --unlisted`. Blocked in the snapshot: {}.",
+                api::text::printable(&blocked)
+            ));
+        }
         if !self.lost_secrets.is_empty() {
             let (count, names) = (self.lost_secrets.len(), self.lost_secrets.join("\n  "));
             paragraphs.push(format!(
@@ -282,6 +296,7 @@ impl Inventory {
     pub fn to_json(&self) -> Map<String, Value> {
         let fields = [
             ("validCredentials", serde_json::json!(self.credentials)),
+            ("blockedUsers", self.blocked_users.clone().into()),
             ("lostSecrets", self.lost_secrets.clone().into()),
             ("newCA", self.has_new_ca().into()),
         ];

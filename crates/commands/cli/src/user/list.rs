@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::ClusterArgs;
 use super::bindings::Binding;
+use crate::access::Blocks;
 use crate::print::{self, Format, Output, Table};
 
 #[derive(Debug, clap::Args)]
@@ -30,28 +31,33 @@ pub async fn run(args: ListArgs) -> Result<(), Failure> {
     let client = args.cluster.connection().open()?.client;
     let tokens = client.user_tokens(ListUserTokensRequest::default()).await?;
     let bindings = Binding::all(&client).await?;
-    let mut users = users(&tokens, &bindings);
+    let blocks = Blocks::read(&client).await?;
+    let mut users = users(&tokens, &bindings, &blocks);
     if let Some(namespace) = args.cluster.connection.namespace_flag() {
         let applies = |binding: &&Binding| ["", namespace].contains(&binding.metadata.namespace.as_str());
         users.retain(|_, user| user.bindings.iter().any(applies));
     }
     match args.output.output {
-        Format::Name => users.keys().for_each(|name| println!("{name}")),
+        Format::Name => users.keys().for_each(|name| println!("{}", api::text::printable(name))),
         Format::Table | Format::Wide if users.is_empty() => eprintln!("No users found."),
-        Format::Table | Format::Wide => print!("{}", table(&users, args.output.output, client.now()).render()),
-        format => print::values(&users.iter().map(to_value).collect::<Vec<_>>(), format)?,
+        Format::Table | Format::Wide => print!("{}", table(&users, &blocks, args.output.output, client.now()).render()),
+        format => print::values(&users.iter().map(|user| to_value(user, &blocks)).collect::<Vec<_>>(), format)?,
     }
     Ok(())
 }
 
-/// Everyone who has a token or a role from `user add`.
-fn users<'a>(tokens: &'a [UserToken], bindings: &'a [Binding]) -> BTreeMap<&'a str, User<'a>> {
+/// Everyone who has a token or a role from `user add`, or is blocked.
+fn users<'a>(tokens: &'a [UserToken], bindings: &'a [Binding], blocks: &'a Blocks) -> BTreeMap<&'a str, User<'a>> {
     let mut by_subject: BTreeMap<(&str, &str), Vec<usize>> = BTreeMap::new();
     for (index, binding) in bindings.iter().enumerate() {
         binding.subjects.iter().for_each(|it| by_subject.entry((&it.kind, &it.name)).or_default().push(index));
     }
-    let mut users: BTreeMap<&str, User<'_>> =
-        bindings.iter().filter_map(Binding::owner).map(|name| (name, User::default())).collect();
+    let mut users: BTreeMap<&str, User<'_>> = bindings
+        .iter()
+        .filter_map(Binding::owner)
+        .chain(blocks.0.keys().map(String::as_str))
+        .map(|name| (name, User::default()))
+        .collect();
     tokens.iter().for_each(|token| users.entry(&token.user).or_default().tokens.push(token));
     for (name, user) in &mut users {
         let groups = user.tokens.iter().flat_map(|token| &token.groups).map(|group| ("Group", group.as_str()));
@@ -62,7 +68,7 @@ fn users<'a>(tokens: &'a [UserToken], bindings: &'a [Binding]) -> BTreeMap<&'a s
 }
 
 /// One row per token.
-fn table(users: &BTreeMap<&str, User<'_>>, format: Format, now: Instant) -> Table {
+fn table(users: &BTreeMap<&str, User<'_>>, blocks: &Blocks, format: Format, now: Instant) -> Table {
     let header = ["USER", "ROLES", "GROUPS", "TOKEN", "EXPIRES", "CREATED", "CREATED BY"];
     let columns = if format == Format::Wide { header.len() } else { 5 };
     let mut table = Table::new(&header[..columns]);
@@ -86,6 +92,10 @@ fn table(users: &BTreeMap<&str, User<'_>>, format: Format, now: Instant) -> Tabl
             table.row(cells.into_iter().take(columns));
         }
     }
+    if users.keys().any(|name| blocks.0.contains_key(*name)) {
+        let cells = users.iter().flat_map(|(name, user)| vec![blocks.status(name); user.tokens.len().max(1)]);
+        table.append_column("STATUS", cells);
+    }
     table
 }
 
@@ -95,7 +105,7 @@ fn role(binding: &Binding) -> String {
     format!("{namespace}/{}", binding.role.name)
 }
 
-fn to_value((name, user): (&&str, &User<'_>)) -> Value {
+fn to_value((name, user): (&&str, &User<'_>), blocks: &Blocks) -> Value {
     let role = |binding: &&Binding| {
         let namespace = Some(&binding.metadata.namespace).filter(|namespace| !namespace.is_empty());
         json!({"namespace": namespace, "kind": binding.role.kind, "name": binding.role.name, "binding": binding.metadata.name})
@@ -112,5 +122,5 @@ fn to_value((name, user): (&&str, &User<'_>)) -> Value {
     };
     let (roles, tokens): (Value, Value) =
         (user.bindings.iter().map(role).collect(), user.tokens.iter().map(token).collect());
-    json!({"name": name, "roles": roles, "tokens": tokens})
+    json!({"name": name, "roles": roles, "tokens": tokens, "blocked": blocks.to_value(name)})
 }

@@ -4,6 +4,7 @@
 
 mod add;
 mod bindings;
+mod block;
 mod kubeconfig;
 mod list;
 mod revoke;
@@ -20,13 +21,19 @@ pub enum UserCommand {
     /// Give a user a token and a role, and write their kubeconfig
     #[command(after_help = add::AFTER_HELP)]
     Add(add::AddArgs),
-    /// List users with their roles and tokens
+    /// List users with their roles, tokens and blocks
     #[command(visible_alias = "ls")]
     #[command(after_help = "Examples:\n  raftsman user list\n  raftsman user list --namespace team-a -o json")]
     List(list::ListArgs),
     /// Revoke a user's tokens and the roles from `user add`
     #[command(after_help = revoke::AFTER_HELP)]
     Revoke(revoke::RevokeArgs),
+    /// End all access of a user until the block is lifted
+    #[command(after_help = block::AFTER_HELP)]
+    Block(block::BlockArgs),
+    /// Lift a block, so that the user's valid credentials work again
+    #[command(after_help = "Examples:\n  raftsman user unblock alice@example.com")]
+    Unblock(block::UserArgs),
 }
 
 /// The flags that select the cluster.
@@ -50,5 +57,7 @@ pub async fn run(command: UserCommand) -> Result<(), Failure> {
         UserCommand::Add(args) => add::run(args).await,
         UserCommand::List(args) => list::run(args).await,
         UserCommand::Revoke(args) => revoke::run(args).await,
+        UserCommand::Block(args) => block::block(args).await,
+        UserCommand::Unblock(args) => block::unblock(args).await,
     }
 }

@@ -9,7 +9,8 @@ use super::bindings::Binding;
 use crate::workload::delivery::warn;
 
 pub const AFTER_HELP: &str = "\
-The user's open watches, logs and exec sessions end. Their Jobs keep running.
+Watches, logs and exec sessions that use the tokens end. The user's Jobs keep running.
+Single sign-on and certificates are not affected: `raftsman user block` ends all access.
 With --namespace, only the role in that namespace is removed; the tokens are revoked too if the user
 has no other role and no group.
 
@@ -40,8 +41,13 @@ pub async fn run(args: RevokeArgs) -> Result<(), Failure> {
             remove_from_namespace(client, user, namespace).await?,
             format!("role from `user add` in namespace {namespace}"),
         ),
-        (None, None) => (revoke_all(client, user).await?, "tokens or roles".to_owned()),
+        (None, None) => (revoke_all(client, user).await?, "tokens or roles from `user add`".to_owned()),
     };
+    if args.token.is_none() && args.cluster.connection.namespace_flag().is_none() {
+        crate::access::warn_of_remaining_access(client, user).await;
+    } else if found {
+        crate::access::note_other_access(user);
+    }
     if found { Ok(()) } else { Err(Failure::Failed(format!("user {user:?} has no {what}; see `raftsman user list`"))) }
 }
 

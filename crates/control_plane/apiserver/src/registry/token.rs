@@ -3,7 +3,7 @@
 use api::field::{Error, Path};
 use api::status::{self, Subject};
 use api::time::to_time;
-use apiserver_core::auth::{Account, Claims, ISSUER, Named, Permit, audit, revocation, service_account};
+use apiserver_core::auth::{Account, Claims, ISSUER, Named, Permit, audit, block, revocation, service_account};
 use apiserver_core::model::context::RequestContext;
 use apiserver_core::model::resource::{self, Target};
 use chrono::TimeDelta;
@@ -62,6 +62,7 @@ impl Registry {
             iat: ctx.now.timestamp(),
             jti: uuid::Uuid::new_v4().to_string(),
             account: self.bound(namespace, Named { name: name.to_string(), uid: account.uid() }, &spec)?,
+            requested_by: block::holder(&ctx.identity.authenticated_as().proof).map(str::to_owned),
         };
         let token = self.keys.sign(&claims)?;
         audit::issued(&revocation::jwt_id(&token, &claims.jti));

@@ -21,7 +21,7 @@ use proto::rbac_v1::PolicyRule;
 use super::nodes::{self, Agent};
 use super::rbac::{self, Index};
 use super::streams::Permissions;
-use super::{AUTHENTICATED, Attributes, CONTROL_PLANE, Deed, MASTERS, audit, impersonation};
+use super::{AUTHENTICATED, Attributes, CONTROL_PLANE, Deed, MASTERS, audit, block, impersonation};
 use crate::model::context::Identity;
 use crate::model::resource::Target;
 use crate::storage::cache::{CachedObject, Caches, Filter};
@@ -115,12 +115,13 @@ pub struct Rules {
 #[derive(Clone)]
 pub struct Authorizer {
     index: Arc<Index>,
+    caches: Arc<Caches>,
 }
 
 impl Authorizer {
     /// An authorizer that reads roles and bindings from `caches`.
     pub fn new(caches: Arc<Caches>) -> Self {
-        Authorizer { index: Arc::new(Index::new(caches)) }
+        Authorizer { index: Arc::new(Index::new(caches.clone())), caches }
     }
 
     /// Like [`Authorizer::permit`], and names the target in the request's audit event.
@@ -144,6 +145,9 @@ impl Authorizer {
     /// # Errors
     /// 503 until the roles have been loaded.
     pub fn decide(&self, identity: &Identity, asked: &Attributes<'_>) -> Result<Decision, StatusError> {
+        if let Some(reason) = block::denial(&self.caches, &identity.name) {
+            return Ok(Decision { allowed: false, reason });
+        }
         if everything(identity) {
             return Ok(Decision { allowed: true, reason: String::new() });
         }
@@ -151,6 +155,11 @@ impl Authorizer {
             return Ok(Decision { allowed: false, reason: self.denial_reason(identity, asked).unwrap_or_default() });
         }
         Ok(Decision { allowed: true, reason: self.allowed_by(identity, asked) })
+    }
+
+    /// Whether the roles of `identity` allow a request, regardless of a block.
+    pub fn grants(&self, identity: &Identity, asked: &Attributes<'_>) -> bool {
+        self.reach(identity, asked).is_ok_and(|reach| reach.is_some())
     }
 
     fn allowed_by(&self, identity: &Identity, asked: &Attributes<'_>) -> String {
@@ -263,6 +272,11 @@ impl Authorizer {
 
     fn evaluate(&self, identity: &Identity, asked: &Attributes<'_>) -> Result<Reach, StatusError> {
         impersonation::require(self, identity, asked)?;
+        // An impersonated user has not been authenticated.
+        if let Some(denial) = identity.impersonation.as_ref().and_then(|_| block::denial(&self.caches, &identity.name))
+        {
+            return Err(status::forbidden(Subject { group: "", resource: "users" }, &identity.name, &denial));
+        }
         self.reach(identity, asked)?.ok_or_else(|| {
             let denial = match asked {
                 Attributes::Resource(deed) => refused(identity, deed),

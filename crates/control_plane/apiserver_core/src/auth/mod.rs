@@ -3,6 +3,7 @@
 mod attributes;
 pub mod audit;
 mod authorizer;
+pub mod block;
 mod certificate;
 pub mod door;
 pub mod impersonation;
@@ -162,7 +163,8 @@ impl Authenticator {
     /// The identity of a request: its bearer token or session where it shows one, else the connection's certificate.
     ///
     /// # Errors
-    /// 401 for a token that is unknown, expired or malformed, and for a certificate that has expired or was revoked.
+    /// 401 for a token that is unknown, expired or malformed, and for a certificate that has expired or was revoked,
+    /// and for a blocked user.
     pub fn identify(&self, credential: &Credential) -> Result<Arc<Identity>, StatusError> {
         let now = self.storage.clock.now();
         let identity = match (&credential.authorization, &credential.session, &credential.certificate) {
@@ -195,14 +197,18 @@ impl Authenticator {
 
     /// Authenticates the credential that a session or sign-in code stands for.
     fn behind(&self, secret: &Secret, now: DateTime<Utc>) -> Result<Arc<Identity>, StatusError> {
-        let stored = secret.find(&self.caches).ok_or_else(status::unauthorized)?;
+        let id = session::id(&secret.store_key());
+        let ended = || status::failure(401, "Unauthorized", format!("Unauthorized: {id} has ended; sign in again"));
+        let stored = secret.find(&self.caches).ok_or_else(ended)?;
         revocation::check(&self.caches, &stored.proof)?;
         let identity = match secret.open(&stored, now).ok_or_else(status::unauthorized)? {
             Origin::Token(token) => self.bearer(&token, now)?,
             Origin::Oidc(tokens) => self.bearer(&tokens.id_token, now)?,
             Origin::Certificate(stored) => self.holder(stored, now).ok_or_else(status::unauthorized)?,
         };
-        let proof = Proof { session: session::id(&secret.store_key()), ..identity.proof.clone() };
+        // The proof in a session from release 0.2 names nobody.
+        block::check(&self.caches, &identity.name, &id)?;
+        let proof = Proof { session: id, ..identity.proof.clone() };
         Ok(Arc::new(identity.proven_by(proof)))
     }
 
@@ -226,13 +232,26 @@ impl Authenticator {
         }
         let hash = UserToken::hash(token);
         let found = match (UserToken::find(&self.caches, &hash), self.tokens.find(&hash)) {
-            (None, None) => return service_account::identify(&self.keys, &self.caches, token, now),
-            (Some(stored), _) if stored.revoked => None,
+            (None, None)
+                if self.keys.issuer.is_foreign(token) && self.keys.is_loaded() && self.keys.verify(token).is_none() =>
+            {
+                let message = "this server does not accept ID tokens of that issuer; an administrator sets the same \
+                               --oidc-issuer-url on every server, which `raftsman status` checks";
+                return Err(status::failure(401, "Unauthorized", message));
+            }
+            (None, None) => {
+                return match UserToken::id_in(token) {
+                    Some(id) => Err(UserToken { id: id.to_owned(), ..UserToken::default() }.rejection(&self.caches)),
+                    None => service_account::identify(&self.keys, &self.caches, token, now),
+                };
+            }
+            (Some(stored), _) if stored.revoked => Some(stored),
             (_, Some(listed)) => Some(listed),
             // The store's copy of this server's own file does not count: the file has changed, or cannot be read.
             (Some(stored), None) => Some(stored).filter(|it| it.files.iter().all(|file| file != self.tokens.source())),
         };
-        found.filter(|token| token.is_valid(now)).map(UserToken::into_identity).ok_or_else(status::unauthorized)
+        let found = found.ok_or_else(status::unauthorized)?;
+        if found.is_valid(now) { Ok(found.into_identity()) } else { Err(found.rejection(&self.caches)) }
     }
 }
 

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+use super::block;
 use crate::model::context::Proof;
 use crate::storage::cache::Caches;
 use crate::storage::records;
@@ -36,8 +37,13 @@ pub struct Revocation {
 impl Revocation {
     /// An ID that names a user covers only what was issued until then, so that the user can get new credentials.
     fn covers(&self, id: &str, issued: i64) -> bool {
-        issued <= self.time || !(id.starts_with(SUBJECT) || id.starts_with(OIDC))
+        issued <= self.time || !names_user(id)
     }
+}
+
+/// Whether an ID stands for all certificates or all ID tokens of a user.
+pub fn names_user(id: &str) -> bool {
+    id.starts_with(SUBJECT) || id.starts_with(OIDC)
 }
 
 /// The signature is not hashed, because its holder can alter it.
@@ -48,12 +54,24 @@ pub fn jwt_id(token: &str, jti: &str) -> String {
     }
 }
 
-/// 401 for a revoked credential.
+/// 401 for a credential that was revoked, or whose holder is blocked. The block comes first, because no new credential helps then.
 pub fn check(caches: &Caches, proof: &Proof) -> Result<(), StatusError> {
+    block::holder(proof).map_or(Ok(()), |user| block::check(caches, user, &proof.id))?;
+    require_unrevoked(caches, proof)
+}
+
+/// 401 for a revoked credential.
+pub fn require_unrevoked(caches: &Caches, proof: &Proof) -> Result<(), StatusError> {
     let Proof { id, listed, .. } = proof;
     if is_revoked(proof, |key| caches.side.get(key).map(|stored| stored.value)) {
         let origin = if listed.is_empty() || listed == id { String::new() } else { format!(" of {listed}") };
-        return Err(status::failure(401, "Unauthorized", format!("the credential {id}{origin} was revoked")));
+        let remedy = if listed.starts_with(OIDC) {
+            "sign in again, in the console or with `raftsman login`"
+        } else {
+            "ask an administrator for a new one"
+        };
+        let message = format!("the credential {id}{origin} was revoked; {remedy}");
+        return Err(status::failure(401, "Unauthorized", message).caused_by(status::CREDENTIAL_REVOKED));
     }
     Ok(())
 }

@@ -1,10 +1,12 @@
 //! Users' bearer tokens in the store: one JSON value per token, under the token's SHA-256 hash.
 
+use api::status::{self, StatusError};
 use chrono::{DateTime, Utc};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use super::authenticated;
+use super::block::{self, HOLDER};
 use super::revocation::TOKEN;
 use crate::model::context::{Identity, Proof};
 use crate::storage::cache::Caches;
@@ -36,7 +38,8 @@ pub struct UserToken {
     /// The tokens files that list it, each as `HOST:PATH`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub files: Vec<String>,
-    /// A revoked token from a tokens file keeps its record, so that an old copy of the file cannot revive it.
+    /// A revoked token from a tokens file keeps its record, so that an old copy of the file cannot revive it. Other
+    /// tokens keep theirs as long as an expired one.
     #[serde(default)]
     pub revoked: bool,
 }
@@ -48,6 +51,8 @@ impl UserToken {
     pub const FORMAT: u32 = 1;
     /// How the tokens from `raftsman user add` start.
     pub const SECRET_PREFIX: &'static str = "rmu-";
+    /// The length of their ID, which follows that prefix.
+    pub const ID_LENGTH: usize = 8;
 
     /// Parses a stored value; `None` if it is corrupt or has a newer format.
     pub fn parse(value: &[u8]) -> Option<Self> {
@@ -77,6 +82,26 @@ impl UserToken {
 
     pub(super) fn into_identity(self) -> Identity {
         let id = format!("{TOKEN}{}", self.id);
-        authenticated(self.user, self.uid, self.groups).proven_by(Proof { listed: id.clone(), id, ..Proof::default() })
+        let proof =
+            Proof { listed: id.clone(), id, aliases: vec![format!("{HOLDER}{}", self.user)], ..Proof::default() };
+        authenticated(self.user, self.uid, self.groups).proven_by(proof)
+    }
+
+    /// The ID within a token from `raftsman user add`, which identifies it even after its record is gone.
+    pub(super) fn id_in(secret: &str) -> Option<&str> {
+        let (id, _) = secret.strip_prefix(Self::SECRET_PREFIX)?.split_once('.')?;
+        (id.len() == Self::ID_LENGTH && id.bytes().all(|byte| byte.is_ascii_alphanumeric())).then_some(id)
+    }
+
+    /// The 401 for a token that is not valid. Its message puts the ID into the audit log.
+    pub(super) fn rejection(&self, caches: &Caches) -> StatusError {
+        let id = format!("{TOKEN}{}", self.id);
+        if let Err(blocked) = block::check(caches, &self.user, &id) {
+            return blocked;
+        }
+        let state = if self.revoked { "was revoked" } else { "is expired, revoked or from another cluster" };
+        let message = format!("Unauthorized: the credential {id} {state}; ask an administrator for a new kubeconfig");
+        let error = status::failure(401, "Unauthorized", message);
+        if self.revoked { error.caused_by(status::CREDENTIAL_REVOKED) } else { error }
     }
 }

@@ -136,6 +136,7 @@ fn add_management(routes: Routes, backends: &Backends) -> Routes {
     let Backends { registry, authenticator, certificates, api_servers, .. } = backends;
     let manager = Manager { registry: registry.clone(), state: certificates.clone() };
     let credentials = credential::Service(Credentials::new(registry, authenticator));
+    let users = user::Service(registry.clone(), Credentials::new(registry, authenticator));
     let routes = routes
         .add_service(CredentialServiceServer::new(credentials).max_decoding_message_size(QUESTION))
         .add_service(KeyServiceServer::new(key::Service(manager.clone())).max_decoding_message_size(QUESTION))
@@ -157,7 +158,7 @@ fn add_management(routes: Routes, backends: &Backends) -> Routes {
         .add_service(
             StatusServiceServer::new(encryption::Service(registry.clone())).max_decoding_message_size(QUESTION),
         )
-        .add_service(UserServiceServer::new(user::Service(registry.clone())).max_decoding_message_size(SMALL_MAX));
+        .add_service(UserServiceServer::new(users).max_decoding_message_size(SMALL_MAX));
     join::add_to(routes.add_service(webhook::server(registry)), Joins::new(registry.clone(), certificates.clone()))
 }
 

@@ -1,4 +1,4 @@
-//! `UserService`. Its methods are authorized in `methods.rs`, and the rules are in `users/`.
+//! `UserService`. Its methods are authorized in `methods.rs`, and the rules are in `users/` and `credentials/`.
 
 use std::sync::Arc;
 
@@ -9,9 +9,10 @@ use tonic::{Request, Response, Status};
 use super::context;
 use crate::frontends::grpc_status::grpc;
 use crate::registry::Registry;
+use crate::services::credentials::Credentials;
 use crate::services::users;
 
-pub(super) struct Service(pub Arc<Registry>);
+pub(super) struct Service(pub Arc<Registry>, pub Credentials);
 
 #[tonic::async_trait]
 impl UserService for Service {
@@ -38,6 +39,27 @@ impl UserService for Service {
     ) -> Result<Response<pb::RevokeUserTokensResponse>, Status> {
         let tokens = users::revoke_tokens(&self.0, request.get_ref()).await.map_err(grpc)?;
         Ok(Response::new(pb::RevokeUserTokensResponse { tokens }))
+    }
+
+    async fn block(&self, request: Request<pb::BlockUserRequest>) -> Result<Response<pb::BlockUserResponse>, Status> {
+        let ctx = context(request.extensions());
+        let warnings = self.1.block(&ctx.identity, request.into_inner()).await.map_err(grpc)?;
+        Ok(Response::new(pb::BlockUserResponse { warnings }))
+    }
+
+    async fn unblock(
+        &self,
+        request: Request<pb::UnblockUserRequest>,
+    ) -> Result<Response<pb::UnblockUserResponse>, Status> {
+        let credential_ids = self.1.unblock(&request.get_ref().user).await.map_err(grpc)?;
+        Ok(Response::new(pb::UnblockUserResponse { credential_ids }))
+    }
+
+    async fn list_blocks(
+        &self,
+        _: Request<pb::ListUserBlocksRequest>,
+    ) -> Result<Response<pb::ListUserBlocksResponse>, Status> {
+        Ok(Response::new(pb::ListUserBlocksResponse { blocks: self.1.blocks().await.map_err(grpc)? }))
     }
 
     async fn tenancy(&self, request: Request<pb::TenancyRequest>) -> Result<Response<pb::TenancyResponse>, Status> {

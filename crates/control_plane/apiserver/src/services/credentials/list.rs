@@ -56,12 +56,13 @@ impl Credentials {
         Ok(self.valid())
     }
 
+    /// Includes those of blocked users, which work again when the block is lifted.
     pub(super) fn valid(&self) -> Vec<Entry> {
         let (caches, now) = (&self.registry.caches, self.registry.now());
         let used = records::list::<Used>(caches, USED);
         let is_valid = |used: &Used| {
             let is_trusted = used.certificate.clone().is_none_or(|it| self.authenticator.holder(it, now).is_some());
-            is_trusted && revocation::check(caches, &used.proof).is_ok()
+            is_trusted && revocation::require_unrevoked(caches, &used.proof).is_ok()
         };
         let signed = used.iter().filter(|record| is_valid(&record.value));
         let mut all: Vec<Entry> =
@@ -73,7 +74,8 @@ impl Credentials {
         let ids: BTreeSet<&String> = all.iter().map(|entry| &entry.credential.id).collect();
         let mut sessions = records::list::<Stored>(caches, Kind::Session.prefix());
         sessions.retain(|Record { value: Stored { proof, .. }, .. }| {
-            (proof.listed.is_empty() || ids.contains(&proof.listed)) && revocation::check(caches, proof).is_ok()
+            (proof.listed.is_empty() || ids.contains(&proof.listed))
+                && revocation::require_unrevoked(caches, proof).is_ok()
         });
         all.extend(sessions.into_iter().filter_map(|record| of_session(record.key, record.value, now.timestamp())));
 

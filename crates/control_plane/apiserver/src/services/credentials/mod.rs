@@ -1,6 +1,8 @@
-//! One list of all credentials with their last use, and their revocation.
+//! One list of all credentials with their last use, their revocation, and the blocking of users.
 
+mod block;
 mod last_use;
+mod left_behind;
 mod list;
 mod revoke;
 

@@ -1,7 +1,11 @@
 //! Selects credentials by ID or by user, and ends them.
 
+use std::time::Duration;
+
 use api::status::{self, StatusError};
-use apiserver_core::auth::revocation::{CERTIFICATE, JWT, JWT_HASH, OIDC, REVOKED, Revocation, SUBJECT, TOKEN};
+use apiserver_core::auth::revocation::{
+    CERTIFICATE, JWT, JWT_HASH, OIDC, REVOKED, Revocation, SUBJECT, TOKEN, names_user,
+};
 use apiserver_core::auth::session::{Kind, Stored};
 use apiserver_core::auth::{audit, service_account};
 use apiserver_core::storage::records::{self, Transaction};
@@ -16,6 +20,8 @@ use crate::services::users;
 const ABBREVIATION_MIN: usize = 8;
 /// Revocations are kept for good, because even an expired certificate can be readmitted.
 const REVOCATIONS_MAX: usize = 100_000;
+/// With a margin for the clock of a credential's issuer.
+const WHOLE_SECOND: Duration = Duration::from_millis(1100);
 
 impl Credentials {
     /// After an error of the store some may be revoked; repeating the call revokes the rest.
@@ -28,6 +34,13 @@ impl Credentials {
     async fn end(&self, selected: &[Entry]) -> Result<(), StatusError> {
         let registry = &self.registry;
         let is_full = registry.caches.side.values(REVOKED).len() >= REVOCATIONS_MAX;
+        // Credentials are dated in whole seconds. A revocation by name takes effect once its second is over, so that it never
+        // covers a credential that was issued in response to it.
+        let now = registry.now();
+        if selected.iter().any(|entry| names_user(&entry.credential.id)) {
+            let elapsed = Duration::from_nanos(now.timestamp_subsec_nanos().into());
+            tokio::time::sleep(WHOLE_SECOND.saturating_sub(elapsed)).await;
+        }
         for (index, Entry { credential: Credential { id, user, .. }, key, .. }) in selected.iter().enumerate() {
             let mut transaction = Transaction::default().delete(&format!("{USED}{id}"));
             if let Some(key) = key {
@@ -41,7 +54,7 @@ impl Credentials {
                 );
                 return Err(status::failure(409, "Conflict", message));
             } else {
-                let revocation = Revocation { user: user.clone(), time: registry.now().timestamp() };
+                let revocation = Revocation { user: user.clone(), time: now.timestamp() };
                 transaction = transaction.put(&format!("{REVOKED}{id}"), &revocation);
             }
             registry.records().commit(transaction).await?;

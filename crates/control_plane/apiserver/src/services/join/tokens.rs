@@ -3,7 +3,7 @@
 use api::field::quote;
 use api::names;
 use api::status::{self, StatusError};
-use apiserver_core::auth::{Attributes, Deed};
+use apiserver_core::auth::{Attributes, Deed, block};
 use apiserver_core::model::context::RequestContext;
 use apiserver_core::storage::records::{Transaction, Update};
 use chrono::DateTime;
@@ -49,7 +49,7 @@ impl Joins {
             hash: hash(&token.credential()),
             pin: hex::encode(token.pin),
             description: asked.description,
-            creator: ctx.identity.name.clone(),
+            creator: block::responsible(&ctx.identity).to_owned(),
             created: now,
             expires: (request.ttl_seconds > 0).then_some(now + request.ttl_seconds),
             max_uses: (asked.max_uses > 0).then_some(asked.max_uses),
@@ -104,6 +104,10 @@ impl Joins {
         apiserver_core::auth::audit::annotate("raftsman.io/join-token", id);
         let stored = self.registry.records().get::<JoinToken>(&key(id)).await?.map(|record| record.value);
         let token = stored.filter(|token| token.hash == hash(credential)).ok_or_else(|| unknown(id))?;
+        if block::denial(&self.registry.caches, &token.creator).is_some() {
+            let message = format!("join token {id} is suspended, because its creator is blocked; {}", renew(kind));
+            return Err(unauthorized(message).caused_by(status::USER_BLOCKED));
+        }
         if token.kind != kind {
             let message = format!("join token {id} is for {}s and cannot join {kind}s; {}", token.kind, renew(kind));
             return Err(status::failure(403, "Forbidden", message));

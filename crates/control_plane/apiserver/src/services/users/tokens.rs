@@ -4,7 +4,7 @@ use api::field::{Error, Path};
 use api::status::{self, StatusError, Subject};
 use api::time::{Instant, to_time};
 use apiserver_core::auth::revocation::TOKEN;
-use apiserver_core::auth::{Attributes, Deed, MASTERS, MONITORING, UserToken};
+use apiserver_core::auth::{Attributes, Deed, MASTERS, MONITORING, UserToken, block};
 use apiserver_core::model::context::RequestContext;
 use apiserver_core::storage::records::{Record, Transaction};
 use proto::raftsman_v1 as pb;
@@ -23,7 +23,6 @@ const TOKENS_MAX: usize = 10_000;
 const KEEP_EXPIRED: i64 = 7 * 86_400;
 /// 32 characters that are hard to confuse.
 const ALPHABET: &[u8] = b"abcdefghijkmnpqrstuvwxyz23456789";
-const ID_LENGTH: usize = 8;
 /// 160 bits.
 const SECRET_LENGTH: usize = 32;
 
@@ -61,13 +60,18 @@ pub(crate) async fn create_token(
             format!("the cluster has {TOKENS_MAX} tokens, which is the limit; revoke some with `raftsman user revoke`");
         return Err(status::forbidden(RESOURCE, &request.user, &cause));
     }
+    if let Some(denial) = block::denial(&registry.caches, &request.user) {
+        return Err(status::forbidden(RESOURCE, &request.user, &denial));
+    }
     if dry_run {
         return Ok(pb::CreateUserTokenResponse::default());
     }
     let (secret, token) = generate(request, ctx, &mut rand::rng());
     apiserver_core::auth::audit::annotate("raftsman.io/token-id", &token.id);
     apiserver_core::auth::audit::issued(&format!("{TOKEN}{}", token.id));
-    let is_old = |record: &&Record<UserToken>| record.value.expires.is_some_and(|at| at + KEEP_EXPIRED < token.created);
+    // Bounds the records of revoked and expired tokens.
+    let keep = if stored.len() < 2 * TOKENS_MAX { KEEP_EXPIRED } else { 0 };
+    let is_old = |record: &&Record<UserToken>| record.value.expires.is_some_and(|at| at + keep < token.created);
     let transaction = Transaction::default().put(&UserToken::key(&UserToken::hash(&secret)), &token);
     let transaction = stored.iter().filter(is_old).take(BATCH).fold(transaction, |all, old| all.delete(&old.key));
     registry.records().commit(transaction).await?;
@@ -106,11 +110,9 @@ pub(crate) async fn revoke_tokens(
     apiserver_core::auth::audit::revoked(found.iter().map(|record| format!("{TOKEN}{}", record.value.id)));
     for batch in found.chunks(BATCH) {
         let revoke = |all: Transaction, Record { key, value, .. }: &Record<UserToken>| {
-            if value.files.is_empty() {
-                all.delete(key)
-            } else {
-                all.put(key, &UserToken { revoked: true, ..value.clone() })
-            }
+            // The expiry lets `create_token` remove the record later. Until then `user block` still knows the name.
+            let expires = if value.files.is_empty() { Some(registry.now().timestamp()) } else { value.expires };
+            all.put(key, &UserToken { revoked: true, expires, ..value.clone() })
         };
         registry.records().commit(batch.iter().fold(Transaction::default(), revoke)).await?;
     }
@@ -184,7 +186,7 @@ fn generate(
     let mut text = |length| -> String {
         (0..length).map(|_| char::from(ALPHABET[random.random_range(0..ALPHABET.len())])).collect()
     };
-    let id = text(ID_LENGTH);
+    let id = text(UserToken::ID_LENGTH);
     let secret = format!("{}{id}.{}", UserToken::SECRET_PREFIX, text(SECRET_LENGTH));
     let (created, mut groups) = (ctx.now.timestamp(), request.groups);
     groups.sort();
@@ -195,7 +197,7 @@ fn generate(
         user: request.user,
         groups,
         created,
-        created_by: ctx.identity.name.clone(),
+        created_by: block::responsible(&ctx.identity).to_owned(),
         expires: (request.lifetime_seconds > 0).then_some(created + request.lifetime_seconds),
         ..UserToken::default()
     };

@@ -30,6 +30,9 @@ pub struct Claims {
     /// The account and the bound objects.
     #[serde(rename = "kubernetes.io")]
     pub account: Account,
+    /// The user who requested it, directly or with another such token. Blocking that user suspends it.
+    #[serde(rename = "raftsman.io/requested-by", default, skip_serializing_if = "Option::is_none")]
+    pub requested_by: Option<String>,
 }
 
 impl Claims {

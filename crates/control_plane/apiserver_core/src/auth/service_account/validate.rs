@@ -8,7 +8,7 @@ use proto::core_v1::Secret;
 
 use super::claims::{Claims, ISSUER, Named, SECRET_ISSUER, SecretClaims};
 use super::{ServiceAccountKeys, groups};
-use crate::auth::{UserToken, authenticated, revocation};
+use crate::auth::{UserToken, authenticated, block, revocation};
 use crate::model::context::{Identity, Proof};
 use crate::storage::cache::{CachedObject, Caches};
 
@@ -45,8 +45,8 @@ pub fn identify(
     token: &str,
     now: DateTime<Utc>,
 ) -> Result<Identity, StatusError> {
-    match authenticate(keys, caches, token, &keys.issuer.audiences(), now) {
-        Ok((identity, _)) => Ok(identity),
+    match verify(keys, caches, token, &keys.issuer.audiences(), now) {
+        Ok((identity, _)) => revocation::check(caches, &identity.proof).map(|()| identity),
         Err(Rejection::NotReady) => Err(status::service_unavailable(Rejection::NotReady.to_string())),
         Err(_) => Err(status::unauthorized()),
     }
@@ -57,6 +57,19 @@ pub fn identify(
 /// # Errors
 /// Why the token is not accepted.
 pub fn authenticate(
+    keys: &ServiceAccountKeys,
+    caches: &Caches,
+    token: &str,
+    audiences: &[&str],
+    now: DateTime<Utc>,
+) -> Result<(Identity, Vec<String>), Rejection> {
+    let (identity, audiences) = verify(keys, caches, token, audiences, now)?;
+    revocation::check(caches, &identity.proof).map_err(|_| Rejection::Invalidated)?;
+    Ok((identity, audiences))
+}
+
+/// As [`authenticate`], apart from revocations and blocks.
+fn verify(
     keys: &ServiceAccountKeys,
     caches: &Caches,
     token: &str,
@@ -78,7 +91,8 @@ pub fn authenticate(
     let payload = keys.verify(token).ok_or(Rejection::Unknown)?;
     let (identity, audiences) = if let Ok(claims) = serde_json::from_slice::<Claims>(&payload) {
         let audiences = intersect(&claims.aud, audiences)?;
-        let proof = Proof { id: revocation::jwt_id(token, &claims.jti), ..Proof::default() };
+        let aliases = claims.requested_by.iter().map(|user| format!("{}{user}", block::HOLDER)).collect();
+        let proof = Proof { id: revocation::jwt_id(token, &claims.jti), aliases, ..Proof::default() };
         (requested(claims, &lookup, now)?.proven_by(proof), audiences)
     } else {
         let claims = serde_json::from_slice::<SecretClaims>(&payload).ok().filter(|claims| claims.iss == SECRET_ISSUER);
@@ -88,7 +102,6 @@ pub fn authenticate(
         let id = format!("{}{}", revocation::JWT_HASH, UserToken::hash(token));
         (stored(claims, token, &lookup)?.proven_by(Proof { listed: id.clone(), id, ..Proof::default() }), audiences)
     };
-    revocation::check(caches, &identity.proof).map_err(|_| Rejection::Invalidated)?;
     Ok((identity, audiences))
 }
 
@@ -177,7 +190,7 @@ mod tests {
             node: Some(named()),
         };
         let (iss, sub, aud) = (ISSUER.into(), String::new(), vec![ISSUER.into()]);
-        let claims = Claims { iss, sub, aud, exp: lifetime, iat: 0, jti: String::new(), account };
+        let claims = Claims { iss, sub, aud, exp: lifetime, iat: 0, jti: String::new(), account, requested_by: None };
         let lookup = |plural: &str, _: &str, _: &str| {
             let deletion_timestamp = deletion.filter(|_| plural == "pods").map(|second| api::time::to_time(at(second)));
             let metadata = Some(ObjectMeta { uid: "u".into(), deletion_timestamp, ..ObjectMeta::default() });
