@@ -185,6 +185,10 @@ fn grpcurl_creates_lists_and_revokes_a_token() {
         assert!(call(method, request).stderr.contains("InvalidArgument"), "{method}");
     }
     assert_eq!(grpcurl::parse(&call("RevokeTokens", json!({"user": "heidi"})).ok()), tokens);
+    call("Block", json!({"user": "heidi"})).ok();
+    assert!(call("ListBlocks", json!({})).ok().contains("heidi"));
+    call("Unblock", json!({"user": "heidi"})).ok();
+    assert!(call("Block", json!({"unlisted": true})).stderr.contains("InvalidArgument"));
 }
 
 #[test]

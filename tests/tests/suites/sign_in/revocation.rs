@@ -1,5 +1,7 @@
 //! `raftsman credential` with tokens and sessions, and what the audit log says about them.
 
+mod block;
+
 use serde_json::Value;
 use tests::patience::wait_until;
 use tests::team::Team;
@@ -37,6 +39,9 @@ fn each_credential_is_listed_audited_and_revoked_by_itself() {
     let id = id_of(&laptop);
     run(&format!("user revoke ann --token {}", id.trim_start_matches("TOKEN=")));
     logged(&[&format!(r#"revoked-credential-ids":"{id}""#)]);
+    let rejected = site.with_token(&laptop).get(SESSION).json(401);
+    assert_eq!(rejected["details"]["causes"][0]["reason"], "CredentialRevoked", "{rejected}");
+    logged(&[&id, r#""code":401"#]);
     assert_eq!((lost.get(SESSION).status, kept.get(SESSION).status), (401, 200));
     run(&format!("credential revoke {}", run("credential list --type session -o name").trim()));
     assert_eq!((kept.get(SESSION).status, site.with_token(&desk).get(SESSION).status), (401, 200));
@@ -44,8 +49,10 @@ fn each_credential_is_listed_audited_and_revoked_by_itself() {
 
     let requested = admin.kubectl(&["create", "token", "default"]).ok();
     for token in [desk.as_str(), requested.trim()] {
-        run(&format!("credential revoke --unlisted {}", id_of(token)));
+        let id = id_of(token);
+        run(&format!("credential revoke --unlisted {id}"));
         assert_eq!(site.with_token(token).get(SESSION).status, 401);
+        logged(&[&id, r#""code":401"#]);
     }
     let stream = site.in_session(&site.redeem(&new_code(&admin)).session()).watch("default");
     run(&format!("credential revoke {}", run("credential list --user admin --type certificate -o name").trim()));

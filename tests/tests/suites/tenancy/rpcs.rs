@@ -84,11 +84,12 @@ fn requests(method: &MethodDescriptor, namespace: &str, name: &str) -> Expected 
         | ("EncryptionService", "Get" | "Enable" | "Rotate" | "ConfirmRecoveryKey")
         | ("JoinTokenService", "Create" | "List" | "Revoke")
         | ("CredentialService", "List" | "Revoke")
-        | ("KeyService", "List" | "RotateClusterKey" | "StepSigningKey")
+        | ("KeyService", "List" | "RecordPublication" | "RotateClusterKey" | "StepSigningKey")
         | ("MemberService", "List" | "Remove")
         | ("StatusService", "Get" | "GetNodeUsage")
         | ("UsageService", "GetCursor" | "Add")
         | ("WebhookService", "Create" | "Update" | "List" | "Delete" | "Test")
+        | ("UserService", "Block" | "Unblock" | "ListBlocks")
         | ("UserService", "CreateToken" | "ListTokens" | "RevokeTokens" | "Tenancy") => Denied(vec![json!({})]),
         ("ReviewService", "SelfSubjectReview")
         | ("CertificateService", "Check" | "Renew" | "Readmit")
