@@ -93,7 +93,10 @@ pub(super) fn is_covered(snapshot: &Snapshot, spec: &JobSpec, pod: &PodView) -> 
 
 fn cause(snapshot: &Snapshot, pod: &PodView) -> Option<PodCondition> {
     let has_recovered = pod.ready && pod.ready_since.is_some_and(|since| snapshot.now - since > RECOVERED_AFTER);
-    let is_given_up = pod.interrupted && snapshot.nodes.reasons.contains_key(&pod.node);
+    // A deleted Pod can stay uncounted after its node has reported the end. A later loss of that node did not cause it.
+    let has_exit = pod.phase == Phase::Succeeded || (pod.phase == Phase::Failed && !pod.exits.is_empty());
+    let had_ended = has_exit && !pod.result_unknown && pod.disruption.is_none();
+    let is_given_up = pod.interrupted && !had_ended && snapshot.nodes.reasons.contains_key(&pod.node);
     let reported = pod.node_failure.as_deref().filter(|_| !has_recovered || pod.interrupted).cloned();
     reported.or_else(|| is_given_up.then(|| requeue::disruption(&pod.node, "became unreachable")))
 }

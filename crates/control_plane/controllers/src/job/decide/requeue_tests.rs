@@ -330,3 +330,17 @@ fn a_pod_that_starts_while_the_limit_awaits_a_node_has_a_future_deadline() {
     assert_eq!(world.created.len(), 3);
     assert_eq!(api::time::opt(&world.last_spec.job_deadline), Some(api::time::later(world.now, 50)));
 }
+
+#[test]
+fn a_deleted_pod_is_free_only_if_its_node_was_lost_before_it_reported_the_end() {
+    for is_reported in [true, false] {
+        let [_, mut world] = both(1, json!({"podReplacementPolicy": "Failed"}));
+        let (_, pod) = start(&mut world);
+        world.delete(&pod);
+        world.pods.get_mut(&pod).unwrap().exits.extend(is_reported.then(|| ("c".into(), 143)));
+        world.report(&pod, Phase::Failed);
+        world.nodes.reasons.insert(world.pods[&pod].node.clone(), api::silence::NODE_UNREACHABLE);
+        world.settle();
+        assert_eq!(world.status().failed, i32::from(is_reported));
+    }
+}
