@@ -202,18 +202,18 @@ impl Provider {
             let scoped = request()?.add_scopes(scopes.clone().into_iter().map(Scope::new));
             match scoped.request_async(&self.http).await.map_err(failed) {
                 Err(error) if matches!(error.code(), "invalid_scope" | "invalid_request") => {
-                    request()?.request_async(&self.http).await.map_err(failed)
+                    Ok((request()?.request_async(&self.http).await.map_err(failed)?, BTreeSet::new()))
                 }
-                result => result,
+                result => Ok((result?, scopes.clone())),
             }
         });
-        let response = tokio::time::timeout(REFRESH_TIMEOUT, response).await.map_err(Error::unavailable)??;
+        let (response, scopes) = tokio::time::timeout(REFRESH_TIMEOUT, response).await.map_err(Error::unavailable)??;
         let refresh_token = Some(response.refresh_token().unwrap_or(token).secret().clone());
         let is_valid = UNIX_EPOCH.elapsed().is_ok_and(|now| now.as_secs().cast_signed() < old.expires());
         if response.extra_fields().id_token.is_none() && is_valid {
             return Ok(Tokens { refresh_token, is_reused: true, ..old.clone() });
         }
-        Ok(Tokens { refresh_token, ..tokens(&response, scopes.clone())? })
+        Ok(Tokens { refresh_token, ..tokens(&response, scopes)? })
     }
 
     /// Ends the refresh token, if there is one.

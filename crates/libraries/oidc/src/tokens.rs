@@ -12,7 +12,7 @@ use crate::claims::{seconds, unverified};
 pub struct Tokens {
     pub id_token: String,
     pub refresh_token: Option<String>,
-    /// What the sign-in requested. Release 0.3 did not record it.
+    /// What a refresh requests: the scopes of the sign-in, or none once those were refused. Release 0.3 did not record it.
     pub scopes: Option<BTreeSet<String>>,
     /// The last refresh returned no ID token, so the next one waits until this one expires.
     #[serde(default)]
