@@ -33,7 +33,7 @@
 # make test-full       on a release build in a memory cgroup of 1 GiB, create Jobs until they are refused, and recover
 # make test-files      on a release build, merge 100 results through kills, and store 200 results of 5 MB beside Raft
 # make test-network    kill an agent at random under 1,000 Pods, and run 50 Pods on one port
-# make test-cgroup2    test container limits in an emulated Debian
+# make test-cgroup2    test container limits and confinement in an emulated Debian
 # make test-nfs        test NFS volumes in an emulated Debian
 # make test-dns-outage  test DNS and connections with the agent stopped for two minutes
 # make test-ecosystem  test Spark, Airflow, Helm and other tools

@@ -207,7 +207,8 @@ impl Provider {
                 result => Ok((result?, scopes.clone())),
             }
         });
-        let (response, scopes) = tokio::time::timeout(REFRESH_TIMEOUT, response).await.map_err(Error::unavailable)??;
+        let (response, scopes) =
+            tokio::time::timeout(REFRESH_TIMEOUT, response).await.map_err(Error::unavailable)??;
         let refresh_token = Some(response.refresh_token().unwrap_or(token).secret().clone());
         let is_valid = UNIX_EPOCH.elapsed().is_ok_and(|now| now.as_secs().cast_signed() < old.expires());
         if response.extra_fields().id_token.is_none() && is_valid {

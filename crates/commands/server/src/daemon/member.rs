@@ -84,6 +84,7 @@ impl Member {
         let is_member = home.is_some();
         let located =
             |config| apiserver::blobs::Config { name: name.clone(), url: api_url.clone(), is_member, ..config };
+        let advertisement = |url| Advertisement { name: name.clone(), url, is_member };
         let server = Apiserver {
             store,
             files: files.clone(),
@@ -92,11 +93,7 @@ impl Member {
             log_archive: located(self.log_archive),
             job_files: located(self.job_files),
             // Without TLS a client could not tell this cluster from another one at the same loopback address.
-            advertise: self.advertise_api.filter(|_| files.is_some()).map(|url| Advertisement {
-                name: name.clone(),
-                url,
-                is_member,
-            }),
+            advertise: self.advertise_api.filter(|_| files.is_some()).map(advertisement),
             shared_settings: shared_settings::of_member(self.node_grace, &self.scheduler, self.snapshots.as_ref()),
             encrypt_new_cluster: self.encrypt_new_cluster,
             allow_simulated_nodes: self.allow_simulated_nodes,
