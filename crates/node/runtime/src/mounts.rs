@@ -34,6 +34,7 @@ use host::Root;
 
 /// The option of a mount with the path in its source that is mounted instead of all of it.
 const INSIDE: &str = "inside=";
+const USE_ANOTHER: &str = "use a path that exists or is in a writable directory";
 const CLOSE_ON_EXEC: u32 = 1;
 /// Links lead to places in the root. Those of `/proc` that lead out of any root are not followed.
 const IN_ROOT: ResolveFlag = ResolveFlag::RESOLVE_IN_ROOT.union(ResolveFlag::RESOLVE_NO_MAGICLINKS);
@@ -239,7 +240,10 @@ fn create(root: &mut Root, target: &Path, wants_folder: bool, links_left: &mut u
         return make_place(root, &parent_path.join(link), wants_folder, links_left).map(drop);
     }
     let mark = match root.host_path(&parent) {
-        Some(path) if !root.is_sealed && access(&path, AccessFlags::W_OK).is_err() => return root.cover(&parent),
+        Some(path) if access(&path, AccessFlags::W_OK).is_err() => {
+            let covered = if root.is_sealed { Err("the agent may not write its parent".into()) } else { root.cover(&parent) };
+            return covered.map_err(|error| format!("{}; create {target:?} on the host, or {USE_ANOTHER}", whole(&*error)).into());
+        }
         Some(path) => mount_points::record(&root.dir, &path.join(name)).map(|()| MARK)?,
         None => 0,
     };
@@ -250,7 +254,12 @@ fn create(root: &mut Root, target: &Path, wants_folder: bool, links_left: &mut u
     match made {
         // Another container was faster, on the host or in a volume that both have.
         Err(Errno::EEXIST) => Ok(()),
-        Err(Errno::EROFS) => Err(format!("{target:?} does not exist, and is not created in a read-only volume").into()),
+        Err(Errno::EROFS) => Err(format!("{target:?} does not exist, and is not created in a read-only volume; create it, or {USE_ANOTHER}").into()),
+        Ok(()) if mark != 0 => {
+            // Without the whole mark, it merely stays.
+            let _ = mount_points::make_temporary(&host::path_of(&parent).join(name));
+            Ok(())
+        }
         made => Ok(made?),
     }
 }

@@ -4,18 +4,19 @@
 //!
 //! | State | Meaning |
 //! |---|---|
-//! | The sticky bit, where only the owner may write | A runtime created it. The bit has no other effect there, and `mkdir` sets it atomically |
+//! | The sticky bit, where only the owner may write | A runtime may have created it, so containers lock it. The bit has no other effect there, and `mkdir` sets it atomically |
+//! | On a directory, also the setuid bit | A runtime did create it. Linux ignores that bit on directories, so users have no reason to set it |
 //! | An OFD read lock | A container uses it. Its first process holds the lock until `execve`, and its shim from before that |
 //! | `flock` | Somebody is taking the read lock, or is testing it in order to remove the mount point |
 //!
 //! Each container lists the paths in its directory before it creates or uses them, so the agent can clean up after a killed shim.
 
 use std::ffi::OsStr;
-use std::fs::{self, File, TryLockError};
+use std::fs::{self, File, Permissions, TryLockError};
 use std::io::{self, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -26,6 +27,24 @@ const FLOCK_TIMEOUT_MS: u32 = 2000;
 
 pub fn is_marked(mode: u32) -> bool {
     mode & (MARK | 0o022) == MARK && [libc::S_IFDIR, libc::S_IFREG].contains(&(mode & libc::S_IFMT))
+}
+
+/// Whether it may be removed or unmarked.
+pub fn is_temporary(mode: u32) -> bool {
+    is_marked(mode) && (mode & libc::S_IFMT == libc::S_IFREG || mode & libc::S_ISUID != 0)
+}
+
+/// Completes the mark of a new directory.
+pub fn make_temporary(path: &Path) -> io::Result<()> {
+    let Some(file) = lock(path)? else { return Ok(()) };
+    let about = file.metadata()?;
+    if about.is_dir() { file.set_permissions(Permissions::from_mode(about.mode() | libc::S_ISUID)) } else { Ok(()) }
+}
+
+/// Leaves a temporary mount point to the user, for good.
+pub fn keep(file: &File) -> io::Result<()> {
+    flock(file);
+    file.set_permissions(Permissions::from_mode(file.metadata()?.mode() & !(MARK | libc::S_ISUID)))
 }
 
 /// Adds a path to the list of the container in `dir`.
@@ -70,12 +89,17 @@ fn remove_if_unused(path: &Path) -> io::Result<()> {
     let path = Path::new(&format!("/proc/self/fd/{}", parent.as_raw_fd())).join(name);
     let Some(file) = lock(&path)? else { return Ok(()) };
     let (locked, now) = (file.metadata()?, path.symlink_metadata()?);
-    let is_ours = locked.ino() == now.ino() && is_marked(now.mode());
+    let is_ours = locked.ino() == now.ino() && is_temporary(now.mode());
     match is_ours && ofd_lock(&file, libc::F_OFD_GETLK, libc::F_WRLCK)? == libc::F_UNLCK {
-        true if now.is_dir() => fs::remove_dir(path),
-        true if now.len() == 0 => fs::remove_file(path),
-        _ => Ok(()),
+        true if now.is_dir() && !has_user_files(&path)? => fs::remove_dir(path),
+        true if now.is_file() && now.len() == 0 => fs::remove_file(path),
+        true => keep(&file),
+        false => Ok(()),
     }
+}
+
+fn has_user_files(directory: &Path) -> io::Result<bool> {
+    Ok(fs::read_dir(directory)?.flatten().any(|entry| entry.metadata().is_ok_and(|about| !is_marked(about.mode()))))
 }
 
 /// Opens a path and takes its `flock`. `None` if it is missing or not marked.
@@ -87,10 +111,14 @@ fn lock(path: &Path) -> io::Result<Option<File>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         file => file?,
     };
+    flock(&file);
+    Ok(Some(file))
+}
+
+fn flock(file: &File) {
     for _ in (0..FLOCK_TIMEOUT_MS).take_while(|_| matches!(file.try_lock(), Err(TryLockError::WouldBlock))) {
         std::thread::sleep(Duration::from_millis(1));
     }
-    Ok(Some(file))
 }
 
 /// For `F_OFD_GETLK`, returns the type of a conflicting lock.

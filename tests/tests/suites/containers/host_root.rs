@@ -38,6 +38,8 @@ fn only_the_users_files_stay(client: &Client, owner: u32) {
     let base = directory.path();
     chown(base, Some(owner), Some(owner)).unwrap();
     fs::create_dir(base.join("own")).unwrap();
+    chown(base.join("own"), Some(owner), Some(owner)).unwrap();
+    fs::set_permissions(base.join("own"), Permissions::from_mode(0o1755)).unwrap();
     fs::write(base.join("own.txt"), "").unwrap();
     symlink("missing/target", base.join("link")).unwrap();
     let top = format!("/raftsman{}", base.file_name().unwrap().display());
@@ -50,6 +52,27 @@ fn only_the_users_files_stay(client: &Client, owner: u32) {
     assert_eq!(client.output("p"), "ppp");
     assert_eq!(tree(base), "link new own own.txt used used/new");
     assert!(!Path::new(&top).exists());
+    let special_bits = |name| base.join(name).metadata().unwrap().permissions().mode() & 0o7000;
+    assert_eq!(["own", "used"].map(special_bits), [0o1000, 0]);
+}
+
+#[test]
+fn a_mount_point_stays_if_another_container_reaches_it_through_a_volume() {
+    let (client, directory) = (Cluster::shared("host-root-nested"), tempfile::tempdir().unwrap());
+    let base = directory.path();
+    let mut nested = mounting("nested", WAITS, base, &["alias/out"]);
+    let volume = json!({"name": "host", "hostPath": {"path": base.join("project")}});
+    nested["spec"]["volumes"].as_array_mut().unwrap().push(volume);
+    let mount = json!({"name": "host", "mountPath": base.join("alias"), "readOnly": true});
+    nested["spec"]["containers"][0]["volumeMounts"].as_array_mut().unwrap().insert(0, mount);
+    for (name, pod) in [("first", mounting("first", WAITS, base, &["project/out"])), ("nested", nested)] {
+        client.create(&pod);
+        client.wait_for_pod(name, "Running");
+    }
+    client.kubectl(&["delete", "pod", "first"]).ok();
+    let file = base.join("alias/out/name");
+    assert_eq!(client.kubectl(&["exec", "nested", "--", "cat", file.to_str().unwrap()]).ok(), "nested");
+    client.kubectl(&["delete", "pod", "nested"]).ok();
 }
 
 #[test]
@@ -114,4 +137,9 @@ fn a_rootless_node_also_mounts_in_directories_that_it_cannot_write() {
     client.wait_for_pod("c", "Succeeded");
     assert_eq!(client.output("c"), "host ccdefault");
     assert_eq!(tree(closed.path()), "file link");
+
+    let mut homeless = mounting("w", "true", closed.path(), &[]);
+    homeless["spec"]["containers"][0]["workingDir"] = json!(closed.path().join("new"));
+    client.create(&homeless);
+    client.wait_for_event("w", "on the host, or use a path that exists");
 }

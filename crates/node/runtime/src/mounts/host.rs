@@ -6,20 +6,23 @@
 //! | No | In a read-only tmpfs that covers the parent in this container, and has a bind mount of each of its entries |
 
 use std::error::Error;
-use std::fs::{self, File, Permissions};
+use std::fs::{self, File};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
-use std::os::unix::fs::{PermissionsExt, symlink};
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use libcontainer::oci_spec::runtime::Mount;
 use libcontainer::syscall::linux::{self, MountAttr};
 use libcontainer::syscall::syscall::create_syscall;
 use nix::sys::stat::fstat;
-use shim::mount_points::{self, MARK, is_marked};
+use shim::mount_points::{self, is_temporary};
 
 use super::{attach, copy, file_system, is_same};
 use crate::root::open;
+
+/// Entries of a covered directory. Each becomes a mount.
+const ENTRIES_MAX: usize = 1000;
 
 /// A container's root while its mounts are attached.
 pub struct Root {
@@ -49,7 +52,10 @@ impl Root {
 
     /// Keeps other containers from removing a marked mount point.
     pub fn hold(&mut self, found: &OwnedFd) -> io::Result<()> {
-        let Some(path) = self.host_path(found) else { return Ok(()) };
+        let Some(path) = self.host_path(found) else {
+            unmark(found);
+            return Ok(());
+        };
         mount_points::record(&self.dir, &path)?;
         self.held.extend(mount_points::hold(&path)?);
         Ok(())
@@ -57,7 +63,10 @@ impl Root {
 
     /// Covers a directory with a tmpfs that shows the same entries.
     pub fn cover(&mut self, directory: &OwnedFd) -> Result<(), Box<dyn Error>> {
-        let entries = fs::read_dir(path_of(directory))?.collect::<io::Result<Vec<_>>>()?;
+        let entries = fs::read_dir(path_of(directory))?.take(ENTRIES_MAX + 1).collect::<io::Result<Vec<_>>>()?;
+        if entries.len() > ENTRIES_MAX {
+            return Err(format!("its parent has more than {ENTRIES_MAX} entries").into());
+        }
         let mut tmpfs = Mount::default();
         tmpfs.set_typ(Some("tmpfs".to_owned()));
         let cover = file_system(&tmpfs, Path::new("tmpfs"), &["mode=755".to_owned()])?;
@@ -92,14 +101,21 @@ impl Root {
     }
 }
 
-/// The source of a volume is the user's, even if it began as another container's mount point.
-pub fn unmark(source: &OwnedFd) {
-    if let Some(mode) = fstat(source).ok().map(|about| about.st_mode).filter(|mode| is_marked(*mode)) {
+/// What a volume uses is the user's, even if it began as another container's mount point. Removing it would detach the mount.
+pub fn unmark(used: &OwnedFd) {
+    let keep = || -> Result<(), Box<dyn Error>> {
+        // It may be in a read-only volume.
+        let (own, size) = (copy(used, true)?, size_of::<MountAttr>());
+        let writable = MountAttr { attr_set: 0, attr_clr: linux::MOUNT_ATTR_RDONLY, propagation: 0, userns_fd: 0 };
+        create_syscall().mount_setattr(own.as_fd(), Path::new(""), linux::AT_EMPTY_PATH, &writable, size)?;
+        Ok(mount_points::keep(&File::open(path_of(&own))?)?)
+    };
+    if fstat(used).is_ok_and(|about| is_temporary(about.st_mode)) {
         // This fails for another user's file, which the volume may still use.
-        let _ = fs::set_permissions(path_of(source), Permissions::from_mode(mode & !MARK));
+        let _ = keep();
     }
 }
 
-fn path_of(file: &impl AsRawFd) -> PathBuf {
+pub fn path_of(file: &impl AsRawFd) -> PathBuf {
     format!("/proc/self/fd/{}", file.as_raw_fd()).into()
 }
