@@ -91,7 +91,9 @@ pub fn check_device_filter() -> io::Result<()> {
     let deny_all = LinuxDeviceCgroup::default();
     let attached = filter_devices(&group, LinuxResources::default().set_devices(Some(vec![deny_all])));
     let _ = fs::remove_dir(&group);
-    attached
+    // A passing error, such as a lack of memory, must not turn the filter off until the agent restarts.
+    let refusals = [io::ErrorKind::PermissionDenied, io::ErrorKind::Unsupported, io::ErrorKind::InvalidInput];
+    attached.or_else(|error| if refusals.contains(&error.kind()) { Err(error) } else { Ok(()) })
 }
 
 /// The container's own rules, then those of every container. `mknod` is left to the capability, which the runtime itself needs.

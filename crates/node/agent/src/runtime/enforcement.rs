@@ -4,6 +4,7 @@
 
 use std::fs;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::Command;
 
@@ -77,12 +78,13 @@ impl Enforcement {
     }
 }
 
+/// Only a refusal counts. After any other failure the filter stays on, and a container that cannot have it does not start.
 fn filter_error(runtime: &Path) -> Option<String> {
-    match Command::new(runtime).arg("check-devices").env_clear().output() {
-        Ok(output) if output.status.success() => None,
-        Ok(output) if output.stderr.is_empty() => Some(format!("the runtime ended with {}", output.status)),
-        Ok(output) => Some(String::from_utf8_lossy(&output.stderr).trim().replace("raftsman-runtime: ", "")),
-        Err(error) => Some(format!("cannot run the container runtime: {error}")),
+    let output = Command::new(runtime).arg("check-devices").env_clear().output().ok()?;
+    match (output.status.code(), output.status.signal()) {
+        (Some(1), _) => Some(String::from_utf8_lossy(&output.stderr).trim().replace("raftsman-runtime: ", "")),
+        (_, Some(nix::libc::SIGSYS)) => Some("a seccomp policy forbids bpf(2)".to_owned()),
+        _ => None,
     }
 }
 
@@ -108,4 +110,15 @@ fn is_denied_device(path: &Path) -> bool {
         file.file_type().is_block_device()
             || file.file_type().is_char_device() && !shim::spec::devices::DEFAULT.iter().any(is_it)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_probe_that_cannot_run_leaves_the_filter_on() {
+        let is_off = |program| filter_error(Path::new(program)).is_some();
+        assert_eq!(["/missing", "/bin/true", "/bin/false"].map(is_off), [false, false, true]);
+    }
 }
