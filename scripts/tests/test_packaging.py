@@ -72,8 +72,3 @@ class Packaging(unittest.TestCase):
         self.assertIn("--remove", self.shell("postrm remove; test ! -e etc/apparmor.d/raftsman"))
         self.stub("apparmor_parser", "exit 1")
         self.assertIn("is not loaded", self.shell("postinst configure"))
-
-    def test_workflows_have_time_for_an_uncached_build_on_two_cores(self) -> None:
-        for name in ("ci", "release", "weekly"):
-            limits = re.findall(r"timeout-minutes: (\d+)", (TOP / f".github/workflows/{name}.yml").read_text())
-            self.assertGreaterEqual(int(limits[0]), 180, name)

@@ -58,7 +58,8 @@ fn has_any(line: &str, phrases: &[&str]) -> bool {
 
 /// An unmapped ID gives EINVAL, and setgroups(2) gives EPERM. EPERM from chown(2) has other causes.
 fn refused_step(line: &str) -> Option<&'static str> {
-    let is_invalid = line.contains("invalid argument");
+    // rpm prints an unrelated error.
+    let is_invalid = has_any(line, &["invalid argument", "cpio: chown"]);
     if WARNINGS.iter().any(|it| line.starts_with(it)) {
         None
     } else if is_invalid && has_any(line, &CHOWN) {
@@ -121,6 +122,7 @@ mod tests {
             ("setpriv: setresuid failed: Invalid argument", "su"),
             ("chown: data.tar: Invalid argument", "chown"),
             ("    os.chown(path, 5, 5)\nOSError: [Errno 22] Invalid argument: 'a'", "chown"),
+            ("error: unpacking of archive failed on file /a: cpio: chown failed - No data available", "chown"),
             (&long_ago, ""),
             (
                 "W: chown to root:adm of file term.log failed - OpenLog (22: Invalid argument)\nE: Unable to locate package",
