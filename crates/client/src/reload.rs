@@ -16,6 +16,8 @@ const PLUGIN_RETRY: Duration = Duration::from_secs(5);
 /// under way.
 const FIRST_WAIT: Duration = Duration::from_secs(3);
 const WAIT: Duration = Duration::from_secs(120);
+/// How long a rejected call waits for the plugin to run again. A slower one is probably waiting for a browser.
+const RERUN_WAIT: Duration = Duration::from_secs(20);
 /// With a wrong clock, every new token has expired too.
 const TOKENS_MAX: u32 = 3;
 
@@ -24,8 +26,8 @@ pub(crate) async fn await_token(servers: &Servers, server: &mut Server, status: 
     if status.code() != tonic::Code::Unauthenticated || tried >= TOKENS_MAX {
         return false;
     }
-    if tried == 0 {
-        tokio::time::timeout(WAIT, Box::pin(rerun_plugin(servers, server))).await.ok();
+    if tried == 0 && !has_cause(status, api::status::USER_BLOCKED) {
+        tokio::time::timeout(RERUN_WAIT, Box::pin(rerun_plugin(servers, server))).await.ok();
     }
     if !is_expired(status) && (tried > 0 || servers.current().authorization == server.authorization) {
         return false;
@@ -56,9 +58,12 @@ async fn rerun_plugin(servers: &Servers, rejected: &Server) {
 pub(crate) fn is_expired(status: &tonic::Status) -> bool {
     /// Servers of release 0.3 send no cause.
     const OLD_MESSAGE: &str = "the ID token has expired";
-    let has_cause = |status| api::status::has_cause(&status, api::status::TOKEN_EXPIRED);
     status.code() == tonic::Code::Unauthenticated
-        && (decode_details(status.details()).is_some_and(has_cause) || status.message() == OLD_MESSAGE)
+        && (has_cause(status, api::status::TOKEN_EXPIRED) || status.message() == OLD_MESSAGE)
+}
+
+fn has_cause(status: &tonic::Status, reason: &str) -> bool {
+    decode_details(status.details()).is_some_and(|status| api::status::has_cause(&status, reason))
 }
 
 /// Runs until the client is dropped. Unusable content is logged once, and the previous credentials stay in use.

@@ -85,7 +85,7 @@ pub async fn warn_of_remaining_access(client: &Client, user: &str) {
              groups, and a refresh token may work until you end the user's sessions there"
         ));
     }
-    eprintln!("{}", how_to_block(user));
+    eprintln!("Jobs, and ServiceAccount and join tokens that the user has obtained, keep working. {}", how_to_block(user));
 }
 
 /// After the revocation of a single credential or role.

@@ -39,7 +39,7 @@ pub async fn create(
         name: name.clone(),
         uid: uuid::Uuid::new_v4().simple().to_string(),
         created: ctx.now.timestamp(),
-        created_by: ctx.identity.name.clone(),
+        created_by: apiserver_core::auth::block::responsible(&ctx.identity).to_owned(),
         ..Webhook::default()
     };
     // The cache may not yet have the version that the caller has seen.

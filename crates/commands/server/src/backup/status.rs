@@ -9,7 +9,8 @@ pub(crate) const PREFIX: &str = "/registry/raftsman.io/snapshots/status/";
 pub(crate) const VERSION: u32 = 1;
 /// How long after its scheduled time a snapshot may still be in progress without a warning.
 const GRACE: TimeDelta = TimeDelta::minutes(30);
-const REPLACEMENT: &str = "a server with that --snapshot-destination takes another; if none has it, set it on one";
+const REPLACEMENT: &str = "a server with that --snapshot-destination takes another, once per scheduled time; \
+                           if none does, run `raftsman snapshot save`";
 
 /// A snapshot that was written and verified.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

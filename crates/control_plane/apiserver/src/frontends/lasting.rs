@@ -239,7 +239,10 @@ impl Standing {
         let Standing { authenticator, credential, identity } = self;
         let error = match authenticator.identify(credential) {
             // The stream was authorized with the groups of a token that the session has since replaced.
-            Ok(current) => return (self.has_id_token() && current.groups != identity.groups).then_some(Lapse::Expired),
+            Ok(current) if self.has_id_token() && current.groups != identity.groups => {
+                return identity.groups.iter().any(|group| !current.in_group(group)).then_some(Lapse::Expired);
+            }
+            Ok(_) => return None,
             Err(error) => error,
         };
         // An expired token is rejected before revocations are looked up.

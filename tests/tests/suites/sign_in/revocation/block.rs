@@ -107,6 +107,9 @@ fn a_block_covers_every_credential_on_every_server_until_it_is_lifted() {
     callers.iter().for_each(|caller| caller.wait_for(NAMESPACES, 200));
     assert_eq!(site.with_token(&lost).get(SESSION).status, 401);
     until_ok(|| run_as(&ann, "job list"));
+
+    run(&team, "user revoke bob").ok();
+    assert_has(&warnings(run(&team, "user block bob")), &["was an administrator", "is not listed"]);
 }
 
 #[test]
@@ -173,7 +176,7 @@ fn a_revocation_says_what_it_leaves_open_and_spares_the_next_certificate() {
         assert_has(&run_as(&ann, "job list").fails(4), &["was revoked"]);
     }
     run_as(&certificate(&team, "ann"), "user add ann --out -").ok();
-    let expected = ["certificate X509SHA256=", "system:masters", "raftsman user block ann"];
+    let expected = ["certificate X509SHA256=", "system:masters", "ServiceAccount", "raftsman user block ann"];
     assert_has(&warnings(run(&team, "user revoke ann")), &expected);
     assert_has(&run(&team, "user revoke ann").fails(1), &expected);
     assert_has(&run(&team, "user block ann").fails(1), &["needs cluster version 4", "credential revoke --user ann"]);

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use apiserver::ClusterClock;
 use chrono::{DateTime, Utc};
-use tokio::time::Instant;
 use tonic::Code;
 use tracing::Instrument;
 use transport::Line;
@@ -60,8 +59,8 @@ impl Schedule {
         self.clock.known().await;
         let (mut done, mut retry) = (None, RETRY_FIRST);
         let check = if matches!(self.settings.destination, Location::S3(_)) { CHECK_BUCKET } else { CHECK_DIRECTORY };
-        // Replacements back off, because something may delete or move every snapshot as soon as it is written.
-        let (mut replace_at, mut backoff) = (Instant::now(), check);
+        // A time's snapshot is replaced only once, because something may delete or move every snapshot as soon as it is written.
+        let mut replaced = None;
         loop {
             let mut pause = check;
             let latest = self.settings.schedule.latest(self.clock.now());
@@ -69,10 +68,8 @@ impl Schedule {
             let lost = if latest == done || retry > RETRY_FIRST { self.detect_loss().await } else { Ok(false) };
             let is_lost =
                 lost.inspect_err(|error| tracing::debug!(%error, "cannot check the last snapshot")).unwrap_or(false);
-            if done.is_some() && done != latest {
-                (replace_at, backoff) = (Instant::now(), check);
-            } else if done.is_some() && is_lost && Instant::now() >= replace_at {
-                (done, replace_at, backoff) = (None, Instant::now() + backoff, backoff * 2);
+            if is_lost && done == latest && replaced != latest {
+                (done, replaced) = (None, latest);
             }
             if let Some(scheduled) = latest.filter(|_| latest != done) {
                 let span = tracing::info_span!("snapshot", scheduled = %status::timestamp(scheduled));

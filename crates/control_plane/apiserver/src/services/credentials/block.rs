@@ -61,7 +61,11 @@ impl Credentials {
         }
         self.registry.records().commit(Transaction::default().put(&key, &record)).await?;
 
-        let (registry, person) = (self.registry.clone(), with_groups(own().flat_map(|it| it.groups.clone()).collect()));
+        // Revoked tokens count too, because a block often follows `user revoke`.
+        let tokens = records::list::<UserToken>(caches, UserToken::PREFIX).into_iter().map(|it| it.value);
+        let groups = tokens.filter(|it| it.user == *user).flat_map(|it| it.groups);
+        let person = with_groups(groups.chain(own().flat_map(|it| it.groups.clone())).collect());
+        let registry = self.registry.clone();
         // It decodes every Job and Pod.
         let found = threads::blocking(move || left_behind::warnings(&registry, &person)).await;
         warnings.extend(found.map_err(status::internal_error)?);

@@ -19,7 +19,7 @@ use crate::services::token_controller;
 /// Commands per finding.
 const COMMANDS_MAX: usize = 50;
 
-/// One sentence for each kind of thing, with the commands that end it. `person` has the groups of all listed credentials.
+/// One sentence for each kind of thing, with the commands that end it. `person` has the groups of all known credentials.
 pub(super) fn warnings(registry: &Registry, person: &Identity) -> Vec<String> {
     let (caches, user) = (&registry.caches, person.name.as_str());
     let may = |verb: &str, group: &str, resource: &str, namespace: &str| {
@@ -48,8 +48,6 @@ pub(super) fn warnings(registry: &Registry, person: &Identity) -> Vec<String> {
         it.r#type == token_controller::TYPE
             && ["get", "list"].iter().any(|verb| may(verb, "", "secrets", it.namespace()))
     });
-    let has_other_cron_jobs =
-        cron_jobs.is_empty() && !commands(registry, "", |it: &CronJob| !is_suspended(it)).is_empty();
     let findings: [(&str, Vec<Command>); 7] = [
         ("created tokens for other users, which still work", tokens.collect()),
         ("created join tokens, which are now suspended; machines that have joined stay", joins.collect()),
@@ -62,11 +60,10 @@ pub(super) fn warnings(registry: &Registry, person: &Identity) -> Vec<String> {
     let found = findings.into_iter().filter(|(_, commands)| !commands.is_empty());
     let mut warnings: Vec<String> =
         found.map(|(what, commands)| format!("{user} {what}. To end them: {}", joined(&commands))).collect();
-    if has_other_cron_jobs {
-        warnings.push(format!(
-            "CronJobs record no author; if {user} had other roles earlier, review `raftsman cron list -A`"
-        ));
-    }
+    warnings.push(format!(
+        "what {user} set up or copied through a ServiceAccount, or with a role that has been removed, is not listed; review the \
+         Jobs, CronJobs and Secrets in their namespaces"
+    ));
     if registry.authorizer.is_cluster_admin(person) {
         warnings.push(format!(
             "{user} was an administrator. End any copy of admin.kubeconfig with `raftsman credential revoke --user admin`; if \

@@ -99,7 +99,13 @@ fn a_deleted_object_is_replaced_but_an_unreadable_bucket_is_no_loss() {
 
         bucket.contents().denies = false;
         bucket.contents().objects.clear();
-        wait_until("it has taken another", || bucket.contents().objects.len() == 1);
+        wait_until("it has taken another", || members.log(0).matches(SAVED).count() == 2);
+        assert_eq!(bucket.contents().objects.len(), 1);
+
+        bucket.contents().objects.clear();
+        wait_until("it has noticed again", || members.log(0).matches("no longer exists").count() == 2);
+        std::thread::sleep(seconds(100));
+        assert!(bucket.contents().objects.is_empty(), "whatever moves each snapshot must not cause an endless series");
     });
 }
 
