@@ -81,11 +81,14 @@ pub async fn warn_of_remaining_access(client: &Client, user: &str) {
     }
     if has_sso {
         print_warning(&format!(
-            "single sign-on stays open: with an account at the identity provider, {user} can sign in and has the roles of its \
+            "single sign-on stays open: with an account at the identity provider, {user} can sign in and has the roles of their \
              groups, and a refresh token may work until you end the user's sessions there"
         ));
     }
-    eprintln!("Jobs, and ServiceAccount and join tokens that the user has obtained, keep working. {}", how_to_block(user));
+    eprintln!(
+        "Jobs, and ServiceAccount and join tokens that the user has obtained, keep working. {}",
+        how_to_block(user)
+    );
 }
 
 /// After the revocation of a single credential or role.

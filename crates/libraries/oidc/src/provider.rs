@@ -83,7 +83,7 @@ impl Provider {
         let found = http.get(&format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'))).await;
         let found: Metadata = found.map_err(|error| match error {
             Error::Unavailable(why) => Error::Unavailable(format!(
-                "{why}; if the provider is up, check HTTPS_PROXY, --oidc-issuer-url and --oidc-ca-file"
+                "{why}; if the provider is up, check the network and HTTPS_PROXY, and the servers' --oidc-issuer-url and --oidc-ca-file"
             )),
             refused @ Error::Refused(_) => refused,
         })?;

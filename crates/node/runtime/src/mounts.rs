@@ -241,8 +241,11 @@ fn create(root: &mut Root, target: &Path, wants_folder: bool, links_left: &mut u
     }
     let mark = match root.host_path(&parent) {
         Some(path) if access(&path, AccessFlags::W_OK).is_err() => {
-            let covered = if root.is_sealed { Err("the agent may not write its parent".into()) } else { root.cover(&parent) };
-            return covered.map_err(|error| format!("{}; create {target:?} on the host, or {USE_ANOTHER}", whole(&*error)).into());
+            let covered =
+                if root.is_sealed { Err("the agent may not write its parent".into()) } else { root.cover(&parent) };
+            return covered.map_err(|error| {
+                format!("{}; create {target:?} on the host, or {USE_ANOTHER}", whole(&*error)).into()
+            });
         }
         Some(path) => mount_points::record(&root.dir, &path.join(name)).map(|()| MARK)?,
         None => 0,
@@ -254,7 +257,10 @@ fn create(root: &mut Root, target: &Path, wants_folder: bool, links_left: &mut u
     match made {
         // Another container was faster, on the host or in a volume that both have.
         Err(Errno::EEXIST) => Ok(()),
-        Err(Errno::EROFS) => Err(format!("{target:?} does not exist, and is not created in a read-only volume; create it, or {USE_ANOTHER}").into()),
+        Err(Errno::EROFS) => Err(format!(
+            "{target:?} does not exist, and is not created in a read-only volume; create it, or {USE_ANOTHER}"
+        )
+        .into()),
         Ok(()) if mark != 0 => {
             // Without the whole mark, it merely stays.
             let _ = mount_points::make_temporary(&host::path_of(&parent).join(name));

@@ -95,7 +95,7 @@ fn follow_the_manual(team: &Team, operator: &Client, issuer: &Issuer, token: &st
         // The first command may come before the new leader.
         output += &if output.is_empty() { until_ok(|| shell(&line)) } else { shell(&line).ok() };
         let warnings: &[&str] = match line.as_str() {
-            "raftsman key rotate service-account --prepare" => &["does not sign yet", "KeyNotPublished"],
+            "raftsman key rotate service-account --prepare" => &["once it is published", "KeyNotPublished"],
             "raftsman key rotate service-account" => &["a previous one is still accepted"],
             "raftsman key retire --force" => &["RetiredKeyPublished"],
             _ => continue,

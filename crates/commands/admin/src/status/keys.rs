@@ -44,7 +44,10 @@ pub fn rotations(cluster: &ClusterStatus, ca: Option<&CaRotation>) -> Vec<Findin
         (
             has("next"),
             "service account key",
-            "the new one does not sign yet; run `raftsman key rotate service-account`",
+            match keys.key_set_url.as_str() {
+                "" => "the new one does not sign yet; run `raftsman key rotate service-account`",
+                _ => "the new one does not sign yet; once it is published, run `raftsman key rotate service-account`",
+            },
         ),
         (has("previous"), "service account key", "a previous one is still accepted; run `raftsman key retire`"),
     ];

@@ -155,8 +155,8 @@ impl Report {
         match facts.cluster {
             Some(cluster) => {
                 report.warnings.extend(servers::warnings(&cluster.servers));
-                report.warnings.extend(keys::rotations(&cluster, facts.ca_rotation.as_ref()));
                 report.warnings.extend(cluster.keys.iter().flat_map(|state| keys::published(state, &facts.key_sets)));
+                report.warnings.extend(keys::rotations(&cluster, facts.ca_rotation.as_ref()));
                 report.unavailable.extend(keys::unchecked(&cluster, &facts.key_sets));
                 report.add_cluster(cluster, facts.is_dev, now);
             }

@@ -11,10 +11,7 @@ pub fn warnings(servers: &[ServerReport]) -> Vec<Finding> {
     let mut flags: BTreeMap<&str, BTreeMap<&str, Vec<String>>> = BTreeMap::new();
     for ServerReport { name, settings, provider_problem } in servers {
         if !provider_problem.is_empty() {
-            let message = format!(
-                "single sign-on may fail on server {name}: {provider_problem}; check the provider, and that server's \
-                 network, --oidc-issuer-url and --oidc-ca-file"
-            );
+            let message = format!("single sign-on may fail on server {name}: {provider_problem}");
             findings.push(Finding { reason: "ProviderUnreachable", message });
         }
         for (flag, value) in settings {

@@ -58,9 +58,9 @@ pub async fn sign_in(
                 let next = provider.retry(attempt, Setback::Revoked);
                 attempt = next.ok_or_else(|| Failure::from(error).and(&printable(&provider.sign_out_advice())))?;
                 eprintln!("Your earlier sign-in was revoked, so you must authenticate again.");
+                // At Keycloak this also ends the revoked sign-ins of the same session, which its new auth_time would revive.
+                provider.revoke(&tokens).await.ok();
                 if browser.is_none() {
-                    // Keycloak's device flow ignores `prompt`, but this ends a session that no other client uses.
-                    provider.revoke(&tokens).await.ok();
                     eprintln!("Use a private browser window, or the provider may reuse its session.");
                 }
                 // A revocation covers the whole second in which it was made.

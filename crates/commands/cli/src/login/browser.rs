@@ -31,8 +31,11 @@ pub struct Browser {
 
 impl Browser {
     pub async fn listen(port: u16, opens: bool) -> Result<Browser, Failure> {
-        let unusable =
-            |error| Failure::Failed(format!("cannot listen on 127.0.0.1:{port}: {error}; use --port or --device"));
+        let unusable = |error| {
+            Failure::Failed(format!(
+                "cannot listen on 127.0.0.1:{port}: {error}; free that port, or use --device, or a --port that the provider allows as a redirect URI"
+            ))
+        };
         let listener = TcpListener::bind(("127.0.0.1", port)).await.map_err(unusable)?;
         let redirect = format!("http://localhost:{}", listener.local_addr().map_err(unusable)?.port());
         let (sender, requests) = mpsc::channel(1);

@@ -1,6 +1,7 @@
 // The manual's Keycloak recipe, with the CLI, kubectl and Chromium. `make test-keycloak` runs it.
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
+import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -179,6 +180,22 @@ test('after a revocation the user signs in again, and after a block only once it
   await assert.rejects(login('revoked'), /blocked/);
   cluster.raftsman('user', 'unblock', 'revoked@example.com');
   await hasAccess('revoked', await open('revoked', `${cluster.url}/ui/`));
+});
+
+test('signing in again does not revive a revoked sign-in of the same browser session', async () => {
+  const roles = `${await keycloak.addUser('robbed')}/role-mappings/realm`;
+  // Without offline access, all sign-ins share the browser's session.
+  await keycloak.admin('DELETE', roles, await keycloak.admin('GET', roles));
+  for (const again of [login, openConsole]) {
+    await login('robbed');
+    cpSync(at('robbed'), at('thief'), { recursive: true });
+    writeFileSync(at('thief/config'), readFileSync(at('robbed/config'), 'utf8').replace(at('robbed'), at('thief')));
+    await run('thief', 'RAFTSMAN', 'job list');
+    cluster.raftsman('credential', 'revoke', '--user', 'robbed@example.com');
+    await again('robbed');
+    await sleep(TOKEN_SECONDS * 1000);
+    await assert.rejects(run('thief', 'RAFTSMAN', 'job list'), /invalid_grant/);
+  }
 });
 
 test('signing out leaves no offline session at Keycloak', async () => {

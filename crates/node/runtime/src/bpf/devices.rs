@@ -99,7 +99,9 @@ pub fn attach(program: &[Instruction], cgroup: &Path) -> io::Result<()> {
     struct Load(u32, u32, u64, u64);
 
     let cgroup = File::open(cgroup)?;
-    let failed = |call: &str, error: Errno| io::Error::new(io::Error::from(error).kind(), format!("bpf({call}): {}", error.desc()));
+    let failed = |call: &str, error: Errno| {
+        io::Error::new(io::Error::from(error).kind(), format!("bpf({call}): {}", error.desc()))
+    };
     let load = Load(BPF_PROG_TYPE_CGROUP_DEVICE, program.len() as u32, program.as_ptr() as u64, c"".as_ptr() as u64);
     // SAFETY: the kernel only reads the attributes and what they point to, and returns a new descriptor.
     let loaded = unsafe {

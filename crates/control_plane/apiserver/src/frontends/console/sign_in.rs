@@ -252,6 +252,8 @@ impl SignIn {
         };
         let user = match self.authenticator.authenticate(&Credential::bearer(&tokens.id_token)).await {
             Err(error) if status::has_cause(error.status(), status::CREDENTIAL_REVOKED) => {
+                // As in `raftsman login`, so that authenticating again revives no other sign-in of the provider's session.
+                self.revoke(tokens).await.ok();
                 let error = unauthorized(&format!("{error}; {}", client.sign_out_advice()));
                 return refuse(retry(Setback::Revoked), error.caused_by(status::CREDENTIAL_REVOKED));
             }
