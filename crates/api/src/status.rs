@@ -267,6 +267,15 @@ pub fn unauthorized() -> StatusError {
     failure(401, "Unauthorized", "Unauthorized")
 }
 
+/// As [`unauthorized`], whose message programs compare, with an explanation in a cause.
+pub fn unauthorized_because(reason: &str, message: String) -> StatusError {
+    let cause = StatusCause { reason: reason.to_owned(), message, ..StatusCause::default() };
+    unauthorized().details(StatusDetails { causes: vec![cause], ..StatusDetails::default() })
+}
+
+/// The reason of the cause in a 401 for a token or session that has expired or is not known.
+pub const CREDENTIAL_INVALID: &str = "CredentialInvalid";
+
 /// The reason of the cause in a 401 for an expired ID token.
 pub const TOKEN_EXPIRED: &str = "TokenExpired";
 

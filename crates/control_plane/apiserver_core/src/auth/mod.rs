@@ -198,7 +198,8 @@ impl Authenticator {
     /// Authenticates the credential that a session or sign-in code stands for.
     fn behind(&self, secret: &Secret, now: DateTime<Utc>) -> Result<Arc<Identity>, StatusError> {
         let id = session::id(&secret.store_key());
-        let ended = || status::failure(401, "Unauthorized", format!("Unauthorized: {id} has ended; sign in again"));
+        let ended =
+            || status::unauthorized_because(status::CREDENTIAL_INVALID, format!("{id} has ended; sign in again"));
         let stored = secret.find(&self.caches).ok_or_else(ended)?;
         revocation::check(&self.caches, &stored.proof)?;
         let identity = match secret.open(&stored, now).ok_or_else(status::unauthorized)? {

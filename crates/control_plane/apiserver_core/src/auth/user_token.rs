@@ -93,15 +93,19 @@ impl UserToken {
         (id.len() == Self::ID_LENGTH && id.bytes().all(|byte| byte.is_ascii_alphanumeric())).then_some(id)
     }
 
-    /// The 401 for a token that is not valid. Its message puts the ID into the audit log.
+    /// The 401 for a token that is not valid. Its cause puts the ID into the audit log.
     pub(super) fn rejection(&self, caches: &Caches) -> StatusError {
         let id = format!("{TOKEN}{}", self.id);
         if let Err(blocked) = block::check(caches, &self.user, &id) {
             return blocked;
         }
-        let state = if self.revoked { "was revoked" } else { "is expired, revoked or from another cluster" };
-        let message = format!("Unauthorized: the credential {id} {state}; ask an administrator for a new kubeconfig");
-        let error = status::failure(401, "Unauthorized", message);
-        if self.revoked { error.caused_by(status::CREDENTIAL_REVOKED) } else { error }
+        let (reason, state) = match self.revoked {
+            true => (status::CREDENTIAL_REVOKED, "was revoked"),
+            false => (status::CREDENTIAL_INVALID, "is expired, revoked or from another cluster"),
+        };
+        status::unauthorized_because(
+            reason,
+            format!("the credential {id} {state}; ask an administrator for a new kubeconfig"),
+        )
     }
 }

@@ -158,7 +158,10 @@ impl Outcome {
 
     /// Only a denial keeps its message. Other errors quote values from the request's body.
     pub fn of_error(error: &StatusError) -> Outcome {
-        let message = if matches!(error.code(), 401 | 403) { cut(error.message(), TEXT_MAX) } else { "" };
+        let causes = error.status().details.iter().flat_map(|details| &details.causes).filter(|_| error.code() == 401);
+        let explanations = causes.map(|cause| cause.message.as_str()).filter(|text| !text.is_empty());
+        let text = Vec::from_iter([error.message()].into_iter().chain(explanations)).join(": ");
+        let message = if matches!(error.code(), 401 | 403) { cut(&text, TEXT_MAX) } else { "" };
         Outcome { message: message.to_owned(), reason: error.reason().to_owned(), ..Outcome::of_code(error.code()) }
     }
 
