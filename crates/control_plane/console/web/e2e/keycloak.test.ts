@@ -174,7 +174,14 @@ test('after a revocation the user signs in again, and after a block only once it
     await tab.close();
     tab = await signIn('revoked', flag);
   }
+  await cluster.createJob('default', job('shell', 'sleep 600'));
+  await eventually('the Pod', () => run('revoked', 'KUBECTL', 'exec job/shell -- true').catch(() => false));
+  const streams = ['exec job/shell -- sleep 600', 'logs -f job/shell'].map((line) => run('revoked', 'KUBECTL', line));
+  await sleep((TOKEN_SECONDS + 10) * 1000);
+  assert.ok(streams.every(({ child }) => child.exitCode === null));
   cluster.raftsman('user', 'block', 'revoked@example.com');
+  await Promise.all(streams.map((stream) => assert.rejects(stream, { code: 1 })));
+  cluster.raftsman('job', 'cancel', 'shell');
   assert.equal(await sessionStatus(tab), 401);
   await tab.close();
   await assert.rejects(login('revoked'), /blocked/);

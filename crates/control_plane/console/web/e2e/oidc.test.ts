@@ -255,6 +255,7 @@ test('the console drops a refused scope, authenticates again after a revocation,
   await eventually('the next second', () => now() > revoked + 1000);
   await tab.reload();
   await signIn(tab, 'dan');
+  provider.revoked.clear();
   await signOutButton(tab).click();
   await tab.getByText('You have signed out.', { exact: true }).waitFor();
   assert.ok(provider.revoked.has('dan'));
