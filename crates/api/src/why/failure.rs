@@ -54,6 +54,12 @@ pub fn record(groups: &mut Vec<JobFailure>, new: JobFailure) {
     groups.push(new);
 }
 
+/// On rootless nodes, the remedies for the failures that decided a Job's result.
+pub fn rootless_hints(job: &Job) -> impl Iterator<Item = String> {
+    let decisive = causes(job).enumerate().filter(|(rank, group)| *rank == 0 || group.decisive_pods > 0);
+    decisive.filter_map(|(_, group)| Some(format!("Pod {}: {}", group.last_pod, rootless::remedy(group)?)))
+}
+
 /// Whether the two have the same reason, container and exit code, and need the same remedy on a rootless node.
 pub fn is_same(one: &JobFailure, other: &JobFailure) -> bool {
     (&one.reason, &one.container, one.exit_code) == (&other.reason, &other.container, other.exit_code)

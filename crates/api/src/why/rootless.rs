@@ -3,9 +3,8 @@
 //! The kernel reports that only to the program. So the agent searches the log of a failed container once, and stores the cause
 //! `UnmappedId`. It chooses advice, and never affects a Job's result.
 
-use proto::batch_v1::{Job, JobFailure};
+use proto::batch_v1::JobFailure;
 
-use super::failure;
 use crate::cause::{Cause, CauseType};
 
 /// The remedy for a container whose user is not root.
@@ -92,12 +91,6 @@ pub(super) fn remedy(group: &JobFailure) -> Option<String> {
         "The log shows a failed change of owner or user: the node is rootless, so containers have only UID 0 and GID 0. \
          If that step failed the command, {remedy}. A node whose agent runs as root has all IDs."
     ))
-}
-
-/// The remedies for the failures that decided a Job's result.
-pub fn hints(job: &Job) -> impl Iterator<Item = String> {
-    let decisive = failure::causes(job).enumerate().filter(|(rank, group)| *rank == 0 || group.decisive_pods > 0);
-    decisive.filter_map(|(_, group)| Some(format!("Pod {}: {}", group.last_pod, remedy(group)?)))
 }
 
 #[cfg(test)]

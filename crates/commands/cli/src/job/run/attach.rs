@@ -147,7 +147,7 @@ async fn conclude(
             let pods = session.client.list::<Pod>(waiting::pods_of(job, "Failed")).await;
             let mut pods = pods.map_err(|error| Failure::from(error).and(&format!("Job {name} has failed")))?.items;
             deleted_pod::restore(session, &current, &mut pods).await;
-            api::why::rootless::hints(&current).for_each(|hint| report("raftsman", &hint));
+            api::why::failure::rootless_hints(&current).for_each(|hint| report("raftsman", &hint));
             let failure = outcome::of_failed(&current, &pods);
             // Without a Pod there were no logs to lose.
             if let Some(lost) = logs.err().filter(|_| !pods.is_empty() && !is_pipe_closed) {

@@ -81,7 +81,7 @@ pub fn of_failed(job: &Job, pods: &[Pod]) -> Failure {
     };
     let scope = index.map(|index| format!("failed indexes: {failed_indexes}; index {index}: ")).unwrap_or_default();
     let tries = if attempts.len() > 1 { format!(" ({} attempts)", attempts.len()) } else { String::new() };
-    let unexplained = pod_spec(job).filter(|_| api::why::rootless::hints(job).next().is_none());
+    let unexplained = pod_spec(job).filter(|_| api::why::failure::rootless_hints(job).next().is_none());
     let hint = unexplained.and_then(|pod| command_hint(pod, code)).map(|hint| format!("; {hint}")).unwrap_or_default();
     Failure::Exit(code, format!("Job {name} failed: {scope}{cause}{tries}{hint}"))
 }
