@@ -156,11 +156,21 @@ impl<'a> Choice<'a, '_> {
                     let before = |slot: &Slot| after.borrowed(name, slot) + held(slot);
                     let is_over = || victim.ground == Ground::Reclaim || self.preemptor.is_over_share(name, &before);
                     let found = has_last.entry((name, &Excess::Borrowed)).or_default();
-                    *found = *found || (slots().any(|slot| before(slot) > 0) && is_over());
+                    *found =
+                        *found || (slots().any(|slot| before(slot) > 0) && is_over() && self.may_go_last(victim, set));
                 }
             }
         }
         has_last.values().all(|found| *found)
+    }
+
+    /// An unused grant is revoked before its queue loses running work.
+    fn may_go_last(&self, victim: &Victim, set: &[usize]) -> bool {
+        let is_unused =
+            |it: &Victim| self.unused.iter().any(|(id, pods, _)| it.workload.as_ref() == Some(id) && pods.is_none());
+        let queue = |it: &Victim| self.holder(it).map(|holder| &holder.admitted.cluster_queue);
+        let is_alike = |it: &&Victim| queue(it) == queue(victim) && it.excess == victim.excess;
+        !is_unused(victim) || self.members(set).filter(is_alike).all(is_unused)
     }
 
     /// Whether the preemptor may evict those who borrow in this slot.

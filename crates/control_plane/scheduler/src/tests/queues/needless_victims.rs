@@ -136,3 +136,15 @@ fn a_preemptor_that_loses_its_unused_grant_backs_off() {
     lab.run("urgent", job("q", 8, FOREVER).class(9));
     assert_eq!(lab.jobs["preemptor"].place().evictions, 1);
 }
+
+#[test]
+fn revoking_an_unused_grant_justifies_no_victim_within_its_queues_quota() {
+    for (quota, victims) in [(4, &[][..]), (3, &["running"])] {
+        let mut lab = lab(1, &[("owner", 8), ("guest", quota)]);
+        lab.run("running", job("guest", 2, FOREVER));
+        lab.run("also", job("guest", 2, FOREVER).class(1));
+        lab.stall("unused", job("guest", 4, FOREVER));
+        lab.run("mine", job("owner", 6, FOREVER));
+        assert_eq!(lab.victims(), victims, "a quota of {quota}");
+    }
+}
