@@ -64,6 +64,20 @@ mod tests {
     }
 
     #[test]
+    fn a_restored_pod_that_had_ended_does_not_start_when_it_is_next_written() {
+        for (phase, violations) in [("Failed", 0), ("Pending", 1)] {
+            let mut script = with_failed_rank();
+            script.end("a-1", "Failed").end("a-0", phase);
+            let branch = &mut script.record.branches[0];
+            (branch.initial_revision, branch.initial) = (branch.last_revision(), branch.last.clone());
+            branch.revisions.clear();
+            script.pod("second", "a", 0, "n1").wait(1).end("second", "Failed");
+            script.pod("third-0", "a", 0, "n1").pod("third-1", "a", 1, "n2").wait(1);
+            script.set("a-0", "metadata.finalizers", json!([])).wait(1).expect(super::check, violations);
+        }
+    }
+
+    #[test]
     fn successes_of_two_attempts_must_not_add_up() {
         let mut script = with_failed_rank();
         script.end("a-1", "Succeeded").pod("again", "a", 0, "n1").end("again", "Succeeded");

@@ -3,7 +3,7 @@
 
 use super::state::{Demand, Room, State};
 use super::trace::{LAG, PodTimes, REACTION, Trace};
-use crate::object::Object;
+use crate::object::{Object, unix_time};
 use crate::record::Findings;
 
 pub fn check(trace: &Trace, findings: &mut Findings) {
@@ -21,6 +21,7 @@ pub fn check(trace: &Trace, findings: &mut Findings) {
         let states = trace.during(times.created.saturating_sub(REACTION), bound);
         if findings.exempts(!trace.is_exact, "faults")
             || findings.exempts(!states.iter().all(has_choice), "no other node")
+            || findings.exempts(cannot_wait(trace.state_at(bound), times, &avoided), "time limit")
         {
             continue;
         }
@@ -28,6 +29,20 @@ pub fn check(trace: &Trace, findings: &mut Findings) {
             format!("is placed on {}, where its Job has failed, although another node could fit it", times.pod.node())
         });
     }
+}
+
+/// Whether half of the Job's time limit has passed, and the other nodes are full.
+fn cannot_wait<'a>(state: &State<'a>, retry: &PodTimes<'a>, avoided: &[&str]) -> bool {
+    let (job, limit) = (retry.job, retry.job.number("spec.activeDeadlineSeconds"));
+    let is_late =
+        limit > 0 && job.time("status.startTime").is_some_and(|start| unix_time(state.at) >= start + limit / 2);
+    let mut others =
+        state.all("Node").filter(|it| !avoided.contains(&it.name()) && state.suits(it, retry.pod, job.flavor()));
+    is_late
+        && others.all(|node| {
+            let pods = || state.all("Pod").filter(|pod| pod.node() == node.name());
+            state.whole(job).within(|it| it.allocatable(node) - pods().map(|pod| it.of(pod)).sum::<i64>()) <= 0
+        })
 }
 
 /// Where the program of a one-Pod Job failed, if this Pod is its second.

@@ -94,9 +94,17 @@ fn is_for_newer_job<'a>(trace: &Trace<'a>, victim: &Victim, other: &Victim<'a>) 
         && names(preemptors(trace, other)).into_iter().any(|name| before.named("Job", name).is_null() && preempts(name))
 }
 
+/// Whether a ClusterQueue was changed after `victim` was preempted, and before `other` was.
+fn follows_queue_change(trace: &Trace, victim: &Victim, other: &Victim) -> bool {
+    let specs = |at| trace.state_at(at).all("ClusterQueue").map(|queue| &queue["spec"]);
+    other.at > victim.at && specs(victim.at).ne(specs(other.at))
+}
+
 fn needs<'a>(trace: &Trace<'a>, victim: &Victim<'a>, state: &State<'a>, demand: &Demand) -> bool {
     let gone = trace.gone_with(victim, state);
-    let unforeseen = trace.chosen_with(victim).filter(|other| is_for_newer_job(trace, victim, other));
+    let unforeseen = trace
+        .chosen_with(victim)
+        .filter(|other| is_for_newer_job(trace, victim, other) || follows_queue_change(trace, victim, other));
     let mut others: Gone = &gone - &unforeseen.chain([victim]).flat_map(Victim::uids).collect();
     if demand.queue.is_null() {
         // As in Kubernetes, a Pod need not wait for Pods that others have stopped.

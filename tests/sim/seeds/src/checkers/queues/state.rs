@@ -59,7 +59,7 @@ impl<'a> Demand<'a> {
     }
 
     /// How many of its Pods fit these amounts.
-    fn within(&self, free: impl Fn(Resource) -> i64) -> i64 {
+    pub fn within(&self, free: impl Fn(Resource) -> i64) -> i64 {
         resource::requested(self.pod).map(|it| free(it).max(0) / it.of(self.pod)).min().unwrap_or(UNLIMITED)
     }
 

@@ -130,6 +130,10 @@ impl<'a> Trace<'a> {
 
     fn follow_pod(&mut self, step: &Step<'a>, Write { key, old, new, .. }: Write<'a>) {
         let (at, pod) = (step.at, if new.is_null() { old } else { new });
+        // It had ended before a restore, so this write is not its creation.
+        if !old.is_null() && !old.is_live() && !self.pods.contains_key(pod.uid()) {
+            return;
+        }
         let job = || step.job_of(pod).unwrap_or(&Value::Null);
         let times = self.pods.entry(pod.uid()).or_insert_with(|| {
             let (bound, started, deleted, unschedulable) = Default::default();

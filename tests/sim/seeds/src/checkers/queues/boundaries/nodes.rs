@@ -184,3 +184,14 @@ fn a_job_without_pods_leaves_a_flavor_whose_only_node_it_avoids() {
         });
     }
 }
+
+#[test]
+fn a_retry_returns_only_after_half_of_its_time_limit_and_if_the_other_nodes_are_full() {
+    for wrong in [(9, 6), (11, 4)] {
+        boundary(avoided::check, [(11, 6), wrong], |script, (seconds, used)| {
+            script.run("other", "blue", used, &["n2"]).run("a", "red", 4, &["n1"]);
+            script.set("a", "spec.activeDeadlineSeconds", json!(20)).set_time("a", "status.startTime", 0);
+            script.end("a-0", "Failed").avoid("a", "n1").wait(seconds).pod("again", "a", 0, "n1");
+        });
+    }
+}

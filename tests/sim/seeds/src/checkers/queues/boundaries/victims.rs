@@ -266,3 +266,16 @@ fn a_queues_own_victim_ends_its_borrowing_only_if_it_came_first() {
         });
     }
 }
+
+#[test]
+fn a_change_of_quota_excuses_only_the_victims_before_it() {
+    for wrong in [8, 9] {
+        boundary(check_minimal, [2, wrong], |script, lent| {
+            script.run("a", "guest", 2, &["n1"]).run("b", "guest", 6, &["n1"]).run("c", "guest", 8, &["n2"]);
+            script.submit("owner", "red", 2).wait(1).evict("a");
+            script.record.branches[0].ended += std::time::Duration::from_millis(50);
+            set_quota(script, "blue", &[("cpu", lent)]);
+            script.evict("b");
+        });
+    }
+}
