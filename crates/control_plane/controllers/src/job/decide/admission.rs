@@ -156,6 +156,10 @@ fn accept(turn: &mut Turn<'_>, grant: &JobAdmission, work: Work) {
         return refuse(turn);
     }
     let grace_end = time::opt(&grant.time).map(|granted| granted + SHORTAGE_GRACE).filter(|end| *end > now);
+    // A grant that is passed on follows no Pod's end. If each Job kept it, a long line of them would leave the quota idle.
+    let has_preempted =
+        turn.snapshot.job.status.iter().flat_map(|it| &it.queue).flat_map(|it| &it.hold).any(|it| it.preempting);
+    let grace_end = grace_end.filter(|_| has_preempted || !turn.snapshot.limits.follows_returned_grant);
     match (room::obstacle(turn, pods_together(work)), grace_end) {
         (None, _) => {
             let grant = job_demand::storable(grant, turn.snapshot.cluster_version);
@@ -164,7 +168,10 @@ fn accept(turn: &mut Turn<'_>, grant: &JobAdmission, work: Work) {
         (Some(Obstacle::Quota(_)), Some(end)) if room::never_fit(turn, pods_together(work)).is_none() => {
             turn.look_at(end)
         }
-        (Some(obstacle), _) => give_way(turn, &obstacle, work),
+        (Some(obstacle), _) => {
+            turn.needs.has_returned_grant = matches!(obstacle, Obstacle::Quota(_));
+            give_way(turn, &obstacle, work);
+        }
     }
 }
 

@@ -180,6 +180,8 @@ pub struct Needs {
     pub quota: Option<(Shortage, usize)>,
     /// It is creating a gang in several Commits, and other gangs of its namespace should wait.
     pub is_assembling: bool,
+    /// It has returned a grant because its ResourceQuota was full.
+    pub has_returned_grant: bool,
 }
 
 /// Decides. Never fails: what can't be done is told in the Plan. `is_taken` tells whether a Pod of the Job's namespace has a name.

@@ -211,6 +211,20 @@ fn only_a_job_that_could_fit_its_resource_quota_keeps_its_turn_for_a_moment() {
 }
 
 #[test]
+fn only_a_preemptor_keeps_a_grant_that_another_job_has_just_returned() {
+    for preempting in [false, true] {
+        let mut world = queued(&json!({"parallelism": 1, "completions": 1}));
+        let hold = Some(JobHold { count: 1, preempting, ..Default::default() });
+        world.direct(Directive::Wait(Arc::new(Notice { reason: "WaitingForQuota", why: "".into(), hold })));
+        world.pod_quota(1, 1);
+        world.limits.follows_returned_grant = true;
+        let grant = JobAdmission { count: 1, time: Some(time::to_time(world.now)), ..Default::default() };
+        world.direct(Directive::Grant(Arc::new(grant)));
+        assert_eq!(job_demand::parked(&world.job).is_none(), preempting);
+    }
+}
+
+#[test]
 fn a_hold_is_stored_while_the_job_waits() {
     let mut world = queued(&json!({"parallelism": 1, "completions": 1}));
     let hold = |world: &World| world.status().queue.unwrap().hold;

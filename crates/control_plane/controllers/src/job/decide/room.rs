@@ -24,6 +24,8 @@ pub struct Limits {
     pub quotas: Vec<Arc<ResourceQuota>>,
     /// Another gang is being created in several Commits. Two of them could each take half of a ResourceQuota.
     pub is_other_assembling: bool,
+    /// Some Job has just returned a grant because its ResourceQuota was full.
+    pub follows_returned_grant: bool,
     /// The Pods are in the quota scope `Terminating` only because of the run time limit in the Job's grant.
     pub has_queue_deadline: bool,
 }
