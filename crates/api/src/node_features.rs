@@ -26,6 +26,12 @@ pub const RUN_DEADLINE: &str = "RunDeadline";
 /// The agent sends `spec.deadlineSignal`.
 pub const DEADLINE_SIGNAL: &str = "DeadlineSignal";
 
+/// The agent sets the variables of `envUpload`.
+pub const ENV_UPLOAD: &str = "EnvUpload";
+
+/// The agent mounts `nodeCache` volumes.
+pub const NODE_CACHE: &str = "NodeCache";
+
 /// The agent reports when deleting a finished Pod could lose its log; see [`crate::log_run::keeps_logs`]. No Pod can require it.
 pub const LOG_RETENTION: &str = "LogRetention";
 

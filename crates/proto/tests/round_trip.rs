@@ -142,6 +142,8 @@ const NEWER: &[&str] = &[
     "JobStatus.checkpoints",
     "VolumeSource.files",
     "Container.stdinUpload",
+    "Container.envUpload",
+    "VolumeSource.nodeCache",
     "CronJobStatus.gaps",
     "CronJobStatus.pauses",
     "CronJobSpec.clockChange",

@@ -43,6 +43,7 @@ pub fn container(ephemeral: &EphemeralContainer) -> Container {
         stdin: common.stdin,
         stdin_once: common.stdin_once,
         stdin_upload: String::new(),
+        env_upload: String::new(),
         tty: common.tty,
     }
 }
