@@ -71,6 +71,7 @@ mod pod_fields;
 mod pod_network;
 mod pod_security;
 mod preemption;
+mod projects;
 mod queue_commands;
 mod queue_jobs;
 mod queue_kinds;

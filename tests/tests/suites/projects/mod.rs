@@ -1,0 +1,9 @@
+//! From a Python project to a sweep: the defaults of `job run`, packages, parameters and the executor.
+
+mod defaults;
+mod events;
+mod executor;
+mod node_fields;
+mod packages;
+mod parameters;
+mod sweeps;
