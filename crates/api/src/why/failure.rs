@@ -9,6 +9,7 @@ use crate::advice::Command;
 use crate::cause::{CauseType, Diagnosed};
 use crate::checkpoint;
 use crate::files::{COLLECT_FAILED, UNAVAILABLE};
+use crate::job_changes::defaults;
 use crate::job_state::JobState;
 use crate::resources::is_sidecar;
 use crate::silence::NODE_LOST;
@@ -300,7 +301,20 @@ pub(super) fn next_step(job: &Job, group: &JobFailure) -> String {
     }
 }
 
-/// The same for a container that has exited by itself.
+/// How the container gets a larger `/dev/shm`.
+fn shm_step(job: &Job, group: &JobFailure) -> &'static str {
+    let mut containers = pod_spec(job).into_iter().flat_map(|pod| pod.containers.iter().chain(&pod.init_containers));
+    let mount = containers.find(|container| container.name == group.container).and_then(defaults::shm_mount);
+    if mount.is_some_and(|mount| mount.name != defaults::SHM_VOLUME) {
+        "Check the size of the volume that is mounted there."
+    } else if defaults::are_enabled(job.spec.as_ref().and_then(|spec| spec.template.as_ref()?.metadata.as_ref())) {
+        "It is as large as the memory limit, so set or raise --memory in the retry."
+    } else {
+        "For more than 64 MiB, create the Job again with an emptyDir of medium Memory there, which `job run --memory` adds."
+    }
+}
+
+/// The remedy for a container that has exited by itself.
 fn exit_step(job: &Job, group: &JobFailure) -> String {
     let logs = commands::logs_of(job, group);
     if let Some(remedy) = rootless::remedy(group) {
@@ -316,6 +330,9 @@ fn exit_step(job: &Job, group: &JobFailure) -> String {
             "Find what sent the signal: the program itself, a failed probe, or a process on the node. Read the logs: {logs}.{}",
             commands::see_events(job)
         ),
+        (reason::ERROR, Some("SIGBUS")) => {
+            format!("SIGBUS often means that /dev/shm is full. {} Read the logs: {logs}.", shm_step(job, group))
+        }
         (reason::ERROR, Some(_)) => format!("The program crashed or was signaled. Read its logs: {logs}."),
         (reason::ERROR, None) if matches!(group.exit_code, Some(126 | 127)) => format!(
             "A shell exits with 127 if a command is not found, and with 126 if it is not executable. See which: {logs}."

@@ -151,7 +151,7 @@ fn node_steps(job: &Job, why: &Diagnosis) -> [Option<String>; 9] {
         (why.count(UntoleratedTaint) > Some(troubled) && !is_pinned && !is_down).then(|| {
             format!(
                 "Find the taint with `kubectl describe nodes`. Remove it (`kubectl taint node NODE KEY-`), or add a \
-                 toleration {RESUBMIT}."
+                 toleration (--tolerate KEY) {RESUBMIT}."
             )
         }),
     ]

@@ -40,6 +40,7 @@ impl Containers {
 
     /// Makes of a Pod what is to be carried out here. Of a simulated one nothing is made, so it has neither volumes nor peers.
     pub fn take_in(&self, pod: &mut Pod) {
+        implied::remove_unshared_shm(pod);
         let Some(spec) = &mut pod.spec else { return };
         if self.runtime.is_simulated() {
             // A Pod that collects files must not succeed without them.
@@ -102,8 +103,9 @@ impl Containers {
         }
         let sources = sources::read(&self.client, facts.namespace(), env::wanted(container)).await;
         let mut sources = sources.map_err(|error: Error| config_error(error.to_string()))?;
-        sandbox.add_sources(facts, container, &mut sources);
+        sandbox.add_sources(facts, container, &mut sources)?;
         let mut launch = launch(container, &sources, image, facts)?;
+        sandbox.attach_cache(facts.pod, container, &image.id, &launch.user).await?;
         sandbox.enter(facts.pod, container, &mut launch).await?;
         if !nix::unistd::geteuid().is_root() {
             rootless::adapt(&mut launch)?;

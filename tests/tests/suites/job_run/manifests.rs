@@ -20,8 +20,13 @@ fn a_dry_run_needs_no_cluster_and_kubectl_applies_its_yaml() {
             "requests": {"cpu": "2", "memory": "1Gi"},
             "limits": {"cpu": "2", "memory": "1Gi", "nvidia.com/gpu": "1"},
         },
-        "volumeMounts": [{"name": "host-0", "mountPath": "/data", "readOnly": true}],
+        "volumeMounts": [{"name": "host-0", "mountPath": "/data", "readOnly": true}, {"name": "default-shm", "mountPath": "/dev/shm"}],
+        "env": [
+            {"name": "JOB_COMPLETIONS", "valueFrom": {"fieldRef": {"fieldPath": "metadata.annotations['raftsman.io/completions']"}}},
+            {"name": "OMP_NUM_THREADS", "valueFrom": {"resourceFieldRef": {"resource": "limits.cpu"}}},
+        ],
     });
+    let annotations = json!({"raftsman.io/stop-scope": "Session", "raftsman.io/resource-defaults": "true", "raftsman.io/completions": "5"});
     let expected = json!({
         "apiVersion": "batch/v1",
         "kind": "Job",
@@ -33,11 +38,11 @@ fn a_dry_run_needs_no_cluster_and_kubectl_applies_its_yaml() {
             "completions": 5,
             "parallelism": 2,
             "dependsOn": [{"name": "a"}, {"cronJob": "b", "condition": "Failed"}],
-            "template": {"metadata": {"labels": {"team": "007"}, "annotations": {"raftsman.io/stop-scope": "Session"}}, "spec": {
+            "template": {"metadata": {"labels": {"team": "007"}, "annotations": annotations}, "spec": {
                 "restartPolicy": "Never",
                 "shareProcessNamespace": true,
                 "containers": [container],
-                "volumes": [{"name": "host-0", "hostPath": {"path": "/srv"}}],
+                "volumes": [{"name": "host-0", "hostPath": {"path": "/srv"}}, {"name": "default-shm", "emptyDir": {"medium": "Memory"}}],
             }},
         },
     });
@@ -59,6 +64,9 @@ fn invalid_flags_are_usage_errors() {
         ("job run --memory 512m", "512Mi"),
         ("job run --cpu 0", "positive"),
         ("job run --timeout 0", "positive"),
+        ("job run --tolerate =true", "gpu=true:NoSchedule"),
+        ("job run --tolerate gpu:Never", "NoExecute"),
+        ("job run --grace-period soon", "90s"),
         ("job run --parallel 2", "--array"),
         ("job run -e RAFTSMAN_TEST_UNSET", "NAME=VALUE"),
         ("job run --after a=Done", "Finished"),

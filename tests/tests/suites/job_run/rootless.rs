@@ -16,12 +16,13 @@ use super::{run, script};
 const HINT: &str = "the node is rootless";
 
 /// Flags, script, exit code, and a part of the output.
-const FLAGS: [(&str, &str, i32, &str); 13] = [
+const FLAGS: [(&str, &str, i32, &str); 14] = [
     ("--upload data.tar", "/usr/bin/tar xf data.tar && cat a", 0, "content"),
     ("--user 5:6", "true", 125, "not as 5:6; use --user 0:0"),
     ("--user 0:0 -w /new -e A=b --rm", "echo $(id -u) $PWD $A", 0, "0 /new b"),
     ("-d --user 5 --name user", "true", 0, "use --user 0:0"),
     ("-d --memory 32Mi", "true", 0, "limits are not enforced"),
+    ("--memory 200Mi --cpu 300m", "echo $OMP_NUM_THREADS $(grep -o size=204800k /proc/mounts)", 0, "1 size=204800k"),
     ("--secret db --secret db:/db", "echo $KEY $(cat /db/KEY)", 0, "value value"),
     ("-v DIR:/v", "echo mine > /v/own && cat /v/own", 0, "mine"),
     ("-v DIR:/v:ro", "touch /v/own", 1, "Read-only file system"),

@@ -14,7 +14,8 @@ use super::ignore::Pattern;
 use super::upload::{self, Target};
 use super::{remote, stored};
 use crate::connection::Session;
-use crate::workload::delivery::report;
+use crate::workload::delivery::{self, report};
+use crate::workload::mistakes;
 
 #[derive(Debug, clap::Args)]
 pub struct ReplaceArgs {
@@ -63,6 +64,8 @@ impl ReplaceArgs {
     ) -> Result<Vec<String>, Failure> {
         let name = api::retry::known_as(job);
         let selection = self.select(job)?;
+        let roots = Vec::from_iter(selection.uploads.iter().map(|upload| &*upload.root));
+        delivery::warn(&mistakes::in_scripts(&delivery::to_value(job)["spec"]["template"]["spec"], &roots));
         let transfer = &remote::connect(session).await?;
 
         // Without the permission to list, no upload has a name.

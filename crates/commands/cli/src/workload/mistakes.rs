@@ -1,15 +1,24 @@
 //! Warnings about flags that are valid, but probably not meant.
 
+mod scripts;
+
 use std::path::Path;
 
 use api::advice::Command;
 use api::job_changes::EXPANDED;
+use api::job_changes::defaults::COMPLETIONS;
 use proto::core_v1::PersistentVolumeClaim;
+
+pub use scripts::in_scripts;
 
 use super::template::TemplateArgs;
 use crate::connection::Session;
 
 const SHELLS: [&str; 6] = ["ash", "bash", "dash", "ksh", "sh", "zsh"];
+
+fn is_shell(word: &str) -> bool {
+    word.rsplit('/').next().is_some_and(|name| SHELLS.contains(&name))
+}
 
 /// Such as `-c` or `-lc`.
 pub fn is_script_flag(word: &str) -> bool {
@@ -27,7 +36,7 @@ pub fn in_command(command: &[String]) -> Vec<String> {
     // What follows `-c`, or has spaces, may be a script.
     let plain =
         command.iter().take_while(|word| !is_script_flag(word)).filter(|word| !word.contains(char::is_whitespace));
-    for name in EXPANDED.iter().filter(|name| plain.clone().any(|word| uses(word, name))) {
+    for name in EXPANDED.iter().chain(&[COMPLETIONS]).filter(|name| plain.clone().any(|word| uses(word, name))) {
         warnings.push(format!("only a shell expands ${name}; as an argument, write '$({name})'"));
     }
     warnings
@@ -43,7 +52,6 @@ pub fn signal_to_shell(template: &TemplateArgs, command: &[String]) -> Option<St
 }
 
 pub fn hides_signals(command: &[String]) -> bool {
-    let is_shell = |word: &String| word.rsplit('/').next().is_some_and(|name| SHELLS.contains(&name));
     let mut rest = command.iter().skip_while(|word| !is_shell(word)).skip_while(|word| !is_script_flag(word));
     let Some(script) = rest.nth(1) else { return false };
     let script = script.replace("&&", ";").replace("||", ";");

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use api::job_changes::{DEFAULT_GPU, escape};
+use api::job_changes::defaults::{self, COMPLETIONS, COMPLETIONS_ANNOTATION, SHM_PATH, SHM_VOLUME, THREADS};
+use api::job_changes::{DEFAULT_GPU, escape_except};
 use api::node_features::{DEADLINE_SIGNAL, RUN_DEADLINE};
 use api::stop_scope;
 use serde_json::{Value, json};
@@ -17,8 +18,8 @@ use super::values::{self, Volume};
 #[derive(Debug, clap::Args)]
 pub struct TemplateArgs {
     /// The container image
-    #[arg(long, value_name = "IMAGE", help_heading = heading::CONTAINER)]
-    pub image: String,
+    #[arg(long, value_name = "IMAGE", required = true, help_heading = heading::CONTAINER)]
+    pub image: Option<String>,
     /// Set an environment variable; NAME alone copies it from your environment. Repeatable
     #[arg(short, long, value_name = "NAME[=VALUE]", value_parser = values::variable, help_heading = heading::CONTAINER)]
     env: Vec<(String, String)>,
@@ -33,11 +34,11 @@ pub struct TemplateArgs {
     /// Run as this user and group. Names are looked up on this machine, not in the image
     #[arg(short, long, value_name = "USER[:GROUP]", value_parser = user::parse, help_heading = heading::CONTAINER)]
     pub user: Option<User>,
-    /// CPUs to reserve and be limited to, such as 2 or 500m
+    /// CPUs to reserve and be limited to, such as 2 or 500m. Rounded up, also the default of OMP_NUM_THREADS
     #[arg(long, visible_alias = "cpus", value_name = "QUANTITY", value_parser = values::cpu)]
     #[arg(help_heading = heading::RESOURCES)]
     cpu: Option<String>,
-    /// Memory to reserve and be limited to, such as 512Mi or 4Gi
+    /// Memory to reserve and be limited to, such as 512Mi or 4Gi. /dev/shm can use all of it
     #[arg(long, value_name = "QUANTITY", value_parser = values::memory, help_heading = heading::RESOURCES)]
     memory: Option<String>,
     /// Number of GPUs
@@ -67,6 +68,9 @@ pub struct TemplateArgs {
     /// Fail an attempt whose container has not started this long after it was assigned to a node
     #[arg(long, value_name = "DURATION", value_parser = values::seconds, help_heading = heading::LIMITS)]
     start_timeout: Option<u32>,
+    /// Time between the stop signal and SIGKILL, at a timeout, a cancellation, a drain or a preemption [default: 30s]
+    #[arg(long, value_name = "DURATION", value_parser = values::seconds_or_zero, help_heading = heading::LIMITS)]
+    grace_period: Option<u32>,
     /// Working directory in the container [default: the image's]
     #[arg(short, long, value_name = "DIR", value_parser = values::absolute_path, help_heading = heading::CONTAINER)]
     workdir: Option<String>,
@@ -78,6 +82,10 @@ pub struct TemplateArgs {
     #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',', value_parser = values::label)]
     #[arg(help_heading = heading::PLACEMENT)]
     node_selector: Vec<(String, String)>,
+    /// Also run on nodes with this taint. Without VALUE or EFFECT, any matches. Repeatable
+    #[arg(long, value_name = "KEY[=VALUE][:EFFECT]", value_delimiter = ',', value_parser = values::toleration)]
+    #[arg(help_heading = heading::PLACEMENT)]
+    tolerate: Vec<Value>,
     /// Wait in this queue until it has quota for the Job
     #[arg(long, value_name = "NAME", help_heading = heading::PLACEMENT)]
     queue: Option<String>,
@@ -89,9 +97,14 @@ pub struct TemplateArgs {
     label: Vec<(String, String)>,
 }
 
-/// What runs in the container. Flags override its variables and its working directory.
+/// What runs in the container. Flags override its image, its variables and its working directory.
 #[derive(Debug, Default)]
 pub struct Process {
+    pub image: Option<String>,
+    /// The columns of a sweep. They override defaults, and arguments and values can use them as `$(NAME)`.
+    pub expanded: Vec<String>,
+    /// The size of its array.
+    pub completions: Option<i32>,
     /// Empty: the image's command.
     pub argv: Vec<String>,
     pub keep_entrypoint: bool,
@@ -99,6 +112,13 @@ pub struct Process {
     pub workdir: Option<String>,
     /// UID and GID.
     pub user: Option<(u32, u32)>,
+}
+
+impl Process {
+    fn escape(&self, text: &str) -> String {
+        let names = self.expanded.iter().map(String::as_str).chain(self.completions.map(|_| COMPLETIONS));
+        escape_except(text, &Vec::from_iter(names))
+    }
 }
 
 impl TemplateArgs {
@@ -126,7 +146,13 @@ impl TemplateArgs {
         };
         let secrets =
             self.secret_volumes().map(|(name, secret, _)| json!({"name": name, "secret": {"secretName": secret}}));
-        let volumes: Value = self.volume.iter().enumerate().map(volume).chain(secrets).collect();
+        let shm = self.adds_shm().then(|| json!({"name": SHM_VOLUME, "emptyDir": {"medium": "Memory"}}));
+        let volumes: Value = self.volume.iter().enumerate().map(volume).chain(secrets).chain(shm).collect();
+        let annotations = json!({
+            stop_scope::ANNOTATION: stop_scope::SESSION,
+            defaults::ANNOTATION: "true",
+            COMPLETIONS_ANNOTATION: process.completions.map(|size| size.to_string()),
+        });
         let features = [self.task_timeout.map(|_| RUN_DEADLINE), self.signal.map(|_| DEADLINE_SIGNAL)];
         json!({
             "backoffLimit": self.retries,
@@ -135,11 +161,13 @@ impl TemplateArgs {
             "avoidFailedNodes": self.no_avoid_failed_nodes.then_some(false),
             "deadlineSignal": self.signal.map(|(signal, seconds)| json!({"signal": signal, "secondsBefore": seconds})),
             "template": {
-                "metadata": {"labels": self.labels(), "annotations": {stop_scope::ANNOTATION: stop_scope::SESSION}},
+                "metadata": {"labels": self.labels(), "annotations": annotations},
                 "spec": {
                     "restartPolicy": "Never",
                     "priorityClassName": self.priority_class,
                     "nodeSelector": self.node_selector.iter().cloned().collect::<BTreeMap<_, _>>(),
+                    "tolerations": self.tolerate,
+                    "terminationGracePeriodSeconds": self.grace_period,
                     "runDeadlineSeconds": self.task_timeout,
                     // An older server then rejects the Job, instead of dropping the field.
                     "requiredNodeFeatures": features.iter().flatten().collect::<Vec<_>>(),
@@ -160,11 +188,30 @@ impl TemplateArgs {
         })
     }
 
+    fn adds_shm(&self) -> bool {
+        let mut paths = self.volume.iter().map(|it| &it.container).chain(self.secret_volumes().map(|(.., path)| path));
+        (self.memory.is_some() || self.gpus > Some(0)) && !paths.any(|path| defaults::is_shm(path))
+    }
+
     fn variables(&self, process: &Process) -> Value {
+        let mut own = self.own_variables(process);
+        let is_free = |name: &str| !own.contains_key(name) && process.expanded.iter().all(|column| column != name);
+        // See `defaults::threads_before_env_from`.
+        let has_env_from = self.secret.iter().any(|secret| secret.target == Target::Variables);
+        let threads = (self.cpu.is_some() && is_free(THREADS) && !has_env_from).then(default_threads);
+        let source = json!({"fieldRef": {"fieldPath": format!("metadata.annotations['{COMPLETIONS_ANNOTATION}']")}});
+        let size = is_free(COMPLETIONS).then(|| json!({"name": COMPLETIONS, "valueFrom": source}));
+        // It comes first, because a value can refer only to earlier variables.
+        let size = process.completions.and_then(|_| own.remove(COMPLETIONS).or(size));
+        size.into_iter().chain(own.into_values()).chain(threads).collect()
+    }
+
+    fn own_variables<'a>(&'a self, process: &'a Process) -> BTreeMap<&'a str, Value> {
         let files = self.env_file.iter().flat_map(|file| &file.variables);
-        let plain = process.env.iter().chain(files).chain(&self.env);
-        let mut all: BTreeMap<_, _> =
-            plain.map(|(name, value)| (name, json!({"name": name, "value": escape(value)}))).collect();
+        let plain =
+            process.env.iter().filter(|(name, _)| !process.expanded.contains(name)).chain(files).chain(&self.env);
+        let mut all: BTreeMap<&str, Value> =
+            plain.map(|(name, value)| (name.as_str(), json!({"name": name, "value": process.escape(value)}))).collect();
         for secret in &self.secret {
             if let Target::Variable { name, key } = &secret.target {
                 all.insert(
@@ -173,7 +220,7 @@ impl TemplateArgs {
                 );
             }
         }
-        all.into_values().collect()
+        all
     }
 
     fn container(&self, process: &Process) -> Value {
@@ -186,6 +233,7 @@ impl TemplateArgs {
             let read_only = volume.read_only.then_some(true);
             json!({"name": volume_name(index), "mountPath": volume.container, "readOnly": read_only})
         };
+        let shm = self.adds_shm().then(|| json!({"name": SHM_VOLUME, "mountPath": SHM_PATH}));
         let requests = json!({"cpu": self.cpu, "memory": self.memory});
         let mut limits = requests.clone();
         if let Some(gpus @ 1..) = self.gpus {
@@ -193,25 +241,39 @@ impl TemplateArgs {
         }
         let mut container = json!({
             "name": "main",
-            "image": self.image,
+            "image": self.image.as_ref().or(process.image.as_ref()),
             "env": self.variables(process),
             "envFrom": whole_secrets.map(|secret| json!({"secretRef": {"name": secret.name}})).collect::<Value>(),
             "workingDir": self.workdir.as_ref().or(process.workdir.as_ref()),
             "resources": {"requests": requests, "limits": limits},
             "securityContext": user.map(|User { uid, gid }| json!({"runAsUser": uid, "runAsGroup": gid})),
-            "volumeMounts": self.volume.iter().enumerate().map(mount).chain(secrets).collect::<Value>(),
+            "volumeMounts": self.volume.iter().enumerate().map(mount).chain(secrets).chain(shm).collect::<Value>(),
         });
         let field = if process.keep_entrypoint { "args" } else { "command" };
-        container[field] = process.argv.iter().map(|word| escape(word)).collect();
+        container[field] = process.argv.iter().map(|word| process.escape(word)).collect();
         container
     }
+}
+
+fn default_threads() -> Value {
+    json!({"name": THREADS, "valueFrom": {"resourceFieldRef": {"resource": "limits.cpu"}}})
+}
+
+/// A Pod's spec without what only follows from its resources.
+pub fn without_defaults(mut pod: Value) -> Value {
+    for path in ["/volumes", "/containers/0/volumeMounts", "/containers/0/env"] {
+        if let Some(Value::Array(list)) = pod.pointer_mut(path) {
+            list.retain(|item| item["name"] != SHM_VOLUME && *item != default_threads());
+        }
+    }
+    without_unset(pod)
 }
 
 fn volume_name(index: usize) -> String {
     format!("host-{index}")
 }
 
-/// Removes the fields that are null, or empty lists or maps. An empty `gang` stays, because it selects that policy.
+/// Removes the fields that are null, or empty lists or maps. An empty map that selects a policy or a type of volume stays.
 pub fn without_unset(value: Value) -> Value {
     let is_set = |value: &Value| match value {
         Value::Null => false,
@@ -223,7 +285,11 @@ pub fn without_unset(value: Value) -> Value {
         Value::Array(items) => items.into_iter().map(without_unset).collect(),
         Value::Object(fields) => {
             let fields = fields.into_iter().map(|(key, value)| (key, without_unset(value)));
-            Value::Object(fields.filter(|(key, value)| key == "gang" || is_set(value)).collect())
+            Value::Object(
+                fields
+                    .filter(|(key, value)| ["gang", "nodeCache", "emptyDir"].contains(&key.as_str()) || is_set(value))
+                    .collect(),
+            )
         }
         other => other,
     }

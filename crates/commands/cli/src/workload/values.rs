@@ -3,11 +3,13 @@
 use api::deadline_signal::SIGNALS;
 use api::job_changes::MEMORY_MIN;
 use api::quantity::Quantity;
+use serde_json::{Value, json};
 
 use super::spelling;
 
 /// The API's limit for an Indexed Job with `backoffLimitPerIndex` and no `maxFailedIndexes`.
 pub const ARRAY_MAX: i64 = 100_000;
+const EFFECTS: [&str; 3] = ["NoSchedule", "PreferNoSchedule", "NoExecute"];
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -28,6 +30,8 @@ pub enum Error {
     Signal,
     #[error("expected KEY=VALUE")]
     Label,
+    #[error("expected a taint such as gpu, gpu=true or gpu=true:NoSchedule; the effects are {}", EFFECTS.join(", "))]
+    Toleration,
     #[error("expected NAME=VALUE, or the NAME of a variable that is set to UTF-8 text in this environment")]
     Variable,
     #[error("expected HOST_PATH[:CONTAINER_PATH][:ro] with absolute paths, or CLAIM:CONTAINER_PATH[:ro]")]
@@ -73,6 +77,19 @@ pub fn label(text: &str) -> Result<(String, String), Error> {
     text.split_once('=').map(|(key, value)| (key.to_owned(), value.to_owned())).ok_or(Error::Label)
 }
 
+/// The toleration of the taint `KEY[=VALUE][:EFFECT]`. An empty key, which would tolerate every taint, is rejected.
+pub fn toleration(text: &str) -> Result<Value, Error> {
+    let (rest, effect) = text.split_once(':').map_or((text, None), |(rest, effect)| (rest, Some(effect)));
+    let (key, value) = rest.split_once('=').map_or((rest, None), |(key, value)| (key, Some(value)));
+    let is_valid = api::names::label_key(key).is_empty()
+        && value.is_none_or(|value| api::names::label_value(value).is_empty())
+        && effect.is_none_or(|effect| EFFECTS.contains(&effect));
+    let operator = if value.is_some() { "Equal" } else { "Exists" };
+    is_valid
+        .then(|| json!({"key": key, "operator": operator, "value": value, "effect": effect}))
+        .ok_or(Error::Toleration)
+}
+
 /// `NAME=VALUE`, or `NAME` for the value in the caller's environment.
 pub fn variable(text: &str) -> Result<(String, String), Error> {
     let found = label(text).ok().or_else(|| Some((text.to_owned(), std::env::var(text).ok()?)));
@@ -101,6 +118,10 @@ pub fn volume(text: &str) -> Result<Volume, Error> {
 pub fn seconds(text: &str) -> Result<u32, Error> {
     let duration = pacing::duration::parse(text).map_err(|_| Error::Duration(spelling::duration(text)))?;
     u32::try_from(duration.as_millis().div_ceil(1000)).ok().filter(|seconds| *seconds > 0).ok_or(Error::Duration(None))
+}
+
+pub fn seconds_or_zero(text: &str) -> Result<u32, Error> {
+    if matches!(text, "0" | "0s") { Ok(0) } else { seconds(text) }
 }
 
 /// Like [`seconds`], but rejects a bare number, which means minutes to Slurm's `--time`.

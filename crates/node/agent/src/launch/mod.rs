@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use api::cause::Diagnosis;
+use api::job_changes::defaults;
 use downward::Facts;
 use env::{BYTES_MAX, Sources, Variables};
 use expand::{TEXT_BYTES_MAX, expand};
@@ -65,6 +66,8 @@ pub struct Launch {
     /// Parameters of the kernel that hold for the container alone.
     pub sysctls: BTreeMap<String, String>,
     pub limits: Limits,
+    /// Its own `/dev/shm` grows to its memory limit. See [`defaults`].
+    pub has_large_shm: bool,
     /// What tells it to end; `None`: SIGTERM.
     pub stop_signal: Option<i32>,
     /// See [`api::stop_scope`].
@@ -176,6 +179,7 @@ pub fn launch(container: &Container, sources: &Sources, image: &Image, facts: &F
         namespaces: Pinned::default(),
         sysctls: sysctl::of_ipc(spec),
         limits: limits::in_pod(spec, container),
+        has_large_shm: defaults::are_enabled(facts.pod.metadata.as_ref()) && defaults::needs_shm(container),
         stop_signal: stop_signal::number(&image.config.stop_signal),
         stops_session: api::stop_scope::is_session(facts.pod),
         stdin: container.stdin,

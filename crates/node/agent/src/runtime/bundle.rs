@@ -195,7 +195,7 @@ fn mounts(launch: &Launch, machine: &Machine) -> Vec<Value> {
     mounts.extend([
         system("tmpfs", "/dev", &["nosuid", "strictatime", "mode=755", "size=65536k"]),
         system("devpts", "/dev/pts", &terminals),
-        system("tmpfs", "/dev/shm", &["nosuid", "noexec", "nodev", "mode=1777", "size=65536k"]),
+        system("tmpfs", "/dev/shm", &["nosuid", "noexec", "nodev", "mode=1777", &shm_size(launch)]),
     ]);
     if machine.is_root || launch.sharing.ipc != Circle::Node {
         // A normal user can't mount the node's own.
@@ -203,6 +203,14 @@ fn mounts(launch: &Launch, machine: &Machine) -> Vec<Value> {
     }
     mounts.extend(launch.mounts.iter().map(bind));
     mounts
+}
+
+fn shm_size(launch: &Launch) -> String {
+    match launch.limits.memory_bytes {
+        Some(bytes) if launch.has_large_shm && bytes > 64 << 20 => format!("size={bytes}"),
+        None if launch.has_large_shm => "size=50%".to_owned(),
+        _ => "size=65536k".to_owned(),
+    }
 }
 
 fn bind(mount: &Mount) -> Value {

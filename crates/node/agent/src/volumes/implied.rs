@@ -1,13 +1,14 @@
 //! Volumes that a Pod has without naming them. They are added to the Pod as this agent knows it; its object stays as it is.
 
+use api::job_changes::defaults;
 use proto::core_v1::{
     Container, DownwardApiProjection, DownwardApiVolumeFile, EmptyDirVolumeSource, HostPathVolumeSource,
-    ObjectFieldSelector, PodSpec, ProjectedVolumeSource, ServiceAccountTokenProjection, Volume, VolumeMount,
+    ObjectFieldSelector, Pod, PodSpec, ProjectedVolumeSource, ServiceAccountTokenProjection, Volume, VolumeMount,
     VolumeProjection, VolumeSource,
 };
 use proto::resource::Quantity;
 
-use crate::launch::sharing::has_company;
+use crate::launch::sharing::{has_company, runs_once_alone};
 
 /// With a token, the authority's certificate and the namespace, client libraries find the API server. No volume of a Pod can be called so.
 pub const ACCESS: &str = "Access";
@@ -35,6 +36,15 @@ pub fn add(spec: &mut PodSpec, is_on_node: impl Fn(&str) -> bool) {
         let shared = EmptyDirVolumeSource { medium: "Memory".to_owned(), size_limit };
         let source = VolumeSource { empty_dir: Some(shared), ..VolumeSource::default() };
         add_one(spec, MEMORY, MEMORY_AT, source, |_| true);
+    }
+}
+
+/// A container that shares `/dev/shm` with no other run gets a large tmpfs of its own instead of the volume. That saves a mount on
+/// the node, which slows every container start, and which a rootless agent cannot make.
+pub fn remove_unshared_shm(pod: &mut Pod) {
+    let Some(spec) = pod.spec.as_mut().filter(|_| defaults::are_enabled(pod.metadata.as_ref())) else { return };
+    if runs_once_alone(spec) && spec.containers.iter().all(defaults::needs_shm) {
+        defaults::remove_shm(spec);
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod arguments;
 mod code;
+pub mod defaults;
 mod placement;
 
 use std::collections::BTreeSet;
@@ -18,7 +19,7 @@ use crate::kind::Kind;
 use crate::log_run::DEFAULT_CONTAINER;
 use crate::quantity::Quantity;
 use crate::status::{self, StatusError};
-use crate::{meta, names, resources};
+use crate::{meta, names, parameters, resources};
 
 /// The cluster version from which changes and reruns are accepted.
 pub const SINCE: u32 = 3;
@@ -137,14 +138,7 @@ pub fn apply(job: &mut Job, changes: &JobChanges, failures: &[JobFailure]) -> Re
             .push(code::replace(spec.template.get_or_insert_default().spec.get_or_insert_default(), &changes.uploads)?);
     }
     if changes_container(changes) {
-        let template = spec.template.get_or_insert_default();
-        let name = select(template, changes, failures)?;
-        let pod = template.spec.get_or_insert_default();
-        let prefix = if containers(pod).count() > 1 { format!("{name}/") } else { String::new() };
-        let mut all = pod.containers.iter_mut().chain(&mut pod.init_containers);
-        let container = all.find(|container| container.name == name).expect("it was selected from these");
-        entries.extend(change_container(container, changes)?.into_iter().map(|entry| format!("{prefix}{entry}")));
-        change_pod_resources(pod, changes);
+        entries.extend(change_template(spec.template.get_or_insert_default(), changes, failures)?);
     }
     let listed = &mut job.status.get_or_insert_default().changes;
     for entry in entries.iter().map(|entry| meta::cut(entry, ENTRY_MAX)) {
@@ -240,8 +234,46 @@ fn amounts(changes: &JobChanges) -> impl Iterator<Item = (&'static str, Quantity
     stated.into_iter().filter_map(|(name, text)| Some((name, Quantity::parse(text).ok()?)))
 }
 
+/// Changes one container, and what depends on it. Returns the entries for `status.changes`.
+fn change_template(
+    template: &mut PodTemplateSpec,
+    changes: &JobChanges,
+    failures: &[JobFailure],
+) -> Result<Vec<String>, Error> {
+    let name = select(template, changes, failures)?;
+    let (has_defaults, mut columns) =
+        (defaults::are_enabled(template.metadata.as_ref()), parameters::columns(template));
+    let pod = template.spec.get_or_insert_default();
+    let prefix = if containers(pod).count() > 1 { format!("{name}/") } else { String::new() };
+    let mut all = pod.containers.iter_mut().chain(&mut pod.init_containers);
+    let container = all.find(|container| container.name == name).expect("it was selected from these");
+    if container.env_upload.is_empty() {
+        columns.clear();
+    }
+    if let Some(column) = columns.iter().find(|column| changes.env.contains_key(*column)) {
+        let expected = "one that is not a parameter of the sweep, because every task would get the same value; \
+                        to run other values, submit a new sweep";
+        return Err(Error::Value { field: "--env variable", value: meta::cut(column, 64).to_owned(), expected });
+    }
+    let size = container.env.iter().map(|it| &it.name).find(|name| *name == defaults::COMPLETIONS);
+    let expanded = Vec::from_iter(columns.iter().chain(size).cloned());
+    let entries = change_container(container, changes, &expanded)?;
+    if has_defaults && !changes.cpu.is_empty() {
+        defaults::add_threads(container, &columns);
+    }
+    if has_defaults && (!changes.memory.is_empty() || changes.gpus.is_some()) {
+        defaults::update_shm(pod);
+    }
+    change_pod_resources(pod, changes);
+    Ok(entries.into_iter().map(|entry| format!("{prefix}{entry}")).collect())
+}
+
 /// Returns the entries for `status.changes`.
-fn change_container(container: &mut Container, changes: &JobChanges) -> Result<Vec<String>, Error> {
+fn change_container(
+    container: &mut Container,
+    changes: &JobChanges,
+    expanded: &[String],
+) -> Result<Vec<String>, Error> {
     let mut entries = Vec::new();
     for (name, amount) in amounts(changes) {
         let own = container.resources.get_or_insert_default();
@@ -271,11 +303,11 @@ fn change_container(container: &mut Container, changes: &JobChanges) -> Result<V
     }
     if !changes.args.is_empty() {
         arguments::require_used(container)?;
-        container.args.extend(changes.args.iter().map(|word| escape(word)));
+        container.args.extend(changes.args.iter().map(|word| escape_except(word, expanded)));
         entries.push(format!("args={}", changes.args.join(" ")));
     }
     for (name, value) in &changes.env {
-        let new = EnvVar { name: name.clone(), value: escape(value), value_from: None };
+        let new = EnvVar { name: name.clone(), value: escape_except(value, expanded), value_from: None };
         if container.env.iter().all(|old| old.name != *name) {
             container.env.push(new.clone());
         }
@@ -313,11 +345,16 @@ pub const EXPANDED: [&str; 2] = ["JOB_COMPLETION_INDEX", "CRONJOB_SCHEDULED_TIME
 /// Protects `text` from Kubernetes' expansion of `$(NAME)` and `$$`, except for the [`EXPANDED`] names. Other dollar signs stay
 /// as they are, for readability.
 pub fn escape(text: &str) -> String {
+    escape_except(text, &[] as &[&str])
+}
+
+/// Like [`escape`], but `$(NAME)` is also expanded for these `names`.
+pub fn escape_except(text: &str, names: &[impl AsRef<str>]) -> String {
     let mut escaped = String::with_capacity(text.len());
     for (at, character) in text.char_indices() {
-        let is_reference = |name: &&str| text[at..].starts_with(&format!("$({name})"));
+        let is_reference = |name: &str| text[at..].starts_with(&format!("$({name})"));
         if character == '$'
-            && !EXPANDED.iter().any(is_reference)
+            && !names.iter().map(AsRef::as_ref).chain(EXPANDED).any(is_reference)
             && (text[at + 1..].starts_with(['$', '(']) || text[..at].ends_with('$'))
         {
             escaped.push('$');

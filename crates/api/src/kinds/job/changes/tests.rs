@@ -131,3 +131,38 @@ fn only_what_kubernetes_would_expand_is_escaped() {
     );
     assert_eq!(escape("$HOME ${A} $(date) $$ $$$(A) é$"), "$HOME ${A} $$(date) $$$$ $$$$$$(A) é$");
 }
+
+fn annotated(pod: &Value, annotations: &[(&str, &str)]) -> Job {
+    let mut job = job(pod);
+    let metadata = job.spec.get_or_insert_default().template.get_or_insert_default().metadata.get_or_insert_default();
+    metadata.annotations.extend(annotations.iter().map(|(key, value)| (key.to_string(), value.to_string())));
+    job
+}
+
+#[test]
+fn defaults_never_replace_what_the_user_has_set() {
+    let annotations = [(defaults::ANNOTATION, "true"), (parameters::ANNOTATION, defaults::THREADS)];
+    for (field, own, added) in [
+        ("image", json!("a"), [true, true]),
+        ("env", json!([{"name": defaults::THREADS}]), [false, true]),
+        ("envFrom", json!([{"secretRef": {"name": "s"}}]), [false, true]),
+        ("envUpload", json!("table"), [false, true]),
+        ("volumeMounts", json!([{"name": "own", "mountPath": "/dev/shm/"}]), [true, false]),
+    ] {
+        let mut job = annotated(&json!({"containers": [{"name": "main", field: own}]}), &annotations);
+        for _ in 0..2 {
+            apply(&mut job, &JobChanges { cpu: "2".into(), ..memory("1Gi") }, &[]).unwrap();
+        }
+        let counts = ["limits.cpu", "emptyDir"].map(|part| pod(&job).to_string().matches(part).count());
+        assert_eq!(counts, added.map(usize::from), "{field}");
+    }
+}
+
+#[test]
+fn shared_memory_comes_and_goes_with_the_gpus() {
+    let mut job = annotated(&json!({"containers": [{"name": "a"}, {"name": "b"}]}), &[(defaults::ANNOTATION, "true")]);
+    for (gpus, mentions) in [(1, 3), (0, 0)] {
+        apply(&mut job, &JobChanges { gpus: Some(gpus), ..Default::default() }, &[]).unwrap();
+        assert_eq!(pod(&job).to_string().matches(defaults::SHM_VOLUME).count(), mentions);
+    }
+}

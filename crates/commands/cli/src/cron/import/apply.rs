@@ -13,6 +13,7 @@ use super::naming::{digest, identity};
 use crate::connection::Session;
 use crate::cron::replace::{is_suspended, replace};
 use crate::workload::delivery::{self, Draft, Format};
+use crate::workload::template::without_defaults;
 
 /// The annotation with a hash of what was imported. While that stays the same, later edits of the CronJob are kept.
 const IMPORTED: &str = "raftsman.io/crontab-hash";
@@ -120,7 +121,9 @@ fn announce(options: &Options<'_>, name: &str, verb: &str) {
 fn stamped(draft: &Draft<CronJob>, namespace: &str) -> CronJob {
     let mut spec = draft.manifest["spec"].clone();
     spec["suspend"] = Value::Null;
-    // Release 0.3 set no annotations here. They must not make an import after the upgrade discard the user's edits.
+    // Release 0.3 set no defaults or annotations here. They must not make an import after the upgrade discard the user's edits.
+    let pod = &mut spec["jobTemplate"]["spec"]["template"]["spec"];
+    *pod = without_defaults(pod.take());
     if let Some(template) = spec["jobTemplate"]["spec"]["template"].as_object_mut() {
         let labels = template.get("metadata").and_then(|metadata| metadata.get("labels")).cloned();
         template.retain(|key, _| key != "metadata" || labels.is_some());
