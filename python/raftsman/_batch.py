@@ -1,0 +1,141 @@
+"""The futures of one Job. While it has finished tasks, a thread fetches their outcomes and runs the callbacks."""
+
+import concurrent.futures
+import threading
+import time
+import traceback
+from collections.abc import Callable, Sequence
+from typing import Any, TypeVar, cast
+
+from ._cli import Cli, notify
+from ._errors import ClusterError
+from ._job import Job
+from ._results import Outcome, Results, indexes
+from ._watch import Event
+
+T = TypeVar("T")
+
+TASKS_PER_DOWNLOAD = 2_000
+
+
+class Future(concurrent.futures.Future[T]):
+    """One call. `job` is the name of its Job, and `index` the index of its task."""
+
+    def __init__(self, batch: "Batch", index: int) -> None:
+        super().__init__()
+        self._batch, self.job, self.index = batch, batch.job.name, index
+
+    def cancel(self) -> bool:
+        """Cancels the Job, even if it is running, unless it has other calls."""
+        if not self.done() and self._batch.job.shape.calls == 1:
+            self._batch.try_cancel()
+        return self.cancelled()
+
+    def running(self) -> bool:
+        """Whether this call is unfinished, and its Job has a running task."""
+        return not self.done() and bool(self._batch.status.get("running"))
+
+    def _settle(self, outcome: Outcome | None) -> None:
+        try:
+            if outcome is None:
+                super().cancel()
+            elif outcome[1] is None:
+                self.set_result(cast(T, outcome[0]))
+            else:
+                self.set_exception(outcome[1])
+        except BaseException:
+            # A callback has let the call's SystemExit through, which must not strand the other futures.
+            traceback.print_exc()
+        if outcome is None:
+            # Only this wakes `wait` and `as_completed`.
+            self.set_running_or_notify_cancel()
+
+
+class Batch:
+    """`report` gets the batch, and how many more of its calls have ended and failed, before their futures do."""
+
+    def __init__(self, cli: Cli, job: Job, report: Callable[["Batch", int, int], None]) -> None:
+        self.cli, self.job, self._report, self._results = cli, job, report, Results(cli, job)
+        self.pending: dict[int, Future[Any]] = {
+            call: Future(self, call // job.shape.chunksize) for call in range(job.shape.calls)
+        }
+        self.status: Event = {}
+        self.waiting, self._lost = "", ""
+        self._unfetched = set(range(job.shape.tasks))
+        self._collector: threading.Thread | None = None
+        self._changed = threading.Condition()
+        # Held during a cancellation, so that the watch cannot report it as a failure first.
+        self._pending_lock = threading.Lock()
+
+    def on_event(self, event: Event) -> None:
+        with self._changed:
+            if event["type"] == "job":
+                self._results.failures.update((failure["index"], failure) for failure in event["failures"])
+                self.status = event
+            elif event["type"] == "lost":
+                self._lost = event["message"]
+            self.waiting = event["message"] if event["type"] == "disconnected" else self.status.get("waiting", "")
+            if self.pending and not self._collector and (self._lost or self._finished_tasks()):
+                self._collector = threading.Thread(target=self._collect, name="raftsman-results", daemon=True)
+                self._collector.start()
+            self._changed.notify_all()
+        self._report(self, 0, 0)
+
+    def wait(self) -> None:
+        """Waits for all futures and their callbacks."""
+        with self._changed:
+            if self._collector is not threading.current_thread():
+                self._changed.wait_for(lambda: not self.pending and not self._collector)
+
+    def cancel(self) -> None:
+        with self._pending_lock:
+            if self.pending and (ran := self.cli.run("cancel", "-l", self.job.selector)).returncode != 0:
+                raise ClusterError(f"cannot cancel Job {self.job.name}: {ran.stderr}")
+            futures, self.pending = self.pending, {}
+        self._settle([(future, None) for future in futures.values()])
+
+    def try_cancel(self) -> None:
+        try:
+            self.cancel()
+        except ClusterError as error:
+            notify(str(error))
+
+    def _finished_tasks(self) -> set[int]:
+        if self.status.get("end"):
+            return self._unfetched
+        return self._unfetched & indexes(f"{self.status.get('completedIndexes')},{self.status.get('failedIndexes')}")
+
+    def _collect(self) -> None:
+        while True:
+            with self._changed:
+                status, tasks = self.status, set(sorted(self._finished_tasks())[:TASKS_PER_DOWNLOAD])
+                self._unfetched -= tasks
+                if not self.pending or not (tasks or self._lost):
+                    self._collector = None
+                    return self._changed.notify_all()
+            began = time.monotonic()
+            outcomes = self._fetch(tasks, status)
+            with self._pending_lock:
+                settled = [(self.pending.pop(call), it) for call, it in outcomes.items() if call in self.pending]
+            self._settle(settled)
+            # Each download starts a process, so let tasks accumulate.
+            pause = min(5 * (time.monotonic() - began), 2)
+            with self._changed:
+                self._changed.wait_for(lambda: not self.pending or self.status.get("end"), pause)
+
+    def _fetch(self, tasks: set[int], status: Event) -> dict[int, Outcome]:
+        try:
+            if not self._lost:
+                return self._results.fetch(tasks, status)
+            problem = self._lost
+        except Exception as error:
+            problem = str(error) or repr(error)
+        message = f"stopped following Job {self.job.name}: {problem}\nExecutor().attach({self.job.name!r}) resumes."
+        return {call: (None, ClusterError(message)) for call in list(self.pending)}
+
+    def _settle(self, settled: Sequence[tuple[Future[Any], Outcome | None]]) -> None:
+        self._report(self, len(settled), sum(outcome is None or outcome[1] is not None for _, outcome in settled))
+        for future, outcome in settled:
+            future._settle(outcome)
+        with self._changed:
+            self._changed.notify_all()

@@ -1,0 +1,70 @@
+"""Runs the executable, with the working directory and environment in which the executor was created."""
+
+import json
+import os
+import subprocess
+import sys
+import threading
+import time
+from pathlib import Path
+from typing import IO, Any
+
+from ._errors import ClusterError
+from ._executable import find_executable
+
+USAGE, UNREACHABLE, DENIED = 2, 3, 4
+# A cluster that has never responded is more likely misconfigured than restarting.
+FIRST_CONTACT_SECONDS = 15.0
+
+Completed = subprocess.CompletedProcess[str]
+
+
+def notify(message: str) -> None:
+    print(f"raftsman: {message}", file=sys.stderr)
+
+
+class Cli:
+    def __init__(self, connection: list[str], reconnect_timeout: float) -> None:
+        self.connection, self.reconnect_timeout = connection, reconnect_timeout
+        self.executable, self.cwd, self.env = find_executable(), Path.cwd(), dict(os.environ)
+        self.has_connected = False
+
+    @property
+    def outage_limit(self) -> float:
+        return min(self.reconnect_timeout, threading.TIMEOUT_MAX if self.has_connected else FIRST_CONTACT_SECONDS)
+
+    def start(self, verb: str, *args: str, stderr: int | IO[str] = subprocess.PIPE) -> subprocess.Popen[str]:
+        return subprocess.Popen(
+            [self.executable, "job", verb, *self.connection, *args],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=stderr,
+            # Results must still arrive after the directory has been removed.
+            cwd=self.cwd if verb == "run" or self.cwd.exists() else "/",
+            env=self.env,
+            encoding="utf-8",
+            errors="replace",
+            # Interrupting a notebook's cell signals the kernel's whole process group.
+            start_new_session=True,
+        )
+
+    def run(self, verb: str, *args: str) -> Completed:
+        """Repeats the command while the cluster is unreachable, so it must be idempotent."""
+        failed_at, pause = None, 0.1
+        while True:
+            with self.start(verb, *args) as process:
+                try:
+                    stdout, stderr = process.communicate()
+                finally:
+                    process.kill()
+            code, failed_at = process.returncode, failed_at or time.monotonic()
+            self.has_connected |= code == 0
+            if code != UNREACHABLE or time.monotonic() - failed_at >= self.outage_limit:
+                return Completed(args, code, stdout, stderr.strip() or f"`raftsman job {verb}` ended with {code}")
+            time.sleep(pause := min(2 * pause, 5))
+
+    def json(self, verb: str, *args: str) -> Any:
+        ran = self.run(verb, "--output=json", *args)
+        if ran.returncode != 0:
+            raise ClusterError(ran.stderr)
+        return json.loads(ran.stdout)

@@ -1,0 +1,127 @@
+"""Writes what a Job's tasks need: a script, a zip of bytecode, and the calls."""
+
+import functools
+import importlib.util
+import io
+import marshal
+import operator
+import pickle
+import sys
+import zipfile
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from importlib.machinery import SourceFileLoader
+from pathlib import Path
+from types import CodeType
+
+import cloudpickle  # type: ignore[import-untyped]
+
+from ._options import PYTHON
+from ._task.calls import OFFSET
+from ._task.pickling import HELPER_GLOBALS
+
+DIRECTORY = "/work/.raftsman"
+STEM = "raftsman-task"
+DEFAULT_TASKS_MAX = 1_000
+TASKS_MAX = 100_000
+CALLS_MAX = 5_000_000
+BYTES_MAX = 4 << 30
+
+Call = tuple[tuple[object, ...], Mapping[str, object]]
+
+# Every Python 3 can run this, which the bytecode cannot promise.
+SCRIPT = f"""\
+import faulthandler, sys
+if sys.implementation.cache_tag != {sys.implementation.cache_tag!r}:
+    sys.exit("the image has Python %d.%d (%s), but the function comes from Python {PYTHON} ({sys.implementation.name}); "
+             "use an image with that version, or leave out image=" % (sys.version_info[:2] + (sys.implementation.name,)))
+faulthandler.enable()
+sys.path.insert(0, __file__[:-2] + "zip")
+from _raftsman_task import worker
+worker.main(__file__[:-2] + "calls", globals())
+"""
+
+
+@dataclass(frozen=True)
+class Shape:
+    calls: int
+    chunksize: int
+
+    @property
+    def tasks(self) -> int:
+        return -(-self.calls // self.chunksize)
+
+    def calls_of(self, task: int) -> range:
+        return range(task * self.chunksize, min((task + 1) * self.chunksize, self.calls))
+
+    @staticmethod
+    def of(calls: int, chunksize: int | None) -> "Shape":
+        shape = Shape(calls, max(1, min(calls, chunksize or -(-calls // DEFAULT_TASKS_MAX))))
+        if shape.tasks > TASKS_MAX:
+            raise ValueError(f"a Job has at most {TASKS_MAX:,} tasks, not {shape.tasks:,}; raise chunksize")
+        return shape
+
+
+def write(directory: Path, function: object, calls: Iterable[Call], chunksize: int | None, path: list[str]) -> Shape:
+    if not callable(function):
+        raise TypeError(f"{type(function).__name__!r} object is not callable")
+    if chunksize is not None and chunksize < 1:
+        raise ValueError(f"chunksize must be at least 1, not {chunksize}")
+    offsets: list[int] = []
+    with open(directory / f"{STEM}.calls", "wb") as file:
+        size = file.write(dumps(function, "the function"))
+        for call in calls:
+            offsets.append(size)
+            size += file.write(dumps(call, f"the arguments of call {len(offsets) - 1}"))
+            if len(offsets) > CALLS_MAX or size > BYTES_MAX:
+                raise ValueError(
+                    f"a Job takes at most {CALLS_MAX:,} calls and {BYTES_MAX >> 30} GiB of arguments; "
+                    "split the work, or bind what all calls share with functools.partial"
+                )
+        shape = Shape.of(len(offsets), chunksize and operator.index(chunksize))
+        settings = size + file.write(b"".join(map(OFFSET.pack, offsets)))
+        file.write(marshal.dumps((shape.calls, shape.chunksize, size, path, helpers())) + OFFSET.pack(settings))
+    (directory / f"{STEM}.py").write_text(SCRIPT)
+    (directory / f"{STEM}.zip").write_bytes(library())
+    return shape
+
+
+class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
+    def reducer_override(self, value: object) -> object:
+        # cloudpickle drops the file's name, which tracebacks need.
+        return (marshal.loads, (marshal.dumps(value),)) if type(value) is CodeType else super().reducer_override(value)
+
+
+def dumps(value: object, what: str) -> bytes:
+    try:
+        Pickler(buffer := io.BytesIO()).dump(value)
+        return buffer.getvalue()
+    except Exception as error:
+        advice = "create files, locks and connections inside the function"
+        raise pickle.PicklingError(f"cannot pickle {what}: {error}; {advice}") from error
+
+
+@functools.cache
+def helpers() -> dict[str, CodeType]:
+    """The code with which cloudpickle rebuilds a function, as far as this version's can run without its module."""
+    module, found = vars(cloudpickle.cloudpickle), {}
+    for name in ("_make_function", "_function_setstate", "subimport"):
+        if (helper := module.get(name)) and not (helper.__defaults__ or helper.__kwdefaults__ or helper.__closure__):
+            code = helper.__code__
+            is_flat = not any(isinstance(constant, CodeType) for constant in code.co_consts)
+            if is_flat and module.keys() & code.co_names <= HELPER_GLOBALS.keys():
+                found[name] = code
+    return found
+
+
+@functools.cache
+def library() -> bytes:
+    """The worker, and this version of cloudpickle, which must also be the one that loads its pickles."""
+    packages = {"_raftsman_task": Path(__file__).with_name("_task"), "cloudpickle": Path(cloudpickle.__file__).parent}
+    with zipfile.ZipFile(buffer := io.BytesIO(), "w") as archive:
+        for package, directory in packages.items():
+            for source in sorted(directory.glob("*.py")):
+                code = SourceFileLoader(package, str(source)).get_code(package)
+                bytecode = importlib.util.MAGIC_NUMBER + bytes(12) + marshal.dumps(code)
+                archive.writestr(zipfile.ZipInfo(f"{package}/{source.name}c"), bytecode)
+    return buffer.getvalue()

@@ -1,0 +1,154 @@
+"""Downloads the journals of finished tasks, and turns them into results and exceptions."""
+
+import contextlib
+import functools
+import linecache
+import marshal
+import pickle
+import re
+import tempfile
+import threading
+import time
+from pathlib import Path
+
+from ._cli import DENIED, UNREACHABLE, Cli, notify
+from ._errors import ClusterError, RemoteError, RemoteTraceback, TaskFailed
+from ._job import Job
+from ._task import journal
+from ._watch import Event
+
+# The pauses before each download of files that should exist.
+PAUSES = (0.0, 0.2, 1.0)
+DOWNLOADS = threading.Semaphore(4)
+FRAME_WITHOUT_SOURCE = re.compile(r'^  File "(.+)", line (\d+), in .*\n(?!    )', re.MULTILINE)
+
+Outcome = tuple[object, BaseException | None]
+
+
+def indexes(text: str) -> set[int]:
+    """Parses a list such as `0-3,7`."""
+    return {it for first, last in re.findall(r"(\d+)-?(\d*)", text) for it in range(int(first), int(last or first) + 1)}
+
+
+class Results:
+    def __init__(self, cli: Cli, job: Job) -> None:
+        self.cli, self.job = cli, job
+        # The cause of each failed task, from the watch.
+        self.failures: dict[int, Event] = {}
+        self._explanations: dict[tuple[str, int | None], str] = {}
+
+    def fetch(self, tasks: set[int], status: Event) -> dict[int, Outcome]:
+        """The outcome of each call of these tasks, none of which will run again."""
+        completed = tasks if status["end"] == "Complete" else tasks & indexes(status["completedIndexes"])
+        failed = tasks & indexes(status["failedIndexes"])
+        records: dict[int, tuple[int, bytes]] = {}
+        # The history shortens long lists, so a task that is in neither may have a result.
+        missing, problem = self._download(tasks - failed, completed, "", records)
+        self._download(failed | (missing - completed), failed, "checkpoint", records)
+        outcomes: dict[int, Outcome] = {}
+        for task in sorted(tasks):
+            place = f"task {task} of Job {self.job.name}"
+            for call in self.job.shape.calls_of(task):
+                kind, data = records.pop(call, (None, b""))
+                if kind == journal.RETURNED:
+                    outcomes[call] = load_result(data, place)
+                elif kind == journal.RAISED:
+                    outcomes[call] = None, load_exception(data, place)
+                else:
+                    lost = "ResultLost", f"its result cannot be downloaded: {problem}"
+                    reason, text = lost if task in completed else self._cause(task, kind, data, status)
+                    outcomes[call] = None, TaskFailed(f"call {call}, in {place}: {text}", reason, self.job.name, task)
+            if task in failed and not any(outcomes[call][1] for call in self.job.shape.calls_of(task)):
+                notify(f"{place} failed after its calls had returned: {self.failures.get(task, status)['message']}")
+        return outcomes
+
+    def _download(
+        self, tasks: set[int], expected: set[int], area: str, records: dict[int, tuple[int, bytes]]
+    ) -> tuple[set[int], str]:
+        """Adds to `records`. Returns the tasks without a journal, and the command's message."""
+        missing, problem = set(tasks), ""
+        for pause in PAUSES if tasks else ():
+            time.sleep(pause)
+            with DOWNLOADS, tempfile.TemporaryDirectory(prefix="raftsman-") as directory:
+                flags = [f"--uid={self.job.uid}", f"--index={','.join(map(str, sorted(missing)))}"]
+                ran = self.cli.run("download", self.job.name, directory, *flags, *([f"--{area}"] if area else []))
+                problem = ran.stderr
+                if ran.returncode in (UNREACHABLE, DENIED):
+                    raise ClusterError(problem)
+                for task in list(missing):
+                    with contextlib.suppress(FileNotFoundError):
+                        records.update(read(Path(directory, area, str(task), journal.FILE)))
+                        missing.remove(task)
+            if not missing & expected:
+                break
+        return missing, problem
+
+    def _cause(self, task: int, kind: int | None, data: bytes, status: Event) -> tuple[str, str]:
+        if kind == journal.CRASHED:
+            return "Error", f"its process {data.decode()}; see `raftsman job logs {self.job.name} --index {task}`"
+        if kind == journal.KILLED:
+            advice = "; raise memory=" if self._was_out_of_memory else ""
+            return "OOMKilled" if advice else "Killed", f"its container was killed{advice}{self._explain('Killed', None)}"
+        cause = self.failures.get(task, status)
+        reason = cause["reason"] or status["end"] or "Unknown"
+        text = f"{reason}: {cause['message'] or 'the Job was cancelled or deleted'}\n{cause['nextStep']}".strip()
+        # A task that fails before its first call, as when requirements do not resolve, says why only in its log.
+        return reason, text + (self._explain(reason, cause["exitCode"]) if kind is None and cause.get("exitCode") else "")
+
+    @functools.cached_property
+    def _was_out_of_memory(self) -> bool:
+        """Whether that explains every SIGKILL in the Job."""
+        jobs = self.cli.json("list", "-l", self.job.selector)["items"]
+        incidents = [incident for job in jobs for incident in job.get("status", {}).get("incidents", ())]
+        return {incident["reason"] for incident in incidents if incident.get("exitCode") == 137} == {"OOMKilled"}
+
+    def _explain(self, reason: str, code: int | None) -> str:
+        """The log lines that `job why` has for this failure, or else its notes on earlier attempts."""
+        if (reason, code) not in self._explanations:
+            try:
+                why = self.cli.json("why", self.job.name, f"--uid={self.job.uid}")
+                groups = [it for it in why["failures"] if (it["reason"], it["exitCode"]) == (reason, code)]
+                lines = groups[0]["logLines"] if groups else why["notes"]
+            except ClusterError as error:
+                lines = [str(error)]
+            self._explanations[reason, code] = "".join(f"\n  {line}" for line in lines)
+        return self._explanations[reason, code]
+
+
+def read(path: Path) -> dict[int, tuple[int, bytes]]:
+    data = path.read_bytes()
+    return {call: (kind, data[at : at + length]) for call, (kind, at, length) in journal.scan(str(path))[0].items()}
+
+
+def load_result(data: bytes, place: str) -> Outcome:
+    try:
+        return pickle.loads(data), None
+    except BaseException as cause:
+        error = RemoteError(f"a result of {place} cannot be unpickled here: {cause!r}")
+        error.__cause__ = cause
+        return None, error
+
+
+def load_exception(data: bytes, place: str) -> BaseException:
+    summary, text, pickled = marshal.loads(data)
+    try:
+        loaded = pickle.loads(pickled) if pickled else None
+        if isinstance(loaded, tuple):
+            kind, args, attributes = loaded
+            loaded = kind.__new__(kind)
+            BaseException.__init__(loaded, *args)
+            vars(loaded).update(attributes)
+        # A future takes an exception that is false for a success.
+        error = loaded if isinstance(loaded, BaseException) and loaded else RemoteError(summary)
+    except BaseException as cause:
+        error = RemoteError(f"{summary} (this exception cannot be unpickled here: {cause!r})")
+    remote = RemoteTraceback(f"in {place}\n{FRAME_WITHOUT_SOURCE.sub(with_source, text).rstrip()}")
+    # The exception may be a frozen dataclass.
+    BaseException.__setattr__(error, "__cause__", remote)
+    return error
+
+
+def with_source(frame: re.Match[str]) -> str:
+    """Only this process has the source of its script or notebook."""
+    line = linecache.getline(frame[1], int(frame[2])).strip()
+    return frame[0] + (line and f"    {line}\n")

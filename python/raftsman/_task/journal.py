@@ -1,0 +1,40 @@
+"""A task's outcomes: an append-only file, in which the last record of each call counts.
+
+Its directory is both the task's checkpoint and its result, so each attempt appends to the file of the one before.
+"""
+
+import os
+from struct import Struct
+
+DIRECTORY = ".raftsman-results"
+FILE = DIRECTORY + "/journal"
+
+# The kinds of records.
+STARTED = 0
+RETURNED = 1  # With the pickled result.
+RAISED = 2  # With the marshalled summary, traceback and pickled exception.
+CRASHED = 3  # With a text that says how its process ended.
+KILLED = 4  # Together with its container.
+
+# Call, kind, and length of the data that follows.
+HEADER = Struct("<QBQ")
+
+
+def append(descriptor: int, call: int, kind: int, data: bytes = b"") -> None:
+    for part in (HEADER.pack(call, kind, len(data)), data):
+        rest = memoryview(part)
+        while rest:
+            rest = rest[os.write(descriptor, rest) :]
+
+
+def scan(path: str) -> tuple[dict[int, tuple[int, int, int]], int]:
+    """Returns each call's kind, data offset and data length, and where the last whole record ends."""
+    records, end, size = {}, 0, os.path.getsize(path)
+    with open(path, "rb") as file:
+        while (offset := end + HEADER.size) <= size:
+            call, kind, length = HEADER.unpack(file.read(HEADER.size))
+            if offset + length > size:
+                break
+            records[call] = (kind, offset, length)
+            end = file.seek(offset + length)
+    return records, end

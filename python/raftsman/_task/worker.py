@@ -1,0 +1,129 @@
+"""One attempt of a task. It runs the calls that have no result, and fails if any of them does.
+
+A call that dies must not take the other calls of its task along:
+
+    its process dies      the supervisor records that, and forks another
+    its container dies    the cluster continues the task, without using a retry; see `begin_pass`
+"""
+
+import os
+import sys
+
+from . import journal
+from .calls import CURRENT_CALL, Calls
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    import signal
+else:
+    import _signal as signal
+
+FORWARDED = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2)
+
+
+def main(path: str, namespace: dict[str, object]) -> None:
+    calls = Calls(path, namespace)
+    if namespace["__name__"] != "__main__":
+        # multiprocessing has spawned this process, and expects the caller's definitions in the main module.
+        calls.load()
+        calls.load(int(os.environ.get(CURRENT_CALL, 0)))
+        return
+    sys.path[1:1] = calls.import_path
+    first = int(os.environ["JOB_COMPLETION_INDEX"]) * calls.chunksize
+    own = range(first, min(first + calls.chunksize, calls.count))
+    task = Task(os.path.join(os.path.dirname(os.path.dirname(path)), journal.FILE), own)
+    if calls.chunksize > 1:
+        task.begin_pass()
+    code = task.supervise(calls)
+    if code != 128 + signal.SIGKILL:
+        task.end_pass()
+    os._exit(code)
+
+
+def describe(code: int) -> str:
+    if code >= 0:
+        return f"exited with code {code}"
+    from signal import Signals
+
+    return f"was killed by {next((it.name for it in Signals if it == -code), -code)}"
+
+
+class Task:
+    """A pass gives each call without a result one try. It began at the journal's offset `since`."""
+
+    def __init__(self, path: str, calls: range) -> None:
+        self.path, self.marker, self.calls = path, path + ".pass", calls
+        self.output = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o666)
+        self.since = self.refresh()
+        self.child, self.is_stopping = 0, False
+
+    def refresh(self) -> int:
+        self.records, end = journal.scan(self.path)
+        if end < os.path.getsize(self.path):
+            os.ftruncate(self.output, end)
+        return end
+
+    def remaining(self) -> list[int]:
+        """The calls that have waited longest come first, so one that always times out cannot starve the others."""
+        last = [(*self.records.get(call, (journal.STARTED, 0, 0)), call) for call in self.calls]
+        due = [(offset, call) for kind, offset, _, call in last if kind != journal.RETURNED and offset <= self.since]
+        return [call for _, call in sorted(due)]
+
+    def blame(self, kind: int, data: bytes = b"") -> bool:
+        """Gives the call that was running this outcome, and returns whether there was one."""
+        for call, (last, offset, _) in self.records.items():
+            if last == journal.STARTED and offset > self.since:
+                journal.append(self.output, call, kind, data)
+                return True
+        return False
+
+    def begin_pass(self) -> None:
+        """Only SIGKILL leaves the marker behind. The host name tells a continuation from a `job retry`."""
+        host = os.uname().nodename
+        if os.path.exists(self.marker):
+            with open(self.marker) as file:
+                since, _, earlier_host = file.read().partition(" ")
+            if earlier_host == host:
+                self.since = int(since)
+                self.blame(journal.KILLED)
+        with open(self.marker, "w") as file:
+            file.write(f"{self.since} {host}")
+
+    def end_pass(self) -> None:
+        was_stopping, self.is_stopping = self.is_stopping, True
+        if not was_stopping and os.path.exists(self.marker):
+            os.unlink(self.marker)
+
+    def forward(self, number: int, _frame: object) -> None:
+        self.end_pass()
+        try:
+            os.kill(self.child, number)
+        except ProcessLookupError:
+            pass
+
+    def supervise(self, calls: Calls) -> int:
+        """Returns the task's exit code, which shows a crash to `job why`."""
+        failure = 1
+        while remaining := self.remaining():
+            code = self.run_in_child(calls, remaining)
+            self.refresh()
+            failure = 128 - code if code < 0 else failure
+            # The rest of the container may be killed a moment later, and the next call would get the blame.
+            if code == -signal.SIGKILL:
+                return failure
+            if self.is_stopping or not self.blame(journal.CRASHED, describe(code).encode()):
+                break
+        returned = sum(kind == journal.RETURNED for kind, _, _ in self.records.values())
+        return 0 if returned == len(self.calls) else failure
+
+    def run_in_child(self, calls: Calls, remaining: list[int]) -> int:
+        mask = signal.pthread_sigmask(signal.SIG_BLOCK, FORWARDED)
+        self.child = os.fork()
+        for number in FORWARDED:
+            signal.signal(number, self.forward if self.child else signal.SIG_DFL)
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+        if not self.child:
+            calls.run(remaining, self.output)
+            # A normal exit, which flushes the function's files and runs its exit handlers.
+            sys.exit(0)
+        return os.waitstatus_to_exitcode(os.waitpid(self.child, 0)[1])
