@@ -11,7 +11,7 @@ for patch in tests/planted/*.patch; do
 done
 
 venv="$RAFTSMAN_CACHE/lint"
-pins=(ruff==0.14.0 mypy==1.18.2)
+pins=(ruff==0.14.0 mypy==1.18.2 cloudpickle==3.1.3)
 if [ "$(cat "$venv/pins" 2>/dev/null)" != "${pins[*]}" ]; then
   python3 -m venv --clear "$venv"
   "$venv/bin/pip" install --quiet --disable-pip-version-check "${pins[@]}"
@@ -28,11 +28,13 @@ if [ ! -x "$tool/bin/actionlint" ]; then
 fi
 "$tool/bin/actionlint" .github/workflows/*.yml
 
-checked() { find crates deploy scripts tests -name node_modules -prune -o -name "*.$1" -print | grep -vxFf scripts/lint-exempt.txt; }
+checked() { find crates deploy python scripts tests -name node_modules -prune -o -name "*.$1" -print | grep -vxFf scripts/lint-exempt.txt; }
 checked sh | xargs shellcheck --external-sources deploy/debian/*
 cc -Wall -Wextra -Werror -fsyntax-only scripts/*.c
 checked py | xargs "$venv/bin/ruff" check --no-cache --quiet
-checked py | grep -vE '(^|/)tests/' | xargs "$venv/bin/mypy" --strict --no-error-summary --cache-dir=/dev/null
+checked py | grep -vE '^python/|(^|/)tests/' | xargs "$venv/bin/mypy" --strict --no-error-summary --cache-dir=/dev/null
+# The package, for the oldest Python that it supports, and the types that its callers see.
+"$venv/bin/mypy" --strict --no-error-summary --cache-dir=/dev/null --python-version=3.10 python/raftsman python/tests/typed_usage.py
 # The ecosystem checks are typed too. The tools that they import are not installed here.
 checked py | grep '^tests/ecosystem/' | xargs "$venv/bin/mypy" --strict --no-error-summary --cache-dir=/dev/null \
   --explicit-package-bases --ignore-missing-imports --allow-untyped-decorators

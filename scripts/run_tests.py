@@ -247,6 +247,8 @@ def run_all(report: Report) -> None:
             run_units(report, units, {})
         report.step("the console's unit tests", [ROOT / "scripts/console.sh", "unit"])
         report.step("the tests of the scripts", [sys.executable, "-B", "-m", "unittest", "discover", "-q", "-s", "scripts/tests"])
+        python = Path(os.environ["RAFTSMAN_CACHE"], "python/bin/python")
+        report.step("the Python package's unit tests", [python, "-m", "pytest", "python/tests"])
         simulated.result()
 
 

@@ -1,0 +1,47 @@
+"""A retry repeats no call that has returned."""
+
+import time
+
+import pytest
+
+
+def test_a_future_waits_for_its_retries(cluster, count):
+    futures = cluster.executor(retries=1).submit_many(lambda it: 1 / (count(it) - it % 2), range(3), chunksize=3)
+    assert [future.result() for future in futures] == [1, 1, 1]
+
+
+def test_a_stopped_task_resumes(cluster, pool, count, tmp_path):
+    def call(key):
+        if (times := count(key)) == 1 and key == "b":
+            time.sleep(3600)
+        return times
+
+    results = pool.map(call, "abc", chunksize=3, name="stopped")
+    cluster.until(lambda: (tmp_path / "count-b").exists() and (tmp_path / "count-b").read_text())
+    cluster.run("job", "suspend", "stopped")
+    cluster.until(lambda: "Suspended" in cluster.run("job", "list", "stopped"))
+    cluster.run("job", "resume", "stopped")
+    assert list(results) == [1, 2, 1]
+
+
+def test_a_call_out_of_memory_spares_the_others_and_is_repaired_by_job_retry(cluster, count):
+    pool = cluster.executor(memory="64Mi")
+    sizes = [1, 100_000_000, 2, 3]
+    futures = pool.submit_many(lambda size: b"x" * size and count(size), sizes, chunksize=3, name="hungry")
+    assert "OOMKilled" in str(futures[1].exception()) and futures[1].exception().reason == "OOMKilled"
+    assert [futures[call].result() for call in (0, 2, 3)] == [1, 1, 1]
+    cluster.until(lambda: "Failed" in cluster.run("job", "list", "hungry"))
+    cluster.run("job", "retry", "hungry", "--memory=256Mi")
+    assert [future.result() for future in pool.attach("hungry")] == [1, 1, 1, 1]
+
+
+def test_job_retry_takes_new_code(cluster, tmp_path):
+    (tmp_path / "divisor").write_text("0")
+    pool = cluster.executor(upload=".")
+    future = pool.submit(lambda: 6 / int(open("divisor").read()))
+    with pytest.raises(ZeroDivisionError):
+        future.result()
+    (tmp_path / "divisor").write_text("2")
+    cluster.until(lambda: "Failed" in cluster.run("job", "list", future.job))
+    cluster.run("job", "retry", future.job, "--upload=.")
+    assert pool.attach(future.job)[0].result() == 3
