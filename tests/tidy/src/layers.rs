@@ -154,7 +154,7 @@ const CLI: Layers = &[
 ];
 
 const ADMIN: Layers = &[
-    &["runtime_binary", "store"],
+    &["linux_package", "runtime_binary", "store"],
     &["certificate", "doctor", "image", "member", "node", "snapshot", "status"],
     &["key", "pki"],
 ];
@@ -168,9 +168,9 @@ const BENCH: Layers = &[
 ];
 
 const DATA_DIR: Layers = &[
-    &["error", "groups", "join_token", "location", "owner", "recovery_key", "sec1"],
+    &["error", "flags", "groups", "join_token", "location", "owner", "recovery_key", "sec1"],
     &["files", "kubeconfig"],
-    &["credentials", "server_record", "token"],
+    &["credentials", "known_members", "server_record", "token"],
     &["member", "renew"],
     &["inventory", "managed"],
     &["cluster"],
