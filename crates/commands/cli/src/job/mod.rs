@@ -57,7 +57,8 @@ pub enum JobCommand {
         Otherwise exits with 124 if --timeout expires, or 123 if a Job did not run because the run that it needs was \
         paused or is unknown. A retired Job has the result of its record. \
         If the server becomes unreachable, the command retries for 60 seconds or until --timeout \
-        expires, whichever is first. A selector is evaluated once, at the start.\n\n\
+        expires, whichever is first. A selector is evaluated once, at the start. \
+        With --stdin, it retries without a limit, and the results of Jobs do not affect the exit code.\n\n\
         Examples:\n  raftsman job watch report\n  raftsman job watch extract load --timeout 1h30m"
     )]
     Watch(watch::WatchArgs),

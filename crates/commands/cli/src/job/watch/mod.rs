@@ -1,6 +1,8 @@
 //! `raftsman job watch`: waits for Jobs to finish. One watch stream serves all of them.
 
 mod display;
+mod line;
+mod stream;
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -24,6 +26,8 @@ use crate::failures::Failures;
 use crate::report::{ObjectFormat, Report};
 use crate::select::Selection;
 use display::Display;
+pub use line::cause;
+pub use stream::pods_of;
 
 /// How long a server that went away is waited for: a restart of `dev` takes a few seconds.
 const OUTAGE_MAX: Duration = Duration::from_secs(60);
@@ -45,6 +49,9 @@ pub struct WatchArgs {
     /// Print the finished Jobs in this format instead of their progress
     #[arg(short, long, value_enum, value_name = "FORMAT")]
     output: Option<ObjectFormat>,
+    /// For programs: follow the Job of each line `NAME [UID]` on stdin until stdin closes, and print its changes as JSON lines
+    #[arg(long, conflicts_with_all = ["names", "selector", "all", "all_namespaces", "timeout", "output"])]
+    stdin: bool,
 }
 
 /// The latest known state of a Job.
@@ -67,6 +74,9 @@ struct Watcher {
 }
 
 pub async fn run(args: WatchArgs) -> Result<(), Failure> {
+    if args.stdin {
+        return stream::run(args.selection.filter.connection.open()?).await;
+    }
     let deadline = args.timeout.map(|timeout| Instant::now() + timeout);
     let first_deadline = if args.timeout == Some(Duration::ZERO) { Some(Instant::now() + CHECK_MAX) } else { deadline };
     let mut report = Report::new(args.output, &args.selection);
