@@ -25,6 +25,11 @@ pub enum Error {
     Exists(PathBuf),
     #[error("{0:?} already exists, and a file and a directory cannot replace each other; move it away first")]
     TypeMismatch(PathBuf),
+    #[error(
+        "cannot write {0:?}: another file's name differs only in case or Unicode normalization, which this file system \
+         ignores; rename one of them at the source, or use a file system that distinguishes them"
+    )]
+    Collision(PathBuf),
     #[error("there are more than {0} files and directories")]
     TooManyEntries(u64),
     #[error("the files exceed the limit of {0} bytes")]

@@ -21,6 +21,7 @@ use tar::EntryType;
 use crate::entry::relative_name;
 use crate::error::Error;
 use crate::limits::{Limits, Summary};
+use crate::spelling::Spellings;
 use crate::writer::{BUFFER_BYTES, copy};
 
 /// The tar crate holds the extension headers of an entry in memory.
@@ -70,6 +71,7 @@ pub fn extract(mut archive: impl Read, directory: &Path, options: Options) -> Re
         now: SystemTime::now(),
         summary: Summary::default(),
         implied_directories: 0,
+        spellings: Spellings::default(),
         deferred: Vec::new(),
         buffer: vec![0; BUFFER_BYTES],
     };
@@ -104,6 +106,7 @@ struct Extractor<'a> {
     implied_directories: u64,
     /// The modes and mtimes of new directories, which are set after their content is written.
     deferred: Vec<(PathBuf, Option<u32>, SystemTime)>,
+    spellings: Spellings,
     buffer: Vec<u8>,
 }
 
@@ -155,6 +158,12 @@ impl Extractor<'_> {
         let mtime = recorded.map_or(self.now, |since_epoch| SystemTime::UNIX_EPOCH + since_epoch);
         let target = entry.link_name().map_err(Error::Archive)?.unwrap_or_default().into_owned();
         let place = Place { parent: self.open_parent(parent)?, leaf, path: self.directory.join(&name) };
+        // Shared trees are on a node's own disk. Directories merge without loss.
+        if self.options.modes != Modes::Shared
+            && place.existing()?.is_some_and(|it| !is_directory || it != SFlag::S_IFDIR)
+        {
+            self.spellings.check(&place.path)?;
+        }
         match kind {
             _ if is_directory => {
                 let (_, is_new) = place.make_directory(self.options)?;
@@ -202,7 +211,8 @@ impl Extractor<'_> {
         self.summary.bytes = self.summary.bytes.saturating_add(size);
         limits.check(0, self.summary.bytes)?;
         let mode = Mode::from_bits_truncate(match modes {
-            Modes::Preserved => mode,
+            // It has 16 bits on macOS.
+            Modes::Preserved => mode as nix::sys::stat::mode_t,
             _ if mode & 0o111 == 0 => 0o666,
             _ => 0o777,
         });

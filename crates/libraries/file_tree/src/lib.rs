@@ -8,6 +8,7 @@ mod entry;
 mod error;
 mod extract;
 mod limits;
+mod spelling;
 #[cfg(test)]
 mod tests;
 mod writer;
@@ -18,4 +19,5 @@ pub use entry::{Attributes, END_BYTES, Entry, Kind, Root, children, relative_nam
 pub use error::Error;
 pub use extract::{Modes, Options, Overwrite, extract};
 pub use limits::{ENTRIES_MAX, Limits, Summary};
+pub use spelling::Spellings;
 pub use writer::{Writer, wrap_stream};
