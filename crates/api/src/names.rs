@@ -3,6 +3,9 @@
 //! Each check returns its complaints, empty when there are none; a caller makes field errors of them. The patterns are
 //! matched by hand: they are a handful of character classes, and each message shows its pattern anyway.
 
+/// The default issuer of service account tokens, and the API server's own audience.
+pub const DEFAULT_ISSUER: &str = "https://kubernetes.default.svc";
+
 /// The longest DNS label.
 pub const LABEL_MAX: usize = 63;
 /// The longest DNS subdomain.

@@ -7,6 +7,10 @@ use std::path::PathBuf;
 use std::process::Command;
 
 fn main() {
+    if !cfg!(feature = "full") {
+        println!("cargo::rerun-if-changed=build");
+        return;
+    }
     embedded::build();
     link::static_libstdcxx();
     link::wrap_random_device();

@@ -5,12 +5,38 @@ use std::ffi::OsString;
 use clap::{CommandFactory, Parser, Subcommand};
 use cli::connection::Connection;
 use exit_code::Failure;
-use server::Config;
-use server::needs::Needs;
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+#[cfg(feature = "full")]
+use server::{Config, needs::Needs};
 
-use crate::{daemon, embedded, help, shutdown};
+#[cfg(feature = "full")]
+use crate::{daemon, embedded};
+use crate::{help, shutdown};
+
+/// The arguments of a command that the client lacks.
+#[cfg(feature = "full")]
+macro_rules! full {
+    ($args:ty) => {
+        $args
+    };
+}
+#[cfg(not(feature = "full"))]
+macro_rules! full {
+    ($args:ty) => {
+        admin::linux_package::Forwarded
+    };
+}
 
 const HELP_WIDTH: usize = 100;
+#[cfg(not(feature = "full"))]
+const GETTING_STARTED: &str = "\
+Examples:
+  # Run a first Job, with the kubeconfig from your cluster's administrator
+  export KUBECONFIG=$PWD/alice.kubeconfig
+  raftsman job run --image busybox -- echo hello
+
+Run `raftsman COMMAND --help` for the options and examples of a command.";
+#[cfg(feature = "full")]
 const GETTING_STARTED: &str = "\
 Examples:
   # Check this machine, then start a local cluster
@@ -30,6 +56,7 @@ pub struct Cli {
     pub command: Command,
     /// What a daemon logs about its configuration file.
     #[arg(skip)]
+    #[cfg_attr(not(feature = "full"), allow(dead_code))]
     pub warnings: Vec<String>,
 }
 
@@ -38,7 +65,7 @@ pub struct Cli {
 pub enum Command {
     /// Start a complete local cluster: control plane and node in one process
     #[command(after_help = "Examples:\n  raftsman dev\n  raftsman dev --data-dir ./cluster --image-root '*=/'")]
-    Dev(Box<server::DevArgs>),
+    Dev(full!(Box<server::DevArgs>)),
     /// Run, inspect and manage Jobs
     #[command(subcommand, visible_alias = "jobs")]
     Job(cli::JobCommand),
@@ -64,24 +91,25 @@ pub enum Command {
     #[command(after_help = "Example:\n  raftsman logout")]
     Logout(cli::LogoutArgs),
     /// Check that this machine can run Raftsman, and explain how to fix problems
-    Doctor(Box<admin::DoctorArgs>),
+    Doctor(full!(Box<admin::DoctorArgs>)),
     /// List, cordon and drain nodes
     #[command(subcommand, visible_alias = "nodes")]
     Node(admin::NodeCommand),
     /// List, pull, import and remove container images on this node
-    #[command(subcommand, alias = "images")]
-    Image(admin::ImageCommand),
+    #[cfg_attr(feature = "full", command(subcommand))]
+    #[command(alias = "images")]
+    Image(full!(admin::ImageCommand)),
 
     /// Run a control plane server: store, API server, controllers and scheduler
     #[command(
         after_help = "Examples:\n  raftsman server --init\n  raftsman server --join https://10.0.0.1:6443 --token TOKEN\n  raftsman server --config /etc/raftsman/server.toml"
     )]
-    Server(Box<server::ServerArgs>),
+    Server(full!(Box<server::ServerArgs>)),
     /// Run a node agent, which runs the Pods scheduled to this machine
     #[command(
         after_help = "Examples:\n  raftsman agent --join https://10.0.0.1:6443 --token TOKEN\n  raftsman agent --config /etc/raftsman/agent.toml"
     )]
-    Agent(Box<server::AgentArgs>),
+    Agent(full!(Box<server::AgentArgs>)),
     /// Show the health of members, nodes, certificates and backups
     #[command(after_help = admin::STATUS_HELP)]
     Status(admin::StatusArgs),
@@ -128,21 +156,21 @@ pub enum Command {
     #[command(subcommand)]
     Member(admin::MemberCommand),
     /// Save, list, verify and restore backups of the store
-    #[command(subcommand)]
-    Snapshot(admin::SnapshotCommand),
+    #[cfg_attr(feature = "full", command(subcommand))]
+    Snapshot(full!(admin::SnapshotCommand)),
 
     /// Run only the etcd-compatible store
-    Store(Box<server::StoreArgs>),
+    Store(full!(Box<server::StoreArgs>)),
     /// Run only the API server, backed by the store or by etcd
-    Apiserver(Box<server::ApiserverArgs>),
+    Apiserver(full!(Box<server::ApiserverArgs>)),
     /// Run only the controllers
-    Controllers(server::ControllersArgs),
+    Controllers(full!(server::ControllersArgs)),
     /// Run only the scheduler
-    Scheduler(server::SchedulerArgs),
+    Scheduler(full!(server::SchedulerArgs)),
 
     /// Run benchmarks
-    #[command(subcommand)]
-    Bench(bench::BenchCommand),
+    #[cfg_attr(feature = "full", command(subcommand))]
+    Bench(full!(bench::BenchCommand)),
     /// Print a shell completion script
     #[command(after_help = cli::completion::HELP)]
     Completion(cli::completion::CompletionArgs),
@@ -193,6 +221,7 @@ fn without_commands(all: &clap::Command) -> clap::Command {
         .args(all.get_arguments().cloned())
 }
 
+#[cfg(feature = "full")]
 impl Cli {
     /// What the daemon of this command line needs from its machine, and the warnings about its configuration file.
     pub fn needs(self) -> Result<(Needs, Vec<String>), Failure> {
@@ -206,22 +235,16 @@ impl Cli {
     }
 }
 
+type Parse = fn(Vec<OsString>) -> Result<Cli, Failure>;
+
 /// Runs one command line. `doctor` reads the daemons' settings with `parse`.
-pub fn run(cli: Cli, parse: fn(Vec<OsString>) -> Result<Cli, Failure>) -> Result<(), Failure> {
+pub fn run(cli: Cli, parse: Parse) -> Result<(), Failure> {
     // Every TLS connection of this process uses ring, whoever else brought another provider.
     if rustls::crypto::ring::default_provider().install_default().is_err() {
         return Err(Failure::failed("a TLS provider was installed twice"));
     }
-    let daemon = |config| daemon::run(config, &cli.warnings);
-    let runtime = || Ok(embedded::runtime()?);
+    raise_open_files();
     match cli.command {
-        Command::Dev(args) => daemon(Config::Dev(args)),
-        Command::Server(args) => daemon(Config::Server(args)),
-        Command::Agent(args) => daemon(Config::Agent(args)),
-        Command::Store(args) => daemon(Config::Store(args)),
-        Command::Apiserver(args) => daemon(Config::Apiserver(args)),
-        Command::Controllers(args) => daemon(Config::Controllers(args)),
-        Command::Scheduler(args) => daemon(Config::Scheduler(args)),
         Command::Job(command) => command.run(),
         Command::Cron(command) => command.run(),
         Command::Files(command) => command.run(),
@@ -229,8 +252,6 @@ pub fn run(cli: Cli, parse: fn(Vec<OsString>) -> Result<Cli, Failure>) -> Result
         Command::Usage(args) => args.run(),
         Command::Node(command) => command.run(),
         Command::Member(command) => command.run(),
-        Command::Snapshot(command) => command.run(),
-        Command::Bench(command) => command.run(),
         Command::User(command) => command.run(),
         Command::Login(args) => args.run(),
         Command::Logout(args) => args.run(),
@@ -248,11 +269,53 @@ pub fn run(cli: Cli, parse: fn(Vec<OsString>) -> Result<Cli, Failure>) -> Result
         Command::Version(args) => args.run(),
         Command::Status(args) => args.run(),
         Command::Ui(args) => args.run(shutdown::on_signals),
-        Command::Image(command) => command.run(runtime),
-        Command::Doctor(args) => args.run(&|line| parse(line)?.needs(), runtime),
         Command::Token(command) => cli::token::run(command),
         Command::Completion(args) => cli::completion::run(&args, documented()),
         Command::Generate(command) => cli::generate::run(command, documented()),
+        Command::Dev(_)
+        | Command::Server(_)
+        | Command::Agent(_)
+        | Command::Store(_)
+        | Command::Apiserver(_)
+        | Command::Controllers(_)
+        | Command::Scheduler(_)
+        | Command::Snapshot(_)
+        | Command::Bench(_)
+        | Command::Image(_)
+        | Command::Doctor(_) => run_full(cli, parse),
+    }
+}
+
+#[cfg(feature = "full")]
+fn run_full(cli: Cli, parse: Parse) -> Result<(), Failure> {
+    let daemon = |config| daemon::run(config, &cli.warnings);
+    let runtime = || Ok(embedded::runtime()?);
+    match cli.command {
+        Command::Dev(args) => daemon(Config::Dev(args)),
+        Command::Server(args) => daemon(Config::Server(args)),
+        Command::Agent(args) => daemon(Config::Agent(args)),
+        Command::Store(args) => daemon(Config::Store(args)),
+        Command::Apiserver(args) => daemon(Config::Apiserver(args)),
+        Command::Controllers(args) => daemon(Config::Controllers(args)),
+        Command::Scheduler(args) => daemon(Config::Scheduler(args)),
+        Command::Snapshot(command) => command.run(),
+        Command::Bench(command) => command.run(),
+        Command::Image(command) => command.run(runtime),
+        Command::Doctor(args) => args.run(&|line| parse(line)?.needs(), runtime),
+        _ => unreachable!("`run` has the client's commands"),
+    }
+}
+
+#[cfg(not(feature = "full"))]
+fn run_full(_: Cli, _: Parse) -> Result<(), Failure> {
+    Err(admin::linux_package::forward("this command"))
+}
+
+/// macOS allows 256 open files by default, which is few for parallel downloads or the console's connections.
+fn raise_open_files() {
+    const LINUX_DEFAULT: u64 = 1024;
+    if let Ok((..LINUX_DEFAULT, hard)) = getrlimit(Resource::RLIMIT_NOFILE) {
+        setrlimit(Resource::RLIMIT_NOFILE, hard.min(LINUX_DEFAULT), hard).ok();
     }
 }
 

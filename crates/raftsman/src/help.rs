@@ -40,8 +40,9 @@ pub fn listed(root: &Command) -> impl Iterator<Item = &Command> {
 /// `Commands:`.
 pub fn grouped(top: Command, root: &Command) -> String {
     let entry = |command: &Command| {
+        let note = if admin::linux_package::is_needed_by(command) { " (Linux package)" } else { "" };
         Command::new(command.get_name().to_owned())
-            .about(command.get_about().cloned().unwrap_or_default())
+            .about(format!("{}{note}", command.get_about().cloned().unwrap_or_default()))
             .visible_aliases(command.get_visible_aliases().map(str::to_owned))
     };
     let (header, literal) = (*top.get_styles().get_header(), *top.get_styles().get_literal());

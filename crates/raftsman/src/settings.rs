@@ -30,6 +30,7 @@ mod file;
 mod leading;
 mod path;
 #[cfg(test)]
+#[cfg(feature = "full")]
 mod tests;
 
 /// Parses the command line over the environment, the file of `--config` and the defaults.

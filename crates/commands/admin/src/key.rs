@@ -1,23 +1,21 @@
 //! `raftsman key`: the cluster key, and the key that signs service account tokens.
 
-use std::path::PathBuf;
+#[cfg(feature = "full")]
+mod publish;
+
 use std::time::Duration;
 
-use apiserver::auth::{ISSUER, Issuer};
-use atomic_file::{DEFAULT_MODE, Durability, parent, write_atomic};
+use api::names::DEFAULT_ISSUER as ISSUER;
 use clap::{Args, Subcommand, ValueEnum};
 use cli::AdminConnection;
 use cli::print::{self, Format, Output, Table};
 use client::Client;
 use exit_code::Failure;
-use proto::raftsman_v1::{KeyList, KeyPublication, KeyStatus, TokenIssuer};
+use proto::raftsman_v1::{KeyList, KeyStatus, TokenIssuer};
 use serde_json::json;
-use server::backup::location::Location;
-use server::backup::s3::{Bucket, S3Flags};
 use tokio::time::Instant;
 
 use crate::certificate::{timestamp, wait};
-use crate::status::key_ids;
 
 #[derive(Debug, Subcommand)]
 pub enum KeyCommand {
@@ -49,16 +47,20 @@ pub enum KeyCommand {
         #[command(flatten)]
         operation: Operation,
     },
+    /// Publish the documents that verify service account tokens (Linux package)
+    #[cfg(not(feature = "full"))]
+    Publish(crate::linux_package::Forwarded),
     /// Copy the two public documents that verify service account tokens to a directory or bucket
     #[command(
         after_help = "Examples:\n  raftsman key publish s3://example-oidc/prod\n  raftsman key publish /var/www/issuer"
     )]
+    #[cfg(feature = "full")]
     Publish {
         /// Directory or s3://BUCKET/PREFIX that is served at the issuer's URL
         #[arg(value_name = "DIR|URL")]
-        location: PathBuf,
+        location: std::path::PathBuf,
         #[command(flatten)]
-        s3: Box<S3Flags>,
+        s3: Box<server::backup::s3::S3Flags>,
         #[command(flatten)]
         cluster: AdminConnection,
     },
@@ -95,8 +97,11 @@ pub async fn run(command: KeyCommand) -> Result<(), Failure> {
         KeyCommand::Rotate { key: Kind::Cluster, operation, .. } => begin(operation)?.cluster_key().await,
         KeyCommand::Rotate { prepare, operation, .. } => begin(operation)?.signing_key(prepare).await,
         KeyCommand::Retire { force, operation } => begin(operation)?.retire(force).await,
+        #[cfg(not(feature = "full"))]
+        KeyCommand::Publish(_) => Err(crate::linux_package::forward("this command")),
+        #[cfg(feature = "full")]
         KeyCommand::Publish { location, s3, cluster } => {
-            publish(&cluster.client()?, &Location::parse(&location)?, &s3).await
+            publish::run(&cluster.client()?, &server::backup::location::Location::parse(&location)?, &s3).await
         }
     }
 }
@@ -198,37 +203,6 @@ fn list(keys: &KeyList, format: Format) -> Result<(), Failure> {
                 .map(|(kind, key)| json!({"key": kind, "id": key.id, "state": key.state, "replaced": replaced(key)}));
             print::value(&json!({"items": items.collect::<Vec<_>>(), "waitingFor": keys.waiting_for}), format)?;
         }
-    }
-    Ok(())
-}
-
-async fn publish(client: &Client, location: &Location, s3: &S3Flags) -> Result<(), Failure> {
-    let found = client.token_issuer().await?;
-    let key_ids = key_ids(found.key_set.as_bytes()).unwrap_or_default();
-    for (path, json) in [(Issuer::KEY_SET_PATH, found.key_set), (Issuer::CONFIGURATION_PATH, found.configuration)] {
-        match location {
-            Location::S3(url) => Bucket::open(url, s3)?.put_json(url, path, json).await?,
-            Location::Path(directory) => {
-                let file = directory.join(path);
-                let written = std::fs::create_dir_all(parent(&file))
-                    .and_then(|()| write_atomic(&file, json, DEFAULT_MODE, Durability::Synced));
-                written.map_err(server::backup::Error::file("write", &file))?;
-            }
-        }
-        println!("Wrote {location}/{path}");
-    }
-    let location = match location {
-        Location::Path(path) => std::path::absolute(path).map_err(Failure::failed)?.display().to_string(),
-        Location::S3(url) => url.to_string(),
-    };
-    if let Err(error) = client.record_publication(KeyPublication { location, key_ids }).await {
-        eprintln!("Warning: cannot record this for `raftsman status`, which needs an admin and release 0.4.0: {error}");
-    }
-    match found.issuer.as_str() {
-        ISSUER => {
-            eprintln!("Warning: no cloud can reach the issuer {ISSUER}; set --service-account-issuer on every server")
-        }
-        issuer => println!("Both must be readable without credentials below {issuer}"),
     }
     Ok(())
 }

@@ -8,10 +8,10 @@ use clap::{Args, Subcommand};
 use cli::connection::Connection;
 use data_dir::cluster::{self, MemberHosts};
 use data_dir::files;
+use data_dir::flags::lifetime;
 use exit_code::Failure;
 use pacing::duration;
 use proto::raftsman_v1::AdoptRequest;
-use server::lifetime;
 use tokio::time::Instant;
 
 use super::certificate::wait;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use clap::Args;
 use client::Client;
 use connection_error::Cause;
+use data_dir::flags::StoreFlags;
 use data_dir::{default_data_dir, server_record};
 use exit_code::Failure;
 use proto::etcd;
@@ -15,7 +16,6 @@ use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::{RangeRequest, StatusRequest};
 use proto::raftsman_v1::ClusterStatus;
-use server::StoreFlags;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Code, Status};
 

@@ -90,8 +90,7 @@ impl Proxy {
 
     /// Opens the page at `path` in the user's browser, signed in. Returns whether a browser was started.
     pub fn open_browser(&mut self, path: &str) -> bool {
-        let ticket = Ticket::new(self.address, path);
-        self.ticket = launch::browser(&format!("{}{}", self.url(), ticket.path())).then_some(ticket);
+        self.ticket = Ticket::new(self.address, path).ok().filter(|ticket| launch::browser(&ticket.argument()));
         self.ticket.is_some()
     }
 
@@ -126,9 +125,13 @@ fn error_response(error: &StatusError) -> Response {
 }
 
 async fn route(shared: &Shared, peer: SocketAddr, request: Parts, body: Body) -> Result<Response, StatusError> {
-    // The server sees its own name as the host, so it cannot check this.
-    reject_foreign(&request, true)?;
-    match shared.ticket.as_ref().filter(|ticket| ticket.path() == request.uri.path()) {
+    let ticket = shared.ticket.as_ref().filter(|ticket| ticket.path() == request.uri.path());
+    // To a browser, the redirect from a file is cross-site.
+    if !ticket.is_some_and(Ticket::is_secret) {
+        // The server sees its own name as the host, so it cannot check this.
+        reject_foreign(&request, true)?;
+    }
+    match ticket {
         Some(ticket) => Ok(Redirect::to(&ticket.redeem(peer, &shared.upstream).await).into_response()),
         None if request.uri.path() == "/" => Ok(Redirect::temporary("/ui/").into_response()),
         None => forward(&shared.upstream, request, body).await,

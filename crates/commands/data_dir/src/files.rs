@@ -56,6 +56,7 @@ pub fn update(path: &Path, contents: &str, access: Access) -> Result<(), Error> 
 }
 
 /// Whether [`write`] can replace the existing file `path`. It cannot replace one that is mounted into a container.
+#[cfg(target_os = "linux")]
 pub fn is_replaceable(path: &Path) -> bool {
     let Ok(path) = path.canonicalize() else { return false };
     let (Ok(file), Ok(directory)) = (fs::metadata(&path), fs::metadata(parent(&path))) else { return false };

@@ -6,8 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
-use nix::libc;
-use nix::unistd::{self, Gid, Uid};
+use nix::unistd;
 use walkdir::{DirEntry, WalkDir};
 
 #[derive(Debug, thiserror::Error)]
@@ -46,23 +45,27 @@ impl Owner {
 
     /// Gives this owner every file that the calling thread, or a thread that it starts, creates from now on. Unlike a `chown`
     /// afterwards, that holds if the process is killed. Root keeps its access to all files.
+    #[cfg(target_os = "linux")]
     pub fn own_new_files(self) -> Result<(), Error> {
+        use nix::libc;
+
         // SAFETY: these calls take only numbers, and change only the credentials of this thread.
         let kept = unsafe {
             let bits = libc::prctl(libc::PR_GET_SECUREBITS) | libc::SECBIT_NO_SETUID_FIXUP;
             libc::prctl(libc::PR_SET_SECUREBITS, libc::c_ulong::from(bits.cast_unsigned()))
         };
         Errno::result(kept).map_err(|source| Error::Switch { uid: self.uid, source })?;
-        unistd::setfsgid(Gid::from_raw(self.gid));
-        unistd::setfsuid(Uid::from_raw(self.uid));
+        unistd::setfsgid(self.gid.into());
+        unistd::setfsuid(self.uid.into());
         Ok(())
     }
 
     /// Makes this process, and those that it starts, run as this owner for good.
+    #[cfg(target_os = "linux")]
     pub fn switch_to(self) -> Result<(), Error> {
         unistd::setgroups(&[])
-            .and_then(|()| unistd::setgid(Gid::from_raw(self.gid)))
-            .and_then(|()| unistd::setuid(Uid::from_raw(self.uid)))
+            .and_then(|()| unistd::setgid(self.gid.into()))
+            .and_then(|()| unistd::setuid(self.uid.into()))
             // The embedded binaries are started through /proc/PID/fd, which a change of user closes.
             .and_then(|()| nix::sys::prctl::set_dumpable(true))
             .map_err(|source| Error::Switch { uid: self.uid, source })

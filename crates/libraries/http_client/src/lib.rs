@@ -14,6 +14,7 @@ pub use trust::{CaError, Trust};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The kernel closes a connection whose peer takes no data for this long.
+#[cfg(target_os = "linux")]
 const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug)]
@@ -31,8 +32,9 @@ pub fn builder(trust: &Trust, proxy: Proxy) -> ClientBuilder {
         .http1_only()
         .redirect(Policy::none())
         .connect_timeout(CONNECT_TIMEOUT)
-        .tcp_user_timeout(SEND_TIMEOUT)
         .user_agent(concat!("raftsman/", env!("CARGO_PKG_VERSION")));
+    #[cfg(target_os = "linux")]
+    let builder = builder.tcp_user_timeout(SEND_TIMEOUT);
     match proxy {
         Proxy::FromEnvironment => {
             builder.proxy(reqwest::Proxy::custom(|url| proxy::choose(url, |name| std::env::var(name).ok())))

@@ -16,6 +16,7 @@ pub mod join_token;
 mod key_set;
 mod keyring;
 mod lineage;
+pub mod readmission;
 mod request;
 pub mod seal;
 mod settings;

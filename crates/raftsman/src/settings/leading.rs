@@ -61,7 +61,7 @@ pub fn move_behind_verb(root: &Command, args: &[OsString]) -> Result<Vec<OsStrin
     if command.has_subcommands() {
         // There is no verb, so clap prints help or an error.
         moved.clear();
-    } else {
+    } else if !admin::linux_package::is_needed_by(command) {
         flags.into_iter().try_for_each(|flag| check(flag, command, words.join(" ")))?;
     }
     let words = words.into_iter().map(OsString::from);

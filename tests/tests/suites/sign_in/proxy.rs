@@ -1,11 +1,13 @@
 //! The loopback proxy of `raftsman ui` and `raftsman dev`.
 
 use std::net::TcpListener;
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
+use std::process::Command;
 
 use serde_json::json;
 use tests::cluster::{Cluster, Daemon};
-use tests::process::Ran;
+use tests::process::{Ran, binary};
 
 use super::{CODE, NAMESPACES, SESSION, Site, first_line, split_link, ui};
 
@@ -62,6 +64,33 @@ fn the_proxy_lends_no_credential_and_rejects_rebinding() {
     assert!(Ran::run(&mut ui(&client, &["--url", "http://example.com"])).fails(2).contains("https://"));
     assert!(Ran::run(&mut ui(&client, &["Not_a_Job"])).fails(2).contains("invalid Job"));
     assert_eq!(proxy.stop(), Some(0));
+}
+
+/// As on macOS.
+#[test]
+fn without_proc_the_ticket_is_in_a_private_file() {
+    let (client, directory) = (Cluster::shared("proxy-file"), tempfile::tempdir().unwrap());
+    let browser = directory.path().join("browser");
+    std::fs::write(&browser, "echo \"$1\" > \"$0.stdout\"\n").unwrap();
+    let mut command = Command::new("unshare");
+    command.args(["--mount", "sh", "-c", r#"mount -t tmpfs none /proc && exec "$0" ui --listen 127.0.0.1:0"#]);
+    command.arg(binary("raftsman")).env("RAFTSMAN_KUBECONFIG", client.kubeconfig());
+    command.env("XDG_CACHE_HOME", directory.path()).env("BROWSER", format!("sh {}", browser.display()));
+    let mut proxy = Daemon::launch(directory.path(), "ui", command);
+    let (origin, path, _) = split_link(&first_line(directory.path(), "ui"));
+    let file = first_line(directory.path(), "browser");
+    assert_eq!(std::fs::metadata(&file).unwrap().mode() & 0o777, 0o600);
+
+    let page = std::fs::read_to_string(&file).unwrap();
+    let ticket = page.split_once(&origin).unwrap().1.split('"').next().unwrap();
+    let site = Site::api(&client).at(&origin);
+    let from_file = site.with("Sec-Fetch-Site: cross-site");
+    assert_eq!(from_file.get("/open/0").status, 403);
+    let (_, _, code) = split_link(from_file.get(ticket).header("location"));
+    assert_eq!((from_file.request(&path, &["--compressed"]).status, site.redeem(&code).status), (200, 201));
+    assert_eq!(from_file.get(ticket).header("location"), path);
+    assert_eq!(proxy.stop(), Some(0));
+    assert!(std::fs::metadata(&file).is_err());
 }
 
 #[test]

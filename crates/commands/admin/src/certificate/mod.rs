@@ -12,9 +12,9 @@ use std::time::Duration;
 use chrono::DateTime;
 use clap::{ArgGroup, Args, Subcommand};
 use cli::connection::Connection;
+use data_dir::flags::lifetime;
 use exit_code::Failure;
 use proto::raftsman_v1::CertificateConfigureRequest;
-use server::lifetime;
 
 #[derive(Debug, Subcommand)]
 pub enum CertificateCommand {

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use apiserver::certificates::READMISSION_MAX;
-use apiserver::certificates::records::{FORMAT, READMISSION_FILE, Readmission};
 use chrono::Utc;
 use clap::Args;
 use cli::connection::connect;
@@ -12,6 +10,7 @@ use data_dir::managed;
 use data_dir::member::MemberFiles;
 use exit_code::Failure;
 use pacing::duration;
+use pki::readmission::{FORMAT, READMISSION_FILE, READMISSION_MAX, Readmission};
 use proto::raftsman_v1::AllowReadmissionRequest;
 
 use super::{Target, timestamp};

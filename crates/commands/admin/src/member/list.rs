@@ -52,9 +52,14 @@ pub async fn run(args: ListArgs) -> Result<(), Failure> {
         None => {
             let session = args.target.store.open().await?;
             let (members, confirmed) = members(&session.channel).await?;
-            let names = Vec::from_iter(members.iter().map(|member| member.name.clone()));
             let uncopied = match args.check && confirmed {
-                true => super::files::copies(&session.channel).await.map_err(Failure::failed)?.uncopied(&names),
+                #[cfg(feature = "full")]
+                true => {
+                    let names = Vec::from_iter(members.iter().map(|member| member.name.clone()));
+                    super::files::copies(&session.channel).await.map_err(Failure::failed)?.uncopied(&names)
+                }
+                #[cfg(not(feature = "full"))]
+                true => return Err(crate::linux_package::forward("--check without the API")),
                 false => BTreeMap::new(),
             };
             let row = async |member: Member| Row { state: state(&session, &member).await, member };

@@ -1,5 +1,6 @@
 //! `raftsman member list|add|promote|remove|transfer|disarm`: the members of a store's group.
 
+#[cfg(feature = "full")]
 mod files;
 mod list;
 mod target;
@@ -10,8 +11,7 @@ use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::{
-    AlarmRequest, Member, MemberAddRequest, MemberListRequest, MemberPromoteRequest, MemberRemoveRequest,
-    MoveLeaderRequest, StatusRequest,
+    AlarmRequest, Member, MemberAddRequest, MemberListRequest, MemberPromoteRequest, MoveLeaderRequest, StatusRequest,
 };
 use proto::raftsman_v1::RemoveMemberRequest;
 use tonic::transport::Channel;
@@ -100,29 +100,40 @@ async fn remove(args: RemoveArgs) -> Result<(), Failure> {
         let removed = client.remove_member_with(RemoveMemberRequest { member: args.member, force: args.force }).await?;
         (Member { id: removed.id, name: removed.name, ..Member::default() }, version)
     } else {
-        let (session, member) = find(&args.target.store, &args.member).await?;
-        if !args.force {
-            let names = Vec::from_iter(members(&session.channel).await?.into_iter().map(|member| member.name));
-            let checked =
-                apiserver::require_other_copies(&member.name, &names, || files::copies(&session.channel)).await;
-            checked.map_err(|error| Failure::Failed(error.message().to_owned()))?;
-        }
-        let version = files::copies(&session.channel).await.ok().map(|copies| copies.version);
-        let request = MemberRemoveRequest { id: member.id };
-        ClusterClient::new(session.channel).member_remove(request).await.map_err(refused)?;
-        (member, version)
+        remove_at_store(&args).await?
     };
     eprintln!("member {} was removed; its data directory can no longer be used", shown(&member));
     if version.is_some_and(|version| version > 1) {
         eprintln!("Any Job logs that it archived in its own directory are no longer available.");
     }
-    if version.is_some_and(apiserver::Copies::are_unknown_at) {
+    // The one cluster version that has files, but does not record their copies.
+    if version == Some(api::files::SINCE) {
         eprintln!(
             "Warning: at this cluster version, nothing has checked that other servers have its uploads and results. Keep \
              its directory of files until raftsman_files_uncopied_bundles and raftsman_files_lost_bundles are 0 on them."
         );
     }
     Ok(())
+}
+
+/// Also returns the cluster version.
+#[cfg(feature = "full")]
+async fn remove_at_store(args: &RemoveArgs) -> Result<(Member, Option<u32>), Failure> {
+    let (session, member) = find(&args.target.store, &args.member).await?;
+    if !args.force {
+        let names = Vec::from_iter(members(&session.channel).await?.into_iter().map(|member| member.name));
+        let checked = apiserver::require_other_copies(&member.name, &names, || files::copies(&session.channel)).await;
+        checked.map_err(|error| Failure::Failed(error.message().to_owned()))?;
+    }
+    let version = files::copies(&session.channel).await.ok().map(|copies| copies.version);
+    let request = proto::etcdserverpb::MemberRemoveRequest { id: member.id };
+    ClusterClient::new(session.channel).member_remove(request).await.map_err(refused)?;
+    Ok((member, version))
+}
+
+#[cfg(not(feature = "full"))]
+async fn remove_at_store(_: &RemoveArgs) -> Result<(Member, Option<u32>), Failure> {
+    Err(crate::linux_package::forward("removing a member without the API"))
 }
 
 /// Connects, and looks up the member that is meant.

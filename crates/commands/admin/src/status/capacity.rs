@@ -1,8 +1,8 @@
 //! The part of the report about memory and store space.
 
 use api::advice::Command;
+use api::capacity::{Level, Resource, Usage, free_space_advice};
 use api::why::usage::mebibytes;
-use apiserver::capacity::{Level, Resource, Usage, free_space_advice};
 use proto::raftsman_v1 as wire;
 use serde::Serialize;
 use serde_json::{Value, json};

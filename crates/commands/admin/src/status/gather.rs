@@ -6,16 +6,15 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use client::Client;
-use connection_error::Cause;
+use data_dir::known_members::{self, KnownMember};
 use data_dir::member::MemberFiles;
-use data_dir::server_record::Record;
 use exit_code::Failure;
 use http_client::{Proxy, Trust};
 use proto::raftsman_v1::KeyState;
-use server::known_members::{self, KnownMember};
-use tonic::{Code, Status};
 
 use super::keys::{FetchError, KeySets, key_ids};
+#[cfg(feature = "full")]
+use super::local::{from_store, lost_address, newest_snapshot};
 use super::report::{Certificate, Facts};
 use super::{StatusArgs, clocks};
 use crate::store::best_status;
@@ -44,7 +43,11 @@ pub async fn gather(args: &StatusArgs) -> Result<(Facts, Option<Failure>), Failu
     }
     let data_dir = args.cluster.data_dir.clone().or_else(|| data_dir_of(config.as_ref()?.as_ref().ok()?));
     let pki_dir = args.pki_dir.clone().or_else(|| Some(data_dir.as_ref()?.join("pki")).filter(|pki| pki.is_dir()));
-    let mut facts = Facts { local_snapshot: data_dir.as_deref().and_then(newest_snapshot), ..Facts::default() };
+    let mut facts = Facts {
+        #[cfg(feature = "full")]
+        local_snapshot: data_dir.as_deref().and_then(newest_snapshot),
+        ..Facts::default()
+    };
     if let Some(directory) = &pki_dir {
         facts.certificates = local_certificates(directory)?;
     } else if !args.store_endpoints.is_empty() && args.store_endpoints.iter().all(|url| url.starts_with("https:")) {
@@ -63,7 +66,10 @@ pub async fn gather(args: &StatusArgs) -> Result<(Facts, Option<Failure>), Failu
         };
         let Err(error) = asked else { return Ok((facts, None)) };
         facts.api_error = Some(error.to_string());
-        facts.lost_address = data_dir.as_deref().and_then(lost_address);
+        #[cfg(feature = "full")]
+        {
+            facts.lost_address = data_dir.as_deref().and_then(lost_address);
+        }
         failure = Some(error);
     } else {
         facts.unavailable.insert("api".to_owned(), "no --kubeconfig was given".to_owned());
@@ -80,30 +86,9 @@ pub async fn gather(args: &StatusArgs) -> Result<(Facts, Option<Failure>), Failu
     Ok((facts, failure))
 }
 
-/// Asks all members at once, and believes one that has a quorum if there is one.
-async fn from_store(members: Vec<KnownMember>, pki_dir: Option<&Path>, facts: &mut Facts) -> Result<(), Failure> {
-    let files = pki_dir.map(MemberFiles::at);
-    let ask = async |member: &KnownMember| {
-        let endpoint = server::endpoint(files.as_ref(), vec![member.client_url.clone()]);
-        apiserver::status::from_store(&endpoint).await
-    };
-    let responses = futures::future::join_all(members.iter().map(ask)).await;
-    if let Some(status) = responses.iter().flatten().max_by_key(|status| status.quorum) {
-        facts.skewed_clocks = clocks::skewed(status, Utc::now());
-        (facts.cluster, facts.source) = (Some(status.clone()), Some("store".to_owned()));
-        return Ok(());
-    }
-    for (member, error) in members.into_iter().zip(responses.into_iter().filter_map(Result::err)) {
-        // A member opens its port at once, but serves it only when it has a leader.
-        let (call, cause) =
-            (std::error::Error::source(&error).and_then(connection_error::find::<Status>), Cause::of(&error));
-        let error = match cause == Cause::NoResponse || call.is_some_and(|call| call.code() == Code::DeadlineExceeded) {
-            true => format!("{} does not respond; if it runs, it is probably waiting for a quorum", member.client_url),
-            false => Failure::unreachable(error.message(), cause, "server").to_string(),
-        };
-        facts.silent_members.push((member, error));
-    }
-    Err(Failure::Unreachable("no server responds".to_owned()))
+#[cfg(not(feature = "full"))]
+async fn from_store(_: Vec<KnownMember>, _: Option<&Path>, _: &mut Facts) -> Result<(), Failure> {
+    Err(crate::linux_package::forward("reading the status from the store"))
 }
 
 async fn from_api(client: &Client, ca: &[u8], facts: &mut Facts) -> Result<(), Failure> {
@@ -181,11 +166,6 @@ fn noted<T>(unavailable: &mut BTreeMap<String, String>, section: &str, result: R
     result.map_err(|error| unavailable.insert(section.to_owned(), error)).ok()
 }
 
-fn lost_address(data_dir: &Path) -> Option<String> {
-    let lost = server::Advertised::of(&Record::read(data_dir).ok()??, data_dir)?.lost()?;
-    Some(format!("{}; {}", lost.problem, lost.fix))
-}
-
 /// The server's data directory, if the kubeconfig is the one in it.
 fn data_dir_of(config: &client::Config) -> Option<PathBuf> {
     let [kubeconfig] = &config.source.as_ref()?.paths[..] else { return None };
@@ -234,12 +214,4 @@ fn certificate(kind: &str, owner: &str, name: &str, info: &pki::Info) -> Certifi
         expiring: info.is_expiring(Utc::now()),
         renews: None,
     }
-}
-
-/// The newest file in the default snapshot directory, and when it was written.
-fn newest_snapshot(data_dir: &Path) -> Option<(DateTime<Utc>, PathBuf)> {
-    let paths = std::fs::read_dir(data_dir.join("snapshots")).ok()?.flatten().map(|entry| entry.path());
-    let snapshots = paths.filter(|path| path.extension().is_some_and(|extension| extension == "snap"));
-    let newest = snapshots.max_by_key(|path| std::fs::File::open(path).and_then(store::backup::revision).ok())?;
-    Some((newest.metadata().ok()?.modified().ok()?.into(), newest))
 }

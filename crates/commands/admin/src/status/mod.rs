@@ -7,6 +7,8 @@ mod capacity;
 mod clocks;
 mod gather;
 mod keys;
+#[cfg(feature = "full")]
+mod local;
 mod network;
 mod nodes;
 mod render;
@@ -23,6 +25,7 @@ use cli::print::{self, Format};
 use exit_code::Failure;
 use exit_code::output::advice;
 
+#[cfg(feature = "full")]
 pub(crate) use keys::key_ids;
 use report::Report;
 

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use apiserver::capacity::Level;
+use api::capacity::Level;
+use api::snapshot_status as backup;
 use chrono::{DateTime, Utc};
 use cli::encryption;
+use data_dir::known_members::KnownMember;
 use proto::raftsman_v1::{CaRotation, ClusterStatus, MemberHealth, NodeHealth, RecoveryKeyState};
 use serde::Serialize;
-use server::backup::status as backup;
-use server::known_members::KnownMember;
 
 use super::capacity::Capacity;
 use super::network::Network;

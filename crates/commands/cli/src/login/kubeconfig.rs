@@ -121,6 +121,8 @@ fn invoked_path() -> io::Result<PathBuf> {
     } else {
         std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()).map(|it| it.join(&name)).collect()
     };
+    // macOS does not resolve the links.
+    let target = target.canonicalize().unwrap_or(target);
     let found = candidates.into_iter().find(|path| path.canonicalize().is_ok_and(|path| path == target));
     std::path::absolute(found.unwrap_or(target))
 }

@@ -7,13 +7,13 @@ pub(crate) mod mounts;
 pub mod name;
 pub mod revision;
 pub mod s3;
-pub mod status;
 
 use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
+pub use api::snapshot_status as status;
 use name::Name;
 
 /// The prefix of all store keys of the schedule.

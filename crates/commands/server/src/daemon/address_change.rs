@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use agent::node::address::is_own;
+use data_dir::known_members;
 use data_dir::server_record::{AddressSource, Record};
 use exit_code::Failure;
 use tokio::sync::oneshot;
 
 use super::components::Components;
-use super::known_members;
 use super::needs::LostAddress;
 
 /// A change counts when two checks in a row have seen it.

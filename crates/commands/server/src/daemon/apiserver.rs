@@ -7,6 +7,7 @@ use api::release::git_version;
 use apiserver::certificates::Certificates;
 use apiserver::{Advertisement, StoreEndpoint};
 use clap::Args;
+use data_dir::flags::StoreFlags;
 use data_dir::member::MemberFiles;
 use exit_code::Failure;
 
@@ -20,23 +21,6 @@ use super::requests::{RequestFlags, Requests};
 use super::shared_settings::{self, SharedSettings};
 use super::version::VersionFlags;
 use super::{group, renewal};
-
-/// Which etcd cluster, and how to reach it. Flags of `apiserver` and `server`.
-#[derive(Clone, Debug, Args)]
-pub struct StoreFlags {
-    /// Comma-separated client URLs of an external store: an etcd cluster, or `raftsman store` members
-    #[arg(long, value_name = "URL", value_delimiter = ',', env = "RAFTSMAN_STORE_ENDPOINTS")]
-    pub store_endpoints: Vec<String>,
-    /// CA certificate for verifying the external store [default: from --pki-dir]
-    #[arg(long, value_name = "FILE", env = "RAFTSMAN_STORE_CA")]
-    pub store_ca: Option<PathBuf>,
-    /// Client certificate for the external store
-    #[arg(long, value_name = "FILE", env = "RAFTSMAN_STORE_CERT", requires = "store_key")]
-    pub store_cert: Option<PathBuf>,
-    /// Private key of --store-cert
-    #[arg(long, value_name = "FILE", env = "RAFTSMAN_STORE_KEY", requires = "store_cert")]
-    pub store_key: Option<PathBuf>,
-}
 
 #[derive(Clone, Debug, Args)]
 pub struct ApiserverArgs {
@@ -82,7 +66,7 @@ pub async fn run(args: ApiserverArgs, components: &mut Components) -> Result<Rea
         ));
     }
     let files = group::credentials(args.pki_dir.as_ref(), args.insecure)?;
-    let store = args.store.endpoint(files.as_ref())?;
+    let store = external_endpoint(&args.store, files.as_ref())?;
     let port = listen::bind("--listen-api", &args.listen_api, !args.insecure).await?;
     let log_archive = args.log_archive.config(None, &args.s3, files.as_ref())?;
     let job_files = args.job_files.config(None, &args.s3, files.as_ref())?;
@@ -119,29 +103,27 @@ pub async fn run(args: ApiserverArgs, components: &mut Components) -> Result<Rea
     Ok(ready)
 }
 
-impl StoreFlags {
-    /// What the flags say; where they name no credentials for `https`, those of the member's folder.
-    pub fn endpoint(&self, files: Option<&MemberFiles>) -> Result<StoreEndpoint, Failure> {
-        let secure = self.store_endpoints.iter().find(|url| url.starts_with("https:"));
-        match (secure, &self.store_ca) {
-            (Some(_), None) if self.store_cert.is_none() && files.is_some() => {
-                return Ok(endpoint(files, self.store_endpoints.clone()));
-            }
-            (Some(url), None) => {
-                return Err(Failure::Usage(format!(
-                    "--store-ca is required; set it to the CA that signed the certificate of {url} (--store-endpoints)"
-                )));
-            }
-            _ => {}
+/// What the flags say; where they name no credentials for `https`, those of the member's folder.
+pub fn external_endpoint(flags: &StoreFlags, files: Option<&MemberFiles>) -> Result<StoreEndpoint, Failure> {
+    let secure = flags.store_endpoints.iter().find(|url| url.starts_with("https:"));
+    match (secure, &flags.store_ca) {
+        (Some(_), None) if flags.store_cert.is_none() && files.is_some() => {
+            return Ok(endpoint(files, flags.store_endpoints.clone()));
         }
-        Ok(StoreEndpoint {
-            endpoints: self.store_endpoints.clone(),
-            ca: self.store_ca.clone(),
-            cert: self.store_cert.clone(),
-            key: self.store_key.clone(),
-            ..Default::default()
-        })
+        (Some(url), None) => {
+            return Err(Failure::Usage(format!(
+                "--store-ca is required; set it to the CA that signed the certificate of {url} (--store-endpoints)"
+            )));
+        }
+        _ => {}
     }
+    Ok(StoreEndpoint {
+        endpoints: flags.store_endpoints.clone(),
+        ca: flags.store_ca.clone(),
+        cert: flags.store_cert.clone(),
+        key: flags.store_key.clone(),
+        ..Default::default()
+    })
 }
 
 /// A store that lets the holder of a member's folder in.
@@ -240,7 +222,7 @@ mod tests {
     #[test]
     fn a_store_with_certificates_needs_its_authority() {
         let flags = |args: &[&str]| Line::try_parse_from([&["apiserver"], args].concat()).unwrap().flags;
-        let of = |args: &[&str], files: Option<&MemberFiles>| flags(args).endpoint(files);
+        let of = |args: &[&str], files: Option<&MemberFiles>| external_endpoint(&flags(args), files);
         let files = MemberFiles::at(std::path::Path::new("/pki"));
         let https = ["--store-endpoints", "http://a:1,https://b:1"];
         let client = [&https[..], &["--store-cert", "c", "--store-key", "k"]].concat();

@@ -1,36 +1,20 @@
-//! The store's members as a server last saw them, in its data directory. With this list, `raftsman status` reaches the other
-//! members while this server is stopped or is waiting for a quorum.
+//! Keeps [`data_dir::known_members`] up to date.
 
 use std::convert::Infallible;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use data_dir::files::{self, Access};
+use data_dir::known_members::{FILE_NAME, KnownMember, read};
 use exit_code::Failure;
 use proto::etcdserverpb::MemberListRequest;
 use proto::etcdserverpb::cluster_client::ClusterClient;
-use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use transport::Line;
 
 use super::components::Components;
 
-const FILE_NAME: &str = "members.json";
 const INTERVAL: Duration = Duration::from_secs(2);
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct KnownMember {
-    pub id: u64,
-    pub name: String,
-    pub client_url: String,
-}
-
-/// Empty if the file is missing or unreadable, because it is only a hint.
-pub fn read(data_dir: &Path) -> Vec<KnownMember> {
-    let text = files::read(&data_dir.join(FILE_NAME)).unwrap_or_default();
-    serde_json::from_str(&text).unwrap_or_default()
-}
 
 /// Keeps the file up to date from the member in this process.
 pub(crate) async fn start(components: &mut Components, data_dir: PathBuf, store: Line) -> Result<(), Failure> {

@@ -1,12 +1,13 @@
 //! `raftsman server`: a control-plane member.
 
 use clap::Args;
+use data_dir::flags::StoreFlags;
 use data_dir::member::MemberFiles;
 use data_dir::server_record::AddressSource;
 use exit_code::Failure;
 
 use super::address_change::Advertised;
-use super::apiserver::StoreFlags;
+use super::apiserver::external_endpoint;
 use super::components::Components;
 use super::controllers::ControllerFlags;
 use super::flags::Common;
@@ -103,7 +104,7 @@ impl ServerArgs {
             MemberStore::Own(Box::new(self.group.store(files).await?))
         } else {
             self.group.refuse_with_foreign_store()?;
-            MemberStore::Foreign(self.store.endpoint(files)?)
+            MemberStore::Foreign(external_endpoint(&self.store, files)?)
         };
         let detected = match self.managed.advertised_host() {
             Some(host) => Some(api.url_at(&host)),

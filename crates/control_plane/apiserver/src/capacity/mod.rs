@@ -10,18 +10,16 @@
 
 pub(crate) mod monitor;
 mod namespaces;
-mod usage;
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
+pub use api::capacity::{Level, Resource, Usage, free_space_advice, prune_command};
 use apiserver_core::storage::cache::Caches;
 use apiserver_core::storage::records;
 pub use monitor::{Memory, MemoryProbe};
-pub use namespaces::{free_space_advice, prune_command};
 use parking_lot::Mutex;
 use proto::raftsman_v1 as wire;
-pub use usage::{Level, Resource, Usage};
 
 /// The prefix of the servers' records, which are named after their registration IDs.
 const RECORDS: &str = "/registry/raftsman.io/capacity/";

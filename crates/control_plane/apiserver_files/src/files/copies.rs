@@ -78,11 +78,6 @@ impl Copies {
         }
     }
 
-    /// Whether a cluster of this version can have files, but does not record their copies.
-    pub fn are_unknown_at(version: u32) -> bool {
-        (api::files::SINCE..EXTENDED_SINCE).contains(&version)
-    }
-
     /// The number of bundles that are sealed and not lost.
     pub fn bundles(&self) -> u64 {
         self.usages.copies.values().sum()

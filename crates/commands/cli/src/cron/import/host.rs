@@ -1,6 +1,5 @@
 //! What the import takes from the machine that it runs on.
 
-use std::ffi::CString;
 use std::path::Path;
 
 use nix::unistd::{self, User};
@@ -74,7 +73,12 @@ pub fn account_of(uid: u32) -> Option<User> {
 
 /// Empty for root, which needs no groups, and cannot have any on a rootless node.
 pub fn supplementary_groups(user: &User) -> Vec<u32> {
-    let groups = CString::new(user.name.as_str()).ok().and_then(|name| unistd::getgrouplist(&name, user.gid).ok());
+    #[cfg(target_os = "linux")]
+    let groups =
+        std::ffi::CString::new(user.name.as_str()).ok().and_then(|name| unistd::getgrouplist(&name, user.gid).ok());
+    // A Mac's groups mean nothing on a node.
+    #[cfg(not(target_os = "linux"))]
+    let groups: Option<Vec<unistd::Gid>> = None;
     groups.into_iter().flatten().filter(|gid| *gid != user.gid && !user.uid.is_root()).map(u32::from).collect()
 }
 

@@ -11,6 +11,7 @@ use std::time::Duration;
 use apiserver::Inside;
 use chrono::Utc;
 use clap::Args;
+use data_dir::known_members;
 use data_dir::managed::{self, Host};
 use data_dir::member::MemberFiles;
 use data_dir::server_record::{Admission, Origin, Record, Settings};
@@ -33,7 +34,7 @@ use crate::daemon::host_name::host_name;
 use crate::daemon::listen::{self, Bound};
 use crate::daemon::member::MemberStore;
 use crate::daemon::needs::{JoinNeeds, Listener};
-use crate::daemon::{known_members, remote};
+use crate::daemon::remote;
 
 /// How long a server that is already admitted waits for the cluster's confirmation. The cluster may need it for a quorum.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);

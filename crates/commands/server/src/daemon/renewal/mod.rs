@@ -6,6 +6,7 @@ pub mod server;
 
 use std::time::Duration;
 
+use data_dir::flags::lifetime;
 use pki::Settings;
 
 /// Flags of `server` and `dev`.
@@ -25,9 +26,4 @@ impl CertificateFlags {
         let lifetime = self.certificate_lifetime.unwrap_or(Settings::default().lifetime);
         Settings { lifetime, names: self.tls_san.clone() }
     }
-}
-
-/// Parses a certificate lifetime.
-pub fn lifetime(text: &str) -> Result<Duration, Box<dyn std::error::Error + Send + Sync>> {
-    Ok(pki::check_lifetime(pacing::duration::parse(text)?)?)
 }

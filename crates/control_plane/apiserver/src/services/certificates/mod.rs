@@ -23,7 +23,6 @@ use std::time::Duration;
 use api::status::StatusError;
 use apiserver_core::reconciler::Reconciler;
 use apiserver_core::storage::records::Transaction;
-pub use readmission::READMISSION_MAX;
 pub use state::{Adopted, Certificates, Directory, Local};
 
 use crate::registry::Registry;

@@ -3,6 +3,7 @@
 use api::status::{self, StatusError};
 use apiserver_core::model::resource::resource_of;
 use apiserver_core::storage::records::Transaction;
+use pki::readmission::READMISSION_MAX;
 use pki::{Info, Issuer};
 use proto::raftsman_v1::{AllowReadmissionRequest, CertificateRenewRequest, CertificateRenewResponse};
 
@@ -10,9 +11,6 @@ use super::Manager;
 use super::records::{self, Held, READMISSION, READMISSION_FILE, Readmission};
 use super::renewal::{self, denied};
 use super::{keyring, overview};
-
-/// The longest readmission, in seconds.
-pub const READMISSION_MAX: i64 = 30 * 86_400;
 
 /// The permission that is in effect.
 pub(super) fn current(manager: &Manager) -> Option<Readmission> {

@@ -1,5 +1,6 @@
 //! The values under `/registry/raftsman.io/pki/`, apart from the keyring. Times are Unix seconds.
 
+pub use pki::readmission::{READMISSION_FILE, Readmission};
 use pki::{Info, Validity};
 use serde::{Deserialize, Serialize};
 
@@ -15,8 +16,6 @@ pub const NODES: &str = "/registry/raftsman.io/pki/nodes/";
 pub const READMISSION: &str = "/registry/raftsman.io/pki/readmission";
 /// The key of [`Handover`].
 pub const HANDOVER: &str = "/registry/raftsman.io/pki/handover";
-/// A [`Readmission`] in a server's PKI directory, which waits there until the cluster has a quorum.
-pub const READMISSION_FILE: &str = "readmit.json";
 
 /// Whether every server runs a release that knows these records.
 pub(super) fn may_write(registry: &Registry) -> bool {
@@ -74,15 +73,6 @@ pub struct NodeRecord {
     pub certificate: Held,
     /// Since when it has had certificates of this issuer, and so has given its Pods a `ca.crt` with that CA.
     pub issuer_since: i64,
-}
-
-/// Permission for nodes to exchange an expired certificate.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Readmission {
-    pub format: u32,
-    pub until: i64,
-    /// Empty means all.
-    pub nodes: Vec<String>,
 }
 
 /// Brings the cluster key to the servers during an adoption. It is deleted when all of them have it.

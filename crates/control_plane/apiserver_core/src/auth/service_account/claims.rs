@@ -1,11 +1,10 @@
 //! The claims of service account tokens, under Kubernetes' names.
 
+pub use api::names::DEFAULT_ISSUER as ISSUER;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 
-/// The default issuer of requested tokens, and the API server's own audience.
-pub const ISSUER: &str = "https://kubernetes.default.svc";
 /// The issuer of tokens that are stored in Secrets.
 pub(super) const SECRET_ISSUER: &str = "kubernetes/serviceaccount";
 /// The lifetime, in seconds, that agents request for the token that every Pod gets.

@@ -1,5 +1,8 @@
-//! The limited resources and their thresholds.
+//! The servers' limited resources and their thresholds.
 
+mod advice;
+
+pub use advice::{free_space_advice, prune_command};
 use proto::raftsman_v1::CapacityUse;
 use serde::{Deserialize, Serialize};
 
@@ -50,7 +53,7 @@ impl Resource {
         }
     }
 
-    pub(super) fn level(self, percent: u64, previous: Level) -> Level {
+    pub fn level(self, percent: u64, previous: Level) -> Level {
         let reaches = |level, threshold| percent >= if previous >= level { threshold - HYSTERESIS } else { threshold };
         if self.full_percent().is_some_and(|threshold| reaches(Level::Full, threshold)) {
             Level::Full
@@ -92,11 +95,11 @@ impl Usage {
     }
 
     /// Whether this server causes, or may soon cause, new Jobs to be refused.
-    pub(super) fn is_server_warning(&self) -> bool {
+    pub fn is_server_warning(&self) -> bool {
         self.level > Level::Normal && self.resource.full_percent().is_some()
     }
 
-    pub(super) fn to_wire(&self) -> CapacityUse {
+    pub fn to_wire(&self) -> CapacityUse {
         let name = self.resource.name();
         CapacityUse {
             resource: self

@@ -4,9 +4,9 @@ use chrono::{DateTime, TimeDelta, Utc};
 use serde::{Deserialize, Serialize};
 
 /// One [`Record`] per destination is stored under this prefix.
-pub(crate) const PREFIX: &str = "/registry/raftsman.io/snapshots/status/";
+pub const PREFIX: &str = "/registry/raftsman.io/snapshots/status/";
 /// The format of a [`Record`].
-pub(crate) const VERSION: u32 = 1;
+pub const VERSION: u32 = 1;
 /// How long after its scheduled time a snapshot may still be in progress without a warning.
 const GRACE: TimeDelta = TimeDelta::minutes(30);
 const REPLACEMENT: &str = "a server with that --snapshot-destination takes another, once per scheduled time; \
@@ -29,7 +29,7 @@ pub struct Taken {
 }
 
 impl Taken {
-    pub(crate) fn is_gone_with_server(&self, members: &[String]) -> bool {
+    pub fn is_gone_with_server(&self, members: &[String]) -> bool {
         self.local && !members.contains(&self.server)
     }
 }
@@ -111,7 +111,7 @@ pub fn summarize(values: &[impl AsRef<[u8]>], members: &[String], now: DateTime<
         if let Some(Failed { time, server, error }) = &record.failure {
             warnings.push(format!("the scheduled snapshot on {server} failed at {}: {error}", timestamp(*time)));
         }
-        if let Some(taken) = record.last.as_ref().filter(|taken| api::clock::is_future(taken.time, now)) {
+        if let Some(taken) = record.last.as_ref().filter(|taken| crate::clock::is_future(taken.time, now)) {
             warnings.push(format!(
                 "the snapshot {} is dated in the future, so its age is unknown; check the clock of {}",
                 taken.location, taken.server
