@@ -25,6 +25,8 @@
 # make bench-age       run 5,000,000 tasks and 500,000 Jobs on one server, and delete nothing; FLAGS sets other sizes
 # make bench-nodes     measure the cost of 2,000 nodes, and kill servers under them; FLAGS sets other sizes
 # make bench-kubernetes  measure Jobs against tuned Kubernetes; needs micromamba
+# make bench-python    measure the Python executor against Dask, Ray, HyperQueue and a process pool
+# make test-clients    build the wheels, and run sweeps from installed clients; WHEEL=FILE tests that wheel
 # make test-install    run a Job from the tarball, from the .deb in an emulated Debian, and from cargo install
 # make test-upgrade    run a rolling upgrade from the last release
 # make test-console    test the console in Chromium with 10,000 Jobs
@@ -65,7 +67,7 @@ LAST_RELEASE := 5b7a147
 # Releases link our own build of RocksDB, which runs on older systems than conda-forge's.
 RELEASE := ROCKSDB_LIB_DIR="$(RAFTSMAN_CACHE)/rocksdb"
 
-.PHONY: help console screenshots test-console demo demo-cluster build dist test test-failover test-quick sim sim-planted durations python test-install test-upgrade test-chaos test-queues test-files test-full test-network test-cgroup2 test-nfs test-dns-outage test-ecosystem test-keycloak test-rbac test-pod-security test-certificates test-s3 docs verify verify-rust verify-others audit fix bench bench-failover bench-queues bench-week bench-age bench-nodes bench-kubernetes peers images rocksdb invalidate
+.PHONY: help console screenshots test-console demo demo-cluster build dist test test-failover test-quick sim sim-planted durations python bench-python test-clients test-install test-upgrade test-chaos test-queues test-files test-full test-network test-cgroup2 test-nfs test-dns-outage test-ecosystem test-keycloak test-rbac test-pod-security test-certificates test-s3 docs verify verify-rust verify-others audit fix bench bench-failover bench-queues bench-week bench-age bench-nodes bench-kubernetes peers images rocksdb invalidate
 
 help:
 	@grep '^# make' Makefile | cut -c3-
@@ -139,6 +141,11 @@ durations: rocksdb python
 
 test-install: dist
 	tests/install/run.sh dist
+
+test-clients: rocksdb python
+	@scripts/needs.sh clients
+	cargo build --locked --workspace --bins
+	tests/clients/run.sh cargo test --locked --workspace --test suites -- projects::installed
 
 test-upgrade: rocksdb peers
 	@scripts/needs.sh test
@@ -257,6 +264,7 @@ verify-rust: export MFLAGS =
 verify-rust:
 	time cargo clippy --locked --workspace --all-targets -- -D warnings
 	time cargo clippy --locked --workspace --test suites --test scenarios -- -D warnings
+	time tests/clients/alone.sh
 	time cargo test --locked --package tidy
 
 fix: rocksdb
@@ -278,6 +286,9 @@ bench-week: rocksdb
 
 bench-age bench-nodes: bench-%: build
 	"$(TARGET)/release/raftsman" bench $* --agent-dir /dev/shm $(FLAGS)
+
+bench-python: build
+	scripts/bench_python.sh "$(TARGET)/release/raftsman"
 
 bench-kubernetes: build
 	scripts/bench_kubernetes.sh "$(TARGET)/release/raftsman"

@@ -11,6 +11,7 @@
 #                    MPICH, for its guide; and what demo needs
 #   needs.sh browser Chromium, and python with venv to get Node, for the console; part of test
 #   needs.sh python  python with venv, for scripts/run_tests.py
+#   needs.sh clients  rsync, and the system's Python with venv, for tests/clients
 #   needs.sh verify  shellcheck, and python with venv for the other linters
 #   needs.sh ecosystem  python with venv, a JDK with Maven, and Node with npm, for tests/ecosystem
 #   needs.sh images  what `make images` needs where no docker registry is reached
@@ -97,10 +98,11 @@ case "${1:-}" in
   failover) command -v ip >/dev/null || want iproute2; command -v nft >/dev/null || want nftables; command -v curl >/dev/null || want curl ;;
   test) build; demo; browser; containers; [ -d /usr/lib/postgresql ] || want postgresql; registry; command -v ip >/dev/null || want iproute2; command -v nft >/dev/null || want nftables; command -v iptables >/dev/null || want iptables; command -v strace >/dev/null || want strace; command -v openssl >/dev/null || want openssl; command -v jq >/dev/null || want jq; command -v musl-gcc >/dev/null || want musl-tools; has_library libmpich.so || want libmpich-dev; command -v curl >/dev/null || want curl; [ -x /usr/bin/python3 ] || want python3; venv ;;
   ecosystem) venv; command -v ip >/dev/null || want iproute2; command -v nft >/dev/null || want nftables; command -v curl >/dev/null || want curl; command -v javac >/dev/null || want default-jdk-headless; command -v mvn >/dev/null || want maven; command -v npm >/dev/null || want npm ;;
+  clients) command -v rsync >/dev/null || want rsync; /usr/bin/python3 -c 'import ensurepip' 2>/dev/null || want python3-venv ;;
   python) venv ;;
   verify) command -v shellcheck >/dev/null || want shellcheck; venv ;;
   images) build; containers ;;
-  *) echo "usage: needs.sh build|demo|demo-cluster|go|failover|test|browser|python|verify|ecosystem|images" >&2; exit 2 ;;
+  *) echo "usage: needs.sh build|demo|demo-cluster|go|failover|test|browser|python|clients|verify|ecosystem|images" >&2; exit 2 ;;
 esac
 
 [ ${#packages[@]} -gt 0 ] || exit 0

@@ -1,4 +1,4 @@
-# A tag such as v0.2.0 runs CI, builds the packages for both architectures and attaches them to a draft release.
+# A tag such as v0.2.0 runs CI, builds the packages and wheels for both architectures and attaches them to a draft release.
 name: Release
 
 on:
@@ -12,14 +12,46 @@ jobs:
   ci:
     uses: ./.github/workflows/ci.yml
 
+  wheels:
+    strategy:
+      matrix:
+        include:
+          # Zig links against glibc 2.17, whatever the runner has.
+          - { name: linux-x86_64, runner: ubuntu-24.04, flags: --zig --compatibility manylinux2014 }
+          - { name: linux-aarch64, runner: ubuntu-24.04-arm, flags: --zig --compatibility manylinux2014 }
+          - { name: macos-x86_64, runner: macos-15-intel }
+          - { name: macos-aarch64, runner: macos-15 }
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 60
+    env:
+      MACOSX_DEPLOYMENT_TARGET: "12.0"
+      RUSTUP_TOOLCHAIN: "1.95"
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.10"
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - run: pip install maturin==1.17.2 ziglang==0.17.1 uv==0.14.0
+      - run: scripts/wheel.sh dist ${{ matrix.flags }}
+      - run: tests/clients/smoke.sh dist/*.whl
+      - uses: actions/upload-artifact@v4
+        with:
+          name: wheel-${{ matrix.name }}
+          path: dist/*.whl
+          if-no-files-found: error
+
   build:
+    needs: wheels
     strategy:
       matrix:
         include:
           - { arch: x86_64, runner: ubuntu-24.04 }
           - { arch: aarch64, runner: ubuntu-24.04-arm }
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 180
+    timeout-minutes: 240
     container:
       # On Debian 12 the executable needs no more than glibc 2.34, which MAX_GLIBC enforces.
       image: rust:1.95-bookworm
@@ -43,6 +75,12 @@ jobs:
           apt-get install --yes ./dist/*.deb
           # RUNNER_TEMP is a volume. A data directory cannot be on the container's overlayfs.
           TMPDIR="$RUNNER_TEMP" scripts/demo.sh /usr/bin/raftsman
+      - uses: actions/download-artifact@v4
+        with:
+          name: wheel-linux-${{ matrix.arch }}
+          path: dist/wheel
+      - name: Run sweeps from the wheel
+        run: TMPDIR="$RUNNER_TEMP" make test-clients WHEEL="$(echo "$PWD"/dist/wheel/*.whl)"
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.arch }}

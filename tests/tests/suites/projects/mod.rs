@@ -3,6 +3,7 @@
 mod defaults;
 mod events;
 mod executor;
+mod installed;
 mod node_fields;
 mod packages;
 mod parameters;
