@@ -51,11 +51,16 @@ pub fn source(volume: &Volume) -> Option<&FilesVolumeSource> {
     volume.volume_source.as_ref()?.files.as_ref()
 }
 
+/// Whether the volume is a `nodeCache`.
+pub fn is_node_cache(volume: &Volume) -> bool {
+    volume.volume_source.as_ref().is_some_and(|source| source.node_cache.is_some())
+}
+
 /// The digests of all uploads that a Pod needs.
 pub fn uploads(spec: &PodSpec) -> impl Iterator<Item = &str> {
-    let stdin = spec.init_containers.iter().chain(&spec.containers).map(|container| &container.stdin_upload);
+    let read = spec.init_containers.iter().chain(&spec.containers).flat_map(|it| [&it.stdin_upload, &it.env_upload]);
     let mounted = spec.volumes.iter().filter_map(source).flat_map(|files| &files.uploads);
-    mounted.chain(stdin).map(String::as_str).filter(|digest| !digest.is_empty())
+    mounted.chain(read).map(String::as_str).filter(|digest| !digest.is_empty())
 }
 
 /// The IDs of the results that a Pod mounts.

@@ -42,10 +42,12 @@ pub const ROOTLESS: &str = "Rootless";
 pub const DECLARED: &[&str] = &[
     CHECKPOINTS,
     DEADLINE_SIGNAL,
+    ENV_UPLOAD,
     EPHEMERAL_CONTAINERS,
     FILES,
     GRACEFUL_FENCING,
     LOG_RETENTION,
+    NODE_CACHE,
     OUTPUT_STREAMS,
     PERSISTENT_VOLUMES,
     RUN_DEADLINE,
@@ -55,9 +57,11 @@ pub const DECLARED: &[&str] = &[
 pub const KNOWN: &[&str] = &[
     CHECKPOINTS,
     DEADLINE_SIGNAL,
+    ENV_UPLOAD,
     EPHEMERAL_CONTAINERS,
     FILES,
     GRACEFUL_FENCING,
+    NODE_CACHE,
     OUTPUT_STREAMS,
     PERSISTENT_VOLUMES,
     crate::network::POD_NETWORK,
@@ -81,11 +85,15 @@ pub fn required(spec: &PodSpec) -> &[String] {
 
 /// The features that the Pod's agent must have. A Pod field that older agents would ignore adds its feature here.
 pub fn needed(spec: &PodSpec) -> Vec<String> {
-    let files = crate::files::is_used(spec).then(|| FILES.to_owned());
-    let checkpoints = crate::checkpoint::of_pod(spec).map(|_| CHECKPOINTS.to_owned());
-    let run_deadline = spec.run_deadline_seconds.map(|_| RUN_DEADLINE.to_owned());
-    let signal = spec.deadline_signal.as_ref().map(|_| DEADLINE_SIGNAL.to_owned());
-    required(spec).iter().cloned().chain(files).chain(checkpoints).chain(run_deadline).chain(signal).collect()
+    let implied = [
+        crate::files::is_used(spec).then_some(FILES),
+        crate::checkpoint::of_pod(spec).map(|_| CHECKPOINTS),
+        spec.run_deadline_seconds.map(|_| RUN_DEADLINE),
+        spec.deadline_signal.as_ref().map(|_| DEADLINE_SIGNAL),
+        crate::parameters::upload(spec).map(|_| ENV_UPLOAD),
+        spec.volumes.iter().any(crate::files::is_node_cache).then_some(NODE_CACHE),
+    ];
+    required(spec).iter().cloned().chain(implied.into_iter().flatten().map(str::to_owned)).collect()
 }
 
 /// The first of the `required` features that a node has not `declared`.

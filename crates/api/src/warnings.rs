@@ -228,6 +228,7 @@ fn unsupported_volume(source: &VolumeSource) -> Option<&'static str> {
         source.persistent_volume_claim.is_some(),
         source.ephemeral.is_some(),
         source.files.is_some(),
+        source.node_cache.is_some(),
         source.nfs.is_some(),
     ];
     if supported.contains(&true) {

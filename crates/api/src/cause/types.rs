@@ -143,6 +143,8 @@ types! {
     CheckpointMissing,
     /// A collected path is missing, or leaves its volume.
     CollectPath,
+    /// The table in `envUpload` has no valid row for the Pod's index.
+    InvalidParameters,
     SimulatedNode,
 
     // Of the Job controller.

@@ -37,6 +37,7 @@ fn forbidden_type(source: &VolumeSource) -> Option<&'static str> {
         source.ephemeral.is_some(),
         source.files.is_some(),
         source.image.is_some(),
+        source.node_cache.is_some(),
         source.persistent_volume_claim.is_some(),
         source.projected.is_some(),
         source.secret.is_some(),

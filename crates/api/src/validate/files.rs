@@ -1,4 +1,4 @@
-//! The volume source `files`, and `stdinUpload`.
+//! The volume source `files`, `stdinUpload` and `envUpload`.
 
 use proto::batch_v1::JobSpec;
 use proto::core_v1::{FilesCheckpoint, FilesVolumeSource, PodSpec};
@@ -8,7 +8,7 @@ use crate::checkpoint::{self, CONTINUATIONS_MAX};
 use crate::field::{Error, Errors, Path};
 use crate::files::{self, COLLECT_MAX, UPLOADS_MAX};
 use crate::indexes::{Indexes, is_indexed};
-use crate::names;
+use crate::{names, parameters};
 
 const PATH_BYTES_MAX: usize = 1024;
 
@@ -103,6 +103,9 @@ pub(super) fn pod_spec(spec: &PodSpec, at: &Path<'_>, errors: &mut Errors) {
     }
     for (list, containers) in [("initContainers", &spec.init_containers), ("containers", &spec.containers)] {
         let list = at.child(list);
+        for (i, container) in containers.iter().enumerate().filter(|(_, it)| !it.env_upload.is_empty()) {
+            digest(&container.env_upload, &list.index(i).child("envUpload"), errors);
+        }
         for (i, container) in containers.iter().enumerate().filter(|(_, it)| !it.stdin_upload.is_empty()) {
             let at = list.index(i);
             let at = at.child("stdinUpload");
@@ -131,8 +134,12 @@ fn hiding_mount(spec: &PodSpec) -> Option<&str> {
     })
 }
 
-/// Results are filed by index, so the Pods of other Jobs could not be told apart.
+/// Results and parameters are filed by index, so the Pods of other Jobs could not be told apart.
 pub(crate) fn job_spec(spec: &JobSpec, at: &Path<'_>, errors: &mut Errors) {
+    let table = spec.template.as_ref().and_then(|template| parameters::upload(template.spec.as_ref()?));
+    if table.is_some() && !is_indexed(spec) {
+        errors.push(Error::forbidden(&at.child("completionMode"), "must be `Indexed` if a container has `envUpload`"));
+    }
     // A CronJob's template has no defaults yet.
     let is_single = matches!((spec.completions, spec.parallelism), (Some(1), _) | (None, None));
     if (files::collects(spec) || checkpoint::of_job(spec).is_some()) && !is_indexed(spec) && !is_single {

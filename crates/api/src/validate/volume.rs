@@ -54,6 +54,7 @@ fn source(source: &VolumeSource, at: &Path<'_>, errors: &mut Errors) {
         (source.projected.is_some(), "projected"),
         (source.ephemeral.is_some(), "ephemeral"),
         (source.files.is_some(), "files"),
+        (source.node_cache.is_some(), "nodeCache"),
     ];
     for (_, name) in given.into_iter().filter(|(given, _)| *given).skip(1) {
         errors.push(Error::forbidden(&at.child(name), "may not specify more than 1 volume type"));

@@ -65,6 +65,9 @@ pub(super) fn unavailable_step(job: &Job, why: &Diagnosis) -> String {
             Command::on("raftsman job retry", job.name(), job.namespace()).words("--from-checkpoint").words(start)
         };
         format!("Go back one checkpoint with {}, or start without one: {}.", retry("previous"), retry("none"))
+    } else if why.has(InvalidParameters) {
+        "Submit the Job again with a table that has a valid row for every index; `raftsman job run --each-row` makes one."
+            .to_owned()
     } else if why.has(FilesLost) {
         "Another attempt fetches the files again.".to_owned()
     } else {

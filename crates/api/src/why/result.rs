@@ -103,6 +103,8 @@ fn repair(job: &Job, lead: &str, also: &[&JobFailure]) -> String {
         (_, None) if commands::takes_template(job) => {
             format!(" Then run {}, which uses the CronJob's current template.", retry(job).words(&fix))
         }
+        // A retry keeps the table.
+        _ if failure::causes(job).take(1).any(|it| it.diagnosis().has(CauseType::InvalidParameters)) => String::new(),
         // A retry cannot change the command or the Pod's own deadline.
         (reason::START_ERROR, _) if !fix.is_empty() => {
             format!(

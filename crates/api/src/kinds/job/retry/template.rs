@@ -41,14 +41,17 @@ pub fn has_changed(job: &Job, cron_job: &CronJob) -> bool {
     own != fingerprint(&cron_run::unnamed(cron_job))
 }
 
-/// Whether the tasks that have succeeded in `job` are still tasks of the current template, with the same collected paths.
+/// Whether the tasks that have succeeded in `job` are still tasks of the current template, with the same parameters and
+/// collected paths.
 pub(super) fn keeps_progress(job: &Job, cron_job: &CronJob) -> bool {
     let has_results = job.status.as_ref().is_some_and(|status| status.succeeded > 0);
     let shape = |job: &Job| {
         let spec = job.spec.as_ref()?;
-        let volume = spec.template.as_ref().and_then(|template| files::collected(template.spec.as_ref()?));
+        let pod = spec.template.as_ref().and_then(|template| template.spec.as_ref());
+        let tables = Vec::from_iter(pod.into_iter().flat_map(crate::parameters::uploads).map(str::to_owned));
+        let volume = pod.and_then(files::collected);
         let paths = volume.and_then(files::source).map(|files| has_results.then(|| files.collect.clone()));
-        Some((spec.completions, is_indexed(spec), super::runs_as_one(job), paths))
+        Some((spec.completions, is_indexed(spec), super::runs_as_one(job), paths, tables))
     };
     let mut current = cron_run::unnamed(cron_job);
     current.set_defaults();

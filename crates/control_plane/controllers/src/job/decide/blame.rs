@@ -33,6 +33,7 @@ const OWN_REASONS: [&str; 7] = [
     "InvalidImageName",
     "WaitingForResources",
 ];
+const OWN_CAUSES: [CauseType; 3] = [CauseType::MemoryLimit, CauseType::StorageLimit, CauseType::InvalidParameters];
 
 pub(super) fn record(turn: &mut Turn<'_>, pods: &Pods<'_>) {
     for ended in pods.ended.iter().filter(|ended| ended.failure().is_some() && may_be_nodes_fault(ended.pod)) {
@@ -73,8 +74,7 @@ pub(super) fn is_sound(pod: &PodView) -> bool {
 fn may_be_nodes_fault(pod: &PodView) -> bool {
     let was_stopped = pod.interrupted || pod.preempted || pod.disruption.is_some() || pod.result_unknown;
     let is_own = pod.failure.as_ref().is_some_and(|failure| {
-        OWN_REASONS.contains(&&*failure.cause.reason)
-            || failure.cause.diagnosis().has_any(&[CauseType::MemoryLimit, CauseType::StorageLimit])
+        OWN_REASONS.contains(&&*failure.cause.reason) || failure.cause.diagnosis().has_any(&OWN_CAUSES)
     });
     pod.phase == Phase::Failed && !was_stopped && !is_own
 }
