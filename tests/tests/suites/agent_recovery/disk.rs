@@ -1,9 +1,9 @@
-//! Logs of finished Pods fill a node's disk.
+//! Logs of finished Pods and caches fill a node's disk.
 
 use std::fs;
 
 use serde_json::json;
-use tests::patience::{eventually, seconds};
+use tests::patience::{eventually, seconds, wait_until};
 use tests::small_disk::SmallDisk;
 
 use super::Site;
@@ -38,6 +38,33 @@ fn logs_go_before_any_eviction(threshold: &str, fill: impl Fn(&SmallDisk)) {
     site.client.wait_for_event_of("Node", "n1", "LogsReclaimed");
     let events = site.client.kubectl(&["get", "events", "-o", "jsonpath={..reason}"]).ok();
     assert!(!events.contains("NodeHasDiskPressure"), "{events}");
+}
+
+#[test]
+fn only_the_oldest_unused_cache_goes_if_that_makes_room() {
+    let site = Site::start();
+    let disk = SmallDisk::mount(&site.path("n1"), "size=100m");
+    let _agent = site.agent("n1", &["--eviction-hard", "nodefs.available<10Mi"]);
+    for (name, end, phase) in
+        [("used", "sleep 600", "Running"), ("old", "true", "Succeeded"), ("new", "sleep 2", "Succeeded")]
+    {
+        let command = ["/bin/sh", "-c", &format!("head -c 5000000 /dev/zero > /mnt/{name}; {end}")];
+        let container = json!({"name": "c", "image": name, "command": command, "volumeMounts": [{"name": "v", "mountPath": "/mnt"}]});
+        let volumes = json!([{"name": "v", "nodeCache": {}}]);
+        site.create(name, json!({"containers": [container], "volumes": volumes, "terminationGracePeriodSeconds": 1}));
+        site.client.wait_for_pod(name, phase);
+    }
+    let is_cached = |name: &str| {
+        let mut entries = fs::read_dir(disk.path().join("agent/files/node-caches")).unwrap();
+        entries.any(|entry| entry.unwrap().path().join("tree").join(name).exists())
+    };
+    disk.fill(8);
+    wait_until("the oldest cache is gone", || !is_cached("old"));
+    site.run("next", json!({}));
+    assert!(is_cached("used") && is_cached("new"));
+    assert_eq!(site.client.get("pod", "used")["status"]["phase"], "Running");
+    site.release("next");
+    site.client.delete("pod", "used");
 }
 
 #[test]

@@ -136,6 +136,11 @@ fn a_rootless_node_does_the_same() {
     let client = Client::at(&data, "default");
     containers_share_a_private_volume(&client, 0);
     the_tools_image_copies_files(&client, 0);
+    let cache = json!({"volumes": [{"name": "work", "nodeCache": {}}]});
+    for (name, script) in [("cold", "mkdir cached"), ("warm", "rmdir cached")] {
+        client.create(&job(name, &Value::Null, script, cache.clone()));
+        ended(&client, name, "Complete");
+    }
     crate::job_run::flags::expect_unenforced_limits(&client);
 }
 

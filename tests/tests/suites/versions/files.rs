@@ -36,6 +36,8 @@ impl Project {
         for server in 0..2 {
             for line in [
                 &format!("job run -d --checkpoint state {WORKLOAD}"),
+                &format!("job run -d --each A=1,2 {WORKLOAD}"),
+                &format!("job run -d --cache {WORKLOAD}"),
                 "job retry sweep --upload task.sh",
                 "cron backfill yearly --from 2025-01-01 --to 2025-02-01 --rerun",
             ] {
@@ -56,6 +58,7 @@ impl Project {
         }
         let read = |task| fs::read_to_string(self.directory.join(task).join("out")).unwrap();
         assert_eq!(["sweep/0", "sweep/1", "mixed-0", "mixed-1"].map(read), ["old\n", "new\n", "new\n", "new\n"]);
+        self.run(1, "job run --cache --each A=/cache --image any -- touch $(A)/file").ok();
         until_ok(|| self.run(0, "member list --check"));
     }
 

@@ -15,7 +15,7 @@ use super::scratch::{Draft, Scratch, children, move_to};
 
 /// In an entry: the files, and their size on disk.
 pub const TREE: &str = "tree";
-const BYTES: &str = "bytes";
+pub const BYTES: &str = "bytes";
 /// In a volume: a symlink to the entry, and the pin.
 pub const ENTRY: &str = "entry";
 pub const PIN: &str = "pin";
@@ -70,7 +70,7 @@ impl Cache {
         if !marker::is_valid(&entry)? {
             return Ok(false);
         }
-        link(&entry, key, volume).map(|()| true)
+        link(&entry, volume).map(|()| true)
     }
 
     /// Finishes a draft whose [`TREE`] is complete. Blocking.
@@ -84,7 +84,7 @@ impl Cache {
         let (_pinning, entry) = (self.pinning.lock(), self.directory.join(key));
         self.scratch.discard(&entry)?;
         move_to(&draft.path, &entry)?;
-        link(&entry, key, volume)
+        link(&entry, volume)
     }
 
     /// Discards the unused entries beyond the bound. Blocking.
@@ -98,13 +98,16 @@ impl Cache {
     }
 }
 
-fn link(entry: &Path, key: &str, volume: &Path) -> io::Result<()> {
+/// Pins an entry for a volume.
+pub fn link(entry: &Path, volume: &Path) -> io::Result<()> {
     fs::hard_link(entry.join(MARKER), volume.join(PIN))?;
     // Relative, because the data directory of `raftsman dev` may move.
-    symlink(Path::new("../../../cache").join(key), volume.join(ENTRY))
+    let in_files = PathBuf::from_iter(entry.iter().skip(entry.iter().count() - 2));
+    symlink(Path::new("../../..").join(in_files), volume.join(ENTRY))
 }
 
-fn unused(path: PathBuf) -> Option<Candidate> {
+/// `None` if the entry is pinned.
+pub fn unused(path: PathBuf) -> Option<Candidate> {
     let time = match fs::metadata(path.join(MARKER)) {
         Ok(marker) if marker.nlink() == 1 => marker.ctime(),
         Err(error) if error.kind() == io::ErrorKind::NotFound => 0,

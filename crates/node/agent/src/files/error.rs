@@ -17,6 +17,8 @@ pub enum Error {
     /// A collected path cannot be packed.
     #[error("{0}")]
     Path(String),
+    #[error("envUpload has no parameters for {0}")]
+    Parameters(String),
     #[error("a simulated node has no files to collect")]
     Simulated,
     #[error("{0} of the Job that this Pod depends on has no result: it has expired or was deleted")]
@@ -40,6 +42,7 @@ impl Error {
                 return last.diagnosis().reworded(|_| self.to_string()).with(CauseType::TransferStalled);
             }
             Error::Path(_) => CauseType::CollectPath,
+            Error::Parameters(_) => CauseType::InvalidParameters,
             Error::Simulated => CauseType::SimulatedNode,
             Error::NoResult(_) => CauseType::ResultMissing,
             Error::NoCheckpoint => CauseType::CheckpointMissing,

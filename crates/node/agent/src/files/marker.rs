@@ -35,6 +35,24 @@ pub fn sync(directories: impl Iterator<Item = PathBuf>) -> io::Result<()> {
     markers.into_iter().try_for_each(|mut marker| marker.write_all(SYNCED.as_bytes()))
 }
 
+/// Like [`sync`], for a valid directory that has not changed since the caller synced its file system.
+pub fn set_synced(directory: &Path) -> io::Result<()> {
+    File::options().append(true).open(directory.join(MARKER))?.write_all(SYNCED.as_bytes())
+}
+
+/// Durably limits a valid directory to this boot, before it is written again. Blocking.
+pub fn set_unsynced(directory: &Path) -> io::Result<()> {
+    let (path, boot) = (directory.join(MARKER), boot_id()?);
+    if fs::read(&path)? == boot.as_bytes() {
+        return Ok(());
+    }
+    // In place, so that it is valid at every step and needs no free space.
+    let mut marker = File::options().write(true).open(path)?;
+    marker.write_all(boot.as_bytes())?;
+    marker.set_len(boot.len() as u64)?;
+    marker.sync_data()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

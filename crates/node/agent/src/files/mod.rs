@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!  DATA/files/cache/KEY/      unpacked bundles, shared by Pods                      (cache.rs, fetch.rs)
+//!             node-caches/    `nodeCache` volumes, which Pods write                 (node_cache.rs)
 //!             pods/UID/NAME/  one volume: an overlay, a copy or a link              (volume.rs)
 //!             spool/UID/      the directory of a Pod that ended without success     (spool.rs)
 //!             drafts/, trash/ what is being written, and what is being removed      (scratch.rs)
@@ -18,6 +19,8 @@ mod error;
 mod fetch;
 mod marker;
 mod node;
+mod node_cache;
+mod parameters;
 mod results;
 mod scratch;
 mod spool;

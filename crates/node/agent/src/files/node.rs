@@ -6,7 +6,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use api::cause::CauseType;
 use api::files::STDIN_FILE;
+use api::meta::Object;
+use api::parameters::Row;
 use client::Client;
 use images::tree;
 use pacing::Backoff;
@@ -24,6 +27,8 @@ use super::directory::{self, Directory};
 use super::error::Error;
 use super::fetch::Fetcher;
 use super::marker;
+use super::node_cache::NodeCaches;
+use super::parameters;
 use super::results::{Collection, RECORD};
 use super::scratch::{ROOT, Scratch, children, move_to, subdirectories, unblock, unmount};
 use super::spool::Spool;
@@ -47,6 +52,8 @@ const RETRY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_s
 const CONCURRENCY: usize = 4;
 
 pub struct Files {
+    pub node_caches: NodeCaches,
+    client: Client,
     directory: PathBuf,
     pods: PathBuf,
     program: PathBuf,
@@ -67,6 +74,8 @@ impl Files {
         let directory = data.join("files");
         let (scratch, transfer) = (Scratch::open(&directory), Transfer::new(client, ATTEMPT_TIMEOUT));
         Files {
+            node_caches: NodeCaches::new(&directory, scratch.clone()),
+            client: client.clone(),
             pods: directory.join("pods"),
             fetcher: Fetcher::new(&directory, scratch.clone(), transfer.clone(), program.clone()),
             spool: Spool::new(&directory, scratch.clone(), program.clone()),
@@ -81,26 +90,28 @@ impl Files {
         }
     }
 
-    /// Sets up the Pod's volumes and standard inputs, and retries until that succeeds or never can. `has_started`: one of its
-    /// containers has run, so a fresh volume would lack what it wrote. Cancel-safe.
+    /// Sets up the Pod's parameters, volumes and standard inputs, and retries until that succeeds or never can. `has_started`:
+    /// one of its containers has run, so a fresh volume would lack what it wrote. Cancel-safe.
     pub async fn set_up(&self, pod: &Pod, owner: Owner, has_started: bool, status: &Status) -> Result<(), Error> {
         let owner = if nix::unistd::geteuid().is_root() { owner } else { Owner::default() };
         status.set("waiting for the transfer to start");
+        if has_started && self.node_caches.is_lost(uid(pod)) {
+            return Err(Error::Lost);
+        }
+        self.retry(status, || self.node_caches.prepare(&self.client, pod)).await?;
+        for container in spec(pod).init_containers.iter().chain(&spec(pod).containers) {
+            self.retry(status, || self.fetch_row(pod, container, status)).await?;
+        }
         for (name, source) in sources(pod) {
-            let (directory, mut backoff) = (self.pods.join(uid(pod)).join(&name), RETRY);
-            loop {
+            let directory = self.pods.join(uid(pod)).join(&name);
+            let attempt = || async {
                 let existing = directory.clone();
-                let result = match unblock(move || volume::reopen(&existing)).await {
+                match unblock(move || volume::reopen(&existing)).await {
                     Err(Error::Lost) if !has_started => self.create(pod, &source, owner, &directory, status).await,
                     result => result,
-                };
-                match result {
-                    Ok(()) => break,
-                    Err(error) if error.is_final() => return Err(Error::Volume { name, source: Box::new(error) }),
-                    Err(error) => status.failed(&error),
                 }
-                tokio::time::sleep(backoff.fail()).await;
-            }
+            };
+            self.retry(status, attempt).await.map_err(|error| Error::Volume { name, source: Box::new(error) })?;
         }
         // The shim opens it on the node, where a symlink or a directory would lead out of the container.
         let mut inputs = members(spec(pod)).filter_map(|member| self.stdin(pod, member.container));
@@ -108,6 +119,49 @@ impl Files {
             return Err(Error::Rejected(format!("the upload in stdinUpload has no regular file {STDIN_FILE:?}")));
         }
         Ok(())
+    }
+
+    async fn retry<F: Future<Output = Result<(), Error>>>(
+        &self,
+        status: &Status,
+        attempt: impl Fn() -> F,
+    ) -> Result<(), Error> {
+        let mut backoff = RETRY;
+        loop {
+            let error = match attempt().await {
+                Err(error) if !error.is_final() => error,
+                result => return result,
+            };
+            status.failed(&error);
+            if !(error.diagnosis().has(CauseType::NodeDiskFull) && self.node_caches.remove_oldest().await) {
+                tokio::time::sleep(backoff.fail()).await;
+            }
+        }
+    }
+
+    /// Unlike a volume, a row that a power failure has lost can be fetched again.
+    async fn fetch_row(&self, pod: &Pod, container: &Container, status: &Status) -> Result<(), Error> {
+        let Some(directory) = self.row_directory(pod, container) else { return Ok(()) };
+        if marker::is_valid(&directory)? {
+            return Ok(());
+        }
+        let index = pod.annotation(api::indexes::INDEX).and_then(|index| index.parse::<usize>().ok());
+        let index = index.ok_or_else(|| Error::Parameters("a Pod without a completion index".to_owned()))?;
+        let source = FilesVolumeSource { uploads: vec![container.env_upload.clone()], ..FilesVolumeSource::default() };
+        let draft = self.scratch.draft()?;
+        let table = self.fetcher.obtain(pod, &source, Owner::default(), &draft.path, status).await?;
+        let table = table.expect("the source has an upload");
+        let draft = unblock(move || parameters::save(&table, index, &draft.path).map(|()| draft)).await?;
+        Ok(self.install(&draft.path, &directory)?)
+    }
+
+    fn row_directory(&self, pod: &Pod, container: &Container) -> Option<PathBuf> {
+        (!container.env_upload.is_empty()).then(|| self.pods.join(uid(pod)).join(format!("{}.env", container.name)))
+    }
+
+    /// The variables of the container's `envUpload` after [`Files::set_up`].
+    pub fn parameters(&self, pod: &Pod, container: &Container) -> Result<Row, api::parameters::Error> {
+        self.row_directory(pod, container).map_or(Ok(Row::new()), |directory| parameters::load(&directory))
     }
 
     async fn create(
@@ -138,8 +192,12 @@ impl Files {
         if let Some(collection) = Collection::of(pod).filter(|collection| directory.ends_with(&collection.volume)) {
             collection.write(&self.pods.join(uid(pod)))?;
         }
+        Ok(self.install(&draft.path, directory)?)
+    }
+
+    fn install(&self, draft: &Path, directory: &Path) -> io::Result<()> {
         self.scratch.discard(directory)?;
-        move_to(&draft.path, directory)?;
+        move_to(draft, directory)?;
         self.created.notify_one();
         Ok(())
     }
@@ -147,6 +205,9 @@ impl Files {
     /// Records where containers find the Pod's volumes after [`Files::set_up`].
     pub fn provide(&self, pod: &Pod, upkeep: &mut Upkeep) {
         for volume in &spec(pod).volumes {
+            if api::files::is_node_cache(volume) {
+                upkeep.provide(&volume.name, self.node_caches.root(uid(pod)), false, None);
+            }
             let Some(source) = api::files::source(volume) else { continue };
             let directory = self.pods.join(uid(pod)).join(&volume.name);
             // An exit record then implies that the results have reached the disk.
@@ -289,6 +350,7 @@ impl Files {
         if !is_plain(pod_uid) || !directory.try_exists()? {
             return Ok(());
         }
+        self.node_caches.unpin(pod_uid);
         if directory.join(RECORD).exists() || self.is_kept(pod_uid) {
             self.spool.add(pod_uid, &directory)
         } else {
@@ -351,12 +413,22 @@ impl Files {
                 tokio::time::sleep(SYNC_DELAY).await;
             }
         };
-        tokio::join!(clean, sync, self.spool.keep_packing(), self.spool.keep_uploading(&self.transfer));
+        tokio::join!(
+            clean,
+            sync,
+            self.node_caches.run(),
+            self.spool.keep_packing(),
+            self.spool.keep_uploading(&self.transfer)
+        );
     }
 
     /// Unmounts all volumes, and keeps their files. No container may run.
     pub async fn shut_down(&self) {
         self.sync().await;
+        let caches = children(&self.node_caches.directory);
+        if let Err(error) = unblock(move || marker::sync(caches.into_iter())).await {
+            tracing::warn!(%error, "cannot sync nodeCache volumes");
+        }
         let parents = children(&self.directory);
         unblock(move || parents.iter().flat_map(|parent| children(parent)).for_each(|it| unmount(&it))).await;
     }

@@ -18,6 +18,8 @@ pub struct Sources {
     pub secrets: BTreeMap<String, Option<Arc<Secret>>>,
     /// Files of the Pod's volumes, by volume and path; `None`: there is none.
     pub files: BTreeMap<(String, String), Option<String>>,
+    /// The container's row of `envUpload`.
+    pub parameters: api::parameters::Row,
     /// The API server's host and port.
     pub server: Option<(String, String)>,
     /// The variables that describe Services.
@@ -56,6 +58,9 @@ pub fn variables(container: &Container, sources: &Sources, facts: &Facts) -> Res
     for (name, value) in &sources.services {
         variables.set(name, value.clone())?;
     }
+    if let Some(threads) = api::job_changes::defaults::threads_before_env_from(facts.pod, container) {
+        variables.set(api::job_changes::defaults::THREADS, threads.to_string())?;
+    }
     for source in &container.env_from {
         if let Some(from) = &source.config_map_ref {
             let name = reference(from.local_object_reference.as_ref());
@@ -73,6 +78,9 @@ pub fn variables(container: &Container, sources: &Sources, facts: &Facts) -> Res
                 }
             }
         }
+    }
+    for (name, value) in &sources.parameters {
+        variables.set(name, value.clone())?;
     }
     for variable in &container.env {
         let value = match &variable.value_from {

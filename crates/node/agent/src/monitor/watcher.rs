@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!  look ──▶ State ──▶ the Node's capacity and conditions ──▶ taints, so that no Pod comes
-//!   └─ short of something ──▶ unused images, failed Pods' ephemeral volumes, old logs go ──▶ still short ──▶ one Pod goes
+//!   └─ short of something ──▶ unused images and caches, failed Pods' ephemeral volumes, old logs go ──▶ still short ──▶ one Pod goes
 //! ```
 
 use std::collections::{BTreeMap, HashMap};
@@ -167,6 +167,8 @@ impl Watcher {
             Signal::ImageDisk | Signal::ImageInodes => is_one_disk,
             Signal::Memory | Signal::Pids => false,
         };
+        let caches = &shared.containers.sandboxes.files.node_caches;
+        while is_disk_short && self.shortages().iter().any(logs_help) && caches.remove_oldest().await {}
         // A shortage of memory cannot wait. Volumes may be on other disks, so they are checked even if this one has room.
         if short.iter().all(|shortage| shortage.signal != Signal::Memory) {
             releaser.pass(&|| is_disk_short && self.shortages().iter().any(logs_help)).await;
@@ -280,6 +282,10 @@ async fn candidates(signal: Signal, shared: &Shared) -> Vec<Candidate> {
         containers.runtime.usage().await.into_iter().map(|usage| (usage.id.clone(), usage)).collect();
     let number = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
     let of_files = |size: Size| if signal.resource() == "inodes" { size.files } else { size.bytes };
+    let caches = match signal {
+        Signal::Memory | Signal::Pids => HashMap::new(),
+        _ => sandboxes.files.node_caches.shares().await,
+    };
     let mut candidates = Vec::new();
     for (uid, pod) in shared.residents.staying() {
         let mut used = BTreeMap::new();
@@ -293,7 +299,10 @@ async fn candidates(signal: Signal, shared: &Shared) -> Vec<Candidate> {
         }
         let volumes = match signal {
             Signal::Memory | Signal::Pids => 0,
-            _ => number(of_files(sandboxes.volumes.evictable_size(&pod).await + sandboxes.files.size(&uid).await)),
+            _ => {
+                let own = sandboxes.volumes.evictable_size(&pod).await + sandboxes.files.size(&uid).await;
+                number(of_files(own + caches.get(&uid).copied().unwrap_or_default()))
+            }
         };
         if !used.is_empty() {
             candidates.push(Candidate { pod, containers: used, volumes });

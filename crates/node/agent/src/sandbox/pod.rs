@@ -17,10 +17,11 @@ use super::drain::Drain;
 use super::error::Error;
 use super::namespace;
 use super::providers::Sandboxes;
+use crate::files::Owner;
 use crate::launch::downward::Facts;
 use crate::launch::env::Sources;
 use crate::launch::sharing::{Pinned, has_company};
-use crate::launch::{CannotLaunch, Launch, sysctl};
+use crate::launch::{CannotLaunch, Launch, User, sysctl};
 use crate::types::{Attachment, spec, uid};
 use crate::volumes;
 
@@ -209,14 +210,35 @@ impl Sandbox {
         dns::Attachment { pod, ip, own_namespace: self.address().is_some(), pod_network: self.pod_network(pod) }
     }
 
-    /// Adds what a container's variables take from the sandbox: files of volumes, the Pod's address, and Services.
-    pub fn add_sources(&self, facts: &Facts<'_>, container: &Container, sources: &mut Sources) {
+    /// Adds what a container's variables take from the sandbox: parameters, files of volumes, the Pod's address, and Services.
+    pub fn add_sources(
+        &self,
+        facts: &Facts<'_>,
+        container: &Container,
+        sources: &mut Sources,
+    ) -> Result<(), CannotLaunch> {
+        let row = self.node.files.parameters(facts.pod, container);
+        sources.parameters = row.map_err(|error| create_error(format!("cannot read the row of envUpload: {error}")))?;
         sources.files = self.node.volumes.read(facts.pod, container);
         sources.pod_ip = self.address();
         if let Some(view) = self.pod_network(facts.pod).and_then(|_| self.node.view.current()) {
             let has_links = spec(facts.pod).enable_service_links != Some(false);
             sources.services = service_variables(&view, facts.namespace(), has_links);
         }
+        Ok(())
+    }
+
+    /// Makes the Pod's `nodeCache` available, if the container mounts it.
+    pub async fn attach_cache(
+        &self,
+        pod: &Pod,
+        container: &Container,
+        image_id: &str,
+        user: &User,
+    ) -> Result<(), CannotLaunch> {
+        let owner = Owner { uid: user.uid, gid: user.gid, is_fs_group: false };
+        let attached = self.node.files.node_caches.attach(pod, container, image_id, owner).await;
+        attached.map_err(|error| create_error(format!("cannot set up the nodeCache volume: {error}")))
     }
 
     /// Puts a container into the sandbox.
@@ -248,6 +270,10 @@ impl Sandbox {
         })
         .await
     }
+}
+
+fn create_error(message: String) -> CannotLaunch {
+    CannotLaunch { reason: "CreateContainerError", why: message.into() }
 }
 
 /// Whether a Pod that has started here and has no address of this node's Pod network began on the node's own.

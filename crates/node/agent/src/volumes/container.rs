@@ -32,7 +32,7 @@ impl Volumes {
         for (volume, mut mount) in mounts::mounts(pod, container, &own, available, env)? {
             if !mount.inside.is_empty() {
                 let is_protected = available.get(&volume.name).is_some_and(|it| it.is_protected);
-                let is_own = api::files::source(volume).is_some();
+                let is_own = api::files::source(volume).is_some() || api::files::is_node_cache(volume);
                 let may_create = !is_protected && (is_own || is_writable(spec(pod), &volume.name, &mount.inside));
                 prepare_sub_path(&mount, &own, may_create, volume, container).await?;
             } else if upkeep.missing.contains(&volume.name) {

@@ -96,7 +96,7 @@ pub struct Upkeep {
     /// The read-only hostPath volumes whose path did not exist at set-up.
     missing: BTreeSet<String>,
     persistent: Progress,
-    /// The `files` volumes, which another module sets up.
+    /// The `files` and `nodeCache` volumes, which another module sets up.
     provided: BTreeMap<String, Available>,
 }
 
@@ -307,7 +307,7 @@ impl Volumes {
                 return Ok(());
             }
             (Some(empty), None) => medium(empty),
-            (None, None) if source.files.is_some() => return Ok(()),
+            (None, None) if source.files.is_some() || source.node_cache.is_some() => return Ok(()),
             (None, None) => return Err(UNSUPPORTED.into()),
         };
         make(&folder, medium, facts).map_err(|error| error.to_string().into())

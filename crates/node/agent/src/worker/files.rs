@@ -24,7 +24,8 @@ impl Worker {
     /// Starts the fetch, once. It follows the first image pull, because the image may name the user who owns the files.
     pub(super) fn start_fetch(&mut self, image: &Image) {
         let (containers, spec) = (&self.shared.containers, spec(&self.pod));
-        if !matches!(self.fetch, Fetch::NotStarted) || containers.runtime.is_simulated() || !api::files::is_used(spec) {
+        let has_files = api::files::is_used(spec) || spec.volumes.iter().any(api::files::is_node_cache);
+        if !matches!(self.fetch, Fetch::NotStarted) || containers.runtime.is_simulated() || !has_files {
             return;
         }
         let user = spec.containers.first().and_then(|main| user_of(spec, main, image).ok()).unwrap_or_default();

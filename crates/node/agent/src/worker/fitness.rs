@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow::{self, Break, Continue};
 
+use api::cause::{CauseType, Diagnosed};
 use api::node_health::{self, OUT_OF_SERVICE};
 use chrono::{TimeDelta, Utc};
 
@@ -78,13 +79,14 @@ impl Worker {
         }
     }
 
-    /// Counts the finished Pod once, unless it was stopped from outside.
+    /// Counts the finished Pod once, unless it was stopped from outside or could not run on any node.
     pub(super) fn count_outcome(&mut self) {
         let Some(status) = &self.pod.status else { return };
         let was_stopped = self.is_ending()
             || api::condition::is_true(&status.conditions, DISRUPTION)
             || api::requeue::node_failure(spec(&self.pod), status).is_some();
-        if !std::mem::replace(&mut self.is_counted, true) && !was_stopped {
+        let is_invalid = status.diagnosis().has(CauseType::InvalidParameters);
+        if !std::mem::replace(&mut self.is_counted, true) && !was_stopped && !is_invalid {
             self.shared.fitness.pod_finished(status.phase == "Failed");
         }
     }
