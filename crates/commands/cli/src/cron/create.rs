@@ -60,26 +60,26 @@ pub struct CreateArgs {
 
 pub async fn run(args: CreateArgs) -> Result<(), Failure> {
     let CreateArgs { workload, connection, delivery, .. } = &args;
+    let sweep = &workload.read_sweep(false)?;
     let scheduled = Scheduled {
         name: args.name.as_deref().or(args.name_flag.as_deref()).unwrap_or_default(),
         schedule: &super::import::schedule::of_flag(&args.schedule),
         time_zone: args.time_zone.as_deref(),
-        job_spec: workload.job_spec(BareName::CronJob),
+        job_spec: workload.job_spec(sweep, BareName::CronJob),
     };
     let mut manifest = scheduled.manifest(&workload.template, args.policy);
-    manifest["spec"]["jobTemplate"]["metadata"] = workload.job_metadata();
+    manifest["spec"]["jobTemplate"]["metadata"] = workload.job_metadata(sweep);
     let draft = Draft::<CronJob>::new(without_unset(manifest), connection)?;
+    let spec = draft.object.spec.as_ref().and_then(|spec| spec.job_template.as_ref()?.spec.as_ref());
+    workload.check(sweep, spec, delivery.dry_run, connection).await?;
     let draft = args
         .files
-        .attach(draft, Extra { with_stdin: false, may_exist: args.replace }, delivery.dry_run, connection)
+        .attach(draft, sweep, Extra { with_stdin: false, may_exist: args.replace }, delivery.dry_run, connection)
         .await?;
-    delivery::warn(&crate::workload::mistakes::in_command(&workload.command));
-    delivery::warn(crate::workload::mistakes::signal_to_shell(&workload.template, &workload.command).as_slice());
     if delivery.dry_run != DryRun::None {
         return draft.dry_run(*delivery, connection).await;
     }
     let session = connection.open()?;
-    workload.check_requeue(&session).await?;
     let replaced = if args.replace { Some(replace(&session, &draft.object).await) } else { None };
     let (created, verb) = match replaced {
         Some(Ok(replaced)) => (replaced, "replaced"),

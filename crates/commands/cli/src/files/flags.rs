@@ -5,6 +5,7 @@ use std::path::Path;
 
 use api::kind::Kind;
 use exit_code::Failure;
+use file_tree::{Attributes, Limits, Writer};
 use serde_json::{Value, json};
 
 use super::ignore::Pattern;
@@ -13,7 +14,8 @@ use super::remote;
 use super::upload::{self, Target};
 use crate::connection::{Connection, Session};
 use crate::workload::delivery::{self, Draft, DryRun, report};
-use crate::workload::heading;
+use crate::workload::sweep::Sweep;
+use crate::workload::{heading, mistakes, python};
 
 const VOLUME: &str = "work";
 
@@ -64,6 +66,7 @@ impl FileArgs {
     pub async fn attach<K: Kind>(
         &self,
         draft: Draft<K>,
+        sweep: &Sweep,
         Extra { with_stdin, may_exist }: Extra,
         dry_run: DryRun,
         connection: &Connection,
@@ -71,12 +74,18 @@ impl FileArgs {
         let mut manifest = draft.manifest;
         self.declare(job_spec(&mut manifest))?;
         super::replace::remember(&mut manifest, &self.upload, &self.exclude);
-        let draft = Draft::<K>::new(manifest, connection)?;
-        if !self.has_volume() && !with_stdin {
-            return Ok(draft);
-        }
         let selection = upload::select(&self.upload, &self.exclude, &self.stored_paths())?;
         let selection = selection.following_links(self.follow_links);
+        let pod = &mut job_spec(&mut manifest)["template"]["spec"];
+        upload::python::locate(&selection, pod)?;
+        let roots = Vec::from_iter(selection.uploads.iter().map(|upload| &*upload.root));
+        delivery::warn(&mistakes::in_scripts(pod, &roots));
+        let draft = Draft::<K>::new(manifest, connection)?;
+        let table = sweep.encode()?;
+        sweep.preview(dry_run);
+        if !self.has_volume() && !with_stdin && table.is_empty() {
+            return Ok(draft);
+        }
         let mut remote = None;
         if dry_run != DryRun::Client {
             let session = connection.open()?;
@@ -87,7 +96,7 @@ impl FileArgs {
         let target = remote.as_ref().map(|(transfer, namespace)| Target { transfer, namespace });
         let digests = upload::files(&selection, target).await?;
         if dry_run == DryRun::Server {
-            if with_stdin || !digests.is_empty() {
+            if with_stdin || !table.is_empty() || !digests.is_empty() {
                 report(
                     "Warning",
                     "the printed object has no uploads, because the server accepts only those that it has",
@@ -102,6 +111,9 @@ impl FileArgs {
         }
         if with_stdin {
             pod["containers"][0]["stdinUpload"] = json!(upload::stdin(target).await?);
+        }
+        if !table.is_empty() {
+            pod["containers"][0]["envUpload"] = json!(upload_table(table, target).await?);
         }
         Draft::new(manifest, connection)
     }
@@ -160,9 +172,8 @@ impl FileArgs {
             }
         }
         push(&mut container["volumeMounts"], json!({"name": VOLUME, "mountPath": WORK}));
-        let command: Vec<String> =
-            serde_json::from_value(container.get("command").cloned().unwrap_or_default()).unwrap_or_default();
-        if self.checkpoint_exit_code.is_some() && is_timed && crate::workload::mistakes::hides_signals(&command) {
+        let command = python::user_command(container);
+        if self.checkpoint_exit_code.is_some() && is_timed && mistakes::hides_signals(&command) {
             report(
                 "Warning",
                 "at --task-timeout the shell is stopped too, and does not pass on --checkpoint-exit-code; \
@@ -199,6 +210,25 @@ impl FileArgs {
             _ => Ok(()),
         }
     }
+}
+
+/// Returns the digest of a sweep's table.
+async fn upload_table(files: Vec<(String, Vec<u8>)>, target: Option<Target<'_>>) -> Result<String, Failure> {
+    let pack = || -> std::io::Result<std::fs::File> {
+        let (directory, archive) = (tempfile::tempdir()?, tempfile::tempfile()?);
+        files.into_iter().try_for_each(|(name, contents)| std::fs::write(directory.path().join(name), contents))?;
+        let mut writer = Writer::new(&archive, Attributes::Normalized, Limits::BUNDLE);
+        writer.append(directory.path(), Path::new("")).and_then(|()| writer.finish()).map_err(std::io::Error::other)?;
+        Ok(archive)
+    };
+    let archive = pack().map_err(|error| {
+        Failure::Failed(format!("cannot write the sweep's table in {:?}: {error}; set TMPDIR", std::env::temp_dir()))
+    })?;
+    let source = transfer::Source::from_open_tar(archive).await.map_err(remote::failure)?;
+    if let Some(target) = target {
+        target.send(&source, "parameters").await.map_err(remote::failure)?;
+    }
+    Ok(source.digest())
 }
 
 fn job_spec(manifest: &mut Value) -> &mut Value {

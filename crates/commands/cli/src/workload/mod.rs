@@ -9,22 +9,28 @@ pub mod delivery;
 mod env_file;
 pub mod heading;
 pub mod mistakes;
+pub mod python;
 mod secret;
 mod spelling;
 pub mod status_line;
+pub mod sweep;
 pub mod template;
 pub mod user;
 pub mod values;
 
 use api::indexes::INDEXED;
+use exit_code::Failure;
+use proto::batch_v1::JobSpec;
 use serde_json::{Value, json};
 
 pub use after::BareName;
 use after::Dependency;
+use delivery::DryRun;
+use sweep::{Sweep, SweepArgs, TASKS};
 use template::{Process, TemplateArgs};
 use values::ARRAY_MAX;
 
-use super::connection::Session;
+use super::connection::{Connection, Session};
 
 /// Keeps a large array from filling the scheduler's queue.
 const DEFAULT_PARALLEL_MAX: i32 = 1_000;
@@ -34,16 +40,20 @@ const DEFAULT_PARALLEL_MAX: i32 = 1_000;
 pub struct WorkloadArgs {
     #[command(flatten)]
     pub template: TemplateArgs,
-    /// Run the command N times, with JOB_COMPLETION_INDEX from 0 to N-1. In an argument, '$(JOB_COMPLETION_INDEX)' is replaced
-    /// with the index
-    #[arg(long, value_name = "N", value_parser = values::array, help_heading = heading::ARRAYS)]
+    #[command(flatten)]
+    pub python: python::PythonArgs,
+    /// Run the command N times, with JOB_COMPLETION_INDEX from 0 to N-1 and JOB_COMPLETIONS set to N. In an argument,
+    /// '$(JOB_COMPLETION_INDEX)' is replaced with the index
+    #[arg(long, value_name = "N", group = TASKS, value_parser = values::array, help_heading = heading::ARRAYS)]
     array: Option<i32>,
+    #[command(flatten)]
+    each: SweepArgs,
     /// How many indexes of the array run at once [default: all, but without --gang at most 1000]
-    #[arg(long, value_name = "N", requires = "array", value_parser = clap::value_parser!(i32).range(1..=ARRAY_MAX))]
+    #[arg(long, value_name = "N", requires = TASKS, value_parser = clap::value_parser!(i32).range(1..=ARRAY_MAX))]
     #[arg(help_heading = heading::ARRAYS)]
     parallel: Option<i32>,
     /// Start the indexes that run at once all together, or none of them. An index that fails for good stops the others
-    #[arg(long, requires = "array", help_heading = heading::ARRAYS)]
+    #[arg(long, requires = TASKS, help_heading = heading::ARRAYS)]
     gang: bool,
     /// When one index of the gang fails, stop all and start them again together. Each restart uses one of the --retries
     #[arg(long, requires = "gang", help_heading = heading::ARRAYS)]
@@ -68,18 +78,33 @@ pub struct WorkloadArgs {
 }
 
 impl WorkloadArgs {
+    /// Reads the values, lines and rows of the `--each` flags.
+    pub fn read_sweep(&self, is_stdin_taken: bool) -> Result<Sweep, Failure> {
+        Sweep::read(&self.each, &self.command, is_stdin_taken)
+    }
+
+    fn array_size(&self, sweep: &Sweep) -> Option<i32> {
+        self.array.or(sweep.size().map(|size| i32::try_from(size).expect("a sweep has at most 100,000 tasks")))
+    }
+
     /// The `spec` of the Job.
-    pub fn job_spec(&self, bare: BareName) -> Value {
-        let process =
-            Process { argv: self.command.clone(), keep_entrypoint: self.keep_entrypoint, ..Process::default() };
+    pub fn job_spec(&self, sweep: &Sweep, bare: BareName) -> Value {
+        let process = Process {
+            argv: self.command.clone(),
+            keep_entrypoint: self.keep_entrypoint,
+            image: self.python.image(),
+            expanded: sweep.columns(),
+            completions: self.array_size(sweep),
+            ..Process::default()
+        };
         let mut spec = self.template.job_spec(&process);
-        if let Some(size) = self.array {
+        if let Some(size) = process.completions {
             spec["completionMode"] = json!(INDEXED);
             spec["completions"] = json!(size);
             let default = if self.gang { size } else { size.min(DEFAULT_PARALLEL_MAX) };
             spec["parallelism"] = json!(self.parallel.unwrap_or(default));
         }
-        if self.array.is_some() && !self.restart_all {
+        if process.completions.is_some() && !self.restart_all {
             // A failed index must not stop the others.
             spec["backoffLimitPerIndex"] = spec["backoffLimit"].take();
         }
@@ -89,30 +114,46 @@ impl WorkloadArgs {
         }
         if self.restart_all {
             spec["scheduling"]["restart"] = json!("All");
-            // A server that would drop the field does not know this feature either, and rejects the Job.
-            spec["template"]["spec"]["requiredNodeFeatures"] = json!([api::node_features::DEADLINE_SIGNAL]);
+            require_feature(&mut spec, api::node_features::DEADLINE_SIGNAL);
         } else if self.gang {
             // Its peers would wait for a failed index forever.
             spec["maxFailedIndexes"] = json!(0);
         }
         spec["requeueLimit"] = json!(self.requeue);
         spec["dependsOn"] = self.after.iter().map(|dependency| dependency.manifest(bare)).collect();
+        if sweep.size().is_some() {
+            spec["template"]["metadata"]["annotations"][api::parameters::ANNOTATION] = json!(sweep.columns().join(","));
+            require_feature(&mut spec, api::node_features::ENV_UPLOAD);
+        }
+        self.python.apply(&mut spec);
         template::without_unset(spec)
     }
 
     /// The `metadata` of the Job, without its name. In a queue, the tasks of an array take quota one by one.
-    pub fn job_metadata(&self) -> Value {
-        let minimum = (!self.gang && self.array > Some(1) && self.parallel != Some(1)).then_some("1");
+    pub fn job_metadata(&self, sweep: &Sweep) -> Value {
+        let minimum = (!self.gang && self.array_size(sweep) > Some(1) && self.parallel != Some(1)).then_some("1");
         json!({"labels": self.template.job_labels(), "annotations": {api::queue::MIN_PARALLELISM: minimum}})
     }
 
-    /// Older servers would drop `requeueLimit` silently.
-    pub async fn check_requeue(&self, session: &Session) -> Result<(), exit_code::Failure> {
+    /// The checks and warnings that come before any upload.
+    pub async fn check(
+        &self,
+        sweep: &Sweep,
+        spec: Option<&JobSpec>,
+        dry_run: DryRun,
+        connection: &Connection,
+    ) -> Result<(), Failure> {
+        spec.map_or(Ok(()), |spec| sweep.check(&self.command, spec))?;
+        delivery::warn(&mistakes::in_command(&self.command));
+        delivery::warn(mistakes::signal_to_shell(&self.template, &self.command).as_slice());
+        // These arrived together. Older servers would drop `requeueLimit` silently.
         let since = api::requeue::SINCE;
-        if self.requeue.is_some() && session.client.cluster_version().await? < since {
-            return Err(exit_code::Failure::Failed(format!(
-                "--requeue needs cluster version {since}; upgrade every server"
-            )));
+        let gated = self.requeue.map(|_| "--requeue").or(sweep.size().map(|_| "a sweep"));
+        if let Some(what) = gated.or(self.python.needs_node_cache())
+            && dry_run != DryRun::Client
+            && connection.open()?.client.cluster_version().await? < since
+        {
+            return Err(Failure::Failed(format!("{what} needs cluster version {since}; upgrade every server")));
         }
         Ok(())
     }
@@ -131,6 +172,13 @@ impl WorkloadArgs {
             delivery::warn(dependency.missing(session, bare).await.as_slice());
         }
     }
+}
+
+/// A server that would drop a new field does not know its node feature either, and rejects the Job.
+pub fn require_feature(spec: &mut Value, feature: &str) {
+    let features = &mut spec["template"]["spec"]["requiredNodeFeatures"];
+    let others = features.as_array().into_iter().flatten().filter(|other| *other != feature);
+    *features = others.cloned().chain([json!(feature)]).collect();
 }
 
 /// `text` as a part of an object name: lowercase letters and digits joined by `-`, at most `max` bytes. May be empty.

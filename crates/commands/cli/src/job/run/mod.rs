@@ -41,6 +41,7 @@ Ctrl-C detaches and leaves the Job running; with -it, it goes to the command.
 Examples:
   raftsman job run --image busybox -- echo hello
   raftsman job run --image busybox --array 10 --parallel 2 -- sh -c 'echo $JOB_COMPLETION_INDEX'
+  raftsman job run --image busybox --each LR=0.1,0.01 --each SEED=1..5 -- echo '$(LR)' '$(SEED)'
   raftsman job run --image busybox --name load --after extract --detach -- ./load.sh
   raftsman job run --image busybox --queue nightly --array 4 --gang -- ./train.sh
   raftsman job run --image busybox --rm -it -- sh
@@ -52,6 +53,9 @@ pub struct RunArgs {
     /// The Job's name [default: the program's name with a random suffix]
     #[arg(long, value_parser = crate::name::job)]
     name: Option<String>,
+    /// Let the Job be retired like one without --name. For callers that generate the name, so that they can repeat the request
+    #[arg(long, hide = true, requires = "name")]
+    generated_name: bool,
     #[command(flatten)]
     workload: WorkloadArgs,
     #[command(flatten)]
@@ -73,37 +77,41 @@ pub struct RunArgs {
 
 pub async fn run(args: RunArgs) -> Result<(), Failure> {
     let RunArgs { workload, connection, delivery, .. } = &args;
+    if delivery.output.is_some() && !args.detach && delivery.dry_run == DryRun::None {
+        return Err(Failure::Usage("-o needs --detach or --dry-run, because the logs go to stdout".to_owned()));
+    }
+    let sweep = &workload.read_sweep(args.streams.uploads_stdin())?;
     // kubectl apply does not accept `generateName`, so the name is generated here.
     let generate = || api::meta::generate_name(&name_stem(workload), rand::random());
     let name = args.name.clone().unwrap_or_else(generate);
-    let mut metadata = workload.job_metadata();
+    let mut metadata = workload.job_metadata(sweep);
     metadata["name"] = json!(name);
+    if args.generated_name {
+        metadata["annotations"][generated::GENERATED_NAME] = json!(name);
+    }
     let manifest = json!({
         "apiVersion": "batch/v1",
         "kind": "Job",
         "metadata": metadata,
-        "spec": args.streams.apply(workload.job_spec(BareName::Job)),
+        "spec": args.streams.apply(workload.job_spec(sweep, BareName::Job)),
     });
     let draft = Draft::<Job>::new(without_unset(manifest), connection)?;
+    workload.check(sweep, draft.object.spec.as_ref(), delivery.dry_run, connection).await?;
     let extra = Extra { with_stdin: args.streams.uploads_stdin(), may_exist: args.name.is_none() };
-    let with_files = args.files.attach(draft, extra, delivery.dry_run, connection);
-    delivery::warn(&crate::workload::mistakes::in_command(&workload.command));
-    delivery::warn(crate::workload::mistakes::signal_to_shell(&workload.template, &workload.command).as_slice());
+    let with_files = args.files.attach(draft, sweep, extra, delivery.dry_run, connection);
     if delivery.dry_run != DryRun::None {
         return with_files.await?.dry_run(*delivery, connection).await;
     }
-    if delivery.output.is_some() && !args.detach {
-        return Err(Failure::Usage("-o needs --detach or --dry-run, because the logs go to stdout".to_owned()));
-    }
     let session = connection.open()?;
-    workload.check_requeue(&session).await?;
     args.streams.check(&session).await?;
     let draft = with_files.await?;
     let job = match args.name {
         Some(_) => draft.create(&session, false).await?,
         None => create_unnamed(&session, draft, generate).await?,
     };
-    args.streams.warn_of_ignored_input();
+    if !sweep.is_stdin_taken {
+        args.streams.warn_of_ignored_input();
+    }
     workload.warn_of_mistakes(&session, !args.detach).await;
     if !args.detach {
         return attach(&session, connection, &job, Attachment { remove: args.rm, streams: args.streams.mode() }).await;
@@ -137,6 +145,6 @@ fn name_stem(workload: &WorkloadArgs) -> String {
         slug(path.rsplit('/').next().and_then(|file| file.split([':', '@']).next()).unwrap_or(""), NAME_STEM_MAX)
     };
     let stem =
-        workload.command.first().into_iter().chain([&workload.template.image]).map(stem).find(|stem| !stem.is_empty());
+        workload.command.first().into_iter().chain(&workload.template.image).map(stem).find(|stem| !stem.is_empty());
     format!("{}-", stem.as_deref().unwrap_or("job"))
 }

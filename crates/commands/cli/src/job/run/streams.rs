@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::connection::Session;
 use crate::workload::delivery::report;
-use crate::workload::heading;
+use crate::workload::{heading, require_feature};
 
 /// The cluster version with `separate_streams`, and with `replay` for attach.
 const SINCE: u32 = 3;
@@ -22,8 +22,8 @@ pub struct StreamArgs {
     #[arg(short = 'i', long, alias = "interactive", help_heading = heading::STREAMS)]
     stdin: bool,
     /// With -i: connect the command to your terminal, as for a shell
-    #[arg(short, long, requires = "stdin", conflicts_with_all = ["array", "retries", "requeue", "detach", "separate_streams"])]
-    #[arg(help_heading = heading::STREAMS)]
+    #[arg(short, long, requires = "stdin", conflicts_with_all = ["retries", "requeue", "detach", "separate_streams"])]
+    #[arg(conflicts_with_all = ["array", "each", "each-line", "each-row"], help_heading = heading::STREAMS)]
     tty: bool,
     /// Print the command's stderr on stderr, and its stdout unchanged [default: both on stdout, line by line]
     #[arg(long, conflicts_with = "detach", help_heading = heading::STREAMS)]
@@ -54,14 +54,12 @@ impl StreamArgs {
 
     /// Completes the `spec` of the Job.
     pub fn apply(self, mut spec: Value) -> Value {
-        let pod = &mut spec["template"]["spec"];
         if self.mode() != Streams::Merged {
-            let features = &mut pod["requiredNodeFeatures"];
-            *features = features.as_array().into_iter().flatten().cloned().chain([json!(OUTPUT_STREAMS)]).collect();
+            require_feature(&mut spec, OUTPUT_STREAMS);
         }
         if self.tty {
             for field in ["stdin", "stdinOnce", "tty"] {
-                pod["containers"][0][field] = json!(true);
+                spec["template"]["spec"]["containers"][0][field] = json!(true);
             }
         }
         spec

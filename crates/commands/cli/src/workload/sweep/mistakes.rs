@@ -1,0 +1,61 @@
+//! Warnings about references that will not be replaced with a parameter's value.
+
+use std::collections::BTreeSet;
+
+use super::problem::excerpt;
+use super::{RESERVED, Sweep, is_built_in, is_name};
+use crate::workload::mistakes::is_script_flag;
+
+#[derive(Clone, Copy)]
+pub enum Syntax {
+    /// `$(NAME)`
+    Kubernetes,
+    /// `$NAME` or `${NAME}`
+    Shell,
+}
+
+pub fn references(text: &str) -> impl Iterator<Item = (&str, Syntax)> {
+    let all = text.split('$').skip(1).filter_map(|after| match after.strip_prefix('(') {
+        Some(inner) => Some((inner.split_once(')')?.0, Syntax::Kubernetes)),
+        None => {
+            let mut words = after.trim_start_matches('{').split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+            Some((words.next()?, Syntax::Shell))
+        }
+    });
+    all.filter(|(name, _)| is_name(name))
+}
+
+/// `variables`: the values of the container's `env`.
+pub fn find(sweep: &Sweep, command: &[String], variables: &[&str]) -> BTreeSet<String> {
+    // `-c` also means "config" to many programs.
+    let is_shell = |word: &String| word.ends_with("sh") && !word.ends_with(".sh");
+    let mut options = command.iter().skip_while(|word| !is_shell(word)).skip_while(|word| !is_script_flag(word));
+    let script = options.find(|word| !word.starts_with('-')).map(String::as_str);
+    let (columns, mut warnings) = (sweep.columns(), BTreeSet::new());
+    for word in command.iter().map(String::as_str).chain(variables.iter().copied()) {
+        let is_script = Some(word) == script;
+        for (name, syntax) in references(word).filter(|(name, _)| !is_built_in(name)) {
+            let is_column = columns.iter().any(|column| column == name);
+            let is_miscased = !is_column && columns.iter().any(|column| column.eq_ignore_ascii_case(name));
+            // Such as `$(date)`.
+            let is_command = is_script && !name.contains(char::is_uppercase) && !is_miscased;
+            let is_code = |value: &str| value.contains(|c: char| !c.is_alphanumeric() && !"+-_.,/:=@%".contains(c));
+            warnings.insert(match syntax {
+                Syntax::Shell if is_column && !is_script => {
+                    format!("only a shell expands ${name}; without one, write '$({name})'")
+                }
+                Syntax::Shell if is_miscased && !RESERVED.contains(&name) && !word.contains(&format!("{name}=")) => {
+                    format!("${name} is not a parameter; names are case-sensitive: {}", excerpt(&columns.join(", ")))
+                }
+                Syntax::Kubernetes if !is_column && !is_command => {
+                    format!("$({name}) is not replaced, because the parameters are {}", excerpt(&columns.join(", ")))
+                }
+                Syntax::Kubernetes if is_script && sweep.values(name).any(is_code) => {
+                    format!("the shell will interpret special characters in $({name}); in a script, write \"${name}\"")
+                }
+                _ => continue,
+            });
+        }
+    }
+    warnings
+}
