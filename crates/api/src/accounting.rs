@@ -95,15 +95,8 @@ pub fn csv(report: &UsageReport) -> String {
     format!("{},{}\n{}", report.group_by.join(","), AMOUNTS.join(","), lines.collect::<String>())
 }
 
-/// An apostrophe keeps a spreadsheet from evaluating text as a formula. In some locales a cell also starts after a semicolon.
 fn csv_cell(text: &str) -> String {
-    let defuse = |part: &str| {
-        let is_formula =
-            part.trim_start_matches(|c: char| c.is_whitespace() || c == '"').starts_with(['=', '+', '-', '@']);
-        format!("{}{part}", if is_formula { "'" } else { "" })
-    };
-    let text: String = text.replace(char::is_control, " ").split_inclusive(';').map(defuse).collect();
-    if text.contains([',', ';', '"']) { format!("\"{}\"", text.replace('"', "\"\"")) } else { text }
+    crate::text::csv_cell(&text.replace(char::is_control, " "))
 }
 
 #[cfg(test)]

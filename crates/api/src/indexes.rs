@@ -24,6 +24,11 @@ pub fn is_indexed(spec: &JobSpec) -> bool {
     spec.completion_mode.as_deref() == Some(INDEXED)
 }
 
+/// The index in the name of an Indexed Job's Pod, `JOB-INDEX-SUFFIX`, for when the Pod itself is not available.
+pub fn of_pod_name(name: &str) -> Option<i32> {
+    name.rsplit('-').nth(1)?.parse().ok()
+}
+
 /// A set of indexes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Indexes {

@@ -51,6 +51,19 @@ pub fn log_line(text: &str, max_bytes: usize) -> String {
     shorten(&printable(plain.replace('\t', "    ").trim_end()), max_bytes)
 }
 
+/// A CSV cell, in which an apostrophe keeps a spreadsheet from evaluating text as a formula. If the spreadsheet expects
+/// another delimiter, a cell also starts after a semicolon, a tab or a line break.
+pub fn csv_cell(text: &str) -> String {
+    const BREAKS: [char; 4] = [';', '\t', '\r', '\n'];
+    let defuse = |part: &str| {
+        let is_skipped = |c: char| c.is_whitespace() || c.is_control() || c == '"';
+        let is_formula = part.trim_start_matches(is_skipped).starts_with(['=', '+', '-', '@']);
+        format!("{}{part}", if is_formula { "'" } else { "" })
+    };
+    let text: String = text.split_inclusive(BREAKS).map(defuse).collect();
+    if text.contains([',', '"']) || text.contains(BREAKS) { format!("\"{}\"", text.replace('"', "\"\"")) } else { text }
+}
+
 fn shorten(text: &str, max_bytes: usize) -> String {
     if text.len() <= max_bytes {
         return text.to_owned();

@@ -166,6 +166,18 @@ impl Download {
     }
 }
 
+impl bundle::lines::Chunks for Download {
+    type Error = Error;
+
+    fn index(&self) -> &BundleIndex {
+        &self.remote.index
+    }
+
+    async fn read(&self, position: usize) -> Result<Vec<u8>, Error> {
+        self.remote.fetch(position).await
+    }
+}
+
 /// The archive as the extractor reads it: the verified part of the spool, then the chunks from the network.
 struct Incoming {
     spool: Option<io::Take<File>>,

@@ -11,6 +11,7 @@ mod source;
 mod stream;
 mod upload;
 
+pub use bundle::lines::Lines;
 pub use chunk_cache::ChunkCache;
 pub use download::Download;
 pub use error::Error;
