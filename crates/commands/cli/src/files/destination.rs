@@ -8,7 +8,7 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use file_tree::Error as Io;
+use file_tree::{Error as Io, Spellings};
 
 use super::item::{Item, Kind, file_name};
 use super::progress::count;
@@ -47,9 +47,9 @@ pub struct Run<'a> {
 
 pub struct Destination<'a> {
     /// Canonical.
-    directory: PathBuf,
+    pub directory: PathBuf,
     generation: String,
-    run: Run<'a>,
+    pub run: Run<'a>,
     _lock: File,
 }
 
@@ -137,7 +137,7 @@ impl<'a> Destination<'a> {
         }
         let mut pending = vec![(root, prefix)];
         while let Some((path, name)) = pending.pop() {
-            if name == Path::new(receipt::DIRECTORY) {
+            if name.to_string_lossy().to_uppercase() == receipt::DIRECTORY.to_uppercase() {
                 return Err(Io::Unsafe { path: name, reason: "downloads use this name" }.into());
             }
             if (name.as_os_str().is_empty() || visit(&path, &name)?) && is_directory(&path) {
@@ -254,9 +254,14 @@ impl<'a> Destination<'a> {
     fn place(&self, result: &Item) -> Result<(), Error> {
         let mut entries = self.written(result);
         entries.retain(|name, _| !stamp(&self.directory.join(name)).is_empty());
+        let mut spellings = Spellings::default();
         self.walk(result, |path, name| {
             let target = self.directory.join(name);
             let stays = !stamp(&target).is_empty() && is_same(path, &target)?;
+            // Before the receipt, which a namesake with the same size and mtime would satisfy.
+            if !stays && !stamp(&target).is_empty() {
+                spellings.check(&target)?;
+            }
             let owner = if target.is_file() && entries.get(name).is_none_or(|it| it.starts_with(receipt::FOREIGN)) {
                 receipt::FOREIGN
             } else {

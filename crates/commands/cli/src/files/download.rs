@@ -18,8 +18,9 @@ use transfer::Transfer;
 
 use super::destination::{self, Destination, Run};
 use super::item::Item;
+use super::parameters::{self, Table};
 use super::progress::{Meter, count};
-use super::{attempts, from_node, paths, remote};
+use super::{attempts, from_node, paths, remote, task_list};
 use crate::connection::{Connection, Session};
 use crate::name;
 use crate::workload::delivery::report;
@@ -36,7 +37,8 @@ const WARNINGS_MAX: usize = 5;
 const AFTER_HELP: &str = "\
 Each index of an array gets a subdirectory. The results of a Job's retries are combined. Run the command again to resume, or \
 to add the indexes that have finished since. Exits with 1 if any result is missing or partial. Without --force, nothing \
-in DIR is deleted: the files of earlier attempts move to DIR/attempts.
+in DIR is deleted: the files of earlier attempts move to DIR/attempts. For a sweep, DIR/tasks.csv lists the index, state \
+and parameters of each task.
 
 Examples:
   raftsman job download train
@@ -181,6 +183,7 @@ impl Download {
         let mut listed = self.listed().await?;
         let wanted = listed.results.iter().filter(|result| self.args.partial || !result.partial);
         let lost = self.fetch(&listed, wanted.collect()).await?;
+        self.list_tasks(&listed.job, &self.request.uid, Some(&listed.results_id)).await?;
         listed.results.retain(|result| !lost.contains(&result.id));
         if self.args.partial && listed.results.iter().any(|result| result.other_attempts > 0) {
             report("raftsman", "other attempts have files too; --list shows them, and --attempt downloads them");
@@ -201,6 +204,25 @@ impl Download {
         Err(Failure::Failed(text))
     }
 
+    /// Writes `tasks.csv` if the Job is a sweep. `results_id` guards against a new Job that has taken the name.
+    async fn list_tasks(&self, name: &str, uid: &str, results_id: Option<&str>) -> Result<(), Failure> {
+        let job = match parameters::find_job(&self.session, name, uid).await {
+            Err(error) if error.is_not_found() || error.is_unauthorized() => return Ok(()),
+            job => job?,
+        };
+        let Some(table) = Table::of(&self.session, &job) else { return Ok(()) };
+        if results_id.is_some() && results_id != api::files::results_id(&job) {
+            return Err(Failure::Failed(format!(
+                "Job {name} was replaced during the download; select a run with --uid"
+            )));
+        }
+        let locked = self.open("", false)?;
+        if let Some(file) = task_list::write(&locked.directory, locked.run.job, &job, table, &self.selected).await? {
+            println!("Job {name}: listed the tasks in {}", printable(&self.directory.join(file).to_string_lossy()));
+        }
+        Ok(())
+    }
+
     /// Reads only the record of a finished Job, because scripts poll downloads, and a list of directories asks every node.
     async fn needs_rescue(&self, job: &str) -> bool {
         let record = self.session.client.job_record(&self.request.namespace, job, &self.request.uid).await;
@@ -219,7 +241,9 @@ impl Download {
         if wanted.is_empty() {
             return Err(self.nothing(if self.args.checkpoint { "checkpoint" } else { "stored files" }));
         }
-        match self.fetch(&listed, wanted).await?.len() {
+        let lost = self.fetch(&listed, wanted).await?;
+        self.list_tasks(&listed.job, &self.request.uid, None).await?;
+        match lost.len() {
             0 => Ok(()),
             lost => Err(Failure::Failed(format!("the files of {} were deleted or are lost", count(lost, "attempt")))),
         }
@@ -247,7 +271,15 @@ impl Download {
         let places = needed.iter().map(|(result, item)| (*result, destination.staged(item)));
         let lost = stage_all(&self.transfer, &self.session.namespace, places).await?;
         let staged: Vec<&Item> = needed.iter().filter(|it| !lost.contains(&it.0.id)).map(|it| &it.1).collect();
+        let at_root = || staged.iter().filter(|item| item.prefix(destination.run.merge).as_os_str().is_empty());
+        let is_needed =
+            |name: &Path| at_root().any(|item| destination.staged(item).join(name).symlink_metadata().is_ok());
+        task_list::make_way(&destination.directory, is_needed).map_err(Failure::failed)?;
         destination.commit(&staged).map_err(Failure::failed)?;
+        if staged.iter().any(|item| item.is_result()) {
+            task_list::remove_stale(&destination.directory, destination.run.job, &listed.results_id)
+                .map_err(Failure::failed)?;
+        }
         warn(wanted.iter().map(|(result, _)| (result.warning.as_str(), result.pod.as_str())));
         summarize(&listed.job, &self.directory, known.iter().map(|it| &it.1).chain(staged), known.len());
         Ok(lost)
@@ -284,6 +316,10 @@ impl Download {
             outcomes.iter().flat_map(|(item, lines)| lines.iter().flatten().map(|it| (it.as_str(), item.pod.as_str()))),
         );
         summarize(&request.job, &self.directory, known.iter().map(|it| &it.1).chain(staged), known.len());
+        drop(destination);
+        if let Some(latest) = &wanted[0].0.source {
+            self.list_tasks(&latest.job, &latest.job_uid, None).await?;
+        }
         if args.attempt.is_none() && wanted.len() < listed.directories.len() {
             report("raftsman", "other Pods of these tasks have directories too; add --attempt all to get them");
         }

@@ -9,6 +9,7 @@ mod git;
 mod ignore;
 mod item;
 mod make;
+pub mod parameters;
 mod paths;
 pub mod progress;
 mod receipt;
@@ -17,6 +18,7 @@ pub mod replace;
 mod rules;
 mod scan;
 mod stored;
+mod task_list;
 mod upload;
 
 use std::ffi::OsString;

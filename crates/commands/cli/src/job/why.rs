@@ -1,5 +1,7 @@
 //! `raftsman job why`: what a Job waits for or why it failed, and what to do next.
 
+mod tasks;
+
 use api::advice::Command;
 use api::job_state::JobState;
 use api::meta::Object;
@@ -18,13 +20,16 @@ use proto::raftsman_v1::{
 
 use super::{command, tries};
 use crate::connection::{Connection, Session};
+use crate::files::parameters::find_job;
 use crate::print::{self, Format};
+use tasks::Tasks;
 
 const AFTER_HELP: &str = "\
 Also explains a Job that has been deleted, from its record. Log lines are shown only if you may read logs. For a Job in \
 a queue, it shows the flavor, the nodes, earlier preemptions, the position, what is ahead, who holds the quota, \
 and an expected start if deadlines or earlier runs allow one. It also shows \
-what the Job uses, and a size that earlier runs suggest. Exits with 0 if the Job could be explained, whatever its state.
+what the Job uses, and a size that earlier runs suggest. For a sweep, it lists the failed tasks with their parameters. \
+Exits with 0 if the Job could be explained, whatever its state.
 
 Examples:
   raftsman job why report
@@ -82,25 +87,20 @@ pub async fn run(args: WhyArgs) -> Result<(), Failure> {
     for text in steps.chain([&mut explained.next_step, &mut explained.log_notice]).chain(message) {
         *text = exit_code::output::advice(text).into_owned();
     }
-    let job = with_template(&session, &explained).await.unwrap_or_default();
+    // The explanation is useful without the template.
+    let job = find_job(&session, &explained.name, &explained.uid).await.unwrap_or_default();
+    let limit = if args.output.is_some() { tasks::JSON_MAX } else { tasks::TEXT_MAX };
+    let tasks = Tasks::read(&session, &job, &explained, limit).await;
     let mut json = explanation::to_json(&explained);
     command::add_to_json(&mut json, &job);
+    tasks.iter().for_each(|tasks| tasks.add_to_json(&mut json));
     match args.output {
         Some(WhyFormat::Json) => print::value(&json, Format::Json),
         Some(WhyFormat::Yaml) => print::value(&json, Format::Yaml),
         None => {
-            print!("{}", text(&explained, &job, retry.as_ref()));
+            print!("{}", text(&explained, &job, retry.as_ref(), tasks.as_ref()));
             Ok(())
         }
-    }
-}
-
-/// The Job, or else its record. The explanation is useful without it, so errors are ignored.
-async fn with_template(session: &Session, explained: &JobExplanation) -> Option<Job> {
-    let JobExplanation { namespace, name, uid, .. } = explained;
-    match session.client.get::<Job>(namespace, name).await {
-        Ok(job) if job.uid() == uid => Some(job),
-        _ => session.client.job_record(namespace, name, uid).await.ok()?.job,
     }
 }
 
@@ -146,7 +146,7 @@ async fn later_retry(session: &Session, explained: &JobExplanation) -> Option<Jo
     retries.into_iter().filter(follows).max_by_key(retry::order)
 }
 
-fn text(explained: &JobExplanation, job: &Job, retry: Option<&Job>) -> String {
+fn text(explained: &JobExplanation, job: &Job, retry: Option<&Job>, tasks: Option<&Tasks>) -> String {
     let JobExplanation { namespace, name, state, condition_reason, .. } = explained;
     let removal = if explained.retired { "retired" } else { "deleted" };
     let deleted = if explained.deleted { format!(" ({removal}; UID {})", explained.uid) } else { String::new() };
@@ -185,14 +185,16 @@ fn text(explained: &JobExplanation, job: &Job, retry: Option<&Job>) -> String {
     fields.extend(explained.live.iter().flat_map(live_lines).map(|line| ("Using:", line)));
     fields.extend(explained.suggestion.iter().map(|size| ("Suggested:", size.message.clone())));
     fields.push(("Note:", explained.log_notice.clone()));
+    fields.extend(tasks.map(|tasks| ("Note:", tasks.notice.clone())));
     let fields = fields.iter().filter(|(_, value)| !value.is_empty());
     let mut lines: Vec<String> = fields.map(|(label, value)| format!("{label:11}{value}")).collect();
     lines.extend(explained.queue.iter().flat_map(|place| queue_lines(place, namespace)));
+    lines.extend(tasks.into_iter().flat_map(Tasks::lines));
     if !explained.failures.is_empty() {
         lines.extend([String::new(), "Failed Pods:".to_owned()]);
     }
     for group in &explained.failures {
-        lines.extend(group_lines(group, &explained.next_step));
+        lines.extend(group_lines(group, &explained.next_step, tasks));
     }
     lines.iter().map(|line| format!("{}\n", printable(line).trim_end())).collect()
 }
@@ -263,7 +265,11 @@ fn entry_lines(title: &str, entries: &[QueueEntry], total: i32, namespace: &str)
 }
 
 /// `overall`: the next step for the whole Job, which is not repeated.
-fn group_lines(group: &FailureGroup, overall: &str) -> Vec<String> {
+fn group_lines(group: &FailureGroup, overall: &str, tasks: Option<&Tasks>) -> Vec<String> {
+    let pod = |name: &str| match tasks.and_then(|tasks| tasks.of_pod(name)) {
+        Some(row) => format!("{name} ({})", api::parameters::describe(row)),
+        None => name.to_owned(),
+    };
     let failure = group.failure.clone().unwrap_or_default();
     let ignored = if failure.ignored { " (ignored by the podFailurePolicy)" } else { "" };
     let part = |label: &str, value: &str| if value.is_empty() { String::new() } else { format!("{label}{value}") };
@@ -271,13 +277,13 @@ fn group_lines(group: &FailureGroup, overall: &str) -> Vec<String> {
     let place = [part(", container ", &failure.container), part(", on node ", &failure.last_node), part(", at ", &at)];
     let mut lines = vec![
         format!("  {}{ignored}", group.summary),
-        format!("    Latest: Pod {}{}", failure.last_pod, place.concat()),
+        format!("    Latest: Pod {}{}", pod(&failure.last_pod), place.concat()),
     ];
     if !overall.contains(&group.next_step) && failure.reason != api::why::reason::DEADLINE_EXCEEDED {
         lines.push(format!("    Next step: {}", group.next_step));
     }
     if !group.log_lines.is_empty() {
-        lines.push(format!("    Last log lines of {}:", group.log_pod));
+        lines.push(format!("    Last log lines of {}:", pod(&group.log_pod)));
         lines.extend(group.log_lines.iter().map(|line| format!("    | {line}")));
     }
     lines

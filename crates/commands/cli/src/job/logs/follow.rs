@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use super::console::Console;
 use super::read::{Outage, Outcome, RETRY_AFTER, read};
 use super::schedule::Schedule;
-use super::{Options, Tally, archive, list_pods, select};
+use super::{Labels, Options, Tally, archive, list_pods, select};
 use crate::connection::Session;
 use crate::job::tries;
 use crate::workload::delivery::report;
@@ -37,6 +37,7 @@ pub async fn follow(session: &Session, args: &Options, job: Job, console: &Conso
     let (mut reading, mut end) = (FuturesUnordered::new(), None);
     let mut is_inventory_final = JobState::of(&job).is_finished();
     let (mut incomplete, mut lost) = (Vec::new(), HashSet::new());
+    let mut labels = Labels::new(session, &job);
     let end = loop {
         while let Ok((pod, is_deleted)) = changes.try_recv() {
             lost.extend(name_if_lost(&pod));
@@ -46,7 +47,8 @@ pub async fn follow(session: &Session, args: &Options, job: Job, console: &Conso
         due.notes.iter().for_each(|note| report("raftsman", note));
         for (key, request, run) in due.reads {
             let request = args.complete(request);
-            let mut writer = console.writer(args.prefix(has_several_pods, &request));
+            let prefix = labels.prefix(args.source(has_several_pods, &request), run.as_ref().and_then(|run| run.index));
+            let mut writer = console.writer(prefix.await);
             writer.pod = args.separate_streams.then(|| request.pod.clone());
             reading.push(async move { (key, request.pod.clone(), read(&session.client, request, run, writer).await) });
         }

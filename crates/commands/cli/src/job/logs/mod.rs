@@ -3,6 +3,7 @@
 mod archive;
 mod console;
 mod follow;
+mod labels;
 pub(super) mod read;
 mod schedule;
 mod select;
@@ -29,6 +30,7 @@ use crate::failures::Failures;
 use crate::select::Selection;
 use archive::Inventory;
 use console::Console;
+use labels::Labels;
 use read::{Outcome, read};
 use select::{Filter, Selected};
 
@@ -79,7 +81,7 @@ pub struct Options {
     /// Prefix each line with its timestamp
     #[arg(long)]
     timestamps: bool,
-    /// Prefix each line with the name of its Pod [default: when there is more than one Pod or Job]
+    /// Prefix each line with the name of its Pod, and in a sweep its parameters [default: when there is more than one Pod or Job]
     #[arg(long)]
     prefix: bool,
     /// Print the containers' stderr on stderr, and their stdout unchanged [default: both on stdout, line by line]
@@ -119,15 +121,14 @@ impl Options {
         }
     }
 
-    fn prefix(&self, has_several_pods: bool, request: &OutputRequest) -> String {
+    /// What the prefix of each line names, if there is a prefix.
+    fn source(&self, has_several_pods: bool, request: &OutputRequest) -> Option<String> {
         let OutputRequest { namespace, pod, container, .. } = request;
         let namespace = if self.shows_namespace { format!("{namespace}/") } else { String::new() };
         if self.all_containers {
-            format!("[{namespace}{pod}/{container}] ")
-        } else if self.prefix || has_several_pods {
-            format!("[{namespace}{pod}] ")
+            Some(format!("{namespace}{pod}/{container}"))
         } else {
-            String::new()
+            (self.prefix || has_several_pods).then(|| format!("{namespace}{pod}"))
         }
     }
 }
@@ -212,9 +213,11 @@ async fn print_all(session: &Session, args: &Options, job: &Job, console: &Conso
     let known = archive::inventory(session, job, args.index).await?;
     let (mut tally, mut pods) = (Tally::new(args, &known), known.pods);
     pods.retain(|pod| args.filter().admits(pod));
+    let mut labels = Labels::new(session, job);
     for pod in &pods {
         for container in args.filter().containers(pod) {
-            let writer = console.writer(args.prefix(pods.len() > 1, &container.request()));
+            let source = args.source(pods.len() > 1, &container.request());
+            let writer = console.writer(labels.prefix(source, select::index(pod)).await);
             tally.add(print_container(session, args, container, writer).await?);
         }
     }

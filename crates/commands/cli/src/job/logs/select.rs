@@ -28,7 +28,7 @@ pub fn order(pod: &Pod) -> Order {
     (pod.created_at(), index(pod), pod.name().to_owned())
 }
 
-fn index(pod: &Pod) -> Option<u32> {
+pub fn index(pod: &Pod) -> Option<u32> {
     pod.annotation(INDEX)?.parse().ok()
 }
 

@@ -148,7 +148,7 @@ async fn conclude(
             let mut pods = pods.map_err(|error| Failure::from(error).and(&format!("Job {name} has failed")))?.items;
             deleted_pod::restore(session, &current, &mut pods).await;
             api::why::failure::rootless_hints(&current).for_each(|hint| report("raftsman", &hint));
-            let failure = outcome::of_failed(&current, &pods);
+            let failure = outcome::of_failed(&current, &pods, outcome::deciding_row(session, &current).await.as_ref());
             // Without a Pod there were no logs to lose.
             if let Some(lost) = logs.err().filter(|_| !pods.is_empty() && !is_pipe_closed) {
                 report("Warning", &format!("not all logs were printed, so Job {name} is kept: {lost}"));

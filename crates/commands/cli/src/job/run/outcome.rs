@@ -6,10 +6,13 @@ use api::cause::{CauseType, Diagnosed, Diagnosis};
 use api::indexes::{INDEX, Indexes};
 use api::job_state::JobState;
 use api::meta::Object;
+use api::parameters::Row;
 use exit_code::Failure;
 use proto::batch_v1::Job;
 use proto::core_v1::{ContainerState, Pod, PodSpec};
 
+use crate::connection::Session;
+use crate::files::parameters::{Table, task};
 use crate::job::command::pod_spec;
 use crate::job::progress::Progress;
 use crate::workload::delivery::warn;
@@ -33,8 +36,9 @@ impl Code {
     }
 }
 
-/// `pods`: the Job's failed Pods. The last attempt decides; in an array, that of the lowest failed index.
-pub fn of_failed(job: &Job, pods: &[Pod]) -> Failure {
+/// `pods`: the Job's failed Pods. The last attempt decides; in an array, that of the lowest failed index, whose parameters
+/// are `row`.
+pub fn of_failed(job: &Job, pods: &[Pod], row: Option<&Row>) -> Failure {
     let (name, spec, status) =
         (job.name(), job.spec.clone().unwrap_or_default(), job.status.clone().unwrap_or_default());
     let condition = JobState::Failed.condition(&status).cloned().unwrap_or_default();
@@ -79,7 +83,8 @@ pub fn of_failed(job: &Job, pods: &[Pod]) -> Failure {
             }
         }
     };
-    let scope = index.map(|index| format!("failed indexes: {failed_indexes}; index {index}: ")).unwrap_or_default();
+    let scope =
+        index.map(|index| format!("failed indexes: {failed_indexes}; {}: ", task(index, row))).unwrap_or_default();
     let tries = if attempts.len() > 1 { format!(" ({} attempts)", attempts.len()) } else { String::new() };
     let unexplained = pod_spec(job).filter(|_| api::why::failure::rootless_hints(job).next().is_none());
     let hint = unexplained.and_then(|pod| command_hint(pod, code)).map(|hint| format!("; {hint}")).unwrap_or_default();
@@ -89,6 +94,11 @@ pub fn of_failed(job: &Job, pods: &[Pod]) -> Failure {
 /// The lowest failed index.
 pub fn deciding_index(job: &Job) -> Option<i32> {
     Indexes::known(job.status.as_ref()?.failed_indexes(), job.spec.as_ref()?.completions.unwrap_or(1)).iter().next()
+}
+
+/// The parameters of [`deciding_index`]. If the table is unreadable, that was reported with the logs.
+pub async fn deciding_row(session: &Session, job: &Job) -> Option<Row> {
+    Table::of(session, job)?.row(deciding_index(job)?).await
 }
 
 /// Those of the failed `pods` of which the last decides.
