@@ -17,7 +17,7 @@ fn run(file: &str, tests: usize) {
 
 #[test]
 fn the_console_works_in_chromium() {
-    run("console.test.ts", 9);
+    run("console.test.ts", 10);
 }
 
 #[test]

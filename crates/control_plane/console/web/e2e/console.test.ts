@@ -8,6 +8,7 @@ import { gzipSync } from 'node:zlib';
 import type { Browser, Page } from 'playwright-core';
 import type { JobsWindow, UsageFiles } from '../src/api/types.ts';
 import type { UsageReport } from '../src/api/usage.ts';
+import { jobHref } from '../src/lib/routes.ts';
 import { activate, launch, openPage, settled, signIn, tabTo, violations } from './browser.ts';
 import { Cluster, eventually, job, jobPath, jobSpec } from './cluster.ts';
 
@@ -313,4 +314,33 @@ test('50 open consoles all see the last of a series of changes', async (t) => {
   t.diagnostic(`server load: ${without} % of a core without consoles, ${await load()} % with 50`);
   await cluster.createJob('team-b', job('the-last-change', 'true', { spec: { suspend: true } }));
   await eventually('the last change', () => consoles.every((one) => one.text.includes('the-last-change')));
+});
+
+test('a sweep shows the parameters of its tasks as text, to those who may read files', async () => {
+  await cluster.createNamespace('sweeps');
+  const flags = '-d -n sweeps --name sweep --image debian:12 --collect out --each SEED=007 --each'.split(' ');
+  cluster.raftsman('job', 'run', ...flags, `X=-1,${MARKUP}\x1b`, '--', 'sh', '-c', 'echo hi | tee out; [ "$X" = -1 ]');
+  await cluster.waitForJob('sweeps', 'sweep', 'Failed');
+  const path = jobHref({ ns: 'sweeps', name: 'sweep' });
+  page = await openPage(browser, problems);
+  await signIn(page, origin + path, cluster.adminToken);
+  for (const name of ['Why', 'Results', 'Pods']) {
+    await page.getByRole('region', { name }).getByText(`SEED=007 X=`).filter({ hasText: MARKUP }).waitFor();
+  }
+  assert.deepEqual(await violations(page), []);
+  await link('Logs').click();
+  await page.getByRole('log').getByText('SEED=007 X=-1').waitFor();
+
+  const viewer = await openPage(browser, problems);
+  await signIn(viewer, origin + path, cluster.addUser('vera', '--namespace=sweeps', '--role=view'));
+  await viewer.getByText(/Cannot read the parameters.*forbidden/).waitFor();
+  await viewer.getByRole('link', { name: /^sweep-0-/ }).waitFor();
+  assert.equal(await viewer.getByText('SEED=').count(), 0);
+
+  await cluster.api('DELETE', `${jobPath('sweeps', 'sweep')}?propagationPolicy=Background`);
+  await visit(path);
+  await text('This Job was deleted').waitFor();
+  await text('SEED=007 X=-1').waitFor();
+  const tooMany = cluster.api('GET', '/ui/api/parameters?ns=sweeps&name=sweep&indexes=0-40');
+  await assert.rejects(tooMany, /at most 40 indexes/);
 });

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::Walk;
 use crate::tenancy::victim::{Address, NAME, anonymized};
 
-const OBJECTS: [&str; 10] = [
+const OBJECTS: [&str; 11] = [
     "rows/pipeline?",
     "rows/pipeline?detail=true&",
     "api/spec?",
@@ -18,6 +18,7 @@ const OBJECTS: [&str; 10] = [
     "api/download?",
     "rows/results?",
     "api/result?",
+    "api/parameters?indexes=0&",
 ];
 const LISTS: [&str; 4] = ["rows/jobs?", "rows/history?", "rows/crons?", "rows/queues?"];
 const ACTIONS: [&str; 14] = [

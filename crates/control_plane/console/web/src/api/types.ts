@@ -248,6 +248,10 @@ export type Failure = {
    * One of these Pods.
    */
   pod: string,
+  /**
+   * Its index, in a sweep.
+   */
+  index?: number,
   container: string,
   /**
    * The last log lines of that container.
@@ -326,6 +330,10 @@ export type JobPage = {
    * Whether it collects files.
    */
   collects: boolean,
+  /**
+   * Present if its tasks have parameters.
+   */
+  sweep?: boolean,
   /**
    * The digests of the uploads that this attempt ran. `GET /ui/api/result` takes them too.
    */
@@ -1061,6 +1069,21 @@ export type Strip = {
    */
   succeeded: Array<number>,
   failed: Array<number>,
+};
+
+/**
+ * `GET /ui/api/parameters?ns=&name=&uid=&indexes=` returns a list of these, for at most 40 increasing indexes.
+ */
+export type TaskParameters = {
+  index: number,
+  /**
+   * A short line such as `LR=0.01 SEED=3`, or what is wrong with the row.
+   */
+  summary: string,
+  /**
+   * Each `NAME=VALUE` in full.
+   */
+  values: Array<string>,
 };
 
 /**

@@ -47,6 +47,8 @@ responses!(
         pods: i32,
         /// One of these Pods.
         pod: String,
+        /// Its index, in a sweep.
+        index: Option<i32>,
         container: String,
         /// The last log lines of that container.
         lines: Vec<String>,
@@ -82,13 +84,15 @@ pub(super) async fn get(call: &Call) -> Result<Explanation, StatusError> {
     let job = call.subject().await?.job;
     let failure = |group: FailureGroup| {
         let failure = group.failure.unwrap_or_default();
+        let pod = non_empty(&group.log_pod).unwrap_or_else(|| failure.last_pod.clone());
         Failure {
             cause: api::why::describe(&failure),
             reason: failure.reason,
             summary: group.summary,
             next_step: group.next_step,
             pods: failure.pods,
-            pod: non_empty(&group.log_pod).unwrap_or(failure.last_pod),
+            index: super::parameters::upload(&job).and(api::indexes::of_pod_name(&pod)),
+            pod,
             container: failure.container,
             lines: group.log_lines,
         }

@@ -50,6 +50,8 @@ responses!(
         has_graph: bool,
         /// Whether it collects files.
         collects: bool,
+        /// Present if its tasks have parameters.
+        sweep: Option<bool>,
         /// The digests of the uploads that this attempt ran. `GET /ui/api/result` takes them too.
         uploads: Vec<String>,
         outdated: Option<Outdated>,
@@ -158,6 +160,7 @@ pub(super) async fn compute(
         containers: containers(&job),
         has_graph: !dependency::of(&job).is_empty() || is_awaited(),
         collects: files::results_id(&job).is_some(),
+        sweep: super::parameters::upload(&job).map(|_| true),
         uploads: job_changes::uploads(&job).into_iter().map(str::to_owned).collect(),
         outdated: outdated::of(call, outdated).await?,
         may_read_logs,

@@ -4,7 +4,7 @@
 //!  watch cache --> summaries.rs --> jobs, job_page, crons, nodes, queues -> live.rs --> GET  /ui/rows/KIND
 //!  history -> pipeline.rs -------/
 //!  log archive --> logs.rs, download.rs, explanation.rs ------------------------------> GET  /ui/api/...
-//!  files -------> results.rs ---------------------------------------------------------> both of these
+//!  files -------> results.rs, parameters.rs ------------------------------------------> both of these
 //!  registry   <--  actions.rs, runs.rs <----------------------------------------------- POST /ui/api/actions/...
 //! ```
 //!
@@ -26,6 +26,7 @@ mod logs;
 mod manifest;
 mod nodes;
 mod outdated;
+mod parameters;
 mod params;
 mod pipeline;
 mod pods;
@@ -76,13 +77,14 @@ const WATCHES: [(&str, &str); 10] = [
     ("/ui/rows/queue", "queue"),
     ("/ui/api/logs", "logs"),
 ];
-const GETS: [(&str, &str); 6] = [
+const GETS: [(&str, &str); 7] = [
     ("/ui/api/me", "me"),
     ("/ui/api/explain", "explain"),
     ("/ui/api/spec", "spec"),
     ("/ui/api/usage", "usage"),
     ("/ui/api/download", "download"),
     ("/ui/api/result", "result"),
+    ("/ui/api/parameters", "parameters"),
 ];
 const ACTIONS: &str = "/ui/api/actions/";
 
@@ -166,6 +168,7 @@ async fn serve(
         "logs" => return logs::serve(call).await,
         "download" => return download::serve(call).await,
         "result" => return results::download(call, &server.downloads).await,
+        "parameters" => return parameters::get(call, &server.downloads).await.map(live::single),
         "actions" => return actions::perform(&call, uri.path().trim_start_matches(ACTIONS), body).await,
         "jobs" => Page::Jobs,
         "history" => Page::History,
@@ -252,6 +255,7 @@ pub(super) fn visit_types(types: &mut impl ts_rs::TypeVisitor) {
     types.visit::<logs::LogMessage>();
     types.visit::<manifest::Manifest>();
     types.visit::<nodes::NodesWindow>();
+    types.visit::<parameters::TaskParameters>();
     types.visit::<pipeline::Pipeline>();
     types.visit::<queues::QueuePage>();
     types.visit::<queues::QueuesWindow>();

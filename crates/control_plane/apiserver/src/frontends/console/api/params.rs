@@ -31,6 +31,7 @@ pub(super) struct Params {
     pub pod: String,
     pub container: String,
     pub result: String,
+    pub indexes: String,
     pub sort: String,
     pub states: Vec<String>,
     /// The words of `q`, in lower case.
@@ -79,6 +80,7 @@ impl Params {
             pod: text("pod"),
             container: text("container"),
             result: text("result"),
+            indexes: text("indexes"),
             sort: text("sort"),
             states: list("state"),
             words: text("q").split_whitespace().map(str::to_lowercase).collect(),

@@ -66,7 +66,7 @@ pub(super) struct Downloads(Mutex<Vec<Weak<str>>>);
 
 impl Downloads {
     /// The download counts until the returned value is dropped.
-    fn begin(&self, user: &str) -> Result<Arc<str>, StatusError> {
+    pub fn begin(&self, user: &str) -> Result<Arc<str>, StatusError> {
         let (mut running, user) = (self.0.lock(), Arc::<str>::from(user));
         running.retain(|other| other.strong_count() > 0);
         if running.iter().filter_map(Weak::upgrade).filter(|other| *other == user).count() >= DOWNLOADS_MAX {

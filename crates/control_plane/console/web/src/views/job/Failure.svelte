@@ -6,6 +6,7 @@
   import { jobHref } from '../../lib/routes.ts';
   import { printable, sentence } from '../../lib/text.ts';
   import Advice from './Advice.svelte';
+  import Parameters from './Parameters.svelte';
 
   interface Props {
     failure: Explanation['failures'][number];
@@ -27,6 +28,7 @@
 <details bind:open={expanded}>
   <summary>{alone ? 'Last log lines' : sentence(printable(failure.summary))}</summary>
   <div class="stack">
+    <Parameters index={failure.index} full />
     {#if failure.lines.length > 0 || (linked && failure.pod)}
       <div class="lines">
         <div>

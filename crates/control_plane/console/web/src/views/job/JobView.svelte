@@ -1,11 +1,13 @@
 <!-- One Job, live or deleted, with its tabs. -->
 <script lang="ts">
+  import { untrack } from 'svelte';
   import type { JobPage } from '../../api/types.ts';
   import Unavailable from '../../components/Unavailable.svelte';
   import { listHref, type JobTab } from '../../lib/routes.ts';
   import { printable } from '../../lib/text.ts';
   import { FIRST_RANGE } from '../../lib/window.ts';
   import { Live } from '../../state/feed.svelte.ts';
+  import { Parameters, setLookup } from '../../state/parameters.svelte.ts';
   import { router } from '../../state/router.svelte.ts';
   import GraphView from '../graph/GraphView.svelte';
   import LogsView from '../logs/LogsView.svelte';
@@ -22,6 +24,11 @@
     () => (tab === 'overview' ? { ...range } : { rows: 0, graph: tab === 'graph' || undefined }),
   );
   const page = $derived(live.value);
+  // A new Job can take the name while the page is open.
+  const shown = $derived(page?.job.uid);
+  const parameters = $derived(new Parameters(shown ? untrack(() => page) : undefined));
+  setLookup((index) => parameters.get(index));
+  $effect(() => parameters.close.bind(parameters));
 </script>
 
 <svelte:head><title>{printable(name)}{tab === 'overview' ? '' : ` ${tab}`} · Raftsman</title></svelte:head>
@@ -34,6 +41,7 @@
     {/if}
   </Unavailable>
 {:else}
+  {#if parameters.error}<p class="muted">Cannot read the parameters of tasks: {printable(parameters.error)}</p>{/if}
   {#key page.job.uid}
     {#if tab === 'logs'}
       <LogsView {page} />

@@ -17,6 +17,7 @@
   import { router } from '../../state/router.svelte.ts';
   import { narrow } from '../../state/screen.ts';
   import Legend from './Legend.svelte';
+  import Parameters from './Parameters.svelte';
   import PodBar from './PodBar.svelte';
   import Strip from './Strip.svelte';
 
@@ -34,7 +35,7 @@
     printable([pod.reason, pod.restarts > 0 && plural(pod.restarts, 'restart')].filter(Boolean).join(', '));
 </script>
 
-<section class="stack" aria-labelledby="pods">
+<section class={['stack', { sweep: page.sweep }]} aria-labelledby="pods">
   <div class="cluster">
     <h2 id="pods">Pods</h2>
     {#if pods?.total && !(strip && many)}<Legend />{/if}
@@ -68,11 +69,12 @@
       {filters}
       bind:range
       key={(pod) => pod.name}
-      heights={{ wide: 2, narrow: 3.25 }}
+      heights={{ wide: 2, narrow: page.sweep ? 4.5 : 3.25 }}
     >
       {#snippet head()}
         <div role="columnheader">State</div>
         <div role="columnheader">Pod</div>
+        {#if page.sweep}<div role="columnheader">Parameters</div>{/if}
         <div role="columnheader">Cause</div>
         <div role="columnheader" class="roomy">Node</div>
         <div role="columnheader" class="roomy end">Memory</div>
@@ -99,6 +101,7 @@
             <bdi>{narrow.current ? pod.name : shortPodName(pod.name, job.name)}</bdi>
           </a>
         </div>
+        {#if page.sweep}<div role="cell" class="parameters"><Parameters index={pod.index} /></div>{/if}
         <div role="cell" class="cause clip" title={details(pod)}>
           {details(pod)}{#if narrow.current && pod.node}{details(pod) ? ' on' : 'On'} {pod.node}{/if}
         </div>
@@ -116,7 +119,11 @@
 <style>
   section {
     --timeline: 50%;
-    --columns: 5.75rem minmax(0, 3fr) minmax(0, 5fr) minmax(0, 3fr) 4rem 3.75rem var(--timeline);
+    --columns: 5.75rem minmax(0, 3fr) var(--parameters,) minmax(0, 5fr) minmax(0, 3fr) 4rem 3.75rem var(--timeline);
+  }
+  .sweep {
+    --timeline: 24%;
+    --parameters: minmax(0, 9fr);
   }
   h2 {
     margin-right: auto;
@@ -146,7 +153,7 @@
   @media (width < 1100px) {
     section {
       --timeline: 42%;
-      --columns: 6rem minmax(0, 2fr) minmax(0, 3fr) 4rem var(--timeline);
+      --columns: 6rem minmax(0, 2fr) var(--parameters,) minmax(0, 3fr) 4rem var(--timeline);
     }
     .roomy {
       display: none;
@@ -156,6 +163,12 @@
     section {
       --columns: minmax(0, 1fr) 3.5rem 7rem;
       --areas: 'pod pod state' 'cause duration bar';
+    }
+    .sweep {
+      --areas: 'pod pod state' 'values values values' 'cause duration bar';
+    }
+    .parameters {
+      grid-area: values;
     }
     .state {
       grid-area: state;

@@ -9,6 +9,7 @@
   import { shellWord } from '../../lib/text.ts';
   import { Live } from '../../state/feed.svelte.ts';
   import Download from './Download.svelte';
+  import Parameters from './Parameters.svelte';
 
   const { page }: { page: JobPage } = $props();
 
@@ -60,6 +61,7 @@
             {#if row.partial}<strong class="toned" data-tone="warn">Partial</strong>{/if}
             <span class="muted">{bytes(row.bytes)}, <Ago time={row.time} /></span>
             <Download job={page.job} id={row.id} file={row.file} />
+            <Parameters index={row.index} />
           </li>
         {/each}
       </ul>
@@ -83,6 +85,9 @@
   }
   li :global(button) {
     margin-left: auto;
+  }
+  li :global(samp) {
+    width: 100%;
   }
   input {
     width: 6rem;

@@ -15,7 +15,7 @@
     label: (source: LogSource) => string;
     wraps: boolean;
     live: boolean;
-    /** The length of the longest label. */
+    /** The width of the labels, in characters. */
     labelWidth: number;
     pods: string[];
   }
@@ -92,7 +92,7 @@
   }
 </script>
 
-<div class="frame" style:--source-width="{Math.min(24, labelWidth)}ch">
+<div class="frame" style:--source-width="{labelWidth}ch">
   <!-- svelte-ignore a11y_no_noninteractive_tabindex (it scrolls, so the keyboard must reach it) -->
   <div
     bind:this={box}

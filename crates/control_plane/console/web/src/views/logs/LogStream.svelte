@@ -1,6 +1,7 @@
 <!-- The logs of one choice of Pods and containers, and what is missing from them. -->
 <script lang="ts">
   import { untrack } from 'svelte';
+  import type { LogSource } from '../../api/types.ts';
   import Notice from '../../components/Notice.svelte';
   import Unavailable from '../../components/Unavailable.svelte';
   import { count, plural } from '../../lib/format.ts';
@@ -8,6 +9,7 @@
   import type { Params } from '../../lib/routes.ts';
   import { printable } from '../../lib/text.ts';
   import { Logs } from '../../state/logs.svelte.ts';
+  import { getLookup } from '../../state/parameters.svelte.ts';
   import { router } from '../../state/router.svelte.ts';
   import LogLines from './LogLines.svelte';
 
@@ -18,19 +20,24 @@
     command: string;
     /** The Job has ended, so no more lines will be written. */
     finished: boolean;
-    onpod: (name: string) => void;
+    onsource: (source: LogSource) => void;
   }
-  const { params, tail, wraps, command, finished, onpod }: Props = $props();
+  const { params, tail, wraps, command, finished, onsource }: Props = $props();
 
   const logs = untrack(() => new Logs(params, tail));
   const query = $derived(router.param('q'));
   const lines = $derived(search(logs.lines, query));
   const pods = $derived([...new Set(logs.sources.map((source) => source.pod))]);
-  const label = $derived(sourceLabels(logs.sources, String(params.name)));
+  const name = $derived(sourceLabels(logs.sources, String(params.name)));
+  const lookup = getLookup();
+  const label = (source: LogSource) =>
+    [name(source), pods.length > 1 && lookup(source.index)?.summary].filter(Boolean).join(' ');
 
-  const labelWidth = $derived(Math.max(0, ...logs.sources.map((source) => label(source).length)));
+  const labelWidth = $derived(
+    Math.max(0, ...logs.sources.map((source) => Math.min(lookup(source.index) ? 48 : 24, label(source).length))),
+  );
 
-  $effect(() => pods.forEach(onpod));
+  $effect(() => logs.sources.forEach(onsource));
 </script>
 
 {#if logs.problems.length > 0}

@@ -1,6 +1,6 @@
 <!-- The logs tab: the choice of Pod and container, the search and the download. -->
 <script lang="ts">
-  import { SvelteSet } from 'svelte/reactivity';
+  import { SvelteMap } from 'svelte/reactivity';
   import { ApiError, download } from '../../api/http.ts';
   import type { JobPage } from '../../api/types.ts';
   import Notice from '../../components/Notice.svelte';
@@ -11,7 +11,9 @@
   import { hasEnded, STATES } from '../../lib/states.ts';
   import { printable, sentence, shellWord } from '../../lib/text.ts';
   import { overlay } from '../../state/overlay.svelte.ts';
+  import { getLookup } from '../../state/parameters.svelte.ts';
   import { router } from '../../state/router.svelte.ts';
+  import Parameters from '../job/Parameters.svelte';
   import LogStream from './LogStream.svelte';
 
   const { page }: { page: JobPage } = $props();
@@ -23,7 +25,8 @@
   const container = $derived(router.param('container'));
   const params = $derived({ ns: job.ns, name: job.name, uid: job.uid, pod, container });
   const merged = $derived(pod ? 1 : Math.min(MOST_PODS, Math.max(1, job.active + job.succeeded + job.failed)));
-  const pods = new SvelteSet<string>();
+  const pods = new SvelteMap<string, number | undefined>();
+  const lookup = getLookup();
   const command = $derived(
     (pod && !job.deleted
       ? `kubectl logs ${shellWord(pod)} -n ${job.ns}`
@@ -58,7 +61,7 @@
       label="Pod"
       options={[
         ['', job.active + job.succeeded + job.failed > MOST_PODS ? `${MOST_PODS} Pods` : 'All Pods'],
-        ...[...pods].map((name) => [name, name] as const),
+        ...[...pods].map(([name, index]) => [name, `${name} ${lookup(index)?.summary ?? ''}`.trim()] as const),
       ]}
     />
     {#if page.containers.length > 1 || container}
@@ -77,6 +80,7 @@
     </button>
     <button class="button" onclick={save}>{downloading ? 'Downloading…' : 'Download'}</button>
   </div>
+  <Parameters index={pod || pods.size > 1 ? pods.get(pod) : [...pods.values()][0]} full />
   {#key `${pod}/${container}`}
     <LogStream
       {params}
@@ -84,7 +88,7 @@
       {wraps}
       {command}
       finished={hasEnded(job.state)}
-      onpod={(name) => pods.add(name)}
+      onsource={(source) => pods.set(source.pod, source.index)}
     />
   {/key}
 {:else}
