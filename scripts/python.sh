@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Makes the virtual environment with the Python client that tests/tests/suites/clients.rs uses. Does nothing where it is there.
+# Creates the virtual environment with the Python packages that the test suites use, unless it is up to date.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/env.sh
 venv="$RAFTSMAN_CACHE/python"
-pin=kubernetes==37.0.2
-[ "$(cat "$venv/pin" 2>/dev/null)" = "$pin" ] && exit 0
+pins=(kubernetes==37.0.2 uv==0.14.0 pytest==9.2.0 cloudpickle==3.1.3 dask==2026.11.0)
+[ "$(cat "$venv/pin" 2>/dev/null)" = "${pins[*]}" ] && exit 0
 python3 -m venv --clear "$venv"
-"$venv/bin/pip" install --quiet --disable-pip-version-check "$pin"
-echo "$pin" >"$venv/pin"
+"$venv/bin/pip" install --quiet --disable-pip-version-check --no-compile "${pins[@]}"
+echo "${pins[*]}" >"$venv/pin"

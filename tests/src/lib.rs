@@ -39,6 +39,7 @@ pub mod team;
 pub mod tokens;
 pub mod traffic;
 pub mod turn;
+pub mod uv;
 mod waiting;
 pub mod watching;
 pub mod webhooks;
