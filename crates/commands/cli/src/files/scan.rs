@@ -141,7 +141,7 @@ impl<'a> Scanner<'a> {
             escaping: Default::default(),
             private: Examples::default(),
             downloaded: HashSet::new(),
-            own_output: streams.iter().flatten().map(|stat| (stat.st_dev, stat.st_ino)).collect(),
+            own_output: streams.iter().flatten().map(|stat| (stat.st_dev as _, stat.st_ino)).collect(),
             total: (0, END_BYTES),
             parts: Vec::new(),
             scan: Scan::default(),

@@ -1,6 +1,8 @@
 //! Hashes local files and stdin, and sends them. Each `--upload` is a bundle, so that unchanged data is stored once while the
 //! code beside it changes.
 
+pub mod python;
+
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::Path;
@@ -35,7 +37,7 @@ pub struct Target<'a> {
 }
 
 impl Target<'_> {
-    async fn send(self, source: &Source, name: &str) -> Result<Uploaded, transfer::Error> {
+    pub(super) async fn send(self, source: &Source, name: &str) -> Result<Uploaded, transfer::Error> {
         let name = api::meta::cut(&printable(name), NAME_BYTES_MAX).to_owned();
         let meter = Meter::new(&format!("Uploading {name}"), Some(source.bytes()));
         let request = BeginBundleRequest { namespace: self.namespace.to_owned(), name, ..Default::default() };

@@ -5,6 +5,8 @@ use proto::batch_v1::Job;
 use proto::core_v1::{Container, PodSpec};
 use serde_json::{Value, json};
 
+use crate::workload::python::LAUNCHER;
+
 /// A command can hold a whole script. JSON and YAML have all of it.
 pub const LINE_BYTES_MAX: usize = 1_000;
 
@@ -17,9 +19,10 @@ fn containers(job: &Job) -> &[Container] {
     pod_spec(job).map_or(&[], |spec| &spec.containers)
 }
 
-/// In a Pod, `$$` stands for one dollar sign.
+/// In a Pod, `$$` stands for one dollar sign. The launcher of `--python` is left out.
 fn words(container: &Container) -> Vec<String> {
-    container.command.iter().chain(&container.args).map(|word| word.replace("$$", "$")).collect()
+    let command = if container.command == LAUNCHER { &[] } else { &container.command[..] };
+    command.iter().chain(&container.args).map(|word| word.replace("$$", "$")).collect()
 }
 
 /// Adds `uploads`, and `image` and `command` of the first container. They are null if the template is not known.

@@ -1,0 +1,140 @@
+//! Finds the files that `--python` needs in the uploads, before anything is sent.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Component, Path, PathBuf};
+
+use api::advice::quote;
+use api::job_changes::escape;
+use exit_code::Failure;
+use file_tree::{Entry, Kind};
+use serde_json::Value;
+
+use crate::files::paths::WORK;
+use crate::files::scan::Selection;
+use crate::workload::delivery::report;
+use crate::workload::python::{self, IMAGE_PREFIX, REQUIREMENTS};
+
+/// What a larger requirements file includes is checked only on the node.
+const READ_BYTES_MAX: u64 = 1 << 20;
+
+/// Replaces the local paths of `--requirements` in a Pod's spec with those in the container.
+pub fn locate(selection: &Selection, pod: &mut Value) -> Result<(), Failure> {
+    let container = &mut pod["containers"][0];
+    if !python::has_launcher(container) {
+        return Ok(());
+    }
+    // The upload itself reports why a scan fails.
+    let Some(files) = Files::new(selection, container) else { return Ok(()) };
+    let command = python::user_command(container);
+    let script = python::script_position(&command).map(|at| &command[at]);
+    if let Some(script) = script.filter(|script| python::is_python_file(script) && !script.contains('$')) {
+        let is_default_image = container["image"].as_str().is_some_and(|image| image.starts_with(IMAGE_PREFIX));
+        files.require(&files.workdir, Path::new(script), !is_default_image || script.starts_with('/'))?;
+    }
+    for variable in container["env"].as_array_mut().into_iter().flatten().filter(|it| it["name"] == REQUIREMENTS) {
+        let typed = variable["value"].as_str().unwrap_or_default().replace("$$", "$");
+        let found: Result<Vec<_>, _> = typed.lines().map(|path| files.requirements(Path::new(path))).collect();
+        variable["value"] = escape(&found?.join("\n")).into();
+    }
+    files.warn_of_skipped_locks();
+    Ok(())
+}
+
+/// The container's files, as far as they are known here.
+struct Files<'a> {
+    selection: &'a Selection,
+    uploaded: BTreeMap<PathBuf, Entry>,
+    volumes: Vec<PathBuf>,
+    workdir: PathBuf,
+}
+
+impl<'a> Files<'a> {
+    fn new(selection: &'a Selection, container: &Value) -> Option<Files<'a>> {
+        let mut uploaded = BTreeMap::new();
+        for upload in &selection.uploads {
+            let archive = selection.scan(upload).ok()?.archive;
+            uploaded.extend(archive.entries().iter().map(|entry| (Path::new(WORK).join(&entry.name), entry.clone())));
+        }
+        let mounts = container["volumeMounts"].as_array()?.iter().filter(|mount| mount["name"] != "work");
+        let volumes = mounts.filter_map(|mount| mount["mountPath"].as_str()).chain(["/inputs"]);
+        let workdir = container["workingDir"].as_str().unwrap_or("/").into();
+        Some(Files { selection, uploaded, volumes: volumes.map(PathBuf::from).collect(), workdir })
+    }
+
+    /// The absolute path of `typed`, unless the container certainly lacks it.
+    fn require(&self, directory: &Path, typed: &Path, may_be_in_image: bool) -> Result<PathBuf, Failure> {
+        let path = normalize(&directory.join(typed));
+        let is_link = |path: &Path| self.uploaded.get(path).is_some_and(|it| matches!(it.kind, Kind::Symlink(_)));
+        if self.uploaded.contains_key(&path)
+            || directory.join(typed).ancestors().any(is_link)
+            || self.volumes.iter().any(|volume| path.starts_with(volume))
+            || may_be_in_image && (self.uploaded.is_empty() || !path.starts_with(WORK))
+        {
+            return Ok(path);
+        }
+        let problem = match (self.remedy_for_skipped(&path), self.place_of(typed)) {
+            (Some(remedy), _) => format!("is skipped by the upload; {remedy}"),
+            (None, Some(place)) => format!("is uploaded as {}; use that path", place.display()),
+            _ if typed.is_file() => format!("is not uploaded; add --upload {}", quote(&typed.to_string_lossy())),
+            _ if self.uploaded.is_empty() => "does not exist".to_owned(),
+            _ => format!("does not exist: no --upload provides {}", path.display()),
+        };
+        Err(Failure::Usage(format!("{} {problem}", typed.display())))
+    }
+
+    /// Where a local file is in the container.
+    fn place_of(&self, local: &Path) -> Option<&PathBuf> {
+        let find = |source: PathBuf| self.uploaded.iter().find(|(_, entry)| entry.source() == source);
+        Some(find(self.selection.cwd.join(local)).or_else(|| find(local.canonicalize().ok()?))?.0)
+    }
+
+    fn remedy_for_skipped(&self, path: &Path) -> Option<String> {
+        let name = path.strip_prefix(WORK).ok().filter(|_| !self.uploaded.contains_key(path))?;
+        let uploads = self.selection.uploads.iter().filter(|upload| name.starts_with(&upload.root.name));
+        let local = uploads.map(|upload| upload.local(name)).find(|local| local.is_file())?;
+        let destination = if local == name { String::new() } else { format!(":{}", name.display()) };
+        Some(format!("add --upload {}", quote(&format!("{}{destination}", local.display()))))
+    }
+
+    /// The container's path of a requirements file. Also checks the files that it includes.
+    fn requirements(&self, typed: &Path) -> Result<String, Failure> {
+        let first = match self.place_of(typed) {
+            Some(place) => place.clone(),
+            None => self.require(&self.workdir, typed, typed.is_absolute() && !typed.exists())?,
+        };
+        let (mut pending, mut seen) = (vec![first.clone()], BTreeSet::new());
+        while let Some(path) = pending.pop() {
+            let entry = self.uploaded.get(&path).filter(|it| it.kind == Kind::File && it.size <= READ_BYTES_MAX);
+            let entry = entry.filter(|_| seen.insert(path.clone()));
+            let text = entry.and_then(|it| std::fs::read_to_string(it.source()).ok()).unwrap_or_default();
+            for included in text.lines().filter_map(included) {
+                pending.push(self.require(path.parent().unwrap_or(&path), included, included.is_absolute())?);
+            }
+        }
+        Ok(first.display().to_string())
+    }
+
+    fn warn_of_skipped_locks(&self) {
+        let locks = self.uploaded.keys().filter_map(|path| match path.file_name()?.to_str()? {
+            "pyproject.toml" => Some(path.with_file_name("uv.lock")),
+            name => python::is_python_file(name).then(|| path.with_extension("py.lock")),
+        });
+        for remedy in locks.filter_map(|lock| self.remedy_for_skipped(&lock)) {
+            report("Warning", &format!("the upload skips a lock file, so tasks may install other versions; {remedy}"));
+        }
+    }
+}
+
+/// The file that a line of requirements includes. URLs, variables and quoting are left to uv.
+fn included(line: &str) -> Option<&Path> {
+    let rest = ["--requirement", "--constraint", "-r", "-c"].iter().find_map(|flag| line.trim().strip_prefix(flag))?;
+    let path = rest.split('#').next()?.trim_start_matches('=').trim();
+    (!path.is_empty() && !path.contains([':', '$', '"', '\'', '\\', ' '])).then(|| Path::new(path))
+}
+
+fn normalize(path: &Path) -> PathBuf {
+    path.components().fold(PathBuf::new(), |path, component| match component {
+        Component::ParentDir => path.parent().unwrap_or(&path).to_owned(),
+        other => path.join(other),
+    })
+}

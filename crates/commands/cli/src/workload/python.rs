@@ -1,0 +1,163 @@
+//! `--python`, `--requirements` and `--cache`.
+//!
+//! `python.sh` prepares each task and is then replaced by the command. It inspects the files on the node, so a retry with
+//! other uploads needs no other template.
+
+use api::job_changes::escape;
+use api::node_features::NODE_CACHE;
+use serde_json::{Value, json};
+
+use super::heading;
+
+/// The container's `command` with `--python`. The user's command is in `args`.
+pub const LAUNCHER: [&str; 4] = ["sh", "-c", r#"eval "$RAFTSMAN_PYTHON_SETUP" && exec "$@""#, "sh"];
+/// The variable with the requirements files, one per line.
+pub const REQUIREMENTS: &str = "RAFTSMAN_REQUIREMENTS";
+pub const IMAGE_PREFIX: &str = "astral/uv:python";
+
+/// uv and Poetry key the environments in their caches by path, and all Jobs use /work. So those stay private.
+const CACHE_VARIABLES: [(&str, &str); 3] =
+    [("XDG_CACHE_HOME", "/cache"), ("UV_CACHE_DIR", "/.task/uv"), ("POETRY_VIRTUALENVS_PATH", "/.task/poetry")];
+/// Hard links fail across mounts, and uv would then copy every package.
+const PYTHON_VARIABLES: [(&str, &str); 3] =
+    [("PYTHONUNBUFFERED", "1"), ("UV_LINK_MODE", "symlink"), ("UV_PYTHON_DOWNLOADS", "never")];
+
+#[derive(Debug, clap::Args)]
+#[command(mut_args(optional_image))]
+pub struct PythonArgs {
+    /// Run the command in a virtual environment of this Python version, such as 3.13, with the dependencies of the script
+    /// (PEP 723) or of pyproject.toml. Implies --cache, and uv's image unless --image is given
+    #[arg(long, value_name = "VERSION", value_parser = version, requires = "command", conflicts_with = "keep_entrypoint")]
+    #[arg(help_heading = heading::CONTAINER)]
+    python: Option<String>,
+    /// Also install the packages in this requirements file, which must be part of an --upload. Repeatable
+    #[arg(long, value_name = "FILE", value_parser = file, requires = "python", help_heading = heading::CONTAINER)]
+    requirements: Vec<String>,
+    /// Mount /cache as $XDG_CACHE_HOME. On each node, the namespace's tasks with the same image and user share it. It may be
+    /// empty at any start
+    #[arg(long, help_heading = heading::FILES)]
+    cache: bool,
+}
+
+/// `cron import` has `--image` but no `--python`, so the flag itself cannot declare this.
+fn optional_image(arg: clap::Arg) -> clap::Arg {
+    if arg.get_id() == "image" { arg.required(false).required_unless_present("python") } else { arg }
+}
+
+fn version(text: &str) -> Result<String, &'static str> {
+    let known = (9..100).map(|minor| format!("3.{minor}")).find(|version| version == text);
+    known.ok_or("expected 3.9 or later, without a patch number, such as 3.13")
+}
+
+fn file(text: &str) -> Result<String, &'static str> {
+    let is_path = !["", "-"].contains(&text) && !text.contains('\n') && !text.contains("://");
+    is_path.then(|| text.to_owned()).ok_or("expected the path of a file, such as requirements.txt")
+}
+
+impl PythonArgs {
+    /// The default image. Unlike the slim variant, it has Git and a compiler for packages without wheels.
+    pub fn image(&self) -> Option<String> {
+        self.python.as_ref().map(|version| format!("{IMAGE_PREFIX}{version}-trixie"))
+    }
+
+    /// The flag that needs a `nodeCache` volume.
+    pub fn needs_node_cache(&self) -> Option<&'static str> {
+        self.python.as_ref().map(|_| "--python").or(self.cache.then_some("--cache"))
+    }
+
+    /// Changes the `spec` of a Job. The user's variables take precedence.
+    pub fn apply(&self, spec: &mut Value) {
+        if self.needs_node_cache().is_none() {
+            return;
+        }
+        let pod = &mut spec["template"]["spec"];
+        // An older server then rejects the Job, instead of dropping the volume's source.
+        push(&mut pod["requiredNodeFeatures"], json!(NODE_CACHE));
+        mount(pod, "cache", "nodeCache", "/cache");
+        // Not /work, which may be collected, and not /tmp, which tasks on the host's root share.
+        mount(pod, "task", "emptyDir", "/.task");
+        set_defaults(&mut pod["containers"][0], &CACHE_VARIABLES);
+        let Some(version) = &self.python else { return };
+
+        let container = &mut pod["containers"][0];
+        let mut command = user_command(container);
+        if command.first().is_some_and(|word| is_python_file(word) || word.starts_with('-')) {
+            command.insert(0, "python".to_owned());
+        }
+        let script = script_position(&command).map(|at| at.to_string()).unwrap_or_default();
+        let lines = include_str!("python.sh").lines().map(str::trim);
+        let setup = Vec::from_iter(lines.filter(|line| !line.is_empty() && !line.starts_with('#'))).join("\n");
+        set_defaults(container, &PYTHON_VARIABLES);
+        set_defaults(container, &[("UV_PYTHON", version), (REQUIREMENTS, &self.requirements.join("\n"))]);
+        set_defaults(container, &[("RAFTSMAN_SCRIPT_ARGUMENT", &script), ("RAFTSMAN_PYTHON_SETUP", &setup)]);
+        (container["command"], container["args"]) = (json!(LAUNCHER), json!(command));
+    }
+}
+
+pub fn has_launcher(container: &Value) -> bool {
+    container["command"] == json!(LAUNCHER)
+}
+
+/// The container's `command`, or what the launcher runs.
+pub fn user_command(container: &Value) -> Vec<String> {
+    let field = if has_launcher(container) { "args" } else { "command" };
+    serde_json::from_value(container[field].clone()).unwrap_or_default()
+}
+
+pub fn is_python_file(word: &str) -> bool {
+    word.ends_with(".py")
+}
+
+/// The word that may be a script with inline metadata: the file that Python runs, or a program given by its path.
+pub fn script_position(command: &[String]) -> Option<usize> {
+    let program = command.first()?;
+    if program.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.') != "python" {
+        return program.contains('/').then_some(0);
+    }
+    let mut at = 1;
+    while let Some(options) = command.get(at)?.strip_prefix('-') {
+        at += match options.trim_start_matches(|letter| !"cmWX".contains(letter)) {
+            rest if options.is_empty() || rest.starts_with(['c', 'm']) => return None,
+            "W" | "X" => 2,
+            _ => 1,
+        };
+    }
+    Some(at)
+}
+
+fn mount(pod: &mut Value, name: &str, source: &str, path: &str) {
+    push(&mut pod["volumes"], json!({"name": name, source: {}}));
+    push(&mut pod["containers"][0]["volumeMounts"], json!({"name": name, "mountPath": path}));
+}
+
+fn set_defaults(container: &mut Value, variables: &[(&str, &str)]) {
+    for (name, value) in variables.iter().filter(|(_, value)| !value.is_empty()) {
+        if container["env"].as_array().into_iter().flatten().all(|variable| variable["name"] != *name) {
+            push(&mut container["env"], json!({"name": name, "value": escape(value)}));
+        }
+    }
+}
+
+fn push(list: &mut Value, item: Value) {
+    *list = list.as_array().into_iter().flatten().cloned().chain([item]).collect();
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_script_follows_the_options_of_python() {
+        for (command, expected) in [
+            ("python a.py b.py", Some(1)),
+            ("python3.13 -uX importtime -Wonce a.py", Some(4)),
+            ("./tool a.py", Some(0)),
+            ("python -um pytest a.py", None),
+            ("python -c code a.py", None),
+            ("python - a.py", None),
+            ("python -u", None),
+            ("pytest a.py", None),
+        ] {
+            let words = Vec::from_iter(command.split(' ').map(str::to_owned));
+            assert_eq!(super::script_position(&words), expected, "{command}");
+        }
+    }
+}
