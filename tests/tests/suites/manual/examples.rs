@@ -11,6 +11,7 @@ use tests::cluster::{Cluster, EVICTION_HARD, IMAGE_ROOT};
 use tests::peers::{peer, python};
 use tests::process::{Ran, binary, top};
 use tests::turn::{self, LIGHT};
+use tests::uv::Uv;
 
 use super::assert_none;
 use super::output::missing_line;
@@ -21,6 +22,8 @@ const PRELUDE: &str = r#"trap 'echo "failed: $BASH_COMMAND"' ERR
 trap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT
 "#;
 const TIMEOUT_SECONDS: &str = "400";
+const PYTHON_FLAG: &str = "--python 3.13";
+const EXECUTOR: &str = "raftsman.Executor(";
 const ANY_PORT: &str = "127.0.0.1:0";
 /// Each of these runs in a network namespace, where it starts its cluster as the quickstart does. The database listens on a
 /// fixed port. MPI opens every interface that it finds, and fails if one disappears, as those of other tests do.
@@ -52,6 +55,13 @@ fn run_with(page: &Page, listen_api: &str, configure: impl FnOnce(&mut Command))
     let quickstart = Page::read("docs/quickstart.md").blocks.into_iter();
     let start = quickstart.filter(|block| is_isolated && block.section == "start-a-cluster" && block.language == "sh");
     let script: String = start.map(|block| block.text).chain(redirected).collect();
+    // The host's Python and a directory of wheels stand in for uv's image and the package index.
+    let uv = (script.contains(PYTHON_FLAG) || script.contains(EXECUTOR)).then(Uv::install);
+    let script = uv.iter().fold(script, |script, uv| {
+        script
+            .replace(PYTHON_FLAG, &uv.flags())
+            .replace(EXECUTOR, &format!("{EXECUTOR}flags={:?}.split(), ", uv.env_flags()))
+    });
     fs::write(home.join("page.sh"), format!("{PRELUDE}{script}")).unwrap();
 
     let mut command = shell(home, listen_api, is_isolated);
@@ -102,6 +112,7 @@ fn shell(home: &Path, listen_api: &str, is_isolated: bool) -> Command {
     command.args(["--kill-after=10", TIMEOUT_SECONDS]).args(is_isolated.then(|| top().join("scripts/netns.sh")));
     command.args(["bash", "-euo", "pipefail"]).arg(home.join("page.sh"));
     command.current_dir(home.join("work")).env_clear().env("PATH", path).env("HOME", home).env("TZ", "UTC");
+    command.env("PYTHONPATH", top().join("python")).env("PYTHONDONTWRITEBYTECODE", "1");
     command.envs([(IMAGE_ROOT, "*=/"), EVICTION_HARD]);
     command.envs([("RAFTSMAN_LISTEN_API", listen_api), ("RAFTSMAN_LISTEN_CLIENT", ANY_PORT)]);
     command
