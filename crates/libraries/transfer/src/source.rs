@@ -19,6 +19,9 @@ use crate::error::Error;
 use crate::session::{PARALLEL, blocking};
 use crate::stream::{Cursor, Reader, Reopen};
 
+/// A stream up to this size stays in memory, because reopening it starts a process.
+const KEPT_BYTES_MAX: u64 = 64 << 10;
+
 #[derive(Clone)]
 pub struct Source {
     origin: Origin,
@@ -79,7 +82,7 @@ impl Source {
         Source::hash(Content::Tree(archive), ranges, PARALLEL, on_read).await
     }
 
-    /// Hashes a tar archive without keeping it. `reopen` must produce the same bytes. `None`: the stream is empty.
+    /// Hashes a tar archive, and keeps only a small one. `reopen` must produce the same bytes. `None`: the stream is empty.
     pub async fn from_stream(
         mut reader: Reader,
         reopen: impl Fn() -> io::Result<Reader> + Send + Sync + 'static,
@@ -91,6 +94,10 @@ impl Source {
             let size = read.map_err(file_tree::Error::Archive)? as u64;
             if size == 0 {
                 break;
+            }
+            if end + size <= KEPT_BYTES_MAX {
+                data.shrink_to_fit();
+                return Source::hash(Content::Chunk(data), Vec::from_iter(Some(0..size)), 1, &|_| {}).await.map(Some);
             }
             index.chunks.push(blocking(move || chunk::describe(&data)).await);
             ranges.push(end..end + size);
@@ -195,6 +202,17 @@ mod tests {
         }
         let cut_short = Source::from_stream(open(2), move || Ok(open(1))).await.unwrap().unwrap();
         assert!(compressed(&cut_short, &mut Cursor::default(), 1).await.is_err());
+    }
+
+    #[tokio::test]
+    async fn only_a_small_stream_is_sent_without_reopening_it() {
+        for bytes in [KEPT_BYTES_MAX, KEPT_BYTES_MAX + 1] {
+            let reader = Box::new(io::Cursor::new(vec![7; bytes as usize]));
+            let source = Source::from_stream(reader, || Err(io::Error::other("reopened"))).await.unwrap().unwrap();
+            let frame = compressed(&source, &mut Cursor::default(), 0).await;
+            let is_sent = frame.is_ok_and(|frame| chunk::decompress(&source.index.chunks[0], &frame).is_ok());
+            assert_eq!((source.bytes(), is_sent), (bytes, bytes == KEPT_BYTES_MAX));
+        }
     }
 
     #[tokio::test]

@@ -86,7 +86,11 @@ impl Restore<'_> {
                 error => error,
             })?;
         }
-        let content = content(&Packer::new(program, volume, collection), &checkpoint.path).await?;
+        // Most tasks start with an empty directory, which is not worth a process.
+        let (root, path) = (volume.join(ROOT), Path::new(&checkpoint.path));
+        let is_empty = is_direct(&root, path) && fs::read_dir(root.join(path)).is_ok_and(|mut it| it.next().is_none());
+        let packer = Packer::new(program, volume, collection);
+        let content = if is_empty { None } else { content(&packer, &checkpoint.path).await? };
         fs::write(volume.join(CONTENT), content.unwrap_or_default())?;
         Ok(fs::write(volume.join(ORIGIN), origin.encode_to_vec())?)
     }
