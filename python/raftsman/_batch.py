@@ -10,7 +10,8 @@ from typing import Any, TypeVar, cast
 from ._cli import Cli, notify
 from ._errors import ClusterError
 from ._job import Job
-from ._results import Outcome, Results, indexes
+from ._pickling import Outcome
+from ._results import Results, indexes
 from ._watch import Event
 
 T = TypeVar("T")
@@ -74,7 +75,9 @@ class Batch:
                 self.status = event
             elif event["type"] == "lost":
                 self._lost = event["message"]
-            self.waiting = event["message"] if event["type"] == "disconnected" else self.status.get("waiting", "")
+            self.waiting = self.status.get("waiting", "")
+            if event["type"] == "disconnected":
+                self.waiting = f"reconnecting to the cluster: {event['message']}"
             if self.pending and not self._collector and (self._lost or self._finished_tasks()):
                 self._collector = threading.Thread(target=self._collect, name="raftsman-results", daemon=True)
                 self._collector.start()

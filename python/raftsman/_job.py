@@ -14,7 +14,7 @@ from ._task import journal
 
 SUBMISSION, CALLS, CHUNKSIZE, VERSION = (f"python.raftsman.io/{it}" for it in ("id", "calls", "chunksize", "version"))
 # 137 is SIGKILL, which running out of memory sends to the whole container.
-CONTINUE_AFTER_KILL = ["--checkpoint-exit-code=137", "--max-continuations=10"]
+CONTINUE_AFTER_KILL = ["--checkpoint-exit-code=137", "--max-continuations=20"]
 
 
 @dataclass(frozen=True)

@@ -5,7 +5,6 @@ import importlib.util
 import io
 import marshal
 import operator
-import pickle
 import sys
 import zipfile
 from collections.abc import Iterable, Mapping
@@ -17,6 +16,7 @@ from types import CodeType
 import cloudpickle  # type: ignore[import-untyped]
 
 from ._options import PYTHON
+from ._pickling import dumps
 from ._task.calls import OFFSET
 from ._task.pickling import HELPER_GLOBALS
 
@@ -84,21 +84,6 @@ def write(directory: Path, function: object, calls: Iterable[Call], chunksize: i
     (directory / f"{STEM}.py").write_text(SCRIPT)
     (directory / f"{STEM}.zip").write_bytes(library())
     return shape
-
-
-class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
-    def reducer_override(self, value: object) -> object:
-        # cloudpickle drops the file's name, which tracebacks need.
-        return (marshal.loads, (marshal.dumps(value),)) if type(value) is CodeType else super().reducer_override(value)
-
-
-def dumps(value: object, what: str) -> bytes:
-    try:
-        Pickler(buffer := io.BytesIO()).dump(value)
-        return buffer.getvalue()
-    except Exception as error:
-        advice = "create files, locks and connections inside the function"
-        raise pickle.PicklingError(f"cannot pickle {what}: {error}; {advice}") from error
 
 
 @functools.cache

@@ -2,9 +2,6 @@
 
 import contextlib
 import functools
-import linecache
-import marshal
-import pickle
 import re
 import tempfile
 import threading
@@ -12,17 +9,15 @@ import time
 from pathlib import Path
 
 from ._cli import DENIED, UNREACHABLE, Cli, notify
-from ._errors import ClusterError, RemoteError, RemoteTraceback, TaskFailed
+from ._errors import ClusterError, TaskFailed
 from ._job import Job
+from ._pickling import Outcome, load_exception, load_result
 from ._task import journal
 from ._watch import Event
 
 # The pauses before each download of files that should exist.
 PAUSES = (0.0, 0.2, 1.0)
 DOWNLOADS = threading.Semaphore(4)
-FRAME_WITHOUT_SOURCE = re.compile(r'^  File "(.+)", line (\d+), in .*\n(?!    )', re.MULTILINE)
-
-Outcome = tuple[object, BaseException | None]
 
 
 def indexes(text: str) -> set[int]:
@@ -118,37 +113,3 @@ class Results:
 def read(path: Path) -> dict[int, tuple[int, bytes]]:
     data = path.read_bytes()
     return {call: (kind, data[at : at + length]) for call, (kind, at, length) in journal.scan(str(path))[0].items()}
-
-
-def load_result(data: bytes, place: str) -> Outcome:
-    try:
-        return pickle.loads(data), None
-    except BaseException as cause:
-        error = RemoteError(f"a result of {place} cannot be unpickled here: {cause!r}")
-        error.__cause__ = cause
-        return None, error
-
-
-def load_exception(data: bytes, place: str) -> BaseException:
-    summary, text, pickled = marshal.loads(data)
-    try:
-        loaded = pickle.loads(pickled) if pickled else None
-        if isinstance(loaded, tuple):
-            kind, args, attributes = loaded
-            loaded = kind.__new__(kind)
-            BaseException.__init__(loaded, *args)
-            vars(loaded).update(attributes)
-        # A future takes an exception that is false for a success.
-        error = loaded if isinstance(loaded, BaseException) and loaded else RemoteError(summary)
-    except BaseException as cause:
-        error = RemoteError(f"{summary} (this exception cannot be unpickled here: {cause!r})")
-    remote = RemoteTraceback(f"in {place}\n{FRAME_WITHOUT_SOURCE.sub(with_source, text).rstrip()}")
-    # The exception may be a frozen dataclass.
-    BaseException.__setattr__(error, "__cause__", remote)
-    return error
-
-
-def with_source(frame: re.Match[str]) -> str:
-    """Only this process has the source of its script or notebook."""
-    line = linecache.getline(frame[1], int(frame[2])).strip()
-    return frame[0] + (line and f"    {line}\n")

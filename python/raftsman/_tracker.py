@@ -109,7 +109,7 @@ class Tracker:
         with self._changed:
             if (reason := self._waiting.get(batch)) and reason not in self._logged_waits:
                 self._logged_waits.add(reason)
-                logging.getLogger("raftsman").warning("Job %s is waiting: %s", batch.job.name, reason)
+                logging.getLogger("raftsman").warning("Job %s: %s", batch.job.name, reason)
             self._wait_timer = None
             self._time_wait()
 

@@ -8,7 +8,7 @@ import threading
 from dataclasses import dataclass
 
 import pytest
-from raftsman import RemoteError, _payload, _results
+from raftsman import RemoteError, _payload, _pickling, _results
 from raftsman._task import journal
 
 
@@ -34,10 +34,10 @@ class Task:
 
 def outcome(kind, data):
     if kind == journal.RETURNED:
-        result, error = _results.load_result(data, "a task")
+        result, error = _pickling.load_result(data, "a task")
         return error or result
     if kind == journal.RAISED:
-        return _results.load_exception(data, "a task")
+        return _pickling.load_exception(data, "a task")
     return {journal.STARTED: "started", journal.KILLED: "killed", journal.CRASHED: data.decode()}[kind]
 
 
@@ -110,7 +110,7 @@ def test_a_task_whose_only_call_exits_has_not_succeeded(task):
     assert task.ran.returncode == 1
 
 
-def test_a_continuation_repeats_nothing_and_a_retry_only_failures(task):
+def test_a_continuation_repeats_only_the_killed_call_and_a_retry_only_failures(task):
     def call(letter):
         with open("log", "a") as log:
             log.write(letter)
@@ -121,10 +121,23 @@ def test_a_continuation_repeats_nothing_and_a_retry_only_failures(task):
     assert task.map(call, "aekb")[2:] == ["started"]
     with open(task.directory / journal.FILE, "ab") as file:
         file.write(journal.HEADER.pack(2, journal.RETURNED, 100) + b"torn")
+    assert task.attempt()[2:] == ["started"]
     assert task.attempt()[2:] == ["killed", "b"] and task.ran.returncode == 1
     (task.directory / "fixed").touch()
     assert task.attempt() == ["a", 0, "k", "b"] and task.ran.returncode == 0
-    assert (task.directory / "log").read_text() == "aekbek"
+    assert (task.directory / "log").read_text() == "aekkbek"
+
+
+def test_one_kill_fails_no_call(task):
+    def call(name):
+        if not os.path.exists(name):
+            os.mkdir(name)
+            os.kill(os.getpid(), signal.SIGKILL)
+        return name
+
+    assert task.map(call, "ab") == ["started"] and task.ran.returncode == 137
+    assert task.attempt() == ["a", "started"]
+    assert task.attempt() == ["a", "b"] and task.ran.returncode == 0
 
 
 def test_an_interrupted_call_runs_again_after_the_others(task):
@@ -155,6 +168,12 @@ MAIN = """
 import multiprocessing
 class Box:
     def __init__(self, value): self.value = value
+    def scaled(self): return self.value * scale
+scale = 1
+def rescale(box):
+    global scale
+    scale = 2
+    return Box(box.scaled())
 def square(value): return Box(value * value)
 def fan_out(method):
     with multiprocessing.get_context(method).Pool(1) as pool:
@@ -166,3 +185,10 @@ def test_definitions_in_main_work_with_multiprocessing(task):
     exec(MAIN, main := {"__name__": "__main__"})
     boxes = task.map(main["fan_out"], ["fork", "spawn", "forkserver"])
     assert [(type(box), box.value) for box in boxes] == [(main["Box"], 9)] * 3
+
+
+def test_methods_keep_their_globals_on_both_sides(task):
+    exec(MAIN, main := {"__name__": "__main__"})
+    [box] = task.map(main["rescale"], [main["Box"](3)])
+    main["scale"] = 10
+    assert box.scaled() == 60

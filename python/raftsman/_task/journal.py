@@ -14,17 +14,18 @@ STARTED = 0
 RETURNED = 1  # With the pickled result.
 RAISED = 2  # With the marshalled summary, traceback and pickled exception.
 CRASHED = 3  # With a text that says how its process ended.
-KILLED = 4  # Together with its container.
+INTERRUPTED = 4  # Its container was killed once.
+KILLED = 5  # Twice.
 
 # Call, kind, and length of the data that follows.
 HEADER = Struct("<QBQ")
 
 
 def append(descriptor: int, call: int, kind: int, data: bytes = b"") -> None:
-    for part in (HEADER.pack(call, kind, len(data)), data):
-        rest = memoryview(part)
-        while rest:
-            rest = rest[os.write(descriptor, rest) :]
+    header = HEADER.pack(call, kind, len(data))
+    written = 0
+    while written < HEADER.size + len(data):
+        written += os.writev(descriptor, [header[written:], memoryview(data)[max(0, written - HEADER.size) :]])
 
 
 def scan(path: str) -> tuple[dict[int, tuple[int, int, int]], int]:

@@ -29,6 +29,9 @@ class Unpickler(_pickle.Unpickler):
 
         def set_state_and_publish(definition: type, state: object) -> None:
             """multiprocessing and pickle look up the caller's functions and classes in `__main__`."""
+            # The arguments may bring a second copy of a class, whose methods would not share the function's globals.
+            if isinstance(definition, type) and main.get(definition.__qualname__) is definition:
+                return
             helper(definition, state)
             if definition.__module__ == "__main__":
                 main[definition.__qualname__] = definition

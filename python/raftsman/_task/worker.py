@@ -6,6 +6,7 @@ A call that dies must not take the other calls of its task along:
     its container dies    the cluster continues the task, without using a retry; see `begin_pass`
 """
 
+import gc
 import os
 import sys
 
@@ -65,29 +66,36 @@ class Task:
 
     def remaining(self) -> list[int]:
         """The calls that have waited longest come first, so one that always times out cannot starve the others."""
-        last = [(*self.records.get(call, (journal.STARTED, 0, 0)), call) for call in self.calls]
-        due = [(offset, call) for kind, offset, _, call in last if kind != journal.RETURNED and offset <= self.since]
+        due = []
+        for call in self.calls:
+            kind, offset, _ = self.records.get(call, (None, 0, 0))
+            if kind == journal.INTERRUPTED:
+                due.append((-1, call))
+            elif kind != journal.RETURNED and offset <= self.since:
+                due.append((offset, call))
         return [call for _, call in sorted(due)]
 
-    def blame(self, kind: int, data: bytes = b"") -> bool:
-        """Gives the call that was running this outcome, and returns whether there was one."""
-        for call, (last, offset, _) in self.records.items():
-            if last == journal.STARTED and offset > self.since:
-                journal.append(self.output, call, kind, data)
-                return True
-        return False
+    def unfinished(self) -> int | None:
+        """The call that this pass has started but not ended."""
+        started = (call for call, (kind, at, _) in self.records.items() if kind == journal.STARTED and at > self.since)
+        return next(started, None)
 
     def begin_pass(self) -> None:
-        """Only SIGKILL leaves the marker behind. The host name tells a continuation from a `job retry`."""
-        host = os.uname().nodename
+        """Only SIGKILL leaves the marker behind. The host name tells a continuation from a `job retry`.
+
+        The first kill may be an eviction, or due to the memory of earlier calls, so only a second one fails the call.
+        """
+        host, suspect, fields = os.uname().nodename, None, []
         if os.path.exists(self.marker):
             with open(self.marker) as file:
-                since, _, earlier_host = file.read().partition(" ")
-            if earlier_host == host:
-                self.since = int(since)
-                self.blame(journal.KILLED)
+                fields = file.read().split()
+        if fields[2:] == [host]:
+            self.since = int(fields[0])
+            if (suspect := self.unfinished()) is not None:
+                journal.append(self.output, suspect, journal.KILLED if str(suspect) == fields[1] else journal.INTERRUPTED)
+                self.refresh()
         with open(self.marker, "w") as file:
-            file.write(f"{self.since} {host}")
+            file.write(f"{self.since} {suspect} {host}")
 
     def end_pass(self) -> None:
         was_stopping, self.is_stopping = self.is_stopping, True
@@ -111,12 +119,15 @@ class Task:
             # The rest of the container may be killed a moment later, and the next call would get the blame.
             if code == -signal.SIGKILL:
                 return failure
-            if self.is_stopping or not self.blame(journal.CRASHED, describe(code).encode()):
+            if self.is_stopping or (call := self.unfinished()) is None:
                 break
+            journal.append(self.output, call, journal.CRASHED, describe(code).encode())
         returned = sum(kind == journal.RETURNED for kind, _, _ in self.records.values())
         return 0 if returned == len(self.calls) else failure
 
     def run_in_child(self, calls: Calls, remaining: list[int]) -> int:
+        # The child's collections would otherwise touch, and so copy, every page.
+        gc.freeze()
         mask = signal.pthread_sigmask(signal.SIG_BLOCK, FORWARDED)
         self.child = os.fork()
         for number in FORWARDED:

@@ -1,6 +1,7 @@
 """Every future ends, with its cause."""
 
 import ctypes
+import subprocess
 import time
 
 import pytest
@@ -77,3 +78,13 @@ def test_a_lasting_fault_ends_the_future(cluster, verb, fault):
     cluster.intercept(verb, fault)
     with pytest.raises(ClusterError, match="the cause\n.*attach"):
         cluster.executor(reconnect_timeout=0.2).submit(int).result()
+
+
+def test_revoked_credentials_end_the_future(cluster, caplog, monkeypatch):
+    monkeypatch.setattr(_tracker, "WAIT_LOG_SECONDS", 0.1)
+    cluster.run("user", "add", "tenant", "--role=edit", "--out=tenant.kubeconfig")
+    future = cluster.executor(kubeconfig="tenant.kubeconfig", volume=[], cpu=5000).submit(int)
+    cluster.until(lambda: future.job in caplog.text)
+    subprocess.run([cluster.executable, "user", "revoke", "tenant"], check=True)
+    with pytest.raises(ClusterError, match="attach"):
+        future.result()
