@@ -4,7 +4,7 @@
 //! `server`, `cli`, `admin` and `bench`. Data goes to stdout, everything else to stderr.
 
 // Printing macros that do not panic.
-#[macro_use]
+#[cfg_attr(feature = "full", macro_use)]
 extern crate exit_code;
 
 mod commands;
