@@ -17,6 +17,8 @@ from ._watch import Event
 T = TypeVar("T")
 
 TASKS_PER_DOWNLOAD = 2_000
+# A result cannot be downloaded in part, so the files of `collect=` pass through the temporary directory.
+COLLECTING_TASKS_PER_DOWNLOAD = 2
 
 
 class Future(concurrent.futures.Future[T]):
@@ -69,6 +71,7 @@ class Batch:
         self._pending_lock = threading.Lock()
 
     def on_event(self, event: Event) -> None:
+        collects_here = False
         with self._changed:
             if event["type"] == "job":
                 self._results.failures.update((failure["index"], failure) for failure in event["failures"])
@@ -80,8 +83,15 @@ class Batch:
                 self.waiting = f"reconnecting to the cluster: {event['message']}"
             if self.pending and not self._collector and (self._lost or self._finished_tasks()):
                 self._collector = threading.Thread(target=self._collect, name="raftsman-results", daemon=True)
-                self._collector.start()
+                try:
+                    self._collector.start()
+                except RuntimeError:
+                    # Python 3.12 starts no thread while it exits, but an exit handler may wait for these futures.
+                    self._collector = threading.current_thread()
+                    collects_here = True
             self._changed.notify_all()
+        if collects_here:
+            self._collect()
         self._report(self, 0, 0)
 
     def wait(self) -> None:
@@ -109,9 +119,10 @@ class Batch:
         return self._unfetched & indexes(f"{self.status.get('completedIndexes')},{self.status.get('failedIndexes')}")
 
     def _collect(self) -> None:
+        limit = COLLECTING_TASKS_PER_DOWNLOAD if self.job.collects else TASKS_PER_DOWNLOAD
         while True:
             with self._changed:
-                status, tasks = self.status, set(sorted(self._finished_tasks())[:TASKS_PER_DOWNLOAD])
+                status, tasks = self.status, set(sorted(self._finished_tasks())[:limit])
                 self._unfetched -= tasks
                 if not self.pending or not (tasks or self._lost):
                     self._collector = None
@@ -122,7 +133,7 @@ class Batch:
                 settled = [(self.pending.pop(call), it) for call, it in outcomes.items() if call in self.pending]
             self._settle(settled)
             # Each download starts a process, so let tasks accumulate.
-            pause = min(5 * (time.monotonic() - began), 2)
+            pause = min(5 * (time.monotonic() - began), 2) if len(tasks) < limit else 0
             with self._changed:
                 self._changed.wait_for(lambda: not self.pending or self.status.get("end"), pause)
 
@@ -133,7 +144,7 @@ class Batch:
             problem = self._lost
         except Exception as error:
             problem = str(error) or repr(error)
-        message = f"stopped following Job {self.job.name}: {problem}\nExecutor().attach({self.job.name!r}) resumes."
+        message = f"stopped following Job {self.job.name}: {problem}\n{self.cli.attach_code(self.job.name)} resumes."
         return {call: (None, ClusterError(message)) for call in list(self.pending)}
 
     def _settle(self, settled: Sequence[tuple[Future[Any], Outcome | None]]) -> None:

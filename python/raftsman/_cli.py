@@ -33,6 +33,12 @@ class Cli:
     def outage_limit(self) -> float:
         return min(self.reconnect_timeout, threading.TIMEOUT_MAX if self.has_connected else FIRST_CONTACT_SECONDS)
 
+    def attach_code(self, name: str) -> str:
+        """The Python expression that finds a Job of this cluster and namespace again."""
+        pairs = (flag.removeprefix("--").split("=", 1) for flag in self.connection)
+        keywords = ", ".join(f"{keyword}={value!r}" for keyword, value in pairs)
+        return f"Executor({keywords}).attach({name!r})"
+
     def start(self, verb: str, *args: str, stderr: int | IO[str] = subprocess.PIPE) -> subprocess.Popen[str]:
         return subprocess.Popen(
             [self.executable, "job", verb, *self.connection, *args],

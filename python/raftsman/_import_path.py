@@ -27,7 +27,7 @@ def remote_entries(entries: Iterable[str], uploads: Iterable[str], cwd: Path) ->
                 found.append(destination / entry.relative_to(source))
             elif source.is_relative_to(entry):
                 below = source.relative_to(entry).parts
-                if destination.relative_to(WORK).parts[-len(below) :] == below:
+                if destination.parts[len(WORK.parts) :][-len(below) :] == below:
                     found.append(destination.parents[len(below) - 1])
     return list(dict.fromkeys(map(str, [*found, WORK])))
 

@@ -13,6 +13,7 @@ from ._payload import DIRECTORY, STEM, Shape
 from ._task import journal
 
 SUBMISSION, CALLS, CHUNKSIZE, VERSION = (f"python.raftsman.io/{it}" for it in ("id", "calls", "chunksize", "version"))
+COLLECTS = "python.raftsman.io/collects"
 # 137 is SIGKILL, which running out of memory sends to the whole container.
 CONTINUE_AFTER_KILL = ["--checkpoint-exit-code=137", "--max-continuations=20"]
 
@@ -24,6 +25,8 @@ class Job:
     # Selects this Job and its retries, but no later Job of the same name.
     selector: str
     shape: Shape
+    # Whether its results also have the user's files.
+    collects: bool
 
 
 def generate_name(function: object) -> str:
@@ -41,10 +44,12 @@ def create(cli: Cli, flags: Flags, payload: Path, shape: Shape, naming: list[str
     labels = [selector, f"{CALLS}={shape.calls}", f"{CHUNKSIZE}={shape.chunksize}", f"{VERSION}={PYTHON}"]
     args = [*flags.run, *naming, "--detach", "--output=json", f"--array={shape.tasks}", f"--upload={payload}:{DIRECTORY}"]
     args += [f"--collect={journal.DIRECTORY}/", f"--checkpoint={journal.DIRECTORY}/", *(f"--label={it}" for it in labels)]
-    if any(flag.startswith("--exclude") for flag in flags.run):
+    if flags.has("--exclude"):
         args.append(f"--exclude=!{STEM}.*")
     if shape.chunksize > 1:
         args += CONTINUE_AFTER_KILL
+    if collects := flags.has("--collect"):
+        args += [f"--label={COLLECTS}=true", f"--env={journal.COLLECTS}=1"]
     args += ["--", flags.interpreter, "-u", f"{DIRECTORY}/{STEM}.py"]
     uncertain = f"`raftsman job list -l {selector}` shows whether the Job was created"
     try:
@@ -53,8 +58,8 @@ def create(cli: Cli, flags: Flags, payload: Path, shape: Shape, naming: list[str
             if ran.returncode in (USAGE, DENIED, UNREACHABLE):
                 break
             for found in cli.json("list", "-l", selector)["items"] if ran.returncode else [json.loads(ran.stdout)]:
-                warnings = [line for line in ran.stderr.splitlines() if "warning:" in line.lower()]
-                return Job(found["metadata"]["name"], found["metadata"]["uid"], selector, shape), warnings
+                warnings = [it for it in ran.stderr.splitlines() if "warning:" in it.lower() and journal.DIRECTORY not in it]
+                return Job(found["metadata"]["name"], found["metadata"]["uid"], selector, shape, collects), warnings
     except KeyboardInterrupt:
         notify(f"interrupted; {uncertain}")
         raise
@@ -70,4 +75,5 @@ def from_labels(name: str, uid: str, labels: dict[str, str]) -> Job:
         raise ValueError(f"Job {name} was not created by an Executor; use `raftsman job download {name}`")
     if labels[VERSION] != PYTHON:
         raise ValueError(f"the results of Job {name} need Python {labels[VERSION]}, but this is Python {PYTHON}")
-    return Job(name, uid, f"{SUBMISSION}={labels[SUBMISSION]}", Shape(int(labels[CALLS]), int(labels[CHUNKSIZE])))
+    shape = Shape(int(labels[CALLS]), int(labels[CHUNKSIZE]))
+    return Job(name, uid, f"{SUBMISSION}={labels[SUBMISSION]}", shape, COLLECTS in labels)

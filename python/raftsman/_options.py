@@ -66,6 +66,9 @@ class Flags:
     uploads: list[str]
     interpreter: str
 
+    def has(self, name: str) -> bool:
+        return any(flag.split("=")[0] == name for flag in self.run)
+
 
 def parse(options: Options) -> Flags:
     given = dict(options)

@@ -73,10 +73,13 @@ def write(directory: Path, function: object, calls: Iterable[Call], chunksize: i
         for call in calls:
             offsets.append(size)
             size += file.write(dumps(call, f"the arguments of call {len(offsets) - 1}"))
-            if len(offsets) > CALLS_MAX or size > BYTES_MAX:
+            if len(offsets) > CALLS_MAX:
+                raise ValueError(f"a Job takes at most {CALLS_MAX:,} calls; split the work")
+            if size > BYTES_MAX:
                 raise ValueError(
-                    f"a Job takes at most {CALLS_MAX:,} calls and {BYTES_MAX >> 30} GiB of arguments; "
-                    "split the work, or bind what all calls share with functools.partial"
+                    f"a Job takes at most {BYTES_MAX >> 30} GiB, but the function with the data that it refers to has "
+                    f"{offsets[0]:,} bytes, and the arguments up to call {len(offsets) - 1} have {size - offsets[0]:,}; "
+                    "read large data from a volume= inside the function, or send shared arguments once with functools.partial"
                 )
         shape = Shape.of(len(offsets), chunksize and operator.index(chunksize))
         settings = size + file.write(b"".join(map(OFFSET.pack, offsets)))

@@ -42,8 +42,8 @@ class Results:
         self._download(failed | (missing - completed), failed, "checkpoint", records)
         outcomes: dict[int, Outcome] = {}
         for task in sorted(tasks):
-            place = f"task {task} of Job {self.job.name}"
-            for call in self.job.shape.calls_of(task):
+            place, calls = f"task {task} of Job {self.job.name}", self.job.shape.calls_of(task)
+            for call in calls:
                 kind, data = records.pop(call, (None, b""))
                 if kind == journal.RETURNED:
                     outcomes[call] = load_result(data, place)
@@ -53,8 +53,13 @@ class Results:
                     lost = "ResultLost", f"its result cannot be downloaded: {problem}"
                     reason, text = lost if task in completed else self._cause(task, kind, data, status)
                     outcomes[call] = None, TaskFailed(f"call {call}, in {place}: {text}", reason, self.job.name, task)
-            if task in failed and not any(outcomes[call][1] for call in self.job.shape.calls_of(task)):
-                notify(f"{place} failed after its calls had returned: {self.failures.get(task, status)['message']}")
+            if (task in failed or task in missing) and not any(outcomes[call][1] for call in calls):
+                reason, text = self._cause(task, journal.RETURNED, b"", status)
+                text = f"{place} failed after its calls had returned: {text}"
+                if self.job.collects:
+                    outcomes.update((call, (None, TaskFailed(text, reason, self.job.name, task))) for call in calls)
+                else:
+                    notify(text)
         return outcomes
 
     def _download(

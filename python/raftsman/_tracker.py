@@ -81,7 +81,7 @@ class Tracker:
             self._close_progress()
         if names:
             cancel = shlex.join(["raftsman", "job", "cancel", *self._cli.connection, *names])
-            notify(f"Jobs are left running. Get results with Executor().attach({names[0]!r}), or stop them with `{cancel}`")
+            notify(f"Jobs are left running. Get results with {self._cli.attach_code(names[0])}, or stop them with `{cancel}`")
 
     def _report(self, batch: Batch, done: int, failed: int) -> None:
         with self._changed:
@@ -103,7 +103,8 @@ class Tracker:
             if reason not in self._logged_waits:
                 self._wait_timer = threading.Timer(WAIT_LOG_SECONDS, self._log_wait, [batch])
                 self._wait_timer.daemon = True
-                self._wait_timer.start()
+                with contextlib.suppress(RuntimeError):
+                    self._wait_timer.start()
 
     def _log_wait(self, batch: Batch) -> None:
         with self._changed:

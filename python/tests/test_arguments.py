@@ -37,6 +37,9 @@ def test_bad_input_creates_nothing(pool, monkeypatch):
     monkeypatch.setattr(_payload, "CALLS_MAX", 10)
     with pytest.raises(ValueError, match="at most 10 calls"):
         pool.map(str, itertools.count())
+    monkeypatch.setattr(_payload, "BYTES_MAX", 1000)
+    with pytest.raises(ValueError, match=r"function .* has 2,\d+ bytes.*volume="):
+        pool.submit(bytes(2000).count, 0)
 
 
 def test_an_empty_map_needs_no_job(pool):
@@ -91,6 +94,7 @@ def test_calls_are_divided_among_at_most_a_thousand_tasks():
         ("src/module.py:a/", "/work/a"),
         ("../shared", "/work/shared"),
         ("data", "/work"),
+        ("src/package:/rejected/later", "/work"),
     ],
 )
 def test_the_import_path_follows_the_upload(tmp_path, upload, expected):

@@ -8,6 +8,8 @@ from struct import Struct
 
 DIRECTORY = ".raftsman-results"
 FILE = DIRECTORY + "/journal"
+# This variable is set if the calls also write files for `collect=`, which no attempt passes on to the next.
+COLLECTS = "RAFTSMAN_COLLECTS"
 
 # The kinds of records.
 STARTED = 0

@@ -56,6 +56,8 @@ class Task:
         self.path, self.marker, self.calls = path, path + ".pass", calls
         self.output = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o666)
         self.since = self.refresh()
+        # Results up to this offset have lost their files, so their calls run again.
+        self.stale = self.since if journal.COLLECTS in os.environ else 0
         self.child, self.is_stopping = 0, False
 
     def refresh(self) -> int:
@@ -71,7 +73,7 @@ class Task:
             kind, offset, _ = self.records.get(call, (None, 0, 0))
             if kind == journal.INTERRUPTED:
                 due.append((-1, call))
-            elif kind != journal.RETURNED and offset <= self.since:
+            elif offset <= (self.stale if kind == journal.RETURNED else self.since):
                 due.append((offset, call))
         return [call for _, call in sorted(due)]
 
@@ -122,7 +124,7 @@ class Task:
             if self.is_stopping or (call := self.unfinished()) is None:
                 break
             journal.append(self.output, call, journal.CRASHED, describe(code).encode())
-        returned = sum(kind == journal.RETURNED for kind, _, _ in self.records.values())
+        returned = sum(kind == journal.RETURNED and at > self.stale for kind, at, _ in self.records.values())
         return 0 if returned == len(self.calls) else failure
 
     def run_in_child(self, calls: Calls, remaining: list[int]) -> int:

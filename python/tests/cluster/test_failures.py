@@ -2,6 +2,7 @@
 
 import ctypes
 import subprocess
+import threading
 import time
 
 import pytest
@@ -40,6 +41,21 @@ def test_a_job_says_why_it_waits_until_someone_cancels_it(cluster, caplog, monke
     assert future.exception().reason == "Cancelled"
 
 
+def test_a_call_whose_files_are_not_collected_has_failed(cluster, pool):
+    future = cluster.executor(collect="absent").submit(int)
+    assert future.exception().reason == pool.attach(future.job)[0].exception().reason == "CollectFailed"
+
+
+def test_results_arrive_when_no_thread_can_start(pool, monkeypatch):
+    def start(thread, original=threading.Thread.start):
+        if thread.name != "raftsman-watch":
+            raise RuntimeError("can't create new thread at interpreter shutdown")
+        original(thread)
+
+    monkeypatch.setattr(threading.Thread, "start", start)
+    assert pool.submit(abs, -1).result() == 1
+
+
 def test_a_deleted_result(cluster, pool):
     assert list(pool.map(abs, [1], name="gone")) == [1]
     cluster.run("job", "watch", "gone")
@@ -76,7 +92,7 @@ def test_a_passing_fault_loses_and_duplicates_nothing(cluster, tmp_path, verb, f
 )
 def test_a_lasting_fault_ends_the_future(cluster, verb, fault):
     cluster.intercept(verb, fault)
-    with pytest.raises(ClusterError, match="the cause\n.*attach"):
+    with pytest.raises(ClusterError, match=f"the cause\n.*namespace='{cluster.namespace}'..attach"):
         cluster.executor(reconnect_timeout=0.2).submit(int).result()
 
 

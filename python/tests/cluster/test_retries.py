@@ -1,5 +1,7 @@
-"""A retry repeats no call that has returned."""
+"""A retry repeats no call that has returned, unless its files would be lost."""
 
+import os
+import re
 import time
 
 import pytest
@@ -8,6 +10,24 @@ import pytest
 def test_a_future_waits_for_its_retries(cluster, count):
     futures = cluster.executor(retries=1).submit_many(lambda it: 1 / (count(it) - it % 2), range(3), chunksize=3)
     assert [future.result() for future in futures] == [1, 1, 1]
+
+
+def test_a_retry_loses_no_collected_file(cluster, count, tmp_path, capsys):
+    def call(key):
+        os.makedirs(f"/work/out/{key}")
+        if key == "b" and count(key) == 1:
+            raise OSError
+
+    pool = cluster.executor(collect="out/", retries=1, workdir="/tmp")
+    list(pool.map(call, "abcdef", chunksize=2, name="files"))
+    assert ".raftsman-results" not in capsys.readouterr().err
+    cluster.run("job", "download", "files")
+    assert sorted(path.name for path in tmp_path.glob("files/*/out/*")) == list("abcdef")
+
+    # Results with files are downloaded a few at a time.
+    cluster.intercept("download", 'echo "$@" >>downloads')
+    assert [future.result() for future in cluster.executor().attach("files")] == [None] * 6
+    assert re.findall(r"--index=(\S+)", (tmp_path / "downloads").read_text()) == ["0,1", "2"]
 
 
 def test_a_stopped_task_resumes(cluster, pool, count, tmp_path):
