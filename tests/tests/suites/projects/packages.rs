@@ -149,6 +149,14 @@ fn local_source_is_built_again_by_each_job() {
             py --upload r.txt --upload *.gz --requirements r.txt -- sh -c 'python -m mine; find /cache -name task-*'",
             "4",
         ),
+        // Another version of uv may keep its builds elsewhere.
+        (
+            r#"py -- sh -c 'cd /cache/raftsman/uv/sdists-v* && rm path && mkdir path'; echo ./lib > r.txt
+            for n in 5 6; do
+                echo "print($n)" > src/mine.py; py --upload .:lib --requirements r.txt -- python -m mine
+            done | grep -v 'not shared'"#,
+            "5\n6",
+        ),
     ]);
 }
 

@@ -41,12 +41,16 @@ nearest() {
 }
 
 # uv keys what it builds from local source by path, which all Jobs have in common. These links lead each task to a directory
-# of its own. It is inside the cache, because uv renames files into it.
+# of its own. It is inside the cache, because uv renames files into it. The layout is uv's own, so this fails for any other
+# than the known one.
 isolate_builds() {
   built=$(mktemp -d $_uv/task-XXXXXX) && ln -s "$built" $_own/built || return
   trap 'rm -rf "$built"' EXIT
   for bucket in "$_uv"/sdists-v*; do
     ln -s $_own/built/path $_own/built/editable "$bucket" 2>/dev/null
+    for entry in "$bucket/path" "$bucket/editable" "$bucket"/*; do
+      case ${entry##*/} in pypi | index | url | git) ;; *) [ -L "$entry" ] || return ;; esac
+    done
   done
   mkdir "$built/path" "$built/editable"
 }
@@ -78,7 +82,10 @@ create_empty() {
 
 install_all() {
   create
-  isolate_builds || fail 'cannot write to /cache'
+  if ! isolate_builds; then
+    echo "raftsman: downloads are not shared, because $_uv is not writable or has an unknown layout" >&2
+    _uv=$_own/uv
+  fi
   set --
   if [ "$inline" ]; then
     [ -f "$script.lock" ] && [ ! "$UV_FROZEN" ] && export UV_LOCKED="${UV_LOCKED-1}"
