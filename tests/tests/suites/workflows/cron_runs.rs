@@ -4,6 +4,7 @@ use serde_json::json;
 use tests::cluster::Cluster;
 use tests::jobs::{ends, names};
 use tests::patience::seconds;
+use tests::process::assert_has;
 
 use super::cron_job;
 
@@ -30,6 +31,33 @@ fn a_chain_run_by_hand_gets_the_output_of_a_deleted_run() {
     ends(&client, "two", "Complete");
     let logs = client.kubectl(&["logs", "job/two"]).ok();
     assert!(logs.starts_with("batch7 20") && logs.ends_with("+09:00\n") && logs.len() == 33, "{logs}");
+}
+
+#[test]
+fn kubectl_cannot_start_a_run_without_the_fields_that_it_needs() {
+    let client = Cluster::shared("copied-template");
+    let raftsman = |line: &str| client.raftsman(&Vec::from_iter(line.split_whitespace())).ok();
+    let copy = |name: &str, flags: &str| {
+        raftsman(&format!(
+            "cron create {name} --schedule @yearly --image busybox {flags} -n {} -- true",
+            client.namespace
+        ));
+        client.kubectl(&["create", "job", name, &format!("--from=cronjob/{name}")])
+    };
+    for (name, flags, field) in [
+        ("results", "--cache --collect out", "].files"),
+        ("after", "--after results", "spec.dependsOn"),
+        ("limit", "--task-timeout 1h", "runDeadlineSeconds"),
+    ] {
+        assert_has(&copy(name, flags).fails(1), &[field, &format!("raftsman cron run {name}")]);
+    }
+    assert_has(&copy("cache", "--cache").stderr, &["Warning", "nodeCache"]);
+    assert_eq!(copy("plain", "").stderr, "");
+    ends(&client, "cache", "Complete");
+    ends(&client, "plain", "Complete");
+    raftsman("cron run limit");
+    raftsman("cron create plain --replace --schedule @yearly --image busybox --collect out");
+    raftsman("job retry plain --rerun");
 }
 
 #[test]

@@ -19,7 +19,7 @@ use proto::schema::{self, FieldSchema, MessageSchema};
 use serde_json::Value;
 
 use super::managed;
-use super::object::AnyObject;
+use super::object::{AnyObject, Object};
 use super::resource::{Part, Resource};
 
 /// The lowest number of the fields that Raftsman adds to Kubernetes' messages.
@@ -84,6 +84,15 @@ impl Omissions {
         }
         Ok(resource.decode_json(after.to_string().as_bytes()).map_err(status::internal_error)?.object)
     }
+}
+
+/// The paths of Raftsman's fields that `original` has and its `copy` lacks.
+pub fn dropped(original: &dyn Object, copy: &dyn Object) -> Vec<String> {
+    let Some(message) = managed::message(original.kind()) else { return Vec::new() };
+    let [before, mut after] = [original, copy].map(|it| managed::writable(it.kind(), Part::Main, &it.json()));
+    let mut walk = Walk { evidence: &Evidence::Document(Value::Null), kept: Vec::new(), removed: Vec::new() };
+    walk.message(message, &before, &mut after, &Value::Null, "");
+    walk.kept
 }
 
 struct Walk<'a> {
@@ -199,7 +208,8 @@ fn is_named_by(patch: &Value, path: &str) -> bool {
     pointers.any(|pointer| pointer.split('/').filter(is_name).take(steps.len()).eq(steps.iter().copied()))
 }
 
-fn listed(paths: &[String]) -> Option<String> {
+/// The first paths, for a message. `None` if there are none.
+pub fn listed(paths: &[String]) -> Option<String> {
     match paths.len() {
         0 => None,
         1..=NAMED_MAX => Some(paths.join(", ")),

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use api::meta::controller_of;
-use api::{condition, cron_run, files, parameters, status};
+use api::{condition, files, status};
 use apiserver_core::auth::is_component;
 use apiserver_core::model::bundle::{self, Bundle, State};
 use apiserver_core::model::keys;
@@ -15,7 +15,6 @@ use apiserver_core::model::resource::Part;
 use apiserver_core::model::workload::Workload;
 use apiserver_core::storage::commit::Condition;
 use apiserver_core::storage::{records, version};
-use proto::batch_v1::Job;
 use proto::core_v1::Pod;
 
 use super::{Effects, Plugin, Request};
@@ -49,12 +48,6 @@ impl Plugin for Files {
         if request.part != Part::Main || is_component(&request.ctx.identity) {
             return Ok(());
         }
-        let reject = |cause: &str| Err(status::forbidden(target.resource.info, target.name, cause));
-        if request.old.is_none() && object.downcast_ref::<Job>().is_some_and(has_lost_parameters) {
-            return reject(
-                "the client has dropped envUpload, so the tasks would get no parameters; use `raftsman cron run`",
-            );
-        }
         let Some(Workload { spec, .. }) = Workload::of(object).filter(|new| files::is_used(new.spec)) else {
             return Ok(());
         };
@@ -63,6 +56,7 @@ impl Plugin for Files {
             effects.needs_fresh = true;
             return Ok(());
         }
+        let reject = |cause: &str| Err(status::forbidden(target.resource.info, target.name, cause));
         if request.old.is_none() && files::stored(spec).is_some() {
             if object.kind().kind == "Pod" && controller_of(object.metadata()).is_none_or(|owner| owner.kind != "Job") {
                 return reject("only the Pods of a Job can collect files or have a checkpoint");
@@ -88,12 +82,4 @@ impl Plugin for Files {
         }
         Ok(())
     }
-}
-
-/// `kubectl create job --from` copies the annotations of a CronJob's template, but none of Raftsman's fields.
-fn has_lost_parameters(job: &Job) -> bool {
-    let template = job.spec.as_ref().and_then(|spec| spec.template.as_ref()).filter(|_| cron_run::is_manual(job));
-    template.is_some_and(|it| {
-        !parameters::columns(it).is_empty() && it.spec.as_ref().and_then(parameters::upload).is_none()
-    })
 }

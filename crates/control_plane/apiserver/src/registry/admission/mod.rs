@@ -12,6 +12,7 @@
 mod aggregation;
 mod capacity;
 pub(crate) mod cluster_ip;
+mod copied_template;
 mod ephemeral_containers;
 mod escalation;
 mod files;
@@ -42,6 +43,7 @@ const CHAIN: &[&dyn Plugin] = &[
     &node_restriction::NodeRestriction,
     &namespace_lifecycle::NamespaceLifecycle,
     &toleration::DefaultToleration,
+    &copied_template::CopiedTemplate,
     &run_names::RunNames,
     &service_account::ServiceAccount,
     &pod_cidr::PodCidr,

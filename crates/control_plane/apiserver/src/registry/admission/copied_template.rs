@@ -1,0 +1,47 @@
+//! Rejects a manual run whose client has dropped Raftsman's fields from the CronJob's template, as `kubectl create job --from`
+//! does. The Job could otherwise succeed without its uploads, results, parameters or dependencies.
+
+use api::meta::Object as _;
+use api::{cron_run, cron_slot, status};
+use apiserver_core::model::object::Object;
+use apiserver_core::model::omissions;
+use apiserver_core::model::resource::{Target, resource_of};
+use proto::batch_v1::{CronJob, Job};
+
+use super::{Effects, Plugin, Request};
+use crate::registry::StatusError;
+
+/// A run has the same results without these. A `nodeCache` becomes an `emptyDir`.
+const DISPENSABLE: [&str; 4] = [".nodeCache", ".requiredNodeFeatures", ".keepFailedPods", ".avoidFailedNodes"];
+
+pub(super) struct CopiedTemplate;
+
+impl Plugin for CopiedTemplate {
+    /// Before the defaults, which give a volume without a source an `emptyDir`.
+    fn admit(&self, request: &Request<'_>, object: &mut dyn Object, effects: &mut Effects) -> Result<(), StatusError> {
+        let Request { registry, target, old: None, .. } = request else { return Ok(()) };
+        let Some(job) = object.downcast_ref::<Job>().filter(|job| is_copied(job)) else { return Ok(()) };
+        let Some(owner) = job.meta().owner_references.iter().find(|it| it.kind == "CronJob") else { return Ok(()) };
+        effects.needs_fresh = true;
+        let name = &owner.name;
+        let cached = registry.cached(Target { resource: resource_of::<CronJob>(), name, ..*target });
+        let cron_job = cached.and_then(|it| it.decode().downcast::<CronJob>());
+        let Some(cron_job) = cron_job.filter(|it| it.uid() == owner.uid) else { return Ok(()) };
+        let dropped = omissions::dropped(&cron_run::unnamed(&cron_job), job);
+        let Some(paths) = omissions::listed(&dropped) else { return Ok(()) };
+        let message = format!(
+            "the client has dropped {paths} from the CronJob's template; use `raftsman cron run {name} -n {}`",
+            target.namespace
+        );
+        if !dropped.iter().all(|path| DISPENSABLE.iter().any(|field| path.ends_with(field))) {
+            return Err(status::forbidden(target.resource.info, target.name, &message));
+        }
+        effects.warnings.push(message);
+        Ok(())
+    }
+}
+
+/// Raftsman's own runs wait for a slot or have a scheduled time. Their changes, or an older template, may lack any field.
+fn is_copied(job: &Job) -> bool {
+    cron_run::is_manual(job) && job.annotation(cron_slot::WAIT).is_none() && cron_run::scheduled_time(job).is_none()
+}
