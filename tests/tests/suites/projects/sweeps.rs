@@ -59,6 +59,8 @@ fn an_invalid_sweep_fails_before_any_request() {
         ("--each A=1 -e A=2", "A is also set"),
         ("--each OUTPUT_A=1 --after a", "OUTPUT_A is also set"),
         ("--each A=1 --array 2", "cannot be used with"),
+        ("--each LINENO=7", "LINENO is reserved"),
+        (r"--each-row - <<< $'Samples;\nsample id;b\nx;y'", "remove line 1 if it is a title"),
         ("--each A=1 -it", "cannot be used with"),
         ("--each-line A=- -i <<< x", "also reads stdin"),
         ("--each-line A=- --each-row /dev/stdin <<< x", "also reads stdin"),
@@ -67,4 +69,11 @@ fn an_invalid_sweep_fails_before_any_request() {
     ] {
         assert_has(&sh(None, &format!("run {flags}")).fails(2), &[message]);
     }
+}
+
+#[test]
+fn the_setup_script_of_python_causes_no_warning() {
+    let ran = sh(None, "run --python 3.13 --each FILE=a --each key=b --dry-run -- python -V");
+    assert!(!ran.stderr.contains("Warning"), "{ran}");
+    ran.ok();
 }

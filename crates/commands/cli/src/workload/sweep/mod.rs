@@ -24,7 +24,8 @@ pub use flags::{SweepArgs, TASKS};
 use problem::{Problem, excerpt};
 
 /// Variables that a container needs, or that a shell overwrites.
-const RESERVED: [&str; 9] = ["PATH", "HOME", "HOSTNAME", "PWD", "IFS", "PPID", "RANDOM", "SECONDS", "_"];
+const RESERVED: [&str; 13] =
+    ["PATH", "HOME", "HOSTNAME", "PWD", "IFS", "PPID", "RANDOM", "SECONDS", "LINENO", "OLDPWD", "OPTIND", "SHLVL", "_"];
 const DRY_RUN_ROWS: usize = 10;
 
 /// What one flag contributes.
@@ -149,7 +150,9 @@ impl Sweep {
         if let Some(name) = others.find(|name| self.columns().contains(name)) {
             return Err(Failure::Usage(Problem::AlsoSet(name).to_string()));
         }
-        let values = Vec::from_iter(env().map(|variable| variable.value.as_str()));
+        // The script of `--python` has variables of its own, such as `$file`.
+        let typed = env().filter(|variable| variable.name != "RAFTSMAN_PYTHON_SETUP");
+        let values = Vec::from_iter(typed.map(|variable| variable.value.as_str()));
         mistakes::find(self, command, &values).iter().for_each(|warning| report("Warning", warning));
         Ok(())
     }

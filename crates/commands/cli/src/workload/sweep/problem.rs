@@ -56,7 +56,10 @@ pub enum Problem {
          {delimiter:?} in double quotes, and remove titles and notes"
     )]
     Ragged { found: usize, expected: usize, header: usize, delimiter: char },
-    #[error("column {column} has a value, but no name in the header on line {header}; name or remove the column")]
+    #[error(
+        "column {column} has a value, but no name in the header on line {header}; name or remove the column, or \
+         remove line {header} if it is a title"
+    )]
     Unnamed { column: usize, header: usize },
     #[error("task {0} of the sweep: {1}; send large data with --upload, and list its paths")]
     Row(usize, api::parameters::Error),
