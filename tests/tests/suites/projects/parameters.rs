@@ -43,6 +43,8 @@ fn parameters_follow_a_task_through_a_retry_and_into_the_history() {
 
     sh("r job retry train -e FIXED=3").ok();
     client.wait_for_job("train-r1", "Failed", seconds(180));
+    let uid = &client.get("job", "train")["metadata"]["uid"];
+    assert_eq!(sh(&format!("r job download train old --uid {uid} >&2 || cat old/tasks*")).ok(), list("succeeded"));
     client.kubectl(&["delete", "jobs", "--all", "--cascade=foreground"]).ok();
     assert_eq!(download(), list("succeeded"));
     assert_has(&sh("r job why train-r1").ok(), &["deleted", "Failed tasks (1)", last]);

@@ -206,7 +206,7 @@ impl Download {
 
     /// Writes `tasks.csv` if the Job is a sweep. `results_id` guards against a new Job that has taken the name.
     async fn list_tasks(&self, name: &str, uid: &str, results_id: Option<&str>) -> Result<(), Failure> {
-        let job = match parameters::find_job(&self.session, name, uid).await {
+        let mut job = match parameters::find_job(&self.session, name, uid).await {
             Err(error) if error.is_not_found() || error.is_unauthorized() => return Ok(()),
             job => job?,
         };
@@ -215,6 +215,19 @@ impl Download {
             return Err(Failure::Failed(format!(
                 "Job {name} was replaced during the download; select a run with --uid"
             )));
+        }
+        // `--uid` may name an earlier attempt, whose status lacks what its retries have completed.
+        if !self.request.uid.is_empty() && api::files::results_id(&job).is_some() {
+            let all = ListResultsRequest {
+                indexes: String::new(),
+                attempts: false,
+                checkpoints: false,
+                ..self.request.clone()
+            };
+            let results = self.transfer.results(all).await.map_err(remote::failure)?.results;
+            let stored = results.iter().filter(|it| !it.partial).filter_map(|it| Some(it.index? as i32)).collect();
+            let completed = &mut job.status.get_or_insert_default().completed_indexes;
+            *completed = Indexes::known(completed, i32::MAX).union(&stored).to_string();
         }
         let locked = self.open("", false)?;
         if let Some(file) = task_list::write(&locked.directory, locked.run.job, &job, table, &self.selected).await? {
