@@ -149,6 +149,14 @@ fn local_source_is_built_again_by_each_job() {
             py --upload r.txt --upload *.gz --requirements r.txt -- sh -c 'python -m mine; find /cache -name task-*'",
             "4",
         ),
+        (
+            r#"rm *.gz; echo mine > r.txt
+            for n in 7 8; do
+                echo "print($n)" > src/mine.py; python3 -Bc 'import make_wheel; make_wheel.build_wheel(".")'
+                py --upload r.txt --upload *.whl -e UV_FIND_LINKS=/work --requirements r.txt -- python -m mine
+            done; rm *.whl"#,
+            "7\n8",
+        ),
         // Another version of uv may keep its builds elsewhere.
         (
             r#"py -- sh -c 'cd /cache/raftsman/uv/sdists-v* && rm path && mkdir path'; echo ./lib > r.txt

@@ -19,7 +19,7 @@ fail() {
 
 # Only these calls use the shared cache. A `uv run` in the command would keep environments there.
 shared_uv() {
-  { uv --cache-dir $_uv --color never "$@" 2>&1 || : >$_own/failed; } | tee $_own/log | while IFS= read -r line; do
+  { uv --cache-dir "$_uv" --color never "$@" 2>&1 || : >$_own/failed; } | tee $_own/log | while IFS= read -r line; do
     # Routine lines would end up in the redirected output of every `job run`.
     case $line in
       ' '[+~-]' '* | Using* | Replacing* | Resolved* | Prepared* | Checked* | Installed* | Uninstalled* | *' Buil'*' @ file:'*) ;;
@@ -44,7 +44,7 @@ nearest() {
 # of its own. It is inside the cache, because uv renames files into it. The layout is uv's own, so this fails for any other
 # than the known one.
 isolate_builds() {
-  built=$(mktemp -d $_uv/task-XXXXXX) && ln -s "$built" $_own/built || return
+  built=$(mktemp -d "$_uv"/task-XXXXXX) && ln -s "$built" $_own/built || return
   trap 'rm -rf "$built"' EXIT
   for bucket in "$_uv"/sdists-v*; do
     ln -s $_own/built/path $_own/built/editable "$bucket" 2>/dev/null
@@ -81,6 +81,9 @@ create_empty() {
 }
 
 install_all() {
+  # uv keys what it takes from a local index or --find-links by name, so each set of uploaded packages gets its own cache.
+  sums=$(find /work/ -xdev -type f \( -name '*.whl' -o -name '*-[0-9]*.tar.gz' \) -exec sha256sum {} + 2>/dev/null | sort)
+  [ "$sums" ] && _uv=$_uv-$(printf %s "$sums" | sha256sum | head -c 32)
   create
   if ! isolate_builds; then
     echo "raftsman: downloads are not shared, because $_uv is not writable or has an unknown layout" >&2
@@ -108,7 +111,7 @@ install_all() {
 
 # The subshell keeps these variables and stdin away from the command.
 (
-  for tool in uv grep sed tee; do
+  for tool in uv find grep sed sha256sum tee; do
     command -v $tool >/dev/null || fail "--python needs $tool, which is not in the PATH of the image; add it, or use the default image"
   done
 
