@@ -14,6 +14,8 @@ from ._task import journal
 
 SUBMISSION, CALLS, CHUNKSIZE, VERSION = (f"python.raftsman.io/{it}" for it in ("id", "calls", "chunksize", "version"))
 COLLECTS = "python.raftsman.io/collects"
+# The lines of `job run` that the caller sees.
+NOTICE = re.compile(r"[Ww]arning:|skipped .*ignore\)")
 # 137 is SIGKILL, which running out of memory sends to the whole container.
 CONTINUE_AFTER_KILL = ["--checkpoint-exit-code=137", "--max-continuations=20"]
 
@@ -58,7 +60,7 @@ def create(cli: Cli, flags: Flags, payload: Path, shape: Shape, naming: list[str
             if ran.returncode in (USAGE, DENIED, UNREACHABLE):
                 break
             for found in cli.json("list", "-l", selector)["items"] if ran.returncode else [json.loads(ran.stdout)]:
-                warnings = [it for it in ran.stderr.splitlines() if "warning:" in it.lower() and journal.DIRECTORY not in it]
+                warnings = [it for it in ran.stderr.splitlines() if NOTICE.search(it) and journal.DIRECTORY not in it]
                 return Job(found["metadata"]["name"], found["metadata"]["uid"], selector, shape, collects), warnings
     except KeyboardInterrupt:
         notify(f"interrupted; {uncertain}")
@@ -66,7 +68,7 @@ def create(cli: Cli, flags: Flags, payload: Path, shape: Shape, naming: list[str
     except ClusterError:
         raise ClusterError(ran.stderr) from None
     if ran.returncode == USAGE:
-        raise ValueError(ran.stderr)
+        raise ValueError(ran.stderr.removesuffix("For more information, try '--help'.").strip())
     raise ClusterError(f"{ran.stderr}\n{uncertain}" if ran.returncode == UNREACHABLE else ran.stderr)
 
 

@@ -86,6 +86,8 @@ def parse(options: Options) -> Flags:
             raise ValueError(f"flags cannot contain {name}, because the executor defines the Job's tasks")
     uploads = given["upload"] = texts("upload", given.get("upload"))
     for file in map(Path, texts("requirements", given.get("requirements"))):
+        if not file.exists() and set(file.name) & set("<=>"):
+            raise ValueError(f"requirements takes the paths of files, such as requirements.txt; write {file} into one")
         if file.exists() and not any(file.resolve().is_relative_to(place(it, Path.cwd())[0]) for it in uploads):
             uploads.append(str(file))
     connection = [text for name in CONNECTION for text in flag(name, given.pop(name, None))]

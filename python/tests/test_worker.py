@@ -123,6 +123,7 @@ def test_a_continuation_repeats_only_the_killed_call_and_a_retry_only_failures(t
         file.write(journal.HEADER.pack(2, journal.RETURNED, 100) + b"torn")
     assert task.attempt()[2:] == ["started"]
     assert task.attempt()[2:] == ["killed", "b"] and task.ran.returncode == 1
+    assert "call 2 was killed twice" in task.ran.stderr
     (task.directory / "fixed").touch()
     assert task.attempt() == ["a", 0, "k", "b"] and task.ran.returncode == 0
     assert (task.directory / "log").read_text() == "aekkbek"

@@ -20,6 +20,8 @@ else:
     import _signal as signal
 
 FORWARDED = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2)
+# These leave no traceback for `job why` to show.
+DEATHS = {journal.CRASHED: "ended its process", journal.KILLED: "was killed twice, probably because it ran out of memory"}
 
 
 def main(path: str, namespace: dict[str, object]) -> None:
@@ -124,6 +126,10 @@ class Task:
             if self.is_stopping or (call := self.unfinished()) is None:
                 break
             journal.append(self.output, call, journal.CRASHED, describe(code).encode())
+            self.refresh()
+        for call, (kind, _, _) in self.records.items():
+            if kind in DEATHS:
+                print(f"raftsman: call {call} {DEATHS[kind]}", file=sys.stderr, flush=True)
         returned = sum(kind == journal.RETURNED and at > self.stale for kind, at, _ in self.records.values())
         return 0 if returned == len(self.calls) else failure
 

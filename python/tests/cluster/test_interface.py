@@ -70,13 +70,16 @@ def test_dask(cluster):
     assert dask.delayed(sum)([dask.delayed(abs)(-1), 2]).compute(scheduler=pool) == 3
 
 
-def test_a_src_layout_after_chdir(cluster, tmp_path, monkeypatch):
+def test_a_src_layout_after_chdir(cluster, tmp_path, monkeypatch, capsys):
+    (tmp_path / ".gitignore").write_text("data")
+    (tmp_path / "data").touch()
     (tmp_path / "src/model").mkdir(parents=True)
     (tmp_path / "src/model/__init__.py").write_text("def where(): return __file__")
     monkeypatch.syspath_prepend(tmp_path / "src")
     pool = cluster.executor(upload=".", exclude=["*.zip", ".*"])
     monkeypatch.chdir("src/model")
     assert pool.submit(__import__("model").where).result() == "/work/src/model/__init__.py"
+    assert "skipped data (.gitignore)" in capsys.readouterr().err
 
 
 def test_requirements(cluster):
