@@ -38,6 +38,9 @@ pub(super) fn failed(job: &Job, state: JobState, lead: Option<Finding>) -> Findi
         }
         (reason::DEADLINE_EXCEEDED, lead) => past_deadline(job, status, lead),
         (_, Some(mut lead)) => {
+            if !indexes.is_empty() && lead.line.ends_with('.') && !lead.line.ends_with("..") {
+                lead.line.pop();
+            }
             lead.line += &indexes;
             if let Some(rule) = typed.count(CauseType::PolicyRule) {
                 lead.line += &format!("; podFailurePolicy rule {rule} failed the Job");
@@ -88,6 +91,8 @@ fn repair(job: &Job, lead: &str, also: &[&JobFailure]) -> String {
     };
     let oom_kill = failure::causes(job).take(1).chain(also.iter().copied()).find_map(more_memory);
     let fix = commands::fix_flags(job);
+    // Wrappers such as that of `--python` exit with 125 if they cannot start the command.
+    let is_setup = lead == reason::ERROR && failure::causes(job).take(1).any(|it| it.exit_code == Some(125));
     match (lead, oom_kill) {
         (reason::OOM_KILLED, Some(retry)) => format!(" To repeat the failed work with more memory, run {retry}."),
         (reason::RUN_DEADLINE_EXCEEDED, _) => {
@@ -106,7 +111,7 @@ fn repair(job: &Job, lead: &str, also: &[&JobFailure]) -> String {
         // A retry keeps the table.
         _ if failure::causes(job).take(1).any(|it| it.diagnosis().has(CauseType::InvalidParameters)) => String::new(),
         // A retry cannot change the command or the Pod's own deadline.
-        (reason::START_ERROR, _) if !fix.is_empty() => {
+        _ if (lead == reason::START_ERROR || is_setup) && !fix.is_empty() => {
             format!(
                 " If an uploaded file is wrong, fix it and run {}. Otherwise submit the Job again.",
                 retry(job).words(&fix)

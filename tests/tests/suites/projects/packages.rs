@@ -204,6 +204,7 @@ fn job_why_explains_a_failed_setup() {
         assert_has(&project.sh(&format!("{start} --image own --name {name} -- a.py >&2")).fails(125), &[message]);
         assert_has(&project.sh(&format!("r job why {name}")).stdout, &[message]);
     }
+    assert_has(&project.sh("r job why version").stdout, &["Otherwise submit the Job again"]);
     project.sh("echo beta > r.txt; r job retry unknown --upload .; r job watch unknown").ok();
 }
 

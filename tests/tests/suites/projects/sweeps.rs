@@ -77,3 +77,14 @@ fn the_setup_script_of_python_causes_no_warning() {
     assert!(!ran.stderr.contains("Warning"), "{ran}");
     ran.ok();
 }
+
+#[test]
+fn a_retry_with_new_files_says_what_it_keeps() {
+    let client = Cluster::shared("sweep-upload");
+    let script = r#"touch file; for flag in each=A=1 label=python.raftsman.io/id=1; do
+            run --name ${flag%%=*} --$flag --upload . -- sh -c 'echo No. > /dev/termination-log; false' || true
+            r job why ${flag%%=*}; r job retry ${flag%%=*} --upload . 2>&1
+        done"#;
+    let expected = ["No; failed indexes", "keeps the sweep's parameters", "functions that the script defines"];
+    assert_has(&sh(Some(&client), script).ok(), &expected);
+}

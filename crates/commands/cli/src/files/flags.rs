@@ -14,8 +14,9 @@ use super::remote;
 use super::upload::{self, Target};
 use crate::connection::{Connection, Session};
 use crate::workload::delivery::{self, Draft, DryRun, report};
+use crate::workload::python::{self, push};
 use crate::workload::sweep::Sweep;
-use crate::workload::{heading, mistakes, python};
+use crate::workload::{heading, mistakes};
 
 const VOLUME: &str = "work";
 
@@ -237,10 +238,6 @@ fn job_spec(manifest: &mut Value) -> &mut Value {
 
 fn files_source(pod: &mut Value) -> Option<&mut Value> {
     pod.get_mut("volumes")?.as_array_mut()?.iter_mut().find_map(|volume| volume.get_mut("files"))
-}
-
-fn push(list: &mut Value, item: Value) {
-    *list = list.as_array().into_iter().flatten().cloned().chain([item]).collect();
 }
 
 fn last_of_each(items: &[String]) -> Vec<&String> {

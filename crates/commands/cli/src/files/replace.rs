@@ -11,11 +11,15 @@ use proto::batch_v1::Job;
 use proto::raftsman_v1::StoredFiles;
 
 use super::ignore::Pattern;
+use super::parameters::Table;
 use super::upload::{self, Target};
 use super::{remote, stored};
 use crate::connection::Session;
 use crate::workload::delivery::{self, report};
 use crate::workload::mistakes;
+
+/// The label of the Jobs of the Python executor.
+const EXECUTOR_LABEL: &str = "python.raftsman.io/id";
 
 #[derive(Debug, clap::Args)]
 pub struct ReplaceArgs {
@@ -66,6 +70,14 @@ impl ReplaceArgs {
         let selection = self.select(job)?;
         let roots = Vec::from_iter(selection.uploads.iter().map(|upload| &*upload.root));
         delivery::warn(&mistakes::in_scripts(&delivery::to_value(job)["spec"]["template"]["spec"], &roots));
+        if job.meta().labels.contains_key(EXECUTOR_LABEL) {
+            report(
+                "raftsman",
+                "a retry keeps the arguments and the functions that the script defines; to change them, run the script again",
+            );
+        } else if Table::of(session, job).is_some() {
+            report("raftsman", "a retry keeps the sweep's parameters; to use an edited table, submit a new sweep");
+        }
         let transfer = &remote::connect(session).await?;
 
         // Without the permission to list, no upload has a name.

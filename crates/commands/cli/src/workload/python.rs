@@ -7,7 +7,7 @@ use api::job_changes::escape;
 use api::node_features::NODE_CACHE;
 use serde_json::{Value, json};
 
-use super::heading;
+use super::{heading, require_feature};
 
 /// The container's `command` with `--python`. The user's command is in `args`.
 pub const LAUNCHER: [&str; 4] = ["sh", "-c", r#"eval "$RAFTSMAN_PYTHON_SETUP" && exec "$@""#, "sh"];
@@ -70,9 +70,8 @@ impl PythonArgs {
         if self.needs_node_cache().is_none() {
             return;
         }
+        require_feature(spec, NODE_CACHE);
         let pod = &mut spec["template"]["spec"];
-        // An older server then rejects the Job, instead of dropping the volume's source.
-        push(&mut pod["requiredNodeFeatures"], json!(NODE_CACHE));
         mount(pod, "cache", "nodeCache", "/cache");
         // Not /work, which may be collected, and not /tmp, which tasks on the host's root share.
         mount(pod, "task", "emptyDir", "/.task");
@@ -138,7 +137,8 @@ fn set_defaults(container: &mut Value, variables: &[(&str, &str)]) {
     }
 }
 
-fn push(list: &mut Value, item: Value) {
+/// Appends to a list that may be null.
+pub fn push(list: &mut Value, item: Value) {
     *list = list.as_array().into_iter().flatten().cloned().chain([item]).collect();
 }
 

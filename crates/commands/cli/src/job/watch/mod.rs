@@ -27,7 +27,7 @@ use crate::report::{ObjectFormat, Report};
 use crate::select::Selection;
 use display::Display;
 pub use line::cause;
-pub use stream::pods_of;
+pub use stream::{INDEXES_PER_LIST, pods_of};
 
 /// How long a server that went away is waited for: a restart of `dev` takes a few seconds.
 const OUTAGE_MAX: Duration = Duration::from_secs(60);

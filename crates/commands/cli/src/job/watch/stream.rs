@@ -29,7 +29,7 @@ use crate::connection::Session;
 use crate::job::tries;
 
 const REQUEST_BYTES_MAX: u64 = 512;
-const INDEXES_PER_LIST: usize = 200;
+pub const INDEXES_PER_LIST: usize = 200;
 
 #[derive(Default)]
 struct Request {

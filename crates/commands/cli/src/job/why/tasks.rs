@@ -10,11 +10,10 @@ use serde_json::{Value, json};
 
 use crate::connection::Session;
 use crate::files::parameters::{Table, failed_indexes, task};
-use crate::job::watch::{cause, pods_of};
+use crate::job::watch::{INDEXES_PER_LIST, cause, pods_of};
 
 pub const TEXT_MAX: usize = 20;
 pub const JSON_MAX: usize = 1000;
-const INDEXES_PER_LIST: usize = 200;
 
 pub struct Tasks {
     rows: BTreeMap<i32, Option<Row>>,
