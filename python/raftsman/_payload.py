@@ -37,6 +37,7 @@ if sys.implementation.cache_tag != {sys.implementation.cache_tag!r}:
              "use an image with that version, or leave out image=" % (sys.version_info[:2] + (sys.implementation.name,)))
 faulthandler.enable()
 sys.path.insert(0, __file__[:-2] + "zip")
+sys.path.append(sys.path[0] + "/fallback")
 from _raftsman_task import worker
 worker.main(__file__[:-2] + "calls", globals())
 """
@@ -106,6 +107,8 @@ def helpers() -> dict[str, CodeType]:
 def library() -> bytes:
     """The worker, and this version of cloudpickle, which must also be the one that loads its pickles."""
     packages = {"_raftsman_task": Path(__file__).with_name("_task"), "cloudpickle": Path(cloudpickle.__file__).parent}
+    # The module that defines the function often submits it too, and so imports this package. An installed one comes first.
+    packages |= {"fallback/raftsman": Path(__file__).parent, "fallback/raftsman/_task": packages["_raftsman_task"]}
     with zipfile.ZipFile(buffer := io.BytesIO(), "w") as archive:
         for package, directory in packages.items():
             for source in sorted(directory.glob("*.py")):

@@ -193,3 +193,7 @@ def test_methods_keep_their_globals_on_both_sides(task):
     [box] = task.map(main["rescale"], [main["Box"](3)])
     main["scale"] = 10
     assert box.scaled() == 60
+
+
+def test_a_task_can_import_this_package_without_installing_it(task):
+    assert task.map(lambda name: __import__(name).Executor.__name__, ["raftsman"]) == ["Executor"]
