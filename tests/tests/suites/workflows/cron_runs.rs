@@ -44,16 +44,16 @@ fn kubectl_cannot_start_a_run_without_the_fields_that_it_needs() {
         ));
         client.kubectl(&["create", "job", name, &format!("--from=cronjob/{name}")])
     };
+    assert_has(&copy("results", "--cache --collect out").fails(1), &["].files", "raftsman cron run results"]);
     for (name, flags, field) in [
-        ("results", "--cache --collect out", "].files"),
+        ("cache", "--cache", "nodeCache"),
         ("after", "--after results", "spec.dependsOn"),
         ("limit", "--task-timeout 1h", "runDeadlineSeconds"),
     ] {
-        assert_has(&copy(name, flags).fails(1), &[field, &format!("raftsman cron run {name}")]);
+        assert_has(&copy(name, flags).stderr, &["Warning", field, &format!("raftsman cron run {name}")]);
+        ends(&client, name, "Complete");
     }
-    assert_has(&copy("cache", "--cache").stderr, &["Warning", "nodeCache"]);
     assert_eq!(copy("plain", "").stderr, "");
-    ends(&client, "cache", "Complete");
     ends(&client, "plain", "Complete");
     raftsman("cron run limit");
     raftsman("cron create plain --replace --schedule @yearly --image busybox --collect out");

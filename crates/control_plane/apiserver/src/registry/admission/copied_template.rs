@@ -1,5 +1,5 @@
-//! Rejects a manual run whose client has dropped Raftsman's fields from the CronJob's template, as `kubectl create job --from`
-//! does. The Job could otherwise succeed without its uploads, results, parameters or dependencies.
+//! Checks whether the client of a manual run has dropped Raftsman's fields from the CronJob's template, as `kubectl create job --from`
+//! does. The Job could otherwise succeed without its uploads, results or parameters.
 
 use api::meta::Object as _;
 use api::{cron_run, cron_slot, status};
@@ -11,8 +11,8 @@ use proto::batch_v1::{CronJob, Job};
 use super::{Effects, Plugin, Request};
 use crate::registry::StatusError;
 
-/// A run has the same results without these. A `nodeCache` becomes an `emptyDir`.
-const DISPENSABLE: [&str; 4] = [".nodeCache", ".requiredNodeFeatures", ".keepFailedPods", ".avoidFailedNodes"];
+/// Without these a run loses data, so it is rejected. The others only cause a warning, because scripts rely on such runs.
+const ESSENTIAL: [&str; 3] = [".files", ".stdinUpload", ".envUpload"];
 
 pub(super) struct CopiedTemplate;
 
@@ -33,7 +33,7 @@ impl Plugin for CopiedTemplate {
             "the client has dropped {paths} from the CronJob's template; use `raftsman cron run {name} -n {}`",
             target.namespace
         );
-        if !dropped.iter().all(|path| DISPENSABLE.iter().any(|field| path.ends_with(field))) {
+        if dropped.iter().any(|path| ESSENTIAL.iter().any(|field| path.ends_with(field))) {
             return Err(status::forbidden(target.resource.info, target.name, &message));
         }
         effects.warnings.push(message);
