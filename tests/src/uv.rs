@@ -22,16 +22,18 @@ pub struct Uv {
 
 impl Uv {
     pub fn install() -> Uv {
-        let directory = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().expect("a writable temporary directory");
         let path = directory.path();
         // Other users cannot enter the home directory, where uv is.
-        fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
+        fs::set_permissions(path, fs::Permissions::from_mode(0o755)).expect("a writable temporary directory");
         let uv = python().with_file_name("uv");
         let linked = fs::hard_link(&uv, path.join("uv")).or_else(|_| fs::copy(&uv, path.join("uv")).map(drop));
         linked.expect("uv is missing; run scripts/python.sh");
-        fs::copy(top().join("tests/fixtures/python/make_wheel.py"), path.join("make_wheel.py")).unwrap();
+        fs::copy(top().join("tests/fixtures/python/make_wheel.py"), path.join("make_wheel.py"))
+            .expect("a writable temporary directory");
         Ran::run(Command::new(PYTHON).arg(path.join("make_wheel.py")).arg(path).args(WHEELS)).ok();
-        fs::write(path.join("uv.toml"), format!("offline = true\nno-index = true\nfind-links = [{path:?}]\n")).unwrap();
+        fs::write(path.join("uv.toml"), format!("offline = true\nno-index = true\nfind-links = [{path:?}]\n"))
+            .expect("a writable temporary directory");
         let code = "import sys; print(*sys.version_info[:2], sep='.', end='')";
         Uv { version: Ran::run(Command::new(PYTHON).args(["-c", code])).ok(), directory }
     }

@@ -33,6 +33,8 @@ const DESCRIPTION_BYTES: usize = 160;
 
 /// Names and values, in the order of the columns.
 pub type Row = Vec<(String, String)>;
+/// The names and contents of a table's files.
+pub type Files = Vec<(String, Vec<u8>)>;
 
 /// Why a row cannot be written or read.
 #[derive(Debug, thiserror::Error)]
@@ -94,9 +96,9 @@ pub fn encode_row(row: &[(String, String)]) -> Result<Vec<u8>, Error> {
     if line.len() > ROW_BYTES_MAX { Err(Error::RowTooLong) } else { Ok(line) }
 }
 
-/// The names and contents of a table's files. An error comes with the index of its row.
-pub fn encode(rows: impl IntoIterator<Item = Row>) -> Result<Vec<(String, Vec<u8>)>, (usize, Error)> {
-    let (mut files, mut bytes) = (Vec::<(String, Vec<u8>)>::new(), 0);
+/// Encodes a table. An error comes with the index of its row.
+pub fn encode(rows: impl IntoIterator<Item = Row>) -> Result<Files, (usize, Error)> {
+    let (mut files, mut bytes) = (Files::new(), 0);
     for (index, row) in rows.into_iter().enumerate() {
         let line = encode_row(&row).map_err(|error| (index, error))?;
         bytes += line.len();
@@ -109,11 +111,6 @@ pub fn encode(rows: impl IntoIterator<Item = Row>) -> Result<Vec<(String, Vec<u8
         }
     }
     Ok(files)
-}
-
-/// The rows of one file. Stop at the first error.
-pub fn decode(file: impl BufRead) -> impl Iterator<Item = Result<Row, Error>> {
-    lines(file).map(|line| decode_row(&line?))
 }
 
 /// The row of an index, from the file that [`file_of`] names.
@@ -200,7 +197,13 @@ mod tests {
         let of = |index: usize| pairs(&[("Z", &format!("{index:05}")), ("A", "$$ \"é\"\n$(Z)")]);
         let files = encode((0..=ROWS_PER_FILE).map(of)).unwrap();
         assert_eq!([files[0].0.as_str(), files[1].0.as_str()], ["0.jsonl", "1.jsonl"]);
-        assert!(files.iter().flat_map(|file| decode(&file.1[..])).map(Result::unwrap).eq((0..=1000).map(of)));
+        assert!(
+            files
+                .iter()
+                .flat_map(|file| lines(&file.1[..]))
+                .map(|line| decode_row(&line.unwrap()).unwrap())
+                .eq((0..=1000).map(of))
+        );
         assert_eq!(row(&files[0].1[..], 999).unwrap(), of(999));
         assert_eq!(row(&files[1].1[..], 1000).unwrap(), of(1000));
         assert!(matches!(row(&files[1].1[..], 1001), Err(Error::Missing)));

@@ -3,9 +3,10 @@
 //! Bundles are extracted under `.raftsman-download/staging/`, where they survive an interruption. When all have arrived and
 //! none conflicts, their files are renamed into place.
 
+mod staging;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::{self, File, TryLockError};
-use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use file_tree::{Error as Io, Spellings};
@@ -14,6 +15,8 @@ use super::item::{Item, Kind, file_name};
 use super::progress::count;
 use super::receipt::{self, Receipt, stamp};
 use crate::workload::delivery::report;
+pub use staging::begin_staging;
+use staging::{clear, is_directory, is_same, move_into};
 
 const STAGING: &str = ".raftsman-download/staging";
 
@@ -287,65 +290,6 @@ impl<'a> Destination<'a> {
             .map_err(Io::writing(&root))?;
         Ok(move_into(&moving, &self.directory)?)
     }
-}
-
-/// A new directory appears at once, with all its files. A symlink at the target is replaced, never followed.
-fn move_into(path: &Path, target: &Path) -> Result<(), Io> {
-    if is_directory(path) && is_directory(target) {
-        let metadata = path.metadata().map_err(Io::reading(path))?;
-        file_tree::children(path)?.iter().try_for_each(|child| move_into(&path.join(child), &target.join(child)))?;
-        receipt::copy_mtime(&metadata, target);
-        return Ok(());
-    }
-    if !stamp(target).is_empty() {
-        if is_same(path, target)? {
-            return Ok(());
-        }
-        if is_directory(path) {
-            fs::remove_file(target).map_err(Io::writing(target))?;
-        }
-    }
-    fs::rename(path, target).map_err(Io::writing(target))
-}
-
-/// Returns an empty directory, which the caller fills and renames to `staged`.
-pub fn begin_staging(staged: &Path) -> Result<PathBuf, Io> {
-    let unfinished = staged.with_extension("part");
-    clear(staged).and_then(|()| clear(&unfinished))?;
-    fs::create_dir_all(&unfinished).map_err(Io::writing(&unfinished))?;
-    Ok(unfinished)
-}
-
-/// Removes a directory of the staging area, if it exists.
-fn clear(path: &Path) -> Result<(), Io> {
-    if is_directory(path) { fs::remove_dir_all(path).map_err(Io::writing(path)) } else { Ok(()) }
-}
-
-fn is_directory(path: &Path) -> bool {
-    path.symlink_metadata().is_ok_and(|metadata| metadata.is_dir())
-}
-
-/// Whether both are directories, symlinks with one target, or files with one content.
-fn is_same(staged: &Path, other: &Path) -> Result<bool, Io> {
-    let compare = || -> io::Result<bool> {
-        let (first, second) = (staged.symlink_metadata()?, other.symlink_metadata()?);
-        if first.is_symlink() && second.is_symlink() {
-            return Ok(staged.read_link()? == other.read_link()?);
-        }
-        if !first.is_file() || !second.is_file() || first.len() != second.len() {
-            return Ok(first.is_dir() && second.is_dir());
-        }
-        let (mut first, mut second) = (File::open(staged)?, File::open(other)?);
-        let (mut expected, mut found) = (vec![0; 64 << 10], vec![0; 64 << 10]);
-        loop {
-            let length = first.read(&mut expected)?;
-            second.read_exact(&mut found[..length])?;
-            if length == 0 || expected[..length] != found[..length] {
-                return Ok(length == 0);
-            }
-        }
-    };
-    compare().map_err(Io::reading(other))
 }
 
 #[cfg(test)]

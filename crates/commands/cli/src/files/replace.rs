@@ -70,14 +70,7 @@ impl ReplaceArgs {
         let selection = self.select(job)?;
         let roots = Vec::from_iter(selection.uploads.iter().map(|upload| &*upload.root));
         delivery::warn(&mistakes::in_scripts(&delivery::to_value(job)["spec"]["template"]["spec"], &roots));
-        if job.meta().labels.contains_key(EXECUTOR_LABEL) {
-            report(
-                "raftsman",
-                "a retry keeps the arguments and the functions that the script defines; to change them, run the script again",
-            );
-        } else if Table::of(session, job).is_some() {
-            report("raftsman", "a retry keeps the sweep's parameters; to use an edited table, submit a new sweep");
-        }
+        report_what_stays(session, job);
         let transfer = &remote::connect(session).await?;
 
         // Without the permission to list, no upload has a name.
@@ -132,6 +125,18 @@ impl ReplaceArgs {
             report("Warning", &format!("the files are the same as those that Job {name} has run"));
         }
         Ok(all)
+    }
+}
+
+/// New files change neither of these, although they may be among the files.
+fn report_what_stays(session: &Session, job: &Job) {
+    if job.meta().labels.contains_key(EXECUTOR_LABEL) {
+        report(
+            "raftsman",
+            "a retry keeps the arguments and the functions that the script defines; to change them, run the script again",
+        );
+    } else if Table::of(session, job).is_some() {
+        report("raftsman", "a retry keeps the sweep's parameters; to use an edited table, submit a new sweep");
     }
 }
 

@@ -103,10 +103,10 @@ impl Follower {
     async fn follow(&mut self) -> Error {
         loop {
             match self.watch_once().await {
+                Err(error) if is_outage(&error) && self.is_disconnected => {}
                 Err(error) if is_outage(&error) => {
-                    if !std::mem::replace(&mut self.is_disconnected, true) {
-                        println!("{}", json!({"type": "disconnected", "message": error.to_string()}));
-                    }
+                    self.is_disconnected = true;
+                    println!("{}", json!({"type": "disconnected", "message": error.to_string()}));
                 }
                 Err(error) if !error.is_expired() => return error,
                 _ => {}

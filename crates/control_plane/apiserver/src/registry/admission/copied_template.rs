@@ -1,6 +1,7 @@
 //! Checks whether the client of a manual run has dropped Raftsman's fields from the CronJob's template, as `kubectl create job --from`
 //! does. The Job could otherwise succeed without its uploads, results or parameters.
 
+use api::advice::Command;
 use api::meta::Object as _;
 use api::{cron_run, cron_slot, status};
 use apiserver_core::model::object::Object;
@@ -30,8 +31,8 @@ impl Plugin for CopiedTemplate {
         let dropped = omissions::dropped(&cron_run::unnamed(&cron_job), job);
         let Some(paths) = omissions::listed(&dropped) else { return Ok(()) };
         let message = format!(
-            "the client has dropped {paths} from the CronJob's template; use `raftsman cron run {name} -n {}`",
-            target.namespace
+            "the client has dropped {paths} from the CronJob's template; use {}",
+            Command::on("raftsman cron run", name, target.namespace)
         );
         if dropped.iter().any(|path| ESSENTIAL.iter().any(|field| path.ends_with(field))) {
             return Err(status::forbidden(target.resource.info, target.name, &message));
