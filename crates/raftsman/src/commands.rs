@@ -361,7 +361,7 @@ mod tests {
     fn only_general_flags_of_job_run_have_no_subject() {
         let all = command();
         let run = all.find_subcommand("job").unwrap().find_subcommand("run").unwrap();
-        let general = run.get_arguments().filter(|arg| arg.get_help_heading().is_none());
+        let general = run.get_arguments().filter(|arg| !arg.is_hide_set() && arg.get_help_heading().is_none());
         let general: Vec<&str> = general.filter_map(clap::Arg::get_long).collect();
         assert_eq!(general, ["name", "label", "detach", "rm", "dry-run", "output"]);
     }
