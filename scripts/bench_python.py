@@ -147,6 +147,9 @@ def store(numbers: range, path: str) -> None:
 class HyperQueue:
     """Its functions return nothing and it has no batching, so a task loops over its calls and writes a file."""
 
+    # One job of 100,000 functions exceeds its limit on the size of a message.
+    TASKS_PER_JOB = 10_000
+
     def __init__(self) -> None:
         cluster = import_module("hyperqueue.cluster")
         self.cluster = cluster.LocalCluster(os.getcwd(), cluster.WorkerConfig(cores=CORES))
@@ -159,10 +162,12 @@ class HyperQueue:
         return self.run(range(calls), chunksize or 1, clock)
 
     def run(self, numbers: range, size: int, clock: Clock) -> Results:
-        job, directory, firsts = import_module("hyperqueue").Job(), tempfile.mkdtemp(), range(0, len(numbers), size)
-        for first in firsts:
-            job.function(store, args=(numbers[first : first + size], f"{directory}/{first}"), stdout=None, stderr=None)
-        self.client.submit(job)
+        directory, firsts = tempfile.mkdtemp(), range(0, len(numbers), size)
+        for start in range(0, len(firsts), self.TASKS_PER_JOB):
+            job = import_module("hyperqueue").Job()
+            for first in firsts[start : start + self.TASKS_PER_JOB]:
+                job.function(store, args=(numbers[first : first + size], f"{directory}/{first}"), stdout=None, stderr=None)
+            self.client.submit(job)
         # Its own wait_for_jobs would add up to a second.
         clock.wait(Path(directory, str(first)).exists for first in firsts)
         parts = {int(name): Path(directory, name).read_text().split() for name in os.listdir(directory) if name.isdigit()}
@@ -288,7 +293,7 @@ def main() -> None:
     parser.add_argument("--modes", nargs="+", choices=MODES, default=MODES, help="only Raftsman runs scikit-learn")
     parser.add_argument("--calls", type=positive, default=100_000, help="calls in a run (default: 100000)")
     parser.add_argument("--chunksize", type=positive, default=10_000, help="calls in a batch (default: 10000)")
-    parser.add_argument("--limit", type=positive, default=45, help="seconds after which a run is cut short (default: 45)")
+    parser.add_argument("--limit", type=positive, default=180, help="seconds after which a run is cut short (default: 180)")
     parser.add_argument("--rounds", type=positive, default=3, help="runs of each system, in turn (default: 3)")
     parser.add_argument("--run", nargs=2, help=argparse.SUPPRESS)
     options = parser.parse_args()
