@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use tar::{Builder, EntryType, Header};
 
-use crate::process::Ran;
+use crate::process::{Ran, copy_program};
 
 /// The tar of one layer.
 pub struct Layer(Builder<Vec<u8>>);
@@ -78,7 +78,8 @@ pub fn busybox_root(folder: &Path) {
         fs::create_dir_all(folder.join(name)).expect("a test's folder can be written");
     }
     let program = "/bin/busybox";
-    fs::copy(program, folder.join("bin/busybox")).expect("busybox-static is installed (scripts/needs.sh test)");
+    assert!(Path::new(program).is_file(), "busybox-static is missing; run scripts/needs.sh test");
+    copy_program(program, folder.join("bin/busybox"));
     let names = Ran::run(std::process::Command::new(program).arg("--list")).ok();
     for name in names.lines().filter(|name| *name != "busybox") {
         std::os::unix::fs::symlink("busybox", folder.join("bin").join(name)).expect("it is a new folder");

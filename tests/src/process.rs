@@ -85,6 +85,23 @@ pub fn binary(name: &str) -> PathBuf {
     path
 }
 
+/// Copies an executable, and gives it mode 0755.
+///
+/// Another process writes it. If this one did, a child that another test starts meanwhile would hold the descriptor until its
+/// `exec`, and running the copy would fail with "Text file busy".
+#[track_caller]
+pub fn copy_program(from: impl AsRef<Path>, to: impl AsRef<Path>) {
+    Ran::run(Command::new("install").args([from.as_ref(), to.as_ref()])).ok();
+}
+
+/// Writes an executable script through [`copy_program`].
+#[track_caller]
+pub fn write_program(path: impl AsRef<Path>, text: impl AsRef<[u8]>) {
+    let mut source = tempfile::NamedTempFile::new().expect("a writable temporary directory");
+    source.write_all(text.as_ref()).expect("a writable temporary directory");
+    copy_program(source.path(), path);
+}
+
 /// The top of the source tree.
 pub fn top() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).parent().expect("tests/ lies in the tree").to_owned()
@@ -124,4 +141,27 @@ pub fn text(path: &Path) -> &str {
 #[track_caller]
 pub fn assert_has(text: &str, parts: &[&str]) {
     assert!(parts.iter().all(|part| text.contains(part)), "expected {parts:?} in:\n{text}");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copied_program_runs_while_other_threads_start_processes() {
+        let directory = tempfile::tempdir().unwrap();
+        let copy_and_run = |thread| {
+            for round in 0..25 {
+                let copy = directory.path().join(format!("{thread}-{round}"));
+                copy_program("/bin/bash", &copy);
+                assert_eq!(Ran::run(Command::new(&copy).args(["-c", "echo ran"])).ok(), "ran\n");
+                std::fs::remove_file(copy).unwrap();
+            }
+        };
+        std::thread::scope(|scope| {
+            for thread in 0..8 {
+                scope.spawn(move || copy_and_run(thread));
+            }
+        });
+    }
 }

@@ -8,7 +8,7 @@ use std::process::Command;
 use tempfile::TempDir;
 
 use crate::peers::python;
-use crate::process::{Ran, text, top};
+use crate::process::{Ran, copy_program, text, top};
 
 const PYTHON: &str = "/usr/bin/python3";
 /// Each has only `__version__`, and a `main` and a command that print its name and version. The manual uses `numpy`.
@@ -27,8 +27,8 @@ impl Uv {
         // Other users cannot enter the home directory, where uv is.
         fs::set_permissions(path, fs::Permissions::from_mode(0o755)).expect("a writable temporary directory");
         let uv = python().with_file_name("uv");
-        let linked = fs::hard_link(&uv, path.join("uv")).or_else(|_| fs::copy(&uv, path.join("uv")).map(drop));
-        linked.expect("uv is missing; run scripts/python.sh");
+        assert!(uv.is_file(), "uv is missing; run scripts/python.sh");
+        fs::hard_link(&uv, path.join("uv")).unwrap_or_else(|_| copy_program(&uv, path.join("uv")));
         fs::copy(top().join("tests/fixtures/python/make_wheel.py"), path.join("make_wheel.py"))
             .expect("a writable temporary directory");
         Ran::run(Command::new(PYTHON).arg(path.join("make_wheel.py")).arg(path).args(WHEELS)).ok();

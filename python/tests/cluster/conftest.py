@@ -31,10 +31,11 @@ class Cluster:
 
     def intercept(self, verb, script):
         """Later executors run this shell code before `job VERB`. `once` succeeds only the first time."""
-        wrapper = self.directory / "wrapper"
+        source, wrapper = self.directory / "wrapper.sh", self.directory / "wrapper"
         functions = f'real={self.executable}\nonce() {{ mkdir "$0.once" 2>/dev/null; }}'
-        wrapper.write_text(f'#!/bin/sh\n{functions}\nif [ "$2" = {verb} ]; then {script}; fi\nexec "$real" "$@"\n')
-        wrapper.chmod(0o755)
+        source.write_text(f'#!/bin/sh\n{functions}\nif [ "$2" = {verb} ]; then {script}; fi\nexec "$real" "$@"\n')
+        # A child of an executor's thread could inherit our descriptor, which would make the file busy.
+        subprocess.run(["install", source, wrapper], check=True)
         self.monkeypatch.setenv("RAFTSMAN_EXECUTABLE", str(wrapper))
 
     @staticmethod

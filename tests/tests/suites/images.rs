@@ -15,7 +15,7 @@ use tests::cluster::{Client, Cluster};
 use tests::image::{self, Layer};
 use tests::objects::Selector;
 use tests::patience::{eventually, seconds};
-use tests::process::{Ran, binary};
+use tests::process::{Ran, binary, write_program};
 use tests::registry::{PASSWORD, Registry, USER, Wire, docker_config, written};
 use tests::tokens::{Tokens, certificate};
 use tests::turn::{LIGHT, Turn};
@@ -124,9 +124,7 @@ fn a_program_may_keep_the_password() {
         "#!/bin/sh\n[ \"$1 $(cat)\" = 'get {}' ] && echo '{answer}' && exit\necho credentials not found in native keychain; exit 1\n",
         registry.address
     );
-    // Not written by this process: what another test starts meanwhile would keep it open for writing, and it could not run.
-    let keeper = folder.join("docker-credential-safe");
-    Ran::run(Command::new("install").arg(written(folder, "script", &script)).arg(keeper)).ok();
+    write_program(folder.join("docker-credential-safe"), script);
     let path = format!("{}:{}", folder.display(), std::env::var("PATH").unwrap());
     for (config, is_known) in [
         (json!({"credsStore": "safe"}), true),

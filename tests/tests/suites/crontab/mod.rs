@@ -1,10 +1,8 @@
 //! `raftsman cron import`.
 
-use std::os::unix::fs::PermissionsExt;
-
 use serde_json::{Value, json};
 use tests::cluster::Cluster;
-use tests::process::Ran;
+use tests::process::{Ran, write_program};
 
 use crate::job_run::{offline, raftsman};
 
@@ -27,8 +25,7 @@ fn a_command_reaches_its_shell_as_cron_would_pass_it() {
     let client = Cluster::shared("crontab-shell");
     let directory = tempfile::tempdir().unwrap();
     let shell = directory.path().join("shell");
-    std::fs::write(&shell, "#!/bin/sh\nprintf '[%s]' \"$@\" \"$V\" \"$PWD\"; cat\n").unwrap();
-    std::fs::set_permissions(&shell, std::fs::Permissions::from_mode(0o755)).unwrap();
+    write_program(&shell, "#!/bin/sh\nprintf '[%s]' \"$@\" \"$V\" \"$PWD\"; cat\n");
     let cases = [
         (r#"echo "$(V)" $$ $(date +\%F) 'a	b' # c "#, r#"echo "$(V)" $$ $(date +%F) 'a	b' # c "#, ""),
         (r#"mail "it's"%$(V) `id` $$%%100\% \n"#, r#"mail "it's""#, "$(V) `id` $$\n\n100% \\n\n"),

@@ -8,7 +8,7 @@ use serde_json::json;
 use tests::cluster::Daemon;
 use tests::patience::{eventually, seconds};
 use tests::pod_network::{PodCluster, pod};
-use tests::process::binary;
+use tests::process::{binary, copy_program};
 
 use super::fixtures::{apply, dns_processes, probe, service};
 
@@ -70,7 +70,7 @@ fn no_query_or_connection_is_lost_to_a_stopped_agent_or_an_upgrade() {
     // An upgrade: the agent comes back from another file.
     cluster.team.kill("n1");
     let upgraded = cluster.team.folder().join("raftsman");
-    std::fs::copy(binary("raftsman"), &upgraded).unwrap();
+    copy_program(binary("raftsman"), &upgraded);
     let mut command = cluster.team.network().command(cluster.team.place("n1"), &upgraded);
     command.args(["agent", "--node-name", "n1", "--data-dir"]).arg(&data_dir);
     let mut agent = Daemon::launch(cluster.team.folder(), "upgraded", command);

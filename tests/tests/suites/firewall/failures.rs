@@ -1,11 +1,12 @@
 //! A node whose `nft` is missing, slow or broken, and addresses that are used again.
 
-use std::os::unix::fs::{PermissionsExt, symlink};
+use std::os::unix::fs::symlink;
 use std::path::Path;
 
 use serde_json::json;
 use tests::patience::{eventually, seconds};
 use tests::pod_network::PodCluster;
+use tests::process::write_program;
 use tests::team::Setup;
 
 use super::{DROPPED, Peer, app, apply, peer_pod, policy, script_pod, send, start};
@@ -34,8 +35,7 @@ fn no_pod_starts_unprotected_or_inherits_rules() {
 fn install_nft(cluster: &PodCluster, tools: &Path, first: &str) {
     let real = cluster.on("n1", "command -v nft").ok();
     let version = tempfile::Builder::new().tempdir_in(tools).expect("a directory").keep();
-    std::fs::write(version.join("nft"), format!("#!/bin/sh\n{first}\nexec {} \"$@\"\n", real.trim())).expect("a file");
-    std::fs::set_permissions(version.join("nft"), PermissionsExt::from_mode(0o755)).expect("a file");
+    write_program(version.join("nft"), format!("#!/bin/sh\n{first}\nexec {} \"$@\"\n", real.trim()));
     symlink(version.join("nft"), tools.join("next")).expect("a link");
     std::fs::rename(tools.join("next"), tools.join("nft")).expect("a link");
 }

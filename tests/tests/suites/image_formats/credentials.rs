@@ -5,7 +5,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 use tests::image::Layer;
-use tests::process::Ran;
+use tests::process::{Ran, write_program};
 use tests::registry::{PASSWORD, Registry, USER, docker_config, written};
 use tests::tokens::Tokens;
 
@@ -83,8 +83,8 @@ fn an_identity_token_is_traded_for_an_access_token() {
 
     let node = Node::new();
     let folder = node.0.path();
-    let script = written(folder, "script", "#!/bin/sh\necho '{\"Username\": \"<token>\", \"Secret\": \"a+b\"}'\n");
-    Ran::run(Command::new("install").arg(script).arg(folder.join("docker-credential-cloud"))).ok();
+    let script = "#!/bin/sh\necho '{\"Username\": \"<token>\", \"Secret\": \"a+b\"}'\n";
+    write_program(folder.join("docker-credential-cloud"), script);
     let config = written(folder, "config.json", r#"{"credsStore": "cloud"}"#);
     Ran::run(node.command(&["pull", &name, "--registry-config", &config]).env("PATH", folder)).ok();
 }

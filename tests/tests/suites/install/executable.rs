@@ -5,7 +5,7 @@ use std::process::Command;
 
 use tests::cluster::{Client, Daemon, job};
 use tests::patience::{eventually, seconds};
-use tests::process::{Ran, binary, top};
+use tests::process::{Ran, binary, copy_program, top};
 use tests::turn::LIGHT;
 
 #[test]
@@ -27,8 +27,7 @@ fn a_lone_executable_runs_containers_even_after_it_was_deleted() {
     let _turn = LIGHT.take();
     let directory = tempfile::tempdir().unwrap();
     let (executable, data) = (directory.path().join("raftsman"), directory.path().join("data"));
-    // By another process: a descriptor that another test's child inherits would make the file busy.
-    Ran::run(Command::new("cp").arg(binary("raftsman")).arg(&executable)).ok();
+    copy_program(binary("raftsman"), &executable);
     let mut command = Command::new(&executable);
     command.args(["dev", "--listen-api", "127.0.0.1:0", "--listen-client", "127.0.0.1:0", "--data-dir"]).arg(&data);
     let mut dev = Daemon::launch(directory.path(), "dev", command);

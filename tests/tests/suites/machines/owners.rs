@@ -9,7 +9,7 @@ use std::process::Command;
 use tempfile::TempDir;
 use tests::cluster::Daemon;
 use tests::image::{self, Layer};
-use tests::process::{Ran, binary};
+use tests::process::{Ran, binary, copy_program};
 use tests::turn::LIGHT;
 
 use super::{ANY_PORTS, SIMULATED, assert_has, text};
@@ -27,7 +27,7 @@ impl Machine {
         let folder = tempfile::tempdir().unwrap();
         fs::set_permissions(folder.path(), Permissions::from_mode(0o755)).unwrap();
         // The build may be where only root can look.
-        Ran::run(Command::new("install").arg(binary("raftsman")).arg(folder.path())).ok();
+        copy_program(binary("raftsman"), folder.path());
         let data = folder.path().join("data");
         fs::create_dir(&data).unwrap();
         chown(&data, Some(NOBODY), Some(NOBODY)).unwrap();

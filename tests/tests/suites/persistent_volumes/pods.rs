@@ -7,7 +7,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster, Daemon};
-use tests::process::binary;
+use tests::process::{binary, copy_program};
 use tests::turn::LIGHT;
 
 use super::{
@@ -122,7 +122,7 @@ fn static_volumes_are_checked_and_only_local_ones_get_the_fs_group() {
     let [host, database, absent] = ["host", "local", "absent"].map(|name| disk.path().join(name));
     for path in [&host, &database] {
         fs::create_dir(path).unwrap();
-        fs::copy("/bin/true", path.join("program")).unwrap();
+        copy_program("/bin/true", path.join("program"));
         chown(path, Some(26), Some(26)).unwrap();
         fs::set_permissions(path, Permissions::from_mode(0o700)).unwrap();
     }
