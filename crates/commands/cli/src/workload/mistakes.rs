@@ -5,8 +5,8 @@ mod scripts;
 use std::path::Path;
 
 use api::advice::Command;
-use api::job_changes::EXPANDED;
 use api::job_changes::defaults::COMPLETIONS;
+use api::job_changes::{EXPANDED, is_shell};
 use proto::core_v1::PersistentVolumeClaim;
 
 pub use scripts::in_scripts;
@@ -14,10 +14,12 @@ pub use scripts::in_scripts;
 use super::template::TemplateArgs;
 use crate::connection::Session;
 
-const SHELLS: [&str; 6] = ["ash", "bash", "dash", "ksh", "sh", "zsh"];
-
-fn is_shell(word: &str) -> bool {
-    word.rsplit('/').next().is_some_and(|name| SHELLS.contains(&name))
+/// The script in a command such as `sh -c SCRIPT`. To other programs, `-c` often means "config".
+pub fn inline_script<'a>(command: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    command
+        .skip_while(|word| !is_shell(word))
+        .skip_while(|word| !is_script_flag(word))
+        .find(|word| !word.starts_with('-'))
 }
 
 /// Such as `-c` or `-lc`.
@@ -52,8 +54,7 @@ pub fn signal_to_shell(template: &TemplateArgs, command: &[String]) -> Option<St
 }
 
 pub fn hides_signals(command: &[String]) -> bool {
-    let mut rest = command.iter().skip_while(|word| !is_shell(word)).skip_while(|word| !is_script_flag(word));
-    let Some(script) = rest.nth(1) else { return false };
+    let Some(script) = inline_script(command.iter().map(String::as_str)) else { return false };
     let script = script.replace("&&", ";").replace("||", ";");
     !script.split([';', '\n']).any(|step| {
         let mut words =

@@ -6,6 +6,7 @@ use api::job_changes::defaults::{self, COMPLETIONS, COMPLETIONS_ANNOTATION, SHM_
 use api::job_changes::{DEFAULT_GPU, escape_except};
 use api::node_features::{DEADLINE_SIGNAL, RUN_DEADLINE};
 use api::stop_scope;
+use proto::core_v1::PodSpec;
 use serde_json::{Value, json};
 
 use super::env_file::{self, EnvFile};
@@ -146,15 +147,14 @@ impl TemplateArgs {
         };
         let secrets =
             self.secret_volumes().map(|(name, secret, _)| json!({"name": name, "secret": {"secretName": secret}}));
-        let shm = self.adds_shm().then(|| json!({"name": SHM_VOLUME, "emptyDir": {"medium": "Memory"}}));
-        let volumes: Value = self.volume.iter().enumerate().map(volume).chain(secrets).chain(shm).collect();
+        let volumes: Value = self.volume.iter().enumerate().map(volume).chain(secrets).collect();
         let annotations = json!({
             stop_scope::ANNOTATION: stop_scope::SESSION,
             defaults::ANNOTATION: "true",
             COMPLETIONS_ANNOTATION: process.completions.map(|size| size.to_string()),
         });
         let features = [self.task_timeout.map(|_| RUN_DEADLINE), self.signal.map(|_| DEADLINE_SIGNAL)];
-        json!({
+        let mut spec = json!({
             "backoffLimit": self.retries,
             "activeDeadlineSeconds": self.timeout,
             "startDeadlineSeconds": self.start_timeout,
@@ -177,7 +177,9 @@ impl TemplateArgs {
                     "volumes": volumes,
                 },
             },
-        })
+        });
+        add_defaults(&mut spec["template"]["spec"], &process.expanded);
+        spec
     }
 
     /// The volume's name, the Secret's name and the mount path.
@@ -188,22 +190,14 @@ impl TemplateArgs {
         })
     }
 
-    fn adds_shm(&self) -> bool {
-        let mut paths = self.volume.iter().map(|it| &it.container).chain(self.secret_volumes().map(|(.., path)| path));
-        (self.memory.is_some() || self.gpus > Some(0)) && !paths.any(|path| defaults::is_shm(path))
-    }
-
     fn variables(&self, process: &Process) -> Value {
         let mut own = self.own_variables(process);
         let is_free = |name: &str| !own.contains_key(name) && process.expanded.iter().all(|column| column != name);
-        // See `defaults::threads_before_env_from`.
-        let has_env_from = self.secret.iter().any(|secret| secret.target == Target::Variables);
-        let threads = (self.cpu.is_some() && is_free(THREADS) && !has_env_from).then(default_threads);
         let source = json!({"fieldRef": {"fieldPath": format!("metadata.annotations['{COMPLETIONS_ANNOTATION}']")}});
         let size = is_free(COMPLETIONS).then(|| json!({"name": COMPLETIONS, "valueFrom": source}));
         // It comes first, because a value can refer only to earlier variables.
         let size = process.completions.and_then(|_| own.remove(COMPLETIONS).or(size));
-        size.into_iter().chain(own.into_values()).chain(threads).collect()
+        size.into_iter().chain(own.into_values()).collect()
     }
 
     fn own_variables<'a>(&'a self, process: &'a Process) -> BTreeMap<&'a str, Value> {
@@ -233,7 +227,6 @@ impl TemplateArgs {
             let read_only = volume.read_only.then_some(true);
             json!({"name": volume_name(index), "mountPath": volume.container, "readOnly": read_only})
         };
-        let shm = self.adds_shm().then(|| json!({"name": SHM_VOLUME, "mountPath": SHM_PATH}));
         let requests = json!({"cpu": self.cpu, "memory": self.memory});
         let mut limits = requests.clone();
         if let Some(gpus @ 1..) = self.gpus {
@@ -247,11 +240,27 @@ impl TemplateArgs {
             "workingDir": self.workdir.as_ref().or(process.workdir.as_ref()),
             "resources": {"requests": requests, "limits": limits},
             "securityContext": user.map(|User { uid, gid }| json!({"runAsUser": uid, "runAsGroup": gid})),
-            "volumeMounts": self.volume.iter().enumerate().map(mount).chain(secrets).chain(shm).collect::<Value>(),
+            "volumeMounts": self.volume.iter().enumerate().map(mount).chain(secrets).collect::<Value>(),
         });
         let field = if process.keep_entrypoint { "args" } else { "command" };
         container[field] = process.argv.iter().map(|word| process.escape(word)).collect();
         container
+    }
+}
+
+/// Adds to a Pod's spec what follows from its resources.
+fn add_defaults(pod: &mut Value, columns: &[String]) {
+    // `Draft::new` reports an invalid spec.
+    let Ok(decoded) = proto::json::decode::<PodSpec>(without_unset(pod.clone()).to_string().as_bytes()) else { return };
+    let mut push = |path: &str, item: Value| {
+        pod.pointer_mut(path).and_then(Value::as_array_mut).expect("job_spec writes this list").push(item);
+    };
+    if defaults::lacks_threads(&decoded.value.containers[0], columns) {
+        push("/containers/0/env", default_threads());
+    }
+    if defaults::lacks_shm(&decoded.value) {
+        push("/volumes", json!({"name": SHM_VOLUME, "emptyDir": {"medium": "Memory"}}));
+        push("/containers/0/volumeMounts", json!({"name": SHM_VOLUME, "mountPath": SHM_PATH}));
     }
 }
 

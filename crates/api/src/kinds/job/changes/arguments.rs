@@ -25,6 +25,16 @@ const INTERPRETERS: [(&str, &str); 15] = [
     ("Rscript", "e"),
 ];
 
+/// Without its directory and version.
+fn program_name(program: &str) -> &str {
+    program.rsplit('/').next().unwrap_or(program).trim_end_matches(|c: char| c.is_ascii_digit() || c == '.')
+}
+
+/// Whether this word of a command names a POSIX shell, such as `/bin/bash`.
+pub fn is_shell(program: &str) -> bool {
+    SHELLS.contains(&program_name(program))
+}
+
 pub(super) fn require_used(container: &Container) -> Result<(), Error> {
     let mut words: Vec<&str> = container.command.iter().chain(&container.args).map(String::as_str).collect();
     match words.first() {
@@ -39,8 +49,7 @@ pub(super) fn require_used(container: &Container) -> Result<(), Error> {
 
 /// The program and its option, if it runs inline code that does not visibly read its arguments.
 fn ignoring_script(program: &str, rest: &[&str]) -> Option<String> {
-    let name = program.rsplit('/').next()?.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.');
-    let is_shell = SHELLS.contains(&name);
+    let (name, is_shell) = (program_name(program), is_shell(program));
     let letters = if is_shell { "c" } else { INTERPRETERS.iter().find(|(known, _)| *known == name)?.1 };
     let takes_code = |word: &&str| match word.strip_prefix("--") {
         Some(long) => ["command", "eval"].contains(&long.split('=').next().unwrap_or_default()),

@@ -2,6 +2,8 @@
 //!
 //! The template states neither amount. The agent takes them from the container's limits, so they follow every change of those.
 
+use std::path::Path;
+
 use proto::core_v1::{
     Container, EmptyDirVolumeSource, EnvVar, EnvVarSource, Pod, PodSpec, ResourceFieldSelector, Volume, VolumeMount,
     VolumeSource,
@@ -39,12 +41,7 @@ pub fn needs_shm(container: &Container) -> bool {
 
 /// What the container mounts at [`SHM_PATH`].
 pub fn shm_mount(container: &Container) -> Option<&VolumeMount> {
-    container.volume_mounts.iter().find(|mount| is_shm(&mount.mount_path))
-}
-
-/// Whether this is [`SHM_PATH`], however its slashes are written.
-pub fn is_shm(path: &str) -> bool {
-    std::path::Path::new(path) == std::path::Path::new(SHM_PATH)
+    container.volume_mounts.iter().find(|mount| Path::new(&mount.mount_path) == Path::new(SHM_PATH))
 }
 
 /// A tmpfs without a size of its own.
@@ -68,10 +65,22 @@ pub fn threads_before_env_from(pod: &Pod, container: &Container) -> Option<i64> 
     applies.then(|| limits(container))?.get("cpu").map(crate::quantity::Quantity::value)
 }
 
+/// Whether the container should get [`THREADS`] in its `env`. `columns`: the parameters of its sweep.
+pub fn lacks_threads(container: &Container, columns: &[String]) -> bool {
+    let mut names = container.env.iter().map(|variable| &variable.name).chain(columns);
+    limits(container).contains_key("cpu") && container.env_from.is_empty() && names.all(|name| name != THREADS)
+}
+
+/// Whether the Pod should get [`shm_volume`].
+pub fn lacks_shm(pod: &PodSpec) -> bool {
+    let all = || pod.containers.iter().chain(&pod.init_containers);
+    let is_taken = all().any(|it| shm_mount(it).is_some()) || pod.volumes.iter().any(|it| it.name == SHM_VOLUME);
+    all().any(needs_shm) && !is_taken && !pod.host_ipc
+}
+
 /// For a container whose CPU limit was set.
 pub(super) fn add_threads(container: &mut Container, columns: &[String]) {
-    let mut names = container.env.iter().map(|variable| &variable.name).chain(columns);
-    if container.env_from.is_empty() && names.all(|name| name != THREADS) {
+    if lacks_threads(container, columns) {
         let resource_field_ref = Some(ResourceFieldSelector { resource: "limits.cpu".into(), ..Default::default() });
         let value_from = Some(EnvVarSource { resource_field_ref, ..Default::default() });
         container.env.push(EnvVar { name: THREADS.into(), value_from, ..Default::default() });
@@ -80,11 +89,9 @@ pub(super) fn add_threads(container: &mut Container, columns: &[String]) {
 
 /// For a Pod whose memory or GPUs were set. Its containers go on sharing one `/dev/shm`.
 pub(super) fn update_shm(pod: &mut PodSpec) {
-    let all = || pod.containers.iter().chain(&pod.init_containers);
-    let is_taken = all().any(|it| shm_mount(it).is_some()) || pod.volumes.iter().any(|it| it.name == SHM_VOLUME);
-    if !all().any(needs_shm) {
+    if !pod.containers.iter().chain(&pod.init_containers).any(needs_shm) {
         remove_shm(pod);
-    } else if !is_taken && !pod.host_ipc {
+    } else if lacks_shm(pod) {
         pod.volumes.push(shm_volume());
         let mount = VolumeMount { name: SHM_VOLUME.into(), mount_path: SHM_PATH.into(), ..Default::default() };
         pod.containers.iter_mut().chain(&mut pod.init_containers).for_each(|it| it.volume_mounts.push(mount.clone()));

@@ -12,6 +12,7 @@ use proto::batch_v1::{Job, JobFailure};
 use proto::core_v1::{Container, EnvVar, PodSpec, PodTemplateSpec};
 use proto::raftsman_v1::{JobChanges, JobRetryWithRequest};
 
+pub use arguments::is_shell;
 pub use code::{UPLOAD_EXCLUDES, UPLOAD_PATHS, short_digest, uploads};
 
 use crate::defaults::pull_policy;

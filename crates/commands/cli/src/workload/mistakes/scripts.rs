@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use file_tree::Root;
 use serde_json::Value;
 
-use super::{is_script_flag, is_shell};
+use super::{inline_script, is_shell};
 use crate::workload::{python, values};
 
 const SCRIPTS_MAX: usize = 32;
@@ -22,7 +22,7 @@ pub fn in_scripts(pod: &Value, uploads: &[&Root]) -> Vec<String> {
     let (container, roots) = (&pod["containers"][0], local_roots(pod, uploads));
     let command = items(&container["command"]).filter(|_| !python::has_launcher(container));
     let words = command.chain(items(&container["args"])).filter_map(Value::as_str);
-    let inline = words.clone().skip_while(|it| !is_shell(it)).skip_while(|it| !is_script_flag(it)).nth(1);
+    let inline = inline_script(words.clone());
     let mut steps = Vec::from_iter(inline.into_iter().flat_map(split).rev());
     steps.push(words.map(str::to_owned).collect());
     let mut directory = PathBuf::from(container["workingDir"].as_str().unwrap_or("/"));
