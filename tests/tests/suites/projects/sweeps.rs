@@ -72,6 +72,15 @@ fn an_invalid_sweep_fails_before_any_request() {
 }
 
 #[test]
+fn a_variable_that_nothing_sets_casts_doubt_on_the_header() {
+    for (flag, warns) in [("", true), ("-e who=me", false), ("--each who=me", false)] {
+        let ran = sh(None, &format!(r"run --each-row - {flag} --dry-run -- sh -c 'echo $who' <<< $'ann\nbob'"));
+        assert_eq!(ran.stderr.contains("uses $who, but line 1 is the header (ann)"), warns, "{ran}");
+        ran.ok();
+    }
+}
+
+#[test]
 fn the_setup_script_of_python_causes_no_warning() {
     let ran = sh(None, "run --python 3.13 --each FILE=a --each key=b --dry-run -- python -V");
     assert!(!ran.stderr.contains("Warning"), "{ran}");

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::problem::excerpt;
 use super::{RESERVED, Sweep, is_built_in, is_name};
-use crate::workload::mistakes::is_script_flag;
+use crate::workload::mistakes::inline_script;
 
 #[derive(Clone, Copy)]
 pub enum Syntax {
@@ -25,12 +25,25 @@ pub fn references(text: &str) -> impl Iterator<Item = (&str, Syntax)> {
     all.filter(|(name, _)| is_name(name))
 }
 
+/// A variable that the command reads, although neither it nor the Job seems to set it.
+pub fn undefined<'a>(command: &'a [String], defined: &[String]) -> Option<&'a str> {
+    let names = || command.iter().flat_map(|word| references(word));
+    let words = || command.iter().flat_map(|word| word.split(|c: char| !c.is_ascii_alphanumeric() && c != '_'));
+    let script = inline_script(command.iter().map(String::as_str)).unwrap_or_default();
+    let is_local = |name: &str| {
+        let mut assignments = script.split([' ', '\n', ';', '(']).filter_map(|word| word.split_once('='));
+        let is_bound = |(before, word): (&str, &str)| word == name && ["for", "read", "r"].contains(&before);
+        assignments.any(|(it, _)| it == name) || words().zip(words().skip(1)).any(is_bound)
+    };
+    // In a script, `$(date)` is a command.
+    let variables = names().filter(|(_, syntax)| matches!(syntax, Syntax::Shell) || script.is_empty());
+    let is_set = |name: &str| defined.iter().any(|it| it == name) || RESERVED.contains(&name) || is_built_in(name);
+    variables.map(|(name, _)| name).find(|name| !is_set(name) && !is_local(name))
+}
+
 /// `variables`: the values of the container's `env`.
 pub fn find(sweep: &Sweep, command: &[String], variables: &[&str]) -> BTreeSet<String> {
-    // `-c` also means "config" to many programs.
-    let is_shell = |word: &String| word.ends_with("sh") && !word.ends_with(".sh");
-    let mut options = command.iter().skip_while(|word| !is_shell(word)).skip_while(|word| !is_script_flag(word));
-    let script = options.find(|word| !word.starts_with('-')).map(String::as_str);
+    let script = inline_script(command.iter().map(String::as_str));
     let (columns, mut warnings) = (sweep.columns(), BTreeSet::new());
     for word in command.iter().map(String::as_str).chain(variables.iter().copied()) {
         let is_script = Some(word) == script;

@@ -6,6 +6,7 @@
 //! ```
 
 mod flags;
+mod header;
 mod input;
 mod list;
 mod mistakes;
@@ -34,13 +35,15 @@ struct Axis {
     columns: Vec<String>,
     rows: Vec<Vec<String>>,
     warnings: Vec<String>,
+    /// The warning for a header that nothing confirms or contradicts, in case the command misses a variable.
+    unconfirmed: Option<String>,
 }
 
 impl Axis {
     fn new<'a>(names: impl IntoIterator<Item = &'a str>) -> Result<Axis, Problem> {
         let columns = Vec::from_iter(names.into_iter().map(|name| name.trim().to_owned()));
         check_columns(&columns)?;
-        Ok(Axis { columns, rows: Vec::new(), warnings: Vec::new() })
+        Ok(Axis { columns, rows: Vec::new(), warnings: Vec::new(), unconfirmed: None })
     }
 
     fn push(&mut self, row: Vec<String>) -> Result<(), Problem> {
@@ -146,9 +149,14 @@ impl Sweep {
         let Some(pod) = pod.filter(|_| !self.axes.is_empty()) else { return Ok(()) };
         let env = || pod.containers.iter().flat_map(|container| &container.env);
         let outputs = job.depends_on.iter().map(api::dependency::output_variable);
-        let mut others = env().map(|variable| variable.name.clone()).chain(outputs);
-        if let Some(name) = others.find(|name| self.columns().contains(name)) {
-            return Err(Failure::Usage(Problem::AlsoSet(name).to_string()));
+        let (others, columns) = (Vec::from_iter(env().map(|it| it.name.clone()).chain(outputs)), self.columns());
+        if let Some(name) = others.iter().find(|name| columns.contains(name)) {
+            return Err(Failure::Usage(Problem::AlsoSet(name.clone()).to_string()));
+        }
+        if let Some(warning) = self.axes.iter().find_map(|axis| axis.unconfirmed.as_ref())
+            && let Some(name) = mistakes::undefined(command, &[others, columns].concat())
+        {
+            report("Warning", &format!("--each-row: the command uses ${name}, but {warning}"));
         }
         // The script of `--python` has variables of its own, such as `$file`.
         let typed = env().filter(|variable| variable.name != "RAFTSMAN_PYTHON_SETUP");

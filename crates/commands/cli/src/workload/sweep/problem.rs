@@ -49,7 +49,7 @@ pub enum Problem {
     Reserved(String),
     #[error("the parameter {0} is also set by -e or another flag; remove that, or rename the parameter")]
     AlsoSet(String),
-    #[error("the header is repeated; remove this line")]
+    #[error("the header is repeated; remove this line, or add a line of column names if the table has none")]
     RepeatedHeader,
     #[error(
         "the number of fields is {found}, but {expected} in the header on line {header}; put values that contain \

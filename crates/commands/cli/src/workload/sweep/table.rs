@@ -8,6 +8,7 @@
 //! ;;
 //! ```
 
+use super::header::{self, NUMBER_SIGNS};
 use super::list::is_numeric;
 use super::problem::{Problem, excerpt};
 use super::records::{Record, records};
@@ -15,7 +16,6 @@ use super::{Axis, is_name};
 
 /// How many records decide the delimiter and the header.
 const SAMPLE_RECORDS: usize = 30;
-const NUMBER_SIGNS: &str = "+-.,eE% \u{a0}\u{202f}";
 
 /// How well a delimiter fits. The fields are compared in this order.
 #[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,8 +79,15 @@ pub fn parse(text: &str, used: &[&str]) -> Result<Axis, Problem> {
     if titles > 0 {
         axis.warnings.push(format!("{place}; the text above it is skipped as a title"));
     }
-    if starts_with_heading(&axis.rows, first > header.line + 1, used) {
-        axis.warnings.push(format!("{place}, and line {first} becomes a task; remove any title or row of units"));
+    let remedy = "make the column names the first line";
+    if let Some(at) = header::heading_row(&axis, first > header.line + 1, used) {
+        axis.warnings.push(format!("{place}, and line {} becomes a task; remove any title or row of units", lines[at]));
+    } else if !header::is_confirmed(&axis, used) {
+        if header::resembles_rows(&axis) {
+            axis.warnings.push(format!("{place} and gets no task, but looks like the rows; if it is one, {remedy}"));
+        } else {
+            axis.unconfirmed = Some(format!("{place}; if that is a title or a row, {remedy}"));
+        }
     }
     axis.warnings.extend(suspicious_rows(&axis.rows, &lines));
     Ok(axis)
@@ -104,16 +111,6 @@ fn row(record: Record, header: &Record, delimiter: char) -> Result<Vec<String>, 
         }
     }
     Ok(values)
-}
-
-/// Whether the first row may hold units, or the real header below a title that looks like one.
-fn starts_with_heading(rows: &[Vec<String>], follows_gap: bool, used: &[&str]) -> bool {
-    let [first, others @ ..] = rows else { return false };
-    let is_number = |value: &String| is_numeric(value, NUMBER_SIGNS);
-    let tops_numbers = |at: usize| !first[at].is_empty() && others.iter().all(|row| is_number(&row[at]));
-    let has_used = first.iter().any(|value| used.contains(&value.as_str()));
-    ((follows_gap || has_used) && first.iter().all(|value| is_name(value)))
-        || (!others.is_empty() && !first.iter().any(is_number) && (0..first.len()).any(tops_numbers))
 }
 
 /// Warns of the first decimal comma and the first row that may not be data. Changing either would be a guess.

@@ -108,6 +108,32 @@ fn an_ambiguous_table_is_read_as_text_with_a_warning() {
 }
 
 #[test]
+fn a_header_that_may_be_a_title_or_a_row_gets_a_warning() {
+    for (tables, warning) in [
+        ("Samples|name|ann|bob Samples|run|s1|s2 Inputs|audio|a.wav|b.wav Samples|USED|x", "line 2 becomes a task"),
+        ("Samples|March|used|x Samples|March|sample_id|x|y", "line 3 becomes a task"),
+        ("s1|s2|s3 SRR19|SRR204 resnet50|vgg16|vit run_a|run_b ann,control|bob,treated|eve,control", "gets no task"),
+        ("name|ann|bob Fruit|apple|pear sample|s1|s2 model|baseline|resnet50|vgg16 used|name|s1|s2", ""),
+        ("read1,read2|a1.fq,a2.fq x1,lr|x2,0.1 town,land|Oslo,Norway|Rome,Italy X|a|b", ""),
+    ] {
+        for table in tables.split(' ') {
+            assert_says(&read_file(Source::Table, table.replace('|', "\n")).expect(table).1, warning);
+        }
+    }
+}
+
+#[test]
+fn a_variable_that_nothing_sets_is_found() {
+    for (script, expected) in [
+        ("greet --name=$name", Some("name")),
+        ("echo $SET $HOME $(date) $JOB_COMPLETIONS", None),
+        ("a=1; for b in x; do read -r c; echo $a $b $c; done", None),
+    ] {
+        assert_eq!(mistakes::undefined(&["sh", "-c", script].map(str::to_owned), &["SET".to_owned()]), expected);
+    }
+}
+
+#[test]
 fn an_invalid_table_is_rejected_with_its_cause_and_line() {
     for (bytes, cause) in [
         (&b",,\n"[..], "no values"),
@@ -151,6 +177,7 @@ fn a_reference_that_will_not_work_gets_a_warning() {
         ("sh|-c|train $(lr)", "$(lr) is not replaced"),
         ("train|-c|config|rate ${LR}", "write '$(LR)'"),
         ("sh|-c|train $lr", "case-sensitive"),
+        ("publish|-c|$LR", "write '$(LR)'"),
         ("sh|train.sh|$LR", "write '$(LR)'"),
         ("sh|-c|cat $(FILE)", "write \"$FILE\""),
     ] {
