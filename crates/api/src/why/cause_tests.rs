@@ -54,6 +54,16 @@ fn the_cause_of_the_failed_indexes_leads_and_a_repaired_one_is_left_out() {
 }
 
 #[test]
+fn a_task_that_gives_up_is_out_of_memory_only_if_that_explains_its_continuations() {
+    for (code, continued, expected) in [(247, 2, "OOMKilled"), (247, 3, "Error"), (1, 2, "Error")] {
+        let incidents = json!([oom("main", 2, 0), {"reason": "Continued", "pods": continued}]);
+        let status =
+            job(json!({}), "", json!({"failures": [exit(code, 1, 1)], "incidents": incidents})).status.unwrap();
+        assert_eq!(failure::attribute_to_oom_kill(&status, status.failures[0].clone()).reason, expected);
+    }
+}
+
+#[test]
 fn the_failure_that_exceeds_the_limit_leads_and_oom_kills_follow() {
     let why = |status| of(&job(json!({}), "BackoffLimitExceeded", status), NOW);
     for decisive in [1, 0] {

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use proto::batch_v1::{Job, JobCondition, JobFailure};
+use proto::batch_v1::{Job, JobCondition, JobFailure, JobStatus};
 
 use super::{Finding, commands, files, pod_spec, reason, remedy, rootless};
 use crate::advice::Command;
@@ -19,6 +19,8 @@ use crate::time;
 pub const GROUPS_MAX: usize = 8;
 /// Bytes of a group's message.
 pub const MESSAGE_MAX: usize = 256;
+/// The exit code of a task that gives up on work that was killed in its earlier Pods. It is -SIGKILL modulo 256.
+pub const EXIT_AFTER_KILL: i32 = 247;
 
 /// Linux's signals from 1, which x86-64 and aarch64 number alike.
 const SIGNALS: &str = "SIGHUP SIGINT SIGQUIT SIGILL SIGTRAP SIGABRT SIGBUS SIGFPE SIGKILL SIGUSR1 SIGSEGV SIGUSR2 SIGPIPE \
@@ -28,6 +30,17 @@ const SIGNALS: &str = "SIGHUP SIGINT SIGQUIT SIGILL SIGTRAP SIGABRT SIGBUS SIGFP
 /// The signal that an exit code of 128 + N stands for.
 pub fn signal_name(exit_code: i32) -> Option<&'static str> {
     SIGNALS.split(' ').nth(usize::try_from(exit_code.checked_sub(129)?).ok()?)
+}
+
+/// Turns [`EXIT_AFTER_KILL`] into an OOM kill, if OOM kills explain all continuations of the Job.
+pub fn attribute_to_oom_kill(status: &JobStatus, cause: JobFailure) -> JobFailure {
+    let has_given_up = cause.reason == reason::ERROR && cause.exit_code == Some(EXIT_AFTER_KILL);
+    let continued = status.incidents.iter().find(|it| it.reason == checkpoint::CONTINUED);
+    let kill = status.incidents.iter().find(|it| it.reason == reason::OOM_KILLED && it.container == cause.container);
+    match kill.filter(|kill| has_given_up && continued.is_some_and(|it| it.pods <= kill.pods)).cloned() {
+        Some(JobFailure { reason, message, causes, .. }) => JobFailure { reason, message, causes, ..cause },
+        None => cause,
+    }
 }
 
 /// Adds failed Pods to their group. If a new group has no room, the smallest one moves into `Other`, so the latest cause
