@@ -45,13 +45,13 @@ def create(cli: Cli, flags: Flags, payload: Path, shape: Shape, naming: list[str
     selector = f"{SUBMISSION}={secrets.token_hex(16)}"
     labels = [selector, f"{CALLS}={shape.calls}", f"{CHUNKSIZE}={shape.chunksize}", f"{VERSION}={PYTHON}"]
     args = [*flags.run, *naming, "--detach", "--output=json", f"--array={shape.tasks}", f"--upload={payload}:{DIRECTORY}"]
-    args += [f"--collect={journal.DIRECTORY}/", f"--checkpoint={journal.DIRECTORY}/", *(f"--label={it}" for it in labels)]
-    if flags.has("--exclude"):
+    args += [f"--collect={journal.FILE}", f"--checkpoint={journal.DIRECTORY}/", *(f"--label={it}" for it in labels)]
+    if flags.values("--exclude"):
         args.append(f"--exclude=!{STEM}.*")
     if shape.chunksize > 1:
         args += CONTINUE_AFTER_KILL
-    if collects := flags.has("--collect"):
-        args += [f"--label={COLLECTS}=true", f"--env={journal.COLLECTS}=1"]
+    if collects := bool(paths := flags.values("--collect")):
+        args += [f"--label={COLLECTS}=true", f"--env={journal.COLLECTS}={json.dumps(paths)}"]
     args += ["--", flags.interpreter, "-u", f"{DIRECTORY}/{STEM}.py"]
     uncertain = f"`raftsman job list -l {selector}` shows whether the Job was created"
     try:

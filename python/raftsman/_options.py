@@ -1,5 +1,6 @@
 """Turns the executor's keywords into flags of `job run`."""
 
+import itertools
 import math
 import os
 import sys
@@ -66,8 +67,10 @@ class Flags:
     uploads: list[str]
     interpreter: str
 
-    def has(self, name: str) -> bool:
-        return any(flag.split("=")[0] == name for flag in self.run)
+    def values(self, name: str) -> list[str]:
+        """Of both `--name=VALUE` and `--name VALUE`."""
+        joined = (f"{flag}={after}" if flag == name else flag for flag, after in itertools.pairwise([*self.run, ""]))
+        return [flag.removeprefix(f"{name}=") for flag in joined if flag.startswith(f"{name}=")]
 
 
 def parse(options: Options) -> Flags:

@@ -1,11 +1,13 @@
 """Runs tasks as local processes, without site-packages."""
 
 import os
+import shutil
 import signal
 import subprocess
 import sys
 import threading
 from dataclasses import dataclass
+from pathlib import Path
 
 import pytest
 from raftsman import RemoteError, _payload, _pickling, _results
@@ -15,6 +17,7 @@ from raftsman._task import journal
 class Task:
     def __init__(self, directory):
         self.directory, self.payload = directory, directory / "payload"
+        self.env = {"JOB_COMPLETION_INDEX": "0"}
         self.payload.mkdir()
         (directory / journal.DIRECTORY).mkdir()
 
@@ -24,7 +27,7 @@ class Task:
 
     def start(self):
         command = [sys.executable, "-S", self.payload / "raftsman-task.py"]
-        options = {"cwd": self.directory, "env": {"JOB_COMPLETION_INDEX": "0"}, "start_new_session": True}
+        options = {"cwd": self.directory, "env": self.env, "start_new_session": True}
         self.ran = subprocess.run(command, capture_output=True, text=True, **options)
 
     def attempt(self):
@@ -122,11 +125,46 @@ def test_a_continuation_repeats_only_the_killed_call_and_a_retry_only_failures(t
     with open(task.directory / journal.FILE, "ab") as file:
         file.write(journal.HEADER.pack(2, journal.RETURNED, 100) + b"torn")
     assert task.attempt()[2:] == ["started"]
-    assert task.attempt()[2:] == ["killed", "b"] and task.ran.returncode == 1
+    assert task.attempt()[2:] == ["killed", "b"] and task.ran.returncode == 247
     assert "call 2 was killed twice" in task.ran.stderr
     (task.directory / "fixed").touch()
     assert task.attempt() == ["a", 0, "k", "b"] and task.ran.returncode == 0
     assert (task.directory / "log").read_text() == "aekkbek"
+
+
+@pytest.mark.parametrize("paths", ['["out/"]', '["."]', '["out/last", "out"]'])
+def test_a_retry_starts_with_the_files_of_the_calls_that_returned(task, paths):
+    def call(name):
+        os.makedirs(f"out/{name}")
+        if name == "b":
+            os.stat("fixed")
+        elif name == "a":
+            Path("out/moved").write_text("a")
+            os.symlink("a", "out/link")
+        else:
+            os.rename("out/moved", "out/last")
+            with open("out/last", "a") as file:
+                file.write("c")
+        return os.urandom(8)
+
+    task.env[journal.COLLECTS], out = paths, task.directory / "out"
+    first = task.map(call, "abc")
+    shutil.rmtree(out)
+    (task.directory / "fixed").touch()
+    assert task.attempt()[::2] == first[::2] and task.ran.returncode == 0
+    assert sorted(os.listdir(out)) == ["a", "b", "c", "last", "link"]
+    assert ((out / "last").read_text(), os.readlink(out / "link")) == ("ac", "a")
+
+
+@pytest.mark.parametrize(("path", "cause"), [("absent", "absent is missing"), ("payload", "lower chunksize")])
+def test_calls_whose_files_were_not_kept_run_again(task, path, cause):
+    def call(_):
+        if path == "payload":
+            sys.modules["_raftsman_task.snapshot"].ENTRIES = float("-inf")
+        return os.urandom(8)
+
+    task.env[journal.COLLECTS] = f'["{path}"]'
+    assert len({*task.map(call, "ab"), *task.attempt()}) == 4 and cause in task.ran.stderr
 
 
 def test_one_kill_fails_no_call(task):

@@ -4,6 +4,7 @@ The file has the pickled function, the pickled arguments of each call, a table o
 settings, and the offset of those.
 """
 
+import atexit
 import marshal
 import os
 import sys
@@ -14,6 +15,8 @@ from . import journal, pickling
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
+
+    from .snapshot import Snapshot
 
 OFFSET = Struct("<Q")
 # Tells the processes that multiprocessing spawns whose arguments to load.
@@ -26,6 +29,11 @@ class Calls:
         self.file, self.main = open(path, "rb"), main
         self.file.seek(self.offset_at(os.path.getsize(path) - OFFSET.size))
         self.count, self.chunksize, self.table, self.import_path, self.helpers = marshal.loads(self.file.read())
+        self.snapshot: Snapshot | None = None
+
+    def update_snapshot(self, keep: bool) -> None:
+        if self.snapshot:
+            self.snapshot.update(keep)
 
     def offset_at(self, position: int) -> int:
         return int(OFFSET.unpack(os.pread(self.file.fileno(), OFFSET.size, position))[0])
@@ -42,6 +50,9 @@ class Calls:
         """Appends each call's outcome to the journal."""
         # A crashed sibling has moved the position of the inherited file.
         self.file = open(self.file.name, "rb")
+        self.update_snapshot(keep=False)
+        # For the files that the function's threads and exit handlers write.
+        atexit.register(lambda process: self.update_snapshot(keep=process == os.getpid()), os.getpid())
         try:
             function = self.load()
         except BaseException as error:
@@ -68,4 +79,5 @@ class Calls:
         if os.getpid() != process:
             # The function has forked, and only the parent may go on.
             sys.exit(0)
+        self.update_snapshot(keep=kind == journal.RETURNED)
         journal.append(output, call, kind, data)

@@ -1,6 +1,6 @@
 """A task's outcomes: an append-only file, in which the last record of each call counts.
 
-Its directory is both the task's checkpoint and its result, so each attempt appends to the file of the one before.
+It is in both the task's checkpoint and its result, so each attempt appends to the file of the one before.
 """
 
 import os
@@ -8,7 +8,7 @@ from struct import Struct
 
 DIRECTORY = ".raftsman-results"
 FILE = DIRECTORY + "/journal"
-# This variable is set if the calls also write files for `collect=`, which no attempt passes on to the next.
+# This variable has the paths of `collect=`, if any, as a JSON list.
 COLLECTS = "RAFTSMAN_COLLECTS"
 
 # The kinds of records.
@@ -18,6 +18,7 @@ RAISED = 2  # With the marshalled summary, traceback and pickled exception.
 CRASHED = 3  # With a text that says how its process ended.
 INTERRUPTED = 4  # Its container was killed once.
 KILLED = 5  # Twice.
+REVOKED = 6  # It had returned, but its files are gone.
 
 # Call, kind, and length of the data that follows.
 HEADER = Struct("<QBQ")

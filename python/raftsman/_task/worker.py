@@ -22,6 +22,8 @@ else:
 FORWARDED = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2)
 # These leave no traceback for `job why` to show.
 DEATHS = {journal.CRASHED: "ended its process", journal.KILLED: "was killed twice, probably because it ran out of memory"}
+# The cluster reports this exit code as OOMKilled, if that is what killed the earlier Pods.
+EXIT_AFTER_KILL = 247
 
 
 def main(path: str, namespace: dict[str, object]) -> None:
@@ -34,10 +36,20 @@ def main(path: str, namespace: dict[str, object]) -> None:
     sys.path[1:1] = calls.import_path
     first = int(os.environ["JOB_COMPLETION_INDEX"]) * calls.chunksize
     own = range(first, min(first + calls.chunksize, calls.count))
-    task = Task(os.path.join(os.path.dirname(os.path.dirname(path)), journal.FILE), own)
+    root = os.path.dirname(os.path.dirname(path))
+    task = Task(os.path.join(root, journal.FILE), own)
     if calls.chunksize > 1:
         task.begin_pass()
+    if journal.COLLECTS in os.environ:
+        from .snapshot import Snapshot
+
+        calls.snapshot = Snapshot(root)
+        if not calls.snapshot.exists():
+            task.revoke_results()
+        calls.snapshot.restore()
     code = task.supervise(calls)
+    if code == 0 and calls.snapshot:
+        calls.snapshot.finish()
     if code != 128 + signal.SIGKILL:
         task.end_pass()
     os._exit(code)
@@ -58,8 +70,6 @@ class Task:
         self.path, self.marker, self.calls = path, path + ".pass", calls
         self.output = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o666)
         self.since = self.refresh()
-        # Results up to this offset have lost their files, so their calls run again.
-        self.stale = self.since if journal.COLLECTS in os.environ else 0
         self.child, self.is_stopping = 0, False
 
     def refresh(self) -> int:
@@ -68,6 +78,12 @@ class Task:
             os.ftruncate(self.output, end)
         return end
 
+    def revoke_results(self) -> None:
+        for call, (kind, _, _) in self.records.items():
+            if kind == journal.RETURNED:
+                journal.append(self.output, call, journal.REVOKED)
+        self.refresh()
+
     def remaining(self) -> list[int]:
         """The calls that have waited longest come first, so one that always times out cannot starve the others."""
         due = []
@@ -75,7 +91,7 @@ class Task:
             kind, offset, _ = self.records.get(call, (None, 0, 0))
             if kind == journal.INTERRUPTED:
                 due.append((-1, call))
-            elif offset <= (self.stale if kind == journal.RETURNED else self.since):
+            elif kind == journal.REVOKED or (kind != journal.RETURNED and offset <= self.since):
                 due.append((offset, call))
         return [call for _, call in sorted(due)]
 
@@ -130,7 +146,9 @@ class Task:
         for call, (kind, _, _) in self.records.items():
             if kind in DEATHS:
                 print(f"raftsman: call {call} {DEATHS[kind]}", file=sys.stderr, flush=True)
-        returned = sum(kind == journal.RETURNED and at > self.stale for kind, at, _ in self.records.values())
+            if kind == journal.KILLED and not self.is_stopping:
+                failure = EXIT_AFTER_KILL
+        returned = sum(kind == journal.RETURNED for kind, _, _ in self.records.values())
         return 0 if returned == len(self.calls) else failure
 
     def run_in_child(self, calls: Calls, remaining: list[int]) -> int:

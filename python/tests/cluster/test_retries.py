@@ -1,5 +1,6 @@
-"""A retry repeats no call that has returned, unless its files would be lost."""
+"""A retry repeats no call that has returned."""
 
+import json
 import os
 import re
 import time
@@ -15,7 +16,7 @@ def test_a_future_waits_for_its_retries(cluster, count):
 def test_a_retry_loses_no_collected_file(cluster, count, tmp_path, capsys):
     def call(key):
         os.makedirs(f"/work/out/{key}")
-        if key == "b" and count(key) == 1:
+        if count(key) == 1 and key == "b":
             raise OSError
 
     pool = cluster.executor(collect="out/", retries=1, workdir="/tmp")
@@ -23,6 +24,7 @@ def test_a_retry_loses_no_collected_file(cluster, count, tmp_path, capsys):
     assert ".raftsman-results" not in capsys.readouterr().err
     cluster.run("job", "download", "files")
     assert sorted(path.name for path in tmp_path.glob("files/*/out/*")) == list("abcdef")
+    assert (tmp_path / "count-a").read_text() == "x"
 
     # Results with files are downloaded a few at a time.
     cluster.intercept("download", 'echo "$@" >>downloads')
@@ -44,15 +46,23 @@ def test_a_stopped_task_resumes(cluster, pool, count, tmp_path):
     assert list(results) == [1, 2, 1]
 
 
-def test_a_call_out_of_memory_spares_the_others_and_is_repaired_by_job_retry(cluster, count):
-    pool = cluster.executor(memory="64Mi")
+def test_a_call_out_of_memory_spares_the_others_and_is_repaired_by_job_retry(cluster, count, tmp_path):
+    def call(size):
+        open(f"out/{size}", "x").close()
+        return b"x" * size and count(size)
+
+    pool = cluster.executor(memory="64Mi", collect="out/")
     sizes = [1, 100_000_000, 2, 3]
-    futures = pool.submit_many(lambda size: b"x" * size and count(size), sizes, chunksize=3, name="hungry")
+    futures = pool.submit_many(call, sizes, chunksize=3, name="hungry")
     assert "OOMKilled" in str(futures[1].exception()) and futures[1].exception().reason == "OOMKilled"
     assert [futures[call].result() for call in (0, 2, 3)] == [1, 1, 1]
     cluster.until(lambda: "Failed" in cluster.run("job", "list", "hungry"))
+    why = json.loads(cluster.run("job", "why", "hungry", "-o", "json"))
+    assert why["reason"] == "OOMKilled" and "--memory 128Mi" in why["nextStep"]
     cluster.run("job", "retry", "hungry", "--memory=256Mi")
     assert [future.result() for future in pool.attach("hungry")] == [1, 1, 1, 1]
+    cluster.run("job", "download", "hungry")
+    assert {int(path.name) for path in tmp_path.glob("hungry/*/out/*")} == set(sizes)
 
 
 def test_job_retry_takes_new_code(cluster, tmp_path):
