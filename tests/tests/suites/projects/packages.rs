@@ -169,6 +169,79 @@ fn local_source_is_built_again_by_each_job() {
 }
 
 #[test]
+fn a_package_that_is_rebuilt_under_the_same_name_is_installed_again() {
+    let project = Project::new("uv-rebuilt");
+    project.sh("package; mkdir -p v/mine v/sources app; project mine | sed 2s/mine/app/ > app/pyproject.toml").ok();
+    let functions = r#"
+        wheel=mine-1-py3-none-any.whl; echo "<a href='$wheel'>$wheel</a>" > v/mine/index.html
+        echo "index-url = 'file://$PWD/v'" > v/uv.toml
+        build() {
+            echo "print($1)" > src/mine.py; python3 -Bc 'import make_wheel; make_wheel.build_wheel("v/mine")'
+            tar czf v/sources/mine-1.tar.gz --transform 's,^,mine-1/,' src *.py *.toml; touch -d "200$1-01-01" v/*/*
+        }
+        twice() {
+            py -- sh -c 'rm -rf /cache/raftsman/uv'
+            for n in 1 2; do build $n; py -v $PWD/v:/work/v "$@" -- python -m mine; done | grep -v ' Buil'
+        }
+        listed() { echo "$1" > r.txt; twice --upload r.txt --requirements r.txt "${@:2}"; }
+        served() {
+            coproc { exec python3 -um http.server -b 127.0.0.1 0 2>/dev/null; }; trap "kill $!" EXIT
+            read -r _ _ _ _ _ port _ <&$COPROC; listed http://127.0.0.1:$port/v/$1 -e UV_CONFIG_FILE=/work/v/uv.toml
+        }"#;
+    for script in [
+        "listed mine -e UV_OFFLINE=1 -e UV_FIND_LINKS=/work/v/mine; py -- find /cache/raftsman -name 'uv-*'",
+        "listed mine -e UV_CONFIG_FILE=/work/v/uv.toml",
+        "uv lock --project app -f $PWD/v/sources; sed -i 's/, hash = [^ ,]*//' app/uv.lock
+        twice --upload app:. -e UV_FROZEN=1",
+        "served mine/$wheel",
+        "served sources/mine-1.tar.gz",
+    ] {
+        project.prints(&[(&format!("{functions}\n{script}"), "1\n2")]);
+    }
+}
+
+#[test]
+fn the_client_is_skipped_wherever_it_is_listed() {
+    let project = Project::new("uv-client");
+    let wheel = "mkdir $TOOLS/w; python3 $TOOLS/make_wheel.py $TOOLS/w raftsman==1";
+    let listed = "run --requirements r.txt";
+    project.prints(&[
+        (&format!("printf 'alpha\nraftsman @ git+file:///absent@main' > r.txt; {listed} -- alpha"), "alpha 2.0"),
+        (&format!("{listed} -- python -c 'import raftsman' | grep -c '^Module.*RAFTSMAN_INSTALL_CLIENT=1'"), "1"),
+        (r#"script 'alpha", "raftsman>=0.4' > a.py; run -- a.py"#, "alpha 2.0"),
+        (r#"sed -i '3a# [[tool.uv.index]]\n# url = "file:///absent"' a.py; run -- a.py"#, "alpha 2.0"),
+        (&format!("{wheel}; ls $TOOLS/w/* > r.txt; {listed} -e RAFTSMAN_INSTALL_CLIENT=1 -- raftsman"), "raftsman 1"),
+        (
+            "package; touch src/mine.py; uv add --no-sync alpha $TOOLS/w/* -P alpha==1.0; uv add --no-sync --dev beta
+            rm -r $TOOLS/w; run -- sh -c 'alpha; beta; python -m mine'",
+            "alpha 1.0\nbeta 1.0",
+        ),
+    ]);
+    assert_has(&project.sh("uv add --frozen numpy; run -- alpha >&2").fails(125), &["run uv lock"]);
+    project.prints(&[("rm uv.lock; run -- sh -c 'alpha; beta; python -m mine'", "alpha 2.0\nbeta 1.0")]);
+    for line in ["git+file:///absent/raftsman.git@main", "-e ../raftsman", "-e git+file:///absent#egg=raftsman"] {
+        assert_has(&project.sh(&format!("echo '{line}' > r.txt; {listed} -- true")).fails(2), &["line 1 of r.txt"]);
+    }
+}
+
+#[test]
+fn variables_that_would_not_reach_the_command_are_rejected() {
+    let project = Project::new("uv-variables");
+    project.sh("r cron create yearly --schedule @yearly $FLAGS -- true; py --name failed -- false").fails(1);
+    for (script, name) in [
+        ("py --each VIRTUAL_ENV=a,b -- true", "VIRTUAL_ENV"),
+        ("py -e RAFTSMAN_REQUIREMENTS= -- true", "RAFTSMAN_REQUIREMENTS"),
+        ("py -e log.level=1 -- true", "log.level"),
+        ("py --secret UV_PROJECT_ENVIRONMENT=a/b -d -- true", "UV_PROJECT_ENVIRONMENT"),
+        ("r job retry failed -e VIRTUAL_ENV=a", "VIRTUAL_ENV"),
+        ("r cron run yearly -e VIRTUAL_ENV=a", "VIRTUAL_ENV"),
+    ] {
+        assert_has(&project.sh(script).fails(2), &[&format!("variable {name}, because --python")]);
+    }
+    project.prints(&[("r job run --cache --image uv -e VIRTUAL_ENV=a -- printenv VIRTUAL_ENV", "a")]);
+}
+
+#[test]
 fn twenty_tasks_start_on_an_empty_cache() {
     let output = Project::new("uv-cold").sh("script alpha > a.py; run --array 20 -- a.py").ok();
     assert_eq!(output.matches("alpha 2.0").count(), 20, "{output}");

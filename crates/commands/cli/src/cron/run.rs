@@ -13,7 +13,7 @@ use crate::name;
 use crate::report::{ActionArgs, Report};
 use crate::select::Target;
 use crate::workload::changes::{self, ChangesArgs};
-use crate::workload::delivery;
+use crate::workload::{delivery, python};
 
 #[derive(Debug, Args)]
 pub struct RunArgs {
@@ -76,6 +76,8 @@ async fn create(
         let job = name.map_or_else(|| cron_run::unnamed(&cron_job), |name| cron_run::by_hand(&cron_job, name.into()));
         return Ok(client.create_with_warnings(job, dry_run).await?);
     }
+    let spec = cron_job.spec.as_ref().and_then(|spec| spec.job_template.as_ref()?.spec.as_ref());
+    python::check_variables(spec, changes.env.keys())?;
     let request = CronJobRunRequest {
         namespace: cron_job.namespace().to_owned(),
         name: cron_job.name().to_owned(),

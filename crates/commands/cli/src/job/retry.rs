@@ -17,7 +17,7 @@ use crate::files::replace::ReplaceArgs;
 use crate::report::{ActionArgs, Report};
 use crate::select::{self, Target};
 use crate::workload::changes::{self, ChangesArgs};
-use crate::workload::delivery;
+use crate::workload::{delivery, python};
 
 /// The API's limit for `also_change`.
 const NAMES_MAX: usize = 1000;
@@ -90,6 +90,9 @@ async fn retry_all(
 ) -> Result<(), Failure> {
     let (mut retried, mut rejected, mut included) = (HashSet::new(), Vec::new(), Vec::new());
     let mut all = find_all(targets, &request.uid).await?;
+    for (_, job) in &all {
+        python::check_variables(job.spec.as_ref(), request.changes.iter().flat_map(|changes| changes.env.keys()))?;
+    }
     if !files.is_empty() {
         // Nothing is uploaded for a Job that the retry of its dependency includes.
         all.sort_by_key(|(_, job)| retry::roots::is_blocked(job));

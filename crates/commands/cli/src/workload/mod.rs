@@ -143,6 +143,10 @@ impl WorkloadArgs {
         dry_run: DryRun,
         connection: &Connection,
     ) -> Result<(), Failure> {
+        let typed = self.template.job_spec(&Process::default());
+        let variables = typed["template"]["spec"]["containers"][0]["env"].as_array();
+        python::check_variables(spec, variables.into_iter().flatten().filter_map(|it| it["name"].as_str()))?;
+        python::check_variables(spec, sweep.columns())?;
         spec.map_or(Ok(()), |spec| sweep.check(&self.command, spec))?;
         delivery::warn(&mistakes::in_command(&self.command));
         delivery::warn(mistakes::signal_to_shell(&self.template, &self.command).as_slice());

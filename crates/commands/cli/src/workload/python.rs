@@ -3,8 +3,12 @@
 //! `python.sh` prepares each task and is then replaced by the command. It inspects the files on the node, so a retry with
 //! other uploads needs no other template.
 
+use std::path::{Path, PathBuf};
+
 use api::job_changes::escape;
 use api::node_features::NODE_CACHE;
+use exit_code::Failure;
+use proto::batch_v1::JobSpec;
 use serde_json::{Value, json};
 
 use super::{heading, require_feature};
@@ -14,6 +18,10 @@ pub const LAUNCHER: [&str; 4] = ["sh", "-c", r#"eval "$RAFTSMAN_PYTHON_SETUP" &&
 /// The variable with the requirements files, one per line.
 pub const REQUIREMENTS: &str = "RAFTSMAN_REQUIREMENTS";
 pub const IMAGE_PREFIX: &str = "astral/uv:python";
+
+/// The variables that `python.sh` or its shell overwrites or unsets.
+const RESERVED: &str = "VIRTUAL_ENV UV_PROJECT_ENVIRONMENT RAFTSMAN_PYTHON_SETUP RAFTSMAN_REQUIREMENTS \
+    RAFTSMAN_SCRIPT_ARGUMENT RAFTSMAN_WORK_VOLUMES _own _uv IFS OPTIND PPID PWD";
 
 /// uv and Poetry key the environments in their caches by path, and all Jobs use /work. So those stay private.
 const CACHE_VARIABLES: [(&str, &str); 3] =
@@ -87,10 +95,42 @@ impl PythonArgs {
         let lines = include_str!("python.sh").lines().map(str::trim);
         let setup = Vec::from_iter(lines.filter(|line| !line.is_empty() && !line.starts_with('#'))).join("\n");
         set_defaults(container, &PYTHON_VARIABLES);
+        let volumes = work_volumes(container);
+        set_defaults(container, &[("RAFTSMAN_WORK_VOLUMES", &volumes)]);
         set_defaults(container, &[("UV_PYTHON", version), (REQUIREMENTS, &self.requirements.join("\n"))]);
         set_defaults(container, &[("RAFTSMAN_SCRIPT_ARGUMENT", &script), ("RAFTSMAN_PYTHON_SETUP", &setup)]);
         (container["command"], container["args"]) = (json!(LAUNCHER), json!(command));
     }
+}
+
+/// The user's volumes in /work, one per line. The search for uploaded packages leaves them out.
+fn work_volumes(container: &Value) -> String {
+    let paths = container["volumeMounts"].as_array().into_iter().flatten().filter_map(|it| it["mountPath"].as_str());
+    let paths = paths.map(|path| PathBuf::from_iter(Path::new(path))).filter(|path| path.starts_with("/work"));
+    Vec::from_iter(paths.map(|path| path.display().to_string())).join("\n")
+}
+
+/// If the Job has the launcher, rejects those of the user's variables that would not reach the command.
+pub fn check_variables(job: Option<&JobSpec>, names: impl IntoIterator<Item: AsRef<str>>) -> Result<(), Failure> {
+    let pod = job.and_then(|job| job.template.as_ref()?.spec.as_ref());
+    if !pod.is_some_and(|pod| pod.containers.iter().any(|container| container.command == LAUNCHER)) {
+        return Ok(());
+    }
+    for name in names {
+        let name = name.as_ref();
+        let problem = if RESERVED.split(' ').any(|reserved| reserved == name) {
+            "sets it itself"
+        } else if name.starts_with(char::is_numeric) || name.contains(|c: char| !c.is_ascii_alphanumeric() && c != '_')
+        {
+            "starts the command from a shell, which drops such a name"
+        } else {
+            continue;
+        };
+        return Err(Failure::Usage(format!(
+            "cannot set the variable {name}, because --python {problem}; remove or rename it"
+        )));
+    }
+    Ok(())
 }
 
 pub fn has_launcher(container: &Value) -> bool {

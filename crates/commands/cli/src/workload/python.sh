@@ -4,7 +4,7 @@
 #   /.task   private: the environment, and links that select what is shared
 #   /cache   shared: uv's downloads, and bytecode
 #
-# Every Pod carries this text, without comments and indentation.
+# Every Pod carries this text, without comments and indentation. `RESERVED` in python.rs lists the variables that it overwrites.
 _own=/.task _uv=/cache/raftsman/uv
 export VIRTUAL_ENV=$_own/venv UV_PROJECT_ENVIRONMENT=$_own/venv PYTHONPYCACHEPREFIX="${PYTHONPYCACHEPREFIX-$_own/bytecode}"
 
@@ -29,8 +29,99 @@ shared_uv() {
   [ ! -e $_own/failed ]
 }
 
-install() {
+# uv trusts its cache by file name, but a local file or a direct URL can change. Prints the packages that were cached from those.
+mutable() {
+  printf '%s\n' "$_uv"/wheels-v*/index/*/*/*.rev "$_uv"/wheels-v*/url/*/*/* "$_uv"/sdists-v*/index/*/*/*/*.rev "$_uv"/sdists-v*/url/*/*/*.whl |
+    sed -E '/\*/d; s,.*/([^-]*)-[^/]*whl$,\1/,; s,^(/[^/]*){6}/,,' | tr A-Z.- a-z__ | sed 's,^,/,' | grep -vF "${hashed:-//}" | cut -d/ -f2 | sort -u
+}
+
+# Prints NAME-VERSION for each package.
+installed() {
+  printf '%s\n' $VIRTUAL_ENV/lib/*/site-packages/*.dist-info | sed 's,.*/,,' | tr A-Z. a-z_
+}
+
+# uv checks the sources of the packages in $1 for changes. It rejects --refresh-package when offline.
+revalidate() {
+  for package in $1; do set -- "$@" --reinstall-package "$package"; done
+  shift
   shared_uv "$@" || fail 'cannot install the Python packages' ": $(sed -nE '/^error|×/,$p' $_own/log | head -c 1000)"
+}
+
+# The first run leaves out what is installed, which would lose its locked version. The second covers those that were replaced
+# anyway, and those that another Job has cached in the meantime.
+install() {
+  before=$(installed)
+  checked=$(mutable | grep -vxF "$(echo "$before" | cut -d- -f1)")
+  revalidate "$checked" "$@"
+  missed=$(installed | grep -vxF "$before" | cut -d- -f1 | grep -xF "$(mutable)" | grep -vxF "$checked")
+  [ ! "$missed" ] || revalidate "$missed" "$@"
+}
+
+# uv detects a change by ctime, which two uploads can have in common, so each set of uploaded packages gets its own cache.
+# The ctime also differs in each task, so `hashed` saves a directory of uploaded wheels from being unpacked every time.
+hash_uploads() {
+  printf '%s\n' "$RAFTSMAN_WORK_VOLUMES" >$_own/list
+  set --
+  while IFS= read -r file; do set -- "$@" -path "$file" -prune -o; done <$_own/list
+  sums=$(find -H /work -xdev "$@" -type f \( -name '*.whl' -o -name '*-[0-9]*.tar.gz' \) -exec sha256sum {} + 2>/dev/null | sort) hashed=''
+  [ "$sums" ] || return
+  _uv=$_uv-$(printf %s "$sums" | sha256sum | head -c 32)
+  links=$(cd "${UV_FIND_LINKS:-/}" 2>/dev/null && pwd)
+  hashed=$(printf %s "$sums" | sed -nE "s,.*  $links/([^/-]*)-([^/-]*-)[^/]*whl$,/\1/\2,p" 2>/dev/null | tr A-Z.- a-z__)
+}
+
+# Installs what the script or pyproject.toml $1 declares. $2 is its lock file, and the rest selects it for `uv sync`.
+#
+# `uv sync` cannot skip the client without reading its source, unless the lock file is frozen or names a commit.
+synchronize() {
+  declared=$1 lock=$2 client="[\"']raftsman([ @<>=!~;([][^\"']*)?[\"']"
+  shift 2
+  if [ -f "$lock" ]; then
+    [ "$UV_FROZEN" ] || export UV_LOCKED="${UV_LOCKED-1}"
+    [ "$skip" ] && set -- "$@" --no-install-package raftsman
+    if [ "$skip" ] && [ ! "$UV_FROZEN" ] && grep -xA2 'name = "raftsman".\?' "$lock" | grep -q '^source = { [^g]'; then
+      unset UV_LOCKED
+      install sync --frozen "$@"
+      # A Git branch may have moved on from the locked commit.
+      { echo raftsman; printf '%s\n' $VIRTUAL_ENV/lib/*/site-packages/*/direct_url.json | sed -n 's,.*/\([^-]*\)-[^/]*-info/.*,\1,p'; } >$_own/list
+      shared_uv pip install -q --python $VIRTUAL_ENV --check --no-deps --no-sources --no-index --excludes $_own/list \
+        --project "$(dirname "$declared")" -r "$declared" ||
+        fail "$lock does not match $declared; run uv lock, or add -e UV_FROZEN=1"
+      return
+    fi
+  elif [ "$skip" ] && grep -Eiq "^${inline:+#}[^#]*$client" "$declared"; then
+    # `uv pip` ignores the indexes of a script.
+    if [ ! "$inline" ] || ! grep -q '^# *\[\[tool.uv.index' "$script"; then
+      install_without_sync
+      return
+    fi
+    sed -E "s/$client *,?//I" "$script" >$_own/script.py
+    set -- --active --script $_own/script.py
+  fi
+  install sync "$@"
+}
+
+install_without_sync() {
+  set -- -r "$declared"
+  if [ ! "$inline" ]; then
+    grep -Eq '^ *(\[build-system|package *= *true)' "$declared" && ! grep -Eq '^ *package(-mode)? *= *false' "$declared" && set -- "$@" -e "$project"
+    case ${UV_NO_DEV:-0} in 0 | false)
+      sed -n '/^\[dependency-groups/,/^\[/p' "$declared" | grep -q '^ *dev *=' && set -- "$@" --group "$declared:dev" ;;
+    esac
+    set -- "$@" --project "$project"
+  fi
+  install pip install --python $VIRTUAL_ENV "$@"
+}
+
+# The client is on no index, and its source is usually on the submitter's machine. The executor brings its own copy.
+skip_client() {
+  skip=1
+  echo raftsman >$_own/exclude
+  export UV_EXCLUDE="${UV_EXCLUDE:+$UV_EXCLUDE }$_own/exclude"
+  case $script in */.raftsman/*) return ;; esac
+  for site in "$VIRTUAL_ENV"/lib/*/site-packages; do
+    echo 'raise ModuleNotFoundError("--python installs raftsman only with -e RAFTSMAN_INSTALL_CLIENT=1", name="raftsman")' >"$site/raftsman.py"
+  done
 }
 
 # Prints the nearest directory, from $1 upwards, whose pyproject.toml matches $2.
@@ -81,23 +172,21 @@ create_empty() {
 }
 
 install_all() {
-  # uv keys what it takes from a local index or --find-links by name, so each set of uploaded packages gets its own cache.
-  sums=$(find /work/ -xdev -type f \( -name '*.whl' -o -name '*-[0-9]*.tar.gz' \) -exec sha256sum {} + 2>/dev/null | sort)
-  [ "$sums" ] && _uv=$_uv-$(printf %s "$sums" | sha256sum | head -c 32)
+  hash_uploads
   create
   if ! isolate_builds; then
     echo "raftsman: downloads are not shared, because $_uv is not writable or has an unknown layout" >&2
-    _uv=$_own/uv
+    _uv=$_own/raftsman/uv
   fi
+  skip=''
+  [ "$RAFTSMAN_INSTALL_CLIENT" = 1 ] || skip_client
   set --
   if [ "$inline" ]; then
-    [ -f "$script.lock" ] && [ ! "$UV_FROZEN" ] && export UV_LOCKED="${UV_LOCKED-1}"
-    install sync --active --script "$script"
+    synchronize "$script" "$script.lock" --active --script "$script"
     set -- -r "$script"
   elif [ "$project" ]; then
     root=$(uv workspace dir --project "$project" 2>/dev/null) || root=$project
-    [ -f "$root/uv.lock" ] && [ ! "$UV_FROZEN" ] && export UV_LOCKED="${UV_LOCKED-1}"
-    install sync --project "$project"
+    synchronize "$project/pyproject.toml" "$root/uv.lock" --project "$project"
     grep -q '^\[project' "$project/pyproject.toml" && set -- -r "$project/pyproject.toml"
   fi
   # The declared dependencies are passed again, so that a conflict with them is an error.
@@ -111,7 +200,7 @@ install_all() {
 
 # The subshell keeps these variables and stdin away from the command.
 (
-  for tool in uv find grep sed sha256sum tee; do
+  for tool in uv find grep sed sha256sum tee tr cut sort; do
     command -v $tool >/dev/null || fail "--python needs $tool, which is not in the PATH of the image; add it, or use the default image"
   done
 
@@ -133,4 +222,4 @@ install_all() {
   exit 0
 ) </dev/null || exit
 export PATH="$VIRTUAL_ENV/bin:$PATH"
-unset RAFTSMAN_PYTHON_SETUP RAFTSMAN_REQUIREMENTS RAFTSMAN_SCRIPT_ARGUMENT
+unset RAFTSMAN_PYTHON_SETUP RAFTSMAN_REQUIREMENTS RAFTSMAN_SCRIPT_ARGUMENT RAFTSMAN_WORK_VOLUMES

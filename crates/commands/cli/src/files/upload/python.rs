@@ -46,6 +46,7 @@ struct Files<'a> {
     uploaded: BTreeMap<PathBuf, Entry>,
     volumes: Vec<PathBuf>,
     workdir: PathBuf,
+    installs_client: bool,
 }
 
 impl<'a> Files<'a> {
@@ -58,7 +59,9 @@ impl<'a> Files<'a> {
         let mounts = container["volumeMounts"].as_array()?.iter().filter(|mount| mount["name"] != "work");
         let volumes = mounts.filter_map(|mount| mount["mountPath"].as_str()).chain(["/inputs"]);
         let workdir = container["workingDir"].as_str().unwrap_or("/").into();
-        Some(Files { selection, uploaded, volumes: volumes.map(PathBuf::from).collect(), workdir })
+        let mut variables = container["env"].as_array()?.iter();
+        let installs_client = variables.any(|it| it["name"] == "RAFTSMAN_INSTALL_CLIENT" && it["value"] == "1");
+        Some(Files { selection, uploaded, volumes: volumes.map(PathBuf::from).collect(), workdir, installs_client })
     }
 
     /// The absolute path of `typed`, unless the container certainly lacks it.
@@ -107,6 +110,13 @@ impl<'a> Files<'a> {
             let entry = self.uploaded.get(&path).filter(|it| it.kind == Kind::File && it.size <= READ_BYTES_MAX);
             let entry = entry.filter(|_| seen.insert(path.clone()));
             let text = entry.and_then(|it| std::fs::read_to_string(it.source()).ok()).unwrap_or_default();
+            if let Some(at) = text.lines().position(is_unnamed_client).filter(|_| !self.installs_client) {
+                return Err(Failure::Usage(format!(
+                    "line {} of {} would make every node compile raftsman; remove it, or write `raftsman @ URL`, which nodes skip",
+                    at + 1,
+                    path.strip_prefix(WORK).unwrap_or(&path).display()
+                )));
+            }
             for included in text.lines().filter_map(included) {
                 pending.push(self.require(path.parent().unwrap_or(&path), included, included.is_absolute())?);
             }
@@ -130,6 +140,16 @@ fn included(line: &str) -> Option<&Path> {
     let rest = ["--requirement", "--constraint", "-r", "-c"].iter().find_map(|flag| line.trim().strip_prefix(flag))?;
     let path = rest.split('#').next()?.trim_start_matches('=').trim();
     (!path.is_empty() && !path.contains([':', '$', '"', '\'', '\\', ' '])).then(|| Path::new(path))
+}
+
+/// Whether a line of requirements is the client's source without its name. uv must fetch that before it can exclude it.
+fn is_unnamed_client(line: &str) -> bool {
+    let source = line.split_whitespace().find(|word| !["-e", "--editable"].contains(word)).unwrap_or_default();
+    let is_client = |part: &str| part.trim_end_matches('/').trim_end_matches(".git").ends_with("/raftsman");
+    ["git+", "file:", "/", "."].iter().any(|start| source.starts_with(start))
+        && (source.ends_with("#egg=raftsman")
+            || !source.contains("subdirectory=") && source.split(['@', '#']).any(is_client)
+            || Path::new(source).join("python/raftsman/_executor.py").is_file())
 }
 
 fn normalize(path: &Path) -> PathBuf {
