@@ -14,6 +14,7 @@ use api::proto::batch_v1::{JobAdmission, JobHold};
 use chrono::TimeDelta;
 
 use super::fate::{Ended, Pods};
+use super::liveness::revision;
 use super::room;
 use super::turn::{Turn, count};
 use crate::directives::Directive;
@@ -56,7 +57,6 @@ pub(super) fn awaits_resource_quota(turn: &mut Turn<'_>, pods: &Pods<'_>) -> boo
     }
     let Some(shortage) = room::shortage(turn, 1) else { return false };
     let Some(quota) = turn.snapshot.limits.quotas.iter().find(|it| it.name() == &*shortage.quota) else { return false };
-    let revision = |version: &str| version.parse::<u64>().ok();
     let is_unreported = |it: &Ended<'_>| {
         let is_recent = it.finished.is_some_and(|at| (turn.snapshot.now - at).abs() < QUOTA_LAG_MAX);
         it.pod.is_terminal() && is_recent && revision(&it.pod.resource_version) > revision(quota.resource_version())

@@ -49,8 +49,8 @@ struct Symptoms {
     deadline: Option<Instant>,
 }
 
-fn revision(pod: &PodView) -> u64 {
-    pod.resource_version.parse().unwrap_or_default()
+pub(super) fn revision(resource_version: &str) -> u64 {
+    resource_version.parse().unwrap_or_default()
 }
 
 /// Defers what a node's failure may have caused. If this writes Pods, the reconcile must end.
@@ -87,7 +87,7 @@ pub(super) fn await_nodes(turn: &mut Turn<'_>, pods: &mut Pods<'_>) {
         is_gang && counts && it.pod.is_terminal() && !it.pod.interrupted
     };
     let symptoms = Symptoms {
-        ended: pods.ended.iter().filter(|it| is_suspect(it)).map(|it| revision(it.pod)).max(),
+        ended: pods.ended.iter().filter(|it| is_suspect(it)).map(|it| revision(&it.pod.resource_version)).max(),
         restarts: verdict::excess_restarts(spec, pods).filter(|_| is_gang),
         deadline,
     };
@@ -125,7 +125,7 @@ pub(super) fn await_nodes(turn: &mut Turn<'_>, pods: &mut Pods<'_>) {
 fn unproven<'a>(turn: &Turn<'_>, pods: &Pods<'a>, symptoms: &Symptoms, ping: u64) -> Vec<&'a PodView> {
     let nodes = &turn.snapshot.nodes;
     let restarted = pods.active.iter().filter(|pod| pod.restarts > 0 && symptoms.restarts.is_some());
-    let since = restarted.map(|pod| revision(pod)).max().max(symptoms.ended);
+    let since = restarted.map(|pod| revision(&pod.resource_version)).max().max(symptoms.ended);
     let is_stale = |it: &Heartbeat| Some(it.revision) < since || Some(it.seen) < symptoms.deadline;
     let is_unproven = |pod: &&PodView| match nodes.reasons.get(&pod.node) {
         _ if pod.is_terminal() || pod.observed_ping == ping => false,
