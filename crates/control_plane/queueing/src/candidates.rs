@@ -18,6 +18,8 @@ use crate::workload::{Admitted, Id, Waiting};
 const USUAL_GRACE_SECONDS: i64 = 30;
 /// A Pod that has been granted is expected on its node within this time.
 pub(crate) const DUE_SECONDS: i64 = 5;
+/// A Pod that is still there this long after its grace period is stuck, and nobody waits for it any more.
+pub const STUCK_AFTER_SECONDS: i64 = 30;
 
 /// Which victims one search considers, besides those that the preemptor outranks.
 #[derive(Clone, Copy)]
@@ -129,15 +131,26 @@ impl<'a> Occupants<'a> {
             leaving.grace = going.iter().map(|pod| pod.grace).fold(leaving.grace, i64::max);
             leaving.pods.extend(going.iter().map(|pod| pod.uid.clone()));
             let Some(holder) = holder else { continue };
-            let absent = if self.trusts_absence { i32::MAX } else { going.len() as i32 };
-            let returned = absent.min(holder.admitted.count - holder.admitted.kept().max(staying));
-            if (is_stopping && staying == 0) || (!is_stopping && returned > 0) {
-                let pods = (!is_stopping).then_some(returned);
+            let returned = if is_stopping {
+                if self.shrinks(holder, pods) { holder.admitted.count - staying } else { 0 }
+            } else {
+                let absent = if self.trusts_absence { i32::MAX } else { going.len() as i32 };
+                absent.min(holder.admitted.count - holder.admitted.kept().max(staying))
+            };
+            let is_whole = is_stopping && staying == 0;
+            if is_whole || returned > 0 {
+                let pods = (!is_whole).then_some(returned);
                 leaving.balance.credit(holder, pods);
                 leaving.holders.push((holder, pods));
             }
         }
         leaving
+    }
+
+    /// Whether the Job controller returns the quota of a stopping workload Pod by Pod.
+    fn shrinks(&self, holder: &Holder, pods: &[Occupant]) -> bool {
+        let keeps_room = holder.admitted.shape.as_ref().is_some_and(|it| it.keeps_room_until > Some(self.engine.now));
+        !keeps_room && pods.iter().any(|pod| pod.state == Occupancy::Stuck)
     }
 
     pub fn unused_grants(&self, now: Instant) -> Vec<UnusedGrant<'a>> {

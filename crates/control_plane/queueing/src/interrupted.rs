@@ -1,9 +1,9 @@
 //! A gang that a node has interrupted keeps free room for a short time, although it returns its quota. Otherwise one small Job
 //! on a surviving node would delay its restart by hours. This follows from the Job's status, so a new leader needs nothing else.
 
-use api::proto::batch_v1::Job;
+use api::proto::batch_v1::{JobSpec, JobStatus};
 use api::time::{self, Instant};
-use api::{condition, job_gang, queue};
+use api::{condition, job_gang};
 
 use crate::balance::Balance;
 use crate::bookings::Booking;
@@ -28,14 +28,14 @@ const REASONS: [&str; 6] = [
 ];
 
 /// `None` unless the Job is an interrupted gang.
-pub(crate) fn keeps_room_until(job: &Job) -> Option<Instant> {
-    let (place, spec) = (queue::of_job(job)?, job.spec.as_ref()?);
+pub fn keeps_room_until(spec: &JobSpec, status: &JobStatus) -> Option<Instant> {
+    let place = status.queue.as_ref()?;
     let evicted = time::opt(&place.eviction.as_ref().filter(|it| REASONS.contains(&it.reason.as_str()))?.time)?;
     job_gang::min_count(spec).filter(|count| *count > 1 && spec.suspend != Some(true))?;
     if place.admission.is_some() {
         return Some(time::later(evicted, STOPPING_SECONDS));
     }
-    let released = condition::find(&job.status.as_ref()?.conditions, condition::ADMITTED);
+    let released = condition::find(&status.conditions, condition::ADMITTED);
     Some(time::later(released.and_then(|it| time::opt(&it.last_transition_time)).unwrap_or(evicted), WAITING_SECONDS))
 }
 

@@ -47,7 +47,9 @@ mod workload;
 
 pub use amount::{Amounts, Name, capacity_of, quantity};
 pub use awaited::{Awaited, Running, creator_account, driver_account};
+pub use candidates::STUCK_AFTER_SECONDS;
 pub use charge::{ANNOTATION as CHARGE_ANNOTATION, Charge};
+pub use interrupted::keeps_room_until;
 pub use kept::{Kept, Phase, Timeout};
 pub use ledger::{Counted, Directive, Issued, Ledger, Subject, Update};
 pub use notice::{Notice, reason};

@@ -148,7 +148,7 @@ impl Shape {
             has_own_limit: job_demand::has_own_limit(job),
             priority_from_class: place.priority_from_class,
             preempts_from: preempted.map(|at| time::later(at, back_off)),
-            keeps_room_until: keeps_room_until(job),
+            keeps_room_until: keeps_room_until(spec, status),
             never_preempts: condition::is_true(&status.conditions, REQUEUED),
             ..Shape::new(&key_of(job.namespace(), &place.name), template, &job_demand::pod_requests(job, limit_ranges))
         };
@@ -334,7 +334,7 @@ impl Workload {
             _ => 0,
         };
         let keeps_room = job.status.iter().any(|it| it.back_off.is_some() || it.avoidance.is_some())
-            || keeps_room_until(job).is_some();
+            || keeps_room_until(spec, job.status.as_ref()?).is_some();
         let shape =
             (wanted > admission.count || keeps_room).then(|| Shape::of_job(job, limit_ranges)).flatten().map(Arc::new);
         let (name, user) = (job.name().into(), job.status.as_ref()?.created_by.as_str());

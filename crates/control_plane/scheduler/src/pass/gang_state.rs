@@ -15,8 +15,7 @@ use crate::state::cluster::{Cluster, NodeIndex};
 
 /// How long a victim whose deletion failed still counts as terminating. The deletion may have been stored nevertheless.
 const RETRY_DELETION_AFTER: TimeDelta = TimeDelta::seconds(1);
-/// A Pod that is still there this long after its grace period is stuck, and nobody waits for it any more.
-const OVERDUE_AFTER: TimeDelta = TimeDelta::seconds(30);
+const OVERDUE_AFTER: TimeDelta = TimeDelta::seconds(queueing::STUCK_AFTER_SECONDS);
 
 /// A gang's key, or the UID of a Pod without a gang.
 pub type Owner = Arc<str>;

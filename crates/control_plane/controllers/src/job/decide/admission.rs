@@ -25,7 +25,7 @@ use api::why::pod::WAIT_MESSAGE_MAX;
 use api::why::reason::{FAILED_CREATE, INADMISSIBLE, PENDING_EVALUATION, PODS_READY_TIMEOUT, PREEMPTED};
 use api::{condition, job_gang, resources, text};
 use chrono::TimeDelta;
-use queueing::REQUEUED;
+use queueing::{REQUEUED, STUCK_AFTER_SECONDS, keeps_room_until};
 
 use super::fate::Pods;
 use super::room::{self, Obstacle};
@@ -303,23 +303,35 @@ pub(super) fn give_back(turn: &mut Turn<'_>, pods: &Pods<'_>, work: Work) {
         return;
     }
     let (needed, array) = (alive.max(work.runnable).max(work.together), turn.array);
-    let awaits_node = pods.leaving.iter().any(|pod| turn.snapshot.nodes.reasons.contains_key(&pod.node));
-    if let JobQueueStatus { admission: Some(admission), eviction, .. } = queue(turn) {
-        match (eviction, array) {
-            (None, Some(budget)) => budget.settle(admission, pods.alive()),
-            (None, None) => admission.count = admission.count.min(needed),
-            // Its last Pods take minutes to be given up, and then it is parked.
-            (Some(eviction), _) if awaits_node && eviction.reason == PODS_READY_TIMEOUT => {
-                admission.count = admission.count.min(alive.max(admission.min_count));
-            }
-            // A preempting Job waits for the whole count anyway, and an interrupted gang keeps room for it.
-            (Some(_), _) => {}
+    if let JobQueueStatus { admission: Some(admission), eviction: None, .. } = queue(turn) {
+        match array {
+            Some(budget) => budget.settle(admission, pods.alive()),
+            None => admission.count = admission.count.min(needed),
         }
     }
     let waits = turn.admission().is_some_and(|admission| admission.pending > 0);
     update_hold(turn, waits);
     if alive == 0 && (turn.admission().is_none() || !work.can_start() || (waits && has_waited_too_long(turn))) {
         release(turn, work);
+    }
+}
+
+/// A Job that is evicted or ending returns its quota all at once, so that smaller Jobs do not take it piece by piece. But a stuck Pod
+/// may take minutes or never end, so the Job is then charged only for its remaining Pods. Preemptors count on that.
+pub(super) fn shrink_if_stuck(turn: &mut Turn<'_>, is_ending: bool) {
+    if !holds_quota(turn) || (!is_ending && turn.admission().is_some()) {
+        return;
+    }
+    let snapshot = turn.snapshot;
+    let remaining = || snapshot.pods.iter().filter(|pod| !pod.is_terminal());
+    let overdue = remaining().filter_map(|pod| pod.deletion).min().map(|at| time::later(at, STUCK_AFTER_SECONDS));
+    let awaits_node = remaining().any(|pod| snapshot.nodes.reasons.contains_key(&pod.node));
+    let Some(stuck) = awaits_node.then_some(snapshot.now).or(overdue) else { return };
+    let from = keeps_room_until(turn.spec, &turn.status).map_or(stuck, |until| until.max(stuck));
+    if from > snapshot.now {
+        turn.look_at(from);
+    } else if let Some(admission) = &mut queue(turn).admission {
+        admission.count = admission.count.min(count(remaining().count()));
     }
 }
 

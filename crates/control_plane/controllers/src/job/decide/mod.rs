@@ -291,6 +291,7 @@ fn run(mut turn: Turn<'_>, mut pods: Pods<'_>, is_taken: &dyn Fn(&str) -> bool) 
     if end.is_none() {
         admission::give_back(&mut turn, &pods, work);
     }
+    admission::shrink_if_stuck(&mut turn, end.is_some());
     scale::prune(&mut turn);
     turn.finish(state, &pods)
 }

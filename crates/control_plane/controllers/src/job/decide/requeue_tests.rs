@@ -5,9 +5,10 @@ use api::requeue;
 use serde_json::{Value, json};
 
 use super::Heartbeat;
-use super::queue_tests::queued;
+use super::queue_tests::{notice, queued};
 use super::world::World;
 use crate::cache::pod_view::Phase;
+use crate::directives::Directive;
 
 /// Starts the Job's Pods, the last of them on the node `far`, whose Lease is old. Returns the first and the last.
 fn start(world: &mut World) -> (String, String) {
@@ -342,5 +343,48 @@ fn a_deleted_pod_is_free_only_if_its_node_was_lost_before_it_reported_the_end() 
         world.nodes.reasons.insert(world.pods[&pod].node.clone(), api::silence::NODE_UNREACHABLE);
         world.settle();
         assert_eq!(world.status().failed, i32::from(is_reported));
+    }
+}
+
+#[test]
+fn a_stopping_job_with_a_stuck_pod_is_charged_only_for_its_remaining_pods() {
+    let stops: [fn(&mut World); 3] = [
+        |world| world.direct(Directive::Evict(notice("Preempted"))),
+        |world| world.direct(Directive::Evict(notice("ClusterQueueStopped"))),
+        |world| world.change(|spec| spec.active_deadline_seconds = Some(1)),
+    ];
+    for (completions, scheduling) in [(2, json!({})), (9, json!({})), (2, json!({"schedulingPolicy": {"gang": {}}}))] {
+        for (stop, is_unreachable) in stops.into_iter().flat_map(|stop| [(stop, true), (stop, false)]) {
+            let mut world = queued(&json!({"parallelism": 2, "completions": completions, "scheduling": scheduling}));
+            let (near, far) = start(&mut world);
+            world.wait(60);
+            world.nodes.heartbeats.insert("far".into(), Heartbeat { revision: u64::MAX, seen: world.now });
+            stop(&mut world);
+            world.settle();
+            world.report(&near, Phase::Failed);
+            world.wait(29);
+            assert_eq!(world.held(), Some(2), "it is returned at once, so that smaller Jobs do not pass");
+            world.nodes.reasons.extend(is_unreachable.then(|| ("far".into(), api::silence::NODE_UNREACHABLE)));
+            world.wait(i64::from(!is_unreachable));
+            assert_eq!(world.held(), Some(1), "{completions}, {scheduling}, {is_unreachable}");
+            world.report(&far, Phase::Failed);
+            world.settle();
+            assert_eq!(world.held(), None);
+        }
+    }
+}
+
+#[test]
+fn an_interrupted_gang_keeps_its_quota_for_as_long_as_its_room() {
+    let mut world =
+        queued(&json!({"parallelism": 2, "completions": 2, "scheduling": {"schedulingPolicy": {"gang": {}}}}));
+    let (near, _) = start(&mut world);
+    world.nodes.reasons.insert("far".into(), api::silence::NODE_UNREACHABLE);
+    world.direct(Directive::Evict(notice(requeue::NODE_FAILURE)));
+    world.settle();
+    world.report(&near, Phase::Failed);
+    for (seconds, held) in [(599, 2), (1, 1)] {
+        world.wait(seconds);
+        assert_eq!(world.held(), Some(held));
     }
 }

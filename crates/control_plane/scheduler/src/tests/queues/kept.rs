@@ -199,3 +199,22 @@ fn a_job_leaves_a_flavor_whose_only_node_it_avoids_unless_it_is_tied_to_it() {
         assert!(lab.victims().is_empty());
     }
 }
+
+#[test]
+fn a_preemptor_counts_on_the_quota_of_a_stopping_job_except_for_its_stuck_pods() {
+    for (quota, victims) in [(24, vec!["wide", "wide"]), (23, vec!["other", "wide", "wide"])] {
+        let mut lab = lab(3, &[("owner", quota), ("guest", 0)]);
+        lab.run("wide", job("guest", 7, FOREVER).gang(2));
+        lab.run("other", slow(job("guest", 8, FOREVER)));
+        let lost: usize = lab.nodes_of("wide")[0][1..].parse().unwrap();
+        // One more unit of quota is in use on the node that fails.
+        lab.run("pinned", job("owner", 1, FOREVER).on(lost));
+        lab.run("mine", job("owner", 8, FOREVER));
+        assert_eq!(lab.victims(), ["wide", "wide"]);
+        lab.change_node(lost, |node| {
+            node.status.as_mut().unwrap().conditions = vec![object(&json!({"type": "Ready", "status": "Unknown"}))];
+        });
+        lab.advance(10);
+        assert_eq!((lab.victims(), hold(&lab, "mine").is_some()), (victims, true), "{quota}");
+    }
+}
