@@ -24,7 +24,7 @@ use super::error::Error;
 use super::marker;
 use super::scratch::{ROOT, unmount};
 use crate::memory::is_mounted;
-use crate::volumes::sub_path;
+use crate::volumes::{executable, sub_path};
 
 const UPPER: &str = "upper";
 const WORK: &str = "work";
@@ -111,7 +111,7 @@ pub fn has_files(root: &Path, path: &Path) -> bool {
         && (path.is_file() || fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_some()))
 }
 
-/// Checks an existing volume, and mounts it again after a reboot.
+/// Checks an existing volume, and mounts it again after a reboot or for a rescue.
 pub fn reopen(volume: &Path) -> Result<(), Error> {
     // The spool and a rescue may both find it unmounted.
     static MOUNTING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
@@ -152,8 +152,11 @@ fn copy(source: &Path, target: &Path, owner: Owner) -> io::Result<()> {
             if about.is_symlink() {
                 symlink(fs::read_link(from)?, &to)?;
             } else {
-                fs::copy(from, &to)?;
-                File::open(&to)?.set_modified(about.modified()?)?;
+                let mut file = File::create(&to)?;
+                io::copy(&mut File::open(from)?, &mut file)?;
+                file.set_permissions(about.permissions())?;
+                file.set_modified(about.modified()?)?;
+                executable::close(file, about.permissions().mode())?;
             }
             owner.apply(&to)?;
         }

@@ -12,10 +12,11 @@
 use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::io;
+use std::io::{self, Write};
 use std::os::unix::fs::{PermissionsExt, chown, symlink};
 use std::path::Path;
 
+use super::executable;
 use super::files::{File, Files};
 
 /// What leads to the files as they are.
@@ -73,7 +74,9 @@ fn write_all(folder: &Path, files: &Files, group: Option<u32>) -> io::Result<()>
 }
 
 fn write_one(path: &Path, file: &File, group: Option<u32>) -> io::Result<()> {
-    fs::write(path, &file.bytes)?;
+    let mut written = fs::File::create(path)?;
+    written.write_all(&file.bytes)?;
+    executable::close(written, file.mode)?;
     give(path, file.owner, group)?;
     fs::set_permissions(path, Permissions::from_mode(file.mode))
 }

@@ -18,6 +18,7 @@
 mod container;
 mod content;
 mod driver;
+pub mod executable;
 mod files;
 mod folder;
 mod host_path;
