@@ -4,6 +4,7 @@ use std::fs;
 
 use serde_json::json;
 use tests::patience::{eventually, seconds, wait_until};
+use tests::process::assert_has;
 use tests::small_disk::SmallDisk;
 
 use super::Site;
@@ -65,6 +66,29 @@ fn only_the_oldest_unused_cache_goes_if_that_makes_room() {
     assert_eq!(site.client.get("pod", "used")["status"]["phase"], "Running");
     site.release("next");
     site.client.delete("pod", "used");
+}
+
+#[test]
+fn the_pods_of_a_large_cache_are_evicted_before_a_smaller_pod() {
+    let site = Site::start();
+    let disk = SmallDisk::mount(&site.path("n1"), "size=100m");
+    let _agent = site.agent("n1", &["--eviction-hard", "nodefs.available<10Mi"]);
+    for (name, source) in [("innocent", "emptyDir"), ("first", "nodeCache"), ("second", "nodeCache")] {
+        let (mut container, size) = (site.container(name), if name == "innocent" { "12M" } else { "8M" });
+        let wait = container["command"][2].as_str().unwrap();
+        container["command"][2] = json!(format!("head -c {size} /dev/zero > /mnt/{name}; {wait}"));
+        container["volumeMounts"] = json!([{"name": "v", "mountPath": "/mnt"}]);
+        site.run(name, json!({"containers": [container], "volumes": [{"name": "v", source: {}}]}));
+    }
+    disk.fill(8);
+    for name in ["first", "second"] {
+        let pod = site.client.wait_for("pod", name, seconds(90), |pod| pod["status"]["reason"] == "Evicted");
+        assert_has(&pod["status"].to_string(), &["nodeCache volume was using 16Mi"]);
+    }
+    let caches = disk.path().join("agent/files/node-caches");
+    wait_until("the cache is gone", || fs::read_dir(&caches).unwrap().next().is_none());
+    site.release("innocent");
+    site.client.wait_for_pod("innocent", "Succeeded");
 }
 
 #[test]

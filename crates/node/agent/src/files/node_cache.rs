@@ -37,12 +37,15 @@ use crate::types::{spec, uid};
 /// In a Pod's directory. No volume's name has a dot.
 const VOLUME: &str = "node.cache";
 const NAMESPACE: &str = "namespace.uid";
-/// A container creates this file in its cache, so that later Pods get a new one.
+/// A container or the agent creates this file in a cache, so that later Pods get a new one.
 const DISCARD: &str = ".discard";
 const UNUSED: Bound = Bound { bytes: u64::MAX, count: 64, seconds: 14 * 24 * 3600 };
 /// Unused caches may take a fifth of the disk.
 const DISK_PART: u64 = 5;
 const TRIM_INTERVAL: Duration = Duration::from_secs(30);
+/// A cache that has been in use for this long without a break is measured once in [`TRIMS_PER_ROTATION`] passes.
+const BUSY_FOR: Duration = Duration::from_secs(24 * 3600);
+const TRIMS_PER_ROTATION: u64 = 120;
 
 #[derive(Clone)]
 pub struct NodeCaches {
@@ -120,23 +123,27 @@ impl NodeCaches {
         volume.exists() && cache::is_intact(&volume).is_ok_and(|is_intact| !is_intact)
     }
 
-    /// The Pod's directory may stay in the spool for days, which its cache need not.
-    pub(super) fn unpin(&self, pod_uid: &str) {
+    /// The Pod's directory may wait for days to be stored, which its cache need not.
+    pub fn unpin(&self, pod_uid: &str) {
         // Most Pods have none, and a pin that stays ends with the directory.
         let _ = fs::remove_file(self.volume(pod_uid).join(PIN));
     }
 
-    /// The size of each cache in use, divided among its Pods, by their UIDs.
-    pub async fn shares(&self) -> HashMap<String, Size> {
+    /// Gives later Pods a new cache, so that this Pod's is removed after its current users.
+    pub fn retire(&self, pod_uid: &str) {
+        retire(&self.volume(pod_uid).join(ENTRY));
+    }
+
+    /// The size of each Pod's cache, by the Pod's UID. It is not divided, because any one Pod keeps all of it on the disk.
+    pub async fn sizes(&self) -> HashMap<String, Size> {
         let (pods, mut sizes) = (self.pods.clone(), HashMap::new());
-        let share = move |pod: PathBuf| {
+        let measure = move |pod: PathBuf| {
             let volume = pod.join(VOLUME);
             let pin = fs::metadata(volume.join(PIN)).ok()?;
             let size = *sizes.entry(pin.ino()).or_insert_with(|| tree::size(&volume.join(ENTRY).join(TREE), u64::MAX));
-            let pins = pin.nlink().max(2) - 1;
-            Some((pod.file_name()?.to_str()?.to_owned(), Size { bytes: size.bytes / pins, files: size.files / pins }))
+            Some((pod.file_name()?.to_str()?.to_owned(), size))
         };
-        unblock(move || children(&pods).into_iter().filter_map(share).collect()).await
+        unblock(move || children(&pods).into_iter().filter_map(measure).collect()).await
     }
 
     /// For a full disk: removes the least recently used cache without pins. Returns whether there was one.
@@ -153,11 +160,21 @@ impl NodeCaches {
 
     /// Never returns.
     pub(super) async fn run(&self) {
-        loop {
+        for pass in 0_u64.. {
             let caches = self.clone();
             let work = move || {
                 let disk = nix::sys::statvfs::statvfs(&caches.directory)?;
                 let bytes = disk.blocks().saturating_mul(disk.fragment_size()) / DISK_PART;
+                if pass % TRIMS_PER_ROTATION == 0 {
+                    // The default eviction thresholds are below this reserve.
+                    let free = disk.blocks_available().saturating_mul(disk.fragment_size());
+                    let files = disk.files_available().saturating_sub(disk.files() / DISK_PART);
+                    // Btrfs has no limit on inodes, and reports none.
+                    caches.rotate(Size {
+                        bytes: free.saturating_sub(bytes),
+                        files: if disk.files() == 0 { u64::MAX } else { files },
+                    });
+                }
                 caches.settle().and(caches.trim(Bound { bytes, ..UNUSED }))
             };
             if self.directory.exists()
@@ -166,6 +183,21 @@ impl NodeCaches {
                 tracing::warn!(%error, "cannot sync or remove unused nodeCache volumes");
             }
             tokio::time::sleep(TRIM_INTERVAL).await;
+        }
+    }
+
+    /// On a busy node, a cache is never unused. This retires a large one while `room` still suffices for a successor of the same
+    /// size, because its Pods may need all of it again.
+    fn rotate(&self, room: Size) {
+        // The entry last changed when its use began.
+        let age = |entry: &Path| entry.metadata().ok()?.modified().ok()?.elapsed().ok();
+        let is_busy = |it: &PathBuf| is_usable(it) && !it.join(BYTES).exists() && age(it) >= Some(BUSY_FOR);
+        let is_due = |entry: &PathBuf| {
+            let Size { bytes, files } = tree::size(&entry.join(TREE), room.bytes);
+            (bytes > room.bytes / 2 || files > room.files / 2) && bytes <= room.bytes && files <= room.files
+        };
+        if let Some(entry) = children(&self.directory).into_iter().filter(is_busy).find(is_due) {
+            retire(&entry);
         }
     }
 
@@ -215,6 +247,15 @@ impl NodeCaches {
 fn is_usable(entry: &Path) -> bool {
     let discard = entry.join(TREE).join(DISCARD).symlink_metadata();
     discard.is_err() && entry.join(TREE).is_dir() && marker::is_valid(entry).unwrap_or(false)
+}
+
+fn retire(entry: &Path) {
+    // It follows no symlink that a container has put there.
+    match File::create_new(entry.join(TREE).join(DISCARD)) {
+        Ok(_) => tracing::info!(path = %entry.display(), "replacing a nodeCache volume to free disk space"),
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+        Err(error) => tracing::warn!(path = %entry.display(), %error, "cannot replace a nodeCache volume"),
+    }
 }
 
 fn begin_use(entry: &Path) -> io::Result<()> {
@@ -298,15 +339,36 @@ mod tests {
         assert!(caches.remove_oldest().await && !has_file(&caches, "old") && has_file(&caches, "new"));
     }
 
+    #[test]
+    fn a_busy_cache_is_replaced_if_it_is_old_and_large_and_a_second_one_fits() {
+        for (is_old, mib, files, stays) in [
+            (true, 3, 9, false),
+            (true, 9, 1, false),
+            (false, 3, 9, true),
+            (true, 9, 9, true),
+            (true, 1, 9, true),
+            (true, 3, 0, true),
+        ] {
+            let (_files, caches) = open();
+            start(&caches, "first", "key", 2 << 20);
+            if is_old {
+                File::open(caches.volume("first").join(ENTRY)).unwrap().set_modified(UNIX_EPOCH).unwrap();
+            }
+            start(&caches, "second", "key", 2 << 20);
+            caches.rotate(Size { bytes: mib << 20, files });
+            assert_eq!(start(&caches, "third", "key", 1), stays, "{is_old} {mib} {files}");
+        }
+    }
+
     #[tokio::test]
-    async fn pods_share_the_size_of_their_cache_and_a_huge_one_goes_alone() {
+    async fn each_pod_counts_its_whole_cache_and_a_huge_one_goes_alone() {
         let (_files, caches) = open();
         for (pod, key, bytes) in [("a", "small", 1 << 16), ("b", "huge", 1 << 20), ("c", "huge", 1 << 20)] {
             start(&caches, pod, key, bytes);
         }
-        let shares = caches.shares().await;
-        assert_eq!(["a", "b", "c"].map(|pod| shares[pod].bytes), [1 << 16, 1 << 19, 1 << 19]);
-        shares.keys().for_each(|pod| caches.unpin(pod));
+        let sizes = caches.sizes().await;
+        assert_eq!(["a", "b", "c"].map(|pod| sizes[pod].bytes), [1 << 16, 1 << 20, 1 << 20]);
+        sizes.keys().for_each(|pod| caches.unpin(pod));
         caches.settle().unwrap();
         caches.trim(Bound { bytes: 1 << 19, ..UNUSED }).unwrap();
         assert!(has_file(&caches, "a") && !has_file(&caches, "b"));

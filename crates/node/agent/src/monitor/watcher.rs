@@ -255,6 +255,13 @@ impl Watcher {
         if self.leaving.as_ref().is_some_and(|pod| is_leaving(pod) || is_sending(pod)) {
             return;
         }
+        // That Pod may have released its cache only after this check's reclaim.
+        if shortage.signal.condition() == Signal::Disk.condition()
+            && self.leaving.take().is_some()
+            && shared.containers.sandboxes.files.node_caches.remove_oldest().await
+        {
+            return;
+        }
         let resource = shortage.signal.resource();
         shared.teller.node(node, true, "EvictionThresholdMet", format!("Attempting to reclaim {resource}"));
         let candidates = candidates(shortage.signal, shared).await;
@@ -262,6 +269,9 @@ impl Watcher {
             Some(candidate) => {
                 let uid = candidate.pod.metadata.as_ref().map_or("", |metadata| &metadata.uid);
                 let notice = Notice { why: message(shortage, candidate), for_the_node: true };
+                if candidate.is_mostly_cache() {
+                    shared.containers.sandboxes.files.node_caches.retire(uid);
+                }
                 shared.residents.turn_out(uid, notice);
                 shared.metrics.evicted(shortage.signal.name());
                 self.awaits_release = spec(&candidate.pod).volumes.iter().any(api::volumes::is_ephemeral);
@@ -284,7 +294,7 @@ async fn candidates(signal: Signal, shared: &Shared) -> Vec<Candidate> {
     let of_files = |size: Size| if signal.resource() == "inodes" { size.files } else { size.bytes };
     let caches = match signal {
         Signal::Memory | Signal::Pids => HashMap::new(),
-        _ => sandboxes.files.node_caches.shares().await,
+        _ => sandboxes.files.node_caches.sizes().await,
     };
     let mut candidates = Vec::new();
     for (uid, pod) in shared.residents.staying() {
@@ -299,13 +309,11 @@ async fn candidates(signal: Signal, shared: &Shared) -> Vec<Candidate> {
         }
         let volumes = match signal {
             Signal::Memory | Signal::Pids => 0,
-            _ => {
-                let own = sandboxes.volumes.evictable_size(&pod).await + sandboxes.files.size(&uid).await;
-                number(of_files(own + caches.get(&uid).copied().unwrap_or_default()))
-            }
+            _ => number(of_files(sandboxes.volumes.evictable_size(&pod).await + sandboxes.files.size(&uid).await)),
         };
-        if !used.is_empty() {
-            candidates.push(Candidate { pod, containers: used, volumes });
+        let cache = number(of_files(caches.get(&uid).copied().unwrap_or_default()));
+        if !used.is_empty() || cache > 0 {
+            candidates.push(Candidate { pod, containers: used, volumes, cache });
         }
     }
     candidates

@@ -25,6 +25,18 @@ pub struct Candidate {
     /// By container.
     pub containers: BTreeMap<String, i64>,
     pub volumes: i64,
+    /// Its whole `nodeCache`, which other Pods may share.
+    pub cache: i64,
+}
+
+impl Candidate {
+    fn own_usage(&self) -> i64 {
+        self.containers.values().fold(self.volumes, |sum, used| sum.saturating_add(*used))
+    }
+
+    pub fn is_mostly_cache(&self) -> bool {
+        self.cache > self.own_usage()
+    }
 }
 
 /// `None`: there is nobody who may go.
@@ -32,7 +44,7 @@ pub fn first_to_go<'a>(resource: &str, candidates: &'a [Candidate]) -> Option<&'
     let priority = |candidate: &Candidate| spec(&candidate.pod).priority.unwrap_or_default();
     let rank = |candidate: &&Candidate| {
         let requested = requests_of_containers(spec(&candidate.pod)).get(resource).map_or(0, Quantity::value);
-        let used = candidate.containers.values().fold(candidate.volumes, |sum, used| sum.saturating_add(*used));
+        let used = candidate.own_usage().saturating_add(candidate.cache);
         let excess = used.saturating_sub(requested);
         (excess > 0, Reverse(priority(candidate)), excess)
     };
@@ -58,6 +70,13 @@ pub fn message(shortage: &Shortage, candidate: &Candidate) -> String {
     let Shortage { least, available, .. } = shortage;
     let mut message =
         format!("The node was low on resource: {resource}. Threshold quantity: {least}, available: {available}. ");
+    if candidate.is_mostly_cache() {
+        let used = match resource {
+            "inodes" => format!("{} inodes", candidate.cache),
+            _ => Quantity::bytes(candidate.cache).to_string(),
+        };
+        return format!("{message}The Pod's shared nodeCache volume was using {used}; later Pods get an empty one. ");
+    }
     if !matches!(resource, "memory" | "ephemeral-storage") {
         return message;
     }
@@ -94,7 +113,7 @@ mod tests {
             spec: Some(PodSpec { priority: Some(priority), containers: vec![container], ..PodSpec::default() }),
             ..Pod::default()
         };
-        Candidate { pod: Arc::new(pod), containers: [("main".to_owned(), used << 20)].into(), volumes: 0 }
+        Candidate { pod: Arc::new(pod), containers: [("main".to_owned(), used << 20)].into(), volumes: 0, cache: 0 }
     }
 
     #[test]

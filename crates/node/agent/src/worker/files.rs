@@ -80,6 +80,7 @@ impl Worker {
             // It must not add a volume after the release.
             let _ = running.0.await;
         }
+        self.shared.containers.sandboxes.files.node_caches.unpin(&self.name.uid);
         if !status::have_containers_succeeded(&self.pod, &self.lives)
             && api::checkpoint::of_pod(spec(&self.pod)).is_none()
         {
