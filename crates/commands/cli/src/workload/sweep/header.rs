@@ -20,23 +20,29 @@ pub fn heading_row(axis: &Axis, follows_gap: bool, used: &[&str]) -> Option<usiz
     let is_column = |name: &str| axis.columns.iter().any(|column| column == name);
     let is_missed = |value: &String| used.iter().any(|name| name.eq_ignore_ascii_case(value) && !is_column(name));
     let may_be_title = !is_confirmed(axis, used);
-    // `model` above `baseline`, `resnet50` and `vgg16` is a header, but `Samples` above `run`, `s1` and `s2` is not.
-    let may_top_values = may_be_title && first.len() == 1 && !is_column_word(&axis.columns[0]);
+    let top = &axis.columns[0];
+    let may_top_values = may_be_title && first.len() == 1 && !is_column_word(top);
+    // `variant` above `baseline`, `v1` and `v2` is a header, but `Cohort` or `samples` above `run`, `s1` and `s2` may not be.
+    let reads_as_title = top.ends_with(['s', 'S']) || shape(top).starts_with(&['A', 'a']);
     axis.rows.iter().take(HEADING_ROWS).enumerate().position(|(at, row)| {
         let below = || axis.rows[at + 1..].iter().map(|row| &row[0]);
         let stands_out = |test: fn(&str) -> bool| test(&row[0]) && below().len() > 1 && !below().any(|it| test(it));
         let is_heading = (at == 0 && follows_gap)
             || ((at == 0 || may_be_title) && row.iter().any(is_missed))
             || (may_top_values && at < 2 && stands_out(is_column_word))
-            || (may_top_values && at == 0 && (stands_out(is_word) || stands_out(is_name)));
+            || (may_top_values && reads_as_title && at == 0 && (stands_out(is_word) || stands_out(is_name)));
         is_heading && row.iter().all(|value| is_name(value))
     })
 }
 
-/// Whether the command uses a column, or one holds only numbers.
+/// Whether the command uses a column, or one holds only numbers, or has a name such as `id` that none of its values has.
 pub fn is_confirmed(Axis { columns, rows, .. }: &Axis, used: &[&str]) -> bool {
-    let holds_numbers = |at: usize| rows.iter().all(|row| is_number(&row[at]));
-    columns.iter().enumerate().any(|(at, name)| used.contains(&name.as_str()) || holds_numbers(at))
+    columns.iter().enumerate().any(|(at, name)| {
+        let values = || rows.iter().map(|row| row[at].as_str());
+        used.contains(&name.as_str())
+            || values().all(is_number)
+            || (is_column_word(name) && !values().any(is_column_word))
+    })
 }
 
 /// Whether a name recurs in its column, or belongs to a series with its values.
@@ -55,6 +61,7 @@ pub fn resembles_rows(Axis { columns, rows, .. }: &Axis) -> bool {
 fn shape(text: &str) -> Vec<char> {
     let mut classes = Vec::from_iter(text.chars().map(|c| match c {
         '0'..='9' => '0',
+        c if c.is_uppercase() => 'A',
         c if c.is_alphabetic() => 'a',
         c => c,
     }));

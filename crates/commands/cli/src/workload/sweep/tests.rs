@@ -114,6 +114,7 @@ fn a_header_that_may_be_a_title_or_a_row_gets_a_warning() {
         ("Samples|March|used|x Samples|March|sample_id|x|y", "line 3 becomes a task"),
         ("s1|s2|s3 SRR19|SRR204 resnet50|vgg16|vit run_a|run_b ann,control|bob,treated|eve,control", "gets no task"),
         ("name|ann|bob Fruit|apple|pear sample|s1|s2 model|baseline|resnet50|vgg16 used|name|s1|s2", ""),
+        ("variant|baseline|v1|v2 BRANCH|main|feat/x|fix/y id,lang|it,Italian gene1,gene2|TP53,BRCA1", ""),
         ("read1,read2|a1.fq,a2.fq x1,lr|x2,0.1 town,land|Oslo,Norway|Rome,Italy X|a|b", ""),
     ] {
         for table in tables.split(' ') {
