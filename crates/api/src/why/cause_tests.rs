@@ -57,9 +57,12 @@ fn the_cause_of_the_failed_indexes_leads_and_a_repaired_one_is_left_out() {
 fn a_task_that_gives_up_is_out_of_memory_only_if_that_explains_its_continuations() {
     for (code, continued, expected) in [(247, 2, "OOMKilled"), (247, 3, "Error"), (1, 2, "Error")] {
         let incidents = json!([oom("main", 2, 0), {"reason": "Continued", "pods": continued}]);
-        let status =
-            job(json!({}), "", json!({"failures": [exit(code, 1, 1)], "incidents": incidents})).status.unwrap();
-        assert_eq!(failure::attribute_to_oom_kill(&status, status.failures[0].clone()).reason, expected);
+        let mut job = job(json!({}), "", json!({"failures": [exit(code, 1, 1)], "incidents": incidents}));
+        let status = job.status.take().unwrap();
+        let reason = |job: &Job| failure::attribute_to_oom_kill(job, &status, status.failures[0].clone()).reason;
+        assert_eq!(reason(&job), "Error", "only the executor's exit code has this meaning");
+        job.metadata.get_or_insert_default().labels.insert(failure::EXECUTOR_LABEL.into(), "1".into());
+        assert_eq!(reason(&job), expected);
     }
 }
 

@@ -11,6 +11,7 @@ use crate::checkpoint;
 use crate::files::{COLLECT_FAILED, UNAVAILABLE};
 use crate::job_changes::defaults;
 use crate::job_state::JobState;
+use crate::meta::Object;
 use crate::resources::is_sidecar;
 use crate::silence::NODE_LOST;
 use crate::time;
@@ -19,7 +20,9 @@ use crate::time;
 pub const GROUPS_MAX: usize = 8;
 /// Bytes of a group's message.
 pub const MESSAGE_MAX: usize = 256;
-/// The exit code of a task that gives up on work that was killed in its earlier Pods. It is -SIGKILL modulo 256.
+/// The label of the Jobs of the Python executor.
+pub const EXECUTOR_LABEL: &str = "python.raftsman.io/id";
+/// The exit code of an executor's task that gives up on a call that was killed in its earlier Pods.
 pub const EXIT_AFTER_KILL: i32 = 247;
 
 /// Linux's signals from 1, which x86-64 and aarch64 number alike.
@@ -33,8 +36,10 @@ pub fn signal_name(exit_code: i32) -> Option<&'static str> {
 }
 
 /// Turns [`EXIT_AFTER_KILL`] into an OOM kill, if OOM kills explain all continuations of the Job.
-pub fn attribute_to_oom_kill(status: &JobStatus, cause: JobFailure) -> JobFailure {
-    let has_given_up = cause.reason == reason::ERROR && cause.exit_code == Some(EXIT_AFTER_KILL);
+pub fn attribute_to_oom_kill(job: &Job, status: &JobStatus, cause: JobFailure) -> JobFailure {
+    let has_given_up = job.label(EXECUTOR_LABEL).is_some()
+        && cause.reason == reason::ERROR
+        && cause.exit_code == Some(EXIT_AFTER_KILL);
     let continued = status.incidents.iter().find(|it| it.reason == checkpoint::CONTINUED);
     let kill = status.incidents.iter().find(|it| it.reason == reason::OOM_KILLED && it.container == cause.container);
     match kill.filter(|kill| has_given_up && continued.is_some_and(|it| it.pods <= kill.pods)).cloned() {

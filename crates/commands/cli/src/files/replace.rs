@@ -4,6 +4,7 @@ use std::ffi::OsString;
 
 use api::job_changes::{self, short_digest};
 use api::meta::Object;
+use api::why::failure::EXECUTOR_LABEL;
 use api::{checkpoint, files};
 use exit_code::Failure;
 use file_tree::Root;
@@ -17,9 +18,6 @@ use super::{remote, stored};
 use crate::connection::Session;
 use crate::workload::delivery::{self, report};
 use crate::workload::mistakes;
-
-/// The label of the Jobs of the Python executor.
-const EXECUTOR_LABEL: &str = "python.raftsman.io/id";
 
 #[derive(Debug, clap::Args)]
 pub struct ReplaceArgs {

@@ -286,7 +286,8 @@ fn is_run_of(failure: &JobFailure, run: &LogRun) -> bool {
     // Depending on the agent's and the cluster's version, either side may not know of a failed probe.
     let plain = |reason: &str| reason.replace(reason::UNHEALTHY, reason::ERROR);
     (&failure.container, failure.exit_code) == (&run.container, run.exit_code)
-        && (plain(&failure.reason) == plain(&run.reason) || run.exit_code == Some(failure::EXIT_AFTER_KILL))
+        && (plain(&failure.reason) == plain(&run.reason)
+            || (failure.reason == reason::OOM_KILLED && run.exit_code == Some(failure::EXIT_AFTER_KILL)))
 }
 
 /// The latest matching run of each Pod of a group. If more Pods match than the group has, nothing tells which are its own.

@@ -78,7 +78,7 @@ fn of_last_pod(job: &Job, index: i32, pods: &[Pod]) -> Option<JobFailure> {
     let (limits, spec) = (job.spec.as_ref()?, pod.spec.as_ref()?);
     let can_be_last = limits.pod_failure_policy.is_some() || number(pod, FAILURES) >= limits.backoff_limit_per_index;
     let cause = why::pod::failure(spec, pod.status.as_ref()?, pod.annotation(INTERRUPTED).is_some())?.cause;
-    let cause = why::failure::attribute_to_oom_kill(job.status.as_ref()?, cause);
+    let cause = why::failure::attribute_to_oom_kill(job, job.status.as_ref()?, cause);
     can_be_last.then(|| JobFailure { last_pod: pod.name().to_owned(), last_node: spec.node_name.clone(), ..cause })
 }
 

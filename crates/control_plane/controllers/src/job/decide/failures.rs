@@ -31,7 +31,7 @@ pub(super) fn count(turn: &mut Turn<'_>, ended: &Ended<'_>, failed_before: i32) 
     let is_decisive = judged.loses_index || judged.fails_job.is_some() || exceeds_limit;
     let counts = !judged.ignored && (is_decisive || turn.spec.backoff_limit_per_index.is_none());
     add_incidents(turn, pod, Some(&cause), counts);
-    let cause = failure::attribute_to_oom_kill(&turn.status, cause);
+    let cause = failure::attribute_to_oom_kill(&turn.snapshot.job, &turn.status, cause);
     let exited = time::opt(&cause.last_time).map(|at| at.min(now));
     let last_time = Some(to_time(pod.finished.filter(|_| pod.is_terminal()).or(exited).unwrap_or(now)));
     let failure = of_pod(turn, pod, JobFailure { ignored: judged.ignored, last_time, ..cause }, is_decisive);
