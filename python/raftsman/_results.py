@@ -77,7 +77,7 @@ class Results:
                     raise ClusterError(problem)
                 for task in list(missing):
                     with contextlib.suppress(FileNotFoundError):
-                        records.update(read(Path(directory, area, str(task), journal.FILE)))
+                        records.update(journal.read(str(Path(directory, area, str(task), journal.FILE))))
                         missing.remove(task)
             if not missing & expected:
                 break
@@ -113,8 +113,3 @@ class Results:
                 lines = [str(error)]
             self._explanations[reason, code] = "".join(f"\n  {line}" for line in lines)
         return self._explanations[reason, code]
-
-
-def read(path: Path) -> dict[int, tuple[int, bytes]]:
-    data = path.read_bytes()
-    return {call: (kind, data[at : at + length]) for call, (kind, at, length) in journal.scan(str(path))[0].items()}

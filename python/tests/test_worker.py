@@ -1,16 +1,14 @@
 """Runs tasks as local processes, without site-packages."""
 
 import os
-import shutil
 import signal
 import subprocess
 import sys
 import threading
 from dataclasses import dataclass
-from pathlib import Path
 
 import pytest
-from raftsman import RemoteError, _payload, _pickling, _results
+from raftsman import RemoteError, _payload, _pickling
 from raftsman._task import journal
 
 
@@ -32,7 +30,7 @@ class Task:
 
     def attempt(self):
         self.start()
-        return [outcome(*record) for _, record in sorted(_results.read(self.directory / journal.FILE).items())]
+        return [outcome(*record) for _, record in sorted(journal.read(self.directory / journal.FILE).items())]
 
 
 def outcome(kind, data):
@@ -130,41 +128,6 @@ def test_a_continuation_repeats_only_the_killed_call_and_a_retry_only_failures(t
     (task.directory / "fixed").touch()
     assert task.attempt() == ["a", 0, "k", "b"] and task.ran.returncode == 0
     assert (task.directory / "log").read_text() == "aekkbek"
-
-
-@pytest.mark.parametrize("paths", ['["out/"]', '["."]', '["out/last", "out"]'])
-def test_a_retry_starts_with_the_files_of_the_calls_that_returned(task, paths):
-    def call(name):
-        os.makedirs(f"out/{name}")
-        if name == "b":
-            os.stat("fixed")
-        elif name == "a":
-            Path("out/moved").write_text("a")
-            os.symlink("a", "out/link")
-        else:
-            os.rename("out/moved", "out/last")
-            with open("out/last", "a") as file:
-                file.write("c")
-        return os.urandom(8)
-
-    task.env[journal.COLLECTS], out = paths, task.directory / "out"
-    first = task.map(call, "abc")
-    shutil.rmtree(out)
-    (task.directory / "fixed").touch()
-    assert task.attempt()[::2] == first[::2] and task.ran.returncode == 0
-    assert sorted(os.listdir(out)) == ["a", "b", "c", "last", "link"]
-    assert ((out / "last").read_text(), os.readlink(out / "link")) == ("ac", "a")
-
-
-@pytest.mark.parametrize(("path", "cause"), [("absent", "absent is missing"), ("payload", "lower chunksize")])
-def test_calls_whose_files_were_not_kept_run_again(task, path, cause):
-    def call(_):
-        if path == "payload":
-            sys.modules["_raftsman_task.snapshot"].ENTRIES = float("-inf")
-        return os.urandom(8)
-
-    task.env[journal.COLLECTS] = f'["{path}"]'
-    assert len({*task.map(call, "ab"), *task.attempt()}) == 4 and cause in task.ran.stderr
 
 
 def test_one_kill_fails_no_call(task):

@@ -4,7 +4,6 @@ The file has the pickled function, the pickled arguments of each call, a table o
 settings, and the offset of those.
 """
 
-import atexit
 import marshal
 import os
 import sys
@@ -31,10 +30,6 @@ class Calls:
         self.count, self.chunksize, self.table, self.import_path, self.helpers = marshal.loads(self.file.read())
         self.snapshot: Snapshot | None = None
 
-    def update_snapshot(self, keep: bool) -> None:
-        if self.snapshot:
-            self.snapshot.update(keep)
-
     def offset_at(self, position: int) -> int:
         return int(OFFSET.unpack(os.pread(self.file.fileno(), OFFSET.size, position))[0])
 
@@ -50,9 +45,6 @@ class Calls:
         """Appends each call's outcome to the journal."""
         # A crashed sibling has moved the position of the inherited file.
         self.file = open(self.file.name, "rb")
-        self.update_snapshot(keep=False)
-        # For the files that the function's threads and exit handlers write.
-        atexit.register(lambda process: self.update_snapshot(keep=process == os.getpid()), os.getpid())
         try:
             function = self.load()
         except BaseException as error:
@@ -79,5 +71,6 @@ class Calls:
         if os.getpid() != process:
             # The function has forked, and only the parent may go on.
             sys.exit(0)
-        self.update_snapshot(keep=kind == journal.RETURNED)
+        if self.snapshot:
+            self.snapshot.update(call if kind == journal.RETURNED else None)
         journal.append(output, call, kind, data)

@@ -18,7 +18,6 @@ RAISED = 2  # With the marshalled summary, traceback and pickled exception.
 CRASHED = 3  # With a text that says how its process ended.
 INTERRUPTED = 4  # Its container was killed once.
 KILLED = 5  # Twice.
-REVOKED = 6  # It had returned, but its files are gone.
 
 # Call, kind, and length of the data that follows.
 HEADER = Struct("<QBQ")
@@ -42,3 +41,10 @@ def scan(path: str) -> tuple[dict[int, tuple[int, int, int]], int]:
             records[call] = (kind, offset, length)
             end = file.seek(offset + length)
     return records, end
+
+
+def read(path: str) -> dict[int, tuple[int, bytes]]:
+    """Returns each call's kind and data."""
+    with open(path, "rb") as file:
+        data = file.read()
+    return {call: (kind, data[at : at + length]) for call, (kind, at, length) in scan(path)[0].items()}

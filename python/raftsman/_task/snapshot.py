@@ -1,102 +1,153 @@
 """Passes the files of `collect=` on to a task's next attempt, as hard links in its checkpoint.
 
-While the snapshot's directory exists, it has the files of every call that the journal shows as returned. It leaves out
-what failed calls have created, which could get in the way of their retry.
+That is safe only while each call that returns has created and closed files of its own, and nothing else changes any.
+On any doubt the snapshot is discarded, and the next attempt repeats all calls.
+
+A killed call may have written through a link, so a manifest, in the journal's format, has each call's checksums.
 """
 
 import contextlib
 import json
+import marshal
 import os
 import shutil
 import stat
 import sys
+import threading
 import time
+import zlib
+from collections.abc import Iterator
 
 from . import journal
 
 # Scanning after each call takes quadratic time, so a process gets this many entries, and more as its calls take time.
 ENTRIES, ENTRIES_PER_SECOND = 1_000_000, 20_000
 
-# Each path's inode, size and modification time, or None for a directory. Parents come first.
-Listing = dict[str, tuple[int, int, int] | None]
+# A file's inode, mode, size and modification time, or None for a directory.
+Version = tuple[int, int, int, int] | None
+
+
+class UnsafeError(Exception):
+    """Says why the files cannot be passed on."""
 
 
 class Snapshot:
     def __init__(self, root: str) -> None:
         self.root, self.directory = root, f"{root}/{journal.DIRECTORY}/files"
+        self.manifest = f"{root}/{journal.DIRECTORY}/manifest"
         self.paths = [os.path.relpath(os.path.join(root, it), root) for it in json.loads(os.environ[journal.COLLECTS])]
-        self.seen: Listing = {}
+        self.seen: dict[str, Version] = {}
         self.scanned, self.began = 0, time.monotonic()
 
     def exists(self) -> bool:
-        return os.path.isdir(self.directory)
-
-    def restore(self) -> None:
-        os.makedirs(self.directory, exist_ok=True)
-        for path, version in self.scan(self.directory).items():
-            self.link(self.directory, self.root, path, version is None)
-
-    def update(self, keep: bool) -> None:
-        """Keeps or ignores the changes since the last update."""
-        if not self.exists():
-            return
-        if self.scanned > ENTRIES + ENTRIES_PER_SECOND * (time.monotonic() - self.began):
-            return self.discard("there are too many for such short calls; lower chunksize")
-        try:
-            before, self.seen = self.seen, self.scan(self.root)
-            if not keep:
-                return
-            for path, version in self.seen.items():
-                if before.get(path, ()) != version:
-                    self.link(self.root, self.directory, path, version is None)
-            for path in sorted(before.keys() - self.seen.keys(), reverse=True):
-                with contextlib.suppress(FileNotFoundError):
-                    (os.unlink if before[path] else os.rmdir)(f"{self.directory}/{path}")
-        except OSError as error:
-            self.discard(str(error))
-
-    def finish(self) -> None:
-        """All calls have returned. The Pod will fail for a missing path, which only repeating them can create."""
-        for path in self.paths:
-            if self.exists() and not os.path.exists(f"{self.root}/{path}"):
-                self.discard(f"{path} is missing")
-        if self.exists() and "." in self.paths:
-            # The result would have each file twice.
-            self.remove()
-
-    def discard(self, why: str) -> None:
-        print(f"raftsman: a retry would repeat all calls of this task, to write their files: {why}", file=sys.stderr)
-        self.remove()
+        return os.path.exists(self.manifest)
 
     def remove(self) -> None:
-        os.rename(self.directory, trash := f"{self.directory}-{time.time_ns()}")
-        shutil.rmtree(trash, ignore_errors=True)
+        if self.exists():
+            os.unlink(self.manifest)
+        shutil.rmtree(self.directory, ignore_errors=True)
 
-    def scan(self, root: str) -> Listing:
-        found: Listing = {}
-        for path in (queue := list(self.paths)):
-            with contextlib.suppress(FileNotFoundError):
-                if stat.S_ISLNK((status := os.lstat(f"{root}/{path}")).st_mode):
-                    status = os.lstat(self.resolve(root, path))
-                if not stat.S_ISDIR(status.st_mode):
-                    found[path] = status.st_ino, status.st_size, status.st_mtime_ns
-                elif path != f"./{journal.DIRECTORY}":
-                    found[path] = None
-                    queue += (f"{path}/{name}" for name in os.listdir(f"{root}/{path}"))
+    @contextlib.contextmanager
+    def discarding_on_error(self) -> Iterator[None]:
+        try:
+            yield
+        except (OSError, UnsafeError) as error:
+            self.remove()
+            print(f"raftsman: a retry repeats all calls of this task, to get its files right: {error}", file=sys.stderr)
+
+    def entries(self) -> list[tuple[str, Version, int]]:
+        return [entry for _, data in journal.read(self.manifest).values() for entry in marshal.loads(data)]
+
+    def restore(self, returned: set[int]) -> bool:
+        """Restores the files of exactly these calls, or else starts an empty snapshot."""
+        if returned and self.exists():
+            with self.discarding_on_error():
+                records, end = journal.scan(self.manifest)
+                if records.keys() != returned or end != os.path.getsize(self.manifest):
+                    raise UnsafeError("the last attempt did not record all of them")
+                for path, version, expected in self.entries():
+                    if version and checksum(f"{self.directory}/{path}") != expected:
+                        raise UnsafeError(f"{path} has changed")
+        if not (is_usable := bool(returned) and self.exists()):
+            self.remove()
+        with self.discarding_on_error():
+            open(self.manifest, "ab").close()
+            for path, version, _ in self.entries():
+                link(f"{self.directory}/{path}", f"{self.root}/{path}", version)
+            self.seen = self.scan()
+        return is_usable
+
+    def update(self, returned: int | None) -> None:
+        """Adds the files of a call that has returned. Without one, there must be no new file."""
+        if not self.exists():
+            return
+        with self.discarding_on_error():
+            before, self.seen = self.seen, self.scan()
+            for path, _ in before.items() - self.seen.items():
+                raise UnsafeError(f"{path} has changed")
+            new = {path: version for path, version in self.seen.items() if path not in before}
+            if returned is not None:
+                self.add(returned, new)
+            elif stray := next(filter(new.get, new), None):
+                raise UnsafeError(f"{stray} is not from a call that returned")
+
+    def check_after_exit(self) -> None:
+        """For the supervisor, which has not seen its child's updates."""
+        if self.exists():
+            self.seen = {path: version for path, version, _ in self.entries()} | self.seen
+            self.update(None)
+
+    def add(self, call: int, new: dict[str, Version]) -> None:
+        if not any(new.values()):
+            raise UnsafeError(f"call {call} has created no file")
+        if threading.active_count() > 1 or has_children():
+            raise UnsafeError(f"call {call} has left a thread or process running")
+        for path in open_for_writing():
+            if any(f"{path}/".startswith(os.path.realpath(f"{self.root}/{it}") + "/") for it in self.paths):
+                raise UnsafeError(f"{path} is still open")
+        for path, version in new.items():
+            link(f"{self.root}/{path}", f"{self.directory}/{path}", version)
+        entries = [(path, version, checksum(f"{self.root}/{path}") if version else 0) for path, version in new.items()]
+        with open(self.manifest, "ab") as file:
+            journal.append(file.fileno(), call, journal.RETURNED, marshal.dumps(entries))
+
+    def scan(self) -> dict[str, Version]:
+        if self.scanned > ENTRIES + ENTRIES_PER_SECOND * (time.monotonic() - self.began):
+            raise UnsafeError("there are too many for such short calls; lower chunksize")
+        found: dict[str, Version] = {}
+        for path in (queue := [it for it in self.paths if os.path.lexists(f"{self.root}/{it}")]):
+            if stat.S_ISREG((status := os.lstat(f"{self.root}/{path}")).st_mode):
+                found[path] = status.st_ino, status.st_mode, status.st_size, status.st_mtime_ns
+            elif stat.S_ISDIR(status.st_mode):
+                found[path] = None
+                queue += (f"{path}/{name}" for name in os.listdir(f"{self.root}/{path}"))
+            else:
+                raise UnsafeError(f"{path} is not a regular file")
         self.scanned += len(found)
         return found
 
-    def resolve(self, root: str, path: str) -> str:
-        """Follows the symlinks whose targets `--collect` stores."""
-        real = os.path.realpath(f"{root}/{path}")
-        return real if path in self.paths or (real.startswith(f"{root}/") and os.path.isfile(real)) else f"{root}/{path}"
 
-    def link(self, source: str, target: str, path: str, is_directory: bool) -> None:
-        new, temporary = f"{target}/{path}", f"{self.directory}-{time.time_ns()}"
-        os.makedirs(new if is_directory else os.path.dirname(new), exist_ok=True)
-        if not is_directory:
-            os.link(self.resolve(source, path), temporary, follow_symlinks=False)
-            os.replace(temporary, new)
-            # Renaming a link onto the same inode leaves it behind.
-            with contextlib.suppress(FileNotFoundError):
-                os.unlink(temporary)
+def link(source: str, target: str, version: Version) -> None:
+    os.makedirs(os.path.dirname(target) if version else target, exist_ok=True)
+    if version:
+        os.link(source, target)
+
+
+def checksum(path: str) -> int:
+    with open(path, "rb") as file:
+        value = 0
+        while block := file.read(1 << 16):
+            value = zlib.crc32(block, value)
+        return file.tell() << 32 | value
+
+
+def open_for_writing() -> list[str]:
+    return [os.readlink(it) for it in os.scandir("/proc/self/fd") if it.stat(follow_symlinks=False).st_mode & stat.S_IWUSR]
+
+
+def has_children() -> bool:
+    try:
+        os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+    except ChildProcessError:
+        return False
+    return True

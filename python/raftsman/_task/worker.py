@@ -40,16 +40,23 @@ def main(path: str, namespace: dict[str, object]) -> None:
     task = Task(os.path.join(root, journal.FILE), own)
     if calls.chunksize > 1:
         task.begin_pass()
-    if journal.COLLECTS in os.environ:
+    is_restored = False
+    if journal.COLLECTS in os.environ and len(own) > 1:
         from .snapshot import Snapshot
 
         calls.snapshot = Snapshot(root)
-        if not calls.snapshot.exists():
-            task.revoke_results()
-        calls.snapshot.restore()
+        returned = {call for call, (kind, _, _) in task.records.items() if kind == journal.RETURNED}
+        # If all calls had returned, the task has failed because of its files or exit handlers.
+        if is_restored := calls.snapshot.restore(returned if len(returned) < len(own) else set()):
+            task.stale = 0
+        elif returned:
+            print("raftsman: repeating the calls that had returned, because their files were not kept", file=sys.stderr)
     code = task.supervise(calls)
     if code == 0 and calls.snapshot:
-        calls.snapshot.finish()
+        if is_restored and not calls.snapshot.exists():
+            # The restored files may be wrong by now. This continues the task in a new Pod, without them.
+            code = 128 + signal.SIGKILL
+        calls.snapshot.remove()
     if code != 128 + signal.SIGKILL:
         task.end_pass()
     os._exit(code)
@@ -70,6 +77,8 @@ class Task:
         self.path, self.marker, self.calls = path, path + ".pass", calls
         self.output = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o666)
         self.since = self.refresh()
+        # Results up to this offset have lost their files, so their calls run again.
+        self.stale = self.since if journal.COLLECTS in os.environ else 0
         self.child, self.is_stopping = 0, False
 
     def refresh(self) -> int:
@@ -78,12 +87,6 @@ class Task:
             os.ftruncate(self.output, end)
         return end
 
-    def revoke_results(self) -> None:
-        for call, (kind, _, _) in self.records.items():
-            if kind == journal.RETURNED:
-                journal.append(self.output, call, journal.REVOKED)
-        self.refresh()
-
     def remaining(self) -> list[int]:
         """The calls that have waited longest come first, so one that always times out cannot starve the others."""
         due = []
@@ -91,7 +94,7 @@ class Task:
             kind, offset, _ = self.records.get(call, (None, 0, 0))
             if kind == journal.INTERRUPTED:
                 due.append((-1, call))
-            elif kind == journal.REVOKED or (kind != journal.RETURNED and offset <= self.since):
+            elif offset <= (self.stale if kind == journal.RETURNED else self.since):
                 due.append((offset, call))
         return [call for _, call in sorted(due)]
 
@@ -139,6 +142,9 @@ class Task:
             # The rest of the container may be killed a moment later, and the next call would get the blame.
             if code == -signal.SIGKILL:
                 return failure
+            # No call can have used the files of one that was stopped.
+            if calls.snapshot and not (self.is_stopping and self.unfinished() is not None):
+                calls.snapshot.check_after_exit()
             if self.is_stopping or (call := self.unfinished()) is None:
                 break
             journal.append(self.output, call, journal.CRASHED, describe(code).encode())
@@ -148,7 +154,7 @@ class Task:
                 print(f"raftsman: call {call} {DEATHS[kind]}", file=sys.stderr, flush=True)
             if kind == journal.KILLED and not self.is_stopping:
                 failure = EXIT_AFTER_KILL
-        returned = sum(kind == journal.RETURNED for kind, _, _ in self.records.values())
+        returned = sum(kind == journal.RETURNED and at > self.stale for kind, at, _ in self.records.values())
         return 0 if returned == len(self.calls) else failure
 
     def run_in_child(self, calls: Calls, remaining: list[int]) -> int:

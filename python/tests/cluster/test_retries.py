@@ -1,4 +1,4 @@
-"""A retry repeats no call that has returned."""
+"""A retry repeats no call that has returned, unless its files could be wrong."""
 
 import json
 import os
@@ -18,6 +18,7 @@ def test_a_retry_loses_no_collected_file(cluster, count, tmp_path, capsys):
         os.makedirs(f"/work/out/{key}")
         if count(key) == 1 and key == "b":
             raise OSError
+        open(f"/work/out/{key}/file", "x").close()
 
     pool = cluster.executor(collect="out/", retries=1, workdir="/tmp")
     list(pool.map(call, "abcdef", chunksize=2, name="files"))
@@ -30,6 +31,20 @@ def test_a_retry_loses_no_collected_file(cluster, count, tmp_path, capsys):
     cluster.intercept("download", 'echo "$@" >>downloads')
     assert [future.result() for future in cluster.executor().attach("files")] == [None] * 6
     assert re.findall(r"--index=(\S+)", (tmp_path / "downloads").read_text()) == ["0,1", "2"]
+
+
+def test_a_task_that_overwrites_a_restored_file_starts_over_without_using_a_retry(cluster, count, tmp_path):
+    modes = iter("wa")
+
+    def call(key):
+        if count(key) == 1 and key == "b":
+            raise OSError
+        with open("rows", next(modes)) as file:
+            file.write(key)
+
+    list(cluster.executor(collect="rows", retries=1).map(call, "ab", chunksize=2, name="rows"))
+    cluster.run("job", "download", "rows")
+    assert (tmp_path / "rows/0/rows").read_text() == "ab"
 
 
 def test_a_stopped_task_resumes(cluster, pool, count, tmp_path):
@@ -75,3 +90,12 @@ def test_job_retry_takes_new_code(cluster, tmp_path):
     cluster.until(lambda: "Failed" in cluster.run("job", "list", future.job))
     cluster.run("job", "retry", future.job, "--upload=.")
     assert pool.attach(future.job)[0].result() == 3
+
+
+def test_exit_code_247_of_another_job_is_no_oom_kill(cluster):
+    script = "test -e state/ran && exit 247; touch state/ran; exec tail /dev/zero"
+    flags = ["--image=host", "--memory=32Mi", "--retries=0", "--checkpoint=state/", "--checkpoint-exit-code=137"]
+    cluster.run("job", "run", "-n", cluster.namespace, "--name=own", "--detach", *flags, "--", "sh", "-c", script)
+    cluster.until(lambda: "Failed" in cluster.run("job", "list", "own"))
+    failures = json.loads(cluster.run("job", "why", "own", "-o", "json"))["failures"]
+    assert [(it["reason"], it["exitCode"]) for it in failures] == [("Error", 247)]
