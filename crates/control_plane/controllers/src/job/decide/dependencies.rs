@@ -16,9 +16,9 @@ use api::proto::batch_v1::{Job, JobDependency, JobDependencyStatus, JobSpec};
 use api::why::reason::WAITING_FOR_DEPENDENCIES;
 use api::{condition, cron_records, cron_run, job_summary, lineage, retry, time};
 
-use super::by_index;
 use super::gate::Gate;
 use super::turn::Turn;
+use super::{by_index, root_cause};
 use crate::job::inputs;
 use crate::job::outputs::{self, Missing};
 
@@ -70,6 +70,7 @@ pub(super) fn judge(turn: &mut Turn<'_>) -> Gate {
         gate.waits |= status.state == STATE_WAITING;
         turn.status.dependencies.push(status);
     }
+    root_cause::record(turn, &dependencies);
     if turn.snapshot.earlier_attempt.is_some() {
         turn.look_again(Duration::from_secs(1));
     }

@@ -1,7 +1,9 @@
 //! `status.rootCause`: which upstream run has decided that a Job fails.
 
 use api::dependency::{self, FAILED, INDEX_COMPLETE, STATE_FAILED, STATE_MET};
+use api::indexes::Indexes;
 use api::job_state::JobState;
+use api::meta::Object;
 use api::proto::batch_v1::{Job, JobDependency, JobDependencyStatus, JobVerdict};
 use api::verdict::{self, Verdict};
 use api::why::reason;
@@ -9,6 +11,9 @@ use api::why::reason;
 use super::gate::Gate;
 use super::ledger::Ledger;
 use super::turn::Turn;
+
+/// The cluster version from which a dependency keeps its root cause.
+const RECORDED_SINCE: u32 = 4;
 
 /// For a Job that now fails for `reason`. `None` if it fails by itself, which includes missing outputs.
 pub(super) fn find(turn: &Turn<'_>, reason: &str, gate: &Gate, all: &Ledger) -> Option<JobVerdict> {
@@ -21,25 +26,64 @@ pub(super) fn find(turn: &Turn<'_>, reason: &str, gate: &Gate, all: &Ledger) -> 
         return None;
     }
     let dependencies = dependency::of(&turn.snapshot.job);
-    let unmet = dependencies.iter().zip(&turn.status.dependencies).filter_map(|(on, known)| {
-        let parent = turn.parent(&on.name);
-        is_unmet(on, known, parent).then(|| passed_on(turn, on, known, parent))
-    });
-    // A Job that is not needed would not have run in any case. A pause must not hide a failure from handlers.
-    unmet.min_by_key(|root| (!Verdict::stored(root).is_success(), verdict::is_paused_or_unknown(root)))
+    let unmet = dependencies.iter().zip(&turn.status.dependencies);
+    let unmet = unmet.filter_map(|(on, known)| Some((passed_on(turn, on, known)?, known.root_cause.is_none())));
+    unmet.min_by_key(|(root, is_unrecorded)| (precedence(root), *is_unrecorded)).map(|(root, _)| root)
 }
 
-fn passed_on(turn: &Turn<'_>, on: &JobDependency, known: &JobDependencyStatus, parent: Option<&Job>) -> JobVerdict {
-    let mut root = verdict::passed_on(on, parent, turn.snapshot.now);
-    if verdict::is_paused_or_unknown(&root) {
-        if parent.is_none() && known.result == JobState::Failed.word() {
-            Verdict::Failed.word().clone_into(&mut root.verdict);
-        } else if on.condition == FAILED && turn.snapshot.cluster_version >= api::cron_gaps::PAUSES_SINCE {
-            // This makes the handler Skipped. Older servers would call it Blocked.
-            Verdict::Skipped.word().clone_into(&mut root.verdict);
+/// A Job that has lost only some indexes runs on, and may outlive the Job that it depends on. Only a cause that takes precedence
+/// over the recorded ones is added, which bounds their number.
+pub(super) fn record(turn: &mut Turn<'_>, dependencies: &[JobDependency]) {
+    if turn.snapshot.cluster_version < RECORDED_SINCE {
+        return;
+    }
+    let mut best = turn.status.dependencies.iter().filter_map(|known| known.root_cause.as_ref()).map(precedence).min();
+    for (at, on) in dependencies.iter().enumerate() {
+        let known = &turn.status.dependencies[at];
+        if known.result == JobState::Failed.word()
+            && let Some(root) = passed_on(turn, on, known)
+            && best.is_none_or(|best| precedence(&root) < best)
+        {
+            best = Some(precedence(&root));
+            turn.status.dependencies[at].root_cause = Some(root);
         }
     }
-    root
+}
+
+/// The lowest wins. A Job that is not needed would not have run in any case. A pause must not hide a failure from handlers.
+fn precedence(root: &JobVerdict) -> (bool, bool) {
+    (!Verdict::stored(root).is_success(), verdict::is_paused_or_unknown(root))
+}
+
+/// `None` if this dependency has cost the Job nothing.
+fn passed_on(turn: &Turn<'_>, on: &JobDependency, known: &JobDependencyStatus) -> Option<JobVerdict> {
+    let parent = turn.parent(&on.name).filter(|parent| !only_shares_name(on, known, parent));
+    if has_opened_all(turn, known) || !is_unmet(on, known, parent) {
+        return None;
+    }
+    let mut root = verdict::passed_on(on, parent, turn.snapshot.now);
+    if parent.is_none() && known.result == JobState::Failed.word() {
+        let (verdict, uid) = (Verdict::Failed.word().to_owned(), known.uid.clone());
+        let deleted = JobVerdict { verdict, uid, message: "it no longer exists".to_owned(), ..root };
+        return Some(known.root_cause.clone().unwrap_or(deleted));
+    }
+    let has_pauses = turn.snapshot.cluster_version >= api::cron_gaps::PAUSES_SINCE;
+    if on.condition == FAILED && has_pauses && verdict::is_paused_or_unknown(&root) {
+        // This makes the handler Skipped. Older servers would call it Blocked.
+        Verdict::Skipped.word().clone_into(&mut root.verdict);
+    }
+    Some(root)
+}
+
+/// Whether `job` is neither the Job whose result is recorded, nor another attempt of it.
+fn only_shares_name(on: &JobDependency, known: &JobDependencyStatus, job: &Job) -> bool {
+    let is_attempt = !on.cron_job.is_empty() || api::retry::known_as(job) != job.name();
+    !known.result.is_empty() && job.uid() != known.uid && !is_attempt
+}
+
+fn has_opened_all(turn: &Turn<'_>, known: &JobDependencyStatus) -> bool {
+    let is_all = |count| Indexes::known(&known.indexes, count).missing(count).is_empty();
+    known.state == STATE_MET && turn.spec.completions.is_some_and(is_all)
 }
 
 fn is_unmet(on: &JobDependency, known: &JobDependencyStatus, parent: Option<&Job>) -> bool {
@@ -55,5 +99,35 @@ fn is_unmet(on: &JobDependency, known: &JobDependencyStatus, parent: Option<&Job
         },
         dependency::COMPLETE => known.state == STATE_FAILED && !is_complete,
         _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::super::world::World;
+    use crate::cache::pod_view::Phase;
+
+    #[test]
+    fn one_cause_is_recorded_and_an_older_cluster_still_names_a_deleted_job() {
+        for (version, recorded, uid) in [(4, 1, "uid-b"), (3, 0, "uid-a")] {
+            let on = ["a", "b"].map(|name| json!({"name": name, "condition": "IndexComplete"}));
+            let mut world = World::of(&json!({
+                "completionMode": "Indexed", "completions": 2, "parallelism": 2, "backoffLimitPerIndex": 0, "dependsOn": on,
+            }));
+            world.cluster_version = version;
+            for name in ["b", "a"] {
+                world.parent(name, "Failed", Some(("1", "0", 2)));
+                world.settle();
+            }
+            world.parents.clear();
+            world.report(&world.created[0].clone(), Phase::Succeeded);
+            world.settle();
+            let status = world.status();
+            assert_eq!(status.dependencies.iter().filter(|known| known.root_cause.is_some()).count(), recorded);
+            let root = status.root_cause.unwrap();
+            assert_eq!((&*root.verdict, &*root.uid), ("Failed", uid));
+        }
     }
 }

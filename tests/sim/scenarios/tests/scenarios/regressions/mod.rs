@@ -2,6 +2,7 @@
 
 mod backdated_retry;
 mod closed_watch;
+mod deleted_root_cause;
 mod fencing_without_shim;
 mod full_disk_cause;
 mod interrupted_join;
