@@ -317,7 +317,8 @@ impl Client {
                 let result = tokio::select! {
                     biased;
                     result = grpc.unary(request, path.clone(), BytesCodec) => result,
-                    status = abandonment.status(), if may_abandon => Err(status),
+                    // A diagnosis would wait for the same server again.
+                    status = abandonment.status(), if may_abandon => return Err(self.failed(server, status)),
                 };
                 match result {
                     Ok(answer) => break (asked, answer),

@@ -28,6 +28,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 
 /// Probes after each signal of `failures`, until the client is dropped.
 pub(crate) async fn run(servers: Weak<Servers>, mut failures: watch::Receiver<()>) {
+    let mut is_repeat = false;
     while failures.changed().await.is_ok() {
         let Some((all, current, config)) = servers.upgrade().map(|it| (it.all(), it.current(), it.config())) else {
             return;
@@ -43,7 +44,12 @@ pub(crate) async fn run(servers: Weak<Servers>, mut failures: watch::Receiver<()
             hedged(move || probe(server), on_new_connection, &any_responded).map(move |()| server)
         });
         let probes = probes.collect();
-        let working = responding(probes).await;
+        let working = responding(probes, is_repeat).await;
+        is_repeat = working.is_none();
+        if is_repeat {
+            failures.mark_changed();
+        }
+        let working = working.unwrap_or_default();
         if let Some((servers, fastest)) = servers.upgrade().zip(working.first()) {
             for (server, before) in all.iter().zip(before) {
                 if server.responses() == before && !working.iter().any(|works| works.is(server)) {
@@ -55,15 +61,20 @@ pub(crate) async fn run(servers: Weak<Servers>, mut failures: watch::Receiver<()
     }
 }
 
-/// The results of the probes that complete in time, the fastest first. A slow link or an election widens the margin.
-async fn responding<F: Future>(mut probes: FuturesUnordered<F>) -> Vec<F::Output> {
+/// The results of the probes that complete in time, the fastest first. A slow link widens the margin.
+///
+/// `None` asks for one more round. A late first response may be the end of an outage, whose length must not widen the margin.
+async fn responding<F: Future>(mut probes: FuturesUnordered<F>, is_repeat: bool) -> Option<Vec<F::Output>> {
     let begun = Instant::now();
-    let Ok(Some(fastest)) = timeout(PROBE_TIMEOUT, probes.next()).await else { return Vec::new() };
+    let Ok(Some(fastest)) = timeout(PROBE_TIMEOUT, probes.next()).await else { return Some(Vec::new()) };
+    if begun.elapsed() > MARGIN && !is_repeat {
+        return None;
+    }
     let (mut results, deadline) = (vec![fastest], Instant::now() + MARGIN + 2 * begun.elapsed());
     while let Ok(Some(next)) = timeout_at(deadline, probes.next()).await {
         results.push(next);
     }
-    results
+    Some(results)
 }
 
 /// Completes when a probe of one server succeeds. A failure takes the whole margin, in which a server that is shutting down can

@@ -173,6 +173,30 @@ fn commands_that_know_only_a_cut_off_server_find_the_quorum() {
 }
 
 #[test]
+fn an_outage_does_not_prolong_the_wait_for_a_frozen_server() {
+    scenario(|| {
+        let cluster = Cluster::start();
+        let (members, [frozen, other]) = (&cluster.members, cluster.followers);
+        let mut list = cluster.cli(cluster.leader, &["job", "list"]);
+        Ran::run(&mut list).ok();
+        // The first refuses the connection, which starts the probes and moves the call to the second.
+        let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let cache = std::fs::read_dir(members.folder().join("cache/raftsman/servers")).unwrap().next().unwrap();
+        std::fs::write(cache.unwrap().path(), format!("https://{closed}\n{}", members.api_url(frozen))).unwrap();
+
+        (0..3).for_each(|server| members.freeze(server));
+        let begun = Instant::now();
+        let listing = std::thread::spawn(move || Ran::run(&mut list));
+        sleep(Duration::from_millis(1500));
+        members.thaw(cluster.leader);
+        members.thaw(other);
+        listing.join().unwrap().ok();
+        assert!(begun.elapsed() < seconds(5), "it waited for the handshake to time out: {:?}", begun.elapsed());
+        members.thaw(frozen);
+    });
+}
+
+#[test]
 fn an_idle_file_connection_leaves_a_frozen_server() {
     scenario(|| {
         let cluster = Cluster::start();
