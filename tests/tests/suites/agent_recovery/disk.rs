@@ -74,7 +74,7 @@ fn the_pods_of_a_large_cache_are_evicted_before_a_smaller_pod() {
     let disk = SmallDisk::mount(&site.path("n1"), "size=100m");
     let _agent = site.agent("n1", &["--eviction-hard", "nodefs.available<10Mi"]);
     for (name, source) in [("innocent", "emptyDir"), ("first", "nodeCache"), ("second", "nodeCache")] {
-        let (mut container, size) = (site.container(name), if name == "innocent" { "12M" } else { "8M" });
+        let (mut container, size) = (site.container(name), if name == "innocent" { "16M" } else { "12M" });
         let wait = container["command"][2].as_str().unwrap();
         container["command"][2] = json!(format!("head -c {size} /dev/zero > /mnt/{name}; {wait}"));
         container["volumeMounts"] = json!([{"name": "v", "mountPath": "/mnt"}]);
@@ -83,7 +83,7 @@ fn the_pods_of_a_large_cache_are_evicted_before_a_smaller_pod() {
     disk.fill(8);
     for name in ["first", "second"] {
         let pod = site.client.wait_for("pod", name, seconds(90), |pod| pod["status"]["reason"] == "Evicted");
-        assert_has(&pod["status"].to_string(), &["nodeCache volume was using 16Mi"]);
+        assert_has(&pod["status"].to_string(), &["nodeCache volume was using 24Mi"]);
     }
     let caches = disk.path().join("agent/files/node-caches");
     wait_until("the cache is gone", || fs::read_dir(&caches).unwrap().next().is_none());

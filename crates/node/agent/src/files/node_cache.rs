@@ -134,14 +134,23 @@ impl NodeCaches {
         retire(&self.volume(pod_uid).join(ENTRY));
     }
 
-    /// The size of each Pod's cache, by the Pod's UID. It is not divided, because any one Pod keeps all of it on the disk.
-    pub async fn sizes(&self) -> HashMap<String, Size> {
+    /// The part of the disk that caches may take.
+    pub fn allowance(&self) -> io::Result<Size> {
+        let disk = nix::sys::statvfs::statvfs(&self.directory)?;
+        Ok(Size {
+            bytes: disk.blocks().saturating_mul(disk.fragment_size()) / DISK_PART,
+            files: disk.files() / DISK_PART,
+        })
+    }
+
+    /// The ID and size of each Pod's cache, by the Pod's UID.
+    pub async fn sizes(&self) -> HashMap<String, (u64, Size)> {
         let (pods, mut sizes) = (self.pods.clone(), HashMap::new());
         let measure = move |pod: PathBuf| {
             let volume = pod.join(VOLUME);
             let pin = fs::metadata(volume.join(PIN)).ok()?;
             let size = *sizes.entry(pin.ino()).or_insert_with(|| tree::size(&volume.join(ENTRY).join(TREE), u64::MAX));
-            Some((pod.file_name()?.to_str()?.to_owned(), size))
+            Some((pod.file_name()?.to_str()?.to_owned(), (pin.ino(), size)))
         };
         unblock(move || children(&pods).into_iter().filter_map(measure).collect()).await
     }
@@ -163,12 +172,12 @@ impl NodeCaches {
         for pass in 0_u64.. {
             let caches = self.clone();
             let work = move || {
-                let disk = nix::sys::statvfs::statvfs(&caches.directory)?;
-                let bytes = disk.blocks().saturating_mul(disk.fragment_size()) / DISK_PART;
+                let Size { bytes, files } = caches.allowance()?;
                 if pass % TRIMS_PER_ROTATION == 0 {
+                    let disk = nix::sys::statvfs::statvfs(&caches.directory)?;
                     // The default eviction thresholds are below this reserve.
                     let free = disk.blocks_available().saturating_mul(disk.fragment_size());
-                    let files = disk.files_available().saturating_sub(disk.files() / DISK_PART);
+                    let files = disk.files_available().saturating_sub(files);
                     // Btrfs has no limit on inodes, and reports none.
                     caches.rotate(Size {
                         bytes: free.saturating_sub(bytes),
@@ -361,13 +370,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_pod_counts_its_whole_cache_and_a_huge_one_goes_alone() {
+    async fn caches_in_use_are_measured_and_a_huge_one_goes_alone() {
         let (_files, caches) = open();
         for (pod, key, bytes) in [("a", "small", 1 << 16), ("b", "huge", 1 << 20), ("c", "huge", 1 << 20)] {
             start(&caches, pod, key, bytes);
         }
         let sizes = caches.sizes().await;
-        assert_eq!(["a", "b", "c"].map(|pod| sizes[pod].bytes), [1 << 16, 1 << 20, 1 << 20]);
+        assert_eq!(["a", "b", "c"].map(|pod| sizes[pod].1.bytes), [1 << 16, 1 << 20, 1 << 20]);
         sizes.keys().for_each(|pod| caches.unpin(pod));
         caches.settle().unwrap();
         caches.trim(Bound { bytes: 1 << 19, ..UNUSED }).unwrap();

@@ -23,7 +23,7 @@ use tokio::time::Instant;
 use super::reclaim;
 use crate::cdi::Devices;
 use crate::log_spool::LogSpool;
-use crate::node::eviction::{Candidate, first_to_go, message};
+use crate::node::eviction::{Cache, Candidate, charge_caches, first_to_go, message};
 use crate::node::residents::Notice;
 use crate::node::shortage::{Shortage, Signal, Threshold, observe, shortages};
 use crate::node::state::{Pressure, State};
@@ -311,10 +311,12 @@ async fn candidates(signal: Signal, shared: &Shared) -> Vec<Candidate> {
             Signal::Memory | Signal::Pids => 0,
             _ => number(of_files(sandboxes.volumes.evictable_size(&pod).await + sandboxes.files.size(&uid).await)),
         };
-        let cache = number(of_files(caches.get(&uid).copied().unwrap_or_default()));
-        if !used.is_empty() || cache > 0 {
+        let (id, size) = caches.get(&uid).copied().unwrap_or_default();
+        let cache = Cache { id, size: number(of_files(size)), charged: 0 };
+        if !used.is_empty() || cache.size > 0 {
             candidates.push(Candidate { pod, containers: used, volumes, cache });
         }
     }
+    charge_caches(&mut candidates, number(sandboxes.files.node_caches.allowance().map_or(u64::MAX, of_files)));
     candidates
 }

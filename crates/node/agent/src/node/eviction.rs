@@ -25,8 +25,16 @@ pub struct Candidate {
     /// By container.
     pub containers: BTreeMap<String, i64>,
     pub volumes: i64,
-    /// Its whole `nodeCache`, which other Pods may share.
-    pub cache: i64,
+    pub cache: Cache,
+}
+
+/// A Pod's `nodeCache`, which other Pods may share.
+#[derive(Clone, Copy, Default)]
+pub struct Cache {
+    pub id: u64,
+    pub size: i64,
+    /// The part that counts as this Pod's usage.
+    pub charged: i64,
 }
 
 impl Candidate {
@@ -35,16 +43,37 @@ impl Candidate {
     }
 
     pub fn is_mostly_cache(&self) -> bool {
-        self.cache > self.own_usage()
+        self.cache.charged > self.own_usage()
+    }
+}
+
+fn priority(candidate: &Candidate) -> i32 {
+    spec(&candidate.pod).priority.unwrap_or_default()
+}
+
+/// A cache is freed only with its last Pod, so its Pods share its size. One above `allowance` is the likely cause of the shortage, and
+/// counts whole, except for a Pod that cannot free it because a more important one keeps it.
+pub fn charge_caches(candidates: &mut [Candidate], allowance: i64) {
+    let mut users = BTreeMap::new();
+    for candidate in &*candidates {
+        let (count, highest) = users.entry(candidate.cache.id).or_insert((0, i32::MIN));
+        (*count, *highest) = (*count + 1, priority(candidate).max(*highest));
+    }
+    for candidate in candidates {
+        let Cache { id, size, .. } = candidate.cache;
+        candidate.cache.charged = match users[&id] {
+            (_, CRITICAL..) => 0,
+            (_, highest) if size > allowance && priority(candidate) == highest => size,
+            (count, _) => size / count,
+        };
     }
 }
 
 /// `None`: there is nobody who may go.
 pub fn first_to_go<'a>(resource: &str, candidates: &'a [Candidate]) -> Option<&'a Candidate> {
-    let priority = |candidate: &Candidate| spec(&candidate.pod).priority.unwrap_or_default();
     let rank = |candidate: &&Candidate| {
         let requested = requests_of_containers(spec(&candidate.pod)).get(resource).map_or(0, Quantity::value);
-        let used = candidate.own_usage().saturating_add(candidate.cache);
+        let used = candidate.own_usage().saturating_add(candidate.cache.charged);
         let excess = used.saturating_sub(requested);
         (excess > 0, Reverse(priority(candidate)), excess)
     };
@@ -72,8 +101,8 @@ pub fn message(shortage: &Shortage, candidate: &Candidate) -> String {
         format!("The node was low on resource: {resource}. Threshold quantity: {least}, available: {available}. ");
     if candidate.is_mostly_cache() {
         let used = match resource {
-            "inodes" => format!("{} inodes", candidate.cache),
-            _ => Quantity::bytes(candidate.cache).to_string(),
+            "inodes" => format!("{} inodes", candidate.cache.size),
+            _ => Quantity::bytes(candidate.cache.size).to_string(),
         };
         return format!("{message}The Pod's shared nodeCache volume was using {used}; later Pods get an empty one. ");
     }
@@ -113,7 +142,27 @@ mod tests {
             spec: Some(PodSpec { priority: Some(priority), containers: vec![container], ..PodSpec::default() }),
             ..Pod::default()
         };
-        Candidate { pod: Arc::new(pod), containers: [("main".to_owned(), used << 20)].into(), volumes: 0, cache: 0 }
+        Candidate {
+            pod: Arc::new(pod),
+            containers: [("main".to_owned(), used << 20)].into(),
+            volumes: 0,
+            cache: Cache::default(),
+        }
+    }
+
+    #[test]
+    fn the_pods_of_a_cache_go_first_only_if_that_frees_enough() {
+        for (mib, highest, expected) in
+            [(20, 0, "writer"), (21, 0, "user"), (21, 1, "writer"), (900, 1, "user"), (900, CRITICAL, "writer")]
+        {
+            let cache = Cache { id: 1, size: mib << 20, charged: 0 };
+            let user = |priority| Candidate { cache, ..candidate("user", priority, "0", 1) };
+            let mut all = Vec::from([0; 29].map(user));
+            all.extend([user(highest), candidate("writer", 0, "0", 10)]);
+            charge_caches(&mut all, 20 << 20);
+            let first = first_to_go("ephemeral-storage", &all).unwrap();
+            assert_eq!(first.pod.metadata.as_ref().unwrap().name, expected, "{mib} {highest}");
+        }
     }
 
     #[test]
