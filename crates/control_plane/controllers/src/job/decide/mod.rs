@@ -440,6 +440,7 @@ fn let_go(mut turn: Turn<'_>, mut pods: Pods<'_>) -> Decision {
     attempt::withhold_successes(&turn, &mut pods, true);
     scale::count(&mut turn, &mut pods, 0);
     scale::release_all(&mut turn, &pods);
+    admission::shrink_if_stuck(&mut turn, true);
     turn.write_counters();
     pods.active.append(&mut pods.strays);
     turn.count_pods(&pods);

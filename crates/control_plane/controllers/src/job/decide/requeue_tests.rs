@@ -388,3 +388,15 @@ fn an_interrupted_gang_keeps_its_quota_for_as_long_as_its_room() {
         assert_eq!(world.held(), Some(held));
     }
 }
+
+#[test]
+fn a_victim_that_is_deleted_in_the_foreground_is_charged_only_for_its_stuck_pod() {
+    let mut world = queued(&json!({"parallelism": 2, "completions": 2}));
+    let (near, _) = start(&mut world);
+    world.direct(Directive::Evict(notice("Preempted")));
+    world.settle();
+    world.job.metadata.as_mut().unwrap().deletion_timestamp = Some(api::time::to_time(world.now));
+    world.report(&near, Phase::Failed);
+    world.wait(60);
+    assert_eq!(world.held(), Some(1));
+}
