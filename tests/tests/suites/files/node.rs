@@ -269,12 +269,4 @@ fn success_waits_for_the_seal_across_restarts() {
     let is_empty = |name: &&str| fs::read_dir(on_node.join(name)).unwrap().next().is_none();
     wait_until("only the cache is left", || ["pods", "spool", "drafts", "trash"].iter().all(is_empty));
     assert_eq!(mounts_below(&on_node), Vec::<PathBuf>::new());
-
-    // A directory that is kept for a rescue has no mount until then.
-    client.create(&job("typo", &files, "mv src other", json!({})));
-    ended(&client, "typo", "Failed");
-    wait_until("the kept directory is unmounted", || mounts_below(&on_node).is_empty());
-    let rescued = tempfile::tempdir().unwrap();
-    client.raftsman(&["job", "download", "typo", text(rescued.path()), "--rescue"]).ok();
-    assert_eq!(read(&rescued, "rescue/other/a"), "kept\n");
 }

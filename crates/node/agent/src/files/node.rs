@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use proto::core_v1::{Container, FilesVolumeSource, Pod};
 use proto::raftsman_v1::ResultSource;
 use tokio::process::Command;
-use tokio::sync::{Notify, RwLockReadGuard, Semaphore};
+use tokio::sync::{Notify, Semaphore};
 use transfer::{Progress, Source, Transfer};
 
 use super::cache::Bound;
@@ -339,10 +339,9 @@ impl Files {
         children(&self.pods).into_iter().chain(kept).filter_map(|path| Directory::read(&path)).collect()
     }
 
-    /// The command that packs the directory, without its mode and paths, and a guard that keeps it mounted.
-    pub async fn snapshot(&self, directory: &Directory) -> Result<(Command, RwLockReadGuard<'_, ()>), Error> {
-        let mounted = self.spool.mounts.read().await;
-        Ok((Packer::open(&self.program, &directory.volume, &directory.collection).await?.command(), mounted))
+    /// The command that packs the directory, without its mode and paths.
+    pub async fn snapshot(&self, directory: &Directory) -> Result<Command, Error> {
+        Ok(Packer::open(&self.program, &directory.volume, &directory.collection).await?.command())
     }
 
     /// Gives up the files of a Pod whose containers have exited. Results that are not sealed go to the spool.

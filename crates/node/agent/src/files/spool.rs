@@ -2,7 +2,7 @@
 //!
 //! One task replaces the volumes with an archive if the partial results are small, which frees the rest of the volume also while
 //! the servers are unreachable. Another uploads the archives, and larger results straight from their volume. A directory that is
-//! kept for a rescue stays after that, unmounted.
+//! kept for a rescue stays after that.
 
 use std::collections::HashMap;
 use std::fs::{self, File};
@@ -16,7 +16,7 @@ use api::files::KEPT_HOURS;
 use images::tree;
 use parking_lot::Mutex;
 use proto::raftsman_v1::ResultSource;
-use tokio::sync::{Notify, RwLock};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 use transfer::{Source, Transfer};
 
@@ -26,7 +26,7 @@ use super::directory::{self, Directory, kept_since};
 use super::error::Error;
 use super::marker;
 use super::results::{ARCHIVE, Collection, IDENTITY, KEPT, RECORD};
-use super::scratch::{Scratch, children, move_to, subdirectories, unblock, unmount};
+use super::scratch::{Scratch, children, move_to, subdirectories, unblock};
 
 const ARCHIVES: Bound = Bound { bytes: 10 << 30, count: 10_000, seconds: 7 * 24 * 3600 };
 /// Only disk pressure limits the bytes of volumes, because their size may be the reason why they are here.
@@ -43,8 +43,6 @@ const RETRY: pacing::Backoff = pacing::Backoff::new(Duration::from_secs(2), Dura
 
 pub struct Spool {
     pub directory: PathBuf,
-    /// Readers keep volumes mounted. An unmounted one would seem empty to them.
-    pub mounts: RwLock<()>,
     scratch: Arc<Scratch>,
     program: PathBuf,
     /// The entries that the first task is done with, and their bytes on disk.
@@ -55,8 +53,8 @@ pub struct Spool {
 
 impl Spool {
     pub fn new(files: &Path, scratch: Arc<Scratch>, program: PathBuf) -> Spool {
-        let (mounts, prepared, added, packed) = Default::default();
-        Spool { directory: files.join("spool"), mounts, scratch, program, prepared, added, packed }
+        let (prepared, added, packed) = Default::default();
+        Spool { directory: files.join("spool"), scratch, program, prepared, added, packed }
     }
 
     pub fn add(&self, pod_uid: &str, pod_directory: &Path) -> io::Result<()> {
@@ -146,19 +144,10 @@ impl Spool {
                     failures.insert(path, (count + 1, Instant::now() + RETRY.delay(count)));
                 }
             }
-            self.unmount_sent().await;
-            let due = failures.values().map(|(_, due)| *due).fold(Instant::now() + TRIM_INTERVAL, Instant::min);
-            let _ = tokio::time::timeout_at(due, self.packed.notified()).await;
-        }
-    }
-
-    /// Only a rescue needs these volumes, and it mounts them again.
-    async fn unmount_sent(&self) {
-        let entries = Vec::from_iter(self.prepared.lock().keys().cloned());
-        if !entries.is_empty()
-            && let Ok(_no_readers) = self.mounts.try_write()
-        {
-            unblock(move || entries.iter().filter(|it| !it.join(RECORD).exists()).for_each(|it| unmount(it))).await;
+            match failures.values().map(|(_, due)| *due).min() {
+                Some(due) => drop(tokio::time::timeout_at(due, self.packed.notified()).await),
+                None => self.packed.notified().await,
+            }
         }
     }
 

@@ -111,7 +111,7 @@ pub fn has_files(root: &Path, path: &Path) -> bool {
         && (path.is_file() || fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_some()))
 }
 
-/// Checks an existing volume, and mounts it again after a reboot or for a rescue.
+/// Checks an existing volume, and mounts it again after a reboot.
 pub fn reopen(volume: &Path) -> Result<(), Error> {
     // The spool and a rescue may both find it unmounted.
     static MOUNTING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());

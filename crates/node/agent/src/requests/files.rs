@@ -86,7 +86,7 @@ pub async fn read(
         all.find(|it| it.source.pod_uid == pod_uid && it.source.job_uid == job_uid).ok_or_else(gone)
     };
     let directory = find().await?;
-    let (mut command, _mounted) = files.snapshot(&directory).await.map_err(failed)?;
+    let mut command = files.snapshot(&directory).await.map_err(failed)?;
     if !request.paths.is_empty() {
         command.arg("selection").args(&request.paths);
     } else if directory.is_kept || directory.paths.is_empty() {
