@@ -225,6 +225,24 @@ fn the_client_is_skipped_wherever_it_is_listed() {
 }
 
 #[test]
+fn skipping_the_client_leaves_the_rest_of_a_project_as_it_is() {
+    let project = Project::new("uv-client-rest");
+    let groups = r#"printf '[dependency-groups]\nlab = ["beta"]\n[tool.uv]\ndefault-groups = ["lab"]\n'"#;
+    let check = "cp pyproject.toml copy; run -- sh -c 'cmp copy pyproject.toml && ls && beta'";
+    for head in ["project; echo \"keywords = ['raftsman']\"", "project raftsman"] {
+        let script = format!("{{ {head}; {groups}; }} > pyproject.toml; {check}");
+        project.prints(&[(&script, "copy\npyproject.toml\nbeta 1.0")]);
+    }
+    let on_volume = project.sh("py --upload copy -v $PWD:/work/v --workdir /work/v -- true >&2").fails(125);
+    assert_has(&on_volume, &["create /work/v/uv.lock"]);
+    let member = r#"mkdir a; project 'alpha", "raftsman' > a/pyproject.toml
+        printf '[tool.uv.workspace]\nmembers = ["a"]' > pyproject.toml; run -- alpha"#;
+    project.prints(&[(member, "alpha 2.0")]);
+    let inherited = project.sh("rm pyproject.toml; touch uv.toml; run --workdir /work/a -- true >&2").fails(125);
+    assert_has(&inherited, &["create /work/a/uv.lock"]);
+}
+
+#[test]
 fn variables_that_would_not_reach_the_command_are_rejected() {
     let project = Project::new("uv-variables");
     project.sh("r cron create yearly --schedule @yearly $FLAGS -- true; py --name failed -- false").fails(1);

@@ -31,9 +31,16 @@ shared_uv() {
 
 # uv trusts its cache by file name, but a local file or a direct URL can change. Prints the packages that were cached from those.
 mutable() {
-  printf '%s\n' "$_uv"/wheels-v*/index/*/*/*.rev "$_uv"/wheels-v*/url/*/*/* "$_uv"/sdists-v*/index/*/*/*/*.rev "$_uv"/sdists-v*/url/*/*/*.whl |
-    sed -E '/\*/d; s,.*/([^-]*)-[^/]*whl$,\1/,; s,^(/[^/]*){6}/,,' | tr A-Z.- a-z__ | sed 's,^,/,' | grep -vF "${hashed:-//}" | cut -d/ -f2 | sort -u
+  {
+    # Each yields /NAME/VERSION... Only a local index or directory has .rev files.
+    printf '%s\n' "$_uv"/wheels-v*/index/*/*/*.rev "$_uv"/wheels-v*/url/*/*/* "$_uv"/sdists-v*/index/*/*/*/*.rev |
+      sed -E "s,^$_uv(/[^/]*){3},,"
+    # A source distribution from a URL is named only by the wheel that was built from it.
+    printf '%s\n' "$_uv"/sdists-v*/url/*/*/*.whl | sed 's,.*/,/,; s,-,/,'
+  } | normalize | grep -vF -e '*' -e "${hashed:-*}" | cut -d/ -f2 | sort -u
 }
+
+normalize() { tr A-Z.- a-z__; }
 
 # Prints NAME-VERSION for each package.
 installed() {
@@ -44,7 +51,7 @@ installed() {
 revalidate() {
   for package in $1; do set -- "$@" --reinstall-package "$package"; done
   shift
-  shared_uv "$@" || fail 'cannot install the Python packages' ": $(sed -nE '/^error|×/,$p' $_own/log | head -c 1000)"
+  shared_uv "$@" || fail "cannot install the Python packages$hint" ": $(sed -nE '/^error|×/,$p' $_own/log | head -c 1000)"
 }
 
 # The first run leaves out what is installed, which would lose its locked version. The second covers those that were replaced
@@ -67,50 +74,93 @@ hash_uploads() {
   [ "$sums" ] || return
   _uv=$_uv-$(printf %s "$sums" | sha256sum | head -c 32)
   links=$(cd "${UV_FIND_LINKS:-/}" 2>/dev/null && pwd)
-  hashed=$(printf %s "$sums" | sed -nE "s,.*  $links/([^/-]*)-([^/-]*-)[^/]*whl$,/\1/\2,p" 2>/dev/null | tr A-Z.- a-z__)
+  hashed=$(printf %s "$sums" | sed -nE "s,.*  $links/([^/-]*)-([^/-]*-)[^/]*whl$,/\1/\2,p" 2>/dev/null | normalize)
 }
 
-# Installs what the script or pyproject.toml $1 declares. $2 is its lock file, and the rest selects it for `uv sync`.
-#
-# `uv sync` cannot skip the client without reading its source, unless the lock file is frozen or names a commit.
-synchronize() {
-  declared=$1 lock=$2 client="[\"']raftsman([ @<>=!~;([][^\"']*)?[\"']"
-  shift 2
-  if [ -f "$lock" ]; then
+# Whether the file $1 is this task's own copy, and not on a volume or the host.
+is_uploaded() {
+  directory=$(cd -P "$(dirname "$1")" && pwd)/
+  [ "${directory#/work/}" != "$directory" ] && grep -q ' /work ' /proc/mounts &&
+    ! echo "$directory" | grep -qF "$(echo "${RAFTSMAN_WORK_VOLUMES:-/}" | sed 's,$,/,')"
+}
+
+# Adds the client to `exclude-dependencies` in the script or pyproject.toml $1. `uv sync` reads that from nowhere else.
+exclude_client() {
+  lead=${inline:+# } key=exclude-dependencies
+  if [ "$inline" ]; then end='/^# \/\/\/.\?$/i'; else end=\$a; fi
+  if ! grep -q "^$lead *$key *=" "$1"; then
+    grep -q "^$lead *\[tool.uv]" "$1" || sed -i "$end${lead}[tool.uv]" "$1"
+    sed -i "/^$lead *\[tool.uv]/a$lead$key = []" "$1"
+  fi
+  sed -i "s/^$lead *$key *= *\[/&'raftsman',/" "$1"
+}
+
+# Only a frozen lock file keeps uv from reading a locked path. This replaces the check that --locked would make.
+check_frozen() {
+  # A Git branch may have moved on from the locked commit.
+  { echo raftsman; printf '%s\n' $VIRTUAL_ENV/lib/*/site-packages/*/direct_url.json | sed -n 's,.*/\([^-]*\)-[^/]*-info/.*,\1,p'; } >$_own/list
+  shared_uv pip install -q --python $VIRTUAL_ENV --check --no-deps --no-sources --excludes $_own/list --project "$(dirname "$declared")" -r "$declared" ||
+    fail "$lock does not match $declared; run uv lock, or add -e UV_FROZEN=1"
+}
+
+sync_locked() {
+  [ "$skip" ] && set -- "$@" --no-install-package raftsman
+  if [ "$skip" ] && [ ! "$UV_FROZEN" ] && grep -xA2 'name = "raftsman".\?' "$lock" | grep -q '^source = { [^g]'; then
+    unset UV_LOCKED
+    install sync --frozen "$@"
+    [ ! "$declared" ] || check_frozen
+  else
     [ "$UV_FROZEN" ] || export UV_LOCKED="${UV_LOCKED-1}"
-    [ "$skip" ] && set -- "$@" --no-install-package raftsman
-    if [ "$skip" ] && [ ! "$UV_FROZEN" ] && grep -xA2 'name = "raftsman".\?' "$lock" | grep -q '^source = { [^g]'; then
-      unset UV_LOCKED
-      install sync --frozen "$@"
-      # A Git branch may have moved on from the locked commit.
-      { echo raftsman; printf '%s\n' $VIRTUAL_ENV/lib/*/site-packages/*/direct_url.json | sed -n 's,.*/\([^-]*\)-[^/]*-info/.*,\1,p'; } >$_own/list
-      shared_uv pip install -q --python $VIRTUAL_ENV --check --no-deps --no-sources --no-index --excludes $_own/list \
-        --project "$(dirname "$declared")" -r "$declared" ||
-        fail "$lock does not match $declared; run uv lock, or add -e UV_FROZEN=1"
-      return
+    install sync "$@"
+  fi
+}
+
+# Whether uv takes the project's settings from a parent directory. A new [tool.uv] table would hide them.
+inherits_settings() (
+  [ ! "$inline" ] && cd "$root" || exit
+  until [ -f uv.toml ] || grep -qs '^ *\[*tool\.uv' pyproject.toml; do [ "$PWD" != / ] && cd .. || exit; done
+  [ "$PWD" != "$root" ]
+)
+
+mentions_client() {
+  {
+    cat "$settings"
+    [ "$inline" ] || uv workspace list --paths --project "$project" | while IFS= read -r member; do cat "$member/pyproject.toml"; done
+  } 2>/dev/null | grep -iq "[\"']raftsman"
+}
+
+# The edit has no effect on a file that only mentions the client.
+sync_unlocked() {
+  if [ "$skip" ] && mentions_client; then
+    set -- "$@" --no-install-package raftsman
+    if is_uploaded "$settings" && ! inherits_settings && ln "$settings" "$settings.raftsman"; then
+      original=$settings.raftsman
+      exclude_client "$settings" || fail "cannot write $settings"
+    else
+      hint=" (to skip raftsman, create $lock with uv lock)"
     fi
-  elif [ "$skip" ] && grep -Eiq "^${inline:+#}[^#]*$client" "$declared"; then
-    # `uv pip` ignores the indexes of a script.
-    if [ ! "$inline" ] || ! grep -q '^# *\[\[tool.uv.index' "$script"; then
-      install_without_sync
-      return
-    fi
-    sed -E "s/$client *,?//I" "$script" >$_own/script.py
-    set -- --active --script $_own/script.py
   fi
   install sync "$@"
+  restore
 }
 
-install_without_sync() {
-  set -- -r "$declared"
-  if [ ! "$inline" ]; then
-    grep -Eq '^ *(\[build-system|package *= *true)' "$declared" && ! grep -Eq '^ *package(-mode)? *= *false' "$declared" && set -- "$@" -e "$project"
-    case ${UV_NO_DEV:-0} in 0 | false)
-      sed -n '/^\[dependency-groups/,/^\[/p' "$declared" | grep -q '^ *dev *=' && set -- "$@" --group "$declared:dev" ;;
-    esac
-    set -- "$@" --project "$project"
+# Undoes the edit, and removes the lock file that was generated from it.
+restore() {
+  [ "$original" ] && rm -f "$lock" && mv -f "$original" "$settings"
+  original='' hint=''
+}
+
+# `declared` is the file with the dependencies, if any, `settings` the one with [tool.uv], and `lock` their lock file.
+synchronize() {
+  if [ "$inline" ]; then
+    declared=$script settings=$script lock=$script.lock
+    set -- --active --script "$script"
+  else
+    root=$(uv workspace dir --project "$project" 2>/dev/null) || root=$project
+    declared=$(grep -ls '^\[project' "$project/pyproject.toml") settings=$root/pyproject.toml lock=$root/uv.lock
+    set -- --project "$project"
   fi
-  install pip install --python $VIRTUAL_ENV "$@"
+  if [ -f "$lock" ]; then sync_locked "$@"; else sync_unlocked "$@"; fi
 }
 
 # The client is on no index, and its source is usually on the submitter's machine. The executor brings its own copy.
@@ -136,7 +186,6 @@ nearest() {
 # than the known one.
 isolate_builds() {
   built=$(mktemp -d "$_uv"/task-XXXXXX) && ln -s "$built" $_own/built || return
-  trap 'rm -rf "$built"' EXIT
   for bucket in "$_uv"/sdists-v*; do
     ln -s $_own/built/path $_own/built/editable "$bucket" 2>/dev/null
     for entry in "$bucket/path" "$bucket/editable" "$bucket"/*; do
@@ -172,25 +221,19 @@ create_empty() {
 }
 
 install_all() {
+  skip='' hint='' original='' built='' declared=''
+  trap 'restore; rm -rf "$built"' EXIT
   hash_uploads
   create
   if ! isolate_builds; then
     echo "raftsman: downloads are not shared, because $_uv is not writable or has an unknown layout" >&2
-    _uv=$_own/raftsman/uv
+    _uv=$_own/uv
   fi
-  skip=''
   [ "$RAFTSMAN_INSTALL_CLIENT" = 1 ] || skip_client
-  set --
-  if [ "$inline" ]; then
-    synchronize "$script" "$script.lock" --active --script "$script"
-    set -- -r "$script"
-  elif [ "$project" ]; then
-    root=$(uv workspace dir --project "$project" 2>/dev/null) || root=$project
-    synchronize "$project/pyproject.toml" "$root/uv.lock" --project "$project"
-    grep -q '^\[project' "$project/pyproject.toml" && set -- -r "$project/pyproject.toml"
-  fi
+  [ "$inline$project" ] && synchronize
   # The declared dependencies are passed again, so that a conflict with them is an error.
   if [ "$RAFTSMAN_REQUIREMENTS" ]; then
+    set -- ${declared:+-r "$declared"}
     printf '%s\n' "$RAFTSMAN_REQUIREMENTS" >$_own/list
     while IFS= read -r file; do set -- "$@" -r "$file"; done <$_own/list
     install pip install --python $VIRTUAL_ENV "$@"
