@@ -103,7 +103,9 @@ fn violations(file: &Path) -> io::Result<Vec<Violation>> {
 pub fn recheck(file: &Path) -> bool {
     let found = violations(file);
     match &found {
-        Ok(found) if found.is_empty() => println!("{}: the queue checkers pass; the others need a replay", file.display()),
+        Ok(found) if found.is_empty() => {
+            println!("{}: the queue checkers pass; the others need a replay", file.display())
+        }
         Ok(found) => found.iter().for_each(|violation| println!("{}: FAILED {violation}", file.display())),
         Err(error) => eprintln!("cannot read the record {}: {error}", file.display()),
     }
