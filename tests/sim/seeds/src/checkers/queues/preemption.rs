@@ -122,7 +122,8 @@ fn needs<'a>(trace: &Trace<'a>, victim: &Victim<'a>, state: &State<'a>, demand: 
                 let taken = contended.used(queue, slot, &others) + contended.held_quota(queue, slot, demand);
                 taken + fitting * resource.of(demand.pod) > slot.nominal(queue)
             });
-        fitting >= demand.min && (would_borrow || contended.fitting(demand, flavor, Room::AtLeast(&others)) < fitting)
+        fitting >= demand.min
+            && (would_borrow || contended.fitting_further(demand, flavor, Room::AtLeast(&others)) < fitting)
     })
 }
 
@@ -208,6 +209,8 @@ fn has_lost_node(trace: &Trace, victim: &Victim, names: &BTreeSet<&str>, deadlin
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::super::fixtures::Script;
     use super::*;
 
@@ -232,6 +235,27 @@ mod tests {
         reclaim(&["a", "b"]).expect(check_minimal, 0);
         reclaim(&["a", "b", "c"]).expect(check_minimal, 1);
         reclaim(&["a", "b"]).wait(5).evict("c").expect(check_minimal, 1);
+    }
+
+    #[test]
+    fn quota_that_is_returned_with_the_preemption_counts_but_not_later() {
+        for (delay, violations) in [(0, 0), (1, 1)] {
+            let mut script = Script::new();
+            script.run("a", "guest", 4, &["n1"]).run("b", "guest", 4, &["n2"]).run("moved", "blue", 8, &[""]);
+            script.end("moved-0", "Failed").submit("owner", "red", 8).wait(1).evict("a").wait(delay);
+            script.set("moved", "status.queue", json!({"admission": null, "eviction": {"reason": "Unschedulable"}}));
+            script.expect(check_sufficient, violations);
+        }
+    }
+
+    #[test]
+    fn a_further_pod_needs_room_beside_the_unbound_pods_of_its_job() {
+        for (cpus, violations) in [(4, 0), (2, 1)] {
+            let mut script = Script::new();
+            script.set("n2", "spec.unschedulable", json!(true)).run("a", "guest", 4, &["n1"]);
+            script.spec = json!({"completions": 2, "parallelism": 2});
+            script.run("owner", "red", cpus, &[""]).wait(1).evict("a").expect(check_minimal, violations);
+        }
     }
 
     #[test]

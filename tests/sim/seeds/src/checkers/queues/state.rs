@@ -188,6 +188,13 @@ impl<'a> State<'a> {
         quota.min(nodes).min(namespace).min(demand.max)
     }
 
+    /// The same, after the Pods that the Job has been granted already have taken their room on the nodes.
+    pub fn fitting_further(&self, demand: &Demand, flavor: &str, room: Room) -> i64 {
+        let bound = self.pods_of(demand.job).filter(|pod| !pod.node().is_empty()).count() as i64;
+        let unbound = if demand.queue.is_null() { 0 } else { demand.job.admitted_pods() - bound };
+        self.fitting(demand, flavor, room).min(self.fitting_nodes(demand, flavor, room) - unbound)
+    }
+
     pub fn runs_in_waves(&self, demand: &Demand, flavor: &str) -> bool {
         let is_plain = !demand.job.is_gang() && demand.job.array_minimum().is_none();
         is_plain && self.fitting_nodes(demand, flavor, Room::Empty) < demand.min

@@ -222,7 +222,15 @@ impl<'a> Trace<'a> {
 
     /// Those victims, and all else that is stopping.
     pub fn gone_with(&self, victim: &Victim, state: &State<'a>) -> Gone<'a> {
-        self.chosen_with(victim).flat_map(Victim::uids).chain(state.stopping()).collect()
+        // The same decision may have evicted a Job without Pods, which returns its quota without stopping first.
+        let has_returned = |job: &&Value| {
+            let after = self.state_at(victim.at).named("Job", job.name());
+            job.admitted_pods() > 0
+                && after.admitted_pods() == 0
+                && after.text("status.queue.eviction.reason") == "Unschedulable"
+        };
+        let returned = state.all("Job").filter(has_returned).map(Object::uid);
+        self.chosen_with(victim).flat_map(Victim::uids).chain(state.stopping()).chain(returned).collect()
     }
 
     /// The Jobs of this state that end as the victim is chosen.
