@@ -11,6 +11,7 @@ use exit_code::Failure;
 use proto::batch_v1::JobSpec;
 use serde_json::{Value, json};
 
+use super::sweep::is_name;
 use super::{heading, require_feature};
 
 /// The container's `command` with `--python`. The user's command is in `args`.
@@ -120,8 +121,7 @@ pub fn check_variables(job: Option<&JobSpec>, names: impl IntoIterator<Item: AsR
         let name = name.as_ref();
         let problem = if RESERVED.split(' ').any(|reserved| reserved == name) {
             "sets it itself"
-        } else if name.starts_with(char::is_numeric) || name.contains(|c: char| !c.is_ascii_alphanumeric() && c != '_')
-        {
+        } else if !is_name(name) {
             "starts the command from a shell, which drops such a name"
         } else {
             continue;
