@@ -49,7 +49,10 @@ pub const LEASE_RENEWAL_HEADER: &str = "raftsman-lease-renewal";
 ///
 /// Version 2 adds writes that pass a store alarm, and the Pod field `requiredNodeFeatures`. Version 3 adds verdicts, and
 /// retries with changes. Version 4 adds typed causes.
-pub const CLUSTER_VERSION: u32 = CLUSTER_VERSION_0_4;
+pub const CLUSTER_VERSION: u32 = CLUSTER_VERSION_0_5;
+
+/// The cluster version of release 0.5. It gates everything that a server of release 0.4 would misread.
+pub const CLUSTER_VERSION_0_5: u32 = 5;
 
 /// The cluster version of release 0.4. It gates everything that a server of release 0.3 would misread.
 pub const CLUSTER_VERSION_0_4: u32 = 4;
