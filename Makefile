@@ -1,48 +1,63 @@
-# make demo            run a Job on a temporary cluster
-# make demo-cluster    kill the leader of three servers under a Job and a CronJob; KEEP=1 keeps them, DOCKER=0 avoids Docker
-# make build           build the release executable
-# make dist            build the tarball, the .deb and SHA256SUMS into dist/
-# make images          build the image of deploy/docker-compose.yml
-# make test            run all tests
-# make test-quick      run the unit and component tests that need no root, Go, Docker or browser
-# make test-failover   run only the tests of leader changes, partitions and outages
-# make sim SEED=n      replay one seed of the simulation, and shrink it if it fails
-# make sim             run seeds on an optimized build: MINUTES=10 FROM=1 TWICE=0
-# make sim-planted     check that the simulation finds the bugs in tests/planted
-# make verify          check formatting, lints and structure; changes nothing
-# make audit           check the licences, sources and advisories of the dependencies
-# make fix             fix what the formatter and the linter can
-# make docs            regenerate the CLI, metrics and gRPC references
-# make durations       measure the suites' long tests again, which start first
-# make test-s3         test the log archive against SeaweedFS
-# make console         rebuild the web console in crates/control_plane/console/dist; needs Node
-# make screenshots     save every view of the console, with sample data, to dist/screenshots
-# make peers           install the real clients and servers that tests use
-# make bench           measure Jobs, CronJobs, the store against etcd, and containers against Docker
-# make bench-queues    measure backlogs, reservations, and real processes against Slurm and HyperQueue; part of make bench
-# make bench-failover  measure the pause in task starts when the leader fails; part of make bench
-# make bench-week      simulate a week of a shared GPU cluster; part of make bench
-# make bench-age       run 5,000,000 tasks and 500,000 Jobs on one server, and delete nothing; FLAGS sets other sizes
-# make bench-nodes     measure the cost of 2,000 nodes, and kill servers under them; FLAGS sets other sizes
-# make bench-kubernetes  measure Jobs against tuned Kubernetes; needs micromamba
-# make bench-python    measure the Python executor against Dask, Ray, HyperQueue and a process pool
-# make test-clients    build the wheels, and run sweeps from installed clients; WHEEL=FILE tests that wheel
-# make test-install    run a Job from the tarball, from the .deb in an emulated Debian, and from cargo install
-# make test-upgrade    run a rolling upgrade from the last release
-# make test-console    test the console in Chromium with 10,000 Jobs
-# make test-chaos      inject random faults for 30 minutes
-# make test-queues     run 100 queued Jobs through ten leader kills, and two gangs of 1,000
-# make test-full       on a release build in a memory cgroup of 1 GiB, create Jobs until they are refused, and recover
-# make test-files      on a release build, merge 100 results through kills, and store 200 results of 5 MB beside Raft
-# make test-network    kill an agent at random under 1,000 Pods, and run 50 Pods on one port
-# make test-cgroup2    test container limits and confinement in an emulated Debian
-# make test-nfs        test NFS volumes in an emulated Debian
-# make test-dns-outage  test DNS and connections with the agent stopped for two minutes
-# make test-ecosystem  test Spark, Airflow, Helm and other tools
-# make test-keycloak   test sign-in, refresh and revocation against Keycloak
-# make test-rbac       compare RBAC with kube-apiserver on 5,000 random requests
-# make test-pod-security  compare Pod Security with kube-apiserver on 5,000 random Pods
-# make test-certificates  run Jobs through five certificate renewals and a CA rotation
+# Try and build:
+#   make demo               run a Job on a temporary cluster
+#   make demo-cluster       kill the leader of three servers under a Job and a CronJob; KEEP=1 keeps them, DOCKER=0 avoids Docker
+#   make build              build the release executable
+#   make dist               build the tarball, the .deb and SHA256SUMS into dist/
+#   make images             build the image of deploy/docker-compose.yml
+#
+# Develop:
+#   make test               run all tests that this user can run; ONLY="WORDS" selects by name, RESUME=1 skips those that have passed
+#   make test-quick         run the unit and component tests that need no root, Go, Docker or browser
+#   make test-failover      run only the tests of leader changes, partitions and outages
+#   make verify             check formatting, lints and structure; changes nothing
+#   make fix                fix what the formatter and the linter can
+#   make audit              check the licences, sources and advisories of the dependencies
+#   make docs               regenerate the CLI, metrics and gRPC references
+#   make console            rebuild the web console in crates/control_plane/console/dist; needs Node
+#   make screenshots        save every view of the console, with sample data, to dist/screenshots
+#   make durations          measure the suites' long tests again, which start first
+#   make peers              install the real clients and servers that tests use
+#
+# Simulate:
+#   make sim                run seeds on an optimized build: MINUTES=10 FROM=1 TWICE=0
+#   make sim SEED=n         replay one seed of the simulation, and shrink it if it fails
+#   make sim-planted        check that the simulation finds the bugs in tests/planted
+#
+# Test on other systems and releases:
+#   make test-fresh         run make demo and make test in a minimal Debian: DEBIAN=13 or 12, ACCOUNT=root or user
+#   make test-cgroup2       run the tests that depend on cgroups in an emulated Debian with cgroup v2
+#   make test-compose       run the Compose cluster in an emulated Debian with cgroup v2
+#   make test-nfs           test NFS volumes in an emulated Debian
+#   make test-install       run a Job from the tarball, from the .deb in an emulated Debian, and from cargo install
+#   make test-clients       build the wheels, and run sweeps from installed clients; WHEEL=FILE tests that wheel
+#   make test-upgrade       run a rolling upgrade from the last release
+#
+# Test with other products:
+#   make test-ecosystem     test Spark, Airflow, Helm and other tools
+#   make test-keycloak      test sign-in, refresh and revocation against Keycloak
+#   make test-s3            test the log archive against SeaweedFS
+#   make test-rbac          compare RBAC with kube-apiserver on 5,000 random requests
+#   make test-pod-security  compare Pod Security with kube-apiserver on 5,000 random Pods
+#
+# Test for longer, or at a larger size:
+#   make test-chaos         inject random faults for 30 minutes
+#   make test-queues        run 100 queued Jobs through ten leader kills, and two gangs of 1,000
+#   make test-full          fill a cluster with 1 GiB of memory until it refuses Jobs, and recover; on a release build
+#   make test-files         on a release build, merge 100 results through kills, and store 200 results of 5 MB beside Raft
+#   make test-network       kill an agent at random under 1,000 Pods, and run 50 Pods on one port
+#   make test-dns-outage    test DNS and connections with the agent stopped for two minutes
+#   make test-certificates  run Jobs through five certificate renewals and a CA rotation
+#   make test-console       test the console in Chromium with 10,000 Jobs
+#
+# Measure:
+#   make bench              measure Jobs, CronJobs, the store against etcd, and containers against Docker
+#   make bench-queues       measure backlogs, reservations, and real processes against Slurm and HyperQueue; part of make bench
+#   make bench-failover     measure the pause in task starts when the leader fails; part of make bench
+#   make bench-week         simulate a week of a shared GPU cluster; part of make bench
+#   make bench-age          run 5,000,000 tasks and 500,000 Jobs on one server, and delete nothing; FLAGS sets other sizes
+#   make bench-nodes        measure the cost of 2,000 nodes, and kill servers under them; FLAGS sets other sizes
+#   make bench-kubernetes   measure Jobs against tuned Kubernetes; needs micromamba
+#   make bench-python       measure the Python executor against Dask, Ray, HyperQueue and a process pool
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
@@ -54,46 +69,53 @@ export ROCKSDB_STATIC  ?= 1
 export RAFTSMAN_PEERS  ?= $(RAFTSMAN_CACHE)/peers
 # Debian has a static jemalloc, which needs.sh installs. Elsewhere the crate compiles its own.
 ifneq ($(shell command -v apt-get),)
-export JEMALLOC_OVERRIDE = $(shell cc -print-file-name=libjemalloc_pic.a)
+export JEMALLOC_OVERRIDE = $(shell cc -print-file-name=libjemalloc_pic.a 2>/dev/null)
 endif
 # Incremental compilation makes the first build of our crates a quarter slower. It only helps later ones.
 export CARGO_INCREMENTAL ?= 0
 # Tests of random input draw the same cases here each time, so that the outcome depends on the code alone.
 export PROPTEST_RNG_SEED ?= 1
 export CARGO_TARGET_DIR ?= $(RAFTSMAN_CACHE)/target
+# Debian 13 and Fedora keep /tmp in memory, where a Pod's files count against its memory limit.
+ifeq ($(shell stat --file-system --format=%T /tmp 2>/dev/null),tmpfs)
+export TMPDIR ?= /var/tmp
+endif
 export TIMEFORMAT := took %0lR, and %0lU of user CPU time
 TARGET := $(CARGO_TARGET_DIR)
-LAST_RELEASE := 5b7a147
+# Unlike `cargo test`, it fails if a filter matches no test.
+CARGO_TEST := scripts/cargo_test.sh
+LAST_RELEASE := 589df17d
 # Releases link our own build of RocksDB, which runs on older systems than conda-forge's.
 RELEASE := ROCKSDB_LIB_DIR="$(RAFTSMAN_CACHE)/rocksdb"
 
-.PHONY: help console screenshots test-console demo demo-cluster build dist test test-failover test-quick sim sim-planted durations python bench-python test-clients test-install test-upgrade test-chaos test-queues test-files test-full test-network test-cgroup2 test-nfs test-dns-outage test-ecosystem test-keycloak test-rbac test-pod-security test-certificates test-s3 docs verify verify-rust verify-others audit fix bench bench-failover bench-queues bench-week bench-age bench-nodes bench-kubernetes peers images rocksdb invalidate
+.PHONY: help console screenshots test-console demo demo-cluster build dist test test-failover test-quick sim sim-planted durations python bench-python test-clients test-install test-upgrade test-chaos test-queues test-files test-full test-network test-cgroup2 test-nfs test-dns-outage test-ecosystem test-keycloak test-rbac test-pod-security test-certificates test-s3 docs verify verify-rust verify-others audit fix bench bench-failover bench-queues bench-week bench-age bench-nodes bench-kubernetes peers images rocksdb invalidate needs test-fresh test-compose
 
 help:
-	@grep '^# make' Makefile | cut -c3-
+	@sed '/^$$/Q' Makefile | cut -c3-
+
+# One check for all goals, before anything is compiled. It is a target of its own because JEMALLOC_OVERRIDE is computed once for a recipe.
+needs:
+	@scripts/needs.sh build $(filter demo demo-cluster verify images,$(MAKECMDGOALS)) $(if $(filter test test-quick test-failover durations,$(MAKECMDGOALS)),runner)
 
 # Checkouts share the default target directory, and Cargo compares only modification times. It would run another's build.
-invalidate:
+invalidate: needs
 	@if [ "$(TARGET)" = "$(RAFTSMAN_CACHE)/target" ] && ! grep -qsxF "$(CURDIR)" "$(TARGET).checkout"; then \
 	  find crates tests -name '*.rs' -exec touch {} +; mkdir -p "$(RAFTSMAN_CACHE)"; echo "$(CURDIR)" >"$(TARGET).checkout"; fi
 
 rocksdb: invalidate
-	@scripts/needs.sh build
 	@scripts/rocksdb.sh --prebuilt
 
 python:
 	@scripts/needs.sh python
 
 build: invalidate
-	@scripts/needs.sh build
 	@$(RELEASE) scripts/rocksdb.sh
 	$(RELEASE) cargo build --release --locked --package raftsman
 	@scripts/strip.sh "$(TARGET)/release/raftsman"
 	@echo "built $(TARGET)/release/raftsman"
 
 # All other tests may have run on conda-forge's RocksDB. Those in peer:: need etcd.
-dist:
-	@scripts/needs.sh build
+dist: needs
 	@scripts/dist.sh --check dist
 	@$(MAKE) --no-print-directory build
 	$(RELEASE) CARGO_TARGET_DIR="$(TARGET)/dist" cargo test --locked --package store -- --skip peer::
@@ -101,30 +123,31 @@ dist:
 
 # --workspace gives it the features of the tests' build, which scripts/run_tests.py checks.
 demo: rocksdb
-	scripts/needs.sh demo & cargo build --locked --workspace --bin raftsman; wait $$!
+	cargo build --locked --workspace --bin raftsman
 	@scripts/demo.sh "$(TARGET)/debug/raftsman"
 
 demo-cluster: rocksdb
-	@scripts/needs.sh demo-cluster
 	@scripts/grpcurl.sh >/dev/null
 	cargo build --locked --workspace --bin raftsman
 	@scripts/demo_cluster.sh "$(TARGET)/debug/raftsman"
 
-test: rocksdb python
-	@scripts/run_tests.py all
+SELECTION = $(if $(RESUME:0=),--resume) $(addprefix --only=,$(ONLY))
 
-test-quick: rocksdb python
-	@scripts/run_tests.py quick
+test: rocksdb
+	@scripts/run_tests.py all $(SELECTION)
+
+test-quick: rocksdb
+	@scripts/run_tests.py quick $(SELECTION)
+
+test-fresh:
+	tests/fresh/run.sh $(or $(DEBIAN),13) $(or $(ACCOUNT),root)
 
 # A test is selected if its path contains one of these.
 FAILOVER_TESTS := failover fails_over cut_off outage control_plane:: partitions:: store_kills:: store::members:: \
-  a_new_leader leader_is_killed leader_change without_a_quorum files::servers:: old_and_new_members
+  a_new_leader leader_is_killed leader_change without_a_quorum files::servers:: old_and_new_members docker::containers
 
-test-failover: rocksdb peers python
-	@scripts/needs.sh test
-	cargo build --locked --workspace --bins
-	cargo test --locked --workspace --no-fail-fast --test scenarios --test suites -- $(FAILOVER_TESTS)
-	cargo test --locked --workspace --test suites -- docker::containers
+test-failover: rocksdb
+	@scripts/run_tests.py end-to-end $(addprefix --only=,$(FAILOVER_TESTS))
 
 # A replay reuses the build of `make test`. Only many seeds repay the optimized build.
 sim: PROFILE = $(if $(SEED),dev,sim)
@@ -136,7 +159,7 @@ sim: rocksdb
 sim-planted: rocksdb
 	tests/planted/run.sh
 
-durations: rocksdb python
+durations: rocksdb
 	@scripts/run_tests.py durations
 
 test-install: dist
@@ -145,14 +168,14 @@ test-install: dist
 test-clients: rocksdb python
 	@scripts/needs.sh clients
 	cargo build --locked --workspace --bins
-	tests/clients/run.sh cargo test --locked --workspace --test suites -- projects::installed
+	tests/clients/run.sh $(CARGO_TEST) --workspace --test suites -- projects::installed
 
 test-upgrade: rocksdb peers
 	@scripts/needs.sh test
 	scripts/released.sh $(LAST_RELEASE)
 	cargo build --locked --workspace --bins
 	RAFTSMAN_RELEASED="$(RAFTSMAN_CACHE)/released/$(LAST_RELEASE)" \
-	  cargo test --locked --workspace --test suites -- --nocapture are_upgraded old_and_new_members cut_off::its without_a_checkpoint
+	  $(CARGO_TEST) --workspace --test suites -- --nocapture are_upgraded old_and_new_members cut_off::its without_a_checkpoint
 
 audit:
 	scripts/audit.sh
@@ -170,38 +193,42 @@ test-console: rocksdb
 	@scripts/needs.sh browser
 	@scripts/console.sh install
 	cargo build --locked --workspace --bins
-	RAFTSMAN_CONSOLE_JOBS=10000 cargo test --locked --workspace --test suites -- --nocapture console::browser
+	RAFTSMAN_CONSOLE_JOBS=10000 $(CARGO_TEST) --workspace --test suites -- --nocapture console::browser
 
 test-queues: rocksdb peers
 	@scripts/needs.sh test
 	cargo build --locked --workspace --bins
-	RAFTSMAN_SIM_MINUTES=60 RAFTSMAN_LEADER_KILLS=10 RAFTSMAN_GANG_SIZE=1000 cargo test --locked --workspace --test scenarios -- --nocapture gangs::faults::a_new_leader queue_jobs::
+	RAFTSMAN_SIM_MINUTES=60 RAFTSMAN_LEADER_KILLS=10 RAFTSMAN_GANG_SIZE=1000 $(CARGO_TEST) --workspace --test scenarios -- --nocapture gangs::faults::a_new_leader queue_jobs::
 
 test-chaos: rocksdb peers
 	@scripts/needs.sh test
 	cargo build --locked --workspace --bins
-	for seed in 2 3; do RAFTSMAN_SEED=$$seed RAFTSMAN_CHAOS_MINUTES=0 cargo test --locked --workspace --test suites -- chaos::; done
-	RAFTSMAN_CHAOS_MINUTES=$${RAFTSMAN_CHAOS_MINUTES:-30} cargo test --locked --workspace --test suites -- --nocapture chaos::
-	RAFTSMAN_KILL_RUNS=4 cargo test --locked --workspace --test suites -- --nocapture kills::nothing_is_lost
-	RAFTSMAN_JOBS=160 cargo test --locked --workspace --test scenarios -- --nocapture job_kills::
-	RAFTSMAN_SHORT_TASKS=5000 cargo test --locked --workspace --test suites -- --nocapture containers::short_tasks
+	for seed in 2 3; do RAFTSMAN_SEED=$$seed RAFTSMAN_CHAOS_MINUTES=0 $(CARGO_TEST) --workspace --test suites -- chaos::; done
+	RAFTSMAN_CHAOS_MINUTES=$${RAFTSMAN_CHAOS_MINUTES:-30} $(CARGO_TEST) --workspace --test suites -- --nocapture chaos::
+	RAFTSMAN_KILL_RUNS=4 $(CARGO_TEST) --workspace --test suites -- --nocapture kills::nothing_is_lost
+	RAFTSMAN_JOBS=160 $(CARGO_TEST) --workspace --test scenarios -- --nocapture job_kills::
+	RAFTSMAN_SHORT_TASKS=5000 $(CARGO_TEST) --workspace --test suites -- --nocapture containers::short_tasks
 
 test-files: build rocksdb
 	RAFTSMAN_BIN="$(abspath $(TARGET))/release" RAFTSMAN_FILES_FULL=1 \
-	  cargo test --locked --workspace --test suites -- --nocapture files::servers
+	  $(CARGO_TEST) --workspace --test suites -- --nocapture files::servers
 
 test-full: $(if $(RAFTSMAN_BIN),,build) rocksdb
 	RAFTSMAN_BIN="$${RAFTSMAN_BIN:-$(abspath $(TARGET))/release}" RAFTSMAN_FULL_MIB=$${RAFTSMAN_FULL_MIB:-1024} \
-	  cargo test --locked --workspace --test suites -- --nocapture full_cluster::
+	  $(CARGO_TEST) --workspace --test suites -- --nocapture full_cluster::
 
 test-network: rocksdb peers
 	@scripts/needs.sh test
 	cargo build --locked --workspace --bins
-	RAFTSMAN_POLICY_ROUNDS=50 RAFTSMAN_SIDECAR_PODS=50 RAFTSMAN_DRAIN_JOBS=100 RAFTSMAN_NETWORK_PODS=$${RAFTSMAN_NETWORK_PODS:-1000} cargo test --locked --workspace --test suites -- --nocapture sandbox::kills sandbox::drain pod_network::traffic firewall::policy
+	RAFTSMAN_POLICY_ROUNDS=50 RAFTSMAN_SIDECAR_PODS=50 RAFTSMAN_DRAIN_JOBS=100 RAFTSMAN_NETWORK_PODS=$${RAFTSMAN_NETWORK_PODS:-1000} $(CARGO_TEST) --workspace --test suites -- --nocapture sandbox::kills sandbox::drain pod_network::traffic firewall::policy
 
 test-cgroup2: rocksdb peers
 	cargo build --locked --workspace --bins
-	tests/vm/run.sh "$(TARGET)/debug"
+	tests/vm/run.sh "$(TARGET)/debug" $(FILTER)
+
+test-compose: rocksdb peers
+	cargo build --locked --workspace --bins
+	tests/vm/compose.sh "$(TARGET)/debug"
 
 test-nfs: rocksdb peers
 	cargo build --locked --workspace --bins
@@ -210,7 +237,7 @@ test-nfs: rocksdb peers
 test-dns-outage: rocksdb peers
 	scripts/needs.sh test
 	cargo build --locked --workspace --bins
-	RAFTSMAN_DNS_OUTAGE_SECONDS=120 cargo test --locked --workspace --test suites -- dns::lifecycle::no_query
+	RAFTSMAN_DNS_OUTAGE_SECONDS=120 $(CARGO_TEST) --workspace --test suites -- dns::lifecycle::no_query
 
 test-ecosystem: rocksdb peers
 	cargo build --locked --workspace --bins
@@ -224,32 +251,31 @@ test-rbac: rocksdb
 	scripts/peers.sh etcd kube-apiserver
 	mkdir -p "$(TARGET)"
 	python3 crates/control_plane/apiserver/tests/oracle/rbac.py 5000 >"$(TARGET)/rbac.jsonl"
-	RAFTSMAN_RECORDED_RBAC="$(abspath $(TARGET))/rbac.jsonl" cargo test --locked --workspace --test suite -- --nocapture oracle::rbac
+	RAFTSMAN_RECORDED_RBAC="$(abspath $(TARGET))/rbac.jsonl" $(CARGO_TEST) --workspace --test suite -- --nocapture oracle::rbac
 
 test-pod-security: rocksdb
 	scripts/peers.sh etcd kube-apiserver
 	mkdir -p "$(TARGET)"
 	python3 crates/control_plane/apiserver/tests/oracle/pod_security.py 5000 >"$(TARGET)/pod-security.jsonl"
 	RAFTSMAN_RECORDED_POD_SECURITY="$(abspath $(TARGET))/pod-security.jsonl" \
-		cargo test --locked --workspace --test suite -- --nocapture oracle::pod_security
+		$(CARGO_TEST) --workspace --test suite -- --nocapture oracle::pod_security
 
 test-s3: rocksdb peers
 	@scripts/needs.sh test
 	cargo build --locked --workspace --bins
-	RAFTSMAN_WEED="$$(scripts/seaweedfs.sh)" cargo test --locked --workspace --test suites -- logs::bucket
+	RAFTSMAN_WEED="$$(scripts/seaweedfs.sh)" $(CARGO_TEST) --workspace --test suites -- logs::bucket
 
 test-certificates: rocksdb peers
 	@scripts/needs.sh test
 	cargo build --locked --workspace --bins
-	RAFTSMAN_CERTIFICATES_FULL=1 cargo test --locked --workspace --test suites -- --nocapture certificates::load
+	RAFTSMAN_CERTIFICATES_FULL=1 $(CARGO_TEST) --workspace --test suites -- --nocapture certificates::load
 
 docs: rocksdb peers
 	cargo build --locked --workspace --bins
-	RAFTSMAN_UPDATE_DOCS=1 cargo test --locked --workspace --test suites reference::
-	RAFTSMAN_UPDATE_DOCS=1 cargo test --locked --workspace --lib console::typescript
+	RAFTSMAN_UPDATE_DOCS=1 $(CARGO_TEST) --workspace --test suites -- reference::
+	RAFTSMAN_UPDATE_DOCS=1 $(CARGO_TEST) --workspace --lib -- console::typescript
 
 verify: rocksdb
-	@scripts/needs.sh verify
 	@$(MAKE) --no-print-directory --jobs=2 --output-sync=line verify-rust verify-others
 
 # At a low priority, these use the core that is idle while clippy checks one large crate.
@@ -282,7 +308,7 @@ bench-failover: build
 	scripts/bench_failover.sh "$(TARGET)/release/raftsman"
 
 bench-week: rocksdb
-	RAFTSMAN_WEEK_HOURS=168 cargo test --locked --release -p scheduler --lib a_week_of_a_research_cluster -- --nocapture
+	RAFTSMAN_WEEK_HOURS=168 $(CARGO_TEST) --release -p scheduler --lib -- --nocapture a_week_of_a_research_cluster
 
 bench-age bench-nodes: bench-%: build
 	"$(TARGET)/release/raftsman" bench $* --agent-dir /dev/shm $(FLAGS)
@@ -306,5 +332,4 @@ peers:
 	@scripts/peers.sh
 
 images: build
-	@scripts/needs.sh images
 	scripts/images.sh "$(TARGET)/release/raftsman"

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# The first Job, end to end: starts `raftsman dev`, runs deploy/examples/pi.yaml and shows what came of it.
+# The first Job, end to end: starts `raftsman dev`, runs deploy/examples/pi-awk.yaml and shows what came of it.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 raftsman="${1:?the raftsman binary}"
 
 data=$(mktemp -d)
 "$raftsman" dev --data-dir "$data" --listen-api 127.0.0.1:0 --listen-client 127.0.0.1:0 \
-  --image-root '*=/' \
+  --image-root '*=/' --eviction-hard 'memory.available<100Mi,nodefs.available<1Gi' \
   >"$data/ready" 2>"$data/log" &
 dev=$!
 finish() {
@@ -26,7 +26,7 @@ grep '^ready ' "$data/ready" || { tail -n 20 "$data/log" >&2; exit 1; }
 export RAFTSMAN_KUBECONFIG="$data/admin.kubeconfig"
 
 step() { printf '\n$ raftsman %s\n' "$*"; "$raftsman" "$@"; }
-step job submit deploy/examples/pi.yaml
+step job submit deploy/examples/pi-awk.yaml
 step job watch pi
 printf '\n$ raftsman job logs pi\n'
 "$raftsman" job logs pi | cut -c1-76

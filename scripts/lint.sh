@@ -22,13 +22,12 @@ actionlint=1.7.12
 tool="$venv/actionlint-$actionlint"
 if [ ! -x "$tool/bin/actionlint" ]; then
   if ! { command -v micromamba >/dev/null && micromamba create -q -y -p "$tool" -c conda-forge "actionlint=$actionlint" >&2; }; then
-    command -v go >/dev/null || { echo "lint.sh: actionlint needs micromamba or Go; install one of them" >&2; exit 1; }
-    CGO_ENABLED=0 GOBIN="$tool/bin" go install "github.com/rhysd/actionlint/cmd/actionlint@v$actionlint"
+    CGO_ENABLED=0 GOBIN="$tool/bin" scripts/go.sh install "github.com/rhysd/actionlint/cmd/actionlint@v$actionlint"
   fi
 fi
 "$tool/bin/actionlint" .github/workflows/*.yml
 
-checked() { find crates deploy python scripts tests -name node_modules -prune -o -name "*.$1" -print | grep -vxFf scripts/lint-exempt.txt; }
+checked() { find .github crates deploy python scripts tests -name node_modules -prune -o -name "*.$1" -print | grep -vxFf scripts/lint-exempt.txt; }
 checked sh | xargs shellcheck --external-sources deploy/debian/*
 cc -Wall -Wextra -Werror -fsyntax-only scripts/*.c
 checked py | xargs "$venv/bin/ruff" check --no-cache --quiet

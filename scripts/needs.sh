@@ -1,115 +1,192 @@
 #!/usr/bin/env bash
-# What building and the examples need beside Rust: installed where we may (Debian, root), told exactly otherwise.
-#   needs.sh build   a C++ compiler and libclang, for RocksDB; libseccomp, for containers; jemalloc, the allocator
-#   needs.sh demo    perl with a big-number library that computes pi(2000), for deploy/examples/pi.yaml
-#   needs.sh demo-cluster  jq and curl; where a Docker engine runs, also Compose and debootstrap
-#   needs.sh go      any Go, for scripts/grpcurl.sh
-#   needs.sh failover  ip, nft and curl, for scripts/bench_failover.sh
-#   needs.sh test    python with venv, for the suite of the Python client; docker, for that of the containers; ip, to cut
-#                    networks; a registry with skopeo and busybox, for that of the images; strace, for the store's benchmark;
-#                    jq and curl, for the guides; musl-gcc, for its resolver; the system's Python, for Pods;
-#                    MPICH, for its guide; and what demo needs
-#   needs.sh browser Chromium, and python with venv to get Node, for the console; part of test
-#   needs.sh python  python with venv, for scripts/run_tests.py
-#   needs.sh clients  rsync, and the system's Python with venv, for tests/clients
-#   needs.sh verify  shellcheck, and python with venv for the other linters
-#   needs.sh ecosystem  python with venv, a JDK with Maven, and Node with npm, for tests/ecosystem
-#   needs.sh images  what `make images` needs where no docker registry is reached
+# Checks what a task needs of this machine. For root with apt, it installs the missing packages. Otherwise it prints everything that is
+# missing, with one command that installs the packages, and fails.
+#   needs.sh TASK...             the tasks are in `needs_of`
+#   needs.sh programs NEED...    the needs are in `describe` and `advise`
+#   needs.sh --missing ...       only prints the names of the missing needs
+#   needs.sh --advise ...        never installs
 set -euo pipefail
+top=$(cd "$(dirname "$0")/.." && pwd)
+# shellcheck source=scripts/host.sh
+. "$top/scripts/host.sh"
 
-packages=()
-want() { packages+=("$1"); }
+needs_of() { # TASK
+  case "$1" in
+    build) echo rust cc libstdc++ clang++ libclang libseccomp jemalloc snappy ca-certificates awk find flock ;;
+    demo) needs_of build && echo unshare containers ;;
+    demo-cluster)
+      needs_of build && echo jq curl
+      has grpcurl || has micromamba || echo go
+      if [ "${DOCKER:-1}" = 0 ] || ! timeout 20 docker ps >/dev/null 2>&1; then
+        needs_of demo
+      elif can_install; then
+        # images.sh needs it where no registry is reachable.
+        echo debootstrap
+      fi
+      ;;
+    runner) needs_of build && echo python3 ;;
+    test)
+      needs_of browser
+      echo go promtool system-python perl-gmp tzdata netbase
+      echo git curl jq openssl ps script unshare setpriv ip strace busybox musl-gcc skopeo
+      # These need root, or their packages would start a service if the user installed them.
+      if is_root; then needs_of images && echo dockerd docker-registry nft iptables mkfs.ext4 mpich postgres; fi
+      ;;
+    browser) echo chromium venv ;;
+    python) echo venv ;;
+    verify) echo rustfmt clippy shellcheck git venv ;;
+    failover) echo ip nft curl ;;
+    clients) echo rsync system-python system-venv ;;
+    ecosystem) echo venv ip nft curl javac mvn npm ;;
+    images) echo docker debootstrap ;;
+    *) echo "needs.sh: no task is named $1; see needs_of in this script" >&2 && return 2 ;;
+  esac
+}
 
-has_library() { [ -f "$(cc -print-file-name="$1" 2>/dev/null)" ]; }
+# Prints the need's package for apt, and that for dnf. A dash means none.
+describe() { # NEED
+  case "$1" in
+    curl | debootstrap | git | jq | mmdebstrap | npm | openssl | python3 | rsync | skopeo | strace | tzdata | ca-certificates) echo "$1 $1" ;;
+    awk) echo gawk gawk ;;
+    busybox) echo busybox-static busybox ;;
+    cc) echo gcc gcc ;;
+    # Ubuntu's is a snap, which needs a service and cannot read the tests' files.
+    chromium) if is_system ubuntu; then echo - -; else echo chromium chromium; fi ;;
+    clang++) echo clang clang ;;
+    docker) if is_system debian && ! is_system bookworm; then echo docker-cli -; else echo docker.io docker-cli; fi ;;
+    docker-registry) echo docker-registry - ;;
+    dockerd) echo docker.io moby-engine ;;
+    find) echo findutils findutils ;;
+    flock | setpriv | unshare) echo util-linux util-linux ;;
+    go) echo golang-go golang ;;
+    ip) echo iproute2 iproute ;;
+    iptables) echo iptables iptables-nft ;;
+    javac) echo default-jdk-headless java-devel ;;
+    jemalloc) echo libjemalloc-dev - ;;
+    libclang) echo libclang-dev clang-devel ;;
+    libseccomp) echo libseccomp-dev libseccomp-devel ;;
+    libstdc++) echo g++ gcc-c++ ;;
+    mkfs.ext4) echo e2fsprogs e2fsprogs ;;
+    mpich) echo libmpich-dev - ;;
+    musl-gcc) echo musl-tools musl-gcc ;;
+    mvn) echo maven maven ;;
+    netbase) echo netbase setup ;;
+    nft) echo nftables nftables ;;
+    perl-gmp) echo libmath-bigint-gmp-perl perl-Math-BigInt-GMP,perl-bignum ;;
+    postgres) echo postgresql postgresql-server ;;
+    ps) echo procps procps-ng ;;
+    qemu-system-x86_64) echo qemu-system-x86 qemu-system-x86 ;;
+    script) echo bsdutils /usr/bin/script ;;
+    shellcheck) echo shellcheck ShellCheck ;;
+    snappy) echo libsnappy-dev - ;;
+    system-python) echo python3 python3 ;;
+    venv | system-venv) echo python3-venv python3 ;;
+    *) echo - - ;;
+  esac
+}
 
-build() {
-  if ! command -v apt-get >/dev/null && command -v dnf >/dev/null; then build_with_dnf; return; fi
-  command -v clang++ >/dev/null || want clang
-  [ -n "$(find /usr/lib /usr/lib64 -maxdepth 3 -name 'libclang[-.]*so*' ! -name 'libclang-cpp*' 2>/dev/null)" ] || want libclang-dev
-  [ -f /usr/include/seccomp.h ] || want libseccomp-dev
-  has_library libstdc++.a || want g++
-  # Elsewhere the crate compiles its own.
-  ! command -v apt-get >/dev/null || has_library libjemalloc_pic.a || want libjemalloc-dev
-  # Optional: rocksdb_prebuilt.sh needs it.
-  if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null && command -v micromamba >/dev/null; then
-    has_library libsnappy.a || want libsnappy-dev
+is_met() { # NEED
+  case "$1" in
+    root) is_root ;;
+    rust) [ -z "$(rust_problem "$top/Cargo.toml")" ] ;;
+    rustfmt) cargo fmt --version ;;
+    clippy) cargo clippy --version ;;
+    containers) [ -z "$(container_problems)" ] ;;
+    namespaces) try_namespaces ;;
+    # A dynamically linked one does not run in the tests' images.
+    busybox) [ -x /bin/busybox ] && ! ldd /bin/busybox ;;
+    ca-certificates) ! has apt-get || [ -s "$host_root/etc/ssl/certs/ca-certificates.crt" ] ;;
+    chromium) [ -n "${CHROMIUM:-}" ] || { ! is_system ubuntu && { has chromium || has chromium-browser; }; } ;;
+    # go.sh and promtool.sh unpack Debian's.
+    go) has_go 1.21 || is_system debian ;;
+    promtool) has promtool || has apt-get ;;
+    # Without apt, the crate compiles its own.
+    jemalloc) ! has apt-get || has_library libjemalloc_pic.a ;;
+    libclang) [ -n "${LIBCLANG_PATH:-}" ] || any_exists "$host_root"/usr/lib{,64,/*,/llvm*/lib}/libclang{,-[0-9]*}.so* ;;
+    libseccomp) has_library libseccomp.so ;;
+    libstdc++) has_library libstdc++.so ;;
+    mpich) has_library libmpich.so ;;
+    netbase) [ -f /etc/protocols ] ;;
+    # Perl 5.36 fails in deploy/examples/pi.yaml without it.
+    perl-gmp) perl -MMath::BigInt::GMP -Mbignum=bpi -e 1 ;;
+    postgres) has initdb || any_exists "$host_root"/usr/lib/postgresql/*/bin/initdb ;;
+    python3) python3 -c 'import json, unittest' ;;
+    # Optional: only rocksdb_prebuilt.sh needs it.
+    snappy) ! can_install || ! has micromamba || has_library libsnappy.a ;;
+    system-python) [ -x /usr/bin/python3 ] ;;
+    system-venv) /usr/bin/python3 -c 'import ensurepip' ;;
+    tzdata) [ -f /usr/share/zoneinfo/UTC ] ;;
+    venv) python3 -c 'import venv, ensurepip' ;;
+    *) has "$1" ;;
+  esac >/dev/null 2>&1
+}
+
+# What to do about a need that no package meets.
+advise() { # NEED
+  case "$1" in
+    root) echo "needed: root" ;;
+    rust) rust_problem "$top/Cargo.toml" ;;
+    rustfmt | clippy) echo "needed: $1; run: rustup component add $1" ;;
+    containers) container_problems ;;
+    namespaces) echo "needed: permission to create namespaces; $(namespace_advice)" ;;
+    chromium) echo "needed: Chromium or Chrome, not from a snap; set CHROMIUM to its path" ;;
+    *) echo "needed: $1; install it yourself, because no suitable package is known for this system" ;;
+  esac
+}
+
+package_of() { # NEED
+  local apt dnf
+  read -r apt dnf <<<"$(describe "$1")"
+  if has apt-get; then echo "$apt"; elif has dnf; then echo "${dnf//,/ }"; else echo -; fi
+}
+
+install_command() { # PACKAGE...
+  local sudo="sudo "
+  if is_root; then sudo=; fi
+  if has apt-get; then
+    echo "${sudo}apt-get update && ${sudo}apt-get install --no-install-recommends $*"
+  else
+    echo "${sudo}dnf install $*"
   fi
 }
 
-# Fedora and RHEL. Without the static libraries the build still works, and says what the executable then needs.
-build_with_dnf() {
-  local missing=()
-  command -v clang++ >/dev/null || missing+=(clang)
-  ls /usr/lib64/libclang*.so* >/dev/null 2>&1 || missing+=(clang-devel)
-  [ -f /usr/include/seccomp.h ] || missing+=(libseccomp-devel)
-  [ ${#missing[@]} -gt 0 ] || return 0
-  echo "needed: ${missing[*]}; install with: sudo dnf install ${missing[*]} glibc-static libstdc++-static" >&2
-  exit 1
-}
-
-demo() {
-  # The Math::BigInt that comes with perl 5.36 dies in bpi(2000); the GMP library brings a newer one, and is fast.
-  command -v perl >/dev/null || want perl
-  perl -MMath::BigInt::GMP -Mbignum=bpi -e 1 2>/dev/null || want libmath-bigint-gmp-perl
-}
-
-demo_cluster() {
-  command -v jq >/dev/null || want jq
-  command -v curl >/dev/null || want curl
-  [ "${DOCKER:-1}" != 0 ] || return 0
-  timeout 20 docker ps >/dev/null 2>&1 || return 0
-  if ! { command -v docker-compose || docker compose version; } >/dev/null 2>&1; then
-    # Ubuntu's docker-compose is version 1, which cannot give the agents the host's cgroup namespace.
-    if grep -qsx ID=ubuntu /etc/os-release; then want docker-compose-v2; else want docker-compose; fi
-  fi
-  # Optional: images.sh needs it where no registry is reachable.
-  if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
-    command -v debootstrap >/dev/null || want debootstrap
-  fi
-}
-
-containers() {
-  { command -v dockerd || docker info; } >/dev/null 2>&1 || want docker.io
-  command -v docker-compose >/dev/null || want docker-compose
-  command -v debootstrap >/dev/null || want debootstrap
-  [ -x /sbin/mkfs.ext4 ] || want e2fsprogs
-}
-
-registry() {
-  command -v docker-registry >/dev/null || want docker-registry
-  command -v skopeo >/dev/null || want skopeo
-  [ -x /bin/busybox ] || want busybox-static
-}
-
-venv() {
-  python3 -c 'import venv, ensurepip' 2>/dev/null || want python3-venv
-}
-
-browser() {
-  [ -n "${CHROMIUM:-}" ] || command -v chromium >/dev/null || command -v chromium-browser >/dev/null || want chromium
-}
-
+mode=install
 case "${1:-}" in
-  browser) browser; venv ;;
-  build) build ;;
-  demo) build; demo ;;
-  demo-cluster) demo_cluster ;;
-  go) command -v go >/dev/null || packages+=(golang-go ca-certificates) ;;
-  failover) command -v ip >/dev/null || want iproute2; command -v nft >/dev/null || want nftables; command -v curl >/dev/null || want curl ;;
-  test) build; demo; browser; containers; [ -d /usr/lib/postgresql ] || want postgresql; registry; command -v ip >/dev/null || want iproute2; command -v nft >/dev/null || want nftables; command -v iptables >/dev/null || want iptables; command -v strace >/dev/null || want strace; command -v openssl >/dev/null || want openssl; command -v jq >/dev/null || want jq; command -v musl-gcc >/dev/null || want musl-tools; has_library libmpich.so || want libmpich-dev; command -v curl >/dev/null || want curl; [ -x /usr/bin/python3 ] || want python3; venv ;;
-  ecosystem) venv; command -v ip >/dev/null || want iproute2; command -v nft >/dev/null || want nftables; command -v curl >/dev/null || want curl; command -v javac >/dev/null || want default-jdk-headless; command -v mvn >/dev/null || want maven; command -v npm >/dev/null || want npm ;;
-  clients) command -v rsync >/dev/null || want rsync; /usr/bin/python3 -c 'import ensurepip' 2>/dev/null || want python3-venv ;;
-  python) venv ;;
-  verify) command -v shellcheck >/dev/null || want shellcheck; venv ;;
-  images) build; containers ;;
-  *) echo "usage: needs.sh build|demo|demo-cluster|go|failover|test|browser|python|clients|verify|ecosystem|images" >&2; exit 2 ;;
+  "") echo "usage: needs.sh [--missing|--advise] TASK... | programs NEED..." >&2 && exit 2 ;;
+  --missing | --advise) mode=${1#--} && shift ;;
 esac
-
-[ ${#packages[@]} -gt 0 ] || exit 0
-if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
-  echo "installing ${packages[*]}" >&2
-  { apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq "${packages[@]}"; } >&2
-else
-  echo "needed: ${packages[*]}; install with: sudo apt-get install ${packages[*]}" >&2
+if [ "$(uname -s)" != Linux ]; then
+  echo "needed: Linux. On $(uname -s), only the client builds; install it with: pip install ." >&2
   exit 1
 fi
+if [ "$1" = programs ]; then
+  needs=${*:2}
+else
+  needs=$(for task; do needs_of "$task" || exit; done)
+fi
+
+missing=() packages=() problems=()
+for need in $needs; do
+  if [[ " ${missing[*]} " == *" $need "* ]] || is_met "$need"; then continue; fi
+  missing+=("$need")
+  package=$(package_of "$need")
+  if [ "$package" = - ]; then
+    problems+=("$(advise "$need")")
+  elif [[ " ${packages[*]} " != *" $package "* ]]; then
+    packages+=("$package")
+  fi
+done
+[ ${#missing[@]} -gt 0 ] || exit 0
+if [ "$mode" = missing ]; then
+  printf '%s\n' "${missing[@]}"
+  exit 0
+fi
+
+# The tests go on without what cannot be installed. Every other task would fail, so it says so at once.
+if [ "$mode" = install ] && can_install && { [ ${#problems[@]} = 0 ] || [ "$*" = test ]; }; then
+  [ ${#packages[@]} = 0 ] || "$top/scripts/apt_install.sh" "${packages[@]}" >&2
+  exit 0
+fi
+[ ${#problems[@]} = 0 ] || printf '%s\n' "${problems[@]}" >&2
+[ ${#packages[@]} = 0 ] || echo "needed: ${packages[*]}; install with: $(install_command "${packages[@]}")" >&2
+[ "$mode $*" = "install test" ]

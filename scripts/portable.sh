@@ -7,7 +7,7 @@ headers=$(objdump --private-headers "$file")
 
 others=$(awk '$1 == "NEEDED" && $2 !~ /^(libc|libm|libgcc_s|ld-linux[-a-z0-9_]*)\.so/ { print $2 }' <<<"$headers")
 if [ -n "$others" ]; then
-  echo "$file needs ${others//$'\n'/ }; install the static libraries that scripts/needs.sh names, and build again" >&2
+  echo "$file needs ${others//$'\n'/ }; install the static libraries that docs/operations/install.md names, and build again" >&2
   exit 1
 fi
 newest=$(grep -o 'GLIBC_[0-9][0-9.]*' <<<"${headers/GLIBC_ABI_DT_RELR/GLIBC_2.36}" | cut -d_ -f2 | sort --version-sort | tail -n 1)

@@ -26,7 +26,11 @@ download() {
   apt-get download -qq "$package"
 }
 echo "downloading promtool" >&2
-download || { apt-get update -qq && download; }
-dpkg-deb --fsys-tarfile ./*.deb | tar -x ./usr/bin/promtool
+if download || { [ "$(id -u)" = 0 ] && apt-get update -qq && download; }; then
+  dpkg-deb --fsys-tarfile ./*.deb | tar -x ./usr/bin/promtool
+else
+  # Only root can update the system's package lists.
+  "$OLDPWD/scripts/debian_package.sh" . promtool
+fi
 install usr/bin/promtool "$target.$$"
 mv "$target.$$" "$target"
