@@ -3,6 +3,7 @@
 import contextlib
 import io
 import os
+import re
 import sys
 import tempfile
 import unittest
@@ -10,7 +11,9 @@ from pathlib import Path
 from unittest import mock
 
 sys.path.insert(0, str(Path(__file__).parent.parent))
-from run_tests import Binary, Build, Report, check_demo_build, run_simulations, run_units  # noqa: E402
+from run_tests import check_demo_build, run_simulations, run_units  # noqa: E402
+from runner.report import Binary, Build, Report  # noqa: E402
+from runner.selection import Selection, parse_rules  # noqa: E402
 
 
 def event(name, outcome, more=""):
@@ -21,14 +24,20 @@ def summary(passed, failed, filtered_out=0):
     return f"""echo '{{ "type": "suite", "passed": {passed}, "failed": {failed}, "filtered_out": {filtered_out} }}'\n"""
 
 
-def run(**scripts):
-    report = Report()
+def executable(script):
+    """It lists the tests of the script's events, or else one."""
+    names = " ".join(set(re.findall(r'"name": "(\w+)"', script))) or "a"
+    return f'#!/bin/bash\n[ "$1" != --list ] || exec printf "%s: test\\n" {names}\n{script}'
+
+
+def run(selection=None, **scripts):
+    report = Report(selection or Selection())
     with tempfile.TemporaryDirectory() as directory, contextlib.redirect_stdout(io.StringIO()):
         binaries = [Binary(name, Path(directory, name), Path(directory)) for name in scripts]
         for binary in binaries:
-            binary.path.write_text(f"#!/bin/sh\n{scripts[binary.name]}")
+            binary.path.write_text(executable(scripts[binary.name]))
             binary.path.chmod(0o755)
-        run_units(report, Build(binaries), {})
+        run_units(report, Build(binaries))
     return report
 
 
@@ -60,7 +69,7 @@ class Runner(unittest.TestCase):
             scenarios = Path(directory, "deps/scenarios")
             scenarios.parent.mkdir()
             for path in [scenarios, Path(directory, "sim-seeds")]:
-                path.write_text("#!/bin/sh\nnice\nexit 1")
+                path.write_text(executable("nice\nexit 1"))
                 path.chmod(0o755)
             run_simulations(report, Binary("scenarios", scenarios, Path(directory)))
         self.assertEqual(printed.getvalue().split(), [str(min(os.nice(0) + 10, 19))] * 2)
@@ -72,3 +81,38 @@ class Runner(unittest.TestCase):
             check_demo_build(report, Build(files={"api-1": "api", "jiff-2": "jiff"}))
         [(_, output)] = report.failures
         self.assertEqual(output.splitlines()[1:-1], ["jiff"])
+
+
+class LeftOut(unittest.TestCase):
+    def test_a_test_is_left_out_only_for_a_need_that_is_really_missing(self):
+        script = event("a", "failed", r', "stdout": "\nRAFTSMAN_MISSING=root\n"') + event("b", "ok") + summary(1, 1) + "exit 101"
+        report = run(Selection(missing={"root"}), suite=script)
+        self.assertEqual((report.failures, report.selection.left_out), ([], {"suite a": "root"}))
+        self.assertRegex(report.text(0), "1  left out for lack of root\n1 tests, 0 failures, 1 left out")
+        self.assertEqual(len(run(Selection(missing={"jq"}), suite=script).failures), 1)
+
+    def test_listed_needs_leave_tests_out_which_fails_in_ci(self):
+        rules = parse_rules("[jq root]\nsuite net::\n!suite net::pure\n[curl]\nsuite web::\nsuite renamed::")
+        selection = Selection(rules, missing={"root", "jq"})
+        self.assertEqual(selection.choose("suite", ["net::a", "net::pure", "web::a"]), ["net::pure", "web::a"])
+        self.assertEqual(selection.left_out, {"suite net::a": "root"})
+        self.assertEqual(selection.problems(is_ci=False), [])
+        self.assertEqual(selection.problems(is_ci=True), ["with CI=true, no test may be left out"])
+        self.assertEqual(selection.unmatched_rules(), ['no test matches "suite renamed::"'])
+
+    def test_each_filter_must_match_and_something_must_run(self):
+        selection = Selection(parse_rules("[root]\nsuite net"), filters=["net", "typo"], missing={"root"})
+        self.assertEqual(selection.choose("suite", ["net", "web"]), [])
+        self.assertEqual(selection.problems(is_ci=False), ['no test matches "typo"', "every selected test was left out"])
+
+    def test_only_a_resumed_run_skips_what_has_passed(self):
+        with tempfile.TemporaryDirectory() as directory:
+
+            def start(resume):
+                selection = Selection()
+                selection.open_journal(Path(directory, "passed"), resume)
+                return selection
+
+            run(start(resume=True), suite=event("a", "ok") + event("b", "failed") + event("c", "started"))
+            self.assertEqual(start(resume=True).choose("suite", "abc"), ["b", "c"])
+            self.assertEqual(start(resume=False).choose("suite", "abc"), ["a", "b", "c"])

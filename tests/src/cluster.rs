@@ -75,7 +75,7 @@ impl Daemon {
         }
         // A group of its own, so that Ctrl-C in a terminal ends the tests, and they end it.
         command.stdout(output).stderr(stderr).stdin(std::process::Stdio::null()).process_group(0);
-        let child = command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}"));
+        let child = crate::prerequisites::spawn(&mut command);
         Daemon { child, ready: ReadyLine::default(), log, stdout }
     }
 

@@ -21,7 +21,7 @@ impl Default for Layer {
 impl Layer {
     /// Debian's busybox, which needs nothing else, under the names of some of its programs.
     pub fn busybox() -> Layer {
-        let program = fs::read("/bin/busybox").expect("busybox-static is installed (scripts/needs.sh test)");
+        let program = fs::read(static_busybox()).expect("busybox is readable");
         let mut layer = Layer::default().folder("bin", 0o755).file("bin/busybox", 0o755, &program);
         for name in ["sh", "cat", "ls", "true", "sleep", "stat", "readlink", "echo", "id"] {
             layer = layer.hard_link(&format!("bin/{name}"), "bin/busybox");
@@ -72,13 +72,21 @@ impl Layer {
     }
 }
 
+/// Debian installs a dynamically linked one by default, which does not run in an image.
+fn static_busybox() -> &'static str {
+    let program = "/bin/busybox";
+    if !Path::new(program).is_file() || Ran::run(std::process::Command::new("ldd").arg(program)).code == Some(0) {
+        crate::prerequisites::missing("busybox", "busybox-static is missing; run scripts/needs.sh test");
+    }
+    program
+}
+
 /// A folder that stands for an image (`--image-root`): busybox under all its names, with the users `root` and `web`, who is also in a group of its own.
 pub fn busybox_root(folder: &Path) {
     for name in ["bin", "etc", "tmp"] {
         fs::create_dir_all(folder.join(name)).expect("a test's folder can be written");
     }
-    let program = "/bin/busybox";
-    assert!(Path::new(program).is_file(), "busybox-static is missing; run scripts/needs.sh test");
+    let program = static_busybox();
     copy_program(program, folder.join("bin/busybox"));
     let names = Ran::run(std::process::Command::new(program).arg("--list")).ok();
     for name in names.lines().filter(|name| *name != "busybox") {

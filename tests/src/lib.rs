@@ -23,6 +23,7 @@ pub mod patience;
 pub mod peers;
 pub mod placement;
 pub mod pod_network;
+pub mod prerequisites;
 pub mod process;
 pub mod queue_audit;
 pub mod queue_fixture;

@@ -192,6 +192,7 @@ impl Network {
     /// Namespaces for `count` places and one more.
     pub fn new(count: usize) -> Network {
         static NETWORKS: AtomicU32 = AtomicU32::new(0);
+        crate::prerequisites::require_root();
         let (pid, number) = (std::process::id(), NETWORKS.fetch_add(1, Ordering::Relaxed));
         clear_dead();
         let net = draw_net(pid.wrapping_mul(7).wrapping_add(number) % 40_000);

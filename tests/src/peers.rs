@@ -2,18 +2,24 @@
 
 use std::path::PathBuf;
 
+use crate::prerequisites::missing;
+
 /// A peer's path. RAFTSMAN_PEERS names another folder than the cache.
 pub fn peer(name: &str) -> PathBuf {
     let folder = std::env::var_os("RAFTSMAN_PEERS").map_or_else(|| cache().join("peers"), PathBuf::from);
     let path = folder.join(name);
-    assert!(path.is_file(), "{} is missing; run `make peers`", path.display());
+    if !path.is_file() {
+        missing("go", &format!("{} is missing; run `make peers`", path.display()));
+    }
     path
 }
 
 /// The python that has the pinned Kubernetes client.
 pub fn python() -> PathBuf {
     let path = cache().join("python/bin/python");
-    assert!(path.is_file(), "{} is missing; run scripts/python.sh", path.display());
+    if !path.is_file() {
+        missing("venv", &format!("{} is missing; run scripts/python.sh", path.display()));
+    }
     path
 }
 

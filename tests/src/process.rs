@@ -22,7 +22,7 @@ impl Ran {
     pub fn with_input(command: &mut Command, input: &[u8]) -> Ran {
         let line = format!("{command:?}");
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = command.spawn().unwrap_or_else(|error| panic!("{line}: {error}"));
+        let mut child = crate::prerequisites::spawn(command);
         let mut stdin = child.stdin.take().expect("stdin is piped");
         let input = input.to_vec();
         // In a thread, for the program may fill its own pipe before it has read everything. It may also end early.

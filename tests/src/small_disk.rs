@@ -18,6 +18,7 @@ pub struct SmallDisk(PathBuf);
 impl SmallDisk {
     /// Mounts it at `path`, which is created, with tmpfs options such as `size=16m`.
     pub fn mount(path: &Path, options: &str) -> SmallDisk {
+        crate::prerequisites::require_root();
         fs::create_dir_all(path).expect("a test's directory can be written");
         mount(Some("tmpfs"), path, Some("tmpfs"), MsFlags::empty(), Some(options)).expect("root can mount a tmpfs");
         SmallDisk(path.to_owned())

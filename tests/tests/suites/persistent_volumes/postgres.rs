@@ -13,9 +13,9 @@ use tests::pod_network::{Background, PodCluster};
 
 use super::{claim, pod};
 
-/// The directory with the programs of Debian's newest PostgreSQL.
+/// The directory with the programs of Debian's newest PostgreSQL, or else that of other distributions.
 fn programs() -> PathBuf {
-    let versions = fs::read_dir("/usr/lib/postgresql").expect("this test needs the package postgresql");
+    let Ok(versions) = fs::read_dir("/usr/lib/postgresql") else { return "/usr/bin".into() };
     versions.map(|version| version.unwrap().path().join("bin")).max().unwrap()
 }
 
