@@ -17,6 +17,31 @@ defaults:
     shell: bash
 
 jobs:
+  quick:
+    if: github.event_name != 'schedule'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged --init
+      volumes: ["/mnt/tmp:/tmp", "/mnt/cache:/cache"]
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: .github/prepare.sh
+      - uses: actions/cache@v4
+        with:
+          path: |
+            /cache
+            /usr/local/cargo/registry
+          key: quick-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'scripts/rocksdb*.sh') }}
+      - run: rustup component add rustfmt clippy
+      - run: make verify
+      - run: make test-quick
+      - name: Keep executables out of the cache, because a new checkout rebuilds them
+        run: find /cache/target/debug -maxdepth 2 -type f -executable ! -name '*.so' -delete
+
   test:
     if: github.event_name != 'schedule'
     runs-on: ubuntu-24.04
@@ -25,23 +50,15 @@ jobs:
     container:
       image: rust:1.95-bookworm
       # The tests run containers, and create network namespaces and cgroups.
-      options: --privileged --cgroupns=host --init
+      options: --privileged --cgroupns=host --init --shm-size=2g
       # A data directory cannot be on the container's overlayfs.
-      volumes: ["/mnt/tmp:/tmp"]
+      volumes: ["/mnt/tmp:/tmp", "/mnt/cache:/cache"]
     steps:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - uses: actions/setup-go@v5
-        with:
-          go-version-file: tests/peers/go.mod
-          cache: false
-      - name: Prepare the container
-        run: |
-          chmod 1777 /tmp
-          rustup component add rustfmt clippy
-          git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: bash .ci/run
+      - run: .github/prepare.sh
+      - run: make test
 
   audit:
     runs-on: ubuntu-24.04

@@ -56,7 +56,9 @@ jobs:
       # On Debian 12 the executable needs no more than glibc 2.34, which MAX_GLIBC enforces.
       image: rust:1.95-bookworm
       # The demo below runs containers.
-      options: --privileged --cgroupns=host
+      options: --privileged --cgroupns=host --init
+      # A data directory cannot be on the container's overlayfs.
+      volumes: ["/mnt/tmp:/tmp", "/mnt/cache:/cache"]
     defaults:
       run:
         shell: bash
@@ -66,21 +68,18 @@ jobs:
           persist-credentials: false
       - name: Check that the tag is the version
         run: grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
-      - name: Let Git read the checkout, which another user owns
-        run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: .github/prepare.sh
       - run: make dist MAX_GLIBC=2.34
       - name: Install the package and run a Job
         run: |
-          scripts/needs.sh demo
           apt-get install --yes ./dist/*.deb
-          # RUNNER_TEMP is a volume. A data directory cannot be on the container's overlayfs.
-          TMPDIR="$RUNNER_TEMP" scripts/demo.sh /usr/bin/raftsman
+          scripts/demo.sh /usr/bin/raftsman
       - uses: actions/download-artifact@v4
         with:
           name: wheel-linux-${{ matrix.arch }}
           path: dist/wheel
       - name: Run sweeps from the wheel
-        run: TMPDIR="$RUNNER_TEMP" make test-clients WHEEL="$(echo "$PWD"/dist/wheel/*.whl)"
+        run: make test-clients WHEEL="$(echo "$PWD"/dist/wheel/*.whl)"
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.arch }}
