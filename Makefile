@@ -95,7 +95,7 @@ help:
 
 # One check for all goals, before anything is compiled. It is a target of its own because JEMALLOC_OVERRIDE is computed once for a recipe.
 needs:
-	@scripts/needs.sh build $(filter demo demo-cluster verify images,$(MAKECMDGOALS)) $(if $(filter test test-quick test-failover durations,$(MAKECMDGOALS)),runner)
+	@scripts/needs.sh build $(filter demo demo-cluster verify images test-quick,$(MAKECMDGOALS)) $(if $(filter test test-failover durations,$(MAKECMDGOALS)),runner)
 
 # Checkouts share the default target directory, and Cargo compares only modification times. It would run another's build.
 invalidate: needs

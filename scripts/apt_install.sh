@@ -9,6 +9,8 @@ export PATH="$PATH:/usr/sbin:/sbin" DEBIAN_FRONTEND=noninteractive NEEDRESTART_S
 
 policy="$host_root/usr/sbin/policy-rc.d"
 
+install() { RAFTSMAN_INSTALLING=1 apt-get install -y -qq --no-install-recommends -o DPkg::Lock::Timeout=600 "$@" 9<&-; }
+
 finish() {
   local link name
   if grep -qs RAFTSMAN_INSTALLING "$policy"; then rm "$policy"; fi
@@ -40,4 +42,6 @@ fi
 echo "installing $*"
 # One broken source of another vendor fails the update, although the packages are available.
 apt-get update -qq || echo "apt-get update failed; trying with the package lists that are there"
-RAFTSMAN_INSTALLING=1 apt-get install -y -qq --no-install-recommends --no-remove -o DPkg::Lock::Timeout=600 "$@" 9<&-
+# This one replaces busybox, which most systems have, and provides the same. Nothing else may remove a package.
+if [[ " $* " == *" busybox-static "* ]]; then install busybox-static; fi
+install --no-remove "$@"

@@ -39,9 +39,9 @@ To go on, start one that stays, in a terminal of its own:
 
   $raftsman dev
 
-and talk to it with kubectl (1.30 or newer), which needs no changes:
+and submit more work. kubectl (1.30 or newer) works too:
 
   export KUBECONFIG=\${XDG_STATE_HOME:-\$HOME/.local/state}/raftsman/admin.kubeconfig
-  kubectl create -f deploy/examples/paral.yaml -f deploy/examples/hello.yaml
-  kubectl get jobs,cronjobs,pods --watch
+  $raftsman job submit deploy/examples/paral.yaml
+  $raftsman job watch paral
 EOF

@@ -28,17 +28,21 @@ apt_sources() { apt-get indextargets --format '$(REPO_URI)' 'Component: main' "$
 
 # The Debian mirror that apt uses.
 debian_mirror() {
-  local release
+  local release mirror
   if [ -n "${RAFTSMAN_DEBIAN_MIRROR:-}" ]; then echo "$RAFTSMAN_DEBIAN_MIRROR" && return; fi
-  release=$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)
-  {
+  release=$(sed -n 's/^VERSION_CODENAME=//p' "$host_root/etc/os-release")
+  mirror=$({
     apt_sources 'Label: Debian' "Codename: $release"
     # Before `apt-get update`, only the configuration is known. Other vendors' sources rarely have the second suite.
     apt_sources --no-release-info "Release: $release-updates"
     apt_sources --no-release-info "Release: $release"
-  } | sed -n '/^cdrom:/!p' | sed -n 1p | grep . && return
-  echo "apt has no Debian mirror for $release; set RAFTSMAN_DEBIAN_MIRROR to the URL of one" >&2
-  return 1
+  } | sed '/^cdrom:/d' | sed -n '1s,/*$,,p')
+  case "$mirror" in
+    "") echo "apt has no Debian mirror for $release; set RAFTSMAN_DEBIAN_MIRROR to the URL of one" >&2 && return 1 ;;
+    # Cloud images have a list of mirrors, which only apt can read.
+    mirror+file:*) grep -om1 '^http[^[:space:]]*' "${mirror#*:}" ;;
+    *) echo "$mirror" ;;
+  esac
 }
 
 # Prints nothing if Rust is recent enough.

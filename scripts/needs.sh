@@ -24,13 +24,15 @@ needs_of() { # TASK
         echo debootstrap
       fi
       ;;
-    runner) needs_of build && echo python3 ;;
+    test-quick) echo python3 ;;
+    # Without these, `make test` cannot start, or would fail. Root's tests do not expect a host that runs no containers.
+    runner) echo python3 && if is_root; then needs_of demo; fi ;;
     test)
       needs_of browser
-      echo go promtool system-python perl-gmp tzdata netbase
+      echo namespaces go promtool system-python perl-gmp tzdata netbase
       echo git curl jq openssl ps script unshare setpriv ip strace busybox musl-gcc skopeo
       # These need root, or their packages would start a service if the user installed them.
-      if is_root; then needs_of images && echo dockerd docker-registry nft iptables mkfs.ext4 mpich postgres; fi
+      if is_root; then needs_of images && echo dockerd compose docker-registry nft iptables mkfs.ext4 mpich postgres; fi
       ;;
     browser) echo chromium venv ;;
     python) echo venv ;;
@@ -53,6 +55,7 @@ describe() { # NEED
     # Ubuntu's is a snap, which needs a service and cannot read the tests' files.
     chromium) if is_system ubuntu; then echo - -; else echo chromium chromium; fi ;;
     clang++) echo clang clang ;;
+    compose) echo docker-compose-v2 docker-compose ;;
     docker) if is_system debian && ! is_system bookworm; then echo docker-cli -; else echo docker.io docker-cli; fi ;;
     docker-registry) echo docker-registry - ;;
     dockerd) echo docker.io moby-engine ;;
@@ -67,7 +70,8 @@ describe() { # NEED
     libseccomp) echo libseccomp-dev libseccomp-devel ;;
     libstdc++) echo g++ gcc-c++ ;;
     mkfs.ext4) echo e2fsprogs e2fsprogs ;;
-    mpich) echo libmpich-dev - ;;
+    # Ubuntu 24.04's gives every process the rank 0, and Fedora's is not on the PATH.
+    mpich) if is_system noble; then echo - -; else echo libmpich-dev -; fi ;;
     musl-gcc) echo musl-tools musl-gcc ;;
     mvn) echo maven maven ;;
     netbase) echo netbase setup ;;
@@ -97,7 +101,8 @@ is_met() { # NEED
     busybox) [ -x /bin/busybox ] && ! ldd /bin/busybox ;;
     ca-certificates) ! has apt-get || [ -s "$host_root/etc/ssl/certs/ca-certificates.crt" ] ;;
     chromium) [ -n "${CHROMIUM:-}" ] || { ! is_system ubuntu && { has chromium || has chromium-browser; }; } ;;
-    # go.sh and promtool.sh unpack Debian's.
+    # compose.sh, go.sh and promtool.sh unpack Debian's.
+    compose) is_system debian || "$top/scripts/compose.sh" version ;;
     go) has_go 1.21 || is_system debian ;;
     promtool) has promtool || has apt-get ;;
     # Without apt, the crate compiles its own.
@@ -105,7 +110,7 @@ is_met() { # NEED
     libclang) [ -n "${LIBCLANG_PATH:-}" ] || any_exists "$host_root"/usr/lib{,64,/*,/llvm*/lib}/libclang{,-[0-9]*}.so* ;;
     libseccomp) has_library libseccomp.so ;;
     libstdc++) has_library libstdc++.so ;;
-    mpich) has_library libmpich.so ;;
+    mpich) ! is_system noble && has_library libmpich.so ;;
     netbase) [ -f /etc/protocols ] ;;
     # Perl 5.36 fails in deploy/examples/pi.yaml without it.
     perl-gmp) perl -MMath::BigInt::GMP -Mbignum=bpi -e 1 ;;
@@ -185,7 +190,9 @@ fi
 # The tests go on without what cannot be installed. Every other task would fail, so it says so at once.
 if [ "$mode" = install ] && can_install && { [ ${#problems[@]} = 0 ] || [ "$*" = test ]; }; then
   [ ${#packages[@]} = 0 ] || "$top/scripts/apt_install.sh" "${packages[@]}" >&2
-  exit 0
+  # A program earlier on the PATH may hide an installed one.
+  "$0" --advise "$@" || [ "$*" = test ]
+  exit
 fi
 [ ${#problems[@]} = 0 ] || printf '%s\n' "${problems[@]}" >&2
 [ ${#packages[@]} = 0 ] || echo "needed: ${packages[*]}; install with: $(install_command "${packages[@]}")" >&2

@@ -29,7 +29,7 @@ TOOLS = {
     "python.sh": {"venv"},
     "promtool.sh": {"promtool"},
     "console.sh install": {"venv"},
-    "compose.sh version": {"root", "docker"},
+    "compose.sh version": {"root", "compose"},
     "peers.sh": {"go"},
 }
 SCENARIOS = "scenarios/scenarios"
@@ -47,21 +47,18 @@ def ask_needs(*arguments: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run([NEEDS, *arguments], capture_output=True, text=True, check=arguments[0] == "--missing")
 
 
-def advice() -> str:
-    return ask_needs("--advise", "programs", "namespaces").stderr + ask_needs("--advise", "test").stderr
-
-
 def prepare(report: Report) -> Build | None:
     """Builds the executables and the suites, and meanwhile installs the tools that they use."""
+    if not report.step("needs.sh test", [NEEDS, "test"]):
+        return None
+    missing = report.selection.missing
+    missing.update(ask_needs("--missing", "test").stdout.split())
+    missing.update(ask_needs("--missing", "programs", *report.selection.listed_needs()).stdout.split())
+    if missing:
+        echo(f"Tests that need one of these are left out: {', '.join(sorted(missing))}\n")
 
     def install() -> bool:
-        if not report.step("needs.sh test", [NEEDS, "test"]):
-            return False
-        missing = report.selection.missing
-        missing.update(ask_needs("--missing", "test").stdout.split())
-        missing.update(ask_needs("--missing", "programs", *report.selection.listed_needs()).stdout.split())
-        tools = [tool for tool, needs in TOOLS.items() if not needs & missing]
-        return all(report.step(tool, f"scripts/{tool}".split()) for tool in tools)
+        return all(report.install(tool) for tool, needs in TOOLS.items() if not needs & missing)
 
     with ThreadPoolExecutor() as pool:
         installed = pool.submit(install)
@@ -170,14 +167,16 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("mode", choices=modes)
     parser.add_argument("--only", action="append", default=[], help="run the tests whose executable or name contains this")
-    parser.add_argument("--resume", action="store_true", help="skip the tests that have passed since the last run without this flag")
+    parser.add_argument("--resume", action="store_true", help="skip the tests that have passed since the last whole run began")
     arguments = parser.parse_args()
     adjust_login_defaults()
 
     target = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
     target.mkdir(parents=True, exist_ok=True)
     selection = Selection(parse_rules((ROOT / "tests/needs.txt").read_text()), arguments.only)
-    selection.open_journal(target / "test-passed.txt", arguments.resume)
+    # Debugging a few tests must not make `--resume` forget the whole run before it.
+    if arguments.resume or (arguments.mode == "all" and not arguments.only):
+        selection.open_journal(target / "test-passed.txt", arguments.resume)
     report = Report(selection)
     began = time.monotonic()
     modes[arguments.mode](report)
@@ -190,7 +189,7 @@ def main() -> None:
     (target / "test-times.txt").write_text(times)
     listing = target / "test-left-out.txt"
     listing.write_text("".join(f"{need} {test}\n" for test, need in sorted(selection.left_out.items())))
-    remedy = f"{listing} lists them.\n{advice()}" if selection.left_out else ""
+    remedy = f"{listing} lists them.\n{ask_needs('--advise', 'test').stderr}" if selection.left_out else ""
     echo(report.text(time.monotonic() - began, remedy))
     sys.exit(1 if report.failures else 0)
 

@@ -83,6 +83,19 @@ class Report:
             self.failures.append((phase, f"ended with {code}; its output is above"))
         return code == 0
 
+    def install(self, script: str) -> bool:
+        """Runs a line of `scripts/`. The report repeats the end of its output, because the compiler's soon hides it."""
+        lines: list[str] = []
+
+        def read(line: str) -> None:
+            lines.append(line)
+            echo(line)
+
+        code = self.run(script, f"scripts/{script}".split(), read, cwd=ROOT, stderr=subprocess.STDOUT)
+        if code != 0:
+            self.failures.append((script, "".join(lines[-30:])))
+        return code == 0
+
     def check(self, phase: str, command: Sequence[object]) -> None:
         """Runs a command that counts as one test."""
         began = time.monotonic()

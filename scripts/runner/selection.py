@@ -110,6 +110,8 @@ class Selection:
 
     def summary(self) -> list[str]:
         lines = []
+        if unwanted := self._seen - self._wanted:
+            lines.append(f"{len(unwanted):7}  not selected")
         if earlier := self._wanted & self._passed_earlier:
             lines.append(f"{len(earlier):7}  passed in an earlier run")
         lines += [f"{count:7}  left out for lack of {need}" for need, count in Counter(self.left_out.values()).most_common()]

@@ -122,8 +122,27 @@ class Installation(Machine):
         policy = self.write("usr/sbin/policy-rc.d", "#!/bin/sh\n")
         self.write("run/systemd/system/running")
         self.stub("systemctl", 'echo "systemctl $*"')
-        self.assertIn("systemctl stop docker.service", self.output_of("scripts/needs.sh programs dockerd", 0))
+        self.assertIn("systemctl stop docker.service", self.output_of("scripts/apt_install.sh docker.io", 0))
         self.assertEqual(policy.read_text(), "#!/bin/sh\n")
+
+    def test_only_busybox_may_be_replaced(self):
+        self.become_root()
+        self.output_of("scripts/apt_install.sh jq busybox-static", 0)
+        _update, alone, together = (self.root / "apt.log").read_text().splitlines()
+        self.assertRegex(alone, r"Timeout=\d+ busybox-static$")
+        self.assertIn("--no-remove jq", together)
+
+    def test_the_mirror_of_a_cloud_image_is_a_url(self):
+        mirrors = self.write("debian.list", "# Nearest first\nhttps://mirror.example/debian\tpriority:1\n")
+        self.stub("apt-get", f"echo mirror+file:{mirrors}/")
+        script = self.write("mirror.sh", ". scripts/host.sh; debian_mirror")
+        self.assertEqual(self.output_of(f"bash {script}", 0), "https://mirror.example/debian\n")
+
+    def test_ubuntu_gets_compose_2(self):
+        self.become_root()
+        self.write("etc/os-release", "ID=ubuntu\nVERSION_CODENAME=noble\n")
+        self.assertIn("set CHROMIUM", self.output_of("scripts/needs.sh test", 0))
+        self.assertIn(" docker-compose-v2 ", (self.root / "apt.log").read_text())
 
     def test_debian_13_has_the_docker_client_in_another_package(self):
         self.assertIn("needed: docker.io;", self.output_of("scripts/needs.sh programs docker dockerd", 1))

@@ -28,8 +28,10 @@ cd /srv/raftsman
 
 variables=(LANG=C.UTF-8 "USER=$account" "HOME=$(getent passwd "$account" | cut -d: -f6)" PATH=/usr/local/bin:/usr/bin:/bin)
 [ "$account" != root ] || variables+=(PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin)
-for name in TERM {http,https,no}_proxy {HTTP,HTTPS,NO}_PROXY GOPROXY PIP_INDEX_URL PIP_CERT SSL_CERT_FILE NODE_EXTRA_CA_CERTS; do
+for name in TERM {http,https,no}_proxy {HTTP,HTTPS,NO}_PROXY GOPROXY PIP_INDEX_URL; do
   [ -z "${!name:-}" ] || variables+=("$name=${!name}")
 done
+# pip and npm would not trust the host's own CAs.
+variables+=({PIP_CERT,NODE_EXTRA_CA_CERTS}=/etc/ssl/certs/ca-certificates.crt)
 ulimit -Sn 1024
 exec setpriv --reuid "$account" --regid "$account" --init-groups env -i "${variables[@]}" "$@"

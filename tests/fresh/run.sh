@@ -27,11 +27,6 @@ services() { host_root=$root enabled_services; }
 create() {
   local mirror
   mirror=$(debian_mirror)
-  # debootstrap cannot read the list of mirrors that cloud images have.
-  if [[ $mirror == mirror+file:* ]]; then
-    mirror=${mirror%/}
-    mirror=$(grep -om1 '^http[^[:space:]]*' "${mirror#*:}")
-  fi
   rm -rf --one-file-system "$root"
   mkdir -p "$root"/{srv/raftsman,opt/rust,usr/local/share}
   # The host's way to the package registries applies here too.
@@ -80,5 +75,11 @@ strict=false
 time make_as_advised demo || fail "make demo failed; the system is kept in $root"
 time make_as_advised test RESUME=1 CI=$strict || fail "make test failed; run this again to repeat only what failed"
 services | diff "$root/.services" - || fail "the enabled services have changed"
+journal=$root$(enter "$account" printenv HOME)/.cache/raftsman/target/test-passed.txt
+for test in scenarios/scenarios "step the simulation" "tests/suites store_kills::"; do
+  grep -q "^$test" "$journal" || fail "make test left out $test"
+done
+# The next run tests everything again.
+rm "$journal"
 [ "${KEEP:-0}" != 0 ] || rm -rf --one-file-system "$root" "$root.log"
 echo "make demo and make test pass on Debian $release for $account"
