@@ -23,9 +23,9 @@ use tests::small_disk::SmallDisk;
 use tests::store_client::{block_on, limited};
 
 const HELD: [&str; 2] = ["--max-cluster-version", "1"];
-const CLUSTER_VERSIONS: [(&str, u32); 3] = [("0.1.0", 1), ("0.2.0", 2), ("0.3.0", 3)];
+const CLUSTER_VERSIONS: [(&str, u32); 4] = [("0.1.0", 1), ("0.2.0", 2), ("0.3.0", 3), ("0.4.0", 4)];
 /// The store format at this build's cluster version.
-const FORMAT: u32 = 6;
+const FORMAT: u32 = 7;
 
 /// The release that the old members run, and the highest cluster version that they support.
 fn old_release() -> (String, u32) {
@@ -118,7 +118,7 @@ fn three_servers_and_an_agent_are_upgraded_under_running_jobs() {
         r#""backoffLimit": 0, "completions": 40, "completionMode": "Indexed""#,
     ));
     client.wait_for("job", "long", seconds(60), |job| job["status"]["ready"] == 1);
-    let project = (old_release().1 == 3).then(|| files::Project::before(&members));
+    let project = (old_release().1 >= 3).then(|| files::Project::before(&members));
 
     // Until the last server is upgraded, each one can go back.
     upgrade(&mut members, 0);

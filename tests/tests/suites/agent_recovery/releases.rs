@@ -64,6 +64,11 @@ fn the_directory_of_5b7a147_opens_with_its_logs() {
 }
 
 #[test]
+fn the_directory_of_589df17d_opens_with_its_logs() {
+    opens_the_directory_of("589df17d");
+}
+
+#[test]
 fn the_directory_of_a_newer_release_is_refused_and_left_untouched() {
     let site = Site::start();
     fs::create_dir_all(site.path("n1/agent")).unwrap();

@@ -12,17 +12,18 @@ use tests::turn::{HEAVY, LIGHT};
 
 use super::{RELEASES, etcdctl, expected, fixture, hash, raftsman, text, unpack};
 
-fn dev(dir: &Path, data: &Path) -> (Daemon, Client) {
+pub(super) fn dev(dir: &Path, data: &Path) -> (Daemon, Client) {
     let args =
         ["dev", "--data-dir", text(data), "--node-name=n1", "--listen-api=127.0.0.1:0", "--listen-client=127.0.0.1:0"];
     // The fixtures age.
-    let retention = ["--files-retention=3650d", "--history-retention=3650d", "--files-min-free=0"];
+    let retention =
+        ["--files-retention=3650d", "--history-retention=3650d", "--log-archive-retention=3650d", "--files-min-free=0"];
     (Daemon::start(dir, "dev", &[&args[..], &retention].concat()), Client::at(data, "team"))
 }
 
 /// Every field that the release served has the same value. There may be new ones.
 #[track_caller]
-fn assert_kept(released: &Value, now: &Value, path: &str) {
+pub(super) fn assert_kept(released: &Value, now: &Value, path: &str) {
     match released {
         Value::Object(fields) => {
             // A controller may add to a status, which is a write.

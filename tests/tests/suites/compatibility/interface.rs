@@ -1,4 +1,4 @@
-//! Commands, flags, variables, config keys, RPCs, fields, REST resources and metrics of the releases.
+//! Commands, flags, variables, config keys, RPCs, fields, REST resources, metrics and Python names of the releases.
 
 use std::collections::BTreeSet;
 use std::process::Command;

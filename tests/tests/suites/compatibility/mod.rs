@@ -7,6 +7,7 @@ mod bench;
 mod data;
 mod interface;
 mod migration;
+mod projects;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -18,7 +19,7 @@ use tests::process::{Ran, binary, top};
 
 /// The release with store format 1.
 const FIRST: &str = "e33d259";
-const RELEASES: [&str; 4] = [FIRST, "d2052af", "5b3836f", "5b7a147"];
+const RELEASES: [&str; 5] = [FIRST, "d2052af", "5b3836f", "5b7a147", "589df17d"];
 
 fn fixture(release: &str, name: &str) -> PathBuf {
     top().join("tests/fixtures/releases").join(release).join(name)

@@ -1,4 +1,4 @@
-//! Uploads and results during an upgrade from cluster version 3.
+//! Uploads and results during an upgrade from cluster version 3 or later.
 
 use std::fs;
 use std::path::PathBuf;
@@ -8,6 +8,8 @@ use tests::cluster::Client;
 use tests::members::Members;
 use tests::patience::{seconds, until_ok};
 use tests::process::{Ran, assert_has, binary, released};
+
+use super::old_release;
 
 const WORKLOAD: &str = "--image any --upload task.sh --collect out -- sh task.sh";
 
@@ -34,16 +36,10 @@ impl Project {
     pub fn while_mixed(&self) {
         fs::write(self.directory.join("task.sh"), "echo new > out").unwrap();
         for server in 0..2 {
-            for line in [
-                &format!("job run -d --checkpoint state {WORKLOAD}"),
-                &format!("job run -d --each A=1,2 {WORKLOAD}"),
-                &format!("job run -d --cache {WORKLOAD}"),
-                "job retry sweep --upload task.sh",
-                "cron backfill yearly --from 2025-01-01 --to 2025-02-01 --rerun",
-            ] {
-                let ran = self.run(server, line);
-                assert_ne!(ran.code, Some(0), "{ran}");
-                assert_has(&ran.stderr, &["upgrade"]);
+            if old_release().1 < proto::CLUSTER_VERSION_0_4 {
+                self.assert_version_4_is_refused(server);
+            } else {
+                self.assert_version_4_works(server);
             }
             self.run(server, &format!("job run --name mixed-{server} {WORKLOAD}")).ok();
         }
@@ -59,7 +55,35 @@ impl Project {
         let read = |task| fs::read_to_string(self.directory.join(task).join("out")).unwrap();
         assert_eq!(["sweep/0", "sweep/1", "mixed-0", "mixed-1"].map(read), ["old\n", "new\n", "new\n", "new\n"]);
         self.run(1, "job run --cache --each A=/cache --image any -- touch $(A)/file").ok();
+        if old_release().1 >= proto::CLUSTER_VERSION_0_4 {
+            self.assert_version_4_works(1);
+        }
         until_ok(|| self.run(0, "member list --check"));
+    }
+
+    fn assert_version_4_is_refused(&self, server: usize) {
+        for line in [
+            &format!("job run -d --checkpoint state {WORKLOAD}"),
+            &format!("job run -d --each A=1,2 {WORKLOAD}"),
+            &format!("job run -d --cache {WORKLOAD}"),
+            "job retry sweep --upload task.sh",
+            "cron backfill yearly --from 2025-01-01 --to 2025-02-01 --rerun",
+        ] {
+            let ran = self.run(server, line);
+            assert_ne!(ran.code, Some(0), "{ran}");
+            assert_has(&ran.stderr, &["upgrade"]);
+        }
+    }
+
+    /// With the old and the new client. The task succeeds only if it is continued from its checkpoint.
+    fn assert_version_4_works(&self, server: usize) {
+        let script = "[ -d /cache ] && cat state/saved && exit; echo $WORD > state/saved; exit 85";
+        fs::write(self.directory.join("slice.sh"), script).unwrap();
+        let line = "job run --each WORD=resumed --cache --checkpoint state --checkpoint-exit-code 85 --image any \
+                    --upload slice.sh -- sh slice.sh";
+        for program in [released().unwrap(), binary("raftsman")] {
+            self.run_with(program, server, line).ok();
+        }
     }
 
     fn run(&self, server: usize, line: &str) -> Ran {
