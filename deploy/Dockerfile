@@ -5,10 +5,13 @@
 #
 # It is written for the classic builder too, which Debian's docker.io has.
 
+# scripts/images.sh passes a newer Debian if the executable needs one.
+ARG BASE=debian:bookworm-slim
+
 # The base of both. Image pulls need the CA roots, and the Pod network needs nftables.
 # Pods of deploy/docker-compose.yml run in a copy of this stage, so it also has
 # perl and its big numbers, for deploy/examples/pi.yaml.
-FROM debian:bookworm-slim AS base
+FROM $BASE AS base
 RUN { [ -s /etc/ssl/certs/ca-certificates.crt ] && [ -x /usr/sbin/nft ] && perl -MMath::BigInt::GMP -Mbignum=bpi -e 1 2>/dev/null; } || { \
       apt-get update && \
       apt-get install --yes --no-install-recommends ca-certificates nftables perl libmath-bigint-gmp-perl && \
