@@ -5,8 +5,8 @@
 #                                       and admin.key. DIR defaults to the current directory
 #   compose-host.sh address [DIR]       prints HOST:PORT of a server that is ready, for grpcurl and kubectl, which take only one
 #
-# Run it with the same COMPOSE_PROJECT_NAME and RAFTSMAN_PORT_* as `up`. If RAFTSMAN_ADMIN_KUBECONFIG is set, `credentials`
-# reads that file instead of the one in a container.
+# Run `credentials` with the same COMPOSE_PROJECT_NAME and RAFTSMAN_PORT_* as `up`. If RAFTSMAN_ADMIN_KUBECONFIG is set, it
+# reads that file instead of the one in a container. `address` tries the servers of DIR/admin.kubeconfig.
 set -euo pipefail
 dir="${2:-.}"
 addresses=("127.0.0.1:${RAFTSMAN_PORT_A:-6443}" "127.0.0.1:${RAFTSMAN_PORT_B:-6444}" "127.0.0.1:${RAFTSMAN_PORT_C:-6445}")
@@ -14,10 +14,7 @@ contexts=(raftsman raftsman-b raftsman-c)
 
 fail() { echo "compose-host.sh: $*" >&2; exit 1; }
 
-compose() {
-  set -- --file "$(dirname "$0")/docker-compose.yml" "$@"
-  if command -v docker-compose >/dev/null; then docker-compose "$@"; else docker compose "$@"; fi
-}
+compose() { "$(dirname "$0")/../scripts/compose.sh" --file "$(dirname "$0")/docker-compose.yml" "$@"; }
 
 field() { sed -n "s/^ *$1-data: //p" <<<"$original"; }
 
@@ -57,6 +54,9 @@ credentials() {
 
 address() {
   [ -f "$dir/ca.crt" ] || fail "$dir/ca.crt does not exist; run \`compose-host.sh credentials $dir\` first"
+  if [ -f "$dir/admin.kubeconfig" ]; then
+    mapfile -t addresses < <(sed -n 's|^ *server: https://||p' "$dir/admin.kubeconfig")
+  fi
   local errors=
   for address in "${addresses[@]}"; do
     if error=$(curl -fsS --noproxy '*' --max-time 5 --cacert "$dir/ca.crt" "https://$address/readyz" 2>&1); then

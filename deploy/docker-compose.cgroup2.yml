@@ -1,5 +1,4 @@
-# Add this to docker-compose.yml on a host with cgroup v2, where the agents need the host's cgroup namespace. It is a separate
-# file because Compose before 2.15 rejects the key.
+# docker-compose.yml has these settings itself. This file remains for commands that name it.
 services:
   agent-1: {cgroup: host}
   agent-2: {cgroup: host}

@@ -1,8 +1,9 @@
 # A whole cluster on one machine: three servers and three agents. server-a starts it, and the others join with its tokens.
 #
-#   make images && docker-compose -f deploy/docker-compose.yml up -d
-#   docker-compose -f deploy/docker-compose.yml exec server-a raftsman status
+#   make images && docker compose -f deploy/docker-compose.yml up -d
+#   docker compose -f deploy/docker-compose.yml exec server-a raftsman status
 #
+# It needs Compose 2.15 or newer. Without that, as on Debian 12, use scripts/compose.sh instead of `docker compose`.
 # The servers' APIs are at 127.0.0.1:6443, 6444 and 6445. `deploy/compose-host.sh credentials` writes a kubeconfig for them.
 # Each token has its own volume, because the server token gives access to the cluster's keys and agents must not see it.
 
@@ -28,8 +29,10 @@ x-agent: &agent
   image: ${RAFTSMAN_IMAGE:-raftsman}
   command: ["agent"]
   restart: unless-stopped
-  # The agent creates mounts and cgroups for its own containers. With cgroup v2 (/sys/fs/cgroup/cgroup.controllers exists),
-  # add docker-compose.cgroup2.yml, or set "default-cgroupns-mode": "host" in Docker's daemon.json.
+  # The agents create their Pods' cgroups in the host's /raftsman, named by Pod UID. With cgroup v2, Docker's default is a
+  # private cgroup namespace, out of which no process can be moved.
+  cgroup: host
+  # SYS_ADMIN is for mounts, namespaces and the eBPF device filter.
   # NET_ADMIN and forwarding are for the Pod network, which stays inside the container's network namespace.
   cap_add: [SYS_ADMIN, NET_ADMIN]
   sysctls: {net.ipv4.ip_forward: 1}
