@@ -20,6 +20,8 @@ is_running() { [ -f "$work/$1.pid" ] && grep -qszxF "$work/$1" "/proc/$(<"$work/
 
 # The daemon gets its own session, so that Ctrl-C leaves the order of the shutdown to the script.
 launch_daemon() { # NAME COMMAND...
+  # An earlier run has left its "ready" line.
+  rm -f "$work/$1.out"
   setsid "${@:2}" --data-dir "$work/$1" </dev/null >"$work/$1.out" 2>"$work/$1.log" &
   echo $! >"$work/$1.pid"
   disown
