@@ -11,11 +11,14 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tests::docker::Docker;
+use tests::docker::{Docker, NetworkGuard};
 use tests::exposition::scrape;
 use tests::patience::{eventually, until_ok};
 use tests::peers::peer;
-use tests::process::{Ran, assert_has, binary, free_port, top};
+use tests::prerequisites::require_program;
+use tests::process::{Ran, assert_has, binary, free_port, top, write_program};
+
+use crate::manual::failover_demo::KeptDemo;
 
 const SERVERS: [&str; 3] = ["server-a", "server-b", "server-c"];
 const AGENTS: [&str; 3] = ["agent-1", "agent-2", "agent-3"];
@@ -33,6 +36,7 @@ struct Runs {
 
 /// The running cluster.
 struct Composed {
+    _network: NetworkGuard,
     docker: Docker,
     folder: TempDir,
     project: String,
@@ -44,16 +48,22 @@ struct Composed {
 }
 
 impl Composed {
-    /// Packs the image of the binaries under test, and runs the demo, which leaves the cluster up.
-    fn up() -> Composed {
+    /// Packs the image of the binaries under test.
+    fn prepare() -> Composed {
         let docker = Docker::get();
+        require_program("debootstrap");
+        // Compose and the base image may need a download, which the engine's network does not allow.
+        Ran::run(docker.compose().arg("version")).ok();
         let begun = Instant::now();
         let project = format!("raftsman-test-{}", std::process::id());
         let mut images = Command::new(top().join("scripts/images.sh"));
         images.arg("--no-pull").arg(binary("raftsman")).arg(&project);
         docker.point(&mut images);
         Ran::run(&mut images).ok();
+        let official = docker.run(&["images", "--quiet", "debian"]).ok();
+        assert_eq!(official, "", "a bootstrapped image has the name of an official one");
         let composed = Composed {
+            _network: docker.enter_network(),
             docker,
             folder: tempfile::tempdir().unwrap(),
             project,
@@ -62,15 +72,20 @@ impl Composed {
             steps: RefCell::default(),
         };
         composed.say("the image is made");
-        let mut demo = Command::new(top().join("scripts/demo_cluster.sh"));
-        demo.arg(binary("raftsman")).env("RAFTSMAN_DEMO_NAME", &composed.project).env("TMPDIR", composed.folder.path());
-        let printed = composed.in_project(demo.env("KEEP", "1").env("DOCKER", "1")).ok();
-        assert_has(&printed, &["with deploy/docker-compose.yml"]);
-        assert_has(&printed, &crate::manual::failover_demo::VERIFIED);
-        composed.say("the demo has run");
-        composed.compose(&[&["start"], &SERVERS[..]].concat()).ok();
-        eventually(SOON, || composed.host("credentials"));
         composed
+    }
+
+    /// Runs the demo, which leaves the cluster up.
+    fn run_demo(&self) -> KeptDemo {
+        let demo = KeptDemo::run(|command| {
+            self.select_project(command.env("RAFTSMAN_DEMO_NAME", &self.project));
+        });
+        assert_has(&demo.printed, &["with deploy/docker-compose.yml"]);
+        self.say("the demo has run");
+        demo.assert_usable();
+        self.say("its printed commands work");
+        eventually(SOON, || self.host("credentials"));
+        demo
     }
 
     fn say(&self, what: &str) {
@@ -89,8 +104,6 @@ impl Composed {
     }
 
     fn select_project(&self, command: &mut Command) {
-        // The tutorial's shell inherits no variables.
-        command.envs(std::env::var_os("DOCKER_HOST").map(|host| ("DOCKER_HOST", host)));
         self.docker.point(command);
         command.env("COMPOSE_PROJECT_NAME", &self.project);
         command.env("RAFTSMAN_IMAGE", &self.project);
@@ -351,9 +364,28 @@ fn the_tutorial_runs(cluster: &Composed) {
     cluster.say("the tutorial has run");
 }
 
+fn the_override_files_apply(cluster: &Composed) {
+    let plain = cluster.compose(&["config"]).ok();
+    assert_eq!(plain.matches("\n    cgroup: host").count(), AGENTS.len(), "cgroup v2 needs this:\n{plain}");
+    let with = |name: &str| cluster.compose(&["--file", &format!("{}/deploy/{name}", top().display()), "config"]).ok();
+    assert_eq!(with("docker-compose.cgroup2.yml").matches("\n    cgroup: host").count(), AGENTS.len());
+    assert_eq!(with("docker-compose.memlock.yml").matches("memlock: -1").count(), AGENTS.len());
+}
+
+fn the_printed_command_removes_everything(cluster: &Composed, demo: &KeptDemo) {
+    // The tutorial has removed the first containers.
+    cluster.compose(&["up", "--detach", SERVERS[0]]).ok();
+    demo.remove();
+    assert_eq!(cluster.docker.run(&["ps", "--all", "--quiet"]).ok(), "");
+    assert_eq!(cluster.docker.run(&["volume", "ls", "--quiet"]).ok(), "");
+    assert_eq!(cluster.docker.run(&["images", "--quiet", &cluster.project]).ok(), "");
+}
+
 #[test]
 fn containers_come_and_go_while_jobs_run() {
-    let cluster = Composed::up();
+    let cluster = Composed::prepare();
+    the_override_files_apply(&cluster);
+    let demo = cluster.run_demo();
     three_nodes_are_ready(&cluster);
     for server in SERVERS {
         cluster.serves(server);
@@ -372,6 +404,54 @@ fn containers_come_and_go_while_jobs_run() {
     let status = cluster.compose(&["exec", "-T", SERVERS[0], "raftsman", "status"]).stdout;
     assert!(status.contains("used by 3 of 3 nodes") && !status.contains("does not work"), "{status}");
     the_tutorial_runs(&cluster);
+    the_printed_command_removes_everything(&cluster, &demo);
+}
+
+#[test]
+fn the_base_image_has_the_symbol_versions_that_the_executable_needs() {
+    let directory = tempfile::tempdir().unwrap();
+    let link = r#"echo "$1 { global: f; };" >versions
+        echo 'void f(void) {}' | cc -xc - -shared -fPIC -nostdlib -Wl,--version-script=versions -o libf.so
+        echo 'void f(void); void g(void) { f(); }' | cc -xc - -shared -fPIC -nostdlib -L. -lf -o program"#;
+    for (version, release) in [
+        ("GLIBC_2.4", "bookworm"),
+        ("GLIBC_2.36", "bookworm"),
+        ("GLIBC_ABI_DT_RELR", "bookworm"),
+        // Built on Debian 13 or Ubuntu 24.04.
+        ("GLIBC_2.39", "trixie"),
+        // Built on Fedora, where libstdc++ may be linked dynamically.
+        ("CXXABI_1.3.15", "trixie"),
+        ("GLIBCXX_3.4.34", "sid"),
+        ("GLIBC_2.42", "sid"),
+        ("GLIBC_ABI_GNU2_TLS", "sid"),
+    ] {
+        Ran::run(Command::new("sh").args(["-ec", link, "sh", version]).current_dir(directory.path())).ok();
+        let mut choose = Command::new(top().join("scripts/debian_release.sh"));
+        assert_eq!(Ran::run(choose.arg(directory.path().join("program"))).ok().trim(), release, "{version}");
+    }
+}
+
+#[test]
+fn the_first_compose_that_is_new_enough_runs() {
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::create_dir(directory.path().join("compose")).unwrap();
+    let install = |name: &str, version: &str| {
+        let script = format!("#!/bin/sh\ncase \"$*\" in *version*) echo {version} ;; *) echo {name} \"$@\" ;; esac\n");
+        write_program(directory.path().join(name), script);
+    };
+    let run = || {
+        let mut command = Command::new(top().join("scripts/compose.sh"));
+        command.env("PATH", format!("{}:/usr/bin:/bin", directory.path().display()));
+        Ran::run(command.env("RAFTSMAN_CACHE", directory.path()).arg("up")).ok()
+    };
+    install("docker", "2.9.0");
+    install("docker-compose", "1.29.2");
+    install("compose/docker-compose", "2.26.1-4");
+    assert_eq!(run(), "compose/docker-compose up\n");
+    install("docker-compose", "v2.15.0");
+    assert_eq!(run(), "docker-compose up\n");
+    install("docker", "5.0.1");
+    assert_eq!(run(), "docker compose up\n");
 }
 
 /// What `make images` would build for those who have docker alone is not built here (it compiles everything); but that it
