@@ -29,6 +29,7 @@ const NAME_STEM_MAX: usize = 40;
 /// How many generated names are tried.
 const NAMES_MAX: usize = 8;
 
+/// The examples fit in 80 columns, because a line that clap has wrapped cannot be pasted.
 const AFTER_HELP: &str = "\
 Exits with the command's exit code (128+N after signal N, 137 if out of memory), or with:
   120  the Job failed for another reason   124  a timeout expired
@@ -39,13 +40,18 @@ A failure handler that is not needed exits with 0.
 Ctrl-C detaches and leaves the Job running; with -it, it goes to the command.
 
 Examples:
-  raftsman job run --image busybox -- echo hello
-  raftsman job run --image busybox --array 10 --parallel 2 -- sh -c 'echo $JOB_COMPLETION_INDEX'
-  raftsman job run --image busybox --each LR=0.1,0.01 --each SEED=1..5 -- echo '$(LR)' '$(SEED)'
-  raftsman job run --image busybox --name load --after extract --detach -- ./load.sh
-  raftsman job run --image busybox --queue nightly --array 4 --gang -- ./train.sh
-  raftsman job run --image busybox --rm -it -- sh
-  raftsman job run --image busybox --memory 1Gi --dry-run -o yaml -- date";
+  echo 'date > results/date' > stamp.sh
+  raftsman job run --name stamp --upload stamp.sh --collect results/ \\
+    --image busybox -- sh stamp.sh
+  raftsman job download stamp
+  raftsman job run --image busybox --after stamp -- ls /inputs/stamp/results
+  raftsman job run --image busybox --array 4 --parallel 2 \\
+    -- sh -c 'echo $JOB_COMPLETION_INDEX'
+  raftsman job run --image busybox --each LR=0.1,0.01 --each SEED=1..2 \\
+    -- echo '$(LR)' '$(SEED)'
+  raftsman job run --image busybox --array 2 --gang --detach -- echo together
+  raftsman job run --image busybox --memory 1Gi --dry-run -o yaml -- date
+  raftsman job run --image busybox --rm -it -- sh";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = AFTER_HELP)]
