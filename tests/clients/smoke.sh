@@ -27,6 +27,13 @@ expect 0 /venv/bin/raftsman venv/bin/python -c "$find"
 expect 0 /packages/bin/raftsman env PYTHONPATH=packages venv/bin/python -c "$find"
 expect 0 /uv-cache/ uv run --cache-dir uv-cache --no-project --python python3 --with "$wheel" python -c "$find"
 
+# Generated gRPC stubs are in a directory with the package's name, before or after it on the path.
+mkdir -p stubs/raftsman/v1
+echo 'print("stub imported")' >stubs/raftsman/v1/job_pb2.py
+for path in stubs packages:stubs; do
+  expect 0 'stub imported' env "PYTHONPATH=$path" venv/bin/python -c 'from raftsman.v1 import job_pb2; from raftsman import Executor'
+done
+
 client=(env "PATH=$work/venv/bin" raftsman)
 mkdir project
 touch project/train.py
