@@ -82,7 +82,7 @@ impl Cli {
     }
 }
 
-fn shell_lines(block: &Block) -> Vec<String> {
+pub fn shell_lines(block: &Block) -> Vec<String> {
     let prompt = match block.language.as_str() {
         "console" => "$ ",
         "sh" | "bash" | "" => "",
@@ -92,7 +92,7 @@ fn shell_lines(block: &Block) -> Vec<String> {
 }
 
 /// Splits a line of shell at its operators, and each part into words.
-fn simple_commands(line: &str) -> Vec<Vec<String>> {
+pub fn simple_commands(line: &str) -> Vec<Vec<String>> {
     let mut commands = vec![Vec::new()];
     let (mut word, mut quote) = (String::new(), None);
     for c in line.chars().chain([' ']) {

@@ -4,7 +4,7 @@
 
 use std::fs;
 use std::net::TcpListener;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use tests::cluster::{Cluster, EVICTION_HARD, IMAGE_ROOT};
@@ -13,9 +13,9 @@ use tests::process::{Ran, binary, top};
 use tests::turn::{self, LIGHT};
 use tests::uv::Uv;
 
-use super::assert_none;
 use super::output::missing_line;
 use super::page::{Block, Page};
+use super::{assert_none, reading_order};
 
 /// Names the command that failed, and stops whatever the page left running in the background.
 const PRELUDE: &str = r#"trap 'echo "failed: $BASH_COMMAND"' ERR
@@ -29,29 +29,52 @@ const ANY_PORT: &str = "127.0.0.1:0";
 /// fixed port. MPI opens every interface that it finds, and fails if one disappears, as those of other tests do.
 const ISOLATED: [&str; 2] = ["docs/guides/database.md", "docs/guides/mpi.md"];
 /// The `docker` suite runs this page on its cluster.
-const FAILOVER_TUTORIAL: &str = "docs/tutorials/failover.md";
+pub const FAILOVER_TUTORIAL: &str = "docs/tutorials/failover.md";
 
 /// `configure` selects the Docker engine and the Compose project.
 pub fn run_failover_tutorial(configure: impl FnOnce(&mut Command)) {
-    assert_none(&run_with(&Page::read(FAILOVER_TUTORIAL), ANY_PORT, |shell| configure(shell.current_dir(top()))));
+    assert_none(&run_with(&[&Page::read(FAILOVER_TUTORIAL)], ANY_PORT, |shell| configure(shell.current_dir(top()))));
 }
 
 /// Returns the page's problems. `listen_api` is for a cluster that the page starts.
 fn run(page: &Page, listen_api: &str) -> Vec<String> {
-    run_with(page, listen_api, |_| {})
+    run_with(&[page], listen_api, |_| {})
 }
 
-fn run_with(page: &Page, listen_api: &str, configure: impl FnOnce(&mut Command)) -> Vec<String> {
-    let _turn = LIGHT.take();
-    let scripts: Vec<&Block> = page.blocks.iter().filter(|block| block.language == "sh").collect();
-    if scripts.is_empty() {
-        return vec![format!("{}: no `sh` block to run", page.path)];
+/// Runs the pages one after the other, in one shell.
+pub fn run_in_order(pages: &[Page]) -> Vec<String> {
+    run_with(&pages.iter().collect::<Vec<_>>(), ANY_PORT, |_| {})
+}
+
+/// An `sh` block, and the file that receives its output.
+struct Step<'a> {
+    page: &'a Page,
+    block: &'a Block,
+    output: PathBuf,
+}
+
+impl Step<'_> {
+    fn printed(&self) -> String {
+        fs::read_to_string(&self.output).unwrap()
     }
+}
+
+fn run_with(pages: &[&Page], listen_api: &str, configure: impl FnOnce(&mut Command)) -> Vec<String> {
+    let _turn = LIGHT.take();
     let directory = tempfile::tempdir().unwrap();
     let home = directory.path();
-    let output = |block: &Block| home.join(format!("{}.out", block.line));
-    let redirected = scripts.iter().map(|block| format!("exec >'{}' 2>&1\n{}", output(block).display(), block.text));
-    let is_isolated = ISOLATED.contains(&page.path.as_str());
+    let mut steps: Vec<Step<'_>> = Vec::new();
+    for &page in pages {
+        if page.scripts().next().is_none() {
+            return vec![format!("{}: no `sh` block to run", page.path)];
+        }
+        for block in page.scripts() {
+            let output = home.join(format!("{}.out", steps.len()));
+            steps.push(Step { page, block, output });
+        }
+    }
+    let redirected = steps.iter().map(|step| format!("exec >'{}' 2>&1\n{}", step.output.display(), step.block.text));
+    let is_isolated = pages.iter().any(|page| ISOLATED.contains(&page.path.as_str()));
     let quickstart = Page::read("docs/quickstart.md").blocks.into_iter();
     let start = quickstart.filter(|block| is_isolated && block.section == "start-a-cluster" && block.language == "sh");
     let script: String = start.map(|block| block.text).chain(redirected).collect();
@@ -66,8 +89,7 @@ fn run_with(page: &Page, listen_api: &str, configure: impl FnOnce(&mut Command))
 
     let mut command = shell(home, listen_api, is_isolated);
     configure(&mut command);
-    let starts_cluster = page.path == FAILOVER_TUTORIAL
-        || scripts.iter().flat_map(|block| block.text.lines()).any(|line| line.starts_with("raftsman dev"));
+    let starts_cluster = pages.iter().any(|page| page.path == FAILOVER_TUTORIAL || page.runs("raftsman dev"));
     let cluster = (!starts_cluster && !is_isolated).then(|| Cluster::start(&[]));
     if let Some(cluster) = &cluster {
         fs::create_dir_all(home.join(".local/state")).unwrap();
@@ -77,23 +99,27 @@ fn run_with(page: &Page, listen_api: &str, configure: impl FnOnce(&mut Command))
     }
     let ran = Ran::run(&mut command);
 
-    let printed = |block: &Block| fs::read_to_string(output(block)).unwrap();
-    let started = scripts.iter().take_while(|block| output(block).exists()).count();
+    let started = steps.iter().take_while(|step| step.output.exists()).count();
     assert!(started > 0, "{ran}");
-    if ran.code != Some(0) || started < scripts.len() {
-        let last = scripts[started - 1];
-        return vec![format!("{}:{}: the script ended with {:?}:\n{}", page.path, last.line, ran.code, printed(last))];
+    if ran.code != Some(0) || started < steps.len() {
+        let last = &steps[started - 1];
+        let place = format!("{}:{}", last.page.path, last.block.line);
+        return vec![format!("{place}: the script ended with {:?}:\n{}", ran.code, last.printed())];
     }
-    page.blocks.iter().filter_map(|block| check(page, block, &scripts, printed)).collect()
+    let mut problems = Vec::new();
+    for &page in pages {
+        problems.extend(page.blocks.iter().filter_map(|block| check(page, block, &steps)));
+    }
+    problems
 }
 
-fn check(page: &Page, block: &Block, scripts: &[&Block], printed: impl Fn(&Block) -> String) -> Option<String> {
-    let above = scripts.iter().rfind(|script| script.line < block.line);
+fn check(page: &Page, block: &Block, steps: &[Step<'_>]) -> Option<String> {
+    let above = steps.iter().rfind(|step| std::ptr::eq(step.page, page) && step.block.line < block.line);
     let problem = match (block.language.as_str(), above) {
         ("bash" | "shell", _) => "use `sh` for commands that run as a test, and `console` for others".to_owned(),
         ("text", None) => "a `text` block shows output, but no `sh` block is above it".to_owned(),
-        ("text", Some(script)) => {
-            let printed = printed(script);
+        ("text", Some(step)) => {
+            let printed = step.printed();
             format!("{:?} is not in the output:\n{printed}", missing_line(&block.text, &printed)?)
         }
         _ => return None,
@@ -120,31 +146,23 @@ fn shell(home: &Path, listen_api: &str, is_isolated: bool) -> Command {
 
 /// A tutorial that needs several machines has no `sh` block.
 fn is_tested(page: &Page) -> bool {
-    let has_script = page.blocks.iter().any(|block| block.language == "sh");
-    page.path == "docs/quickstart.md"
-        || page.path.starts_with("docs/guides/")
+    let has_script = page.scripts().next().is_some();
+    page.path.starts_with("docs/guides/")
         || (page.path.starts_with("docs/tutorials/") && has_script && page.path != FAILOVER_TUTORIAL)
 }
 
 #[test]
-fn the_quickstart_and_every_guide_run() {
+fn every_guide_and_tutorial_runs() {
     let only = std::env::var("RAFTSMAN_PAGE").unwrap_or_default();
     let mut pages = Page::all();
-    pages.retain(is_tested);
+    pages.retain(|page| is_tested(page) && !reading_order::PAGES.contains(&page.path.as_str()));
     pages.retain(|page| page.path.contains(&only));
-    assert!(!pages.is_empty(), "no page has {only:?} in its path");
+    assert!(!pages.is_empty(), "no page has {only:?} in its path; manual::reading_order runs the first pages");
     let problems: Vec<String> = std::thread::scope(|scope| {
         let threads: Vec<_> = pages.iter().map(|page| turn::spawn(scope, || run(page, ANY_PORT))).collect();
         threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
     });
     assert_none(&problems);
-}
-
-#[test]
-fn the_run_section_of_the_readme_runs() {
-    let mut readme = Page::read("README.md");
-    readme.blocks.retain(|block| block.section == "run");
-    assert_none(&run(&readme, ANY_PORT));
 }
 
 #[test]

@@ -7,15 +7,19 @@
 //! | `console` | Cannot run in a test. Its `$ raftsman ...` lines are compared with `--help`: see [`commands`] |
 //!
 //! `RAFTSMAN_PAGE=logs cargo test --workspace --test suites manual::examples` runs the examples of one page.
+//! The pages that a newcomer reads first run together, in [`reading_order`].
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod commands;
 mod examples;
 pub mod failover_demo;
+mod grpc_client;
 mod links;
+mod names;
 mod output;
 mod page;
+mod reading_order;
 
 pub use examples::run_failover_tutorial;
 

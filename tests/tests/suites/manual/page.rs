@@ -78,6 +78,16 @@ impl Page {
         page
     }
 
+    /// The `sh` blocks.
+    pub fn scripts(&self) -> impl Iterator<Item = &Block> {
+        self.blocks.iter().filter(|block| block.language == "sh")
+    }
+
+    /// Whether a line of an `sh` block starts with this text.
+    pub fn runs(&self, command: &str) -> bool {
+        self.scripts().flat_map(|block| block.text.lines()).any(|line| line.starts_with(command))
+    }
+
     /// Names a heading as GitHub does.
     fn add_anchor(&mut self, heading: &str) {
         let mut slug = heading.to_lowercase().replace(' ', "-");
