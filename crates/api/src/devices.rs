@@ -8,6 +8,8 @@ use crate::resources::Amounts;
 /// The most entries of a list of devices in a Node or a Pod.
 pub const LISTED_MAX: usize = 256;
 const NAME_BYTES_MAX: usize = 253;
+/// The cluster version from which [`NodeDevice::message`] is stored.
+pub const MESSAGE_SINCE: u32 = proto::CLUSTER_VERSION_0_5;
 
 /// The values of [`NodeDevice::state`].
 pub const ENABLED: &str = "Enabled";
@@ -28,6 +30,11 @@ pub fn gpus(amounts: &Amounts) -> i64 {
 /// The devices that the node's agent reports.
 pub fn reported(node: &Node) -> &[NodeDevice] {
     node.status.as_ref().map_or(&[], |status| &status.devices)
+}
+
+/// The devices that the node does not offer because their CDI spec needs a missing file.
+pub fn unusable(node: &Node) -> impl Iterator<Item = &NodeDevice> {
+    reported(node).iter().filter(|device| device.state == MISSING && !device.message.is_empty())
 }
 
 /// The devices that an administrator has disabled.

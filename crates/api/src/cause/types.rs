@@ -76,6 +76,8 @@ types! {
     VolumeNodeCordoned,
     /// Names a node under disk pressure whose disk holds volumes.
     VolumeDiskFull,
+    /// Names a device kind of which a node would offer more if its CDI spec did not need a missing file.
+    DeviceUnusable,
 
     // Why the API server rejects an object.
     /// Names the ServiceAccount.

@@ -83,8 +83,17 @@ pub fn unschedulable(spec: &PodSpec, at: &Path<'_>, any: AnyNode<'_>) -> Vec<Str
             let amount = node.status.as_ref().and_then(|status| status.allocatable.get(name));
             amount.is_some_and(|amount| is_positive(&amount.string))
         };
+        let has_unusable = |node: &Node| {
+            crate::devices::unusable(node).any(|device| crate::devices::kind(&device.name) == name.as_str())
+        };
         if !any(&offers) {
-            let remedy = if name.contains('/') { ", or describe the devices in a CDI file on a node" } else { "" };
+            let remedy = if !name.contains('/') {
+                ""
+            } else if any(&has_unusable) {
+                ", or regenerate the outdated CDI spec that `raftsman job why` names"
+            } else {
+                ", or describe the devices in a CDI file on a node"
+            };
             warnings.push(format!(
                 "{at}: no node offers the resource {}, so Pods stay Pending; remove the request{remedy}",
                 quote(name)

@@ -45,7 +45,7 @@ pub(super) fn placement(job: &Job, why: &Diagnosis) -> String {
     }
     let step = scheduling(job, why);
     match gang_size(job).filter(|_| running(job) == 0) {
-        Some(_) if why.has(NeverFits) => {
+        Some(_) if why.has(NeverFits) && !why.has(DeviceUnusable) => {
             let topology = job.spec.iter().filter_map(|spec| spec.scheduling.as_ref()?.scheduling_constraints.as_ref());
             let key = topology.flat_map(|constraints| &constraints.topology).next().map(|topology| &topology.key);
             let labelled = key.map(|key| format!(" with one value of the label {key}")).unwrap_or_default();
@@ -138,7 +138,7 @@ fn node_steps(job: &Job, why: &Diagnosis) -> [Option<String>; 9] {
              use the nodes if its --timeout (activeDeadlineSeconds) ends it before then."
                 .to_owned()
         }),
-        scarcest.map(|resource| resource_step(job, &resource.name, why.has(NeverFits))),
+        device_step(why).or_else(|| scarcest.map(|resource| resource_step(job, &resource.name, why.has(NeverFits)))),
         why.has_any(&[TooManyPods, PortsInUse])
             .then(|| "It starts when other Pods finish. To start it sooner, add a node.".to_owned()),
         trouble.map(str::to_owned),
@@ -171,6 +171,17 @@ fn selector_step(job: &Job) -> Option<String> {
     Some(format!("Label {node} ({label}), or correct nodeSelector or affinity {RESUBMIT}."))
 }
 
+/// The remedy for an outdated CDI spec. The scheduler's message names the node, the spec and the missing file.
+fn device_step(why: &Diagnosis) -> Option<String> {
+    let is_nvidia = why.name(DeviceUnusable)?.starts_with("nvidia.com/");
+    let command = if is_nvidia { " (`sudo nvidia-ctk cdi generate --output=SPEC`)" } else { "" };
+    let wait = if why.has(NeverFits) { "" } else { " The Pod also starts when enough other devices are free." };
+    Some(format!(
+        "Regenerate the CDI spec on that node{command}, as is needed after a driver update, or restore the file. \
+         `raftsman node list` shows all nodes with missing devices.{wait}"
+    ))
+}
+
 fn resource_step(job: &Job, resource: &str, never_fits: bool) -> String {
     let requested = pod_spec(job).and_then(|spec| {
         // A request defaults to the limit in the Pod, but not yet in its template.
@@ -185,9 +196,15 @@ fn resource_step(job: &Job, resource: &str, never_fits: bool) -> String {
         return format!("Compare each Pod's request for {resource}{requested} with `kubectl describe nodes`.");
     }
     if never_fits {
+        let devices = if resource.contains('/') {
+            " If a node has these devices but does not offer them, check that it has a CDI spec. The agent logs specs \
+             that it cannot read."
+        } else {
+            ""
+        };
         return format!(
             "No suitable node is large enough for the Pod's request for {resource}{requested}; see `kubectl describe \
-             nodes`. Add a larger node, or lower the request {RESUBMIT}."
+             nodes`. Add a larger node, or lower the request {RESUBMIT}.{devices}"
         );
     }
     format!(

@@ -6,6 +6,7 @@ mod devices;
 mod host_root;
 mod image_config;
 mod limits;
+mod nvidia;
 mod process;
 mod recording;
 mod settings;

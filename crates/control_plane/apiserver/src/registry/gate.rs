@@ -45,9 +45,12 @@ impl Registry {
 
     /// A new agent must be able to report during an upgrade. Its first report afterwards stores these fields.
     pub(super) fn limit_node_status(&self, object: &mut dyn Object) {
-        if let Some(status) = object.downcast_mut::<Node>().and_then(|node| node.status.as_mut())
-            && version::current(&self.caches) < api::maintenance::SINCE
-        {
+        let Some(status) = object.downcast_mut::<Node>().and_then(|node| node.status.as_mut()) else { return };
+        let version = version::current(&self.caches);
+        if version < api::devices::MESSAGE_SINCE {
+            status.devices.iter_mut().for_each(|device| device.message.clear());
+        }
+        if version < api::maintenance::SINCE {
             status.expire_after_seconds = 0;
             (status.devices, status.recent_pods) = (Vec::new(), None);
         }

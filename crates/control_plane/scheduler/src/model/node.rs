@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use api::ports::{DeclaredPorts, Port};
-use api::proto::core_v1::{Node, Taint};
+use api::proto::core_v1::{Node, NodeDevice, Taint};
 use chrono::{DateTime, Utc};
 
 use crate::model::class::{Class, HostPort};
@@ -25,6 +25,8 @@ pub struct Offer {
     /// Its condition `Ready` is false or unknown, so its Pods may not stop when they are deleted.
     pub is_unready: bool,
     pub allocatable: Resources,
+    /// Devices that an outdated CDI spec keeps out of `allocatable`.
+    pub unusable_devices: Vec<NodeDevice>,
     /// False until its agent has reported. Such a node has not declared its labels or features either.
     pub has_reported: bool,
     /// What its agent supports.
@@ -55,6 +57,7 @@ impl Offer {
                 .and_then(|it| api::condition::find(&it.conditions, "Ready"))
                 .is_some_and(|it| it.status != "True"),
             allocatable: amounts.map(Resources::from_list).unwrap_or_default(),
+            unusable_devices: api::devices::unusable(node).cloned().collect(),
             has_reported: amounts.is_some_and(|amounts| amounts.contains_key(resources::PODS)),
             has_pod_network: features.iter().any(|feature| feature == api::network::POD_NETWORK),
             features,

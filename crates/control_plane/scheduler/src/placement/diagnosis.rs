@@ -4,9 +4,10 @@
 use std::collections::{BTreeMap, HashSet};
 
 use api::cause::{CauseType, Diagnosis};
+use api::{devices, node_health, text};
 
 use crate::model::class::Class;
-use crate::model::node::Offer;
+use crate::model::node::{NodeState, Offer};
 use crate::model::pod::SeenPod;
 use crate::model::resources::Resources;
 use crate::placement::{backfill, filter};
@@ -39,7 +40,32 @@ pub fn explain(
     lines.sort_by(|a, b| a.0.cmp(&b.0));
     let (texts, causes): (Vec<_>, Vec<_>) = lines.into_iter().unzip();
     let message = format!("0/{nodes} nodes are available: {}.", texts.join(", "));
-    Some(causes.into_iter().fold(message.into(), Diagnosis::with))
+    let why = causes.into_iter().fold(Diagnosis::from(message), Diagnosis::with);
+    let unusable = cluster.offers().find_map(|(_, node, offer)| unusable_device(class, node, offer));
+    Some(why.and(unusable.unwrap_or_default()))
+}
+
+/// Names an unusable device, if the node is short of that kind and would be large enough with its unusable devices.
+fn unusable_device(class: &Class, node: &NodeState, offer: &Offer) -> Option<Diagnosis> {
+    if offer.unusable_devices.is_empty() || filter::admits(class, &node.name, offer).is_err() {
+        return None;
+    }
+    let mut blamed = None;
+    for (resource, wanted, [allocatable, taken]) in class.requested.compared([&offer.allocatable, &node.load.requested])
+    {
+        let unusable: Vec<_> =
+            offer.unusable_devices.iter().filter(|device| devices::kind(&device.name) == resource).collect();
+        if wanted > allocatable + i128::try_from(unusable.len()).ok()? {
+            return None;
+        }
+        if wanted > allocatable - taken {
+            blamed = blamed.or(unusable.first().copied());
+        }
+    }
+    let device = blamed?;
+    let problem = text::line(&format!("{}: {}", device.name, device.message), node_health::MESSAGE_MAX);
+    let cause = CauseType::DeviceUnusable.named(devices::kind(&device.name));
+    Some(Diagnosis::new(format!("Node {} cannot use {problem}.", node.name), cause))
 }
 
 /// For a problem that is the same on all nodes.

@@ -38,7 +38,13 @@ pub fn apply(config: &mut Value, edits: &Edits, is_rootless: bool) -> io::Result
         }
         list(&mut config["hooks"], hook_name).push(hook);
     }
-    list(&mut config["process"]["user"], "additionalGids").extend(edits.additional_gids.iter().map(|gid| json!(gid)));
+    // A rootless container cannot call setgroups(2). It keeps the groups of the agent's user.
+    if !is_rootless {
+        // CDI says to ignore the group 0.
+        for &gid in edits.additional_gids.iter().filter(|gid| **gid != 0) {
+            replace(list(&mut config["process"]["user"], "additionalGids"), |known| *known == gid, json!(gid));
+        }
+    }
     Ok(())
 }
 
@@ -119,7 +125,7 @@ mod tests {
             ],
             "mounts": [{ "hostPath": "/usr/lib/libgpu.so", "containerPath": "/lib/libgpu.so", "options": ["ro", "bind"] }],
             "hooks": [{ "hookName": "createContainer", "path": "/bin/hook", "args": ["hook", "x"] }],
-            "additionalGids": [44],
+            "additionalGids": [44, 0, 44],
         }))
         .unwrap();
         apply(&mut config, &edits, false).unwrap();

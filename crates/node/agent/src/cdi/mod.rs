@@ -8,6 +8,7 @@
 //! Which devices a container has lies in the folder of its start, for as long as it runs. So another agent knows it, too.
 
 mod edits;
+mod host_root;
 mod spec;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +18,7 @@ use std::path::{Path, PathBuf};
 
 use api::devices::{self, DISABLED, ENABLED, LISTED_MAX, MISSING};
 use api::meta::Object;
+use api::node_health::MESSAGE_MAX;
 use atomic_file::Durability;
 use chrono::{DateTime, Utc};
 use parking_lot::Mutex;
@@ -24,6 +26,7 @@ use proto::core_v1::{AvoidedDevice, Node, NodeDevice};
 use tokio::sync::Notify;
 
 pub use edits::apply;
+pub use host_root::for_host_root;
 use spec::Device;
 pub use spec::Edits;
 
@@ -50,6 +53,16 @@ pub struct Inventory {
     pub capacity: BTreeMap<String, usize>,
     pub allocatable: BTreeMap<String, usize>,
     pub listed: Vec<NodeDevice>,
+}
+
+/// The CDI specs, compared with the node's files.
+struct Scan {
+    /// The devices whose files all exist, by kind.
+    usable: BTreeMap<String, Vec<Device>>,
+    /// What each other device lacks, by its full name.
+    unusable: BTreeMap<String, String>,
+    /// Why specs were skipped.
+    problems: Vec<String>,
 }
 
 #[derive(Default)]
@@ -126,9 +139,9 @@ impl Devices {
 
     /// What the node has now, and what is wrong with the descriptions.
     pub fn inventory(&self) -> (Inventory, Vec<String>) {
-        let (kinds, problems) = self.usable();
+        let Scan { usable, unusable, mut problems } = self.scan();
         let (mut ledger, mut inventory, mut states) = (self.ledger.lock(), Inventory::default(), BTreeMap::new());
-        for (kind, devices) in kinds {
+        for (kind, devices) in usable {
             let enabled = inventory.allocatable.entry(kind.clone()).or_default();
             for device in &devices {
                 let is_enabled = !is_among(&ledger.disabled, &kind, device);
@@ -138,31 +151,39 @@ impl Devices {
             }
             inventory.capacity.insert(kind, devices.len());
         }
-        let listed =
-            |name: &String| NodeDevice { name: name.clone(), state: states.remove(name).unwrap_or(MISSING).into() };
-        inventory.listed = ledger.known.keys().take(LISTED_MAX).map(listed).collect();
+        let listed = |name: &String| NodeDevice {
+            name: name.clone(),
+            state: states.remove(name).unwrap_or(MISSING).into(),
+            message: unusable.get(name).map(|message| api::text::line(message, MESSAGE_MAX)).unwrap_or_default(),
+        };
+        let names: BTreeSet<&String> = ledger.known.keys().chain(unusable.keys()).collect();
+        inventory.listed = names.into_iter().take(LISTED_MAX).map(listed).collect();
+        problems.extend(unusable.iter().map(|(name, message)| format!("{name}: {message}")));
         (inventory, problems)
     }
 
     /// Whether a device of this kind has `permissions` that forbid reading or writing.
     pub fn has_restricted(&self, kind: &str) -> bool {
-        let devices = self.usable().0.remove(kind).unwrap_or_default();
+        let devices = self.scan().usable.remove(kind).unwrap_or_default();
         let mut nodes =
             devices.iter().flat_map(|device| device.own.device_nodes.iter().chain(&device.shared.device_nodes));
         nodes.any(|node| !node.permissions.is_empty() && "rw".chars().any(|access| !node.permissions.contains(access)))
     }
 
-    /// The described devices whose files all exist, and why the others are left out.
-    fn usable(&self) -> (BTreeMap<String, Vec<Device>>, Vec<String>) {
-        let (mut kinds, mut problems) = spec::read(&self.descriptions);
-        for (kind, devices) in &mut kinds {
+    fn scan(&self) -> Scan {
+        let (mut usable, problems) = spec::read(&self.descriptions);
+        let mut unusable = BTreeMap::new();
+        for (kind, devices) in &mut usable {
             devices.retain(|device| {
-                let missing = device.own.missing_file().or_else(|| device.shared.missing_file());
-                problems.extend(missing.map(|path| format!("{kind}={}: {path} does not exist", device.names[0])));
-                missing.is_none()
+                let Some(file) = device.own.missing_file().or_else(|| device.shared.missing_file()) else {
+                    return true;
+                };
+                unusable
+                    .insert(full_name(kind, device), format!("the CDI spec {} needs {file}", device.spec.display()));
+                false
             });
         }
-        (kinds, problems)
+        Scan { usable, unusable, problems }
     }
 
     /// Gives the container that starts in this directory whole devices that no other has, and returns their edits.
@@ -210,7 +231,8 @@ impl Devices {
         avoided: &[AvoidedDevice],
         now: DateTime<Utc>,
     ) -> Result<Vec<(String, Device)>, Error> {
-        let ((mut kinds, _), mut chosen) = (self.usable(), Vec::new());
+        let mut kinds = self.scan().usable;
+        let mut chosen = Vec::new();
         let held = self.held(start).map_err(|source| Error::File { path: self.pods.clone(), source })?;
         let is_avoided = |name: &str| avoided.iter().any(|it| it.name == name);
         let is_excluded =

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
@@ -50,9 +51,18 @@ impl DeviceNode {
     }
 }
 
+/// A file that a device needs, and that the agent cannot find.
+#[derive(Debug, thiserror::Error)]
+pub enum MissingFile {
+    #[error("{0}, which does not exist")]
+    NotFound(String),
+    #[error("{0}, which the agent cannot access: {1}")]
+    Inaccessible(String, io::Error),
+}
+
 impl Edits {
     /// A file that the node lacks, and without which no container with these edits can start.
-    pub fn missing_file(&self) -> Option<&str> {
+    pub fn missing_file(&self) -> Option<MissingFile> {
         let nodes = self.device_nodes.iter().filter_map(DeviceNode::source);
         let is_bind = |mount: &&Mount| {
             matches!(&*mount.r#type, "" | "bind")
@@ -61,7 +71,11 @@ impl Edits {
         let mounts = self.mounts.iter().filter(is_bind).map(|mount| mount.host_path.as_str());
         // The path of a startContainer hook is one in the container.
         let hooks = self.hooks.iter().filter(|hook| hook.hook_name != "startContainer").map(|hook| hook.path.as_str());
-        nodes.chain(mounts).chain(hooks).find(|path| !Path::new(path).exists())
+        nodes.chain(mounts).chain(hooks).find_map(|path| match fs::exists(path) {
+            Ok(true) => None,
+            Ok(false) => Some(MissingFile::NotFound(path.to_owned())),
+            Err(error) => Some(MissingFile::Inaccessible(path.to_owned(), error)),
+        })
     }
 }
 
@@ -120,6 +134,8 @@ pub struct Device {
     pub own: Edits,
     /// What all devices of its file need.
     pub shared: Edits,
+    /// The file that describes it.
+    pub spec: PathBuf,
 }
 
 impl Device {
@@ -135,7 +151,13 @@ pub fn read(folders: &[PathBuf]) -> (BTreeMap<String, Vec<Device>>, Vec<String>)
     let mut problems = Vec::new();
     for folder in folders {
         let mut of_folder: BTreeMap<String, Vec<Device>> = BTreeMap::new();
-        for path in files(folder) {
+        let paths = files(folder).unwrap_or_else(|error| {
+            if error.kind() != io::ErrorKind::NotFound {
+                problems.push(format!("{}: {error}", folder.display()));
+            }
+            Vec::new()
+        });
+        for path in paths {
             let description = match parse(&path) {
                 Ok(description) => description,
                 Err(problem) => {
@@ -146,7 +168,12 @@ pub fn read(folders: &[PathBuf]) -> (BTreeMap<String, Vec<Device>>, Vec<String>)
             let devices = of_folder.entry(description.kind).or_default();
             for Described { name, container_edits: own } in description.devices {
                 devices.retain(|device| device.names != [name.as_str()]);
-                devices.push(Device { names: vec![name], own, shared: description.container_edits.clone() });
+                devices.push(Device {
+                    names: vec![name],
+                    own,
+                    shared: description.container_edits.clone(),
+                    spec: path.clone(),
+                });
             }
         }
         kinds.extend(of_folder);
@@ -155,12 +182,12 @@ pub fn read(folders: &[PathBuf]) -> (BTreeMap<String, Vec<Device>>, Vec<String>)
 }
 
 /// In the order in which they count. Most nodes have none.
-fn files(folder: &Path) -> Vec<PathBuf> {
+fn files(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let is_description = |path: &PathBuf| path.extension().is_some_and(|kind| kind == "json" || kind == "yaml");
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    let entries = fs::read_dir(folder)?.flatten();
     let mut files: Vec<PathBuf> = entries.map(|entry| entry.path()).filter(is_description).collect();
     files.sort();
-    files
+    Ok(files)
 }
 
 fn parse(path: &Path) -> Result<Description, String> {
@@ -278,6 +305,8 @@ containerEdits:
         let (kinds, problems) = read(&[folder.path().to_owned()]);
         assert_eq!(kinds.keys().collect::<Vec<_>>(), ["x.com/good"]);
         assert_eq!(problems.len(), 4, "{problems:?}");
+        let (_, unreadable) = read(&[folder.path().join("a.json")]);
+        assert!(unreadable[0].contains("a.json: Not a directory"), "{unreadable:?}");
         assert!(problems[1].ends_with(r#"invalid kind "cpu": expected VENDOR/CLASS, such as vendor.com/device"#));
     }
 }

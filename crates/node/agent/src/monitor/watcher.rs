@@ -117,7 +117,9 @@ impl Watcher {
             for device in &now {
                 let before = devices.iter().find(|it| it.name == device.name);
                 if before.map_or(ENABLED, |it| it.state.as_str()) != device.state {
-                    let message = format!("Device {} is {}", device.name, device.state.to_lowercase());
+                    let state = device.state.to_lowercase();
+                    let separator = if device.message.is_empty() { "" } else { ": " };
+                    let message = format!("Device {} is {state}{separator}{}", device.name, device.message);
                     shared.teller.node(node, device.state == MISSING, &format!("Device{}", device.state), message);
                 }
             }

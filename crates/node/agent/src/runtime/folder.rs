@@ -89,7 +89,10 @@ pub fn fill(
     if programs.enforcement.unfiltered.is_some() {
         config["annotations"][shim::spec::devices::UNFILTERED] = "true".into();
     }
-    edits.iter().try_for_each(|edits| cdi::apply(&mut config, edits, programs.enforcement.is_rootless))?;
+    for edits in edits {
+        let reduced = (launch.layers == [Path::new("/")]).then(|| cdi::for_host_root(edits));
+        cdi::apply(&mut config, reduced.as_ref().unwrap_or(edits), programs.enforcement.is_rootless)?;
+    }
     if config["hooks"]["poststop"].is_array() {
         File::create(dir.join(RUN).join(POSTSTOP))?;
     }
