@@ -27,7 +27,9 @@ const EXECUTOR: &str = "raftsman.Executor(";
 const ANY_PORT: &str = "127.0.0.1:0";
 /// Each of these runs in a network namespace, where it starts its cluster as the quickstart does. The database listens on a
 /// fixed port. MPI opens every interface that it finds, and fails if one disappears, as those of other tests do.
-const ISOLATED: [&str; 2] = ["docs/guides/database.md", "docs/guides/mpi.md"];
+const ISOLATED: [&str; 2] = [DATABASE_GUIDE, MPI_GUIDE];
+const DATABASE_GUIDE: &str = "docs/guides/database.md";
+const MPI_GUIDE: &str = "docs/guides/mpi.md";
 /// The `docker` suite runs this page on its cluster.
 pub const FAILOVER_TUTORIAL: &str = "docs/tutorials/failover.md";
 
@@ -127,7 +129,7 @@ fn check(page: &Page, block: &Block, steps: &[Step<'_>]) -> Option<String> {
     Some(format!("{}:{}: {problem}", page.path, block.line))
 }
 
-/// Inherits only `PATH`, so that no example can reach the developer's own cluster.
+/// Inherits only `PATH` and `TMPDIR`, so that no example can reach the developer's own cluster.
 fn shell(home: &Path, listen_api: &str, is_isolated: bool) -> Command {
     let tools =
         [binary("raftsman"), peer("kubectl"), peer("grpcurl"), python()].map(|tool| tool.parent().unwrap().to_owned());
@@ -139,6 +141,7 @@ fn shell(home: &Path, listen_api: &str, is_isolated: bool) -> Command {
     command.args(["bash", "-euo", "pipefail"]).arg(home.join("page.sh"));
     command.current_dir(home.join("work")).env_clear().env("PATH", path).env("HOME", home).env("TZ", "UTC");
     command.env("PYTHONPATH", top().join("python")).env("PYTHONDONTWRITEBYTECODE", "1");
+    command.env("TMPDIR", std::env::temp_dir());
     command.envs([(IMAGE_ROOT, "*=/"), EVICTION_HARD]);
     command.envs([("RAFTSMAN_LISTEN_API", listen_api), ("RAFTSMAN_LISTEN_CLIENT", ANY_PORT)]);
     command
@@ -156,13 +159,26 @@ fn every_guide_and_tutorial_runs() {
     let only = std::env::var("RAFTSMAN_PAGE").unwrap_or_default();
     let mut pages = Page::all();
     pages.retain(|page| is_tested(page) && !reading_order::PAGES.contains(&page.path.as_str()));
-    pages.retain(|page| page.path.contains(&only));
-    assert!(!pages.is_empty(), "no page has {only:?} in its path; manual::reading_order runs the first pages");
+    pages.retain(|page| page.path.contains(&only) && !ISOLATED.contains(&page.path.as_str()));
+    assert!(
+        !pages.is_empty(),
+        "no page has {only:?} in its path; the first pages and the isolated ones have their own tests"
+    );
     let problems: Vec<String> = std::thread::scope(|scope| {
         let threads: Vec<_> = pages.iter().map(|page| turn::spawn(scope, || run(page, ANY_PORT))).collect();
         threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
     });
     assert_none(&problems);
+}
+
+#[test]
+fn the_database_guide_runs() {
+    assert_none(&run(&Page::read(DATABASE_GUIDE), ANY_PORT));
+}
+
+#[test]
+fn the_mpi_guide_runs() {
+    assert_none(&run(&Page::read(MPI_GUIDE), ANY_PORT));
 }
 
 #[test]
