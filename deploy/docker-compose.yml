@@ -32,9 +32,9 @@ x-agent: &agent
   # The agents create their Pods' cgroups in the host's /raftsman, named by Pod UID. With cgroup v2, Docker's default is a
   # private cgroup namespace, out of which no process can be moved.
   cgroup: host
-  # SYS_ADMIN is for mounts, namespaces and the eBPF device filter.
+  # SYS_ADMIN is for mounts, namespaces and the eBPF device filter. SYS_PTRACE is for joining the namespaces of a container.
   # NET_ADMIN and forwarding are for the Pod network, which stays inside the container's network namespace.
-  cap_add: [SYS_ADMIN, NET_ADMIN]
+  cap_add: [SYS_ADMIN, SYS_PTRACE, NET_ADMIN]
   sysctls: {net.ipv4.ip_forward: 1}
   security_opt: ["seccomp:unconfined", "apparmor:unconfined"]
   # Reaps orphaned processes.

@@ -396,6 +396,9 @@ fn containers_come_and_go_while_jobs_run() {
         learners => Err(format!("learners: {learners:?}")),
     });
     cluster.compose(&["exec", "-T", SERVERS[0], "raftsman", "status"]).ok();
+    // Unlike a plain manifest, this starts an init process, for which the agent needs CAP_SYS_PTRACE.
+    let run = ["exec", "-T", SERVERS[0], "raftsman", "job", "run", "--rm", "--image=busybox", "--", "echo", "ran"];
+    assert_eq!(cluster.compose(&run).ok(), "ran\n");
     let binding = ["create", "rolebinding", "submit", "--clusterrole=edit", "--serviceaccount=default:default"];
     cluster.kubectl_at(cluster.ports[0], &binding).unwrap();
     the_leader_is_killed(&cluster);

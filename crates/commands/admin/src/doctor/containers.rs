@@ -104,7 +104,8 @@ impl Runtime {
         let sysctls: Vec<Sysctl> =
             NAMESPACE_SYSCTLS.into_iter().filter(|sysctl| self.forbidding.contains(sysctl)).collect();
         let fix = if is_root {
-            format!("grant CAP_SYS_ADMIN; start a container with `--cap-add SYS_ADMIN` and {unconfined}")
+            let capabilities = "`--cap-add SYS_ADMIN --cap-add SYS_PTRACE`";
+            format!("grant CAP_SYS_ADMIN and CAP_SYS_PTRACE; start a container with {capabilities} and {unconfined}")
         } else if sysctls.is_empty() {
             format!("run as root, or allow user namespaces in the security policy; start a container with {unconfined}")
         } else if sysctls == [APPARMOR_USERNS] {
