@@ -27,9 +27,9 @@ export RAFTSMAN_KUBECONFIG="$data/admin.kubeconfig"
 
 step() { printf '\n$ raftsman %s\n' "$*"; "$raftsman" "$@"; }
 step job submit deploy/examples/pi-awk.yaml
-step job watch pi
-printf '\n$ raftsman job logs pi\n'
-"$raftsman" job logs pi | cut -c1-76
+step job watch pi-awk
+printf '\n$ raftsman job logs pi-awk\n'
+"$raftsman" job logs pi-awk | cut -c1-76
 step job list
 
 cat <<EOF

@@ -2,7 +2,7 @@
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: pi
+  name: pi-awk
 spec:
   backoffLimit: 4
   template:
