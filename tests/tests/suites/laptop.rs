@@ -21,7 +21,9 @@ fn a_normal_user_runs_containers() {
     for path in [folder.path(), &data] {
         chown(path, Some(NOBODY), Some(NOBODY)).unwrap();
     }
-    let mut command = Command::new("setpriv");
+    // As in a desktop's terminal, where systemd has set a floor for the OOM score.
+    let mut command = Command::new("choom");
+    command.args(["-n", "100", "--", "setpriv"]);
     command.args(["--reuid", "65534", "--regid", "65534", "--clear-groups", "--bounding-set=-all,+dac_read_search"]);
     // The programs under test may lie where only root may look.
     command.args(["--inh-caps=-all,+dac_read_search", "--ambient-caps=-all,+dac_read_search"]);
@@ -39,6 +41,15 @@ fn a_normal_user_runs_containers() {
     client.create(&job);
     client.wait_for_job("a", "Complete", seconds(90));
     assert_eq!(client.kubectl(&["logs", "job/a"]).ok(), "0\n/proc/1\nown\n");
+    // A pause container asks for a score below that floor.
+    let containers = ["one", "two"]
+        .map(|name| serde_json::json!({"name": name, "image": "any", "command": ["cat", "/proc/self/oom_score_adj"]}));
+    client.create(&serde_json::json!({
+        "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "paused"},
+        "spec": {"restartPolicy": "Never", "shareProcessNamespace": true, "containers": containers},
+    }));
+    client.wait_for_pod("paused", "Succeeded");
+    assert_eq!(client.logs("paused", Some("one")).unwrap(), "1000\n");
     // Without cgroups, the shim adds up the processes. Each dd holds its buffer until the pipe's reader exits.
     let hold = "for i in 1 2; do dd if=/dev/zero bs=40M count=1 | { head -c 1; sleep 7; } & done; wait";
     client.kubectl(&["run", "--restart=Never", "--image=any", "b", "--command", "--", "sh", "-c", hold]).ok();

@@ -94,8 +94,11 @@ fn failure(error: ChannelError) -> String {
 fn prepare(spec: &Spec) -> Result<(), String> {
     Validator::validate_spec(spec).map_err(|error| whole(&error))?;
     if let Some(score) = spec.process().as_ref().and_then(|process| process.oom_score_adj()) {
-        fs::write("/proc/self/oom_score_adj", score.to_string())
-            .map_err(|error| format!("cannot set oom_score_adj: {error}"))?;
+        match fs::write("/proc/self/oom_score_adj", score.to_string()) {
+            // Without CAP_SYS_RESOURCE the score has a floor, which is 100 below `systemd --user`. The agent's score then stays.
+            Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {}
+            written => written.map_err(|error| format!("cannot set oom_score_adj: {error}"))?,
+        }
     }
     // Other containers of the Pod may see the new process before it has given up its rights. They must not look into it.
     // SAFETY: no pointers.
