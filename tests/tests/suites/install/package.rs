@@ -40,7 +40,8 @@ impl Machine {
 
     fn moved(&self, text: &str) -> String {
         let root = self.root.path().display();
-        ["/etc/", "/var/"].iter().fold(text.to_owned(), |text, top| text.replace(top, &format!("{root}{top}")))
+        // In this order, because the root itself may be in /var/tmp.
+        ["/var/", "/etc/"].iter().fold(text.to_owned(), |text, top| text.replace(top, &format!("{root}{top}")))
     }
 
     fn raftsman(&self, args: &[&str]) -> Command {

@@ -37,7 +37,7 @@ async fn a_container_changes_nothing_of_the_kernel() {
         ("mounts", "mount -t tmpfs none /mnt".to_owned()),
         ("makes devices", format!("mknod {} c 1 3", device.display())),
         ("renames the host", "hostname other".to_owned()),
-        ("sets the kernel's parameters", "f=/proc/sys/kernel/panic; read v < $f; echo $v > $f".to_owned()),
+        ("sets the kernel's parameters", "f=/proc/sys/kernel/panic; v=$(cat $f); echo $v > $f".to_owned()),
         ("reads what the kernel tells of the node", "grep -q . /proc/interrupts".to_owned()),
         ("makes a user namespace", "unshare -r true".to_owned()),
         ("gains rights by a program that gives them", "grep -q 'NoNewPrivs:.0' /proc/self/status".to_owned()),

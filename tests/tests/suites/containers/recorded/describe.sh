@@ -21,7 +21,8 @@ for path in /etc/hostname /etc/hosts /dev/termination-log /mnt; do echo "mount $
 for path in /proc/{acpi,asound,bus,interrupts,irq,kcore,keys,latency_stats,sched_debug,scsi,sysrq-trigger,timer_list} /sys/firmware; do
   [ ! -e "$path" ] || [ -n "$(options "$path")" ] || echo "exposed: $path"
 done
-find /dev -maxdepth 1 ! -name core -printf '%p %M %U\n' | sort
+# Only a kernel with /proc/kcore has a link to it.
+find /dev -maxdepth 1 ! -name core ! -name kcore -printf '%p %M %U\n' | sort
 
 unshare --user true 2>/dev/null && echo "may create a user namespace"
 setarch --addr-no-randomize true 2>/dev/null && echo "may change its personality"
