@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # What the scripts that run inside the guest share.
 export PATH=/usr/local/bin:/usr/sbin:/usr/bin HOME=/root
-trap 'journalctl --no-pager --lines 60 --unit "raftsman-*"; echo "guest: failed"' EXIT
+trap 'journalctl --no-pager --lines 60 --unit "raftsman-*" || true; echo "guest: failed"' EXIT
 
 expect() { # WHAT ACTUAL EXPECTED
   [ "$2" = "$3" ] || { echo "$1 is '$2', expected '$3'"; exit 1; }
