@@ -30,7 +30,7 @@ needs_of() { # TASK
     test)
       needs_of browser
       echo namespaces go promtool system-python perl-gmp tzdata netbase
-      echo git curl jq openssl ps script unshare setpriv ip strace busybox musl-gcc skopeo
+      echo git curl jq openssl ps kill script unshare setpriv ip strace busybox musl-gcc skopeo
       # These need root, or their packages would start a service if the user installed them.
       if is_root; then needs_of images && echo dockerd compose docker-registry nft iptables mkfs.ext4 mpich postgres; fi
       ;;
@@ -78,7 +78,7 @@ describe() { # NEED
     nft) echo nftables nftables ;;
     perl-gmp) echo libmath-bigint-gmp-perl perl-Math-BigInt-GMP,perl-bignum ;;
     postgres) echo postgresql postgresql-server ;;
-    ps) echo procps procps-ng ;;
+    ps | kill) echo procps procps-ng ;;
     qemu-system-x86_64) echo qemu-system-x86 qemu-system-x86 ;;
     script) echo bsdutils /usr/bin/script ;;
     shellcheck) echo shellcheck ShellCheck ;;
@@ -107,6 +107,8 @@ is_met() { # NEED
     promtool) has promtool || has apt-get ;;
     # Without apt, the crate compiles its own.
     jemalloc) ! has apt-get || has_library libjemalloc_pic.a ;;
+    # Not the shell's own.
+    kill) type -P kill ;;
     libclang) [ -n "${LIBCLANG_PATH:-}" ] || any_exists "$host_root"/usr/lib{,64,/*,/llvm*/lib}/libclang{,-[0-9]*}.so* ;;
     libseccomp) has_library libseccomp.so ;;
     libstdc++) has_library libstdc++.so ;;
