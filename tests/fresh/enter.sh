@@ -32,6 +32,6 @@ for name in TERM {http,https,no}_proxy {HTTP,HTTPS,NO}_PROXY GOPROXY PIP_INDEX_U
   [ -z "${!name:-}" ] || variables+=("$name=${!name}")
 done
 # pip and npm would not trust the host's own CAs.
-variables+=({PIP_CERT,NODE_EXTRA_CA_CERTS}=/etc/ssl/certs/ca-certificates.crt)
+variables+=({PIP_CERT,NODE_EXTRA_CA_CERTS}"=/etc/ssl/certs/ca-certificates.crt")
 ulimit -Sn 1024
 exec setpriv --reuid "$account" --regid "$account" --init-groups env -i "${variables[@]}" "$@"
