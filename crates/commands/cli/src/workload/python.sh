@@ -7,6 +7,8 @@
 # Every Pod carries this text, without comments and indentation. `RESERVED` in python.rs lists the variables that it overwrites.
 _own=/.task _uv=/cache/raftsman/uv
 export VIRTUAL_ENV=$_own/venv UV_PROJECT_ENVIRONMENT=$_own/venv PYTHONPYCACHEPREFIX="${PYTHONPYCACHEPREFIX-$_own/bytecode}"
+# uv fails if it may not look for Pythons in the home directory, as in the host's /root on a rootless node.
+if [ -d "${HOME-}" ] && [ ! -x "$HOME" ]; then export UV_PYTHON_INSTALL_DIR="${UV_PYTHON_INSTALL_DIR-$_own/python}"; fi
 
 # `job why` shows the last line of the termination message.
 fail() {
