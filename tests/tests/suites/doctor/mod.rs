@@ -219,6 +219,8 @@ fn root_without_cgroups_or_the_right_to_mount_fails() {
     let confined = Machine::with(r#"setpriv --inh-caps=-sys_admin --bounding-set=-sys_admin "$@""#);
     confined.doctor_dev("data").has("user-namespaces", "failure", &["CAP_SYS_ADMIN"]);
     assert!(confined.dev_fails("data").contains("CAP_SYS_ADMIN"));
+    let confined = Machine::with(r#"setpriv --inh-caps=-sys_ptrace --bounding-set=-sys_ptrace "$@""#);
+    confined.doctor_dev("data").has("user-namespaces", "failure", &["lacks CAP_SYS_PTRACE"]);
 }
 
 #[test]

@@ -11,6 +11,7 @@ use crate::runtime_binary::RuntimeBinary;
 const MEMFD: &str = "memfd";
 const USER_NAMESPACES: &str = "user-namespaces";
 const OVERLAY: &str = "overlay";
+const CAP_SYS_PTRACE: u64 = 1 << 19;
 
 const MEMFD_NOEXEC: Sysctl = Sysctl { name: "vm.memfd_noexec", forbids: "2", allows: "1" };
 const NAMESPACE_SYSCTLS: [Sysctl; 3] = [
@@ -56,17 +57,20 @@ pub struct Runtime {
     namespaces: Trial,
     /// Those that have their forbidding value.
     forbidding: Vec<Sysctl>,
+    /// Root needs the capability to join the namespaces of a Pod's init process, which is not dumpable.
+    lacks_ptrace: bool,
 }
 
 impl Runtime {
     pub fn gather(binary: RuntimeBinary) -> Runtime {
         let forbidding = NAMESPACE_SYSCTLS.into_iter().chain([MEMFD_NOEXEC]).filter(Sysctl::is_forbidding).collect();
-        match binary() {
-            Ok(path) => Runtime { namespaces: check(&path, None), path, forbidding },
-            Err(error) => {
-                Runtime { path: PathBuf::new(), namespaces: Trial::NotExecuted(error.to_string()), forbidding }
-            }
-        }
+        let status = procfs::process::Process::myself().and_then(|process| process.status());
+        let lacks_ptrace = status.is_ok_and(|status| status.capeff & CAP_SYS_PTRACE == 0);
+        let (namespaces, path) = match binary() {
+            Ok(path) => (check(&path, None), path),
+            Err(error) => (Trial::NotExecuted(error.to_string()), PathBuf::new()),
+        };
+        Runtime { path, namespaces, forbidding, lacks_ptrace }
     }
 
     pub fn judge(&self, is_root: bool) -> [Check; 2] {
@@ -93,13 +97,16 @@ impl Runtime {
         let unconfined = "`--security-opt seccomp=unconfined --security-opt apparmor=unconfined`";
         let cause = match &self.namespaces {
             Trial::NotExecuted(_) => return not_checked(USER_NAMESPACES),
+            Trial::Passed if is_root && self.lacks_ptrace => {
+                "root lacks CAP_SYS_PTRACE, so no Pod of `job run` can start"
+            }
             Trial::Passed if is_root => {
                 return Check::ok(USER_NAMESPACES, "not needed as root, and the other namespaces can be created");
             }
             Trial::Passed => {
                 return Check::ok(USER_NAMESPACES, "this user can create a user namespace and mount in it");
             }
-            Trial::Refused(cause) => cause,
+            Trial::Refused(cause) => cause.as_str(),
         };
         let sysctls: Vec<Sysctl> =
             NAMESPACE_SYSCTLS.into_iter().filter(|sysctl| self.forbidding.contains(sysctl)).collect();
@@ -179,7 +186,8 @@ mod tests {
     use super::*;
 
     fn judged(namespaces: Trial, forbidding: &[Sysctl], is_root: bool) -> [Check; 2] {
-        Runtime { path: PathBuf::new(), namespaces, forbidding: forbidding.to_vec() }.judge(is_root)
+        Runtime { path: PathBuf::new(), namespaces, forbidding: forbidding.to_vec(), lacks_ptrace: !is_root }
+            .judge(is_root)
     }
 
     #[test]
