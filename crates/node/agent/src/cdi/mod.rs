@@ -82,6 +82,7 @@ fn full_name(kind: &str, device: &Device) -> String {
 
 fn is_among(names: &BTreeSet<String>, kind: &str, device: &Device) -> bool {
     device.names.iter().any(|name| names.contains(&format!("{kind}={name}")))
+        || device.aliases.iter().any(|alias| names.contains(alias))
 }
 
 /// The devices of this node.
@@ -233,7 +234,7 @@ impl Devices {
     ) -> Result<Vec<(String, Device)>, Error> {
         let mut kinds = self.scan().usable;
         let mut chosen = Vec::new();
-        let held = self.held(start).map_err(|source| Error::File { path: self.pods.clone(), source })?;
+        let mut held = self.held(start).map_err(|source| Error::File { path: self.pods.clone(), source })?;
         let is_avoided = |name: &str| avoided.iter().any(|it| it.name == name);
         let is_excluded =
             |name: &str| avoided.iter().any(|it| it.name == name && api::time::opt(&it.until) > Some(now));
@@ -251,6 +252,7 @@ impl Devices {
             if let Some((name, _)) = devices.last().filter(|(name, _)| can_wait && is_excluded(name)) {
                 return Err(Error::Avoided(name.clone()));
             }
+            held.extend(devices.iter().map(|(name, _)| name.clone()));
             chosen.append(&mut devices);
         }
         Ok(chosen)

@@ -131,6 +131,8 @@ fn or_default<'de, D: serde::Deserializer<'de>, T: Deserialize<'de> + Default>(i
 pub struct Device {
     /// Vendors give some of them several, such as a number and a serial number.
     pub names: Vec<String>,
+    /// Its full names under other kinds, such as `nvidia.com/gpu.coherent=0`.
+    pub aliases: Vec<String>,
     pub own: Edits,
     /// What all devices of its file need.
     pub shared: Edits,
@@ -170,6 +172,7 @@ pub fn read(folders: &[PathBuf]) -> (BTreeMap<String, Vec<Device>>, Vec<String>)
                 devices.retain(|device| device.names != [name.as_str()]);
                 devices.push(Device {
                     names: vec![name],
+                    aliases: Vec::new(),
                     own,
                     shared: description.container_edits.clone(),
                     spec: path.clone(),
@@ -178,7 +181,30 @@ pub fn read(folders: &[PathBuf]) -> (BTreeMap<String, Vec<Device>>, Vec<String>)
         }
         kinds.extend(of_folder);
     }
-    (kinds.into_iter().map(|(kind, devices)| (kind, whole(devices))).collect(), problems)
+    let mut distinct = BTreeMap::new();
+    for (kind, described) in &kinds {
+        let with_aliases = |device: Device| Device { aliases: aliases(kind, &device, &kinds), ..device };
+        distinct.insert(kind.clone(), whole(described).into_iter().map(with_aliases).collect());
+    }
+    (distinct, problems)
+}
+
+/// A vendor may list a device again under a subclass, such as `gpu.coherent`. Unrelated kinds may share a device on purpose.
+fn aliases(kind: &str, device: &Device, kinds: &BTreeMap<String, Vec<Device>>) -> Vec<String> {
+    let nodes = &device.own.device_nodes;
+    let related = kinds.iter().filter(|(other, _)| *other != kind && base_class(other) == base_class(kind));
+    let mut aliases = Vec::new();
+    for (other, devices) in related {
+        let same = devices.iter().filter(|it| !nodes.is_empty() && it.own.device_nodes == *nodes);
+        aliases.extend(same.flat_map(|it| &it.names).map(|name| format!("{other}={name}")));
+    }
+    aliases
+}
+
+/// The vendor, and the class up to its first dot.
+fn base_class(kind: &str) -> Option<(&str, &str)> {
+    let (vendor, class) = kind.split_once('/')?;
+    Some((vendor, class.split('.').next()?))
 }
 
 /// In the order in which they count. Most nodes have none.
@@ -213,9 +239,9 @@ fn parse(path: &Path) -> Result<Description, String> {
 
 /// Vendors also describe sets of devices, such as `all`, and give one device several names. What several descriptions have in
 /// common is one device, and who would get several devices at once is none.
-fn whole(described: Vec<Device>) -> Vec<Device> {
+fn whole(described: &[Device]) -> Vec<Device> {
     let mut devices: Vec<Device> = Vec::new();
-    for device in &described {
+    for device in described {
         let nodes = device.nodes();
         let is_part = |other: &Device| {
             let others = other.nodes();

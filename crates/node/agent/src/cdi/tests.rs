@@ -32,9 +32,14 @@ impl Host {
 
     /// The container's variables, or the error.
     fn start(&self, pod: &str, count: usize, avoided: &[AvoidedDevice]) -> String {
+        self.start_with_kinds(pod, &["a.com/x"], count, avoided)
+    }
+
+    fn start_with_kinds(&self, pod: &str, kinds: &[&str], count: usize, avoided: &[AvoidedDevice]) -> String {
+        let wanted = kinds.iter().map(|&kind| (kind.to_owned(), count)).collect();
         let start = self.devices.pods.join(pod).join("main/0");
         fs::create_dir_all(&start).unwrap();
-        match self.devices.hand_out(&start, &[("a.com/x".to_owned(), count)].into(), avoided) {
+        match self.devices.hand_out(&start, &wanted, avoided) {
             Ok(edits) => edits.into_iter().flat_map(|edits| edits.env).collect::<Vec<_>>().join(" "),
             Err(error) => error.to_string(),
         }
@@ -66,6 +71,29 @@ fn a_device_has_one_container_until_that_has_ended() {
     assert_eq!(host.start("c", 1, &[]), "ALL=1 X=0");
     let unknown = host.devices.hand_out(host.directory.path(), &[("b.com/y".to_owned(), 1)].into(), &[]);
     assert!(matches!(unknown, Err(Error::TooFew { .. })));
+}
+
+#[test]
+fn a_device_that_a_subclass_lists_again_has_one_container() {
+    let host = Host::with(0);
+    for class in ["x", "x.coherent", "y"] {
+        let devices = ["null", "zero"].map(|name| {
+            json!({"name": name, "containerEdits": {"env": [name], "deviceNodes": [{"path": format!("/dev/{name}")}]}})
+        });
+        let spec = json!({"kind": format!("a.com/{class}"), "devices": devices});
+        fs::write(host.directory.path().join(format!("{class}.json")), spec.to_string()).unwrap();
+    }
+    assert_eq!(host.start_with_kinds("a", &["a.com/x", "a.com/x.coherent"], 1, &[]), "null zero");
+    for kind in ["a.com/x", "a.com/x.coherent"] {
+        assert!(host.start_with_kinds("b", &[kind], 1, &[]).starts_with("not enough"), "{kind}");
+    }
+    assert_eq!(host.start_with_kinds("c", &["a.com/y"], 2, &[]), "null zero", "an unrelated kind");
+
+    host.end("a");
+    let spec = Some(NodeSpec { disabled_devices: vec!["a.com/x=null".into()], ..NodeSpec::default() });
+    host.devices.observe(&Node { spec, ..Node::default() });
+    assert_eq!(host.devices.inventory().0.allocatable["a.com/x.coherent"], 1);
+    assert_eq!(host.start_with_kinds("b", &["a.com/x.coherent"], 1, &[]), "zero");
 }
 
 #[test]
