@@ -199,6 +199,23 @@ def test_a_lost_response_creates_no_second_job(client: Any, monkeypatch: pytest.
         client.submit(manifest("twice").replace('"name": "twice"', '"generateName": "twice"'))
 
 
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_a_repeated_apply_warns_if_a_ttl_may_have_removed_the_first_job(
+    client: Any, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], is_removed: bool
+) -> None:
+    name = f"ttl-{is_removed}".lower()
+
+    def lose_response(real: Any, request: Any) -> None:
+        list(real(request))
+        if is_removed:
+            delete(client, name)
+        raise Unavailable
+
+    intercept(monkeypatch, client.manifest_pb2_grpc.ManifestServiceStub, "Apply", [lose_response])
+    client.submit(manifest(name).replace("backoffLimit", "ttlSecondsAfterFinished"))
+    assert ("may run twice" in capsys.readouterr().err) == is_removed
+
+
 @pytest.mark.parametrize(("servers", "expected"), [(2, "MODIFIED"), (3, "ADDED")])
 def test_a_watch_starts_over_only_if_no_server_has_its_revision(
     client: Any, monkeypatch: pytest.MonkeyPatch, servers: int, expected: str
