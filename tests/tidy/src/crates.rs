@@ -140,3 +140,19 @@ fn only_tests_enable_failpoints() {
     let wrong: Vec<_> = crates.chain([root()]).filter(enables).map(|path| path.display().to_string()).collect();
     report("manifests that put failpoints into release builds", &wrong);
 }
+
+#[test]
+fn no_debug_assertion_is_disabled() {
+    let manifest: toml::Table = fs::read_to_string(root().join("Cargo.toml")).unwrap().parse().unwrap();
+    let overrides = &manifest["profile"]["dev"]["package"];
+    let mut files = Vec::new();
+    for row in table() {
+        if overrides.get(row.name()).and_then(|profile| profile.get("debug-assertions")?.as_bool()) == Some(false) {
+            collect(&row.directory(), &mut files);
+        }
+    }
+    assert!(!files.is_empty(), "the overrides were not found");
+    files.retain(|(_, text)| Source::new(text).code().contains("debug_assert"));
+    let wrong: Vec<String> = files.into_iter().map(|(path, _)| path).collect();
+    report("debug assertions that never run; remove their crate from [profile.dev.package]", &wrong);
+}

@@ -60,8 +60,7 @@ fn taken(message: impl Into<String>) -> StatusError {
     status::failure(409, "AlreadyExists", message)
 }
 
-/// Aborts the process here if `FAILPOINTS` says so. The store in the same process reads that variable.
+/// Aborts the process here if `FAILPOINTS` says so. The store in the same process reads that variable, in a debug build.
 fn failpoint(_name: &'static str) {
-    #[cfg(debug_assertions)]
     fail::fail_point!(_name, |_| std::process::abort());
 }
