@@ -54,3 +54,29 @@ fn only_usable_devices_are_offered_and_their_hooks_are_accounted_for() {
     assert_eq!(state["status"], "stopped");
     assert!(cluster.daemon.log().contains("a poststop hook failed"));
 }
+
+#[test]
+fn a_pod_waits_for_a_device_that_is_in_use_under_another_kind() {
+    let directory = tempfile::tempdir().unwrap();
+    for class in ["gpu", "gpu.coherent"] {
+        let devices = json!([{"name": "0", "containerEdits": {"deviceNodes": [{"path": "/dev/full"}]}}]);
+        let spec = json!({"cdiVersion": "0.6.0", "kind": format!("example.com/{class}"), "devices": devices});
+        fs::write(directory.path().join(format!("{class}.json")), spec.to_string()).unwrap();
+    }
+    let cluster = Cluster::start(&["--cdi-spec-dir", directory.path().to_str().unwrap()]);
+    let client = cluster.client();
+    let create = |name: &str, class: &str, script: &str| {
+        let resources = json!({"resources": {"limits": {format!("example.com/{class}"): "1"}}});
+        let spec = json!({"terminationGracePeriodSeconds": 1});
+        create_all(&client, &[pod(name, &container("main", script, &resources), &spec)]);
+    };
+    create("first", "gpu.coherent", "sleep 1000");
+    client.wait_for_pod("first", "Running");
+    create("second", "gpu", "true");
+    let waiting =
+        |field| wait_for_field(&client, "second", &format!("/status/containerStatuses/0/state/waiting/{field}"));
+    assert_eq!(waiting("message"), "Waiting for a device that another container uses as example.com/gpu.coherent=0");
+    assert_eq!(waiting("reason"), "WaitingForResources");
+    client.kubectl(&["delete", "pod", "first"]).ok();
+    client.wait_for_pod("second", "Succeeded");
+}

@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use api::devices::{self, DISABLED, ENABLED, LISTED_MAX, MISSING};
 use api::meta::Object;
@@ -43,8 +44,17 @@ pub enum Error {
     TooFew { kind: String, requested: usize, available: usize },
     #[error("Waiting for a device other than {0}, on which a Pod of this Job has failed")]
     Avoided(String),
+    #[error("Waiting for a device that another container uses as {0}")]
+    HeldAsAlias(String),
     #[error("{path}: {source}", path = path.display())]
     File { path: PathBuf, source: io::Error },
+}
+
+impl Error {
+    /// Whether the Pod only has to wait for another container to end.
+    pub fn is_wait(&self) -> bool {
+        matches!(self, Error::Avoided(_) | Error::HeldAsAlias(_))
+    }
 }
 
 /// The devices in the Node's status. The counts are by kind.
@@ -93,6 +103,8 @@ pub struct Devices {
     pods: PathBuf,
     /// Locked during an allocation.
     ledger: Mutex<Ledger>,
+    /// As of the last scan.
+    has_aliases: AtomicBool,
     /// Wakes the Pods that wait for a device, so that they get it before a Pod that is scheduled later.
     pub(crate) freed: Notify,
 }
@@ -103,7 +115,13 @@ impl Devices {
         let mut lines = disabled.lines().map(str::to_owned);
         let ledger =
             Ledger { node_uid: lines.next().unwrap_or_default(), disabled: lines.collect(), ..Ledger::default() };
-        Devices { descriptions, pods: data.join("pods"), ledger: Mutex::new(ledger), freed: Notify::new() }
+        Devices {
+            descriptions,
+            pods: data.join("pods"),
+            ledger: Mutex::new(ledger),
+            has_aliases: AtomicBool::new(false),
+            freed: Notify::new(),
+        }
     }
 
     /// If the Node was deleted and registered again, adds the disabled devices that it has lost. Returns whether there are any.
@@ -171,8 +189,14 @@ impl Devices {
         nodes.any(|node| !node.permissions.is_empty() && "rw".chars().any(|access| !node.permissions.contains(access)))
     }
 
+    /// Whether a Pod that avoids these devices may have to wait for one, although the scheduler has counted it as free.
+    pub fn may_wait(&self, avoided: &[AvoidedDevice]) -> bool {
+        !avoided.is_empty() || self.has_aliases.load(Ordering::Relaxed)
+    }
+
     fn scan(&self) -> Scan {
         let (mut usable, problems) = spec::read(&self.descriptions);
+        self.has_aliases.store(usable.values().flatten().any(|device| !device.aliases.is_empty()), Ordering::Relaxed);
         let mut unusable = BTreeMap::new();
         for (kind, devices) in &mut usable {
             devices.retain(|device| {
@@ -217,10 +241,10 @@ impl Devices {
         Ok(edits)
     }
 
-    /// The [`Error::Avoided`] that [`Devices::hand_out`] would return now.
+    /// The error that [`Devices::hand_out`] would return now, if waiting ends it.
     pub fn reason_to_wait(&self, wanted: &BTreeMap<String, usize>, avoided: &[AvoidedDevice]) -> Option<Error> {
         let chosen = self.choose(&self.ledger.lock(), &self.pods, wanted, avoided, Utc::now());
-        chosen.err().filter(|error| matches!(error, Error::Avoided(_)))
+        chosen.err().filter(Error::is_wait)
     }
 
     /// Takes the least recently allocated devices, and avoided ones last.
@@ -233,18 +257,25 @@ impl Devices {
         now: DateTime<Utc>,
     ) -> Result<Vec<(String, Device)>, Error> {
         let mut kinds = self.scan().usable;
-        let mut chosen = Vec::new();
-        let mut held = self.held(start).map_err(|source| Error::File { path: self.pods.clone(), source })?;
+        let mut chosen: Vec<(String, Device)> = Vec::new();
+        let held = self.held(start).map_err(|source| Error::File { path: self.pods.clone(), source })?;
         let is_avoided = |name: &str| avoided.iter().any(|it| it.name == name);
         let is_excluded =
             |name: &str| avoided.iter().any(|it| it.name == name && api::time::opt(&it.until) > Some(now));
         for (kind, &requested) in wanted {
             let enabled = kinds.remove(kind).into_iter().flatten().filter(|it| !is_among(&ledger.disabled, kind, it));
             let mut devices: Vec<_> = enabled.map(|device| (full_name(kind, &device), device)).collect();
+            devices.retain(|(_, device)| !chosen.iter().any(|(name, _)| device.aliases.contains(name)));
+            let held_alias = devices.iter().flat_map(|(_, device)| &device.aliases).find(|alias| held.contains(*alias));
+            let wait = held_alias.filter(|_| devices.len() >= requested).cloned().map(Error::HeldAsAlias);
             let can_wait = devices.iter().filter(|(name, _)| !is_excluded(name)).count() >= requested;
             devices.retain(|(_, device)| !is_among(&held, kind, device));
             if devices.len() < requested {
-                return Err(Error::TooFew { kind: kind.clone(), requested, available: devices.len() });
+                return Err(wait.unwrap_or_else(|| Error::TooFew {
+                    kind: kind.clone(),
+                    requested,
+                    available: devices.len(),
+                }));
             }
             devices
                 .sort_by_cached_key(|(name, _)| (is_excluded(name), is_avoided(name), ledger.known.get(name).copied()));
@@ -252,7 +283,6 @@ impl Devices {
             if let Some((name, _)) = devices.last().filter(|(name, _)| can_wait && is_excluded(name)) {
                 return Err(Error::Avoided(name.clone()));
             }
-            held.extend(devices.iter().map(|(name, _)| name.clone()));
             chosen.append(&mut devices);
         }
         Ok(chosen)

@@ -195,8 +195,8 @@ fn aliases(kind: &str, device: &Device, kinds: &BTreeMap<String, Vec<Device>>) -
     let related = kinds.iter().filter(|(other, _)| *other != kind && base_class(other) == base_class(kind));
     let mut aliases = Vec::new();
     for (other, devices) in related {
-        let same = devices.iter().filter(|it| !nodes.is_empty() && it.own.device_nodes == *nodes);
-        aliases.extend(same.flat_map(|it| &it.names).map(|name| format!("{other}={name}")));
+        let same = devices.iter().filter(|listed| !nodes.is_empty() && listed.own.device_nodes == *nodes);
+        aliases.extend(same.flat_map(|listed| &listed.names).map(|name| format!("{other}={name}")));
     }
     aliases
 }

@@ -85,7 +85,8 @@ fn a_device_that_a_subclass_lists_again_has_one_container() {
     }
     assert_eq!(host.start_with_kinds("a", &["a.com/x", "a.com/x.coherent"], 1, &[]), "null zero");
     for kind in ["a.com/x", "a.com/x.coherent"] {
-        assert!(host.start_with_kinds("b", &[kind], 1, &[]).starts_with("not enough"), "{kind}");
+        assert!(host.start_with_kinds("b", &[kind], 1, &[]).starts_with("Waiting for a device"), "{kind}");
+        assert!(host.start_with_kinds("b", &[kind], 3, &[]).starts_with("not enough"), "{kind}");
     }
     assert_eq!(host.start_with_kinds("c", &["a.com/y"], 2, &[]), "null zero", "an unrelated kind");
 

@@ -42,7 +42,7 @@ impl Worker {
 
     /// A faulty device is always free. The waiting Pod keeps its share of the node, so the scheduler sends no more Pods to it.
     pub(super) fn await_devices(&mut self, index: usize) -> ControlFlow<()> {
-        if spec(&self.pod).avoided_devices.is_empty() {
+        if !self.shared.fitness.devices.may_wait(&spec(&self.pod).avoided_devices) {
             return Continue(());
         }
         let wanted = limits::in_pod(spec(&self.pod), self.member(index).container);

@@ -299,14 +299,14 @@ impl Worker {
             }
         };
         let window = self.start_window();
-        let avoids_devices = !spec(&self.pod).avoided_devices.is_empty();
+        let may_await_device = self.shared.fitness.devices.may_wait(&spec(&self.pod).avoided_devices);
         let facts = Facts { pod: &self.pod, node: &self.node };
         let is_evicted = self.pod.status.as_ref().is_some_and(|status| status.reason == EVICTED);
         tokio::select! {
             news = self.mailbox.take() => self.hear(news),
             Some((index, exit)) = self.ends.next(), if !self.ends.is_empty() => self.ended(index, exit),
             () = alarm => {}
-            () = self.shared.fitness.devices.freed.notified(), if avoids_devices => self.end_hold(),
+            () = self.shared.fitness.devices.freed.notified(), if may_await_device => self.end_hold(),
             (id, health) = self.checks.next() => self.found_out(&id, health),
             () = self.shared.renewals.permit(window), if plan.held => {}
             () = self.shared.renewals.exclusive(), if self.is_provisional => {}

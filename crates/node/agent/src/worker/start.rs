@@ -155,7 +155,7 @@ impl Worker {
                     let _ = self.shared.containers.runtime.release(&self.name.uid).await;
                 }
                 // Another Pod took the device first, so the next attempt waits for one.
-                if !matches!(error, RuntimeError::Devices(crate::cdi::Error::Avoided(_))) {
+                if !matches!(&error, RuntimeError::Devices(error) if error.is_wait()) {
                     self.block(index, "RunContainerError", error.to_string().into());
                 }
             }
