@@ -136,6 +136,7 @@ finish() {
   if [ -n "$runner" ] && [ "$code" != 0 ] && [ "$code" -lt 128 ]; then "${runner}_logs" 5 >&2; fi
   if [ -n "$runner" ] && [ "${KEEP:-0}" != 0 ]; then
     keep_cluster
+    [ "$code" = 0 ] || [ -z "$killed" ] || echo "The demo killed $killed, so port ${ports[$killed]} may not respond." >&2
   else
     clean_up || code=1
   fi
@@ -164,7 +165,7 @@ raftsman=$(realpath -e "${1:?usage: demo_cluster.sh RAFTSMAN}")
 PATH=$(tr : '\n' <<<"$PATH" | grep -v '/raftsman-demo\.[^/]*/bin$' | paste -sd:)
 grpcurl=$("$top/scripts/grpcurl.sh")
 manifest=$(<"$top/deploy/examples/failover.yaml")
-runner='' has_image=false
+runner='' killed='' has_image=false
 work=$(realpath "$(mktemp -d -t raftsman-demo.XXXXXX)")
 trap finish EXIT
 trap 'exit 130' INT
