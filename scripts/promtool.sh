@@ -22,7 +22,7 @@ cd "$work"
 download() {
   # Since Debian 13, promtool has a package of its own.
   local package=prometheus
-  if apt-cache show promtool 2>/dev/null | grep -q '^Filename:'; then package=promtool; fi
+  if grep -q '^Filename:' <(apt-cache show promtool 2>/dev/null); then package=promtool; fi
   apt-get download -qq "$package"
 }
 echo "downloading promtool" >&2

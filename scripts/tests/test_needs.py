@@ -161,3 +161,14 @@ class Filters(Machine):
         line = "scripts/cargo_test.sh --lib -- --nocapture chaos::"
         self.assertEqual(self.output_of(line, 0), "cargo test --locked --lib -- --nocapture chaos::\n")
         self.assertIn('no test matches "renamed"', self.output_of(f"{line} renamed", 1))
+
+
+class Promtool(Machine):
+    def test_debian_13s_package_is_chosen_however_much_apt_prints(self):
+        for name in ["mktemp", "seq"]:
+            (self.root / "bin" / name).symlink_to(shutil.which(name))
+        self.stub("apt-cache", "echo Filename: promtool.deb; seq 100000")
+        self.stub("dpkg-deb", "exit 9")
+        self.stub("tar", "")
+        self.output_of("scripts/promtool.sh", 9)
+        self.assertEqual((self.root / "apt.log").read_text(), "download -qq promtool\n")

@@ -50,7 +50,7 @@ YAML
 }
 reaches() { soon kubectl wait --for=jsonpath=.status.phase="$2" "pod/$1"; }
 output() { reaches "$1" Succeeded && kubectl logs "$1"; }
-has_event() { kubectl events --for "pod/$1" | grep -q "$2"; }
+has_event() { grep -q "$2" <(kubectl events --for "pod/$1"); }
 has_no_mounts() { ! grep -q raftsman-agent/agent/mounts /proc/mounts; }
 
 kubectl create -f - <<YAML
