@@ -42,7 +42,7 @@ impl Worker {
 
     /// A faulty device is always free. The waiting Pod keeps its share of the node, so the scheduler sends no more Pods to it.
     pub(super) fn await_devices(&mut self, index: usize) -> ControlFlow<()> {
-        if !self.shared.fitness.devices.may_wait(&spec(&self.pod).avoided_devices) {
+        if !self.may_await_device() {
             return Continue(());
         }
         let wanted = limits::in_pod(spec(&self.pod), self.member(index).container);
@@ -51,6 +51,13 @@ impl Worker {
         };
         self.hold(index, why.to_string(), DEVICE_RETRY);
         Break(())
+    }
+
+    pub(super) fn may_await_device(&self) -> bool {
+        let spec = spec(&self.pod);
+        let mut containers = spec.init_containers.iter().chain(&spec.containers);
+        self.shared.fitness.devices.may_wait(&spec.avoided_devices)
+            && containers.any(|container| !limits::limits(container).devices.is_empty())
     }
 
     fn hold(&mut self, index: usize, message: String, retry: TimeDelta) {

@@ -299,7 +299,7 @@ impl Worker {
             }
         };
         let window = self.start_window();
-        let may_await_device = self.shared.fitness.devices.may_wait(&spec(&self.pod).avoided_devices);
+        let may_await_device = self.may_await_device();
         let facts = Facts { pod: &self.pod, node: &self.node };
         let is_evicted = self.pod.status.as_ref().is_some_and(|status| status.reason == EVICTED);
         tokio::select! {
