@@ -186,6 +186,29 @@ def test_a_job_that_vanished_unseen_is_an_error_even_if_its_name_is_reused(clien
         client.check_result(job)
 
 
+def test_the_retry_of_a_newer_job_is_not_taken_for_the_result(client: Any) -> None:
+    job = client.submit(manifest("retried"))
+    delete(client, "retried")
+    client.print_changes(client.submit(manifest("retried", suspend=False)))
+    admin("job", "retry", "retried", "--rerun", "--namespace", "team-a")
+    with pytest.raises(SystemExit, match="replaced"):
+        client.check_result(job)
+
+
+def test_a_second_job_in_the_manifest_is_an_error(client: Any) -> None:
+    with pytest.raises(SystemExit, match="has 2 Jobs"):
+        client.submit(f"---\n{manifest('first')}\n---\n{manifest('second')}")
+
+
+def test_a_skipped_job_is_explained(client: Any) -> None:
+    client.submit(manifest("load", suspend=False))
+    handler = json.loads(manifest("rollback", suspend=False))
+    handler["spec"]["dependsOn"] = [{"name": "load", "condition": "Failed"}]
+    with running(json.dumps(handler)) as program:
+        program.read_until("was skipped")
+        assert program.process.wait() == 0
+
+
 def test_a_lost_response_creates_no_second_job(client: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     lost = []
 
