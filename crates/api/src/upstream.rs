@@ -54,6 +54,9 @@ pub fn resolve<'a>(
     let asked = dependent.created_at().filter(|_| !is_decided);
     let among = |jobs: &mut dyn Iterator<Item = &'a Job>| {
         let attempts = jobs.filter(|job| retry::known_as(job) == name && can_refer_to(dependent, known, job));
+        if decided_by(known).is_some() {
+            return attempts.last();
+        }
         let (originals, retries): (Vec<&Job>, Vec<&Job>) = attempts.partition(|job| job.name() == name);
         retry::latest(originals.into_iter().max_by_key(|job| job.created_at()), retries, asked)
     };

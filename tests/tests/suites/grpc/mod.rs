@@ -23,8 +23,8 @@ use crate::grpcurl::{call, grpcurl, parse};
 const INVALID_ARGUMENT: i32 = 67;
 const NOT_FOUND: i32 = 69;
 const RESOURCE_EXHAUSTED: i32 = 72;
-const FAILED_PRECONDITION: i32 = 73;
-const ABORTED: i32 = 74;
+pub const FAILED_PRECONDITION: i32 = 73;
+pub const ABORTED: i32 = 74;
 const OUT_OF_RANGE: i32 = 75;
 const UNAVAILABLE: i32 = 78;
 
@@ -32,7 +32,7 @@ fn simulated() -> Cluster {
     Cluster::start(&["--runtime", "simulated"])
 }
 
-fn rpc(client: &Client, method: &str, request: &Value) -> Ran {
+pub fn rpc(client: &Client, method: &str, request: &Value) -> Ran {
     call(client, &format!("raftsman.v1.{method}"), request)
 }
 

@@ -3,3 +3,4 @@
 mod access;
 mod records;
 mod retention;
+mod reused_names;

@@ -29,6 +29,9 @@ pub const NOT_FOUND: &str = "NotFound";
 /// Records the result of a finished Job, unless a later result of that run is recorded. The cluster `version` decides
 /// whether its summary and its verdict are stored.
 pub fn remember(runs: &mut Vec<CronJobRun>, job: &Job, version: u32) {
+    if retry::is_name_reused(job) {
+        return;
+    }
     let (detailed, is_judged) = (version >= summary::SINCE, version >= verdict::SINCE);
     let (name, result) = (retry::known_as(job), JobState::of(job).word());
     let finished = ended_at(job).filter(|_| detailed);
@@ -178,7 +181,7 @@ pub fn has_seen(cron_job: &CronJob, job: &Job, detailed: bool) -> bool {
         finished > ended || (finished == ended && (run.name == name || status.runs.len() >= FEW))
     };
     let is_listed = status.active.iter().any(|active| active.name == job.name());
-    !is_listed && (!detailed || status.runs.iter().any(proves))
+    !is_listed && (!detailed || retry::is_name_reused(job) || status.runs.iter().any(proves))
 }
 
 /// A stand-in for the deleted Job of a run. It has failed if nothing is known of the run. `None`: the run is still to come,

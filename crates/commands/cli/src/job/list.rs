@@ -45,7 +45,7 @@ async fn find(session: &Session, name: &str, with_retries: bool) -> Result<Vec<J
     let record = tries::if_recorded(client.job_record(namespace, name, "").await)?;
     let record = record.filter(|record| record.retired).ok_or(not_found)?;
     eprintln!("raftsman: Job {name} was retired; showing its record");
-    let records = if with_retries { tries::records(session, name, 0).await? } else { vec![record] };
+    let records = if with_retries { tries::records(session, name).await? } else { vec![record] };
     Ok(records.into_iter().rev().filter(|record| record.retired).filter_map(|record| record.job).collect())
 }
 

@@ -28,7 +28,7 @@ pub async fn all(session: &Session, name: &str) -> Result<Vec<Job>, client::Erro
     // Retries from before the first try belong to an earlier Job of that name.
     let created = first.as_ref().ok().and_then(Object::created_at);
     let mut retries = retries(session, name).await?;
-    retries.retain(|job| job.created_at() >= created);
+    retries.retain(|job| job.created_at() >= created && !retry::is_name_reused(job));
     retries.sort_by_key(retry::order);
     match first {
         Err(not_found) if retries.is_empty() => Err(not_found),
@@ -55,7 +55,8 @@ pub async fn latest_of(target: &Target<Job>) -> Result<Job, client::Error> {
 
 /// The record of the latest attempt that this name means. Says so on stderr if that is a retry.
 pub async fn latest_record(session: &Session, name: &str) -> Result<JobRecord, client::Error> {
-    let newest = records(session, name, 1).await?.pop().and_then(|record| record.job);
+    let mut attempts = records(session, name).await?.into_iter().filter_map(|record| record.job);
+    let newest = attempts.find(|job| job.name() == name || !retry::is_name_reused(job));
     let (attempt, uid) = newest.as_ref().map_or((name, ""), |job| (job.name(), job.uid()));
     let record = session.client.job_record(&session.namespace, attempt, uid).await?;
     if attempt != name {
@@ -64,10 +65,10 @@ pub async fn latest_record(session: &Session, name: &str) -> Result<JobRecord, c
     Ok(record)
 }
 
-/// The newest records of the Jobs of this name and their retries, without templates. A `limit` of 0 means one page.
-pub async fn records(session: &Session, name: &str, limit: u32) -> Result<Vec<JobRecord>, client::Error> {
+/// One page of the newest records of the Jobs of this name and their retries, without templates.
+pub async fn records(session: &Session, name: &str) -> Result<Vec<JobRecord>, client::Error> {
     let (namespace, name) = (session.namespace.clone(), name.to_owned());
-    Ok(session.client.job_history(HistoryListRequest { namespace, name, limit, ..Default::default() }).await?.records)
+    Ok(session.client.job_history(HistoryListRequest { namespace, name, ..Default::default() }).await?.records)
 }
 
 /// `None` if there is no such record, no history, or no permission to read it.

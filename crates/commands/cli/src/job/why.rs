@@ -142,7 +142,9 @@ async fn later_retry(session: &Session, explained: &JobExplanation) -> Option<Jo
     let (namesakes, retries): (Vec<Job>, Vec<Job>) = all.partition(|job| job.name() == name);
     let created = namesakes.iter().find(|job| job.uid() == uid)?.created_at();
     let reused = namesakes.iter().map(|job| job.created_at()).filter(|at| *at > created).min();
-    let follows = |job: &Job| job.created_at() >= created && reused.is_none_or(|reused| job.created_at() < reused);
+    let follows = |job: &Job| {
+        job.created_at() >= created && reused.map_or(!retry::is_name_reused(job), |reused| job.created_at() < reused)
+    };
     retries.into_iter().filter(follows).max_by_key(retry::order)
 }
 

@@ -82,7 +82,8 @@ impl Registry {
         let named = self.cached(target).map(|found| job(&found));
         let first = named.as_ref().map_or(target.name, retry::known_as);
         // The name of a retry means that retry, unless it has failed too.
-        if first != target.name && named.as_ref().is_some_and(|job| JobState::of(job) != JobState::Failed) {
+        let is_final = |job: &Job| JobState::of(job) != JobState::Failed || retry::is_name_reused(job);
+        if first != target.name && named.as_ref().is_some_and(is_final) {
             return named;
         }
         let retries = job_lookup::live_retries(&self.caches, target.namespace, first);

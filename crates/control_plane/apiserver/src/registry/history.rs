@@ -63,6 +63,7 @@ impl Registry {
             let (uid, index) = (self.namespace_uid(namespace), self.history.index());
             let Some(namespace) = uid.and_then(|uid| index.namespace(&uid)) else { return Vec::new() };
             let attempts = namespace.attempts(name).filter(|entry| cron_job.is_none_or(|it| *entry.cron_job == *it));
+            let attempts = attempts.filter(|entry| !entry.is_name_reused);
             attempts.map(|entry| (entry.end, entry.name.to_string(), entry.verdict)).collect()
         };
         let has_verdicts = version::current(&self.caches) >= verdict::SINCE;
@@ -133,7 +134,8 @@ fn pod_creator(pod: &AnyObject) -> &str {
     pod.downcast_ref::<Pod>().and_then(|pod| pod.status.as_ref()).map_or("", |status| &status.created_by)
 }
 
-/// No update changes `status.createdBy`, `status.changes`, `status.resultsId` or `status.checkpoints`.
+/// No update changes `status.createdBy`, `status.changes`, `status.resultsId` or `status.checkpoints`, or removes the mark of a
+/// reused name.
 pub(super) fn keep_origin(new: &mut AnyObject, old: &AnyObject) {
     if pod_creator(new) != pod_creator(old)
         && let Some(pod) = new.downcast_mut::<Pod>()
@@ -141,6 +143,9 @@ pub(super) fn keep_origin(new: &mut AnyObject, old: &AnyObject) {
         pod_creator(old).clone_into(&mut pod.status.get_or_insert_default().created_by);
     }
     let (Some(new), Some(old)) = (new.downcast_mut::<Job>(), old.downcast_ref::<Job>()) else { return };
+    if api::retry::is_name_reused(old) {
+        api::retry::mark_name_reused(new);
+    }
     let (creator, changes) = old.status.as_ref().map_or(("", &[][..]), |it| (it.created_by.as_str(), &it.changes[..]));
     let results_id = api::files::results_id(old).unwrap_or_default();
     if new.status.is_some() || !creator.is_empty() || !changes.is_empty() || !results_id.is_empty() {

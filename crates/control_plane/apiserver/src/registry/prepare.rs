@@ -182,6 +182,13 @@ impl Registry {
         let own = Condition { key: keys::object(resource, target.namespace, &name), revision: 0 };
         let mut prepared = Prepared { retry: generated, ..Prepared::admitted(object, own, effects) };
         self.with_dependencies(named, None, &mut prepared)?;
+        if !generated {
+            self.mark_earlier_retries(named, &mut prepared);
+        }
+        // A retry is created together with the Jobs that it waits for, and has warnings of its own.
+        if !begun && let Some(job) = prepared.object.downcast_ref() {
+            prepared.warnings.extend(self.deleted_dependencies(ctx, job));
+        }
         prepared.changes.insert(0, put(resource, target.namespace, &name, &prepared.object));
         self.with_companions(ctx, named, &mut prepared)?;
         Ok(prepared)

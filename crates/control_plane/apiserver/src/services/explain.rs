@@ -76,6 +76,11 @@ impl Explainer {
         explained.log_notice = text::line(&notice.unwrap_or_default(), NOTICE_MAX);
         explained.notes.extend(crate::services::result_notes::of(&self.registry, &job));
         self.registry.explain_blocked(ctx, &job, &mut explained).await?;
+        if explained.reason == reason::WAITING_FOR_DEPENDENCIES
+            && let Some(step) = self.registry.deleted_dependencies(ctx, &job).into_iter().next()
+        {
+            explained.next_step = step;
+        }
         explained.deleted = record.is_some();
         explained.retired = record.as_ref().is_some_and(|record| record.retired);
         if let Some(record) = record.filter(|record| record.result == job_record::CANCELLED) {

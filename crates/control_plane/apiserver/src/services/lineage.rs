@@ -32,6 +32,7 @@ pub(super) fn resolver<'a>(registry: &'a Registry, namespace: &'a str) -> Resolv
         // The cache comes first: a Job that is deleted in between is then in both, instead of in neither.
         let mut live = job_lookup::live_retries(&registry.caches, namespace, name);
         live.extend(registry.cached(job_lookup::jobs(namespace, name)).and_then(|job| job.decode().downcast::<Job>()));
+        live.retain(|job| !retry::is_name_reused(job));
         live.sort_by_key(retry::order);
         let mut attempts = recorded(registry, &namespace_uid, name);
         for attempt in live.iter().filter_map(Attempt::of) {
@@ -52,6 +53,8 @@ fn recorded(registry: &Registry, namespace_uid: &str, name: &str) -> Vec<Attempt
     let (index, cutoff) = (registry.history.index(), registry.history.cutoff(registry.now()));
     let entries = index.namespace(namespace_uid).into_iter().flat_map(|all| all.attempts(name));
     let mut entries: Vec<&Entry> = entries.filter(|entry| entry.end >= cutoff).map(|entry| &**entry).collect();
+    // A retry of an earlier Job of the name replaces no result of the newer one, even if it ends later.
+    entries.retain(|entry| !entry.is_name_reused);
     entries.sort();
     let attempt = |entry: &Entry| Attempt {
         job: entry.name.to_string(),

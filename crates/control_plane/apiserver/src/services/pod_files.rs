@@ -36,7 +36,8 @@ pub(crate) async fn list(
     let named = job_lookup::find(registry, &registry.authorizer, ctx, namespace, name, uid).await?.job;
     let created = |job: &Job| time::opt(&job.metadata.as_ref()?.creation_timestamp);
     let is_retry = |job: &Job| job.name() != name && retry::known_as(job) == name && created(job) >= created(&named);
-    let is_meant = |job: Job| job.uid() == named.uid() || uid.is_empty() && is_retry(&job);
+    let is_meant =
+        |job: Job| job.uid() == named.uid() || uid.is_empty() && is_retry(&job) && !retry::is_name_reused(&job);
     let prefix = meta::cut(name, PREFIX_BYTES);
     // Before the agents respond, so that a Pod that fails meanwhile does not seem to have lost its directory.
     let known_pods = registry.caches.kind(pods()).prefixed(&format!("{namespace}/{prefix}"));

@@ -67,7 +67,7 @@ impl Source<'_> {
         } else if verdict == Verdict::Succeeded && reports_success && is_current() {
             events.push(finished::succeeded(job, cron_job.as_ref(), self.now));
         }
-        if verdict.is_success() && may_recover {
+        if verdict.is_success() && may_recover && !retry::is_name_reused(job) {
             events.extend(match &cron_job {
                 Some(_) if self.has_verdicts => None,
                 Some(cron_job) => self.recovery_without_verdicts(cron_job, job),
@@ -120,6 +120,7 @@ impl Source<'_> {
     fn earlier_attempts(&self, job: &Job) -> Vec<Attempt> {
         let name = retry::known_as(job);
         let (first, retries) = attempts(self.caches, job.namespace(), name);
+        let retries = retries.into_iter().filter(|job| !retry::is_name_reused(job));
         let ended = |job: Job| Some((ended_at(&job)?, job.name().to_owned(), Verdict::ended(&job)?));
         first.into_iter().chain(retries).filter_map(ended).chain((self.recorded)(name, None)).collect()
     }

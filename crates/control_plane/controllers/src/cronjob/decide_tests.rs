@@ -147,6 +147,14 @@ fn replace_waits_for_a_retry() {
 }
 
 #[test]
+fn a_retry_expires_after_its_name_was_reused() {
+    let mut retry = job(&every_minute(), "manual-r1", 0, Some("Complete"));
+    retry.status.get_or_insert_default().retry_of = "manual".into();
+    api::retry::mark_name_reused(&mut retry);
+    assert_eq!(crate::cronjob::history::expired(&[retry.into()], Some(0), None, at(60)).len(), 1);
+}
+
+#[test]
 fn it_waits_for_its_minute() {
     let first = plan(&every_minute(), &[], 12);
     assert_eq!(written(&first), ["status active=[] last=None", "again in 48 s"]);

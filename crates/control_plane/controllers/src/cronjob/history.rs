@@ -35,7 +35,13 @@ pub fn expired(
     let jobs = || jobs.iter().map(|job| &**job);
     let limit = |limit: Option<i32>| limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX);
     let (mut complete, mut failed, mut failed_backfills) = (Vec::new(), Vec::new(), Vec::new());
-    for job in retry::by_name(jobs()).into_values().filter(|job| !job.is_deleting()) {
+    let mut latest = retry::by_name(jobs());
+    // Retries that no name means any more must expire too.
+    for job in jobs().filter(|job| retry::is_name_reused(job)) {
+        let known = latest.entry(retry::known_as(job)).or_insert(job);
+        *known = std::cmp::max_by_key(*known, job, |job| retry::order(job));
+    }
+    for job in latest.into_values().filter(|job| !job.is_deleting()) {
         match JobState::of(job) {
             JobState::Complete => complete.push(job),
             JobState::Failed if cron_slot::backfill(job).is_some() => failed_backfills.push(job),

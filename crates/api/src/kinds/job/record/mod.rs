@@ -198,7 +198,10 @@ fn split_metadata(job: &Job, rest: &mut ObjectMeta, cut: &mut Vec<&'static str>)
     ];
     for (all, omitted, small, large) in maps {
         let mut room = SMALL;
-        for (key, value) in all.iter().filter(|(key, _)| !omitted.contains(&key.as_str())) {
+        let mut entries: Vec<_> = all.iter().filter(|(key, _)| !omitted.contains(&key.as_str())).collect();
+        // Lookups by name need this one, and do not read the template.
+        entries.sort_by_key(|(key, _)| *key != crate::retry::NAME_REUSED);
+        for (key, value) in entries {
             match room.checked_sub(key.len() + value.len() + 8) {
                 Some(left) => {
                     room = left;

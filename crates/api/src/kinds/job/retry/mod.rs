@@ -40,6 +40,9 @@ use crate::{checkpoint, cron_slot, dependency, lineage};
 /// What kubectl has applied to the Job before, which says nothing of its retry.
 pub(crate) const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
+/// On a retry, its own UID: a newer Job has taken the name of its first attempt. Any other value is ignored.
+pub(crate) const NAME_REUSED: &str = "raftsman.io/name-reused";
+
 /// The reason of the condition [`cron_slot::CONDITION`] while an earlier attempt of the Job still runs.
 pub const WAITING_FOR_ATTEMPT: &str = "WaitingForAttempt";
 
@@ -62,7 +65,7 @@ pub enum Error {
     #[error("it failed because its dependency {0} failed; retry {0}, which also retries this Job")]
     Blocked(String),
     /// The name that now means another Job, whose dependents would take the retry for that Job's.
-    #[error("it was deleted, and a newer Job is named {0}; retry or delete that one")]
+    #[error("a newer Job is named {0}; retry or delete that one")]
     NameReused(String),
 }
 
@@ -85,12 +88,24 @@ pub fn known_as(job: &Job) -> &str {
     }
 }
 
+/// Whether the name of this retry's first attempt has been used for a newer Job. It never means this retry again.
+pub fn is_name_reused(retry: &Job) -> bool {
+    retry.annotation(NAME_REUSED) == Some(retry.uid())
+}
+
+/// Makes [`is_name_reused`] true.
+pub fn mark_name_reused(retry: &mut Job) {
+    let meta = retry.metadata.get_or_insert_default();
+    meta.annotations.insert(NAME_REUSED.to_owned(), meta.uid.clone());
+}
+
 /// The Job that a name means: the latest retry of `first`, which has that name, or `first` itself. `asked`: when the Job was made that
 /// depends on it.
 pub fn latest<J: Deref<Target = Job>>(first: Option<J>, retries: Vec<J>, asked: Option<Instant>) -> Option<J> {
     let made = first.as_deref().map(|first| first.created_at());
     let counts = |retry: &J| match made {
-        // The name may have been reused since.
+        _ if is_name_reused(retry) => false,
+        // Servers before 0.5.0 left no mark when the name was reused.
         Some(made) => retry.created_at() >= made,
         // What had ended by then belongs to an earlier run. The Job that is meant is still to come.
         None => ended_at(retry).is_none_or(|ended| Some(ended) >= asked),
@@ -99,9 +114,9 @@ pub fn latest<J: Deref<Target = Job>>(first: Option<J>, retries: Vec<J>, asked: 
     newest.or(first)
 }
 
-/// Sorts the retries of one Job, the earliest first.
+/// Sorts the retries of one Job, the earliest first. Those of an earlier Job of the name come before all others.
 pub fn order(retry: &Job) -> (Option<Instant>, u64) {
-    (retry.created_at(), number(retry))
+    (retry.created_at().filter(|_| !is_name_reused(retry)), number(retry))
 }
 
 /// The Jobs of a namespace by the names by which others know them: of each the latest retry.
@@ -124,7 +139,12 @@ pub fn by_name<'a>(jobs: impl IntoIterator<Item = &'a Job>) -> BTreeMap<&'a str,
 /// Why it cannot run again.
 pub fn start<'a>(named: &'a Job, jobs: &'a [Job], rerun: bool) -> Result<&'a Job, Error> {
     let meant = by_name(jobs);
-    let start = meant.get(known_as(named)).copied().unwrap_or(named);
+    let attempts = jobs.iter().filter(|job| known_as(job) == known_as(named));
+    let start = match meant.get(known_as(named)) {
+        Some(newer) if is_name_reused(named) => return Err(Error::NameReused(newer.name().to_owned())),
+        Some(latest) => *latest,
+        None => attempts.max_by_key(|job| order(job)).unwrap_or(named),
+    };
     let subject = if start.name() == named.name() { "it".to_owned() } else { format!("its retry {}", start.name()) };
     match (JobState::of(start), start.spec.as_ref().and_then(other_manager)) {
         (state, _) if !state.is_finished() => {
@@ -183,6 +203,10 @@ pub fn plan_in(start: &Job, jobs: &[Job], scope: &Scope) -> Plan {
     let has_lineage = scope.cluster_version >= lineage::SINCE;
     let upstream = Upstream { current: &scope.upstream, meant: &meant, repeated: &repeated, has_lineage };
     let mut warnings: Vec<String> = meant.values().filter_map(|job| warning(job, &upstream)).collect();
+    if is_name_reused(start) {
+        let name = known_as(start);
+        warnings.push(format!("a newer Job {name} was deleted, and its name now means this retry of the earlier one"));
+    }
     let mut retries = Vec::new();
     for &job in &chosen {
         let mut next = retry(job, free(job), upstream.inherited(job), start_over.contains(job.uid()));
@@ -277,6 +301,7 @@ fn retry(job: &Job, name: String, dependencies: Vec<JobDependencyStatus>, start_
     let meta = job.meta();
     let mut annotations = meta.annotations.clone();
     annotations.remove(LAST_APPLIED);
+    annotations.remove(NAME_REUSED);
     let metadata = ObjectMeta {
         name,
         namespace: meta.namespace.clone(),

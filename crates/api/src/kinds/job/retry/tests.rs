@@ -151,6 +151,29 @@ fn a_name_means_the_latest_retry_of_this_run() {
 }
 
 #[test]
+fn a_reused_name_never_means_an_earlier_retry_again() {
+    let newer = job("a", 10, BROKE);
+    let mut earlier = retry_of(job("a-r1", 10, BROKE), "a");
+    mark_name_reused(&mut earlier);
+    assert_eq!(latest(Some(&newer), vec![&earlier], None), Some(&newer), "both were created in one second");
+    assert_eq!(latest(None, vec![&earlier], None), None);
+
+    let dependent = after(job("b", 10, BROKE), "a", "Failed", earlier.uid());
+    assert_eq!(crate::upstream::resolve(&dependent, "a", [&newer, &earlier], []), Some(&earlier));
+
+    assert!(order(&earlier) < order(&newer));
+
+    let mut second = retry_of(job("a-r2", 10, BROKE), "a");
+    mark_name_reused(&mut second);
+    let jobs = [earlier.clone(), second.clone(), newer];
+    assert_eq!(start(&earlier, &jobs, false), Err(Error::NameReused("a".into())));
+    assert_eq!(start(&earlier, &jobs[..2], false), Ok(&second));
+    let planned = plan(&second, &jobs[..2], false);
+    assert_eq!(planned.retries[0].annotation(NAME_REUSED), None);
+    assert!(planned.warnings[0].contains("a newer Job a was deleted"));
+}
+
+#[test]
 fn long_names_are_cut_and_stay_apart() {
     let long = |end: &str| job(&format!("{}{end}", "x".repeat(61)), 0, BROKE);
     let (a, b) = (name(&long("a"), 12), name(&long("b"), 12));

@@ -106,7 +106,7 @@ impl Registry {
             return Ok(Vec::new());
         };
         let mut entries = threads::in_place(|| self.candidates(&namespace_uid, start, live, ctx.now));
-        let restored: HashSet<&str> = jobs.iter().map(retry::known_as).collect();
+        let restored: HashSet<&str> = retry::by_name(jobs.iter()).into_keys().collect();
         entries.retain(|entry| !restored.contains(known_as(entry)));
         let mut warnings = Vec::new();
         if entries.len() > SEARCHED_MAX {
@@ -152,7 +152,8 @@ impl Registry {
         let since = scheduled.max(self.history.cutoff(now));
         let index = self.history.index();
         let mut newest: HashMap<&str, &Arc<Entry>> = HashMap::new();
-        for entry in index.namespace(namespace_uid).iter().flat_map(|all| all.records.values()) {
+        let records = index.namespace(namespace_uid).into_iter().flat_map(|all| all.records.values());
+        for entry in records.filter(|entry| !entry.is_name_reused) {
             if entry.end >= since && !live.contains(known_as(entry)) && !independent.contains(&*entry.cron_job) {
                 newest.entry(known_as(entry)).and_modify(|known| *known = entry.max(known)).or_insert(entry);
             }

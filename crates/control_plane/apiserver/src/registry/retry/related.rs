@@ -42,9 +42,11 @@ fn has_dependencies(job: &CachedObject) -> bool {
         || metadata.is_some_and(|annotations| annotations.entries.contains_key(dependency::ANNOTATION))
 }
 
-/// The names of the Jobs, and of those that they retry.
+/// The names of the Jobs, and of those that they stand in for as retries.
 pub(super) fn names(all: &[Arc<CachedObject>]) -> HashSet<&str> {
-    all.iter().flat_map(|job| [job.name(), job.field(RETRY_OF)]).collect()
+    let retries = all.iter().filter(|job| !job.field(RETRY_OF).is_empty());
+    let current = retries.filter(|job| !job.decode().downcast_ref().is_some_and(retry::is_name_reused));
+    all.iter().map(|job| job.name()).chain(current.map(|job| job.field(RETRY_OF))).collect()
 }
 
 /// The Jobs by the names of their first attempts.

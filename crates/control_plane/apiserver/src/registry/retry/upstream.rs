@@ -64,7 +64,8 @@ impl<'a> Lookup<'a> {
 
     async fn attempt(&self, dependent: &Job, name: &str) -> Result<Option<Job>, StatusError> {
         let live = self.live.get(name).into_iter().flatten().filter(|job| self.may("get", job.name(), ""));
-        let live: Vec<Job> = live.filter_map(|job| job.decode().downcast::<Job>()).collect();
+        let mut live: Vec<Job> = live.filter_map(|job| job.decode().downcast::<Job>()).collect();
+        live.retain(|job| !retry::is_name_reused(job));
         let (namespace_uid, mut attempts) =
             (self.registry.namespace_uid(self.namespace).unwrap_or_default(), Vec::new());
         for entry in self.entries(&namespace_uid, dependent, name) {
@@ -101,7 +102,8 @@ impl<'a> Lookup<'a> {
         // Otherwise a Job that was deleted before `dependent` existed belongs to an earlier use of the name.
         let counts = |entry: &&Arc<Entry>| {
             let is_remembered = entry.is_retired || !entry.cron_job.is_empty() || decided_by == Some(&entry.uid);
-            entry.end >= cutoff && (is_remembered || Some(entry.end) >= dependent.created_at())
+            let is_recent = Some(entry.end) >= dependent.created_at();
+            entry.end >= cutoff && !entry.is_name_reused && (is_remembered || is_recent)
         };
         let all: Vec<_> =
             index.namespace(namespace_uid).into_iter().flat_map(|all| all.attempts(name)).filter(counts).collect();

@@ -29,6 +29,8 @@ pub struct Entry {
     pub uid: Arc<str>,
     pub name: Box<str>,
     pub retry_of: Box<str>,
+    /// A newer Job took the name `retry_of` before this record was written.
+    pub is_name_reused: bool,
     pub cron_job: Box<str>,
     pub result: &'static str,
     pub start: Option<Instant>,
@@ -214,8 +216,11 @@ impl Namespace {
 
     /// The newest retry that followed `entry`, before the name was used for another Job; else `entry` itself.
     pub fn latest_attempt<'a>(&'a self, entry: &'a Arc<Entry>) -> &'a Arc<Entry> {
+        if entry.is_name_reused {
+            return entry;
+        }
         let first = if entry.retry_of.is_empty() { &entry.name } else { &entry.retry_of };
-        let later = || self.attempts(first).filter(|other| *other > entry);
+        let later = || self.attempts(first).filter(|other| *other > entry && !other.is_name_reused);
         let reused = later().filter(|other| other.name == *first).min();
         later()
             .filter(|other| other.retry_of == *first && reused.is_none_or(|reused| *other < reused))
@@ -261,6 +266,7 @@ impl Namespace {
             uid: uid.into(),
             name: job.name().into(),
             retry_of: status.map_or("", |status| &status.retry_of).into(),
+            is_name_reused: api::retry::is_name_reused(&job),
             cron_job: record.cron_job.into(),
             result: RESULTS.into_iter().find(|result| *result == record.result).unwrap_or(CANCELLED),
             start: status.and_then(|status| time::opt(&status.start_time)),

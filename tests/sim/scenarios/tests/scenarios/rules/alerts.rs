@@ -343,3 +343,19 @@ fn a_cron_job_whose_run_cannot_start_is_listed_as_stuck_and_deleting_it_names_it
         assert!(deleted.stderr.contains("load depends on extract"), "{deleted}");
     });
 }
+
+#[test]
+fn the_retry_of_an_earlier_job_is_no_recovery_for_a_newer_one() {
+    in_cluster(|client| {
+        let all = pager(&client, "all", &["--events", "failed,recovered"]);
+        create_job(&client, "load", "run=10s", &[]);
+        client.delete("job", "load");
+        client.wait_until_gone("job", "load", seconds(60));
+        client.raftsman(&["job", "retry", "load"]).ok();
+        create_job(&client, "load", "run=1s,exit=3", &[]);
+        client.raftsman(&["job", "watch", "load-r1"]).ok();
+        sleep(SOON);
+        assert_eq!(events(&all), ["failed load Failed"]);
+        client.raftsman(&["job", "watch", "--selector", "step=load"]).fails(1);
+    });
+}

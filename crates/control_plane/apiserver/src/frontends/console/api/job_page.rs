@@ -228,10 +228,11 @@ async fn attempts(call: &Call, job: &Job) -> Result<Vec<JobRow>, StatusError> {
     }
     let mut seen = HashSet::from([job.uid().to_owned()]);
     others.retain(|other| seen.insert(other.uid().to_owned()) && call.may::<Job>("get", "", namespace, other.name()));
-    others.sort_by_key(retry::order);
+    others.sort_by_key(|other| (other.created_at(), retry::order(other)));
     let mut all: Vec<&Job> = others.iter().rev().take(ATTEMPTS_MAX - 1).chain([job]).collect();
     all.sort_by_key(|attempt| {
-        (retry::order(attempt), api::job_state::ended_at(attempt).ok_or(()), attempt.uid().to_owned())
+        let end = api::job_state::ended_at(attempt).ok_or(());
+        (attempt.created_at(), retry::order(attempt), end, attempt.uid().to_owned())
     });
     Ok(all.into_iter().map(|attempt| jobs::recorded_row(call, attempt)).collect())
 }
