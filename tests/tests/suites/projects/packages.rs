@@ -115,7 +115,9 @@ if sys.argv[1] == 'wait':
 import alpha; alpha.main()
 open(sys.argv[2], 'w')";
     std::fs::write(project.directory.path().join("program"), program).unwrap();
-    for start in ["run --", "run -- uv run -q", "r job run $ENV_FLAGS --cache --image uv --upload . -- uv run -q"] {
+    // The image is the host, whose /root a rootless container cannot enter.
+    let plain_uv = "r job run $ENV_FLAGS -e HOME=$TOOLS --cache --image uv --upload . -- uv run -q";
+    for start in ["run --", "run -- uv run -q", plain_uv] {
         let script = format!(
             "rm -f gate*; write() {{ script $1 | head -4 | cat - program > a.py; }}
             write alpha==1.0; {start} a.py wait $PWD/gate > $TOOLS/first &
