@@ -259,16 +259,17 @@ impl Devices {
         let mut kinds = self.scan().usable;
         let mut chosen: Vec<(String, Device)> = Vec::new();
         let held = self.held(start).map_err(|source| Error::File { path: self.pods.clone(), source })?;
-        let is_avoided = |name: &str| avoided.iter().any(|it| it.name == name);
-        let is_excluded =
-            |name: &str| avoided.iter().any(|it| it.name == name && api::time::opt(&it.until) > Some(now));
+        let excluded = avoided.iter().filter(|device| api::time::opt(&device.until) > Some(now));
+        let excluded: BTreeSet<String> = excluded.map(|device| device.name.clone()).collect();
+        let avoided: BTreeSet<String> = avoided.iter().map(|device| device.name.clone()).collect();
         for (kind, &requested) in wanted {
             let enabled = kinds.remove(kind).into_iter().flatten().filter(|it| !is_among(&ledger.disabled, kind, it));
             let mut devices: Vec<_> = enabled.map(|device| (full_name(kind, &device), device)).collect();
             devices.retain(|(_, device)| !chosen.iter().any(|(name, _)| device.aliases.contains(name)));
             let held_alias = devices.iter().flat_map(|(_, device)| &device.aliases).find(|alias| held.contains(*alias));
             let wait = held_alias.filter(|_| devices.len() >= requested).cloned().map(Error::HeldAsAlias);
-            let can_wait = devices.iter().filter(|(name, _)| !is_excluded(name)).count() >= requested;
+            let is_excluded = |device: &Device| is_among(&excluded, kind, device);
+            let can_wait = devices.iter().filter(|(_, device)| !is_excluded(device)).count() >= requested;
             devices.retain(|(_, device)| !is_among(&held, kind, device));
             if devices.len() < requested {
                 return Err(wait.unwrap_or_else(|| Error::TooFew {
@@ -277,10 +278,11 @@ impl Devices {
                     available: devices.len(),
                 }));
             }
-            devices
-                .sort_by_cached_key(|(name, _)| (is_excluded(name), is_avoided(name), ledger.known.get(name).copied()));
+            devices.sort_by_cached_key(|(name, device)| {
+                (is_excluded(device), is_among(&avoided, kind, device), ledger.known.get(name).copied())
+            });
             devices.truncate(requested);
-            if let Some((name, _)) = devices.last().filter(|(name, _)| can_wait && is_excluded(name)) {
+            if let Some((name, _)) = devices.last().filter(|(_, device)| can_wait && is_excluded(device)) {
                 return Err(Error::Avoided(name.clone()));
             }
             chosen.append(&mut devices);

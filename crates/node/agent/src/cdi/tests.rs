@@ -91,6 +91,11 @@ fn a_device_that_a_subclass_lists_again_has_one_container() {
     assert_eq!(host.start_with_kinds("c", &["a.com/y"], 2, &[]), "null zero", "an unrelated kind");
 
     host.end("a");
+    let avoided = [AvoidedDevice { name: "a.com/x=zero".into(), ..avoid_first(10)[0].clone() }];
+    assert_eq!(host.start_with_kinds("a", &["a.com/x.coherent"], 1, &avoided), "null");
+    assert!(host.start_with_kinds("b", &["a.com/x.coherent"], 1, &avoided).starts_with("Waiting for a device other"));
+
+    host.end("a");
     let spec = Some(NodeSpec { disabled_devices: vec!["a.com/x=null".into()], ..NodeSpec::default() });
     host.devices.observe(&Node { spec, ..Node::default() });
     assert_eq!(host.devices.inventory().0.allocatable["a.com/x.coherent"], 1);
