@@ -65,7 +65,7 @@ fn unusable_device(class: &Class, node: &NodeState, offer: &Offer) -> Option<Dia
     let device = blamed?;
     let problem = text::line(&format!("{}: {}", device.name, device.message), node_health::MESSAGE_MAX);
     let cause = CauseType::DeviceUnusable.named(devices::kind(&device.name));
-    Some(Diagnosis::new(format!("Node {} cannot use {problem}.", node.name), cause))
+    Some(Diagnosis::new(format!("Node {} cannot use the device {problem}.", node.name), cause))
 }
 
 /// For a problem that is the same on all nodes.
