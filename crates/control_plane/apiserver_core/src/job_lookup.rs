@@ -14,9 +14,6 @@ use crate::storage::cache::Caches;
 use crate::storage::handles::Handles;
 use crate::storage::job_record::index::Entry;
 
-/// The name of a retry starts with at least this many bytes of the original Job's name.
-const RETRY_PREFIX: usize = 40;
-
 /// A live Job, or what is left of a deleted one.
 #[derive(Clone, Debug)]
 pub struct Found {
@@ -88,15 +85,10 @@ pub fn retired_attempt(handles: &Handles, namespace: &str, name: &str) -> Option
     latest.is_retired.then_some(latest)
 }
 
-/// The existing retries of the Job `name`. Only Jobs with similar names are visited.
+/// The existing retries of the Job `name`.
 pub fn live_retries(caches: &Caches, namespace: &str, name: &str) -> Vec<Job> {
-    let prefix = match name.len() {
-        ..RETRY_PREFIX => format!("{name}-r"),
-        _ => meta::cut(name, RETRY_PREFIX).trim_end_matches(['-', '.']).to_owned(),
-    };
-    let similar = caches.kind(resource_of::<Job>()).prefixed(&meta::key_of(namespace, &prefix));
-    let retries = similar.iter().filter(|job| job.field("status.retryOf") == name);
-    retries.filter_map(|job| job.decode().downcast()).collect()
+    let retries = caches.kind(resource_of::<Job>()).retries(&meta::key_of(namespace, name));
+    retries.iter().filter_map(|job| job.decode().downcast()).collect()
 }
 
 /// Waits until the watch cache and the index have all that was written before now.

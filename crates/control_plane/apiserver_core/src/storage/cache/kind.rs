@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use super::by_node::ByNode;
 use super::filter::Filter;
 use super::object::CachedObject;
+use super::retries::Retries;
 use super::ring::{Batch, Ring, Step};
 use super::waiting::Waiting;
 
@@ -27,6 +28,7 @@ struct Inner {
     /// How many objects wait for the one of this key, whether it exists or not.
     awaited: HashMap<String, usize>,
     waiting: Waiting,
+    retries: Retries,
     last_sequence: i64,
     /// The keys of the objects that are placeholders for unreadable Secrets.
     unreadable: BTreeSet<String>,
@@ -99,6 +101,12 @@ impl KindCache {
         let range = inner.objects.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
         let objects = range.take_while(|(key, _)| key.starts_with(prefix)).map(|(_, object)| object);
         objects.filter(|object| !object.is_unreadable()).cloned().collect()
+    }
+
+    /// The retries of the Job with this key, whether it exists or not, in key order.
+    pub fn retries(&self, first: &str) -> Vec<Arc<CachedObject>> {
+        let inner = self.inner.read();
+        inner.retries.keys(first).filter_map(|key| inner.objects.get(key)).cloned().collect()
     }
 
     /// The keys of the unreadable Secrets of `namespace` (empty: all), which views omit.
@@ -178,6 +186,8 @@ impl KindCache {
         inner.waiting = Waiting::default();
         objects.values().for_each(|object| inner.waiting.moved(None, object.waits_in()));
         objects.values().for_each(|object| inner.waits(object));
+        inner.retries = Retries::default();
+        objects.values().for_each(|object| inner.retries.insert(object));
         inner.unreadable = objects.values().filter(|one| one.is_unreadable()).map(|one| one.key().to_owned()).collect();
         inner.objects = objects;
         inner.ring = Ring::new(revision);
@@ -205,6 +215,8 @@ impl KindCache {
             inner.waiting.moved(from, to);
             after.iter().for_each(|object| inner.waits(object));
             before.iter().for_each(|object| inner.waits_no_more(object));
+            before.iter().for_each(|object| inner.retries.remove(object));
+            after.iter().for_each(|object| inner.retries.insert(object));
             if before.is_some() || after.is_some() {
                 batch.push(Step { before, after });
             }

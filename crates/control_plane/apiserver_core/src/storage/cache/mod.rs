@@ -22,6 +22,7 @@ mod kind;
 mod object;
 mod queued;
 mod repair;
+mod retries;
 mod revision;
 mod ring;
 mod side;

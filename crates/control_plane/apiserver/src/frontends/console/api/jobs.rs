@@ -14,7 +14,7 @@ use proto::batch_v1::Job;
 use proto::raftsman_v1::HistoryListRequest;
 
 use super::actions::{Action, Actions};
-use super::call::{Call, decode, derived_prefix, millis, non_empty};
+use super::call::{Call, decode, millis, non_empty};
 use super::contract::{Time, responses};
 use super::params;
 use super::queues::{self, QueuePosition};
@@ -140,8 +140,7 @@ impl Summary for JobSummary {
 
 /// The live retries of the Job that is known as `first`, without authorization.
 pub(super) fn live_retries(call: &Call, namespace: &str, first: &str) -> Vec<Job> {
-    let candidates = call.cache::<Job>().prefixed(&derived_prefix(namespace, first));
-    candidates.iter().filter(|other| other.field("status.retryOf") == first).map(|other| decode(other)).collect()
+    apiserver_core::job_lookup::live_retries(&call.registry().caches, namespace, first)
 }
 
 /// The latest live retry or rerun of a finished Job, without authorization.
