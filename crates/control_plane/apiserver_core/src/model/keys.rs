@@ -48,7 +48,7 @@ pub fn claim(name: &str) -> String {
     format!("{}{name}", api::storage::CLAIMS)
 }
 
-/// The key that serializes changes of dependencies in a namespace.
+/// The key that orders changes of dependencies, and new retries, with the creation of Jobs in a namespace.
 pub fn guard(namespace: &str) -> String {
     format!("{SIDE}guards/{namespace}")
 }

@@ -32,6 +32,7 @@ fn namespace_condition(name: &str, namespace: Option<&Arc<CachedObject>>) -> Con
 /// Whether a conflict on this key only means that another write to the same limit or namespace was faster.
 pub(super) fn is_shared(key: &str) -> bool {
     key.starts_with(GUARDS)
+        || key.starts_with(&keys::guard(""))
         || apiserver_core::model::strategy::of_key(key).is_some_and(|(of, _)| of.info.kind == Namespace::INFO.kind)
 }
 
@@ -74,6 +75,13 @@ mod tests {
     use apiserver_core::model::resource::resource_of;
 
     use super::*;
+
+    /// Every retry writes the guard, and every creation of a Job compares it.
+    #[test]
+    fn retries_of_other_jobs_use_up_no_attempts_of_a_creation() {
+        assert!(is_shared(&keys::guard("team")));
+        assert!(!is_shared(&keys::object(resource_of::<proto::batch_v1::Job>(), "team", "x")));
+    }
 
     /// The feed applies a revision kind by kind.
     #[test]
