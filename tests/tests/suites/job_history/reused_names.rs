@@ -91,7 +91,14 @@ fn a_dependency_that_its_ttl_removed_is_reported_and_the_advice_ends_the_wait() 
     client.raftsman(&["job", "watch", "early"]).ok();
     client.wait_until_gone("job", "load", seconds(120));
 
-    let advice = ["(Complete at ", "ttlSecondsAfterFinished", "raftsman job retry load", "--rerun"];
+    let advice = [
+        "(Complete at ",
+        "ttlSecondsAfterFinished",
+        "submit one",
+        "earlier dependents",
+        "raftsman job retry load",
+        "--rerun",
+    ];
     assert_has(&create("late", after_load).stderr, &advice);
     wait_for_explanation(&client, "late", "not found: load");
     assert_has(&client.raftsman(&["job", "why", "late"]).ok(), &advice);

@@ -43,7 +43,8 @@ impl Registry {
         let retry = Command::on("raftsman job retry", name, namespace).words(flag);
         Some(format!(
             "The dependency {name} was deleted, by a user or by ttlSecondsAfterFinished, so its last result ({} at {}) does not \
-             count. This Job waits for a new Job of that name. If none is coming, remove the dependency, or run {retry}.",
+             count. This Job waits for a new Job of that name: submit one, or remove the dependency. To repeat the deleted Job \
+             together with its earlier dependents, run {retry}.",
             latest.result,
             time::rfc3339(latest.end),
         ))
