@@ -154,7 +154,7 @@ fn standing(mut attempts: Vec<Attempt>) -> Vec<Attempt> {
 /// Judges from these Jobs alone.
 pub fn among_jobs<'a>(namespace: &'a str, jobs: impl IntoIterator<Item = &'a Job>) -> Resolver<'a> {
     let mut by_name = HashMap::<&str, Vec<&Job>>::new();
-    for job in jobs.into_iter().filter(|job| job.namespace() == namespace) {
+    for job in jobs.into_iter().filter(|job| job.namespace() == namespace && !retry::is_name_reused(job)) {
         by_name.entry(retry::known_as(job)).or_default().push(job);
     }
     Resolver::new(namespace, move |name, _| {

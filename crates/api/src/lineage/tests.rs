@@ -83,6 +83,15 @@ fn only_a_later_success_replaces_an_input_and_that_passes_downstream() {
 }
 
 #[test]
+fn the_retry_of_an_earlier_job_of_the_name_replaces_no_input() {
+    let a = ok("a", 1);
+    let b = after(ok("b", 2), COMPLETE, &a);
+    let mut earlier = ok("a-r1", 3);
+    retry::mark_name_reused(&mut earlier);
+    assert_eq!(judged(&[&a, &earlier, &b]), "");
+}
+
+#[test]
 fn a_handler_is_current_after_a_failed_rerun_but_not_after_a_cancelled_one() {
     let (old, new) = (ok("a", 1), ok("a", 3));
     let (b, failed) = (after(ok("b", 2), COMPLETE, &old), job("b-r1", 4, "Error"));

@@ -85,10 +85,17 @@ fn graphs<'a>(jobs: &'a [Job], selected: Option<Vec<&'a Job>>) -> Vec<(&'a str, 
     for jobs in jobs.chunk_by(|a, b| a.namespace() == b.namespace()) {
         let (namespace, mut graph) = (jobs[0].namespace(), Graph::of(jobs));
         if let Some(selected) = &selected {
-            let here = selected.iter().filter(|job| job.namespace() == namespace);
-            let (names, latest): (Vec<&str>, _) =
-                (here.map(|job| retry::known_as(job)).collect(), retry::by_name(jobs));
-            graph.jobs.extend(names.iter().map(|name| (Key::latest(name), latest.get(name).copied())));
+            let latest = retry::by_name(jobs);
+            let mut names = Vec::new();
+            for &job in selected.iter().filter(|job| job.namespace() == namespace) {
+                let name = retry::known_as(job);
+                names.push(name);
+                if retry::is_name_reused(job) {
+                    graph.jobs.insert(Key { name: name.to_owned(), earlier: Some(job.uid().to_owned()) }, Some(job));
+                } else {
+                    graph.jobs.insert(Key::latest(name), latest.get(name).copied());
+                }
+            }
             graph.keep_connected(&names);
         }
         graphs.extend((!graph.jobs.is_empty()).then_some((namespace, graph)));
@@ -138,7 +145,8 @@ fn selected<'a>(
     let mut selected = Vec::new();
     for name in &filter.names {
         let before = selected.len();
-        selected.extend(matching().filter(|job| job.name() == name || retry::known_as(job) == name));
+        let stands_in = |job: &Job| retry::known_as(job) == name && !retry::is_name_reused(job);
+        selected.extend(matching().filter(|job| job.name() == name || stands_in(job)));
         if selected.len() == before {
             not_found(name)?;
         }
@@ -386,6 +394,14 @@ a      Missing                 deleted; the name now means another Job
 └─ b   Running   0/1
 "
         );
+    }
+
+    #[test]
+    fn a_retry_that_has_lost_its_name_is_drawn_under_its_own() {
+        let mut jobs = [job("a-r1", "", "a")];
+        retry::mark_name_reused(&mut jobs[0]);
+        let drawn = graphs(&jobs, Some(vec![&jobs[0]]))[0].1.text();
+        assert!(drawn.contains("a-r1   Running") && !drawn.contains("Missing"), "{drawn}");
     }
 
     #[test]

@@ -89,6 +89,7 @@ async fn read(client: &Client, namespace: &str, on: &JobDependency) -> Result<Lo
     let (name, cron_job) = (on.name.clone(), on.cron_job.clone());
     let request = HistoryListRequest { namespace: namespace.into(), name, cron_job, ..Default::default() };
     let attempts = client.job_history(request).await?.records.into_iter().rev().filter_map(|record| record.job);
+    let attempts = attempts.filter(|job| !api::retry::is_name_reused(job));
     let verdict = |job: &Job| Verdict::ended(job).unwrap_or_default();
     let latest =
         attempts.reduce(|earlier, job| if verdict(&job).supersedes(verdict(&earlier)) { job } else { earlier });

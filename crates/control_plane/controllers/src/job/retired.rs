@@ -109,5 +109,24 @@ async fn read(client: &Client, jobs: &Informer<JobView>, key: &str) -> Result<Op
 /// the result that it replaced does not count again.
 fn latest_retired<'a>(records: &'a [JobRecord], name: &str) -> Option<&'a Job> {
     let first = records.iter().find(|record| record.job.as_ref().is_some_and(|job| job.name() == name))?;
-    records.first().filter(|latest| first.retired && latest.retired)?.job.as_ref()
+    let latest = records.iter().find(|record| !record.job.as_ref().is_some_and(api::retry::is_name_reused))?;
+    latest.job.as_ref().filter(|_| first.retired && latest.retired)
+}
+
+#[cfg(test)]
+mod tests {
+    use api::proto::meta_v1::ObjectMeta;
+
+    use super::*;
+
+    #[test]
+    fn the_retry_of_an_earlier_job_of_the_name_does_not_stand_in_although_it_ended_last() {
+        let mut records = ["x-r1", "x"].map(|name| {
+            let metadata = Some(ObjectMeta { name: name.into(), uid: name.into(), ..ObjectMeta::default() });
+            JobRecord { job: Some(Job { metadata, ..Job::default() }), retired: true, ..JobRecord::default() }
+        });
+        assert_eq!(latest_retired(&records, "x").unwrap().name(), "x-r1");
+        api::retry::mark_name_reused(records[0].job.as_mut().unwrap());
+        assert_eq!(latest_retired(&records, "x").unwrap().name(), "x");
+    }
 }

@@ -41,7 +41,7 @@ use crate::{checkpoint, cron_slot, dependency, lineage};
 pub(crate) const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// On a retry, its own UID: a newer Job has taken the name of its first attempt. Any other value is ignored.
-pub(crate) const NAME_REUSED: &str = "raftsman.io/name-reused";
+pub const NAME_REUSED: &str = "raftsman.io/name-reused";
 
 /// The reason of the condition [`cron_slot::CONDITION`] while an earlier attempt of the Job still runs.
 pub const WAITING_FOR_ATTEMPT: &str = "WaitingForAttempt";
@@ -280,13 +280,15 @@ fn is_repeated(link: &followers::Link<'_>, repeated: &BTreeMap<&str, &Job>) -> b
 /// Adds a Job from the history to the `jobs` of its namespace, unless it is among them.
 ///
 /// # Errors
-/// If its name now means another Job.
+/// If its name now means another Job, or if a retry continues its work and has lost the name.
 pub fn add_deleted(deleted: &Job, jobs: &mut Vec<Job>) -> Result<(), Error> {
     if jobs.iter().any(|job| job.uid() == deleted.uid()) {
         return Ok(());
     }
     let is_successor = |job: &&Job| {
-        job.name() == deleted.name() || (job.name() == known_as(deleted) && job.created_at() > deleted.created_at())
+        let has_name = job.name() == known_as(deleted);
+        let has_lost_name = known_as(job) == known_as(deleted) && is_name_reused(job);
+        job.name() == deleted.name() || ((has_name || has_lost_name) && job.created_at() > deleted.created_at())
     };
     if let Some(successor) = jobs.iter().find(is_successor) {
         return Err(Error::NameReused(successor.name().to_owned()));

@@ -174,6 +174,15 @@ fn a_reused_name_never_means_an_earlier_retry_again() {
 }
 
 #[test]
+fn a_deleted_job_does_not_repeat_the_work_of_a_retry_that_has_lost_the_name() {
+    let mut running = retry_of(job("a-r1", 10, None), "a");
+    mark_name_reused(&mut running);
+    let mut jobs = vec![running];
+    assert_eq!(add_deleted(&job("a", 0, BROKE), &mut jobs), Err(Error::NameReused("a-r1".into())));
+    assert_eq!(add_deleted(&job("a", 10, BROKE), &mut jobs), Ok(()), "the Job that took the name");
+}
+
+#[test]
 fn long_names_are_cut_and_stay_apart() {
     let long = |end: &str| job(&format!("{}{end}", "x".repeat(61)), 0, BROKE);
     let (a, b) = (name(&long("a"), 12), name(&long("b"), 12));

@@ -42,10 +42,15 @@ fn has_dependencies(job: &CachedObject) -> bool {
         || metadata.is_some_and(|annotations| annotations.entries.contains_key(dependency::ANNOTATION))
 }
 
+fn is_name_reused(retry: &CachedObject) -> bool {
+    let annotations = Outline::decode(retry.raw().clone()).unwrap_or_default().metadata.unwrap_or_default();
+    annotations.entries.contains_key(retry::NAME_REUSED)
+        && retry.decode().downcast_ref().is_some_and(retry::is_name_reused)
+}
+
 /// The names of the Jobs, and of those that they stand in for as retries.
 pub(super) fn names(all: &[Arc<CachedObject>]) -> HashSet<&str> {
-    let retries = all.iter().filter(|job| !job.field(RETRY_OF).is_empty());
-    let current = retries.filter(|job| !job.decode().downcast_ref().is_some_and(retry::is_name_reused));
+    let current = all.iter().filter(|job| !job.field(RETRY_OF).is_empty() && !is_name_reused(job));
     all.iter().map(|job| job.name()).chain(current.map(|job| job.field(RETRY_OF))).collect()
 }
 
