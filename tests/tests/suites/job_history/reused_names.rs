@@ -82,6 +82,28 @@ fn an_earlier_jobs_retry_does_not_keep_a_deleted_dependent_from_running_again() 
 }
 
 #[test]
+fn an_earlier_job_is_retried_only_by_name_and_does_not_repair_the_newer_one() {
+    let client = Cluster::shared("reused-name");
+    client.create_from(&job("x", "exit ${CODE:-1}", r#""backoffLimit": 0"#));
+    client.raftsman(&["job", "watch", "x"]).fails(1);
+    client.raftsman(&["job", "retry", "x"]).ok();
+    client.raftsman(&["job", "watch", "x-r1"]).fails(1);
+    client.delete("job", "x");
+    client.wait_until_gone("job", "x", seconds(60));
+    client.create_from(&job("x", "exit 3", r#""backoffLimit": 0, "ttlSecondsAfterFinished": 0"#));
+    client.wait_until_gone("job", "x", seconds(120));
+
+    let all = client.raftsman(&["job", "retry", "--all"]);
+    assert_has(&all.stderr, &["skipped x-r1"]);
+    assert_eq!(all.ok(), "");
+
+    client.raftsman(&["job", "retry", "x-r1", "--env", "CODE=0"]).ok();
+    client.raftsman(&["job", "watch", "x-r2"]).ok();
+    let why = client.raftsman(&["job", "why", "x"]).ok();
+    assert!(why.contains("exit 3") && !why.contains("x-r2"), "{why}");
+}
+
+#[test]
 fn a_dependency_that_its_ttl_removed_is_reported_and_the_advice_ends_the_wait() {
     let client = Cluster::shared("expired-dependency");
     let create = |name: &str, spec: &str| client.kubectl_with(&["create", "-f", "-"], &job(name, "true", spec));

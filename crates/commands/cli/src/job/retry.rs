@@ -64,6 +64,7 @@ pub async fn run(args: RetryArgs) -> Result<(), Failure> {
     if targets.is_empty() {
         eprintln!("{}", if selected == 0 { "No Jobs found." } else { "None of the selected Jobs has failed." });
     }
+    skip_reused_names(&mut targets);
     let mut report = args.action.change.report(&args.action.selection).always_list();
     let changes =
         JobChanges { avoid_nodes: args.avoid_node, queue: args.queue.unwrap_or_default(), ..args.changes.changes() };
@@ -78,6 +79,18 @@ pub async fn run(args: RetryArgs) -> Result<(), Failure> {
     };
     let end = retry_all(&targets, &request, &args.files, &mut report).await;
     report.finish(end)
+}
+
+/// A selector must not give a name back to an earlier Job, because dependents of the newer one would start on its result.
+fn skip_reused_names(targets: &mut Vec<Target<Job>>) {
+    targets.retain(|target| {
+        let Some(job) = target.listed.as_ref().filter(|job| retry::is_name_reused(job)) else { return true };
+        let name = job.name();
+        let first = retry::known_as(job);
+        let command = Command::on("raftsman job retry", name, job.namespace());
+        eprintln!("Warning: skipped {name}, because a newer Job has used the name {first}; to retry it, run {command}");
+        false
+    });
 }
 
 /// A retry includes the dependents that failed with a Job, and the server rejects those on their own. So a rejection is

@@ -140,12 +140,13 @@ async fn later_retry(session: &Session, explained: &JobExplanation) -> Option<Jo
     let live = tries::all(session, name).await.unwrap_or_default();
     let all = records.into_iter().filter_map(|record| record.job).chain(live);
     let (namesakes, retries): (Vec<Job>, Vec<Job>) = all.partition(|job| job.name() == name);
-    let created = namesakes.iter().find(|job| job.uid() == uid)?.created_at();
+    let first = namesakes.iter().find(|job| job.uid() == uid)?;
+    let created = first.created_at();
     let reused = namesakes.iter().map(|job| job.created_at()).filter(|at| *at > created).min();
     let follows = |job: &Job| {
         job.created_at() >= created && reused.map_or(!retry::is_name_reused(job), |reused| job.created_at() < reused)
     };
-    retries.into_iter().filter(follows).max_by_key(retry::order)
+    retries.into_iter().filter(|job| follows(job) && !retry::are_unrelated(job, first)).max_by_key(retry::order)
 }
 
 fn text(explained: &JobExplanation, job: &Job, retry: Option<&Job>, tasks: Option<&Tasks>) -> String {

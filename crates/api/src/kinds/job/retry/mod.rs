@@ -43,6 +43,9 @@ pub(crate) const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-config
 /// On a retry, its own UID: a newer Job has taken the name of its first attempt. Any other value is ignored.
 pub const NAME_REUSED: &str = "raftsman.io/name-reused";
 
+/// On a retry, the UID of its first attempt. Servers before 0.5.0 did not set it.
+const FIRST_ATTEMPT: &str = "raftsman.io/first-attempt-uid";
+
 /// The reason of the condition [`cron_slot::CONDITION`] while an earlier attempt of the Job still runs.
 pub const WAITING_FOR_ATTEMPT: &str = "WaitingForAttempt";
 
@@ -97,6 +100,15 @@ pub fn is_name_reused(retry: &Job) -> bool {
 pub fn mark_name_reused(retry: &mut Job) {
     let meta = retry.metadata.get_or_insert_default();
     meta.annotations.insert(NAME_REUSED.to_owned(), meta.uid.clone());
+}
+
+/// Whether two attempts that are known by one name continue different Jobs of that name. `false` if either does not record it.
+pub fn are_unrelated(one: &Job, other: &Job) -> bool {
+    first_attempt_uid(one).zip(first_attempt_uid(other)).is_some_and(|(one, other)| one != other)
+}
+
+fn first_attempt_uid(job: &Job) -> Option<&str> {
+    if known_as(job) == job.name() { Some(job.uid()) } else { job.annotation(FIRST_ATTEMPT) }
 }
 
 /// The Job that a name means: the latest retry of `first`, which has that name, or `first` itself. `asked`: when the Job was made that
@@ -304,6 +316,7 @@ fn retry(job: &Job, name: String, dependencies: Vec<JobDependencyStatus>, start_
     let mut annotations = meta.annotations.clone();
     annotations.remove(LAST_APPLIED);
     annotations.remove(NAME_REUSED);
+    annotations.extend(first_attempt_uid(job).map(|uid| (FIRST_ATTEMPT.to_owned(), uid.to_owned())));
     let metadata = ObjectMeta {
         name,
         namespace: meta.namespace.clone(),

@@ -174,6 +174,18 @@ fn a_reused_name_never_means_an_earlier_retry_again() {
 }
 
 #[test]
+fn a_retry_knows_which_job_of_its_name_it_continues() {
+    let earlier = job("a", 0, BROKE);
+    let mut newer = job("a", 10, BROKE);
+    newer.metadata.get_or_insert_default().uid = "newer".into();
+    let first = retry(&earlier, "a-r1".into(), Vec::new(), false);
+    let second = retry(&first, "a-r2".into(), Vec::new(), false);
+    assert!(are_unrelated(&second, &newer));
+    assert!(!are_unrelated(&second, &earlier) && !are_unrelated(&second, &first));
+    assert!(!are_unrelated(&retry_of(job("a-r3", 20, None), "a"), &newer), "an older server created it");
+}
+
+#[test]
 fn a_deleted_job_does_not_repeat_the_work_of_a_retry_that_has_lost_the_name() {
     let mut running = retry_of(job("a-r1", 10, None), "a");
     mark_name_reused(&mut running);

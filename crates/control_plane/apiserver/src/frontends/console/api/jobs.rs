@@ -150,7 +150,7 @@ fn latest_retry(call: &Call, job: &Job) -> Option<Job> {
     }
     let (namespace, first) = (job.namespace(), retry::known_as(job));
     let mut retries = live_retries(call, namespace, first);
-    retries.retain(|other| retry::order(other) > retry::order(job));
+    retries.retain(|other| retry::order(other) > retry::order(job) && !retry::are_unrelated(other, job));
     retries.retain(|other| retry::is_name_reused(other) || !retry::is_name_reused(job));
     let latest = retries.into_iter().max_by_key(retry::order)?;
     // It may belong to a later Job of the same name.
