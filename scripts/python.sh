@@ -5,7 +5,9 @@ cd "$(dirname "$0")/.."
 . scripts/env.sh
 venv="$RAFTSMAN_CACHE/python"
 pins=(kubernetes==37.0.2 uv==0.14.0 pytest==9.2.0 cloudpickle==3.1.3 dask==2026.11.0 grpcio==1.86.1 grpcio-tools==1.86.0 protobuf==7.37.1)
-[ "$(cat "$venv/pin" 2>/dev/null)" = "${pins[*]}" ] && exit 0
+stamp="${pins[*]} with bytecode"
+[ "$(cat "$venv/pin" 2>/dev/null)" = "$stamp" ] && exit 0
 python3 -m venv --clear "$venv"
-"$venv/bin/pip" install --quiet --disable-pip-version-check --no-compile "${pins[@]}"
-echo "${pins[*]}" >"$venv/pin"
+# pip also compiles the packages. Containers and `python -B` save no bytecode, so each would compile what it imports.
+"$venv/bin/pip" install --quiet --disable-pip-version-check "${pins[@]}"
+echo "$stamp" >"$venv/pin"

@@ -203,9 +203,10 @@ fn a_client_library_finds_the_api_server_from_inside() {
     let root = Mounted::new("/", folder.path().join("all"), &["--bind"]);
     let cluster = Cluster::start(&["--image-root", &format!("all={}", root.0.display())]);
     let client = cluster.client();
+    // Not CoreV1Api: importing its models takes seconds of CPU time, and all Pods share the CPU weight of one cgroup.
     let ask = "from kubernetes import client, config; config.load_incluster_config()
 print(client.AuthenticationV1Api().create_self_subject_review({}).status.user_info.username)
-try: client.CoreV1Api().list_namespaced_pod('default')
+try: client.RbacAuthorizationV1Api().list_namespaced_role('default')
 except client.ApiException as error: print(error.status)";
     let main = json!({"name": "main", "image": "all", "command": [python(), "-c", ask]});
     client.kubectl(&["create", "serviceaccount", "robot"]).ok();
