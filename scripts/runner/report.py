@@ -65,6 +65,8 @@ class Report:
     tests: dict[tuple[str, str], float] = field(default_factory=dict)
     # What failed, and its output.
     failures: list[tuple[str, str]] = field(default_factory=list)
+    # The lines that tests/src/patience.rs logs.
+    close_waits: list[str] = field(default_factory=list)
 
     def run(self, phase: str, command: Sequence[object], read: Callable[[str], None], **options: Any) -> int:
         """Runs one timed command, passes each line of its stdout to `read`, and returns its exit code."""
@@ -160,11 +162,15 @@ class Report:
                     left = f"; left: {' '.join(sorted(running))}" if 0 < len(running) <= 3 else ""
                     echo(f"{outcome} {binary.name} {event['name']}{left}\n")
 
-        with tempfile.NamedTemporaryFile("r") as turns:
+        with tempfile.NamedTemporaryFile("r") as turns, tempfile.NamedTemporaryFile("r") as waits:
             # libtest prints times only with this variable. Nothing is compiled with it.
             env = {**GO_RUNTIME, **os.environ, "RUSTC_BOOTSTRAP": "1", "RAFTSMAN_TURN_LOG": turns.name}
+            # The scenarios wait in simulated time, which load does not change.
+            if binary.name == SUITES:
+                env["RAFTSMAN_WAIT_LOG"] = waits.name
             flags = ["-Zunstable-options", "--format=json", "--report-time", f"--test-threads={threads}"]
             code = self.run(phase, [*prefix, binary.path, *flags, "--exact", *chosen], read, cwd=binary.directory, env=env)
+            self.close_waits += waits.read().splitlines()
             held = seconds_in_turns(turns)
             self.tests.update({(binary.name, test): held[test] for test in held if (binary.name, test) in self.tests})
         if "passed" not in summary or (code != 0 and not summary["failed"]):
@@ -180,6 +186,8 @@ class Report:
         lines += [f"{clock(wall)} {clock(cpu)}  {name}" for name, wall, cpu in self.phases if wall >= 5]
         slowest = sorted(self.tests.items(), key=lambda item: -item[1])[:10]
         lines += ["", "   time  slowest tests", *(f"{clock(took)}  {' '.join(test)}" for test, took in slowest), ""]
+        if self.close_waits:
+            lines += ["waits that used half of their limit or more", *(f"  {wait}" for wait in self.close_waits), ""]
         lines += [*self.selection.summary(), *advice.splitlines()]
         lines += [f"FAILED {name}" for name, _ in self.failures]
         counts = f"{len(self.tests)} tests, {len(self.failures)} failures, {len(self.selection.left_out)} left out"

@@ -63,6 +63,17 @@ class Runner(unittest.TestCase):
         report = run(waits=turns + "printf noise\n" + event("a", "ok") + summary(1, 0))
         self.assertEqual((report.tests, report.failures), ({("waits", "a"): 5}, []))
 
+    def test_the_summary_lists_the_waits_of_the_suites_that_came_close_to_their_limit(self):
+        report = Report()
+        self.assertNotIn("limit", report.text(0))
+        with tempfile.TemporaryDirectory() as directory, contextlib.redirect_stdout(io.StringIO()):
+            suites = Path(directory, "suites")
+            suites.write_text(executable('echo "50 of 60 s  a" >>"$RAFTSMAN_WAIT_LOG"\n' + event("a", "ok") + summary(1, 0)))
+            suites.chmod(0o755)
+            report.test(Binary("tests/suites", suites, Path(directory)), 1)
+        self.assertIn("half of their limit or more\n  50 of 60 s  a\n", report.text(0))
+        self.assertEqual(report.failures, [])
+
     def test_simulations_run_at_a_lower_priority_and_their_failures_count(self):
         report = Report()
         with tempfile.TemporaryDirectory() as directory, contextlib.redirect_stdout(io.StringIO()) as printed:

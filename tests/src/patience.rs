@@ -1,5 +1,7 @@
 //! Waiting for what must become true, with a limit and a last word about what was seen.
 
+use std::io::Write;
+use std::panic::Location;
 use std::time::{Duration, Instant};
 
 use crate::process::Ran;
@@ -17,11 +19,25 @@ pub fn eventually<T>(limit: Duration, mut look: impl FnMut() -> Result<T, String
     let begun = Instant::now();
     loop {
         match look() {
-            Ok(value) => return value,
+            Ok(value) => {
+                log_if_close(begun.elapsed(), limit);
+                return value;
+            }
             Err(seen) if begun.elapsed() > limit => panic!("after {limit:?} still: {seen}"),
             Err(_) => std::thread::sleep((begun.elapsed() / 10).clamp(LOOK_AFTER_MIN, LOOK_AFTER_MAX)),
         }
     }
+}
+
+/// A wait that used half of its limit may fail on a busier machine. `scripts/run_tests.py` lists these.
+#[track_caller]
+fn log_if_close(waited: Duration, limit: Duration) {
+    let Some(path) = std::env::var_os("RAFTSMAN_WAIT_LOG").filter(|_| waited >= limit / 2) else { return };
+    let thread = std::thread::current();
+    let test = thread.name().unwrap_or("-");
+    let line = format!("{} of {} s  {test} at {}\n", waited.as_secs(), limit.as_secs(), Location::caller());
+    let log = std::fs::File::options().append(true).open(path);
+    log.and_then(|mut log| log.write_all(line.as_bytes())).expect("the log of waits can be written");
 }
 
 /// Multiplies a limit by `RAFTSMAN_TEST_SLOWDOWN`, which an emulated machine sets.
