@@ -126,3 +126,27 @@ fn a_node_shows_only_the_callers_pods_and_is_drained() {
     let (_, metrics) = admin.send("GET", "/metrics");
     assert!(metrics.contains(r#"resource="console",subresource="actions",code="403"} 1"#), "{metrics}");
 }
+
+#[test]
+fn a_retry_repairs_only_its_own_job_when_a_name_is_reused() {
+    let client = Cluster::shared("console-reused");
+    let console = Console::admin(&client);
+    let fail = |script: &str| {
+        client.create(&manifest("x", script, r#""backoffLimit": 0"#));
+        client.wait_for_job("x", "Failed", seconds(180));
+    };
+    fail("false");
+    console.act("retry?ns=NS&name=x", 200);
+    client.wait_for_job("x-r1", "Failed", seconds(180));
+    client.delete("job", "x");
+    client.wait_until_gone("job", "x", seconds(60));
+    fail("case $HOSTNAME in x-r2-*) ;; *) exit 1; esac");
+    console.act("retry?ns=NS&name=x", 200);
+    console.until("/ui/rows/jobs?ns=NS&state=succeeded", |window| window["total"] == 1);
+
+    let rows = console.get("/ui/rows/jobs?ns=NS&sort=name")["rows"].clone();
+    assert_eq!(column(&rows, "name"), json!(["x", "x-r1", "x-r2"]));
+    assert_eq!(column(&rows, "state"), json!(["repaired", "failed", "succeeded"]));
+    assert_eq!(column(&rows, "nameReused"), json!([null, true, null]));
+    assert!(rows[0]["retriedAs"]["name"] == "x-r2" && rows[1]["retriedAs"].is_null(), "{rows}");
+}

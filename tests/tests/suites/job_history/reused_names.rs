@@ -103,6 +103,51 @@ fn an_earlier_job_is_retried_only_by_name_and_does_not_repair_the_newer_one() {
     assert!(why.contains("exit 3") && !why.contains("x-r2"), "{why}");
 }
 
+/// Returns the UID of a Job `x` that never started.
+fn create_and_delete(client: &Client) -> String {
+    client.create_from(&job("x", "true", r#""dependsOn": [{"name": "gate"}]"#));
+    let uid = client.get("job", "x")["metadata"]["uid"].as_str().unwrap().to_owned();
+    client.delete("job", "x");
+    client.wait_until_gone("job", "x", seconds(60));
+    uid
+}
+
+#[test]
+fn a_uid_retries_that_job_and_warns_if_it_takes_the_name_back() {
+    let client = Cluster::shared("reused-name");
+    let retry = |uid: &str| client.raftsman(&["job", "retry", "x", "--uid", uid]);
+    let warning = "a newer Job x was deleted";
+    let earlier = create_and_delete(&client);
+    let newer = create_and_delete(&client);
+
+    let retried = retry(&newer);
+    assert!(!retried.stderr.contains(warning), "{retried}");
+    assert_eq!(retried.ok(), "job.batch/x-r1 created\n");
+    assert_has(&retry(&earlier).fails(1), &["a newer Job is named x-r1"]);
+
+    client.delete("job", "x-r1");
+    client.wait_until_gone("job", "x-r1", seconds(60));
+    let retried = retry(&earlier);
+    assert_has(&retried.stderr, &[warning]);
+    retried.ok();
+    assert_eq!(client.get("job", "x-r1")["metadata"]["annotations"]["raftsman.io/first-attempt-uid"], earlier);
+}
+
+#[test]
+fn a_uid_does_not_repeat_what_a_deleted_retry_has_completed() {
+    let client = Cluster::shared("reused-name");
+    let retry = |uid: &str| client.raftsman(&["job", "retry", "x", "--uid", uid]);
+    let earlier = create_and_delete(&client);
+    retry(&earlier).ok();
+    create_and_delete(&client);
+    assert_has(&retry(&earlier).fails(1), &["its retry x-r1 is Waiting"]);
+
+    complete_the_retry(&client);
+    client.delete("job", "x-r1");
+    client.wait_until_gone("job", "x-r1", seconds(60));
+    assert_has(&retry(&earlier).fails(1), &["x-r1", "is Complete", "--rerun"]);
+}
+
 #[test]
 fn a_dependency_that_its_ttl_removed_is_reported_and_the_advice_ends_the_wait() {
     let client = Cluster::shared("expired-dependency");

@@ -24,8 +24,12 @@ const MARKED_MAX: usize = 32;
 impl Registry {
     /// Adds the marks to the creation of a Job, starting with the latest retry.
     pub(super) fn mark_earlier_retries(&self, target: Target<'_>, prepared: &mut Prepared) {
-        let Some(job) = prepared.object.downcast_ref::<Job>() else { return };
+        let Some(job) = prepared.object.downcast_mut::<Job>() else { return };
         if retry::known_as(job) != job.name() {
+            let holder = self.cached(Target { name: retry::known_as(job), ..target });
+            if let Some(holder) = holder.and_then(|holder| holder.decode().downcast::<Job>()) {
+                retry::mark_if_taken(job, &holder);
+            }
             // Every creation compares the guard, so a server that has not seen this retry yet cannot leave it unmarked.
             prepared.changes.push(Change::Put { key: keys::guard(target.namespace), value: Bytes::new(), lease: 0 });
         }

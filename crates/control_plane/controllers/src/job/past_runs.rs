@@ -89,11 +89,7 @@ async fn read(client: &Client, namespace: &str, on: &JobDependency) -> Result<Lo
     let (name, cron_job) = (on.name.clone(), on.cron_job.clone());
     let request = HistoryListRequest { namespace: namespace.into(), name, cron_job, ..Default::default() };
     let attempts = client.job_history(request).await?.records.into_iter().rev().filter_map(|record| record.job);
-    let attempts = attempts.filter(|job| !api::retry::is_name_reused(job));
-    let verdict = |job: &Job| Verdict::ended(job).unwrap_or_default();
-    let latest =
-        attempts.reduce(|earlier, job| if verdict(&job).supersedes(verdict(&earlier)) { job } else { earlier });
-    let Some(latest) = latest else { return Ok(Lookup::Unknown) };
+    let Some(latest) = deciding(attempts) else { return Ok(Lookup::Unknown) };
     let record = client.job_record(namespace, latest.name(), latest.uid()).await?;
     let is_partial = api::job_record::loses_progress(&record);
     let mut job = record.job.unwrap_or(latest);
@@ -101,4 +97,29 @@ async fn read(client: &Client, namespace: &str, on: &JobDependency) -> Result<Lo
     // A dependent that uses the outputs must not run on a part of them.
     status.outputs_left_out = status.outputs_left_out.max(is_partial.into());
     Ok(Lookup::Found(Arc::new(job)))
+}
+
+/// The attempt that decides the result. `attempts` are oldest first.
+fn deciding(attempts: impl Iterator<Item = Job>) -> Option<Job> {
+    let verdict = |job: &Job| Verdict::ended(job).unwrap_or_default();
+    let attempts = attempts.filter(|job| !api::retry::is_name_reused(job));
+    attempts.reduce(|earlier, job| if verdict(&job).supersedes(verdict(&earlier)) { job } else { earlier })
+}
+
+#[cfg(test)]
+mod tests {
+    use api::proto::meta_v1::ObjectMeta;
+
+    use super::*;
+
+    #[test]
+    fn the_retry_of_an_earlier_run_of_the_name_does_not_decide_although_it_ended_last() {
+        let mut attempts = ["x", "x-r1"].map(|name| {
+            let metadata = Some(ObjectMeta { name: name.into(), uid: name.into(), ..ObjectMeta::default() });
+            Job { metadata, ..Job::default() }
+        });
+        assert_eq!(deciding(attempts.iter().cloned()).unwrap().name(), "x-r1");
+        api::retry::mark_name_reused(&mut attempts[1]);
+        assert_eq!(deciding(attempts.into_iter()).unwrap().name(), "x");
+    }
 }

@@ -199,8 +199,9 @@ fn split_metadata(job: &Job, rest: &mut ObjectMeta, cut: &mut Vec<&'static str>)
     for (all, omitted, small, large) in maps {
         let mut room = SMALL;
         let mut entries: Vec<_> = all.iter().filter(|(key, _)| !omitted.contains(&key.as_str())).collect();
-        // Lookups by name need this one, and do not read the template.
-        entries.sort_by_key(|(key, _)| *key != crate::retry::NAME_REUSED);
+        // Lookups by name need these, and do not read the template.
+        entries
+            .sort_by_key(|(key, _)| ![crate::retry::NAME_REUSED, crate::retry::FIRST_ATTEMPT].contains(&key.as_str()));
         for (key, value) in entries {
             match room.checked_sub(key.len() + value.len() + 8) {
                 Some(left) => {

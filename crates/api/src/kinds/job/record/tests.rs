@@ -73,6 +73,17 @@ fn jobs_that_differ_only_in_what_is_theirs_share_a_template() {
 }
 
 #[test]
+fn the_annotations_that_relate_attempts_stay_in_the_record_beside_many_others() {
+    let mut retry = ended(job("a-r1", ""), "Failed", "");
+    let own = [crate::retry::FIRST_ATTEMPT, crate::retry::NAME_REUSED];
+    let keys = (0..200).map(|number| format!("a{number}")).chain(own.map(str::to_owned));
+    retry.metadata.get_or_insert_default().annotations = keys.map(|key| (key, "value".into())).collect();
+    let recorded = split(&retry, at(200), TEMPLATE_MAX).0.job.unwrap();
+    assert_eq!(own.map(|key| recorded.annotation(key)), [Some("value"); 2]);
+    assert_eq!(recorded.annotation("a99"), None);
+}
+
+#[test]
 fn a_large_template_is_cut_and_cannot_be_retried() {
     let record = joined(&ended(job("a", &"x".repeat(900_000)), "Failed", ""));
     assert_eq!(record.cut, [CUT_TEMPLATE]);

@@ -44,7 +44,7 @@ pub(crate) const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-config
 pub const NAME_REUSED: &str = "raftsman.io/name-reused";
 
 /// On a retry, the UID of its first attempt. Servers before 0.5.0 did not set it.
-const FIRST_ATTEMPT: &str = "raftsman.io/first-attempt-uid";
+pub(crate) const FIRST_ATTEMPT: &str = "raftsman.io/first-attempt-uid";
 
 /// The reason of the condition [`cron_slot::CONDITION`] while an earlier attempt of the Job still runs.
 pub const WAITING_FOR_ATTEMPT: &str = "WaitingForAttempt";
@@ -107,8 +107,26 @@ pub fn are_unrelated(one: &Job, other: &Job) -> bool {
     first_attempt_uid(one).zip(first_attempt_uid(other)).is_some_and(|(one, other)| one != other)
 }
 
-fn first_attempt_uid(job: &Job) -> Option<&str> {
+/// Whether two attempts continue the same Job. `false` if either does not record it.
+pub fn are_related(one: &Job, other: &Job) -> bool {
+    first_attempt_uid(one).is_some_and(|uid| Some(uid) == first_attempt_uid(other))
+}
+
+/// The UID of the Job that `job` continues, or its own. `None` for a retry that a server before 0.5.0 created.
+pub fn first_attempt_uid(job: &Job) -> Option<&str> {
     if known_as(job) == job.name() { Some(job.uid()) } else { job.annotation(FIRST_ATTEMPT) }
+}
+
+/// Marks a new retry if `holder`, which has the name of its first attempt, was created since the retry was planned.
+pub fn mark_if_taken(retry: &mut Job, holder: &Job) {
+    if are_unrelated(retry, holder) {
+        mark_name_reused(retry);
+    }
+}
+
+/// The warning for a retry of an earlier Job of this name.
+pub fn name_taken_back(name: &str) -> String {
+    format!("a newer Job {name} was deleted, and its name now means this retry of the earlier one")
 }
 
 /// The Job that a name means: the latest retry of `first`, which has that name, or `first` itself. `asked`: when the Job was made that
@@ -216,8 +234,7 @@ pub fn plan_in(start: &Job, jobs: &[Job], scope: &Scope) -> Plan {
     let upstream = Upstream { current: &scope.upstream, meant: &meant, repeated: &repeated, has_lineage };
     let mut warnings: Vec<String> = meant.values().filter_map(|job| warning(job, &upstream)).collect();
     if is_name_reused(start) {
-        let name = known_as(start);
-        warnings.push(format!("a newer Job {name} was deleted, and its name now means this retry of the earlier one"));
+        warnings.push(name_taken_back(known_as(start)));
     }
     let mut retries = Vec::new();
     for &job in &chosen {
@@ -297,16 +314,34 @@ pub fn add_deleted(deleted: &Job, jobs: &mut Vec<Job>) -> Result<(), Error> {
     if jobs.iter().any(|job| job.uid() == deleted.uid()) {
         return Ok(());
     }
-    let is_successor = |job: &&Job| {
-        let has_name = job.name() == known_as(deleted);
-        let has_lost_name = known_as(job) == known_as(deleted) && is_name_reused(job);
-        job.name() == deleted.name() || ((has_name || has_lost_name) && job.created_at() > deleted.created_at())
-    };
-    if let Some(successor) = jobs.iter().find(is_successor) {
-        return Err(Error::NameReused(successor.name().to_owned()));
+    if let Some(successor) = jobs.iter().find(|job| succeeds(job, deleted)) {
+        let name = successor.name();
+        let state = JobState::of(successor);
+        if are_related(successor, deleted) && !state.is_finished() {
+            return Err(Error::Unfinished(format!("its retry {name}"), state.word()));
+        }
+        return Err(Error::NameReused(name.to_owned()));
     }
     jobs.push(deleted.clone());
     Ok(())
+}
+
+/// Whether `job` has the name of `deleted` now, or continues its work without that name.
+fn succeeds(job: &Job, deleted: &Job) -> bool {
+    let first = known_as(deleted);
+    if job.name() == deleted.name() {
+        return true;
+    }
+    if job.name() != first && known_as(job) != first {
+        return false;
+    }
+    if are_unrelated(job, deleted) {
+        return job.name() == first || !is_name_reused(job);
+    }
+    // Creation times have a resolution of one second.
+    let is_later =
+        job.created_at() > deleted.created_at() || (are_related(job, deleted) && number(job) > number(deleted));
+    is_later && (job.name() == first || is_name_reused(job))
 }
 
 /// The Job that goes on where `job` has ended: with its successes, its checkpoints and the `dependencies` that are met.

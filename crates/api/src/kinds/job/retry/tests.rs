@@ -194,6 +194,39 @@ fn a_deleted_job_does_not_repeat_the_work_of_a_retry_that_has_lost_the_name() {
     assert_eq!(add_deleted(&job("a", 10, BROKE), &mut jobs), Ok(()), "the Job that took the name");
 }
 
+/// Two failed Jobs that have had the name `a` within one second, each with a retry.
+fn namesakes() -> [[Job; 2]; 2] {
+    [("earlier", "a-r1"), ("newer", "a-r2")].map(|(uid, name)| {
+        let mut first = job("a", 0, BROKE);
+        first.metadata.get_or_insert_default().uid = uid.into();
+        let mut second = retry(&first, name.into(), Vec::new(), false);
+        let metadata = second.metadata.get_or_insert_default();
+        metadata.uid = name.into();
+        metadata.creation_timestamp = first.meta().creation_timestamp;
+        [first, second]
+    })
+}
+
+#[test]
+fn a_deleted_job_is_not_retried_through_another_jobs_retry_or_beside_its_own() {
+    let [[earlier, mut own], [newer, other]] = namesakes();
+    assert_eq!(add_deleted(&earlier, &mut vec![other]), Err(Error::NameReused("a-r2".into())));
+    assert_eq!(add_deleted(&own, &mut vec![newer.clone()]), Err(Error::NameReused("a".into())));
+    mark_name_reused(&mut own);
+    let refused = add_deleted(&earlier, &mut vec![own.clone()]);
+    assert!(matches!(&refused, Err(Error::Unfinished(subject, _)) if subject == "its retry a-r1"), "{refused:?}");
+    assert_eq!(add_deleted(&newer, &mut vec![own]), Ok(()));
+}
+
+#[test]
+fn a_retry_that_is_created_after_a_new_job_of_its_name_is_marked() {
+    let [[earlier, mut own], [newer, _]] = namesakes();
+    mark_if_taken(&mut own, &earlier);
+    assert!(!is_name_reused(&own));
+    mark_if_taken(&mut own, &newer);
+    assert!(is_name_reused(&own));
+}
+
 #[test]
 fn long_names_are_cut_and_stay_apart() {
     let long = |end: &str| job(&format!("{}{end}", "x".repeat(61)), 0, BROKE);

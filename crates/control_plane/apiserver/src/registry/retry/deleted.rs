@@ -81,7 +81,18 @@ impl Registry {
         now: Instant,
     ) -> Option<Arc<Entry>> {
         let named = self.history.entry(namespace_uid, name, uid, now)?;
-        self.history.index().namespace(namespace_uid).map(|all| all.latest_attempt(&named).clone())
+        let index = self.history.index();
+        let all = index.namespace(namespace_uid)?;
+        // A UID, or the name of a retry, selects one of the Jobs that have had the first name.
+        let is_selected = !uid.is_empty() || !named.retry_of.is_empty();
+        Some(if is_selected { all.latest_continuation(&named) } else { all.latest_attempt(&named) }.clone())
+    }
+
+    /// Whether the name of the first attempt of `job` has since been used for another Job, which has a record.
+    pub(super) fn has_newer_namesake(&self, job: &Job, now: Instant) -> bool {
+        let namespace_uid = self.namespace_uid(job.namespace()).unwrap_or_default();
+        let newest = self.history.entry(&namespace_uid, retry::known_as(job), "", now);
+        newest.zip(retry::first_attempt_uid(job)).is_some_and(|(newest, first)| *newest.uid != *first)
     }
 
     /// The retired Job, or deleted run of a CronJob, that has blocked `job` and has not been repaired, so that it would block a retry too.

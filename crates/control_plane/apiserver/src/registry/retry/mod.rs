@@ -175,7 +175,7 @@ impl Registry {
         }
         let lookup = Lookup::new(self, ctx, target.namespace, &cached);
         // Each further root cause has followers of its own. The number of those causes is bounded.
-        let warnings = loop {
+        let mut warnings = loop {
             let known = scope.others.len();
             let mut warnings = self.restore_followers(ctx, &start, &live, &mut jobs, &scope).await?;
             threads::in_place(|| related::add_relatives(&cached, &start, &mut jobs));
@@ -184,6 +184,11 @@ impl Registry {
                 break warnings;
             }
         };
+        // The plan warns about an attempt that has the mark. One that was deleted before the name was reused has none.
+        let is_deleted = || cached.iter().all(|job| job.uid() != start.uid());
+        if !retry::is_name_reused(&start) && self.has_newer_namesake(&start, ctx.now) && is_deleted() {
+            warnings.push(retry::name_taken_back(retry::known_as(&start)));
+        }
         let mut upstream = std::mem::take(&mut scope.upstream);
         for job in retry::repeated(&start, &jobs, &[], &scope) {
             lookup.load(job, retry::upstream_names(job), &mut upstream).await?;

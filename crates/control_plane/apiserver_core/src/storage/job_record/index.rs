@@ -31,6 +31,8 @@ pub struct Entry {
     pub retry_of: Box<str>,
     /// A newer Job took the name `retry_of` before this record was written.
     pub is_name_reused: bool,
+    /// Of a retry: see [`api::retry::first_attempt_uid`].
+    pub retry_of_uid: Option<Box<str>>,
     pub cron_job: Box<str>,
     pub result: &'static str,
     pub start: Option<Instant>,
@@ -57,6 +59,11 @@ pub struct Entry {
 }
 
 impl Entry {
+    /// See [`api::retry::first_attempt_uid`].
+    fn first_attempt_uid(&self) -> Option<&str> {
+        if self.retry_of.is_empty() { Some(&self.uid) } else { self.retry_of_uid.as_deref() }
+    }
+
     /// The index has no causes.
     pub fn job_verdict(&self) -> JobVerdict {
         JobVerdict {
@@ -228,6 +235,17 @@ impl Namespace {
             .unwrap_or(entry)
     }
 
+    /// The newest attempt that continues the work of `entry`, whichever Job has had the name since; else `entry` itself.
+    pub fn latest_continuation<'a>(&'a self, entry: &'a Arc<Entry>) -> &'a Arc<Entry> {
+        let by_name = self.latest_attempt(entry);
+        let Some(uid) = entry.first_attempt_uid() else { return by_name };
+        let first = if entry.retry_of.is_empty() { &entry.name } else { &entry.retry_of };
+        let related = self.attempts(first).filter(|other| *other > entry && other.retry_of_uid.as_deref() == Some(uid));
+        // Only its name can relate a retry that records no UID.
+        let unrecorded = Some(by_name).filter(|other| other.first_attempt_uid().is_none());
+        related.chain(unrecorded).max().unwrap_or(entry)
+    }
+
     /// A record that cannot be decoded counts as expired, so the pruner deletes it.
     fn insert(&mut self, uid: &str, kv: &KeyValue) {
         let record = JobRecord::decode(&kv.value[..]).unwrap_or_default();
@@ -267,6 +285,7 @@ impl Namespace {
             name: job.name().into(),
             retry_of: status.map_or("", |status| &status.retry_of).into(),
             is_name_reused: api::retry::is_name_reused(&job),
+            retry_of_uid: api::retry::first_attempt_uid(&job).filter(|first| *first != job.uid()).map(Box::from),
             cron_job: record.cron_job.into(),
             result: RESULTS.into_iter().find(|result| *result == record.result).unwrap_or(CANCELLED),
             start: status.and_then(|status| time::opt(&status.start_time)),
@@ -366,6 +385,26 @@ mod tests {
         let latest = |name, uid| namespace.latest_attempt(namespace.find(name, uid).unwrap()).revision;
         assert_eq!([latest("a", "1"), latest("a-r1", "2"), latest("a", "4"), latest("a", "")], [3, 3, 5, 6]);
         assert!(namespace.find("a-r1", "1").is_none(), "the UID belongs to another name");
+    }
+
+    #[test]
+    fn a_job_is_continued_by_its_own_retries_whoever_has_had_the_name() {
+        // The UID of each is its position, starting with 1.
+        let attempts = [("a", ""), ("a", ""), ("a-r1", "2"), ("a-r2", "1"), ("a", "")];
+        let mut index = Index::default();
+        for (revision, (name, first)) in (1..).zip(attempts) {
+            let mut kv = record(&revision.to_string(), name, if first.is_empty() { "" } else { "a" }, revision);
+            let mut stored = JobRecord::decode(&kv.value[..]).unwrap();
+            let metadata = stored.job.as_mut().unwrap().metadata.as_mut().unwrap();
+            metadata.annotations.insert("raftsman.io/first-attempt-uid".into(), first.into());
+            kv.value = stored.encode_to_vec().into();
+            index.apply(&kv, false, revision);
+        }
+        index.apply(&record("6", "a-r1", "a", 6), false, 6);
+        let namespace = index.namespace("n").unwrap();
+        let latest = |uid| namespace.latest_continuation(&namespace.records[uid]).revision;
+        assert_eq!(["1", "2", "3", "4"].map(latest), [4, 3, 3, 4]);
+        assert_eq!(latest("5"), 6, "an older server created this retry");
     }
 
     proptest! {

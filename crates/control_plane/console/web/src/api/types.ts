@@ -444,6 +444,10 @@ export type JobRow = {
    * Of a finished Job: its latest retry that still exists. The Job then has no actions.
    */
   retriedAs?: Retry,
+  /**
+   * Of a retry: a newer Job has taken the name `retryOf`. Retrying it would take the name back.
+   */
+  nameReused?: boolean,
   queue?: QueuePosition,
   /**
    * The Job was deleted, and the row comes from its record.

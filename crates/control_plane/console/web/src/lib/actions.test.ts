@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { commands, rootsOf } from './actions.ts';
+import { commands, isBulkTarget, rootsOf } from './actions.ts';
 
 test('the command for a deleted Job names its attempt', () => {
   const job = { ns: 'data', name: 'etl', uid: 'u1', deleted: true, actions: {} } as const;
@@ -34,4 +34,11 @@ test('a name is one word in a command', () => {
   assert.deepEqual(commands('cordon', { name: 'n1', uid: '', actions: {} }, {}, false, 'bad disk'), [
     `raftsman node cordon n1 --reason='bad disk'`,
   ]);
+});
+
+test('a bulk retry leaves out the retry of an earlier Job of the name, and a bulk cancel does not', () => {
+  const job = { actions: { retry: true, cancel: true } };
+  assert.equal(isBulkTarget('retry', job), true);
+  assert.equal(isBulkTarget('retry', { ...job, nameReused: true }), false);
+  assert.equal(isBulkTarget('cancel', { ...job, nameReused: true }), true);
 });

@@ -121,6 +121,11 @@ export function rootOf(job: Target): Target {
     : job;
 }
 
+/** Whether an action on all listed Jobs includes this one. A retry takes a reused name back only when asked by name. */
+export function isBulkTarget(action: Action, job: Pick<JobRow, 'actions' | 'retriedAs' | 'nameReused'>): boolean {
+  return Boolean(job.actions[action]) && !job.retriedAs && !(action === 'retry' && job.nameReused);
+}
+
 /** The root of each Job, once. */
 export function rootsOf(jobs: Target[]): Target[] {
   const listed = new Map(jobs.map((job) => [job.uid, job]));

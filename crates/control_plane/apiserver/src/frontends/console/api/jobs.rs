@@ -87,6 +87,8 @@ responses!(
         retry_of: Option<String>,
         /// Of a finished Job: its latest retry that still exists. The Job then has no actions.
         retried_as: Option<Retry>,
+        /// Of a retry: a newer Job has taken the name `retryOf`. Retrying it would take the name back.
+        name_reused: Option<bool>,
         queue: Option<QueuePosition>,
         /// The Job was deleted, and the row comes from its record.
         deleted: Option<bool>,
@@ -111,6 +113,8 @@ pub(super) struct JobSummary {
     pub cron: Option<Box<str>>,
     pub depends_on: Box<[String]>,
     is_retry: bool,
+    /// See [`retry::first_attempt_uid`].
+    first_attempt_uid: Option<Box<str>>,
     attempt: AttemptOrder,
     /// It has not finished, and cannot start without a person.
     pub has_obstacle: bool,
@@ -131,10 +135,19 @@ impl Summary for JobSummary {
             cron: job_record::cron_job(&job).map(Box::from),
             depends_on: dependency::of(&job).into_iter().map(|on| on.name).collect(),
             is_retry: retry::known_as(&job) != job.name(),
+            first_attempt_uid: retry::first_attempt_uid(&job).map(Box::from),
             attempt: retry::order(&job),
             has_obstacle: api::why::obstacle::since(&job, now).is_some(),
             text: format!("{} {} {}", job.key(), why.reason, why.line).to_lowercase().into(),
         }
+    }
+}
+
+impl JobSummary {
+    /// Whether this is a later attempt of the same Job as `other`. Both are known by one name.
+    fn continues(&self, other: &JobSummary) -> bool {
+        let uids = self.first_attempt_uid.as_ref().zip(other.first_attempt_uid.as_ref());
+        self.attempt > other.attempt && uids.is_none_or(|(own, other)| own == other)
     }
 }
 
@@ -151,7 +164,8 @@ fn latest_retry(call: &Call, job: &Job) -> Option<Job> {
     let (namespace, first) = (job.namespace(), retry::known_as(job));
     let mut retries = live_retries(call, namespace, first);
     retries.retain(|other| retry::order(other) > retry::order(job) && !retry::are_unrelated(other, job));
-    retries.retain(|other| retry::is_name_reused(other) || !retry::is_name_reused(job));
+    retries
+        .retain(|other| retry::is_name_reused(other) || !retry::is_name_reused(job) || retry::are_related(other, job));
     let latest = retries.into_iter().max_by_key(retry::order)?;
     // It may belong to a later Job of the same name.
     let holder = call.live_job(namespace, first, "");
@@ -190,6 +204,7 @@ pub(super) fn row(call: &Call, job: &Job, is_deleted: bool) -> JobRow {
         cron: job_record::cron_job(job).map(str::to_owned),
         retry_of: status.and_then(|status| non_empty(&status.retry_of)),
         retried_as: visible.map(retried_as),
+        name_reused: retry::is_name_reused(job).then_some(true),
         queue: None,
         deleted: is_deleted.then_some(true),
         actions: if latest.is_some() { Actions::default() } else { actions(call, job) },
@@ -252,7 +267,10 @@ pub(super) fn window(call: &Call, table: &Table<JobSummary>) -> Result<JobsWindo
             params.matches(&job.text) && (params.cron.is_empty() || job.cron.as_deref() == Some(&params.cron));
         let name = if column == "name" { entry.object.name() } else { "" };
         is_wanted.then(|| {
-            let has_live_repair = || recovered.get(&(entry.object.namespace(), known_as(entry))) > Some(&job.attempt);
+            let has_live_repair = || {
+                let retries = recovered.get(&(entry.object.namespace(), known_as(entry)));
+                retries.into_iter().flatten().any(|retry| retry.continues(job))
+            };
             let is_repaired =
                 STATES[..3].contains(&job.state) && (has_live_repair() || has_recorded_repair(call, entry));
             let state = if is_repaired { RunState::Repaired } else { job.state };
@@ -281,26 +299,25 @@ pub(super) fn known_as(entry: &Entry<JobSummary>) -> &str {
     Some(entry.object.field("status.retryOf")).filter(|first| !first.is_empty()).unwrap_or(entry.object.name())
 }
 
-/// The latest live retry of each Job that left nothing to do, by namespace and name.
-fn recovered<'a>(call: &Call, entries: &[&'a Entry<JobSummary>]) -> HashMap<(&'a str, &'a str), AttemptOrder> {
-    let mut latest = HashMap::new();
+/// The live retries that left nothing to do, by namespace and the name of their first attempt.
+fn recovered<'a>(call: &Call, entries: &[&'a Entry<JobSummary>]) -> HashMap<(&'a str, &'a str), Vec<&'a JobSummary>> {
+    let mut retries: HashMap<_, Vec<&JobSummary>> = HashMap::new();
     for &entry in entries {
         let job = entry.summary(call);
         if job.is_retry && matches!(job.state, RunState::Succeeded | RunState::Skipped) {
-            let attempt = latest.entry((entry.object.namespace(), known_as(entry))).or_insert(job.attempt);
-            *attempt = job.attempt.max(*attempt);
+            retries.entry((entry.object.namespace(), known_as(entry))).or_default().push(job);
         }
     }
-    latest
+    retries
 }
 
 /// The retry that repaired a Job may have been deleted before it.
 fn has_recorded_repair(call: &Call, entry: &Entry<JobSummary>) -> bool {
     let namespace = call.registry().namespace_uid(entry.object.namespace()).unwrap_or_default();
     let index = call.registry().history.index();
-    let latest = index
-        .namespace(&namespace)
-        .and_then(|records| Some(records.latest_attempt(records.find(entry.object.name(), &entry.summary(call).uid)?)));
+    let latest = index.namespace(&namespace).and_then(|records| {
+        Some(records.latest_continuation(records.find(entry.object.name(), &entry.summary(call).uid)?))
+    });
     latest.is_some_and(|latest| latest.verdict.is_success())
 }
 

@@ -2,7 +2,7 @@
 <script lang="ts">
   import { ApiError, json } from '../../api/http.ts';
   import type { Action, JobRow, JobsWindow } from '../../api/types.ts';
-  import { ACTIONS, rootsOf } from '../../lib/actions.ts';
+  import { ACTIONS, isBulkTarget, rootsOf } from '../../lib/actions.ts';
   import { count } from '../../lib/format.ts';
   import { withParams, type Params } from '../../lib/routes.ts';
   import { MOST_ROWS } from '../../lib/window.ts';
@@ -22,7 +22,7 @@
   async function propose(action: Action) {
     try {
       const page = await json<JobsWindow>(withParams('/ui/rows/jobs', { ...filters, rows: MOST_ROWS, follow: false }));
-      const jobs = page.rows.filter((job) => job.actions[action] && !job.retriedAs);
+      const jobs = page.rows.filter((job) => isBulkTarget(action, job));
       const targets = action === 'retry' ? rootsOf(jobs) : jobs;
       const others = page.total - jobs.length;
       const note = `Of the ${count(page.total)} that match, ${count(others)} will be left alone.`;
@@ -34,7 +34,7 @@
   }
 </script>
 
-{#if action && rows.some((job) => job.actions[action])}
+{#if action && rows.some((job) => isBulkTarget(action, job))}
   <button class="button small" onclick={() => propose(action)}>
     {ACTIONS[action].label}
     {filters.state === 'blocked' ? 'their root causes' : 'these Jobs'}…
