@@ -137,6 +137,8 @@ fn job(cron_job: &CronJob, name: String, (annotation, value): (&str, String)) ->
     let template = cron_job.spec.as_ref().and_then(|spec| spec.job_template.clone()).unwrap_or_default();
     let ObjectMeta { labels, mut annotations, .. } = template.metadata.unwrap_or_default();
     annotations.insert(annotation.to_owned(), value);
+    // A template that was copied from a retry has this one. It would relate the reruns of a backfill to that retry's Job.
+    annotations.remove(crate::retry::FIRST_ATTEMPT);
     let metadata = ObjectMeta {
         name,
         namespace: cron_job.namespace().to_owned(),

@@ -72,7 +72,8 @@ pub fn renew(attempt: &mut Job, cron_job: &CronJob) {
     own.labels.retain(|key, _| !key.starts_with(QUEUE_LABELS));
     own.labels.extend(template.labels);
     own.annotations.retain(|key, _| key != FINGERPRINT && key != dependency::ANNOTATION);
-    own.annotations.extend(template.annotations.into_iter().filter(|(key, _)| key != cron_run::SCHEDULED_TIMESTAMP));
+    let is_per_run = |key: &str| [cron_run::SCHEDULED_TIMESTAMP, super::FIRST_ATTEMPT].contains(&key);
+    own.annotations.extend(template.annotations.into_iter().filter(|(key, _)| !is_per_run(key)));
     attempt.spec = current.spec;
 }
 

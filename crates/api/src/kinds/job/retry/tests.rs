@@ -228,6 +228,17 @@ fn a_retry_that_is_created_after_a_new_job_of_its_name_is_marked() {
 }
 
 #[test]
+fn a_template_that_was_copied_from_a_retry_relates_no_run_to_that_retry() {
+    let [[earlier, mut own], [_, other]] = namesakes();
+    let job_template = proto::batch_v1::JobTemplateSpec { metadata: other.metadata, spec: other.spec };
+    let spec = proto::batch_v1::CronJobSpec { job_template: Some(job_template), ..Default::default() };
+    let cron_job = proto::batch_v1::CronJob { spec: Some(spec), ..Default::default() };
+    template::renew(&mut own, &cron_job);
+    assert!(are_related(&own, &earlier));
+    assert_eq!(crate::cron_run::unnamed(&cron_job).annotation(FIRST_ATTEMPT), None);
+}
+
+#[test]
 fn long_names_are_cut_and_stay_apart() {
     let long = |end: &str| job(&format!("{}{end}", "x".repeat(61)), 0, BROKE);
     let (a, b) = (name(&long("a"), 12), name(&long("b"), 12));
