@@ -28,7 +28,7 @@ pub struct Turns {
 }
 
 /// Of tests that ask one server, or a cluster that is there already.
-pub static LIGHT: Turns = Turns::new(4);
+pub static LIGHT: Turns = Turns::new(3);
 /// Of tests that start a group of members, most often to kill them under load.
 pub static HEAVY: Turns = Turns::new(1);
 
