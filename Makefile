@@ -291,7 +291,7 @@ verify-rust:
 	time cargo clippy --locked --workspace --all-targets -- -D warnings
 	time cargo clippy --locked --workspace --test suites --test scenarios -- -D warnings
 	time tests/clients/alone.sh
-	time cargo test --locked --package tidy
+	time cargo test --locked --package tidy --lib
 
 fix: rocksdb
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged

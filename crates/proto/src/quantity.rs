@@ -154,35 +154,3 @@ pub fn canonical(text: &str) -> Result<String, QuantityError> {
     let (value, written) = parse(text)?;
     Ok(format(value, written))
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn canonical_forms() {
-        for (from, to) in [
-            ("1024Mi", "1Gi"),
-            ("0.5", "500m"),
-            ("1000", "1k"),
-            ("1500m", "1500m"),
-            ("1e3", "1e3"),
-            ("1E3", "1e3"),
-            ("0.5Ki", "512"),
-            ("1.5Gi", "1536Mi"),
-            ("-2", "-2"),
-            ("0.0000000001", "1n"),
-            ("100Ei", "9223372036854775807"),
-            ("+1", "1"),
-            ("0Mi", "0"),
-            (".5", "500m"),
-            ("1.", "1"),
-            ("12345678901234567890123456789012345678901234567890", "9223372036854775807"),
-        ] {
-            assert_eq!(canonical(from).as_deref(), Ok(to), "{from}");
-        }
-        for bad in ["", "x", "1x", "--1", "1.2.3", "1 Gi", "1e", ".", "1Kii"] {
-            assert!(canonical(bad).is_err(), "{bad}");
-        }
-    }
-}

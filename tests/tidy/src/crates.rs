@@ -156,3 +156,18 @@ fn no_debug_assertion_is_disabled() {
     let wrong: Vec<String> = files.into_iter().map(|(path, _)| path).collect();
     report("debug assertions that never run; remove their crate from [profile.dev.package]", &wrong);
 }
+
+#[test]
+fn no_test_is_in_a_library_whose_tests_do_not_run() {
+    let mut sources = Vec::new();
+    for directory in table().iter().map(Crate::directory) {
+        let manifest: toml::Table = fs::read_to_string(directory.join("Cargo.toml")).unwrap().parse().unwrap();
+        if manifest.get("lib").and_then(|lib| lib.get("test")?.as_bool()) == Some(false) {
+            collect(&directory.join("src"), &mut sources);
+        }
+    }
+    assert!(!sources.is_empty(), "no such library was found");
+    let wrong: Vec<String> =
+        sources.into_iter().filter(|(_, text)| text.contains("#[test]")).map(|(path, _)| path).collect();
+    report("tests that never run; move them to the crate's tests/", &wrong);
+}

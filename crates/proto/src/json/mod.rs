@@ -27,6 +27,3 @@ pub use encode::{Object, to_string, to_vec};
 /// A message with a JSON form: what [`to_vec`] and [`decode`] take.
 pub trait Json: Fields {}
 impl<T: Fields> Json for T {}
-
-#[cfg(test)]
-mod tests;

@@ -1,6 +1,6 @@
-use super::{decode, to_string};
-use crate::batch_v1::{Job, JobList};
-use crate::core_v1::{Event, Pod, Secret};
+use proto::batch_v1::{Job, JobList};
+use proto::core_v1::{Event, Pod, Secret};
+use proto::json::{decode, to_string};
 
 fn problem(json: &str) -> String {
     decode::<Job>(json.as_bytes()).expect_err("must fail").to_string()
