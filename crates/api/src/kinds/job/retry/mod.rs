@@ -112,7 +112,8 @@ pub fn are_related(one: &Job, other: &Job) -> bool {
     first_attempt_uid(one).is_some_and(|uid| Some(uid) == first_attempt_uid(other))
 }
 
-/// The UID of the Job that `job` continues, or its own. `None` for a retry that a server before 0.5.0 created.
+/// The UID of the Job that `job` continues, or its own. `None` for a backfill's rerun, and for a retry that a server before
+/// 0.5.0 created.
 pub fn first_attempt_uid(job: &Job) -> Option<&str> {
     if known_as(job) == job.name() { Some(job.uid()) } else { job.annotation(FIRST_ATTEMPT) }
 }
@@ -314,7 +315,7 @@ pub fn add_deleted(deleted: &Job, jobs: &mut Vec<Job>) -> Result<(), Error> {
     if jobs.iter().any(|job| job.uid() == deleted.uid()) {
         return Ok(());
     }
-    if let Some(successor) = jobs.iter().find(|job| succeeds(job, deleted)) {
+    if let Some(successor) = jobs.iter().find(|job| is_successor(job, deleted)) {
         let name = successor.name();
         let state = JobState::of(successor);
         if are_related(successor, deleted) && !state.is_finished() {
@@ -327,7 +328,7 @@ pub fn add_deleted(deleted: &Job, jobs: &mut Vec<Job>) -> Result<(), Error> {
 }
 
 /// Whether `job` has the name of `deleted` now, or continues its work without that name.
-fn succeeds(job: &Job, deleted: &Job) -> bool {
+fn is_successor(job: &Job, deleted: &Job) -> bool {
     let first = known_as(deleted);
     if job.name() == deleted.name() {
         return true;

@@ -99,7 +99,7 @@ impl Registry {
     pub(super) fn deleted_root_cause(&self, job: &Job, live: &HashSet<&str>, now: Instant) -> Option<String> {
         let root = job.status.as_ref()?.root_cause.as_ref()?;
         let latest = self.latest_entry(&self.namespace_uid(job.namespace())?, &root.job, "", now)?;
-        let name = known_as(&latest);
+        let name = latest.known_as();
         let is_remembered = latest.is_retired || !root.cron_job.is_empty();
         (is_remembered && latest.result != COMPLETE && !live.contains(name)).then(|| name.to_owned())
     }
@@ -118,7 +118,7 @@ impl Registry {
         };
         let mut entries = threads::in_place(|| self.candidates(&namespace_uid, start, live, ctx.now));
         let restored: HashSet<&str> = retry::by_name(jobs.iter()).into_keys().collect();
-        entries.retain(|entry| !restored.contains(known_as(entry)));
+        entries.retain(|entry| !restored.contains(entry.known_as()));
         let mut warnings = Vec::new();
         if entries.len() > SEARCHED_MAX {
             entries.truncate(SEARCHED_MAX);
@@ -165,8 +165,8 @@ impl Registry {
         let mut newest: HashMap<&str, &Arc<Entry>> = HashMap::new();
         let records = index.namespace(namespace_uid).into_iter().flat_map(|all| all.records.values());
         for entry in records.filter(|entry| !entry.is_name_reused) {
-            if entry.end >= since && !live.contains(known_as(entry)) && !independent.contains(&*entry.cron_job) {
-                newest.entry(known_as(entry)).and_modify(|known| *known = entry.max(known)).or_insert(entry);
+            if entry.end >= since && !live.contains(entry.known_as()) && !independent.contains(&*entry.cron_job) {
+                newest.entry(entry.known_as()).and_modify(|known| *known = entry.max(known)).or_insert(entry);
             }
         }
         let mut entries: Vec<Arc<Entry>> =
@@ -226,8 +226,4 @@ impl Registry {
 /// A Job that has completed runs again only from the start.
 fn repeats_successes(record: &JobRecord, rerun: bool) -> bool {
     job_record::loses_progress(record) && record.result != COMPLETE && !rerun
-}
-
-fn known_as(entry: &Entry) -> &str {
-    if entry.retry_of.is_empty() { &entry.name } else { &entry.retry_of }
 }

@@ -59,6 +59,11 @@ pub struct Entry {
 }
 
 impl Entry {
+    /// See [`api::retry::known_as`].
+    pub fn known_as(&self) -> &str {
+        if self.retry_of.is_empty() { &self.name } else { &self.retry_of }
+    }
+
     /// See [`api::retry::first_attempt_uid`].
     fn first_attempt_uid(&self) -> Option<&str> {
         if self.retry_of.is_empty() { Some(&self.uid) } else { self.retry_of_uid.as_deref() }
@@ -226,11 +231,11 @@ impl Namespace {
         if entry.is_name_reused {
             return entry;
         }
-        let first = if entry.retry_of.is_empty() { &entry.name } else { &entry.retry_of };
+        let first = entry.known_as();
         let later = || self.attempts(first).filter(|other| *other > entry && !other.is_name_reused);
-        let reused = later().filter(|other| other.name == *first).min();
+        let reused = later().filter(|other| *other.name == *first).min();
         later()
-            .filter(|other| other.retry_of == *first && reused.is_none_or(|reused| *other < reused))
+            .filter(|other| *other.retry_of == *first && reused.is_none_or(|reused| *other < reused))
             .max()
             .unwrap_or(entry)
     }
@@ -239,7 +244,7 @@ impl Namespace {
     pub fn latest_continuation<'a>(&'a self, entry: &'a Arc<Entry>) -> &'a Arc<Entry> {
         let by_name = self.latest_attempt(entry);
         let Some(uid) = entry.first_attempt_uid() else { return by_name };
-        let first = if entry.retry_of.is_empty() { &entry.name } else { &entry.retry_of };
+        let first = entry.known_as();
         let related = self.attempts(first).filter(|other| *other > entry && other.retry_of_uid.as_deref() == Some(uid));
         // Only its name can relate a retry that records no UID.
         let unrecorded = Some(by_name).filter(|other| other.first_attempt_uid().is_none());
