@@ -57,6 +57,7 @@ pub fn summarize(node: &Node) -> NodeHealth {
         temporary: maintenance::expires_after(node).is_some(),
         eviction_paused: maintenance::eviction_pause(node).is_some(),
         usage: None,
+        registry_problem: String::new(),
     }
 }
 

@@ -9,7 +9,7 @@ use super::report::{Finding, names};
 pub fn warnings(servers: &[ServerReport]) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut flags: BTreeMap<&str, BTreeMap<&str, Vec<String>>> = BTreeMap::new();
-    for ServerReport { name, settings, provider_problem } in servers {
+    for ServerReport { name, settings, provider_problem, .. } in servers {
         if !provider_problem.is_empty() {
             let message = format!("single sign-on may fail on server {name}: {provider_problem}");
             findings.push(Finding { reason: "ProviderUnreachable", message });

@@ -62,7 +62,7 @@ pub(super) fn current(mut stored: Vec<KeyValue>, members: &[MemberHealth]) -> Ve
     for report in stored.iter().filter_map(|kv| serde_json::from_slice(&kv.value).ok()) {
         let Report { name, member, settings, provider_problem } = report;
         if !member || members.iter().any(|member| member.name == name) {
-            by_name.insert(name.clone(), ServerReport { name, settings, provider_problem });
+            by_name.insert(name.clone(), ServerReport { name, settings, provider_problem, low_disks: Vec::new() });
         }
     }
     by_name.into_values().collect()
