@@ -11,13 +11,13 @@ pub const CONDITION: &str = "raftsman.io/CheckpointStored";
 /// The next attempt starts with this Pod's directory.
 pub const STORED: &str = "Stored";
 /// The same, and the Pod does not count as a failure, because it exited with the checkpoint's `exitCode`.
-pub const CONTINUED: &str = "Continued";
+pub const CONTINUED: &str = crate::why::reason::CONTINUED;
 /// The Pod exited with that code, but saved nothing new or has reached `maxContinuations`.
-pub const NOT_CONTINUED: &str = "NotContinued";
+pub const NOT_CONTINUED: &str = crate::why::reason::NOT_CONTINUED;
 /// The directory is empty or unchanged.
 pub const NOTHING_NEW: &str = "NothingNew";
 /// The directory could not be stored.
-pub const FAILED: &str = "CheckpointFailed";
+pub const FAILED: &str = crate::why::reason::CHECKPOINT_FAILED;
 
 /// The default of `maxContinuations`.
 pub const CONTINUATIONS_DEFAULT: i32 = 100;

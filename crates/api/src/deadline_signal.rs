@@ -5,4 +5,4 @@ pub const SIGNALS: &[&str] =
     &["SIGHUP", "SIGINT", "SIGQUIT", "SIGUSR1", "SIGUSR2", "SIGALRM", "SIGTERM", "SIGCONT", "SIGURG", "SIGXCPU"];
 
 /// The reason of the event, and of a Pod whose container exited with 0 after the signal.
-pub const SIGNALED: &str = "DeadlineSignaled";
+pub const SIGNALED: &str = crate::why::reason::DEADLINE_SIGNALED;

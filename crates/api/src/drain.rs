@@ -14,21 +14,21 @@ use std::fmt;
 use proto::core_v1::Node;
 use proto::meta_v1::{DeleteOptions, Preconditions};
 
+use crate::pod_phase::Phase;
 use crate::status::{self, StatusError};
 
 /// The reason of the `DisruptionTarget` condition of an evicted Pod.
 pub const EVICTION: &str = "EvictionByEvictionAPI";
-/// A Pod in one of these phases holds nothing on its node. It stays, with its logs.
-const FINISHED: [&str; 2] = ["Succeeded", "Failed"];
 
-/// Whether a Pod in this phase holds resources of the node that it is bound to.
+/// Whether a Pod in this phase holds resources of the node that it is bound to. One that has ended stays, with its logs.
 pub fn occupies_node(phase: &str) -> bool {
-    !FINISHED.contains(&phase)
+    !Phase::of(phase).has_ended()
 }
 
 /// The field selector for the Pods that [occupy](occupies_node) `node`.
 pub fn pod_selector(node: &str) -> String {
-    FINISHED.iter().fold(format!("spec.nodeName={node}"), |selector, phase| format!("{selector},status.phase!={phase}"))
+    let ended = Phase::ALL.into_iter().filter(|phase| phase.has_ended()).map(Phase::word);
+    ended.fold(format!("spec.nodeName={node}"), |selector, phase| format!("{selector},status.phase!={phase}"))
 }
 
 /// Cordons or uncordons a node. Either replaces a planned cordon. Returns whether it changed.

@@ -15,13 +15,13 @@ pub const FULL: &str = "FilesFull";
 /// The Pod condition that is False while the node stores the results, and True when they are durable.
 pub const STORED_CONDITION: &str = "raftsman.io/FilesStored";
 /// The reason of that condition while it is False and the Pod runs.
-pub const STORING: &str = "StoringFiles";
+pub const STORING: &str = crate::why::reason::STORING_FILES;
 /// The reason for which containers wait while the node fetches their files.
-pub const FETCHING: &str = "FetchingFiles";
+pub const FETCHING: &str = crate::why::reason::FETCHING_FILES;
 /// The reason of a Pod whose uploads or inputs no longer exist.
-pub const UNAVAILABLE: &str = "FilesUnavailable";
+pub const UNAVAILABLE: &str = crate::why::reason::FILES_UNAVAILABLE;
 /// The reason of a Pod whose results could not be stored.
-pub const COLLECT_FAILED: &str = "CollectFailed";
+pub const COLLECT_FAILED: &str = crate::why::reason::COLLECT_FAILED;
 
 /// The annotation by which the Job controller makes a Pod's bundle the result of its index. The value is the bundle's ID.
 pub const RESULT_ANNOTATION: &str = "raftsman.io/result";

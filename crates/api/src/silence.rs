@@ -27,9 +27,9 @@ use crate::taint::{NO_EXECUTE, tolerates};
 pub const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 
 /// The reason of a Pod that the control plane has given up with its node, as Failed: nothing that its node says later counts.
-pub const NODE_LOST: &str = "NodeLost";
+pub const NODE_LOST: &str = crate::why::reason::NODE_LOST;
 /// The reason of a container, and of its Pod, that its node has ended because the node's Lease was not renewed.
-pub const NODE_UNREACHABLE: &str = "NodeUnreachable";
+pub const NODE_UNREACHABLE: &str = crate::why::reason::NODE_UNREACHABLE;
 
 /// No container is ended sooner after a renewal, whatever its Pod tolerates: renewals come every ten seconds, five where a Pod
 /// tolerates little, and one that takes long must not end the Pods of a healthy node.

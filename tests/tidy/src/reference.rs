@@ -75,7 +75,8 @@ fn every_added_key_is_documented() {
 #[test]
 fn every_cause_is_documented() {
     let (page, source) = (read("docs/reference/causes.md"), read("crates/api/src/cause/types.rs"));
-    let types: Vec<&str> = source.lines().filter_map(|line| line.strip_prefix("    ")?.strip_suffix(',')).collect();
+    let types: Vec<&str> =
+        source.lines().filter_map(|line| Some(line.trim().split_once(" { counts_nodes")?.0)).collect();
     let types: Vec<&str> = types.into_iter().filter(|name| name.chars().all(char::is_alphabetic)).collect();
     assert!(types.len() > 20, "only {} types were found", types.len());
     let missing = types.iter().map(|name| format!("`{name}`")).filter(|name| !page.contains(name));

@@ -3,7 +3,7 @@
 use super::Cause;
 
 macro_rules! types {
-    ($($(#[$doc:meta])* $name:ident,)*) => {
+    ($($(#[$doc:meta])* $name:ident { counts_nodes: $counts_nodes:literal },)*) => {
         /// What `Cause.type` can be. Readers ignore a type that they do not know.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[non_exhaustive]
@@ -20,171 +20,187 @@ macro_rules! types {
                     $(CauseType::$name => stringify!($name),)*
                 }
             }
+
+            /// Whether the cause's count is a number of nodes.
+            pub(super) fn counts_nodes(self) -> bool {
+                match self {
+                    $(CauseType::$name => $counts_nodes,)*
+                }
+            }
         }
     };
 }
 
 types! {
-    // From `Cordoned` to `PIDPressure`, the count is a number of nodes.
-    Cordoned,
-    UntoleratedTaint,
-    NodeSelector,
-    NodeFeature,
-    NodeNotReported,
-    PortsInUse,
-    TooManyPods,
+    // Why the scheduler rejects nodes.
+    Cordoned { counts_nodes: true },
+    UntoleratedTaint { counts_nodes: true },
+    NodeSelector { counts_nodes: true },
+    NodeFeature { counts_nodes: true },
+    NodeNotReported { counts_nodes: true },
+    PortsInUse { counts_nodes: true },
+    TooManyPods { counts_nodes: true },
     /// Names the resource.
-    Insufficient,
+    Insufficient { counts_nodes: true },
     /// Affinity or anti-affinity to other Pods, or a topology spread constraint.
-    PodAffinity,
-    ReservedForOthers,
+    PodAffinity { counts_nodes: true },
+    ReservedForOthers { counts_nodes: true },
     /// Earlier Pods of the Job failed there.
-    AvoidedNode,
+    AvoidedNode { counts_nodes: true },
     /// The node cannot reach a bound volume.
-    VolumeAffinity,
+    VolumeAffinity { counts_nodes: true },
     /// No volume can be bound or mounted.
-    VolumeUnavailable,
-    ClaimInUse,
-    NodeUnreachable,
-    NodeNotReady,
-    NodeUnhealthy,
-    NetworkUnavailable,
-    DiskPressure,
-    MemoryPressure,
-    PIDPressure,
+    VolumeUnavailable { counts_nodes: true },
+    ClaimInUse { counts_nodes: true },
+    NodeUnreachable { counts_nodes: true },
+    NodeNotReady { counts_nodes: true },
+    NodeUnhealthy { counts_nodes: true },
+    NetworkUnavailable { counts_nodes: true },
+    DiskPressure { counts_nodes: true },
+    MemoryPressure { counts_nodes: true },
+    PIDPressure { counts_nodes: true },
 
     // Other findings of the scheduler.
-    NoNodes,
+    NoNodes { counts_nodes: false },
     /// Waiting cannot help.
-    NeverFits,
+    NeverFits { counts_nodes: false },
     /// Names the first node that is kept for the Pod, counts the others, and has the expected start if that is known.
-    Reservation,
+    Reservation { counts_nodes: false },
     /// Preempted Pods are leaving the Pod's node.
-    Nominated,
+    Nominated { counts_nodes: false },
     /// Counts the Pods of a gang that fit or exist.
-    IncompleteGang,
+    IncompleteGang { counts_nodes: false },
     /// Names the claim, as do the next two.
-    ClaimMissing,
+    ClaimMissing { counts_nodes: false },
     /// The claim of an ephemeral volume has not been created.
-    ClaimAwaited,
-    ClaimUnusable,
+    ClaimAwaited { counts_nodes: false },
+    ClaimUnusable { counts_nodes: false },
     /// No node reaches all claims.
-    ClaimsApart,
+    ClaimsApart { counts_nodes: false },
     /// Names the class.
-    StorageClassMissing,
+    StorageClassMissing { counts_nodes: false },
     /// Names the node.
-    VolumeNodeCordoned,
+    VolumeNodeCordoned { counts_nodes: false },
     /// Names a node under disk pressure whose disk holds volumes.
-    VolumeDiskFull,
+    VolumeDiskFull { counts_nodes: false },
     /// Names a device kind of which a node would offer more if its CDI spec did not need a missing file.
-    DeviceUnusable,
+    DeviceUnusable { counts_nodes: false },
 
     // Why the API server rejects an object.
     /// Names the ServiceAccount.
-    ServiceAccountMissing,
+    ServiceAccountMissing { counts_nodes: false },
     /// Names the ResourceQuota.
-    QuotaExceeded,
+    QuotaExceeded { counts_nodes: false },
     /// Beside `QuotaExceeded`: one object requests more than the whole quota.
-    QuotaTooSmall,
+    QuotaTooSmall { counts_nodes: false },
     /// Beside `QuotaExceeded`: the gang does.
-    QuotaTooSmallForGang,
+    QuotaTooSmallForGang { counts_nodes: false },
     /// The ResourceQuota requires requests or limits.
-    QuotaUnspecified,
-    LimitRange,
-    PodSecurity,
+    QuotaUnspecified { counts_nodes: false },
+    LimitRange { counts_nodes: false },
+    PodSecurity { counts_nodes: false },
 
     // Of queues.
     /// Names the ResourceFlavor.
-    FlavorMissing,
+    FlavorMissing { counts_nodes: false },
     /// Names the ClusterQueue.
-    NamespaceNotSelected,
+    NamespaceNotSelected { counts_nodes: false },
     /// Names the reason for which Pods waited until their Job returned its quota. The causes of that wait follow.
-    Unstarted,
-    QueueRunLimit,
+    Unstarted { counts_nodes: false },
+    QueueRunLimit { counts_nodes: false },
     /// The Job fits its queue's own quota, but unqueued Pods or those of other cohorts use the nodes.
-    UsedOutsideCohort,
+    UsedOutsideCohort { counts_nodes: false },
 
     // Of nodes.
     /// Names the node that a Pod waits for.
-    Node,
+    Node { counts_nodes: false },
     /// Names the image.
-    ImageUnavailable,
+    ImageUnavailable { counts_nodes: false },
     /// Names the Secret.
-    SecretMissing,
+    SecretMissing { counts_nodes: false },
     /// Names the ConfigMap.
-    ConfigMapMissing,
+    ConfigMapMissing { counts_nodes: false },
     /// Names the Secret or ConfigMap and the key, as in `db/password`.
-    KeyMissing,
+    KeyMissing { counts_nodes: false },
     /// A `subPath` is not usable.
-    MountPath,
-    CommandNotFound,
-    CommandNotExecutable,
+    MountPath { counts_nodes: false },
+    CommandNotFound { counts_nodes: false },
+    CommandNotExecutable { counts_nodes: false },
     /// A rootless node cannot run the container's user or group.
-    RootlessUser,
+    RootlessUser { counts_nodes: false },
     /// Names the kind of program that could not change an owner or its user on a rootless node.
-    UnmappedId,
+    UnmappedId { counts_nodes: false },
     /// Counts the bytes.
-    MemoryLimit,
-    StorageLimit,
+    MemoryLimit { counts_nodes: false },
+    StorageLimit { counts_nodes: false },
     /// Names the probe or hook.
-    FailedCheck,
-    Preemption,
-    PodDeadline,
+    FailedCheck { counts_nodes: false },
+    Preemption { counts_nodes: false },
+    PodDeadline { counts_nodes: false },
 
     // Of file transfers.
-    FetchingFiles,
-    TransferRetrying,
+    FetchingFiles { counts_nodes: false },
+    TransferRetrying { counts_nodes: false },
     /// Nothing could be stored for an hour.
-    TransferStalled,
-    NodeDiskFull,
+    TransferStalled { counts_nodes: false },
+    NodeDiskFull { counts_nodes: false },
     /// The node no longer has the Pod's files.
-    FilesLost,
+    FilesLost { counts_nodes: false },
     /// An upstream Job's result has expired or was deleted.
-    ResultMissing,
+    ResultMissing { counts_nodes: false },
     /// The checkpoint that a task should start with is lost, or is no longer kept.
-    CheckpointMissing,
+    CheckpointMissing { counts_nodes: false },
     /// A collected path is missing, or leaves its volume.
-    CollectPath,
+    CollectPath { counts_nodes: false },
     /// The table in `envUpload` has no valid row for the Pod's index.
-    InvalidParameters,
-    SimulatedNode,
+    InvalidParameters { counts_nodes: false },
+    SimulatedNode { counts_nodes: false },
 
     // Of the Job controller.
     /// Counts the seconds of `activeDeadlineSeconds`, in a verdict.
-    JobDeadline,
+    JobDeadline { counts_nodes: false },
     /// Counts the position of the podFailurePolicy rule that has failed the Job.
-    PolicyRule,
+    PolicyRule { counts_nodes: false },
     /// Names the Pod that has matched that rule.
-    Pod,
+    Pod { counts_nodes: false },
     /// Counts its exit code.
-    ExitCode,
+    ExitCode { counts_nodes: false },
     /// The back-off is that of one index.
-    IndexBackOff,
+    IndexBackOff { counts_nodes: false },
     /// Names the Job, as does the next.
-    DependencyMissing,
-    DependencyFailed,
+    DependencyMissing { counts_nodes: false },
+    DependencyFailed { counts_nodes: false },
     /// The other Job succeeded, and this one handles its failure.
-    DependencySucceeded,
+    DependencySucceeded { counts_nodes: false },
     /// Names the suspended CronJob whose run is awaited.
-    DependencySuspended,
+    DependencySuspended { counts_nodes: false },
     /// Names the unfinished Job, upstream of a dependency, that a handler waits for.
-    AncestorRunning,
+    AncestorRunning { counts_nodes: false },
     /// The Job was deleted before it had finished.
-    Deleted,
+    Deleted { counts_nodes: false },
     /// Counts the Pods that have lost data.
-    AffectedPods,
+    AffectedPods { counts_nodes: false },
 
-    /// None of the above. Only the message says more.
-    Other,
+    /// No other type fits. Only the message says more.
+    Other { counts_nodes: false },
+
+    // Why one node cannot start a Pod that another might.
+    /// Names the registry, as does the next.
+    RegistryRateLimit { counts_nodes: false },
+    RegistryUnreachable { counts_nodes: false },
+    /// Names the path that the agent cannot write.
+    NodeDisk { counts_nodes: false },
+    /// Names the volume.
+    NodeMount { counts_nodes: false },
+    /// The node cannot create the sandbox or the container.
+    NodeSetup { counts_nodes: false },
+    /// The Job controller is about to move a stuck Pod to another node.
+    Relocating { counts_nodes: false },
 }
 
 impl CauseType {
     pub fn parse(word: &str) -> Option<CauseType> {
         CauseType::ALL.iter().copied().find(|known| known.word() == word)
-    }
-
-    pub(super) fn counts_nodes(self) -> bool {
-        self <= CauseType::PIDPressure
     }
 
     pub fn named(self, name: impl Into<String>) -> Cause {

@@ -43,7 +43,7 @@ pub fn validate(new: &Pod, old: &Pod) -> Errors {
 
 /// The warning for a container that is added too late to run.
 pub fn warning(pod: &Pod) -> Option<String> {
-    let has_ended = pod.status.as_ref().is_some_and(|status| matches!(status.phase.as_str(), "Succeeded" | "Failed"));
+    let has_ended = crate::pod_phase::has_ended(pod);
     (has_ended || pod.is_deleting()).then(|| {
         format!(
             "pod {} has ended or is being deleted, so the ephemeral container will not start; use kubectl debug --copy-to",

@@ -126,12 +126,15 @@ fn obstacle(spec: &PodSpec, container: &ContainerStatus) -> Option<Pending> {
     let waiting = container.state.as_ref()?.waiting.as_ref()?;
     let message = waiting.message.as_str();
     Some(match waiting.reason.as_str() {
-        reason::CONTAINER_CREATING | "PodInitializing" | "" => return None,
+        reason::CONTAINER_CREATING | reason::POD_INITIALIZING | "" => return None,
         // These two alternate, and the second repeats the message of the first.
-        "ErrImagePull" | reason::IMAGE_PULL => {
+        reason::IMAGE_PULL_ERROR | reason::IMAGE_PULL => {
             let problem = message.split_once("ErrImagePull: ").map_or(message, |(_, problem)| problem);
             let cause = CauseType::ImageUnavailable.named(&container.image);
-            Pending::obstacle(reason::IMAGE_PULL, Diagnosis::new(format!("{:?}: {problem}", container.image), cause))
+            let mut why = Diagnosis::new(format!("{:?}: {problem}", container.image), cause);
+            let implied = [CauseType::ImageUnavailable, CauseType::Other].map(CauseType::word);
+            why.causes.extend(waiting.causes.iter().filter(|cause| !implied.contains(&&*cause.r#type)).cloned());
+            Pending::obstacle(reason::IMAGE_PULL, why)
         }
         reason::CRASH_LOOP => {
             // With restartPolicy Always, a container that has succeeded is restarted too.
@@ -158,7 +161,7 @@ pub fn failure(spec: &PodSpec, status: &PodStatus, interrupted: bool) -> Option<
     match status.reason.as_str() {
         "" => {}
         // Its message repeats that of a container, which may end with log text.
-        "VolumeSyncFailed" if spec.containers.iter().chain(&spec.init_containers).any(falls_back_to_logs) => {
+        reason::VOLUME_SYNC_FAILED if spec.containers.iter().chain(&spec.init_containers).any(falls_back_to_logs) => {
             return of_pod(&status.reason, "", Vec::new());
         }
         reason::DEADLINE_EXCEEDED => {

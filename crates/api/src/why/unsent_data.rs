@@ -11,10 +11,10 @@ use crate::{condition, text};
 
 pub const CONDITION: &str = "raftsman.io/UnsentData";
 /// The data is still being delivered. Also a reason in a Job's `status.waiting`.
-pub const DRAINING: &str = "DrainingConnections";
-pub const LOST: &str = "DataLost";
+pub const DRAINING: &str = crate::why::reason::DRAINING_CONNECTIONS;
+pub const LOST: &str = crate::why::reason::DATA_LOST;
 /// The agent did not see how the connection ended.
-pub const UNCONFIRMED: &str = "DeliveryUnconfirmed";
+pub const UNCONFIRMED: &str = crate::why::reason::DELIVERY_UNCONFIRMED;
 /// Bytes of a Job's encoded condition.
 pub const ENCODED_MAX: usize = 672;
 

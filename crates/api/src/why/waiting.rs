@@ -11,7 +11,7 @@ use crate::files::{FETCHING, STORING};
 use crate::job_state::{self, JobState};
 use crate::meta::Object;
 use crate::time::{self, Instant};
-use crate::{condition, cron_slot, job_demand, placement};
+use crate::{condition, cron_slot, job_demand, placement, relocation};
 
 /// What holds up a Job that Kubernetes calls Running.
 pub(super) enum Obstacle<'a> {
@@ -81,12 +81,12 @@ impl<'a> Obstacle<'a> {
             }
             Obstacle::Suspended => suspended(job),
             Obstacle::Manager(manager) => Finding::new(
-                "ManagedExternally",
+                reason::MANAGED_EXTERNALLY,
                 format!("waits for the controller {manager} (spec.managedBy)"),
                 format!("Start that controller, or remove spec.managedBy {RESUBMIT}."),
             ),
             Obstacle::ZeroParallelism => Finding::new(
-                "ZeroParallelism",
+                reason::ZERO_PARALLELISM,
                 "starts no Pods because its parallelism is 0",
                 format!(
                     "Raise it: {}.",
@@ -96,7 +96,7 @@ impl<'a> Obstacle<'a> {
             Obstacle::Quota => queue::pending(job).unwrap_or_default(),
             Obstacle::BackOff(until) => back_off(job, Some(*until), lead),
             Obstacle::TerminatingPods => Finding::new(
-                "PodsTerminating",
+                reason::PODS_TERMINATING,
                 "waits for deleted Pods to terminate",
                 format!("If they outlast their grace period, check their nodes.{}", commands::see_events(job)),
             ),
@@ -140,7 +140,7 @@ pub(super) fn not_started(job: &Job) -> Finding {
             Command::within("raftsman job list", namespace),
             Command::on("kubectl edit cronjob", cron_slot::needed_from(job).unwrap_or_default(), namespace)
         );
-        return Finding::new("WaitingForSlot", line, step);
+        return Finding::new(reason::WAITING_FOR_SLOT, line, step);
     };
     let why = condition::find(&status.conditions, dependency::CONDITION).map(Diagnosed::diagnosis).unwrap_or_default();
     let command = |verb, name| commands::command(verb, namespace, (name, ""));
@@ -245,11 +245,13 @@ fn obstructed(job: &Job, reason: &str, why: &Diagnosis) -> Finding {
         ),
         reason::FAILED_CREATE => (format!("cannot create Pods: {message}"), remedy::creation(job, why)),
         reason::IMAGE_PULL => (format!("cannot pull the image {message} (ImagePullBackOff)"), remedy::image()),
-        "ErrImageNeverPull" | "InvalidImageName" => (format!("cannot get the image: {message}"), remedy::image()),
+        reason::IMAGE_NEVER_PULL | reason::INVALID_IMAGE_NAME => {
+            (format!("cannot get the image: {message}"), remedy::image())
+        }
         reason::FAILED_MOUNT => (format!("cannot mount a volume: {message}"), remedy::container(job, why)),
         reason::FAILED_SANDBOX => (message.to_owned(), remedy::container(job, why)),
         reason::PODS_READY_TIMEOUT => timed_out(job, why),
-        "WaitingForResources" => (
+        reason::WAITING_FOR_RESOURCES if !relocation::is_node_specific(why) => (
             format!("waits for room on its node: {message}"),
             "It starts when other Pods on that node have stopped, and any health check of the node passes.".to_owned(),
         ),
@@ -262,7 +264,36 @@ fn obstructed(job: &Job, reason: &str, why: &Diagnosis) -> Finding {
         STORING => (format!("waits for its results to be stored: {message}"), files::transfer_step(job, why)),
         _ => (format!("cannot start a container: {message}"), remedy::container(job, why)),
     };
-    Finding::new(reason, line, step).because(why)
+    let found = Finding::new(reason, line, step).because(why);
+    // `timed_out` has worded the wait that it wraps.
+    if relocation::is_node_specific(why) && reason != reason::PODS_READY_TIMEOUT {
+        on_one_node(found, why)
+    } else {
+        found
+    }
+}
+
+/// Adds the node, and its remedy, to a wait that another node might not have.
+fn on_one_node(mut found: Finding, why: &Diagnosis) -> Finding {
+    let node = why.name(CauseType::Node).map_or_else(|| "its node".to_owned(), |name| format!("node {name}"));
+    found.line += &format!(", on {node}");
+    if let Some(registry) = why.name(CauseType::RegistryRateLimit) {
+        found.next_step = format!(
+            "The registry {registry} limits the pulls of {node}. Sign in with imagePullSecrets, or start the agents with \
+             --registry-mirror."
+        );
+    } else if let Some(registry) = why.name(CauseType::RegistryUnreachable) {
+        found.next_step = format!(
+            "Check that {node} reaches the registry {registry}, or start its agent with --registry-mirror. {}",
+            found.next_step
+        );
+    } else if let Some(path) = why.name(CauseType::NodeDisk) {
+        found.next_step = format!("Repair the disk that holds {path} on {node}; see `raftsman node list`.");
+    }
+    if why.has(CauseType::Relocating) {
+        found.next_step = format!("The Pod will move to another node, which uses no retry. {}", found.next_step);
+    }
+    found
 }
 
 /// The line and next step of a queued Job whose Pods did not start in time.

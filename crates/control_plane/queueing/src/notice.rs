@@ -28,9 +28,9 @@ pub mod reason {
     };
 
     /// Evicted because the ClusterQueue is being drained.
-    pub const CLUSTER_QUEUE_STOPPED: &str = "ClusterQueueStopped";
+    pub const CLUSTER_QUEUE_STOPPED: &str = api::why::reason::CLUSTER_QUEUE_STOPPED;
     /// Evicted because the LocalQueue is being drained.
-    pub const LOCAL_QUEUE_STOPPED: &str = "LocalQueueStopped";
+    pub const LOCAL_QUEUE_STOPPED: &str = api::why::reason::LOCAL_QUEUE_STOPPED;
 
     /// The queue has a stop policy.
     pub const STOPPED: &str = "Stopped";

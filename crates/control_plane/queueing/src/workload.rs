@@ -353,7 +353,7 @@ impl Workload {
     /// `None` unless it is a queued bare Pod that has not ended.
     pub fn of_pod(pod: &Pod) -> Option<Workload> {
         let (status, spec) = (queue::of_pod(pod.meta())?, pod.spec.as_ref()?);
-        if pod.status.as_ref().is_some_and(|status| matches!(status.phase.as_str(), "Succeeded" | "Failed")) {
+        if api::pod_phase::has_ended(pod) {
             return None;
         }
         let time_limit = spec.active_deadline_seconds.into_iter().chain(queue::max_exec_seconds(pod.meta())).min();

@@ -19,7 +19,7 @@ pub const JOB_TRACKING: &str = "batch.kubernetes.io/job-tracking";
 pub const INTERRUPTED: &str = "raftsman.io/interrupted";
 
 /// The reason with which a CronJob deletes a run to make room for the next one.
-pub const REPLACED: &str = "Replaced";
+pub const REPLACED: &str = crate::why::reason::REPLACED;
 /// The condition of such a run while it is being deleted.
 const REPLACED_CONDITION: &str = "raftsman.io/Replaced";
 

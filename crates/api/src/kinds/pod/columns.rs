@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use crate::columns::{self, AGE, Column, NAME, column, wide};
 use crate::meta::Object;
+use crate::pod_phase::Phase;
 use crate::resources::is_sidecar;
 use crate::time::{self, Instant};
 
@@ -82,7 +83,7 @@ fn view(pod: &Pod, status: &PodStatus) -> View {
     if !initializing || initialized {
         main_containers(status, &mut view);
     }
-    let finished = matches!(status.phase.as_str(), "Succeeded" | "Failed");
+    let finished = Phase::of(&status.phase).has_ended();
     if pod.is_deleting() && !finished {
         view.reason = match status.reason.as_str() {
             "NodeLost" => "Unknown".to_string(),

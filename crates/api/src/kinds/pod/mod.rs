@@ -152,7 +152,7 @@ impl Kind for Pod {
     fn grace(&self, asked: Option<i64>) -> i64 {
         let spec = self.spec.as_ref();
         let bound = spec.is_some_and(|spec| !spec.node_name.is_empty());
-        if !bound || status::terminal(status::phase(self)) {
+        if !bound || crate::pod_phase::has_ended(self) {
             // Nobody runs it: there is nobody to wait for.
             return 0;
         }
@@ -166,7 +166,7 @@ impl Kind for Pod {
     ///
     /// Any other unfinished Pod of a Job is marked, because it may exit 0 before the Job controller has seen the deletion.
     fn on_delete(&mut self) {
-        if status::terminal(status::phase(self)) {
+        if crate::pod_phase::has_ended(self) {
             return;
         }
         let is_bound = self.spec.as_ref().is_some_and(|spec| !spec.node_name.is_empty());

@@ -6,6 +6,7 @@ use proto::core_v1::{Pod, PodStatus};
 use crate::condition;
 use crate::field::{Error, Errors, Path};
 use crate::meta::same_content;
+use crate::pod_phase::Phase;
 use crate::silence::NODE_LOST;
 
 /// The condition of a Pod that has to end for no fault of its own.
@@ -33,7 +34,7 @@ pub(super) fn validate(new: &Pod, old: &Pod, errors: &mut Errors) {
     if is_given_up(old) && !same_content(new.status.as_ref(), old.status.as_ref()) {
         let detail = "may not be updated because the Pod was marked as failed when its node became unreachable";
         errors.push(Error::forbidden(&Path::new("status"), detail));
-    } else if terminal(before) && before != after {
+    } else if Phase::of(before).has_ended() && before != after {
         let detail = format!("may not be changed from the terminal phase {before}");
         errors.push(Error::forbidden(&Path::new("status").child("phase"), &detail));
     }
@@ -43,18 +44,14 @@ pub(super) fn phase(pod: &Pod) -> &str {
     pod.status.as_ref().map_or("", |status| &status.phase)
 }
 
-pub(super) fn terminal(phase: &str) -> bool {
-    matches!(phase, "Succeeded" | "Failed")
-}
-
 /// Failed with its node: whoever replaced it may rely on its status as it is.
 fn is_given_up(pod: &Pod) -> bool {
-    pod.status.as_ref().is_some_and(|status| status.reason == NODE_LOST && terminal(&status.phase))
+    pod.status.as_ref().is_some_and(|status| status.reason == NODE_LOST && Phase::of(&status.phase).has_ended())
 }
 
 /// The status of a Pod that is given up: who does so knows nothing of its containers, so what its node reported of them stays.
 fn given_up(verdict: PodStatus, before: &PodStatus) -> PodStatus {
-    if before.reason == NODE_LOST && terminal(&before.phase) {
+    if before.reason == NODE_LOST && Phase::of(&before.phase).has_ended() {
         return before.clone();
     }
     let mut conditions = before.conditions.clone();

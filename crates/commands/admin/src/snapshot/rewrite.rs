@@ -3,6 +3,7 @@
 use api::job_state::{JOB_TRACKING, JobState};
 use api::kind::Kind;
 use api::meta::{self, Object};
+use api::pod_phase::Phase;
 use api::storage::{self, DEFAULT_PREFIX, EnvelopeError};
 use api::time::{self, Instant};
 use proto::batch_v1::{CronJob, Job};
@@ -90,7 +91,7 @@ fn suspend(suspend: &mut Option<bool>, metadata: &mut Option<ObjectMeta>) -> boo
 fn hold(mut pod: Pod, now: Instant) -> Edit {
     let phase = pod.status.as_ref().map_or("", |status| &status.phase);
     let of_job = pod.controller().is_some_and(|owner| owner.kind == Job::INFO.kind);
-    if !of_job || pod.is_deleting() || matches!(phase, "Succeeded" | "Failed") {
+    if !of_job || pod.is_deleting() || Phase::of(phase).has_ended() {
         return Edit::Keep;
     }
     if has_started(&pod) {

@@ -96,7 +96,7 @@ impl Graph {
 
     async fn add_pods(&mut self, client: &Client, namespace: &str) -> Result<(), client::Error> {
         let keep = |pod: Pod| {
-            let has_ended = pod.status.as_ref().is_some_and(|it| matches!(it.phase.as_str(), "Succeeded" | "Failed"));
+            let has_ended = api::pod_phase::has_ended(&pod);
             if !has_ended || api::retirement::is_kept(pod.meta()) || api::log_run::exceeds_archive(&pod) {
                 self.add_owners(pod.meta());
                 self.kept.push(pod.uid().to_owned());

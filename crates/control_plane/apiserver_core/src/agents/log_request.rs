@@ -97,7 +97,7 @@ fn latest_run(pod: &Pod, container: &str) -> Option<u32> {
 /// Why a container has no run.
 pub(super) fn not_started(pod: &Pod, request: &OutputRequest) -> StatusError {
     let state = container_status(pod, &request.container).and_then(|known| known.state.as_ref());
-    let has_ended = pod.status.as_ref().is_some_and(|status| matches!(status.phase.as_str(), "Succeeded" | "Failed"));
+    let has_ended = api::pod_phase::has_ended(pod);
     let why = match state.map(|state| state.waiting.as_ref().map(|waiting| waiting.reason.as_str())) {
         Some(Some("ErrImagePull")) => "is waiting to start: image can't be pulled".to_owned(),
         Some(Some("ImagePullBackOff")) => "is waiting to start: trying and failing to pull image".to_owned(),

@@ -1,6 +1,7 @@
 //! The Pod spec of a Pod, Job, CronJob or PodTemplate, and the files that it needs.
 
 use api::job_state::{JOB_TRACKING, JobState};
+use api::pod_phase::Phase;
 use api::{cron_run, files, job_record, meta};
 use proto::batch_v1::{CronJob, Job, JobSpec};
 use proto::core_v1::{Pod, PodSpec, PodTemplate};
@@ -59,7 +60,7 @@ impl Finished {
 /// Whether this is a Job or Pod that has finished.
 pub fn is_finished(object: &dyn Object) -> bool {
     let status = object.downcast_ref::<Pod>().and_then(|pod| pod.status.as_ref());
-    status.is_some_and(|status| matches!(status.phase.as_str(), "Succeeded" | "Failed"))
+    status.is_some_and(|status| Phase::of(&status.phase).has_ended())
         || object.downcast_ref::<Job>().is_some_and(|job| JobState::of(job).is_finished())
 }
 

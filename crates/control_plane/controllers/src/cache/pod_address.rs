@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
+use api::pod_phase::Phase;
 use api::proto::core_v1::{PodSpec, PodStatus};
 use api::resources::is_sidecar;
 use api::{indexes, kinds};
@@ -21,7 +22,7 @@ pub struct PodAddress {
 impl PodAddress {
     /// `None` for a Pod without an IPv4 address, and for one that has ended, whose address another Pod may have by now.
     pub fn of(labels: &BTreeMap<String, String>, spec: &PodSpec, status: &PodStatus) -> Option<Box<PodAddress>> {
-        if matches!(status.phase.as_str(), "Succeeded" | "Failed") {
+        if Phase::of(&status.phase).has_ended() {
             return None;
         }
         let ip = kinds::endpoints::backend_address(&status.pod_ip)?;

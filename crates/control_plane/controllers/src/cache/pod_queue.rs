@@ -25,7 +25,7 @@ impl PodQueue {
             let waiting = matches!(workload, Workload::Waiting(_)).then(|| Box::new(pod.clone()));
             return Some(Box::new(PodQueue::Bare(Box::new(BarePod { workload, waiting }))));
         }
-        let has_ended = pod.status.as_ref().is_some_and(|it| matches!(it.phase.as_str(), "Succeeded" | "Failed"));
+        let has_ended = api::pod_phase::has_ended(pod);
         if has_ended { None } else { Charge::of_pod(pod.meta()).map(|charge| Box::new(PodQueue::Charged(charge))) }
     }
 

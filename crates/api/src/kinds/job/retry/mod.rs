@@ -47,7 +47,7 @@ pub const NAME_REUSED: &str = "raftsman.io/name-reused";
 pub(crate) const FIRST_ATTEMPT: &str = "raftsman.io/first-attempt-uid";
 
 /// The reason of the condition [`cron_slot::CONDITION`] while an earlier attempt of the Job still runs.
-pub const WAITING_FOR_ATTEMPT: &str = "WaitingForAttempt";
+pub const WAITING_FOR_ATTEMPT: &str = crate::why::reason::WAITING_FOR_ATTEMPT;
 
 /// Why a Job cannot run again.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]

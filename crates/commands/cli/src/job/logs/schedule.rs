@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::meta::Object;
+use api::pod_phase::Phase;
 use proto::core_v1::Pod;
 use proto::raftsman_v1::{LogRun, OutputRequest};
 
@@ -133,7 +134,7 @@ impl<'a> Schedule<'a> {
                 has_unread |= progress.next_run <= latest;
             }
             let phase = pod.status.as_ref().map_or("", |status| status.phase.as_str());
-            has_unread || !(*is_deleted || matches!(phase, "Succeeded" | "Failed"))
+            has_unread || !(*is_deleted || Phase::of(phase).has_ended())
         });
         due
     }

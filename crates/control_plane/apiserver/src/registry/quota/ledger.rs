@@ -6,6 +6,7 @@
 use std::collections::{HashMap, HashSet};
 
 use api::kind::Kind;
+use api::pod_phase::Phase;
 use api::quota::{Totals, Usage};
 use api::resources::Amounts;
 use apiserver_core::model::object::Object;
@@ -21,7 +22,7 @@ pub(super) fn has_size(resource: &Resource) -> bool {
 
 pub(super) fn usage(object: &dyn Object) -> Usage {
     if let Some(Pod { spec: Some(spec), status, .. }) = object.downcast_ref::<Pod>() {
-        Usage::of_pod(spec, status.as_ref().is_some_and(|status| has_ended(&status.phase)))
+        Usage::of_pod(spec, status.as_ref().is_some_and(|status| Phase::of(&status.phase).has_ended()))
     } else if let Some(claim) = object.downcast_ref::<PersistentVolumeClaim>() {
         Usage::of_claim(claim)
     } else if let Some(service) = object.downcast_ref::<Service>() {
@@ -35,10 +36,6 @@ pub(super) fn stored_usage(object: &CachedObject) -> Usage {
     if has_size(object.resource()) { usage(&*object.decode()) } else { Usage::of_object(object.resource().info) }
 }
 
-fn has_ended(phase: &str) -> bool {
-    matches!(phase, "Succeeded" | "Failed")
-}
-
 /// Whether it is clear without decoding that an update leaves the usage as it is. That is so for most writes of Pods.
 fn uses_the_same(before: &CachedObject, after: &CachedObject) -> bool {
     fn spec(object: &CachedObject) -> Option<&[u8]> {
@@ -47,7 +44,7 @@ fn uses_the_same(before: &CachedObject, after: &CachedObject) -> bool {
     if before.resource().info.kind != Pod::INFO.kind {
         return !has_size(before.resource()) && before.is_unreadable() == after.is_unreadable();
     }
-    has_ended(before.field("status.phase")) == has_ended(after.field("status.phase"))
+    Phase::of(before.field("status.phase")).has_ended() == Phase::of(after.field("status.phase")).has_ended()
         && spec(before).is_some_and(|before| Some(before) == spec(after))
 }
 

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use api::condition;
 use api::meta::Object;
+use api::pod_phase::Phase;
 use api::selector::LabelSelector;
 use proto::core_v1::{Pod, Service};
 use proto::meta_v1;
@@ -33,7 +34,7 @@ impl Headless {
     /// `None`: they don't.
     pub fn peer(&self, pod: &Pod) -> Option<PodPeer> {
         let (spec, status) = (pod.spec.as_ref()?, pod.status.as_ref()?);
-        let is_over = matches!(status.phase.as_str(), "Succeeded" | "Failed");
+        let is_over = Phase::of(&status.phase).has_ended();
         let is_ready = condition::is_true(&status.conditions, "Ready") && !pod.is_deleting();
         let is_found = self.selector.matches(&pod.meta().labels)
             // A node says what its Pods' addresses are. It must not say anything else to other nodes.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use api::pod_phase::Phase;
 use api::status::StatusError;
 use apiserver_core::model::resource::resource_of;
 use apiserver_core::storage::cache::CachedObject;
@@ -123,7 +124,7 @@ pub(super) fn pods_with_old_ca(manager: &Manager, keyring: &Keyring, nodes: &[No
 pub(crate) fn pods_started_by(manager: &Manager, time: impl Fn(&str) -> Option<i64>) -> Vec<String> {
     let is_old = |pod: &CachedObject| {
         let Some(since) = time(pod.field("spec.nodeName")) else { return false };
-        if matches!(pod.field("status.phase"), "Succeeded" | "Failed") {
+        if Phase::of(pod.field("status.phase")).has_ended() {
             return false;
         }
         let object = pod.decode();

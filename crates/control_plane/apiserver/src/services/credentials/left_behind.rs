@@ -4,6 +4,7 @@ use api::advice::Command;
 use api::job_state::JobState;
 use api::kind::Kind;
 use api::meta::{self, Object as _};
+use api::pod_phase::Phase;
 use apiserver_core::auth::{Attributes, Deed, UserToken};
 use apiserver_core::model::context::Identity;
 use apiserver_core::model::resource::resource_of;
@@ -36,7 +37,7 @@ pub(super) fn warnings(registry: &Registry, person: &Identity) -> Vec<String> {
         job.status.as_ref().is_some_and(|it| it.created_by == user) && !JobState::of(job).is_finished()
     });
     let pods = commands(registry, "kubectl delete pod", |pod: &Pod| {
-        let status = pod.status.as_ref().filter(|it| !matches!(it.phase.as_str(), "Succeeded" | "Failed"));
+        let status = pod.status.as_ref().filter(|it| !Phase::of(&it.phase).has_ended());
         let owner = pod.metadata.as_ref().and_then(meta::controller_of);
         status.is_some_and(|it| it.created_by == user) && owner.is_none_or(|owner| owner.kind != "Job")
     });

@@ -7,6 +7,7 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use api::network::{Invalid, SETTINGS_KEY, Settings};
+use api::pod_phase::Phase;
 use api::status::StatusError;
 use apiserver_core::reconciler::Reconciler;
 use apiserver_core::storage::cache::CachedObject;
@@ -109,7 +110,7 @@ fn check(registry: &Registry, old: &Settings, new: &Settings) -> Result<(), Erro
 
 /// Whether the Pod is unfinished and has an address of its own.
 fn is_attached(pod: &CachedObject) -> bool {
-    if matches!(pod.field("status.phase"), "Succeeded" | "Failed") || pod.field("status.podIP").is_empty() {
+    if Phase::of(pod.field("status.phase")).has_ended() || pod.field("status.podIP").is_empty() {
         return false;
     }
     let status = pod.decode().downcast::<Pod>().and_then(|pod| pod.status).unwrap_or_default();

@@ -8,6 +8,7 @@ use api::kinds::endpoints::is_mirrored;
 use api::kinds::service::{HEADLESS, is_external_name};
 use api::meta::{Object, key_of, split_key};
 use api::network::Settings;
+use api::pod_phase::Phase;
 use apiserver_core::model::resource::resource_of;
 use apiserver_core::storage::cache::{CachedObject, Caches, Since};
 use proto::core_v1::{Endpoints, Namespace, Node, Pod, Service};
@@ -222,7 +223,7 @@ fn set_subsets(caches: &Caches, key: &str, table: &mut Table) {
 }
 
 fn is_finished(pod: &CachedObject) -> bool {
-    matches!(pod.field("status.phase"), "Succeeded" | "Failed")
+    Phase::of(pod.field("status.phase")).has_ended()
 }
 
 fn get<K: Kind>(caches: &Caches, key: &str) -> Option<K> {

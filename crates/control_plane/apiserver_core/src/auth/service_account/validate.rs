@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use api::pod_phase::Phase;
 use api::status::{self, StatusError};
 use chrono::{DateTime, TimeDelta, Utc};
 use proto::core_v1::Secret;
@@ -135,7 +136,7 @@ fn requested(claims: Claims, lookup: Lookup<'_>, now: DateTime<Utc>) -> Result<I
     }
     if let Some(pod) = &account.pod {
         let pod = require("pods", pod)?;
-        if is_expired && matches!(pod.field("status.phase"), "Succeeded" | "Failed") {
+        if is_expired && Phase::of(pod.field("status.phase")).has_ended() {
             return Err(Rejection::Expired);
         }
     } else if let Some(node) = &account.node {

@@ -44,7 +44,7 @@ fn of_job(job: &Job) -> Option<Queued> {
 
 fn of_pod(pod: &Pod) -> Option<Queued> {
     let Some(charge) = Charge::of_pod(pod.meta()) else { return Some(of_workload(pod.uid(), Workload::of_pod(pod)?)) };
-    let has_ended = pod.status.as_ref().is_some_and(|status| matches!(status.phase.as_str(), "Succeeded" | "Failed"));
+    let has_ended = api::pod_phase::has_ended(pod);
     (!has_ended).then(|| Queued::Charged { job_uid: charge.job_uid().into() })
 }
 

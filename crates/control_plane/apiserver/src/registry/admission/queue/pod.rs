@@ -108,7 +108,7 @@ fn update(
 fn require_same_job(request: &Request<'_>, pod: &Pod, old: &Pod) -> Result<(), StatusError> {
     let Some(owner) = old.controller().filter(|owner| owner.kind == "Job") else { return Ok(()) };
     let is_charged = old.meta().annotations.keys().any(|key| reserved::is_reserved(key));
-    let has_ended = old.status.as_ref().is_some_and(|status| matches!(status.phase.as_str(), "Succeeded" | "Failed"));
+    let has_ended = api::pod_phase::has_ended(old);
     if !is_charged || has_ended || everything(&request.ctx.identity) {
         return Ok(());
     }

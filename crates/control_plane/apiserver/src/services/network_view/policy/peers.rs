@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 
 use api::kinds::network_policy::DNS_PEER;
 use api::meta::split_key;
+use api::pod_phase::Phase;
 use api::selector::LabelSelector;
 use apiserver_core::model::resource::pods;
 use apiserver_core::model::strategy::namespaces;
@@ -51,7 +52,7 @@ impl Peer {
     /// `None` for a Pod that has no address of its own, or has ended: another Pod may have its address by now.
     fn of(object: &CachedObject) -> Option<Peer> {
         let address: Ipv4Addr = object.field("status.podIP").parse().ok()?;
-        if matches!(object.field("status.phase"), "Succeeded" | "Failed") {
+        if Phase::of(object.field("status.phase")).has_ended() {
             return None;
         }
         let Pod { metadata, spec, status } = object.decode().downcast::<Pod>()?;
