@@ -78,7 +78,7 @@ class Batch:
                 self.status = event
             elif event["type"] == "lost":
                 self._lost = event["message"]
-            self.waiting = self.status.get("waiting", "")
+            self.waiting = self.status.get("obstacle") or self.status.get("waiting", "")
             if event["type"] == "disconnected":
                 self.waiting = f"reconnecting to the cluster: {event['message']}"
             if self.pending and not self._collector and (self._lost or self._finished_tasks()):

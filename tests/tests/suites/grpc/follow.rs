@@ -79,3 +79,18 @@ fn a_skipped_job_is_not_an_error() {
     let last = messages(&ended.ok()).pop().unwrap();
     assert_eq!([&last["state"], &last["verdict"]["verdict"]], ["Failed", "Skipped"]);
 }
+
+#[test]
+fn the_progress_says_why_pods_cannot_start() {
+    let client = Cluster::shared("grpc-follow-obstacle");
+    let mut stuck: serde_json::Value = serde_json::from_str(&job("stuck", "true", r#""backoffLimit": 0"#)).unwrap();
+    stuck["spec"]["template"]["spec"]["nodeSelector"] = json!({"disk": "absent"});
+    client.create(&stuck);
+    client.wait_for("job", "stuck", seconds(60), |job| job["status"]["waiting"]["reason"] == "Unschedulable");
+    let mut stream = Stream::open(&client, FOLLOW, &json!({"namespace": client.namespace, "name": "stuck"}));
+    let progress = stream.next();
+    tests::process::assert_has(&progress["obstacle"].to_string(), &["waits for a node"]);
+    tests::process::assert_has(&progress["nextStep"].to_string(), &["disk=absent"]);
+    client.delete("job", "stuck");
+    stream.end().fails(ABORTED);
+}

@@ -18,6 +18,7 @@ pub mod list;
 mod log_cursor;
 pub mod logs;
 pub mod manifest;
+mod obstacles;
 pub mod progress;
 mod prune;
 mod refusal;

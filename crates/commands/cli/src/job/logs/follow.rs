@@ -19,7 +19,7 @@ use super::read::{Outage, Outcome, RETRY_AFTER, read};
 use super::schedule::Schedule;
 use super::{Labels, Options, Tally, archive, list_pods, select};
 use crate::connection::Session;
-use crate::job::tries;
+use crate::job::{obstacles, tries};
 use crate::workload::delivery::report;
 
 /// A Pod, and whether it has been deleted.
@@ -33,7 +33,7 @@ pub async fn follow(session: &Session, args: &Options, job: Job, console: &Conso
     let (mut schedule, notes) = Schedule::new(args.filter(), !has_several_pods, known, args.tail());
     notes.iter().for_each(|note| report("raftsman", note));
     let (sender, mut changes) = mpsc::unbounded_channel();
-    let mut tracking = pin!(track(session, &job, sender));
+    let mut tracking = pin!(track(session, args, &job, sender));
     let (mut reading, mut end) = (FuturesUnordered::new(), None);
     let mut is_inventory_final = JobState::of(&job).is_finished();
     let (mut incomplete, mut lost) = (Vec::new(), HashSet::new());
@@ -112,9 +112,14 @@ enum End {
 }
 
 /// Sends the changes of the Job's Pods until the Job has ended, and then their final state.
-async fn track(session: &Session, job: &Job, changes: mpsc::UnboundedSender<Change>) -> Result<End, client::Error> {
+async fn track(
+    session: &Session,
+    args: &Options,
+    job: &Job,
+    changes: mpsc::UnboundedSender<Change>,
+) -> Result<End, client::Error> {
     let (end, pods) = tokio::select! {
-        ended = wait_for_end(session, job) => ended?,
+        ended = wait_for_end(session, args, job) => ended?,
         never = watch_pods(session, job, &changes) => match never {},
     };
     // The receiver outlives this function.
@@ -122,16 +127,22 @@ async fn track(session: &Session, job: &Job, changes: mpsc::UnboundedSender<Chan
     Ok(end)
 }
 
-async fn wait_for_end(session: &Session, job: &Job) -> Result<(End, Vec<Pod>), client::Error> {
+async fn wait_for_end(session: &Session, args: &Options, job: &Job) -> Result<(End, Vec<Pod>), client::Error> {
     let recorded = async || {
         let end = tries::recorded_end(&session.client, job).await;
         end.map(|end| end.map_or(End::Deleted, |finished| End::Finished(Box::new(finished))))
     };
-    let poll = async || {
+    let mut warnings = obstacles::Warnings::default();
+    let mut poll = async || {
         let end = match session.client.get::<Job>(&session.namespace, job.name()).await {
             Ok(current) if current.uid() != job.uid() => recorded().await?,
             Ok(current) if JobState::of(&current).is_finished() => End::Finished(Box::new(current)),
-            Ok(_) => return Ok(None),
+            Ok(current) => {
+                if !args.omits_obstacles {
+                    warnings.check(&current, job.name());
+                }
+                return Ok(None);
+            }
             Err(error) if error.is_not_found() => recorded().await?,
             Err(error) => return Err(error),
         };

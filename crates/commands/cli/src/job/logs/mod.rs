@@ -89,6 +89,9 @@ pub struct Options {
     separate_streams: bool,
     #[arg(skip)]
     shows_namespace: bool,
+    /// The caller says why the Job waits.
+    #[arg(skip)]
+    omits_obstacles: bool,
 }
 
 fn parse_time(text: &str) -> Result<Instant, &'static str> {
@@ -173,7 +176,7 @@ pub async fn follow_job(
 ) -> (Result<(), Failure>, std::collections::BTreeSet<String>) {
     let mut console = if separate_streams { Console::default() } else { Console::warning_of_binary() };
     console.excuses_lost_attempts = api::requeue::limit(job).is_some();
-    let options = Options { follow: true, separate_streams, ..Options::default() };
+    let options = Options { follow: true, separate_streams, omits_obstacles: true, ..Options::default() };
     (follow::follow(session, &options, job.clone(), &console).await, console.printed.take())
 }
 

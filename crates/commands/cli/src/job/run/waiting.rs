@@ -5,34 +5,25 @@ use std::time::Duration;
 use api::cause::{CauseType, Diagnosed};
 use api::job_state::{CONTROLLER_UID, JobState};
 use api::meta::Object;
-use api::why::{self, reason};
+use api::why::{self, obstacle, reason};
 use chrono::Utc;
 use client::ListOptions;
+use exit_code::output::advice;
 use proto::batch_v1::{Job, JobWaiting};
 use proto::core_v1::{Event, Pod};
 
 use super::outcome::container_state;
 use crate::connection::Session;
-use crate::job::bar;
 use crate::job::logs::read::Outage;
 use crate::job::progress::Progress;
 use crate::job::refusal::Stalled;
+use crate::job::{bar, obstacles};
 use crate::workload::delivery::report;
 use crate::workload::status_line;
 
 const POLL_EVERY: Duration = Duration::from_secs(1);
 /// How many polls in a row must find an ordinary step, such as a pull, before it is reported.
 const ROUTINE_POLLS: u32 = 3;
-/// The reasons of a waiting container that mean a failed attempt to start it.
-const OBSTACLES: [&str; 7] = [
-    "ErrImagePull",
-    "ImagePullBackOff",
-    "ErrImageNeverPull",
-    "InvalidImageName",
-    "CreateContainerConfigError",
-    "CreateContainerError",
-    "RunContainerError",
-];
 
 #[derive(Debug, PartialEq, Eq)]
 enum Wait {
@@ -151,7 +142,11 @@ fn diagnose(job: &Job, pending: &[Pod]) -> Option<Wait> {
     }
     let is_idle = usize::try_from(status.active).is_ok_and(|active| active <= pending.len());
     let waiting = pending.iter().filter_map(|pod| container_state(pod)?.waiting.as_ref());
-    let (blocked, starting): (Vec<_>, Vec<_>) = waiting.partition(|it| OBSTACLES.contains(&it.reason.as_str()));
+    let (blocked, starting): (Vec<_>, Vec<_>) = waiting.partition(|container| obstacle::is_failed_start(container));
+    let notice = obstacle::notice(job).map(|notice| Wait::Reason(obstacles::describe(&notice)));
+    if blocked.iter().any(|container| obstacle::may_move(job, container)) {
+        return notice;
+    }
     if let Some(blocked) = blocked.first() {
         let cause = format!("{}: {}", blocked.reason, blocked.message);
         // With --start-timeout the node decides when to give up.
@@ -160,7 +155,12 @@ fn diagnose(job: &Job, pending: &[Pod]) -> Option<Wait> {
             && status.succeeded + status.failed == 0
             && spec.start_deadline_seconds.is_none();
         return Some(if is_hopeless {
-            Wait::Hopeless(cause)
+            // Only the Job's status names the node and its remedy.
+            let on_node = obstacle::notice(job).filter(|_| api::relocation::is_node_specific(&blocked.diagnosis()));
+            Wait::Hopeless(match on_node {
+                Some(notice) => format!("{cause}. {}", advice(&notice.next_step)),
+                None => cause,
+            })
         } else {
             Wait::Reason(format!("cannot start a Pod: {cause}"))
         });
@@ -170,7 +170,7 @@ fn diagnose(job: &Job, pending: &[Pod]) -> Option<Wait> {
         return Some(Wait::Reason(why.line));
     }
     if !is_idle {
-        return None;
+        return notice;
     }
     // The events that `observe` adds say more about a container that is being created.
     if why.state == JobState::Waiting && why.reason != reason::CONTAINER_CREATING {

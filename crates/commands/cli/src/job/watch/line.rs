@@ -11,6 +11,8 @@ use proto::batch_v1::{Job, JobFailure};
 use proto::core_v1::Pod;
 use serde_json::{Value, json};
 
+use crate::job::obstacles;
+
 const NOT_FOUND: &str = "NotFound";
 
 /// A line without `failures`. `job` is `None` if neither the Job nor a record of it exists.
@@ -34,6 +36,7 @@ pub fn state(request: &str, (name, uid): (&str, &str), job: Option<&Job>, now: I
         "message": why.map_or("the Job does not exist, and the history has no record of it", |why| &why.line),
         "nextStep": advice(why.map_or("", |why| &why.next_step)),
         "waiting": waits.map_or("", |why| &why.line),
+        "obstacle": job.and_then(why::obstacle::notice).as_ref().map(obstacles::describe).unwrap_or_default(),
     })
 }
 

@@ -20,7 +20,7 @@ use tokio::time::Instant;
 
 use super::progress::Progress;
 use super::refusal::{self, Stalled};
-use super::tries;
+use super::{obstacles, tries};
 use crate::connection::awaits_quorum;
 use crate::failures::Failures;
 use crate::report::{ObjectFormat, Report};
@@ -69,6 +69,8 @@ struct Watcher {
     /// The Jobs that lack Pods, by UID.
     stalled: tokio::sync::watch::Sender<HashMap<String, Stalled>>,
     display: Display,
+    /// Set if there is no progress display to show why a Job waits.
+    obstacles: Option<obstacles::Warnings>,
     /// Since when the server has been unreachable, and the latest error.
     outage: Option<(Instant, String)>,
 }
@@ -152,7 +154,8 @@ impl Watcher {
                 unfinished.insert(job.uid().to_owned(), index);
             }
         }
-        let watcher = Watcher { jobs, unfinished, stalled: Default::default(), display, outage: None };
+        let obstacles = (!shows_progress).then(obstacles::Warnings::default);
+        let watcher = Watcher { jobs, unfinished, stalled: Default::default(), display, obstacles, outage: None };
         watcher.jobs.iter().for_each(|watched| watcher.note_stall(watched));
         watcher
     }
@@ -244,6 +247,9 @@ impl Watcher {
         }
         self.display.show(index, &progress);
         let watched = &mut self.jobs[index];
+        if let Some(obstacles) = &mut self.obstacles {
+            obstacles.check(&job, &watched.label);
+        }
         (watched.job, watched.progress) = (job, progress);
         self.note_stall(&self.jobs[index]);
     }

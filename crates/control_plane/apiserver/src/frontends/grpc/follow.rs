@@ -6,7 +6,7 @@ use api::field::quote;
 use api::job_state::{self, JobState};
 use api::meta::Object;
 use api::verdict::{self, Verdict};
-use api::why::failure;
+use api::why::{failure, obstacle};
 use apiserver_core::model::resource::{Resource, Target};
 use bytes::Bytes;
 use futures::StreamExt;
@@ -79,6 +79,7 @@ fn progress(job: &Job) -> JobProgress {
     let condition = state.condition(&status).cloned().unwrap_or_default();
     let message = if state == JobState::Waiting { job_state::waits_for(job, &status) } else { condition.message };
     let cause = failure::causes(job).next().filter(|_| Verdict::ended(job) == Some(Verdict::Failed));
+    let notice = obstacle::notice(job);
     JobProgress {
         name: job.name().to_owned(),
         uid: job.uid().to_owned(),
@@ -92,5 +93,7 @@ fn progress(job: &Job) -> JobProgress {
         verdict: state.is_finished().then(|| verdict::of(job, job_state::ended_at(job).unwrap_or_default())),
         exit_code: cause.and_then(|cause| cause.exit_code),
         root_cause: status.root_cause,
+        obstacle: notice.as_ref().map(|notice| notice.line.clone()).unwrap_or_default(),
+        next_step: notice.map(|notice| notice.next_step).unwrap_or_default(),
     }
 }
