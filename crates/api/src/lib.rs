@@ -24,6 +24,7 @@ pub mod ephemeral_containers;
 pub mod field;
 pub mod fields;
 pub mod files;
+pub mod findings;
 pub mod header_limit;
 pub mod indexes;
 pub mod kind;
