@@ -4,6 +4,7 @@ mod bytes_codec;
 mod codec;
 pub mod etcd;
 pub mod json;
+pub mod member_fault;
 pub mod quantity;
 pub mod schema;
 mod unary;

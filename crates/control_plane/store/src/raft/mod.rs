@@ -10,6 +10,7 @@
 
 mod codec;
 mod database;
+mod eligibility;
 pub mod format1;
 pub mod log;
 mod mark;

@@ -5,6 +5,7 @@ mod forward;
 mod log_size;
 mod membership;
 mod monitor;
+mod prober;
 mod propose;
 mod settings;
 
@@ -19,9 +20,10 @@ use openraft::Raft;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
 use parking_lot::Mutex;
+use proto::member_fault::MemberFault;
 use proto::raftsman_store_v1 as pb;
 use proto::raftsman_store_v1::peer_server::PeerServer;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
@@ -32,6 +34,7 @@ pub use self::forward::LeaderCalls;
 pub use self::membership::{Membership, Reshape};
 use self::monitor::Monitor;
 use self::settings::settings;
+use super::eligibility::Eligibility;
 use super::log::LogStore;
 use super::network::{Identity, Links, MESSAGE_BYTES_MAX, Network, PeerService};
 use super::pending::Pending;
@@ -116,6 +119,9 @@ pub struct Reach {
     quorum: watch::Sender<Detector>,
     /// True from [`Node::open`] until [`Node::hand_over`].
     may_lead: Mutex<bool>,
+    /// Notified by [`Node::open`].
+    opened: Notify,
+    eligibility: Arc<Mutex<Eligibility>>,
 }
 
 impl Reach {
@@ -132,10 +138,11 @@ impl Reach {
         self.update_candidacy();
     }
 
-    /// A member starts no election while its disk hangs.
+    /// A member starts no election while its disk hangs, or while it stands back for a better connected one.
     fn update_candidacy(&self) {
         let (may_lead, config) = (self.may_lead.lock(), self.raft.runtime_config());
-        let elect = *may_lead && !self.quorum.borrow().is_disk_hung();
+        let withholds = self.eligibility.lock().withholds_campaigns();
+        let elect = *may_lead && !withholds && !self.quorum.borrow().is_disk_hung();
         if config.is_elect_enabled() != elect {
             config.elect(elect);
         }
@@ -148,7 +155,7 @@ impl Reach {
         let voters = metrics.membership_config.voter_ids().filter(|id| *id != self.id);
         let mut heirs: Vec<_> = voters.map(|id| (replication.get(&id).copied().flatten(), id)).collect();
         heirs.sort();
-        heirs.into_iter().rev().map(|(_, id)| id).collect()
+        heirs.into_iter().rev().map(|(_, id)| id).filter(|id| !self.eligibility.lock().declines(*id)).collect()
     }
 
     fn leadership_now(&self) -> Leadership {
@@ -193,9 +200,19 @@ impl Node {
         let raft = Raft::new(id, settings, network.clone(), log, machine).await.map_err(io::Error::other)?;
         let leadership = follow(&raft, network.links.clone(), config.metrics.clone());
         let quorum = watch::Sender::new(Detector::default());
-        let reach = Arc::new(Reach { id, raft, network, leadership, quorum, may_lead: Mutex::new(false) });
+        let reach = Arc::new(Reach {
+            id,
+            raft,
+            network,
+            leadership,
+            quorum,
+            may_lead: Mutex::new(false),
+            opened: Notify::new(),
+            eligibility: Arc::new(Mutex::new(Eligibility::new(id))),
+        });
         let mut monitor = JoinSet::new();
         monitor.spawn(Monitor { reach: reach.clone(), log: activity, steps }.run());
+        monitor.spawn(prober::run(reach.clone()));
         Ok(Self {
             _monitor: monitor,
             barrier: Barrier::start(reach.clone()),
@@ -228,6 +245,7 @@ impl Node {
         let raft = &self.reach.raft;
         self.reach.network.identity.open();
         self.reach.set_may_lead(true);
+        self.reach.opened.notify_one();
         if raft.is_initialized().await.map_err(io::Error::other)? && raft.voter_ids().eq([self.id()]) {
             // Alone, there is nobody to wait for.
             raft.trigger().elect(false).await.map_err(io::Error::other)?;
@@ -253,7 +271,12 @@ impl Node {
     /// Raft's calls, for the peer port.
     pub fn service(&self) -> InterceptedService<PeerServer<PeerService>, impl Interceptor + Clone + use<>> {
         let quorum = self.reach.quorum.subscribe();
-        let service = PeerService { raft: self.reach.raft.clone(), snapshots: self.snapshots.clone(), quorum };
+        let service = PeerService {
+            raft: self.reach.raft.clone(),
+            snapshots: self.snapshots.clone(),
+            quorum,
+            eligibility: self.reach.eligibility.clone(),
+        };
         let server = PeerServer::new(service).max_decoding_message_size(MESSAGE_BYTES_MAX);
         InterceptedService::new(server, self.identity().guard())
     }
@@ -293,6 +316,17 @@ impl Node {
     /// Why this member is not part of a working quorum; `None` if it is, or during an ordinary election.
     pub fn quorum_loss(&self) -> Option<QuorumLoss> {
         self.reach.quorum.borrow().loss()
+    }
+
+    /// Why this member must not lead.
+    pub fn member_fault(&self) -> Option<MemberFault> {
+        let is_disk_hung = self.reach.quorum.borrow().is_disk_hung();
+        if is_disk_hung { Some(MemberFault::DiskHung) } else { self.reach.eligibility.lock().fault() }
+    }
+
+    /// Whether another member has reported that it would resign as the leader.
+    pub fn declines_leadership(&self, member: u64) -> bool {
+        self.reach.eligibility.lock().declines(member)
     }
 
     /// Notifies when [`Node::quorum_loss`] changes.
@@ -368,7 +402,7 @@ impl Node {
         }
     }
 
-    /// The other voters, the one with the longest log first; none if this member does not lead.
+    /// The other voters that would lead, the one with the longest log first; none if this member does not lead.
     pub fn heirs(&self) -> Vec<u64> {
         self.reach.heirs()
     }

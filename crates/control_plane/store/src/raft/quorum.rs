@@ -23,6 +23,10 @@ pub enum QuorumLoss {
     ReplicationStalled,
     #[error("its log or its state machine has been waiting for the disk for too long")]
     DiskHung,
+    #[error("it has resigned as the leader, and has not heard from the next one")]
+    Resigned,
+    #[error("large messages between it and the other members are lost")]
+    LargeMessagesLost,
 }
 
 /// What the member observes at a tick.
@@ -40,6 +44,8 @@ pub struct Sample {
     pub applied: u64,
     /// The last entry on its own disk, if it leads.
     pub durable_as_leader: Option<u64>,
+    /// A loss that confirmations do not disprove.
+    pub known_loss: Option<QuorumLoss>,
 }
 
 /// Counts the ticks for which pending work has stayed at one position.
@@ -61,6 +67,7 @@ pub struct Detector {
     /// Ticks since the last confirmation; `None` before the first.
     unconfirmed: Option<u64>,
     read_index: u64,
+    known_loss: Option<QuorumLoss>,
     log: Stall,
     apply: Stall,
     replication: Stall,
@@ -80,6 +87,7 @@ impl Detector {
             return;
         }
         self.unconfirmed = if sample.is_acknowledged { Some(0) } else { self.unconfirmed.map(|ticks| ticks + 1) };
+        self.known_loss = sample.known_loss;
         // A snapshot advances `applied` without a step.
         let behind = |index: u64| (sample.applied < index).then_some(sample.steps + sample.applied);
         self.log.tick(sample.log_write);
@@ -90,6 +98,8 @@ impl Detector {
     pub fn loss(&self) -> Option<QuorumLoss> {
         if self.is_disk_hung() {
             Some(QuorumLoss::DiskHung)
+        } else if self.known_loss.is_some() {
+            self.known_loss
         } else if self.unconfirmed.is_none_or(|ticks| ticks >= LOST_TICKS) {
             Some(QuorumLoss::Unconfirmed)
         } else {

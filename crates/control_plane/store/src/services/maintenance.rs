@@ -123,6 +123,11 @@ impl Maintenance for MaintenanceService {
         if !self.0.node.members().iter().any(|member| member.id == target && !member.learner) {
             return Err(Status::failed_precondition("etcdserver: bad leader transferee"));
         }
+        if self.0.node.declines_leadership(target) {
+            return Err(Status::failed_precondition(format!(
+                "raftsman: member {target:x} cannot serve a majority, so it must not lead; see `raftsman status`"
+            )));
+        }
         if target != own {
             self.0.node.transfer_leader(target).await.map_err(status::unanswered)?;
         }

@@ -122,12 +122,15 @@ impl Context {
             && request.metadata().contains_key(proto::ESSENTIAL_HEADER)
     }
 
-    /// A response with this member's release and the cluster version in its headers.
+    /// A response with this member's release, its fault and the cluster version in its headers.
     fn versioned<T>(&self, message: T) -> Response<T> {
         let mut response = Response::new(message);
         let headers = response.metadata_mut();
         headers.insert(proto::CLUSTER_VERSION_HEADER, self.view.shared().group.read().cluster_version.max(1).into());
         headers.insert(proto::RELEASE_HEADER, MetadataValue::from_static(env!("CARGO_PKG_VERSION")));
+        if let Some(fault) = self.node.member_fault() {
+            fault.write(headers);
+        }
         response
     }
 

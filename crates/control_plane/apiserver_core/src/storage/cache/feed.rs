@@ -67,6 +67,7 @@ pub async fn feed(caches: Arc<Caches>, storage: Arc<Storage>) {
             let ended = tokio::select! {
                 ended = follow(&caches, &storage, &server) => ended,
                 () = quorum::moved_from(&storage, &server) => Ended::Moved,
+                status = quorum::cut_off_from(&storage, &server) => Ended::Lost(status),
                 never = serve_from(&caches, &storage, revision) => match never {},
             };
             let grace = match ended {

@@ -7,8 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::select_all;
+use proto::etcdserverpb::MemberListRequest;
+use proto::etcdserverpb::cluster_client::ClusterClient;
+use proto::member_fault::MemberFault;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
+use tonic::Status;
 use transport::Line;
 
 use super::{READ_TIMEOUT, RETRY_PAUSE, Storage, StoreServer, kv, needing_leader};
@@ -59,6 +63,9 @@ pub async fn run(storage: Arc<Storage>) {
 /// Waits until a member is part of a quorum, and sends later calls there. Returns it, and the store's revision.
 pub async fn find(storage: &Storage) -> (StoreServer, i64) {
     loop {
+        while loses_large_messages(storage).await {
+            sleep(MOVE_CHECK).await;
+        }
         let current = storage.server().url;
         let probes = storage.endpoints.all().into_iter().map(|server| Box::pin(probe(server.url == current, server)));
         if let Ok(((server, revision), ..)) = timeout(READ_TIMEOUT, select_all(probes)).await {
@@ -66,6 +73,17 @@ pub async fn find(storage: &Storage) -> (StoreServer, i64) {
             return (server, revision);
         }
     }
+}
+
+/// Whether the member in this process has found that this host loses large messages. Other members would then pass the probe and
+/// stall afterwards, and so would this server for its own clients, unless it refuses them.
+async fn loses_large_messages(storage: &Storage) -> bool {
+    if !storage.endpoints.home_is_here() {
+        return false;
+    }
+    let mut home = ClusterClient::new(storage.endpoints.home().line);
+    let response = home.member_list(MemberListRequest { linearizable: false }).await;
+    response.is_ok_and(|response| MemberFault::read(response.metadata()) == Some(MemberFault::LargeMessagesLost))
 }
 
 async fn probe(is_current: bool, server: StoreServer) -> (StoreServer, i64) {
@@ -78,6 +96,17 @@ async fn probe(is_current: bool, server: StoreServer) -> (StoreServer, i64) {
             Err(_) => sleep(RETRY_PAUSE).await,
         }
     }
+}
+
+/// Returns when a watch on `server` can no longer be relied on. A member in this process ends it by itself.
+pub(crate) async fn cut_off_from(storage: &Storage, server: &StoreServer) -> Status {
+    if matches!(server.line, Line::Here(_)) {
+        return std::future::pending().await;
+    }
+    while !loses_large_messages(storage).await {
+        sleep(MOVE_CHECK).await;
+    }
+    Status::unavailable(proto::etcd::NO_LEADER)
 }
 
 /// Returns when a watch on `server` should follow the calls to another member. A member in this process ends it by itself.

@@ -15,6 +15,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::wire;
 use crate::raft::codec;
+use crate::raft::eligibility::Eligibility;
 use crate::raft::quorum::Detector;
 use crate::raft::state::{self, SnapshotDir, StateMachine};
 use crate::raft::types::{TypeConfig, Vote};
@@ -24,6 +25,7 @@ pub struct PeerService {
     pub raft: Raft<TypeConfig, StateMachine>,
     pub snapshots: SnapshotDir,
     pub quorum: watch::Receiver<Detector>,
+    pub eligibility: Arc<Mutex<Eligibility>>,
 }
 
 impl PeerService {
@@ -93,6 +95,12 @@ impl Peer for PeerService {
         let answer = self.raft.handle_transfer_leader(request).await.map_err(stopped)?;
         let refused = answer.err().map(|error| error.to_string()).unwrap_or_default();
         Ok(Response::new(pb::TransferLeaderResponse { refused }))
+    }
+
+    async fn probe(&self, request: Request<pb::ProbeRequest>) -> Result<Response<pb::LinkReport>, Status> {
+        let missing = || Status::invalid_argument("raftsman: a probe requires a report");
+        let report = request.into_inner().report.ok_or_else(missing)?;
+        Ok(Response::new(self.eligibility.lock().respond(report)))
     }
 
     async fn snapshot(

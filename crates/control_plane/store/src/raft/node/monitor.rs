@@ -6,11 +6,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use futures::FutureExt;
 use openraft::RaftMetrics;
 use openraft::async_runtime::watch::WatchReceiver;
+use proto::member_fault::MemberFault;
 use tokio::sync::Notify;
 
-use super::{Reach, barrier};
+use super::{Leadership, Reach, barrier};
 use crate::raft::log::Activity;
-use crate::raft::quorum::{Detector, Sample, TICK};
+use crate::raft::quorum::{Detector, QuorumLoss, Sample, TICK};
 use crate::raft::types::{LogId, TypeConfig};
 
 pub struct Monitor {
@@ -28,12 +29,18 @@ impl Monitor {
     async fn tick(&self, probe: &Notify) {
         let reach = &self.reach;
         let (metrics, mut acknowledged) = (reach.raft.metrics(), None);
+        let mut resigned = None;
         loop {
             tokio::time::sleep(reach.network.links.timing.scale(TICK)).await;
+            let leadership = reach.leadership_now();
+            if resigned != Some(leadership) && self.resign_if_ineligible(leadership) {
+                resigned = Some(leadership);
+            }
+            let known_loss = self.known_loss(resigned == Some(leadership));
             let sample = {
                 let metrics = metrics.borrow_watched();
                 let before = std::mem::replace(&mut acknowledged, metrics.last_quorum_acked);
-                self.sample(&metrics, acknowledged.is_some() && acknowledged != before)
+                self.sample(&metrics, acknowledged.is_some() && acknowledged != before, known_loss)
             };
             reach.detect(|detector| detector.tick(&sample));
             reach.update_candidacy();
@@ -48,7 +55,37 @@ impl Monitor {
         }
     }
 
-    fn sample(&self, metrics: &RaftMetrics<TypeConfig>, is_acknowledged: bool) -> Sample {
+    /// Returns whether it has started a transfer. That ends its heartbeats for the rest of the term, so the others elect a
+    /// leader even if the request or the last entries never reach the successor.
+    fn resign_if_ineligible(&self, leadership: Leadership) -> bool {
+        let reach = &self.reach;
+        if leadership.leader != Some(reach.id) || !reach.eligibility.lock().should_resign() {
+            return false;
+        }
+        let successor = reach.heirs().into_iter().find(|heir| reach.eligibility.lock().is_successor(*heir));
+        let Some(successor) = successor else { return false };
+        let is_queued = reach.raft.trigger().transfer_leader(successor).now_or_never().is_some();
+        if is_queued {
+            tracing::warn!("this member cannot serve a majority; transferring leadership to member {successor:x}");
+        }
+        is_queued
+    }
+
+    /// Lets clients and the controllers' lock move at once, instead of after a timeout.
+    fn known_loss(&self, has_resigned: bool) -> Option<QuorumLoss> {
+        if self.reach.eligibility.lock().fault() == Some(MemberFault::LargeMessagesLost) {
+            Some(QuorumLoss::LargeMessagesLost)
+        } else {
+            has_resigned.then_some(QuorumLoss::Resigned)
+        }
+    }
+
+    fn sample(
+        &self,
+        metrics: &RaftMetrics<TypeConfig>,
+        is_acknowledged: bool,
+        known_loss: Option<QuorumLoss>,
+    ) -> Sample {
         let index = |id: Option<LogId>| id.map_or(0, |id| id.index);
         let own = metrics.replication.as_ref().and_then(|matched| matched.get(&self.reach.id));
         Sample {
@@ -60,6 +97,7 @@ impl Monitor {
             committed: index(metrics.local_committed),
             applied: index(metrics.last_applied),
             durable_as_leader: own.copied().map(index),
+            known_loss,
         }
     }
 

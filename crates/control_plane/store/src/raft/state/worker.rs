@@ -130,6 +130,8 @@ struct Worker {
 
 impl Worker {
     fn apply(&mut self, entries: Committed) -> Result<(), DiskError> {
+        let first_index = entries.first().map(|(entry, _)| entry.log_id.index);
+        let _span = tracing::debug_span!("apply", first_index, entries = entries.len()).entered();
         let begun = Instant::now();
         let (mut replies, mut responders) = (Vec::new(), Vec::new());
         let mut events = Vec::new();
