@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
 # Measures the longest pause between the task starts of a serial Job, while one of three servers fails. That server leads the
 # store, the controllers and the scheduler, and the node joined through it. Fails if a task is lost or repeated. Needs root.
-#   [RUNS=3] bench_failover.sh RAFTSMAN [stop|kill|unplug|cut-off]...    all four by default
+#   [RUNS=3] bench_failover.sh RAFTSMAN [stop|kill|unplug|cut-off|firewall|mtu]...    all by default
 #
 #   stop      SIGTERM                        unplug    its link goes down
 #   kill      SIGKILL                        cut-off   it loses the other servers, but the node still reaches it
+#   firewall  it drops inbound connections   mtu       the other servers lose its packets of over 1,000 bytes
 #
 # Each run has a new cluster in network namespaces of its own.
 set -euo pipefail
@@ -54,9 +55,9 @@ start_cluster() {
     --loopback-dns=false --eviction-hard 'nodefs.available<1Gi'
 }
 
-drop_at() { # SERVER SOURCES
+drop_at() { # SERVER SOURCES [MATCH]
   ip netns exec "$1" nft "add table ip fault; add chain ip fault input { type filter hook input priority 0; };
-    add rule ip fault input ip saddr { $2 } drop"
+    add rule ip fault input ip saddr { $2 } ${3:-} drop"
 }
 
 inject() {
@@ -66,6 +67,8 @@ inject() {
     unplug) ip link set to-a down ;;
     # The receivers drop the packets, so that no sender gets an error.
     cut-off) drop_at a "${ADDRESS[b]}, ${ADDRESS[c]}"; drop_at b "${ADDRESS[a]}"; drop_at c "${ADDRESS[a]}" ;;
+    firewall) drop_at a 0.0.0.0/0 'iif eth0 tcp dport { 2379, 2380, 6443 }' ;;
+    mtu) for server in b c; do drop_at "$server" "${ADDRESS[a]}" 'meta length > 1000'; done ;;
   esac
 }
 
@@ -98,9 +101,10 @@ measure() { # FAULT
 
 main() {
   local runs=${RUNS:-3} fault run pauses
-  [ $# -gt 0 ] || set -- stop kill unplug cut-off
+  [ $# -gt 0 ] || set -- stop kill unplug cut-off firewall mtu
   for fault; do
-    [[ $fault =~ ^(stop|kill|unplug|cut-off)$ ]] || fail "unknown fault $fault; expected stop, kill, unplug or cut-off"
+    [[ $fault =~ ^(stop|kill|unplug|cut-off|firewall|mtu)$ ]] ||
+      fail "unknown fault $fault; expected stop, kill, unplug, cut-off, firewall or mtu"
   done
   [[ $runs =~ ^[1-9][0-9]*$ ]] || fail "RUNS must be a positive number"
   [ "$(id -u)" = 0 ] || fail "network namespaces need root"
@@ -116,5 +120,5 @@ main() {
   done
 }
 
-raftsman=$(realpath -e "${1:?usage: bench_failover.sh RAFTSMAN [stop|kill|unplug|cut-off]...}")
+raftsman=$(realpath -e "${1:?usage: bench_failover.sh RAFTSMAN [stop|kill|unplug|cut-off|firewall|mtu]...}")
 if [ -n "${BENCH_FAILOVER_FAULT:-}" ]; then measure "$BENCH_FAILOVER_FAULT"; else main "${@:2}"; fi

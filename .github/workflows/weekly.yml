@@ -36,6 +36,9 @@ jobs:
       - name: Run new pipeline seeds
         if: ${{ !cancelled() }}
         run: make sim FROM=$((2500000 + GITHUB_RUN_NUMBER % 500 * 1000)) MINUTES=10 FLAGS=--count=1000
+      - name: Run new seeds with half faults
+        if: ${{ !cancelled() }}
+        run: make sim FROM=$((3500000 + GITHUB_RUN_NUMBER % 500 * 1000)) MINUTES=15 FLAGS=--count=1000
 
   long:
     strategy:

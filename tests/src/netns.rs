@@ -69,6 +69,8 @@ impl Ord for Held {
 #[derive(Default)]
 struct State {
     fates: BTreeMap<(u8, u8), Fate>,
+    /// By place, the TCP ports whose packets are lost.
+    closed_ports: BTreeMap<u8, Vec<u16>>,
     held: BinaryHeap<Held>,
     /// When the last packet of a direction is due, so that none overtakes another.
     last_due: BTreeMap<(u8, u8), Instant>,
@@ -267,6 +269,11 @@ impl Network {
         self.set([(place, TEST), (TEST, place)], |fate| fate.cut = true);
     }
 
+    /// Loses the packets to these TCP ports of a place, as its firewall would. The connections that it opens still work.
+    pub fn close_ports(&self, place: usize, ports: &[u16]) {
+        self.wires.state.lock().expect("no thread panics with it").closed_ports.insert(place as u8 + 1, ports.to_vec());
+    }
+
     /// Makes every packet between places wait between `least` and `most`.
     pub fn delay(&self, least: Duration, most: Duration) {
         self.set(self.ways(), |fate| fate.delay = (least, most.max(least)));
@@ -279,7 +286,9 @@ impl Network {
 
     /// Everything flows again.
     pub fn heal(&self) {
-        self.wires.state.lock().expect("no thread panics with it").fates.clear();
+        let mut state = self.wires.state.lock().expect("no thread panics with it");
+        state.fates.clear();
+        state.closed_ports.clear();
     }
 
     /// Packets dropped so far, so that a test sees that its cut cut something.
@@ -291,6 +300,13 @@ impl Network {
         let places = 1..=self.namespaces.len() as u8;
         places.clone().flat_map(|from| places.clone().map(move |to| (from, to))).collect()
     }
+}
+
+/// The destination port of an IPv4 packet, if it is TCP.
+fn tcp_port(packet: &[u8]) -> Option<u16> {
+    let header_bytes = usize::from(packet[0] & 0xf) * 4;
+    let port = packet.get(header_bytes + 2..)?.first_chunk()?;
+    (i32::from(packet[9]) == libc::IPPROTO_TCP).then_some(u16::from_be_bytes(*port))
 }
 
 impl Wires {
@@ -320,6 +336,10 @@ impl Wires {
         }
         let now = Instant::now();
         let mut state = self.state.lock().expect("no thread panics with it");
+        if state.closed_ports.get(&to).zip(tcp_port(packet)).is_some_and(|(closed, port)| closed.contains(&port)) {
+            state.dropped += 1;
+            return;
+        }
         match state.due((from, to), now) {
             None => {}
             Some(due) if due <= now => {

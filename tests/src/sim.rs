@@ -12,6 +12,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use fault::Fault;
+pub use fault::{Direction, Firewall, Rule};
 use nix::mount::{MsFlags, mount};
 use nix::time::{ClockId, clock_gettime};
 
@@ -92,7 +93,7 @@ pub fn now() -> Duration {
     clock_gettime(ClockId::CLOCK_MONOTONIC).expect("the monotonic clock exists").into()
 }
 
-/// Ends all partitions and delays. What they held back arrives.
+/// Ends all partitions, delays and firewalls. What they held back arrives.
 pub fn heal_network() {
     Machine::script().inject(Fault::HealNetwork);
 }
@@ -130,6 +131,11 @@ impl Machine {
         self.inject(Fault::Isolate);
     }
 
+    /// Filters its traffic with all other machines, including the script's. `None` ends the fault.
+    pub fn set_firewall(&self, firewall: Option<Firewall>) {
+        self.inject(Fault::Firewall(firewall));
+    }
+
     /// Closes its connections to other machines, and drops what is in flight.
     pub fn reset_connections(&self) {
         self.inject(Fault::ResetConnections);
@@ -153,6 +159,11 @@ impl Machine {
     /// Ends [`Machine::hang_disk`]. The blocked fsyncs succeed within 100 ms.
     pub fn repair_disk(&self) {
         self.inject(Fault::RepairDisk);
+    }
+
+    /// Makes creating, writing and syncing a file fail with `EROFS`. Renaming and deleting still work.
+    pub fn set_read_only(&self, is_read_only: bool) {
+        self.inject(Fault::ReadOnlyDisk(is_read_only));
     }
 
     /// Delays one in 16 wake-ups of its threads by up to `max`, as an overloaded CPU does. Zero ends the fault.

@@ -1,4 +1,4 @@
-//! A server loses its link to the other two, while a node and a user still reach it.
+//! A server loses its link to the other two, while a node and a user still reach it, or it takes no connections.
 //!
 //! `make test-upgrade` sets RAFTSMAN_RELEASED, and the node then runs the agent of the last release.
 
@@ -56,5 +56,22 @@ fn its_node_moves_and_its_user_is_refused() {
     eventually(seconds(120), || {
         let error = cut_off.kubectl_anywhere(&secrets).fails(1);
         if error.contains("logged in") { Ok(()) } else { Err(error) }
+    });
+}
+
+#[test]
+fn a_leader_that_takes_no_inbound_connections_is_replaced() {
+    let members = Members::start_with(Setup { nodes: vec!["n".into()], network: true, ..Setup::of(Program::Server) });
+    let _agent = members.agent("n");
+    let leader = members.leader();
+    members.network().close_ports(leader, &[2379, 2380, 6443]);
+
+    let healthy = members.admin((leader + 1) % 3, "default");
+    eventually(seconds(60), || Ok(healthy.get_raw("/api/v1/namespaces")?));
+    healthy.create_from(&job("new", "true", ""));
+    healthy.wait_for_job("new", "Complete", seconds(120));
+    eventually(seconds(60), || {
+        let log = members.log(leader);
+        if log.contains("cannot connect to its peer port") { Ok(()) } else { Err(log) }
     });
 }

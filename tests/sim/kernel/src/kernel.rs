@@ -126,8 +126,13 @@ impl Kernel {
         while let Some(process) = self.processes.get_mut(&pid) {
             let (id, machine) = (process.machine, &self.world.machines[process.machine]);
             let wall_offset = (EPOCH - START).saturating_add_signed(machine.clock_offset);
-            let host =
-                Host { wall_offset, max_stall: machine.max_stall, boot_id: machine.boot_id, outside: self.outside };
+            let host = Host {
+                wall_offset,
+                max_stall: machine.max_stall,
+                boot_id: machine.boot_id,
+                outside: self.outside,
+                has_read_only_disk: machine.has_read_only_disk,
+            };
             let Some(request) = process.resume(&Response { value, now: self.world.now, host })? else {
                 self.processes.remove(&pid);
                 // It has not reported how long it ran.
@@ -224,6 +229,10 @@ impl Kernel {
             }
             Fault::Isolate if id == SCRIPT => return Err(io::Error::other("the script cannot be isolated")),
             Fault::Isolate => world.machines[id].links.is_isolated = true,
+            Fault::Firewall(firewall) => {
+                world.machines[id].links.firewall = firewall;
+                self.network.retransmit(world);
+            }
             Fault::ResetConnections => self.network.reset(id),
             Fault::HealNetwork => {
                 world.machines.iter_mut().for_each(|machine| machine.links = Links::default());
@@ -233,6 +242,7 @@ impl Kernel {
             Fault::SlowDisk { max } => world.machines[id].max_sync_delay = max.as_nanos() as u64,
             Fault::HangDisk => world.machines[id].has_hung_disk = true,
             Fault::RepairDisk => world.machines[id].has_hung_disk = false,
+            Fault::ReadOnlyDisk(is_on) => world.machines[id].has_read_only_disk = is_on,
             Fault::StallThreads { max } => world.machines[id].max_stall = max.as_nanos() as u64,
             Fault::PowerOffAtSync { nth } => world.machines[id].power_off_at_sync = nth,
             Fault::PowerOff => self.power_off(id)?,

@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, Shutdown};
 
 use socket2::{Socket, Type};
 
+use crate::fault::Rule;
 use crate::os::{self, Epoll};
 use crate::protocol::{Address, FILLER_BYTES, LISTENER, MILLISECOND, NETWORK_SOCKET, RELAY, SECOND, socket_name};
 use crate::world::{MachineId, World};
@@ -39,6 +40,7 @@ struct Connection {
     ends: [End; 2],
     /// The client's.
     port: u16,
+    server_port: u16,
     /// The addresses, until the connection is established.
     pending: Option<(Address, Address)>,
 }
@@ -88,7 +90,8 @@ impl Network {
         self.last_id += 1;
         self.epoll.add(&socket, self.last_id * 2)?;
         let ends = [End { machine, socket: Some(socket), ..End::default() }, End::default()];
-        let mut connection = Connection { ends, port: from.get().port(), pending: Some((from, to)) };
+        let mut connection =
+            Connection { ends, port: from.get().port(), server_port: to.get().port(), pending: Some((from, to)) };
         let errno = self.establish(self.last_id, &mut connection, world)?;
         if errno != libc::ECONNREFUSED {
             self.connections.insert(self.last_id, connection);
@@ -103,7 +106,11 @@ impl Network {
             return Ok(libc::ECONNREFUSED);
         };
         let client = connection.ends[0].machine;
-        if world.reaches(client, server) && world.reaches(server, client) {
+        let rule = world.rule(client, server, connection.server_port);
+        if world.reaches(client, server) && world.reaches(server, client) && rule != Some(Rule::Drop) {
+            if matches!(rule, Some(Rule::Reject | Rule::RejectNew)) {
+                return Ok(libc::ECONNREFUSED);
+            }
             let socket = os::bind(Type::STREAM, &socket_name(RELAY, from, to))?;
             match socket.connect(&os::abstract_address(&socket_name(LISTENER, address, Address::default()))?) {
                 Ok(()) => {
@@ -153,7 +160,13 @@ impl Network {
             }
         }
         let [client, server] = &mut connection.ends;
-        if !(self.relay(id, client, server, world)? && self.relay(id, server, client, world)?) {
+        let port = connection.server_port;
+        match world.rule(client.machine, server.machine, port) {
+            Some(Rule::Drop) => return Ok(true),
+            Some(Rule::Reject) => return Ok(false),
+            _ => {}
+        }
+        if !(self.relay(id, port, client, server, world)? && self.relay(id, port, server, client, world)?) {
             return Ok(false);
         }
         let arrivals = connection.ends.iter().filter_map(|end| Some(end.in_flight.front()?.0));
@@ -162,12 +175,17 @@ impl Network {
     }
 
     /// Advances one direction. Returns false when a reset arrives.
-    fn relay(&mut self, id: u64, from: &mut End, to: &mut End, world: &mut World) -> io::Result<bool> {
+    fn relay(&mut self, id: u64, port: u16, from: &mut End, to: &mut End, world: &mut World) -> io::Result<bool> {
+        let max_bytes = match world.rule(from.machine, to.machine, port) {
+            Some(Rule::DropLargerThan(bytes)) => bytes,
+            _ => usize::MAX,
+        };
         while world.reaches(from.machine, to.machine)
             && let Some((_, packet)) = from.in_flight.front_mut().filter(|(time, _)| *time <= world.now)
         {
             let sent = match (packet, &to.socket) {
                 (Packet::Reset, _) => return Ok(false),
+                (Packet::Data(bytes), _) if bytes.len() > max_bytes => break,
                 (_, None) => Err(ErrorKind::BrokenPipe.into()),
                 (Packet::Fin, Some(socket)) => socket.shutdown(Shutdown::Write).map(|()| true),
                 (Packet::Data(bytes), Some(socket)) => socket.send(bytes).map(|count| {

@@ -8,6 +8,7 @@ use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use crate::disk;
+use crate::fault::{Direction, Firewall, Rule};
 use crate::os::context;
 use crate::protocol::{MICROSECOND, Rng, SECOND};
 
@@ -30,14 +31,16 @@ pub struct Machine {
     pub clock_offset: i64,
     pub max_sync_delay: u64,
     pub has_hung_disk: bool,
+    pub has_read_only_disk: bool,
     pub max_stall: u64,
     pub power_off_at_sync: Option<u32>,
 }
 
-/// The faults of a machine's outgoing links.
+/// The faults of a machine's outgoing links, and its firewall.
 #[derive(Default)]
 pub struct Links {
     pub is_isolated: bool,
+    pub firewall: Option<Firewall>,
     pub blocked: BTreeSet<MachineId>,
     pub max_delay: BTreeMap<MachineId, u64>,
 }
@@ -75,6 +78,17 @@ impl World {
         let (sender, receiver) = (&self.machines[from], &self.machines[to]);
         let is_isolated = (sender.links.is_isolated || receiver.links.is_isolated) && from != SCRIPT && to != SCRIPT;
         from == to || !(receiver.is_off || is_isolated || sender.links.blocked.contains(&to))
+    }
+
+    /// The firewall rule for what goes from one machine to another, on a connection to `port`.
+    pub fn rule(&self, from: MachineId, to: MachineId, port: u16) -> Option<Rule> {
+        let rule_of = |machine: MachineId, direction| {
+            let firewall = self.machines[machine].links.firewall?;
+            let applies =
+                from != to && firewall.direction == direction && firewall.port.is_none_or(|only| only == port);
+            applies.then_some(firewall.rule)
+        };
+        rule_of(from, Direction::Outbound).or_else(|| rule_of(to, Direction::Inbound))
     }
 
     /// When a packet arrives that is sent now.

@@ -91,9 +91,15 @@ fn writing(fd: c_int, write: impl FnOnce(usize) -> isize) -> isize {
     match kind(fd) {
         Kind::Blocking if wait(fd, POLLOUT) => write(libc::PIPE_BUF),
         Kind::Blocking => fail(libc::EAGAIN) as isize,
+        Kind::File if is_read_only(fd) => fail(libc::EROFS) as isize,
         Kind::File => set_modified(fd, write(usize::MAX)),
         Kind::Other => write(usize::MAX),
     }
+}
+
+/// A daemon's log is on another disk.
+fn is_read_only(fd: c_int) -> bool {
+    HOST.get().has_read_only_disk && fd > libc::STDERR_FILENO
 }
 
 /// Sets the mtime of a temporary file from the simulated clock, if the write has succeeded.
@@ -110,6 +116,9 @@ fn set_modified(fd: c_int, written: isize) -> isize {
 
 interpose! {
     fn open64(path: *const c_char, flags: c_int, mode: c_uint) -> c_int {
+        if HOST.get().has_read_only_disk && flags & (libc::O_CREAT | libc::O_TRUNC) != 0 {
+            return fail(libc::EROFS);
+        }
         let fd = entropy::open_substitute(CStr::from_ptr(path)).unwrap_or_else(|| real::open64(path, flags, mode));
         if fd >= 0 && flags & (libc::O_CREAT | libc::O_TRUNC) != 0 && status(fd).st_size == 0 {
             set_modified(fd, 1);
@@ -159,6 +168,9 @@ interpose! {
     }
 
     fn pwrite64(fd: c_int, buffer: *const c_void, length: usize, offset: off_t) -> isize {
+        if is_read_only(fd) {
+ return fail(libc::EROFS) as isize;
+}
         set_modified(fd, real::pwrite64(fd, buffer, length, offset))
     }
 
@@ -184,6 +196,9 @@ interpose! {
     }
 
     fn fsync(fd: c_int) -> c_int {
+        if is_read_only(fd) {
+ return fail(libc::EROFS);
+}
         let thread = scheduler::current();
         scheduler::sleep(kernel::call(Call::BeginSync { thread, fd }));
         while let delay @ 1.. = kernel::call(Call::EndSync { thread }) {

@@ -39,7 +39,8 @@ impl<T> Shared<T> {
 
 static SOCKET: Shared<i64> = Shared::new(-1);
 pub static NOW: Shared<u64> = Shared::new(0);
-pub static HOST: Shared<Host> = Shared::new(Host { wall_offset: 0, max_stall: 0, boot_id: 0, outside: [[0; 2]; 3] });
+pub static HOST: Shared<Host> =
+    Shared::new(Host { wall_offset: 0, max_stall: 0, boot_id: 0, outside: [[0; 2]; 3], has_read_only_disk: false });
 
 pub fn abstract_address(name: &[u8]) -> (sockaddr_un, socklen_t) {
     let mut address = sockaddr_un { sun_family: libc::AF_UNIX as _, sun_path: [0; 108] };

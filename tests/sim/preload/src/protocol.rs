@@ -82,6 +82,7 @@ pub struct Host {
     pub boot_id: u64,
     /// The device and inode of the simulation's own stdin, stdout and stderr. Waiting for them takes no simulated time.
     pub outside: [[u64; 2]; 3],
+    pub has_read_only_disk: bool,
 }
 
 /// An IPv4 address and a port, in network byte order.

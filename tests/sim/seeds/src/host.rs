@@ -11,7 +11,7 @@ use tests::cluster::Daemon;
 use tests::node_faults::FaultFile;
 use tests::patience::seconds;
 use tests::process::binary;
-use tests::sim::{self, Machine};
+use tests::sim::{self, Firewall, Machine};
 
 use crate::record::{Event, Health, Journal};
 
@@ -37,6 +37,8 @@ pub enum Condition {
     Paused,
     SlowDisk(Duration),
     HungDisk,
+    ReadOnlyDisk,
+    Firewall(Firewall),
     FreeSpace(u64),
     Stalls(Duration),
     ClockOffset(i64),
@@ -92,6 +94,7 @@ struct Process {
     is_stopping: bool,
     had_full_disk: bool,
     had_stalled_disk: bool,
+    had_read_only_disk: bool,
 }
 
 impl Host {
@@ -177,7 +180,15 @@ impl Host {
         let daemon = Daemon::launch(self.data_dir.parent().expect("it is in the root"), &self.name, command);
         let had_full_disk = self.conditions.iter().any(|condition| matches!(condition, Condition::FreeSpace(_)));
         let had_stalled_disk = self.conditions.iter().any(Condition::stalls_disk);
-        self.process = Some(Process { daemon, log_start, is_stopping: false, had_full_disk, had_stalled_disk });
+        let had_read_only_disk = self.conditions.contains(&Condition::ReadOnlyDisk);
+        self.process = Some(Process {
+            daemon,
+            log_start,
+            is_stopping: false,
+            had_full_disk,
+            had_stalled_disk,
+            had_read_only_disk,
+        });
         self.record_health();
     }
 
@@ -211,6 +222,7 @@ impl Host {
             (_, Some(SIGKILL), _) if is_armed => record("power loss at an fsync", ""),
             (Some(0), ..) | (_, Some(SIGTERM), _) if process.is_stopping => {}
             (Some(1), ..) if process.had_full_disk && error.contains("No space left") => self.keep_down(seconds(2)),
+            (Some(1), ..) if process.had_read_only_disk && error.contains("Read-only") => self.keep_down(seconds(5)),
             (Some(1), ..)
                 if process.is_stopping && process.had_stalled_disk && error.contains("store did not stop") => {}
             (Some(1), ..) if self.role == Role::Leaving && error.contains("was removed") => self.role = Role::Retired,
@@ -291,6 +303,11 @@ impl Host {
             Condition::SlowDisk(max) => sim.slow_disk(max * factor),
             Condition::HungDisk if is_on => sim.hang_disk(),
             Condition::HungDisk => sim.repair_disk(),
+            Condition::ReadOnlyDisk => {
+                self.process.iter_mut().for_each(|process| process.had_read_only_disk = true);
+                sim.set_read_only(is_on);
+            }
+            Condition::Firewall(firewall) => sim.set_firewall(is_on.then_some(firewall)),
             Condition::FreeSpace(bytes) => {
                 self.process.iter_mut().for_each(|process| process.had_full_disk = true);
                 sim.set_free_space(is_on.then_some(bytes));

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use ::tests::dice::Dice;
 use ::tests::patience::seconds;
+use ::tests::sim::{Direction, Firewall, Rule};
 use serde::{Deserialize, Serialize};
 
 use crate::workload::contention::{Memory, Mix};
@@ -14,6 +15,8 @@ use crate::workload::{self, Action, contention, repairs};
 pub const FIRST_QUEUE_SEED: u64 = 1_000_000;
 /// The seeds from this one on repair a pipeline instead.
 pub const FIRST_PIPELINE_SEED: u64 = 2_000_000;
+/// The seeds from this one on are general ones again, each with a server that half works.
+const FIRST_HALF_FAULT_SEED: u64 = 3_000_000;
 /// The index of [`Victim::NodesServer`]. The first server starts as the leader, so this one is a follower.
 pub const NODES_SERVER: usize = 1;
 
@@ -30,7 +33,7 @@ impl Family {
 
     pub fn of(seed: u64) -> Family {
         match seed {
-            ..FIRST_QUEUE_SEED => Family::General,
+            ..FIRST_QUEUE_SEED | FIRST_HALF_FAULT_SEED.. => Family::General,
             FIRST_QUEUE_SEED..FIRST_PIPELINE_SEED => Family::Queues,
             _ => Family::Pipelines,
         }
@@ -84,6 +87,8 @@ pub enum EndlessKind {
     /// It runs on, but nothing reaches it.
     Unplugged,
     HungDisk,
+    ReadOnlyDisk,
+    Firewall(Firewall),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -101,6 +106,9 @@ impl Endless {
     /// The seeds that end in 7 or 9 have one. Each hundred has every kind with every victim.
     fn of_seed(seed: u64, rng: &mut Dice) -> Option<Endless> {
         use EndlessKind::{CutFromLeader, CutFromPeers, HungDisk, Pause, Unplugged};
+        if seed >= FIRST_HALF_FAULT_SEED {
+            return Some(Endless::half_fault(seed, rng));
+        }
         let index = (seed % 100 / 10 * 2) as usize + [7, 9].iter().position(|digit| seed % 10 == *digit)?;
         Some(Endless {
             kind: [CutFromPeers, CutFromLeader, Pause, Unplugged, HungDisk][index % 5],
@@ -108,6 +116,29 @@ impl Endless {
             at: rng.millis(5_000..12_000),
             has_bursts: seed / 100 % 2 == 1,
         })
+    }
+
+    /// The last digit chooses the fault, and the one before it the victim.
+    fn half_fault(seed: u64, rng: &mut Dice) -> Endless {
+        use Direction::{Inbound, Outbound};
+        let firewall = |rule, direction, port| EndlessKind::Firewall(Firewall { rule, direction, port });
+        let any = pick(rng, &[Rule::Drop, Rule::Reject]);
+        let large = Rule::DropLargerThan(pick(rng, &[500, 1_400, 4_000]));
+        let kind = match seed % 10 {
+            0 => firewall(Rule::Drop, Inbound, None),
+            1 => firewall(Rule::Reject, Inbound, None),
+            2 => firewall(any, Inbound, Some(2380)),
+            3 => firewall(any, Inbound, Some(pick(rng, &[2379, 6443]))),
+            4 => firewall(any, Outbound, None),
+            5 => firewall(Rule::RejectNew, Inbound, None),
+            6 => firewall(Rule::RejectNew, Outbound, None),
+            7 => firewall(large, Inbound, None),
+            8 => firewall(large, Outbound, None),
+            _ => EndlessKind::ReadOnlyDisk,
+        };
+        let tens = (seed / 10 % 10) as usize;
+        let victims = [Victim::Leader, Victim::Leader, Victim::NodesServer, Victim::Controllers, Victim::Follower];
+        Endless { kind, victim: victims[tens % 5], at: rng.millis(5_000..12_000), has_bursts: tens % 2 == 1 }
     }
 }
 
@@ -478,7 +509,7 @@ mod tests {
         for Plan { settings, steps, .. } in (400_000..400_200).map(Plan::generate) {
             let Some(Endless { kind, victim, .. }) = settings.endless else { continue };
             let has_faults = steps.iter().any(|(_, step)| matches!(step, Step::Fault(_)));
-            assert!(settings.has_probes && combinations.insert((kind as u8, victim as u8, has_faults)));
+            assert!(settings.has_probes && combinations.insert((format!("{kind:?}"), victim as u8, has_faults)));
         }
         assert_eq!(combinations.len(), 40);
         assert_eq!(Plan::generate(FIRST_QUEUE_SEED + 7).settings.endless, None);

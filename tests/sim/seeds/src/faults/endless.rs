@@ -53,6 +53,7 @@ impl<'a> EndlessFault<'a> {
             let is_outbound = |from, to| from == host && others.contains(&to);
             injection.cut(|from, to| is_outbound(from, to) || is_outbound(to, from))
         };
+        let mut detail = String::new();
         let (kind, conditions) = match self.plan.kind {
             EndlessKind::CutFromPeers => ("endless partition from the peers", cut_from(&servers)),
             EndlessKind::CutFromLeader => {
@@ -65,8 +66,13 @@ impl<'a> EndlessFault<'a> {
                 ("endless unplugging", [links, injection.on_each(&Condition::CutFromUsers)].concat())
             }
             EndlessKind::HungDisk => ("endless disk hang", injection.on_each(&Condition::HungDisk)),
+            EndlessKind::ReadOnlyDisk => ("endless read-only disk", injection.on_each(&Condition::ReadOnlyDisk)),
+            EndlessKind::Firewall(firewall) => {
+                detail = format!("{firewall:?}");
+                ("endless firewall", injection.on_each(&Condition::Firewall(firewall)))
+            }
         };
-        cluster.record(kind, &self.affected(), "");
+        cluster.record(kind, &self.affected(), &detail);
         conditions.iter().for_each(|(host, condition)| cluster.host(*host).add(condition));
         self.conditions = conditions;
     }

@@ -13,7 +13,7 @@ use tests::connection::{Lines, Request};
 use tests::members::Members;
 use tests::patience::{eventually, seconds};
 use tests::process::{Ran, assert_has, binary};
-use tests::sim::{Machine, heal_network, scenario};
+use tests::sim::{Direction, Firewall, Machine, Rule, heal_network, scenario};
 use tests::simulated;
 use tests::store_client::block_on;
 
@@ -51,6 +51,10 @@ impl Cluster {
         other.block_to(&self.members.machine(server));
     }
 
+    fn filter_leader(&self, rule: Rule, direction: Direction, port: Option<u16>) {
+        self.members.machine(self.leader).set_firewall(Some(Firewall { rule, direction, port }));
+    }
+
     fn cut_off(&self, server: usize) {
         (0..3).filter(|other| *other != server).for_each(|other| self.cut(server, &self.members.machine(other)));
     }
@@ -71,8 +75,16 @@ impl Cluster {
     }
 }
 
+/// What happens to the streams of the other servers.
+#[derive(PartialEq)]
+enum Streams {
+    StayOpen,
+    /// They may lose the quorum before the leader resigns.
+    MayEnd,
+}
+
 /// After `fault`, the node starts and finishes a task within `limit`, and stops a cancelled one. A waiting CLI sees the result.
-fn work_goes_on(limit: Duration, fault: fn(&Cluster)) {
+fn work_goes_on(limit: Duration, streams: Streams, fault: fn(&Cluster)) {
     scenario(|| {
         let cluster = Cluster::start();
         let client = cluster.admin(cluster.followers[0]);
@@ -87,23 +99,26 @@ fn work_goes_on(limit: Duration, fault: fn(&Cluster)) {
         let begun = Instant::now();
         fault(&cluster);
         client.wait_for("job", "serial", seconds(30), |job| succeeded(job) >= 12);
+        println!("work resumed after {:?}", begun.elapsed());
         assert!(begun.elapsed() < limit, "work resumed after {:?}", begun.elapsed());
         waiting.join().unwrap().ok();
         assert_eq!(client.list("pod", "job-name=serial").len(), 14);
         Ran::run(&mut cluster.cli(cluster.leader, &["job", "cancel", "long"])).ok();
         client.wait_for_pods("long", seconds(5), <[Value]>::is_empty);
-        assert_eq!(watch.receiver.try_recv(), Err(TryRecvError::Empty), "the election has ended a stream");
+        if streams == Streams::StayOpen {
+            assert_eq!(watch.receiver.try_recv(), Err(TryRecvError::Empty), "the election has ended a stream");
+        }
     });
 }
 
 #[test]
 fn work_goes_on_when_the_leader_is_cut_off() {
-    work_goes_on(seconds(5), |cluster| cluster.cut_off(cluster.leader));
+    work_goes_on(seconds(5), Streams::StayOpen, |cluster| cluster.cut_off(cluster.leader));
 }
 
 #[test]
 fn work_goes_on_when_the_leader_is_unplugged() {
-    work_goes_on(seconds(5), |cluster| {
+    work_goes_on(seconds(5), Streams::StayOpen, |cluster| {
         cluster.cut_off(cluster.leader);
         cluster.cut(cluster.leader, &cluster.node);
         cluster.cut(cluster.leader, &Machine::script());
@@ -112,7 +127,33 @@ fn work_goes_on_when_the_leader_is_unplugged() {
 
 #[test]
 fn work_goes_on_when_the_leaders_disk_hangs() {
-    work_goes_on(seconds(15), |cluster| cluster.members.machine(cluster.leader).hang_disk());
+    work_goes_on(seconds(10), Streams::StayOpen, |cluster| cluster.members.machine(cluster.leader).hang_disk());
+}
+
+#[test]
+fn work_goes_on_when_the_leader_drops_inbound_connections() {
+    work_goes_on(seconds(10), Streams::MayEnd, |cluster| cluster.filter_leader(Rule::Drop, Direction::Inbound, None));
+}
+
+#[test]
+fn work_goes_on_when_only_the_leaders_peer_port_is_closed() {
+    work_goes_on(seconds(10), Streams::MayEnd, |cluster| {
+        cluster.filter_leader(Rule::Drop, Direction::Inbound, Some(2380))
+    });
+}
+
+#[test]
+fn work_goes_on_when_the_leader_sends_no_large_packets() {
+    work_goes_on(seconds(10), Streams::MayEnd, |cluster| {
+        cluster.filter_leader(Rule::DropLargerThan(1_400), Direction::Outbound, None)
+    });
+}
+
+#[test]
+fn work_goes_on_when_the_leader_receives_no_large_packets() {
+    work_goes_on(seconds(10), Streams::MayEnd, |cluster| {
+        cluster.filter_leader(Rule::DropLargerThan(700), Direction::Inbound, None)
+    });
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 mod failover;
 mod failpoints;
+mod half_faults;
 mod members;
 mod partitions;
 mod quorum_loss;
