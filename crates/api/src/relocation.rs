@@ -21,8 +21,6 @@ pub const SINCE: u32 = 5;
 pub const MOVES_MAX: i32 = 10;
 /// The Pod annotation that asks the agent to give the Pod up. Its value is the Pod's UID, so a copy in a template has no effect.
 pub const REQUEST: &str = "raftsman.io/relocate";
-/// The reason of the Job's event.
-pub const RELOCATED: &str = "Relocated";
 /// The condition of a Pod that has failed on an unhealthy node. It has the reason and message of the Node's condition.
 pub const NODE_UNHEALTHY: &str = "NodeUnhealthy";
 /// The condition of a Node whose pulls a registry has recently refused with 429. It has no taint.

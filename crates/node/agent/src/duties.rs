@@ -20,7 +20,7 @@ use crate::monitor::quota;
 use crate::monitor::watcher::Watcher;
 use crate::node::Identity;
 use crate::node::allocation::Allocation;
-use crate::node::health_check::Verdict;
+use crate::node::fitness::Finding;
 use crate::node::heartbeat::Heartbeat;
 use crate::node::holder::NameInUse;
 use crate::node::residents::Residents;
@@ -146,13 +146,16 @@ pub async fn run(
 }
 
 async fn check_health(shared: &Shared, node: &str) {
-    let announce = |verdict: &Verdict| {
-        let ((reason, message), is_failing) = (verdict.describe(), *verdict != Verdict::Passed);
-        tracing::info!(message);
-        shared.metrics.unhealthy.set(is_failing.into());
-        shared.teller.node(node, is_failing, reason, message);
+    let announce = |Finding { reason, message, is_failure }| {
+        if is_failure {
+            tracing::warn!(message);
+        } else {
+            tracing::info!(message);
+        }
+        shared.metrics.unhealthy.set(shared.fitness.failure().is_some().into());
+        shared.teller.node(node, is_failure, reason, message);
     };
-    shared.fitness.run(announce).await;
+    tokio::join!(shared.fitness.run(announce), shared.fitness.follow_registries(&shared.containers.images));
 }
 
 /// Stops the containers of all Pods, so that the next agent reports them as disrupted.

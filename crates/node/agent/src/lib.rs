@@ -58,6 +58,7 @@ use metrics::Metrics;
 use monitor::watcher::{Machine, Watcher};
 use node::Identity;
 use node::address_tracker::AddressTracker;
+use node::disk::Disk;
 use node::fitness::Fitness;
 use node::heartbeat::Heartbeat;
 use node::holder::{Claimant, NameInUse};
@@ -158,6 +159,8 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
     let previous = network::address_in_use(&config.data_dir).map(Into::into);
     let address = AddressTracker::new(config.node_ip, previous, &config.client.servers, config.is_joined);
     let sandboxes = Arc::new(sandboxes(&config, address.current(), runtime.clone(), &client).map_err(failed)?);
+    let disk =
+        if runtime.is_simulated() { Disk::default() } else { Disk::new(&config.data_dir, &config.images.folder) };
     let host_roots = config.images.host_roots();
     let images = Arc::new(Images::open(config.images).map_err(Error::Images)?);
     let allocatable = capacity.for_pods(&config.reserved, &machine.thresholds);
@@ -183,7 +186,7 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
         Containers { runtime: runtime.clone(), client: client.clone(), images, sandboxes: sandboxes.clone() };
     let claimant =
         Claimant::new(id, &config.data_dir, &lease_file, &identity.ip, config.is_embedded).map_err(failed)?;
-    let fitness = Fitness::new(config.health_check, devices, watcher.sender());
+    let fitness = Fitness::new(config.health_check, disk, devices, watcher.sender());
     let heartbeat = Heartbeat::new(&client, &identity, claimant, metrics, config.lease_failed, fitness);
     let serve = async {
         let services = (containers, logs.clone());

@@ -96,7 +96,7 @@ impl Metrics {
         let renewal_duration = add(registry, "raftsman_agent_lease_renewal_duration_seconds", buckets, help);
         let help = "Unix time of the last successful renewal of the node's Lease, or 0 before the first";
         let renewed_at = add(registry, "raftsman_agent_lease_renewal_timestamp_seconds", Gauge::default(), help);
-        let help = "1 while the node's health check fails, otherwise 0";
+        let help = "1 while the node's health check or disk probe fails, otherwise 0";
         let metrics = Metrics {
             unhealthy: add(registry, "raftsman_agent_unhealthy", Gauge::default(), help),
             running_pods,

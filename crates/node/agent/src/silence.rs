@@ -10,9 +10,8 @@
 //! While one renewal closely follows another, the control plane can't have given up a Pod of this node. After a longer pause it
 //! may have, so the agent starts no container before it has listed its Pods anew.
 //!
-//! A shim ends its container without the agent's help. It reads the last renewal from a file, which is written here.
+//! A shim ends its container without the agent's help. It reads the last renewal from a file, which `node::renewal_file` writes.
 
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -111,12 +110,13 @@ impl Renewals {
         *self.standing.borrow()
     }
 
-    /// A renewal of all leases is committed. The shims hear of it first: a container that begins by it must find it.
-    pub fn renewed(&self, lease: &Path, sent_ns: u64) -> io::Result<()> {
-        let renewal = self.standing().next(sent_ns, boot_ns());
-        renewal.write(lease)?;
+    /// The renewal of all leases that was sent at this time, and has just been committed.
+    pub fn next(&self, sent_ns: u64) -> Renewal {
+        self.standing().next(sent_ns, boot_ns())
+    }
+
+    pub fn renewed(&self, renewal: Renewal) {
         self.standing.send_modify(|standing| standing.last = Some(renewal));
-        Ok(())
     }
 
     /// All Pods are known as they were after the renewal that began `tenure`.
@@ -233,31 +233,15 @@ mod tests {
         assert!(Standing { listed: 110 * S, ..late }.may_begin(AFTER, 141 * S));
     }
 
-    #[tokio::test]
-    async fn the_shims_hear_of_a_renewal_before_containers_may_begin() {
-        let dir = tempfile::tempdir().unwrap();
-        let lease = dir.path().join("lease");
-        let renewals = Renewals::default();
-        let sent = boot_ns();
-        renewals.renewed(&lease, sent).unwrap();
-        assert_eq!(Renewal::read(&lease), Some(Renewal { sent_ns: sent, tenure: sent }));
-        renewals.another_tenure(0).await;
-        renewals.listed(sent);
-        renewals.permit(AFTER).await;
-        assert!(renewals.renewed(Path::new("/no/such/folder/lease"), sent + S).is_err());
-        let last = renewals.standing().last.map(|last| last.sent_ns);
-        assert_eq!(last, Some(sent), "a renewal that no shim knows of counts for nobody");
-    }
-
     #[test]
     fn an_agent_that_comes_back_soon_is_in_the_same_tenure() {
         let dir = tempfile::tempdir().unwrap();
         let lease = dir.path().join("lease");
         let sent = boot_ns();
-        Renewals::default().renewed(&lease, sent).unwrap();
+        Renewals::default().next(sent).write(&lease).unwrap();
         let next = Renewals::resume(&lease);
         assert!(!next.standing().may_begin(AFTER, boot_ns()), "it has to list its Pods first");
-        next.renewed(&lease, sent + S).unwrap();
+        next.renewed(next.next(sent + S));
         assert_eq!(next.standing().tenure(), sent);
         std::fs::write(&lease, "100 earlier-boot 100 100 100\n").unwrap();
         assert_eq!(Renewals::resume(&lease).standing(), Standing::default());

@@ -1,10 +1,13 @@
 //! How often each Pod has tried to get its images: what fails is tried again after 10 seconds, 20, 40 and so on, to 5 minutes.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use pacing::Backoff;
 use tokio::time::Instant;
+
+use crate::registry::{Progress, Stall};
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(300));
 /// Who has not asked for so long has gone.
@@ -26,6 +29,7 @@ struct Attempt {
     problem: String,
     again: Instant,
     touched: Instant,
+    progress: Option<Arc<Progress>>,
 }
 
 /// What somebody may do who needs an image.
@@ -43,7 +47,8 @@ pub enum May {
 impl Attempts {
     pub fn ask(&mut self, question: &Question, now: Instant) -> May {
         self.by_question.retain(|_, attempt| now - attempt.touched < FORGOTTEN_AFTER);
-        let new = || Attempt { since: None, failures: 0, problem: String::new(), again: now, touched: now };
+        let new =
+            || Attempt { since: None, failures: 0, problem: String::new(), again: now, touched: now, progress: None };
         let attempt = self.by_question.entry(question.clone()).or_insert_with(new);
         attempt.touched = now;
         if now < attempt.again {
@@ -56,6 +61,16 @@ impl Attempts {
                 May::Begin
             }
         }
+    }
+
+    pub fn follow(&mut self, question: &Question, progress: Arc<Progress>) {
+        if let Some(attempt) = self.by_question.get_mut(question) {
+            attempt.progress = Some(progress);
+        }
+    }
+
+    pub fn stall(&self, question: &Question) -> Option<Stall> {
+        self.by_question.get(question)?.progress.as_ref()?.stall()
     }
 
     pub fn failed(&mut self, question: &Question, problem: &str, now: Instant) {

@@ -31,10 +31,11 @@ mod tools;
 pub mod tree;
 mod view;
 
+use std::collections::{BTreeSet, HashMap};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
 
 use futures::FutureExt;
@@ -52,13 +53,15 @@ pub use obtain::{Event, Refused, Wanted};
 pub use pull::Pulled;
 use pull::{Puller, disk};
 use pulls::Pulls;
-pub use registry::Mirror;
-use registry::Registries;
+pub use registry::{Mirror, Stall};
+use registry::{Progress, Registries};
 use roots::Roots;
 use store::Store;
 
 /// How often the disk is looked at.
 const LOOK_EVERY: Duration = Duration::from_secs(60);
+/// How long a registry counts as limiting this node after its last 429. It exceeds the longest back-off of a pull.
+const RATE_LIMIT_LASTS: Duration = Duration::from_secs(600);
 
 pub struct Settings {
     /// Where images are kept.
@@ -110,6 +113,8 @@ pub struct Images {
     logins: Option<PathBuf>,
     attempts: Mutex<Attempts>,
     pulls: Pulls,
+    /// The running pulls and `attempts` keep these alive.
+    progress: Mutex<HashMap<pulls::Key, Weak<Progress>>>,
     /// The layer of the built-in image, which is written at its first use.
     tools: tokio::sync::OnceCell<PathBuf>,
     /// The disk fills with what is in use, and that was told.
@@ -135,6 +140,7 @@ impl Images {
             folder: settings.folder,
             attempts: Mutex::default(),
             pulls: Pulls::default(),
+            progress: Mutex::default(),
             tools: Default::default(),
             is_full: AtomicBool::new(false),
         })
@@ -149,12 +155,37 @@ impl Images {
     /// Pulls an image, or joins the pull in progress. A pull that nobody waits for is cancelled after a few seconds.
     pub async fn pull(self: &Arc<Self>, name: &Name, pod: &Keyring) -> Result<Pulled, String> {
         let key = (name.clone(), pod.fingerprint());
+        let progress = self.progress(name, pod);
         let (images, name, pod) = (self.clone(), name.clone(), pod.clone());
         let pull = async move {
             let logins = Arc::new(Logins::load(pod, images.logins.as_deref()));
-            images.puller.pull(&name, logins).await
+            images.puller.pull(&name, logins, progress).await
         };
         self.pulls.join(key, pull.boxed()).await
+    }
+
+    fn progress(&self, name: &Name, pod: &Keyring) -> Arc<Progress> {
+        let mut all = self.progress.lock();
+        all.retain(|_, progress| progress.strong_count() > 0);
+        let known = all.entry((name.clone(), pod.fingerprint())).or_default();
+        let progress = known.upgrade().unwrap_or_else(|| Arc::new(Progress::new(&name.registry)));
+        *known = Arc::downgrade(&progress);
+        progress
+    }
+
+    /// What holds up the pull that this Pod waits for, or has ended its last one.
+    pub fn stall(&self, pod_uid: &str, image: &str) -> Option<Stall> {
+        self.attempts.lock().stall(&(pod_uid.to_owned(), image.to_owned()))
+    }
+
+    /// The registries whose rate limits have recently kept an image from this node.
+    pub fn limiting_registries(&self) -> BTreeSet<String> {
+        let all = self.progress.lock();
+        let stalls = all.values().filter_map(|progress| progress.upgrade()?.stall());
+        stalls
+            .filter(|stall| stall.is_rate_limit && stall.age() < RATE_LIMIT_LASTS)
+            .map(|stall| stall.registry)
+            .collect()
     }
 
     /// An image that is there; `None`: it is not.

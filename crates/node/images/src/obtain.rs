@@ -126,6 +126,8 @@ impl Images {
                 return Err(Refused { reason: "ImagePullBackOff", message, again: left });
             }
         }
+        let progress = self.progress(name, wanted.logins);
+        self.attempts.lock().follow(&question, progress);
         let pulled = match self.pull(name, wanted.logins).await {
             Ok(pulled) => self.load_pulled(name, &pulled.image).await.map(|image| (image, pulled)),
             Err(problem) => Err(problem),

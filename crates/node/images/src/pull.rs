@@ -24,7 +24,7 @@ use crate::layer::Unpacking;
 use crate::logins::Logins;
 use crate::name::{Name, Version};
 use crate::places::{Places, Share};
-use crate::registry::{Cause, Problem, Registries, Repository, Retry};
+use crate::registry::{Cause, Problem, Progress, Registries, Repository, Retry};
 use crate::store::Store;
 
 const LAYERS_AT_ONCE: usize = 4;
@@ -57,10 +57,11 @@ pub struct Pulled {
 
 impl Puller {
     /// Asks one source after the other.
-    pub async fn pull(&self, name: &Name, logins: Arc<Logins>) -> Result<Pulled, String> {
+    pub async fn pull(&self, name: &Name, logins: Arc<Logins>, progress: Arc<Progress>) -> Result<Pulled, String> {
         let begun = Instant::now();
         let mut problems: Vec<String> = Vec::new();
-        for source in self.registries.sources(name, &logins).await {
+        for mut source in self.registries.sources(name, &logins).await {
+            source.progress = progress.clone();
             match self.pull_from(&source, name).await {
                 Ok((image, bytes)) => return Ok(Pulled { image, bytes, took: begun.elapsed() }),
                 Err(problem) if problems.contains(&problem) => {}
@@ -195,6 +196,7 @@ async fn download(repository: &Repository, sent: &Descriptor, unpacking: &mut Un
                             let problem = format!("the download is too slow: received {have} of {} bytes", sent.size);
                             return Err(Broken::Registry(problem));
                         }
+                        repository.progress.advanced();
                         hasher.update(&bytes);
                         unpacking.write(&bytes).await.map_err(|_| Broken::Program)?;
                         retry = Retry::layer();
@@ -209,6 +211,7 @@ async fn download(repository: &Repository, sent: &Descriptor, unpacking: &mut Un
         if have == sent.size {
             break;
         }
+        repository.progress.failed(&problem);
         let delay = retry.after(&problem).map_err(|problem| Broken::Registry(problem.message))?;
         tracing::info!(%repository, layer = %sent.digest, have, problem = problem.message, ?delay, "a download failed; retrying");
         waiting_since.get_or_insert_with(Instant::now);

@@ -17,7 +17,7 @@ use crate::pull::Pulled;
 const ABANDONED_AFTER: Duration = Duration::from_secs(10);
 
 /// An image and the fingerprint of a Pod's credentials.
-type Key = (Name, Digest);
+pub type Key = (Name, Digest);
 type Outcome = Result<Pulled, String>;
 
 #[derive(Clone, Default)]

@@ -7,6 +7,7 @@ mod disk;
 mod identity;
 mod log_spool;
 mod outage;
+mod read_only;
 mod releases;
 mod restore;
 

@@ -4,5 +4,6 @@
 mod credentials;
 mod documents;
 mod layers;
+mod rate_limit;
 mod retries;
 mod server;

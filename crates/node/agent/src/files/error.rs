@@ -56,6 +56,16 @@ impl Error {
         Diagnosis::new(self.to_string(), cause)
     }
 
+    /// Whether the node's disk is read-only or has I/O errors.
+    pub(super) fn is_disk_fault(&self) -> bool {
+        let is_fault = |error: &io::Error| matches!(error.raw_os_error(), Some(libc::EROFS | libc::EIO));
+        match self {
+            Error::Io(error) => is_fault(error),
+            Error::Transfer(error) => error.source().and_then(|source| source.downcast_ref()).is_some_and(is_fault),
+            _ => false,
+        }
+    }
+
     pub(super) fn is_final(&self) -> bool {
         match self {
             Error::Transfer(transfer::Error::Api(error)) => {

@@ -21,7 +21,7 @@ use proto::resource;
 use crate::types::{Capacity, container_statuses, is_terminal, spec};
 
 /// The reason of the containers of a Pod that waits for room on its node.
-pub const WAITING: &str = "WaitingForResources";
+pub const WAITING: &str = api::why::reason::WAITING_FOR_RESOURCES;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Stage {

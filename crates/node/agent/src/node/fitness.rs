@@ -5,6 +5,8 @@
 //!                     └─▶ Pods that are already bound wait   └─▶ they are rejected, and replaced elsewhere
 //! ```
 //!
+//! A fault of the disk sets the same condition, but its Pods wait until their Jobs move them.
+//!
 //! Older servers set no taint. Their Pods keep waiting, because the replacement of a rejected Pod would come back.
 
 use std::sync::Arc;
@@ -12,26 +14,35 @@ use std::time::{Duration, Instant};
 
 use api::node_health::TAINT;
 use chrono::Utc;
+use images::Images;
 use parking_lot::Mutex;
 use proto::core_v1::Node;
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
+use super::disk::{Disk, Fault};
 use super::health_check::{HealthCheck, Runner, Verdict};
 use super::recent_pods::Outcomes;
-use super::state::State;
+use super::state::{RateLimit, State};
 use crate::cdi::Devices;
 
 /// The least time between checks that failed Pods trigger, and the longest that new Pods wait for such a check.
 const RECHECK_GAP: Duration = Duration::from_secs(5);
 /// Registration waits this long for the first result, so that restarting a healthy agent does not taint its node.
 const FIRST_RESULT: Duration = Duration::from_secs(1);
+/// The longest that the report of a failed Pod waits for the health check.
+const VERDICT_WITHIN: Duration = Duration::from_secs(120);
+const REGISTRIES_EVERY: Duration = Duration::from_secs(2);
+const REGISTRIES_BYTES: usize = 160;
 
 pub struct Fitness {
+    pub disk: Disk,
     pub devices: Arc<Devices>,
     check: Option<HealthCheck>,
     state: watch::Sender<State>,
     pod_failed: Notify,
+    /// The number of the latest check that had a verdict. A check without one notifies too.
+    decided: watch::Sender<u64>,
     facts: Mutex<Facts>,
 }
 
@@ -39,8 +50,29 @@ pub struct Fitness {
 struct Facts {
     outcomes: Outcomes,
     is_tainted: bool,
+    checks_begun: u64,
     /// When the check that a failed Pod has triggered began, while it runs.
     rechecking_since: Option<Instant>,
+}
+
+/// The reason and message of a change in the node's health.
+pub struct Finding {
+    pub reason: &'static str,
+    pub message: String,
+    pub is_failure: bool,
+}
+
+impl From<&Fault> for Finding {
+    fn from(fault: &Fault) -> Finding {
+        Finding { reason: fault.reason(), message: fault.message(), is_failure: true }
+    }
+}
+
+impl From<&Verdict> for Finding {
+    fn from(verdict: &Verdict) -> Finding {
+        let (reason, message) = verdict.describe();
+        Finding { reason, message, is_failure: matches!(verdict, Verdict::Failed(_)) }
+    }
 }
 
 /// Why a new Pod does not start.
@@ -50,9 +82,22 @@ pub enum Objection {
 }
 
 impl Fitness {
-    pub fn new(check: Option<HealthCheck>, devices: Arc<Devices>, state: watch::Sender<State>) -> Arc<Fitness> {
+    pub fn new(
+        check: Option<HealthCheck>,
+        disk: Disk,
+        devices: Arc<Devices>,
+        state: watch::Sender<State>,
+    ) -> Arc<Fitness> {
         state.send_modify(|state| state.health = check.as_ref().map(|_| (Verdict::Pending, Utc::now())));
-        Arc::new(Fitness { devices, check, state, pod_failed: Notify::new(), facts: Mutex::default() })
+        Arc::new(Fitness {
+            disk,
+            devices,
+            check,
+            state,
+            pod_failed: Notify::new(),
+            decided: watch::Sender::new(0),
+            facts: Mutex::default(),
+        })
     }
 
     pub async fn first_result(&self) {
@@ -60,21 +105,82 @@ impl Fitness {
         timeout(FIRST_RESULT, self.state.subscribe().wait_for(has_result)).await.ok();
     }
 
-    /// Runs the health check forever, if there is one. `announce` gets each change between passing and failing.
-    pub async fn run(&self, announce: impl Fn(&Verdict)) {
+    /// Runs the probes and the health check. `announce` gets each change between passing and failing.
+    pub async fn run(&self, announce: impl Fn(Finding)) {
+        tokio::join!(self.disk.run(), self.follow_disk(&announce), self.run_checks(&announce));
+    }
+
+    async fn follow_disk(&self, announce: impl Fn(Finding)) {
+        let mut known = None;
+        loop {
+            self.disk.until(|fault| fault != known.as_ref()).await;
+            known = self.disk.fault();
+            self.state.send_modify(|state| state.disk.clone_from(&known));
+            announce(known.as_ref().map_or_else(
+                || Finding {
+                    reason: "DiskRecovered",
+                    message: "the disk is writable again".to_owned(),
+                    is_failure: false,
+                },
+                Finding::from,
+            ));
+        }
+    }
+
+    /// Keeps the Node's note on rate limits current.
+    pub async fn follow_registries(&self, images: &Images) {
+        while !self.disk.is_simulated() {
+            let registries = Vec::from_iter(images.limiting_registries()).join(", ");
+            let registries = api::text::line(&registries, REGISTRIES_BYTES);
+            self.state.send_if_modified(|state| {
+                let since = state.rate_limit.as_ref().map_or_else(Utc::now, |known| known.since);
+                let limit = (!registries.is_empty()).then_some(RateLimit { registries, since });
+                std::mem::replace(&mut state.rate_limit, limit) != state.rate_limit
+            });
+            tokio::time::sleep(REGISTRIES_EVERY).await;
+        }
+    }
+
+    /// Why the node is unhealthy, as far as that is known.
+    pub fn failure(&self) -> Option<Finding> {
+        let check = self.state.borrow().health.as_ref().map(|(verdict, _)| Finding::from(verdict));
+        self.disk.fault().as_ref().map(Finding::from).or(check).filter(|finding| finding.is_failure)
+    }
+
+    /// The same, but a pass counts only if its probe or check begins after this call.
+    pub async fn examine(&self) -> Option<Finding> {
+        let earlier = self.facts.lock().checks_begun;
+        self.disk.check(Duration::ZERO).await;
+        let mut decided = self.decided.subscribe();
+        let verdict = async {
+            while self.check.is_some() && self.failure().is_none() && *decided.borrow_and_update() <= earlier {
+                self.pod_failed.notify_one();
+                decided.changed().await.expect("the sender is in self");
+            }
+        };
+        timeout(VERDICT_WITHIN, verdict).await.ok();
+        self.failure()
+    }
+
+    async fn run_checks(&self, announce: impl Fn(Finding)) {
         let Some(check) = &self.check else { return };
         let (mut runner, mut is_failing, mut next_recheck) = (Runner::default(), false, Instant::now());
         loop {
+            self.facts.lock().checks_begun += 1;
+            let mut decided = *self.decided.borrow();
             if let Some(verdict) = runner.check(check).await {
                 let has_changed = std::mem::replace(&mut is_failing, verdict != Verdict::Passed) != is_failing;
-                if has_changed {
-                    announce(&verdict);
-                }
+                let finding = Finding::from(&verdict);
                 self.state.send_modify(|state| {
                     let since = state.health.take().filter(|_| !has_changed).map_or_else(Utc::now, |(_, since)| since);
                     state.health = Some((verdict, since));
                 });
+                if has_changed {
+                    announce(finding);
+                }
+                decided = self.facts.lock().checks_begun;
             }
+            self.decided.send_replace(decided);
             self.facts.lock().rechecking_since = None;
             let triggered = async {
                 tokio::time::sleep_until(next_recheck.into()).await;
@@ -132,11 +238,36 @@ mod tests {
     use super::*;
 
     #[tokio::test]
+    async fn a_failed_pod_gets_the_verdict_of_a_later_check() {
+        let directory = tempfile::tempdir().unwrap();
+        let flag = directory.path().join("broken");
+        let hour = Duration::from_secs(3600);
+        let check = HealthCheck { command: format!("! cat {}", flag.display()), interval: hour, timeout: hour };
+        let (state, mut seen) = watch::channel(State::new(Utc::now()));
+        let devices = Arc::new(Devices::new(Vec::new(), directory.path()));
+        let fitness = Fitness::new(Some(check), Disk::default(), devices, state);
+        let examined = async {
+            seen.wait_for(|state| matches!(state.health, Some((Verdict::Passed, _)))).await.unwrap();
+            std::fs::write(&flag, "no GPU").unwrap();
+            fitness.examine().await
+        };
+        tokio::select! {
+            () = fitness.run(|_| {}) => unreachable!(),
+            finding = examined => assert_eq!(finding.unwrap().message, "health check failed: no GPU"),
+        }
+    }
+
+    #[tokio::test]
     async fn pods_wait_for_the_first_check_and_are_rejected_only_on_a_tainted_node() {
         let hour = Duration::from_secs(3600);
         let check = HealthCheck { command: "false".into(), interval: hour, timeout: hour };
         let (state, mut seen) = watch::channel(State::new(Utc::now()));
-        let fitness = Fitness::new(Some(check), Arc::new(Devices::new(Vec::new(), Path::new("/nonexistent"))), state);
+        let fitness = Fitness::new(
+            Some(check),
+            Disk::default(),
+            Arc::new(Devices::new(Vec::new(), Path::new("/nonexistent"))),
+            state,
+        );
         let spec = Some(NodeSpec { taints: vec![api::node_health::taint()], ..NodeSpec::default() });
         fitness.observe(&Node { spec, ..Node::default() });
         assert!(matches!(fitness.objection(hour), Some(Objection::Wait(_))));

@@ -6,13 +6,14 @@ use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
 use client::Client;
-use pacing::{Complaint, Throttle};
+use pacing::Throttle;
 use tokio::sync::Notify;
 
 use super::Identity;
 use super::fitness::Fitness;
 use super::holder::{Claimant, NameInUse};
 use super::lease::{LeaseKeeper, Renewed};
+use super::renewal_file::RenewalFile;
 use super::state::State;
 use crate::metrics::Metrics;
 use crate::silence::Renewals;
@@ -106,14 +107,19 @@ impl<'a> Heartbeat<'a> {
         let (mut reported, mut renewed) = (Instant::now(), Instant::now());
         let mut state = self.identity.state.clone();
         let mut told = self.registered.clone();
-        let (mut complaint, mut is_due) = (Complaint::default(), false);
+        let fitness = self.fitness.clone();
+        let mut renewal_file = RenewalFile::new(lease_file, renewals, &fitness.disk);
+        let mut is_due = false;
         let mut was_alive = true;
         loop {
             let result = match self.renew().await {
                 Ok(result) => result,
                 Err(refused) => return refused,
             };
-            let is_alive = result.all_at.is_some_and(|sent| note(renewals, lease_file, sent, &mut complaint));
+            if let Some(sent) = result.all_at {
+                renewal_file.record(sent).await;
+            }
+            let is_alive = result.all_at.is_some();
             let now = state.borrow().clone();
             // A single node reads its status with each renewal. Thousands of needless reports would prolong an outage.
             let may_be_unknown = self.identity.names.len() > 1 && renewed.elapsed() >= OUTAGE;
@@ -186,17 +192,4 @@ impl<'a> Heartbeat<'a> {
         }
         false
     }
-}
-
-/// A renewal counts when the shims know of it.
-fn note(renewals: &Renewals, lease_file: &Path, sent: u64, complaint: &mut Complaint) -> bool {
-    let noted = renewals.renewed(lease_file, sent);
-    match &noted {
-        Ok(()) => *complaint = Complaint::default(),
-        Err(error) if complaint.is_new(error) => {
-            tracing::error!(%error, "cannot record the lease renewal for the shims; they will stop their containers");
-        }
-        Err(_) => {}
-    }
-    noted.is_ok()
 }

@@ -4,6 +4,7 @@ pub mod address;
 pub(crate) mod address_tracker;
 pub(crate) mod allocation;
 pub mod capacity;
+pub mod disk;
 pub mod eviction;
 pub(crate) mod fitness;
 pub mod health_check;
@@ -12,6 +13,7 @@ pub mod holder;
 mod lease;
 pub mod network_problem;
 mod recent_pods;
+mod renewal_file;
 pub mod residents;
 pub mod shortage;
 pub mod state;
@@ -149,6 +151,16 @@ fn conditions(state: &State, now: DateTime<Utc>) -> Vec<NodeCondition> {
             ..condition(api::node_health::UNHEALTHY, holds, ("", ""), *since)
         }
     });
+    let disk = state.disk.as_ref().map(|fault| NodeCondition {
+        reason: fault.reason().to_owned(),
+        message: fault.message(),
+        ..condition(api::node_health::UNHEALTHY, true, ("", ""), fault.since)
+    });
+    let rate_limit = state.rate_limit.as_ref().map(|limit| NodeCondition {
+        reason: "TooManyRequests".to_owned(),
+        message: format!("rate-limited by registry {}; see --registry-mirror", limit.registries),
+        ..condition(api::relocation::RATE_LIMITED, true, ("", ""), limit.since)
+    });
     let ready = condition("Ready", true, ("Ready", "is posting ready status"), now);
     state
         .findings
@@ -156,7 +168,8 @@ fn conditions(state: &State, now: DateTime<Utc>) -> Vec<NodeCondition> {
         .into_iter()
         .chain(pressures)
         .chain(backlog)
-        .chain(health)
+        .chain(rate_limit)
+        .chain(disk.or(health))
         .chain([ready])
         .collect()
 }

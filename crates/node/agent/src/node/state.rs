@@ -4,6 +4,7 @@ use agent_network::network;
 use chrono::{DateTime, Utc};
 use proto::core_v1::RecentPods;
 
+use super::disk::Fault;
 use super::health_check::Verdict;
 use super::network_problem::Findings;
 use crate::cdi::Inventory;
@@ -14,12 +15,21 @@ pub struct State {
     pub devices: Inventory,
     /// The result of the health check, if there is one, and since when it has been passing or failing.
     pub health: Option<(Verdict, DateTime<Utc>)>,
+    pub disk: Option<Fault>,
+    pub rate_limit: Option<RateLimit>,
     pub recent_pods: Option<RecentPods>,
     pub pressures: [Pressure; 3],
     pub network: network::State,
     pub findings: Findings,
     /// Since when logs have been waiting for the archive for too long.
     pub log_backlog: Option<DateTime<Utc>>,
+}
+
+/// Registries refuse this node's pulls.
+#[derive(Clone, Debug, PartialEq)]
+pub struct RateLimit {
+    pub registries: String,
+    pub since: DateTime<Utc>,
 }
 
 /// One of the conditions by which a node says that it is short of something.
@@ -51,6 +61,8 @@ impl State {
         State {
             devices: Inventory::default(),
             health: None,
+            disk: None,
+            rate_limit: None,
             recent_pods: None,
             pressures,
             network: network::State::default(),

@@ -23,6 +23,7 @@ pub async fn clear_away(shared: &Shared, uid: &str) {
             Ok(()) => {
                 spool_logs(shared, uid, LogSpool::release_pod).await;
                 drain_orphan(shared, uid).await;
+                shared.fitness.disk.responsive().await;
                 containers.forget(uid).await
             }
             Err(error) => Err(error.into()),

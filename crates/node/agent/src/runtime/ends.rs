@@ -39,17 +39,23 @@ pub async fn recover_start(
             (None, Some(started)) => return Ok(Some(Run::from(&started))),
             (None, None) => tokio::time::sleep(STARTING_POLL).await,
             (Some(_), Some(started)) => {
-                let exit = lost(dir, &started).map_err(failed)?;
+                let exit = lost(&started);
+                unless_read_only(exit.write(dir)).map_err(failed)?;
                 clear(dir, id, trash).await;
-                return Ok(Some(Run::Exited(exit)));
+                return Ok(Some(Run::Exited(exit.into())));
             }
             (Some(_), None) => {
                 clear(dir, id, trash).await;
-                tree::remove(dir).map_err(failed)?;
+                unless_read_only(tree::remove(dir)).map_err(failed)?;
                 return Ok(None);
             }
         }
     }
+}
+
+/// For a write without which the next agent comes to the same conclusion.
+fn unless_read_only(written: io::Result<()>) -> io::Result<()> {
+    written.or_else(|error| if error.kind() == io::ErrorKind::ReadOnlyFilesystem { Ok(()) } else { Err(error) })
 }
 
 /// Clears a start that has ended. The kernel may take seconds over its control group; meanwhile this agent has other things to do.
@@ -59,8 +65,8 @@ async fn clear(dir: &Path, id: &StartId, trash: &Trash) {
     threads::blocking(work).await.expect("moving files does not panic");
 }
 
-/// The end of a container whose exit code nobody saw. Kept, so that it is told alike for ever.
-fn lost(dir: &Path, started: &record::Start) -> io::Result<Exit> {
+/// The end of a container whose exit code nobody saw. The caller records it, so that it is told alike for ever.
+fn lost(started: &record::Start) -> record::Exit {
     started.kill_abandoned();
     let (code, signal, reason, message) = match started.is_of_this_boot() {
         true => {
@@ -70,7 +76,7 @@ fn lost(dir: &Path, started: &record::Start) -> io::Result<Exit> {
         // As containerd tells it.
         false => (255, 0, "Unknown", "the node rebooted while the container was running"),
     };
-    let exit = record::Exit {
+    record::Exit {
         code,
         signal,
         started_ns: started.started_ns,
@@ -78,16 +84,19 @@ fn lost(dir: &Path, started: &record::Start) -> io::Result<Exit> {
         reason: reason.to_owned(),
         message: message.to_owned(),
         ..record::Exit::default()
-    };
-    exit.write(dir)?;
-    Ok(exit.into())
+    }
 }
 
-/// Sleeps until the shim is gone, and reads what it left.
-pub async fn wait_for_end(dir: &Path, settings: Settings) -> Result<Exit, RuntimeError> {
+/// Sleeps until the shim is gone, and reads what it left. `remember` gets the start record first.
+pub async fn wait_for_end(
+    dir: &Path,
+    settings: Settings,
+    remember: impl FnOnce(record::Start),
+) -> Result<Exit, RuntimeError> {
     let failed = RuntimeError::at(dir);
     let missing = || RuntimeError::Shim { path: dir.to_owned(), problem: "the container was never started".to_owned() };
     let started = record::Start::read(dir).map_err(&failed)?.ok_or_else(missing)?;
+    remember(started.clone());
     if let Some(handle) = open_process(started.shim_pid).map_err(&failed)?
         // The pid could have become another's before it was opened, but not after.
         && process::start_of(started.shim_pid) == Some(started.shim_start)
@@ -101,7 +110,11 @@ pub async fn wait_for_end(dir: &Path, settings: Settings) -> Result<Exit, Runtim
     }
     match exits::read(dir, settings).map_err(&failed)? {
         Some(exit) => Ok(exit.into()),
-        None => lost(dir, &started).map_err(failed),
+        None => {
+            let exit = lost(&started);
+            exit.write(dir).map_err(failed)?;
+            Ok(exit.into())
+        }
     }
 }
 

@@ -78,6 +78,14 @@ pub trait Runtime: Send + Sync + 'static {
     /// Waits until the files of the Pod's exited containers are removed.
     async fn cleared(&self, _pod_uid: &str) {}
 
+    /// Whether the program of a container that is waited for has ended, whatever the records say.
+    fn has_exited(&self, _id: &StartId) -> bool {
+        false
+    }
+
+    /// Kills what is left of a container whose exit cannot be recorded, so that no later record contradicts its loss.
+    async fn abandon(&self, _id: &StartId) {}
+
     /// Asks a start to end: SIGTERM, and SIGKILL after the grace. Returns at once; a start that has ended stays as it is.
     async fn stop(&self, id: &StartId, grace: Duration);
 

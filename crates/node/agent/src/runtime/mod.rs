@@ -12,6 +12,7 @@ pub mod exec;
 mod exits;
 mod folder;
 mod interface;
+mod known;
 pub mod last_words;
 mod leftovers;
 pub(crate) mod listing;

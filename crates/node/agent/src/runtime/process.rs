@@ -25,6 +25,7 @@ use super::beginning::Beginning;
 use super::ends::{recover_start, wait_for_end};
 use super::enforcement::Unenforced;
 use super::folder::SIDECAR;
+use super::known::Known;
 use super::leftovers::Trash;
 use super::listing::{is_plain, names};
 use super::mount_points::MountPoints;
@@ -46,6 +47,7 @@ const STARTS_AT_ONCE: usize = 16;
 const PLACE_FOR: Duration = Duration::from_secs(10);
 
 pub struct ProcessRuntime {
+    known: Known,
     pods: PathBuf,
     lease: PathBuf,
     programs: Arc<Programs>,
@@ -73,6 +75,7 @@ impl ProcessRuntime {
         let (lease, devices) = (data.join("lease"), Arc::new(Devices::new(Vec::new(), data)));
         let starts = Semaphore::new(STARTS_AT_ONCE);
         Ok(ProcessRuntime {
+            known: Known::new(names(&pods)?),
             pods,
             lease,
             programs,
@@ -234,7 +237,11 @@ impl Runtime for ProcessRuntime {
         let uid = pod.metadata.as_ref().map(|metadata| metadata.uid.clone()).unwrap_or_default();
         self.trash.cleared(&uid).await;
         let mut found = Vec::new();
-        for container in names(&self.pod_dir(&uid)?)?.iter().filter(|container| *container != HOLDER) {
+        let containers = match names(&self.pod_dir(&uid)?) {
+            Err(_) if !self.known.has_pod(&uid) => Vec::new(),
+            listed => listed?,
+        };
+        for container in containers.iter().filter(|container| *container != HOLDER) {
             found.extend(self.starts_of(&uid, container).await?);
         }
         Ok(found)
@@ -246,6 +253,7 @@ impl Runtime for ProcessRuntime {
     }
 
     async fn start(&self, start: Start<'_>) -> Result<Run, RuntimeError> {
+        self.known.add_pod(&start.id.pod_uid);
         let is_shared = start.launch.sharing.processes == Circle::Pod && start.launch.pid_target.is_none();
         if is_shared && !may_have_init(start.launch) && self.running_in(&start.id.pod_uid).is_empty() {
             self.hold(&start.id.pod_uid, start.launch.namespaces.clone()).await?;
@@ -272,11 +280,22 @@ impl Runtime for ProcessRuntime {
         self.trash.cleared(pod_uid).await;
     }
 
+    fn has_exited(&self, id: &StartId) -> bool {
+        self.known.start(id).is_some_and(|start| !start.is_alive())
+    }
+
+    async fn abandon(&self, id: &StartId) {
+        self.known.kill_shim(id);
+        let id = id.clone();
+        // The cleanup tries again, and reports a failure.
+        let _ = threads::blocking(move || cgroup::remove(&id)).await;
+    }
+
     async fn exit(&self, id: &StartId) -> Exit {
         let mut complaint = Complaint::default();
         loop {
             let ended = match self.start_dir(id) {
-                Ok(dir) => wait_for_end(&dir, self.settings).await,
+                Ok(dir) => wait_for_end(&dir, self.settings, |start| self.known.add_start(id, start)).await,
                 Err(error) => Err(error),
             };
             match ended {
@@ -300,7 +319,11 @@ impl Runtime for ProcessRuntime {
     async fn stop(&self, id: &StartId, grace: Duration) {
         let Ok(dir) = self.start_dir(id) else { return };
         if let Err(error) = control::send_stop(&dir, grace) {
-            tracing::warn!(pod = id.pod_uid, container = id.container, %error, "cannot stop a container");
+            tracing::warn!(pod = id.pod_uid, container = id.container, %error, "cannot reach a shim; signaling its container");
+            self.known.signal(id, Signal::SIGTERM);
+        }
+        if grace.is_zero() && record::Start::read(&dir).is_err() {
+            self.known.signal(id, Signal::SIGKILL);
         }
         // A shim that does not run just now can't kill.
         if grace.is_zero()
@@ -369,7 +392,9 @@ impl Runtime for ProcessRuntime {
         self.trash.cleared(pod_uid).await;
         let (dir, memory, uid) = (self.pod_dir(pod_uid)?, self.memory.clone(), pod_uid.to_owned());
         let work = move || memory.remove(&uid).and_then(|()| tree::remove(&dir)).map_err(RuntimeError::at(&dir));
-        threads::blocking(work).await.expect("removing files does not panic")
+        threads::blocking(work).await.expect("removing files does not panic")?;
+        self.known.remove_pod(pod_uid);
+        Ok(())
     }
 
     async fn recorded(&self) -> Result<Vec<String>, RuntimeError> {

@@ -3,7 +3,7 @@
 use std::io;
 
 use agent_network::{dns, firewall, network};
-use api::cause::Diagnosis;
+use api::cause::{CauseType, Diagnosis};
 
 use crate::runtime::RuntimeError;
 
@@ -38,7 +38,11 @@ impl Error {
     pub fn event(&self) -> (&'static str, Diagnosis) {
         match self {
             Error::Mount(message) => ("FailedMount", message.clone()),
-            other => ("FailedCreatePodSandBox", format!("Failed to create pod sandbox: {other}").into()),
+            other => {
+                let why = Diagnosis::from(format!("Failed to create pod sandbox: {other}"));
+                let may_be_own = matches!(other, Error::Sysctl { .. } | Error::Dns(_));
+                ("FailedCreatePodSandBox", if may_be_own { why } else { why.with(CauseType::NodeSetup) })
+            }
         }
     }
 }

@@ -111,7 +111,7 @@ pub fn container_statuses(status: &PodStatus) -> impl Iterator<Item = &Container
 
 /// The phase never changes again.
 pub fn is_terminal(phase: &str) -> bool {
-    phase == "Succeeded" || phase == "Failed"
+    api::pod_phase::Phase::of(phase).has_ended()
 }
 
 /// The Pod's UID; empty if it has no metadata.

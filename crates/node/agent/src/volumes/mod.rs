@@ -36,7 +36,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use api::cause::Diagnosis;
+use api::cause::{CauseType, Diagnosis};
 use chrono::TimeDelta;
 use client::{Client, Recorder};
 use images::tree;
@@ -134,6 +134,11 @@ impl Upkeep {
     }
 }
 
+/// A failure that another node may not have.
+fn mount_failure(volume: &str, message: String) -> Diagnosis {
+    Diagnosis::new(message, CauseType::NodeMount.named(volume))
+}
+
 impl Volumes {
     pub fn open(data: &Path, client: Client) -> io::Result<Volumes> {
         let folder = data.join("volumes");
@@ -163,7 +168,10 @@ impl Volumes {
         }
         // Before every start, because a disk may have been unmounted since the last one.
         let result = self.storage.set_up(facts.pod, &mut upkeep.persistent).await;
-        result.map_err(|(name, error)| failed(&name, error.to_string().into()))
+        result.map_err(|(name, error)| {
+            let message = error.to_string();
+            failed(&name, if error.is_node_specific() { mount_failure(&name, message) } else { message.into() })
+        })
     }
 
     /// The files that a container's variables come from, by volume and path.
@@ -285,12 +293,13 @@ impl Volumes {
                 .or_insert_with(|| host_path::check(host_path, is_writable));
             let Ok(prepared) = tokio::time::timeout(subprocess::TIMEOUT, check).await else {
                 let (path, limit) = (&host_path.path, subprocess::TIMEOUT.as_secs());
-                return Err(
-                    format!("context deadline exceeded: hostPath {path} did not respond within {limit} s").into()
-                );
+                let message = format!("context deadline exceeded: hostPath {path} did not respond within {limit} s");
+                return Err(mount_failure(&volume.name, message));
             };
             upkeep.host_paths.remove(&volume.name);
-            match prepared.unwrap_or_else(|_| Err(format!("cannot start a thread to check {}", host_path.path)))? {
+            let prepared =
+                prepared.unwrap_or_else(|_| Err(format!("cannot start a thread to check {}", host_path.path)));
+            match prepared.map_err(|message| mount_failure(&volume.name, message))? {
                 host_path::Outcome::Ready => {}
                 host_path::Outcome::Created => self.warn_of_created_host_path(facts.pod, &host_path.path),
                 host_path::Outcome::Missing => {
@@ -311,7 +320,7 @@ impl Volumes {
             (None, None) if source.files.is_some() || source.node_cache.is_some() => return Ok(()),
             (None, None) => return Err(UNSUPPORTED.into()),
         };
-        make(&folder, medium, facts).map_err(|error| error.to_string().into())
+        make(&folder, medium, facts).map_err(|error| mount_failure(&volume.name, error.to_string()))
     }
 
     /// Writes a volume's files as they are now; says whether they will stay so.
@@ -342,7 +351,7 @@ impl Volumes {
         let medium = if files::is_secret(volume) { Medium::Secret(&self.memory) } else { Medium::Disk };
         let written =
             make(folder, medium, facts).and_then(|()| content::write(folder, &files, files::group(facts), &self.boot));
-        written.map_err(|error| error.to_string())?;
+        written.map_err(|error| Diagnosis::new(error.to_string(), CauseType::NodeSetup))?;
         Ok(files::is_settled(volume, &sources))
     }
 

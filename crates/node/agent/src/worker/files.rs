@@ -54,6 +54,10 @@ impl Worker {
                     return Break(());
                 }
                 () = tokio::time::sleep(TICK) => {
+                    if self.shared.fitness.disk.fault().is_some() {
+                        self.fetch = Fetch::Running(running);
+                        return Break(());
+                    }
                     self.set_waiting(Some((FETCHING, running.1.message())));
                     self.report(false);
                 }

@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow::{self, Break, Continue};
 
-use api::cause::{CauseType, Diagnosed};
+use api::cause::{CauseType, Diagnosed, Diagnosis};
 use api::node_health::{self, OUT_OF_SERVICE};
+use api::relocation::NODE_UNHEALTHY;
 use chrono::{TimeDelta, Utc};
+use proto::core_v1::{PodCondition, PodStatus};
 
-use super::Worker;
 use super::life::{Blocked, DISRUPTION};
+use super::{Worker, status};
 use crate::cdi;
 use crate::launch::limits;
 use crate::node::allocation::{WAITING, is_scheduled};
@@ -23,21 +25,51 @@ impl Worker {
     /// Applies to the same Pods as the taint does.
     pub(super) fn require_healthy_node(&mut self, index: usize) -> ControlFlow<()> {
         let objection = self.shared.fitness.objection((Utc::now() - self.since).to_std().unwrap_or_default());
-        let applies = |_: &Objection| {
-            is_scheduled(&self.pod)
-                && self.lives.iter().all(|life| life.starts == 0)
-                && api::taint::first_untolerated(&[node_health::taint()], &spec(&self.pod).tolerations).is_some()
-        };
-        match objection.filter(applies) {
+        match objection.filter(|_| !self.has_started() && self.heeds_taint()) {
             None => return Continue(()),
-            Some(Objection::Wait(message)) => self.hold(index, message, HEALTH_RETRY),
-            Some(Objection::Reject(message)) => {
-                self.lives.iter_mut().for_each(|life| life.blocked = None);
-                self.disrupt(&message);
-                self.fail(OUT_OF_SERVICE, message.into());
-            }
+            Some(Objection::Wait(message)) => self.hold(index, message.into(), HEALTH_RETRY),
+            Some(Objection::Reject(message)) => self.reject(message.into()),
         }
         Break(())
+    }
+
+    fn heeds_taint(&self) -> bool {
+        is_scheduled(&self.pod)
+            && api::taint::first_untolerated(&[node_health::taint()], &spec(&self.pod).tolerations).is_some()
+    }
+
+    /// Fails a Pod that has not started, so that its Job replaces it at no cost.
+    pub(super) fn reject(&mut self, why: Diagnosis) {
+        self.lives.iter_mut().for_each(|life| life.blocked = None);
+        self.disrupt(&why.message);
+        self.fail(OUT_OF_SERVICE, why);
+    }
+
+    /// Adds to the final status of a Job's failed Pod that its node is unhealthy. The Node could show that too late for the Job.
+    pub(super) async fn note_unhealthy_node(&mut self) {
+        if self.is_counted || self.is_ending() || !self.has_started() || !self.belongs_to_job() || !self.heeds_taint() {
+            return;
+        }
+        let mut circumstances = self.circumstances(self.shared.renewals.standing());
+        circumstances.now = self.exited_at.unwrap_or(circumstances.now);
+        if !has_failed(&status::status(&self.pod, &self.lives, self.sandbox.status(), circumstances, true, &self.node))
+        {
+            return;
+        }
+        let finding = tokio::select! {
+            biased;
+            finding = self.shared.fitness.examine() => finding,
+            () = self.mailbox.deletion() => None,
+        };
+        let Some(finding) = finding else { return };
+        let condition = PodCondition {
+            r#type: NODE_UNHEALTHY.to_owned(),
+            status: "True".to_owned(),
+            reason: finding.reason.to_owned(),
+            message: finding.message,
+            ..PodCondition::default()
+        };
+        api::condition::set(&mut self.pod.status.get_or_insert_default().conditions, condition, Utc::now());
     }
 
     /// A faulty device is always free. The waiting Pod keeps its share of the node, so the scheduler sends no more Pods to it.
@@ -49,7 +81,7 @@ impl Worker {
         let Some(why) = self.shared.fitness.devices.reason_to_wait(&wanted.devices, &wanted.avoided_devices) else {
             return Continue(());
         };
-        self.hold(index, why.to_string(), DEVICE_RETRY);
+        self.hold(index, why.to_string().into(), DEVICE_RETRY);
         Break(())
     }
 
@@ -60,8 +92,8 @@ impl Worker {
             && containers.any(|container| !limits::limits(container).devices.is_empty())
     }
 
-    fn hold(&mut self, index: usize, message: String, retry: TimeDelta) {
-        let blocked = Some(Blocked { reason: WAITING.to_owned(), why: message.into(), until: Utc::now() + retry });
+    pub(super) fn hold(&mut self, index: usize, why: Diagnosis, retry: TimeDelta) {
+        let blocked = Some(Blocked { reason: WAITING.to_owned(), why, until: Utc::now() + retry });
         let held = self.lives.iter_mut().enumerate().filter(|(at, life)| *at == index || life.starts == 0);
         held.for_each(|(_, life)| life.blocked.clone_from(&blocked));
     }
@@ -89,12 +121,18 @@ impl Worker {
     /// Counts the finished Pod once, unless it was stopped from outside or could not run on any node.
     pub(super) fn count_outcome(&mut self) {
         let Some(status) = &self.pod.status else { return };
-        let was_stopped = self.is_ending()
-            || api::condition::is_true(&status.conditions, DISRUPTION)
-            || api::requeue::node_failure(spec(&self.pod), status).is_some();
+        let is_lost = api::requeue::node_failure(spec(&self.pod), status).is_some()
+            && api::relocation::unhealthy_node(status).is_none();
+        let was_stopped = self.is_ending() || api::condition::is_true(&status.conditions, DISRUPTION) || is_lost;
         let is_invalid = status.diagnosis().has(CauseType::InvalidParameters);
         if !std::mem::replace(&mut self.is_counted, true) && !was_stopped && !is_invalid {
-            self.shared.fitness.pod_finished(status.phase == "Failed");
+            self.shared.fitness.pod_finished(has_failed(status));
         }
     }
+}
+
+/// A Pod that asks to continue from its checkpoint has the phase `Failed` too.
+fn has_failed(status: &PodStatus) -> bool {
+    let checkpoint = api::condition::find(&status.conditions, api::checkpoint::CONDITION);
+    status.phase == "Failed" && checkpoint.is_none_or(|stored| stored.reason != api::checkpoint::CONTINUED)
 }

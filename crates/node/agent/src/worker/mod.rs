@@ -15,6 +15,7 @@ mod archive;
 pub mod backoff;
 pub mod conditions;
 pub mod decide;
+mod disk;
 mod drain;
 mod ephemeral;
 mod files;
@@ -23,6 +24,7 @@ pub mod life;
 pub mod mailbox;
 mod provisional;
 mod recovery;
+mod relocation;
 mod start;
 pub mod status;
 mod stop;
@@ -37,6 +39,7 @@ use std::time::Duration;
 
 use agent_network::dns;
 use api::cause::{CauseType, Diagnosis};
+use api::meta::Object;
 use api::silence::{ends_after, fence_grace};
 use chrono::{DateTime, TimeDelta, Utc};
 use decide::{Circumstances, Plan, Silence, Step, decide, grace_of};
@@ -120,6 +123,7 @@ struct Worker {
 }
 
 /// Runs a Pod to its end. `is_provisional`: `pod` is from a checkpoint.
+#[tracing::instrument(name = "pod", level = "debug", skip_all, fields(namespace = %pod.namespace(), name = %pod.name()))]
 pub async fn run(
     shared: Arc<Shared>,
     node: Arc<NodeFacts>,
@@ -174,6 +178,7 @@ pub async fn run(
         seat,
     };
     worker.recover().await;
+    worker.leave_if_asked(true).await;
     worker.check_in();
     worker.keeps_checkpoint = !worker.has_ended() && worker.lives.iter().any(|life| life.starts > 0);
     worker.work().await
@@ -183,6 +188,7 @@ impl Worker {
     async fn work(&mut self) -> Finished {
         loop {
             let standing = self.catch_up().await;
+            self.leave_if_asked(false).await;
             let plan = decide(&self.pod, &self.lives, self.circumstances(standing));
             for step in &plan.steps {
                 if !self.carry_out(step, &plan, standing.tenure()).await {
@@ -210,6 +216,7 @@ impl Worker {
                     Box::pin(self.store_files()).await;
                 }
                 Box::pin(self.flag_large_logs()).await;
+                Box::pin(self.note_unhealthy_node()).await;
                 if let Some(finished) = self.finish().await {
                     return finished;
                 }
@@ -246,6 +253,14 @@ impl Worker {
         )
     }
 
+    fn has_started(&self) -> bool {
+        self.lives.iter().any(|life| life.starts > 0)
+    }
+
+    fn belongs_to_job(&self) -> bool {
+        self.pod.meta().owner_references.iter().any(|owner| owner.controller == Some(true) && owner.kind == "Job")
+    }
+
     fn has_ended(&self) -> bool {
         self.pod.status.as_ref().is_some_and(|status| is_terminal(&status.phase))
     }
@@ -269,6 +284,7 @@ impl Worker {
     }
 
     fn ended(&mut self, index: usize, mut exit: Exit) {
+        tracing::debug!(index, code = exit.code, reason = exit.reason, "a container has exited");
         let life = &self.lives[index];
         if let Some(condemned) = life.health.condemned.filter(|_| life.stop_by.is_some()) {
             condemned.cause.word().clone_into(&mut exit.failed_check);
@@ -368,6 +384,7 @@ impl Worker {
 
     /// `false`: something has happened meanwhile, and the rest of the plan may be wrong.
     async fn carry_out(&mut self, step: &Step, plan: &Plan, tenure: u64) -> bool {
+        tracing::debug!(?step, "next step");
         match step {
             Step::Start { index } => return self.start(*index, plan, tenure).await,
             Step::Warn { index } => Box::pin(self.warn(*index)).await,
@@ -397,11 +414,15 @@ impl Worker {
         self.checks.begin(check, known);
     }
 
-    fn check(&self, index: usize, id: StartId) -> Check {
-        let started_at = match &self.lives[index].current {
+    fn started_at(&self, index: usize) -> DateTime<Utc> {
+        match &self.lives[index].current {
             Some(Run::Running { started_at }) => *started_at,
             _ => Utc::now(),
-        };
+        }
+    }
+
+    fn check(&self, index: usize, id: StartId) -> Check {
+        let started_at = self.started_at(index);
         let (shared, pod, container) = (self.shared.clone(), self.pod.clone(), self.member(index).container.clone());
         let ip = self.sandbox.ip(&Facts { pod: &self.pod, node: &self.node });
         Check { shared, pod, container, id, ip, started_at }
@@ -421,9 +442,16 @@ impl Worker {
         // Of thousands of simulated ones it would be too much memory, and they say nothing.
         let container = (!shared.containers.runtime.is_simulated()).then(|| self.member(index).container.clone());
         let collector = self.log_collector(index, &id);
+        let started_at = self.started_at(index);
         self.ends.push(Box::pin(async move {
             let runtime = &*shared.containers.runtime;
-            let mut exit = runtime.exit(&id).await;
+            let mut exit = tokio::select! {
+                biased;
+                exit = runtime.exit(&id) => exit,
+                fault = disk::unrecorded_exit(&shared, &id) => {
+                    return (index, Box::pin(disk::abandon(&shared, &id, started_at, fault)).await);
+                }
+            };
             if let Some(container) = container {
                 last_words::add(&mut exit, runtime, &id, &container).await;
             }

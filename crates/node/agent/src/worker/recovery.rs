@@ -185,12 +185,22 @@ impl Worker {
         if status.phase != "Failed" && spec(&self.pod).active_deadline_seconds.is_none() {
             return;
         }
+        if self.shared.fitness.disk.fault().is_some() {
+            // The write might hang.
+            return;
+        }
+        let kept = [DISRUPTION, api::relocation::NODE_UNHEALTHY];
         let outcome = PodStatus {
             phase: status.phase.clone(),
             reason: status.reason.clone(),
             message: status.message.clone(),
             causes: status.causes.clone(),
-            conditions: status.conditions.iter().filter(|condition| condition.r#type == DISRUPTION).cloned().collect(),
+            conditions: status
+                .conditions
+                .iter()
+                .filter(|condition| kept.contains(&&*condition.r#type))
+                .cloned()
+                .collect(),
             ..PodStatus::default()
         };
         // It exists already, the Pod never started, or the disk is full. None of these may hold up the report.

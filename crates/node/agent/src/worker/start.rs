@@ -10,6 +10,7 @@ use images::{Image, Refused};
 use super::Worker;
 use super::decide::Plan;
 use super::life::Blocked;
+use super::relocation::stall_cause;
 use crate::launch::Launch;
 use crate::launch::downward::Facts;
 use crate::runtime::{Deadline, RuntimeError, Start};
@@ -21,6 +22,8 @@ use crate::types::{CANNOT_RUN, Exit, Role, Run, StartId, members, spec};
 const SANDBOX_FRESH_FOR: Duration = Duration::from_secs(1);
 /// Before a container that could not even be tried is tried again.
 const BLOCKED: TimeDelta = TimeDelta::seconds(10);
+/// How often a running pull is checked for a stall.
+const PULL_POLL: Duration = Duration::from_secs(2);
 
 /// The files that a sandbox gives to a container, by their paths in it.
 type Files = Vec<(&'static str, String)>;
@@ -38,6 +41,7 @@ impl Worker {
 
     async fn try_start(&mut self, index: usize, plan: &Plan, tenure: u64) -> ControlFlow<()> {
         self.require_healthy_node(index)?;
+        self.require_disk(index).await?;
         self.await_devices(index)?;
         self.admit().await?;
         self.await_fetch(plan).await?;
@@ -102,18 +106,29 @@ impl Worker {
         if let Some(image) = futures::FutureExt::now_or_never(&mut obtaining) {
             return Some(image);
         }
-        self.report(false);
-        tokio::select! {
-            image = &mut obtaining => Some(image),
-            () = self.sleep(plan) => None,
+        while self.shared.fitness.disk.fault().is_none() {
+            self.report(false);
+            tokio::select! {
+                image = &mut obtaining => {
+                    self.follow_pull(index);
+                    return Some(image);
+                }
+                () = self.sleep(plan) => break,
+                () = tokio::time::sleep(PULL_POLL) => self.follow_pull(index),
+            }
         }
+        None
     }
 
     fn refuse(&mut self, index: usize, refused: Refused) {
         let Refused { reason, message, again } = refused;
         self.shared.teller.failed(&self.pod, self.member(index).container, reason);
         let until = Utc::now() + again;
-        let why = Diagnosis::new(message, CauseType::ImageUnavailable.named(&self.member(index).container.image));
+        let cause = match reason {
+            "ImageInspectError" => Some(CauseType::NodeSetup.into()),
+            _ => self.pull_stall(index).as_ref().map(stall_cause),
+        };
+        let why = self.image_wait(index, message, cause);
         self.lives[index].blocked = Some(Blocked { reason: reason.to_owned(), why, until });
     }
 
@@ -156,7 +171,11 @@ impl Worker {
                 }
                 // Another Pod took the device first, so the next attempt waits for one.
                 if !matches!(&error, RuntimeError::Devices(error) if error.is_wait()) {
-                    self.block(index, "RunContainerError", error.to_string().into());
+                    let why = match &error {
+                        RuntimeError::Name(_) | RuntimeError::Target(_) => error.to_string().into(),
+                        _ => self.locate(Diagnosis::new(error.to_string(), CauseType::NodeSetup)),
+                    };
+                    self.block(index, "RunContainerError", why);
                 }
             }
         }
@@ -179,6 +198,7 @@ impl Worker {
     /// Nothing of the Pod can start without its sandbox. Its containers are still being created, and a condition says why.
     fn wait_for_sandbox(&mut self, error: &sandbox::Error) -> ControlFlow<(), Files> {
         let (reason, why) = error.event();
+        let why = self.locate(why);
         self.shared.teller.of_pod(&self.pod, reason, &why.message);
         let until = Utc::now() + self.sandbox.back_off(error);
         for life in self.lives.iter_mut().filter(|life| !life.is_running()) {

@@ -13,6 +13,7 @@ use tokio::sync::oneshot::Receiver;
 use super::life::{self, Life};
 use super::mailbox::News;
 use super::{Finished, ORPHAN_GRACE, Worker, decide, ephemeral, status};
+use crate::node::disk::FaultKind;
 use crate::node::residents::Notice;
 use crate::report::Answer;
 use crate::sandbox::Sandboxes;
@@ -121,7 +122,14 @@ impl Worker {
         }
         // Only now, so that no other Pod gets the address while the API shows this one as running.
         let sandboxes = &self.shared.containers.sandboxes;
-        if let Err(error) = Box::pin(sandboxes.tear_down(&self.name.uid)).await {
+        if self.shared.fitness.disk.fault().is_some_and(|fault| fault.kind == FaultKind::Unresponsive) {
+            let fitness = self.shared.fitness.clone();
+            let teardown = keep_tearing_down(Arc::downgrade(sandboxes), self.name.uid.clone());
+            threads::spawn(async move {
+                fitness.disk.responsive().await;
+                teardown.await;
+            });
+        } else if let Err(error) = Box::pin(sandboxes.tear_down(&self.name.uid)).await {
             tracing::warn!(pod = %self.name.name, %error, "cannot tear down the sandbox of a finished Pod; retrying");
             threads::spawn(keep_tearing_down(Arc::downgrade(sandboxes), self.name.uid.clone()));
         }

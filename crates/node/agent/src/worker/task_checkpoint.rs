@@ -1,6 +1,6 @@
 //! Holds back the end of a Pod that has not succeeded until its `files.checkpoint` is sealed. Its Job replaces it only then.
 
-use api::cause::Diagnosis;
+use api::cause::{CauseType, Diagnosis};
 use api::checkpoint::{self, CONDITION, CONTINUATIONS_DEFAULT, CONTINUED, FAILED, NOT_CONTINUED, NOTHING_NEW, STORED};
 use api::condition;
 use api::files::{STORED_CONDITION, STORING};
@@ -12,7 +12,7 @@ use super::life::Life;
 use super::transfers::{TICK, Throttled, shortened};
 use super::{Worker, status};
 use crate::files::{Error, Saved};
-use crate::types::{Role, members, spec};
+use crate::types::{Exit, Role, members, spec};
 
 impl Worker {
     pub(super) async fn store_task_checkpoint(&mut self) {
@@ -67,8 +67,9 @@ impl Worker {
 
     async fn await_task_checkpoint(&mut self, asks_to_continue: bool) -> Result<Saved, Error> {
         let mut exits = self.lives.iter().filter_map(Life::exit);
+        let is_unrecorded = |exit: &Exit| exit.causes.iter().any(|cause| cause.r#type == CauseType::NodeDisk.word());
         // `Unknown` follows a reboot.
-        if exits.any(|exit| ["Unknown", SYNC_FAILED].contains(&exit.reason.as_str())) {
+        if exits.any(|exit| ["Unknown", SYNC_FAILED].contains(&exit.reason.as_str()) || is_unrecorded(exit)) {
             return Err(Error::Rejected("its files may be torn, because the node could not sync them".to_owned()));
         }
         // In a gang, often only one rank saves.

@@ -5,6 +5,7 @@
 
 mod auth;
 mod http;
+mod progress;
 mod repository;
 mod retry;
 
@@ -17,6 +18,7 @@ use crate::logins::Logins;
 use crate::name::Name;
 pub use http::{Cause, Problem};
 use http::{Http, is_near};
+pub use progress::{Progress, Stall};
 pub use repository::Repository;
 pub use retry::Retry;
 

@@ -13,6 +13,7 @@ use tokio::sync::OnceCell;
 
 use super::auth::{Challenge, unauthorized};
 use super::http::{Cause, Http, Problem, Route, STALL_TIMEOUT, chunk, is_near, read, rejection};
+use super::progress::Progress;
 use super::retry::Retry;
 use super::{DOCKER_HUB, Place, host};
 use crate::credentials::Login;
@@ -38,6 +39,8 @@ pub struct Repository {
     pod_login: Mutex<Option<Login>>,
     /// The latest `Authorization` header for each origin.
     authorizations: Mutex<HashMap<String, HeaderValue>>,
+    /// Learns how each request ends.
+    pub progress: Arc<Progress>,
 }
 
 /// An answer's body, from where it was asked for.
@@ -59,7 +62,17 @@ impl Repository {
         logins: Arc<Logins>,
     ) -> Repository {
         let pod_login = Mutex::new(login.clone().filter(|_| is_pods));
-        Repository { http, place, url: OnceCell::new(), login, logins, pod_login, authorizations: Mutex::default() }
+        let progress = Arc::new(Progress::new(&host(&place.url)));
+        Repository {
+            http,
+            place,
+            url: OnceCell::new(),
+            login,
+            logins,
+            pod_login,
+            authorizations: Mutex::default(),
+            progress,
+        }
     }
 
     /// The Pod's own login that the responses so far depended on. `None`: every Pod on this node would have got them.
@@ -120,9 +133,13 @@ impl Repository {
         let mut retry = Retry::document();
         loop {
             let problem = match attempt(retry.timeout()).await {
-                Ok(value) => return Ok(value),
+                Ok(value) => {
+                    self.progress.advanced();
+                    return Ok(value);
+                }
                 Err(problem) => problem,
             };
+            self.progress.failed(&problem);
             let delay = retry.after(&problem)?;
             tracing::info!(repository = %self, problem = problem.message, ?delay, "a registry request failed; retrying");
             tokio::time::sleep(delay).await;

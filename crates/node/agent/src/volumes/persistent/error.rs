@@ -41,6 +41,11 @@ pub enum Error {
 }
 
 impl Error {
+    /// Whether another node that reaches the volume might mount it.
+    pub fn is_node_specific(&self) -> bool {
+        matches!(self, Error::Record(_) | Error::NoResponse | Error::Driver(_))
+    }
+
     /// Whether this is normal for a moment after the Pod's creation, while the controllers and caches catch up.
     pub fn is_expected_at_first(&self) -> bool {
         match self {

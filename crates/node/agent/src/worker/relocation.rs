@@ -1,0 +1,70 @@
+//! Reports the waits that another node may not have, and gives up a Pod whose Job wants to move it. See `api::relocation`.
+
+use std::time::Duration;
+
+use api::cause::{Cause, CauseType, Diagnosis};
+use api::meta::Object;
+use api::relocation;
+use chrono::DateTime;
+use images::Stall;
+
+use super::Worker;
+use super::life::Blocked;
+use crate::types::spec;
+
+/// A pull that retries its requests for this long is reported as failing.
+const STALL_REPORTED_AFTER: Duration = Duration::from_secs(10);
+
+impl Worker {
+    /// Names the node in a wait that is specific to it.
+    pub(super) fn locate(&self, why: Diagnosis) -> Diagnosis {
+        if relocation::is_node_specific(&why) {
+            why.with(CauseType::Node.named(&spec(&self.pod).node_name))
+        } else {
+            why
+        }
+    }
+
+    pub(super) fn pull_stall(&self, index: usize) -> Option<Stall> {
+        self.shared.containers.images.stall(&self.name.uid, &self.member(index).container.image)
+    }
+
+    pub(super) fn image_wait(&self, index: usize, message: String, cause: Option<Cause>) -> Diagnosis {
+        let why = Diagnosis::new(message, CauseType::ImageUnavailable.named(&self.member(index).container.image));
+        self.locate(cause.into_iter().fold(why, Diagnosis::with))
+    }
+
+    /// Keeps the wait of a container current while its image is pulled, so that a pull that makes progress does not move.
+    pub(super) fn follow_pull(&mut self, index: usize) {
+        match self.pull_stall(index) {
+            Some(stall) if stall.duration() >= STALL_REPORTED_AFTER && self.lives[index].blocked.is_none() => {
+                let why = self.image_wait(index, stall.message.clone(), Some(stall_cause(&stall)));
+                let reason = "ErrImagePull".to_owned();
+                self.lives[index].blocked = Some(Blocked { reason, why, until: DateTime::UNIX_EPOCH });
+            }
+            Some(_) => {}
+            None => drop(self.lives[index].blocked.take_if(|blocked| relocation::is_node_specific(&blocked.why))),
+        }
+    }
+
+    /// A Pod that is no longer stuck stays, except under a new worker: the previous agent's confirmation may still be on its way.
+    pub(super) async fn leave_if_asked(&mut self, is_new_worker: bool) {
+        let is_open = !self.has_started() && !self.has_ended() && !self.is_ending() && !self.is_provisional;
+        if !is_open || !relocation::is_requested(self.pod.meta()) || !self.belongs_to_job() {
+            return;
+        }
+        let sandbox = self.lives.iter().flat_map(|life| &life.sandbox_error).map(|(_, why)| why);
+        let containers = self.lives.iter().flat_map(|life| &life.blocked).map(|blocked| &blocked.why);
+        let wait = sandbox.chain(containers).find(|why| relocation::is_node_specific(why)).cloned();
+        let Some(why) = wait.or_else(|| is_new_worker.then(|| "the node could not start it".into())) else { return };
+        // A start that has returned an error may have got as far as running the program.
+        if self.shared.containers.runtime.recover(&self.pod).await.is_ok_and(|runs| runs.is_empty()) {
+            self.reject(why.reworded(|why| format!("Pod was moved to another node: {why}")));
+        }
+    }
+}
+
+pub(super) fn stall_cause(stall: &Stall) -> Cause {
+    let cause = if stall.is_rate_limit { CauseType::RegistryRateLimit } else { CauseType::RegistryUnreachable };
+    cause.named(&stall.registry)
+}

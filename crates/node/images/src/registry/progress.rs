@@ -1,0 +1,84 @@
+//! Whether the pull of an image is held up by its registry. Requests are retried for minutes, so a pull's result comes too late.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::http::{Cause, Problem};
+
+/// A failure that says nothing about the image, and that another node may not have.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Stall {
+    /// As the image's name has it, even if a mirror was asked too.
+    pub registry: String,
+    /// Otherwise the registry is unreachable, or has server errors.
+    pub is_rate_limit: bool,
+    pub message: String,
+    first: Instant,
+    latest: Instant,
+}
+
+impl Stall {
+    /// For how long no request has succeeded.
+    pub fn duration(&self) -> Duration {
+        self.first.elapsed()
+    }
+
+    /// How long ago the latest request failed.
+    pub fn age(&self) -> Duration {
+        self.latest.elapsed()
+    }
+}
+
+/// Shared by all pulls of one image with the same credentials.
+pub struct Progress {
+    registry: String,
+    stall: Mutex<Option<Stall>>,
+}
+
+impl Progress {
+    pub fn new(registry: &str) -> Progress {
+        Progress { registry: registry.to_owned(), stall: Mutex::default() }
+    }
+
+    pub fn stall(&self) -> Option<Stall> {
+        self.stall.lock().clone()
+    }
+
+    pub fn advanced(&self) {
+        *self.stall.lock() = None;
+    }
+
+    pub fn failed(&self, problem: &Problem) {
+        let now = Instant::now();
+        let mut stall = self.stall.lock();
+        let first = stall.as_ref().map_or(now, |stall| stall.first);
+        *stall = (problem.cause != Cause::Lasting).then(|| Stall {
+            registry: self.registry.clone(),
+            is_rate_limit: matches!(problem.cause, Cause::Throttled(_)),
+            message: problem.message.clone(),
+            first,
+            latest: now,
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn received_data_or_a_missing_tag_ends_a_stall() {
+        let progress = Progress::new("docker.io");
+        let after = |cause| {
+            progress.failed(&Problem { message: String::new(), cause });
+            progress.stall().map(|stall| stall.is_rate_limit)
+        };
+        assert_eq!(after(Cause::Unreachable), Some(false));
+        assert_eq!(after(Cause::Lasting), None);
+        assert_eq!(after(Cause::Throttled(None)), Some(true));
+        progress.advanced();
+        assert_eq!(progress.stall(), None);
+    }
+}
