@@ -13,6 +13,10 @@ pub(crate) const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-contai
 pub const EXCEEDS_ARCHIVE: &str = "LogExceedsArchive";
 /// The condition of a node whose logs have waited unusually long for the archive, or half fill its spool.
 pub const BACKLOG: &str = "LogBacklog";
+/// The cluster version from which a member hands its archived logs over before it is removed.
+pub const HANDOVER_SINCE: u32 = 5;
+/// The cause of a refused removal that should be repeated, because the member is still handing its logs over.
+pub const HANDOVER_IN_PROGRESS: &str = "LogHandoverInProgress";
 
 /// The annotation with what a Pod's containers print on a simulated node.
 pub const SIMULATED_LOG: &str = "raftsman.io/simulate-log";

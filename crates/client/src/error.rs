@@ -39,6 +39,19 @@ impl Error {
         }
     }
 
+    /// Whether the server's Status has a cause with this reason.
+    pub fn has_cause(&self, reason: &str) -> bool {
+        matches!(self, Error::Api { status } if api::status::has_cause(status, reason))
+    }
+
+    /// What is wrong with the certificate of either side, if that is why the connection failed.
+    pub fn certificate_defect(&self) -> Option<connection_error::Defect> {
+        match self {
+            Error::Transport { status, .. } => Cause::of(&**status).defect(),
+            _ => None,
+        }
+    }
+
     pub fn is_not_found(&self) -> bool {
         self.reason() == "NotFound"
     }
@@ -192,6 +205,9 @@ fn describe(status: &tonic::Status) -> String {
     }
     if text.is_empty() {
         text = status.code().to_string();
+    }
+    if Cause::of(status) == Cause::ServerCertificate(connection_error::Defect::BadSignature) {
+        text += " (the server belongs to another cluster, as after a new `server --init`)";
     }
     let others = status.metadata().get_all_bin(ALSO_TRIED).into_iter().filter_map(|other| other.to_bytes().ok());
     others.fold(text, |text, other| format!("{text}; {}", String::from_utf8_lossy(&other)))

@@ -4,8 +4,9 @@ use http::uri::PathAndQuery;
 use prost::Message;
 use proto::raftsman_v1::{
     ConfirmPodLogsRequest, ConfirmPodLogsResponse, ListLogRunsRequest, ListLogRunsResponse, LogRun, LogUpload,
-    LogUploadResult, OutputChunk, OutputRequest, PeerLogCheckRequest, PeerLogCheckResponse, PeerLogFetchRequest,
-    PeerLogListRequest, PeerLogListResponse, ReadLogRunRequest, UploadLogsRequest, UploadLogsResponse,
+    LogUploadResult, OutputChunk, OutputRequest, PeerLogCheckRequest, PeerLogCheckResponse, PeerLogCopyRequest,
+    PeerLogCopyResponse, PeerLogFetchRequest, PeerLogListRequest, PeerLogListResponse, ReadLogRunRequest,
+    UploadLogsRequest, UploadLogsResponse,
 };
 
 use crate::client::{Client, Stream};
@@ -45,7 +46,11 @@ impl Client {
                 break;
             }
             if !server.is(&current) {
-                outcome = self.upload_to(&server, &request).await.or(outcome);
+                outcome = match (outcome, self.upload_to(&server, &request).await) {
+                    (Ok(earlier), Ok(latest)) => Ok(with_earlier_causes(latest, &earlier)),
+                    (Err(earlier), Err(latest)) if earlier.is_absence() => Err(latest),
+                    (earlier, latest) => latest.or(earlier),
+                };
             }
         }
         outcome
@@ -76,6 +81,12 @@ impl Client {
         self.call_on(&self.server(), PathAndQuery::from_static("/raftsman.v1.LogPeerService/Check"), request).await
     }
 
+    /// For servers: makes the client's server fetch and store these runs.
+    pub async fn copy_peer_logs(&self, request: PeerLogCopyRequest) -> Result<PeerLogCopyResponse, Error> {
+        let server = self.server().for_upload(&self.servers.config(), 0)?;
+        self.call_on(&server, PathAndQuery::from_static("/raftsman.v1.LogPeerService/Copy"), request).await
+    }
+
     /// For the control plane: which of these Pods can be deleted without losing a log.
     pub async fn confirm_pod_logs(&self, request: ConfirmPodLogsRequest) -> Result<ConfirmPodLogsResponse, Error> {
         self.read(PathAndQuery::from_static("/raftsman.v1.LogPeerService/ConfirmPods"), request).await
@@ -86,6 +97,16 @@ impl Client {
         let path = PathAndQuery::from_static("/raftsman.v1.LogPeerService/Fetch");
         Ok(Output { stream: self.stream(path, request).await? })
     }
+}
+
+/// Keeps each server's reason for a refusal: that the last one stores no logs must not hide the full disk of the first.
+fn with_earlier_causes(mut latest: Vec<LogUploadResult>, earlier: &[LogUploadResult]) -> Vec<LogUploadResult> {
+    for (result, earlier) in latest.iter_mut().zip(earlier) {
+        if result.retry && result.message != earlier.message {
+            result.message = format!("{}; {}", earlier.message, result.message);
+        }
+    }
+    latest
 }
 
 impl Output {

@@ -6,6 +6,7 @@ mod archive_servers;
 mod bucket;
 mod content;
 mod errors;
+mod handover;
 mod jobs;
 
 use std::fs;

@@ -57,7 +57,7 @@ fn requests(method: &MethodDescriptor, namespace: &str, name: &str) -> Expected 
         ("NetworkViewService", "Watch") => Denied(vec![json!({"node": name})]),
         ("LogArchiveService", "ListRuns") => Denied(vec![json!({"namespace": namespace, "job": name})]),
         ("LogArchiveService", "ReadRun") => Denied(vec![json!({"run": {"namespace": namespace, "pod": name}})]),
-        ("LogArchiveService", "Upload") | ("LogPeerService", "List" | "Fetch" | "Check" | "ConfirmPods") => {
+        ("LogArchiveService", "Upload") | ("LogPeerService", "List" | "Fetch" | "Check" | "ConfirmPods" | "Copy") => {
             Denied(vec![json!({})])
         }
         ("FileService", "Begin") => {

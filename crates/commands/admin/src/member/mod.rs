@@ -3,8 +3,11 @@
 #[cfg(feature = "full")]
 mod files;
 mod list;
+#[cfg(feature = "full")]
+mod logs;
 mod target;
 
+use api::log_run::{HANDOVER_IN_PROGRESS, HANDOVER_SINCE};
 use clap::{Args, Subcommand};
 use exit_code::Failure;
 use proto::etcdserverpb::alarm_request::AlarmAction;
@@ -30,7 +33,7 @@ pub enum MemberCommand {
     /// Promote a learner to a voting member
     #[command(after_help = "Example:\n  raftsman member promote d")]
     Promote(OneArgs),
-    /// Remove a member; its ID cannot be used again
+    /// Remove a member after it has handed over its archived logs; its ID cannot be used again
     #[command(
         after_help = "Examples:\n  raftsman member remove d\n  raftsman member remove d --kubeconfig admin.kubeconfig"
     )]
@@ -71,7 +74,7 @@ pub struct RemoveArgs {
     target: AnyTarget,
     /// Name or hexadecimal ID of the member, as shown by `member list`
     member: String,
-    /// Remove it even if it has the last copy of uploads or results, which are then lost
+    /// Remove it at once, even if it has the last copy of uploads, results or archived logs, which are then lost
     #[arg(long)]
     force: bool,
 }
@@ -97,13 +100,28 @@ async fn remove(args: RemoveArgs) -> Result<(), Failure> {
     let (member, version) = if let Some(client) = args.target.api()? {
         let members = best_status(&client).await.map(|status| status.members).unwrap_or_default();
         let version = members.iter().map(|member| member.cluster_version).max();
-        let removed = client.remove_member_with(RemoveMemberRequest { member: args.member, force: args.force }).await?;
+        // An older server would remove the member without a look at its logs.
+        if !args.force && version.is_some_and(|version| (2..HANDOVER_SINCE).contains(&version)) {
+            return Err(Failure::Failed(format!(
+                "cannot remove member {}: handing over its archived Job logs needs cluster version {HANDOVER_SINCE}; \
+                 upgrade every server, or use --force to lose the logs. If they are in S3, run this command on a server \
+                 with --data-dir",
+                args.member
+            )));
+        }
+        let request = RemoveMemberRequest { member: args.member, force: args.force };
+        let removed = loop {
+            match client.remove_member_with(request.clone()).await {
+                Err(progress) if progress.has_cause(HANDOVER_IN_PROGRESS) => eprintln!("waiting: {progress}"),
+                removed => break removed?,
+            }
+        };
         (Member { id: removed.id, name: removed.name, ..Member::default() }, version)
     } else {
         remove_at_store(&args).await?
     };
     eprintln!("member {} was removed; its data directory can no longer be used", shown(&member));
-    if version.is_some_and(|version| version > 1) {
+    if args.force && version.is_some_and(|version| version > 1) {
         eprintln!("Any Job logs that it archived in its own directory are no longer available.");
     }
     // The one cluster version that has files, but does not record their copies.
@@ -121,14 +139,29 @@ async fn remove(args: RemoveArgs) -> Result<(), Failure> {
 async fn remove_at_store(args: &RemoveArgs) -> Result<(Member, Option<u32>), Failure> {
     let (session, member) = find(&args.target.store, &args.member).await?;
     if !args.force {
-        let names = Vec::from_iter(members(&session.channel).await?.into_iter().map(|member| member.name));
-        let checked = apiserver::require_other_copies(&member.name, &names, || files::copies(&session.channel)).await;
-        checked.map_err(|error| Failure::Failed(error.message().to_owned()))?;
+        require_no_loss(&session.channel, &member.name).await?;
     }
     let version = files::copies(&session.channel).await.ok().map(|copies| copies.version);
     let request = proto::etcdserverpb::MemberRemoveRequest { id: member.id };
     ClusterClient::new(session.channel).member_remove(request).await.map_err(refused)?;
     Ok((member, version))
+}
+
+/// Returns when the other servers have the member's files and logs.
+#[cfg(feature = "full")]
+async fn require_no_loss(channel: &Channel, member: &str) -> Result<(), Failure> {
+    let failed = |error: api::status::StatusError| Failure::Failed(error.message().to_owned());
+    let records = logs::StoreRecords(channel.clone());
+    loop {
+        let names = Vec::from_iter(members(channel).await?.into_iter().map(|member| member.name));
+        apiserver::require_other_copies(member, &names, || files::copies(channel)).await.map_err(failed)?;
+        match apiserver::log_handover::require_done(&records, member, &names).await {
+            Err(progress) if api::status::has_cause(progress.status(), HANDOVER_IN_PROGRESS) => {
+                eprintln!("waiting: {}", progress.message());
+            }
+            done => return done.map_err(failed),
+        }
+    }
 }
 
 #[cfg(not(feature = "full"))]

@@ -13,8 +13,8 @@ use futures::future::BoxFuture;
 use object_store::ObjectStore;
 use pacing::duration;
 use proto::raftsman_v1::{
-    PeerFileFetchRequest, PeerLogCheckRequest, PeerLogFetchRequest, PeerLogListRequest, PeerLogListResponse,
-    PeerReplicateRequest,
+    PeerFileFetchRequest, PeerLogCheckRequest, PeerLogCopyRequest, PeerLogCopyResponse, PeerLogFetchRequest,
+    PeerLogListRequest, PeerLogListResponse, PeerReplicateRequest,
 };
 use sha2::{Digest, Sha256};
 
@@ -38,6 +38,19 @@ pub fn max_size(text: &str) -> Result<u64, &'static str> {
     size(text).ok().filter(|bytes| *bytes >= 64 << 10).ok_or("expected a size of at least 64Ki, such as 10Gi")
 }
 
+/// The directory that `--FLAG` names; `None` for a bucket or `off`.
+pub fn directory(flag: &str, value: Option<&Path>, data_dir: &Path) -> Option<PathBuf> {
+    let Some(value) = value else { return Some(data_dir.join(flag)) };
+    match Location::parse(value) {
+        Ok(Location::Path(path)) if !is_off(value) => Some(path),
+        _ => None,
+    }
+}
+
+fn is_off(value: &Path) -> bool {
+    value.as_os_str().eq_ignore_ascii_case("off")
+}
+
 /// The settings that follow from the value of `--FLAG`. The default is the directory FLAG in `data_dir`. `content` is for messages.
 pub fn config(
     (flag, content): (&str, &str),
@@ -49,7 +62,7 @@ pub fn config(
     let invalid = |error| Failure::Usage(format!("--{flag}: {error}"));
     let backend = match value {
         None => data_dir.map(|dir| Backend::Directory(dir.join(flag))),
-        Some(path) if path.as_os_str().eq_ignore_ascii_case("off") => None,
+        Some(path) if is_off(path) => None,
         Some(path) => Some(match Location::parse(path).map_err(invalid)? {
             Location::Path(dir) if dir.exists() && !dir.is_dir() => {
                 return Err(Failure::Usage(format!("--{flag}: {} is not a directory", dir.display())));
@@ -129,10 +142,23 @@ impl Servers {
     }
 }
 
+/// Keeps the Status of a server that has responded.
+fn peer_error(error: client::Error) -> PeerError {
+    match error {
+        client::Error::Api { status } => api::status::StatusError::from_status(*status).into(),
+        error => error.into(),
+    }
+}
+
 impl Peers for Servers {
+    fn copy(&self, url: &str, request: PeerLogCopyRequest) -> BoxFuture<'_, Result<PeerLogCopyResponse, PeerError>> {
+        let client = self.client(url);
+        Box::pin(async move { client?.copy_peer_logs(request).await.map_err(peer_error) })
+    }
+
     fn list(&self, url: &str, request: PeerLogListRequest) -> BoxFuture<'_, Result<PeerLogListResponse, PeerError>> {
         let client = self.client(url);
-        Box::pin(async move { Ok(client?.list_peer_logs(request).await?) })
+        Box::pin(async move { client?.list_peer_logs(request).await.map_err(peer_error) })
     }
 
     fn check(&self, url: &str, request: PeerLogCheckRequest) -> BoxFuture<'_, Result<Vec<u32>, PeerError>> {
@@ -146,7 +172,7 @@ impl Peers for Servers {
             let client = client?;
             let mut chunks = match client.fetch_peer_log(request).await {
                 Err(error) if error.is_not_found() => return Ok(None),
-                opened => opened?,
+                opened => opened.map_err(peer_error)?,
             };
             let mut object = Vec::new();
             while let Some(chunk) = chunks.next().await? {
@@ -158,11 +184,11 @@ impl Peers for Servers {
 
     fn fetch_file(&self, url: &str, request: PeerFileFetchRequest) -> BoxFuture<'_, Result<Vec<u8>, PeerError>> {
         let client = self.client(url);
-        Box::pin(async move { Ok(client?.fetch_peer_file(request).await?.data) })
+        Box::pin(async move { Ok(client?.fetch_peer_file(request).await.map_err(peer_error)?.data) })
     }
 
     fn replicate(&self, url: &str, request: PeerReplicateRequest) -> BoxFuture<'_, Result<bool, PeerError>> {
         let client = self.client(url);
-        Box::pin(async move { Ok(client?.replicate_bundle(request).await?.sealed) })
+        Box::pin(async move { Ok(client?.replicate_bundle(request).await.map_err(peer_error)?.sealed) })
     }
 }

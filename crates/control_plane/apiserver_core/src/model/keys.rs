@@ -35,6 +35,8 @@ pub const SERVERS: &str = "/registry/raftsman.io/servers/";
 pub const LOG_ARCHIVES: &str = "/registry/raftsman.io/log-archives/";
 /// The same for their stores of uploads and results.
 pub const FILE_STORES: &str = "/registry/raftsman.io/file-stores/";
+/// Whether each log archive has logs, and the state of their handover to other servers.
+pub const LOG_HANDOVERS: &str = "/registry/raftsman.io/log-handovers/";
 /// A Pod that is not retired because the archive lacks its log.
 pub const MISSING_LOG: &str = "/registry/raftsman.io/missing-log";
 

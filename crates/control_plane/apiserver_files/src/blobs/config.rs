@@ -8,8 +8,8 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use object_store::ObjectStore;
 use proto::raftsman_v1::{
-    PeerFileFetchRequest, PeerLogCheckRequest, PeerLogFetchRequest, PeerLogListRequest, PeerLogListResponse,
-    PeerReplicateRequest,
+    PeerFileFetchRequest, PeerLogCheckRequest, PeerLogCopyRequest, PeerLogCopyResponse, PeerLogFetchRequest,
+    PeerLogListRequest, PeerLogListResponse, PeerReplicateRequest,
 };
 
 /// The default stores nothing.
@@ -48,6 +48,7 @@ pub trait Bucket: Debug + Send + Sync {
     fn describe(&self, error: &object_store::Error) -> String;
 }
 
+/// A `StatusError` if the server has responded.
 pub type PeerError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Calls `LogPeerService` and `FilePeerService` on other servers.
@@ -57,6 +58,8 @@ pub trait Peers: Debug + Send + Sync {
     fn check(&self, url: &str, request: PeerLogCheckRequest) -> BoxFuture<'_, Result<Vec<u32>, PeerError>>;
     /// `None`: that server does not store the run. Fails if the connection stalls, and has no other time limit.
     fn fetch(&self, url: &str, request: PeerLogFetchRequest) -> BoxFuture<'_, Result<Option<Vec<u8>>, PeerError>>;
+    /// Makes that server fetch and store runs.
+    fn copy(&self, url: &str, request: PeerLogCopyRequest) -> BoxFuture<'_, Result<PeerLogCopyResponse, PeerError>>;
     /// Empty if that server does not have the object.
     fn fetch_file(&self, url: &str, request: PeerFileFetchRequest) -> BoxFuture<'_, Result<Vec<u8>, PeerError>>;
     /// Whether that server now has the whole bundle.

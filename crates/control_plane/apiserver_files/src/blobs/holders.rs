@@ -34,7 +34,7 @@ pub struct Holder {
     pub since: i64,
 }
 
-fn key(prefix: &str, name: &str, location: &str) -> String {
+pub(crate) fn key(prefix: &str, name: &str, location: &str) -> String {
     format!("{prefix}{name}/{location}")
 }
 
@@ -128,13 +128,14 @@ async fn was_removed(handles: &Handles, holder: &Holder) -> Result<bool, StatusE
     Ok(!members.contains(&holder.name))
 }
 
-/// The response of the first of these servers that gives one.
+/// The response of the first of these servers that gives one. Otherwise 503 with the last cause, or `FilesFull`.
 pub async fn ask<'a, T>(
     config: &'a Config,
     what: &str,
     holders: &'a [Holder],
     call: impl Fn(&'a dyn Peers, &'a str) -> future::BoxFuture<'a, Result<T, PeerError>>,
 ) -> Result<T, StatusError> {
+    let mut failure = status::service_unavailable(format!("{what} of another server cannot be reached"));
     for Holder { name, url, .. } in holders {
         let outcome = match config.peers.as_deref() {
             // This server would ask itself.
@@ -142,16 +143,20 @@ pub async fn ask<'a, T>(
             Some(peers) => call(peers, url).await,
             None => Err("this server has no control-plane.kubeconfig".into()),
         };
-        match outcome {
+        let error = match outcome {
             Ok(response) => return Ok(response),
-            Err(error) if is_warning_due(url) => {
-                tracing::warn!(server = name, url, %error, "cannot use {what} of a server")
-            }
-            Err(_) => {}
+            Err(error) => error,
+        };
+        if is_warning_due(url) {
+            tracing::warn!(server = name, url, %error, "cannot use {what} of a server");
         }
+        failure = match error.downcast::<StatusError>() {
+            Ok(refusal) if refusal.reason() == api::files::FULL => *refusal,
+            Ok(refusal) => status::service_unavailable(format!("server {name}: {}", refusal.message())),
+            Err(error) => status::service_unavailable(format!("{what} of server {name} cannot be reached: {error}")),
+        };
     }
-    let names = holders.iter().map(|holder| holder.name.as_str()).collect::<Vec<_>>().join(", ");
-    Err(status::service_unavailable(format!("{what} of server {names} cannot be reached")))
+    Err(failure)
 }
 
 /// While a server is down, every upload fails to reach it.

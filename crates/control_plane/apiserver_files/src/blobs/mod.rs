@@ -6,3 +6,4 @@ pub mod holders;
 pub mod store;
 
 pub use config::{Backend, Bucket, Config, PeerError, Peers};
+pub use store::Space;

@@ -56,6 +56,33 @@ pub struct Disk {
     pub free: u64,
 }
 
+/// How close a directory is to refusing writes.
+#[derive(Clone, Debug)]
+pub struct Space {
+    pub directory: PathBuf,
+    /// 0 if the file system is out of inodes.
+    pub free_bytes: u64,
+    /// What must stay free.
+    pub floor_bytes: u64,
+}
+
+impl Space {
+    pub fn fits(&self, bytes: u64) -> bool {
+        self.free_bytes >= self.floor_bytes.saturating_add(bytes)
+    }
+
+    /// Why `bytes` more do not fit.
+    pub fn shortage(&self, bytes: u64) -> String {
+        let wanted = if self.fits(0) { format!(" for {} MiB more", bytes.div_ceil(1 << 20)) } else { String::new() };
+        format!(
+            "{} has {} MiB free{wanted}, and {} MiB must stay free",
+            self.directory.display(),
+            self.free_bytes >> 20,
+            self.floor_bytes >> 20
+        )
+    }
+}
+
 /// The prefix of this cluster's objects, so that clusters which share a bucket never delete each other's.
 pub fn cluster_prefix(handles: &Handles) -> Result<Key, StatusError> {
     // That namespace cannot be deleted.
@@ -119,7 +146,12 @@ impl Store {
             *logged = Some(Instant::now());
             tracing::warn!(%error, "a request to {what} failed");
         }
-        status::service_unavailable(format!("{what} of server {server} is unavailable; that server logs the cause"))
+        // A bucket's errors name its endpoint and its account.
+        let cause = match self.backend {
+            Backend::Directory(_) => format!(": {error}"),
+            Backend::Bucket(_) => "; that server logs the cause".to_owned(),
+        };
+        status::service_unavailable(format!("{what} of server {server} is unavailable{cause}"))
     }
 
     /// A bucket's client has its own timeouts, which allow for a slow link.
@@ -141,11 +173,17 @@ impl Store {
 
     /// `None` for a bucket.
     pub fn disk(&self) -> Option<Disk> {
-        let disk = nix::sys::statvfs::statvfs(self.directory()?).ok()?;
+        let disk = self.directory()?.ancestors().find_map(|path| nix::sys::statvfs::statvfs(path).ok())?;
         // Some file systems have no inode limit, and report 0.
         let lacks_inodes = disk.files() > 0 && disk.files_available() < INODES_MIN;
         let free = if lacks_inodes { 0 } else { disk.blocks_available().saturating_mul(disk.fragment_size()) };
         Some(Disk { total: disk.blocks().saturating_mul(disk.fragment_size()), free })
+    }
+
+    /// `floor` gets the size of the file system. `None` for a bucket.
+    pub fn space(&self, floor: impl FnOnce(u64) -> u64) -> Option<Space> {
+        let disk = self.disk()?;
+        Some(Space { directory: self.directory()?.to_owned(), free_bytes: disk.free, floor_bytes: floor(disk.total) })
     }
 
     /// Returns when the object is durable.

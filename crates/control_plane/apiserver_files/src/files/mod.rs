@@ -31,6 +31,7 @@ use apiserver_core::model::keys::FILE_STORES;
 pub use copies::{Copies, require_other_copies};
 pub use eviction::eviction_notice;
 pub use list::lost;
+pub use objects::free_space_floor;
 pub use room::fullest_record_limit;
 pub use service::Files;
 

@@ -23,7 +23,7 @@ use tokio::sync::Semaphore;
 
 use super::links::{LINKS, Links};
 use crate::blobs::store::{self, Store, cluster_prefix};
-use crate::blobs::{Backend, Config};
+use crate::blobs::{Backend, Config, Space};
 
 pub(super) const INDEX: &str = "index";
 /// More than the largest chunk or index.
@@ -63,6 +63,12 @@ fn checksum(name: &str, data: &[u8]) -> [u8; 4] {
     crc32c::crc32c_append(crc32c::crc32c(name.as_bytes()), data).to_be_bytes()
 }
 
+/// The bytes that files leave free on a disk. A store on the same disk rejects writes below a twentieth of the disk, or four
+/// quotas, and files must stop before that.
+pub fn free_space_floor(min_free_bytes: u64, disk_bytes: u64, store_quota: u64) -> u64 {
+    min_free_bytes.max((disk_bytes / 16).min(store_quota.saturating_mul(5)))
+}
+
 impl Objects {
     pub fn new(handles: Arc<Handles>, config: &Config) -> Option<Objects> {
         let backend = config.backend.clone()?;
@@ -95,19 +101,18 @@ impl Objects {
         Ok(self.root()?.join(directory))
     }
 
+    pub fn space(&self) -> Option<Space> {
+        self.store.space(|total| free_space_floor(self.min_free_bytes, total, self.handles.history.store_quota()))
+    }
+
     /// Checks that `bytes` more leave enough of the disk free.
     pub fn require_space(&self, bytes: u64) -> Result<(), StatusError> {
-        let Some(disk) = self.store.disk() else { return Ok(()) };
-        // A store on the same disk rejects writes below a twentieth of the disk, or four quotas. Files must stop before that.
-        let floor =
-            self.min_free_bytes.max((disk.total / 16).min(self.handles.history.store_quota().saturating_mul(5)));
-        if disk.free >= floor.saturating_add(bytes) {
-            return Ok(());
-        }
+        let Some(space) = self.space().filter(|space| !space.fits(bytes)) else { return Ok(()) };
+        let raised = if space.floor_bytes > self.min_free_bytes { ", raised to protect the store" } else { "" };
         let message = format!(
-            "the disk of server {} is too full to store files: {} MiB must stay free",
+            "the disk of server {} is too full to store files: {} (--files-min-free{raised})",
             self.server,
-            floor >> 20
+            space.shortage(bytes)
         );
         Err(status::failure(403, api::files::FULL, message))
     }

@@ -46,6 +46,18 @@ pub(super) fn chunk_at(index: &BundleIndex, position: u32) -> Result<BundleChunk
     })
 }
 
+/// Another attempt can help unless all other servers are full.
+fn no_second_copy(failures: &[StatusError]) -> StatusError {
+    let mut causes: Vec<&str> = failures.iter().map(StatusError::message).collect();
+    causes.sort_unstable();
+    let message = format!("files need a second copy: {}", causes.join("; "));
+    if failures.iter().all(|failure| failure.reason() == api::files::FULL) {
+        status::failure(403, api::files::FULL, message)
+    } else {
+        status::service_unavailable(message)
+    }
+}
+
 impl Files {
     /// The chunks that this server lacks after linking those of other bundles: the first position of each, by object name.
     /// `None`: it lacks the index.
@@ -197,15 +209,14 @@ impl Files {
             });
             calls.push(async move { (holders, call.await) });
         }
+        let mut failures = Vec::new();
         while let Some((holders, outcome)) = calls.next().await {
-            if let Ok(is_complete) = outcome {
-                return Ok(is_complete.then(|| vec![own, copies::tag(&holders[0].location)]));
+            match outcome {
+                Ok(is_complete) => return Ok(is_complete.then(|| vec![own, copies::tag(&holders[0].location)])),
+                Err(failure) => failures.push(failure),
             }
         }
-        Err(status::service_unavailable(format!(
-            "files need a second copy, but the other servers are unreachable or full; server {} logs the cause",
-            self.config.name
-        )))
+        Err(no_second_copy(&failures))
     }
 
     /// For another server: an object with its checksum, or nothing.

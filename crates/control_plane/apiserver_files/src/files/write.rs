@@ -28,7 +28,11 @@ const WARNING_BYTES_MAX: usize = 256;
 const ID_BYTES_MAX: usize = 160;
 
 fn begin_again() -> StatusError {
-    status::failure(409, "Conflict", "the bundle has not been begun at this server, or has expired; call Begin again")
+    status::failure(
+        409,
+        "Conflict",
+        "the bundle has not been begun at this server, or has expired; start the upload again",
+    )
 }
 
 fn invalid(error: chunk::Error) -> StatusError {
@@ -154,11 +158,16 @@ impl Files {
         Ok(objects)
     }
 
+    /// The free space of this server's directory; `None` if it has none.
+    pub fn space(&self) -> Option<crate::blobs::Space> {
+        self.objects.as_ref()?.space()
+    }
+
     /// A full disk is not final while two other servers could hold the copies.
     async fn or_elsewhere(&self, outcome: Result<(), StatusError>) -> Result<(), StatusError> {
         match outcome {
             Err(full) if full.reason() == files::FULL && self.other_locations().await.len() >= 2 => {
-                Err(status::service_unavailable(full.message()))
+                Err(status::service_unavailable(full.message()).caused_by(files::FULL))
             }
             outcome => outcome,
         }

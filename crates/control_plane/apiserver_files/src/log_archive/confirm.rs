@@ -104,7 +104,7 @@ impl LogArchive {
     }
 }
 
-fn require_batch_size(count: usize) -> Result<(), StatusError> {
+pub(super) fn require_batch_size(count: usize) -> Result<(), StatusError> {
     if count > BATCH_MAX {
         return Err(status::bad_request(format!("a request may have at most {BATCH_MAX} Pods or runs")));
     }

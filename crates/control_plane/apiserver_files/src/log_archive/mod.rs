@@ -11,6 +11,7 @@
 mod confirm;
 mod coverage;
 mod directory;
+pub mod handover;
 pub mod list;
 mod metrics;
 pub mod missing;
@@ -31,11 +32,14 @@ pub use sources::LogArchive;
 
 use crate::blobs::holders;
 
-/// Advertises this server's part of the archive and applies the retention, until it is dropped.
+/// Advertises this server's part of the archive, applies the retention and hands logs over, until it is dropped.
 pub async fn run(archive: Arc<LogArchive>) {
     tokio::join!(holders::run(&archive.handles, LOG_ARCHIVES, &archive.config, archive.store.as_deref()), async {
         if let Some(store) = &archive.store {
-            retention::run(&archive.handles, &archive.config, store, &archive.metrics).await;
+            tokio::join!(
+                retention::run(&archive.handles, &archive.config, store, &archive.metrics),
+                handover::run(&archive, store)
+            );
         }
     });
 }

@@ -12,13 +12,12 @@ use api::time::Instant;
 use apiserver_core::reconciler::Reconciler;
 use apiserver_core::storage::handles::Handles;
 use futures::TryStreamExt;
-use futures::stream::{BoxStream, FuturesUnordered};
+use futures::stream::FuturesUnordered;
 use object_store::ObjectMeta;
 use object_store::path::Path as Key;
 use parking_lot::Mutex;
 
 use super::metrics::Metrics;
-use super::name;
 use super::store::{self, Store, charge};
 use crate::blobs::Config;
 use crate::blobs::store::cluster_prefix;
@@ -154,6 +153,9 @@ impl Sweep<'_> {
         let (expired, uploaded) =
             (self.handles.now() - self.config.max_age, self.store.uploaded.load(Ordering::Relaxed));
         let is_over = excess(self.config, self.store.bytes.load(Ordering::Relaxed), self.store.free_bytes()).is_some();
+        if self.store.has_backdated.swap(false, Ordering::Relaxed) {
+            *survey = Survey::default();
+        }
         if is_over || !survey.is_current(self.config, expired, uploaded) {
             let horizon = expired + (self.config.max_age / 10).min(SURVEY_AGE_MAX);
             *survey = Survey::new(&self.sweep_all(expired).await?, horizon, uploaded);
@@ -194,9 +196,10 @@ impl Sweep<'_> {
         let bytes = usages.values().flat_map(BTreeMap::values).map(|usage| usage.bytes).sum();
         // Keeps the uploads during the listing.
         self.adjust(|current| current.saturating_sub(before) + bytes);
+        self.store.is_measured.store(true, Ordering::Relaxed);
         let Some((excess, reason)) = excess(self.config, bytes, self.store.free_bytes()) else { return Ok(usages) };
         for (namespace, job, mut left) in choose(&usages, excess) {
-            let objects = self.logs(&self.cluster.clone().join(namespace).join(job)).await?;
+            let objects = self.store.logs(&self.cluster.clone().join(namespace).join(job)).await?;
             let mut objects: Vec<_> = objects.try_collect().await.map_err(|error| self.store.error(&error))?;
             objects.sort_by_key(|object| std::cmp::Reverse(object.last_modified));
             while let Some(oldest) = objects.pop().filter(|_| left > 0) {
@@ -206,14 +209,9 @@ impl Sweep<'_> {
         Ok(usages)
     }
 
-    async fn logs(&self, prefix: &Key) -> Result<BoxStream<'static, object_store::Result<ObjectMeta>>, Error> {
-        let objects = self.store.client().await?.list(Some(prefix));
-        Ok(Box::pin(objects.try_filter(|object| std::future::ready(name::of_log(&object.location).is_some()))))
-    }
-
     /// Deletes the logs under `prefix` for which `decide` returns a reason, and returns their size.
     async fn visit(&self, prefix: &Key, decide: impl Fn(&ObjectMeta) -> Option<&'static str>) -> Result<u64, Error> {
-        let mut objects = self.logs(prefix).await?;
+        let mut objects = self.store.logs(prefix).await?;
         let (mut deletions, mut bytes) = (FuturesUnordered::new(), 0);
         while let Some(object) = objects.try_next().await.map_err(|error| self.store.error(&error))? {
             let Some(reason) = decide(&object) else { continue };

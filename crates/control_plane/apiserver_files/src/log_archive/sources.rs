@@ -25,9 +25,9 @@ use tokio::time::Instant;
 use super::metrics::Metrics;
 use super::name;
 use super::store::{self, Store};
-use crate::blobs::Config;
 use crate::blobs::holders::{self, Holder};
 use crate::blobs::store::cluster_prefix;
+use crate::blobs::{Config, Space};
 
 pub(super) const NAME: &str = "the log archive";
 const PEER_LIST_TIMEOUT: Duration = Duration::from_secs(15);
@@ -48,6 +48,7 @@ pub struct LogArchive {
     pub(super) read_bytes: Arc<Semaphore>,
     /// By URL, when a check of another server has failed.
     pub(super) unreachable: Mutex<HashMap<String, Instant>>,
+    pub(super) gate: super::handover::Gate,
 }
 
 impl LogArchive {
@@ -68,7 +69,13 @@ impl LogArchive {
             fetches: Semaphore::new(FETCHES_MAX),
             read_bytes: Arc::new(Semaphore::new(READ_BYTES_MAX)),
             unreachable: Mutex::default(),
+            gate: Default::default(),
         })
+    }
+
+    /// The free space of this server's directory; `None` if it has none.
+    pub fn space(&self) -> Option<Space> {
+        self.store.as_ref()?.space(|_| self.config.min_free_bytes)
     }
 
     /// The live Job, or what the history has of it, if the caller may get it.

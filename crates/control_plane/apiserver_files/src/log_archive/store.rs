@@ -2,14 +2,15 @@
 
 use std::ops::Deref;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::SystemTime;
 
 use bytes::Bytes;
 use container_log::packed::UPLOAD_BYTES_MAX;
-use futures::StreamExt;
 use futures::stream::BoxStream;
+use futures::{StreamExt, TryStreamExt};
 use object_store::path::Path as Key;
-use object_store::{ObjectStore, ObjectStoreExt};
+use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt};
 use prost::Message;
 use proto::raftsman_v1::{LogRun, PackedLog, PeerLogListRequest, PeerLogListResponse};
 use tokio::sync::Notify;
@@ -32,6 +33,10 @@ pub struct Store {
     pub bytes: AtomicU64,
     /// The size of all uploads since this server started.
     pub uploaded: AtomicU64,
+    /// Whether a sweep has set `bytes`.
+    pub is_measured: AtomicBool,
+    /// Whether logs have arrived that may expire before those which the retention knows.
+    pub has_backdated: AtomicBool,
     /// Wakes the retention.
     pub is_full: Notify,
     pub names: Arc<NameCache>,
@@ -66,6 +71,8 @@ impl Store {
             blobs: Blobs::new(backend),
             bytes: AtomicU64::new(0),
             uploaded: AtomicU64::new(0),
+            is_measured: AtomicBool::new(false),
+            has_backdated: AtomicBool::new(false),
             is_full: Notify::new(),
             names: Arc::default(),
         }
@@ -83,6 +90,28 @@ impl Store {
         self.bytes.fetch_add(charge(bytes), Ordering::Relaxed);
         self.uploaded.fetch_add(charge(bytes), Ordering::Relaxed);
         Ok(())
+    }
+
+    /// Makes the retention count from an earlier time, which a bucket does not allow. Returns when that is durable.
+    pub async fn backdate(&self, key: &Key, time: SystemTime) -> Result<(), Error> {
+        let Some(path) = self.directory().map(|dir| dir.join(key.as_ref())) else { return Ok(()) };
+        let backdate = move || {
+            let file = std::fs::File::open(path)?;
+            if file.metadata()?.modified()? > time {
+                file.set_modified(time)?;
+                file.sync_all()?;
+            }
+            Ok(())
+        };
+        self.bounded(blocking(backdate)).await??;
+        self.has_backdated.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// All logs under a prefix, in any order.
+    pub async fn logs(&self, prefix: &Key) -> Result<BoxStream<'static, object_store::Result<ObjectMeta>>, Error> {
+        let objects = self.client().await?.list(Some(prefix));
+        Ok(Box::pin(objects.try_filter(|object| std::future::ready(name::of_log(&object.location).is_some()))))
     }
 
     /// The object of a run, if it is here.
@@ -163,13 +192,13 @@ impl Store {
             return Ok(objects.map(|object| object.map(|object| object.location)).boxed());
         };
         let (cache, job) = (self.names.clone(), job.clone());
-        let names = self.bounded(blocking(move || cache.names(&dir, std::time::SystemTime::now()))).await??;
+        let names = self.bounded(blocking(move || cache.names(&dir, SystemTime::now()))).await??;
         let positions = names.partition_point(|name| name.as_str() <= start)..names.len();
         let keys = futures::stream::iter(positions).map(move |at| Ok(job.clone().join(names[at].as_str())));
         Ok(keys.boxed())
     }
 
-    async fn header(&self, client: &Arc<dyn ObjectStore>, key: Key) -> Result<Option<LogRun>, Error> {
+    pub async fn header(&self, client: &Arc<dyn ObjectStore>, key: Key) -> Result<Option<LogRun>, Error> {
         let Some(bytes) = self.request(client.get_range(&key, 0..HEADER_BYTES)).await? else { return Ok(None) };
         let run = LogRun::decode_length_delimited(bytes).ok();
         run.filter(|run| key.filename() == Some(name::object(run).as_str())).map(Some).ok_or(Error::Damaged(key))

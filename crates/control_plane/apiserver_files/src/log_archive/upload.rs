@@ -4,14 +4,14 @@
 //! run's node, and the Job or its record must exist under that UID in that namespace. Nodes cannot read Jobs, so a node knows only
 //! the UIDs of Jobs that it has had a Pod of.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::OnceLock;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use api::status::{self, StatusError};
 use apiserver_core::auth::{Attributes, Deed, OWN_GROUP};
 use apiserver_core::job_lookup;
 use apiserver_core::model::context::RequestContext;
-use apiserver_core::model::keys::LOG_ARCHIVES;
 use apiserver_core::model::resource::{Target, pods, resource_of};
 use container_log::packed::{self, UPLOAD_RUNS_MAX};
 use futures::StreamExt;
@@ -21,7 +21,6 @@ use proto::raftsman_v1::{LogRun, LogUpload, LogUploadResult};
 use super::name;
 use super::sources::LogArchive;
 use super::store::{self, Store};
-use crate::blobs::holders;
 
 const WRITES_AT_ONCE: usize = 16;
 /// No write starts later, so that the response comes before the timeout of older agents.
@@ -53,14 +52,20 @@ impl LogArchive {
         if !uploads.iter().any(|upload| self.require_agent(ctx, upload).is_ok()) {
             uploads.iter().try_for_each(|upload| self.require_agent(ctx, upload))?;
         }
-        let (started, has_failed) = (std::time::Instant::now(), &AtomicBool::new(false));
+        let started = std::time::Instant::now();
+        let first_failure = &OnceLock::<String>::new();
         let accept = |upload: LogUpload| async move {
             self.require_agent(ctx, &upload).map_err(|denied| Refusal::Discard(denied.message().to_owned()))?;
-            if has_failed.load(Ordering::Relaxed) || started.elapsed() > BATCH_TIME_MAX {
+            if let Some(cause) = first_failure.get() {
+                return Err(Refusal::Retry(cause.clone()));
+            }
+            if started.elapsed() > BATCH_TIME_MAX {
                 return Err(Refusal::Retry("an earlier log of this upload could not be stored in time".to_owned()));
             }
             let outcome = self.accept(upload).await;
-            has_failed.fetch_or(matches!(outcome, Err(Refusal::Retry(_))), Ordering::Relaxed);
+            if let Err(Refusal::Retry(cause)) = &outcome {
+                first_failure.get_or_init(|| cause.clone());
+            }
             outcome
         };
         let writes: Vec<_> = uploads.into_iter().map(accept).collect();
@@ -102,13 +107,10 @@ impl LogArchive {
         name::validate(&run).map_err(|error| Refusal::Discard(error.to_string()))?;
         packed::validate(&log).map_err(|error| Refusal::Discard(error.to_string()))?;
         let job = self.job_prefix(&self.verify(&run).await?, &run.job_uid)?;
-        let id = store.id().await.map_err(|error| self.failed(store, &error))?;
-        if !holders::is_advertised(&self.handles.caches, LOG_ARCHIVES, &self.config.name, id) {
-            return Err(Refusal::Retry("this server has not advertised its log archive yet".to_owned()));
-        }
         let object = store::encode(&run, &log);
         drop(log);
         self.require_room(store, object.len() as u64)?;
+        let _writing = Box::pin(self.begin_write(store)).await?;
         store.put(&job, &run, object).await.map_err(|error| self.failed(store, &error))?;
         let bytes = store.bytes.load(Ordering::Relaxed);
         self.metrics.bytes.set(bytes.try_into().unwrap_or(i64::MAX));
@@ -138,11 +140,17 @@ impl LogArchive {
         }
     }
 
+    /// Why the disk cannot take `bytes` more.
+    pub(super) fn disk_shortage(&self, bytes: u64) -> Option<String> {
+        let shortage = self.space().filter(|space| !space.fits(bytes))?.shortage(bytes);
+        let name = &self.config.name;
+        Some(format!("the disk of server {name} has less free space than --log-archive-min-free: {shortage}"))
+    }
+
     fn require_room(&self, store: &Store, bytes: u64) -> Result<(), Refusal> {
         let (name, max_bytes) = (&self.config.name, self.config.max_bytes);
-        let problem = if store.free_bytes().is_some_and(|free| free < self.config.min_free_bytes.saturating_add(bytes))
-        {
-            format!("the disk of server {name} has less free space than --log-archive-min-free")
+        let problem = if let Some(problem) = self.disk_shortage(bytes) {
+            problem
         } else if store.bytes.load(Ordering::Relaxed) > max_bytes.saturating_add(max_bytes / 10) {
             format!("the log archive of server {name} exceeds --log-archive-max-size")
         } else {

@@ -16,8 +16,8 @@ use proto::raftsman_v1::log_archive_service_server::{LogArchiveService, LogArchi
 use proto::raftsman_v1::log_peer_service_server::{LogPeerService, LogPeerServiceServer};
 use proto::raftsman_v1::{
     ConfirmPodLogsRequest, ConfirmPodLogsResponse, ListLogRunsRequest, ListLogRunsResponse, OutputChunk,
-    PeerLogCheckRequest, PeerLogCheckResponse, PeerLogFetchRequest, PeerLogListRequest, PeerLogListResponse,
-    ReadLogRunRequest, UploadLogsRequest, UploadLogsResponse,
+    PeerLogCheckRequest, PeerLogCheckResponse, PeerLogCopyRequest, PeerLogCopyResponse, PeerLogFetchRequest,
+    PeerLogListRequest, PeerLogListResponse, ReadLogRunRequest, UploadLogsRequest, UploadLogsResponse,
 };
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
@@ -84,6 +84,10 @@ impl LogPeerService for Service {
     async fn check(&self, request: Request<PeerLogCheckRequest>) -> Result<Response<PeerLogCheckResponse>, Status> {
         let stored = self.0.check_own(&request.get_ref().runs).await.map_err(grpc)?;
         Ok(Response::new(PeerLogCheckResponse { stored }))
+    }
+
+    async fn copy(&self, request: Request<PeerLogCopyRequest>) -> Result<Response<PeerLogCopyResponse>, Status> {
+        self.0.copy_from_peer(request.get_ref()).await.map(Response::new).map_err(grpc)
     }
 
     async fn confirm_pods(

@@ -48,6 +48,7 @@ const OWN: &[(&str, &str, &str, &str)] = &[
     ("LogArchive", "Upload", "create", "agents"),
     ("LogPeer", "Check", "list", "logarchives"),
     ("LogPeer", "ConfirmPods", "list", "logarchives"),
+    ("LogPeer", "Copy", "update", "logarchives"),
     ("LogPeer", "Fetch", "get", "logarchives"),
     ("LogPeer", "List", "list", "logarchives"),
     ("Member", "List", "list", "members"),

@@ -4,6 +4,7 @@ use api::field::quote;
 use api::status::{self, StatusError};
 use apiserver_core::storage::client::{self, health, unavailable};
 use apiserver_files::files::{Copies, require_other_copies};
+use apiserver_files::log_archive::handover;
 use proto::etcd;
 use proto::etcdserverpb::Member;
 use proto::raftsman_v1::StoreMember;
@@ -30,6 +31,8 @@ impl Joins {
             let (names, caches) = (Vec::from_iter(members.iter().map(|it| it.name.clone())), &self.registry.caches);
             let read = || async { caches.consistent().await.map(|_| Copies::cached(caches)) };
             require_other_copies(&member.name, &names, read).await?;
+            let records = handover::CachedRecords { caches, records: self.registry.records() };
+            handover::require_done(&records, &member.name, &names).await?;
         }
         match client::membership::remove(self.registry.committer.storage(), member.id).await {
             Ok(()) => Ok(shown(member.clone())),

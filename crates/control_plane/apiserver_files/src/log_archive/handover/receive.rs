@@ -1,0 +1,111 @@
+//! Fetches logs from a server that is leaving. No log is deleted to make room for them.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, UNIX_EPOCH};
+
+use api::status::{self, StatusError};
+use container_log::packed::UPLOAD_BYTES_MAX;
+use futures::{StreamExt, stream};
+use object_store::ObjectStoreExt;
+use proto::raftsman_v1::{PeerLogCopy, PeerLogCopyRequest, PeerLogCopyResponse, PeerLogFetchRequest};
+
+use crate::blobs::holders::{self, Holder};
+use crate::log_archive::confirm::require_batch_size;
+use crate::log_archive::name;
+use crate::log_archive::sources::{LogArchive, NAME};
+use crate::log_archive::store::{Store, charge};
+
+const COPIES_AT_ONCE: usize = 8;
+
+struct Batch<'a> {
+    archive: &'a LogArchive,
+    store: &'a Store,
+    source: Vec<Holder>,
+    /// The bytes of the logs that are being fetched.
+    reserved: AtomicU64,
+}
+
+impl LogArchive {
+    /// Serves `LogPeerService/Copy`.
+    pub async fn copy_from_peer(&self, request: &PeerLogCopyRequest) -> Result<PeerLogCopyResponse, StatusError> {
+        require_batch_size(request.logs.len())?;
+        let is_valid = |log: &PeerLogCopy| {
+            log.bytes <= UPLOAD_BYTES_MAX as u64 && log.run.as_ref().is_some_and(|run| name::validate(run).is_ok())
+        };
+        if let Some(position) = request.logs.iter().position(|log| !is_valid(log)) {
+            return Err(status::bad_request(format!(
+                "logs[{position}] needs a valid run, and at most {UPLOAD_BYTES_MAX} bytes"
+            )));
+        }
+        let store = self.store.as_ref().ok_or_else(|| status::service_unavailable("--log-archive is off"))?;
+        if !store.is_measured.load(Ordering::Relaxed) {
+            return Err(status::service_unavailable("the size of its log archive is not known yet"));
+        }
+        let _receiving = self.gate.receiving.lock().await;
+        self.handles.caches.consistent().await?;
+        let _writing = self.begin_write(store).await?;
+        let mut source = self.other_locations().await.concat();
+        source.retain(|holder| holder.location == request.source);
+        let batch = Batch { archive: self, store, source, reserved: AtomicU64::new(0) };
+        let copies: Vec<_> = request.logs.iter().map(|log| batch.copy(log)).collect();
+        let outcomes: Vec<_> = stream::iter(copies).buffered(COPIES_AT_ONCE).collect().await;
+        self.metrics.bytes.set(store.bytes.load(Ordering::Relaxed).try_into().unwrap_or(i64::MAX));
+        let mut response = PeerLogCopyResponse::default();
+        for (position, outcome) in (0..).zip(outcomes) {
+            match outcome {
+                Ok(()) => response.stored.push(position),
+                Err(error) => error.message().clone_into(&mut response.problem),
+            }
+        }
+        Ok(response)
+    }
+}
+
+impl Batch<'_> {
+    async fn copy(&self, log: &PeerLogCopy) -> Result<(), StatusError> {
+        let Batch { archive, store, .. } = self;
+        let failed = |error| archive.failed(store, &error);
+        let run = log.run.clone().unwrap_or_default();
+        let job = archive.job_prefix(&log.namespace_uid, &run.job_uid)?;
+        let key = job.clone().join(name::object(&run));
+        let client = store.client().await.map_err(failed)?;
+        let present = store.request(client.head(&key)).await.map_err(failed)?;
+        if present.is_none_or(|object| object.size != log.bytes) {
+            let bytes = charge(log.bytes);
+            let reserved = self.reserved.fetch_add(bytes, Ordering::Relaxed) + bytes;
+            let copy = async {
+                self.require_room(reserved)?;
+                store.put(&job, &run, self.fetch(log).await?.into()).await.map_err(failed)
+            };
+            let copied = copy.await;
+            self.reserved.fetch_sub(bytes, Ordering::Relaxed);
+            copied?;
+        }
+        // Also for a log that was present, because a crash may have come between the two steps.
+        let Some(archived_at) = UNIX_EPOCH.checked_add(Duration::from_secs(log.archived_at)) else { return Ok(()) };
+        store.backdate(&key, archived_at).await.map_err(failed)
+    }
+
+    async fn fetch(&self, log: &PeerLogCopy) -> Result<Vec<u8>, StatusError> {
+        let request = PeerLogFetchRequest { namespace_uid: log.namespace_uid.clone(), run: log.run.clone() };
+        let object =
+            holders::ask(&self.archive.config, NAME, &self.source, |peers, url| peers.fetch(url, request.clone()));
+        let whole = object.await?.filter(|object| object.len() as u64 == log.bytes);
+        whole.ok_or_else(|| status::service_unavailable("a log was changed or deleted while it was copied"))
+    }
+
+    /// Stricter than for an upload: it stays within the limits at which the retention starts to delete.
+    fn require_room(&self, bytes: u64) -> Result<(), StatusError> {
+        let config = &self.archive.config;
+        if let Some(problem) = self.archive.disk_shortage(bytes + UPLOAD_BYTES_MAX as u64) {
+            return Err(status::service_unavailable(problem));
+        }
+        if self.store.bytes.load(Ordering::Relaxed) + bytes > config.max_bytes {
+            let name = &config.name;
+            return Err(status::service_unavailable(format!(
+                "the log archive of server {name} would exceed --log-archive-max-size"
+            )));
+        }
+        Ok(())
+    }
+}

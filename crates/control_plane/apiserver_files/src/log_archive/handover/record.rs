@@ -1,0 +1,36 @@
+//! The stored state of one server's log archive.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Handover {
+    /// Set before the first log is stored, so that a server which is down and has none can be removed.
+    pub(super) has_logs: bool,
+    pub(super) state: State,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum State {
+    #[default]
+    Idle,
+    Requested,
+    /// The member rewrites it every second, as a heartbeat.
+    Copying {
+        logs: u64,
+    },
+    /// `receivers` are the IDs of the directories and buckets that have the logs.
+    Done {
+        receivers: BTreeSet<String>,
+    },
+    Failed {
+        cause: String,
+    },
+}
+
+impl State {
+    pub fn accepts_logs(&self) -> bool {
+        matches!(self, State::Idle | State::Failed { .. })
+    }
+}

@@ -1,0 +1,239 @@
+//! The side of the removal: it requests the handover, and waits for it.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use api::log_run::{HANDOVER_IN_PROGRESS, HANDOVER_SINCE};
+use api::status::{self, StatusError};
+use apiserver_core::model::keys::{LOG_ARCHIVES, LOG_HANDOVERS, VERSION};
+use apiserver_core::storage::cache::Caches;
+use apiserver_core::storage::records::{self, Record, Records, Transaction};
+use serde::de::DeserializeOwned;
+use tokio::time::{Instant, sleep};
+
+use super::record::{Handover, State};
+use crate::blobs::holders::{self, Holder};
+
+const POLL: Duration = Duration::from_millis(250);
+/// A member that has not written its record for this long is down.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Longer than [`RESPONSE_TIMEOUT`], and well within the timeout of a request.
+const WAIT: Duration = Duration::from_secs(12);
+
+/// A key of the store.
+pub type Entry = Record<bytes::Bytes>;
+
+/// The store, as an API server or a command reaches it.
+pub trait RecordStore: Sync {
+    /// A linearizable read.
+    fn list(&self, prefix: &str) -> impl Future<Output = Result<Vec<Entry>, StatusError>> + Send;
+    /// Writes the value as JSON if the key is still at this revision, and returns whether it was.
+    fn swap(
+        &self,
+        key: &str,
+        revision: i64,
+        value: &Handover,
+    ) -> impl Future<Output = Result<bool, StatusError>> + Send;
+}
+
+/// The store through an API server's cache.
+pub struct CachedRecords<'a> {
+    pub caches: &'a Caches,
+    pub records: Records,
+}
+
+impl RecordStore for CachedRecords<'_> {
+    async fn list(&self, prefix: &str) -> Result<Vec<Entry>, StatusError> {
+        self.caches.consistent().await?;
+        let entries = self.caches.side.entries(prefix).into_iter();
+        Ok(entries.map(|(key, side)| Entry { key, value: side.value.clone(), revision: side.revision }).collect())
+    }
+
+    async fn swap(&self, key: &str, revision: i64, value: &Handover) -> Result<bool, StatusError> {
+        Ok(self.records.commit(Transaction::default().require(key, revision).put(key, value)).await?.is_some())
+    }
+}
+
+#[derive(Debug, PartialEq, thiserror::Error)]
+enum Refusal {
+    #[error("it has archived Job logs, and does not respond; start it so that it can hand them over")]
+    Down,
+    #[error("its archived Job logs cannot be handed over: {0}; correct that or add a server, and try again")]
+    Failed(String),
+    #[error(
+        "it may have archived Job logs, and handing them over needs cluster version {HANDOVER_SINCE}; upgrade every server"
+    )]
+    OldVersion,
+}
+
+impl Refusal {
+    fn status(&self, member: &str) -> StatusError {
+        status::failure(
+            409,
+            "Conflict",
+            format!("cannot remove member {member}: {self}, or use --force to lose the logs"),
+        )
+    }
+}
+
+#[derive(Debug, PartialEq)]
+enum Step {
+    Request,
+    Wait,
+    /// Writes Done, so that the member accepts no logs for another minute.
+    Proceed(BTreeSet<String>),
+    /// Writes Idle.
+    Refuse(Refusal),
+}
+
+/// `staying` are the locations that remain. `is_first`: the record is from before this removal.
+fn decide(record: &Handover, staying: &BTreeSet<String>, is_first: bool, unchanged_for: Duration) -> Step {
+    match &record.state {
+        _ if !record.has_logs => Step::Proceed(BTreeSet::new()),
+        State::Done { receivers } if receivers.is_subset(staying) => Step::Proceed(receivers.clone()),
+        State::Failed { cause } if !is_first => Step::Refuse(Refusal::Failed(cause.clone())),
+        State::Idle | State::Done { .. } | State::Failed { .. } => Step::Request,
+        State::Requested | State::Copying { .. } if unchanged_for >= RESPONSE_TIMEOUT => Step::Refuse(Refusal::Down),
+        State::Requested | State::Copying { .. } => Step::Wait,
+    }
+}
+
+/// Returns when one of the `members` can be removed without losing a log.
+///
+/// # Errors
+/// 409, with the cause [`HANDOVER_IN_PROGRESS`] if the call should be repeated; those of the store.
+pub async fn require_done(store: &impl RecordStore, member: &str, members: &[String]) -> Result<(), StatusError> {
+    // The store refuses to remove its last member.
+    if members.len() == 1 {
+        return Ok(());
+    }
+    let mut leaving = BTreeSet::new();
+    let mut staying = BTreeSet::new();
+    for entry in store.list(LOG_ARCHIVES).await? {
+        let holder: Holder = records::decode(&entry.key, &entry.value)?;
+        if holder.member && holder.name == member {
+            leaving.insert(holder.location);
+        } else if !holder.member || members.contains(&holder.name) {
+            staying.insert(holder.location);
+        }
+    }
+    for location in leaving.difference(&staying) {
+        if get::<u32>(store, VERSION).await?.value < HANDOVER_SINCE {
+            return Err(Refusal::OldVersion.status(member));
+        }
+        wait(store, member, location, &staying).await?;
+    }
+    Ok(())
+}
+
+async fn wait(
+    store: &impl RecordStore,
+    member: &str,
+    location: &str,
+    staying: &BTreeSet<String>,
+) -> Result<(), StatusError> {
+    let key = holders::key(LOG_HANDOVERS, member, location);
+    let started = Instant::now();
+    let mut changed = started;
+    let mut seen = None;
+    loop {
+        let Record { value, revision, .. } = get::<Handover>(store, &key).await?;
+        let previous = seen.replace(revision);
+        if previous != Some(revision) {
+            changed = Instant::now();
+        }
+        let with = |state| Handover { state, has_logs: value.has_logs };
+        match decide(&value, staying, previous.is_none(), changed.elapsed()) {
+            Step::Wait => {}
+            Step::Request => _ = store.swap(&key, revision, &with(State::Requested)).await?,
+            Step::Proceed(receivers) => {
+                if store.swap(&key, revision, &with(State::Done { receivers })).await? {
+                    return Ok(());
+                }
+            }
+            Step::Refuse(refusal) => {
+                if store.swap(&key, revision, &with(State::Idle)).await? {
+                    return Err(refusal.status(member));
+                }
+            }
+        }
+        if started.elapsed() >= WAIT {
+            let logs = if let State::Copying { logs } = value.state { logs } else { 0 };
+            let message = format!(
+                "member {member} can be removed once it has handed over its archived Job logs ({logs} copied so far)"
+            );
+            return Err(status::failure(409, "Conflict", message).caused_by(HANDOVER_IN_PROGRESS));
+        }
+        sleep(POLL).await;
+    }
+}
+
+/// An absent key has the default value, at revision 0.
+async fn get<T: DeserializeOwned + Default>(store: &impl RecordStore, key: &str) -> Result<Record<T>, StatusError> {
+    Ok(match store.list(key).await?.into_iter().find(|entry| entry.key == key) {
+        Some(entry) => Record { value: records::decode(key, &entry.value)?, key: entry.key, revision: entry.revision },
+        None => Record { key: key.to_owned(), value: T::default(), revision: 0 },
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn set(names: &str) -> BTreeSet<String> {
+        names.chars().map(String::from).collect()
+    }
+
+    #[test]
+    fn a_removal_proceeds_only_if_the_remaining_servers_have_the_logs() {
+        let failed = || State::Failed { cause: "full".into() };
+        for (state, is_first, seconds, expected) in [
+            (State::Idle, true, 0, Step::Request),
+            (State::Requested, false, 9, Step::Wait),
+            (State::Requested, false, 10, Step::Refuse(Refusal::Down)),
+            (State::Copying { logs: 7 }, true, 0, Step::Wait),
+            (State::Copying { logs: 7 }, false, 10, Step::Refuse(Refusal::Down)),
+            (State::Done { receivers: set("B") }, true, 0, Step::Proceed(set("B"))),
+            (State::Done { receivers: set("BX") }, true, 0, Step::Request),
+            (failed(), true, 0, Step::Request),
+            (failed(), false, 0, Step::Refuse(Refusal::Failed("full".into()))),
+        ] {
+            let record = Handover { has_logs: true, state };
+            assert_eq!(decide(&record, &set("BC"), is_first, Duration::from_secs(seconds)), expected, "{record:?}");
+        }
+        assert_eq!(decide(&Handover::default(), &set(""), true, Duration::MAX), Step::Proceed(set("")));
+    }
+
+    /// A cluster at version 4 whose servers a and b have these locations.
+    struct Released([&'static str; 2]);
+
+    impl RecordStore for Released {
+        async fn list(&self, prefix: &str) -> Result<Vec<Entry>, StatusError> {
+            let holder =
+                |(name, location)| json!({"name": name, "url": "", "location": location, "member": true, "expires": 0});
+            let values = if prefix == VERSION {
+                vec![json!(4)]
+            } else {
+                ["a", "b"].into_iter().zip(self.0).map(holder).collect()
+            };
+            Ok(values
+                .iter()
+                .map(|value| Entry { key: prefix.into(), value: value.to_string().into(), revision: 1 })
+                .collect())
+        }
+
+        async fn swap(&self, _: &str, _: i64, _: &Handover) -> Result<bool, StatusError> {
+            unreachable!("older servers would ignore the request")
+        }
+    }
+
+    #[tokio::test]
+    async fn an_older_server_is_removed_only_if_its_archive_is_shared() {
+        let members = ["a", "b"].map(String::from);
+        require_done(&Released(["bucket", "bucket"]), "a", &members).await.unwrap();
+        let refusal = require_done(&Released(["A", "B"]), "a", &members).await.unwrap_err();
+        assert!(refusal.message().ends_with("upgrade every server, or use --force to lose the logs"));
+    }
+}

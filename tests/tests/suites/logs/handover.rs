@@ -1,0 +1,61 @@
+//! A server hands its archived logs over before it is removed.
+
+use std::fs::{self, File};
+use std::time::{Duration, SystemTime};
+
+use tests::process::{assert_has, raftsman, text};
+use tests::team::Team;
+
+use super::{Site, archived, uid_of, until};
+
+const DAY: Duration = Duration::from_secs(24 * 3600);
+
+#[test]
+fn a_server_is_removed_only_once_the_others_have_its_logs() {
+    let mut team = Team::start();
+    team.join_agent("n1", &[]);
+    let site = Site::new(team.admin_at("a"));
+    // Two logs of 40 kB that do not compress.
+    site.submit("old", "head -c 40000 /dev/urandom | base64 -w 4000", r#""completions": 2, "parallelism": 2"#);
+    site.wait("old", "Complete");
+    let uid = uid_of(&site.client.get("job", "old"));
+    let originals = until(|| archived(&team.data_dir("a"), &uid), |logs| logs.len() == 2);
+    site.delete("old");
+    let expected = site.job_logs(&["old"]).ok();
+    for path in &originals {
+        File::open(path).unwrap().set_modified(SystemTime::now() - 20 * DAY).unwrap();
+    }
+    // A damaged log must not block the removal.
+    fs::write(originals[0].with_extension("failed"), "").unwrap();
+
+    team.join_server("b", &["--log-archive-max-size=64Ki"]);
+    let site = Site::new(team.admin_at("b"));
+    let remove = |name| site.client.raftsman(&["member", "remove", name]);
+    let refusal = until(|| remove("a").fails(1), |refusal| refusal.contains("server b would exceed"));
+    assert_has(&refusal, &["--log-archive-max-size", "--force"]);
+    assert_eq!(archived(&team.data_dir("b"), &uid).len(), 1);
+
+    team.join_server("c", &[]);
+    until(|| site.client.raftsman(&["member", "list"]).stdout, |list| list.matches("follower").count() == 2);
+    team.kill("a");
+    let refusal = until(|| remove("a").fails(1), |refusal| refusal.contains("does not respond"));
+    assert_has(&refusal, &["archived Job logs", "--force"]);
+
+    // Logs keep arriving during the next attempt, which goes to the store.
+    team.restart("a");
+    team.start_as("b", &["server"]);
+    until(|| site.client.raftsman(&["member", "list", "--check"]).code, |code| *code == Some(0));
+    site.submit("busy", "sleep 0.3; echo kept", r#""completions": 8"#);
+    let busy = uid_of(&site.client.get("job", "busy"));
+    until(
+        || raftsman(&["member", "remove", "a", "--data-dir", text(&team.data_dir("c"))]).stderr,
+        |said| said.contains("was removed") || said.contains("not found"),
+    );
+    team.wait_exit("a");
+    let remaining = |uid: &str| ["b", "c"].map(|server| archived(&team.data_dir(server), uid)).concat();
+    until(|| remaining(&busy).len(), |count| *count >= 8);
+    until(|| site.job_logs(&["old"]).stdout == expected, |is_equal| *is_equal);
+    for path in remaining(&uid) {
+        assert!(fs::metadata(&path).unwrap().modified().unwrap().elapsed().unwrap() >= 20 * DAY, "{path:?}");
+    }
+}
