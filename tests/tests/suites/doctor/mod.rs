@@ -246,3 +246,26 @@ fn a_configuration_file_gives_the_daemon_and_its_settings() {
     assert!(machine.raftsman(&["doctor", "--config", &wrong]).fails(1).contains("line 2: unknown setting"));
     assert!(machine.raftsman(&["doctor", "--role=agent", ANY_PORTS[0]]).fails(2).contains("has no --listen-api"));
 }
+
+#[test]
+fn the_daemons_that_run_are_checked_with_their_own_settings() {
+    // The daemons end with the PID namespace. Only the server has the variable, and both have relative paths.
+    let machine = Machine::with(
+        r#"exec timeout -s KILL 180 unshare --net --pid --mount-proc --kill-child sh -ec '
+        ip link set lo up; mkdir node; mount -t tmpfs none node
+        ready() { until grep -qs ^ready $1; do kill -0 $!; sleep 0.2; done; }
+        RAFTSMAN_FILES_MIN_FREE=1Ei "$1" server --init --advertise-address 127.0.0.1 --pod-network=false --data-dir srv >srv.out &
+        ready srv.out
+        "$1" agent --join https://127.0.0.1:6443 --token-file srv/agent.token --runtime simulated --data-dir node >node.out &
+        ready node.out
+        mount --bind -o ro node node
+        cd /; "$@"' sh "$@""#,
+    );
+    let report = machine.doctor(&[]);
+    let roles = Vec::from_iter(report.0["daemons"].as_array().unwrap().iter().map(|daemon| &daemon["role"]));
+    assert_eq!(roles, ["server", "agent"], "{:#}", report.0);
+    report.has("disk-writable", "failure", &["/node", "read-only"]);
+    report.has("files", "failure", &["srv/files", "--files-min-free"]);
+    report.has("ports", "ok", &[":6443", "running `raftsman server`"]);
+    assert!(report.checks().iter().all(|check| check["name"] != "ports" || check["status"] == "ok"));
+}

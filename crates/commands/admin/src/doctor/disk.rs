@@ -218,6 +218,7 @@ mod tests {
             data_dir: "/data".into(),
             listeners: Vec::new(),
             store_quota: Some(0),
+            blob_directories: Vec::new(),
             node: None,
             join: None,
             lost_address: None,

@@ -3,6 +3,7 @@
 //! Each module has two halves: `gather` collects facts about the machine, and a pure `judge` turns them into checks. The only
 //! things written are a scratch directory and an empty cgroup, which are removed again.
 
+mod blob_directories;
 mod ca_roots;
 mod cgroups;
 mod clock;
@@ -16,6 +17,7 @@ mod owner;
 mod pod_network;
 mod ports;
 mod report;
+mod running;
 mod scratch;
 pub mod target;
 
@@ -35,7 +37,8 @@ use target::{Role, Target};
 
 const AFTER_HELP: &str = "\
 Each check is ok, a warning or a failure. The exit code is 1 if any check fails. The command changes nothing, and is safe \
-beside running daemons. It reads the same RAFTSMAN_* variables as the daemon.
+beside running daemons. Without settings, it checks the daemons that run on this machine, with their own flags, \
+variables and users. Otherwise it reads the same RAFTSMAN_* variables as the daemon.
 
 Examples:
   raftsman doctor
@@ -46,8 +49,8 @@ Examples:
 #[derive(Debug, clap::Args)]
 #[command(after_help = AFTER_HELP)]
 pub struct DoctorArgs {
-    /// The daemon to check for [default: the one that --config is for, otherwise dev. For root without any flag: the daemons
-    /// whose systemd units are enabled, with their files in /etc/raftsman]
+    /// The daemon to check for [default: the one that --config is for. Without any flag: those that run and, for root,
+    /// those whose systemd units are enabled. Otherwise dev]
     #[arg(long, value_enum)]
     role: Option<Role>,
     // An argument with the id `config` would make this command a daemon for `settings`.
@@ -84,6 +87,9 @@ pub struct DoctorArgs {
     /// The address at which other machines reach the server (server) [default: as for the daemon]
     #[arg(long, value_name = "HOST")]
     advertise_address: Option<String>,
+    /// Internal: check this running daemon
+    #[arg(long, hide = true)]
+    pid: Option<i32>,
     /// Output format
     #[arg(short, long, value_enum, value_name = "FORMAT", default_value = "text")]
     output: Format,
@@ -103,13 +109,32 @@ impl DoctorArgs {
 }
 
 async fn run(args: DoctorArgs, parse: target::Parse<'_>, runtime: RuntimeBinary) -> Result<(), Failure> {
+    let mut found = running::Found::default();
+    let targets = if let Some(pid) = args.pid {
+        let daemon = running::Daemon::impersonate(pid)?;
+        vec![Target::running(daemon.role, pid, daemon.command_line, parse)?]
+    } else {
+        if !target::has_settings(&args) {
+            found = running::find(args.role);
+        }
+        let roles: Vec<Role> = found.daemons.iter().map(|daemon| daemon.role).collect();
+        target::choose(&args, geteuid().is_root(), &roles, parse)?
+    };
     let is_root = geteuid().is_root();
-    let targets = target::choose(&args, is_root, parse)?;
-    let mut checks = examine(&targets, is_root, runtime);
+    let mut checks = Vec::from_iter(found.hidden);
+    if !targets.is_empty() {
+        checks.extend(examine(&targets, is_root, runtime));
+    }
     for needs in targets.iter().filter_map(|target| target.needs.join.as_ref()) {
         checks.push(join::check(needs).await);
     }
-    let report = Report::new(is_root, &targets, checks);
+    let mut report = Report::new(is_root, &targets, checks);
+    for daemon in &found.daemons {
+        match daemon.examine().await {
+            Ok(own) => report.merge(own),
+            Err(failure) => report.add(failure),
+        }
+    }
     match args.output {
         Format::Text => print!("{report}"),
         Format::Json => println!("{}", serde_json::to_string_pretty(&report).map_err(Failure::failed)?),
@@ -142,6 +167,9 @@ fn examine(targets: &[Target], is_root: bool, runtime: RuntimeBinary) -> Vec<Che
         let scratch = Scratch::create(&needs.data_dir);
         let place = scratch.as_ref().map(Scratch::path);
         checks.extend(disk::judge(needs, &disk::gather(needs, place)));
+        for directory in &needs.blob_directories {
+            checks.extend(blob_directories::check(needs, directory, target.pid.is_some()));
+        }
         if let Some((node, runtime)) = needs.node.as_ref().zip(runtime.as_ref()) {
             checks.push(runtime.try_overlay(node, place.ok()).judge(&needs.data_dir));
         }

@@ -2,11 +2,12 @@
 
 use std::fmt;
 
-use serde::Serialize;
+use api::text::printable;
+use serde::{Deserialize, Serialize};
 
 use super::target::Target;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Status {
     Ok,
@@ -26,9 +27,9 @@ impl Status {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Check {
-    pub name: &'static str,
+    pub name: String,
     pub status: Status,
     pub message: String,
     /// Every warning and failure has one.
@@ -38,7 +39,7 @@ pub struct Check {
 
 impl Check {
     pub fn ok(name: &'static str, message: impl Into<String>) -> Check {
-        Check { name, status: Status::Ok, message: message.into(), fix: None }
+        Check { name: name.into(), status: Status::Ok, message: message.into(), fix: None }
     }
 
     pub fn warning(name: &'static str, message: impl Into<String>, fix: impl Into<String>) -> Check {
@@ -64,16 +65,19 @@ pub fn split_fix<'a>(problem: &'a str, default: &'a str) -> (&'a str, &'a str) {
     problem.split_once("; ").unwrap_or((problem, default))
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Daemon {
-    role: &'static str,
+    role: String,
     data_dir: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     config: Option<String>,
+    /// Set if it is running.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pid: Option<i32>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, Deserialize)]
 pub struct Report {
     /// The worst status of any check.
     pub status: Status,
@@ -85,28 +89,47 @@ pub struct Report {
 impl Report {
     pub fn new(is_root: bool, targets: &[Target], checks: Vec<Check>) -> Report {
         let daemon = |target: &Target| Daemon {
-            role: target.role.name(),
+            role: target.role.name().to_owned(),
+            pid: target.pid,
             data_dir: target.needs.data_dir.display().to_string(),
             config: target.config.as_ref().map(|path| path.display().to_string()),
         };
         let status = checks.iter().map(|check| check.status).max().unwrap_or(Status::Ok);
         Report { status, rootless: !is_root, daemons: targets.iter().map(daemon).collect(), checks }
     }
+
+    /// Adds the report on another daemon.
+    pub fn merge(&mut self, other: Report) {
+        self.daemons.extend(other.daemons);
+        other.checks.into_iter().for_each(|check| self.add(check));
+    }
+
+    /// What holds for the whole machine is shown once.
+    pub fn add(&mut self, check: Check) {
+        self.status = self.status.max(check.status);
+        if !self.checks.contains(&check) {
+            self.checks.push(check);
+        }
+    }
 }
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let user = if self.rootless { "a normal user" } else { "root" };
-        for Daemon { role, data_dir, config } in &self.daemons {
+        for Daemon { role, data_dir, config, pid } in &self.daemons {
             let config = config.as_ref().map(|path| format!(" --config {path}")).unwrap_or_default();
-            writeln!(f, "Checking for `raftsman {role}{config}` as {user}, with data in {data_dir}")?;
+            let subject = match pid {
+                Some(pid) => format!("the running `raftsman {role}` (pid {pid})"),
+                None => format!("for `raftsman {role}{config}` as {user}"),
+            };
+            writeln!(f, "Checking {}, with data in {}", printable(&subject), printable(data_dir))?;
         }
         writeln!(f)?;
         let width = self.checks.iter().map(|check| check.name.len()).max().unwrap_or(0);
         for Check { name, status, message, fix } in &self.checks {
-            writeln!(f, "{:7}  {name:width$}  {message}", status.word())?;
+            writeln!(f, "{:7}  {:width$}  {}", status.word(), printable(name), printable(message))?;
             if let Some(fix) = fix {
-                writeln!(f, "{:7}  {:width$}  Fix: {fix}", "", "")?;
+                writeln!(f, "{:7}  {:width$}  Fix: {}", "", "", printable(fix))?;
             }
         }
         let count = |status| self.checks.iter().filter(|check| check.status == status).count();

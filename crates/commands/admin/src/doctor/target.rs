@@ -35,6 +35,8 @@ pub struct Target {
     pub role: Role,
     pub config: Option<PathBuf>,
     pub needs: Needs,
+    /// Set if the daemon is running.
+    pub pid: Option<i32>,
     /// What the daemon would log about its configuration file.
     warnings: Vec<String>,
 }
@@ -55,7 +57,13 @@ impl Target {
         });
         let (needs, warnings) =
             parse(["raftsman", role.name()].map(OsString::from).into_iter().chain(flags).collect())?;
-        Ok(Target { role, config: config.map(Path::to_owned), needs, warnings })
+        Ok(Target { role, config: config.map(Path::to_owned), needs, pid: None, warnings })
+    }
+
+    pub(super) fn running(role: Role, pid: i32, command_line: Vec<OsString>, parse: Parse) -> Result<Target, Failure> {
+        let config = config_flag(&command_line).or_else(|| std::env::var_os("RAFTSMAN_CONFIG").map(PathBuf::from));
+        let (needs, warnings) = parse(command_line)?;
+        Ok(Target { role, config, needs, pid: Some(pid), warnings })
     }
 
     pub fn ignored_settings(&self) -> impl Iterator<Item = Check> {
@@ -64,7 +72,13 @@ impl Target {
     }
 }
 
-pub fn choose(args: &DoctorArgs, is_root: bool, parse: Parse) -> Result<Vec<Target>, Failure> {
+fn config_flag(command_line: &[OsString]) -> Option<PathBuf> {
+    let separate = command_line.iter().skip_while(|word| *word != "--config").nth(1).map(PathBuf::from);
+    separate
+        .or_else(|| command_line.iter().find_map(|word| word.to_str()?.strip_prefix("--config=")).map(PathBuf::from))
+}
+
+fn flags(args: &DoctorArgs) -> Vec<(&'static str, &OsStr)> {
     let flags = [
         ("--data-dir", args.data_dir.as_deref().map(Path::as_os_str)),
         ("--listen-api", args.listen_api.as_deref().map(OsStr::new)),
@@ -77,7 +91,20 @@ pub fn choose(args: &DoctorArgs, is_root: bool, parse: Parse) -> Result<Vec<Targ
         ("--token-file", args.token_file.as_deref().map(Path::as_os_str)),
         ("--advertise-address", args.advertise_address.as_deref().map(OsStr::new)),
     ];
-    let flags: Vec<_> = flags.into_iter().filter_map(|(flag, value)| Some((flag, value?))).collect();
+    flags.into_iter().filter_map(|(flag, value)| Some((flag, value?))).collect()
+}
+
+/// Whether the caller describes a daemon, instead of asking about those on this machine.
+pub fn has_settings(args: &DoctorArgs) -> bool {
+    args.config_file.is_some() || !flags(args).is_empty() || std::env::var_os("RAFTSMAN_DATA_DIR").is_some()
+}
+
+/// The daemons to check in addition to the `running` ones.
+pub fn choose(args: &DoctorArgs, is_root: bool, running: &[Role], parse: Parse) -> Result<Vec<Target>, Failure> {
+    if !running.is_empty() && (args.role.is_some() || !is_root) {
+        return Ok(Vec::new());
+    }
+    let flags = flags(args);
     let config = args.config_file.as_deref();
     if let Some(role) = args.role {
         if let Some(flag) = foreign_flag(role, &flags) {
@@ -89,8 +116,9 @@ pub fn choose(args: &DoctorArgs, is_root: bool, parse: Parse) -> Result<Vec<Targ
         return Ok(vec![Target::load(role, config, &flags, parse)?]);
     }
     if is_root && config.is_none() && flags.is_empty() {
-        let installed = installed(Path::new(INSTALLED), Path::new(ENABLED), parse)?;
-        if !installed.is_empty() {
+        let mut installed = installed(Path::new(INSTALLED), Path::new(ENABLED), parse)?;
+        installed.retain(|target| !running.contains(&target.role));
+        if !installed.is_empty() || !running.is_empty() {
             return Ok(installed);
         }
     }

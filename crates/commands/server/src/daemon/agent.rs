@@ -273,6 +273,7 @@ impl AgentArgs {
             data_dir: self.data_dir.clone(),
             listeners: Listener::all([("--listen-metrics", self.listen_metrics.clone())]),
             store_quota: None,
+            blob_directories: Vec::new(),
             lost_address: None,
             node: self.node.needs(EVICTION_HARD)?,
             join: self.membership()?.and(self.join.needs(Kind::Agent)).filter(|_| !joined::has_joined(&self.data_dir)),

@@ -81,8 +81,15 @@ impl DevArgs {
             ("--listen-metrics", self.listen_metrics.clone()),
             ("--listen-ui", self.listen_ui.clone()),
         ]);
+        let data_dir = self.data_dir()?;
         Ok(Needs {
-            data_dir: self.data_dir()?,
+            blob_directories: self
+                .job_files
+                .needs(&data_dir)
+                .into_iter()
+                .chain(self.log_archive.needs(&data_dir))
+                .collect(),
+            data_dir,
             listeners,
             store_quota: Some(0),
             node: self.node.needs(EVICTION_HARD)?.map(|node| super::needs::NodeNeeds { pod_network, ..node }),

@@ -8,6 +8,7 @@ use data_dir::member::MemberFiles;
 use exit_code::Failure;
 
 use super::blobs::{self, max_size, size};
+use super::needs::{BlobContent, BlobDirectory};
 use crate::backup::s3::S3Flags;
 
 /// Shared by `dev`, `server` and `apiserver`.
@@ -31,6 +32,11 @@ pub struct LogArchiveFlags {
 }
 
 impl LogArchiveFlags {
+    pub fn needs(&self, data_dir: &Path) -> Option<BlobDirectory> {
+        let path = blobs::directory("log-archive", self.log_archive.as_deref(), data_dir)?;
+        Some(BlobDirectory { content: BlobContent::Logs, path, min_free_bytes: self.log_archive_min_free })
+    }
+
     /// The settings without this server's name and URL. `data_dir` is `None` for a daemon that has none.
     pub fn config(
         &self,

@@ -16,11 +16,26 @@ pub struct Needs {
     pub listeners: Vec<Listener>,
     /// The value of `--quota-backend-bytes`. `None`: the daemon runs no store.
     pub store_quota: Option<i64>,
+    pub blob_directories: Vec<BlobDirectory>,
     /// `None`: the daemon runs no containers.
     pub node: Option<NodeNeeds>,
     /// `None`: the daemon does not join a cluster, or already has.
     pub join: Option<JoinNeeds>,
     pub lost_address: Option<LostAddress>,
+}
+
+/// A local directory for the files or the logs of Jobs.
+#[derive(Clone, Debug, PartialEq)]
+pub struct BlobDirectory {
+    pub content: BlobContent,
+    pub path: PathBuf,
+    pub min_free_bytes: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum BlobContent {
+    Files,
+    Logs,
 }
 
 /// A server's advertised address that its machine does not have.

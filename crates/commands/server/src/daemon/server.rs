@@ -117,6 +117,8 @@ impl ServerArgs {
     pub fn needs(&self) -> Result<Needs, Failure> {
         let managed = self.plan()?;
         let lost_address = self.advertised(managed.as_ref()).and_then(|advertised| advertised.lost());
+        let files = self.job_files.needs(&self.group.data_dir);
+        let blob_directories = files.into_iter().chain(self.log_archive.needs(&self.group.data_dir)).collect();
         if let Some(managed) = managed {
             let mut listeners = managed.listeners();
             listeners.extend(Listener::all([("--listen-metrics", self.listen_metrics.clone())]));
@@ -125,6 +127,7 @@ impl ServerArgs {
                 data_dir,
                 listeners,
                 store_quota,
+                blob_directories,
                 node: None,
                 join: managed.join_needs(),
                 lost_address,
@@ -145,6 +148,7 @@ impl ServerArgs {
             data_dir: self.group.data_dir.clone(),
             listeners,
             store_quota,
+            blob_directories,
             node: None,
             join: None,
             lost_address,
