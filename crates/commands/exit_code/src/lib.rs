@@ -58,7 +58,10 @@ impl Failure {
             Cause::Io(ErrorKind::BrokenPipe) => {
                 format!("is the {server} running, and does it still trust the CA of your certificate?")
             }
-            _ => format!("is the {server} running?"),
+            _ => match ignored_proxy() {
+                Some(name) => format!("is the {server} running? {name} was ignored: raftsman connects to it directly"),
+                None => format!("is the {server} running?"),
+            },
         };
         Failure::Unreachable(format!("{error}; {advice}"))
     }
@@ -109,6 +112,13 @@ impl Display for Failure {
             | Failure::Exit(_, message) => f.write_str(message),
         }
     }
+}
+
+/// The variable that makes kubectl use a proxy, if it is set.
+fn ignored_proxy() -> Option<&'static str> {
+    ["HTTPS_PROXY", "https_proxy"]
+        .into_iter()
+        .find(|name| std::env::var_os(name).is_some_and(|value| !value.is_empty()))
 }
 
 /// Completes "the certificate ...".

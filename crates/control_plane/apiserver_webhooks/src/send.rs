@@ -149,7 +149,7 @@ fn describe(error: &reqwest::Error, timeout: Duration) -> Failure {
     // The outermost error contains the URL, and a certificate error may contain the host.
     let cause = match Cause::of(error) {
         Cause::ServerCertificate(Defect::WrongName) => "the certificate is for another host".to_owned(),
-        _ => error.source().map(|source| connection_error::root(source).to_string()).unwrap_or_default(),
+        _ => error.source().map(connection_error::explain).unwrap_or_default(),
     };
     let step = if error.is_connect() { "cannot connect" } else { "the request failed" };
     Failure::new(api::text::line(&format!("{step}: {cause}"), ERROR_MAX))

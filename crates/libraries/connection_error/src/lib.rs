@@ -138,6 +138,18 @@ pub fn find<'a, E: Error + 'static>(error: &'a (dyn Error + 'static)) -> Option<
     chain(error).find_map(|error| error.downcast_ref())
 }
 
+/// The text of the [`root`], with an explanation where that says too little.
+pub fn explain(error: &(dyn Error + 'static)) -> String {
+    let text = root(error).to_string();
+    // The type of this error is private, and it drops the proxy's status.
+    if text == "tunnel error: unsuccessful" {
+        return format!(
+            "the proxy refused the connection ({text}); allow this host there, or check HTTPS_PROXY and NO_PROXY"
+        );
+    }
+    text
+}
+
 /// The innermost error, which is the one to show. The outer ones say little, such as "transport error".
 pub fn root<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
     chain(error).last().unwrap_or(error)

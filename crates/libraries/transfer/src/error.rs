@@ -28,6 +28,6 @@ impl Error {
 
     /// The namespace or the servers have no room.
     pub fn is_full(&self) -> bool {
-        matches!(self, Error::Api(error) if error.reason() == api::files::FULL)
+        matches!(self, Error::Api(error) if error.reason() == api::files::FULL || error.has_cause(api::files::FULL))
     }
 }

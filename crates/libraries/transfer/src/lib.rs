@@ -6,6 +6,7 @@ mod chunk_cache;
 mod chunking;
 mod download;
 mod error;
+mod last_cause;
 mod session;
 mod source;
 mod stream;

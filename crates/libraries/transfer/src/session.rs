@@ -1,7 +1,7 @@
 //! What uploads and downloads share: the connection, the bound on calls in flight, retries and progress.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use client::Client;
@@ -11,22 +11,25 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use crate::error::Error;
+use crate::last_cause::LastCause;
 
 /// The chunks that one transfer works on at once.
 pub(crate) const PARALLEL: usize = 4;
 /// The chunks in flight for all clones of a [`Transfer`].
 const IN_FLIGHT_MAX: usize = 8;
 pub(crate) const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(5));
+/// A transfer fails at once when it has been this often around the servers, and has found only full disks.
+const FULL_ROUNDS: usize = 2;
 
 pub type OnProgress = Arc<dyn Fn(Progress) + Send + Sync>;
 
 /// Counts the uncompressed bytes that one transfer has to move. `total` grows if chunks must be sent again.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Progress {
     pub done: u64,
     pub total: u64,
-    /// The latest call failed, and will be repeated.
-    pub retrying: bool,
+    /// Why the transfer is failing, while it tries again.
+    pub retrying: Option<String>,
 }
 
 /// Clones share one connection, which is not the client's.
@@ -57,7 +60,13 @@ impl Transfer {
     }
 
     pub(crate) fn start(&self) -> Session {
-        Session { transfer: self.clone(), done: AtomicU64::new(0), total: AtomicU64::new(0) }
+        Session {
+            transfer: self.clone(),
+            done: AtomicU64::new(0),
+            total: AtomicU64::new(0),
+            is_retrying: AtomicBool::new(false),
+            last_cause: Mutex::default(),
+        }
     }
 }
 
@@ -66,6 +75,8 @@ pub(crate) struct Session {
     pub transfer: Transfer,
     done: AtomicU64,
     total: AtomicU64,
+    is_retrying: AtomicBool,
+    last_cause: Mutex<LastCause>,
 }
 
 impl Session {
@@ -75,15 +86,33 @@ impl Session {
 
     pub fn set_remaining(&self, bytes: u64) {
         self.total.store(self.done() + bytes, Relaxed);
-        self.report(false);
+        self.report();
     }
 
     pub fn advance(&self, bytes: u64) {
         self.done.fetch_add(bytes, Relaxed);
-        self.report(false);
+        self.is_retrying.store(false, Relaxed);
+        self.report();
     }
 
-    fn report(&self, retrying: bool) {
+    /// The cause is shown until the transfer advances.
+    pub fn note_failure(&self, error: &client::Error) {
+        tracing::debug!(%error, "retrying a file transfer");
+        self.last_cause().note(error, Instant::now());
+        self.is_retrying.store(true, Relaxed);
+        self.report();
+    }
+
+    pub fn stalled(&self) -> Error {
+        Error::Stalled { timeout: self.transfer.stall_timeout, cause: self.last_cause().text() }
+    }
+
+    fn last_cause(&self) -> MutexGuard<'_, LastCause> {
+        self.last_cause.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn report(&self) {
+        let retrying = self.is_retrying.load(Relaxed).then(|| self.last_cause().text());
         (self.transfer.on_progress)(Progress { done: self.done(), total: self.total.load(Relaxed), retrying });
     }
 
@@ -93,18 +122,22 @@ impl Session {
     ) -> Result<T, Error> {
         let (timeout, mut backoff) = (self.transfer.stall_timeout, BACKOFF);
         let mut failing: Option<(Instant, u64)> = None;
+        let mut full_disks = 0;
         loop {
             let error = match call().await.map_err(Into::into) {
                 Err(Error::Api(error)) if is_temporary(&error) && !timeout.is_zero() => error,
                 result => return result,
             };
+            full_disks = if error.has_cause(api::files::FULL) { full_disks + 1 } else { 0 };
+            if full_disks > FULL_ROUNDS * self.transfer.client.each_server().len() {
+                return Err(error.into());
+            }
+            self.note_failure(&error);
             // Another chunk that gets through restarts the clock.
             failing = failing.filter(|(_, done)| *done == self.done());
             if failing.get_or_insert((Instant::now(), self.done())).0.elapsed() >= timeout {
-                return Err(Error::Stalled { timeout, cause: error.to_string() });
+                return Err(self.stalled());
             }
-            tracing::debug!(%error, "retrying a file transfer");
-            self.report(true);
             tokio::time::sleep(backoff.fail_with_jitter(rand::random())).await;
         }
     }

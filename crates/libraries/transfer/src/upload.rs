@@ -12,7 +12,7 @@ use crate::session::{BACKOFF, PARALLEL, Session, Transfer};
 use crate::source::{Chunk, Source};
 use crate::stream::Cursor;
 
-/// How often the servers may ask for a new start before the upload fails.
+/// How often the servers may ask for a new start before the stall timeout applies.
 const RESTARTS_MAX: u32 = 10;
 /// The least time that the servers get to replicate a bundle, during which they report no progress.
 const SEAL_TIMEOUT: Duration = Duration::from_secs(1800);
@@ -34,13 +34,21 @@ impl Transfer {
     ) -> BoxFuture<'a, Result<Uploaded, Error>> {
         Box::pin(async move {
             let request = BeginBundleRequest { index: Some(BundleIndex::clone(&source.index)), ..request };
-            let (session, mut restarts) = (self.start(), 0);
+            let session = self.start();
+            let mut restarts = 0;
+            let mut first_restart = None;
             loop {
                 match store(&session, source, &request).await {
-                    Err(Error::Api(error)) if error.is_conflict() && restarts < RESTARTS_MAX => restarts += 1,
+                    Err(Error::Api(error)) if error.is_conflict() => session.note_failure(&error),
                     stored => {
                         return stored.map(|id| Uploaded { id, sent: session.done() });
                     }
+                }
+                restarts += 1;
+                if first_restart.get_or_insert_with(Instant::now).elapsed() >= self.stall_timeout
+                    && restarts > RESTARTS_MAX
+                {
+                    return Err(session.stalled());
                 }
                 tokio::time::sleep(BACKOFF.delay(restarts)).await;
             }
@@ -62,6 +70,8 @@ async fn store(session: &Session, source: &Source, request: &BeginBundleRequest)
         if first_seal.get_or_insert_with(Instant::now).elapsed() > timeout {
             return Err(Error::Stalled { timeout, cause: "the servers have not made the files durable".to_owned() });
         }
+        // The servers are replicating, so an earlier failure is over.
+        session.advance(0);
         missing = progress.missing;
         tokio::time::sleep(SEAL_INTERVAL).await;
     }

@@ -67,6 +67,18 @@ fn nothing_is_sealed_without_a_second_copy() {
     let refusal = |at: &Client| runtime.block_on(send(at, "data", |_| {})).unwrap_err().to_string();
     wait_for_text(&["the disk of server b is too full"], || refusal(&b));
     assert_has(&refusal(&a), &["files need a second copy"]);
+
+    // With three servers, a full one sends the client on to the next. The cause must survive that.
+    team.join_server("c", &["--files-min-free=1Ei"]);
+    wait_for_text(&["the disk of server c is too full"], || refusal(&team.admin_at("c")));
+    let ann = User::add(&Client::at(&team.data_dir("b"), "ann"));
+    ann.write("task.sh", "true");
+    let directory = team.data_dir("b").join("files").display().to_string();
+    let cause = ["the disk of server b is too full", &directory, "--files-min-free"];
+    assert_has(&ann.run("files upload task.sh").fails(1), &cause);
+    team.join_agent("n1", &[]);
+    ann.run("job run -d --name result --collect out -- echo 1 > out").ok();
+    wait_for_text(&cause, || ann.run("job why result").stdout);
 }
 
 #[test]

@@ -12,6 +12,7 @@ const LINE_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Clone)]
 pub struct Meter {
     bar: ProgressBar,
+    label: String,
     last_line: Arc<Mutex<Instant>>,
 }
 
@@ -23,11 +24,11 @@ impl Meter {
             .with_style(ProgressStyle::with_template(template).expect("a valid template").progress_chars("=> "))
             .with_prefix(api::text::printable(label).into_owned())
             .with_finish(ProgressFinish::AndClear);
-        Meter { bar, last_line: Arc::new(Mutex::new(Instant::now())) }
+        Meter { label: bar.prefix(), bar, last_line: Arc::new(Mutex::new(Instant::now())) }
     }
 
     pub fn advance(&self, bytes: u64) {
-        self.show(bytes, false);
+        self.show(bytes, None);
     }
 
     pub fn finish(&self) {
@@ -41,28 +42,33 @@ impl Meter {
             if sets_total && total > 0 {
                 meter.bar.set_length(total);
             }
-            meter.show(done.saturating_sub(counted.fetch_max(done, std::sync::atomic::Ordering::Relaxed)), retrying);
+            meter.show(
+                done.saturating_sub(counted.fetch_max(done, std::sync::atomic::Ordering::Relaxed)),
+                retrying.as_deref(),
+            );
         })
     }
 
-    fn show(&self, more: u64, retrying: bool) {
+    fn show(&self, more: u64, retrying: Option<&str>) {
         let bar = &self.bar;
         bar.inc(more);
         let text = describe(bar.position(), bar.length(), bar.per_sec() as u64, retrying);
         let mut last_line = self.last_line.lock().unwrap_or_else(PoisonError::into_inner);
-        if !bar.is_hidden() {
-            bar.set_message(text);
-        } else if last_line.elapsed() >= LINE_INTERVAL {
+        // The bar cuts a cause off at the terminal's width.
+        if (bar.is_hidden() || retrying.is_some()) && last_line.elapsed() >= LINE_INTERVAL {
             *last_line = Instant::now();
-            eprintln!("{}: {text}", bar.prefix());
+            bar.suspend(|| eprintln!("{}: {text}", self.label));
         }
+        bar.set_message(text);
     }
 }
 
-fn describe(done: u64, total: Option<u64>, rate: u64, retrying: bool) -> String {
+fn describe(done: u64, total: Option<u64>, rate: u64, retrying: Option<&str>) -> String {
     let amount = size(done) + &total.map(|total| format!(" of {}", size(total))).unwrap_or_default();
+    if let Some(cause) = retrying {
+        return format!("{amount}, retrying: {}", api::text::printable(cause));
+    }
     match total.and_then(|total| total.saturating_sub(done).checked_div(rate)) {
-        _ if retrying => format!("{amount}, no server is available; retrying"),
         Some(left) => {
             format!("{amount}, {}/s, {} left", size(rate), pacing::duration::format(Duration::from_secs(left)))
         }
@@ -89,8 +95,8 @@ mod tests {
 
     #[test]
     fn a_line_has_bytes_rate_and_remaining_time() {
-        assert_eq!(describe(3 << 19, Some(6 << 20), 1 << 19, false), "1.5 MiB of 6.0 MiB, 512.0 KiB/s, 9s left");
-        assert_eq!(describe(0, Some(1023), 0, false), "0 B of 1023 B, 0 B/s");
-        assert_eq!(describe(1 << 30, None, 7, true), "1.0 GiB, no server is available; retrying");
+        assert_eq!(describe(3 << 19, Some(6 << 20), 1 << 19, None), "1.5 MiB of 6.0 MiB, 512.0 KiB/s, 9s left");
+        assert_eq!(describe(0, Some(1023), 0, None), "0 B of 1023 B, 0 B/s");
+        assert_eq!(describe(1 << 30, None, 7, Some("the disk is full")), "1.0 GiB, retrying: the disk is full");
     }
 }

@@ -75,7 +75,7 @@ impl Restore<'_> {
             let done = AtomicU64::new(0);
             let advance = |bytes| {
                 let done = done.fetch_add(bytes, Ordering::Relaxed) + bytes;
-                status.progress(Progress { done, total: start.bytes, retrying: false });
+                status.progress(Progress { done, total: start.bytes, retrying: None });
             };
             let extract = async {
                 let download = transfer.download(reference(pod, &start.id), &start.digest).await?;

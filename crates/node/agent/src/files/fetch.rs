@@ -94,7 +94,7 @@ impl Fetcher {
     pub fn observed(&self, status: &Status) -> Transfer {
         let status = status.clone();
         self.transfer.with_progress(Arc::new(move |progress: Progress| {
-            if progress.retrying {
+            if progress.retrying.is_some() {
                 status.progress(progress);
             }
         }))
@@ -118,11 +118,7 @@ impl Fetcher {
         let (tree, transfer, done) = (&draft.path.join(TREE), &self.observed(status), &AtomicU64::new(0));
         owner.create_directory(tree)?;
         let advance = move |bytes| {
-            status.progress(Progress {
-                done: done.fetch_add(bytes, Ordering::Relaxed) + bytes,
-                total,
-                retrying: false,
-            });
+            status.progress(Progress { done: done.fetch_add(bytes, Ordering::Relaxed) + bytes, total, retrying: None });
         };
         // Uploads replace each other's files, in order.
         let at_once = if parts.iter().all(|part| part.index.is_some()) { CONCURRENCY } else { 1 };

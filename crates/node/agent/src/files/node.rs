@@ -270,7 +270,7 @@ impl Files {
         let failing_since = Arc::new(Mutex::new(None::<Instant>));
         let (observer, since) = (status.clone(), failing_since.clone());
         let transfer = self.transfer.with_progress(Arc::new(move |progress: Progress| {
-            if progress.done > 0 && !progress.retrying {
+            if progress.done > 0 && progress.retrying.is_none() {
                 *since.lock() = None;
             }
             if since.lock().is_none() {
@@ -291,7 +291,7 @@ impl Files {
             };
             match attempt.await {
                 Ok(sealed) => return Ok(sealed),
-                Err(error) if error.is_final() => return Err(error),
+                Err(error) if error.is_final() || error.is_disk_fault() => return Err(error),
                 Err(error) if failing_since.lock().get_or_insert_with(Instant::now).elapsed() >= timeout => {
                     return Err(Error::Stalled(in_words, Box::new(error)));
                 }

@@ -167,7 +167,12 @@ impl Spool {
     }
 
     async fn upload(&self, transfer: &Transfer, entry: &Path) -> Result<(), Error> {
-        let collection = Collection::read(&entry.join(RECORD))?;
+        let collection = Collection::read(&entry.join(RECORD)).map_err(|error| match error.kind() {
+            io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidData => {
+                Error::Rejected(format!("{RECORD} is damaged, as after a power cut: {error}"))
+            }
+            _ => error.into(),
+        })?;
         let (archive, warning) = if entry.join(ARCHIVE).exists() {
             (
                 Some(Source::from_tar(&entry.join(ARCHIVE)).await?),

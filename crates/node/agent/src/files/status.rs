@@ -25,10 +25,8 @@ impl Status {
     pub(super) fn progress(&self, Progress { done, total, retrying }: Progress) {
         let [done, total] = [done, total].map(|bytes| bytes as f64 / f64::from(1 << 20));
         self.set(match retrying {
-            true => {
-                Diagnosis::new(format!("{RETRYING}the servers are unreachable or busy"), CauseType::TransferRetrying)
-            }
-            false => format!("{done:.1} of {total:.1} MiB").into(),
+            Some(cause) => Diagnosis::new(format!("{RETRYING}{cause}"), CauseType::TransferRetrying),
+            None => format!("{done:.1} of {total:.1} MiB").into(),
         });
     }
 

@@ -25,6 +25,7 @@ use crate::types::{Exit, StartId};
 
 /// A log that has waited this long for its upload is a backlog.
 const BACKLOG_AFTER: TimeDelta = TimeDelta::seconds(30);
+const FAILURE_BYTES_MAX: usize = 768;
 
 pub struct LogSpool {
     dir: PathBuf,
@@ -46,6 +47,8 @@ struct State {
     /// The entries that an earlier agent left have been read.
     is_loaded: bool,
     warnings: Throttle,
+    /// Why the latest upload failed.
+    failure: Option<String>,
 }
 
 impl LogSpool {
@@ -130,6 +133,15 @@ impl LogSpool {
     pub fn has_backlog(&self, now: DateTime<Utc>) -> bool {
         let (state, overdue) = (self.state.lock(), (now - BACKLOG_AFTER).timestamp_nanos_opt().unwrap_or_default());
         state.weight > self.bytes_max / 2 || state.entries.values().any(|entry| entry.finished_ns < overdue)
+    }
+
+    /// Why the latest upload failed; `None` after a success.
+    pub fn last_failure(&self) -> Option<String> {
+        self.state.lock().failure.clone()
+    }
+
+    pub(super) fn set_failure(&self, cause: Option<&str>) {
+        self.state.lock().failure = cause.map(|cause| api::text::line(cause, FAILURE_BYTES_MAX));
     }
 
     fn runs_of(&self, pod_uid: &str) -> Vec<StartId> {

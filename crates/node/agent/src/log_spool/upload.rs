@@ -68,12 +68,14 @@ impl Uploader {
         loop {
             match self.send_batch().await {
                 Sent::Failed(cause) => {
+                    self.spool.set_failure(Some(&cause));
                     if backoff.is_at_max() && !std::mem::replace(&mut is_logged, true) {
                         tracing::warn!(cause, "cannot upload container logs to the archive; keeping them and retrying");
                     }
                     tokio::time::sleep(backoff.fail_with_jitter(rand::random())).await;
                 }
                 Sent::Unsupported => {
+                    self.spool.set_failure(Some("the servers have no log archive; upgrade them"));
                     if !std::mem::replace(&mut is_logged, true) {
                         tracing::info!(
                             "the servers have no log archive; keeping container logs until they are upgraded"
@@ -83,6 +85,7 @@ impl Uploader {
                 }
                 sent => {
                     backoff.reset();
+                    self.spool.set_failure(None);
                     if std::mem::take(&mut is_logged) {
                         tracing::info!("container logs no longer wait for the archive");
                     }

@@ -62,7 +62,7 @@ impl From<reqwest::Error> for Problem {
             Connection::NoRoots => CA_HINT,
             _ => "",
         };
-        let message = format!("{url}{}{hint}", connection_error::root(&error));
+        let message = format!("{url}{}{hint}", connection_error::explain(&error));
         let cause = match error {
             error if error.is_builder() => Cause::Lasting,
             error if error.is_connect() => Cause::Unreachable,

@@ -100,7 +100,7 @@ pub(super) fn cause(error: &object_store::Error) -> String {
     let reason = match (element(&text, "Code"), element(&text, "Message")) {
         (Some(code), Some(message)) => format!("{code}: {message}"),
         (Some(code), None) => code.to_owned(),
-        _ => connection_error::root(error).to_string(),
+        _ => connection_error::explain(error),
     };
     reason.chars().map(|char| if char.is_control() { ' ' } else { char }).take(REASON_CHARS_MAX).collect()
 }
