@@ -4,14 +4,14 @@ use proto::core_v1::{Node, NodeCondition, Taint};
 use proto::raftsman_v1::NodeHealth;
 
 use crate::meta::Object;
-use crate::{condition, devices, maintenance, network, resources, taint, text};
+use crate::{condition, devices, maintenance, network, relocation, resources, taint, text};
 
-/// The condition of a node with `--health-check`. It is true while the check fails, and until it first passes.
+/// The condition of a node whose agent cannot write to its disk, or whose `--health-check` fails or has yet to pass.
 pub const UNHEALTHY: &str = "Unhealthy";
 /// The `NoSchedule` taint of an unhealthy node.
 pub const TAINT: &str = "raftsman.io/unhealthy";
 /// The reason of a Pod that an unhealthy node has rejected before any of its containers started.
-pub const OUT_OF_SERVICE: &str = "OutOfService";
+pub const OUT_OF_SERVICE: &str = crate::why::reason::OUT_OF_SERVICE;
 /// The cluster version from which the devices and recent Pods in a status are stored.
 pub const SINCE: u32 = 4;
 /// Bytes of a message.
@@ -36,6 +36,8 @@ pub fn is_failing(failed: i32, finished: i32) -> bool {
 pub fn summarize(node: &Node) -> NodeHealth {
     let status = node.status.clone().unwrap_or_default();
     let (ready, others): (Vec<_>, Vec<_>) = status.conditions.into_iter().partition(|one| one.r#type == "Ready");
+    let rate_limit = condition::find(&others, relocation::RATE_LIMITED).filter(|found| found.status == "True");
+    let registry_problem = rate_limit.map(|found| text::line(&found.message, MESSAGE_MAX)).unwrap_or_default();
     let recent = status.recent_pods.unwrap_or_default();
     let in_state = |state| status.devices.iter().filter(|it| it.state == state).map(|it| it.name.clone()).collect();
     NodeHealth {
@@ -57,7 +59,7 @@ pub fn summarize(node: &Node) -> NodeHealth {
         temporary: maintenance::expires_after(node).is_some(),
         eviction_paused: maintenance::eviction_pause(node).is_some(),
         usage: None,
-        registry_problem: String::new(),
+        registry_problem,
     }
 }
 
@@ -66,6 +68,8 @@ pub fn notes(node: &NodeHealth) -> Vec<String> {
     let labelled = |label: &str, text: &str| if text.is_empty() { String::new() } else { format!("{label}{text}") };
     let notes = [
         node.health_problem.clone(),
+        node.network_problem.clone(),
+        node.registry_problem.clone(),
         labelled("cordoned", &(labelled(" from ", &node.cordon_start) + &labelled(": ", &node.cordon_reason))),
         labelled("disabled: ", &node.disabled_devices.join(", ")),
         labelled("missing: ", &node.missing_devices.join(", ")),

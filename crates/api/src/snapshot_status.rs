@@ -82,14 +82,27 @@ pub struct Summary {
 
 /// Summarizes the values under [`PREFIX`]. `members`: the names of the current servers.
 pub fn summarize(values: &[impl AsRef<[u8]>], members: &[String], now: DateTime<Utc>) -> Summary {
+    let Assessment { last, only_local, failures, advice } = assess(values, members, now);
+    Summary { last, only_local, warnings: failures.into_iter().chain(advice.map(str::to_owned)).collect() }
+}
+
+/// A [`Summary`] that tells what has gone wrong from what has not been set up.
+pub(crate) struct Assessment {
+    last: Option<Taken>,
+    only_local: bool,
+    pub failures: Vec<String>,
+    pub advice: Option<&'static str>,
+}
+
+pub(crate) fn assess(values: &[impl AsRef<[u8]>], members: &[String], now: DateTime<Utc>) -> Assessment {
     let mut records: Vec<Record> = values.iter().filter_map(|value| Record::decode(value.as_ref())).collect();
-    let mut warnings = Vec::new();
+    let mut failures = Vec::new();
     let latest = records.iter().filter_map(|record| Some(record.last.as_ref()?.time)).max();
     for record in &mut records {
         if let Some(Taken { location, server, time, .. }) = record.last.take_if(|it| it.is_gone_with_server(members))
             && Some(time) == latest
         {
-            warnings.push(format!(
+            failures.push(format!(
                 "the snapshot {location} is gone with server {server}, which is no longer a member; {REPLACEMENT}"
             ));
         }
@@ -106,36 +119,34 @@ pub fn summarize(values: &[impl AsRef<[u8]>], members: &[String], now: DateTime<
 
     for record in active {
         if let Some(Taken { location, server, .. }) = &record.lost {
-            warnings.push(format!("the last snapshot, {location} from {server}, no longer exists; {REPLACEMENT}"));
+            failures.push(format!("the last snapshot, {location} from {server}, no longer exists; {REPLACEMENT}"));
         }
         if let Some(Failed { time, server, error }) = &record.failure {
-            warnings.push(format!("the scheduled snapshot on {server} failed at {}: {error}", timestamp(*time)));
+            failures.push(format!("the scheduled snapshot on {server} failed at {}: {error}", timestamp(*time)));
         }
         if let Some(taken) = record.last.as_ref().filter(|taken| crate::clock::is_future(taken.time, now)) {
-            warnings.push(format!(
+            failures.push(format!(
                 "the snapshot {} is dated in the future, so its age is unknown; check the clock of {}",
                 taken.location, taken.server
             ));
         }
         if record.is_overdue(now) {
-            warnings.push(format!(
+            failures.push(format!(
                 "the snapshot to {} that was due at {} has not been taken; check the quorum and the logs of the servers",
                 record.destination,
                 timestamp(record.next)
             ));
         }
     }
-    if last.is_none() && warnings.is_empty() {
-        warnings.push("no scheduled snapshot has been taken; see --snapshot-schedule of `raftsman server`".to_owned());
-    }
-    if only_local {
-        warnings.push(
+    let advice = if last.is_none() && failures.is_empty() {
+        Some("no scheduled snapshot has been taken; see --snapshot-schedule of `raftsman server`")
+    } else {
+        only_local.then_some(
             "snapshots are only local and would be lost with the servers; set --snapshot-destination to an s3:// URL or \
-             a network file system"
-                .to_owned(),
-        );
-    }
-    Summary { last, only_local, warnings }
+             a network file system",
+        )
+    };
+    Assessment { last, only_local, failures, advice }
 }
 
 /// RFC 3339, to the second.

@@ -44,15 +44,15 @@ pub(super) const TROUBLES: [Trouble; 7] = [
         condition: (crate::node_health::UNHEALTHY, "True"),
         words: "node(s) are unhealthy",
         cause: CauseType::NodeUnhealthy,
-        next_step: "Fix what the health check reports; `raftsman node list` shows it for each node. The node then takes \
-                    Pods again by itself.",
+        next_step: "Fix what the agent or its health check reports; `raftsman node list` shows it for each node. The node \
+                    then takes Pods again by itself.",
     },
     Trouble {
         condition: (network::UNAVAILABLE, "True"),
         words: "node(s) have no working Pod network",
         cause: CauseType::NetworkUnavailable,
-        next_step: "Fix what the NetworkUnavailable condition reports; `raftsman status` shows it for each node. The node \
-                    then takes Pods again by itself.",
+        next_step: "Fix what the NetworkUnavailable condition reports; `raftsman node list` shows it for each node. The \
+                    node then takes Pods again by itself. The agent of a node behind NAT needs --pod-network=false.",
     },
     Trouble {
         condition: ("DiskPressure", "True"),

@@ -204,13 +204,8 @@ impl Summary {
 
     /// A sentence about the Secrets that cannot be decrypted, if there are any.
     pub fn unreadable(&self) -> Option<String> {
-        let counts = self.secrets.as_ref().filter(|counts| counts.unreadable > 0)?;
-        let more = match counts.unreadable - counts.unreadable_names.len() as i64 {
-            0 => String::new(),
-            more => format!(" and {more} more"),
-        };
-        let names = counts.unreadable_names.join(", ");
-        Some(format!("Secrets that cannot be decrypted: {names}{more}; delete them and create them again"))
+        let counts = self.secrets.as_ref()?;
+        api::findings::unreadable_secrets(counts.unreadable, &counts.unreadable_names)
     }
 
     fn render(&self) -> String {

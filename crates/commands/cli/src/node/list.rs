@@ -1,7 +1,7 @@
 //! `raftsman node list`
 
 use api::duration;
-use api::{node_health, time};
+use api::{findings, node_health, time};
 use chrono::Utc;
 use exit_code::Failure;
 use proto::core_v1::Node;
@@ -23,13 +23,6 @@ fn name(node: &Node) -> &str {
     node.metadata.as_ref().map_or("", |meta| meta.name.as_str())
 }
 
-/// As kubectl shows it, followed by the pressure conditions that hold: they keep Pods away from a Ready node.
-fn status_of(node: &Node) -> String {
-    let conditions = node.status.iter().flat_map(|status| &status.conditions);
-    let pressures = conditions.filter(|condition| condition.r#type.ends_with("Pressure") && condition.status == "True");
-    pressures.fold(api::node_readiness(node), |text, condition| format!("{text},{}", condition.r#type))
-}
-
 fn table(nodes: &[Node], usage: Option<&NodeUsages>, wide: bool) -> Table {
     let now = Utc::now();
     let mut header = vec!["NAME", "STATUS", "AGE", "CPU", "MEMORY", "PODS"];
@@ -40,6 +33,7 @@ fn table(nodes: &[Node], usage: Option<&NodeUsages>, wide: bool) -> Table {
     let mut table = Table::new(&header);
     for node in nodes {
         let status = node.status.clone().unwrap_or_default();
+        let health = node_health::summarize(node);
         let created = node.metadata.as_ref().and_then(|meta| time::opt(&meta.creation_timestamp));
         let amount = |resource: &str| {
             let quantity = status.allocatable.get(resource);
@@ -47,7 +41,7 @@ fn table(nodes: &[Node], usage: Option<&NodeUsages>, wide: bool) -> Table {
         };
         let mut row = vec![
             name(node).to_owned(),
-            status_of(node),
+            findings::nodes::status(&health),
             created.map_or_else(|| "<unknown>".to_owned(), |at| duration::human(now - at)),
             amount("cpu"),
             amount("memory"),
@@ -58,7 +52,7 @@ fn table(nodes: &[Node], usage: Option<&NodeUsages>, wide: bool) -> Table {
             row.extend([info.kubelet_version, info.os_image, info.container_runtime_version]);
         }
         let usage = usage.map(|all| all.nodes.get(name(node)).copied().unwrap_or_default());
-        row.extend(node_health::cells(&NodeHealth { usage, ..node_health::summarize(node) }));
+        row.extend(node_health::cells(&NodeHealth { usage, ..health }));
         table.row(row);
     }
     table

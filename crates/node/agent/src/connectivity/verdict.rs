@@ -132,7 +132,7 @@ impl History {
         }
         let message = format!(
             "Pods cannot reach Pods on {}; open UDP port {} (VXLAN) between the nodes in every firewall, and check their \
-             addresses in `kubectl get nodes -o wide`",
+             addresses in `kubectl get nodes -o wide`; the agent of a node behind NAT needs --pod-network=false",
             silent.join(" and "),
             settings.vxlan_port
         );

@@ -11,6 +11,7 @@ use proto::etcdserverpb as pb;
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use proto::member_fault::MemberFault;
 use proto::raftsman_v1::MemberHealth;
 use tonic::Status;
 
@@ -158,6 +159,7 @@ async fn ask(server: &StoreServer, is_learner: bool, health: &mut MemberHealth) 
     health.revision = status.header.as_ref().map_or(0, |header| header.revision);
     health.release = header(proto::RELEASE_HEADER).unwrap_or_default().to_owned();
     health.cluster_version = header(proto::CLUSTER_VERSION_HEADER).and_then(|text| text.parse().ok()).unwrap_or(0);
+    health.problem = MemberFault::read(response.metadata()).map(|fault| fault.to_string()).unwrap_or_default();
     health.database_bytes = status.db_size;
     Ok(status.errors.clone())
 }
