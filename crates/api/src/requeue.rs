@@ -1,13 +1,14 @@
 //! `spec.requeueLimit`: a Pod that ends with its node runs again, without using a retry or the Job's time.
 
-use proto::batch_v1::{Job, JobStatus};
+use proto::batch_v1::{Job, JobFailure, JobStatus};
 use proto::core_v1::{ContainerState, ContainerStatus, PodCondition, PodSpec, PodStatus};
 
 use crate::cause::{CauseType, Diagnosed};
-use crate::condition;
 use crate::resources::is_sidecar;
 use crate::silence::{NODE_LOST, NODE_UNREACHABLE};
 use crate::time::{self, Instant};
+use crate::why::{self, reason};
+use crate::{checkpoint, condition, relocation, text};
 
 /// The cluster version from which `spec.requeueLimit` and `status.restarts` are stored.
 pub const SINCE: u32 = 4;
@@ -15,16 +16,18 @@ pub const SINCE: u32 = 4;
 pub const LIMIT_DEFAULT: i32 = 10;
 /// The largest limit.
 pub const LIMIT_MAX: i32 = 1000;
-/// The reason of an interruption by a node's crash, reboot or loss.
-pub const NODE_FAILURE: &str = "NodeFailure";
+/// The reason of an interruption by a node's crash, reboot, loss or failed health check.
+pub const NODE_FAILURE: &str = reason::NODE_FAILURE;
 /// The reason of such a failure beyond the limit.
-pub const LIMIT_EXCEEDED: &str = "RequeueLimitExceeded";
+pub const LIMIT_EXCEEDED: &str = reason::REQUEUE_LIMIT_EXCEEDED;
 /// The reason with which a Job that has a checkpoint is stopped at its queue's run time limit.
-pub const RUN_TIME_LIMIT: &str = "RunTimeLimit";
+pub const RUN_TIME_LIMIT: &str = reason::RUN_TIME_LIMIT;
 /// A Pod annotation that its agent copies to `status.observedPing`.
 pub const PING: &str = "raftsman.io/ping";
 /// Bytes that are copied.
 pub const PING_MAX: usize = 64;
+/// Bytes of a health check's message that a Job quotes.
+const QUOTE_MAX: usize = 160;
 
 /// How many node failures are free for each task. `None` if the Job counts them as Kubernetes does.
 pub fn limit(job: &Job) -> Option<i32> {
@@ -41,8 +44,31 @@ pub fn disruption(node: &str, what: &str) -> PodCondition {
     PodCondition { reason: NODE_FAILURE.to_owned(), message: format!("node {node} {what}"), ..PodCondition::default() }
 }
 
-/// How the Pod's node has cut its work short, if it has. Agents of all releases report these reasons.
+/// The same for an unhealthy node. `problem` is the message of its condition.
+pub fn unhealthy(node: &str, problem: &str) -> PodCondition {
+    disruption(node, &format!("was unhealthy ({})", text::line(problem, QUOTE_MAX)))
+}
+
+/// Whether the Pod would have ended like this on any node. That does not hold for a time limit, because a broken device can hang.
+pub fn is_independent_of_node(failure: &JobFailure) -> bool {
+    let own = [CauseType::MemoryLimit, CauseType::StorageLimit, CauseType::InvalidParameters];
+    failure.reason == checkpoint::CONTINUED || failure.diagnosis().has_any(&own)
+}
+
+/// Set if the agent found its node unhealthy when the Pod failed, and that may be the cause.
+pub fn failed_on_unhealthy_node(spec: &PodSpec, status: &PodStatus) -> Option<PodCondition> {
+    let problem = relocation::unhealthy_node(status)?;
+    let is_own = why::pod::failure(spec, status, false).is_some_and(|failure| is_independent_of_node(&failure.cause));
+    (!is_own).then(|| unhealthy(&spec.node_name, &problem.message))
+}
+
+/// How the Pod's node has cut its work short, if it has.
 pub fn node_failure(spec: &PodSpec, status: &PodStatus) -> Option<PodCondition> {
+    failed_on_unhealthy_node(spec, status).or_else(|| outage(spec, status))
+}
+
+/// How a crash, reboot or loss of its node has ended the Pod. Agents of all releases report these reasons.
+pub fn outage(spec: &PodSpec, status: &PodStatus) -> Option<PodCondition> {
     let is_stopped =
         || condition::find(&status.conditions, "DisruptionTarget").is_some_and(|it| it.reason == NODE_FAILURE);
     let is_work = |it: &&ContainerStatus| {

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chrono::TimeDelta;
 use proto::batch_v1::{Job, JobFailure, JobVerdict};
-use proto::core_v1::{ContainerStatus, Pod};
+use proto::core_v1::{ContainerStatus, Node, Pod};
 use proto::raftsman_v1::{FailureGroup, JobExplanation};
 
 pub use super::explanation_json::to_json;
@@ -17,13 +17,15 @@ use crate::cause::{self, Diagnosed, Diagnosis};
 use crate::indexes::Indexes;
 use crate::job_state::{self, JobState};
 use crate::meta::Object;
-use crate::text;
 use crate::time::{self, Instant};
+use crate::{devices, node_health, text};
 
 /// The most groups that one entry of `status.failures` is split into.
 const SPLITS_MAX: usize = 5;
 /// Bytes of a log line in a summary.
 const QUOTE_MAX: usize = 200;
+/// Notes about the nodes and devices of running Pods.
+const NODE_FAULTS_MAX: usize = 5;
 /// A controller that runs has started a new Job by this age.
 const UNSEEN_AFTER: TimeDelta = TimeDelta::seconds(30);
 
@@ -135,6 +137,25 @@ pub fn add_running_pods(explained: &mut JobExplanation, job: &Job, pods: &[Pod])
             explained.notes.push(note);
         }
     }
+}
+
+/// Adds the failing health checks and missing devices under Pods that still run.
+pub fn add_node_faults(explained: &mut JobExplanation, pods: &[Pod], nodes: impl Iterator<Item = Node>) {
+    let mut notes = Vec::new();
+    for node in nodes {
+        let name = node.name();
+        let here = Vec::from_iter(pods.iter().filter(|pod| pod.spec.iter().any(|spec| spec.node_name == name)));
+        if let Some((problem, pod)) = node_health::problem(&node).zip(here.first()) {
+            notes.push(format!("Pod {} is on node {name}, which is unhealthy ({})", pod.name(), problem.message));
+        }
+        for device in devices::reported(&node).iter().filter(|device| device.state == devices::MISSING) {
+            let user = here.iter().find(|pod| pod.status.iter().any(|status| status.devices.contains(&device.name)));
+            notes.extend(
+                user.map(|pod| format!("device {} of Pod {} is missing from node {name}", device.name, pod.name())),
+            );
+        }
+    }
+    explained.notes.extend(notes.iter().take(NODE_FAULTS_MAX).map(|note| text::line(note, TEXT_MAX)));
 }
 
 /// Marks the logs of the Pods that `decisivePods` counts: the last of each failed index, and the one that a group names.

@@ -12,6 +12,7 @@ use crate::files::{COLLECT_FAILED, UNAVAILABLE};
 use crate::job_changes::defaults;
 use crate::job_state::JobState;
 use crate::meta::Object;
+use crate::relocation::NODE_UNHEALTHY;
 use crate::resources::is_sidecar;
 use crate::silence::NODE_LOST;
 use crate::time;
@@ -161,6 +162,7 @@ fn without_container(failure: &JobFailure) -> String {
             ("stopped as unhealthy".to_owned(), ": ")
         }
         reason::UNHEALTHY => ("stopped after a failed probe or postStart hook".to_owned(), ": "),
+        NODE_UNHEALTHY if !failure.message.is_empty() => return failure.message.clone(),
         reason::PREEMPTED => ("preempted".to_owned(), " "),
         UNAVAILABLE => (format!("could not get its files ({UNAVAILABLE})"), ": "),
         COLLECT_FAILED => (format!("could not store its results ({COLLECT_FAILED})"), ": "),
@@ -257,6 +259,10 @@ pub(super) fn next_step(job: &Job, group: &JobFailure) -> String {
         "" => Command::new("kubectl describe nodes"),
         node => Command::new("kubectl describe node").arg(node),
     };
+    let mut incidents = job.status.iter().flat_map(|status| &status.incidents);
+    if incidents.any(|incident| incident.reason == NODE_UNHEALTHY && incident.last_pod == group.last_pod) {
+        return format!("Its node was unhealthy, so the program may not be at fault: see {node}.{}", requeue(job));
+    }
     let tolerate = tolerate(job);
     match group.reason.as_str() {
         reason::OOM_KILLED if !why.has(CauseType::MemoryLimit) => {

@@ -127,8 +127,14 @@ fn node_steps(job: &Job, why: &Diagnosis) -> [Option<String>; 9] {
     let is_pinned = has_match && why.has(NodeSelector) && is_closed;
     [
         why.has(AvoidedNode).then(|| {
-            "The Job avoids the nodes on which it has failed. It starts when another node has room, or the avoidance expires."
-                .to_owned()
+            let mut shared = job.status.iter().flat_map(|status| &status.avoidance).flat_map(|memory| &memory.shared);
+            if shared.any(|node| node.excluded) {
+                "The Job avoids the nodes or devices on which its creator's other Jobs keep failing. It starts when another \
+                 has room, or the avoidance expires. Jobs with --no-avoid-failed-nodes do not wait."
+            } else {
+                "The Job avoids the nodes on which it has failed. It starts when another node has room, or the avoidance expires."
+            }
+            .to_owned()
         }),
         why.has(PodAffinity).then(|| {
             format!("Add a node that satisfies the Pod's affinity and spread rules, or relax them {RESUBMIT}.")

@@ -174,6 +174,7 @@ impl Scheduler {
 
     /// Decides what to write next. Its placements count in the cluster at once.
     pub fn pass_with(&mut self, admission: Option<&mut dyn Admission>, now: DateTime<Utc>) -> Pass {
+        let _span = tracing::debug_span!("scheduling_pass", nodes = self.cluster.node_count()).entered();
         self.retry(now);
         let mut round = Round::new(&mut self.cluster, &mut self.pending, &mut self.state, now);
         gang::tick(&mut round);
@@ -195,6 +196,9 @@ impl Scheduler {
         self.reporter.report(&mut round, &self.reservations, &self.settings, is_complete);
         let mut pass = std::mem::take(&mut round.pass);
         drop(round);
+        for placement in pass.placements.iter().chain(pass.gangs.iter().flatten()) {
+            tracing::debug!(pod = placement.pod.key(), node = placement.node, "placed");
+        }
         if !self.cluster.changes.opened.is_empty() {
             pass.wake_by(now);
         }

@@ -52,7 +52,7 @@ pub struct TemplateArgs {
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(i32).range(0..))]
     #[arg(help_heading = heading::LIMITS)]
     retries: i32,
-    /// Keep using the nodes and GPUs on which Pods of the Job have failed
+    /// Keep using the nodes and GPUs on which this Job, or your other Jobs, have failed
     #[arg(long, help_heading = heading::PLACEMENT)]
     no_avoid_failed_nodes: bool,
     /// Fail the Job after this long, such as 90s or 1h30m. Includes retries and all tasks of an array, but not the wait

@@ -103,6 +103,7 @@ impl Explainer {
             let pods = self.active_pods(&job);
             explanation::add_running_pods(&mut explained, &job, &pods);
             api::why::node::add_network_problem(&mut explained, self.nodes_of(&job, &pods));
+            explanation::add_node_faults(&mut explained, &pods, self.nodes_of(&job, &pods));
             self.add_maintenance(&mut explained, &job, &pods);
             explained.live = self.live_usage(ctx, &job, &pods).await;
         }

@@ -25,6 +25,9 @@ pub struct JobView {
     pub is_queued: bool,
     pub has_ttl: bool,
     pub has_active_pods: bool,
+    pub has_ready_pods: bool,
+    /// `status.avoidance` has a node or device on which its own Pods fail.
+    pub has_suspects: bool,
     pub has_generated_name: bool,
     /// It and its Pods are exempt from retirement: a user wants that, or another controller may still read them.
     pub is_kept: bool,
@@ -47,12 +50,16 @@ impl JobView {
         job.metadata.get_or_insert_default().managed_fields = Vec::new();
         let state = JobState::of(&job);
         let is_idle = state.is_finished() || queue::of_job(&job).is_some_and(|queue| queue.admission.is_none());
+        let mut nodes = job.status.iter().flat_map(|status| &status.avoidance).flat_map(|memory| &memory.nodes);
+        let has_suspects = nodes.any(api::avoidance::is_suspect);
         JobView {
             object: ObjectView::new(Job::INFO, job.meta()),
             state,
             is_queued: queue::of_job(&job).is_some(),
             has_ttl: job.spec.as_ref().is_some_and(|spec| spec.ttl_seconds_after_finished.is_some()),
             has_active_pods: job.status.as_ref().is_some_and(|status| status.active > 0),
+            has_ready_pods: job.status.as_ref().is_some_and(|status| status.ready > Some(0)),
+            has_suspects,
             has_generated_name,
             is_kept: retirement::is_kept(job.meta()) || job.spec.as_ref().and_then(job_state::other_manager).is_some(),
             creator: job.status.as_ref().map_or("", |status| &status.created_by).into(),

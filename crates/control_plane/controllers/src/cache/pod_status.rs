@@ -12,7 +12,13 @@ const OUTPUT_MAX: usize = 4096;
 
 pub(super) fn incidents(spec: &PodSpec, status: &PodStatus, is_tracked: bool, was_deleted: bool) -> Vec<JobFailure> {
     if is_tracked {
-        return why::pod::incidents(spec, status, was_deleted);
+        let mut incidents = why::pod::incidents(spec, status, was_deleted);
+        incidents.extend(requeue::failed_on_unhealthy_node(spec, status).map(|cause| JobFailure {
+            reason: api::relocation::NODE_UNHEALTHY.to_owned(),
+            message: api::text::line(&cause.message, why::failure::MESSAGE_MAX),
+            ..JobFailure::default()
+        }));
+        return incidents;
     }
     Vec::from_iter(why::files::checkpoint_incident(status).filter(|it| it.reason == api::checkpoint::FAILED))
 }

@@ -29,37 +29,7 @@ use crate::cache::pod_status::{
 use crate::cache::pod_usage::{PodUsage, Rate};
 
 pub use api::job_state::JOB_TRACKING;
-
-/// Where a Pod is in its life. The last two are final.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Phase {
-    Pending,
-    Running,
-    /// Its node has not been heard of.
-    Unknown,
-    Succeeded,
-    Failed,
-}
-
-impl Phase {
-    pub const ALL: [Phase; 5] = [Phase::Pending, Phase::Running, Phase::Unknown, Phase::Succeeded, Phase::Failed];
-
-    /// As `status.phase` has it.
-    pub fn word(self) -> &'static str {
-        match self {
-            Phase::Pending => "Pending",
-            Phase::Running => "Running",
-            Phase::Unknown => "Unknown",
-            Phase::Succeeded => "Succeeded",
-            Phase::Failed => "Failed",
-        }
-    }
-
-    /// A Pod that says nothing is Pending.
-    pub fn of(word: &str) -> Phase {
-        Phase::ALL.into_iter().find(|phase| phase.word() == word).unwrap_or(Phase::Pending)
-    }
-}
+pub use api::pod_phase::Phase;
 
 /// A Pod has all that an [`ObjectView`] has, and this.
 #[derive(Clone, Debug, PartialEq)]
@@ -126,6 +96,10 @@ pub struct PodView {
     pub node_failure: Option<Box<PodCondition>>,
     /// Its Job excuses that failure. Set only in the Job controller's copy.
     pub is_requeued: bool,
+    /// It has the annotation [`api::relocation::REQUEST`].
+    pub is_asked_to_move: bool,
+    /// One of its containers of any kind has started.
+    pub has_run: bool,
     /// Its annotation [`requeue::PING`], or 0.
     pub ping: u64,
     /// The latest of them that its node has answered.
@@ -215,6 +189,10 @@ impl PodView {
             is_storing: is_storing(&status),
             node_failure: is_tracked.then(|| requeue::node_failure(&spec, &status)).flatten().map(Box::new),
             is_requeued: false,
+            is_asked_to_move: api::relocation::is_requested(&meta),
+            has_run: containers()
+                .chain(&status.ephemeral_container_statuses)
+                .any(|container| !container.container_id.is_empty()),
             ping: meta.annotations.get(requeue::PING).and_then(|ping| ping.parse().ok()).unwrap_or(0),
             observed_ping: status.observed_ping.parse().unwrap_or(0),
             admission,
@@ -267,7 +245,7 @@ impl PodView {
 
     /// Succeeded or Failed.
     pub fn is_terminal(&self) -> bool {
-        matches!(self.phase, Phase::Succeeded | Phase::Failed)
+        self.phase.has_ended()
     }
 
     /// It has ended while it was being deleted, and its agent has not removed it yet.
@@ -279,6 +257,11 @@ impl PodView {
     pub fn stall(&self) -> Option<&Pending> {
         let wait = self.wait.as_deref().filter(|_| self.phase == Phase::Pending)?;
         (![CONTAINER_CREATING, files::FETCHING, CRASH_LOOP].contains(&wait.reason.as_str())).then_some(wait)
+    }
+
+    /// Whether nothing of it has started, for a reason that another node may not have.
+    pub fn is_stuck_on_node(&self) -> bool {
+        !self.has_run && self.stall().is_some_and(|wait| api::relocation::is_node_specific(&wait.why))
     }
 
     /// When its stall began. `measured` is the reading of its stall clock.
@@ -351,7 +334,7 @@ fn conditions(status: PodStatus) -> Arc<Vec<(String, String)>> {
 
 fn wait(spec: &PodSpec, status: &PodStatus, is_needed: bool) -> Option<(Arc<Pending>, Option<Instant>)> {
     static LATEST: Common<Pending> = Common::new();
-    let has_ended = matches!(Phase::of(&status.phase), Phase::Succeeded | Phase::Failed);
+    let has_ended = Phase::of(&status.phase).has_ended();
     let (wait, since) = (is_needed && !has_ended).then(|| why::pod::pending(spec, status))??;
     Some((LATEST.share(wait), since))
 }

@@ -4,6 +4,7 @@
 //!  informers (Jobs, Pods) --> observe: Snapshot --> decide: Plan --> driver: one group of a Commit --> informers
 //! ```
 
+mod alternatives;
 mod ancestors;
 pub mod decide;
 mod earlier_attempt;
@@ -15,6 +16,7 @@ mod past_runs;
 mod quota_reservations;
 mod quota_waiters;
 mod retired;
+mod shared_blame;
 mod stopped_peaks;
 mod template;
 mod waiters;
@@ -71,6 +73,7 @@ pub struct JobController {
     waiters: waiters::Waiters,
     stopped_peaks: stopped_peaks::StoppedPeaks,
     stalls: StallClocks,
+    shared_blame: Arc<shared_blame::SharedBlame>,
     retired: Arc<retired::RetiredJobs>,
     past_runs: Arc<past_runs::PastRuns>,
     reservations: QuotaReservations,
@@ -96,6 +99,8 @@ impl JobController {
         tokio::spawn(stop.clone().run_until_cancelled_owned(lookups));
         let past_runs = past_runs::PastRuns::follow(&informers.jobs);
         tokio::spawn(stop.clone().run_until_cancelled_owned(past_runs.clone().run(client.clone(), queue.clone())));
+        let shared_blame = shared_blame::SharedBlame::follow(informers);
+        tokio::spawn(stop.clone().run_until_cancelled_owned(shared_blame.clone().run(client.clone(), queue.clone())));
         observe::enqueue_changes(informers, &queue);
         let nodes = nodes::Nodes::follow(informers, &queue);
         let waiters = waiters::Waiters::start(informers, &queue);
@@ -108,6 +113,7 @@ impl JobController {
             waiters,
             stopped_peaks,
             stalls,
+            shared_blame,
             retired,
             past_runs,
             reservations,
@@ -192,6 +198,8 @@ impl Controller for JobController {
             directive,
             stalls: pods.iter().filter_map(|pod| self.stalls.read(pod).map(|time| (pod.uid.clone(), time))).collect(),
             nodes: self.nodes.problems(&job, &pods),
+            unhealthy_nodes: self.nodes.unhealthy(&pods),
+            shared: self.shared_blame.of(&job, now),
             job,
             pods,
             stopped_peak: stopped.peak,

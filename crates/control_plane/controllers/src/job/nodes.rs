@@ -1,22 +1,25 @@
 //! The nodes that hold up a Job's Pods: those that do not exist or are unreachable.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use api::condition;
 use api::meta::Object;
 use api::proto::batch_v1::Job;
 use api::proto::coordination_v1::Lease;
-use api::proto::core_v1::Node;
+use api::proto::core_v1::{Node, NodeCondition};
 use api::why::node::TroubledNodes;
 use api::why::reason;
 use client::{Informer, WorkQueue};
 use parking_lot::Mutex;
 
+use super::alternatives::Alternatives;
 use super::decide::{Heartbeat, NodeProblems};
 use crate::cache::informers::{Informers, NODE, NODE_LEASES};
 use crate::cache::pod_view::PodView;
 
+/// The reason of the condition `Unhealthy` while nothing is known yet.
+const FIRST_CHECK: &str = "HealthCheckPending";
 /// An agent renews its Lease every 10 seconds, and not within 15 of a reboot.
 const RENEWAL_GAP_MAX: chrono::TimeDelta = chrono::TimeDelta::seconds(13);
 
@@ -24,6 +27,7 @@ const RENEWAL_GAP_MAX: chrono::TimeDelta = chrono::TimeDelta::seconds(13);
 type Heartbeats = Arc<Mutex<HashMap<String, (Heartbeat, Heartbeat)>>>;
 
 pub(super) struct Nodes {
+    alternatives: Alternatives,
     heartbeats: Heartbeats,
     informer: Informer<Node>,
     troubled: Arc<Mutex<TroubledNodes>>,
@@ -49,7 +53,26 @@ impl Nodes {
                 requeue(&delta.key);
             }
         });
-        Nodes { informer: informers.nodes.clone(), troubled, heartbeats: follow_leases(&informers.leases) }
+        Nodes {
+            alternatives: Alternatives::new(informers),
+            informer: informers.nodes.clone(),
+            troubled,
+            heartbeats: follow_leases(&informers.leases),
+        }
+    }
+
+    /// See [`super::Snapshot::unhealthy_nodes`].
+    pub(super) fn unhealthy(&self, pods: &[Arc<PodView>]) -> BTreeMap<String, NodeCondition> {
+        if pods.iter().all(|pod| pod.failure.is_none()) {
+            return BTreeMap::new();
+        }
+        let names: HashSet<&String> = pods.iter().map(|pod| &pod.node).collect();
+        let problem = |name: &String| {
+            let node = self.informer.get_key(name)?;
+            let problem = api::node_health::problem(&node).filter(|problem| problem.reason != FIRST_CHECK)?;
+            Some((name.clone(), problem.clone()))
+        };
+        names.into_iter().filter_map(problem).collect()
     }
 
     pub(super) fn problems(&self, job: &Job, pods: &[Arc<PodView>]) -> NodeProblems {
@@ -64,7 +87,7 @@ impl Nodes {
         if pods.iter().any(|pod| pod.node.is_empty()) {
             troubled.retain(|name| self.informer.get_key(name).is_some_and(|node| api::why::node::selects(job, &node)));
         }
-        NodeProblems { reasons, heartbeats, troubled }
+        NodeProblems { alternatives: self.alternatives.of(job, pods), reasons, heartbeats, troubled }
     }
 }
 

@@ -59,6 +59,7 @@ impl scheduler::Admission for Term {
         if self.broken.is_cancelled() || !self.context.directives.is_current(self.epoch) {
             return None;
         }
+        let _span = tracing::debug_span!("queue_pass", epoch = self.epoch).entered();
         let round = AssertUnwindSafe(|| {
             self.direct(nodes, now);
             let report_at = self.report().map(|at| now + at.duration_since(Instant::now()));
@@ -81,6 +82,7 @@ impl Term {
             context.metrics.count(counted, &context.informers, now, began.elapsed());
         }
         for Update { id, issued, subjects } in updates {
+            tracing::debug!(workload = &*id, ?subjects, directive = ?issued, "decided");
             let is_new = context.directives.set(self.epoch, &id, issued);
             for subject in subjects {
                 match subject {

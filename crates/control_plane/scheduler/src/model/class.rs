@@ -107,9 +107,11 @@ impl Class {
         self.plain.as_deref().unwrap_or(self).id
     }
 
-    /// Whether it stays off some nodes while others could fit it.
+    /// Whether it stays off some nodes or devices while others could fit it.
     pub fn excludes_nodes(&self) -> bool {
-        self.avoided.as_ref().is_some_and(|avoided| api::avoidance::excluded(avoided).next().is_some())
+        self.avoided
+            .as_ref()
+            .is_some_and(|avoided| api::avoidance::excluded(avoided).next().is_some() || !avoided.devices.is_empty())
     }
 
     /// Without rules about other Pods, and without claims.

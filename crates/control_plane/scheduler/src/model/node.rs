@@ -27,6 +27,8 @@ pub struct Offer {
     pub allocatable: Resources,
     /// Devices that an outdated CDI spec keeps out of `allocatable`.
     pub unusable_devices: Vec<NodeDevice>,
+    /// The names of all disabled and missing devices, which `allocatable` does not count.
+    pub withdrawn_devices: Vec<String>,
     /// False until its agent has reported. Such a node has not declared its labels or features either.
     pub has_reported: bool,
     /// What its agent supports.
@@ -43,6 +45,7 @@ impl Offer {
         let amounts =
             status.map(|status| if status.allocatable.is_empty() { &status.capacity } else { &status.allocatable });
         let features = status.map(|status| status.declared_features.clone()).unwrap_or_default();
+        let withdrawn = api::devices::reported(node).iter().filter(|device| device.state != api::devices::ENABLED);
         Self {
             labels: node.metadata.as_ref().map(|metadata| metadata.labels.clone()).unwrap_or_default(),
             // Not waiting for the node controller keeps Pods off a node that registers as unhealthy.
@@ -58,6 +61,7 @@ impl Offer {
                 .is_some_and(|it| it.status != "True"),
             allocatable: amounts.map(Resources::from_list).unwrap_or_default(),
             unusable_devices: api::devices::unusable(node).cloned().collect(),
+            withdrawn_devices: withdrawn.map(|device| device.name.clone()).collect(),
             has_reported: amounts.is_some_and(|amounts| amounts.contains_key(resources::PODS)),
             has_pod_network: features.iter().any(|feature| feature == api::network::POD_NETWORK),
             features,

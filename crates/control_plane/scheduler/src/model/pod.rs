@@ -23,7 +23,7 @@ const SCHEDULER_NAME: &str = "default-scheduler";
 pub const UNFINISHED: &str = "status.phase!=Succeeded,status.phase!=Failed";
 
 pub fn is_unfinished(pod: &Pod) -> bool {
-    !pod.status.as_ref().is_some_and(|status| matches!(status.phase.as_str(), "Succeeded" | "Failed"))
+    !api::pod_phase::has_ended(pod)
 }
 
 pub type Uid = Arc<str>;

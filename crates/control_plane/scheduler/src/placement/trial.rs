@@ -263,7 +263,7 @@ fn vacated_at(steps: &[Step], cluster: &Cluster, now: DateTime<Utc>) -> DateTime
 struct Constraints<'a> {
     cluster: &'a Cluster,
     volumes: VolumeNeeds<'a>,
-    avoided: Vec<NodeIndex>,
+    avoided: avoided::Exclusions,
     applicant: Applicant<'a>,
     pod: &'a SeenPod,
     now: DateTime<Utc>,
@@ -292,7 +292,7 @@ impl<'a> Constraints<'a> {
         });
         Ok(Self {
             cluster,
-            avoided: avoided::nodes(pod, &volumes, cluster, now),
+            avoided: avoided::Exclusions::of(pod, &volumes, cluster, now),
             volumes,
             applicant,
             pod,
@@ -316,7 +316,7 @@ impl<'a> Constraints<'a> {
         };
         self.volumes
             .objection(index, &node.name, offer)
-            .or_else(|| self.avoided.contains(&index).then_some(avoided::REASON))
+            .or_else(|| self.avoided.refuses(self.pod, index, self.cluster).then_some(avoided::REASON))
             .or_else(|| self.rules.as_ref()?.0.objection(index))
             .or_else(|| is_held().then_some(Reason::new(CauseType::ReservedForOthers, RESERVED_FOR_OTHERS)))
     }

@@ -205,10 +205,12 @@ impl Nodes for View<'_, '_> {
 
     fn dropped_exclusions(&mut self, ask: &Ask) -> usize {
         let Some(StandIn { pod, .. }) = self.stand_in(ask) else { return 0 };
-        let (Some(wanted), cluster) = (&pod.class.avoided, &*self.round.trial) else { return 0 };
+        if !pod.class.excludes_nodes() {
+            return 0;
+        }
+        let cluster = &*self.round.trial;
         let Ok(volumes) = VolumeNeeds::of(&pod.class.claims, cluster) else { return 0 };
-        let wanted = api::avoidance::excluded(wanted).filter_map(|name| cluster.index_of(name)).count();
-        wanted.saturating_sub(avoided::nodes(&pod, &volumes, cluster, self.round.now).len())
+        avoided::Exclusions::of(&pod, &volumes, cluster, self.round.now).dropped
     }
 
     fn fit(&mut self, ask: &Ask, (least, most): (i32, i32), without: &[Id]) -> Option<Placement> {

@@ -367,7 +367,7 @@ pub fn is_lost(pod: &SeenPod, index: NodeIndex, start: DateTime<Utc>, cluster: &
             || !filter::fits(class, offer, &Default::default())
             || filter::outlasts(pod, node, start)
             || VolumeNeeds::of(&class.claims, cluster)
-                .is_ok_and(|it| avoided::nodes(pod, &it, cluster, start).contains(&index))
+                .is_ok_and(|volumes| avoided::Exclusions::of(pod, &volumes, cluster, start).closes(pod, index, cluster))
     })
 }
 

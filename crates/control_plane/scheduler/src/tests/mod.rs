@@ -1,5 +1,6 @@
 //! Tests of whole scheduling passes.
 
+mod avoided_devices;
 mod cordons;
 mod passes;
 mod properties;

@@ -22,7 +22,9 @@ use api::proto::batch_v1::{JobAdmission, JobEviction, JobQueueStatus, JobWaiting
 use api::quantity::Quantity;
 use api::time::{self, Instant, to_time};
 use api::why::pod::WAIT_MESSAGE_MAX;
-use api::why::reason::{FAILED_CREATE, INADMISSIBLE, PENDING_EVALUATION, PODS_READY_TIMEOUT, PREEMPTED};
+use api::why::reason::{
+    FAILED_CREATE, INADMISSIBLE, PENDING_EVALUATION, PODS_READY_TIMEOUT, PREEMPTED, REQUESTS_CHANGED,
+};
 use api::{condition, job_gang, resources, text};
 use chrono::TimeDelta;
 use queueing::{REQUEUED, STUCK_AFTER_SECONDS, keeps_room_until};
@@ -30,10 +32,8 @@ use queueing::{REQUEUED, STUCK_AFTER_SECONDS, keeps_room_until};
 use super::fate::Pods;
 use super::room::{self, Obstacle};
 use super::turn::{Turn, count, exactly};
-use super::{array, failures, interruptions, unstarted, waiting};
+use super::{array, failures, interruptions, shared, unstarted, waiting};
 use crate::directives::Directive;
-
-const REQUESTS_CHANGED: &str = "RequestsChanged";
 
 /// The usage of a ResourceQuota falls a moment after a Pod has ended. A Job keeps its turn for this long meanwhile.
 const SHORTAGE_GRACE: TimeDelta = TimeDelta::seconds(3);
@@ -152,7 +152,7 @@ fn refuse(turn: &mut Turn<'_>) {
 
 fn accept(turn: &mut Turn<'_>, grant: &JobAdmission, work: Work) {
     let now = turn.snapshot.now;
-    if grant.count < work.together || has_outgrown(turn, grant) {
+    if grant.count < work.together || has_outgrown(turn, grant) || shared::has_new_exclusion(turn) {
         return refuse(turn);
     }
     let grace_end = time::opt(&grant.time).map(|granted| granted + SHORTAGE_GRACE).filter(|end| *end > now);

@@ -1,9 +1,11 @@
 //! What a Job avoids, and for how long.
 
 use api::cause::CauseType;
+use api::proto::batch_v1::JobSharedNode;
 use chrono::TimeDelta;
 use serde_json::{Value, json};
 
+use super::queue_tests::queued;
 use super::world::World;
 use crate::cache::pod_view::{Phase, PodView};
 
@@ -68,7 +70,7 @@ fn three_failures_exclude_a_node_for_doubling_periods_and_retries_never_try_it()
     fail(world, 1..3, "bad");
     world.wait(10);
     assert_eq!([excluded(world, 1), excluded(world, 19)], ["bad", ""]);
-    for (probe, period) in [(3, 600), (4, 1200)] {
+    for (probe, period) in [(3, 60), (4, 120)] {
         fail(world, [probe], "bad");
         world.wait(period - 1);
         assert_eq!([excluded(world, 1), excluded(world, 19)], ["bad", "bad"]);
@@ -106,7 +108,7 @@ fn older_pods_and_crash_loops_do_not_show_that_a_node_works() {
     assert_eq!(excluded(world, 19), "");
     run(world, 4, "good");
     report(world, 0, "bad", Phase::Succeeded);
-    world.wait(60);
+    world.wait(59);
     assert_eq!(excluded(world, 19), "bad");
 }
 
@@ -167,7 +169,7 @@ fn an_interrupted_retry_still_avoids_the_node_hours_later() {
 }
 
 #[test]
-fn a_gang_blames_the_rank_that_failed_first() {
+fn a_gang_first_suspects_the_rank_that_failed_first() {
     for (restart, is_seen_first) in [("", false), ("", true), ("All", false)] {
         let scheduling = json!({"schedulingPolicy": {"gang": {}}, "restart": restart});
         let world = &mut indexed(2, json!({"scheduling": scheduling}));
@@ -220,4 +222,142 @@ fn nothing_is_avoided_after_opting_out_at_a_memory_limit_or_in_an_older_cluster(
         assert_eq!((world.created.len(), &world.last_spec.avoided_nodes), (2, &None), "{case}");
         assert_eq!(world.status().avoidance.is_some(), case == "opt-out");
     }
+}
+
+#[test]
+fn indexes_that_fail_elsewhere_too_clear_their_first_node() {
+    let world = &mut sweep();
+    run(world, 0, "c");
+    fail(world, 1..4, "a");
+    world.wait(10);
+    assert_eq!(excluded(world, 19), "a");
+    fail(world, 1..4, "b");
+    fail(world, 4..6, "b");
+    assert_eq!(excluded(world, 19), "");
+}
+
+#[test]
+fn one_index_does_not_break_a_node() {
+    let world = &mut indexed(3, json!({"backoffLimitPerIndex": 5}));
+    run(world, 0, "good");
+    for _ in 0..4 {
+        fail(world, [1], "a");
+        assert_eq!(excluded(world, 2), "");
+        world.wait(100);
+    }
+}
+
+/// The node `a` has just begun its third period, of four minutes, and nothing else has started meanwhile.
+fn after_five_bad_rows() -> World {
+    let mut world = indexed(20, json!({"backoffLimitPerIndex": 0}));
+    run(&mut world, 0, "b");
+    run(&mut world, 18, "c");
+    fail(&mut world, 1..4, "a");
+    for (row, period) in [(4, 60), (5, 120)] {
+        world.wait(period);
+        fail(&mut world, [row], "a");
+    }
+    world.wait(70);
+    assert_eq!(excluded(&mut world, 19), "a");
+    world
+}
+
+#[test]
+fn a_node_is_tried_again_when_a_run_of_bad_rows_moves_on_or_ends() {
+    let world = &mut after_five_bad_rows();
+    fail(world, 6..9, "b");
+    assert_eq!(excluded(world, 19), "b");
+
+    let world = &mut after_five_bad_rows();
+    run(world, 6, "b");
+    world.wait(10);
+    assert_eq!(excluded(world, 19), "");
+
+    // It was the node after all.
+    fail(world, [7], "a");
+    world.wait(1);
+    run(world, 8, "b");
+    world.wait(1198);
+    assert_eq!(excluded(world, 19), "a");
+}
+
+#[test]
+fn failures_on_one_device_exclude_it_and_those_on_three_exclude_the_node() {
+    let end = |world: &mut World, index, gpu: i32, phase| {
+        report(world, index, "a", phase).devices = [format!("x/gpu={gpu}")].into();
+        world.wait(1);
+    };
+    let world = &mut sweep();
+    for index in 0..3 {
+        end(world, index, 0, Phase::Failed);
+        end(world, index + 3, 1, Phase::Succeeded);
+    }
+    end(world, 6, 2, Phase::Failed);
+    let avoided = pod(world, 19).avoided_nodes.clone().unwrap();
+    assert_eq!(Vec::from_iter(avoided.devices.iter().map(|device| &device.name)), ["x/gpu=0"]);
+    assert_eq!(excluded(world, 19), "");
+    assert!(notes(world).contains("the Job avoids device x/gpu=0 of node a until"), "{}", notes(world));
+
+    let world = &mut sweep();
+    run(world, 9, "b");
+    (0..3).for_each(|index| end(world, index, index, Phase::Failed));
+    assert_eq!(excluded(world, 19), "a");
+}
+
+#[test]
+fn a_gang_blames_the_nodes_that_its_failed_attempts_have_in_common() {
+    for restart in ["", "All"] {
+        let scheduling = json!({"schedulingPolicy": {"gang": {}}, "restart": restart});
+        let world = &mut indexed(3, json!({"scheduling": scheduling, "backoffLimit": 99}));
+        // Rank 0 always exits first.
+        for (nodes, blamed) in [(["a", "b", "c"], "a"), (["d", "b", "c"], "b,c"), (["a", "d", "c"], "c")] {
+            for (rank, node) in (0..).zip(nodes) {
+                report(world, rank, node, Phase::Failed);
+                world.now += TimeDelta::milliseconds(100);
+            }
+            world.settle();
+            let avoided = api::avoidance::next_nodes(&world.job, &world.status()).unwrap();
+            let memory = world.status().avoidance.unwrap();
+            assert_eq!(Vec::from_iter(api::avoidance::excluded(&avoided).cloned()).join(","), blamed, "{memory:?}");
+            // Without the back-off, which would outlast the wait for other nodes.
+            world.job.status.as_mut().unwrap().back_off = None;
+            world.wait(2);
+        }
+        assert!(notes(world).contains("failed attempts have node c in common"), "{}", notes(world));
+    }
+}
+
+fn shared(node: &str) -> Vec<JobSharedNode> {
+    vec![JobSharedNode { name: node.into(), excluded: true, jobs: vec!["j1".into()], devices: Vec::new() }]
+}
+
+#[test]
+fn a_waiting_pod_follows_other_jobs_for_half_of_its_time_limit() {
+    let world = &mut job(&json!({"backoffLimit": 0, "activeDeadlineSeconds": 100}));
+    world.shared = shared("bad");
+    world.wait(49);
+    assert_eq!(excluded(world, 0), "bad");
+    assert!(notes(world).contains("(j1) have failed on node bad, so the Job avoids it"), "{}", notes(world));
+    world.wait(1);
+    assert_eq!((excluded(world, 0).as_str(), world.status().failed), ("", 0));
+}
+
+#[test]
+fn other_jobs_do_not_affect_one_that_needs_no_node_or_runs_on_theirs() {
+    for (mut world, node) in [(job(&json!({})), "b"), (sweep(), "a")] {
+        run(&mut world, 0, node);
+        world.shared = shared("a");
+        assert!(world.decide().writes.is_empty(), "{node}");
+    }
+}
+
+#[test]
+fn a_grant_from_before_a_shared_exclusion_is_refused() {
+    let world = &mut queued(&json!({}));
+    world.settle();
+    world.shared = shared("bad");
+    world.grant();
+    assert!(world.created.is_empty());
+    world.grant();
+    assert_eq!(excluded(world, 0), "bad");
 }

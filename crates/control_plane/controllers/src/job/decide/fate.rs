@@ -172,7 +172,9 @@ impl<'a> Ended<'a> {
     fn of(pod: &'a PodView, spec: &JobSpec, is_queued: bool) -> Ended<'a> {
         let exists = |index: i32| spec.completions.is_none_or(|completions| index < completions);
         let is_continued = pod.failure.as_ref().is_some_and(|it| it.cause.reason == checkpoint::CONTINUED);
-        let is_excused = is_continued || (is_displaced(pod, spec, is_queued) && failure(pod, spec).fails_job.is_none());
+        let is_excused = is_continued
+            || is_turned_away(pod)
+            || (is_displaced(pod, spec, is_queued) && failure(pod, spec).fails_job.is_none());
         // A Pod that always restarts ends only because it was stopped, so its exit code means nothing.
         let exit_code_decides = || {
             let template = spec.template.as_ref().and_then(|template| template.spec.as_ref());
@@ -207,12 +209,15 @@ impl<'a> Ended<'a> {
 pub(super) fn is_displaced(pod: &PodView, spec: &JobSpec, is_queued: bool) -> bool {
     // A Pod that its node rejects would be replaced in a loop, without a back-off.
     let resumes = outlives_disruptions(spec) && (pod.started.is_some() || pod.deletion.is_some());
-    // Such a node has a taint, so the next Pod goes elsewhere.
-    let is_turned_away = pod.failure.as_ref().is_some_and(|it| it.cause.reason == api::node_health::OUT_OF_SERVICE);
     pod.is_requeued
-        || is_turned_away
+        || is_turned_away(pod)
         || (pod.disruption.is_some() && (is_queued || resumes))
         || (pod.preempted && (resumes || job_gang::min_count(spec).is_some()))
+}
+
+/// Whether its node gave the Pod up before it started. That node is tainted or avoided, so the next Pod goes elsewhere.
+fn is_turned_away(pod: &PodView) -> bool {
+    pod.failure.as_ref().is_some_and(|failure| failure.cause.reason == api::node_health::OUT_OF_SERVICE)
 }
 
 /// Whether a disruption uses no retry even outside a queue.

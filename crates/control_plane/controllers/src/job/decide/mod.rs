@@ -48,6 +48,7 @@ pub(super) mod dependencies;
 mod failures;
 mod fate;
 mod gang;
+mod gang_blame;
 mod gate;
 mod index_failures;
 mod interruptions;
@@ -55,12 +56,15 @@ mod ledger;
 mod liveness;
 mod placement;
 mod policy;
+mod relocation;
 mod requeue;
 mod room;
 mod root_cause;
 mod scale;
+mod shared;
 mod slots;
 mod turn;
+mod unhealthy;
 mod unstarted;
 mod verdict;
 mod waiting;
@@ -88,6 +92,8 @@ mod property_tests;
 #[cfg(test)]
 mod queue_tests;
 #[cfg(test)]
+mod relocation_tests;
+#[cfg(test)]
 mod requeue_tests;
 #[cfg(test)]
 mod result_tests;
@@ -104,7 +110,8 @@ use api::indexes::INDEXED;
 use api::job_demand::{self, Work};
 use api::job_state::{JobState, other_manager};
 use api::meta::{self, Object};
-use api::proto::batch_v1::{Job, JobSpec, JobWaiting};
+use api::proto::batch_v1::{Job, JobSharedNode, JobSpec, JobWaiting};
+use api::proto::core_v1::NodeCondition;
 use api::quota::Shortage;
 use api::requeue::counted_from;
 use api::time::{self, Instant};
@@ -144,6 +151,10 @@ pub struct Snapshot {
     /// The latest of those Pods that could not store its checkpoint.
     pub stopped_with_incident: Option<Arc<PodView>>,
     pub nodes: NodeProblems,
+    /// If one of its Pods has a failure: the condition of each unhealthy node that its Pods are on.
+    pub unhealthy_nodes: BTreeMap<String, NodeCondition>,
+    /// Where its creator's Jobs keep failing, as far as that applies to this one.
+    pub shared: Vec<JobSharedNode>,
     /// Pods that nobody owns, and that the Job may select.
     pub unowned: Vec<Arc<PodView>>,
     /// Where the Job says how many to keep: its failed Pods that are counted.
@@ -217,11 +228,11 @@ pub fn decide(snapshot: &Snapshot, is_taken: &dyn Fn(&str) -> bool) -> Decision 
     if array::awaits_resource_quota(&mut turn, &pods) {
         return turn.plan("waiting for the status of a ResourceQuota");
     }
-    for step in [liveness::await_nodes, continuation::advance] {
+    for step in [liveness::await_nodes, continuation::advance, relocation::request] {
         step(&mut turn, &mut pods);
         if turn.has_writes() {
             turn.more();
-            return turn.plan("pinging or stopping Pods");
+            return turn.plan("pinging, moving or stopping Pods");
         }
     }
     run(turn, pods, is_taken)
@@ -246,6 +257,7 @@ fn run(mut turn: Turn<'_>, mut pods: Pods<'_>, is_taken: &dyn Fn(&str) -> bool) 
         None if gate.waits || turn.waits_for_slot() => JobState::Waiting,
         None => JobState::Running,
     };
+    shared::adopt(&mut turn, state, &pods, &all);
     avoid::update(&mut turn, state, &pods, &all);
     let mut work = work(&turn, state, &all);
     if turn.status.queue.is_some() {
@@ -287,6 +299,7 @@ fn run(mut turn: Turn<'_>, mut pods: Pods<'_>, is_taken: &dyn Fn(&str) -> bool) 
     }
     if state == JobState::Running && turn.records_causes() {
         waiting::update(&mut turn, &pods.active, unmade);
+        relocation::announce(&mut turn, &pods.active);
     }
     if end.is_none() {
         admission::give_back(&mut turn, &pods, work);

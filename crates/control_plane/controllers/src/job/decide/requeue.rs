@@ -7,9 +7,10 @@ use api::deadline_signal::SIGNALED;
 use api::indexes::{Indexes, is_indexed};
 use api::proto::batch_v1::{JobFailure, JobSpec, JobTaskCount};
 use api::proto::core_v1::PodCondition;
+use api::relocation::NODE_UNHEALTHY;
 use api::requeue::{self, LIMIT_EXCEEDED, NODE_FAILURE};
 use api::time::{self, Instant, to_time};
-use api::why::reason::{DEADLINE_EXCEEDED, NODE_NOT_FOUND, NODE_UNREACHABLE, RUN_DEADLINE_EXCEEDED};
+use api::why::reason::{DEADLINE_EXCEEDED, EVICTED, NODE_NOT_FOUND, NODE_UNREACHABLE, RUN_DEADLINE_EXCEEDED};
 use api::why::{failure, pod::Failure};
 use api::{job_demand, job_gang};
 use chrono::TimeDelta;
@@ -17,6 +18,7 @@ use chrono::TimeDelta;
 use super::Snapshot;
 use super::continuation::SLACK_SECONDS;
 use super::turn::{Turn, exactly};
+use super::unhealthy;
 use crate::cache::pod_view::{Phase, PodView};
 
 /// A Pod that has run again for this long since a reboot is not replaced any more, as after an upgrade.
@@ -127,7 +129,7 @@ pub(super) fn attribute<'a>(snapshot: &'a Snapshot, spec: &JobSpec) -> Cow<'a, S
     let mut marked = Cow::Borrowed(snapshot);
     let Some(limit) = limit(snapshot) else { return marked };
     for (at, pod) in snapshot.pods.iter().enumerate().filter(|(_, pod)| pod.is_tracked()) {
-        let Some(mut cause) = cause(snapshot, pod) else {
+        let Some(mut cause) = cause(snapshot, pod).or_else(|| unhealthy::cause(snapshot, spec, pod)) else {
             if let Some(signal) = early_signal(snapshot, spec, pod) {
                 let pod = Arc::make_mut(&mut marked.to_mut().pods[at]);
                 (pod.disruption, pod.failure, pod.exits) = (Some(Box::new(signal)), None, Vec::new());
@@ -136,7 +138,8 @@ pub(super) fn attribute<'a>(snapshot: &'a Snapshot, spec: &JobSpec) -> Cow<'a, S
         };
         let pod = Arc::make_mut(&mut marked.to_mut().pods[at]);
         pod.interrupted = true;
-        pod.incidents = pod.incidents.iter().filter(|it| it.exit_code.is_none()).cloned().collect();
+        let is_news = |incident: &&JobFailure| incident.exit_code.is_none() && incident.reason != NODE_UNHEALTHY;
+        pod.incidents = pod.incidents.iter().filter(is_news).cloned().collect();
         if is_covered(snapshot, spec, pod) {
             cause.last_transition_time = Some(to_time(snapshot.now));
             pod.disruption.get_or_insert_with(|| Box::new(cause.clone()));
@@ -161,6 +164,11 @@ pub(super) fn attribute<'a>(snapshot: &'a Snapshot, spec: &JobSpec) -> Cow<'a, S
 pub(super) fn count(turn: &mut Turn<'_>, pod: &PodView) {
     if pod.disruption.as_ref().is_some_and(|it| it.reason == SIGNALED) {
         turn.warning(SIGNALED, &format!("Pod {}: {SIGNALED_EARLY}", pod.name));
+    }
+    // A queued Job lists this among its interruptions.
+    let is_drained = pod.disruption.as_ref().is_some_and(|disruption| disruption.reason == api::drain::EVICTION);
+    if is_drained && turn.status.queue.is_none() && turn.records_details() && !pod.node.is_empty() {
+        report(turn, pod, EVICTED, &format!("node {} was drained, which used no retry", pod.node));
     }
     let Some(cause) = pod.node_failure.as_ref().filter(|_| pod.is_requeued) else { return };
     increment(&mut turn.status.restarts.get_or_insert_default().node_failures, pod, &turn.counted.settled());

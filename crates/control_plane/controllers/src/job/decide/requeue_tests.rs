@@ -1,6 +1,7 @@
 //! Node failures, in each order in which they and their consequences can be noticed.
 
 use api::job_state::JobState;
+use api::proto::core_v1::NodeCondition;
 use api::requeue;
 use serde_json::{Value, json};
 
@@ -399,4 +400,64 @@ fn a_victim_that_is_deleted_in_the_foreground_is_charged_only_for_its_stuck_pod(
     world.report(&near, Phase::Failed);
     world.wait(60);
     assert_eq!(world.held(), Some(1));
+}
+
+fn notes(world: &World) -> String {
+    api::why::explanation::of(&world.job, world.now, Vec::new()).notes.join("\n")
+}
+
+/// A container exits with 1, and the node `far` fails its health check so many seconds later.
+fn exit_beside_failing_check(world: &mut World, name: &str, seconds: i64) {
+    let last_transition_time = Some(api::time::to_time(api::time::later(world.now, seconds)));
+    let problem = NodeCondition { message: "no GPU".into(), last_transition_time, ..Default::default() };
+    world.unhealthy_nodes.insert("far".into(), problem);
+    let node = world.pods[name].node.clone();
+    world.exit(name, 1);
+    let pod = world.pods.get_mut(name).unwrap();
+    pod.node = node;
+    pod.failure.as_mut().unwrap().cause.last_time = Some(api::time::to_time(world.now));
+}
+
+#[test]
+fn a_failure_on_an_unhealthy_node_is_free_unless_it_came_first_or_the_pod_would_return() {
+    for (template, phase, seconds, is_free) in [
+        (json!({"restartPolicy": "Never"}), Phase::Failed, 0, true),
+        (json!({"restartPolicy": "OnFailure"}), Phase::Running, 0, true),
+        (json!({"restartPolicy": "Never"}), Phase::Failed, 1, false),
+        (json!({"restartPolicy": "Never", "tolerations": [{"operator": "Exists"}]}), Phase::Failed, 0, false),
+    ] {
+        let [_, mut world] = both(1, json!({"template": {"spec": template}}));
+        let (_, pod) = start(&mut world);
+        exit_beside_failing_check(&mut world, &pod, seconds);
+        world.pods.get_mut(&pod).unwrap().phase = phase;
+        world.settle();
+        world.report(&pod, Phase::Failed);
+        world.settle();
+        assert_eq!(world.status().failed == 0, is_free, "{template}");
+        assert_eq!(notes(&world).contains("node far was unhealthy (no GPU)"), is_free, "{template}");
+    }
+}
+
+#[test]
+fn a_gang_is_requeued_if_a_peer_of_its_failed_rank_is_on_an_unhealthy_node() {
+    for mut world in gangs() {
+        let (healthy, hung) = start(&mut world);
+        exit_beside_failing_check(&mut world, &healthy, 1);
+        world.settle();
+        world.report(&hung, Phase::Failed);
+        world.unhealthy_nodes.clear();
+        start(&mut world);
+        assert_runs(&world, 4);
+        assert!(notes(&world).contains("node far was unhealthy (no GPU)"), "{}", notes(&world));
+    }
+}
+
+#[test]
+fn an_unqueued_job_remembers_a_drain() {
+    let [_, mut world] = both(1, json!({}));
+    let (_, pod) = start(&mut world);
+    world.disrupt(&pod, api::drain::EVICTION);
+    world.report(&pod, Phase::Failed);
+    world.settle();
+    assert!(notes(&world).contains("was drained, which used no retry"), "{}", notes(&world));
 }

@@ -27,6 +27,8 @@ pub struct NodeProblems {
     pub heartbeats: BTreeMap<String, super::Heartbeat>,
     /// Of all nodes in the cluster.
     pub troubled: TroubledNodes,
+    /// Only while a Pod is stuck on its node: some other nodes, and how many of the Job's Pods each could hold.
+    pub alternatives: BTreeMap<String, i64>,
 }
 
 /// One Pod's wait.

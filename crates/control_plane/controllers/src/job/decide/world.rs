@@ -7,8 +7,8 @@ use std::time::Duration;
 use api::cause::{Cause, CauseType, Diagnosis};
 use api::indexes::INDEXED;
 use api::meta::Object;
-use api::proto::batch_v1::{Job, JobFailure, JobSpec, JobStatus, JobUsage};
-use api::proto::core_v1::{PodCondition, PodSpec, PodTemplateSpec};
+use api::proto::batch_v1::{Job, JobFailure, JobSharedNode, JobSpec, JobStatus, JobUsage};
+use api::proto::core_v1::{NodeCondition, PodCondition, PodSpec, PodTemplateSpec};
 use api::proto::meta_v1::{LabelSelector, ObjectMeta};
 use api::proto::raftsman_v1::object::Object as Kind;
 use api::proto::raftsman_v1::write::Op;
@@ -36,6 +36,8 @@ pub(super) struct World {
     pub waited_for: bool,
     pub rejected: Rejected,
     pub nodes: NodeProblems,
+    pub unhealthy_nodes: BTreeMap<String, NodeCondition>,
+    pub shared: Vec<JobSharedNode>,
     pub cluster_version: u32,
     pub directive: Option<Directive>,
     pub limits: Limits,
@@ -78,6 +80,8 @@ impl World {
             waited_for: false,
             rejected: Rejected::default(),
             nodes: NodeProblems::default(),
+            unhealthy_nodes: BTreeMap::new(),
+            shared: Vec::new(),
             cluster_version: api::proto::CLUSTER_VERSION,
             directive: None,
             limits: Limits::default(),
@@ -163,6 +167,8 @@ impl World {
             stopped_peak: 0,
             stopped_with_incident: None,
             nodes: self.nodes.clone(),
+            unhealthy_nodes: self.unhealthy_nodes.clone(),
+            shared: self.shared.clone(),
             cluster_version: self.cluster_version,
             rejected: self.rejected.clone(),
             directive: self.directive.clone(),
@@ -266,6 +272,7 @@ impl World {
                 pod.object.finalizers.extend(write.add_finalizers);
                 pod.object.owners.retain(|owner| !write.remove_owner_uids.contains(&owner.uid));
                 pod.object.owners.extend(write.add_owners);
+                pod.is_asked_to_move |= write.annotations.contains_key(api::relocation::REQUEST);
                 pod.ping = write.annotations.get(api::requeue::PING).map_or(pod.ping, |ping| ping.parse().unwrap());
                 pod.object.resource_version = version;
                 self.sweep(&write.name);

@@ -1,6 +1,8 @@
 //! If another node could fit it, a Pod is not placed on a node that its Job avoids, and the first retry of a one-Pod Job is
 //! not placed where the Job failed. `idle` and `finishes` check that no Job avoids the only nodes that fit it.
 
+use serde_json::Value;
+
 use super::state::{Demand, Room, State};
 use super::trace::{LAG, PodTimes, REACTION, Trace};
 use crate::object::{Object, unix_time};
@@ -9,7 +11,9 @@ use crate::record::Findings;
 pub fn check(trace: &Trace, findings: &mut Findings) {
     for times in trace.pods.values().filter(|it| it.job.at("spec.avoidFailedNodes") != false) {
         let entries = times.job.list("status.avoidance.nodes").iter().filter(|it| it.has("avoidedUntil"));
-        let avoided = Vec::from_iter(entries.map(|it| it.text("name")).chain(failed_node(trace, times)));
+        let avoided = Vec::from_iter(
+            entries.map(|it| it.text("name")).chain(other_exclusions(times.job)).chain(failed_node(trace, times)),
+        );
         let Some(bound) = times.bound.filter(|_| !avoided.is_empty()) else { continue };
         // A Job stays in its flavor while it has Pods.
         let has_pods = trace.pods_of(times.job).any(|it| it.created < times.created && it.ended + LAG > times.created);
@@ -29,6 +33,13 @@ pub fn check(trace: &Trace, findings: &mut Findings) {
             format!("is placed on {}, where its Job has failed, although another node could fit it", times.pod.node())
         });
     }
+}
+
+/// The nodes on which the creator's other Jobs keep failing, and those on which this one could not start.
+pub fn other_exclusions(job: &Value) -> impl Iterator<Item = &str> {
+    let shared =
+        job.list("status.avoidance.shared").iter().filter(|node| node["excluded"] == true && !node.has("devices"));
+    shared.chain(job.list("status.avoidance.blocked")).map(|node| node.text("name"))
 }
 
 /// Whether half of the Job's time limit has passed, and the other nodes are full.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use super::avoided::other_exclusions;
 use super::resource::{self, Resource, Slot, held_flavor};
 use crate::object::{Object, unix_time};
 
@@ -338,11 +339,12 @@ impl<'a> State<'a> {
     pub fn avoided<'d>(&self, demand: &Demand<'d>) -> Vec<&'d str> {
         let is_strict = demand.job.at("status.avoidance.strict") == true;
         let names = |with_suspects: bool| {
-            let is_suspect = |it: &Value| it.number("expirations") > 0 || (with_suspects && it.number("failures") > 0);
+            let is_suspect = |it: &Value| {
+                it.number("expirations") > 0 || it["common"] == true || (with_suspects && it.number("failures") > 0)
+            };
             let entries = demand.job.list("status.avoidance.nodes").iter();
-            Vec::from_iter(
-                entries.filter(|it| it.has("avoidedUntil") || (is_strict && is_suspect(it))).map(|it| it.text("name")),
-            )
+            let own = entries.filter(|it| it.has("avoidedUntil") || (is_strict && is_suspect(it)));
+            Vec::from_iter(own.map(|it| it.text("name")).chain(other_exclusions(demand.job)))
         };
         let in_any_flavor = Demand { flavor: "", ..*demand };
         [names(true), names(false)]
