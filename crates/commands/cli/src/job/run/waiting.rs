@@ -158,7 +158,7 @@ fn diagnose(job: &Job, pending: &[Pod]) -> Option<Wait> {
             // Only the Job's status names the node and its remedy.
             let on_node = obstacle::notice(job).filter(|_| api::relocation::is_node_specific(&blocked.diagnosis()));
             Wait::Hopeless(match on_node {
-                Some(notice) => format!("{cause}. {}", advice(&notice.next_step)),
+                Some(notice) => format!("{cause}. {}", advice(notice.next_step.trim_end_matches('.'))),
                 None => cause,
             })
         } else {
