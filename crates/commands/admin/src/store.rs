@@ -5,6 +5,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+pub use api::findings::uncopied_files;
 use clap::Args;
 use client::Client;
 use connection_error::Cause;
@@ -217,13 +218,6 @@ pub fn refused(status: Status) -> Failure {
         }
         _ => Failure::Failed(status.message().to_owned()),
     }
-}
-
-/// Describes the `uncopied_files` of the cluster's status, if there are any.
-pub fn uncopied_files(by_server: &std::collections::BTreeMap<String, u64>) -> Option<String> {
-    let counts = Vec::from_iter(by_server.iter().map(|(server, count)| format!("{count} on {server}"))).join(", ");
-    let advice = "if the other servers do not copy these files soon, check their logs and free disk (--files-min-free)";
-    (!counts.is_empty()).then(|| format!("uploads or results have only one copy: {counts}; {advice}"))
 }
 
 #[cfg(test)]

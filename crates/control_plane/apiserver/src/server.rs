@@ -41,7 +41,8 @@ use crate::services::advertiser::{Advertisement, Advertiser};
 use crate::services::certificates::{self, Certificates};
 use crate::services::gauges::Gauges;
 use crate::services::network_view::NetworkViews;
-use crate::services::status::servers::Report;
+use crate::services::status::monitor::Findings;
+use crate::services::status::servers::{Disks, Report};
 use crate::services::{
     bootstrap, credentials, encryption, event_limit, history, keys, network, quota_status, role_aggregation,
     system_services, token_controller, users,
@@ -208,6 +209,7 @@ pub async fn run(
     let backends = backends(&config, &metrics)?;
     let registry = &backends.registry;
     config.metrics.lock().register_collector(Box::new(Gauges::of(Arc::downgrade(registry))));
+    config.metrics.lock().register_collector(Box::new(backends.findings.clone()));
     let counted = axum::middleware::from_fn_with_state(metrics.rpcs, metrics::count_rpc);
     let console_api = console::api::router(&backends, metrics.requests.clone());
     let router = rest::router(&backends, metrics.requests, config.metrics.clone())
@@ -314,6 +316,7 @@ fn backends(config: &Config, metrics: &Metrics) -> Result<Backends, Error> {
         api_servers: Arc::default(),
         network_views: Arc::new(NetworkViews::new(caches)),
         log_archive,
+        findings: Findings::default(),
         version: config.version.clone(),
     })
 }
@@ -407,8 +410,11 @@ async fn announce(backends: &Backends, config: Config, ready: Ready) -> Error {
             told.send(ready).ok();
         }
         let objects = bootstrap::complete(registry, config.fallback_storage_class);
-        let reporting = report.run(&backends.authenticator, &id);
-        tokio::join!(advertiser.run(), reporting, objects, system_services::run(registry, listener));
+        let disks = Disks { files: backends.files.clone(), logs: backends.log_archive.clone() };
+        let reporting = report.run(&backends.authenticator, &id, disks);
+        let certificates = certificates::Manager { registry: registry.clone(), state: backends.certificates.clone() };
+        let findings = backends.findings.run(certificates);
+        tokio::join!(advertiser.run(), reporting, findings, objects, system_services::run(registry, listener));
         std::future::pending().await
     };
     tokio::select! {

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use chrono::{DateTime, Utc};
+use api::findings::Certificate;
+use chrono::Utc;
 use client::Client;
 use data_dir::known_members::{self, KnownMember};
 use data_dir::member::MemberFiles;
@@ -12,11 +13,11 @@ use exit_code::Failure;
 use http_client::{Proxy, Trust};
 use proto::raftsman_v1::KeyState;
 
+use super::StatusArgs;
 use super::keys::{FetchError, KeySets, key_ids};
 #[cfg(feature = "full")]
 use super::local::{from_store, lost_address, newest_snapshot};
-use super::report::{Certificate, Facts};
-use super::{StatusArgs, clocks};
+use super::report::Facts;
 use crate::store::best_status;
 
 const DEFAULT_STORE: &str = "https://127.0.0.1:2379";
@@ -93,7 +94,7 @@ async fn from_store(_: Vec<KnownMember>, _: Option<&Path>, _: &mut Facts) -> Res
 
 async fn from_api(client: &Client, ca: &[u8], facts: &mut Facts) -> Result<(), Failure> {
     let status = best_status(client).await?;
-    facts.skewed_clocks = clocks::skewed(&status, Utc::now());
+    facts.received = Some(Utc::now());
     facts.source = Some(client.server().url.to_string());
     let (certificates, tenancy, servers, key_sets) = tokio::join!(
         detail(client.list_certificates()),
@@ -102,23 +103,13 @@ async fn from_api(client: &Client, ca: &[u8], facts: &mut Facts) -> Result<(), F
         key_sets(status.keys.as_ref(), ca)
     );
     facts.key_sets = key_sets;
-    // `raftsman dev` advertises no URL.
-    facts.is_dev = servers.is_ok_and(|servers| servers.is_empty())
-        && matches!(&status.members[..], [member] if member.name == "dev");
+    facts.is_unadvertised = servers.is_ok_and(|servers| servers.is_empty());
     facts.cluster = Some(status);
     facts.tenancy = noted(&mut facts.unavailable, "tenancy", tenancy).unwrap_or_default();
     if let Some(list) = noted(&mut facts.unavailable, "certificates", certificates) {
-        let listed = list.certificates.into_iter().map(|certificate| Certificate {
-            kind: certificate.kind,
-            owner: certificate.owner,
-            name: certificate.name,
-            not_after: DateTime::from_timestamp(certificate.not_after, 0).unwrap_or_default(),
-            expiring: certificate.expiring,
-            renews: Some(certificate.renews),
-        });
         // The list includes this server's.
         facts.certificates.retain(|certificate| certificate.kind != "File");
-        facts.certificates.extend(listed);
+        facts.certificates.extend(list.certificates.into_iter().map(Certificate::from));
         facts.ca_rotation = list.rotation;
     }
     Ok(())

@@ -1,12 +1,11 @@
-//! The warnings about unfinished rotations, and about published keys that differ from the cluster's.
+//! The warnings about published keys that differ from the cluster's.
 
 use std::collections::BTreeMap;
 
 use api::advice::Command;
-use proto::raftsman_v1::{CaRotation, ClusterStatus, KeyState};
+use api::findings::{Finding, Kind, names};
+use proto::raftsman_v1::{ClusterStatus, KeyState};
 use serde_json::Value;
-
-use super::report::{Finding, names};
 
 /// By URL, the IDs of the keys that are published there.
 pub type KeySets = BTreeMap<String, Result<Vec<String>, FetchError>>;
@@ -28,40 +27,10 @@ pub fn key_ids(document: &[u8]) -> Option<Vec<String>> {
     Some(set["keys"].as_array()?.iter().map(id).collect())
 }
 
-pub fn rotations(cluster: &ClusterStatus, ca: Option<&CaRotation>) -> Vec<Finding> {
-    let keys = cluster.keys.clone().unwrap_or_default();
-    let has = |state: &str| keys.signing_keys.iter().any(|key| key.state == state);
-    // One that fails is reported as `EncryptionIncomplete`.
-    let is_rewriting = cluster.encryption.as_ref().is_some_and(|state| state.rewriting && state.error.is_empty());
-    let all = [
-        (ca.is_some(), "CAs", "the old ones are still trusted; run `raftsman certificate rotate-ca --retire-old`"),
-        (
-            !keys.next_cluster_key.is_empty(),
-            "cluster key",
-            "the old one is still in use; start or remove the servers that are down, and run `raftsman key rotate cluster`",
-        ),
-        (is_rewriting, "data key", "the servers are still rewriting the Secrets; see `raftsman encryption status`"),
-        (
-            has("next"),
-            "service account key",
-            match keys.key_set_url.as_str() {
-                "" => "the new one does not sign yet; run `raftsman key rotate service-account`",
-                _ => "the new one does not sign yet; once it is published, run `raftsman key rotate service-account`",
-            },
-        ),
-        (has("previous"), "service account key", "a previous one is still accepted; run `raftsman key retire`"),
-    ];
-    let finding = |(_, what, state)| Finding {
-        reason: "RotationUnfinished",
-        message: format!("the rotation of the {what} is unfinished: {state}"),
-    };
-    all.into_iter().filter(|(applies, ..)| *applies).map(finding).collect()
-}
-
 /// What a URL serves counts. The record of the last `key publish` stands in only if the current issuer cannot be read.
 pub fn published(keys: &KeyState, sets: &KeySets) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let mut warn = |reason, message| findings.push(Finding { reason, message });
+    let mut warn = |kind, message: String| findings.push(Finding::new(kind, message));
     for (url, fetched) in sets {
         let is_current = *url == keys.key_set_url;
         let recorded = keys.publication.as_ref().filter(|_| is_current);
@@ -76,7 +45,7 @@ pub fn published(keys: &KeyState, sets: &KeySets) -> Vec<Finding> {
             (Ok(ids), _) => ids,
             (Err(_), Some(last)) => &last.key_ids,
             (Err(_), None) if is_current => {
-                warn("PublishedKeysUnknown", format!("cannot tell whether {url} has a retired key; {remedy}"));
+                warn(Kind::PublishedKeysUnknown, format!("cannot tell whether {url} has a retired key; {remedy}"));
                 continue;
             }
             (Err(_), None) => continue,
@@ -86,13 +55,13 @@ pub fn published(keys: &KeyState, sets: &KeySets) -> Vec<Finding> {
         if !retired.is_empty() {
             let problem =
                 format!("retired or unknown keys are published at {url}, so other services accept their tokens");
-            warn("RetiredKeyPublished", format!("{problem}: {}; {remedy}", names(retired)));
+            warn(Kind::RetiredKeyPublished, format!("{problem}: {}; {remedy}", names(retired)));
         }
         for key in
             keys.signing_keys.iter().filter(|key| is_current && key.state != "previous" && !ids.contains(&key.id))
         {
             let problem = format!("the {} service account key {} is not published at {url}", key.state, key.id);
-            warn("KeyNotPublished", format!("{problem}, so other services reject its tokens; {remedy}"));
+            warn(Kind::KeyNotPublished, format!("{problem}, so other services reject its tokens; {remedy}"));
         }
     }
     findings
@@ -109,7 +78,7 @@ pub fn unchecked(cluster: &ClusterStatus, sets: &KeySets) -> Option<(String, Str
 
 #[cfg(test)]
 mod tests {
-    use proto::raftsman_v1::{EncryptionState, KeyPublication, KeyStatus};
+    use proto::raftsman_v1::{KeyPublication, KeyStatus};
 
     use super::*;
 
@@ -123,7 +92,7 @@ mod tests {
             ..KeyState::default()
         };
         let sets = KeySets::from([(url.to_owned(), served.map(ids).ok_or(FetchError::Status(403)))]);
-        published(&keys, &sets).iter().map(|finding| finding.reason).collect()
+        published(&keys, &sets).iter().map(|finding| finding.kind.name()).collect()
     }
 
     #[test]
@@ -140,12 +109,5 @@ mod tests {
     fn an_earlier_issuer_may_be_gone_but_must_not_have_a_retired_key() {
         assert_eq!(reasons("earlier", Some("old"), Some("new")), ["RetiredKeyPublished"]);
         assert!(reasons("earlier", None, Some("old")).is_empty() && reasons("earlier", Some(""), None).is_empty());
-    }
-
-    #[test]
-    fn the_cas_and_the_data_key_are_reported_through_an_older_server_too() {
-        let encryption = Some(EncryptionState { rewriting: true, ..EncryptionState::default() });
-        let found = rotations(&ClusterStatus { encryption, ..ClusterStatus::default() }, Some(&CaRotation::default()));
-        assert!(found.len() == 2 && found[0].message.contains("--retire-old") && found[1].message.contains("data key"));
     }
 }

@@ -10,7 +10,6 @@ use data_dir::server_record::Record;
 use exit_code::Failure;
 use tonic::{Code, Status};
 
-use super::clocks;
 use super::report::Facts;
 
 /// Asks all members at once, and believes one that has a quorum if there is one.
@@ -22,7 +21,7 @@ pub async fn from_store(members: Vec<KnownMember>, pki_dir: Option<&Path>, facts
     };
     let responses = futures::future::join_all(members.iter().map(ask)).await;
     if let Some(status) = responses.iter().flatten().max_by_key(|status| status.quorum) {
-        facts.skewed_clocks = clocks::skewed(status, Utc::now());
+        facts.received = Some(Utc::now());
         (facts.cluster, facts.source) = (Some(status.clone()), Some("store".to_owned()));
         return Ok(());
     }

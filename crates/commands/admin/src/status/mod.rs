@@ -1,10 +1,9 @@
 //! `raftsman status`: the health of a cluster on one screen, with whatever part of it still responds.
 //!
-//! `gather` asks the API server, else the store, and reads this machine's files. `report` decides what is wrong, and `render`
-//! prints it.
+//! `gather` asks the API server, else the store, and reads this machine's files. `api::findings` decides what is wrong,
+//! `report` arranges the result, and `render` prints it.
 
 mod capacity;
-mod clocks;
 mod gather;
 mod keys;
 #[cfg(feature = "full")]
@@ -14,7 +13,6 @@ mod nodes;
 mod render;
 mod report;
 mod retirement;
-mod servers;
 
 use std::path::PathBuf;
 

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use api::findings::Certificate;
 use chrono::{DateTime, Utc};
 use cli::print::Table;
 
 use super::nodes::Node;
-use super::report::{Backup, Certificate, Member, Report};
+use super::report::{Backup, Member, Report};
 
 /// Rows of the node table without `-o wide`.
 const NODES_MAX: usize = 10;
@@ -33,7 +34,7 @@ pub fn render(report: &Report, wide: bool, now: DateTime<Utc>) -> String {
 
 fn summary(report: &Report, now: DateTime<Utc>) -> String {
     let members = report.members.as_ref().map(|members| {
-        let healthy = members.iter().filter(|member| member.health == "healthy").count();
+        let healthy = members.iter().filter(|member| health(member) == "healthy").count();
         format!(
             "{healthy} of {} healthy{}",
             members.len(),
@@ -89,6 +90,10 @@ fn when(time: DateTime<Utc>, now: DateTime<Utc>) -> String {
     if time > now { format!("{shown} (in {distance})") } else { format!("{shown} ({distance} ago)") }
 }
 
+fn health(member: &Member) -> &str {
+    if member.problem.is_some() { "impaired" } else { &member.health }
+}
+
 fn members(members: &[Member]) -> String {
     let mut table = Table::new(&["MEMBER", "ROLE", "HEALTH", "REVISION", "SIZE", "RELEASE", "CLIENT"]);
     let or_none = |text: Option<String>| text.filter(|text| !text.is_empty()).unwrap_or_else(|| "<none>".to_owned());
@@ -96,7 +101,7 @@ fn members(members: &[Member]) -> String {
         table.row([
             if member.name.is_empty() { member.id.clone() } else { member.name.clone() },
             member.role.clone(),
-            member.health.clone(),
+            health(member).to_owned(),
             or_none(member.revision.map(|revision| revision.to_string())),
             or_none(member.database_bytes.map(|bytes| format!("{:.1}Mi", bytes as f64 / f64::from(1 << 20)))),
             or_none(member.release.clone()),
@@ -113,10 +118,7 @@ fn nodes(nodes: &[Node], wide: bool) -> String {
     let shown = if wide { nodes.len() } else { nodes.len().min(NODES_MAX) };
     let mut table = Table::new(&[&["NODE", "STATUS", "VERSION"][..], &api::node_health::COLUMNS[..]].concat());
     for node in &sorted[..shown] {
-        let mut status = vec![if node.ready { "Ready" } else { "NotReady" }];
-        status.extend(node.unschedulable.then_some("SchedulingDisabled"));
-        status.extend(node.conditions.iter().map(String::as_str));
-        table.row([node.name.clone(), status.join(","), node.version.clone()].into_iter().chain(node.cells.clone()));
+        table.row([node.name.clone(), node.status.clone(), node.version.clone()].into_iter().chain(node.cells.clone()));
     }
     match nodes.len() - shown {
         0 => table.render(),

@@ -3,22 +3,19 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use api::capacity::Level;
+use api::findings::{self, Certificate, Finding, Kind, Observed, names};
 use api::snapshot_status as backup;
 use chrono::{DateTime, Utc};
 use cli::encryption;
 use data_dir::known_members::KnownMember;
-use proto::raftsman_v1::{CaRotation, ClusterStatus, MemberHealth, NodeHealth, RecoveryKeyState};
+use proto::raftsman_v1::{CaRotation, ClusterStatus, MemberHealth, RecoveryKeyState};
 use serde::Serialize;
 
 use super::capacity::Capacity;
+use super::keys;
 use super::network::Network;
-use super::nodes::{self, Node};
+use super::nodes::Node;
 use super::retirement::Retirement;
-use super::{keys, servers};
-
-/// Names in one message. The rest are counted.
-const NAMES_MAX: usize = 5;
 
 /// What could be found out.
 #[derive(Debug, Default)]
@@ -31,9 +28,10 @@ pub struct Facts {
     pub lost_address: Option<String>,
     /// If no member responds: those that were tried, each with its error.
     pub silent_members: Vec<(KnownMember, String)>,
-    pub is_dev: bool,
-    /// The machine whose clock counts as right, and those that differ.
-    pub skewed_clocks: Option<(String, Vec<String>)>,
+    /// `raftsman dev` advertises no URL.
+    pub is_unadvertised: bool,
+    /// This machine's time when `cluster` arrived.
+    pub received: Option<DateTime<Utc>>,
     pub certificates: Vec<Certificate>,
     pub ca_rotation: Option<CaRotation>,
     pub key_sets: keys::KeySets,
@@ -42,18 +40,6 @@ pub struct Facts {
     pub local_snapshot: Option<(DateTime<Utc>, PathBuf)>,
     /// Why a section is missing.
     pub unavailable: BTreeMap<String, String>,
-}
-
-#[derive(Clone, Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Certificate {
-    /// CA, Server or Node, as the cluster lists it; File or Kubeconfig, if it was read on this machine.
-    pub kind: String,
-    pub owner: String,
-    pub name: String,
-    pub not_after: DateTime<Utc>,
-    pub expiring: bool,
-    pub renews: Option<bool>,
 }
 
 /// The output of `-o json`. A section that could not be read is `null`.
@@ -95,6 +81,8 @@ pub struct Member {
     pub database_bytes: Option<i64>,
     pub alarms: Vec<String>,
     pub error: Option<String>,
+    /// Why it cannot lead although it responds.
+    pub problem: Option<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -122,20 +110,47 @@ pub struct Backup {
     pub only_local: Option<bool>,
 }
 
-#[derive(Debug, Serialize)]
-pub struct Finding {
-    /// A stable name, for scripts.
-    pub reason: &'static str,
-    pub message: String,
+impl Facts {
+    /// What only this machine can see, and what the cluster's own state shows.
+    fn findings(&self, now: DateTime<Utc>) -> Vec<Finding> {
+        let mut all = Vec::new();
+        if let Some(error) = &self.api_error {
+            all.push(Finding::new(Kind::APIUnavailable, format!("cannot use the API: {error}")));
+        }
+        all.extend(self.lost_address.iter().map(|message| Finding::new(Kind::AddressLost, message)));
+        for (member, error) in &self.silent_members {
+            all.push(match member.name.as_str() {
+                "" => findings::unreachable_store(error),
+                name => findings::unreachable_member(name, error),
+            });
+        }
+        let observed = Observed {
+            cluster: self.cluster.as_ref(),
+            certificates: &self.certificates,
+            is_rotating_ca: self.ca_rotation.is_some(),
+            client_time: self.received,
+            is_unadvertised: self.is_unadvertised,
+        };
+        all.extend(findings::evaluate(observed, now));
+        if let Some(state) = self.cluster.as_ref().and_then(|cluster| cluster.keys.as_ref()) {
+            all.extend(keys::published(state, &self.key_sets));
+        }
+        all.extend(self.tenancy.iter().map(|warning| Finding::new(Kind::TenantsNotSeparated, warning)));
+        all
+    }
 }
 
 impl Report {
     pub fn new(facts: Facts, now: DateTime<Utc>) -> Report {
-        let mut report = Report { source: facts.source, unavailable: facts.unavailable, ..Report::default() };
-        if let Some(error) = facts.api_error {
-            report.error("APIUnavailable", format!("cannot use the API: {error}"));
-        }
-        facts.lost_address.into_iter().for_each(|message| report.error("AddressLost", message));
+        let (errors, warnings) = facts.findings(now).into_iter().partition(Finding::is_error);
+        let mut report = Report {
+            source: facts.source,
+            certificates: facts.certificates,
+            errors,
+            warnings,
+            unavailable: facts.unavailable,
+            ..Report::default()
+        };
         let has_api = report.source.as_ref().is_some_and(|source| source != "store");
         if !has_api {
             let why = report.unavailable.remove("api").unwrap_or_else(|| "the API could not be used".to_owned());
@@ -144,48 +159,23 @@ impl Report {
                 .insert("certificates".to_owned(), format!("only this machine's are shown, because {why}"));
             report.unavailable.insert("tenancy".to_owned(), why);
         }
-        if let Some(lost) = facts.cluster.as_ref().map(|cluster| &cluster.lost_files).filter(|lost| !lost.is_empty()) {
-            let remedy =
-                "restore a server's directory of files, upload them again, or remove them with `raftsman files delete`";
-            report.warning(
-                "FilesLost",
-                format!("no server has these uploads or results: {}; {remedy}", names(lost.clone())),
-            );
-        }
         match facts.cluster {
             Some(cluster) => {
-                report.warnings.extend(servers::warnings(&cluster.servers));
-                report.warnings.extend(cluster.keys.iter().flat_map(|state| keys::published(state, &facts.key_sets)));
-                report.warnings.extend(keys::rotations(&cluster, facts.ca_rotation.as_ref()));
                 report.unavailable.extend(keys::unchecked(&cluster, &facts.key_sets));
-                report.add_cluster(cluster, facts.is_dev, now);
+                report.add_cluster(cluster, now);
             }
             None => {
                 report.add_nothing(facts.local_snapshot);
                 report.add_silent_members(facts.silent_members);
             }
         }
-        if let Some((reference, wrong)) = facts.skewed_clocks {
-            let message =
-                format!("clocks that differ from that of {reference}: {}; synchronize them with NTP", names(wrong));
-            report.warning("ClockSkew", message);
-        }
-        report.add_certificates(facts.certificates, now);
+        report.certificates.sort_by_key(|certificate| certificate.not_after);
         report.ca_rotation = facts.ca_rotation.map(|rotation| match &rotation.waiting_for[..] {
             [] => rotation.phase,
             waiting => format!("{}, waiting for {}", rotation.phase, names(waiting.to_vec())),
         });
-        facts.tenancy.into_iter().for_each(|warning| report.warning("TenantsNotSeparated", warning));
         report.healthy = report.errors.is_empty();
         report
-    }
-
-    fn error(&mut self, reason: &'static str, message: String) {
-        self.errors.push(Finding { reason, message });
-    }
-
-    fn warning(&mut self, reason: &'static str, message: String) {
-        self.warnings.push(Finding { reason, message });
     }
 
     fn add_nothing(&mut self, local_snapshot: Option<(DateTime<Utc>, PathBuf)>) {
@@ -203,10 +193,8 @@ impl Report {
     fn add_silent_members(&mut self, silent: Vec<(KnownMember, String)>) {
         for (KnownMember { id, name, client_url }, error) in silent {
             if name.is_empty() {
-                self.error("StoreUnavailable", format!("cannot reach the store: {error}"));
                 continue;
             }
-            self.error("MemberDown", format!("member {name} is unreachable: {error}"));
             self.unavailable.insert("members".to_owned(), "the list is as this server last saw it".to_owned());
             let (role, health, client_urls) = ("unknown".to_owned(), "unreachable".to_owned(), vec![client_url]);
             let member = MemberHealth { id, name, role, health, client_urls, error, ..MemberHealth::default() };
@@ -214,32 +202,18 @@ impl Report {
         }
     }
 
-    fn add_cluster(&mut self, cluster: ClusterStatus, is_dev: bool, now: DateTime<Utc>) {
+    fn add_cluster(&mut self, cluster: ClusterStatus, now: DateTime<Utc>) {
         let has = |section: &str| !cluster.unavailable.contains_key(section);
         let servers = Vec::from_iter(cluster.members.iter().map(|member| member.name.clone()));
         self.add_members(cluster.members, cluster.quorum);
-        if let Some(problem) = crate::store::uncopied_files(&cluster.uncopied_files) {
-            self.warning("FilesUncopied", problem);
-        }
         self.capacity = cluster.capacity.as_ref().map(Capacity::new);
-        for (level, reason, message) in self.capacity.iter().flat_map(Capacity::findings) {
-            let findings = if level == Level::Full { &mut self.errors } else { &mut self.warnings };
-            findings.push(Finding { reason, message });
-        }
         if has("nodes") {
-            self.add_network(Network::new(&cluster.network_settings, &cluster.nodes));
-            self.add_nodes(cluster.nodes);
+            self.network = Network::new(&cluster.network_settings, &cluster.nodes);
+            self.nodes = Some(cluster.nodes.into_iter().map(Node::from).collect());
         }
-        if let Some(state) = cluster.encryption {
-            self.add_encryption(state.into());
-        }
-        if let Some(state) = cluster.recovery_key {
-            self.add_recovery_key(state);
-        }
+        self.encryption = cluster.encryption.map(Into::into);
+        self.recovery_key = cluster.recovery_key.map(Into::into);
         self.retirement = cluster.retirement.as_ref().map(Retirement::new);
-        if let Some(problem) = cluster.retirement.map(|state| state.problem).filter(|problem| !problem.is_empty()) {
-            self.warning("RetirementBlocked", format!("some finished Pods are not retired, because {problem}"));
-        }
         if has("backup") {
             let summary = backup::summarize(&cluster.snapshot_records, &servers, now);
             let last = summary.last.as_ref();
@@ -249,138 +223,30 @@ impl Report {
                 server: last.map(|last| last.server.clone()),
                 only_local: Some(summary.only_local),
             });
-            summary.warnings.into_iter().filter(|_| !is_dev).for_each(|warning| self.warning("Backup", warning));
         }
-        for (section, why) in cluster.unavailable {
-            self.error("Unreadable", format!("cannot read {section}: {why}"));
-            self.unavailable.insert(section, why);
-        }
+        self.unavailable.extend(cluster.unavailable);
     }
 
     fn add_members(&mut self, members: Vec<MemberHealth>, quorum: bool) {
         let members: Vec<Member> = members.into_iter().map(Member::from).collect();
-        if !quorum {
-            let message = "the store has no quorum, so nothing can be written and this report may be out of date; start \
-                           the unreachable members, or restore a snapshot";
-            self.error("NoQuorum", message.to_owned());
-        }
-        let mut alarms = Vec::new();
+        let alarms = self.alarms.insert(Vec::new());
         for member in &members {
             let name = if member.name.is_empty() { &member.id } else { &member.name };
-            match (member.role.as_str(), &member.error) {
-                ("learner" | "unstarted", _) => {
-                    let advice = "remove it if it is not about to join";
-                    self.warning("MemberNotVoting", format!("member {name} does not vote yet; {advice}"));
-                }
-                (_, Some(error)) => self.error("MemberDown", format!("member {name} is unreachable: {error}")),
-                _ if quorum && member.health != "healthy" => {
-                    self.error(
-                        "MemberDown",
-                        format!("member {name} cannot serve reads; check its log and its network"),
-                    );
-                }
-                _ => {}
-            }
-            for alarm in &member.alarms {
-                self.error("Alarm", format!("member {name} has the alarm {alarm}; {}", alarm_advice(alarm)));
-                alarms.push(Alarm { member: name.clone(), alarm: alarm.clone() });
-            }
+            alarms.extend(member.alarms.iter().map(|alarm| Alarm { member: name.clone(), alarm: alarm.clone() }));
         }
-        (self.quorum, self.members, self.alarms) = (Some(quorum), Some(members), Some(alarms));
+        self.quorum = Some(quorum);
+        self.members = Some(members);
     }
+}
 
-    fn add_nodes(&mut self, nodes: Vec<NodeHealth>) {
-        let nodes: Vec<Node> = nodes.into_iter().map(Node::from).collect();
-        for (reason, text, affected) in nodes::warnings(&nodes) {
-            self.warning(reason, format!("{text}: {}", names(affected)));
-        }
-        self.nodes = Some(nodes);
-    }
-
-    fn add_network(&mut self, network: Option<Network>) {
-        let Some(network) = network else { return };
-        for (reason, message) in network.problems.iter().take(NAMES_MAX) {
-            self.warning(reason, message.clone());
-        }
-        if network.is_mixed() {
-            let message = format!(
-                "nodes without the Pod network: {}; NetworkPolicy does not apply to their Pods, which cannot reach Pod \
-                 addresses or cluster IPs",
-                names(network.on_host_network.clone())
-            );
-            self.warning("MixedNetworkModes", message);
-        }
-        self.network = Some(network);
-    }
-
-    fn add_encryption(&mut self, summary: encryption::Summary) {
-        if let Some(message) = summary.unreadable() {
-            self.error("SecretUnreadable", message);
-        }
-        let unencrypted = summary.secrets.as_ref().map_or(0, |counts| counts.unencrypted);
-        let unfinished = match &summary.rewrite {
-            Some(rewrite) => rewrite.error.as_ref().map(|error| format!("rewriting the Secrets is held up: {error}")),
-            None if summary.enabled && unencrypted > 0 => {
-                Some(format!("Secrets stored in clear text: {unencrypted}; run `raftsman encryption enable`"))
-            }
-            None => None,
-        };
-        unfinished.into_iter().for_each(|message| self.warning("EncryptionIncomplete", message));
-        self.encryption = Some(summary);
-    }
-
-    fn add_recovery_key(&mut self, state: RecoveryKeyState) {
+impl From<RecoveryKeyState> for RecoveryKey {
+    fn from(state: RecoveryKeyState) -> Self {
         let confirmed_at = api::time::opt(&state.confirmed);
-        if confirmed_at.is_none() {
-            let message = "the recovery key is not confirmed, and without it a restore loses the encrypted Secrets and the \
-                           CA; keep a copy off the servers (`raftsman recovery-key export`), and run `raftsman \
-                           recovery-key confirm COPY`";
-            self.warning("RecoveryKeyUnconfirmed", message.to_owned());
-        }
-        self.recovery_key = Some(RecoveryKey {
+        RecoveryKey {
             fingerprint: state.fingerprint,
             confirmed: confirmed_at.is_some(),
             confirmed_at,
             confirmed_by: confirmed_at.map(|_| state.confirmed_by),
-        });
-    }
-
-    fn add_certificates(&mut self, mut certificates: Vec<Certificate>, now: DateTime<Utc>) {
-        certificates.sort_by_key(|certificate| certificate.not_after);
-        let (expired, valid): (Vec<_>, Vec<_>) = certificates.iter().partition(|one| one.not_after <= now);
-        let expiring: Vec<&Certificate> = valid.into_iter().filter(|one| one.expiring).collect();
-        let describe = |certificates: &[&Certificate]| names(certificates.iter().map(|one| one.describe()).collect());
-        if let Some(first) = expired.first() {
-            let since = api::time::rfc3339(first.not_after);
-            let message = format!("expired certificates, the first since {since}: {}", describe(&expired));
-            self.error("CertificateExpired", format!("{message}; {}", first.advice()));
-        }
-        if let Some(first) = expiring.first() {
-            let at = api::time::rfc3339(first.not_after);
-            let message = format!("certificates that expire soon, the first at {at}: {}", describe(&expiring));
-            self.warning("CertificateExpiring", format!("{message}; {}", first.advice()));
-        }
-        self.certificates = certificates;
-    }
-}
-
-impl Certificate {
-    pub fn describe(&self) -> String {
-        match self.kind.as_str() {
-            "File" => format!("{} in {}", self.name, self.owner),
-            "Kubeconfig" => format!("this kubeconfig ({})", self.owner),
-            "CA" => format!("CA {}", self.owner),
-            "Node" => format!("node {}", self.owner),
-            _ => format!("server {} ({})", self.owner, self.name),
-        }
-    }
-
-    fn advice(&self) -> &'static str {
-        match (self.kind.as_str(), self.renews) {
-            ("CA", _) => "see `raftsman certificate rotate-ca --help`",
-            (_, Some(false)) => "see `raftsman pki adopt --help`",
-            ("Node", _) => "check that the agent runs, and see `raftsman certificate readmit --help`",
-            _ => "see `raftsman certificate renew --help`",
         }
     }
 }
@@ -400,32 +266,20 @@ impl From<MemberHealth> for Member {
             database_bytes: responds.then_some(member.database_bytes),
             alarms: member.alarms,
             error: (!responds).then_some(member.error),
+            problem: Some(member.problem).filter(|problem| !problem.is_empty()),
         }
     }
-}
-
-fn alarm_advice(alarm: &str) -> &'static str {
-    match alarm {
-        "NOSPACE" => "delete objects, free disk space, or raise --quota-backend-bytes",
-        "LOWDISK" => "free space on its disk",
-        _ => "see `raftsman member --help`",
-    }
-}
-
-pub fn names(mut names: Vec<String>) -> String {
-    let more = names.len().saturating_sub(NAMES_MAX);
-    names.truncate(NAMES_MAX);
-    if more > 0 { format!("{} and {more} more", names.join(", ")) } else { names.join(", ") }
 }
 
 #[cfg(test)]
 mod tests {
     use chrono::TimeDelta;
+    use proto::raftsman_v1::NodeHealth;
 
     use super::*;
 
     fn reasons(findings: &[Finding]) -> Vec<&'static str> {
-        findings.iter().map(|finding| finding.reason).collect()
+        findings.iter().map(|finding| finding.kind.reason()).collect()
     }
 
     fn member(name: &str, role: &str, health: &str, error: &str) -> MemberHealth {

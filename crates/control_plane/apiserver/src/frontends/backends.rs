@@ -10,6 +10,7 @@ use crate::registry::Registry;
 use crate::services::advertiser::ApiServers;
 use crate::services::certificates::Certificates;
 use crate::services::network_view::NetworkViews;
+use crate::services::status::monitor::Findings;
 
 /// The routers are built from this. Each handler keeps only the handles that it uses.
 pub(crate) struct Backends {
@@ -20,6 +21,7 @@ pub(crate) struct Backends {
     pub network_views: Arc<NetworkViews>,
     pub log_archive: Arc<LogArchive>,
     pub files: Arc<Files>,
+    pub findings: Findings,
     /// `gitVersion` of `/version`.
     pub version: String,
 }

@@ -3,6 +3,8 @@
 //! Everything is read from one member of the store with serializable reads, not from the cache. So it works without a quorum,
 //! and the CLI can run the same code against the store while no API server responds.
 
+mod metric;
+pub(crate) mod monitor;
 pub(crate) mod servers;
 
 use std::collections::{BTreeMap, HashSet};
@@ -16,11 +18,11 @@ use api::status::StatusError;
 use apiserver_core::metrics::Metrics;
 use apiserver_core::model::keys;
 use apiserver_core::model::resource;
+use apiserver_core::storage::cache::Caches;
 use apiserver_core::storage::client::{Storage, StoreEndpoint, StoreServer, members, unavailable};
 use apiserver_core::storage::encryption::{DATA_KEYS, DataKeys};
 use apiserver_core::storage::records;
 use bytes::Bytes;
-use prost::Message;
 use proto::coordination_v1::Lease;
 use proto::core_v1::{Node, Pod};
 use proto::etcdserverpb::RangeRequest;
@@ -40,7 +42,16 @@ const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The status as this API server sees it.
 pub(crate) async fn get(registry: &Registry) -> Result<ClusterStatus, StatusError> {
-    let mut status = collect(registry.committer.storage()).await.map_err(|error| unavailable(&error))?;
+    let mut status = collect(registry.committer.storage(), None).await.map_err(|error| unavailable(&error))?;
+    add_cached(&mut status, registry);
+    if let Ok(mut usage) = node_usage(registry).await {
+        status.nodes.iter_mut().for_each(|node| node.usage = Some(usage.nodes.remove(&node.name).unwrap_or_default()));
+    }
+    Ok(status)
+}
+
+/// Adds the sections that only an API server knows.
+fn add_cached(status: &mut ClusterStatus, registry: &Registry) {
     status.capacity = Some(registry.capacity.status(&registry.caches));
     status.retirement = crate::services::retirement::state(&registry.caches, registry.now());
     if let Some(encryption) = status.encryption.as_mut().filter(|_| registry.caches.ready()) {
@@ -50,10 +61,6 @@ pub(crate) async fn get(registry: &Registry) -> Result<ClusterStatus, StatusErro
     status.lost_files = apiserver_files::files::lost(registry);
     let members = Vec::from_iter(status.members.iter().map(|member| member.name.clone()));
     status.uncopied_files = apiserver_files::files::Copies::cached(&registry.caches).uncopied(&members);
-    if let Ok(mut usage) = node_usage(registry).await {
-        status.nodes.iter_mut().for_each(|node| node.usage = Some(usage.nodes.remove(&node.name).unwrap_or_default()));
-    }
-    Ok(status)
 }
 
 /// Reads the cache, and decodes only the Pods of nodes with GPUs.
@@ -92,21 +99,22 @@ pub(crate) async fn node_usage(registry: &Registry) -> Result<NodeUsages, Status
 pub async fn from_store(endpoint: &StoreEndpoint) -> Result<ClusterStatus, Status> {
     let metrics = Metrics::register(&mut prometheus_client::registry::Registry::default());
     let storage = Storage::connect(endpoint, metrics.store).map_err(|error| Status::unavailable(error.to_string()))?;
-    collect(&storage).await
+    collect(&storage, None).await
 }
 
-async fn collect(storage: &Storage) -> Result<ClusterStatus, Status> {
+/// With `caches`, the Nodes and their Leases come from there, which spares the store the only two large reads.
+async fn collect(storage: &Storage, caches: Option<&Caches>) -> Result<ClusterStatus, Status> {
     let members = members::probe(storage).await?;
     let responding = members.iter().filter(|member| member.server.is_some());
     let newest = responding.max_by_key(|member| (member.has_quorum(), member.health.revision));
     let store = Reader(newest.and_then(|member| member.server.as_ref()));
     let (nodes, encryption, recovery_key, snapshots, network, node_clocks, reports) = tokio::join!(
-        store.nodes(),
+        store.nodes(caches),
         store.encryption(),
         store.recovery_key(),
         store.under(SNAPSHOT_RECORDS),
         store.network_settings(),
-        store.node_clocks(),
+        store.node_clocks(caches),
         store.under(servers::RECORDS)
     );
     // Nodes measure their offset from the cluster's time, which only an API server knows.
@@ -142,19 +150,29 @@ async fn collect(storage: &Storage) -> Result<ClusterStatus, Status> {
 struct Reader<'a>(Option<&'a StoreServer>);
 
 impl Reader<'_> {
-    async fn nodes(&self) -> Result<Vec<NodeHealth>, StatusError> {
-        let prefix = api::storage::range_prefix(api::storage::DEFAULT_PREFIX, Node::INFO, "");
-        let decode = |kv: &KeyValue| Node::decode(api::storage::unwrap(&kv.value).ok()?.raw).ok();
-        Ok(self.under(&prefix).await?.iter().filter_map(decode).map(|node| node_health::summarize(&node)).collect())
+    async fn nodes(&self, caches: Option<&Caches>) -> Result<Vec<NodeHealth>, StatusError> {
+        self.objects(caches, "", |node: Node| node_health::summarize(&node)).await
     }
 
-    async fn node_clocks(&self) -> Result<BTreeMap<String, i64>, StatusError> {
-        let prefix = api::storage::range_prefix(api::storage::DEFAULT_PREFIX, Lease::INFO, "kube-node-lease");
-        let offset = |kv: &KeyValue| {
-            let lease = Lease::decode(api::storage::unwrap(&kv.value).ok()?.raw).ok()?;
-            Some((lease.name().to_owned(), lease.annotation(api::clock::OFFSET_ANNOTATION)?.parse().ok()?))
+    async fn node_clocks(&self, caches: Option<&Caches>) -> Result<BTreeMap<String, i64>, StatusError> {
+        let offset = |lease: Lease| {
+            Some((lease.name().to_owned(), lease.annotation(api::clock::OFFSET_ANNOTATION)?.parse::<i64>().ok()?))
         };
-        Ok(self.under(&prefix).await?.iter().filter_map(offset).collect())
+        Ok(self.objects(caches, "kube-node-lease", offset).await?.into_iter().flatten().collect())
+    }
+
+    async fn objects<K: Kind, T>(
+        &self,
+        caches: Option<&Caches>,
+        namespace: &str,
+        summarize: fn(K) -> T,
+    ) -> Result<Vec<T>, StatusError> {
+        if let Some(caches) = caches {
+            return Ok(threads::in_place(|| crate::registry::runs::all(caches, namespace).map(summarize).collect()));
+        }
+        let prefix = api::storage::range_prefix(api::storage::DEFAULT_PREFIX, K::INFO, namespace);
+        let decode = |kv: &KeyValue| K::decode(api::storage::unwrap(&kv.value).ok()?.raw).ok();
+        Ok(self.under(&prefix).await?.iter().filter_map(decode).map(summarize).collect())
     }
 
     async fn network_settings(&self) -> Result<Vec<u8>, StatusError> {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use api::why::reason;
 use ts_rs::{Config, TS, TypeVisitor};
 
 use crate::frontends::rest::Changes;
@@ -71,7 +72,9 @@ fn generate() -> String {
     super::sign_in::visit_types(&mut all);
     // Each of its fields has a default.
     let changes = format!("export type Changes = Partial<{}>;", Changes::inline(&all.config));
-    let texts = all.texts.into_values().map(|(_, text)| text).chain([changes]);
+    let turns = Vec::from_iter(reason::ALL.iter().filter(|word| reason::of(word).is_normal_turn));
+    let turns = format!("export const TURNS: readonly string[] = {turns:?};");
+    let texts = all.texts.into_values().map(|(_, text)| text).chain([changes, turns]);
     texts.fold(HEADER.to_owned(), |file, text| format!("{file}\n{text}\n"))
 }
 

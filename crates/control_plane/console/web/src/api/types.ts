@@ -259,6 +259,12 @@ export type Failure = {
   lines: Array<string>,
 };
 
+export type Finding = {
+  kind: string,
+  error: boolean,
+  message: string,
+};
+
 /**
  * The Jobs that are connected to one Job. A name stands for the attempt that the dependency refers to.
  */
@@ -665,6 +671,10 @@ export type NodeTotals = {
  */
 export type NodesWindow = {
   totals: NodeTotals,
+  /**
+   * Errors first. Absent unless the caller may read the cluster's status.
+   */
+  findings?: Array<Finding>,
   /**
    * The number of rows that match all filters.
    */
@@ -1150,3 +1160,5 @@ export type Whoami = {
 };
 
 export type Changes = Partial<{ container: string, memory: string, cpu: string, gpus?: number, gpuResource: string, image: string, env: { [key in string]: string }, timeoutSeconds?: number, taskTimeoutSeconds?: number, args: Array<string>, }>;
+
+export const TURNS: readonly string[] = ["WaitingForDependencies", "WaitingForSlot", "WaitingForAttempt", "WaitingForQuota", "WaitingForNodes", "WaitingForPreemptedWorkloads", "PendingEvaluation"];

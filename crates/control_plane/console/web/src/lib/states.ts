@@ -1,5 +1,6 @@
 // How each state looks. A state always has a word and a shape as well as a colour.
 import type { CronState, JobRow, NodeState, PodState, QueueState, RunState } from '../api/types.ts';
+import { TURNS } from '../api/types.ts';
 
 export type State = RunState | PodState | CronState | NodeState | QueueState | 'missing';
 export type Tone = 'bad' | 'warn' | 'good' | 'busy' | 'plain';
@@ -76,15 +77,6 @@ export const RUN_STATES = [
 
 /** The `backoffLimit` of a Job that limits failures per index instead. */
 export const NO_BACKOFF_LIMIT = 2 ** 31 - 1;
-
-const TURNS = [
-  'WaitingForDependencies',
-  'WaitingForSlot',
-  'WaitingForQuota',
-  'WaitingForNodes',
-  'WaitingForPreemptedWorkloads',
-  'PendingEvaluation',
-];
 
 /** The Job waits for its turn, which needs nobody's attention. */
 export function isQueued(job: { reason: string }): boolean {

@@ -19,6 +19,7 @@ use super::params::Params;
 use crate::registry::{Registry, WriteOptions};
 use crate::services::explain::Explainer;
 use crate::services::history;
+use crate::services::status::monitor::Findings;
 
 /// The names of a Job's Pods and retries begin with at least this many bytes of its own name.
 const NAME_STEM: usize = 36;
@@ -29,6 +30,7 @@ pub(super) struct Sources {
     pub archive: Arc<LogArchive>,
     pub files: Arc<Files>,
     pub explainer: Explainer,
+    pub findings: Findings,
     pub version: String,
 }
 

@@ -17,6 +17,7 @@ mod cron_groups;
 mod crons;
 mod download;
 mod explanation;
+mod findings;
 mod graph;
 mod job_page;
 mod jobs;
@@ -111,7 +112,14 @@ pub(crate) fn router(backends: &Backends, requests: Requests) -> Router {
     let explainer = Explainer::new(registry.clone(), archive.clone());
     let (files, version) = (backends.files.clone(), backends.version.clone());
     let server = Server {
-        sources: Arc::new(Sources { registry, archive, files, explainer, version }),
+        sources: Arc::new(Sources {
+            registry,
+            archive,
+            files,
+            explainer,
+            findings: backends.findings.clone(),
+            version,
+        }),
         summaries: Arc::default(),
         downloads: Arc::default(),
         requests,

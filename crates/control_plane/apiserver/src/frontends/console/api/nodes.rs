@@ -2,6 +2,8 @@
 
 use std::collections::{HashMap, HashSet};
 
+use api::findings::Kind;
+use api::findings::nodes::{Problem, problems};
 use api::meta::Object;
 use api::quantity::Quantity;
 use api::status::StatusError;
@@ -13,6 +15,7 @@ use proto::core_v1::{Node, Pod};
 use super::actions::{Action, Actions};
 use super::call::{Call, millis};
 use super::contract::{Time, responses, words};
+use super::findings::{self, Finding};
 use super::pods::{PodSummary, Resources};
 use super::summaries::{Entry, Summary, Table};
 use super::window::Window;
@@ -34,6 +37,8 @@ responses!(
         #[serde(flatten)]
         window: Window<NodeRow, NodeState>,
         totals: NodeTotals,
+        /// Errors first. Absent unless the caller may read the cluster's status.
+        findings: Option<Vec<Finding>>,
     }
 
     /// The sums over the ready nodes that match `q`.
@@ -94,11 +99,7 @@ impl Summary for NodeSummary {
         notes.extend((failed > 0).then(|| format!("{failed} of {finished} recent Pods failed")));
         let status = node.status.take().unwrap_or_default();
         let is_cordoned = node.spec.as_ref().is_some_and(|spec| spec.unschedulable);
-        let is_problem =
-            |it: &String| it.ends_with("Pressure") || it.starts_with("Network") || it == node_health::UNHEALTHY;
-        let mut problems: Vec<String> = health.conditions.into_iter().filter(is_problem).collect();
-        problems.extend(node_health::is_failing(failed, finished).then(|| "FailingPods".to_owned()));
-        problems.extend(health.missing_devices.first().map(|_| "DeviceMissing".to_owned()));
+        let problems = problems(&health).into_iter().filter_map(badge).collect();
         let amounts = status.allocatable.iter();
         let amounts = amounts.filter_map(|(name, amount)| Some((name.clone(), Quantity::parse(&amount.string).ok()?)));
         NodeSummary {
@@ -117,6 +118,15 @@ impl Summary for NodeSummary {
             since: condition::find(&status.conditions, "Ready").and_then(|ready| millis(&ready.last_transition_time)),
             allocatable: Resources::of(&amounts.collect()),
         }
+    }
+}
+
+fn badge(problem: Problem) -> Option<String> {
+    match problem.kind {
+        // The card's state shows these.
+        Kind::NodeNotReady | Kind::EvictionPaused => None,
+        Kind::NodeFailingPods => Some("FailingPods".to_owned()),
+        kind => problem.label.or_else(|| Some(kind.name().to_owned())),
     }
 }
 
@@ -189,5 +199,5 @@ pub(super) fn window(
         }
     };
     let totals = NodeTotals { allocatable, requested: sees_all_pods.then_some(requested) };
-    Ok(NodesWindow { window: window.map(row), totals })
+    Ok(NodesWindow { window: window.map(row), totals, findings: findings::visible(call) })
 }

@@ -10,6 +10,7 @@
   import { Live } from '../../state/feed.svelte.ts';
   import { HeldOrder } from '../../state/heldOrder.svelte.ts';
   import { router } from '../../state/router.svelte.ts';
+  import Findings from './Findings.svelte';
   import Meters from './Meters.svelte';
   import NodeCard from './NodeCard.svelte';
 
@@ -26,6 +27,7 @@
 <PageHeading title="Nodes" about="Resources: requested / allocatable">
   <SearchBox placeholder="Filter by name" />
 </PageHeading>
+{#if page?.findings?.length}<Findings findings={page.findings} />{/if}
 <StateFilter states={['down', 'cordoned', 'ready']} counts={page?.counts} />
 {#if !page}
   <Unavailable feed={live} what="the nodes" />

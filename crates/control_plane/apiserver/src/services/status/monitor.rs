@@ -1,0 +1,58 @@
+//! Keeps this server's list of health findings, for the metric and the console.
+//!
+//! Probing a member that is down takes seconds, so readers get the latest list and never wait. Nothing here needs a quorum.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::findings::{self, Certificate, Finding, Observed};
+use apiserver_core::storage::api_servers;
+use parking_lot::Mutex;
+
+use crate::services::certificates::{Manager, list};
+
+const INTERVAL: Duration = Duration::from_secs(15);
+
+/// The latest findings. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Findings(Arc<Mutex<Option<Arc<[Finding]>>>>);
+
+impl Findings {
+    /// `None` until the first evaluation has finished.
+    pub(crate) fn latest(&self) -> Option<Arc<[Finding]>> {
+        self.0.lock().clone()
+    }
+
+    /// Runs until it is dropped.
+    pub(crate) async fn run(&self, certificates: Manager) {
+        loop {
+            let findings = Box::pin(evaluate(&certificates)).await;
+            *self.0.lock() = Some(findings.into());
+            tokio::time::sleep(INTERVAL).await;
+        }
+    }
+}
+
+#[tracing::instrument(name = "health_findings", level = "debug", skip_all)]
+async fn evaluate(manager: &Manager) -> Vec<Finding> {
+    let registry = &manager.registry;
+    let mut cluster = super::collect(registry.committer.storage(), Some(&registry.caches)).await;
+    threads::in_place(|| {
+        let mut all = Vec::new();
+        match &mut cluster {
+            Ok(status) => super::add_cached(status, registry),
+            Err(error) => all.push(findings::unreachable_store(error.message())),
+        }
+        let listed = list::list(manager);
+        let certificates = Vec::from_iter(listed.certificates.into_iter().map(Certificate::from));
+        let observed = Observed {
+            cluster: cluster.as_ref().ok(),
+            certificates: &certificates,
+            is_rotating_ca: listed.rotation.is_some(),
+            client_time: None,
+            is_unadvertised: api_servers::list(&registry.caches).is_empty(),
+        };
+        all.extend(findings::evaluate(observed, registry.now()));
+        all
+    })
+}
