@@ -35,6 +35,7 @@
 # Test with other products:
 #   make test-ecosystem     test Spark, Airflow, Helm and other tools
 #   make test-keycloak      test sign-in, refresh and revocation against Keycloak
+#   make test-alerts        test the alerting rules with Prometheus, on a cluster with faults; needs root
 #   make test-s3            test the log archive against SeaweedFS
 #   make test-rbac          compare RBAC with kube-apiserver on 5,000 random requests
 #   make test-pod-security  compare Pod Security with kube-apiserver on 5,000 random Pods
@@ -88,7 +89,7 @@ LAST_RELEASE := 589df17d
 # Releases link our own build of RocksDB, which runs on older systems than conda-forge's.
 RELEASE := ROCKSDB_LIB_DIR="$(RAFTSMAN_CACHE)/rocksdb"
 
-.PHONY: help console screenshots test-console demo demo-cluster build dist test test-failover test-quick sim sim-planted durations python bench-python test-clients test-install test-upgrade test-chaos test-queues test-files test-full test-network test-cgroup2 test-nfs test-dns-outage test-ecosystem test-keycloak test-rbac test-pod-security test-certificates test-s3 docs verify verify-rust verify-others audit fix bench bench-failover bench-queues bench-week bench-age bench-nodes bench-kubernetes peers images rocksdb invalidate needs test-fresh test-compose
+.PHONY: help console screenshots test-console demo demo-cluster build dist test test-failover test-quick sim sim-planted durations python bench-python test-clients test-install test-upgrade test-chaos test-queues test-files test-full test-network test-cgroup2 test-nfs test-dns-outage test-ecosystem test-keycloak test-rbac test-pod-security test-certificates test-s3 test-alerts docs verify verify-rust verify-others audit fix bench bench-failover bench-queues bench-week bench-age bench-nodes bench-kubernetes peers images rocksdb invalidate needs test-fresh test-compose
 
 help:
 	@sed '/^$$/Q' Makefile | cut -c3-
@@ -246,6 +247,10 @@ test-ecosystem: rocksdb peers
 test-keycloak: rocksdb peers
 	cargo build --locked --workspace --bins
 	tests/keycloak/run.sh "$(TARGET)/debug"
+
+test-alerts: rocksdb
+	cargo build --locked --workspace --bins
+	tests/alerts/run.sh "$(TARGET)/debug"
 
 test-rbac: rocksdb
 	scripts/peers.sh etcd kube-apiserver

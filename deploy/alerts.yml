@@ -107,8 +107,59 @@ groups:
         annotations:
           summary: "The webhook {{ $labels.webhook }} takes no events. Run: raftsman webhook list"
 
+  # These need no living server. A target counts as a server if its job has one of the names in prometheus.yml, or for a day
+  # after it last exported a server's series.
+  - name: raftsman-servers
+    rules:
+      - record: raftsman:server_up
+        expr: |
+          (up{job=~"raftsman|raftsman-api"} unless raftsman_agent_unhealthy)
+          or (up and max_over_time(raftsman_agent_streams[1d]))
+          or (raftsman_agent_streams >= bool 0)
+
+      - alert: RaftsmanServerDown
+        expr: raftsman:server_up == 0
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "Server {{ $labels.instance }} cannot be scraped. Run: raftsman status"
+
+      - alert: RaftsmanAllServersDown
+        expr: |
+          (group by (cluster) (max_over_time(raftsman:server_up[1d])) unless on (cluster) raftsman:server_up == 1)
+          or absent_over_time(raftsman:server_up[1d])
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "All servers are down or missing from Prometheus' targets, so no other alert about the cluster can fire."
+
   - name: raftsman-cluster
     rules:
+      # The findings of `raftsman status`. A server that is cut off blames the others, so it counts only if none has a quorum.
+      - record: raftsman:health_findings
+        expr: |
+          max by (cluster, kind, severity, subject) (
+            raftsman_health_findings > 0
+            unless ignoring (kind, severity, subject) (
+              raftsman_health_findings{kind="NoQuorum"} > 0 and on (cluster) raftsman_health_findings{kind="NoQuorum"} == 0))
+
+      - alert: RaftsmanMemberDown
+        expr: max by (cluster, subject) (raftsman:health_findings{kind=~"MemberDown|MemberImpaired"})
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "The store member {{ $labels.subject }} is down or only partly reachable. Run: raftsman status"
+
+      # Every error that has no alert of its own, including those of later releases.
+      - alert: RaftsmanHealthError
+        expr: |
+          max_over_time(raftsman:health_findings{severity="error", kind!~"MemberDown|MemberImpaired|Alarm|ClusterFull"}[1m])
+          or (raftsman:health_findings{kind="ClusterFull"} unless on (cluster) raftsman_capacity_level == 2)
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.kind }} on {{ or $labels.subject "the cluster" }}. Run: raftsman status'
+
       - alert: RaftsmanNoLeader
         expr: etcd_server_has_leader == 0 and on (job, instance) raftsman_store_alarms
         for: 1m
@@ -117,7 +168,7 @@ groups:
           summary: "Member {{ $labels.instance }} is partitioned, or the store has no quorum."
 
       - alert: RaftsmanStoreAlarm
-        expr: max by (cluster) (raftsman_store_alarms) > 0
+        expr: max by (cluster) (raftsman_store_alarms) > 0 or sum by (cluster) (raftsman:health_findings{kind="Alarm"})
         labels: {severity: critical}
         annotations:
           summary: "The store has an alarm. Run: raftsman status"
@@ -144,8 +195,11 @@ groups:
         annotations:
           summary: "No controller is running Jobs."
 
+      # The servers' findings stand in if the agents are not scraped.
       - alert: RaftsmanNodeUnhealthy
-        expr: raftsman_agent_unhealthy > 0
+        expr: |
+          raftsman_agent_unhealthy > 0
+          or on (cluster) label_replace(raftsman:health_findings{kind="NodeUnhealthy", subject!=""}, "instance", "$1", "subject", "node/(.+)")
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -157,3 +211,61 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} nodes are not ready. Run: raftsman node list"
+
+      - alert: RaftsmanNodePressure
+        expr: max_over_time(raftsman:health_findings{kind="NodePressure"}[2m])
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Disk, memory or PIDs are short on {{ or $labels.subject "more nodes" }}. Run: raftsman status'
+
+      - alert: RaftsmanNodeNetworkFailing
+        expr: max_over_time(raftsman:health_findings{kind=~"NetworkUnavailable|NetworkDegraded"}[2m])
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.kind }} on {{ or $labels.subject "more nodes" }}. Run: raftsman status'
+
+      - alert: RaftsmanServerDiskLow
+        expr: max_over_time(raftsman:health_findings{kind="ServerDiskLow"}[2m])
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'A disk of {{ $labels.subject }} will soon be too full for files or logs. Run: raftsman status'
+
+      - alert: RaftsmanClockSkew
+        expr: max_over_time(raftsman:health_findings{kind="ClockSkew"}[2m])
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The time is wrong on {{ or $labels.subject "more machines" }}. Run: raftsman status'
+
+      - alert: RaftsmanBackupFailing
+        expr: max_over_time(raftsman:health_findings{kind="BackupFailing"}[2m])
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'A scheduled snapshot has failed, is overdue or is gone. Run: raftsman status'
+
+      - alert: RaftsmanCertificateExpiring
+        expr: max_over_time(raftsman:health_findings{kind="CertificateExpiring"}[2m])
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'A certificate of {{ or $labels.subject "the cluster" }} expires soon. Run: raftsman status'
+
+      - alert: RaftsmanFilesLost
+        expr: max_over_time(raftsman:health_findings{kind="FilesLost"}[2m])
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'No server has the data of some uploads or results. Run: raftsman status'
+
+      - alert: RaftsmanHealthWarning
+        expr: |
+          max_over_time(raftsman:health_findings{
+            kind=~"DeviceMissing|EncryptionIncomplete|EvictionPaused|FilesUncopied|MemberNotVoting|ProviderUnreachable|RetirementBlocked"}[2m])
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.kind }} on {{ or $labels.subject "the cluster" }}. Run: raftsman status'

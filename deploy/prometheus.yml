@@ -12,6 +12,7 @@ rule_files:
   - alerts.yml
 #  - mixin-rules.yml   # for the Job alerts of the kubernetes-mixin
 
+# alerts.yml recognizes dead servers by the job names raftsman and raftsman-api.
 scrape_configs:
   - job_name: raftsman
     static_configs:

@@ -10,7 +10,7 @@ use proto::etcdserverpb::{AlarmRequest, AlarmType};
 use serde_json::{Value, json};
 use tests::cluster::Cluster;
 use tests::members::{Members, Program, Setup};
-use tests::patience::{eventually, seconds, until_ok};
+use tests::patience::{eventually, seconds, until_ok, wait_for_text};
 use tests::process::{Ran, assert_has, binary, text};
 use tests::store_client::block_on;
 use tests::team::{self, Team};
@@ -51,7 +51,8 @@ fn a_dev_cluster_has_no_warnings() {
 fn it_shows_alarms_and_lost_members_also_without_a_quorum() {
     let mut group = Members::start_with(Setup { nodes: vec!["n1".into()], ..Setup::of(Program::Server) });
     let _agent = group.agent("n1");
-    let (kubeconfig, pki, store) = (group.admin(0, "default").kubeconfig(), group.pki().join("a"), group.client_url(0));
+    let admin = group.admin(0, "default");
+    let (kubeconfig, pki, store) = (admin.kubeconfig(), group.pki().join("a"), group.client_url(0));
     let api = ["--kubeconfig", &kubeconfig];
     let direct = ["--pki-dir", pki.to_str().unwrap(), "--store-endpoints", &store];
     let healthy = report(&api, 0, |report| column(report, "nodes", "ready") == json!([true]));
@@ -85,6 +86,11 @@ fn it_shows_alarms_and_lost_members_also_without_a_quorum() {
         assert_eq!(column(&report, "members", "health"), json!(["unhealthy", "unreachable", "unreachable"]));
         assert_eq!(column(&report, "nodes", "name"), json!(["n1"]));
     }
+    let series = [
+        r#"raftsman_health_findings{kind="NoQuorum",severity="error",subject=""} 1"#,
+        r#"raftsman_health_findings{kind="MemberDown",severity="error",subject="server/c"} 1"#,
+    ];
+    wait_for_text(&series, || admin.get_raw("/metrics").unwrap_or_default());
 
     group.kill(0);
     let stopped = run(&[&api[..], &direct[..]].concat());

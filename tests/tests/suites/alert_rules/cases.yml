@@ -9,6 +9,7 @@ tests:
   - name: a failed Job raises one alert while servers come and go
     interval: 1m
     input_series:
+      - &running {series: 'up{job="raftsman", instance="z"}', values: 1x1500}
       # Server a dies at 5m and is back at 15m. All servers are away at 10m. The Job is deleted at 20m.
       - series: kube_job_failed{job="raftsman", instance="a", namespace="n", job_name="report", condition="true"}
         values: 1x4 stale _x9 1x4 stale
@@ -45,6 +46,7 @@ tests:
   - name: a CronJob raises one alert, with or without its failed Job, until a run succeeds
     interval: 1m
     input_series:
+      - *running
       - {series: 'kube_job_failed{instance="a", namespace="n", job_name="sweep-1", condition="true"}', values: 1x2 stale}
       - {series: 'kube_job_failed{instance="b", namespace="n", job_name="sweep-1", condition="true"}', values: 1x2 stale}
       - {series: 'kube_job_owner{instance="a", namespace="n", job_name="sweep-1", owner_kind="CronJob"}', values: 1x2 stale}
@@ -61,6 +63,7 @@ tests:
   - name: each root cause raises one alert, and a blocked run only if its root cause does not
     interval: 1m
     input_series:
+      - *running
       - {series: 'kube_job_failed{namespace="n", job_name="root", condition="true"}', values: 1x30}
       - {series: 'kube_job_failed{namespace="n", job_name="blocked", condition="true"}', values: 1x30}
       - {series: 'kube_job_failed{namespace="n", job_name="handler", condition="true"}', values: 1x30}
@@ -90,6 +93,7 @@ tests:
   - name: only a Job that is still active after 12 hours is not completed
     interval: 1m
     input_series:
+      - *running
       - {series: 'kube_job_status_start_time{instance="a", namespace="n", job_name="slow"}', values: -43000x10}
       - {series: 'kube_job_status_start_time{instance="b", namespace="n", job_name="slow"}', values: -43000x10}
       - {series: 'kube_job_status_active{instance="a", namespace="n", job_name="slow"}', values: 2x10}
@@ -111,6 +115,7 @@ tests:
   - name: late and missed runs, but not because of a pause or a server that is behind
     interval: 1m
     input_series:
+      - *running
       - {series: 'kube_cronjob_next_schedule_time{instance="a", namespace="n", cronjob="blocked"}', values: 60x30}
       - {series: 'kube_cronjob_next_schedule_time{instance="b", namespace="n", cronjob="blocked"}', values: 60x30}
       - {series: 'kube_cronjob_next_schedule_time{instance="a", namespace="n", cronjob="fine"}', values: 60x30}
@@ -135,6 +140,7 @@ tests:
   - name: each fault of the cluster raises one alert
     interval: 1m
     input_series:
+      - *running
       - {series: 'raftsman_state_metrics_omitted{instance="a", class="failed_jobs"}', values: 0x9 5x30}
       - {series: 'raftsman_state_metrics_omitted{instance="b", class="failed_jobs"}', values: 0x9 5x30}
       - {series: 'raftsman_state_metrics_omitted{instance="a", class="other_complete_jobs"}', values: 5x40}
@@ -178,3 +184,170 @@ tests:
           - {labels: '{alertname="RaftsmanControllersNotLeading"}', value: 1}
           - {labels: '{alertname="RaftsmanNodeNotReady"}', value: 1}
           - {labels: '{alertname="RaftsmanNodeUnhealthy"}', value: 1}
+
+  - name: one server is dead
+    interval: 1m
+    input_series:
+      - *running
+      - {series: 'up{job="raftsman", instance="c"}', values: 1x4 0x15}
+      - {series: 'raftsman_health_findings{instance="a", kind="MemberDown", severity="error", subject="server/c"}', values: _x5 1x15}
+      - {series: 'raftsman_health_findings{instance="b", kind="MemberDown", severity="error", subject="server/c"}', values: _x5 1x15}
+      - {series: 'up{job="raftsman-agent", instance="n1"}', values: 0x20}
+    promql_expr_test:
+      - expr: count by (alertname, instance, subject) (count_over_time(ALERTS{alertstate="firing"}[20m]))
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="RaftsmanServerDown", instance="c"}', value: 1}
+          - {labels: '{alertname="RaftsmanMemberDown", subject="server/c"}', value: 1}
+
+  - name: all servers are dead, and an agent in their job is not
+    interval: 1m
+    input_series:
+      - {series: 'up{job="raftsman", instance="a"}', values: 1x4 0x15}
+      - {series: 'up{job="raftsman", instance="b"}', values: 1x4 0x15}
+      - {series: 'up{job="raftsman", instance="c"}', values: 1x4 0x15}
+      - {series: 'up{job="raftsman", instance="n1"}', values: 1x20}
+      - {series: 'raftsman_agent_unhealthy{job="raftsman", instance="n1"}', values: 0x20}
+    promql_expr_test:
+      - expr: count by (alertname, instance, subject) (count_over_time(ALERTS{alertstate="firing"}[20m]))
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="RaftsmanAllServersDown"}', value: 1}
+          - {labels: '{alertname="RaftsmanServerDown", instance="a"}', value: 1}
+          - {labels: '{alertname="RaftsmanServerDown", instance="b"}', value: 1}
+          - {labels: '{alertname="RaftsmanServerDown", instance="c"}', value: 1}
+
+  - name: the only server is dead, in a job with another name
+    interval: 1m
+    input_series:
+      - {series: 'up{job="batch", instance="a"}', values: 1x4 0x15}
+      - {series: 'raftsman_agent_streams{job="batch", instance="a"}', values: 2x4 stale}
+    promql_expr_test:
+      - expr: count by (alertname, instance, subject) (count_over_time(ALERTS{alertstate="firing"}[20m]))
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="RaftsmanAllServersDown"}', value: 1}
+          - {labels: '{alertname="RaftsmanServerDown", instance="a"}', value: 1}
+
+  - name: the targets of one cluster of two have vanished
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="east", job="raftsman", instance="a"}', values: 1x4 stale}
+      - {series: 'up{cluster="west", job="raftsman", instance="a"}', values: 1x20}
+    promql_expr_test:
+      - expr: count by (alertname, cluster) (count_over_time(ALERTS{alertstate="firing"}[20m]))
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="RaftsmanAllServersDown", cluster="east"}', value: 1}
+
+  - name: no server has ever been a target
+    interval: 1m
+    input_series:
+      - {series: 'up{job="other", instance="x"}', values: 1x20}
+    promql_expr_test:
+      - expr: count by (alertname, instance, subject) (count_over_time(ALERTS{alertstate="firing"}[20m]))
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="RaftsmanAllServersDown"}', value: 1}
+
+  - name: a firewalled leader is still scraped
+    interval: 1m
+    input_series:
+      - *running
+      - {series: 'raftsman_health_findings{instance="a", kind="MemberImpaired", severity="error", subject="server/a"}', values: _x5 1x15}
+      - {series: 'raftsman_health_findings{instance="b", kind="MemberDown", severity="error", subject="server/a"}', values: _x5 1x15}
+    promql_expr_test:
+      - expr: count by (alertname, instance, subject) (count_over_time(ALERTS{alertstate="firing"}[20m]))
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="RaftsmanMemberDown", subject="server/a"}', value: 1}
+
+  - name: a server that is cut off is not believed
+    interval: 1m
+    input_series:
+      - *running
+      - {series: 'raftsman_health_findings{instance="a", kind="NoQuorum", severity="error"}', values: 0x4 1x15}
+      - {series: 'raftsman_health_findings{instance="a", kind="MemberDown", severity="error", subject="server/b"}', values: _x5 1x15}
+      - {series: 'raftsman_health_findings{instance="b", kind="NoQuorum", severity="error"}', values: 0x20}
+      - {series: 'raftsman_health_findings{instance="b", kind="MemberDown", severity="error", subject="server/a"}', values: _x5 1x15}
+    promql_expr_test:
+      - expr: count by (alertname, instance, subject) (count_over_time(ALERTS{alertstate="firing"}[20m]))
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="RaftsmanMemberDown", subject="server/a"}', value: 1}
+
+  - name: no server has a quorum
+    interval: 1m
+    input_series:
+      - *running
+      - {series: 'raftsman_health_findings{instance="a", kind="NoQuorum", severity="error"}', values: 0x4 1x15}
+      - {series: 'raftsman_health_findings{instance="b", kind="NoQuorum", severity="error"}', values: 0x4 1x15}
+    promql_expr_test:
+      - expr: count by (alertname, kind) (count_over_time(ALERTS{alertstate="firing"}[20m]))
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="RaftsmanHealthError", kind="NoQuorum"}', value: 1}
+
+  - name: a read-only node raises one alert if its agent is scraped
+    interval: 1m
+    input_series:
+      - *running
+      - {series: 'raftsman_health_findings{instance="a", kind="NodeUnhealthy", severity="warning", subject="node/n2"}', values: _x5 1x15}
+      - {series: 'raftsman_agent_unhealthy{instance="n2:9090"}', values: 0x4 1x15}
+    promql_expr_test:
+      - expr: count by (alertname, instance, subject) (count_over_time(ALERTS{alertstate="firing"}[20m]))
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="RaftsmanNodeUnhealthy", instance="n2:9090"}', value: 1}
+
+  - name: faults of nodes, disks and data need only the series of a server
+    interval: 1m
+    input_series:
+      - *running
+      - {series: 'raftsman_health_findings{instance="a", kind="NodeUnhealthy", severity="warning", subject="node/n2"}', values: 1x40}
+      - {series: 'raftsman_health_findings{instance="a", kind="NetworkUnavailable", severity="warning", subject="node/n3"}', values: 1x40}
+      - {series: 'raftsman_health_findings{instance="a", kind="NodePressure", severity="warning", subject="node/n4"}', values: 1x40}
+      - {series: 'raftsman_health_findings{instance="a", kind="ClockSkew", severity="warning", subject="node/n5"}', values: 1x40}
+      - {series: 'raftsman_health_findings{instance="a", kind="DeviceMissing", severity="warning", subject="node/n6"}', values: 1x40}
+      - {series: 'raftsman_health_findings{instance="a", kind="ServerDiskFull", severity="error", subject="server/b"}', values: 1x40}
+      - {series: 'raftsman_health_findings{instance="a", kind="ServerDiskLow", severity="warning", subject="server/c"}', values: 1x40}
+      - {series: 'raftsman_health_findings{instance="a", kind="CertificateExpiring", severity="warning", subject="server/a"}', values: 1x40}
+      - {series: 'raftsman_health_findings{instance="a", kind="BackupFailing", severity="warning"}', values: 1x40}
+      - {series: 'raftsman_health_findings{instance="a", kind="FilesLost", severity="warning"}', values: 1x40}
+    promql_expr_test:
+      - expr: count by (alertname, subject) (count_over_time(ALERTS{alertstate="firing"}[40m]))
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="RaftsmanNodeUnhealthy", subject="node/n2"}', value: 1}
+          - {labels: '{alertname="RaftsmanNodeNetworkFailing", subject="node/n3"}', value: 1}
+          - {labels: '{alertname="RaftsmanNodePressure", subject="node/n4"}', value: 1}
+          - {labels: '{alertname="RaftsmanClockSkew", subject="node/n5"}', value: 1}
+          - {labels: '{alertname="RaftsmanHealthWarning", subject="node/n6"}', value: 1}
+          - {labels: '{alertname="RaftsmanHealthError", subject="server/b"}', value: 1}
+          - {labels: '{alertname="RaftsmanServerDiskLow", subject="server/c"}', value: 1}
+          - {labels: '{alertname="RaftsmanCertificateExpiring", subject="server/a"}', value: 1}
+          - {labels: '{alertname="RaftsmanBackupFailing"}', value: 1}
+          - {labels: '{alertname="RaftsmanFilesLost"}', value: 1}
+
+  - name: a rolling restart of a new cluster raises nothing
+    interval: 1m
+    input_series:
+      # Each machine is away for two minutes, and the next follows without a pause.
+      - {series: 'up{job="raftsman", instance="a"}', values: 1x1 0x1 1x36}
+      - {series: 'up{job="raftsman", instance="b"}', values: 1x3 0x1 1x34}
+      - {series: 'up{job="raftsman", instance="c"}', values: 1x5 0x1 1x32}
+      - {series: 'raftsman_health_findings{instance="b", kind="MemberDown", severity="error", subject="server/a"}', values: _x2 1x1 stale}
+      - {series: 'raftsman_health_findings{instance="c", kind="MemberDown", severity="error", subject="server/b"}', values: _x4 1x1 stale}
+      - {series: 'raftsman_health_findings{instance="a", kind="MemberDown", severity="error", subject="server/c"}', values: _x6 1x1 stale}
+      - {series: 'raftsman_health_findings{instance="c", kind="NoQuorum", severity="error"}', values: 0 0 1 0x37}
+      - {series: 'raftsman_health_findings{instance="a", kind="SettingsDiffer", severity="warning"}', values: 0x3 1x3 0x32}
+      - {series: 'raftsman_health_findings{instance="a", kind="NodeUnhealthy", severity="warning", subject="node/n1"}', values: _x8 1x1 stale}
+      - {series: 'raftsman_health_findings{instance="a", kind="NodeUnhealthy", severity="warning", subject="node/n2"}', values: _x10 1x1 stale}
+      - {series: 'raftsman_health_findings{instance="a", kind="NodeUnhealthy", severity="warning", subject="node/n3"}', values: _x12 1x1 stale}
+      - {series: 'raftsman_health_findings{instance="a", kind="NodeUnhealthy", severity="warning", subject="node/n4"}', values: _x14 1x1 stale}
+      - {series: 'raftsman_health_findings{instance="a", kind="BackupNotConfigured", severity="warning"}', values: 1x40}
+      - {series: 'raftsman_health_findings{instance="a", kind="RecoveryKeyUnconfirmed", severity="warning"}', values: 1x40}
+    promql_expr_test:
+      - expr: count by (alertname, instance, subject) (count_over_time(ALERTS{alertstate="firing"}[40m]))
+        eval_time: 40m
+        exp_samples: []

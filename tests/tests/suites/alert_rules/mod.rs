@@ -1,6 +1,8 @@
 //! The series of Jobs and CronJobs, and the alerting rules in deploy/, checked with Prometheus' own promtool.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
+mod findings;
+
 use std::collections::BTreeSet;
 use std::process::Command;
 

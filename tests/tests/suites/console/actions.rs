@@ -100,6 +100,8 @@ fn a_node_shows_only_the_callers_pods_and_is_drained() {
     assert_eq!((&seen["podCount"], column(&seen["pods"], "name")), (&json!(1), json!(["in-default"])));
     assert!(seen["requested"].is_null() && seen["actions"] == json!({"cordon": true, "drain": false}), "{seen}");
     assert!(viewer.get("/ui/rows/nodes?")["totals"]["requested"].is_null());
+    admin.until("/ui/rows/nodes?", |window| window["findings"].is_array());
+    assert!(viewer.get("/ui/rows/nodes?")["findings"].is_null(), "they need the permission of `raftsman status`");
     viewer.act(&format!("drain?name={name}"), 403);
     assert_eq!(admin.get("/ui/rows/nodes?")["counts"], json!({"ready": 1}), "a denied drain does not cordon");
 

@@ -112,6 +112,8 @@ fn only_the_node_that_blocks_vxlan_goes_out_of_service() {
     add_rule(&cluster, "n3", "input", "udp dport 4789 drop");
     wait_for_reason(&cluster, "n3", "NoPeerReachable", true);
     wait_for_words(&cluster, &["status"], "open UDP port 4789");
+    let nodes = wait_for_words(&cluster, &["node", "list"], "Ready,NetworkUnavailable");
+    assert!(nodes.contains("behind NAT needs --pod-network=false"), "{nodes}");
     for node in ["n1", "n2"] {
         wait_for_reason(&cluster, node, HEALTHY, false);
         assert!(!cluster.team.log(node).contains("NoPeerReachable"));
