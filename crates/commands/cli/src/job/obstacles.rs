@@ -9,10 +9,10 @@ use proto::batch_v1::Job;
 
 use crate::workload::delivery::report;
 
-/// Warns once about each reason of each Job.
+/// Warns once about each obstacle of each Job, and again if its remedy changes.
 #[derive(Default)]
 pub struct Warnings {
-    /// UIDs with reasons.
+    /// UIDs with next steps.
     reported: HashSet<(String, String)>,
 }
 
@@ -20,7 +20,7 @@ impl Warnings {
     /// `label` is the Job's name in the warning.
     pub fn check(&mut self, job: &Job, label: &str) {
         if let Some(notice) = obstacle::notice(job)
-            && self.reported.insert((job.uid().to_owned(), notice.reason.clone()))
+            && self.reported.insert((job.uid().to_owned(), notice.next_step.clone()))
         {
             report("Warning", &format!("Job {label} {}", describe(&notice)));
         }
