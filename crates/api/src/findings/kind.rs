@@ -54,6 +54,7 @@ kinds! {
     NoQuorum: Error,
     SecretUnreadable: Error,
     ServerDiskFull: Error,
+    ServerDiskReadOnly: Error,
     StoreUnavailable: Error,
     Unreadable: Error,
 

@@ -13,7 +13,7 @@ pub(super) fn findings(members: &[MemberHealth], has_quorum: bool) -> Vec<Findin
     let most_are_stalled = stalled.len() > voters.len() / 2;
     // A follower needs the leader for each read. If most of them fail while the leader reaches them, the leader is the cause.
     let is_leaders_fault = most_are_stalled && voters.iter().any(|member| member.role == "leader");
-    // A member reports a problem only while the others work together. If it alone responds, the observer shares its fault.
+    // A member has a `problem` only while there is a quorum. If it alone responds, the observer shares its fault.
     let responding = Vec::from_iter(voters.iter().filter(|member| member.error.is_empty()));
     let is_observers_fault = matches!(responding[..], [only] if !only.problem.is_empty());
 
@@ -26,6 +26,8 @@ pub(super) fn findings(members: &[MemberHealth], has_quorum: bool) -> Vec<Findin
         let finding = |kind, text: &str| Finding::new(kind, format!("member {name} {text}")).about_server(&name);
         if !is_voter(member) {
             findings.push(finding(Kind::MemberNotVoting, "does not vote yet; remove it if it is not about to join"));
+        } else if !member.error.is_empty() && member.health == "unhealthy" {
+            findings.push(finding(Kind::MemberDown, &format!("cannot serve reads; {}", member.error)));
         } else if !member.error.is_empty() {
             findings.extend((!is_observers_fault).then(|| unreachable_member(&name, &member.error)));
         } else if is_stalled(member) && has_quorum && !is_leaders_fault {

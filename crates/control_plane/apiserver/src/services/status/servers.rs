@@ -15,6 +15,7 @@ use apiserver_core::storage::records::{self, Transaction};
 use apiserver_files::blobs::Space;
 use apiserver_files::files::Files;
 use apiserver_files::log_archive::LogArchive;
+use nix::sys::statvfs::{FsFlags, statvfs};
 use parking_lot::Mutex;
 use proto::mvccpb::KeyValue;
 use proto::raftsman_v1::{self as wire, MemberHealth, ServerReport};
@@ -62,12 +63,14 @@ pub(crate) struct Disks {
 impl Disks {
     fn low(&self) -> Vec<LowDisk> {
         let low = |content: Content, space: Option<Space>| {
-            let space = space.filter(|space| space.free_bytes < warning_bytes(space.floor_bytes))?;
-            Some(LowDisk {
+            let space = space?;
+            let file_system = space.directory.ancestors().find_map(|path| statvfs(path).ok())?;
+            let is_read_only = file_system.flags().contains(FsFlags::ST_RDONLY);
+            (is_read_only || space.free_bytes < warning_bytes(space.floor_bytes)).then(|| LowDisk {
                 content: content.name().to_owned(),
                 directory: space.directory.display().to_string(),
-                floor_bytes: space.floor_bytes,
-                full: space.free_bytes < space.floor_bytes,
+                floor_bytes: if is_read_only { 0 } else { space.floor_bytes },
+                full: is_read_only || space.free_bytes < space.floor_bytes,
             })
         };
         low(Content::Files, self.files.space()).into_iter().chain(low(Content::Logs, self.logs.space())).collect()

@@ -159,7 +159,12 @@ async fn ask(server: &StoreServer, is_learner: bool, health: &mut MemberHealth) 
     health.revision = status.header.as_ref().map_or(0, |header| header.revision);
     health.release = header(proto::RELEASE_HEADER).unwrap_or_default().to_owned();
     health.cluster_version = header(proto::CLUSTER_VERSION_HEADER).and_then(|text| text.parse().ok()).unwrap_or(0);
-    health.problem = MemberFault::read(response.metadata()).map(|fault| fault.to_string()).unwrap_or_default();
+    match MemberFault::read(response.metadata()) {
+        // Unlike a network fault, this does not imply that the other members have a quorum. The member counts as down.
+        Some(fault @ MemberFault::DiskHung) if read.is_err() => health.error = fault.to_string(),
+        Some(fault) => health.problem = fault.to_string(),
+        None => {}
+    }
     health.database_bytes = status.db_size;
     Ok(status.errors.clone())
 }
