@@ -83,6 +83,10 @@ fn view(pod: &Pod, status: &PodStatus) -> View {
     if !initializing || initialized {
         main_containers(status, &mut view);
     }
+    if status.reason == crate::why::reason::OUT_OF_SERVICE {
+        // Its containers still wait, but will never start.
+        view.reason.clone_from(&status.reason);
+    }
     let finished = Phase::of(&status.phase).has_ended();
     if pod.is_deleting() && !finished {
         view.reason = match status.reason.as_str() {
@@ -162,4 +166,17 @@ fn readiness_gates(pod: &Pod, status: &PodStatus) -> String {
         .iter()
         .filter(|gate| status.conditions.iter().any(|c| c.r#type == gate.condition_type && c.status == "True"));
     format!("{}/{}", open.count(), gates.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pod_that_its_node_gave_up_does_not_look_as_if_it_were_starting() {
+        let container = json!({"name": "main", "state": {"waiting": {"reason": "ContainerCreating"}}});
+        let pod = json!({"status": {"phase": "Failed", "reason": "OutOfService", "containerStatuses": [container]}});
+        let pod = proto::json::decode::<Pod>(pod.to_string().as_bytes()).unwrap().value;
+        assert_eq!(cells(&pod, Instant::UNIX_EPOCH)[2], "OutOfService");
+    }
 }
