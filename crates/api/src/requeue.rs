@@ -24,6 +24,9 @@ pub const LIMIT_EXCEEDED: &str = reason::REQUEUE_LIMIT_EXCEEDED;
 pub const RUN_TIME_LIMIT: &str = reason::RUN_TIME_LIMIT;
 /// A Pod annotation that its agent copies to `status.observedPing`.
 pub const PING: &str = "raftsman.io/ping";
+/// If this Pod annotation equals [`PING`], the agent answers only after a new health check. If that fails, the same status has the
+/// condition [`relocation::NODE_UNHEALTHY`].
+pub const CHECK_NODE: &str = "raftsman.io/check-node";
 /// Bytes that are copied.
 pub const PING_MAX: usize = 64;
 /// Bytes of a health check's message that a Job quotes.
