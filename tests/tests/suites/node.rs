@@ -195,6 +195,93 @@ fn a_faulty_gpu_is_avoided_disabled_and_missed() {
     client.wait_for_events("", seconds(30), "DeviceMissing");
 }
 
+/// Submits a Job that runs a script. `flags` are split at spaces.
+fn submit(client: &Client, name: &str, flags: &str, script: &str) {
+    let run = format!("job run --detach --image any --name {name} {flags} -- sh -c");
+    client.raftsman(&Vec::from_iter(run.split_whitespace().chain([script]))).ok();
+}
+
+fn wait_for_why(client: &Client, job: &str, words: &str) {
+    eventually(seconds(60), || {
+        let why = client.raftsman(&["job", "why", job]).stdout.split_whitespace().collect::<Vec<_>>().join(" ");
+        if why.contains(words) { Ok(()) } else { Err(why) }
+    });
+}
+
+#[test]
+fn a_task_that_fails_on_an_unhealthy_node_is_requeued() {
+    let directory = tempfile::tempdir().unwrap();
+    let [broken, end] = ["broken", "end"].map(|name| directory.path().join(name).display().to_string());
+    let check = format!("[ ! -e {broken} ] || ! echo GPU is gone");
+    let cluster = Cluster::start(&["--node-name", "n1", "--health-check", &check, "--health-check-interval", "1s"]);
+    let client = cluster.client();
+    client.raftsman(&["queue", "create", "q", "--cpu", "100"]).ok();
+    let script = format!("until [ -e {end} ]; do sleep 0.1; done; [ ! -e {broken} ]");
+    let jobs = [("queued", "--queue q --cpu 10m"), ("requeued", "--requeue"), ("plain", "")];
+    for (name, flags) in jobs {
+        submit(&client, name, flags, &script);
+        client.wait_for("job", name, seconds(60), |job| job["status"]["ready"] == 1);
+    }
+    fs::write(&broken, "").unwrap();
+    wait_for_listing(&client, "n1 Ready,Unhealthy");
+    wait_for_why(&client, "plain", "which is unhealthy (health check failed: GPU is gone)");
+    fs::write(&end, "").unwrap();
+    for (name, _) in jobs {
+        wait_for_why(&client, name, "node n1 was unhealthy (health check failed: GPU is gone)");
+    }
+    client.wait_for_job("plain", "Failed", seconds(60));
+    wait_for_why(&client, "plain", "create new Jobs with --requeue");
+    fs::remove_file(&broken).unwrap();
+    for name in ["queued", "requeued"] {
+        assert!(client.wait_for_job(name, "Complete", seconds(60))["status"]["failed"].is_null());
+    }
+}
+
+#[test]
+fn one_users_separate_jobs_stop_using_a_faulty_gpu() {
+    let directory = tempfile::tempdir().unwrap();
+    let at = |name: &str| directory.path().join(name).display().to_string();
+    let describe = |names: &[&str]| {
+        let device = |name: &&str| json!({"name": name, "containerEdits": {"env": [format!("GPU={name}")]}});
+        let devices = Vec::from_iter(names.iter().map(device));
+        fs::write(at("new"), json!({"cdiVersion": "0.6.0", "kind": "nvidia.com/gpu", "devices": devices}).to_string())
+            .unwrap();
+        fs::rename(at("new"), at("gpu.json")).unwrap();
+    };
+    describe(&["0", "1"]);
+    let cluster = Cluster::start(&["--node-name", "n1", "--cdi-spec-dir", &at("")]);
+    let client = cluster.client();
+    client.raftsman(&["queue", "create", "q", "--gpu", "2"]).ok();
+    client.raftsman(&["queue", "hold", "q"]).ok();
+    let script = format!("[ $GPU = 1 ] && until [ -e {} ]; do sleep 0.1; done", at("end"));
+    (0..8).for_each(|number| submit(&client, &format!("j{number}"), "--queue q --gpus 1", &script));
+    client.raftsman(&["queue", "resume", "q"]).ok();
+    wait_for_why(&client, "j7", "have failed on device nvidia.com/gpu=0 of node n1, so the Job avoids it");
+
+    let command = format!("until [ -e {} ]; do sleep 0.1; done", at("bob"));
+    let container = json!({"name": "main", "image": "any", "command": ["sh", "-c", command], "resources": {"limits": {"nvidia.com/gpu": 1}}});
+    let spec = json!({"template": {"spec": {"restartPolicy": "Never", "containers": [container]}}});
+    let job = json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "bob"}, "spec": spec});
+    client.kubectl_with(&["create", "-f", "-", "--as=bob", "--as-group=system:masters"], &job.to_string()).ok();
+    let job = client.wait_for("job", "bob", seconds(60), |job| job["status"]["ready"] == 1);
+    assert!(job["status"]["avoidance"].is_null(), "{job}");
+    fs::write(at("bob"), "").unwrap();
+    client.wait_for_job("bob", "Complete", seconds(60));
+
+    fs::write(at("end"), "").unwrap();
+    client.wait_for_job("j7", "Complete", seconds(60));
+    // On a slow machine, a fourth Job may have tried the GPU again.
+    let failed = client.list("jobs", "").iter().filter(|job| job["status"]["failed"] == 1).count();
+    assert!((3..=4).contains(&failed), "{failed}");
+
+    fs::remove_file(at("end")).unwrap();
+    submit(&client, "last", "--gpus 1", &script);
+    client.wait_for("job", "last", seconds(60), |job| job["status"]["ready"] == 1);
+    describe(&["0"]);
+    wait_for_why(&client, "last", "is missing from node n1");
+    fs::write(at("end"), "").unwrap();
+}
+
 #[test]
 fn a_node_short_of_disk_says_so_and_turns_out_who_uses_most() {
     let reserve = ["--reserve", "cpu=500m,memory=1Gi"];

@@ -1,7 +1,7 @@
 //! A Job avoids the nodes on which only it fails.
 
 use serde_json::{Value, json};
-use tests::jobs::pods;
+use tests::jobs::{is_running, pods};
 use tests::patience::seconds;
 use tests::queue_fixture::{Fixture, Manifest, job};
 
@@ -32,15 +32,22 @@ fn a_sweep_loses_at_most_six_tasks_and_none_with_one_retry() {
     on_nodes(3, |nodes, lab| {
         lab.queue("create lab --cpu 192");
         nodes.faults("n3").fail_pods(true);
-        for (name, queue, retries, end) in
-            [("a", "", 0, "Failed"), ("b", "", 1, "Complete"), ("c", "lab", 1, "Complete")]
+        // In one namespace, the later sweeps would learn from the first.
+        let [first, second] = ["first", "second"].map(|name| Fixture::new(lab.new_namespace(name)));
+        for (lab, queue, retries, end) in
+            [(&first, "", 0, "Failed"), (&second, "", 1, "Complete"), (lab, "lab", 1, "Complete")]
         {
-            lab.submit(sweep(name, queue, retries));
-            let job = lab.wait_for_job(name, end, seconds(20));
+            lab.submit(sweep("a", queue, retries));
+            let job = lab.wait_for_job("a", end, seconds(20));
             assert!((3..=6).contains(&job["status"]["failed"].as_u64().unwrap()), "{job}");
+            assert_eq!(lab.list("events", "").iter().filter(|event| event["reason"] == "AvoidingNode").count(), 1);
         }
-        assert!(why(lab, "a").contains("all failures were on node n3"), "{}", why(lab, "a"));
-        assert_eq!(lab.list("events", "").iter().filter(|event| event["reason"] == "AvoidingNode").count(), 3);
+        lab.submit(sweep("next", "lab", 0).indexed(8, 8));
+        lab.wait_for_job("next", "Complete", seconds(20));
+
+        let lab = first;
+        lab.queue("create lab --cluster-queue first --cpu 192");
+        assert!(why(&lab, "a").contains("all failures were on node n3"), "{}", why(&lab, "a"));
         lab.raftsman(&["job", "retry", "a", "--avoid-node", "n3", "--queue", "lab"]).ok();
         let retry = lab.wait_for_job("a-r1", "Complete", seconds(10));
         assert_eq!(retry["status"]["queue"]["name"], "lab");
@@ -90,9 +97,9 @@ fn retries_wait_for_a_busy_node_without_quota_until_it_goes_away() {
             assert!(why(lab, "plain").contains(text), "{}", why(lab, "plain"));
         }
 
-        // Other Jobs still get the node.
+        // A Job that opts out still gets the node.
         nodes.faults("n2").fail_pods(false);
-        lab.start(job("other", "lab", 4));
+        lab.start(job("other", "lab", 4).spec(json!({"avoidFailedNodes": false})));
         lab.runs(&["busy", "other"]);
         lab.raftsman(&["node", "cordon", "n1"]).ok();
         lab.runs(&["busy", "gang", "gang", "other", "plain", "queued", "sweep", "sweep"]);
@@ -137,5 +144,21 @@ fn a_pod_that_its_job_is_replacing_is_not_bound() {
         for name in ["replaced", "outdated"] {
             assert!(lab.wait_for_pod(name, "Pending")["spec"]["nodeName"].is_null(), "{name}");
         }
+    });
+}
+
+#[test]
+fn a_run_of_bad_rows_costs_a_sweep_its_node_for_a_minute() {
+    on_nodes(2, |nodes, lab| {
+        let limits = json!({"backoffLimit": null, "backoffLimitPerIndex": 0});
+        lab.start(job("sweep", "", 64).indexed(8, 2).spec(limits));
+        for failed in 1..=3 {
+            lab.runs(&["sweep", "sweep"]);
+            let is_next = |pod: &&Value| is_running(pod) && pod["spec"]["nodeName"] == "n2";
+            nodes.fail_pod(pods(lab, "sweep").iter().find(is_next).unwrap());
+            lab.wait_for("job", "sweep", seconds(5), |job| job["status"]["failed"] == failed);
+        }
+        assert!(why(lab, "sweep").contains("the Job avoids node n2"), "{}", why(lab, "sweep"));
+        lab.wait_for_pods("sweep", seconds(65), |pods| pods.iter().filter(|pod| is_running(pod)).count() == 2);
     });
 }

@@ -6,5 +6,6 @@ mod harness;
 mod kept;
 mod lost_nodes;
 mod requeue;
+mod shared_blame;
 
 use harness::on_nodes;
