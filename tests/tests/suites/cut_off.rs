@@ -65,13 +65,13 @@ fn a_leader_that_takes_no_inbound_connections_is_replaced() {
     let _agent = members.agent("n");
     let leader = members.leader();
     members.network().close_ports(leader, &[2379, 2380, 6443]);
+    eventually(seconds(60), || {
+        let log = members.log(leader);
+        if log.contains("cannot connect to its peer port") { Ok(()) } else { Err(log) }
+    });
 
     let healthy = members.admin((leader + 1) % 3, "default");
     eventually(seconds(60), || Ok(healthy.get_raw("/api/v1/namespaces")?));
     healthy.create_from(&job("new", "true", ""));
     healthy.wait_for_job("new", "Complete", seconds(120));
-    eventually(seconds(60), || {
-        let log = members.log(leader);
-        if log.contains("cannot connect to its peer port") { Ok(()) } else { Err(log) }
-    });
 }

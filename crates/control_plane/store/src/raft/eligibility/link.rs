@@ -130,8 +130,14 @@ impl Link {
     }
 
     /// Records a probe that the peer has sent.
+    ///
+    /// After a repair, TCP still delivers requests that timed out long ago. So a complaint is verified by a ping, if pings work.
     pub fn receive(&mut self, report: LinkReport) {
-        self.report = Some(report);
+        if report.link() != LinkState::Working && self.last_ping_succeeded {
+            self.until_ping = 0;
+        } else {
+            self.report = Some(report);
+        }
         self.silence = Some(0);
         self.since_request = 0;
     }

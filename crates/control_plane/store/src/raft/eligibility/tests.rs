@@ -132,6 +132,18 @@ fn a_restarted_member_learns_of_its_fault_in_the_first_round() {
 }
 
 #[test]
+fn complaints_that_arrive_after_the_repair_are_ignored() {
+    let mut cluster = Cluster::new(3);
+    cluster.run(12, firewalled);
+    let delayed = [1, 2].map(|peer| cluster.members[peer].report_to(0));
+    cluster.run(4, sound);
+    for report in delayed {
+        cluster.members[0].respond(report);
+    }
+    assert_eq!(cluster.members[0].fault(), None);
+}
+
+#[test]
 fn an_outage_of_any_length_is_not_a_fault() {
     for rounds in 1..30 {
         let mut cluster = Cluster::new(3);

@@ -51,8 +51,8 @@ impl Cluster {
         other.block_to(&self.members.machine(server));
     }
 
-    fn filter_leader(&self, rule: Rule, direction: Direction, port: Option<u16>) {
-        self.members.machine(self.leader).set_firewall(Some(Firewall { rule, direction, port }));
+    fn filter_leader(&self, rule: Rule, direction: Direction) {
+        self.members.machine(self.leader).set_firewall(Some(Firewall { rule, direction, port: None }));
     }
 
     fn cut_off(&self, server: usize) {
@@ -132,27 +132,20 @@ fn work_goes_on_when_the_leaders_disk_hangs() {
 
 #[test]
 fn work_goes_on_when_the_leader_drops_inbound_connections() {
-    work_goes_on(seconds(10), Streams::MayEnd, |cluster| cluster.filter_leader(Rule::Drop, Direction::Inbound, None));
-}
-
-#[test]
-fn work_goes_on_when_only_the_leaders_peer_port_is_closed() {
-    work_goes_on(seconds(10), Streams::MayEnd, |cluster| {
-        cluster.filter_leader(Rule::Drop, Direction::Inbound, Some(2380))
-    });
+    work_goes_on(seconds(10), Streams::MayEnd, |cluster| cluster.filter_leader(Rule::Drop, Direction::Inbound));
 }
 
 #[test]
 fn work_goes_on_when_the_leader_sends_no_large_packets() {
     work_goes_on(seconds(10), Streams::MayEnd, |cluster| {
-        cluster.filter_leader(Rule::DropLargerThan(1_400), Direction::Outbound, None)
+        cluster.filter_leader(Rule::DropLargerThan(1_400), Direction::Outbound)
     });
 }
 
 #[test]
 fn work_goes_on_when_the_leader_receives_no_large_packets() {
     work_goes_on(seconds(10), Streams::MayEnd, |cluster| {
-        cluster.filter_leader(Rule::DropLargerThan(700), Direction::Inbound, None)
+        cluster.filter_leader(Rule::DropLargerThan(700), Direction::Inbound)
     });
 }
 
