@@ -86,7 +86,9 @@ impl Serialize for Finding {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut fields = serializer.serialize_struct("Finding", 5)?;
         fields.serialize_field("reason", self.kind.reason())?;
-        fields.serialize_field("kind", self.kind.name())?;
+        if self.kind.name() != self.kind.reason() {
+            fields.serialize_field("kind", self.kind.name())?;
+        }
         fields.serialize_field("severity", self.kind.severity().name())?;
         fields.serialize_field("subjects", &Vec::from_iter(self.subjects.iter().map(Subject::to_string)))?;
         fields.serialize_field("message", &self.message)?;

@@ -86,6 +86,6 @@ fn a_full_disk_is_in_the_status_and_in_the_metric() {
     assert_eq!(status.code, Some(1), "{status}");
     let report: Value = serde_json::from_str(&status.stdout).unwrap();
     let error = &report["errors"][0];
-    assert_eq!(error["kind"], "ServerDiskFull");
+    assert_eq!(error["reason"], "ServerDiskFull");
     assert_has(&error.to_string(), &["\"server/dev", "/files on server dev", "--files-min-free"]);
 }
