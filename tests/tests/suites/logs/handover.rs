@@ -37,12 +37,8 @@ fn a_server_is_removed_only_once_the_others_have_its_logs() {
 
     team.join_server("c", &[]);
     until(|| site.client.raftsman(&["member", "list"]).stdout, |list| list.matches("follower").count() == 2);
-    team.kill("a");
-    let refusal = until(|| remove("a").fails(1), |refusal| refusal.contains("does not respond"));
-    assert_has(&refusal, &["archived Job logs", "--force"]);
 
     // Logs keep arriving during the next attempt, which goes to the store.
-    team.restart("a");
     team.start_as("b", &["server"]);
     until(|| site.client.raftsman(&["member", "list", "--check"]).code, |code| *code == Some(0));
     site.submit("busy", "sleep 0.3; echo kept", r#""completions": 8"#);
@@ -58,4 +54,16 @@ fn a_server_is_removed_only_once_the_others_have_its_logs() {
     for path in remaining(&uid) {
         assert!(fs::metadata(&path).unwrap().modified().unwrap().elapsed().unwrap() >= 20 * DAY, "{path:?}");
     }
+
+    // A server that is down is removed without its logs, which can be recovered from its disk.
+    team.join_server("d", &[]);
+    until(|| site.client.raftsman(&["member", "list"]).stdout, |list| list.matches("follower").count() == 2);
+    team.kill("c");
+    assert_has(&until(|| remove("c"), |ran| ran.code == Some(0)).stderr, &["no longer available", "log-archive"]);
+    for path in archived(&team.data_dir("c"), &uid) {
+        let copy = team.data_dir("d").join(path.strip_prefix(team.data_dir("c")).unwrap());
+        fs::create_dir_all(copy.parent().unwrap()).unwrap();
+        fs::copy(path, copy).unwrap();
+    }
+    until(|| site.job_logs(&["old"]).stdout == expected, |is_equal| *is_equal);
 }

@@ -40,7 +40,7 @@ fn judge(content: BlobContent, space: &Space, write_error: Option<io::Error>, is
     // A small disk is no reason not to start a server.
     if !space.fits(0) && is_running {
         Check::failure(name, message, fix)
-    } else if space.free_bytes < space.floor_bytes.saturating_mul(3) / 2 {
+    } else if space.free_bytes < api::findings::disks::warning_bytes(space.floor_bytes) {
         Check::warning(name, message, fix)
     } else {
         Check::ok(name, message)

@@ -107,6 +107,11 @@ async fn members(channel: &Channel) -> Result<(Vec<Member>, bool), Failure> {
     Ok((listed.map_err(refused)?.into_inner().members, false))
 }
 
+#[cfg(feature = "full")]
+pub async fn is_unreachable(session: &StoreSession, member: &Member) -> bool {
+    state(session, member).await.is_err()
+}
+
 async fn state(session: &StoreSession, member: &Member) -> Result<State, String> {
     let channel = session.at(&member.client_urls).await.map_err(|failure| failure.to_string())?;
     // A learner serves only serializable reads.

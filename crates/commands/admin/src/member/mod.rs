@@ -96,12 +96,24 @@ pub async fn run(command: MemberCommand) -> Result<(), Failure> {
     }
 }
 
+struct Removed {
+    member: Member,
+    /// The cluster version.
+    version: Option<u32>,
+    /// Whether it responded before the removal, and so has handed its logs over.
+    was_running: bool,
+}
+
 async fn remove(args: RemoveArgs) -> Result<(), Failure> {
-    let (member, version) = if let Some(client) = args.target.api()? {
+    let Removed { member, version, was_running } = if let Some(client) = args.target.api()? {
         let members = best_status(&client).await.map(|status| status.members).unwrap_or_default();
         let version = members.iter().map(|member| member.cluster_version).max();
+        let was_running = members
+            .iter()
+            .filter(|member| member.health != "unreachable")
+            .any(|member| member.name == args.member || u64::from_str_radix(&args.member, 16) == Ok(member.id));
         // An older server would remove the member without a look at its logs.
-        if !args.force && version.is_some_and(|version| (2..HANDOVER_SINCE).contains(&version)) {
+        if !args.force && was_running && version.is_some_and(|version| (2..HANDOVER_SINCE).contains(&version)) {
             return Err(Failure::Failed(format!(
                 "cannot remove member {}: handing over its archived Job logs needs cluster version {HANDOVER_SINCE}; \
                  upgrade every server, or use --force to lose the logs. If they are in S3, run this command on a server \
@@ -116,13 +128,16 @@ async fn remove(args: RemoveArgs) -> Result<(), Failure> {
                 removed => break removed?,
             }
         };
-        (Member { id: removed.id, name: removed.name, ..Member::default() }, version)
+        Removed { member: Member { id: removed.id, name: removed.name, ..Member::default() }, version, was_running }
     } else {
         remove_at_store(&args).await?
     };
     eprintln!("member {} was removed; its data directory can no longer be used", shown(&member));
-    if args.force && version.is_some_and(|version| version > 1) {
-        eprintln!("Any Job logs that it archived in its own directory are no longer available.");
+    if (args.force || !was_running) && version.is_some_and(|version| version > 1) {
+        eprintln!(
+            "Any Job logs that only its own directory has are no longer available. To recover them, copy the subdirectory of \
+             its log-archive into that of another server, with `rsync -a`."
+        );
     }
     // The one cluster version that has files, but does not record their copies.
     if version == Some(api::files::SINCE) {
@@ -134,27 +149,28 @@ async fn remove(args: RemoveArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Also returns the cluster version.
 #[cfg(feature = "full")]
-async fn remove_at_store(args: &RemoveArgs) -> Result<(Member, Option<u32>), Failure> {
+async fn remove_at_store(args: &RemoveArgs) -> Result<Removed, Failure> {
     let (session, member) = find(&args.target.store, &args.member).await?;
+    let is_unreachable = list::is_unreachable(&session, &member).await;
     if !args.force {
-        require_no_loss(&session.channel, &member.name).await?;
+        require_no_loss(&session.channel, apiserver::log_handover::Leaving { name: &member.name, is_unreachable })
+            .await?;
     }
     let version = files::copies(&session.channel).await.ok().map(|copies| copies.version);
     let request = proto::etcdserverpb::MemberRemoveRequest { id: member.id };
     ClusterClient::new(session.channel).member_remove(request).await.map_err(refused)?;
-    Ok((member, version))
+    Ok(Removed { member, version, was_running: !is_unreachable })
 }
 
-/// Returns when the other servers have the member's files and logs.
+/// Returns when the other servers have the member's files and, unless it is down, its logs.
 #[cfg(feature = "full")]
-async fn require_no_loss(channel: &Channel, member: &str) -> Result<(), Failure> {
+async fn require_no_loss(channel: &Channel, member: apiserver::log_handover::Leaving<'_>) -> Result<(), Failure> {
     let failed = |error: api::status::StatusError| Failure::Failed(error.message().to_owned());
     let records = logs::StoreRecords(channel.clone());
     loop {
         let names = Vec::from_iter(members(channel).await?.into_iter().map(|member| member.name));
-        apiserver::require_other_copies(member, &names, || files::copies(channel)).await.map_err(failed)?;
+        apiserver::require_other_copies(member.name, &names, || files::copies(channel)).await.map_err(failed)?;
         match apiserver::log_handover::require_done(&records, member, &names).await {
             Err(progress) if api::status::has_cause(progress.status(), HANDOVER_IN_PROGRESS) => {
                 eprintln!("waiting: {}", progress.message());
@@ -165,7 +181,7 @@ async fn require_no_loss(channel: &Channel, member: &str) -> Result<(), Failure>
 }
 
 #[cfg(not(feature = "full"))]
-async fn remove_at_store(_: &RemoveArgs) -> Result<(Member, Option<u32>), Failure> {
+async fn remove_at_store(_: &RemoveArgs) -> Result<Removed, Failure> {
     Err(crate::linux_package::forward("removing a member without the API"))
 }
 

@@ -32,7 +32,11 @@ impl Joins {
             let read = || async { caches.consistent().await.map(|_| Copies::cached(caches)) };
             require_other_copies(&member.name, &names, read).await?;
             let records = handover::CachedRecords { caches, records: self.registry.records() };
-            handover::require_done(&records, &member.name, &names).await?;
+            let probed =
+                client::members::probe(self.registry.committer.storage()).await.map_err(|error| unavailable(&error))?;
+            let is_unreachable = probed.iter().any(|probed| probed.health.id == member.id && probed.server.is_none());
+            let leaving = handover::Leaving { name: &member.name, is_unreachable };
+            handover::require_done(&records, leaving, &names).await?;
         }
         match client::membership::remove(self.registry.committer.storage(), member.id).await {
             Ok(()) => Ok(shown(member.clone())),

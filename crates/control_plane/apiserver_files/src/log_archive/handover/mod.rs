@@ -19,5 +19,5 @@ mod send;
 
 pub(super) use gate::Gate;
 pub use record::Handover;
-pub use removal::{CachedRecords, Entry, RecordStore, require_done};
+pub use removal::{CachedRecords, Entry, Leaving, RecordStore, require_done};
 pub(super) use send::run;

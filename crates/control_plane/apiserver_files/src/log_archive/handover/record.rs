@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Handover {
-    /// Set before the first log is stored, so that a server which is down and has none can be removed.
+    /// Set before the first log is stored, so that the removal of a server without any need not wait for it.
     pub(super) has_logs: bool,
     pub(super) state: State,
 }

@@ -15,10 +15,18 @@ use super::record::{Handover, State};
 use crate::blobs::holders::{self, Holder};
 
 const POLL: Duration = Duration::from_millis(250);
-/// A member that has not written its record for this long is down.
+/// A member that has not written its record for this long is not handing anything over.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longer than [`RESPONSE_TIMEOUT`], and well within the timeout of a request.
 const WAIT: Duration = Duration::from_secs(12);
+
+/// The member to remove.
+#[derive(Clone, Copy)]
+pub struct Leaving<'a> {
+    pub name: &'a str,
+    /// As `member list` shows it. A lost server must be removable without `--force`, which also skips the check of files.
+    pub is_unreachable: bool,
+}
 
 /// A key of the store.
 pub type Entry = Record<bytes::Bytes>;
@@ -56,8 +64,10 @@ impl RecordStore for CachedRecords<'_> {
 
 #[derive(Debug, PartialEq, thiserror::Error)]
 enum Refusal {
-    #[error("it has archived Job logs, and does not respond; start it so that it can hand them over")]
-    Down,
+    #[error(
+        "it has archived Job logs, but is not handing them over; check that it runs and has a quorum, and try again"
+    )]
+    Silent,
     #[error("its archived Job logs cannot be handed over: {0}; correct that or add a server, and try again")]
     Failed(String),
     #[error(
@@ -82,27 +92,41 @@ enum Step {
     Wait,
     /// Writes Done, so that the member accepts no logs for another minute.
     Proceed(BTreeSet<String>),
+    /// The member is down, and is removed without its logs.
+    Abandon,
     /// Writes Idle.
     Refuse(Refusal),
 }
 
 /// `staying` are the locations that remain. `is_first`: the record is from before this removal.
-fn decide(record: &Handover, staying: &BTreeSet<String>, is_first: bool, unchanged_for: Duration) -> Step {
+fn decide(
+    member: Leaving,
+    record: &Handover,
+    staying: &BTreeSet<String>,
+    is_first: bool,
+    unchanged_for: Duration,
+) -> Step {
     match &record.state {
         _ if !record.has_logs => Step::Proceed(BTreeSet::new()),
         State::Done { receivers } if receivers.is_subset(staying) => Step::Proceed(receivers.clone()),
         State::Failed { cause } if !is_first => Step::Refuse(Refusal::Failed(cause.clone())),
         State::Idle | State::Done { .. } | State::Failed { .. } => Step::Request,
-        State::Requested | State::Copying { .. } if unchanged_for >= RESPONSE_TIMEOUT => Step::Refuse(Refusal::Down),
+        // Only the caller may be unable to reach it, so it is asked all the same.
+        State::Requested if member.is_unreachable && unchanged_for >= RESPONSE_TIMEOUT => Step::Abandon,
+        State::Requested | State::Copying { .. } if unchanged_for >= RESPONSE_TIMEOUT => Step::Refuse(Refusal::Silent),
         State::Requested | State::Copying { .. } => Step::Wait,
     }
 }
 
-/// Returns when one of the `members` can be removed without losing a log.
+/// Returns when one of the `members` can be removed without losing a log, or is down.
 ///
 /// # Errors
 /// 409, with the cause [`HANDOVER_IN_PROGRESS`] if the call should be repeated; those of the store.
-pub async fn require_done(store: &impl RecordStore, member: &str, members: &[String]) -> Result<(), StatusError> {
+pub async fn require_done(
+    store: &impl RecordStore,
+    member: Leaving<'_>,
+    members: &[String],
+) -> Result<(), StatusError> {
     // The store refuses to remove its last member.
     if members.len() == 1 {
         return Ok(());
@@ -111,27 +135,29 @@ pub async fn require_done(store: &impl RecordStore, member: &str, members: &[Str
     let mut staying = BTreeSet::new();
     for entry in store.list(LOG_ARCHIVES).await? {
         let holder: Holder = records::decode(&entry.key, &entry.value)?;
-        if holder.member && holder.name == member {
+        if holder.member && holder.name == member.name {
             leaving.insert(holder.location);
         } else if !holder.member || members.contains(&holder.name) {
             staying.insert(holder.location);
         }
     }
     for location in leaving.difference(&staying) {
-        if get::<u32>(store, VERSION).await?.value < HANDOVER_SINCE {
-            return Err(Refusal::OldVersion.status(member));
+        if get::<u32>(store, VERSION).await?.value >= HANDOVER_SINCE {
+            wait(store, member, location, &staying).await?;
+        } else if !member.is_unreachable {
+            return Err(Refusal::OldVersion.status(member.name));
         }
-        wait(store, member, location, &staying).await?;
     }
     Ok(())
 }
 
 async fn wait(
     store: &impl RecordStore,
-    member: &str,
+    leaving: Leaving<'_>,
     location: &str,
     staying: &BTreeSet<String>,
 ) -> Result<(), StatusError> {
+    let member = leaving.name;
     let key = holders::key(LOG_HANDOVERS, member, location);
     let started = Instant::now();
     let mut changed = started;
@@ -143,8 +169,9 @@ async fn wait(
             changed = Instant::now();
         }
         let with = |state| Handover { state, has_logs: value.has_logs };
-        match decide(&value, staying, previous.is_none(), changed.elapsed()) {
+        match decide(leaving, &value, staying, previous.is_none(), changed.elapsed()) {
             Step::Wait => {}
+            Step::Abandon => return Ok(()),
             Step::Request => _ = store.swap(&key, revision, &with(State::Requested)).await?,
             Step::Proceed(receivers) => {
                 if store.swap(&key, revision, &with(State::Done { receivers })).await? {
@@ -182,6 +209,9 @@ mod tests {
 
     use super::*;
 
+    const RUNNING: Leaving = Leaving { name: "a", is_unreachable: false };
+    const DOWN: Leaving = Leaving { name: "a", is_unreachable: true };
+
     fn set(names: &str) -> BTreeSet<String> {
         names.chars().map(String::from).collect()
     }
@@ -192,18 +222,29 @@ mod tests {
         for (state, is_first, seconds, expected) in [
             (State::Idle, true, 0, Step::Request),
             (State::Requested, false, 9, Step::Wait),
-            (State::Requested, false, 10, Step::Refuse(Refusal::Down)),
+            (State::Requested, false, 10, Step::Refuse(Refusal::Silent)),
             (State::Copying { logs: 7 }, true, 0, Step::Wait),
-            (State::Copying { logs: 7 }, false, 10, Step::Refuse(Refusal::Down)),
+            (State::Copying { logs: 7 }, false, 10, Step::Refuse(Refusal::Silent)),
             (State::Done { receivers: set("B") }, true, 0, Step::Proceed(set("B"))),
             (State::Done { receivers: set("BX") }, true, 0, Step::Request),
             (failed(), true, 0, Step::Request),
             (failed(), false, 0, Step::Refuse(Refusal::Failed("full".into()))),
         ] {
             let record = Handover { has_logs: true, state };
-            assert_eq!(decide(&record, &set("BC"), is_first, Duration::from_secs(seconds)), expected, "{record:?}");
+            assert_eq!(
+                decide(RUNNING, &record, &set("BC"), is_first, Duration::from_secs(seconds)),
+                expected,
+                "{record:?}"
+            );
         }
-        assert_eq!(decide(&Handover::default(), &set(""), true, Duration::MAX), Step::Proceed(set("")));
+        assert_eq!(decide(RUNNING, &Handover::default(), &set(""), true, Duration::MAX), Step::Proceed(set("")));
+    }
+
+    #[test]
+    fn a_member_that_is_down_is_removed_unless_it_died_while_copying() {
+        let step = |state| decide(DOWN, &Handover { has_logs: true, state }, &set("B"), false, RESPONSE_TIMEOUT);
+        assert_eq!(step(State::Requested), Step::Abandon);
+        assert_eq!(step(State::Copying { logs: 1 }), Step::Refuse(Refusal::Silent));
     }
 
     /// A cluster at version 4 whose servers a and b have these locations.
@@ -230,10 +271,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_older_server_is_removed_only_if_its_archive_is_shared() {
+    async fn an_older_server_is_removed_only_if_it_is_down_or_its_archive_is_shared() {
         let members = ["a", "b"].map(String::from);
-        require_done(&Released(["bucket", "bucket"]), "a", &members).await.unwrap();
-        let refusal = require_done(&Released(["A", "B"]), "a", &members).await.unwrap_err();
+        require_done(&Released(["bucket", "bucket"]), RUNNING, &members).await.unwrap();
+        require_done(&Released(["A", "B"]), DOWN, &members).await.unwrap();
+        let refusal = require_done(&Released(["A", "B"]), RUNNING, &members).await.unwrap_err();
         assert!(refusal.message().ends_with("upgrade every server, or use --force to lose the logs"));
     }
 }
