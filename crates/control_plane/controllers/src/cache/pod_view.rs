@@ -269,6 +269,11 @@ impl PodView {
         measured.map(|stalled| now - stalled).or(self.waits_since).or(self.created).unwrap_or(now)
     }
 
+    /// Its agent attributes a failure to an unhealthy node.
+    pub fn has_unhealthy_node(&self) -> bool {
+        self.incidents.iter().any(|incident| incident.reason == api::relocation::NODE_UNHEALTHY)
+    }
+
     /// Not counted by its Job yet.
     pub fn is_tracked(&self) -> bool {
         self.has_finalizer(JOB_TRACKING)

@@ -82,12 +82,15 @@ impl Nodes {
         let is_needed = api::job_demand::deadline(job).is_some() || pods.iter().any(|pod| pod.gang_min_count > 0);
         let heartbeat = |name: &&str| self.heartbeats.lock().get(*name).map(|(_, it)| ((*name).to_owned(), *it));
         let heartbeats = names.iter().filter(|_| is_needed).filter_map(heartbeat).collect();
+        let has_check =
+            |name: &&&str| is_needed && self.informer.get_key(name).is_some_and(|node| has_health_check(&node));
+        let checked = names.iter().filter(has_check).map(|name| (*name).to_owned()).collect();
         let reasons = names.into_iter().filter_map(of).collect();
         let mut troubled = self.troubled.lock().clone();
         if pods.iter().any(|pod| pod.node.is_empty()) {
             troubled.retain(|name| self.informer.get_key(name).is_some_and(|node| api::why::node::selects(job, &node)));
         }
-        NodeProblems { alternatives: self.alternatives.of(job, pods), reasons, heartbeats, troubled }
+        NodeProblems { alternatives: self.alternatives.of(job, pods), reasons, heartbeats, checked, troubled }
     }
 }
 
@@ -113,6 +116,10 @@ fn follow_leases(leases: &Informer<Lease>) -> Heartbeats {
         }
     });
     heartbeats
+}
+
+fn has_health_check(node: &Node) -> bool {
+    node.status.iter().any(|status| condition::find(&status.conditions, api::node_health::UNHEALTHY).is_some())
 }
 
 fn problem(node: Option<&Node>) -> Option<&'static str> {

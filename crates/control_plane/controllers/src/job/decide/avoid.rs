@@ -51,8 +51,8 @@ pub(super) fn update(turn: &mut Turn<'_>, state: JobState, pods: &Pods<'_>, all:
     let (working, suspect, broken) = (count(&works), count(&is_suspect), count(&|node| node.failures >= STREAK));
     let is_local = |failing: usize| is_enabled && avoidance::is_local(failing, working);
     let common = count(&|node| node.common);
-    let newly_broken = memory.nodes.iter().filter(|node| node.failures >= STREAK && node.expirations == 0);
-    let latest_streak = newly_broken.filter_map(|node| time::opt(&node.last_failure_time)).max();
+    let newly_failing = memory.nodes.iter().filter(|node| node.failures > 1 && node.expirations == 0);
+    let latest_streak = newly_failing.filter_map(|node| time::opt(&node.last_failure_time)).max();
     for node in &mut memory.nodes {
         let has_alternative = working > 0 || has_working_device(node, pods, all);
         update_period(turn, node, has_alternative && is_local(broken), latest_streak);
@@ -76,7 +76,7 @@ fn has_working_device(node: &JobNode, pods: &Pods<'_>, all: &Ledger) -> bool {
     !broken.is_empty() && (all.succeeded() > 0 || pods.active.iter().any(uses_other))
 }
 
-/// `latest_streak`: when a node that has had no period yet last failed.
+/// `latest_streak`: when a node that has had no period yet last failed twice in a row.
 fn update_period(turn: &mut Turn<'_>, node: &mut JobNode, may_avoid: bool, latest_streak: Option<Instant>) {
     let now = turn.snapshot.now;
     let is_unconfirmed = !node.attempts.is_empty() && !node.confirmed;
@@ -90,7 +90,9 @@ fn update_period(turn: &mut Turn<'_>, node: &mut JobNode, may_avoid: bool, lates
     let end = now + periods.delay(u32::try_from(node.expirations).unwrap_or_default());
     // A run of bad inputs is over if later tasks work, and has moved on if they fail elsewhere. Either is a reason to try again.
     let failed = time::opt(&node.last_failure_time);
-    let is_doubtful = is_unconfirmed && node.expirations > 0 && (node.worked_elsewhere || latest_streak > failed);
+    let is_doubtful = !node.attempts.is_empty()
+        && node.expirations > 0
+        && ((is_unconfirmed && node.worked_elsewhere) || latest_streak > failed);
     let early_end = failed.filter(|_| is_doubtful).map(|failed| failed + UNCONFIRMED_PERIODS.delay(0));
     let until = match time::opt(&node.avoided_until).map(|until| early_end.map_or(until, |early| early.min(until))) {
         _ if !may_avoid || node.failures < STREAK => None,

@@ -249,7 +249,7 @@ fn one_index_does_not_break_a_node() {
 
 /// The node `a` has just begun its third period, of four minutes, and nothing else has started meanwhile.
 fn after_five_bad_rows() -> World {
-    let mut world = indexed(20, json!({"backoffLimitPerIndex": 0}));
+    let mut world = indexed(20, json!({"backoffLimitPerIndex": 0, "backoffLimit": 1000}));
     run(&mut world, 0, "b");
     run(&mut world, 18, "c");
     fail(&mut world, 1..4, "a");
@@ -279,6 +279,12 @@ fn a_node_is_tried_again_when_a_run_of_bad_rows_moves_on_or_ends() {
     run(world, 8, "b");
     world.wait(1198);
     assert_eq!(excluded(world, 19), "a");
+
+    // Or bad rows are common.
+    fail(world, [9], "b");
+    assert_eq!(excluded(world, 19), "a");
+    fail(world, [10], "b");
+    assert_eq!(excluded(world, 19), "");
 }
 
 #[test]

@@ -148,8 +148,7 @@ fn may_be_nodes_fault(pod: &PodView) -> bool {
         !reason::of(&failure.cause.reason).can_be_nodes_fault || requeue::is_independent_of_node(&failure.cause)
     });
     // The health check keeps Pods off its node for exactly as long as is needed.
-    let is_known = pod.incidents.iter().any(|incident| incident.reason == api::relocation::NODE_UNHEALTHY);
-    pod.phase == Phase::Failed && !was_stopped && !is_own && !is_known
+    pod.phase == Phase::Failed && !was_stopped && !is_own && !pod.has_unhealthy_node()
 }
 
 fn follows_peer(turn: &Turn<'_>, pod: &PodView, at: Instant) -> bool {

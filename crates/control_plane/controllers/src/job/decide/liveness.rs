@@ -7,6 +7,8 @@
 //! | The node renews its Lease. This serves older agents and large Jobs | Up to 10 seconds |
 //!
 //! A node that has failed gives neither, and its Pod is eventually requeued.
+//!
+//! A rank may also have failed because its peer hangs on a broken device. So after a failure, the ping asks for a health check too.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
@@ -14,10 +16,11 @@ use std::time::Duration;
 use api::kind::Kind;
 use api::proto::core_v1::Pod;
 use api::proto::meta_v1::DeleteOptions;
-use api::requeue::{NODE_FAILURE, PING};
+use api::requeue::{CHECK_NODE, NODE_FAILURE, PING};
 use api::time::Instant;
 use api::why::reason::NODE_NOT_FOUND;
 use api::{job_demand, job_gang};
+use chrono::TimeDelta;
 
 use super::fate::{Ended, Outcome, Pods, is_being_disrupted};
 use super::turn::Turn;
@@ -27,6 +30,8 @@ use crate::runtime::plan::Write;
 
 /// Each ping costs two writes, so more Pods than this wait for Leases.
 const PINGS_MAX: usize = 32;
+/// For this long after a rank has failed, a Lease does not replace a health check. One that hangs fails only at its second timeout.
+const CHECK_WAIT: TimeDelta = TimeDelta::minutes(2);
 /// Renewals do not trigger a reconcile.
 const LEASE_POLL: Duration = Duration::from_secs(1);
 
@@ -97,7 +102,10 @@ pub(super) fn await_nodes(turn: &mut Turn<'_>, pods: &mut Pods<'_>) {
     let mut hasher = DefaultHasher::new();
     symptoms.hash(&mut hasher);
     let ping = hasher.finish();
-    let unproven = unproven(turn, pods, &symptoms, ping);
+    let failed_ranks = pods.ended.iter().filter(|ended| is_suspect(ended) && ended.failure().is_some());
+    let first_failure = failed_ranks.filter_map(Ended::at).min();
+    let awaits_checks = first_failure.is_some_and(|at| (snapshot.now - at).abs() < CHECK_WAIT);
+    let unproven = unproven(turn, pods, &symptoms, ping, awaits_checks);
     if unproven.is_empty() {
         return;
     }
@@ -115,14 +123,25 @@ pub(super) fn await_nodes(turn: &mut Turn<'_>, pods: &mut Pods<'_>) {
             // The attempt is lost even if the node returns.
             let message = format!("node {} became unreachable, and the gang cannot go on", pod.node);
             turn.write(pod.delete(DeleteOptions::default()).because(NODE_FAILURE, &message));
-        } else if pod.ping != ping && unproven.len() <= PINGS_MAX {
-            turn.write(Write::disown(Pod::INFO, &pod.seen(), Vec::new()).annotated(PING, &ping.to_string()));
+        } else if pod.ping != ping {
+            let write = Write::disown(Pod::INFO, &pod.seen(), Vec::new()).annotated(PING, &ping.to_string());
+            if awaits_checks && snapshot.nodes.checked.contains(&pod.node) {
+                turn.write(write.annotated(CHECK_NODE, &ping.to_string()));
+            } else if unproven.len() <= PINGS_MAX {
+                turn.write(write);
+            }
         }
     }
 }
 
 /// The Pods that may have ended with their nodes.
-fn unproven<'a>(turn: &Turn<'_>, pods: &Pods<'a>, symptoms: &Symptoms, ping: u64) -> Vec<&'a PodView> {
+fn unproven<'a>(
+    turn: &Turn<'_>,
+    pods: &Pods<'a>,
+    symptoms: &Symptoms,
+    ping: u64,
+    awaits_checks: bool,
+) -> Vec<&'a PodView> {
     let nodes = &turn.snapshot.nodes;
     let restarted = pods.active.iter().filter(|pod| pod.restarts > 0 && symptoms.restarts.is_some());
     let since = restarted.map(|pod| revision(&pod.resource_version)).max().max(symptoms.ended);
@@ -132,6 +151,7 @@ fn unproven<'a>(turn: &Turn<'_>, pods: &Pods<'a>, symptoms: &Symptoms, ping: u64
         // The node that a template names may never have existed.
         Some(&NODE_NOT_FOUND) => pod.phase != Phase::Pending,
         Some(_) => true,
+        None if awaits_checks && nodes.checked.contains(&pod.node) => true,
         None => nodes.heartbeats.get(&pod.node).is_some_and(is_stale),
     };
     // Beyond the limit a gang still waits, so that the node is blamed.

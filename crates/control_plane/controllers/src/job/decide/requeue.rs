@@ -94,7 +94,9 @@ pub(super) fn is_covered(snapshot: &Snapshot, spec: &JobSpec, pod: &PodView) -> 
 }
 
 fn cause(snapshot: &Snapshot, pod: &PodView) -> Option<PodCondition> {
-    let has_recovered = pod.ready && pod.ready_since.is_some_and(|since| snapshot.now - since > RECOVERED_AFTER);
+    let has_recovered = !pod.has_unhealthy_node()
+        && pod.ready
+        && pod.ready_since.is_some_and(|since| snapshot.now - since > RECOVERED_AFTER);
     // A deleted Pod can stay uncounted after its node has reported the end. A later loss of that node did not cause it.
     let has_exit = pod.phase == Phase::Succeeded || (pod.phase == Phase::Failed && !pod.exits.is_empty());
     let had_ended = has_exit && !pod.result_unknown && pod.disruption.is_none();

@@ -453,6 +453,25 @@ fn a_gang_is_requeued_if_a_peer_of_its_failed_rank_is_on_an_unhealthy_node() {
 }
 
 #[test]
+fn a_failed_gang_waits_for_the_health_checks_of_its_other_nodes_but_not_forever() {
+    for is_answered in [true, false] {
+        let mut world = gangs().next().unwrap();
+        let (failed, other) = start(&mut world);
+        world.nodes.heartbeats.clear();
+        world.nodes.checked.insert("far".into());
+        world.exit(&failed, 1);
+        world.wait(119);
+        assert_runs(&world, 2);
+        if is_answered {
+            answer(&mut world, &other)
+        } else {
+            world.wait(1)
+        }
+        assert_eq!(JobState::of(&world.job), JobState::Failing);
+    }
+}
+
+#[test]
 fn an_unqueued_job_remembers_a_drain() {
     let [_, mut world] = both(1, json!({}));
     let (_, pod) = start(&mut world);

@@ -3,7 +3,7 @@
 //! Three rules keep it from adding writes. A wait is reported only after its grace period. A change of the numbers in a
 //! message is written only together with something else. And the driver paces the writes that change nothing but this field.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::cause::{CauseType, Diagnosis};
 use api::job_demand;
@@ -25,6 +25,8 @@ pub struct NodeProblems {
     pub reasons: BTreeMap<String, &'static str>,
     /// By the name of the node, if it has a Lease. Only for a gang or a Job with a deadline.
     pub heartbeats: BTreeMap<String, super::Heartbeat>,
+    /// Those of them that have a health check.
+    pub checked: BTreeSet<String>,
     /// Of all nodes in the cluster.
     pub troubled: TroubledNodes,
     /// Only while a Pod is stuck on its node: some other nodes, and how many of the Job's Pods each could hold.
