@@ -22,7 +22,7 @@ pub const MOVES_MAX: i32 = 10;
 /// The Pod annotation that asks the agent to give the Pod up. Its value is the Pod's UID, so a copy in a template has no effect.
 pub const REQUEST: &str = "raftsman.io/relocate";
 /// The condition of a Pod that has failed on an unhealthy node. It has the reason and message of the Node's condition.
-pub const NODE_UNHEALTHY: &str = "NodeUnhealthy";
+pub const NODE_UNHEALTHY: &str = crate::why::reason::NODE_UNHEALTHY;
 /// The condition of a Node whose pulls a registry has recently refused with 429. It has no taint.
 pub const RATE_LIMITED: &str = "RegistryRateLimited";
 
@@ -44,8 +44,8 @@ pub fn is_requested(pod: &ObjectMeta) -> bool {
     pod.annotations.get(REQUEST) == Some(&pod.uid)
 }
 
-/// The condition [`NODE_UNHEALTHY`] of a failed Pod.
+/// The condition [`NODE_UNHEALTHY`] of a Pod that has failed, or whose gang's peer has.
 pub fn unhealthy_node(status: &PodStatus) -> Option<&PodCondition> {
     condition::find(&status.conditions, NODE_UNHEALTHY)
-        .filter(|found| found.status == "True" && status.phase == "Failed")
+        .filter(|found| found.status == "True" && status.phase != "Succeeded")
 }

@@ -13,6 +13,12 @@ pub enum Files {
     Packed(Arc<Packed>),
 }
 
+/// Only the shim writes the log. On a broken disk, no exit record follows its end.
+fn has_lost_shim(dir: &std::path::Path) -> bool {
+    let start = shim::record::Start::read(dir).ok().flatten();
+    start.is_some_and(|start| matches!(fs::exists(format!("/proc/{}", start.shim_pid)), Ok(false)))
+}
+
 impl Files {
     /// Ascending.
     pub fn numbers(&self) -> io::Result<Vec<u64>> {
@@ -38,7 +44,7 @@ impl Files {
 
     pub fn has_ended(&self) -> bool {
         match self {
-            Files::Directory(dir) => dir.join("exit").exists() || !dir.exists(),
+            Files::Directory(dir) => dir.join("exit").exists() || !dir.exists() || has_lost_shim(dir),
             Files::Packed(_) => true,
         }
     }

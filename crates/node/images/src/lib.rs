@@ -53,7 +53,7 @@ pub use obtain::{Event, Refused, Wanted};
 pub use pull::Pulled;
 use pull::{Puller, disk};
 use pulls::Pulls;
-pub use registry::{Mirror, Stall};
+pub use registry::{Mirror, Stall, StallKind};
 use registry::{Progress, Registries};
 use roots::Roots;
 use store::Store;
@@ -183,7 +183,7 @@ impl Images {
         let all = self.progress.lock();
         let stalls = all.values().filter_map(|progress| progress.upgrade()?.stall());
         stalls
-            .filter(|stall| stall.is_rate_limit && stall.age() < RATE_LIMIT_LASTS)
+            .filter(|stall| stall.kind == StallKind::RateLimit && stall.age() < RATE_LIMIT_LASTS)
             .map(|stall| stall.registry)
             .collect()
     }

@@ -17,6 +17,7 @@ use std::time::Duration;
 use futures::stream::{self, TryStreamExt};
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::cleaning::Disk;
 use crate::digest::{Digest, Hasher};
 use crate::document::{Configuration, Descriptor, Manifest, Platform, Search, Step};
 use crate::index::{Meaning, Readers, Stored};
@@ -24,7 +25,7 @@ use crate::layer::Unpacking;
 use crate::logins::Logins;
 use crate::name::{Name, Version};
 use crate::places::{Places, Share};
-use crate::registry::{Cause, Problem, Progress, Registries, Repository, Retry};
+use crate::registry::{Cause, Problem, Progress, Registries, Repository, Retry, StallKind};
 use crate::store::Store;
 
 const LAYERS_AT_ONCE: usize = 4;
@@ -132,13 +133,19 @@ impl Puller {
         let _place = share.take().await;
         let draft = self.store.draft().map_err(disk)?;
         let mut unpacking = Unpacking::begin(&self.program, draft, None)?;
-        let unpacked = match download(repository, &sent, &mut unpacking).await {
+        let downloaded = download(repository, &sent, &mut unpacking).await;
+        // Before a failure frees the draft's space.
+        let is_disk_full = !matches!(downloaded, Err(Broken::Registry(_))) && self.store.disk().is_ok_and(Disk::fills);
+        let unpacked = match downloaded {
             Ok(()) => unpacking.keep(&self.store, &layer).await,
             Err(Broken::Registry(problem)) => Err(problem),
             Err(Broken::Program) => {
                 Err(unpacking.finish().await.err().unwrap_or_else(|| "the layer is truncated".to_owned()))
             }
         };
+        if is_disk_full && let Err(problem) = &unpacked {
+            repository.progress.stalled(StallKind::DiskFull, problem);
+        }
         unpacked.map_err(|problem| format!("layer {}: {problem}", sent.digest))
     }
 }

@@ -78,6 +78,10 @@ fn a_read_only_node_gives_up_its_tasks_and_returns_after_the_repair() {
     }
     assert_eq!(site.runs("unstarted"), 1);
     assert_eq!(site.runs("exits"), 2, "an exit that could not be recorded is no success");
+    let pods = client.list("pods", "job-name=exits");
+    let lost = pods.iter().find(|pod| pod["spec"]["nodeName"] == "n1").unwrap();
+    // An attached `job run` needs the end of this stream.
+    client.kubectl(&["logs", "--follow", "--request-timeout=30s", lost["metadata"]["name"].as_str().unwrap()]).ok();
     client.kubectl(&["drain", "n1", "--timeout=60s"]).ok();
     site.release("drained");
     client.wait_for_job("drained", "Complete", seconds(60));

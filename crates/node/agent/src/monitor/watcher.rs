@@ -210,6 +210,7 @@ impl Watcher {
         let now = Utc::now();
         self.state.send_if_modified(|state| {
             let since = spool.has_backlog(now).then_some(state.log_backlog.unwrap_or(now));
+            state.log_backlog_cause = since.and_then(|_| spool.last_failure());
             std::mem::replace(&mut state.log_backlog, since) != since
         });
     }

@@ -1,6 +1,6 @@
 //! Whether the agent can write to the directories that it needs to start and finish Pods.
 //!
-//! One probe runs at a time, on another thread, so a frozen filesystem blocks neither the agent nor more than one thread.
+//! Probes run on other threads, at most two at a time, so a frozen filesystem does not block the agent.
 //! A full disk is no fault here: it causes `DiskPressure`.
 
 use std::io::{self, Write};
@@ -13,10 +13,12 @@ use api::cause::{CauseType, Diagnosis};
 use chrono::{DateTime, Utc};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout};
 
 const INTERVAL: Duration = Duration::from_secs(10);
 pub const TIMEOUT: Duration = Duration::from_secs(20);
+/// A Job that writes a lot can delay a sync for long, and must not take the node out by that.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(180);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum FaultKind {
@@ -43,7 +45,7 @@ impl Fault {
     }
 
     pub fn unresponsive(path: &Path) -> Fault {
-        let detail = format!("no response for {} s", TIMEOUT.as_secs());
+        let detail = format!("no response for over {} s", TIMEOUT.as_secs());
         Fault { kind: FaultKind::Unresponsive, path: path.to_owned(), detail, since: Utc::now() }
     }
 
@@ -143,17 +145,22 @@ impl Disk {
         self.faults.send_if_modified(|faults| replace(&mut faults.renewal, fault));
     }
 
-    /// Probes forever. Only the periodic probes sync, and so only they can end a fault.
+    /// Probes forever. Only the periodic probes sync, and so only they can end a fault. No start waits for their sync.
     pub async fn run(&self) {
-        while !self.is_simulated() {
-            self.probe(true).await;
-            let next = Instant::now() + INTERVAL;
-            while Instant::now() < next && timeout_at(next, self.wanted.notified()).await.is_ok() {
-                if self.faults.borrow().probe.is_none() {
-                    self.probe(false).await;
-                }
+        let periodic = async {
+            while !self.is_simulated() {
+                self.probe(false).await;
+                self.probe(true).await;
+                tokio::time::sleep(INTERVAL).await;
             }
-        }
+        };
+        let on_demand = async {
+            while !self.is_simulated() {
+                self.wanted.notified().await;
+                self.probe(false).await;
+            }
+        };
+        tokio::join!(periodic, on_demand);
     }
 
     async fn probe(&self, syncs: bool) {
@@ -165,7 +172,7 @@ impl Disk {
             move || find_fault(&directories, syncs, &current)
         });
         let note = |fault| self.faults.send_if_modified(|faults| replace(&mut faults.probe, fault));
-        let result = match timeout(TIMEOUT, &mut probe).await {
+        let result = match timeout(if syncs { SYNC_TIMEOUT } else { TIMEOUT }, &mut probe).await {
             Ok(result) => result,
             Err(_) => {
                 note(Some(Fault::unresponsive(&current.lock())));
@@ -173,8 +180,11 @@ impl Disk {
             }
         };
         // It is cancelled when the process ends.
-        note(result.unwrap_or_default());
-        self.probed.send_replace(Some(began));
+        let fault = result.unwrap_or_default();
+        if syncs || fault.is_some() {
+            note(fault);
+        }
+        self.probed.send_modify(|latest| *latest = Some(began).max(*latest));
     }
 }
 
@@ -204,11 +214,16 @@ fn find_fault(directories: &[PathBuf], syncs: bool, current: &Mutex<PathBuf>) ->
     })
 }
 
-/// Some directories are created at their first use, and a Job can cause any shortage.
+/// Some directories are created at their first use.
 fn is_fault(error: &io::Error) -> bool {
-    use io::ErrorKind::{NotFound, OutOfMemory, QuotaExceeded, StorageFull};
-    !matches!(error.kind(), NotFound | StorageFull | QuotaExceeded | OutOfMemory)
-        && !matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE))
+    error.kind() != io::ErrorKind::NotFound && !is_shortage(error)
+}
+
+/// A Job can cause any of these.
+pub fn is_shortage(error: &io::Error) -> bool {
+    use io::ErrorKind::{OutOfMemory, QuotaExceeded, StorageFull};
+    matches!(error.kind(), StorageFull | QuotaExceeded | OutOfMemory)
+        || matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE))
 }
 
 #[cfg(test)]

@@ -26,7 +26,9 @@ use super::recent_pods::Outcomes;
 use super::state::{RateLimit, State};
 use crate::cdi::Devices;
 
-/// The least time between checks that failed Pods trigger, and the longest that new Pods wait for such a check.
+/// Failed Pods wait for the checks that they trigger, so a quick check may be repeated this soon.
+const RECHECK_GAP_MIN: Duration = Duration::from_millis(250);
+/// The same for a slow check, and the longest that new Pods wait for one.
 const RECHECK_GAP: Duration = Duration::from_secs(5);
 /// Registration waits this long for the first result, so that restarting a healthy agent does not taint its node.
 const FIRST_RESULT: Duration = Duration::from_secs(1);
@@ -164,9 +166,11 @@ impl Fitness {
 
     async fn run_checks(&self, announce: impl Fn(Finding)) {
         let Some(check) = &self.check else { return };
-        let (mut runner, mut is_failing, mut next_recheck) = (Runner::default(), false, Instant::now());
+        let mut runner = Runner::default();
+        let mut is_failing = false;
         loop {
             self.facts.lock().checks_begun += 1;
+            let began = Instant::now();
             let mut decided = *self.decided.borrow();
             if let Some(verdict) = runner.check(check).await {
                 let has_changed = std::mem::replace(&mut is_failing, verdict != Verdict::Passed) != is_failing;
@@ -182,13 +186,13 @@ impl Fitness {
             }
             self.decided.send_replace(decided);
             self.facts.lock().rechecking_since = None;
+            let gap = (began.elapsed() * 4).clamp(RECHECK_GAP_MIN, RECHECK_GAP);
             let triggered = async {
-                tokio::time::sleep_until(next_recheck.into()).await;
+                tokio::time::sleep_until((began + gap).into()).await;
                 self.pod_failed.notified().await;
             };
             if timeout(check.interval, triggered).await.is_ok() {
                 self.facts.lock().rechecking_since = Some(Instant::now());
-                next_recheck = Instant::now() + RECHECK_GAP;
             }
         }
     }
@@ -211,9 +215,11 @@ impl Fitness {
 
     pub fn pod_finished(&self, has_failed: bool) {
         self.facts.lock().outcomes.add(has_failed, Instant::now());
-        if has_failed {
-            self.pod_failed.notify_one();
-        }
+    }
+
+    /// Runs the health check soon.
+    pub fn recheck(&self) {
+        self.pod_failed.notify_one();
     }
 
     /// Takes the Node as each renewal of the Lease reads it, before the status is reported. An agent that simulates several

@@ -141,7 +141,9 @@ fn conditions(state: &State, now: DateTime<Utc>) -> Vec<NodeCondition> {
     };
     let pressures = state.pressures.iter();
     let pressures = pressures.map(|told| condition(told.condition, told.holds, told.fact(), told.since));
-    let waiting = ("HasLogBacklog", "has container logs that wait for the log archive");
+    let cause = state.log_backlog_cause.as_ref().map(|cause| format!(": {cause}")).unwrap_or_default();
+    let words = format!("has container logs that wait for the log archive{cause}");
+    let waiting = ("HasLogBacklog", words.as_str());
     let backlog = state.log_backlog.map(|since| condition(api::log_run::BACKLOG, true, waiting, since));
     let health = state.health.as_ref().map(|(verdict, since)| {
         let ((reason, message), holds) = (verdict.describe(), *verdict != health_check::Verdict::Passed);

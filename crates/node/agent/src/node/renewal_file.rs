@@ -38,6 +38,9 @@ impl<'a> RenewalFile<'a> {
     pub async fn record(&mut self, sent_ns: u64) {
         let renewal = self.renewals.next(sent_ns);
         match self.write(renewal).await {
+            Some(Err(error)) if disk::is_shortage(&error) => {
+                tracing::error!(%error, "cannot record the lease renewal for the shims; they will stop their containers");
+            }
             Some(result) => self.disk.note_renewal(result.err().map(|error| Fault::of(self.path, &error))),
             None if self.hanging.as_ref().is_some_and(|write| write.began.elapsed() >= disk::TIMEOUT) => {
                 self.disk.note_renewal(Some(Fault::unresponsive(self.path)));

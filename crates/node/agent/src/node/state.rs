@@ -23,6 +23,8 @@ pub struct State {
     pub findings: Findings,
     /// Since when logs have been waiting for the archive for too long.
     pub log_backlog: Option<DateTime<Utc>>,
+    /// Why the latest upload has failed.
+    pub log_backlog_cause: Option<String>,
 }
 
 /// Registries refuse this node's pulls.
@@ -68,6 +70,7 @@ impl State {
             network: network::State::default(),
             findings: Findings::default(),
             log_backlog: None,
+            log_backlog_cause: None,
         }
     }
 }

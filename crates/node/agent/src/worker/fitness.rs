@@ -14,7 +14,7 @@ use super::{Worker, status};
 use crate::cdi;
 use crate::launch::limits;
 use crate::node::allocation::{WAITING, is_scheduled};
-use crate::node::fitness::Objection;
+use crate::node::fitness::{Finding, Objection};
 use crate::types::{members, spec};
 
 const HEALTH_RETRY: TimeDelta = TimeDelta::milliseconds(200);
@@ -45,9 +45,14 @@ impl Worker {
         self.fail(OUT_OF_SERVICE, why);
     }
 
+    /// Whether its Job could run it elsewhere if the node turns out to be unhealthy.
+    pub(super) fn awaits_verdict(&self) -> bool {
+        self.has_started() && self.belongs_to_job() && self.heeds_taint()
+    }
+
     /// Adds to the final status of a Job's failed Pod that its node is unhealthy. The Node could show that too late for the Job.
     pub(super) async fn note_unhealthy_node(&mut self) {
-        if self.is_counted || self.is_ending() || !self.has_started() || !self.belongs_to_job() || !self.heeds_taint() {
+        if self.is_counted || self.is_ending() || !self.awaits_verdict() {
             return;
         }
         let mut circumstances = self.circumstances(self.shared.renewals.standing());
@@ -59,9 +64,14 @@ impl Worker {
         let finding = tokio::select! {
             biased;
             finding = self.shared.fitness.examine() => finding,
-            () = self.mailbox.deletion() => None,
+            () = self.mailbox.deletion() => return,
         };
-        let Some(finding) = finding else { return };
+        self.set_node_health(finding);
+    }
+
+    pub(super) fn set_node_health(&mut self, finding: Option<Finding>) {
+        let conditions = &mut self.pod.status.get_or_insert_default().conditions;
+        let Some(finding) = finding else { return conditions.retain(|known| known.r#type != NODE_UNHEALTHY) };
         let condition = PodCondition {
             r#type: NODE_UNHEALTHY.to_owned(),
             status: "True".to_owned(),
@@ -69,7 +79,7 @@ impl Worker {
             message: finding.message,
             ..PodCondition::default()
         };
-        api::condition::set(&mut self.pod.status.get_or_insert_default().conditions, condition, Utc::now());
+        api::condition::set(conditions, condition, Utc::now());
     }
 
     /// A faulty device is always free. The waiting Pod keeps its share of the node, so the scheduler sends no more Pods to it.
@@ -121,12 +131,14 @@ impl Worker {
     /// Counts the finished Pod once, unless it was stopped from outside or could not run on any node.
     pub(super) fn count_outcome(&mut self) {
         let Some(status) = &self.pod.status else { return };
-        let is_lost = api::requeue::node_failure(spec(&self.pod), status).is_some()
-            && api::relocation::unhealthy_node(status).is_none();
+        let is_lost = api::requeue::outage(spec(&self.pod), status).is_some();
         let was_stopped = self.is_ending() || api::condition::is_true(&status.conditions, DISRUPTION) || is_lost;
         let is_invalid = status.diagnosis().has(CauseType::InvalidParameters);
         if !std::mem::replace(&mut self.is_counted, true) && !was_stopped && !is_invalid {
             self.shared.fitness.pod_finished(has_failed(status));
+            if has_failed(status) && !self.awaits_verdict() {
+                self.shared.fitness.recheck();
+            }
         }
     }
 }

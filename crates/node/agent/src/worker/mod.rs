@@ -22,6 +22,7 @@ mod files;
 mod fitness;
 pub mod life;
 pub mod mailbox;
+mod ping;
 mod provisional;
 mod recovery;
 mod relocation;
@@ -93,6 +94,7 @@ struct Worker {
     sandbox: Sandbox,
     fetch: transfers::Fetch,
     checks: Checks,
+    node_check: ping::NodeCheck,
     metrics: PodMetrics,
     ends: FuturesUnordered<End>,
     since: DateTime<Utc>,
@@ -161,6 +163,7 @@ pub async fn run(
         pod,
         lives,
         checks: Checks::default(),
+        node_check: ping::NodeCheck::default(),
         fetch: transfers::Fetch::NotStarted,
         ends: FuturesUnordered::new(),
         since: started.unwrap_or_else(Utc::now),
@@ -189,6 +192,7 @@ impl Worker {
         loop {
             let standing = self.catch_up().await;
             self.leave_if_asked(false).await;
+            self.begin_node_check();
             let plan = decide(&self.pod, &self.lives, self.circumstances(standing));
             for step in &plan.steps {
                 if !self.carry_out(step, &plan, standing.tenure()).await {
@@ -322,6 +326,7 @@ impl Worker {
             news = self.mailbox.take() => self.hear(news),
             Some((index, exit)) = self.ends.next(), if !self.ends.is_empty() => self.ended(index, exit),
             () = alarm => {}
+            finding = self.node_check.result() => self.set_node_health(finding),
             () = self.shared.fitness.devices.freed.notified(), if may_await_device => self.end_hold(),
             (id, health) = self.checks.next() => self.found_out(&id, health),
             () = self.shared.renewals.permit(window), if plan.held => {}

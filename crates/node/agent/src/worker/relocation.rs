@@ -6,7 +6,7 @@ use api::cause::{Cause, CauseType, Diagnosis};
 use api::meta::Object;
 use api::relocation;
 use chrono::DateTime;
-use images::Stall;
+use images::{Stall, StallKind};
 
 use super::Worker;
 use super::life::Blocked;
@@ -39,7 +39,7 @@ impl Worker {
         match self.pull_stall(index) {
             Some(stall) if stall.duration() >= STALL_REPORTED_AFTER && self.lives[index].blocked.is_none() => {
                 let why = self.image_wait(index, stall.message.clone(), Some(stall_cause(&stall)));
-                let reason = "ErrImagePull".to_owned();
+                let reason = api::why::reason::IMAGE_PULL_ERROR.to_owned();
                 self.lives[index].blocked = Some(Blocked { reason, why, until: DateTime::UNIX_EPOCH });
             }
             Some(_) => {}
@@ -65,6 +65,9 @@ impl Worker {
 }
 
 pub(super) fn stall_cause(stall: &Stall) -> Cause {
-    let cause = if stall.is_rate_limit { CauseType::RegistryRateLimit } else { CauseType::RegistryUnreachable };
-    cause.named(&stall.registry)
+    match stall.kind {
+        StallKind::RateLimit => CauseType::RegistryRateLimit.named(&stall.registry),
+        StallKind::Unreachable => CauseType::RegistryUnreachable.named(&stall.registry),
+        StallKind::DiskFull => CauseType::NodeSetup.into(),
+    }
 }

@@ -4,6 +4,7 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use std::time::{Duration, Instant};
 
 use api::cause::{CauseType, Diagnosis};
+use api::why::reason::{IMAGE_INSPECT_ERROR, RUN_CONTAINER_ERROR};
 use chrono::{TimeDelta, Utc};
 use images::{Image, Refused};
 
@@ -125,7 +126,7 @@ impl Worker {
         self.shared.teller.failed(&self.pod, self.member(index).container, reason);
         let until = Utc::now() + again;
         let cause = match reason {
-            "ImageInspectError" => Some(CauseType::NodeSetup.into()),
+            IMAGE_INSPECT_ERROR => Some(CauseType::NodeSetup.into()),
             _ => self.pull_stall(index).as_ref().map(stall_cause),
         };
         let why = self.image_wait(index, message, cause);
@@ -175,7 +176,7 @@ impl Worker {
                         RuntimeError::Name(_) | RuntimeError::Target(_) => error.to_string().into(),
                         _ => self.locate(Diagnosis::new(error.to_string(), CauseType::NodeSetup)),
                     };
-                    self.block(index, "RunContainerError", why);
+                    self.block(index, RUN_CONTAINER_ERROR, why);
                 }
             }
         }

@@ -13,7 +13,6 @@ use tokio::sync::oneshot::Receiver;
 use super::life::{self, Life};
 use super::mailbox::News;
 use super::{Finished, ORPHAN_GRACE, Worker, decide, ephemeral, status};
-use crate::node::disk::FaultKind;
 use crate::node::residents::Notice;
 use crate::report::Answer;
 use crate::sandbox::Sandboxes;
@@ -84,7 +83,11 @@ impl Worker {
         circumstances.now = self.exited_at.unwrap_or(circumstances.now);
         circumstances.now =
             decide::finished_in_time(&self.pod, &self.lives, circumstances).unwrap_or(circumstances.now);
-        let status = status::status(&self.pod, &self.lives, self.sandbox.status(), circumstances, over, &self.node);
+        let mut status = status::status(&self.pod, &self.lives, self.sandbox.status(), circumstances, over, &self.node);
+        if !over && self.node_check.holds_answer(&self.pod) {
+            status.observed_ping =
+                self.pod.status.as_ref().map(|before| before.observed_ping.clone()).unwrap_or_default();
+        }
         if self.is_provisional {
             self.pod.status = Some(status);
             self.save_checkpoint();
@@ -122,7 +125,8 @@ impl Worker {
         }
         // Only now, so that no other Pod gets the address while the API shows this one as running.
         let sandboxes = &self.shared.containers.sandboxes;
-        if self.shared.fitness.disk.fault().is_some_and(|fault| fault.kind == FaultKind::Unresponsive) {
+        if self.shared.fitness.disk.fault().is_some() {
+            // The teardown may hang until the repair, and a drain must not wait for that.
             let fitness = self.shared.fitness.clone();
             let teardown = keep_tearing_down(Arc::downgrade(sandboxes), self.name.uid.clone());
             threads::spawn(async move {

@@ -18,7 +18,7 @@ use crate::logins::Logins;
 use crate::name::Name;
 pub use http::{Cause, Problem};
 use http::{Http, is_near};
-pub use progress::{Progress, Stall};
+pub use progress::{Progress, Stall, StallKind};
 pub use repository::Repository;
 pub use retry::Retry;
 

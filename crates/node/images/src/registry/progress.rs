@@ -1,4 +1,4 @@
-//! Whether the pull of an image is held up by its registry. Requests are retried for minutes, so a pull's result comes too late.
+//! Whether the pull of an image is held up by its registry or the disk. Requests are retried for minutes, so a pull's result comes too late.
 
 use std::time::Duration;
 
@@ -7,13 +7,21 @@ use tokio::time::Instant;
 
 use super::http::{Cause, Problem};
 
+#[derive(Clone, Debug, PartialEq)]
+pub enum StallKind {
+    RateLimit,
+    /// Also a timeout or a server error.
+    Unreachable,
+    /// A layer could not be unpacked, and the disk was nearly full.
+    DiskFull,
+}
+
 /// A failure that says nothing about the image, and that another node may not have.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Stall {
     /// As the image's name has it, even if a mirror was asked too.
     pub registry: String,
-    /// Otherwise the registry is unreachable, or has server errors.
-    pub is_rate_limit: bool,
+    pub kind: StallKind,
     pub message: String,
     first: Instant,
     latest: Instant,
@@ -51,16 +59,20 @@ impl Progress {
     }
 
     pub fn failed(&self, problem: &Problem) {
-        let now = Instant::now();
+        match problem.cause {
+            Cause::Lasting => self.advanced(),
+            Cause::Throttled(_) => self.stalled(StallKind::RateLimit, &problem.message),
+            Cause::Unreachable | Cause::Timeout | Cause::Transient => {
+                self.stalled(StallKind::Unreachable, &problem.message)
+            }
+        }
+    }
+
+    pub fn stalled(&self, kind: StallKind, message: &str) {
+        let latest = Instant::now();
         let mut stall = self.stall.lock();
-        let first = stall.as_ref().map_or(now, |stall| stall.first);
-        *stall = (problem.cause != Cause::Lasting).then(|| Stall {
-            registry: self.registry.clone(),
-            is_rate_limit: matches!(problem.cause, Cause::Throttled(_)),
-            message: problem.message.clone(),
-            first,
-            latest: now,
-        });
+        let first = stall.as_ref().map_or(latest, |stall| stall.first);
+        *stall = Some(Stall { registry: self.registry.clone(), kind, message: message.to_owned(), first, latest });
     }
 }
 
@@ -73,11 +85,11 @@ mod tests {
         let progress = Progress::new("docker.io");
         let after = |cause| {
             progress.failed(&Problem { message: String::new(), cause });
-            progress.stall().map(|stall| stall.is_rate_limit)
+            progress.stall().map(|stall| stall.kind)
         };
-        assert_eq!(after(Cause::Unreachable), Some(false));
+        assert_eq!(after(Cause::Unreachable), Some(StallKind::Unreachable));
         assert_eq!(after(Cause::Lasting), None);
-        assert_eq!(after(Cause::Throttled(None)), Some(true));
+        assert_eq!(after(Cause::Throttled(None)), Some(StallKind::RateLimit));
         progress.advanced();
         assert_eq!(progress.stall(), None);
     }

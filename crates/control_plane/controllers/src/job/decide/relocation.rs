@@ -14,8 +14,8 @@ use api::why::reason::RELOCATED;
 use chrono::TimeDelta;
 
 use super::fate::Pods;
-use super::requeue;
 use super::turn::Turn;
+use super::{requeue, room};
 use crate::cache::pod_view::PodView;
 use crate::runtime::plan::Write;
 
@@ -34,7 +34,7 @@ pub(super) fn request(turn: &mut Turn<'_>, pods: &mut Pods<'_>) {
         if pod.is_asked_to_move || !may_move(turn, pod) {
             continue;
         }
-        let due = pod.stalled_since(None, now) + MOVE_AFTER;
+        let due = pod.stalled_since(None, now) + move_after(turn);
         if !has_destination {
             turn.look_again(NODES_POLL);
         } else if now < due {
@@ -57,6 +57,12 @@ pub(super) fn announce(turn: &mut Turn<'_>, active: &[&PodView]) {
             waiting.causes.push(CauseType::Relocating.into());
         }
     }
+}
+
+/// The Pod must move before its `startDeadlineSeconds` fails it.
+fn move_after(turn: &Turn<'_>) -> TimeDelta {
+    let deadline = turn.spec.start_deadline_seconds.or_else(|| room::pod_spec(turn)?.start_deadline_seconds);
+    deadline.and_then(TimeDelta::try_seconds).map_or(MOVE_AFTER, |deadline| MOVE_AFTER.min(deadline / 2))
 }
 
 fn may_move(turn: &Turn<'_>, pod: &PodView) -> bool {

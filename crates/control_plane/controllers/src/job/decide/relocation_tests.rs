@@ -64,6 +64,11 @@ fn a_stuck_pod_is_replaced_for_free_once_its_agent_confirms() {
 }
 
 #[test]
+fn a_pod_moves_before_its_start_deadline() {
+    assert!(is_asked_after(&mut stuck_job(&json!({"startDeadlineSeconds": 10}), CauseType::NodeMount), 5));
+}
+
+#[test]
 fn a_fault_of_all_nodes_causes_few_moves_and_then_none() {
     let world = &mut stuck_job(&json!({}), CauseType::NodeMount);
     let mut nodes = ["n1", "n2"];

@@ -1,0 +1,45 @@
+//! After a rank of a gang has failed, its Job asks the nodes of the others for a health check. The ping is answered with its result.
+
+use api::meta::Object;
+use api::requeue::{CHECK_NODE, PING};
+use proto::core_v1::Pod;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::Worker;
+use crate::node::fitness::Finding;
+
+/// The check for the latest such ping.
+#[derive(Default)]
+pub(super) struct NodeCheck {
+    ping: String,
+    running: Option<AbortOnDropHandle<Option<Finding>>>,
+}
+
+impl NodeCheck {
+    /// Whether the Pod's ping must not be answered yet.
+    pub(super) fn holds_answer(&self, pod: &Pod) -> bool {
+        unanswered(pod).is_some_and(|ping| ping != self.ping || self.running.is_some())
+    }
+
+    /// Cancel-safe.
+    pub(super) async fn result(&mut self) -> Option<Finding> {
+        let Some(running) = &mut self.running else { return std::future::pending().await };
+        let finding = running.await.ok().flatten();
+        self.running = None;
+        finding
+    }
+}
+
+impl Worker {
+    pub(super) fn begin_node_check(&mut self) {
+        let Some(ping) = unanswered(&self.pod).filter(|ping| *ping != self.node_check.ping) else { return };
+        let fitness = self.shared.fitness.clone();
+        let begin = || AbortOnDropHandle::new(threads::spawn(async move { fitness.examine().await }));
+        self.node_check = NodeCheck { ping: ping.to_owned(), running: self.awaits_verdict().then(begin) };
+    }
+}
+
+fn unanswered(pod: &Pod) -> Option<&str> {
+    let ping = pod.annotation(CHECK_NODE).filter(|ping| pod.annotation(PING) == Some(ping))?;
+    pod.status.as_ref().is_none_or(|status| status.observed_ping != ping).then_some(ping)
+}
