@@ -17,6 +17,9 @@ pub const BACKLOG: &str = "LogBacklog";
 pub const HANDOVER_SINCE: u32 = 5;
 /// The cause of a refused removal that should be repeated, because the member is still handing its logs over.
 pub const HANDOVER_IN_PROGRESS: &str = "LogHandoverInProgress";
+/// The advice after a member was removed without its logs.
+pub const RECOVERY_ADVICE: &str =
+    "to recover them, copy the subdirectory of its log-archive into that of another server with `rsync -a`";
 
 /// The annotation with what a Pod's containers print on a simulated node.
 pub const SIMULATED_LOG: &str = "raftsman.io/simulate-log";

@@ -41,7 +41,7 @@ impl Client {
     /// Like [`Client::remove_member`], with options.
     pub async fn remove_member_with(&self, request: RemoveMemberRequest) -> Result<StoreMember, Error> {
         let path = PathAndQuery::from_static("/raftsman.v1.MemberService/Remove");
-        let response: RemoveMemberResponse = self.call(path, request).await?;
+        let response: RemoveMemberResponse = self.write(path, request).await?;
         Ok(response.member.unwrap_or_default())
     }
 }

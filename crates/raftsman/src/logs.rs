@@ -4,8 +4,9 @@ use server::LogFormat;
 use tracing_subscriber::EnvFilter;
 
 /// What is logged when `RUST_LOG` says nothing: our own news, and other crates' warnings. openraft warns of every single
-/// call to a member that is away; the store says once who is.
-const DEFAULT_FILTER: &str = "info,openraft=error,h2=warn,hyper=warn,tonic=warn,rustls=warn";
+/// call to a member that is away; the store says once who is. Its `raft_inner` logs an error for each call during a shutdown.
+const DEFAULT_FILTER: &str =
+    "info,openraft=error,openraft::raft::raft_inner=off,h2=warn,hyper=warn,tonic=warn,rustls=warn";
 
 /// Modules that had another log target in release 0.3.0, with their present ones.
 const MOVED_TARGETS: [(&str, &str); 12] = [

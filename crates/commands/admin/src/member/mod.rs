@@ -7,7 +7,7 @@ mod list;
 mod logs;
 mod target;
 
-use api::log_run::{HANDOVER_IN_PROGRESS, HANDOVER_SINCE};
+use api::log_run::{HANDOVER_IN_PROGRESS, HANDOVER_SINCE, RECOVERY_ADVICE};
 use clap::{Args, Subcommand};
 use exit_code::Failure;
 use proto::etcdserverpb::alarm_request::AlarmAction;
@@ -100,20 +100,18 @@ struct Removed {
     member: Member,
     /// The cluster version.
     version: Option<u32>,
-    /// Whether it responded before the removal, and so has handed its logs over.
-    was_running: bool,
 }
 
 async fn remove(args: RemoveArgs) -> Result<(), Failure> {
-    let Removed { member, version, was_running } = if let Some(client) = args.target.api()? {
+    let Removed { member, version } = if let Some(client) = args.target.api()? {
         let members = best_status(&client).await.map(|status| status.members).unwrap_or_default();
         let version = members.iter().map(|member| member.cluster_version).max();
-        let was_running = members
+        let is_running = members
             .iter()
             .filter(|member| member.health != "unreachable")
             .any(|member| member.name == args.member || u64::from_str_radix(&args.member, 16) == Ok(member.id));
         // An older server would remove the member without a look at its logs.
-        if !args.force && was_running && version.is_some_and(|version| (2..HANDOVER_SINCE).contains(&version)) {
+        if !args.force && is_running && version.is_some_and(|version| (2..HANDOVER_SINCE).contains(&version)) {
             return Err(Failure::Failed(format!(
                 "cannot remove member {}: handing over its archived Job logs needs cluster version {HANDOVER_SINCE}; \
                  upgrade every server, or use --force to lose the logs. If they are in S3, run this command on a server \
@@ -128,16 +126,13 @@ async fn remove(args: RemoveArgs) -> Result<(), Failure> {
                 removed => break removed?,
             }
         };
-        Removed { member: Member { id: removed.id, name: removed.name, ..Member::default() }, version, was_running }
+        Removed { member: Member { id: removed.id, name: removed.name, ..Member::default() }, version }
     } else {
         remove_at_store(&args).await?
     };
     eprintln!("member {} was removed; its data directory can no longer be used", shown(&member));
-    if (args.force || !was_running) && version.is_some_and(|version| version > 1) {
-        eprintln!(
-            "Any Job logs that only its own directory has are no longer available. To recover them, copy the subdirectory of \
-             its log-archive into that of another server, with `rsync -a`."
-        );
+    if version.is_some_and(|version| version > 1 && (args.force || version < HANDOVER_SINCE)) {
+        eprintln!("Any Job logs that it archived in its own directory are no longer available; {RECOVERY_ADVICE}.");
     }
     // The one cluster version that has files, but does not record their copies.
     if version == Some(api::files::SINCE) {
@@ -152,20 +147,26 @@ async fn remove(args: RemoveArgs) -> Result<(), Failure> {
 #[cfg(feature = "full")]
 async fn remove_at_store(args: &RemoveArgs) -> Result<Removed, Failure> {
     let (session, member) = find(&args.target.store, &args.member).await?;
-    let is_unreachable = list::is_unreachable(&session, &member).await;
+    let mut warnings = Vec::new();
     if !args.force {
-        require_no_loss(&session.channel, apiserver::log_handover::Leaving { name: &member.name, is_unreachable })
-            .await?;
+        let is_unreachable = list::is_unreachable(&session, &member).await;
+        warnings =
+            require_no_loss(&session.channel, apiserver::log_handover::Leaving { name: &member.name, is_unreachable })
+                .await?;
     }
     let version = files::copies(&session.channel).await.ok().map(|copies| copies.version);
     let request = proto::etcdserverpb::MemberRemoveRequest { id: member.id };
     ClusterClient::new(session.channel).member_remove(request).await.map_err(refused)?;
-    Ok(Removed { member, version, was_running: !is_unreachable })
+    warnings.iter().for_each(|warning| eprintln!("Warning: {warning}"));
+    Ok(Removed { member, version })
 }
 
-/// Returns when the other servers have the member's files and, unless it is down, its logs.
+/// Returns any warnings once the other servers have the member's files and, unless it is down, its logs.
 #[cfg(feature = "full")]
-async fn require_no_loss(channel: &Channel, member: apiserver::log_handover::Leaving<'_>) -> Result<(), Failure> {
+async fn require_no_loss(
+    channel: &Channel,
+    member: apiserver::log_handover::Leaving<'_>,
+) -> Result<Vec<String>, Failure> {
     let failed = |error: api::status::StatusError| Failure::Failed(error.message().to_owned());
     let records = logs::StoreRecords(channel.clone());
     loop {

@@ -79,7 +79,7 @@ impl MemberService for Service {
     }
 
     async fn remove(&self, request: Request<RemoveMemberRequest>) -> Result<Response<RemoveMemberResponse>, Status> {
-        let member = self.0.remove_member(&request.get_ref().member, request.get_ref().force).await.map_err(grpc)?;
-        Ok(Response::new(RemoveMemberResponse { member: Some(member) }))
+        let removed = self.0.remove_member(&request.get_ref().member, request.get_ref().force).await.map_err(grpc)?;
+        super::warnings::attach(Ok(RemoveMemberResponse { member: Some(removed.member) }), &removed.warnings)
     }
 }

@@ -11,13 +11,18 @@ use proto::raftsman_v1::StoreMember;
 
 use super::{Joins, conflict};
 
+pub(crate) struct Removed {
+    pub member: StoreMember,
+    pub warnings: Vec<String>,
+}
+
 impl Joins {
     pub(crate) async fn list_members(&self) -> Result<Vec<StoreMember>, StatusError> {
         Ok(self.members().await?.into_iter().map(shown).collect())
     }
 
     /// `wanted` is a name or a hexadecimal ID.
-    pub(crate) async fn remove_member(&self, wanted: &str, force: bool) -> Result<StoreMember, StatusError> {
+    pub(crate) async fn remove_member(&self, wanted: &str, force: bool) -> Result<Removed, StatusError> {
         apiserver_core::auth::audit::name(wanted);
         let members = self.members().await?;
         let by_name = members.iter().find(|member| !wanted.is_empty() && member.name == wanted);
@@ -27,6 +32,7 @@ impl Joins {
             let message = format!("member {} not found; the members are {known}", quote(wanted));
             return Err(status::failure(404, "NotFound", message));
         };
+        let mut warnings = Vec::new();
         if !force {
             let (names, caches) = (Vec::from_iter(members.iter().map(|it| it.name.clone())), &self.registry.caches);
             let read = || async { caches.consistent().await.map(|_| Copies::cached(caches)) };
@@ -36,10 +42,10 @@ impl Joins {
                 client::members::probe(self.registry.committer.storage()).await.map_err(|error| unavailable(&error))?;
             let is_unreachable = probed.iter().any(|probed| probed.health.id == member.id && probed.server.is_none());
             let leaving = handover::Leaving { name: &member.name, is_unreachable };
-            handover::require_done(&records, leaving, &names).await?;
+            warnings = handover::require_done(&records, leaving, &names).await?;
         }
         match client::membership::remove(self.registry.committer.storage(), member.id).await {
-            Ok(()) => Ok(shown(member.clone())),
+            Ok(()) => Ok(Removed { member: shown(member.clone()), warnings }),
             Err(error) if is_quorum_refusal(&error) => Err(conflict(format!(
                 "cannot remove member {}: the remaining members would have no quorum; add a server, or start or remove \
                  those that are down",

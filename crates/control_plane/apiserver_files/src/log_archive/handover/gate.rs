@@ -75,7 +75,7 @@ impl LogArchive {
         let _no_writes = self.gate.writes.write().await;
         let has_logs = self.has_logs(store).await?;
         let correct = |record: &mut Handover| {
-            if has_logs && !record.has_logs && matches!(record.state, State::Done { .. }) {
+            if has_logs && !record.has_logs && matches!(record.state, State::Done(_)) {
                 record.state = State::Idle;
             }
             record.has_logs = has_logs;

@@ -20,13 +20,18 @@ pub(super) enum State {
     Copying {
         logs: u64,
     },
-    /// `receivers` are the IDs of the directories and buckets that have the logs.
-    Done {
-        receivers: BTreeSet<String>,
-    },
+    Done(Receipt),
     Failed {
         cause: String,
     },
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Receipt {
+    /// The IDs of the directories and buckets that have the logs.
+    pub receivers: BTreeSet<String>,
+    /// The number of logs that were skipped.
+    pub damaged: usize,
 }
 
 impl State {

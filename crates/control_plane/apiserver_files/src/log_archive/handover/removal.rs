@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use api::log_run::{HANDOVER_IN_PROGRESS, HANDOVER_SINCE};
+use api::log_run::{HANDOVER_IN_PROGRESS, HANDOVER_SINCE, RECOVERY_ADVICE};
 use api::status::{self, StatusError};
 use apiserver_core::model::keys::{LOG_ARCHIVES, LOG_HANDOVERS, VERSION};
 use apiserver_core::storage::cache::Caches;
@@ -11,7 +11,7 @@ use apiserver_core::storage::records::{self, Record, Records, Transaction};
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep};
 
-use super::record::{Handover, State};
+use super::record::{Handover, Receipt, State};
 use crate::blobs::holders::{self, Holder};
 
 const POLL: Duration = Duration::from_millis(250);
@@ -91,7 +91,7 @@ enum Step {
     Request,
     Wait,
     /// Writes Done, so that the member accepts no logs for another minute.
-    Proceed(BTreeSet<String>),
+    Proceed(Receipt),
     /// The member is down, and is removed without its logs.
     Abandon,
     /// Writes Idle.
@@ -107,10 +107,10 @@ fn decide(
     unchanged_for: Duration,
 ) -> Step {
     match &record.state {
-        _ if !record.has_logs => Step::Proceed(BTreeSet::new()),
-        State::Done { receivers } if receivers.is_subset(staying) => Step::Proceed(receivers.clone()),
+        _ if !record.has_logs => Step::Proceed(Receipt::default()),
+        State::Done(receipt) if receipt.receivers.is_subset(staying) => Step::Proceed(receipt.clone()),
         State::Failed { cause } if !is_first => Step::Refuse(Refusal::Failed(cause.clone())),
-        State::Idle | State::Done { .. } | State::Failed { .. } => Step::Request,
+        State::Idle | State::Done(_) | State::Failed { .. } => Step::Request,
         // Only the caller may be unable to reach it, so it is asked all the same.
         State::Requested if member.is_unreachable && unchanged_for >= RESPONSE_TIMEOUT => Step::Abandon,
         State::Requested | State::Copying { .. } if unchanged_for >= RESPONSE_TIMEOUT => Step::Refuse(Refusal::Silent),
@@ -118,7 +118,7 @@ fn decide(
     }
 }
 
-/// Returns when one of the `members` can be removed without losing a log, or is down.
+/// Returns when one of the `members` can be removed without losing a log, or is down. The result has warnings about logs that are left behind.
 ///
 /// # Errors
 /// 409, with the cause [`HANDOVER_IN_PROGRESS`] if the call should be repeated; those of the store.
@@ -126,10 +126,10 @@ pub async fn require_done(
     store: &impl RecordStore,
     member: Leaving<'_>,
     members: &[String],
-) -> Result<(), StatusError> {
+) -> Result<Vec<String>, StatusError> {
     // The store refuses to remove its last member.
     if members.len() == 1 {
-        return Ok(());
+        return Ok(Vec::new());
     }
     let mut leaving = BTreeSet::new();
     let mut staying = BTreeSet::new();
@@ -141,14 +141,15 @@ pub async fn require_done(
             staying.insert(holder.location);
         }
     }
+    let mut warnings = Vec::new();
     for location in leaving.difference(&staying) {
         if get::<u32>(store, VERSION).await?.value >= HANDOVER_SINCE {
-            wait(store, member, location, &staying).await?;
+            warnings.extend(wait(store, member, location, &staying).await?);
         } else if !member.is_unreachable {
             return Err(Refusal::OldVersion.status(member.name));
         }
     }
-    Ok(())
+    Ok(warnings)
 }
 
 async fn wait(
@@ -156,7 +157,7 @@ async fn wait(
     leaving: Leaving<'_>,
     location: &str,
     staying: &BTreeSet<String>,
-) -> Result<(), StatusError> {
+) -> Result<Option<String>, StatusError> {
     let member = leaving.name;
     let key = holders::key(LOG_HANDOVERS, member, location);
     let started = Instant::now();
@@ -171,11 +172,18 @@ async fn wait(
         let with = |state| Handover { state, has_logs: value.has_logs };
         match decide(leaving, &value, staying, previous.is_none(), changed.elapsed()) {
             Step::Wait => {}
-            Step::Abandon => return Ok(()),
+            Step::Abandon => {
+                return Ok(Some(format!(
+                    "member {member} is down, so its archived Job logs are no longer available; {RECOVERY_ADVICE}"
+                )));
+            }
             Step::Request => _ = store.swap(&key, revision, &with(State::Requested)).await?,
-            Step::Proceed(receivers) => {
-                if store.swap(&key, revision, &with(State::Done { receivers })).await? {
-                    return Ok(());
+            Step::Proceed(receipt) => {
+                let damaged = receipt.damaged;
+                if store.swap(&key, revision, &with(State::Done(receipt))).await? {
+                    return Ok((damaged > 0).then(|| {
+                        format!("{damaged} damaged log(s) were not handed over; the log of server {member} names them")
+                    }));
                 }
             }
             Step::Refuse(refusal) => {
@@ -218,6 +226,7 @@ mod tests {
 
     #[test]
     fn a_removal_proceeds_only_if_the_remaining_servers_have_the_logs() {
+        let receipt = |names| Receipt { receivers: set(names), damaged: 0 };
         let failed = || State::Failed { cause: "full".into() };
         for (state, is_first, seconds, expected) in [
             (State::Idle, true, 0, Step::Request),
@@ -225,8 +234,8 @@ mod tests {
             (State::Requested, false, 10, Step::Refuse(Refusal::Silent)),
             (State::Copying { logs: 7 }, true, 0, Step::Wait),
             (State::Copying { logs: 7 }, false, 10, Step::Refuse(Refusal::Silent)),
-            (State::Done { receivers: set("B") }, true, 0, Step::Proceed(set("B"))),
-            (State::Done { receivers: set("BX") }, true, 0, Step::Request),
+            (State::Done(receipt("B")), true, 0, Step::Proceed(receipt("B"))),
+            (State::Done(receipt("BX")), true, 0, Step::Request),
             (failed(), true, 0, Step::Request),
             (failed(), false, 0, Step::Refuse(Refusal::Failed("full".into()))),
         ] {
@@ -237,7 +246,7 @@ mod tests {
                 "{record:?}"
             );
         }
-        assert_eq!(decide(RUNNING, &Handover::default(), &set(""), true, Duration::MAX), Step::Proceed(set("")));
+        assert_eq!(decide(RUNNING, &Handover::default(), &set(""), true, Duration::MAX), Step::Proceed(receipt("")));
     }
 
     #[test]

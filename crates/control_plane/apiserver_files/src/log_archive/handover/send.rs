@@ -12,10 +12,11 @@ use apiserver_core::storage::records::{self, Transaction};
 use container_log::packed::UPLOAD_BYTES_MAX;
 use futures::TryStreamExt;
 use object_store::ObjectMeta;
+use object_store::path::Path as Key;
 use proto::raftsman_v1::{PeerLogCopy, PeerLogCopyRequest};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::record::{Handover, State};
+use super::record::{Handover, Receipt, State};
 use crate::blobs::holders::{self, Holder};
 use crate::blobs::store::cluster_prefix;
 use crate::log_archive::name;
@@ -71,13 +72,13 @@ impl Task<'_> {
             }
             match record.value.state {
                 State::Requested | State::Copying { .. } => Box::pin(self.hand_over(&key)).await?,
-                State::Done { .. } if self.changed.elapsed() >= DONE_TIMEOUT => {
+                State::Done(_) if self.changed.elapsed() >= DONE_TIMEOUT => {
                     handles
                         .records()
                         .commit(unchanged.put(&key, &Handover { state: State::Idle, ..record.value }))
                         .await?;
                 }
-                State::Idle | State::Done { .. } | State::Failed { .. } => {}
+                State::Idle | State::Done(_) | State::Failed { .. } => {}
             }
         }
         if self.refreshed.is_none_or(|at| at.elapsed() >= REFRESH_INTERVAL) {
@@ -98,7 +99,14 @@ impl Task<'_> {
             return Ok(());
         }
         let copied = AtomicU64::new(0);
-        let sender = Sender { archive, store, copied: &copied, receivers: BTreeSet::new(), failing: BTreeSet::new() };
+        let sender = Sender {
+            archive,
+            store,
+            copied: &copied,
+            receivers: BTreeSet::new(),
+            failing: BTreeSet::new(),
+            damaged: BTreeSet::new(),
+        };
         let heartbeat = async {
             loop {
                 sleep(HEARTBEAT).await;
@@ -113,9 +121,9 @@ impl Task<'_> {
             () = heartbeat => return Ok(()),
         };
         let state = match outcome {
-            Ok(receivers) => {
+            Ok(receipt) => {
                 tracing::info!(logs = copied.load(Ordering::Relaxed), "handed the archived logs over to other servers");
-                State::Done { receivers }
+                State::Done(receipt)
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot hand the archived logs over to other servers");
@@ -145,10 +153,11 @@ struct Sender<'a> {
     receivers: BTreeSet<String>,
     /// The locations that have returned an error, and are asked last.
     failing: BTreeSet<String>,
+    damaged: BTreeSet<Key>,
 }
 
 impl Sender<'_> {
-    async fn send_all(mut self) -> Result<BTreeSet<String>, StatusError> {
+    async fn send_all(mut self) -> Result<Receipt, StatusError> {
         // Waits for the writes that began before the request.
         drop(self.archive.gate.writes.write().await);
         let cluster = cluster_prefix(&self.archive.handles)?;
@@ -163,7 +172,7 @@ impl Sender<'_> {
             }
         }
         self.send_batch(batch).await?;
-        Ok(self.receivers)
+        Ok(Receipt { receivers: self.receivers, damaged: self.damaged.len() })
     }
 
     async fn send_batch(&mut self, objects: Vec<ObjectMeta>) -> Result<(), StatusError> {
@@ -188,7 +197,7 @@ impl Sender<'_> {
     }
 
     /// `None`: the log is gone, or too damaged for anyone to read.
-    async fn describe(&self, object: &ObjectMeta) -> Result<Option<PeerLogCopy>, store::Error> {
+    async fn describe(&mut self, object: &ObjectMeta) -> Result<Option<PeerLogCopy>, store::Error> {
         let header = if (1..=UPLOAD_BYTES_MAX as u64).contains(&object.size) {
             self.store.header(&self.store.client().await?, object.location.clone()).await
         } else {
@@ -204,6 +213,7 @@ impl Sender<'_> {
             })),
             Ok(Some(_)) | Err(store::Error::Damaged(_)) => {
                 tracing::warn!(object = %object.location, "not handing over a damaged log");
+                self.damaged.insert(object.location.clone());
                 Ok(None)
             }
             Ok(None) => Ok(None),
