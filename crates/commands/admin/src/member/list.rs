@@ -10,6 +10,7 @@ use proto::etcd::Alarm;
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::{Member, MemberListRequest, ResponseHeader, StatusRequest, StatusResponse};
+use proto::member_fault::MemberFault;
 use proto::raftsman_v1::{MemberHealth, StoreMember};
 use serde_json::json;
 use tokio::time::timeout;
@@ -38,6 +39,8 @@ struct State {
     cluster_version: Option<u32>,
     /// It served a linearizable read, so it has a leader with a quorum and has caught up.
     serves: bool,
+    /// A fault that it reports, such as a blocked peer port.
+    problem: Option<String>,
 }
 
 struct Row {
@@ -120,11 +123,12 @@ async fn state(session: &StoreSession, member: &Member) -> Result<State, String>
     let response = response.map_err(|_| "no response")?.map_err(|status| status.message().to_owned())?;
     let header = |name: &str| Some(response.metadata().get(name)?.to_str().ok()?.to_owned());
     let (release, cluster_version) = (header(proto::RELEASE_HEADER), header(proto::CLUSTER_VERSION_HEADER));
+    let problem = MemberFault::read(response.metadata()).map(|fault| fault.to_string());
     let status = response.into_inner();
     if status.header.as_ref().is_some_and(|header| header.member_id != member.id) {
         return Err("another member responds at its client URL".to_owned());
     }
-    Ok(State { status, release, cluster_version: cluster_version.and_then(|text| text.parse().ok()), serves })
+    Ok(State { status, release, cluster_version: cluster_version.and_then(|text| text.parse().ok()), serves, problem })
 }
 
 impl Row {
@@ -143,6 +147,7 @@ impl Row {
             release: Some(health.release).filter(|release| !release.is_empty()),
             cluster_version: Some(health.cluster_version).filter(|version| *version > 0),
             serves: health.health == "healthy",
+            problem: Some(health.problem).filter(|problem| !problem.is_empty()),
         };
         let state = if health.health == "unreachable" { Err(health.error) } else { Ok(state) };
         Row { member: Member { id, name, peer_urls, client_urls, is_learner }, state }
@@ -160,10 +165,15 @@ impl Row {
 
     fn health(&self) -> &'static str {
         match &self.state {
+            Ok(state) if state.serves && state.problem.is_some() => "impaired",
             Ok(state) if state.serves => "healthy",
             Ok(_) => "unhealthy",
             Err(_) => "unreachable",
         }
+    }
+
+    fn error(&self) -> Option<&String> {
+        self.state.as_ref().map_or_else(Some, |state| state.problem.as_ref())
     }
 
     fn revision(&self) -> Option<i64> {
@@ -201,7 +211,7 @@ impl Row {
             "release": self.release(),
             "clusterVersion": self.cluster_version(),
             "alarms": self.alarms(all),
-            "error": self.state.as_ref().err(),
+            "error": self.error(),
         })
     }
 }
@@ -225,7 +235,7 @@ fn table(rows: &[Row], wide: bool) -> String {
             or_none(row.release()),
             or_none(row.cluster_version().map(|version| version.to_string())),
             or_none(Some(row.alarms(rows).join(","))),
-            or_none(row.state.as_ref().err().cloned()),
+            or_none(row.error().cloned()),
         ];
         table.row(cells.into_iter().take(shown));
     }
@@ -249,6 +259,16 @@ mod tests {
             row(3, "c", Err("refused".into())),
             row(4, "", Err("no URL".into())),
             row(5, "e", up(true, &[])),
+            Row::of(
+                MemberHealth {
+                    name: "f".into(),
+                    id: 6,
+                    health: "healthy".into(),
+                    problem: "MTU".into(),
+                    ..Default::default()
+                },
+                &[],
+            ),
         ];
         rows[4].member.is_learner = true;
         let said = rows.iter().map(|row| format!("{} {} {}", row.role(), row.health(), row.alarms(&rows).join(",")));
@@ -258,6 +278,7 @@ mod tests {
             "unknown unreachable NOSPACE",
             "unstarted unreachable ",
             "learner healthy ",
+            "follower impaired ",
         ];
         assert_eq!(said.collect::<Vec<_>>(), expected);
     }
