@@ -48,9 +48,10 @@ fn a_server_is_removed_only_once_the_others_have_its_logs() {
         |said| said.contains("was removed") || said.contains("not found"),
     );
     team.wait_exit("a");
+    let after = until(|| site.job_logs(&["old"]), |ran| ran.stdout == expected);
+    assert!(!after.stderr.contains("archive of server a"), "{}", after.stderr);
     let remaining = |uid: &str| ["b", "c"].map(|server| archived(&team.data_dir(server), uid)).concat();
     until(|| remaining(&busy).len(), |count| *count >= 8);
-    until(|| site.job_logs(&["old"]).stdout == expected, |is_equal| *is_equal);
     for path in remaining(&uid) {
         assert!(fs::metadata(&path).unwrap().modified().unwrap().elapsed().unwrap() >= 20 * DAY, "{path:?}");
     }

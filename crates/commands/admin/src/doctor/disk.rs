@@ -125,7 +125,9 @@ fn judge_writable(data_dir: &Path, facts: &Facts) -> Check {
         Err(failed) => failed,
     };
     let fix = match error.kind() {
-        io::ErrorKind::PermissionDenied => "run as the daemon's user, make that user the owner of the data directory,",
+        io::ErrorKind::PermissionDenied => {
+            "run as the daemon's user, make that user the owner of the data directory, check `lsattr -d`,"
+        }
         io::ErrorKind::ReadOnlyFilesystem => "remount the file system read-write,",
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "free some space,",
         io::ErrorKind::NotADirectory | io::ErrorKind::NotFound => "replace it with a directory,",

@@ -53,7 +53,8 @@ pub struct DoctorArgs {
     /// those whose systemd units are enabled. Otherwise dev]
     #[arg(long, value_enum)]
     role: Option<Role>,
-    // An argument with the id `config` would make this command a daemon for `settings`.
+    // An argument with the id `config` would make this command a daemon for `settings`, which would read the file
+    // before `--pid` has switched to the user who named it.
     /// The daemon's configuration file
     #[arg(long = "config", value_name = "FILE", env = "RAFTSMAN_CONFIG")]
     config_file: Option<PathBuf>,

@@ -125,7 +125,7 @@ impl LogArchive {
 
     /// A page from each directory or bucket. One that cannot be read yields a warning.
     pub(super) async fn list_stored(&self, request: &PeerLogListRequest) -> Vec<PeerLogListResponse> {
-        let locations = self.other_locations().await;
+        let locations = self.locations_to_read().await;
         let others = locations.iter().map(|holders| {
             holders::ask(&self.config, NAME, holders, |peers, url| {
                 let page = tokio::time::timeout(PEER_LIST_TIMEOUT, peers.list(url, request.clone()));
@@ -145,7 +145,7 @@ impl LogArchive {
             return outcome;
         }
         let request = PeerLogFetchRequest { namespace_uid: namespace_uid.to_owned(), run: Some(run.clone()) };
-        let locations = self.other_locations().await;
+        let locations = self.locations_to_read().await;
         let mut others: FuturesUnordered<_> = locations
             .iter()
             .map(|holders| holders::ask(&self.config, NAME, holders, |peers, url| peers.fetch(url, request.clone())))
@@ -158,6 +158,12 @@ impl LogArchive {
             }
         }
         outcome
+    }
+
+    async fn locations_to_read(&self) -> Vec<Vec<Holder>> {
+        let mut locations = self.other_locations().await;
+        locations.retain(|holders| !holders.iter().all(|holder| self.has_handed_over(holder)));
+        locations
     }
 
     pub(super) async fn other_locations(&self) -> Vec<Vec<Holder>> {

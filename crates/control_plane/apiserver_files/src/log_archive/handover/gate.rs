@@ -7,7 +7,7 @@ use futures::TryStreamExt;
 use tokio::sync::{Mutex, RwLock, RwLockReadGuard};
 
 use super::record::{Handover, State};
-use crate::blobs::holders;
+use crate::blobs::holders::{self, Holder};
 use crate::blobs::store::cluster_prefix;
 use crate::log_archive::sources::LogArchive;
 use crate::log_archive::store::Store;
@@ -45,6 +45,14 @@ impl LogArchive {
         let location = store.id().await.map_err(|error| self.failed(store, &error))?;
         let is_advertised = holders::is_advertised(&self.handles.caches, LOG_ARCHIVES, &self.config.name, location);
         Ok(is_advertised.then(|| holders::key(LOG_HANDOVERS, &self.config.name, location)))
+    }
+
+    /// Whether other servers have all logs of this one. It stays advertised for some time after its removal.
+    pub(in crate::log_archive) fn has_handed_over(&self, holder: &Holder) -> bool {
+        let record = self.cached_handover(&holders::key(LOG_HANDOVERS, &holder.name, &holder.location));
+        let Ok(Handover { state: State::Done(receipt), .. }) = record else { return false };
+        let advertised = records::list::<Holder>(&self.handles.caches, LOG_ARCHIVES);
+        receipt.receivers.iter().all(|location| advertised.iter().any(|record| record.value.location == *location))
     }
 
     fn cached_handover(&self, key: &str) -> Result<Handover, StatusError> {

@@ -1,5 +1,6 @@
 //! Fetches logs from a server that is leaving. No log is deleted to make room for them.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -23,6 +24,8 @@ struct Batch<'a> {
     source: Vec<Holder>,
     /// The bytes of the logs that are being fetched.
     reserved: AtomicU64,
+    /// Why the source cannot be read. The remaining logs do not wait for the same timeout.
+    source_failure: OnceLock<String>,
 }
 
 impl LogArchive {
@@ -46,7 +49,8 @@ impl LogArchive {
         let _writing = self.begin_write(store).await?;
         let mut source = self.other_locations().await.concat();
         source.retain(|holder| holder.location == request.source);
-        let batch = Batch { archive: self, store, source, reserved: AtomicU64::new(0) };
+        let batch =
+            Batch { archive: self, store, source, reserved: AtomicU64::new(0), source_failure: OnceLock::new() };
         let copies: Vec<_> = request.logs.iter().map(|log| batch.copy(log)).collect();
         let outcomes: Vec<_> = stream::iter(copies).buffered(COPIES_AT_ONCE).collect().await;
         self.metrics.bytes.set(store.bytes.load(Ordering::Relaxed).try_into().unwrap_or(i64::MAX));
@@ -87,10 +91,14 @@ impl Batch<'_> {
     }
 
     async fn fetch(&self, log: &PeerLogCopy) -> Result<Vec<u8>, StatusError> {
+        if let Some(cause) = self.source_failure.get() {
+            return Err(status::service_unavailable(cause.clone()));
+        }
         let request = PeerLogFetchRequest { namespace_uid: log.namespace_uid.clone(), run: log.run.clone() };
         let object =
             holders::ask(&self.archive.config, NAME, &self.source, |peers, url| peers.fetch(url, request.clone()));
-        let whole = object.await?.filter(|object| object.len() as u64 == log.bytes);
+        let object = object.await.inspect_err(|error| _ = self.source_failure.set(error.message().to_owned()))?;
+        let whole = object.filter(|object| object.len() as u64 == log.bytes);
         whole.ok_or_else(|| status::service_unavailable("a log was changed or deleted while it was copied"))
     }
 

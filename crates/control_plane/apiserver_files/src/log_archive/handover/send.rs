@@ -32,8 +32,8 @@ const BATCH_LOGS: usize = 256;
 const BATCH_BYTES: u64 = 8 << 20;
 /// Enough for the largest batch at 1 Mbit/s.
 const BATCH_TIMEOUT: Duration = Duration::from_secs(300);
-/// The attempts outlast an election, or the start of a server that has just joined.
-const ATTEMPTS: u32 = 4;
+/// The retries of a batch outlast an election, or the start of a server that has just joined.
+const RETRY_FOR: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Never returns.
@@ -176,7 +176,7 @@ impl Sender<'_> {
     }
 
     async fn send_batch(&mut self, objects: Vec<ObjectMeta>) -> Result<(), StatusError> {
-        let mut attempt = 1;
+        let mut failing_since = None;
         loop {
             // For each attempt, because the retention may have deleted some.
             let mut logs = Vec::new();
@@ -189,8 +189,11 @@ impl Sender<'_> {
                     self.copied.fetch_add(count, Ordering::Relaxed);
                     return Ok(());
                 }
-                Err(error) if attempt == ATTEMPTS => return Err(error),
-                Err(_) => attempt += 1,
+                Err(error) => {
+                    if failing_since.get_or_insert_with(Instant::now).elapsed() >= RETRY_FOR {
+                        return Err(error);
+                    }
+                }
             }
             sleep(RETRY_PAUSE).await;
         }
