@@ -142,11 +142,10 @@ fn partial_start(job: &Job) -> Option<String> {
 pub(super) fn pending(job: &Job) -> Option<Finding> {
     let (queue, pods) = (&queue::of_job(job)?.name, job_demand::held(job).filter(|it| it.pending > 0)?.pending);
     let line = format!("waits in the queue {queue} for quota and nodes for another {}", queue_text::pods(pods));
-    Some(Finding::new(
-        reason::WAITING_FOR_QUOTA,
-        line,
-        next_step(job, queue, reason::WAITING_FOR_QUOTA, &Diagnosis::default()),
-    ))
+    // Its status does not say which of the two it lacks.
+    let step = next_step(job, queue, reason::WAITING_FOR_QUOTA, &Diagnosis::default())
+        + " If the quota is free, no node can take its Pods now: see `raftsman node list`.";
+    Some(Finding::new(reason::WAITING_FOR_QUOTA, line, step))
 }
 
 /// What the queue does and has done to the Job, apart from its present cause.

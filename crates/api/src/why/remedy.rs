@@ -114,7 +114,7 @@ fn volumes(job: &Job, why: &Diagnosis) -> Option<String> {
 }
 
 /// The scheduler reports each node's first objection. Those of the nodes that came closest to fitting are first here.
-fn node_steps(job: &Job, why: &Diagnosis) -> [Option<String>; 9] {
+fn node_steps(job: &Job, why: &Diagnosis) -> [Option<String>; 10] {
     let scarcest = why.all(Insufficient).max_by_key(|cause| cause.count);
     let troubled = TROUBLES.iter().filter_map(|trouble| why.count(trouble.cause)).fold(0, i64::saturating_add);
     let trouble = TROUBLES.iter().filter(|it| why.has(it.cause)).max_by_key(|trouble| why.count(trouble.cause));
@@ -125,7 +125,10 @@ fn node_steps(job: &Job, why: &Diagnosis) -> [Option<String>; 9] {
     let trouble = trouble.map(|trouble| trouble.next_step).or(is_down.then_some(OUT_OF_SERVICE));
     let is_closed = trouble.is_some() || why.has_any(&[Cordoned, AvoidedNode, ReservedForOthers]);
     let is_pinned = has_match && why.has(NodeSelector) && is_closed;
+    // The other nodes may be full only because of the gang itself.
+    let needs_repair = has_match && why.has(IncompleteGang);
     [
+        trouble.filter(|_| needs_repair).map(str::to_owned),
         why.has(AvoidedNode).then(|| {
             let mut shared = job.status.iter().flat_map(|status| &status.avoidance).flat_map(|memory| &memory.shared);
             if shared.any(|node| node.excluded) {
@@ -147,7 +150,7 @@ fn node_steps(job: &Job, why: &Diagnosis) -> [Option<String>; 9] {
         device_step(why).or_else(|| scarcest.map(|resource| resource_step(job, &resource.name, why.has(NeverFits)))),
         why.has_any(&[TooManyPods, PortsInUse])
             .then(|| "It starts when other Pods finish. To start it sooner, add a node.".to_owned()),
-        trouble.map(str::to_owned),
+        trouble.filter(|_| !needs_repair).map(str::to_owned),
         (why.has(Cordoned) && (has_match || !why.has_any(&[NodeSelector, UntoleratedTaint]))).then(|| {
             "Find the nodes with a current or planned cordon with `raftsman node list`. Wait until their maintenance is \
              over, or uncordon one: see `raftsman node uncordon --help`."

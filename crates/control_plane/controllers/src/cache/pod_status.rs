@@ -13,7 +13,10 @@ const OUTPUT_MAX: usize = 4096;
 pub(super) fn incidents(spec: &PodSpec, status: &PodStatus, is_tracked: bool, was_deleted: bool) -> Vec<JobFailure> {
     if is_tracked {
         let mut incidents = why::pod::incidents(spec, status, was_deleted);
-        incidents.extend(requeue::failed_on_unhealthy_node(spec, status).map(|cause| JobFailure {
+        // The message of a lost result already names the node's fault.
+        let is_news = !status.container_statuses.iter().any(has_unknown_result);
+        let unhealthy = requeue::failed_on_unhealthy_node(spec, status).filter(|_| is_news);
+        incidents.extend(unhealthy.map(|cause| JobFailure {
             reason: api::relocation::NODE_UNHEALTHY.to_owned(),
             message: api::text::line(&cause.message, why::failure::MESSAGE_MAX),
             ..JobFailure::default()
