@@ -226,6 +226,13 @@ groups:
         annotations:
           summary: '{{ $labels.kind }} on {{ or $labels.subject "more nodes" }}. Run: raftsman status'
 
+      - alert: RaftsmanAPIPortUnreachable
+        expr: raftsman:health_findings{kind="APIPortUnreachable"}
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "Other servers cannot connect to the API port of {{ $labels.subject }}. Check its firewall."
+
       - alert: RaftsmanServerDiskLow
         expr: max_over_time(raftsman:health_findings{kind="ServerDiskLow"}[2m])
         for: 5m

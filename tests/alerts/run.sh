@@ -169,8 +169,11 @@ mount -o remount,size=4g "$work/${followers[0]}"
 mount -o remount,size=7g "$work/${followers[1]}"
 mount -o remount,abort "$work/n2"
 block n3 'udp dport 4789'
+say "blocking only the API port of ${followers[1]}"
+block "${followers[1]}" 'tcp dport 6443'
 fires RaftsmanMemberDown "subject='server/$leader'"
 fires RaftsmanHealthError "kind='ServerDiskFull', subject='server/${followers[0]}'"
+fires RaftsmanAPIPortUnreachable "subject='server/${followers[1]}'"
 raftsman status || true
 raftsman node list
 

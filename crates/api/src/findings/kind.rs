@@ -58,6 +58,7 @@ kinds! {
     StoreUnavailable: Error,
     Unreadable: Error,
 
+    APIPortUnreachable: Warning,
     BackupFailing: Warning,
     BackupNotConfigured: Warning,
     CertificateExpiring: Warning,

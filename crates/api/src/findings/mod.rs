@@ -8,6 +8,7 @@
 //!
 //! The CLI evaluates the facts itself, so that it also works against an older server, the bare store, or nothing.
 
+pub mod api_ports;
 pub mod capacity;
 mod certificates;
 mod clocks;
@@ -101,6 +102,7 @@ impl Serialize for Finding {
 pub struct Observed<'a> {
     pub cluster: Option<&'a ClusterStatus>,
     pub certificates: &'a [Certificate],
+    pub api_ports: &'a [api_ports::Probe],
     pub is_rotating_ca: bool,
     /// A client's own time when it received `cluster`. A server's clock is among those of the members.
     pub client_time: Option<Instant>,
@@ -113,6 +115,7 @@ pub fn evaluate(observed: Observed<'_>, now: Instant) -> Vec<Finding> {
     let mut findings = Vec::new();
     if let Some(cluster) = observed.cluster {
         findings.extend(members::findings(&cluster.members, cluster.quorum));
+        findings.extend(api_ports::findings(observed.api_ports));
         findings.extend(disks::findings(&cluster.servers));
         findings.extend(servers::findings(&cluster.servers));
         findings.extend(files(cluster));

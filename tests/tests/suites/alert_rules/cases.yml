@@ -313,6 +313,7 @@ tests:
       - {series: 'raftsman_health_findings{instance="a", kind="ServerDiskLow", severity="warning", subject="server/c"}', values: 1x40}
       - {series: 'raftsman_health_findings{instance="a", kind="CertificateExpiring", severity="warning", subject="server/a"}', values: 1x40}
       - {series: 'raftsman_health_findings{instance="a", kind="BackupFailing", severity="warning"}', values: 1x40}
+      - {series: 'raftsman_health_findings{instance="a", kind="APIPortUnreachable", severity="warning", subject="server/c"}', values: 1x40}
       - {series: 'raftsman_health_findings{instance="a", kind="FilesLost", severity="warning"}', values: 1x40}
     promql_expr_test:
       - expr: count by (alertname, subject) (count_over_time(ALERTS{alertstate="firing"}[40m]))
@@ -327,6 +328,7 @@ tests:
           - {labels: '{alertname="RaftsmanServerDiskLow", subject="server/c"}', value: 1}
           - {labels: '{alertname="RaftsmanCertificateExpiring", subject="server/a"}', value: 1}
           - {labels: '{alertname="RaftsmanBackupFailing"}', value: 1}
+          - {labels: '{alertname="RaftsmanAPIPortUnreachable", subject="server/c"}', value: 1}
           - {labels: '{alertname="RaftsmanFilesLost"}', value: 1}
 
   - name: a rolling restart of a new cluster raises nothing

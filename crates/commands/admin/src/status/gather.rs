@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use api::findings::Certificate;
+use api::findings::{Certificate, api_ports};
 use chrono::Utc;
 use client::Client;
 use data_dir::known_members::{self, KnownMember};
@@ -12,6 +12,7 @@ use data_dir::member::MemberFiles;
 use exit_code::Failure;
 use http_client::{Proxy, Trust};
 use proto::raftsman_v1::KeyState;
+use tokio::net::TcpStream;
 
 use super::StatusArgs;
 use super::keys::{FetchError, KeySets, key_ids};
@@ -103,6 +104,8 @@ async fn from_api(client: &Client, ca: &[u8], facts: &mut Facts) -> Result<(), F
         key_sets(status.keys.as_ref(), ca)
     );
     facts.key_sets = key_sets;
+    facts.api_ports = api_ports::plan(servers.as_deref().unwrap_or_default(), &status.members);
+    futures::future::join_all(facts.api_ports.iter_mut().map(connect)).await;
     facts.is_unadvertised = servers.is_ok_and(|servers| servers.is_empty());
     facts.cluster = Some(status);
     facts.tenancy = noted(&mut facts.unavailable, "tenancy", tenancy).unwrap_or_default();
@@ -113,6 +116,11 @@ async fn from_api(client: &Client, ca: &[u8], facts: &mut Facts) -> Result<(), F
         facts.ca_rotation = list.rotation;
     }
     Ok(())
+}
+
+async fn connect(probe: &mut api_ports::Probe) {
+    let connection = tokio::time::timeout(api_ports::TIMEOUT, TcpStream::connect(probe.address.as_str())).await;
+    probe.is_open = matches!(connection, Ok(Ok(_)));
 }
 
 async fn key_sets(keys: Option<&KeyState>, ca: &[u8]) -> KeySets {

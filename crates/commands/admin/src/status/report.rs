@@ -35,6 +35,7 @@ pub struct Facts {
     pub certificates: Vec<Certificate>,
     pub ca_rotation: Option<CaRotation>,
     pub key_sets: keys::KeySets,
+    pub api_ports: Vec<findings::api_ports::Probe>,
     pub tenancy: Vec<String>,
     /// The newest snapshot file on this machine.
     pub local_snapshot: Option<(DateTime<Utc>, PathBuf)>,
@@ -127,6 +128,7 @@ impl Facts {
         let observed = Observed {
             cluster: self.cluster.as_ref(),
             certificates: &self.certificates,
+            api_ports: &self.api_ports,
             is_rotating_ca: self.ca_rotation.is_some(),
             client_time: self.received,
             is_unadvertised: self.is_unadvertised,

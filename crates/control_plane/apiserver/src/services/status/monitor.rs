@@ -5,9 +5,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::findings::{self, Certificate, Finding, Observed};
+use api::findings::{self, Certificate, Finding, Observed, api_ports};
 use apiserver_core::storage::api_servers;
 use parking_lot::Mutex;
+use tokio::net::TcpStream;
 
 use crate::services::certificates::{Manager, list};
 
@@ -37,6 +38,9 @@ impl Findings {
 async fn evaluate(manager: &Manager) -> Vec<Finding> {
     let registry = &manager.registry;
     let mut cluster = super::collect(registry.committer.storage(), Some(&registry.caches)).await;
+    let servers = api_servers::list(&registry.caches);
+    let mut probes = cluster.as_ref().map(|status| api_ports::plan(&servers, &status.members)).unwrap_or_default();
+    futures::future::join_all(probes.iter_mut().map(connect)).await;
     threads::in_place(|| {
         let mut all = Vec::new();
         match &mut cluster {
@@ -48,11 +52,17 @@ async fn evaluate(manager: &Manager) -> Vec<Finding> {
         let observed = Observed {
             cluster: cluster.as_ref().ok(),
             certificates: &certificates,
+            api_ports: &probes,
             is_rotating_ca: listed.rotation.is_some(),
             client_time: None,
-            is_unadvertised: api_servers::list(&registry.caches).is_empty(),
+            is_unadvertised: servers.is_empty(),
         };
         all.extend(findings::evaluate(observed, registry.now()));
         all
     })
+}
+
+async fn connect(probe: &mut api_ports::Probe) {
+    let connection = tokio::time::timeout(api_ports::TIMEOUT, TcpStream::connect(probe.address.as_str())).await;
+    probe.is_open = matches!(connection, Ok(Ok(_)));
 }
