@@ -77,7 +77,7 @@ pub(super) fn unavailable_step(job: &Job, why: &Diagnosis) -> String {
 
 /// Adds the command that gets the files which were not stored, if the node has them.
 fn with_rescue(job: &Job, why: &Diagnosis, step: String) -> String {
-    if why.has_any(&[FilesLost, SimulatedNode]) {
+    if why.has_any(&[FilesLost, SimulatedNode, crate::cause::CauseType::NodeDisk]) {
         return step;
     }
     let rescue = Command::on("raftsman job download", job.name(), job.namespace()).words("--rescue");

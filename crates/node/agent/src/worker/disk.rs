@@ -10,6 +10,7 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::cause::Diagnosis;
 use chrono::{DateTime, TimeDelta, Utc};
 use tokio::time::{Instant, sleep};
 
@@ -25,6 +26,12 @@ const RETRY: TimeDelta = TimeDelta::seconds(1);
 const POLL: Duration = Duration::from_secs(1);
 
 impl Worker {
+    /// Adds the disk's fault to a failure to store files. Such a node cannot keep them for a rescue either.
+    pub(super) fn with_disk_cause(&self, why: Diagnosis) -> Diagnosis {
+        let causes = self.shared.fitness.disk.fault().into_iter().flat_map(|fault| fault.diagnosis().causes);
+        causes.fold(why, Diagnosis::with)
+    }
+
     /// Comes before the first write for a container. A worker that hangs in a write could not give its Pod up.
     pub(super) async fn require_disk(&mut self, index: usize) -> ControlFlow<()> {
         let Some(fault) = self.shared.fitness.disk.check(PROBE_VALID_FOR).await else { return Continue(()) };

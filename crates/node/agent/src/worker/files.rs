@@ -148,7 +148,7 @@ impl Worker {
             }
             Some(Err(error)) => {
                 self.keep_files(&error);
-                let why = shortened(error.diagnosis());
+                let why = self.with_disk_cause(shortened(error.diagnosis()));
                 self.set_stored("False", COLLECT_FAILED, why.clone());
                 self.fail(COLLECT_FAILED, why);
             }

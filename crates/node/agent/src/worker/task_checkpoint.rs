@@ -31,7 +31,7 @@ impl Worker {
             Ok(saved) => outcome(&checkpoint, *saved, asks_to_continue),
             Err(error) => {
                 self.keep_files(error);
-                (FAILED, shortened(error.diagnosis()))
+                (FAILED, self.with_disk_cause(shortened(error.diagnosis())))
             }
         };
         if [FAILED, NOT_CONTINUED].contains(&reason) {
