@@ -9,6 +9,7 @@ use container_log::packed::UPLOAD_BYTES_MAX;
 use futures::{StreamExt, stream};
 use object_store::ObjectStoreExt;
 use proto::raftsman_v1::{PeerLogCopy, PeerLogCopyRequest, PeerLogCopyResponse, PeerLogFetchRequest};
+use tokio::sync::Semaphore;
 
 use crate::blobs::holders::{self, Holder};
 use crate::log_archive::confirm::require_batch_size;
@@ -26,6 +27,8 @@ struct Batch<'a> {
     reserved: AtomicU64,
     /// Why the source cannot be read. The remaining logs do not wait for the same timeout.
     source_failure: OnceLock<String>,
+    /// One fetch at a time until one succeeds, because attempts to connect time out one after the other.
+    fetches: Semaphore,
 }
 
 impl LogArchive {
@@ -49,8 +52,14 @@ impl LogArchive {
         let _writing = self.begin_write(store).await?;
         let mut source = self.other_locations().await.concat();
         source.retain(|holder| holder.location == request.source);
-        let batch =
-            Batch { archive: self, store, source, reserved: AtomicU64::new(0), source_failure: OnceLock::new() };
+        let batch = Batch {
+            archive: self,
+            store,
+            source,
+            reserved: AtomicU64::new(0),
+            source_failure: OnceLock::new(),
+            fetches: Semaphore::new(1),
+        };
         let copies: Vec<_> = request.logs.iter().map(|log| batch.copy(log)).collect();
         let outcomes: Vec<_> = stream::iter(copies).buffered(COPIES_AT_ONCE).collect().await;
         self.metrics.bytes.set(store.bytes.load(Ordering::Relaxed).try_into().unwrap_or(i64::MAX));
@@ -91,6 +100,7 @@ impl Batch<'_> {
     }
 
     async fn fetch(&self, log: &PeerLogCopy) -> Result<Vec<u8>, StatusError> {
+        let _permit = self.fetches.acquire().await;
         if let Some(cause) = self.source_failure.get() {
             return Err(status::service_unavailable(cause.clone()));
         }
@@ -98,6 +108,7 @@ impl Batch<'_> {
         let object =
             holders::ask(&self.archive.config, NAME, &self.source, |peers, url| peers.fetch(url, request.clone()));
         let object = object.await.inspect_err(|error| _ = self.source_failure.set(error.message().to_owned()))?;
+        self.fetches.add_permits(1);
         let whole = object.filter(|object| object.len() as u64 == log.bytes);
         whole.ok_or_else(|| status::service_unavailable("a log was changed or deleted while it was copied"))
     }

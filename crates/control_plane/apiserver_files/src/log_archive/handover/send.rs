@@ -242,6 +242,7 @@ impl Sender<'_> {
         } else if problems.is_empty() {
             Err(status::service_unavailable("no other server has a --log-archive"))
         } else {
+            problems.dedup();
             Err(status::service_unavailable(problems.join("; ")))
         }
     }
