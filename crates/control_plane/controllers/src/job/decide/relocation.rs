@@ -23,7 +23,7 @@ use crate::runtime::plan::Write;
 const MOVE_AFTER: TimeDelta = TimeDelta::seconds(15);
 const BLOCKED_FOR: TimeDelta = TimeDelta::minutes(10);
 /// A node that joins or recovers triggers no reconcile.
-const NODES_POLL: Duration = Duration::from_secs(15);
+pub(super) const NODES_POLL: Duration = Duration::from_secs(15);
 
 /// If this writes Pods, the reconcile must end.
 pub(super) fn request(turn: &mut Turn<'_>, pods: &mut Pods<'_>) {
