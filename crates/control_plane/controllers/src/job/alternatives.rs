@@ -1,4 +1,4 @@
-//! The nodes to which a Job's stuck Pods could move.
+//! The nodes to which a Job's stuck Pods could move, or on which an idle array could go on.
 //!
 //! This leaves out the scheduler's rules between Pods, and free room. If the scheduler then finds no other node after all, the
 //! new Pod returns to the old one, and the limit on moves ends that.
@@ -7,10 +7,11 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use api::avoidance::LIST_MAX;
+use api::cause::{CauseType, Diagnosis};
 use api::meta::{self, Object};
 use api::proto::batch_v1::Job;
 use api::proto::core_v1::{Node, PersistentVolume, PersistentVolumeClaim, PodSpec};
-use api::{condition, job_gang, maintenance, node_features, resources, taint, volumes};
+use api::{condition, job_demand, job_gang, maintenance, node_features, resources, taint, volumes};
 use client::Informer;
 
 use crate::cache::informers::Informers;
@@ -50,6 +51,24 @@ impl Alternatives {
         capacities.filter(|(_, pods)| *pods > 0).take(LIST_MAX + together.unwrap_or(1)).collect()
     }
 
+    /// Why no node could take a Pod of an admitted array that has none. Its queue gives an admitted Job no reasons.
+    pub(super) fn lack(&self, job: &Job, pods: &[Arc<PodView>]) -> Option<Diagnosis> {
+        job_demand::held(job).filter(|admission| admission.pending > 0 && pods.iter().all(|pod| pod.is_terminal()))?;
+        let spec = unpinned_spec(job)?;
+        let nodes = self.nodes.list();
+        let mut why = Diagnosis::from(format!("0/{} nodes can take its next Pod.", nodes.len()));
+        for node in nodes.iter().filter(|node| api::why::node::selects(job, node) && capacity(node, &spec) > 0) {
+            if admits(node, &spec) {
+                return None;
+            } else if maintenance::is_cordoned(node) {
+                why = why.with(CauseType::Cordoned.counted(1));
+            } else if !tolerates(node, &spec) {
+                why = why.with(CauseType::UntoleratedTaint.counted(1));
+            }
+        }
+        Some(why)
+    }
+
     /// A replacement gets ephemeral volumes of its own.
     fn bound_volumes(&self, pod: &PodView) -> Vec<Arc<PersistentVolume>> {
         let lasting = pod.claims.iter().filter(|claim| claim.template.is_none());
@@ -73,12 +92,16 @@ fn unpinned_spec(job: &Job) -> Option<PodSpec> {
     (spec.node_name.is_empty() && job_gang::has_default_scheduler(&spec)).then_some(spec)
 }
 
+fn tolerates(node: &Node, pod: &PodSpec) -> bool {
+    node.spec.as_ref().is_none_or(|spec| taint::first_untolerated(&spec.taints, &pod.tolerations).is_none())
+}
+
 fn admits(node: &Node, pod: &PodSpec) -> bool {
     let Some(status) = &node.status else { return false };
     condition::is_true(&status.conditions, "Ready")
         && api::node_health::problem(node).is_none()
         && !maintenance::is_cordoned(node)
-        && node.spec.as_ref().is_none_or(|spec| taint::first_untolerated(&spec.taints, &pod.tolerations).is_none())
+        && tolerates(node, pod)
         && pod.node_selector.iter().all(|(key, value)| node.meta().labels.get(key) == Some(value))
         && node_features::missing(&node_features::needed(pod), &status.declared_features).is_none()
 }

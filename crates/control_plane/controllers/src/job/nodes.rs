@@ -87,10 +87,11 @@ impl Nodes {
         let checked = names.iter().filter(has_check).map(|name| (*name).to_owned()).collect();
         let reasons = names.into_iter().filter_map(of).collect();
         let mut troubled = self.troubled.lock().clone();
-        if pods.iter().any(|pod| pod.node.is_empty()) {
+        let lack = self.alternatives.lack(job, pods);
+        if lack.is_some() || pods.iter().any(|pod| pod.node.is_empty()) {
             troubled.retain(|name| self.informer.get_key(name).is_some_and(|node| api::why::node::selects(job, &node)));
         }
-        NodeProblems { alternatives: self.alternatives.of(job, pods), reasons, heartbeats, checked, troubled }
+        NodeProblems { alternatives: self.alternatives.of(job, pods), reasons, heartbeats, checked, troubled, lack }
     }
 }
 

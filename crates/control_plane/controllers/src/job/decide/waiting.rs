@@ -15,6 +15,7 @@ use api::why::pod::{OBSTACLE_GRACE, Pending};
 use api::why::reason;
 use chrono::TimeDelta;
 
+use super::relocation::NODES_POLL;
 use super::turn::Turn;
 use crate::cache::pod_view::PodView;
 
@@ -31,6 +32,8 @@ pub struct NodeProblems {
     pub troubled: TroubledNodes,
     /// Only while a Pod is stuck on its node: some other nodes, and how many of the Job's Pods each could hold.
     pub alternatives: BTreeMap<String, i64>,
+    /// Set for an admitted array without Pods if no node could take one.
+    pub lack: Option<Diagnosis>,
 }
 
 /// One Pod's wait.
@@ -62,7 +65,7 @@ impl<'a> Seen<'a> {
 
 /// For a running Job. `unmade`: why its missing Pods were not created.
 pub(super) fn update(turn: &mut Turn<'_>, active: &[&PodView], unmade: Option<JobWaiting>) {
-    let mut waiting = of_pods(turn, active, TimeDelta::zero()).or(unmade);
+    let mut waiting = of_pods(turn, active, TimeDelta::zero()).or(unmade).or_else(|| of_idle_array(turn, active));
     if let Some(new) = &mut waiting {
         let old = turn.status.waiting.as_ref().filter(|old| old.reason == new.reason);
         new.since = old.and_then(|old| old.since).or(new.since).or(Some(to_time(turn.snapshot.now)));
@@ -72,6 +75,14 @@ pub(super) fn update(turn: &mut Turn<'_>, active: &[&PodView], unmade: Option<Jo
         }
     }
     turn.status.waiting = waiting;
+}
+
+/// An array creates a Pod only when a node has room for it, so no Pod shows that all nodes are out of service.
+fn of_idle_array(turn: &mut Turn<'_>, active: &[&PodView]) -> Option<JobWaiting> {
+    turn.array.filter(|budget| budget.due > 0 && active.is_empty() && turn.active_change <= 0)?;
+    turn.look_again(NODES_POLL);
+    let nodes = &turn.snapshot.nodes;
+    Some(of(Pending::obstacle(reason::UNSCHEDULABLE, nodes.troubled.explain(nodes.lack.clone()?))))
 }
 
 /// The Job is not running, so its Pods wait for nothing. But what they waited for may explain a missed deadline.

@@ -3,6 +3,7 @@
 mod avoidance;
 mod full_cluster;
 mod harness;
+mod idle_array;
 mod kept;
 mod lost_nodes;
 mod requeue;
