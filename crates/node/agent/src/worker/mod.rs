@@ -21,6 +21,7 @@ mod ephemeral;
 mod files;
 mod fitness;
 pub mod life;
+mod lost_exit;
 pub mod mailbox;
 mod ping;
 mod provisional;
@@ -192,7 +193,7 @@ impl Worker {
         loop {
             let standing = self.catch_up().await;
             self.leave_if_asked(false).await;
-            self.begin_node_check();
+            self.node_check.begin(&self.pod, &self.shared.fitness, self.awaits_verdict());
             let plan = decide(&self.pod, &self.lives, self.circumstances(standing));
             for step in &plan.steps {
                 if !self.carry_out(step, &plan, standing.tenure()).await {
@@ -453,8 +454,8 @@ impl Worker {
             let mut exit = tokio::select! {
                 biased;
                 exit = runtime.exit(&id) => exit,
-                fault = disk::unrecorded_exit(&shared, &id) => {
-                    return (index, Box::pin(disk::abandon(&shared, &id, started_at, fault)).await);
+                fault = lost_exit::unrecorded_exit(&shared, &id) => {
+                    return (index, Box::pin(lost_exit::abandon(&shared, &id, started_at, fault)).await);
                 }
             };
             if let Some(container) = container {

@@ -1,12 +1,13 @@
 //! After a rank of a gang has failed, its Job asks the nodes of the others for a health check. The ping is answered with its result.
 
+use std::sync::Arc;
+
 use api::meta::Object;
 use api::requeue::{CHECK_NODE, PING};
 use proto::core_v1::Pod;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::Worker;
-use crate::node::fitness::Finding;
+use crate::node::fitness::{Finding, Fitness};
 
 /// The check for the latest such ping.
 #[derive(Default)]
@@ -28,14 +29,13 @@ impl NodeCheck {
         self.running = None;
         finding
     }
-}
 
-impl Worker {
-    pub(super) fn begin_node_check(&mut self) {
-        let Some(ping) = unanswered(&self.pod).filter(|ping| *ping != self.node_check.ping) else { return };
-        let fitness = self.shared.fitness.clone();
-        let begin = || AbortOnDropHandle::new(threads::spawn(async move { fitness.examine().await }));
-        self.node_check = NodeCheck { ping: ping.to_owned(), running: self.awaits_verdict().then(begin) };
+    /// Starts a check for a new ping. Unless the result `matters` to the Pod's Job, the ping is answered without one.
+    pub(super) fn begin(&mut self, pod: &Pod, fitness: &Arc<Fitness>, matters: bool) {
+        let Some(ping) = unanswered(pod).filter(|ping| *ping != self.ping) else { return };
+        let fitness = fitness.clone();
+        ping.clone_into(&mut self.ping);
+        self.running = matters.then(|| AbortOnDropHandle::new(threads::spawn(async move { fitness.examine().await })));
     }
 }
 
