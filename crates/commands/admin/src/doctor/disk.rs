@@ -128,7 +128,7 @@ fn judge_writable(data_dir: &Path, facts: &Facts) -> Check {
         io::ErrorKind::PermissionDenied => {
             "run as the daemon's user, make that user the owner of the data directory, check `lsattr -d`,"
         }
-        io::ErrorKind::ReadOnlyFilesystem => "remount the file system read-write,",
+        io::ErrorKind::ReadOnlyFilesystem => "check `dmesg`, then repair or remount the file system,",
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "free some space,",
         io::ErrorKind::NotADirectory | io::ErrorKind::NotFound => "replace it with a directory,",
         _ => "check the disk,",
