@@ -172,6 +172,7 @@ impl Causes {
                 }
             }
             EventType::Recovered if self.is_failing_after(&open, data, at) => return false,
+            EventType::Recovered if self.is_failing_only_before(&open, data) => return false,
             EventType::Recovered => match self.notes.get(&open).map(|known| known.event.as_str()) {
                 Some("") => self.set(open, note),
                 sent => return !data.was_blocked || sent == Some(&event.id),
@@ -245,6 +246,14 @@ impl Causes {
         // A time in the future is from before the clock was set back.
         let failing = failing.filter(|at| *at <= now + api::clock::SKEW_MAX.num_seconds());
         failing.zip(seconds(recovery.scheduled_time.as_ref())).is_some_and(|(failing, recovered)| failing > recovered)
+    }
+
+    /// Whether the webhook knows only of older failures than those that this recovery ends, such as that of a backfill.
+    fn is_failing_only_before(&self, open: &str, recovery: &Details) -> bool {
+        let failing = self.notes.get(open).and_then(|note| note.failing);
+        failing
+            .zip(seconds(recovery.previous_success_time.as_ref()))
+            .is_some_and(|(failing, success)| failing < success)
     }
 
     fn note_stuck(&mut self, webhook: &str, namespace: &str, root: &Root, note: Note) {
@@ -437,6 +446,30 @@ mod tests {
         assert!(!covers(Verdict::Cancelled, 50));
         let backfill = Root { verdict: "Waiting".into(), job_uid: "b".into(), ..run(50) };
         assert!(!causes.covers("w", "n", &backfill, at(150)), "it began after the alert");
+    }
+
+    #[test]
+    fn the_end_of_an_unreported_blockage_does_not_recover_a_failed_backfill() {
+        use EventType::{Failed, Recovered};
+        let mut causes = Causes::default();
+        for (r#type, second, previous_success, is_sent) in [
+            (Failed, 1, None, true),
+            (Recovered, 7, Some(5), false),
+            (Recovered, 1, Some(0), true),
+            (Failed, 8, None, true),
+            (Recovered, 9, Some(7), true),
+        ] {
+            let data = Details {
+                cron_job: "c".into(),
+                cron_job_uid: "c".into(),
+                scheduled_time: run(second).scheduled_time,
+                was_blocked: r#type == Recovered,
+                previous_success_time: previous_success.map(|second| time::rfc3339(at(second))),
+                ..Details::default()
+            };
+            let event = Event::new(r#type, &[&second.to_string()], at(100), data);
+            assert_eq!(causes.admit("w", &event), is_sent, "{event:?}");
+        }
     }
 
     #[test]

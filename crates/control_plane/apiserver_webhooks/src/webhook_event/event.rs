@@ -107,6 +107,9 @@ pub struct Details {
     /// Of a recovery: the failures were all those of upstream runs.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub was_blocked: bool,
+    /// With `was_blocked`: the latest scheduled time that succeeded before those failures.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub previous_success_time: Option<String>,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub next_step: String,
     #[serde(skip_serializing_if = "String::is_empty")]

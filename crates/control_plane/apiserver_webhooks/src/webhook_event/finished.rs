@@ -5,7 +5,7 @@ use api::meta::Object;
 use api::time::{self, Instant};
 use api::verdict::{self, Verdict};
 use api::{cron_records, duration, job_state, retry};
-use proto::batch_v1::{CronJob, Job};
+use proto::batch_v1::{CronJob, CronJobRun, Job};
 
 use super::Attempt;
 use super::event::{Blocked, Details, Event, EventType, Root};
@@ -60,6 +60,16 @@ pub(super) fn run_recovered(cron_job: &CronJob, recovery: &Recovery<'_>, job: Op
     let was_blocked = *was_only_blocked && failure.root_cause.is_some();
     let data = Details { reason, message, was_blocked, ..about };
     Event::new(EventType::Recovered, &[cron_job.uid(), &failure.name, &finished], now, data)
+}
+
+/// The latest time that succeeded before all the failures that end with this change of the records.
+pub(super) fn previous_success(old: &[CronJobRun], new: &[CronJobRun], recovery: &Recovery<'_>) -> Option<String> {
+    let is_success = |run: &&CronJobRun| cron_records::kind(run).is_success();
+    let failures = old.iter().filter(|run| cron_records::kind(run).is_failure());
+    let repaired = failures.filter(|failure| new.iter().filter(is_success).any(|run| run.name == failure.name));
+    let first = repaired.chain([recovery.failure]).filter_map(cron_records::time_of).min()?;
+    let successes = old.iter().filter(is_success).filter_map(cron_records::time_of);
+    successes.filter(|at| *at < first).max().map(time::rfc3339)
 }
 
 fn recovery_text(verdict: Verdict, failed: &str, is_retry: bool) -> (String, String) {

@@ -98,7 +98,11 @@ impl Source<'_> {
         let recovered = recovery.and_then(|recovery| {
             let job = latest_attempt(self.caches, old.namespace(), &recovery.run.name, None);
             let labels = job.as_ref().map_or(labels, |job| job_labels(job, Some(old)));
-            enqueue(&webhooks, &finished::run_recovered(old, &recovery, job.as_ref(), self.now), old.uid(), &labels)
+            let mut event = finished::run_recovered(old, &recovery, job.as_ref(), self.now);
+            if event.data.was_blocked {
+                event.data.previous_success_time = finished::previous_success(runs(old), runs(new), &recovery);
+            }
+            enqueue(&webhooks, &event, old.uid(), &labels)
         });
         missed.into_iter().chain(recovered).collect()
     }
