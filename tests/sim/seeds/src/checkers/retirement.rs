@@ -39,16 +39,32 @@ pub fn check(record: &Record, findings: &mut Findings) {
                     && status.outputs.len() == job.list("status.outputs").len();
                 require(is_whole, "its record lacks successes");
                 require(job.result().is_some() && !expires, "retired although it is unfinished, owned or has a TTL");
-                require(job.annotation("raftsman.io/generated-name") == job.name(), "retired although it is named");
+                require(has_generated_name(job), "retired although it is named");
                 require(step.all("Pod").all(|pod| pod.owner() != job.uid()), "retired before its Pods");
             }
         });
     }
 }
 
+/// `generateName` adds five characters. A CronJob's manual run has such a name, and can be retired once it is orphaned.
+fn has_generated_name(job: &serde_json::Value) -> bool {
+    let base = job.text("metadata.generateName");
+    let is_from_base = !base.is_empty() && job.name().strip_prefix(base).is_some_and(|suffix| suffix.len() == 5);
+    is_from_base || job.annotation("raftsman.io/generated-name") == job.name()
+}
+
 #[cfg(test)]
 mod tests {
     use crate::checkers::replay::fixtures::*;
+
+    #[test]
+    fn a_chosen_name_is_not_generated() {
+        let cases = [("cron-b9t9d", "cron-", true), ("cron-nightly", "cron-", false), ("b9t9d", "", false)];
+        for (name, base, expected) in cases {
+            let job = serde_json::json!({"kind": "Job", "metadata": {"name": name, "generateName": base}});
+            assert_eq!(super::has_generated_name(&job), expected, "{name}");
+        }
+    }
 
     #[test]
     fn a_job_must_not_vanish() {
