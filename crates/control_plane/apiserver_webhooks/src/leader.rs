@@ -4,9 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use apiserver_core::model::keys;
+use apiserver_core::storage::client::members;
 use apiserver_core::storage::commit::Condition;
 use apiserver_core::storage::election::Elections;
 use apiserver_core::storage::handles::Handles;
+use proto::member_fault::MemberFault;
 use proto::raftsman_v1::{ClaimRequest, ReleaseRequest, RenewRequest};
 use tracing::Instrument;
 
@@ -20,6 +22,8 @@ const RENEW_INTERVAL: Duration = Duration::from_secs(2);
 /// A server that cannot renew for this long stops sending, because another may be about to take over.
 const RENEW_TIMEOUT: Duration = Duration::from_secs(6);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// A server that cannot connect to its peers takes the lock only if no other has within this time.
+const LAST_RESORT_AFTER: Duration = Duration::from_secs(30);
 
 /// Runs for ever.
 pub async fn run(handles: Arc<Handles>, metrics: Metrics) {
@@ -33,6 +37,10 @@ pub async fn run(handles: Arc<Handles>, metrics: Metrics) {
         if !caches.ready() || !has_webhooks(caches) || caches.side.get(&keys::claim(LOCK)).is_some() {
             continue;
         }
+        let is_last_resort = cannot_connect(&handles).await;
+        if is_last_resort {
+            tokio::time::sleep(LAST_RESORT_AFTER).await;
+        }
         let Some(won) = elections.claim(&request).await.ok().filter(|response| response.won) else { continue };
         tracing::info!("this server now delivers webhook events");
         let fence = Condition { key: keys::claim(LOCK), revision: won.epoch };
@@ -40,10 +48,23 @@ pub async fn run(handles: Arc<Handles>, metrics: Metrics) {
         tokio::select! {
             () = deliver.instrument(tracing::info_span!("webhooks")) => {}
             () = renew(&elections, won.epoch) => {}
+            () = until_unable_to_connect(&handles), if !is_last_resort => {}
         }
         tracing::info!("this server no longer delivers webhook events");
         // If this fails, the lease expires.
         elections.release(&ReleaseRequest { claim: LOCK.into(), epoch: won.epoch }).await.ok();
+    }
+}
+
+/// A server that cannot connect to its peers probably reaches no receiver either, although it can renew the lock.
+async fn cannot_connect(handles: &Handles) -> bool {
+    let fault = members::own_fault(handles.committer.storage()).await;
+    matches!(fault, Some(MemberFault::CannotConnect | MemberFault::LargeMessagesLost))
+}
+
+async fn until_unable_to_connect(handles: &Handles) {
+    while !cannot_connect(handles).await {
+        tokio::time::sleep(RENEW_INTERVAL).await;
     }
 }
 

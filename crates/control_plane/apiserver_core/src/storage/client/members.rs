@@ -90,6 +90,16 @@ pub fn is_embedded(storage: &Storage) -> bool {
     storage.endpoints.home_is_here()
 }
 
+/// The fault that the member in this process reports, if there is such a member.
+pub async fn own_fault(storage: &Storage) -> Option<MemberFault> {
+    if !is_embedded(storage) {
+        return None;
+    }
+    let mut cluster = ClusterClient::new(storage.endpoints.home().line);
+    let listed = cluster.member_list(pb::MemberListRequest { linearizable: false }).await;
+    MemberFault::read(listed.ok()?.metadata())
+}
+
 async fn list(server: StoreServer) -> Result<(StoreServer, pb::MemberListResponse), Status> {
     let mut cluster = ClusterClient::new(server.line.clone());
     match in_time(TIMEOUT, cluster.member_list(pb::MemberListRequest { linearizable: false })).await {

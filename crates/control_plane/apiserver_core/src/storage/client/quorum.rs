@@ -7,8 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::select_all;
-use proto::etcdserverpb::MemberListRequest;
-use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::member_fault::MemberFault;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -78,12 +76,7 @@ pub async fn find(storage: &Storage) -> (StoreServer, i64) {
 /// Whether the member in this process has found that this host loses large messages. Other members would then pass the probe and
 /// stall afterwards, and so would this server for its own clients, unless it refuses them.
 async fn loses_large_messages(storage: &Storage) -> bool {
-    if !storage.endpoints.home_is_here() {
-        return false;
-    }
-    let mut home = ClusterClient::new(storage.endpoints.home().line);
-    let response = home.member_list(MemberListRequest { linearizable: false }).await;
-    response.is_ok_and(|response| MemberFault::read(response.metadata()) == Some(MemberFault::LargeMessagesLost))
+    super::members::own_fault(storage).await == Some(MemberFault::LargeMessagesLost)
 }
 
 async fn probe(is_current: bool, server: StoreServer) -> (StoreServer, i64) {

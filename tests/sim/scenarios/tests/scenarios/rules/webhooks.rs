@@ -11,7 +11,7 @@ use tests::cluster::{Client, Cluster};
 use tests::job_history::metric;
 use tests::members::{Members, Program, Setup};
 use tests::patience::{eventually, seconds};
-use tests::sim::scenario;
+use tests::sim::{Direction, Firewall, Rule, scenario};
 use tests::simulated;
 use tests::store_client::block_on;
 use tests::team::Team;
@@ -31,6 +31,24 @@ fn create_failing_job(client: &Client, name: &str) {
 
 fn is_delivering(log: &str) -> bool {
     log.rfind("this server now delivers webhook events") > log.rfind("this server no longer delivers webhook events")
+}
+
+#[test]
+fn a_server_that_cannot_open_connections_leaves_the_delivery_to_another() {
+    scenario(|| {
+        let members = Members::start(Program::Server);
+        members.wait_for_cluster_version();
+        let receiver = Receiver::accepting();
+        add(&members.admin(0, "default"), "pager", &receiver.url, &[]);
+        let faulty = eventually(seconds(10), || {
+            (0..3).find(|member| is_delivering(&members.log(*member))).ok_or("no server delivers".to_owned())
+        });
+        let firewall = Firewall { rule: Rule::RejectNew, direction: Direction::Outbound, port: None };
+        members.machine(faulty).set_firewall(Some(firewall));
+        create_failing_job(&members.admin((faulty + 1) % 3, "default"), "late");
+        receiver.wait_for("failed", "job", "late");
+        assert!(!is_delivering(&members.log(faulty)));
+    });
 }
 
 #[test]
