@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Instant;
 
+use proto::etcdserverpb::MoveLeaderRequest;
 use proto::raftsman_v1::{UpdateWebhookRequest, WebhookHeader};
 use serde_json::json;
 use tests::cluster::{Client, Cluster};
@@ -43,9 +44,22 @@ fn a_server_that_cannot_open_connections_leaves_the_delivery_to_another() {
         let faulty = eventually(seconds(10), || {
             (0..3).find(|member| is_delivering(&members.log(*member))).ok_or("no server delivers".to_owned())
         });
+        // A Raft leader would lose the lock when it resigns, and so would a follower that has yet to connect to its leader.
+        let sound = (faulty + 1) % 3;
+        if members.leader() == faulty {
+            block_on(async {
+                let target_id = members.store(sound).status().await.unwrap().header.unwrap().member_id;
+                members.store(faulty).maintenance().move_leader(MoveLeaderRequest { target_id }).await.unwrap();
+            });
+        }
+        create_failing_job(&members.admin(faulty, "default"), "early");
+        receiver.wait_for("failed", "job", "early");
+        std::thread::sleep(seconds(5));
+        assert!(is_delivering(&members.log(faulty)));
+
         let firewall = Firewall { rule: Rule::RejectNew, direction: Direction::Outbound, port: None };
         members.machine(faulty).set_firewall(Some(firewall));
-        create_failing_job(&members.admin((faulty + 1) % 3, "default"), "late");
+        create_failing_job(&members.admin(sound, "default"), "late");
         receiver.wait_for("failed", "job", "late");
         assert!(!is_delivering(&members.log(faulty)));
     });
