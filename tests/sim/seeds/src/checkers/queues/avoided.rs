@@ -65,3 +65,20 @@ fn failed_node<'a>(trace: &Trace<'a>, retry: &PodTimes) -> Option<&'a str> {
     let [first] = earlier[..] else { return None };
     first.has_failed_by_itself().then(|| first.pod.node())
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    #[test]
+    fn only_the_exclusion_of_a_whole_node_excuses_leaving_it_idle() {
+        let shared = json!([
+            {"name": "excluded", "excluded": true},
+            {"name": "used-last"},
+            {"name": "one-bad-gpu", "excluded": true, "devices": ["a.com/gpu=0"]},
+        ]);
+        let avoidance = json!({"shared": shared, "blocked": [{"name": "blocked"}]});
+        let job = json!({"kind": "Job", "status": {"avoidance": avoidance}});
+        assert_eq!(Vec::from_iter(super::other_exclusions(&job)), ["excluded", "blocked"]);
+    }
+}
