@@ -273,6 +273,14 @@ fn pods_of_an_absent_node_fail_and_go() {
 }
 
 #[test]
+fn a_pod_created_for_an_absent_node_gets_its_whole_toleration() {
+    let created = |name, seconds_ago: i64| PodView { created: Some(at(-seconds_ago)), ..pod(name, Some(300)) };
+    let plan = decide(&snapshot(None, 361, vec![created("earlier", 900), created("later", 2)]));
+    assert_eq!(written(&plan), ["earlier Failed NodeLost", "again in 358 s"]);
+    assert_eq!(written(&decide(&snapshot(None, 720, vec![created("later", 361)]))), ["later Failed NodeLost"]);
+}
+
+#[test]
 fn a_doubt_is_no_sign_of_life() {
     let reported = |at_seconds: i64| {
         let mut node = node("True", &[]);

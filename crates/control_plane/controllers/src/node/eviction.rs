@@ -102,11 +102,13 @@ fn unrenewed(snapshot: &Snapshot) -> Precondition {
 }
 
 /// The Pods of a node that is no longer registered. If its agent still runs, it can't renew its Lease. So its Pods are lost as
-/// those of a silent node are; the time is counted from when we noticed that the node is gone.
+/// those of a silent node are; the time is counted from when we noticed that the node is gone, or from a later Pod's creation.
 pub fn of_absent_node(snapshot: &Snapshot) -> Plan {
     let disruption = Disruption { reason: "DeletionByPodGC".into(), message: "PodGC: node no longer exists".into() };
     let mut plan = give_up(snapshot, &disruption, snapshot.silent_for, |pod| {
-        silence::lost_after(&pod.tolerations, Duration::ZERO)
+        let age = pod.created.map_or(Duration::MAX, |created| (snapshot.now - created).to_std().unwrap_or_default());
+        let absent_before = snapshot.silent_for.saturating_sub(age);
+        silence::lost_after(&pod.tolerations, Duration::ZERO).map(|after| after.saturating_add(absent_before))
     });
     // Those that have ended are deleted too; their Job counts them first.
     let ended = snapshot.pods.iter().filter(|pod| pod.is_terminal() && pod.deletion.is_none());
