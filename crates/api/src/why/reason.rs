@@ -134,6 +134,8 @@ reasons! {
     OUT_OF_SERVICE = "OutOfService" { passes: false, node: true, turn: false },
     /// The Pod could not start on its node, and was replaced by one on another.
     RELOCATED = "Relocated" { passes: true, node: true, turn: false },
+    /// A rank was interrupted, and runs again without the ranks that had succeeded.
+    GANG_RESTARTED_IN_PART = "GangRestartedInPart" { passes: false, node: false, turn: false },
     /// The Pod failed while its node was unhealthy.
     NODE_UNHEALTHY = "NodeUnhealthy" { passes: false, node: true, turn: false },
     EVICTED = "Evicted" { passes: false, node: true, turn: false },

@@ -20,6 +20,11 @@ pub fn min_count(spec: &JobSpec) -> Option<i32> {
     Some(gang.min_count.or(spec.parallelism).unwrap_or(1))
 }
 
+/// Whether all completions form one gang, instead of running in waves.
+pub fn spans_all_completions(spec: &JobSpec) -> bool {
+    min_count(spec).is_some_and(|count| spec.completions.is_some_and(|all| all <= count))
+}
+
 /// Whether the preemption of one Pod stops all Pods of the Job.
 pub fn is_preempted_whole(spec: &JobSpec) -> bool {
     let mode = spec.scheduling.as_ref().and_then(|scheduling| scheduling.disruption_mode.as_ref());

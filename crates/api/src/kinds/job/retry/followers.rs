@@ -160,9 +160,7 @@ fn waiting_for<'a>(chosen: &[&'a Job], unstarted: Vec<&'a Job>) -> Vec<&'a Job> 
 
 /// Whether all Pods of the Job form one gang. Those that failed cannot run again without their peers.
 pub(super) fn runs_as_one(job: &Job) -> bool {
-    job.spec.as_ref().is_some_and(|spec| {
-        crate::job_gang::min_count(spec).is_some_and(|count| spec.completions.is_some_and(|all| all <= count))
-    })
+    job.spec.as_ref().is_some_and(crate::job_gang::spans_all_completions)
 }
 
 /// Whether even a plain retry replaces the files that the Job has collected, so that what was computed from them is outdated.

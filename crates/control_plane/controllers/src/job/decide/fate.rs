@@ -216,7 +216,7 @@ pub(super) fn is_displaced(pod: &PodView, spec: &JobSpec, is_queued: bool) -> bo
 }
 
 /// Whether its node gave the Pod up before it started. That node is tainted or avoided, so the next Pod goes elsewhere.
-fn is_turned_away(pod: &PodView) -> bool {
+pub(super) fn is_turned_away(pod: &PodView) -> bool {
     pod.failure.as_ref().is_some_and(|failure| failure.cause.reason == api::node_health::OUT_OF_SERVICE)
 }
 

@@ -8,16 +8,19 @@
 //!
 //! None of these counts as a failure.
 
+use std::sync::Arc;
+
 use api::job_demand::Work;
 use api::job_gang;
 use api::job_state::JobState;
 use api::proto::batch_v1::JobWaiting;
+use api::why::reason::GANG_RESTARTED_IN_PART;
 
 use super::fate::{self, Outcome, Pods};
 use super::room::{self, Obstacle};
 use super::slots::Slots;
 use super::turn::Turn;
-use super::{interruptions, waiting};
+use super::{interruptions, requeue, waiting};
 use crate::cache::pod_view::PodView;
 
 /// Whether a member that has not been told to stop has a node.
@@ -26,7 +29,26 @@ pub(super) fn is_placed(pods: &Pods<'_>) -> bool {
 }
 
 fn is_displaced(turn: &Turn<'_>, pod: &PodView) -> bool {
-    fate::is_displaced(pod, turn.spec, turn.status.queue.is_some())
+    fate::is_displaced(pod, turn.spec, turn.status.queue.is_some()) && !is_unstarted_replacement(turn, pod)
+}
+
+/// Its peers have gone on without its predecessor, so it is replaced alone too when its node gives it up.
+fn is_unstarted_replacement(turn: &Turn<'_>, pod: &PodView) -> bool {
+    let has_gone_on = |peer: &Arc<PodView>| peer.is_tracked() && peer.has_run && peer.created < pod.created;
+    fate::is_turned_away(pod) && turn.snapshot.pods.iter().any(has_gone_on)
+}
+
+/// Warns if an interrupted member runs again without peers that it may wait for.
+pub(super) fn warn_of_finished_peers(turn: &mut Turn<'_>, pod: &PodView) {
+    let finished = turn.counted.succeeded();
+    let needs_all = job_gang::is_preempted_whole(turn.spec) && job_gang::spans_all_completions(turn.spec);
+    if needs_all && finished > 0 && pod.has_run && is_displaced(turn, pod) && turn.records_details() {
+        let message = format!(
+            "it runs again without the {finished} rank(s) that had succeeded. If it waits for them, cancel the Job and \
+             submit it with --restart-all"
+        );
+        requeue::report(turn, pod, GANG_RESTARTED_IN_PART, &message);
+    }
 }
 
 /// An uncounted Pod whose preemption or disruption stops the whole gang.

@@ -480,3 +480,19 @@ fn an_unqueued_job_remembers_a_drain() {
     world.settle();
     assert!(notes(&world).contains("was drained, which used no retry"), "{}", notes(&world));
 }
+
+#[test]
+fn a_rank_that_runs_again_without_its_finished_peers_is_reported() {
+    for (restart, is_reported) in [("", true), ("All", false)] {
+        for mut world in both(2, json!({"scheduling": {"schedulingPolicy": {"gang": {}}, "restart": restart}})) {
+            let (finished, lost) = start(&mut world);
+            world.pods.get_mut(&lost).unwrap().has_run = true;
+            world.report(&finished, Phase::Succeeded);
+            world.settle();
+            answer(&mut world, &lost);
+            reboot(&mut world, &lost, Phase::Failed);
+            let notes = notes(&world);
+            assert_eq!(notes.contains("without the 1 rank(s) that had succeeded"), is_reported, "{notes}");
+        }
+    }
+}

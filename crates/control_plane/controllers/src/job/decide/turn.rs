@@ -20,7 +20,7 @@ use super::array::Budget;
 use super::fate::{Ended, Outcome, Pods};
 use super::index_failures::{self, IndexFailures};
 use super::ledger::Ledger;
-use super::{Decision, Needs, Snapshot, continuation, failures, interruptions, requeue};
+use super::{Decision, Needs, Snapshot, continuation, failures, gang, interruptions, requeue};
 use crate::cache::pod_view::{JOB_TRACKING, Phase, PodView};
 use crate::job::outputs;
 use crate::runtime::plan::{EventDraft, Plan, Write};
@@ -178,6 +178,7 @@ impl<'a> Turn<'a> {
         continuation::count(self, ended);
         if ended.outcome == Outcome::Void {
             requeue::count(self, ended.pod);
+            gang::warn_of_finished_peers(self, ended.pod);
             self.index_failures.save(ended.pod);
             interruptions::add(self, ended.pod);
         }
