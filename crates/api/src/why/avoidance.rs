@@ -26,6 +26,10 @@ pub(super) fn notes(job: &Job) -> Vec<String> {
         };
         notes.push(format!("{}, so the Job {effect}", other_failures(node)));
     }
+    for node in &memory.blocked {
+        let until = time::opt(&node.until).map(time::rfc3339).unwrap_or_default();
+        notes.push(format!("the Job avoids node {} until {until}, because a Pod could not start there", node.name));
+    }
     let has_common = memory.nodes.iter().any(|node| node.common);
     for node in memory.nodes.iter().filter(|node| avoidance::is_suspect(node)) {
         let (who, until) = match time::opt(&node.avoided_until) {

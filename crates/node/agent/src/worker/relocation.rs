@@ -7,6 +7,7 @@ use api::meta::Object;
 use api::relocation;
 use chrono::DateTime;
 use images::{Stall, StallKind};
+use proto::core_v1::PodSpec;
 
 use super::Worker;
 use super::life::Blocked;
@@ -37,7 +38,9 @@ impl Worker {
     /// Keeps the wait of a container current while its image is pulled, so that a pull that makes progress does not move.
     pub(super) fn follow_pull(&mut self, index: usize) {
         match self.pull_stall(index) {
-            Some(stall) if stall.duration() >= STALL_REPORTED_AFTER && self.lives[index].blocked.is_none() => {
+            Some(stall)
+                if stall.duration() >= stall_reported_after(spec(&self.pod)) && self.lives[index].blocked.is_none() =>
+            {
                 let why = self.image_wait(index, stall.message.clone(), Some(stall_cause(&stall)));
                 let reason = api::why::reason::IMAGE_PULL_ERROR.to_owned();
                 self.lives[index].blocked = Some(Blocked { reason, why, until: DateTime::UNIX_EPOCH });
@@ -64,10 +67,28 @@ impl Worker {
     }
 }
 
+/// The Job needs time to move the Pod before its start deadline.
+fn stall_reported_after(spec: &PodSpec) -> Duration {
+    let deadline = spec.start_deadline_seconds.and_then(|seconds| u64::try_from(seconds).ok());
+    deadline.map_or(STALL_REPORTED_AFTER, |seconds| STALL_REPORTED_AFTER.min(Duration::from_secs(seconds) / 10))
+}
+
 pub(super) fn stall_cause(stall: &Stall) -> Cause {
     match stall.kind {
         StallKind::RateLimit => CauseType::RegistryRateLimit.named(&stall.registry),
         StallKind::Unreachable => CauseType::RegistryUnreachable.named(&stall.registry),
         StallKind::DiskFull => CauseType::NodeSetup.into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_short_start_deadline_makes_a_stalled_pull_known_sooner() {
+        let after =
+            |start_deadline_seconds| stall_reported_after(&PodSpec { start_deadline_seconds, ..PodSpec::default() });
+        assert_eq!([None, Some(600), Some(10)].map(after), [10, 10, 1].map(Duration::from_secs));
     }
 }

@@ -62,10 +62,15 @@ pub(super) fn limit(snapshot: &Snapshot) -> Option<i32> {
     requeue::limit(&snapshot.job).filter(|_| is_open)
 }
 
-/// Whether the Pod's task has not used up `limit`. The Pods of a Job without indexes share the limits of all its tasks.
+/// Whether the Pod's task has not used up `limit`.
 pub(super) fn is_below(counts: &[JobTaskCount], limit: i32, spec: &JobSpec, pod: &PodView) -> bool {
+    per_task(counts, spec, pod) < limit
+}
+
+/// The count of the Pod's task. The tasks of a Job without indexes share one count equally.
+pub(super) fn per_task(counts: &[JobTaskCount], spec: &JobSpec, pod: &PodView) -> i32 {
     let tasks = if is_indexed(spec) { 1 } else { spec.completions.or(spec.parallelism).unwrap_or(1).max(1) };
-    count_of(counts, pod) < limit.saturating_mul(tasks)
+    count_of(counts, pod) / tasks
 }
 
 fn count_of(counts: &[JobTaskCount], pod: &PodView) -> i32 {
