@@ -145,7 +145,8 @@ impl Record {
         let last = streak.failures.last()?.ended;
         let is_recent = |failure: &&Failure| last - failure.ended <= BATCH;
         let failing = all.iter().filter(|other| other.failures.iter().any(is_recent)).count();
-        let working = self.working_nodes(streak, all);
+        let submitted = || streak.failures.iter().map(|failure| failure.job_created);
+        let working = self.working_nodes(streak, all, submitted().min()?);
         let own_period = streak.failures.iter().filter_map(|failure| failure.avoided_until).max();
         let has_worked = working > 0 || own_period.is_some();
 
@@ -159,7 +160,9 @@ impl Record {
         }
         let [.., longest] = PERIODS;
         let mut period = PERIODS.get(streak.probes()).copied().unwrap_or(longest);
-        if fails_elsewhere || !has_worked {
+        // Somebody who tries one fix after another has submitted the latest Job after all that work.
+        let is_confirmed = own_period.is_some() || self.working_nodes(streak, all, submitted().max()?) > 0;
+        if fails_elsewhere || !is_confirmed {
             period = period.min(DOUBTFUL_PERIOD);
         }
         let excluded = now - last < period || (Some(now) < own_period && now - last < longest);
@@ -171,9 +174,8 @@ impl Record {
         Some(Finding { node, kinds: streak.kinds() })
     }
 
-    /// The nodes on which comparable Pods work. A Pod from long before the failed Jobs says nothing about a bug in those.
-    fn working_nodes(&self, streak: &Streak<'_>, all: &[Streak<'_>]) -> usize {
-        let submitted = streak.failures.iter().map(|failure| failure.job_created).min().unwrap_or_default();
+    /// The nodes on which comparable Pods work. A Pod from long before a Job was `submitted` says nothing about a bug in it.
+    fn working_nodes(&self, streak: &Streak<'_>, all: &[Streak<'_>], submitted: Instant) -> usize {
         let needs_devices = !streak.kinds().is_empty();
         let comparable = self.running.iter().chain(&self.succeeded).filter(|run| {
             submitted - run.created <= BATCH

@@ -82,6 +82,24 @@ fn periods_grow_only_while_comparable_pods_work() {
 }
 
 #[test]
+fn trying_one_fix_after_another_keeps_the_period_short() {
+    let mut record = record("a a a", "b");
+    for now in [70, 200, 330] {
+        let job_uid = now.to_string();
+        let attempt = Failure {
+            job_uid,
+            node: "a".into(),
+            job_created: at(now),
+            started: at(now),
+            ended: at(now),
+            ..Failure::default()
+        };
+        record.replace(&[], &[attempt]);
+        assert_eq!([excluded(&record, now + 119), excluded(&record, now + 120)], ["a", ""], "{now}");
+    }
+}
+
+#[test]
 fn only_a_later_pod_that_works_in_the_same_place_clears_it() {
     for (place, started, now, expected) in
         [("a0", 1, 11, ""), ("a0", 1, 10, "a0"), ("a0", -1, 50, "a0"), ("a1", 1, 50, "a0"), ("a", 1, 50, "a0")]
