@@ -33,6 +33,13 @@ impl SmallDisk {
         mount(Some("tmpfs"), &self.0, Some("tmpfs"), MsFlags::MS_REMOUNT, Some(&*size)).expect("its files fit");
     }
 
+    /// No file may be open for writing.
+    pub fn set_read_only(&self, is_read_only: bool) {
+        let flags = if is_read_only { MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY } else { MsFlags::MS_REMOUNT };
+        let attempt = || mount(Some("tmpfs"), &self.0, Some("tmpfs"), flags, None::<&str>);
+        eventually(seconds(30), || attempt().map_err(|error| error.to_string()));
+    }
+
     /// Takes space until only `percent` of the disk is free.
     pub fn fill(&self, percent: u64) {
         let file = File::options().create(true).append(true).open(self.0.join("filler")).expect("the disk is mounted");

@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
-use proto::raftsman_v1::{ApiServer, MemberHealth};
+use proto::raftsman_v1::{ApiServer, MemberHealth, ServerReport};
 
-use super::{Finding, Kind};
+use super::{Finding, Kind, names};
 
 /// How long a connection may take. One lost SYN fits in.
 pub const TIMEOUT: Duration = Duration::from_secs(2);
@@ -32,18 +32,33 @@ pub fn plan(servers: &[ApiServer], members: &[MemberHealth]) -> Vec<Probe> {
     if servers.len() > 1 { running.filter_map(probe).collect() } else { Vec::new() }
 }
 
-pub(super) fn findings(probes: &[Probe]) -> Vec<Finding> {
+/// The servers that these probes show to be unreachable.
+pub fn unreachable(probes: &[Probe]) -> Vec<String> {
     // An observer that reaches none is behind a load balancer or NAT. A server's own port passes its firewall.
-    if !probes.iter().any(|probe| probe.is_open) {
-        return Vec::new();
-    }
+    let reaches_any = probes.iter().any(|probe| probe.is_open);
+    probes.iter().filter(|probe| reaches_any && !probe.is_open).map(|probe| probe.server.clone()).collect()
+}
+
+/// A firewall may admit the observer, but not the servers that send `reports`.
+pub(super) fn findings(probes: &[Probe], reports: &[ServerReport]) -> Vec<Finding> {
+    let unreachable = unreachable(probes);
     let finding = |Probe { server, address, .. }: &Probe| {
+        let blocked = reports.iter().filter(|report| report.unreachable_servers.contains(server));
+        let blocked = Vec::from_iter(blocked.map(|report| report.name.clone()));
+        let from = if unreachable.contains(server) {
+            String::new()
+        } else if blocked.is_empty() {
+            return None;
+        } else {
+            format!(" from {}", names(blocked))
+        };
         let message = format!(
-            "server {server} runs, but its API at {address} cannot be reached; check its firewall and its advertised address"
+            "server {server} runs, but its API at {address} cannot be reached{from}; check its firewall and its advertised \
+             address"
         );
-        Finding::new(Kind::APIPortUnreachable, message).about_server(server)
+        Some(Finding::new(Kind::APIPortUnreachable, message).about_server(server))
     };
-    probes.iter().filter(|probe| !probe.is_open).map(finding).collect()
+    probes.iter().filter_map(finding).collect()
 }
 
 #[cfg(test)]
@@ -60,9 +75,14 @@ mod tests {
         };
         let down = MemberHealth { name: "c".into(), error: "refused".into(), ..MemberHealth::default() };
         let mut probes = plan(&["a", "b", "c"].map(server), &[down]);
-        assert!(findings(&probes).is_empty());
+        assert!(findings(&probes, &[]).is_empty());
         probes[0].is_open = true;
-        let found = findings(&probes);
+        let found = findings(&probes, &[]);
         assert!(found.len() == 1 && found[0].message.contains("b:6443"), "{found:?}");
+
+        probes[1].is_open = true;
+        let unreachable_servers = vec!["b".into(), "c".into()];
+        let found = findings(&probes, &[ServerReport { name: "a".into(), unreachable_servers, ..Default::default() }]);
+        assert!(found.len() == 1 && found[0].message.contains("b:6443 cannot be reached from a"), "{found:?}");
     }
 }

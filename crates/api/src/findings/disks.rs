@@ -34,10 +34,11 @@ fn finding(server: &str, disk: &LowDisk) -> Finding {
     let has_logs = disk.content == Content::Logs.name();
     let content = if has_logs { "archived logs" } else { "uploads or results" };
     let flag = if has_logs { "--log-archive-min-free" } else { "--files-min-free" };
-    // No amount of free space is below a floor of 0, which stands for a read-only file system.
+    // No amount of free space is below a floor of 0, which stands for a disk that takes no writes.
     if disk.floor_bytes == 0 {
         let message = format!(
-            "the disk of {} on server {server} is read-only, so that server stores no more {content}; repair and remount it",
+            "the disk of {} on server {server} is read-only, failing or hung, so that server stores no more {content}; see \
+             `dmesg`, and repair it",
             disk.directory
         );
         return Finding::new(Kind::ServerDiskReadOnly, message).about_server(server);

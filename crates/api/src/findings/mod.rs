@@ -115,7 +115,7 @@ pub fn evaluate(observed: Observed<'_>, now: Instant) -> Vec<Finding> {
     let mut findings = Vec::new();
     if let Some(cluster) = observed.cluster {
         findings.extend(members::findings(&cluster.members, cluster.quorum));
-        findings.extend(api_ports::findings(observed.api_ports));
+        findings.extend(api_ports::findings(observed.api_ports, &cluster.servers));
         findings.extend(disks::findings(&cluster.servers));
         findings.extend(servers::findings(&cluster.servers));
         findings.extend(files(cluster));

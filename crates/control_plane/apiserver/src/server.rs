@@ -41,8 +41,9 @@ use crate::services::advertiser::{Advertisement, Advertiser};
 use crate::services::certificates::{self, Certificates};
 use crate::services::gauges::Gauges;
 use crate::services::network_view::NetworkViews;
+use crate::services::status::disks::Disks;
 use crate::services::status::monitor::Findings;
-use crate::services::status::servers::{Disks, Report};
+use crate::services::status::servers::Report;
 use crate::services::{
     bootstrap, credentials, encryption, event_limit, history, keys, network, quota_status, role_aggregation,
     system_services, token_controller, users,
@@ -411,7 +412,7 @@ async fn announce(backends: &Backends, config: Config, ready: Ready) -> Error {
         }
         let objects = bootstrap::complete(registry, config.fallback_storage_class);
         let disks = Disks { files: backends.files.clone(), logs: backends.log_archive.clone() };
-        let reporting = report.run(&backends.authenticator, &id, disks);
+        let reporting = report.run(&backends.authenticator, &id, disks, &backends.findings);
         let certificates = certificates::Manager { registry: registry.clone(), state: backends.certificates.clone() };
         let findings = backends.findings.run(certificates);
         tokio::join!(advertiser.run(), reporting, findings, objects, system_services::run(registry, listener));

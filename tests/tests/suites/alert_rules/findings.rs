@@ -6,6 +6,7 @@ use tests::cluster::Cluster;
 use tests::exposition::scrape;
 use tests::patience::{eventually, seconds};
 use tests::process::{Ran, assert_has, deployed, free_port, text, top};
+use tests::small_disk::SmallDisk;
 
 use super::promtool;
 
@@ -88,4 +89,20 @@ fn a_full_disk_is_in_the_status_and_in_the_metric() {
     let error = &report["errors"][0];
     assert_eq!(error["reason"], "ServerDiskFull");
     assert_has(&error.to_string(), &["\"server/dev", "/files on server dev", "--files-min-free"]);
+}
+
+#[test]
+fn a_directory_of_files_that_takes_no_writes_is_an_error_until_its_repair() {
+    let directory = tempfile::tempdir().unwrap();
+    let disk = SmallDisk::mount(&directory.path().join("disk"), "size=1g");
+    let files = disk.path().join("files");
+    let cluster = Cluster::start(&["--runtime", "simulated", "--files", text(&files), "--files-min-free=0"]);
+    let client = cluster.client();
+    for is_read_only in [true, false] {
+        disk.set_read_only(is_read_only);
+        eventually(seconds(60), || {
+            let status = client.raftsman(&["status", "-o", "json"]).stdout;
+            if status.contains("ServerDiskReadOnly") == is_read_only { Ok(()) } else { Err(status) }
+        });
+    }
 }

@@ -3,6 +3,7 @@
 //! Everything is read from one member of the store with serializable reads, not from the cache. So it works without a quorum,
 //! and the CLI can run the same code against the store while no API server responds.
 
+pub(crate) mod disks;
 mod metric;
 pub(crate) mod monitor;
 pub(crate) mod servers;

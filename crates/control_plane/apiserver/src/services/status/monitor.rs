@@ -16,26 +16,46 @@ const INTERVAL: Duration = Duration::from_secs(15);
 
 /// The latest findings. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Findings(Arc<Mutex<Option<Arc<[Finding]>>>>);
+pub(crate) struct Findings(Arc<Mutex<Latest>>);
+
+#[derive(Debug, Default)]
+struct Latest {
+    findings: Option<Arc<[Finding]>>,
+    unreachable_servers: Vec<String>,
+}
+
+struct Evaluation {
+    findings: Vec<Finding>,
+    /// By this server's own probes.
+    unreachable_servers: Vec<String>,
+}
 
 impl Findings {
     /// `None` until the first evaluation has finished.
     pub(crate) fn latest(&self) -> Option<Arc<[Finding]>> {
-        self.0.lock().clone()
+        self.0.lock().findings.clone()
+    }
+
+    /// Those whose API port has refused this server twice in a row. Once is normal while a server starts or stops.
+    pub(crate) fn unreachable_servers(&self) -> Vec<String> {
+        self.0.lock().unreachable_servers.clone()
     }
 
     /// Runs until it is dropped.
     pub(crate) async fn run(&self, certificates: Manager) {
+        let mut before = Vec::new();
         loop {
-            let findings = Box::pin(evaluate(&certificates)).await;
-            *self.0.lock() = Some(findings.into());
+            let Evaluation { findings, unreachable_servers } = Box::pin(evaluate(&certificates)).await;
+            let lasting = unreachable_servers.iter().filter(|server| before.contains(*server)).cloned().collect();
+            *self.0.lock() = Latest { findings: Some(findings.into()), unreachable_servers: lasting };
+            before = unreachable_servers;
             tokio::time::sleep(INTERVAL).await;
         }
     }
 }
 
 #[tracing::instrument(name = "health_findings", level = "debug", skip_all)]
-async fn evaluate(manager: &Manager) -> Vec<Finding> {
+async fn evaluate(manager: &Manager) -> Evaluation {
     let registry = &manager.registry;
     let mut cluster = super::collect(registry.committer.storage(), Some(&registry.caches)).await;
     let servers = api_servers::list(&registry.caches);
@@ -58,7 +78,7 @@ async fn evaluate(manager: &Manager) -> Vec<Finding> {
             is_unadvertised: servers.is_empty(),
         };
         all.extend(findings::evaluate(observed, registry.now()));
-        all
+        Evaluation { findings: all, unreachable_servers: api_ports::unreachable(&probes) }
     })
 }
 
