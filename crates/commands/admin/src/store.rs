@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 pub use api::findings::uncopied_files;
+use chrono::{DateTime, Utc};
 use clap::Args;
 use client::Client;
 use connection_error::Cause;
@@ -185,10 +186,17 @@ pub async fn serves_reads(channel: &Channel, serializable: bool) -> bool {
     matches!(tokio::time::timeout(QUORUM_TIMEOUT, KvClient::new(channel.clone()).range(read)).await, Ok(Ok(_)))
 }
 
+pub struct ReceivedStatus {
+    pub status: ClusterStatus,
+    /// By this machine's clock. Asking other servers afterwards can take long.
+    pub at: DateTime<Utc>,
+}
+
 /// The store's state, through the API. A server that is cut off reports no quorum although the others may have one, so they are
 /// asked, too.
-pub async fn best_status(client: &Client) -> Result<ClusterStatus, Failure> {
+pub async fn best_status(client: &Client) -> Result<ReceivedStatus, Failure> {
     let status = client.cluster_status().await?;
+    let at = Utc::now();
     for _ in 1..client.each_server().len() {
         if status.quorum {
             break;
@@ -197,10 +205,10 @@ pub async fn best_status(client: &Client) -> Result<ClusterStatus, Failure> {
         if let Ok(other) = client.cluster_status().await
             && other.quorum
         {
-            return Ok(other);
+            return Ok(ReceivedStatus { status: other, at: Utc::now() });
         }
     }
-    Ok(status)
+    Ok(ReceivedStatus { status, at })
 }
 
 /// Whether the connection broke.

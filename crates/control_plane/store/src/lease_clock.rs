@@ -175,6 +175,8 @@ impl LeaseClock {
                 Ok(_) => {
                     self.metrics.leases_expired.inc_by(expired as u64);
                 }
+                // A leader that has resigned may never hear of the next one, and would warn at every tick.
+                Err(error) if node.quorum_loss().is_some() => tracing::debug!("cannot revoke expired leases: {error}"),
                 Err(error) => tracing::warn!("cannot revoke {expired} expired leases: {error}"),
             }
         }

@@ -36,7 +36,7 @@ fn judge(content: BlobContent, space: &Space, write_error: Option<io::Error>, is
         BinaryBytes(space.free_bytes),
         BinaryBytes(space.floor_bytes)
     );
-    let fix = format!("free some space, lower --{name}-min-free, or set --{name} to a larger disk");
+    let fix = format!("free some space, set --{name} to a larger disk, or see --{name}-min-free");
     // A small disk is no reason not to start a server.
     if !space.fits(0) && is_running {
         Check::failure(name, message, fix)

@@ -92,7 +92,7 @@ pub async fn run(args: ListArgs) -> Result<(), Failure> {
 
 /// An API server asks the members. Without a quorum it cannot tell their peer URLs.
 async fn through_api(client: &client::Client) -> Result<(Vec<Row>, bool, BTreeMap<String, u64>), Failure> {
-    let status = best_status(client).await?;
+    let status = best_status(client).await?.status;
     let members = if status.quorum { client.list_members().await? } else { Vec::new() };
     Ok((
         status.members.into_iter().map(|health| Row::of(health, &members)).collect(),

@@ -104,7 +104,7 @@ struct Removed {
 
 async fn remove(args: RemoveArgs) -> Result<(), Failure> {
     let Removed { member, version } = if let Some(client) = args.target.api()? {
-        let members = best_status(&client).await.map(|status| status.members).unwrap_or_default();
+        let members = best_status(&client).await.map(|received| received.status.members).unwrap_or_default();
         let version = members.iter().map(|member| member.cluster_version).max();
         let is_running = members
             .iter()
@@ -114,8 +114,8 @@ async fn remove(args: RemoveArgs) -> Result<(), Failure> {
         if !args.force && is_running && version.is_some_and(|version| (2..HANDOVER_SINCE).contains(&version)) {
             return Err(Failure::Failed(format!(
                 "cannot remove member {}: handing over its archived Job logs needs cluster version {HANDOVER_SINCE}; \
-                 upgrade every server, or use --force to lose the logs. If they are in S3, run this command on a server \
-                 with --data-dir",
+                 upgrade every server, or stop this one to remove it without its logs. If they are in S3, run this \
+                 command on a server with --data-dir",
                 args.member
             )));
         }

@@ -19,7 +19,7 @@ use super::keys::{FetchError, KeySets, key_ids};
 #[cfg(feature = "full")]
 use super::local::{from_store, lost_address, newest_snapshot};
 use super::report::Facts;
-use crate::store::best_status;
+use crate::store::{ReceivedStatus, best_status};
 
 const DEFAULT_STORE: &str = "https://127.0.0.1:2379";
 /// For the requests that follow a response, which the server answers from its cache.
@@ -94,8 +94,8 @@ async fn from_store(_: Vec<KnownMember>, _: Option<&Path>, _: &mut Facts) -> Res
 }
 
 async fn from_api(client: &Client, ca: &[u8], facts: &mut Facts) -> Result<(), Failure> {
-    let status = best_status(client).await?;
-    facts.received = Some(Utc::now());
+    let ReceivedStatus { status, at } = best_status(client).await?;
+    facts.received = Some(at);
     facts.source = Some(client.server().url.to_string());
     let (certificates, tenancy, servers, key_sets) = tokio::join!(
         detail(client.list_certificates()),
