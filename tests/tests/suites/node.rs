@@ -238,6 +238,38 @@ fn a_task_that_fails_on_an_unhealthy_node_is_requeued() {
 }
 
 #[test]
+fn a_container_that_would_restart_in_place_triggers_the_health_check() {
+    let directory = tempfile::tempdir().unwrap();
+    let broken = directory.path().join("broken").display().to_string();
+    let check = format!("[ ! -e {broken} ] || ! echo GPU is gone");
+    let cluster = Cluster::start(&["--node-name", "n1", "--health-check", &check, "--health-check-interval", "1h"]);
+    let client = cluster.client();
+    let container = json!({"name": "main", "image": "any", "command": ["sh", "-c", format!("touch {broken}; exit 1")]});
+    let template = json!({"spec": {"restartPolicy": "OnFailure", "containers": [container]}});
+    let spec = json!({"backoffLimit": 1, "requeueLimit": 5, "template": template});
+    client.create(&json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "j"}, "spec": spec}));
+    wait_for_why(&client, "j", "node n1 was unhealthy (health check failed: GPU is gone), which used no retry");
+    assert!(client.get("job", "j")["status"]["failed"].is_null());
+}
+
+#[test]
+fn a_pod_shows_its_exit_while_it_waits_for_the_health_check() {
+    let directory = tempfile::tempdir().unwrap();
+    let slow = directory.path().join("slow").display().to_string();
+    let check = format!("while [ -e {slow} ]; do sleep 0.1; done");
+    let cluster = Cluster::start(&["--node-name", "n1", "--health-check", &check, "--health-check-timeout", "10m"]);
+    let client = cluster.client();
+    submit(&client, "j", "", &format!(": >{slow}; exit 3"));
+    let is_waiting = |pod: &Value| {
+        let status = &pod["status"];
+        status["phase"] == "Running" && status["containerStatuses"][0]["state"]["terminated"]["exitCode"] == 3
+    };
+    client.wait_for_pods("j", seconds(60), |pods| pods.iter().any(is_waiting));
+    fs::remove_file(&slow).unwrap();
+    client.wait_for_job("j", "Failed", seconds(60));
+}
+
+#[test]
 fn one_users_separate_jobs_stop_using_a_faulty_gpu() {
     let directory = tempfile::tempdir().unwrap();
     let at = |name: &str| directory.path().join(name).display().to_string();

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow::{self, Break, Continue};
+use std::pin::pin;
+use std::time::Duration;
 
 use api::cause::{CauseType, Diagnosed, Diagnosis};
 use api::node_health::{self, OUT_OF_SERVICE};
@@ -20,6 +22,8 @@ use crate::types::{members, spec};
 const HEALTH_RETRY: TimeDelta = TimeDelta::milliseconds(200);
 /// A device that is freed ends the wait sooner.
 const DEVICE_RETRY: TimeDelta = TimeDelta::seconds(2);
+/// If the check takes longer, the exit is reported first. Otherwise a Pod that has run could look as if it had not started.
+const QUICK_CHECK: Duration = Duration::from_millis(500);
 
 impl Worker {
     /// Applies to the same Pods as the taint does.
@@ -61,12 +65,32 @@ impl Worker {
         {
             return;
         }
-        let finding = tokio::select! {
-            biased;
-            finding = self.shared.fitness.examine() => finding,
-            () = self.mailbox.deletion() => return,
-        };
-        self.set_node_health(finding);
+        self.await_node_health().await;
+    }
+
+    /// A restart in place uses a retry, and stays on the node.
+    pub(super) async fn check_node_before_restart(&mut self) {
+        if !self.is_ending() && self.awaits_verdict() {
+            self.await_node_health().await;
+            self.report(false);
+        }
+    }
+
+    async fn await_node_health(&mut self) {
+        let fitness = self.shared.fitness.clone();
+        let mut examining = pin!(fitness.examine());
+        let mut is_reported = false;
+        loop {
+            tokio::select! {
+                biased;
+                finding = &mut examining => return self.set_node_health(finding),
+                () = self.mailbox.deletion() => return,
+                () = tokio::time::sleep(QUICK_CHECK), if !is_reported => {
+                    self.report(false);
+                    is_reported = true;
+                }
+            }
+        }
     }
 
     pub(super) fn set_node_health(&mut self, finding: Option<Finding>) {

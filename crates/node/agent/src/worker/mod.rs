@@ -62,7 +62,7 @@ use crate::runtime::last_words;
 use crate::sandbox::{Sandbox, Upkeep};
 use crate::shared::Shared;
 use crate::silence::{Short, Standing, start_window};
-use crate::types::{EVICTED, Exit, Health, Member, NodeFacts, Run, StartId, is_terminal, members, spec};
+use crate::types::{EVICTED, Exit, Health, Member, NodeFacts, Role, Run, StartId, is_terminal, members, spec};
 
 /// After the deadline by which the shims end what runs on a silent node, before the agent does so too.
 const AFTER_SHIMS: Duration = Duration::from_secs(2);
@@ -96,6 +96,8 @@ struct Worker {
     fetch: transfers::Fetch,
     checks: Checks,
     node_check: ping::NodeCheck,
+    /// A container has failed and will restart in place, and the node has not been checked since.
+    has_unchecked_failure: bool,
     metrics: PodMetrics,
     ends: FuturesUnordered<End>,
     since: DateTime<Utc>,
@@ -165,6 +167,7 @@ pub async fn run(
         lives,
         checks: Checks::default(),
         node_check: ping::NodeCheck::default(),
+        has_unchecked_failure: false,
         fetch: transfers::Fetch::NotStarted,
         ends: FuturesUnordered::new(),
         since: started.unwrap_or_else(Utc::now),
@@ -191,6 +194,9 @@ pub async fn run(
 impl Worker {
     async fn work(&mut self) -> Finished {
         loop {
+            if std::mem::take(&mut self.has_unchecked_failure) {
+                Box::pin(self.check_node_before_restart()).await;
+            }
             let standing = self.catch_up().await;
             self.leave_if_asked(false).await;
             self.node_check.begin(&self.pod, &self.shared.fitness, self.awaits_verdict());
@@ -300,7 +306,9 @@ impl Worker {
         if member.restarts_after(&exit) && is_delayed && !self.is_ending() {
             self.shared.teller.back_off(&self.pod, member.container);
         }
+        let is_retried = member.role != Role::Sidecar && member.restarts_after(&exit) && !member.is_complete(&exit);
         let name = member.container.name.clone();
+        self.has_unchecked_failure |= is_retried;
         self.checks.end(&name);
         self.shared.fitness.devices.freed.notify_waiters();
         self.lives[index].current = Some(Run::Exited(exit));
