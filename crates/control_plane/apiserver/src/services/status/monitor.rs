@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use api::findings::{self, Certificate, Finding, Observed, api_ports};
 use apiserver_core::storage::api_servers;
+use apiserver_core::storage::client::members;
 use parking_lot::Mutex;
+use proto::member_fault::MemberFault;
 use tokio::net::TcpStream;
 
 use crate::services::certificates::{Manager, list};
@@ -60,6 +62,10 @@ async fn evaluate(manager: &Manager) -> Evaluation {
     let mut cluster = super::collect(registry.committer.storage(), Some(&registry.caches)).await;
     let servers = api_servers::list(&registry.caches);
     let mut probes = cluster.as_ref().map(|status| api_ports::plan(&servers, &status.members)).unwrap_or_default();
+    // Its own fault is reported, and must not be blamed on the others.
+    if members::own_fault(registry.committer.storage()).await == Some(MemberFault::CannotConnect) {
+        probes.clear();
+    }
     futures::future::join_all(probes.iter_mut().map(connect)).await;
     threads::in_place(|| {
         let mut all = Vec::new();

@@ -131,6 +131,21 @@ fn work_goes_on_when_the_leaders_disk_hangs() {
 }
 
 #[test]
+fn a_server_that_cannot_connect_does_not_blame_the_api_ports_of_the_others() {
+    scenario(|| {
+        let cluster = Cluster::start();
+        let [faulty, sound] = cluster.followers;
+        sleep(seconds(5));
+        let firewall = Firewall { rule: Rule::RejectNew, direction: Direction::Outbound, port: None };
+        cluster.members.machine(faulty).set_firewall(Some(firewall));
+        sleep(seconds(60));
+        let status = Ran::run(&mut cluster.cli(sound, &["status", "-o", "json"])).stdout;
+        assert!(status.contains("cannot connect to the other members"), "{status}");
+        assert!(!status.contains("APIPortUnreachable"), "{status}");
+    });
+}
+
+#[test]
 fn work_goes_on_when_the_leader_drops_inbound_connections() {
     work_goes_on(seconds(10), Streams::MayEnd, |cluster| cluster.filter_leader(Rule::Drop, Direction::Inbound));
 }
