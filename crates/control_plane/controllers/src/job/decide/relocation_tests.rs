@@ -59,7 +59,7 @@ fn a_stuck_pod_is_replaced_for_free_once_its_agent_confirms() {
     let world = &mut stuck_job(&spec, CauseType::RegistryRateLimit);
     assert!(!is_asked_after(world, 14) && is_announced(world));
     assert!(is_asked_after(world, 1));
-    world.wait(100);
+    world.wait(50);
     assert_eq!(world.created.len(), 1);
     confirm(world);
     assert_eq!((world.created.len(), world.status().failed), (2, 0));
