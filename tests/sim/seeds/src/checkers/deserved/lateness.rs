@@ -60,7 +60,9 @@ fn own_problem(night: &Night, alert: &Alert, run: &Run, since: i64, limit: i64) 
         // A run that has no Job counts as finished.
         ends.filter_map(|it| it.ended).min().map_or(0, |ended| ended.second)
     };
-    let ready = whole.map(met).fold(run.created.second, i64::max);
+    // Without a quorum, a Job is stored long after its submission, and that delays its start too.
+    let submitted = run.job.time("metadata.creationTimestamp").unwrap_or(i64::MAX).min(run.created.second);
+    let ready = whole.map(met).fold(submitted, i64::max);
     if ready > since {
         return Some("it had not been able to start for that long");
     }
@@ -112,6 +114,19 @@ mod tests {
             script.wait(20);
             script.run("slow", "", json!({}), "Complete");
             script.wait(seconds);
+            script.send("stuck", &json!({"jobUid": "load"}));
+            script.expect(check, expected);
+        }
+    }
+
+    #[test]
+    fn a_slow_commit_of_the_job_is_lateness() {
+        let too_early = &["had not been able to start"][..];
+        for (submitted, expected) in [("2029-12-31T23:59:52Z", &[][..]), ("2030-01-01T00:00:01Z", too_early)] {
+            let mut script = Script::new();
+            // The Job is stored at 00:00:01.
+            script.wait(997);
+            script.write(object("Job", "load", "", json!({"metadata": {"creationTimestamp": submitted}})));
             script.send("stuck", &json!({"jobUid": "load"}));
             script.expect(check, expected);
         }
