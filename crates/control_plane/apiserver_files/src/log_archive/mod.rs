@@ -13,6 +13,7 @@ mod coverage;
 mod directory;
 pub mod handover;
 pub mod list;
+mod list_timeouts;
 mod metrics;
 pub mod missing;
 pub mod name;

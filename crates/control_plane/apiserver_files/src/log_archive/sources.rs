@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use api::status::{self, StatusError};
 use apiserver_core::agents::Agents;
@@ -22,6 +21,7 @@ use proto::raftsman_v1::{LogRun, PeerLogFetchRequest, PeerLogListRequest, PeerLo
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+use super::list_timeouts::ListTimeouts;
 use super::metrics::Metrics;
 use super::name;
 use super::store::{self, Store};
@@ -30,7 +30,6 @@ use crate::blobs::store::cluster_prefix;
 use crate::blobs::{Config, Space};
 
 pub(super) const NAME: &str = "the log archive";
-const PEER_LIST_TIMEOUT: Duration = Duration::from_secs(15);
 /// Objects that are being fetched at once.
 const FETCHES_MAX: usize = 32;
 /// Memory for the compressed logs that are being read.
@@ -48,6 +47,7 @@ pub struct LogArchive {
     pub(super) read_bytes: Arc<Semaphore>,
     /// By URL, when a check of another server has failed.
     pub(super) unreachable: Mutex<HashMap<String, Instant>>,
+    list_timeouts: Mutex<ListTimeouts>,
     pub(super) gate: super::handover::Gate,
 }
 
@@ -69,6 +69,7 @@ impl LogArchive {
             fetches: Semaphore::new(FETCHES_MAX),
             read_bytes: Arc::new(Semaphore::new(READ_BYTES_MAX)),
             unreachable: Mutex::default(),
+            list_timeouts: Mutex::default(),
             gate: Default::default(),
         })
     }
@@ -128,8 +129,17 @@ impl LogArchive {
         let locations = self.locations_to_read().await;
         let others = locations.iter().map(|holders| {
             holders::ask(&self.config, NAME, holders, |peers, url| {
-                let page = tokio::time::timeout(PEER_LIST_TIMEOUT, peers.list(url, request.clone()));
-                Box::pin(async move { page.await? })
+                let began = Instant::now();
+                let limit = self.list_timeouts.lock().of(url, began);
+                let page = tokio::time::timeout(limit, peers.list(url, request.clone()));
+                Box::pin(async move {
+                    let page = page.await.unwrap_or_else(|elapsed| Err(elapsed.into()));
+                    match &page {
+                        Ok(_) => self.list_timeouts.lock().succeeded(url),
+                        Err(_) => self.list_timeouts.lock().failed(url, began, Instant::now()),
+                    }
+                    page
+                })
             })
         });
         let (own, others) = tokio::join!(self.list_own(request), future::join_all(others));
