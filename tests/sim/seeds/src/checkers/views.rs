@@ -23,13 +23,12 @@ pub fn check(record: &Record, findings: &mut Findings) {
             (run.job, run.ended.map(|_| run.may_be(&[verdict])))
         } else if let Some(cron_job) = night.cron_jobs.get(uid) {
             let is_failing = FAILURES.contains(&verdict);
-            let was_limited = || record.branches[0].changes().any(|(_, change)| change.key.ends_with("/no-jobs"));
             let expected = if is_failing || verdict == "Rejected" { "1" } else { "0" };
             findings.require(gauge.unwrap_or("0") == expected, ended, cron_job.object.name(), || {
                 format!("last_run_failed is {gauge:?}, but the verdict is {verdict:?}")
             });
             let fits = || night.is_failing(uid, i64::MAX).map(|truth| truth == is_failing);
-            (cron_job.object, if verdict == "Rejected" { Some(was_limited()) } else { fits() })
+            (cron_job.object, if verdict == "Rejected" { Some(may_have_rejected_jobs(record)) } else { fits() })
         } else {
             findings.exempt("unknown Job or CronJob");
             continue;
@@ -48,10 +47,28 @@ pub fn check(record: &Record, findings: &mut Findings) {
     }
 }
 
+/// A quota forbids Jobs, and so does the store's alarm for full disks.
+fn may_have_rejected_jobs(record: &Record) -> bool {
+    let had_quota = record.branches[0].changes().any(|(_, change)| change.key.ends_with("/no-jobs"));
+    had_quota || record.journal.iter().any(|entry| matches!(entry.event, Event::Fault { kind: "full disk", .. }))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::checkers::night::fixtures::Script;
+
+    #[test]
+    fn only_a_fault_that_refuses_writes_explains_a_rejected_run() {
+        for (kind, expected) in [("full disk", &[][..]), ("kill", &["does not fit"])] {
+            let mut script = Script::new();
+            script.note(Event::Fault { kind, detail: String::new() });
+            for (source, verdict) in [("cron list", "Rejected"), ("last_run_failed", "1")] {
+                script.note(Event::View { source, uid: "cron".to_owned(), verdict: verdict.to_owned() });
+            }
+            script.expect(check, expected);
+        }
+    }
 
     #[test]
     fn a_backfill_must_not_hide_a_failure_in_any_view() {
