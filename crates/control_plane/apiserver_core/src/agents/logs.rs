@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use api::meta::Object;
 use api::status::{self, StatusError};
-use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
+use futures::{FutureExt, StreamExt};
 use prost::Message;
 use proto::core_v1::Pod;
 use proto::raftsman_v1::{AgentOutputRequest, LogRun, OutputChunk, OutputRequest, server_message};
@@ -19,6 +19,8 @@ use super::{Agents, BEGIN_MAX, Piece, WINDOW};
 
 /// An agent without `output_chunks` sends nothing while a followed container is silent. It has this long to refuse.
 const OLD_AGENT_REFUSES_WITHIN: Duration = Duration::from_secs(2);
+/// How often a request that waits for the archive looks whether the node's agent has connected.
+const AGENT_POLL: Duration = Duration::from_millis(250);
 
 /// How a client learns of a gap that appears after the log was opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,11 +79,27 @@ impl Agents {
             Err(error) => return self.read_archived(pod, request, warnings, error).await,
         }
         let wants_latest = !is_resumed && !request.previous && request.run.is_none();
-        match self.open_logs(node, pod.uid(), request.clone(), warnings).await {
+        let was_connected = self.agent(node).is_ok();
+        let from_node = || self.open_logs(node, pod.uid(), request.clone(), warnings);
+        match from_node().await {
             Ok(logs) => Ok(logs),
             // An agent rejects a valid request for the latest run only if there is none. The status knows why.
             Err(error) if error.code() == 400 && wants_latest => Err(log_request::not_started(pod, &request)),
-            Err(error) => self.read_archived(pod, request, warnings, error).await,
+            // The archive may wait long for a server that hangs, and a node that reboots can be back sooner.
+            Err(error) => tokio::select! {
+                biased;
+                archived = self.read_archived(pod, request.clone(), warnings, error) => archived,
+                Ok(logs) = self.until_connected(node).then(|()| from_node()), if !was_connected => Ok(logs),
+            },
+        }
+    }
+
+    async fn until_connected(&self, node: &str) {
+        loop {
+            tokio::time::sleep(AGENT_POLL).await;
+            if self.agent(node).is_ok() {
+                return;
+            }
         }
     }
 
@@ -162,6 +180,42 @@ mod tests {
             agent.receive(AgentMessage { id, message: Some(reply) });
         });
         Ok(logs?.chunks.map(|chunk| chunk.map(|chunk| chunk.data).map_err(|error| error.code())).collect().await)
+    }
+
+    struct HungArchive;
+
+    impl Archive for HungArchive {
+        fn open<'a>(
+            &'a self,
+            _: &'a LogRun,
+            _: OutputRequest,
+            _: LaterWarnings,
+        ) -> BoxFuture<'a, Result<Option<Logs>, StatusError>> {
+            Box::pin(tokio::time::sleep(BEGIN_MAX).map(|()| Err(status::service_unavailable("a server hangs"))))
+        }
+    }
+
+    #[tokio::test]
+    async fn an_agent_that_returns_answers_while_the_archive_hangs() {
+        let (agents, archive) = (Agents::default(), Arc::new(HungArchive));
+        agents.fall_back_to(&archive);
+        let pod = r#"{"metadata": {"ownerReferences": [{"apiVersion": "batch/v1", "kind": "Job", "controller": true}]},
+            "spec": {}, "status": {"containerStatuses": [{"name": "c", "containerID": "process://u/c/0"}]}}"#;
+        let pod = proto::json::decode::<Pod>(pod.as_bytes()).unwrap().value;
+        let request = OutputRequest { container: "c".to_owned(), ..OutputRequest::default() };
+        let returns = async {
+            let (to_agent, mut outbox) = mpsc::channel(4);
+            let agent = agents.connect(&["n".to_owned()], to_agent);
+            let id = outbox.recv().await.expect("a request").id;
+            agent.receive(AgentMessage { id, message: Some(agent_message::Message::Output(b"line\n".to_vec())) });
+            std::future::pending().await
+        };
+        let logs = tokio::select! {
+            biased;
+            logs = agents.read_logs("n", &pod, request, LaterWarnings::Inline) => logs,
+            never = returns => never,
+        };
+        assert_eq!(logs.unwrap().chunks.next().await.unwrap().unwrap().data, b"line\n");
     }
 
     #[tokio::test]

@@ -5,6 +5,7 @@ mod closed_watch;
 mod deleted_root_cause;
 mod fencing_without_shim;
 mod full_disk_cause;
+mod hung_archive;
 mod interrupted_join;
 mod late_bind;
 mod stale_read;
