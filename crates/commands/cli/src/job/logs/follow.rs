@@ -28,7 +28,7 @@ type Change = (Pod, bool);
 pub async fn follow(session: &Session, args: &Options, job: Job, console: &Console) -> Result<(), Failure> {
     let at_once = job.spec.as_ref().and_then(|spec| spec.completions.or(spec.parallelism));
     let has_several_pods = at_once > Some(1) && args.index.is_none();
-    let known = archive::inventory(session, &job, args.index).await?;
+    let known = inventory(session, &job, args).await?;
     let mut tally = Tally::new(args, &known);
     let (mut schedule, notes) = Schedule::new(args.filter(), !has_several_pods, known, args.tail());
     notes.iter().for_each(|note| report("raftsman", note));
@@ -57,7 +57,7 @@ pub async fn follow(session: &Session, args: &Options, job: Job, console: &Conso
             && !std::mem::replace(&mut is_inventory_final, true)
             && may_have_missed_pods(&schedule, finished)
         {
-            let known = archive::inventory(session, finished, args.index).await?;
+            let known = inventory(session, finished, args).await?;
             tally.is_doubtful |= known.is_doubtful;
             known.pods.into_iter().for_each(|pod| schedule.update(pod, false));
             continue;
@@ -90,6 +90,17 @@ pub async fn follow(session: &Session, args: &Options, job: Job, console: &Conso
             tally.conclude(&job)
         }
         End::Deleted => Err(Failure::Failed(format!("Job {} was deleted before it finished", job.name()))),
+    }
+}
+
+/// Waits out an outage, like every other step of following.
+async fn inventory(session: &Session, job: &Job, args: &Options) -> Result<archive::Inventory, client::Error> {
+    let mut outage = Outage::default();
+    loop {
+        match archive::inventory(session, job, args.index).await {
+            Err(error) if outage.tolerates(&error) => tokio::time::sleep(RETRY_AFTER).await,
+            listed => return listed,
+        }
     }
 }
 

@@ -315,3 +315,24 @@ fn without_any_quorum_pods_run_on_and_the_cli_waits() {
         waited.ok();
     });
 }
+
+#[test]
+fn following_logs_survives_an_outage_during_the_first_listing() {
+    scenario(|| {
+        let mut cluster = Cluster::start();
+        let (client, [frozen, killed]) = (cluster.admin(cluster.leader), cluster.followers);
+        let mut job = simulated::job("work", "run=6s", json!({}));
+        job["spec"]["template"]["metadata"]["annotations"]["raftsman.io/simulate-log"] = json!("result\n");
+        client.create(&job);
+        client.wait_for("job", "work", seconds(5), |job| job["status"]["ready"] == 1);
+        // The listing waits for this server's part of the archive.
+        cluster.members.freeze(frozen);
+        let mut following = cluster.cli(killed, &["job", "logs", "work", "--follow"]);
+        let following = std::thread::spawn(move || Ran::run(&mut following));
+        sleep(seconds(2));
+        cluster.members.kill(killed);
+        sleep(seconds(30));
+        cluster.members.thaw(frozen);
+        assert_eq!(following.join().unwrap().ok(), "result\n");
+    });
+}
