@@ -6,7 +6,7 @@ use std::process::Command;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use serde_json::{Value, json};
 use tests::members::{Members, Program, Setup};
-use tests::patience::seconds;
+use tests::patience::{eventually, seconds};
 use tests::process::{assert_has, binary};
 use tests::small_disk::SmallDisk;
 
@@ -42,9 +42,16 @@ impl Drop for ReadOnly {
 }
 
 fn create_job(site: &Site, name: &str, requeue_limit: u32, tolerations: &Value) {
-    let pod = json!({"restartPolicy": "Never", "containers": [site.container(name)], "tolerations": tolerations});
+    let mut container = site.container(name);
+    container["command"][2] = json!(format!("echo started; {}", container["command"][2].as_str().unwrap()));
+    let pod = json!({"restartPolicy": "Never", "containers": [container], "tolerations": tolerations});
     let spec = json!({"backoffLimit": 0, "requeueLimit": requeue_limit, "template": {"spec": pod}});
     site.client.create(&json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name}, "spec": spec}));
+}
+
+fn prints_starts(site: &Site, job: &str, count: usize) -> Result<(), String> {
+    let logs = site.client.raftsman(&["job", "logs", job]);
+    if logs.stdout.matches("started").count() == count { Ok(()) } else { Err(logs.stdout + &logs.stderr) }
 }
 
 #[test]
@@ -58,7 +65,7 @@ fn a_read_only_node_gives_up_its_tasks_and_returns_after_the_repair() {
     for name in ["exits", "drained"] {
         create_job(&site, name, 1, &json!([]));
         client.wait_for_pods(name, seconds(60), |pods| pods.iter().any(|pod| pod["status"]["phase"] == "Running"));
-        site.wait_for_run(name);
+        eventually(seconds(60), || prints_starts(&site, name, 1));
     }
 
     let fault = ReadOnly::over(disk.path());
@@ -77,6 +84,7 @@ fn a_read_only_node_gives_up_its_tasks_and_returns_after_the_repair() {
         client.wait_for_job(name, "Complete", seconds(90));
     }
     assert_eq!(site.runs("unstarted"), 1);
+    assert_has(&client.raftsman(&["job", "logs", "unstarted"]).stderr, &["never started: Pod was moved"]);
     assert_eq!(site.runs("exits"), 2, "an exit that could not be recorded is no success");
     let pods = client.list("pods", "job-name=exits");
     let lost = pods.iter().find(|pod| pod["spec"]["nodeName"] == "n1").unwrap();
@@ -85,6 +93,11 @@ fn a_read_only_node_gives_up_its_tasks_and_returns_after_the_repair() {
     client.kubectl(&["drain", "n1", "--timeout=60s"]).ok();
     site.release("drained");
     client.wait_for_job("drained", "Complete", seconds(60));
+    // The Pods on n1 are deleted, and its disk may never work again.
+    for name in ["exits", "drained"] {
+        eventually(seconds(60), || prints_starts(&site, name, 2));
+        assert_has(&client.raftsman(&["job", "logs", name]).stderr, &["may not have been stored"]);
+    }
 
     site.release("pinned");
     site.create("pinned", json!({}));

@@ -27,6 +27,8 @@ pub struct Entry {
     pub size: Size,
     pub finished_ns: i64,
     pub is_success: bool,
+    /// False if the disk has refused it, and probably the last output too.
+    pub has_exit_record: bool,
     /// Uploads that have failed.
     pub attempts: u32,
 }
@@ -42,11 +44,20 @@ impl Entry {
                 exit.reason = interruption.reason;
             }
         }
+        Entry::ended(dir, run, exit.into()).map(Some)
+    }
+
+    /// A run whose end only the agent knows.
+    pub fn unrecorded(dir: &Path, run: LogRun, exit: Exit) -> io::Result<Entry> {
+        Ok(Entry { has_exit_record: false, ..Entry::ended(dir, run, exit)? })
+    }
+
+    fn ended(dir: &Path, run: LogRun, exit: Exit) -> io::Result<Entry> {
         let mut size = Size { bytes: 0, files: 3 };
         for number in output::numbers(dir)? {
             size = Size { bytes: size.bytes + fs::metadata(output::path(dir, number))?.len(), files: size.files + 1 };
         }
-        let (finished_ns, exit) = (exit.finished_ns, Exit::from(exit));
+        let finished_ns = exit.finished_at.timestamp_nanos_opt().unwrap_or_default();
         let is_success = exit.is_success();
         let run = LogRun {
             started_at: Some(to_time(exit.started_at)),
@@ -55,7 +66,7 @@ impl Entry {
             reason: exit.reason,
             ..run
         };
-        Ok(Some(Entry { run, dir: dir.to_owned(), size, finished_ns, is_success, attempts: 0 }))
+        Ok(Entry { run, dir: dir.to_owned(), size, finished_ns, is_success, has_exit_record: true, attempts: 0 })
     }
 
     pub fn id(&self) -> StartId {

@@ -89,14 +89,27 @@ impl LogSpool {
 
     /// Spools a run if it has ended, and if [`LogSpool::track`] was called for it by any agent. Blocking.
     pub fn collect(&self, id: &StartId) {
-        let (dir, _files) = (self.run_dir(id), self.files.lock());
-        let tracked = self.state.lock().running.get(id).cloned();
-        if let Some(run) = tracked.or_else(|| entry::description(&dir).filter(|_| !entry::is_done(&dir))) {
+        let _files = self.files.lock();
+        if let Some(run) = self.tracked(id) {
             self.take(id, run);
         }
     }
 
-    /// The same for all runs of a Pod. Blocking.
+    /// The same for a run whose exit cannot be written to the disk. It is uploaded from its Pod's directory. Blocking.
+    pub fn collect_unrecorded(&self, id: &StartId, exit: Exit) {
+        let _files = self.files.lock();
+        // A log that cannot be read now is collected when the disk works again.
+        if let Some(Ok(entry)) = self.tracked(id).map(|run| Entry::unrecorded(&self.run_dir(id), run, exit)) {
+            self.insert(entry);
+        }
+    }
+
+    fn tracked(&self, id: &StartId) -> Option<LogRun> {
+        let (dir, running) = (self.run_dir(id), self.state.lock().running.get(id).cloned());
+        running.or_else(|| entry::description(&dir).filter(|_| !entry::is_done(&dir)))
+    }
+
+    /// Calls [`LogSpool::collect`] for all runs of a Pod. Blocking.
     pub fn collect_pod(&self, pod_uid: &str) {
         self.runs_of(pod_uid).iter().for_each(|id| self.collect(id));
     }
@@ -156,10 +169,12 @@ impl LogSpool {
 
     /// The caller holds `files`.
     fn take(&self, id: &StartId, run: LogRun) {
-        if self.holds(id) {
+        let has_exit_record = self.state.lock().entries.get(id).map(|entry| entry.has_exit_record);
+        if has_exit_record == Some(true) {
             return;
         }
         match Entry::read(&self.run_dir(id), run.clone()) {
+            Ok(None) if has_exit_record.is_some() => {}
             Ok(None) => drop(self.state.lock().running.insert(id.clone(), run)),
             Ok(Some(mut entry)) => {
                 // The log is then uploaded from the Pod's directory, if that lasts long enough.
@@ -238,8 +253,11 @@ impl LogSpool {
         let Some(entry) = state.entries.remove(id) else { return false };
         self.subtract(&mut state, &entry);
         drop(state);
-        entry::mark_done(&self.run_dir(id));
-        self.remove_files(&self.entry_dir(id));
+        // Otherwise the disk may be frozen, and a write would hold up all further uploads.
+        if entry.has_exit_record {
+            entry::mark_done(&self.run_dir(id));
+            self.remove_files(&self.entry_dir(id));
+        }
         true
     }
 

@@ -102,6 +102,24 @@ fn an_uploaded_run_is_not_spooled_again_and_a_damaged_entry_is() {
 }
 
 #[test]
+fn a_run_without_an_exit_record_is_uploaded_and_spooled_anew_after_the_repair() {
+    let node = Node::new();
+    let spool = node.agent(10);
+    for pod in ["uploaded", "waits"] {
+        node.start(&spool, pod);
+        spool.collect_unrecorded(&id_of(&run(pod)), crate::types::Exit::unknown(chrono::Utc::now()));
+        spool.collect_pod(pod);
+    }
+    assert_eq!(spool.pending("n", "j", 10).runs.len(), 2);
+    assert!(spool.remove(&id_of(&run("uploaded"))));
+    for pod in ["uploaded", "waits"] {
+        node.end(pod, 137, 1);
+        node.delete(&spool, pod);
+        assert!(spool.find("n", &id_of(&run(pod))).unwrap().join("output.0").exists(), "{pod}");
+    }
+}
+
+#[test]
 fn the_bound_drops_old_successes_that_only_the_spool_has() {
     let node = Node::new();
     let spool = node.with_four_runs(2);

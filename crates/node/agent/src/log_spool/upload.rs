@@ -182,8 +182,10 @@ fn pack_batch(spool: &LogSpool, entries: Vec<Entry>) -> (Vec<StartId>, Vec<LogUp
 
 fn pack(entry: &Entry) -> io::Result<PackedLog> {
     let files = shim::output::numbers(&entry.dir)?;
-    let log = packed::pack(&entry.dir)?;
+    let mut log = packed::pack(&entry.dir)?;
+    log.crashed |= !entry.has_exit_record;
     // Afterward, so that a log which was deleted meanwhile is not archived as an empty one.
-    let is_whole = !files.is_empty() && shim::output::numbers(&entry.dir)? == files && entry.dir.join("exit").exists();
+    let is_present = !entry.has_exit_record || entry.dir.join("exit").exists();
+    let is_whole = !files.is_empty() && shim::output::numbers(&entry.dir)? == files && is_present;
     is_whole.then_some(log).ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the log has been deleted"))
 }

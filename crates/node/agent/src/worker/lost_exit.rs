@@ -32,13 +32,17 @@ pub(super) async fn unrecorded_exit(shared: &Shared, id: &StartId) -> Fault {
 /// Gives up a container with an [`unrecorded_exit`].
 pub(super) async fn abandon(shared: &Arc<Shared>, id: &StartId, started_at: DateTime<Utc>, fault: Fault) -> Exit {
     shared.containers.runtime.abandon(id).await;
-    threads::spawn(clean_up(shared.clone(), id.clone()));
     let why = fault.diagnosis().reworded(|why| format!("the container's result is lost, because the node {why}"));
-    Exit { causes: why.stored(), message: why.message, started_at, ..Exit::unknown(Utc::now()) }
+    let exit = Exit { causes: why.stored(), message: why.message, started_at, ..Exit::unknown(Utc::now()) };
+    threads::spawn(clean_up(shared.clone(), id.clone(), exit.clone()));
+    exit
 }
 
-/// Frees the container's devices and archives its log once the disk works again, unless its Pod is removed first.
-async fn clean_up(shared: Arc<Shared>, id: StartId) {
+/// Archives what is readable of the log, because the disk may never work again. If it does before the Pod is removed, this
+/// frees the container's devices and archives the log anew.
+async fn clean_up(shared: Arc<Shared>, id: StartId, exit: Exit) {
+    let unrecorded = id.clone();
+    shared.logs.spool.unblock(move |spool| spool.collect_unrecorded(&unrecorded, exit)).await;
     let runtime = &shared.containers.runtime;
     let removed = async {
         while runtime.output(&id).is_some_and(|directory| directory.try_exists().unwrap_or(true)) {

@@ -233,6 +233,10 @@ async fn print_container(
     container: Selected<'_>,
     writer: console::Writer<'_>,
 ) -> Result<Outcome, Failure> {
+    if let Some(rejection) = container.rejection() {
+        eprintln!("raftsman: {rejection}");
+        return Ok(Outcome::NoRun);
+    }
     let restarts = container.latest_run().unwrap_or(0);
     container.note().iter().for_each(|note| eprintln!("raftsman: {note}"));
     if restarts > 0 && !args.previous {

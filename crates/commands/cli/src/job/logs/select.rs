@@ -4,6 +4,7 @@ use std::fmt;
 
 use api::indexes::INDEX;
 use api::meta::Object;
+use api::node_health::OUT_OF_SERVICE;
 use api::selector::LabelSelector;
 use api::time::Instant;
 use proto::batch_v1::Job;
@@ -100,6 +101,13 @@ impl Selected<'_> {
             return Some(note.trim_end_matches([':', ' ']).to_owned());
         }
         self.blocks_with.map(|code| format!("init {self} failed with exit code {code}"))
+    }
+
+    /// Why its node has given up the Pod before anything started.
+    pub fn rejection(&self) -> Option<String> {
+        let status = self.pod.status.as_ref().filter(|status| status.reason == OUT_OF_SERVICE)?;
+        let why = status.message.replace(char::is_control, " ");
+        self.latest_run().is_none().then(|| format!("{self} never started: {why}"))
     }
 
     /// What keeps it from starting, unless that is routine.
