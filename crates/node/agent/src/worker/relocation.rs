@@ -39,7 +39,8 @@ impl Worker {
     pub(super) fn follow_pull(&mut self, index: usize) {
         match self.pull_stall(index) {
             Some(stall)
-                if stall.duration() >= stall_reported_after(spec(&self.pod)) && self.lives[index].blocked.is_none() =>
+                if stall.duration() >= stall_reported_after(spec(&self.pod))
+                    && is_news(&stall_cause(&stall), self.lives[index].blocked.as_ref().map(|it| &it.why)) =>
             {
                 let why = self.image_wait(index, stall.message.clone(), Some(stall_cause(&stall)));
                 let reason = api::why::reason::IMAGE_PULL_ERROR.to_owned();
@@ -67,6 +68,11 @@ impl Worker {
     }
 }
 
+/// Whether the cause of a stalled pull replaces the wait that is reported.
+fn is_news(cause: &Cause, reported: Option<&Diagnosis>) -> bool {
+    reported.is_none_or(|why| relocation::is_node_specific(why) && !why.causes.contains(cause))
+}
+
 /// The Job needs time to move the Pod before its start deadline.
 fn stall_reported_after(spec: &PodSpec) -> Duration {
     let deadline = spec.start_deadline_seconds.and_then(|seconds| u64::try_from(seconds).ok());
@@ -84,6 +90,16 @@ pub(super) fn stall_cause(stall: &Stall) -> Cause {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_pull_that_retries_shows_its_last_cause() {
+        let unreachable = || CauseType::RegistryUnreachable.named("registry");
+        let reported = Diagnosis::new("connection refused", unreachable());
+        assert!(is_news(&unreachable(), None));
+        assert!(!is_news(&unreachable(), Some(&reported)));
+        assert!(is_news(&CauseType::RegistryRateLimit.named("registry"), Some(&reported)));
+        assert!(!is_news(&unreachable(), Some(&"the upload is being fetched".into())));
+    }
 
     #[test]
     fn a_short_start_deadline_makes_a_stalled_pull_known_sooner() {
