@@ -17,7 +17,7 @@ use crate::cdi;
 use crate::launch::limits;
 use crate::node::allocation::{WAITING, is_scheduled};
 use crate::node::fitness::{Finding, Objection};
-use crate::types::{members, spec};
+use crate::types::{Role, members, spec};
 
 const HEALTH_RETRY: TimeDelta = TimeDelta::milliseconds(200);
 /// A device that is freed ends the wait sooner.
@@ -70,7 +70,13 @@ impl Worker {
 
     /// A restart in place uses a retry, and stays on the node.
     pub(super) async fn check_node_before_restart(&mut self) {
-        if !self.is_ending() && self.awaits_verdict() {
+        if self.is_ending() || self.stopping_since.is_some() || !self.awaits_verdict() {
+            return;
+        }
+        // The wait would delay the signals and time limits of another main container.
+        if members(spec(&self.pod)).any(|it| it.role != Role::Sidecar && self.lives[it.index].is_running()) {
+            self.shared.fitness.recheck();
+        } else {
             self.await_node_health().await;
             self.report(false);
         }
