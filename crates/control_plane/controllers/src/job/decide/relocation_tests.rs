@@ -133,7 +133,10 @@ fn a_moved_rank_restarts_its_gang_unless_the_others_have_gone_on_without_it() {
         world.settle();
         let peer = world.created[0].clone();
         world.report(&peer, Phase::Running);
-        world.pods.get_mut(&peer).unwrap().has_run = true;
+        let first = world.pods.get_mut(&peer).unwrap();
+        first.has_run = true;
+        // As in a large gang.
+        first.created = first.created.map(|at| api::time::later(at, -1));
         if is_replacement {
             world.exit(&world.created[1].clone(), 1);
             world.settle();
