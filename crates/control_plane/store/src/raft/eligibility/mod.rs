@@ -152,7 +152,9 @@ impl Eligibility {
         if self.is_majority_with_leader(usable.count()) || !self.has_successor() {
             return None;
         }
-        heard().find_map(fault_of)
+        // The link to any other member may show that member's own fault.
+        let to_successors = self.links.iter().filter(|(peer, link)| link.is_heard() && self.is_successor(**peer));
+        to_successors.map(|(_, link)| link).chain(heard()).find_map(fault_of)
     }
 
     pub fn should_resign(&self) -> bool {

@@ -123,6 +123,18 @@ fn only_the_faulty_member_stands_back_and_only_while_its_fault_lasts() {
 }
 
 #[test]
+fn each_of_two_faulty_members_names_its_own_fault() {
+    let mut cluster = Cluster::new(5);
+    let network = |from, to, probe| match (from, to) {
+        (0, _) | (_, 0) if probe == Probe::Check => Fate::Hangs,
+        _ => fails_if(to == 1),
+    };
+    assert_eq!(cluster.run(40, network), [0, 1]);
+    let faults = [0, 1, 2].map(|member| cluster.members[member].fault());
+    assert_eq!(faults, [Some(MemberFault::LargeMessagesLost), Some(MemberFault::Unreachable), None]);
+}
+
+#[test]
 fn a_restarted_member_learns_of_its_fault_in_the_first_round() {
     let mut cluster = Cluster::new(3);
     cluster.run(12, firewalled);
