@@ -32,6 +32,14 @@ pub struct Holder {
     /// The Unix time from which blobs have been stored there. 0 if an older server advertised it first.
     #[serde(default)]
     pub since: i64,
+    /// The same for the whole cluster. A new server inherits it, so it survives the replacement of all servers.
+    #[serde(default)]
+    cluster_since: Option<i64>,
+}
+
+/// The Unix time from which these servers, or those that they have replaced, have stored blobs.
+pub fn cluster_since<'a>(holders: impl IntoIterator<Item = &'a Holder>) -> Option<i64> {
+    holders.into_iter().map(|holder| holder.cluster_since.unwrap_or(holder.since)).min()
 }
 
 pub(crate) fn key(prefix: &str, name: &str, location: &str) -> String {
@@ -93,10 +101,12 @@ async fn maintain(
             member: config.is_member,
             expires,
             since,
+            cluster_since: cluster_since(stored.iter().map(|record| &record.value)).or(Some(since)),
         };
         let is_current = |record: &Record<Holder>| {
             record.key == *key
                 && (&record.value.url, record.value.bucket) == (&own.url, own.bucket)
+                && record.value.cluster_since == own.cluster_since
                 && record.value.expires > expires - RENEW_SECONDS
         };
         if !stored.iter().any(is_current) {

@@ -47,5 +47,5 @@ pub async fn run(archive: Arc<LogArchive>) {
 
 /// The Unix time from which logs have been archived. `None` if the archive is off on all servers.
 pub fn since(caches: &Caches) -> Option<i64> {
-    records::list::<holders::Holder>(caches, LOG_ARCHIVES).iter().map(|record| record.value.since).min()
+    holders::cluster_since(records::list::<holders::Holder>(caches, LOG_ARCHIVES).iter().map(|record| &record.value))
 }

@@ -272,6 +272,31 @@ fn a_pod_stays_while_its_archived_log_is_lost_or_on_a_server_that_is_down() {
 }
 
 #[test]
+fn pods_go_although_the_server_that_archived_their_logs_was_replaced() {
+    scenario(|| {
+        let mut team = Team::prepare(tests::joining::simulated());
+        team.init("a", &[]);
+        team.join_agent("n1", &[]);
+        let mut old = job("old", "run=1s", array(3));
+        old["spec"]["template"]["metadata"]["annotations"]["raftsman.io/simulate-log"] = json!("result\n");
+        run(&team.admin_at("a"), &old, "Complete");
+        sleep(SOON);
+        team.join_server("b", &[]);
+        let client = team.admin_at("b");
+        eventually(seconds(60), || {
+            let removal = client.raftsman(&["member", "remove", "a"]);
+            if removal.code == Some(0) { Ok(()) } else { Err(removal.stderr) }
+        });
+        team.wait_exit("a");
+        sleep(seconds(SETTLED));
+
+        enable(&client, "1", "100", "0s");
+        client.wait_for_pods("old", seconds(90), |pods| pods.len() == 1);
+        assert_eq!(client.raftsman(&["job", "logs", "old"]).ok().matches("result").count(), 3);
+    });
+}
+
+#[test]
 fn the_pods_of_a_node_stay_while_its_agent_is_old_or_behind_with_its_logs() {
     in_cluster(|client| {
         let set_status = |path: &str, status: Value| {
