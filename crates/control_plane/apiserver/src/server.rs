@@ -307,10 +307,11 @@ fn backends(config: &Config, metrics: &Metrics) -> Result<Backends, Error> {
         subdomains: Subdomains::new(caches.clone()),
     });
     let metrics = &mut config.metrics.lock();
-    let log_archive = LogArchive::new(handles.clone(), authorizer.clone(), agents, config.log_archive.clone(), metrics);
+    let files = Files::new(handles.clone(), authorizer.clone(), config.files.clone(), metrics);
+    let log_archive = LogArchive::new(handles, authorizer, agents, config.log_archive.clone(), files.clone(), metrics);
     registry.agents.fall_back_to(&log_archive);
     Ok(Backends {
-        files: Files::new(handles, authorizer, config.files.clone(), metrics),
+        files,
         registry,
         authenticator,
         certificates: config.certificates.clone(),

@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::time::{Duration, SystemTime};
 
 use tests::process::{assert_has, raftsman, text};
+use tests::small_disk::SmallDisk;
 use tests::team::Team;
 
 use super::{Site, archived, uid_of, until};
@@ -67,4 +68,30 @@ fn a_server_is_removed_only_once_the_others_have_its_logs() {
         fs::copy(path, copy).unwrap();
     }
     until(|| site.job_logs(&["old"]).stdout == expected, |is_equal| *is_equal);
+}
+
+#[test]
+fn a_handover_leaves_the_room_that_files_need() {
+    let mut team = Team::start();
+    team.join_agent("n1", &[]);
+    let site = Site::new(team.admin_at("a"));
+    site.submit("old", "echo kept", r#""completions": 1"#);
+    site.wait("old", "Complete");
+    let uid = uid_of(&site.client.get("job", "old"));
+    until(|| archived(&team.data_dir("a"), &uid), |logs| logs.len() == 1);
+    site.delete("old");
+
+    let disk = SmallDisk::mount(&team.folder().join("blobs"), "size=100m");
+    let [logs, files] = ["log-archive", "files"].map(|flag| format!("--{flag}={}/{flag}", disk.path().display()));
+    team.join_server("b", &[&logs, &files, "--log-archive-min-free=1Mi", "--files-min-free=95Mi"]);
+    let site = Site::new(team.admin_at("b"));
+    let remove = || site.client.raftsman(&["member", "remove", "a"]);
+    until(
+        || remove().fails(1),
+        |refusal| refusal.contains("server b would have less free space than --files-min-free"),
+    );
+
+    disk.resize(200 << 10);
+    until(remove, |ran| ran.code == Some(0));
+    until(|| site.job_logs(&["old"]).stdout, |logs| logs == "kept\n");
 }

@@ -158,6 +158,11 @@ impl Files {
         Ok(objects)
     }
 
+    /// `None` for a bucket, or if this server stores no files.
+    pub fn directory(&self) -> Option<&std::path::Path> {
+        self.objects.as_ref()?.store.directory()
+    }
+
     /// The free space of this server's directory; `None` if it has none.
     pub fn space(&self) -> Option<crate::blobs::Space> {
         self.objects.as_ref()?.space()

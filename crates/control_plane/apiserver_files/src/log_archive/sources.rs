@@ -28,6 +28,7 @@ use super::store::{self, Store};
 use crate::blobs::holders::{self, Holder};
 use crate::blobs::store::cluster_prefix;
 use crate::blobs::{Config, Space};
+use crate::files::Files;
 
 pub(super) const NAME: &str = "the log archive";
 /// Objects that are being fetched at once.
@@ -41,6 +42,8 @@ pub struct LogArchive {
     pub(super) authorizer: Authorizer,
     pub(super) agents: Arc<Agents>,
     pub(super) config: Config,
+    /// Its directory may be on the same disk.
+    pub(super) files: Arc<Files>,
     pub(super) store: Option<Store>,
     pub(super) metrics: Metrics,
     pub(super) fetches: Semaphore,
@@ -57,6 +60,7 @@ impl LogArchive {
         authorizer: Authorizer,
         agents: Arc<Agents>,
         config: Config,
+        files: Arc<Files>,
         metrics: &mut prometheus_client::registry::Registry,
     ) -> Arc<LogArchive> {
         Arc::new(LogArchive {
@@ -65,6 +69,7 @@ impl LogArchive {
             agents,
             store: config.backend.clone().map(Store::new),
             config,
+            files,
             metrics: Metrics::register(metrics),
             fetches: Semaphore::new(FETCHES_MAX),
             read_bytes: Arc::new(Semaphore::new(READ_BYTES_MAX)),
@@ -72,6 +77,11 @@ impl LogArchive {
             list_timeouts: Mutex::default(),
             gate: Default::default(),
         })
+    }
+
+    /// `None` for a bucket, or if the archive is off.
+    pub fn directory(&self) -> Option<&std::path::Path> {
+        self.store.as_ref()?.directory()
     }
 
     /// The free space of this server's directory; `None` if it has none.

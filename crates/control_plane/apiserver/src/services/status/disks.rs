@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
 const INTERVAL: Duration = Duration::from_secs(5);
-/// A directory that takes longer to create an empty file counts as hung.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
+/// A directory that takes longer to create an empty file and tell its free space counts as hung.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// It omits the free space, with which the server's record would change all the time.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -28,13 +28,18 @@ pub(super) struct LowDisk {
 }
 
 impl LowDisk {
-    fn of(content: Content, space: &Space, is_writable: bool) -> Option<LowDisk> {
-        (!is_writable || space.free_bytes < warning_bytes(space.floor_bytes)).then(|| LowDisk {
+    fn of(content: Content, space: &Space) -> Option<LowDisk> {
+        (space.free_bytes < warning_bytes(space.floor_bytes)).then(|| LowDisk {
             content: content.name().to_owned(),
             directory: space.directory.display().to_string(),
-            floor_bytes: if is_writable { space.floor_bytes } else { 0 },
-            full: !is_writable || space.free_bytes < space.floor_bytes,
+            floor_bytes: space.floor_bytes,
+            full: space.free_bytes < space.floor_bytes,
         })
+    }
+
+    fn unwritable(content: Content, directory: &Path) -> LowDisk {
+        let (content, directory) = (content.name().to_owned(), directory.display().to_string());
+        LowDisk { content, directory, floor_bytes: 0, full: true }
     }
 }
 
@@ -55,30 +60,38 @@ impl Disks {
     /// Passes each result to `report`, until it is dropped.
     pub(super) async fn follow(&self, report: impl Fn(Vec<LowDisk>)) {
         loop {
-            let disks = self.clone();
-            let spaces = threads::blocking(move || disks.spaces()).await.unwrap_or_default();
             let mut low = Vec::new();
-            for (content, space) in spaces {
-                let directory = space.directory.clone();
-                let mut write = threads::blocking(move || is_writable(&directory));
-                let result = match timeout(WRITE_TIMEOUT, &mut write).await {
+            for (content, directory) in
+                [(Content::Files, self.files.directory()), (Content::Logs, self.logs.directory())]
+            {
+                let Some(directory) = directory else { continue };
+                let (disks, path) = (self.clone(), directory.to_owned());
+                let mut probe = threads::blocking(move || disks.probe(content, &path));
+                let result = match timeout(PROBE_TIMEOUT, &mut probe).await {
                     Ok(result) => result,
                     // Each further attempt would block another thread.
                     Err(_) => {
-                        report(low.iter().cloned().chain(LowDisk::of(content, &space, false)).collect());
-                        write.await
+                        report(low.iter().cloned().chain([LowDisk::unwritable(content, directory)]).collect());
+                        probe.await
                     }
                 };
-                low.extend(LowDisk::of(content, &space, result.unwrap_or(true)));
+                low.extend(result.unwrap_or_default());
             }
             report(low);
             sleep(INTERVAL).await;
         }
     }
 
-    fn spaces(&self) -> Vec<(Content, Space)> {
-        let files = self.files.space().map(|space| (Content::Files, space));
-        files.into_iter().chain(self.logs.space().map(|space| (Content::Logs, space))).collect()
+    /// Blocking. On a network file system, even the free space can take forever.
+    fn probe(&self, content: Content, directory: &Path) -> Option<LowDisk> {
+        if !is_writable(directory) {
+            return Some(LowDisk::unwritable(content, directory));
+        }
+        let space = match content {
+            Content::Files => self.files.space(),
+            Content::Logs => self.logs.space(),
+        };
+        LowDisk::of(content, &space?)
     }
 }
 

@@ -1,5 +1,7 @@
 //! Fetches logs from a server that is leaving. No log is deleted to make room for them.
 
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
@@ -113,10 +115,19 @@ impl Batch<'_> {
         whole.ok_or_else(|| status::service_unavailable("a log was changed or deleted while it was copied"))
     }
 
-    /// Stricter than for an upload: it stays within the limits at which the retention starts to delete.
+    /// Why `bytes` more would make this server stop storing files.
+    fn files_shortage(&self, bytes: u64) -> Option<String> {
+        let (files, name) = (self.archive.files.space()?, &self.archive.config.name);
+        let shares_disk = device(&files.directory) == device(self.store.directory()?);
+        (shares_disk && files.fits(0) && !files.fits(bytes)).then(|| {
+            format!("server {name} would have less free space than --files-min-free: {}", files.shortage(bytes))
+        })
+    }
+
+    /// Stricter than for an upload: it stays within the limits at which the retention starts to delete, and files are refused.
     fn require_room(&self, bytes: u64) -> Result<(), StatusError> {
-        let config = &self.archive.config;
-        if let Some(problem) = self.archive.disk_shortage(bytes + UPLOAD_BYTES_MAX as u64) {
+        let (config, with_margin) = (&self.archive.config, bytes + UPLOAD_BYTES_MAX as u64);
+        if let Some(problem) = self.archive.disk_shortage(with_margin).or_else(|| self.files_shortage(with_margin)) {
             return Err(status::service_unavailable(problem));
         }
         if self.store.bytes.load(Ordering::Relaxed) + bytes > config.max_bytes {
@@ -127,4 +138,9 @@ impl Batch<'_> {
         }
         Ok(())
     }
+}
+
+/// The file system of a directory that may not exist yet.
+fn device(directory: &Path) -> Option<u64> {
+    directory.ancestors().find_map(|path| path.metadata().ok()).map(|metadata| metadata.dev())
 }
