@@ -114,8 +114,8 @@ async fn remove(args: RemoveArgs) -> Result<(), Failure> {
         if !args.force && is_running && version.is_some_and(|version| (2..HANDOVER_SINCE).contains(&version)) {
             return Err(Failure::Failed(format!(
                 "cannot remove member {}: handing over its archived Job logs needs cluster version {HANDOVER_SINCE}; \
-                 upgrade every server, or stop this one to remove it without its logs. If they are in S3, run this \
-                 command on a server with --data-dir",
+                 upgrade every server. If the others are a majority, you can instead stop this one, and remove it \
+                 without its logs. If those are in S3, run this command on a server with --data-dir",
                 args.member
             )));
         }
