@@ -219,7 +219,10 @@ impl Host {
                 record("power loss at a failpoint", point);
             }
             (_, Some(SIGABRT), Some(point)) => record("crash at a failpoint", point),
-            (_, Some(SIGKILL), _) if is_armed => record("power loss at an fsync", ""),
+            (_, Some(SIGKILL), _) if is_armed => {
+                record("power loss at an fsync", "");
+                self.journal.add(Event::PoweredOff { machine: self.name.clone() });
+            }
             (Some(0), ..) | (_, Some(SIGTERM), _) if process.is_stopping => {}
             (Some(1), ..) if process.had_full_disk && error.contains("No space left") => self.keep_down(seconds(2)),
             (Some(1), ..) if process.had_read_only_disk && error.contains("Read-only") => self.keep_down(seconds(5)),
@@ -253,6 +256,7 @@ impl Host {
     pub fn power_off(&mut self) {
         self.reap();
         self.machine().power_off();
+        self.journal.add(Event::PoweredOff { machine: self.name.clone() });
         if let Some(mut process) = self.take_process() {
             process.daemon.kill();
         }

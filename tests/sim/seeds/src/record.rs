@@ -266,6 +266,9 @@ pub enum Event {
     Exited {
         machine: String,
     },
+    PoweredOff {
+        machine: String,
+    },
     Paused {
         machine: String,
     },

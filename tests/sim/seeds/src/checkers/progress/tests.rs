@@ -118,6 +118,20 @@ fn a_healthy_node_must_reach_a_healthy_and_connected_majority() {
 }
 
 #[test]
+fn only_a_rebooted_node_may_wait_for_its_lease() {
+    let restart = |script: Script| script.health(6, "n", false, "").health(7, "n", true, "");
+    let reboot = || restart(cut_off().note(6, Event::PoweredOff { machine: "n".to_owned() }));
+    let outage = |script: Script, at| script.health(at, "b", false, "").health(at + 5, "b", true, "");
+    restart(cut_off()).run(31, None).fails("its start on n");
+    reboot().run(42, None).passes(1);
+    reboot().run(43, None).fails("its start on n");
+    outage(reboot(), 20).run(60, None).passes(1);
+    outage(reboot(), 20).run(61, None).fails("its start on n");
+    let recovered = outage(reboot().run(30, Some(44)), 45);
+    recovered.job(71, "Complete").fails("its result");
+}
+
+#[test]
 fn only_an_outage_of_the_majority_restarts_the_limit() {
     let outage = |server| cut_off().health(25, server, false, "").health(40, server, true, "");
     outage("b").run(60, None).passes(1);

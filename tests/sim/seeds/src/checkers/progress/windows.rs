@@ -4,13 +4,37 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
+use crate::probe::PROGRESS_WITHIN;
 use crate::record::{Event, Health, Record};
+
+/// After a reboot, an agent must see for this long that no clone of its machine renews the Lease. Each outage restarts that.
+const REBOOT_WAIT: Duration = Duration::from_secs(15);
 
 type Machines<'a> = BTreeMap<&'a str, &'a Health>;
 
 /// The longest periods in which the same majority of servers is healthy and connected, and each of `nodes` is healthy and
-/// reaches one of them. They are sorted by their starts, and those of different majorities may overlap.
+/// reaches one of them, less the [`REBOOT_WAIT`]. They are sorted by their starts, and those of different majorities may overlap.
 pub fn windows(record: &Record, nodes: &[&str]) -> Vec<Range<Duration>> {
+    let healthy = healthy_periods(record, nodes);
+    let reboots = Vec::from_iter(record.journal.iter().filter_map(|entry| match &entry.event {
+        Event::PoweredOff { machine } if nodes.contains(&machine.as_str()) => Some(entry.at),
+        _ => None,
+    }));
+    let has_recovered = |reboot: Duration, by: Duration| {
+        healthy.iter().any(|it| reboot <= it.start && it.start + REBOOT_WAIT + PROGRESS_WITHIN <= it.end.min(by))
+    };
+    let mut windows = healthy.clone();
+    for window in &mut windows {
+        if reboots.iter().any(|reboot| *reboot <= window.start && !has_recovered(*reboot, window.start)) {
+            window.start += REBOOT_WAIT;
+        }
+    }
+    windows.retain(|window| window.start <= window.end);
+    windows.sort_by_key(|window| window.start);
+    windows
+}
+
+fn healthy_periods(record: &Record, nodes: &[&str]) -> Vec<Range<Duration>> {
     let (mut machines, mut open, mut windows) = (Machines::new(), BTreeMap::new(), Vec::new());
     let branch = &record.branches[0];
     for entry in record.journal.iter().filter(|entry| entry.at < branch.ended) {
@@ -26,7 +50,6 @@ pub fn windows(record: &Record, nodes: &[&str]) -> Vec<Range<Duration>> {
         }
     }
     windows.extend(open.into_values().map(|start| start..branch.ended));
-    windows.sort_by_key(|window| window.start);
     windows
 }
 
