@@ -15,6 +15,25 @@ const MANUAL_HOLD: Duration = Duration::from_secs(30);
 /// A replicated alarm: the member that it names, and its [`AlarmType`].
 pub type Alarm = (u64, i32);
 
+/// Who has raised this member's NOSPACE alarm, or will have when it appears.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub enum Origin {
+    /// This member has proposed it. After a timeout, it may be committed when its cause has long passed.
+    Proposed,
+    Member,
+    Client,
+}
+
+impl Origin {
+    pub fn next(self, has_cause: bool, is_raised: bool) -> Origin {
+        match (self, has_cause, is_raised) {
+            (_, true, false) | (Origin::Proposed, false, false) => Origin::Proposed,
+            (_, true, true) | (Origin::Proposed | Origin::Member, false, true) => Origin::Member,
+            (Origin::Member, false, false) | (Origin::Client, false, _) => Origin::Client,
+        }
+    }
+}
+
 /// The cluster as one member sees it.
 #[derive(Debug, Default, Clone)]
 pub struct Observed {
@@ -129,6 +148,15 @@ mod tests {
         seen.reports.remove(&4);
         assert_eq!([2, 3, 4].map(|id| seen.is_better_leader(id)), [false, true, false]);
         assert!(!cluster(&[false, false]).is_better_leader(2));
+    }
+
+    #[test]
+    fn an_alarm_that_is_committed_after_its_cause_has_passed_is_not_a_clients() {
+        let after = |steps: &[(bool, bool)]| {
+            steps.iter().fold(Origin::Client, |origin, (has_cause, is_raised)| origin.next(*has_cause, *is_raised))
+        };
+        assert_eq!(after(&[(true, false), (false, false), (false, true)]), Origin::Member);
+        assert_eq!(after(&[(true, false), (true, true), (false, true), (false, false), (false, true)]), Origin::Client);
     }
 
     #[test]

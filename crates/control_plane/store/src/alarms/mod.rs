@@ -18,7 +18,7 @@ use proto::etcdserverpb::{AlarmRequest, AlarmType};
 use proto::raftsman_store_v1::command::Action;
 use tokio::time::{Instant, sleep};
 
-use self::decide::{Alarm, Observed};
+use self::decide::{Alarm, Observed, Origin};
 use crate::services::Context;
 
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -70,7 +70,7 @@ async fn observe(context: &Context) -> Observed {
 async fn reconcile(context: &Context) {
     let own = own_alarm(context);
     // An alarm that is found after the start was raised by an earlier run.
-    let mut automatic = true;
+    let mut origin = Origin::Member;
     let mut without_cause: BTreeMap<Alarm, Instant> = BTreeMap::new();
     // A member that is behind would judge old alarms by an old membership.
     while context.node.read_barrier().await.is_err() {
@@ -80,7 +80,8 @@ async fn reconcile(context: &Context) {
         // Read before the observation, so that an alarm is never judged by an observation older than itself.
         let raised = context.view.shared().group.read().alarms.clone();
         let observed = observe(context).await;
-        automatic = observed.no_space().is_some() || (automatic && raised.contains(&own));
+        origin = origin.next(observed.no_space().is_some(), raised.contains(&own));
+        let automatic = origin != Origin::Client;
         if let Some(cause) = observed.no_space().filter(|_| !raised.contains(&own))
             && propose(context, AlarmAction::Activate, own).await
         {
