@@ -28,7 +28,6 @@ use super::store::{self, Store};
 use crate::blobs::holders::{self, Holder};
 use crate::blobs::store::cluster_prefix;
 use crate::blobs::{Config, Space};
-use crate::files::Files;
 
 pub(super) const NAME: &str = "the log archive";
 /// Objects that are being fetched at once.
@@ -42,8 +41,8 @@ pub struct LogArchive {
     pub(super) authorizer: Authorizer,
     pub(super) agents: Arc<Agents>,
     pub(super) config: Config,
-    /// Its directory may be on the same disk.
-    pub(super) files: Arc<Files>,
+    /// The free space of this server's directory of files, which may be on the same disk.
+    pub(super) files_space: Box<dyn Fn() -> Option<Space> + Send + Sync>,
     pub(super) store: Option<Store>,
     pub(super) metrics: Metrics,
     pub(super) fetches: Semaphore,
@@ -60,7 +59,7 @@ impl LogArchive {
         authorizer: Authorizer,
         agents: Arc<Agents>,
         config: Config,
-        files: Arc<Files>,
+        files_space: impl Fn() -> Option<Space> + Send + Sync + 'static,
         metrics: &mut prometheus_client::registry::Registry,
     ) -> Arc<LogArchive> {
         Arc::new(LogArchive {
@@ -69,7 +68,7 @@ impl LogArchive {
             agents,
             store: config.backend.clone().map(Store::new),
             config,
-            files,
+            files_space: Box::new(files_space),
             metrics: Metrics::register(metrics),
             fetches: Semaphore::new(FETCHES_MAX),
             read_bytes: Arc::new(Semaphore::new(READ_BYTES_MAX)),

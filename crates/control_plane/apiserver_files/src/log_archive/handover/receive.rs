@@ -117,7 +117,7 @@ impl Batch<'_> {
 
     /// Why `bytes` more would make this server stop storing files.
     fn files_shortage(&self, bytes: u64) -> Option<String> {
-        let (files, name) = (self.archive.files.space()?, &self.archive.config.name);
+        let (files, name) = ((self.archive.files_space)()?, &self.archive.config.name);
         let shares_disk = device(&files.directory) == device(self.store.directory()?);
         (shares_disk && files.fits(0) && !files.fits(bytes)).then(|| {
             format!("server {name} would have less free space than --files-min-free: {}", files.shortage(bytes))
