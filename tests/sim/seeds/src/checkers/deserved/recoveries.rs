@@ -41,8 +41,11 @@ pub fn check(night: &Night, inbox: &Inbox, findings: &mut Findings) {
 fn has_recovered(night: &Night, failure: &Run) -> bool {
     let cron_job = failure.job.owner();
     if cron_job.is_empty() {
-        let mut retries = night.attempts(failure.job.original_name()).filter(|run| run.created > failure.created);
-        return retries.any(|run| run.job.has("status.retryOf") && run.must_be(&["Succeeded"]));
+        let later = night.attempts(failure.job.original_name()).filter(|run| run.created > failure.created);
+        let (retries, namesakes): (Vec<&Run>, Vec<&Run>) = later.partition(|run| run.job.has("status.retryOf"));
+        // Once a newer Job has taken the name, a recovery would be about that Job.
+        let keeps_name = |retry: &Run| namesakes.iter().all(|namesake| retry.has_ended_by(namesake.created.revision));
+        return retries.iter().any(|retry| retry.must_be(&["Succeeded"]) && keeps_name(retry));
     }
     let is_earlier_success =
         |run: &Run| run.may_be(&SUCCESSES) && run.time() >= failure.time() && run.ended <= failure.ended;
@@ -103,6 +106,7 @@ mod tests {
 
     use super::super::check;
     use crate::checkers::night::fixtures::Script;
+    use crate::checkers::replay::fixtures::object;
 
     #[test]
     fn only_a_later_failure_of_the_same_cron_job_excuses_a_missing_recovery() {
@@ -117,6 +121,30 @@ mod tests {
         script.day(10, "BackoffLimitExceeded");
         script.send("failed", &failure("cron-10"));
         script.expect(check, &[]);
+    }
+
+    #[test]
+    fn a_retry_needs_no_recovery_only_if_a_newer_job_has_taken_the_name_before_its_end() {
+        for (is_taken_first, expected) in [(true, &[][..]), (false, &["missing the recovery"])] {
+            let mut script = Script::new();
+            script.run("job", "", json!({}), "BackoffLimitExceeded");
+            script.send("failed", &json!({"jobUid": "job", "job": "job", "verdict": "Failed"}));
+            let (key, mut namesake) = object("Job", "job", "", json!({}));
+            let mut fields = json!({"kind": "Job", "metadata": {"name": "job", "uid": "newer"}});
+            fields["metadata"]["ownerReferences"] = json!([{"uid": ""}]);
+            namesake.as_mut().unwrap().json = fields.into();
+            let retry =
+                |script: &mut Script| script.run("job-r1", "", json!({"status": {"retryOf": "job"}}), "Complete");
+            if !is_taken_first {
+                retry(&mut script);
+            }
+            script.write((key.clone(), None));
+            script.write((key, namesake));
+            if is_taken_first {
+                retry(&mut script);
+            }
+            script.expect(check, expected);
+        }
     }
 
     #[test]
