@@ -41,6 +41,8 @@ pub struct Run<'a> {
     pub last_open: i64,
     /// When its status first showed that a Pod had run.
     pub ran: Option<Moment>,
+    /// When its status first listed its dependencies.
+    pub examined: Option<Moment>,
     /// There are several if a race decides, such as between two dependencies.
     pub verdicts: BTreeSet<&'static str>,
     /// Likewise, the root causes that may have blocked it.
@@ -174,6 +176,7 @@ impl<'a> Night<'a> {
                 ended: None,
                 last_open: 0,
                 ran: None,
+                examined: None,
                 verdicts,
                 roots,
                 has_failed_index: false,
@@ -186,6 +189,7 @@ impl<'a> Night<'a> {
         }
         run.job = job;
         run.has_failed_index |= !job.text("status.failedIndexes").is_empty();
+        run.examined = run.examined.or(job.has("status.dependencies").then_some(now));
         if ["status.ready", "status.succeeded", "status.failed"].iter().any(|count| job.number(count) > 0) {
             run.ran = run.ran.or(Some(now));
         }

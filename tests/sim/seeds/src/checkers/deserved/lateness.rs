@@ -62,7 +62,9 @@ fn own_problem(night: &Night, alert: &Alert, run: &Run, since: i64, limit: i64) 
     };
     // Without a quorum, a Job is stored long after its submission, and that delays its start too.
     let submitted = run.job.time("metadata.creationTimestamp").unwrap_or(i64::MAX).min(run.created.second);
-    let ready = whole.map(met).fold(submitted, i64::max);
+    // A run that no controller has looked at is late for that reason.
+    let was_examined = run.examined.is_some_and(|at| at.second + slack < alert.written.second);
+    let ready = whole.filter(|_| was_examined).map(met).fold(submitted, i64::max);
     if ready > since {
         return Some("it had not been able to start for that long");
     }
@@ -107,10 +109,13 @@ mod tests {
 
     #[test]
     fn the_wait_for_a_slow_upstream_job_is_not_lateness() {
-        for (seconds, expected) in [(1, &["had not been able to start"][..]), (10, &[])] {
+        let examined = json!({"dependencies": [{"name": "slow", "state": "Waiting"}]});
+        for (status, seconds, expected) in
+            [(&examined, 1, &["had not been able to start"][..]), (&examined, 10, &[]), (&json!({}), 1, &[])]
+        {
             let mut script = Script::new();
             let spec = json!({"dependsOn": [{"name": "slow", "condition": "Complete"}]});
-            script.write(object("Job", "load", "", json!({"spec": spec})));
+            script.write(object("Job", "load", "", json!({"spec": spec, "status": status})));
             script.wait(20);
             script.run("slow", "", json!({}), "Complete");
             script.wait(seconds);

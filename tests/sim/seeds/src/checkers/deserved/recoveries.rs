@@ -93,7 +93,8 @@ fn cron_job_problem(night: &Night, inbox: &Inbox, alert: &Alert, uid: &str) -> O
                 && failure.has_ended_by(other.written.revision)
                 && other.data().time("scheduledTime") >= second(failure)
         });
-        failure.time() < success.time() && !was_outdated && !was_closed
+        // Manual runs can have the same time.
+        (failure.time(), failure.ended) < (success.time(), success.ended) && !was_outdated && !was_closed
     };
     let is_repaired = |failure: &Run| failure.job.original_name() == success.job.original_name();
     let has_cause = ended.iter().any(|run| is_known(inbox, run) && (is_repaired(run) || is_open(run)));
@@ -143,6 +144,22 @@ mod tests {
             if is_taken_first {
                 retry(&mut script);
             }
+            script.expect(check, expected);
+        }
+    }
+
+    #[test]
+    fn a_run_of_the_same_time_recovers_only_from_a_failure() {
+        let time = "2029-12-20T00:00:00Z";
+        let job = json!({"metadata": {"annotations": {"batch.kubernetes.io/cronjob-scheduled-timestamp": time}}});
+        for (end, expected) in [("BackoffLimitExceeded", &[][..]), ("Complete", &["ends no failure"])] {
+            let mut script = Script::new();
+            script.run("first", "cron", job.clone(), end);
+            if end != "Complete" {
+                script.send("failed", &json!({"jobUid": "first", "verdict": "Failed"}));
+            }
+            script.run("second", "cron", job.clone(), "Complete");
+            script.send("recovered", &json!({"cronJobUid": "cron", "scheduledTime": time}));
             script.expect(check, expected);
         }
     }
