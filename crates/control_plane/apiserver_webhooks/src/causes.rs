@@ -249,11 +249,12 @@ impl Causes {
     }
 
     /// Whether the webhook knows only of older failures than those that this recovery ends, such as that of a backfill.
+    /// A failure from before the previous success ended does not count: a later blocked run has held back its recovery.
     fn is_failing_only_before(&self, open: &str, recovery: &Details) -> bool {
-        let failing = self.notes.get(open).and_then(|note| note.failing);
-        failing
-            .zip(seconds(recovery.previous_success_time.as_ref()))
-            .is_some_and(|(failing, success)| failing < success)
+        let Some(note) = self.notes.get(open) else { return false };
+        let times = note.failing.zip(seconds(recovery.previous_success_time.as_ref()));
+        let was_held_back = seconds(recovery.previous_success_finish_time.as_ref()) >= Some(note.written);
+        times.is_some_and(|(failing, success)| failing < success) && !was_held_back
     }
 
     fn note_stuck(&mut self, webhook: &str, namespace: &str, root: &Root, note: Note) {
@@ -469,6 +470,29 @@ mod tests {
             };
             let event = Event::new(r#type, &[&second.to_string()], at(100), data);
             assert_eq!(causes.admit("w", &event), is_sent, "{event:?}");
+        }
+    }
+
+    #[test]
+    fn the_end_of_an_unreported_blockage_recovers_a_failure_from_before_the_previous_success() {
+        for (success_finished, is_sent) in [(99, false), (100, true), (101, true)] {
+            let details = |second| Details {
+                cron_job: "c".into(),
+                cron_job_uid: "c".into(),
+                scheduled_time: run(second).scheduled_time,
+                ..Details::default()
+            };
+            let mut causes = Causes::default();
+            assert!(causes.admit("w", &Event::new(EventType::Failed, &["3"], at(100), details(3))));
+            let data = Details {
+                was_blocked: true,
+                previous_success_time: run(4).scheduled_time,
+                previous_success_finish_time: Some(time::rfc3339(at(success_finished))),
+                ..details(6)
+            };
+            let recovery = |id| Event::new(EventType::Recovered, &[id], at(200), data.clone());
+            assert_eq!(causes.admit("w", &recovery("6")), is_sent, "{success_finished}");
+            assert!(!causes.admit("w", &recovery("7")), "{success_finished}");
         }
     }
 

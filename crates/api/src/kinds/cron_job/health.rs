@@ -112,13 +112,7 @@ pub struct Recovery<'a> {
 pub fn recovery<'a>(old: &'a [CronJobRun], new: &'a [CronJobRun]) -> Option<Recovery<'a>> {
     let latest = latest_conclusive(new).filter(|run| records::kind(run).is_success())?;
     let is_failure = |run: &CronJobRun| records::kind(run).is_failure();
-    // A success ended no failure if a later time had failed by then.
-    let was_outdated = |at, success: &CronJobRun| {
-        let had_ended = |run: &CronJobRun| time::opt(&run.finish_time) <= time::opt(&success.finish_time);
-        runs(old).any(|(later, run)| later > at && is_failure(run) && had_ended(run))
-    };
-    let successes = runs(old).filter(|(at, run)| records::kind(run).is_success() && !was_outdated(*at, run));
-    let last_success = successes.map(|(at, _)| at).max();
+    let last_success = runs(old).filter(|(_, run)| records::kind(run).is_success()).map(|(at, _)| at).max();
     // `new` counts too, because one write can record a failure and the success after it.
     let open = runs(old).chain(runs(new)).filter(|(at, run)| is_failure(run) && Some(*at) > last_success);
     let repaired = old.iter().filter(|run| is_failure(run)).filter_map(|failure| {
@@ -190,8 +184,6 @@ mod tests {
             (&[(6, Rejected), (6, Succeeded)], Succeeded, None),
             (&[(5, Blocked), (6, Succeeded)], Succeeded, Some(true)),
             (&[(4, Failed), (5, Blocked), (6, Succeeded)], Succeeded, Some(false)),
-            (&[(3, Failed), (5, Blocked), (4, Succeeded), (6, Succeeded)], Succeeded, Some(false)),
-            (&[(3, Failed), (4, Succeeded), (5, Blocked), (6, Succeeded)], Succeeded, Some(true)),
         ] {
             let (old, new) = (status(&days[..days.len() - 1]), status(days));
             assert_eq!(deciding(&new).unwrap().verdict, health, "{days:?}");

@@ -62,14 +62,18 @@ pub(super) fn run_recovered(cron_job: &CronJob, recovery: &Recovery<'_>, job: Op
     Event::new(EventType::Recovered, &[cron_job.uid(), &failure.name, &finished], now, data)
 }
 
-/// The latest time that succeeded before all the failures that end with this change of the records.
-pub(super) fn previous_success(old: &[CronJobRun], new: &[CronJobRun], recovery: &Recovery<'_>) -> Option<String> {
+/// The run of the latest time that succeeded before all the failures that end with this change of the records.
+pub(super) fn previous_success<'a>(
+    old: &'a [CronJobRun],
+    new: &[CronJobRun],
+    recovery: &Recovery<'_>,
+) -> Option<&'a CronJobRun> {
     let is_success = |run: &&CronJobRun| cron_records::kind(run).is_success();
     let failures = old.iter().filter(|run| cron_records::kind(run).is_failure());
     let repaired = failures.filter(|failure| new.iter().filter(is_success).any(|run| run.name == failure.name));
     let first = repaired.chain([recovery.failure]).filter_map(cron_records::time_of).min()?;
-    let successes = old.iter().filter(is_success).filter_map(cron_records::time_of);
-    successes.filter(|at| *at < first).max().map(time::rfc3339)
+    let is_earlier = |run: &&CronJobRun| cron_records::time_of(run).is_some_and(|at| at < first);
+    old.iter().filter(is_success).filter(is_earlier).max_by_key(|run| cron_records::time_of(run))
 }
 
 fn recovery_text(verdict: Verdict, failed: &str, is_retry: bool) -> (String, String) {

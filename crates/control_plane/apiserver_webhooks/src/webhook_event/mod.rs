@@ -99,8 +99,11 @@ impl Source<'_> {
             let job = latest_attempt(self.caches, old.namespace(), &recovery.run.name, None);
             let labels = job.as_ref().map_or(labels, |job| job_labels(job, Some(old)));
             let mut event = finished::run_recovered(old, &recovery, job.as_ref(), self.now);
-            if event.data.was_blocked {
-                event.data.previous_success_time = finished::previous_success(runs(old), runs(new), &recovery);
+            if event.data.was_blocked
+                && let Some(success) = finished::previous_success(runs(old), runs(new), &recovery)
+            {
+                event.data.previous_success_time = cron_records::time_of(success).map(time::rfc3339);
+                event.data.previous_success_finish_time = time::opt(&success.finish_time).map(time::rfc3339);
             }
             enqueue(&webhooks, &event, old.uid(), &labels)
         });
