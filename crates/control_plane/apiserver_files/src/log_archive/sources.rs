@@ -42,7 +42,7 @@ pub struct LogArchive {
     pub(super) agents: Arc<Agents>,
     pub(super) config: Config,
     /// The free space of this server's directory of files, which may be on the same disk.
-    pub(super) files_space: Box<dyn Fn() -> Option<Space> + Send + Sync>,
+    pub(super) files_space: Arc<dyn Fn() -> Option<Space> + Send + Sync>,
     pub(super) store: Option<Store>,
     pub(super) metrics: Metrics,
     pub(super) fetches: Semaphore,
@@ -68,7 +68,7 @@ impl LogArchive {
             agents,
             store: config.backend.clone().map(Store::new),
             config,
-            files_space: Box::new(files_space),
+            files_space: Arc::new(files_space),
             metrics: Metrics::register(metrics),
             fetches: Semaphore::new(FETCHES_MAX),
             read_bytes: Arc::new(Semaphore::new(READ_BYTES_MAX)),

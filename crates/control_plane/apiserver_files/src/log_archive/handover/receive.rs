@@ -11,7 +11,8 @@ use container_log::packed::UPLOAD_BYTES_MAX;
 use futures::{StreamExt, stream};
 use object_store::ObjectStoreExt;
 use proto::raftsman_v1::{PeerLogCopy, PeerLogCopyRequest, PeerLogCopyResponse, PeerLogFetchRequest};
-use tokio::sync::Semaphore;
+use tokio::sync::{OnceCell, Semaphore};
+use tokio::time::timeout;
 
 use crate::blobs::holders::{self, Holder};
 use crate::log_archive::confirm::require_batch_size;
@@ -20,6 +21,7 @@ use crate::log_archive::sources::{LogArchive, NAME};
 use crate::log_archive::store::{Store, charge};
 
 const COPIES_AT_ONCE: usize = 8;
+const FILES_DISK_TIMEOUT: Duration = Duration::from_secs(2);
 
 struct Batch<'a> {
     archive: &'a LogArchive,
@@ -31,6 +33,8 @@ struct Batch<'a> {
     source_failure: OnceLock<String>,
     /// One fetch at a time until one succeeds, because attempts to connect time out one after the other.
     fetches: Semaphore,
+    /// Whether the logs and the files are on one disk.
+    shares_disk: OnceCell<bool>,
 }
 
 impl LogArchive {
@@ -61,6 +65,7 @@ impl LogArchive {
             reserved: AtomicU64::new(0),
             source_failure: OnceLock::new(),
             fetches: Semaphore::new(1),
+            shares_disk: OnceCell::new(),
         };
         let copies: Vec<_> = request.logs.iter().map(|log| batch.copy(log)).collect();
         let outcomes: Vec<_> = stream::iter(copies).buffered(COPIES_AT_ONCE).collect().await;
@@ -89,7 +94,7 @@ impl Batch<'_> {
             let bytes = charge(log.bytes);
             let reserved = self.reserved.fetch_add(bytes, Ordering::Relaxed) + bytes;
             let copy = async {
-                self.require_room(reserved)?;
+                self.require_room(reserved).await?;
                 store.put(&job, &run, self.fetch(log).await?.into()).await.map_err(failed)
             };
             let copied = copy.await;
@@ -116,18 +121,30 @@ impl Batch<'_> {
     }
 
     /// Why `bytes` more would make this server stop storing files.
-    fn files_shortage(&self, bytes: u64) -> Option<String> {
-        let (files, name) = ((self.archive.files_space)()?, &self.archive.config.name);
-        let shares_disk = device(&files.directory) == device(self.store.directory()?);
-        (shares_disk && files.fits(0) && !files.fits(bytes)).then(|| {
+    async fn files_shortage(&self, bytes: u64) -> Option<String> {
+        if !*self.shares_disk.get_or_init(|| self.shares_disk_with_files()).await {
+            return None;
+        }
+        let files = (self.archive.files_space)()?;
+        let name = &self.archive.config.name;
+        (files.fits(0) && !files.fits(bytes)).then(|| {
             format!("server {name} would have less free space than --files-min-free: {}", files.shortage(bytes))
         })
     }
 
-    /// Stricter than for an upload: it stays within the limits at which the retention starts to delete, and files are refused.
-    fn require_room(&self, bytes: u64) -> Result<(), StatusError> {
+    /// The files may be on a mount that hangs. That is then not the disk of the logs, which has just responded.
+    async fn shares_disk_with_files(&self) -> bool {
+        let Some(logs) = self.store.directory().and_then(device) else { return false };
+        let files_space = self.archive.files_space.clone();
+        let files = threads::blocking(move || device(&files_space()?.directory));
+        matches!(timeout(FILES_DISK_TIMEOUT, files).await, Ok(Ok(Some(files))) if files == logs)
+    }
+
+    /// Stricter than for an upload: it stops before the retention would delete logs, or the server would refuse files.
+    async fn require_room(&self, bytes: u64) -> Result<(), StatusError> {
         let (config, with_margin) = (&self.archive.config, bytes + UPLOAD_BYTES_MAX as u64);
-        if let Some(problem) = self.archive.disk_shortage(with_margin).or_else(|| self.files_shortage(with_margin)) {
+        let files_shortage = self.files_shortage(with_margin).await;
+        if let Some(problem) = self.archive.disk_shortage(with_margin).or(files_shortage) {
             return Err(status::service_unavailable(problem));
         }
         if self.store.bytes.load(Ordering::Relaxed) + bytes > config.max_bytes {
