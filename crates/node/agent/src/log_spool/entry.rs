@@ -36,6 +36,11 @@ pub struct Entry {
 impl Entry {
     /// `None`: the run in `dir` has not ended.
     pub fn read(dir: &Path, run: LogRun) -> io::Result<Option<Entry>> {
+        Entry::read_with_exit(dir, run, None)
+    }
+
+    /// The same, but an exit that was `reported` replaces the recorded one.
+    pub fn read_with_exit(dir: &Path, run: LogRun, reported: Option<Exit>) -> io::Result<Option<Entry>> {
         let Some(mut exit) = record::Exit::read(dir)? else { return Ok(None) };
         if let Some(interruption) = Interruption::read(dir)? {
             exit = exit.interrupted(&interruption.reason);
@@ -44,7 +49,7 @@ impl Entry {
                 exit.reason = interruption.reason;
             }
         }
-        Entry::ended(dir, run, exit.into()).map(Some)
+        Entry::ended(dir, run, reported.unwrap_or_else(|| exit.into())).map(Some)
     }
 
     /// A run whose end only the agent knows.

@@ -43,6 +43,8 @@ struct State {
     /// Runs of Jobs' Pods that have not ended.
     running: HashMap<StartId, LogRun>,
     entries: HashMap<StartId, Entry>,
+    /// The exits that were reported for runs whose own were lost. A later upload with the same exit replaces the first.
+    reported_exits: HashMap<StartId, Exit>,
     weight: u64,
     /// The entries that an earlier agent left have been read.
     is_loaded: bool,
@@ -97,7 +99,8 @@ impl LogSpool {
 
     /// The same for a run whose exit cannot be written to the disk. It is uploaded from its Pod's directory. Blocking.
     pub fn collect_unrecorded(&self, id: &StartId, exit: Exit) {
-        let _files = self.files.lock();
+        // It writes nothing, and must not wait for `files`, whose holder may hang on a frozen disk.
+        self.state.lock().reported_exits.insert(id.clone(), exit.clone());
         // A log that cannot be read now is collected when the disk works again.
         if let Some(Ok(entry)) = self.tracked(id).map(|run| Entry::unrecorded(&self.run_dir(id), run, exit)) {
             self.insert(entry);
@@ -127,7 +130,9 @@ impl LogSpool {
             let _files = self.files.lock();
             entry::mark_done(&self.run_dir(&id));
         }
-        self.state.lock().running.retain(|id, _| id.pod_uid != pod_uid);
+        let mut state = self.state.lock();
+        state.running.retain(|id, _| id.pod_uid != pod_uid);
+        state.reported_exits.retain(|id, _| id.pod_uid != pod_uid);
     }
 
     /// Whether the archive takes only the end of one of the Pod's logs. Blocking.
@@ -173,7 +178,8 @@ impl LogSpool {
         if has_exit_record == Some(true) {
             return;
         }
-        match Entry::read(&self.run_dir(id), run.clone()) {
+        let reported = self.state.lock().reported_exits.get(id).cloned();
+        match Entry::read_with_exit(&self.run_dir(id), run.clone(), reported) {
             Ok(None) if has_exit_record.is_some() => {}
             Ok(None) => drop(self.state.lock().running.insert(id.clone(), run)),
             Ok(Some(mut entry)) => {
@@ -247,16 +253,21 @@ impl LogSpool {
     }
 
     /// Forgets a run that was uploaded or is dropped. Returns whether it was there. Blocking.
-    pub(super) fn remove(&self, id: &StartId) -> bool {
-        let _files = self.files.lock();
+    pub(super) fn remove(&self, entry: &Entry) -> bool {
+        let id = entry.id();
+        // Without an exit record the disk may be frozen, and a write or the lock would hold up all further uploads.
+        let _files = entry.has_exit_record.then(|| self.files.lock());
         let mut state = self.state.lock();
-        let Some(entry) = state.entries.remove(id) else { return false };
-        self.subtract(&mut state, &entry);
+        // If the disk has recovered meanwhile, the whole log still needs its upload.
+        if state.entries.get(&id).is_none_or(|current| current.has_exit_record != entry.has_exit_record) {
+            return false;
+        }
+        let removed = state.entries.remove(&id).expect("it was just found");
+        self.subtract(&mut state, &removed);
         drop(state);
-        // Otherwise the disk may be frozen, and a write would hold up all further uploads.
         if entry.has_exit_record {
-            entry::mark_done(&self.run_dir(id));
-            self.remove_files(&self.entry_dir(id));
+            entry::mark_done(&self.run_dir(&id));
+            self.remove_files(&self.entry_dir(&id));
         }
         true
     }
@@ -319,7 +330,7 @@ impl LogSpool {
                 break;
             }
             excess = excess.saturating_sub(entry.weight());
-            dropped += u64::from(self.remove(&entry.id()));
+            dropped += u64::from(self.remove(entry));
         }
         self.count_drops(dropped, &self.metrics.dropped_for_size, "the spool is full; see --log-spool-size");
     }
@@ -334,7 +345,7 @@ impl LogSpool {
             if total.bytes >= needed.bytes && total.files >= needed.files {
                 break;
             }
-            dropped += u64::from(self.remove(&entry.id()));
+            dropped += u64::from(self.remove(entry));
             total = Size { bytes: total.bytes + entry.size.bytes, files: total.files + entry.size.files };
             if position < orphans.len() {
                 freed = total;

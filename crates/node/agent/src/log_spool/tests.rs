@@ -9,7 +9,7 @@ use shim::record::Exit;
 use tempfile::TempDir;
 
 use super::LogSpool;
-use super::entry::id_of;
+use super::entry::{Entry, id_of};
 
 const LOG_BYTES: u64 = 100_000;
 
@@ -63,6 +63,10 @@ fn run(pod: &str) -> LogRun {
     LogRun { namespace, job_uid, pod_uid, container, ..LogRun::default() }
 }
 
+fn entry(spool: &LogSpool, pod: &str) -> Entry {
+    spool.next(10).into_iter().find(|entry| entry.run.pod_uid == pod).unwrap()
+}
+
 fn waiting(spool: &LogSpool) -> Vec<String> {
     spool.next(10).into_iter().map(|entry| entry.run.pod_uid).collect()
 }
@@ -80,7 +84,7 @@ fn a_log_outlives_its_pod_and_two_agents() {
     let id = id_of(&run("p"));
     assert_eq!(fs::metadata(third.find("n", &id).unwrap().join("output.0")).unwrap().len(), LOG_BYTES);
     assert!(third.find("other", &id).is_none() && third.pending("other", "j", 10).runs.is_empty());
-    assert!(third.remove(&id));
+    assert!(third.remove(&entry(&third, "p")));
     assert_eq!(fs::read_dir(node.0.path().join("log-spool")).unwrap().count(), 0);
 }
 
@@ -93,7 +97,7 @@ fn an_uploaded_run_is_not_spooled_again_and_a_damaged_entry_is() {
         node.end(pod, 0, 1);
         first.collect_pod(pod);
     }
-    first.remove(&id_of(&run("uploaded")));
+    first.remove(&entry(&first, "uploaded"));
     fs::write(node.dir("damaged").join("log-run"), "").unwrap();
     let second = node.agent(10);
     assert!(waiting(&second).is_empty());
@@ -102,7 +106,7 @@ fn an_uploaded_run_is_not_spooled_again_and_a_damaged_entry_is() {
 }
 
 #[test]
-fn a_run_without_an_exit_record_is_uploaded_and_spooled_anew_after_the_repair() {
+fn a_run_without_an_exit_record_is_uploaded_and_spooled_again_after_the_repair() {
     let node = Node::new();
     let spool = node.agent(10);
     for pod in ["uploaded", "waits"] {
@@ -111,11 +115,16 @@ fn a_run_without_an_exit_record_is_uploaded_and_spooled_anew_after_the_repair() 
         spool.collect_pod(pod);
     }
     assert_eq!(spool.pending("n", "j", 10).runs.len(), 2);
-    assert!(spool.remove(&id_of(&run("uploaded"))));
+    assert!(spool.remove(&entry(&spool, "uploaded")));
+    let in_flight = entry(&spool, "waits");
     for pod in ["uploaded", "waits"] {
-        node.end(pod, 137, 1);
+        node.end(pod, 0, 1);
         node.delete(&spool, pod);
+    }
+    assert!(!spool.remove(&in_flight));
+    for pod in ["uploaded", "waits"] {
         assert!(spool.find("n", &id_of(&run(pod))).unwrap().join("output.0").exists(), "{pod}");
+        assert_eq!(entry(&spool, pod).run.exit_code, Some(137), "{pod}");
     }
 }
 
@@ -147,7 +156,7 @@ fn old_or_many_waiting_logs_are_a_backlog() {
     let spool = node.with_four_runs(8);
     assert!(!spool.has_backlog(at(1)) && spool.has_backlog(at(60)) && !spool.is_done_with("kept"));
     for entry in spool.next(4) {
-        spool.remove(&entry.id());
+        spool.remove(&entry);
     }
     assert!(!spool.has_backlog(at(60)) && spool.is_done_with("kept") && !spool.is_done_with("unknown"));
 }

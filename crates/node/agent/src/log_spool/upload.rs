@@ -13,7 +13,6 @@ use tokio::sync::Mutex;
 
 use super::entry::Entry;
 use super::spool::LogSpool;
-use crate::types::StartId;
 
 /// A batch ends with the log that reaches this size.
 const BATCH_BYTES: usize = 1 << 20;
@@ -114,61 +113,60 @@ impl Uploader {
         if waiting == 0 {
             return Sent::All;
         }
-        let (ids, uploads) = self.spool.unblock(move |spool| pack_batch(spool, entries)).await;
-        if ids.is_empty() {
+        let (packed, uploads) = self.spool.unblock(move |spool| pack_batch(spool, entries)).await;
+        if packed.is_empty() {
             return Sent::Failed("the logs cannot be read".to_owned());
         }
-        let is_all = ids.len() == waiting && waiting < UPLOAD_RUNS_MAX;
+        let is_all = packed.len() == waiting && waiting < UPLOAD_RUNS_MAX;
         let (results, mut sent) = match self.client.upload_logs(uploads).await {
             Ok(results) => (results, Sent::Failed("the server sent no result".to_owned())),
             Err(error) if error.is_unimplemented() => return Sent::Unsupported,
             Err(error) => (Vec::new(), Sent::Failed(error.to_string())),
         };
-        let (count, metrics, mut acknowledged) = (ids.len(), &self.spool.metrics, Vec::new());
+        let (count, metrics, mut acknowledged) = (packed.len(), &self.spool.metrics, Vec::new());
         let mut results = results.into_iter();
-        for id in ids {
+        for entry in packed {
             match results.next() {
                 Some(result) if !result.retry => {
                     if result.message.is_empty() {
                         metrics.stored.inc();
                     } else {
                         metrics.discarded.inc();
-                        tracing::debug!(pod = id.pod_uid, cause = result.message, "the server discarded a log");
+                        tracing::debug!(pod = entry.run.pod_uid, cause = result.message, "the server discarded a log");
                     }
-                    acknowledged.push(id);
+                    acknowledged.push(entry);
                 }
                 result => {
                     metrics.failed.inc();
-                    self.spool.note_attempt(&id);
+                    self.spool.note_attempt(&entry.id());
                     sent = result.map_or(sent, |result| Sent::Failed(result.message));
                 }
             }
         }
         if !acknowledged.is_empty() {
             sent = if is_all && acknowledged.len() == count { Sent::All } else { Sent::More };
-            self.spool.unblock(move |spool| acknowledged.iter().for_each(|id| _ = spool.remove(id))).await;
+            self.spool.unblock(move |spool| acknowledged.iter().for_each(|entry| _ = spool.remove(entry))).await;
         }
         sent
     }
 }
 
 /// Blocking.
-fn pack_batch(spool: &LogSpool, entries: Vec<Entry>) -> (Vec<StartId>, Vec<LogUpload>) {
-    let (mut ids, mut uploads, mut bytes) = (Vec::new(), Vec::new(), 0);
+fn pack_batch(spool: &LogSpool, entries: Vec<Entry>) -> (Vec<Entry>, Vec<LogUpload>) {
+    let (mut packed, mut uploads, mut bytes) = (Vec::new(), Vec::new(), 0);
     for entry in entries {
-        let id = entry.id();
         match pack(&entry) {
             Ok(log) => {
-                let upload = LogUpload { run: Some(entry.run), log: Some(log) };
+                let upload = LogUpload { run: Some(entry.run.clone()), log: Some(log) };
                 bytes += upload.encoded_len();
-                ids.push(id);
+                packed.push(entry);
                 uploads.push(upload);
             }
             Err(error) if error.kind() != io::ErrorKind::NotFound && entry.attempts < READ_ATTEMPTS => {
-                spool.note_attempt(&id);
+                spool.note_attempt(&entry.id());
             }
             Err(error) => {
-                if spool.remove(&id) {
+                if spool.remove(&entry) {
                     spool.count_error(&error);
                 }
             }
@@ -177,7 +175,7 @@ fn pack_batch(spool: &LogSpool, entries: Vec<Entry>) -> (Vec<StartId>, Vec<LogUp
             break;
         }
     }
-    (ids, uploads)
+    (packed, uploads)
 }
 
 fn pack(entry: &Entry) -> io::Result<PackedLog> {

@@ -39,7 +39,7 @@ pub(super) async fn abandon(shared: &Arc<Shared>, id: &StartId, started_at: Date
 }
 
 /// Archives what is readable of the log, because the disk may never work again. If it does before the Pod is removed, this
-/// frees the container's devices and archives the log anew.
+/// frees the container's devices and archives the log again.
 async fn clean_up(shared: Arc<Shared>, id: StartId, exit: Exit) {
     let unrecorded = id.clone();
     shared.logs.spool.unblock(move |spool| spool.collect_unrecorded(&unrecorded, exit)).await;
