@@ -239,14 +239,26 @@ fn a_task_that_fails_on_an_unhealthy_node_is_requeued() {
 
 #[test]
 fn a_container_that_would_restart_in_place_triggers_the_health_check() {
+    assert_requeued_after_a_restart_in_place(&[]);
+}
+
+#[test]
+fn a_container_that_restarts_beside_another_triggers_the_health_check() {
+    assert_requeued_after_a_restart_in_place(&[json!({"name": "other", "image": "any", "command": ["sleep", "600"]})]);
+}
+
+fn assert_requeued_after_a_restart_in_place(others: &[serde_json::Value]) {
     let directory = tempfile::tempdir().unwrap();
     let broken = directory.path().join("broken").display().to_string();
     let check = format!("[ ! -e {broken} ] || ! echo GPU is gone");
     let cluster = Cluster::start(&["--node-name", "n1", "--health-check", &check, "--health-check-interval", "1h"]);
     let client = cluster.client();
     let container = json!({"name": "main", "image": "any", "command": ["sh", "-c", format!("touch {broken}; exit 1")]});
-    let template = json!({"spec": {"restartPolicy": "OnFailure", "containers": [container]}});
-    let spec = json!({"backoffLimit": 1, "requeueLimit": 5, "template": template});
+    let containers = [others, &[container]].concat();
+    let pod = json!({"restartPolicy": "OnFailure", "terminationGracePeriodSeconds": 1, "containers": containers});
+    let template = json!({"spec": pod});
+    // Beside another container, the first restart does not wait for the check.
+    let spec = json!({"backoffLimit": 1 + 2 * others.len(), "requeueLimit": 5, "template": template});
     client.create(&json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "j"}, "spec": spec}));
     wait_for_why(&client, "j", "node n1 was unhealthy (health check failed: GPU is gone), which used no retry");
     assert!(client.get("job", "j")["status"]["failed"].is_null());

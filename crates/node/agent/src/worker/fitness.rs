@@ -74,8 +74,9 @@ impl Worker {
             return;
         }
         // The wait would delay the signals and time limits of another main container.
-        if members(spec(&self.pod)).any(|it| it.role != Role::Sidecar && self.lives[it.index].is_running()) {
-            self.shared.fitness.recheck();
+        if members(spec(&self.pod)).any(|member| member.role != Role::Sidecar && self.lives[member.index].is_running())
+        {
+            self.node_check.begin_unasked(&self.shared.fitness);
         } else {
             self.await_node_health().await;
             self.report(false);

@@ -33,10 +33,19 @@ impl NodeCheck {
     /// Starts a check for a new ping. Unless the result `matters` to the Pod's Job, the ping is answered without one.
     pub(super) fn begin(&mut self, pod: &Pod, fitness: &Arc<Fitness>, matters: bool) {
         let Some(ping) = unanswered(pod).filter(|ping| *ping != self.ping) else { return };
-        let fitness = fitness.clone();
         ping.clone_into(&mut self.ping);
-        self.running = matters.then(|| AbortOnDropHandle::new(threads::spawn(async move { fitness.examine().await })));
+        self.running = matters.then(|| examine(fitness));
     }
+
+    /// Starts a check without a ping, unless one is under way.
+    pub(super) fn begin_unasked(&mut self, fitness: &Arc<Fitness>) {
+        self.running.get_or_insert_with(|| examine(fitness));
+    }
+}
+
+fn examine(fitness: &Arc<Fitness>) -> AbortOnDropHandle<Option<Finding>> {
+    let fitness = fitness.clone();
+    AbortOnDropHandle::new(threads::spawn(async move { fitness.examine().await }))
 }
 
 fn unanswered(pod: &Pod) -> Option<&str> {
