@@ -11,6 +11,8 @@ use crate::peer_reports::Report;
 const UNREACHABLE_HOLD: Duration = Duration::from_secs(5);
 /// How long an alarm stays that a client raised by hand.
 const MANUAL_HOLD: Duration = Duration::from_secs(30);
+/// A proposal that is not committed by then counts as lost.
+const PROPOSAL_LIFETIME: Duration = Duration::from_secs(120);
 
 /// A replicated alarm: the member that it names, and its [`AlarmType`].
 pub type Alarm = (u64, i32);
@@ -18,18 +20,19 @@ pub type Alarm = (u64, i32);
 /// Who has raised this member's NOSPACE alarm, or will have when it appears.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Origin {
-    /// This member has proposed it. After a timeout, it may be committed when its cause has long passed.
-    Proposed,
+    /// This member has proposed it, last at this uptime. After a timeout, it may be committed when its cause has passed.
+    Proposed(Duration),
     Member,
     Client,
 }
 
 impl Origin {
-    pub fn next(self, has_cause: bool, is_raised: bool) -> Origin {
+    pub fn next(self, has_cause: bool, is_raised: bool, now: Duration) -> Origin {
         match (self, has_cause, is_raised) {
-            (_, true, false) | (Origin::Proposed, false, false) => Origin::Proposed,
-            (_, true, true) | (Origin::Proposed | Origin::Member, false, true) => Origin::Member,
-            (Origin::Member, false, false) | (Origin::Client, false, _) => Origin::Client,
+            (_, true, false) => Origin::Proposed(now),
+            (Origin::Proposed(at), false, false) if now < at + PROPOSAL_LIFETIME => self,
+            (_, true, true) | (Origin::Proposed(_) | Origin::Member, false, true) => Origin::Member,
+            (_, false, false) | (Origin::Client, false, true) => Origin::Client,
         }
     }
 }
@@ -153,8 +156,11 @@ mod tests {
     #[test]
     fn an_alarm_that_is_committed_after_its_cause_has_passed_is_not_a_clients() {
         let after = |steps: &[(bool, bool)]| {
-            steps.iter().fold(Origin::Client, |origin, (has_cause, is_raised)| origin.next(*has_cause, *is_raised))
+            (0..).zip(steps).fold(Origin::Client, |origin, (minute, (has_cause, is_raised))| {
+                origin.next(*has_cause, *is_raised, Duration::from_secs(60 * minute))
+            })
         };
+        assert_eq!(after(&[(true, false), (false, false), (false, false), (false, true)]), Origin::Client);
         assert_eq!(after(&[(true, false), (false, false), (false, true)]), Origin::Member);
         assert_eq!(after(&[(true, false), (true, true), (false, true), (false, false), (false, true)]), Origin::Client);
     }

@@ -71,6 +71,7 @@ async fn reconcile(context: &Context) {
     let own = own_alarm(context);
     // An alarm that is found after the start was raised by an earlier run.
     let mut origin = Origin::Member;
+    let started = Instant::now();
     let mut without_cause: BTreeMap<Alarm, Instant> = BTreeMap::new();
     // A member that is behind would judge old alarms by an old membership.
     while context.node.read_barrier().await.is_err() {
@@ -80,7 +81,7 @@ async fn reconcile(context: &Context) {
         // Read before the observation, so that an alarm is never judged by an observation older than itself.
         let raised = context.view.shared().group.read().alarms.clone();
         let observed = observe(context).await;
-        origin = origin.next(observed.no_space().is_some(), raised.contains(&own));
+        origin = origin.next(observed.no_space().is_some(), raised.contains(&own), started.elapsed());
         let automatic = origin != Origin::Client;
         if let Some(cause) = observed.no_space().filter(|_| !raised.contains(&own))
             && propose(context, AlarmAction::Activate, own).await
