@@ -63,7 +63,7 @@ fn own_problem(night: &Night, alert: &Alert, run: &Run, since: i64, limit: i64) 
     // Without a quorum, a Job is stored long after its submission, and that delays its start too.
     let submitted = run.job.time("metadata.creationTimestamp").unwrap_or(i64::MAX).min(run.created.second);
     // A run that no controller has looked at is late for that reason.
-    let was_examined = run.examined.is_some_and(|at| at.second + slack < alert.written.second);
+    let was_examined = run.examined.is_some_and(|at| at.second + ROUNDING < alert.written.second);
     let ready = whole.filter(|_| was_examined).map(met).fold(submitted, i64::max);
     if ready > since {
         return Some("it had not been able to start for that long");

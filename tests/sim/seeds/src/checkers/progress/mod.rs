@@ -13,7 +13,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use jobs::{History, Job};
-use windows::windows;
+use windows::{Windows, windows};
 
 use super::replay::clock_errors;
 use crate::probe::{Attempt, CRON_PERIOD, PROGRESS_WITHIN, Probe, Verb, job_key};
@@ -49,7 +49,7 @@ pub fn check(record: &Record, findings: &mut Findings) {
 /// A Job, CronJob or command, and the periods in which it must make progress.
 struct Subject<'a> {
     key: String,
-    windows: Vec<Range<Duration>>,
+    windows: Windows,
     findings: &'a mut Findings,
 }
 
@@ -57,7 +57,7 @@ impl Subject<'_> {
     /// Judges a step that became possible at `since`. If it was never `done`, it stopped being needed at `withdrawn`.
     fn step(&mut self, what: &str, since: Duration, done: Option<Duration>, withdrawn: Option<Duration>) {
         let end = done.or(withdrawn).unwrap_or(Duration::MAX);
-        let overdue = self.windows.iter().find_map(|window| {
+        let overdue = self.windows.working.iter().find_map(|window| {
             let due = window.start.max(since) + PROGRESS_WITHIN;
             (due < window.end.min(end)).then_some(due)
         });
@@ -74,7 +74,7 @@ impl Subject<'_> {
     }
 
     fn covers(&self, period: Range<Duration>) -> bool {
-        self.windows.iter().any(|window| window.start <= period.start && period.end <= window.end)
+        self.windows.healthy.iter().any(|window| window.start <= period.start && period.end <= window.end)
     }
 
     /// Fails, unless an outage during this period or the recovery from an earlier one can be the cause.

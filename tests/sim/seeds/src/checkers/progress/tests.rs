@@ -129,6 +129,7 @@ fn only_a_rebooted_node_may_wait_for_its_lease() {
     outage(reboot(), 20).run(61, None).fails("its start on n");
     let recovered = outage(reboot().run(30, Some(44)), 45);
     recovered.job(71, "Complete").fails("its result");
+    reboot().job(28, "").job(31, "Failed").fails("has failed on the healthy node");
 }
 
 #[test]

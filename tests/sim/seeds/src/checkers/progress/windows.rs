@@ -12,16 +12,24 @@ const REBOOT_WAIT: Duration = Duration::from_secs(15);
 
 type Machines<'a> = BTreeMap<&'a str, &'a Health>;
 
-/// The longest periods in which the same majority of servers is healthy and connected, and each of `nodes` is healthy and
-/// reaches one of them, less the [`REBOOT_WAIT`]. They are sorted by their starts, and those of different majorities may overlap.
-pub fn windows(record: &Record, nodes: &[&str]) -> Vec<Range<Duration>> {
+/// Periods of different majorities may overlap.
+pub struct Windows {
+    /// The longest periods in which the same majority of servers is healthy and connected, and each of the nodes is healthy
+    /// and reaches one of them.
+    pub healthy: Vec<Range<Duration>>,
+    /// The same less the [`REBOOT_WAIT`], sorted by their starts.
+    pub working: Vec<Range<Duration>>,
+}
+
+pub fn windows(record: &Record, nodes: &[&str]) -> Windows {
     let healthy = healthy_periods(record, nodes);
     let reboots = Vec::from_iter(record.journal.iter().filter_map(|entry| match &entry.event {
         Event::PoweredOff { machine } if nodes.contains(&machine.as_str()) => Some(entry.at),
         _ => None,
     }));
     let has_recovered = |reboot: Duration, by: Duration| {
-        healthy.iter().any(|it| reboot <= it.start && it.start + REBOOT_WAIT + PROGRESS_WITHIN <= it.end.min(by))
+        let mut later = healthy.iter().filter(|period| reboot <= period.start);
+        later.any(|period| period.start + REBOOT_WAIT + PROGRESS_WITHIN <= period.end.min(by))
     };
     let mut windows = healthy.clone();
     for window in &mut windows {
@@ -31,7 +39,7 @@ pub fn windows(record: &Record, nodes: &[&str]) -> Vec<Range<Duration>> {
     }
     windows.retain(|window| window.start <= window.end);
     windows.sort_by_key(|window| window.start);
-    windows
+    Windows { healthy, working: windows }
 }
 
 fn healthy_periods(record: &Record, nodes: &[&str]) -> Vec<Range<Duration>> {
