@@ -19,7 +19,7 @@ use super::{Agents, BEGIN_MAX, Piece, WINDOW};
 
 /// An agent without `output_chunks` sends nothing while a followed container is silent. It has this long to refuse.
 const OLD_AGENT_REFUSES_WITHIN: Duration = Duration::from_secs(2);
-/// How often a request that waits for the archive looks whether the node's agent has connected.
+/// How often a request that waits for the archive checks whether the node's agent has connected.
 const AGENT_POLL: Duration = Duration::from_millis(250);
 
 /// How a client learns of a gap that appears after the log was opened.

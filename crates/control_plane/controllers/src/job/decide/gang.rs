@@ -34,7 +34,7 @@ fn is_displaced(turn: &Turn<'_>, pod: &PodView) -> bool {
 
 /// Its peers have gone on without its predecessor, so it is replaced alone too when its node gives it up.
 fn is_unstarted_replacement(turn: &Turn<'_>, pod: &PodView) -> bool {
-    // The creation of a large gang takes seconds, and a node's clock may be behind, so neither time suffices alone.
+    // The creation of a large gang takes seconds, so the peer must also have started earlier, by its node's clock.
     let is_earlier = |peer: &PodView| peer.started.is_some() && peer.started.max(peer.created) < pod.created;
     let has_gone_on = |peer: &Arc<PodView>| peer.is_tracked() && is_earlier(peer);
     fate::is_turned_away(pod) && turn.snapshot.pods.iter().any(has_gone_on)
