@@ -45,7 +45,9 @@ fn has_recovered(night: &Night, failure: &Run) -> bool {
         let (retries, namesakes): (Vec<&Run>, Vec<&Run>) = later.partition(|run| run.job.has("status.retryOf"));
         // Once a newer Job has taken the name, a recovery would be about that Job.
         let keeps_name = |retry: &Run| namesakes.iter().all(|namesake| retry.has_ended_by(namesake.created.revision));
-        return retries.iter().any(|retry| retry.must_be(&["Succeeded"]) && keeps_name(retry));
+        // One that began earlier continues an older Job of that name.
+        let mut retries = retries.into_iter().filter(|retry| failure.has_ended_by(retry.created.revision));
+        return retries.any(|retry| retry.must_be(&["Succeeded"]) && keeps_name(retry));
     }
     let is_earlier_success =
         |run: &Run| run.may_be(&SUCCESSES) && run.time() >= failure.time() && run.ended <= failure.ended;
@@ -142,6 +144,25 @@ mod tests {
             script.write((key.clone(), None));
             script.write((key, namesake));
             if is_taken_first {
+                retry(&mut script);
+            }
+            script.expect(check, expected);
+        }
+    }
+
+    #[test]
+    fn only_a_retry_that_follows_a_failure_must_recover_from_it() {
+        for (is_retried_first, expected) in [(true, &[][..]), (false, &["missing the recovery"])] {
+            let mut script = Script::new();
+            let retry =
+                |script: &mut Script| script.run("job-r1", "", json!({"status": {"retryOf": "job"}}), "Complete");
+            script.write(object("Job", "job", "", json!({})));
+            if is_retried_first {
+                retry(&mut script);
+            }
+            script.run("job", "", json!({}), "BackoffLimitExceeded");
+            script.send("failed", &json!({"jobUid": "job", "job": "job", "verdict": "Failed"}));
+            if !is_retried_first {
                 retry(&mut script);
             }
             script.expect(check, expected);
