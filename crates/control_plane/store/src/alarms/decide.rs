@@ -7,7 +7,7 @@ use proto::etcdserverpb::AlarmType;
 
 use crate::peer_reports::Report;
 
-/// How long the NOSPACE alarm of an unreachable member stays. Members that share its cause raise their own.
+/// How long the NOSPACE alarm stays of a member that is unreachable or has no quorum. Those that share its cause raise their own.
 const UNREACHABLE_HOLD: Duration = Duration::from_secs(5);
 /// How long an alarm stays that a client raised by hand.
 const MANUAL_HOLD: Duration = Duration::from_secs(30);
@@ -62,6 +62,11 @@ impl Observed {
         }
     }
 
+    /// Whether a peer responds and is part of the quorum.
+    fn is_working(&self, id: u64) -> bool {
+        self.reports.get(&id).is_some_and(|report| report.is_none_or(|peer| !peer.lacks_quorum))
+    }
+
     /// Why the whole cluster must stop growing, if it must. One member's disk is no reason while a quorum has space.
     pub fn no_space(&self) -> Option<&'static str> {
         if self.over_quota {
@@ -69,7 +74,7 @@ impl Observed {
         }
         let voters: Vec<u64> = self.members.iter().filter(|(_, votes)| **votes).map(|(id, _)| *id).collect();
         // An unreachable member is most likely restarting. But the last reserve is not spent on that hope.
-        let counts = |id: u64| !self.is_low(id) && (!self.last_reserve || self.reports.contains_key(&id));
+        let counts = |id: u64| !self.is_low(id) && (!self.last_reserve || self.is_working(id));
         let with_space = voters.iter().filter(|id| counts(**id)).count();
         (self.low_disk && voters.contains(&self.own) && with_space * 2 <= voters.len())
             .then_some("too few members have free disk space to form a quorum")
@@ -77,7 +82,7 @@ impl Observed {
 
     /// Whether `id` should lead instead of this member.
     pub fn is_better_leader(&self, id: u64) -> bool {
-        self.low_disk && self.reports.contains_key(&id) && !self.is_low(id)
+        self.low_disk && self.is_working(id) && !self.is_low(id)
     }
 
     /// How long `alarm` must be without a cause before this member clears it. `None`: it has a cause, or another member
@@ -92,7 +97,7 @@ impl Observed {
         if member == self.own {
             return self.no_space().is_none().then_some(if automatic { Duration::ZERO } else { MANUAL_HOLD });
         }
-        match self.reports.get(&member) {
+        match self.reports.get(&member).filter(|_| self.is_working(member)) {
             Some(Some(_)) => None,
             // Release 0.1 raises the alarm for its own disk alone, and never clears it.
             Some(None) => self.no_space().is_none().then_some(Duration::ZERO),
@@ -112,7 +117,7 @@ mod tests {
 
     /// Member 1 of voters 1, 2, ..., with their disks low or not.
     fn cluster(low: &[bool]) -> Observed {
-        let health = |low_disk: &bool| Some(MemberHealth { max_cluster_version: 2, low_disk: *low_disk });
+        let health = |low_disk: &bool| Some(MemberHealth { low_disk: *low_disk, ..MemberHealth::default() });
         Observed {
             own: 1,
             members: (1..).zip(low).map(|(id, _)| (id, true)).collect(),
@@ -163,6 +168,15 @@ mod tests {
         assert_eq!(after(&[(true, false), (false, false), (false, false), (false, true)]), Origin::Client);
         assert_eq!(after(&[(true, false), (false, false), (false, true)]), Origin::Member);
         assert_eq!(after(&[(true, false), (true, true), (false, true), (false, false), (false, true)]), Origin::Client);
+    }
+
+    #[test]
+    fn a_member_without_a_quorum_counts_as_unreachable() {
+        let mut seen = Observed { last_reserve: true, ..cluster(&[true, false, false]) };
+        assert_eq!((seen.hold((2, NOSPACE), false), seen.no_space()), (None, None));
+        seen.reports.insert(2, Some(MemberHealth { lacks_quorum: true, ..MemberHealth::default() }));
+        assert_eq!(seen.hold((2, NOSPACE), false), Some(UNREACHABLE_HOLD));
+        assert!(seen.no_space().is_some() && !seen.is_better_leader(2));
     }
 
     #[test]

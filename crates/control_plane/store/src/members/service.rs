@@ -48,6 +48,7 @@ impl Group for GroupService {
             health: Some(MemberHealth {
                 max_cluster_version: self.0.introduction.max_version,
                 low_disk: self.0.quota.is_low(),
+                lacks_quorum: node.quorum_loss().is_some(),
             }),
         }))
     }

@@ -137,7 +137,7 @@ mod tests {
 
     #[test]
     fn the_oldest_member_decides_and_a_silent_one_counts_as_oldest() {
-        let new = |max_cluster_version| Some(MemberHealth { max_cluster_version, low_disk: false });
+        let new = |max_cluster_version| Some(MemberHealth { max_cluster_version, ..MemberHealth::default() });
         let reports = BTreeMap::from([(1, new(3)), (2, new(2)), (3, None)]);
         let of = |own, peers: &[u64]| supported_by_all(own, peers.iter().copied(), &reports);
         assert_eq!([of(3, &[]), of(3, &[1]), of(3, &[1, 2]), of(2, &[1])], [3, 3, 2, 2]);

@@ -3,7 +3,8 @@
 use std::thread::sleep;
 use std::time::Duration;
 
-use proto::etcdserverpb::{MoveLeaderRequest, StatusRequest};
+use proto::etcdserverpb::alarm_request::AlarmAction;
+use proto::etcdserverpb::{AlarmRequest, AlarmType, MoveLeaderRequest, StatusRequest};
 use proto::member_fault::MemberFault;
 use tests::members::{Members, Program, Setup};
 use tests::patience::{eventually, seconds};
@@ -94,6 +95,30 @@ fn it_does_not_lead_again_after_its_restart_or_in_a_later_election() {
         let next = leader_among(&members, &others(&members, &[faulty, leader]), seconds(3));
         write(&members, next).unwrap();
         assert!(!members.log(faulty).contains("transferring leadership"));
+    });
+}
+
+#[test]
+fn its_space_alarm_is_cleared_by_the_others() {
+    scenario(|| {
+        let members = Members::start(Program::Store);
+        for (rule, direction) in [(Rule::DropLargerThan(1_400), Inbound), (Rule::Drop, Outbound)] {
+            println!("{rule:?} {direction:?}");
+            let faulty = members.follower();
+            let leader = members.leader();
+            block_on(async {
+                let member_id = members.store(faulty).status().await.unwrap().header.unwrap().member_id;
+                let action = AlarmAction::Activate.into();
+                let request = AlarmRequest { action, member_id, alarm: AlarmType::Nospace.into() };
+                members.store(leader).maintenance().alarm(request).await.unwrap();
+            });
+            sleep(seconds(10));
+            assert!(write(&members, leader).is_err(), "a sound member decides about its own alarm");
+            filter_peers(&members, faulty, rule, direction);
+            eventually(seconds(15), || write(&members, leader).map_err(|error| error.to_string()));
+            heal_network();
+            sleep(seconds(10));
+        }
     });
 }
 
