@@ -64,7 +64,14 @@ impl Registry {
             let Some(namespace) = uid.and_then(|uid| index.namespace(&uid)) else { return Vec::new() };
             let attempts = namespace.attempts(name).filter(|entry| cron_job.is_none_or(|it| *entry.cron_job == *it));
             let attempts = attempts.filter(|entry| !entry.is_name_reused);
-            attempts.map(|entry| (entry.end, entry.name.to_string(), entry.verdict)).collect()
+            attempts
+                .map(|entry| webhook_event::Attempt {
+                    revision: entry.revision,
+                    uid: entry.uid.to_string(),
+                    name: entry.name.to_string(),
+                    verdict: entry.verdict,
+                })
+                .collect()
         };
         let has_verdicts = version::current(&self.caches) >= verdict::SINCE;
         webhook_event::Source { caches: &self.caches, recorded: Box::new(recorded), has_verdicts, now }

@@ -32,10 +32,10 @@ pub(super) fn is_retry(job: &Job) -> bool {
 /// had not failed, such as handlers.
 pub(super) fn retry_recovered(job: &Job, mut attempts: Vec<Attempt>, now: Instant) -> Option<Event> {
     let original = retry::known_as(job);
-    attempts.sort_by_key(|(ended, name, _)| (*ended, name.len(), name.clone()));
+    attempts.sort_by_key(|attempt| attempt.revision);
     // What came before the first attempt belongs to another Job of that name.
-    let first = attempts.iter().rposition(|(_, name, _)| name == original).unwrap_or(0);
-    let series = attempts[first..].iter().rev().map(|(.., verdict)| *verdict).take_while(|it| !it.is_success());
+    let first = attempts.iter().rposition(|attempt| attempt.name == original).unwrap_or(0);
+    let series = attempts[first..].iter().rev().map(|attempt| attempt.verdict).take_while(|it| !it.is_success());
     let failures: Vec<Verdict> = series.filter(|verdict| verdict.is_failure()).collect();
     if failures.is_empty() && !attempts.is_empty() {
         return None;
@@ -114,8 +114,15 @@ mod tests {
             (&[("a", Failed), ("a", Cancelled)], None),
             (&[("a", Skipped)], None),
         ] {
-            let attempts = (0..).zip(earlier).map(|(second, (name, it))| (at(second), (*name).to_owned(), *it));
-            let event = retry_recovered(&job, attempts.collect(), at(100));
+            let attempt = |(revision, &(name, verdict)): (i64, &(&str, Verdict))| Attempt {
+                revision,
+                uid: revision.to_string(),
+                name: name.to_owned(),
+                verdict,
+            };
+            let mut attempts: Vec<Attempt> = (0..).zip(earlier).map(attempt).collect();
+            attempts.reverse();
+            let event = retry_recovered(&job, attempts, at(100));
             assert_eq!(event.map(|event| event.data.was_blocked), expected, "{earlier:?}");
         }
     }

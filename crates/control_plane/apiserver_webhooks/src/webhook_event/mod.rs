@@ -14,7 +14,7 @@ mod missed;
 
 use std::collections::BTreeMap;
 
-use api::job_state::ended_at;
+use api::job_state::JobState;
 use api::kind::Kind;
 use api::meta::{self, Object};
 use api::time::{self, Instant};
@@ -32,8 +32,15 @@ use proto::batch_v1::{CronJob, CronJobRun, Job, JobVerdict};
 /// Below cluster version 3, so many of a CronJob's latest records are checked for cancelled runs.
 const UNJUDGED_MAX: usize = 20;
 
-/// An attempt of a Job that has ended: when, under which name, and how.
-pub type Attempt = (Instant, String, Verdict);
+/// An attempt of a Job that has ended.
+pub struct Attempt {
+    /// The store's revision at its end. End times cannot order attempts, as they come from different clocks.
+    pub revision: i64,
+    pub uid: String,
+    pub name: String,
+    pub verdict: Verdict,
+}
+
 /// Returns the attempts in the history for the name of a Job, and of its CronJob if it has one.
 type Recorded<'a> = Box<dyn Fn(&str, Option<&str>) -> Vec<Attempt> + 'a>;
 
@@ -114,8 +121,8 @@ impl Source<'_> {
     fn recovery_without_verdicts(&self, cron_job: &CronJob, job: &Job) -> Option<Event> {
         let mut old = runs(cron_job).to_vec();
         for run in old.iter_mut().rev().take(UNJUDGED_MAX).filter(|run| cron_records::kind(run).is_failure()) {
-            let latest = (self.recorded)(&run.name, Some(cron_job.name())).into_iter().max();
-            let verdict = latest.map(|(.., verdict)| verdict).filter(|verdict| !verdict.is_failure());
+            let latest = (self.recorded)(&run.name, Some(cron_job.name())).into_iter().max_by_key(|it| it.revision);
+            let verdict = latest.map(|attempt| attempt.verdict).filter(|verdict| !verdict.is_failure());
             run.verdict = verdict.map(|verdict| JobVerdict { verdict: verdict.to_string(), ..JobVerdict::default() });
         }
         let mut new = old.clone();
@@ -128,8 +135,17 @@ impl Source<'_> {
         let name = retry::known_as(job);
         let (first, retries) = attempts(self.caches, job.namespace(), name);
         let retries = retries.into_iter().filter(|job| !retry::is_name_reused(job));
-        let ended = |job: Job| Some((ended_at(&job)?, job.name().to_owned(), Verdict::ended(&job)?));
-        first.into_iter().chain(retries).filter_map(ended).chain((self.recorded)(name, None)).collect()
+        let recorded = (self.recorded)(name, None);
+        // A record has the exact revision. A Job may have been written again since its end.
+        let unrecorded = first.into_iter().chain(retries).filter(|job| recorded.iter().all(|it| it.uid != job.uid()));
+        let ended = |job: Job| {
+            let (revision, verdict) = (job.resource_version().parse().ok()?, Verdict::ended(&job)?);
+            Some(Attempt { revision, uid: job.uid().to_owned(), name: job.name().to_owned(), verdict })
+        };
+        let finished = unrecorded.filter(|job| JobState::of(job).is_finished());
+        let mut attempts: Vec<Attempt> = finished.filter_map(ended).collect();
+        attempts.extend(recorded);
+        attempts
     }
 }
 
