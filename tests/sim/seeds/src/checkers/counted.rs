@@ -45,13 +45,18 @@ fn failure(pod: &Value, job: &Value) -> [bool; 2] {
             || rule.list("onPodConditions").iter().any(|on| pod.condition(on.text("type")).is_some())
     });
     let has_ended = !pod.is_live() || pod.is_deleting() || job.condition("FailureTarget").is_some();
-    let may =
-        has_ended && is_in_range(pod, job) && !success(pod, job)[0] && rule.is_none_or(|it| it["action"] != "Ignore");
+    let is_ignored = is_moved(pod) || rule.is_some_and(|it| it["action"] == "Ignore");
+    let may = has_ended && is_in_range(pod, job) && !success(pod, job)[0] && !is_ignored;
     // Failures during the preemption of a gang, and results that a restore has lost, do not count.
     let is_excused = job.has("spec.scheduling") || job.annotation("raftsman.io/paused-by-restore") == "true";
     // `interrupted` checks that a preempted, drained or lost Pod is not counted.
     let is_displaced = job.has("status.queue") && is_disrupted(pod);
     [may && pod.text("status.phase") == "Failed" && !is_excused && !is_displaced, may]
+}
+
+/// Whether a node that is out of service has given the Pod back before its container started.
+fn is_moved(pod: &Value) -> bool {
+    pod.text("status.reason") == "OutOfService" && !termination(pod)["startedAt"].is_string()
 }
 
 /// A simulated container has the reason `Unknown` only after its node has crashed. After a restore, its node may have no record of it.
@@ -157,6 +162,22 @@ mod tests {
             let job = object("Job", "j", "", json!({"spec": {"parallelism": 1}, "status": {"queue": queue}}));
             let exit = json!({"reason": reason, "startedAt": started});
             let status = json!({"phase": "Failed", "containerStatuses": [{"state": {"terminated": exit}}]});
+            let pod =
+                |finalizer| object("Pod", "p", "j", json!({"metadata": {"finalizers": [finalizer]}, "status": status}));
+            assert_last_violates(
+                super::check,
+                [job, pod("batch.kubernetes.io/job-tracking"), pod("")],
+                "status.failed",
+            );
+        }
+    }
+
+    #[test]
+    fn only_a_pod_that_never_started_is_moved_for_free() {
+        for (reason, started) in [("OutOfService", Some("2030-01-01T00:00:00Z")), ("Evicted", None)] {
+            let job = object("Job", "j", "", json!({"spec": {"parallelism": 1}}));
+            let containers = json!([{"state": {"terminated": {"startedAt": started}}}]);
+            let status = json!({"phase": "Failed", "reason": reason, "containerStatuses": containers});
             let pod =
                 |finalizer| object("Pod", "p", "j", json!({"metadata": {"finalizers": [finalizer]}, "status": status}));
             assert_last_violates(

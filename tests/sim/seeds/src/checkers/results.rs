@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::replay::{clock_errors, replay};
+use super::replay::{Step, clock_errors, replay};
 use crate::object::{Object, unix_time};
 use crate::record::{Event, Findings, Record};
 
@@ -25,6 +25,7 @@ pub fn check(record: &Record, findings: &mut Findings) {
                     let (holds, problem) = match (job.old.condition(end), job.new.condition(end)) {
                         (None, None) => continue,
                         (None, Some(new)) if end == "FailureTarget" && is_exempt(job.new, new, findings) => continue,
+                        (None, Some(new)) if new["reason"] == "Cancelled" && is_superseded(step, job.new) => continue,
                         (None, Some(new)) => {
                             (is_justified(record, step.at, job.new, end, new.text("reason")), "has no cause")
                         }
@@ -46,6 +47,12 @@ fn is_exempt(job: &Value, failure: &Value, findings: &mut Findings) -> bool {
     let restarts = job.text("spec.template.spec.restartPolicy") == "OnFailure";
     findings.exempts(restarts && failure["reason"] == "BackoffLimitExceeded", "container restarts count as failures")
         || findings.exempts(failure["reason"] == "DependencyFailed", "left to the dependencies checker")
+}
+
+/// Whether this revision creates a retry of the Job. `retry --latest` cancels a dependent that has not started, and retries it.
+fn is_superseded(step: &Step, job: &Value) -> bool {
+    let original = if job.has("status.retryOf") { job.text("status.retryOf") } else { job.name() };
+    step.created("Job").any(|retry| retry.new.text("status.retryOf") == original)
 }
 
 fn is_justified(record: &Record, at: Duration, job: &Value, condition: &str, reason: &str) -> bool {
@@ -85,9 +92,12 @@ fn cancels(event: &Event, job: &str, by: Duration) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use serde_json::json;
 
     use crate::checkers::replay::fixtures::*;
+    use crate::record::{Branch, Findings, Record};
 
     #[test]
     fn a_job_must_not_fail_before_its_deadline_or_without_a_cancellation() {
@@ -96,6 +106,20 @@ mod tests {
             let status = json!({"startTime": "2030-01-01T00:00:00Z", "conditions": conditions});
             let job = object("Job", "j", "", json!({"spec": {"activeDeadlineSeconds": 1_001}, "status": status}));
             assert_last_violates(super::check, [job], "has no cause");
+        }
+    }
+
+    #[test]
+    fn only_its_own_retry_cancels_a_job() {
+        for (retry_of, violations) in [("j", 0), ("other", 1)] {
+            let conditions = json!([{"type": "FailureTarget", "status": "True", "reason": "Cancelled"}]);
+            let job = object("Job", "j", "", json!({"status": {"conditions": conditions}}));
+            let retry = object("Job", "r", "", json!({"status": {"retryOf": retry_of}}));
+            let mut record = Record { branches: vec![Branch::default()], ..Record::default() };
+            record.branches[0].push(Duration::ZERO, [job, retry]);
+            let mut findings = Findings::default();
+            super::check(&record, &mut findings);
+            assert_eq!(findings.violations.len(), violations, "{findings:?}");
         }
     }
 
