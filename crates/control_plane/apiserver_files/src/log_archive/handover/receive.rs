@@ -136,7 +136,11 @@ impl Batch<'_> {
     async fn shares_disk_with_files(&self) -> bool {
         let Some(logs) = self.store.directory().and_then(device) else { return false };
         let files_space = self.archive.files_space.clone();
-        let files = threads::blocking(move || device(&files_space()?.directory));
+        let Ok(probe) = self.archive.gate.files_probe.clone().try_lock_owned() else { return false };
+        let files = threads::blocking(move || {
+            let _probe = probe;
+            device(&files_space()?.directory)
+        });
         matches!(timeout(FILES_DISK_TIMEOUT, files).await, Ok(Ok(Some(files))) if files == logs)
     }
 
