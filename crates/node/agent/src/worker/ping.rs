@@ -37,9 +37,9 @@ impl NodeCheck {
         self.running = matters.then(|| examine(fitness));
     }
 
-    /// Starts a check without a ping, unless one is under way.
+    /// Starts a check without a ping. It replaces one that is under way, which may have begun before the node broke.
     pub(super) fn begin_unasked(&mut self, fitness: &Arc<Fitness>) {
-        self.running.get_or_insert_with(|| examine(fitness));
+        self.running = Some(examine(fitness));
     }
 }
 
