@@ -110,7 +110,7 @@ pub struct Details {
     /// With `was_blocked`: the latest scheduled time that succeeded before those failures.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub previous_success_time: Option<String>,
-    /// When that run ended.
+    /// When that run ended, unless it followed a failed backfill.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub previous_success_finish_time: Option<String>,
     #[serde(skip_serializing_if = "String::is_empty")]

@@ -76,6 +76,18 @@ pub(super) fn previous_success<'a>(
     old.iter().filter(is_success).filter(is_earlier).max_by_key(|run| cron_records::time_of(run))
 }
 
+/// Whether the last failure of an earlier time than `success` came after a later time had succeeded, as that of a backfill
+/// does. `success` has then not recovered from it.
+pub(super) fn follows_backfill(runs: &[CronJobRun], success: &CronJobRun) -> bool {
+    let end = |run: &CronJobRun| time::opt(&run.finish_time);
+    let earlier = runs.iter().filter(|run| cron_records::time_of(run) < cron_records::time_of(success));
+    let failure = earlier.filter(|run| cron_records::kind(run).is_failure()).max_by_key(|run| end(run));
+    failure.is_some_and(|failure| {
+        let mut successes = runs.iter().filter(|run| cron_records::kind(run).is_success());
+        successes.any(|run| cron_records::time_of(run) > cron_records::time_of(failure) && end(run) < end(failure))
+    })
+}
+
 fn recovery_text(verdict: Verdict, failed: &str, is_retry: bool) -> (String, String) {
     let (reason, message) = match verdict {
         Verdict::Skipped => ("RunSkipped", format!("is not needed any more, after the run {failed} had failed")),
@@ -87,6 +99,8 @@ fn recovery_text(verdict: Verdict, failed: &str, is_retry: bool) -> (String, Str
 
 #[cfg(test)]
 mod tests {
+    use proto::batch_v1::JobVerdict;
+
     use super::super::fixtures::{at, finished};
     use super::*;
 
@@ -97,6 +111,21 @@ mod tests {
         let [first, again] = [5, 9].map(|second| failed(&job, None, blocked(), at(second)));
         assert_eq!(first.id, again.id);
         assert_eq!((first.data.blocked_jobs.len(), first.data.blocked_count), (20, Some(50)));
+    }
+
+    #[test]
+    fn a_success_does_not_recover_from_a_failed_backfill() {
+        let run = |&(scheduled, ended, verdict): &(i64, i64, Verdict)| CronJobRun {
+            manual_time: Some(time::to_micro_time(at(scheduled))),
+            finish_time: Some(time::to_time(at(ended))),
+            verdict: Some(JobVerdict { verdict: verdict.to_string(), ..JobVerdict::default() }),
+            ..CronJobRun::default()
+        };
+        for (failure_end, expected) in [(11, false), (45, true)] {
+            let runs = [(10, failure_end, Verdict::Failed), (40, 41, Verdict::Succeeded), (50, 51, Verdict::Succeeded)];
+            let runs: Vec<CronJobRun> = runs.iter().map(run).collect();
+            assert_eq!(follows_backfill(&runs, &runs[2]), expected, "{failure_end}");
+        }
     }
 
     #[test]

@@ -110,7 +110,9 @@ impl Source<'_> {
                 && let Some(success) = finished::previous_success(runs(old), runs(new), &recovery)
             {
                 event.data.previous_success_time = cron_records::time_of(success).map(time::rfc3339);
-                event.data.previous_success_finish_time = time::opt(&success.finish_time).map(time::rfc3339);
+                let finished =
+                    time::opt(&success.finish_time).filter(|_| !finished::follows_backfill(runs(old), success));
+                event.data.previous_success_finish_time = finished.map(time::rfc3339);
             }
             enqueue(&webhooks, &event, old.uid(), &labels)
         });
