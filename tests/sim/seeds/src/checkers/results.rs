@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::replay::{Step, clock_errors, replay};
+use super::replay::{Step, Write, clock_errors, replay};
 use crate::object::{Object, unix_time};
 use crate::record::{Event, Findings, Record};
 
@@ -25,7 +25,7 @@ pub fn check(record: &Record, findings: &mut Findings) {
                     let (holds, problem) = match (job.old.condition(end), job.new.condition(end)) {
                         (None, None) => continue,
                         (None, Some(new)) if end == "FailureTarget" && is_exempt(job.new, new, findings) => continue,
-                        (None, Some(new)) if new["reason"] == "Cancelled" && is_superseded(step, job.new) => continue,
+                        (None, Some(new)) if is_superseded(step, job, new, findings) => continue,
                         (None, Some(new)) => {
                             (is_justified(record, step.at, job.new, end, new.text("reason")), "has no cause")
                         }
@@ -49,10 +49,11 @@ fn is_exempt(job: &Value, failure: &Value, findings: &mut Findings) -> bool {
         || findings.exempts(failure["reason"] == "DependencyFailed", "left to the dependencies checker")
 }
 
-/// Whether this revision creates a retry of the Job. `retry --latest` cancels a dependent that has not started, and retries it.
-fn is_superseded(step: &Step, job: &Value) -> bool {
-    let original = if job.has("status.retryOf") { job.text("status.retryOf") } else { job.name() };
-    step.created("Job").any(|retry| retry.new.text("status.retryOf") == original)
+/// `retry --latest` cancels a dependent that has not started, and creates its retry in the same revision.
+fn is_superseded(step: &Step, job: Write, failure: &Value, findings: &mut Findings) -> bool {
+    let is_retried = step.created("Job").any(|retry| retry.new.text("status.retryOf") == job.new.original_name());
+    let is_idle = !job.old.has("status.startTime");
+    findings.exempts(failure["reason"] == "Cancelled" && is_idle && is_retried, "cancelled by its retry")
 }
 
 fn is_justified(record: &Record, at: Duration, job: &Value, condition: &str, reason: &str) -> bool {
@@ -110,12 +111,16 @@ mod tests {
     }
 
     #[test]
-    fn only_its_own_retry_cancels_a_job() {
-        for (retry_of, violations) in [("j", 0), ("other", 1)] {
+    fn only_its_own_retry_cancels_a_job_and_only_before_its_start() {
+        for (retry_of, started, violations) in
+            [("j", None, 0), ("other", None, 1), ("j", Some("2030-01-01T00:00:00Z"), 1)]
+        {
             let conditions = json!([{"type": "FailureTarget", "status": "True", "reason": "Cancelled"}]);
             let job = object("Job", "j", "", json!({"status": {"conditions": conditions}}));
             let retry = object("Job", "r", "", json!({"status": {"retryOf": retry_of}}));
             let mut record = Record { branches: vec![Branch::default()], ..Record::default() };
+            record.branches[0]
+                .push(Duration::ZERO, [object("Job", "j", "", json!({"status": {"startTime": started}}))]);
             record.branches[0].push(Duration::ZERO, [job, retry]);
             let mut findings = Findings::default();
             super::check(&record, &mut findings);

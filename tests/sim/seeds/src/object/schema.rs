@@ -6,9 +6,8 @@ use std::collections::BTreeSet;
 use proto::schema::{self, MessageSchema};
 
 /// The `data` of a webhook event. Its `rootCause` has some of the same fields.
-const EVENT_FIELDS: &str =
-    "namespace job jobUid retryOf cronJob cronJobUid scheduledTime count lastScheduledTime verdict \
-    reason message rootCause blockedJobs blockedCount blockedCronJobs wasBlocked previousSuccessTime
+const EVENT_FIELDS: &str = "namespace job jobUid retryOf cronJob cronJobUid scheduledTime count lastScheduledTime verdict \
+    reason message rootCause blockedJobs blockedCount blockedCronJobs wasBlocked previousSuccessTime \
     previousSuccessFinishTime nextStep command url";
 
 /// What is read of other JSON that has no generated schema. A path may be any part of one of these.

@@ -45,8 +45,11 @@ fn has_recovered(night: &Night, failure: &Run) -> bool {
         let (retries, namesakes): (Vec<&Run>, Vec<&Run>) = later.partition(|run| run.job.has("status.retryOf"));
         // Once a newer Job has taken the name, a recovery would be about that Job.
         let keeps_name = |retry: &Run| namesakes.iter().all(|namesake| retry.has_ended_by(namesake.created.revision));
-        // One that began earlier continues an older Job of that name.
-        let mut retries = retries.into_iter().filter(|retry| failure.has_ended_by(retry.created.revision));
+        // A retry that began before the failure may continue an older Job of that name, if there was one.
+        let firsts = night.attempts(failure.job.original_name()).filter(|run| !run.job.has("status.retryOf"));
+        let is_first_of_name = firsts.filter(|run| run.created <= failure.created).count() <= 1;
+        let mut retries =
+            retries.into_iter().filter(|retry| is_first_of_name || failure.has_ended_by(retry.created.revision));
         return retries.any(|retry| retry.must_be(&["Succeeded"]) && keeps_name(retry));
     }
     let is_earlier_success =
@@ -151,9 +154,19 @@ mod tests {
     }
 
     #[test]
-    fn only_a_retry_that_follows_a_failure_must_recover_from_it() {
-        for (is_retried_first, expected) in [(true, &[][..]), (false, &["missing the recovery"])] {
+    fn an_early_retry_needs_no_recovery_only_if_the_name_had_an_older_job() {
+        let missing = &["missing the recovery"][..];
+        for (has_namesake, is_retried_first, expected) in
+            [(true, true, &[][..]), (true, false, missing), (false, true, missing)]
+        {
             let mut script = Script::new();
+            if has_namesake {
+                let (key, mut older) = object("Job", "job", "", json!({}));
+                let metadata = json!({"name": "job", "uid": "older", "ownerReferences": [{"uid": ""}]});
+                older.as_mut().unwrap().json = json!({"kind": "Job", "metadata": metadata}).into();
+                script.write((key.clone(), older));
+                script.write((key, None));
+            }
             let retry =
                 |script: &mut Script| script.run("job-r1", "", json!({"status": {"retryOf": "job"}}), "Complete");
             script.write(object("Job", "job", "", json!({})));
