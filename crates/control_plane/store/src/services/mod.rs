@@ -114,12 +114,10 @@ impl Context {
         self.node.propose(action).await.map_err(status::unanswered)
     }
 
-    /// Whether this write must be proposed as an essential one, which passes the alarm that is raised.
+    /// Whether this write must be proposed as an essential one. The alarms that this member knows do not matter, because
+    /// the log may have one that it has not applied yet.
     fn passes_alarm<T>(&self, request: &Request<T>) -> bool {
-        let group = self.view.shared().group.read();
-        !group.alarms.is_empty()
-            && group.cluster_version >= 2
-            && request.metadata().contains_key(proto::ESSENTIAL_HEADER)
+        request.metadata().contains_key(proto::ESSENTIAL_HEADER) && self.view.shared().group.read().cluster_version >= 2
     }
 
     /// A response with this member's release, its fault and the cluster version in its headers.

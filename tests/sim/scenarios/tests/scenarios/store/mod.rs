@@ -1,5 +1,6 @@
 //! Elections, crashes and membership changes of the store.
 
+mod alarms;
 mod failover;
 mod failpoints;
 mod half_faults;
