@@ -58,16 +58,18 @@ pub fn subject(event: &Value) -> (&str, &str) {
 /// No webhook first accepts a recovery after a failure that was written later.
 fn check_order(record: &Record, findings: &mut Findings) {
     let [branch] = &record.branches[..] else { return };
+    // After the clock was set back, a recovery can be written again with the same id.
+    let version = |event: &Value| ["id", "timestamp"].map(|path| event.text(path).to_owned());
     let mut written = BTreeMap::new();
     for (revision, change) in branch.changes() {
         if let Some(event) = change.after.as_ref().and_then(|stored| outbox_event(&change.key, stored)) {
-            written.entry(event.text("id").to_owned()).or_insert(revision.number);
+            written.entry(version(&event)).or_insert(revision.number);
         }
     }
     let (mut failed, mut seen) = (BTreeMap::new(), BTreeSet::new());
     for entry in &record.journal {
         let Event::Delivery { webhook, body, accepted: true } = &entry.event else { continue };
-        let Some(&revision) = written.get(body.text("id")) else { continue };
+        let Some(&revision) = written.get(&version(body)) else { continue };
         let latest = failed.entry((webhook, subject(body))).or_insert(0);
         if body["type"] == "failed" {
             *latest = revision.max(*latest);
@@ -162,6 +164,24 @@ mod tests {
                 unreported,
             ];
             assert_last_violates(super::check, writes, "0 failed events");
+        }
+    }
+
+    #[test]
+    fn a_recovery_that_is_written_again_may_follow_the_failure_before_it() {
+        let times = ["2030-01-01T00:00:01Z", "2030-01-01T00:00:02Z"];
+        let recovery = |time| json!({"id": "r", "type": "recovered", "timestamp": time, "data": {"job": "j"}});
+        for (delivered, expected) in [(times[0], &["after a later failure"][..]), (times[1], &[])] {
+            let (mut script, key) = (Script::new(), format!("{}r", super::OUTBOX));
+            script.raw(&key, &json!({"event": recovery(times[0])}));
+            script.send("failed", &json!({"job": "j"}));
+            script.raw(&key, &json!({"event": recovery(times[1])}));
+            script.note(super::Event::Delivery {
+                webhook: "all".to_owned(),
+                body: recovery(delivered),
+                accepted: true,
+            });
+            script.expect(super::check, expected);
         }
     }
 
