@@ -14,6 +14,7 @@ const EVENT_FIELDS: &str = "namespace job jobUid retryOf cronJob cronJobUid sche
 const OTHER_PATHS: &[&str] = &[
     // An entry of the webhook outbox.
     "event.id",
+    "event.timestamp",
     // A stored webhook, and `webhook list`.
     "settings.events",
     "settings.startWithinSeconds",
