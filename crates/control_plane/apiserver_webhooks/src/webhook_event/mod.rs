@@ -141,7 +141,8 @@ impl Source<'_> {
         // A record has the exact revision. A Job may have been written again since its end.
         let unrecorded = first.into_iter().chain(retries).filter(|job| recorded.iter().all(|it| it.uid != job.uid()));
         let ended = |job: Job| {
-            let (revision, verdict) = (job.resource_version().parse().ok()?, Verdict::ended(&job)?);
+            let revision = job.resource_version().parse().ok()?;
+            let verdict = Verdict::ended(&job)?;
             Some(Attempt { revision, uid: job.uid().to_owned(), name: job.name().to_owned(), verdict })
         };
         let finished = unrecorded.filter(|job| JobState::of(job).is_finished());

@@ -123,7 +123,9 @@ impl Uploader {
             Err(error) if error.is_unimplemented() => return Sent::Unsupported,
             Err(error) => (Vec::new(), Sent::Failed(error.to_string())),
         };
-        let (count, metrics, mut acknowledged) = (packed.len(), &self.spool.metrics, Vec::new());
+        let count = packed.len();
+        let metrics = &self.spool.metrics;
+        let mut acknowledged = Vec::new();
         let mut results = results.into_iter();
         for entry in packed {
             match results.next() {
@@ -153,7 +155,9 @@ impl Uploader {
 
 /// Blocking.
 fn pack_batch(spool: &LogSpool, entries: Vec<Entry>) -> (Vec<Entry>, Vec<LogUpload>) {
-    let (mut packed, mut uploads, mut bytes) = (Vec::new(), Vec::new(), 0);
+    let mut packed = Vec::new();
+    let mut uploads = Vec::new();
+    let mut bytes = 0;
     for entry in entries {
         match pack(&entry) {
             Ok(log) => {
