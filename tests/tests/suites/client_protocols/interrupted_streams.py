@@ -11,11 +11,12 @@ import spdy
 
 PART = b"the first half\n"
 # The shell's own `read` sees an EOF at once, before a kill that comes a moment later.
-READER = "while read -r line; do echo $line; echo $line >> part; done; echo EOF >> part"
+# The echo comes last, because the client may get the reader killed as soon as it arrives.
+READER = "while read -r line; do echo $line >> part; echo $line; done; echo EOF >> part"
 
 
 def send_part(connection):
-    """Returns when the reader has echoed it."""
+    """Returns when the reader has stored and echoed it."""
     connection.send_binary(b"\0" + PART)
     while not connection.recv().endswith(PART):
         pass
@@ -39,7 +40,6 @@ class InterruptedStreams(unittest.TestCase):
 
     def assert_no_eof(self, pod, name):
         with self.subTest(name):
-            api.eventually(lambda: pod.run(f"cat {name}/part"))
             self.assertEqual(pod.run(f"flock {name}/lock cat {name}/part"), PART.decode())
 
     def test_exec(self):
