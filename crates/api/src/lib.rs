@@ -39,6 +39,7 @@ pub mod network;
 pub mod node_features;
 pub mod node_health;
 pub mod order;
+pub mod own_limit;
 pub mod parameters;
 pub mod pipeline;
 pub mod placement;

@@ -2,9 +2,11 @@
 
 use proto::meta_v1::ObjectMeta;
 
+use crate::own_limit::OwnLimit;
+
 /// Pods that have not started after this time return their quota. `never` turns that off.
 pub const REQUEUE_AFTER: &str = "raftsman.io/requeue-after";
-/// The time limit of a workload that has none.
+/// The time limit of a workload that does not ask for another. See [`QueuePolicy::run_seconds`].
 pub const DEFAULT_RUN_TIME: &str = "raftsman.io/default-run-time";
 /// The longest time limit.
 pub const MAX_RUN_TIME: &str = "raftsman.io/max-run-time";
@@ -73,9 +75,15 @@ impl QueuePolicy {
         }
     }
 
-    /// The limit that the queue sets. The maximum also binds a workload with its own limit, which its user could raise later.
-    pub fn run_seconds(&self, has_own_limit: bool) -> Option<i64> {
-        self.default_run_time.filter(|_| !has_own_limit).into_iter().chain(self.max_run_time).min()
+    /// The limit that the queue sets. The default applies unless a deadline replaces it, or the attempts may need that long.
+    /// The maximum also binds a workload with its own limit, which its user could raise later.
+    pub fn run_seconds(&self, own: OwnLimit) -> Option<i64> {
+        let default = self.default_run_time.filter(|default| match own {
+            OwnLimit::Unlimited => true,
+            OwnLimit::Attempts(seconds) => seconds < *default,
+            OwnLimit::Deadline => false,
+        });
+        default.into_iter().chain(self.max_run_time).min()
     }
 }
 

@@ -98,10 +98,8 @@ impl Fit {
         let amounts = amounts.into_iter().chain([(api::queue::PODS.to_owned(), 1)]);
         let amounts = amounts.filter(|(_, amount)| *amount > 0 && shape.needs_nodes);
         let per_pod = amounts.map(|(name, amount)| (name.into(), amount)).collect();
-        let time_limit = [shape.time_limit, shape.pod_limit, spec.policy.run_seconds(shape.has_own_limit)]
-            .into_iter()
-            .flatten()
-            .min();
+        let time_limit =
+            [shape.time_limit, shape.pod_limit, spec.policy.run_seconds(shape.own_limit)].into_iter().flatten().min();
         Ok(Fit { shape: shape.clone(), queue: queue.clone(), requests, least, per_pod, is_covered, time_limit })
     }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use api::job_state::JobState;
 use api::meta::{Object, key_of};
+use api::own_limit::OwnLimit;
 use api::proto::batch_v1::{Job, JobAdmission, JobQueueStatus};
 use api::proto::core_v1::{Affinity, LimitRange, NodeAffinity, Pod, PodSpec};
 use api::quantity::Quantity;
@@ -96,8 +97,8 @@ pub struct Shape {
     pub time_limit: Option<i64>,
     /// The same for each Pod of an array.
     pub pod_limit: Option<i64>,
-    /// Its queue's default run time does not apply.
-    pub has_own_limit: bool,
+    /// Decides whether its queue's default run time applies.
+    pub own_limit: OwnLimit,
     /// Such a workload may preempt, so it must not wait behind one of the same size that may not.
     pub priority_from_class: bool,
     /// Its policy forbids evicting others, or its Pods will probably not start.
@@ -145,7 +146,7 @@ impl Shape {
             creator: creator_account(&status.created_by),
             time_limit: job_demand::max_run_seconds(job),
             pod_limit: template.active_deadline_seconds.filter(|_| is_array),
-            has_own_limit: job_demand::has_own_limit(job),
+            own_limit: OwnLimit::of_job(job),
             priority_from_class: place.priority_from_class,
             preempts_from: preempted.map(|at| time::later(at, back_off)),
             keeps_room_until: keeps_room_until(spec, status),
@@ -369,8 +370,8 @@ impl Workload {
             return None;
         }
         let shape = Shape::new(&key_of(pod.namespace(), &status.name), spec, &resources::pod_requests(spec));
-        let has_own_limit = time_limit.or(spec.run_deadline_seconds).is_some();
-        let shape = Shape { time_limit, has_own_limit, creator: creator_account(user), ..shape };
+        let own_limit = OwnLimit::of_pod(pod.meta(), spec);
+        let shape = Shape { time_limit, own_limit, creator: creator_account(user), ..shape };
         Some(Workload::Waiting(Waiting::new(pod, &status, shape)))
     }
 }

@@ -149,12 +149,6 @@ pub fn array_minimum(job: &Job) -> Option<i32> {
     queue::min_parallelism(job.meta()).or(never_together.then_some(1))
 }
 
-/// Whether the Job or its Pods have a time limit, so that its queue's default does not apply.
-pub fn has_own_limit(job: &Job) -> bool {
-    let pod = job.spec.as_ref().and_then(|spec| spec.template.as_ref()?.spec.as_ref());
-    max_run_seconds(job).or(pod.and_then(|pod| pod.active_deadline_seconds.or(pod.run_deadline_seconds))).is_some()
-}
-
 /// What each Pod of the Job will request, with the defaults of its namespace's LimitRanges.
 pub fn pod_requests(job: &Job, limit_ranges: &[Arc<LimitRange>]) -> BTreeMap<String, Quantity> {
     let Some(spec) = job.spec.as_ref().and_then(|spec| spec.template.as_ref()?.spec.as_ref()) else {

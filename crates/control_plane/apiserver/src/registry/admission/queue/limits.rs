@@ -3,6 +3,7 @@
 use api::field::{Error, Errors, Path};
 use api::job_state::JobState;
 use api::meta::{Object as _, key_of};
+use api::own_limit::OwnLimit;
 use api::queue::{self, MAX_EXEC_TIME_LABEL};
 use api::queue_policy::{self, MAX_RUN_TIME, QueuePolicy};
 use apiserver_core::model::object::Object;
@@ -113,7 +114,8 @@ impl<'a> Subject<'a> {
                 (None, None) => return,
             };
         let own = self.limits().map(|(_, seconds, _)| seconds).min();
-        let of_queue = self.policy(request, effects).and_then(|policy| policy.run_seconds(own.is_some()));
+        let own_limit = self.job.map_or_else(|| OwnLimit::of_pod(self.meta, self.pod), OwnLimit::of_job);
+        let of_queue = self.policy(request, effects).and_then(|policy| policy.run_seconds(own_limit));
         effects.warnings.push(match own.into_iter().chain(of_queue).min() {
             None => format!("{field}: has no effect without a time limit; set activeDeadlineSeconds (--timeout)"),
             Some(limit) if limit > signal.seconds_before => return,
