@@ -55,6 +55,12 @@ pub(crate) struct Victim {
     pub pods: Option<i32>,
 }
 
+impl Victim {
+    pub fn is_whole_workload(&self) -> bool {
+        self.workload.is_some() && self.pods.is_none()
+    }
+}
+
 pub(crate) fn allows(policy: Policy, preemptor: &Waiting, victim: &Admitted) -> bool {
     let (own, other) = (preemptor.preemption_priority(), victim.preemption_priority());
     let is_lower = preemptor.shape.priority_from_class && other < own;

@@ -49,14 +49,18 @@ impl Engine {
             .filter_map(|id| self.kept[Phase::Promised][id].start);
         let start = earlier.chain([time::later(pass.now, preemption.grace)]).max();
         let booking = Booking { placement: preemption.placement, ..Booking::new(fit.clone(), flavors) };
+        let record = Box::new(self.record_preemption(&ask.id, &booking, &preemption.victims));
+        self.decisions.push(Decision::Preempt { id: ask.id.clone(), record });
         self.set_aside(&booking, 1, pass);
         self.delist(&ask.id);
         self.promise(&ask.id, Kept::promise(booking, start, pass.now), nodes);
-        for Victim { candidate, ground, workload, pods, .. } in preemption.victims {
+        for victim in preemption.victims {
+            let is_whole = victim.is_whole_workload();
+            let Victim { candidate, ground, workload, .. } = victim;
             let notice = preempted(ground, workload.as_ref().map_or("", |id| &self.holders[id].admitted.cluster_queue));
             let preemptor = (fit.queue.clone(), ground);
             match workload {
-                Some(id) if pods.is_none() => self.evict(&id, notice, Some(preemptor)),
+                Some(id) if is_whole => self.evict(&id, notice, Some(preemptor)),
                 array => {
                     nodes.preempt(&ask, &candidate.pods, &notice.why.message);
                     self.decisions.extend(array.map(|id| Decision::Shrink { id, preemptor }));

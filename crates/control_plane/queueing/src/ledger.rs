@@ -18,6 +18,7 @@ use crate::charge::Charge;
 use crate::kept::Phase;
 use crate::nodes::Nodes;
 use crate::notice::Notice;
+use crate::preemption_record::{Allotment, PreemptionRecord, Revisions};
 use crate::spec::Ground;
 use crate::state::{Decision, Engine};
 use crate::workload::{Admitted, Id, Workload};
@@ -162,6 +163,10 @@ pub struct Ledger {
     lingering: BTreeSet<(i64, Id)>,
     /// The records that have changed since the engine was told.
     touched: BTreeSet<Id>,
+    revisions: Revisions,
+    /// Those of the latest `decide`.
+    preemptions: Vec<PreemptionRecord>,
+    preemption_count: u64,
 }
 
 impl Ledger {
@@ -216,8 +221,14 @@ impl Ledger {
         });
     }
 
+    /// All changes of Jobs up to `revision` have been recorded.
+    pub fn jobs_reached(&mut self, revision: i64) {
+        self.revisions.jobs = revision;
+    }
+
     /// All changes of Pods up to `revision` have been recorded.
     pub fn pods_reached(&mut self, revision: i64) {
+        self.revisions.pods = revision;
         while self.awaited_pods_revision().is_some_and(|awaited| awaited <= revision)
             && let Some((_, id)) = self.lingering.pop_first()
         {
@@ -250,6 +261,7 @@ impl Ledger {
             self.engine.set(id.clone(), workload);
         }
         let mut counted = Vec::new();
+        self.preemptions.clear();
         // Decisions come last and in their order, so that Jobs are reconciled in the order of their grants.
         for decision in self.engine.decide(nodes, now) {
             touched.push(self.apply(decision, &mut counted));
@@ -266,9 +278,27 @@ impl Ledger {
         (updates, counted)
     }
 
+    /// The preemptions of the latest [`Ledger::decide`], in order.
+    pub fn preemptions(&self) -> &[PreemptionRecord] {
+        &self.preemptions
+    }
+
+    fn add_preemption(&mut self, record: PreemptionRecord) {
+        let unstored = |id: &Id| {
+            let JobAdmission { count, flavors, .. } = &**self.records.get(id)?.grant.as_ref()?;
+            Some(Allotment { workload: id.clone(), count: *count, flavors: flavors.clone(), nodes: Vec::new() })
+        };
+        let mut grants = Vec::from_iter(self.engine.holders.keys().filter_map(unstored));
+        grants.sort_by(|left, right| left.workload.cmp(&right.workload));
+        self.preemption_count += 1;
+        let number = self.preemption_count;
+        self.preemptions.push(PreemptionRecord { number, revisions: self.revisions, grants, ..record });
+    }
+
     fn apply(&mut self, decision: Decision, counted: &mut Vec<Counted>) -> Id {
         let (Decision::Grant { id, .. }
         | Decision::Grow { id, .. }
+        | Decision::Preempt { id, .. }
         | Decision::Shrink { id, .. }
         | Decision::Evict { id, .. }
         | Decision::Wait { id, .. }) = &decision;
@@ -293,6 +323,7 @@ impl Ledger {
                 }
                 (None, _) => {}
             },
+            Decision::Preempt { record, .. } => self.add_preemption(*record),
             Decision::Shrink { preemptor: (by, ground), .. } => counted.push(Counted::Preempted { by, ground }),
             Decision::Evict { notice, preemptor, .. } => {
                 if let Some(Workload::Admitted(admitted)) = record.workload() {

@@ -1,15 +1,24 @@
 use api::proto::batch_v1::Job;
 use api::proto::json::decode;
+use api::proto::kueue_v1beta2::ClusterQueue;
 
 use super::*;
+use crate::VictimRecord;
+
+fn queue(preemption: &str) -> ClusterQueue {
+    let json = format!(
+        r#"{{"spec": {{"namespaceSelector": {{}}, "preemption": {{"withinClusterQueue": "{preemption}"}},
+            "resourceGroups": [{{"coveredResources": ["raftsman.io/jobs"],
+            "flavors": [{{"name": "f", "resources": [{{"name": "raftsman.io/jobs", "nominalQuota": "1"}}]}}]}}]}}}}"#
+    );
+    decode(json.as_bytes()).unwrap().value
+}
 
 /// A ledger with the queue `ns/q`, which runs one Job at a time.
 fn one_at_a_time() -> Ledger {
     let mut ledger = Ledger::default();
-    let queue = br#"{"spec": {"namespaceSelector": {}, "resourceGroups": [{"coveredResources": ["raftsman.io/jobs"],
-        "flavors": [{"name": "f", "resources": [{"name": "raftsman.io/jobs", "nominalQuota": "1"}]}]}]}}"#;
     ledger.engine.set_flavor("f", Some(&Default::default()));
-    ledger.engine.set_cluster_queue("q", Some(&decode(queue).unwrap().value));
+    ledger.engine.set_cluster_queue("q", Some(&queue("Never")));
     ledger.engine.set_local_queue("ns", "q", Some(&decode(br#"{"spec": {"clusterQueue": "q"}}"#).unwrap().value));
     ledger
 }
@@ -102,4 +111,40 @@ fn a_new_leader_charges_the_pods_of_a_job_that_it_never_saw() {
     assert_eq!(grants(&mut ledger), [""; 0]);
     ledger.remove_pod(&"a".into(), "ns/pod");
     assert_eq!(grants(&mut ledger), ["b@2"]);
+}
+
+#[test]
+fn a_preemption_is_recorded_once_with_the_revisions_and_the_unstored_grants() {
+    let mut ledger = one_at_a_time();
+    ledger.engine.set_cluster_queue("q", Some(&queue("LowerOrNewerEqualPriority")));
+    observe(&mut ledger, "b", 1, false);
+    assert_eq!(grants(&mut ledger), ["b@1"]);
+    assert_eq!(ledger.preemptions(), []);
+
+    observe(&mut ledger, "a", 2, false);
+    ledger.jobs_reached(2);
+    ledger.pods_reached(1);
+    grants(&mut ledger);
+    let allotment = |name: &str| Allotment {
+        workload: name.into(),
+        count: 1,
+        flavors: [(api::queue::JOBS.to_owned(), "f".to_owned())].into(),
+        nodes: Vec::new(),
+    };
+    let expected = PreemptionRecord {
+        number: 1,
+        revisions: Revisions { jobs: 2, pods: 1 },
+        grants: vec![allotment("b")],
+        promises: Vec::new(),
+        preemptor: allotment("a"),
+        victims: vec![VictimRecord {
+            ground: Ground::InQueue,
+            workload: Some("b".into()),
+            is_whole: true,
+            pods: Vec::new(),
+        }],
+    };
+    assert_eq!(ledger.preemptions(), [expected]);
+    grants(&mut ledger);
+    assert_eq!(ledger.preemptions(), []);
 }

@@ -26,6 +26,7 @@ use crate::layout::Layout;
 use crate::minima::Minima;
 use crate::nodes::Versions;
 use crate::notice::Notice;
+use crate::preemption_record::PreemptionRecord;
 use crate::recent_grants::RecentGrants;
 use crate::spec::{Ground, GroupSpec, LocalSpec, QueueSpec};
 use crate::workload::{Admitted, Id, Order, Shape, Waiting};
@@ -36,6 +37,8 @@ pub enum Decision {
     Grant { id: Id, admission: Arc<JobAdmission> },
     /// An admitted workload has quota for this many more Pods.
     Grow { id: Id, pods: i32 },
+    /// The workload gets a promise. Each queued victim then gets a `Shrink` or an `Evict`.
+    Preempt { id: Id, record: Box<PreemptionRecord> },
     /// The scheduler deletes some Pods of this array.
     Shrink { id: Id, preemptor: (Name, Ground) },
     /// The workload must stop. It holds its quota until the caller reports otherwise.

@@ -75,8 +75,10 @@ async fn lead(context: &Arc<Context>, epoch: i64) {
     loop {
         let mut term = shared.lock().await;
         let pods_revision = informers.pods.progress().revision();
-        let (changes, next_job) = inbox.take(informers.jobs.progress().revision());
+        let jobs_revision = informers.jobs.progress().revision();
+        let (changes, next_job) = inbox.take(jobs_revision);
         Leader::new(context, &mut term, &mut nodes).record(changes).await;
+        term.ledger.jobs_reached(jobs_revision);
         term.ledger.pods_reached(pods_revision);
         if term.ledger.engine.has_queues() != is_attached {
             is_attached = !is_attached;

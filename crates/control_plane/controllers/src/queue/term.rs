@@ -10,7 +10,8 @@ use api::proto::batch_v1::Job;
 use api::proto::core_v1::Pod;
 use client::{Client, WorkQueue};
 use queueing::nodes::Nodes;
-use queueing::{Ledger, QueueReport, Subject, Update};
+use queueing::{Allotment, Ledger, PreemptionRecord, QueueReport, Subject, Update, VictimRecord};
+use serde_json::json;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -40,6 +41,9 @@ pub struct Context {
     /// The work queue of the queue controller's driver.
     pub queue: WorkQueue,
 }
+
+/// The target of the debug event for each decision that preempts.
+const PREEMPTION_TARGET: &str = "controllers::queue::preemption";
 
 /// The state of one term.
 pub struct Term {
@@ -78,6 +82,7 @@ impl Term {
     fn direct(&mut self, nodes: &mut dyn Nodes, now: api::time::Instant) {
         let (context, began) = (&self.context, Instant::now());
         let (updates, counted) = self.ledger.decide(nodes, now);
+        self.ledger.preemptions().iter().for_each(|record| log_preemption(self.epoch, record));
         if !updates.is_empty() {
             context.metrics.count(counted, &context.informers, now, began.elapsed());
         }
@@ -132,4 +137,25 @@ impl Term {
             _ => self.context.queue.add(key.to_string()),
         }
     }
+}
+
+/// The simulation's checkers read this event. Its compound fields are JSON.
+fn log_preemption(epoch: i64, record: &PreemptionRecord) {
+    let allotment = |Allotment { workload, count, flavors, nodes }: &Allotment| json!({"workload": &**workload, "count": count, "flavors": flavors, "nodes": nodes});
+    let victim = |VictimRecord { ground, workload, is_whole, pods }: &VictimRecord| {
+        let pods = Vec::from_iter(pods.iter().map(|uid| &**uid));
+        json!({"ground": format!("{ground:?}"), "workload": workload.as_deref(), "is_whole": is_whole, "pods": pods})
+    };
+    tracing::debug!(
+        target: PREEMPTION_TARGET,
+        epoch,
+        number = record.number,
+        jobs_revision = record.revisions.jobs,
+        pods_revision = record.revisions.pods,
+        grants = %serde_json::Value::from_iter(record.grants.iter().map(allotment)),
+        promises = %serde_json::Value::from_iter(record.promises.iter().map(allotment)),
+        preemptor = %allotment(&record.preemptor),
+        victims = %serde_json::Value::from_iter(record.victims.iter().map(victim)),
+        "decided to preempt for a workload"
+    );
 }

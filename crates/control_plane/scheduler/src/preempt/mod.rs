@@ -116,17 +116,30 @@ fn preemptors(round: &mut Round, queue: QueueId) -> Option<Quorum> {
     quorum.pods.iter().all(|pod| pod.may_preempt).then_some(quorum)
 }
 
+/// The simulation's checkers read this event.
+fn log_decision(round: &Round, plan: &Plan, preemptions: &[Preemption]) {
+    let victims = preemptions.iter().flat_map(|preemption| &preemption.victims);
+    tracing::debug!(
+        preemptors = ?Vec::from_iter(plan.steps.iter().map(|step| &step.pod.uid)),
+        nodes = ?Vec::from_iter(plan.steps.iter().map(|step| &round.trial.node(step.node).name)),
+        victims = ?Vec::from_iter(victims.map(|victim| &victim.pod.uid)),
+        "decided to preempt for Pods"
+    );
+}
+
 fn apply(round: &mut Round, plan: Plan) {
-    for step in plan.steps {
+    let earlier = round.pass.preemptions.len();
+    for step in &plan.steps {
         let cause =
             Cause::Preemptor { uid: Arc::clone(&step.pod.uid), node: round.trial.node(step.node).name.as_str().into() };
         let pods = step.victims.iter().flat_map(|unit| &unit.pods);
         let victims: Vec<Victim> = pods.flat_map(|placed| evict(round, placed, &cause)).collect();
         round.nominate(&step.pod.uid, step.node);
         if !victims.is_empty() {
-            round.pass.preemptions.push(Preemption { preemptor: Some(step.pod.seen), victims });
+            round.pass.preemptions.push(Preemption { preemptor: Some(Arc::clone(&step.pod.seen)), victims });
         }
     }
+    log_decision(round, &plan, &round.pass.preemptions[earlier..]);
 }
 
 #[cfg(test)]

@@ -116,7 +116,7 @@ impl Forecast {
                     }
                     Decision::Evict { id, .. } => self.end_at(id, (now, Basis::Preemption), true),
                     Decision::Grow { id, .. } => grown.extend([id]),
-                    Decision::Shrink { .. } | Decision::Wait { .. } => {}
+                    Decision::Preempt { .. } | Decision::Shrink { .. } | Decision::Wait { .. } => {}
                 }
             }
             std::mem::take(&mut grown).into_iter().for_each(|id| self.step_array(id, &mut engine, now));

@@ -145,6 +145,7 @@ impl Lab {
                     self.quota.last_eviction = self.now;
                     self.quota.notices.insert(id, notice);
                 }
+                Decision::Preempt { .. } => {}
                 Decision::Grow { .. } | Decision::Shrink { .. } => panic!("these Jobs are no arrays"),
                 Decision::Wait { id, notice } => drop(self.quota.notices.insert(id, notice)),
             }
