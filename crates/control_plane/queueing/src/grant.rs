@@ -49,7 +49,7 @@ impl Engine {
             .filter_map(|id| self.kept[Phase::Promised][id].start);
         let start = earlier.chain([time::later(pass.now, preemption.grace)]).max();
         let booking = Booking { placement: preemption.placement, ..Booking::new(fit.clone(), flavors) };
-        let record = Box::new(self.record_preemption(&ask.id, &booking, &preemption.victims));
+        let record = Box::new(self.record_preemption(&ask.id, &booking, &preemption.victims, nodes));
         self.decisions.push(Decision::Preempt { id: ask.id.clone(), record });
         self.set_aside(&booking, 1, pass);
         self.delist(&ask.id);

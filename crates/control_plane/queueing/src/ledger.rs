@@ -264,7 +264,7 @@ impl Ledger {
         self.preemptions.clear();
         // Decisions come last and in their order, so that Jobs are reconciled in the order of their grants.
         for decision in self.engine.decide(nodes, now) {
-            touched.push(self.apply(decision, &mut counted));
+            touched.push(self.apply(decision, nodes, &mut counted));
         }
         let update = |id: Id| {
             let record = self.records.get(&id);
@@ -283,10 +283,16 @@ impl Ledger {
         &self.preemptions
     }
 
-    fn add_preemption(&mut self, record: PreemptionRecord) {
+    fn add_preemption(&mut self, record: PreemptionRecord, nodes: &dyn Nodes) {
         let unstored = |id: &Id| {
             let JobAdmission { count, flavors, .. } = &**self.records.get(id)?.grant.as_ref()?;
-            Some(Allotment { workload: id.clone(), count: *count, flavors: flavors.clone(), nodes: Vec::new() })
+            Some(Allotment {
+                workload: id.clone(),
+                count: *count,
+                flavors: flavors.clone(),
+                nodes: Vec::new(),
+                placed: nodes.pods(id),
+            })
         };
         let mut grants = Vec::from_iter(self.engine.holders.keys().filter_map(unstored));
         grants.sort_by(|left, right| left.workload.cmp(&right.workload));
@@ -295,7 +301,7 @@ impl Ledger {
         self.preemptions.push(PreemptionRecord { number, revisions: self.revisions, grants, ..record });
     }
 
-    fn apply(&mut self, decision: Decision, counted: &mut Vec<Counted>) -> Id {
+    fn apply(&mut self, decision: Decision, nodes: &dyn Nodes, counted: &mut Vec<Counted>) -> Id {
         let (Decision::Grant { id, .. }
         | Decision::Grow { id, .. }
         | Decision::Preempt { id, .. }
@@ -323,7 +329,7 @@ impl Ledger {
                 }
                 (None, _) => {}
             },
-            Decision::Preempt { record, .. } => self.add_preemption(*record),
+            Decision::Preempt { record, .. } => self.add_preemption(*record, nodes),
             Decision::Shrink { preemptor: (by, ground), .. } => counted.push(Counted::Preempted { by, ground }),
             Decision::Evict { notice, preemptor, .. } => {
                 if let Some(Workload::Admitted(admitted)) = record.workload() {

@@ -130,6 +130,7 @@ fn a_preemption_is_recorded_once_with_the_revisions_and_the_unstored_grants() {
         count: 1,
         flavors: [(api::queue::JOBS.to_owned(), "f".to_owned())].into(),
         nodes: Vec::new(),
+        placed: 0,
     };
     let expected = PreemptionRecord {
         number: 1,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use crate::bookings::Booking;
 use crate::candidates::Victim;
 use crate::kept::Phase;
+use crate::nodes::Nodes;
 use crate::spec::Ground;
 use crate::state::Engine;
 use crate::workload::Id;
@@ -39,6 +40,8 @@ pub struct Allotment {
     pub flavors: BTreeMap<String, String>,
     /// The node of each Pod. Empty in a grant.
     pub nodes: Vec<String>,
+    /// How many Pods of the workload the scheduler has on nodes. Its informer may be ahead of the ledger.
+    pub placed: usize,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -54,30 +57,37 @@ pub struct VictimRecord {
 
 impl Engine {
     /// Call it before the promise is made. The ledger adds the number, the revisions and the grants.
-    pub(crate) fn record_preemption(&self, id: &Id, booking: &Booking, victims: &[Victim]) -> PreemptionRecord {
+    pub(crate) fn record_preemption(
+        &self,
+        id: &Id,
+        booking: &Booking,
+        victims: &[Victim],
+        nodes: &dyn Nodes,
+    ) -> PreemptionRecord {
         let victim_record = |victim: &Victim| VictimRecord {
             ground: victim.ground,
             workload: victim.workload.clone(),
             is_whole: victim.is_whole_workload(),
             pods: victim.candidate.pods.clone(),
         };
-        let promises = self.kept[Phase::Promised].iter().map(|(id, promise)| self.allotment(id, &promise.room));
+        let promises = self.kept[Phase::Promised].iter().map(|(id, promise)| self.allotment(id, &promise.room, nodes));
         PreemptionRecord {
             number: 0,
             revisions: Revisions::default(),
             grants: Vec::new(),
             promises: promises.collect(),
-            preemptor: self.allotment(id, booking),
+            preemptor: self.allotment(id, booking, nodes),
             victims: victims.iter().map(victim_record).collect(),
         }
     }
 
-    fn allotment(&self, id: &Id, Booking { fit, flavors, placement, .. }: &Booking) -> Allotment {
+    fn allotment(&self, id: &Id, Booking { fit, flavors, placement, .. }: &Booking, nodes: &dyn Nodes) -> Allotment {
         Allotment {
             workload: id.clone(),
             count: placement.count,
             flavors: fit.flavor_names(flavors, &self.queues[&fit.queue].layout),
             nodes: placement.nodes.clone(),
+            placed: nodes.pods(id),
         }
     }
 }

@@ -141,7 +141,7 @@ impl Term {
 
 /// The simulation's checkers read this event. Its compound fields are JSON.
 fn log_preemption(epoch: i64, record: &PreemptionRecord) {
-    let allotment = |Allotment { workload, count, flavors, nodes }: &Allotment| json!({"workload": &**workload, "count": count, "flavors": flavors, "nodes": nodes});
+    let allotment = |Allotment { workload, count, flavors, nodes, placed }: &Allotment| json!({"workload": &**workload, "count": count, "flavors": flavors, "nodes": nodes, "placed": placed});
     let victim = |VictimRecord { ground, workload, is_whole, pods }: &VictimRecord| {
         let pods = Vec::from_iter(pods.iter().map(|uid| &**uid));
         json!({"ground": format!("{ground:?}"), "workload": workload.as_deref(), "is_whole": is_whole, "pods": pods})
