@@ -3,6 +3,7 @@
 mod campaign;
 mod checkers;
 mod cluster;
+mod decision;
 mod endpoints;
 mod faults;
 mod host;

@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use crate::decision::Decision;
 use crate::probe::Probe;
 pub use crate::stored::{Change, State, Stored};
 
@@ -16,6 +17,8 @@ pub struct Record {
     /// In order of their starts.
     pub runs: Vec<ContainerRun>,
     pub fenced_writes: Vec<FencedWrite>,
+    /// Each server's, in its order.
+    pub decisions: Vec<Decision>,
     pub caches: Vec<CacheSample>,
     /// What could not be observed. Each one fails the run.
     pub gaps: Vec<Violation>,

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::checkers::{json, queues};
+use crate::decision::Decision;
 use crate::object::Object;
 use crate::record::{Branch, ContainerRun, Entry, Event, MemberContent, NodeFault, Record, Stored, Violation};
 
@@ -15,11 +16,14 @@ use crate::record::{Branch, ContainerRun, Entry, Event, MemberContent, NodeFault
 pub struct Saved {
     servers: usize,
     ended: Duration,
+    /// The revision of the first entry of `revisions`, which is the initial state.
+    initial_revision: i64,
     /// The objects that each revision wrote, by key. `null` is a removal.
     revisions: Vec<(Duration, Vec<(String, Value)>)>,
     journal: Vec<(Duration, SavedEvent)>,
     /// The Pod's UID, the start and the end.
     runs: Vec<(String, Duration, Option<Duration>)>,
+    decisions: Vec<Decision>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -70,15 +74,18 @@ impl Saved {
         Some(Saved {
             servers: branch.contents.len(),
             ended: branch.ended,
+            initial_revision: branch.initial_revision,
             revisions,
             journal: record.journal.iter().filter_map(|it| Some((it.at, SavedEvent::of(it.event.clone())?))).collect(),
             runs: record.runs.iter().map(|run| (run.pod_uid.clone(), run.started, run.ended)).collect(),
+            decisions: record.decisions.clone(),
         })
     }
 
     pub fn into_record(self) -> Record {
         let started = self.revisions.first().map_or(self.ended, |(at, _)| *at);
-        let mut branch = Branch { started, ended: self.ended, ..Branch::default() };
+        let initial_revision = self.initial_revision - 1;
+        let mut branch = Branch { started, ended: self.ended, initial_revision, ..Branch::default() };
         branch.contents.resize_with(self.servers, MemberContent::default);
         let stored = |it: Value| Stored { kind: it.text("kind").to_owned(), json: it.into(), ..Stored::default() };
         for (at, writes) in self.revisions {
@@ -89,6 +96,7 @@ impl Saved {
             branches: vec![branch],
             journal: self.journal.into_iter().map(|(at, event)| Entry { at, event: event.into_event() }).collect(),
             runs: self.runs.into_iter().map(run).collect(),
+            decisions: self.decisions,
             ..Record::default()
         }
     }

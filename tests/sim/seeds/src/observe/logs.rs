@@ -1,18 +1,24 @@
-//! Reads from the daemons' debug events what the store does not show: container runs, leaders' writes and informers.
+//! Reads from the daemons' debug events what the store does not show: container runs, leaders' writes, informers and
+//! decisions to preempt.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
 
+use serde::de::DeserializeOwned;
+
+use crate::decision::{Allotment, Chosen, Decision, EngineState, Ground};
 use crate::endpoints::Node;
+use crate::object::unix_time;
 use crate::record::{CacheSample, ContainerRun, Entry, Event, FencedWrite, NodeFault, Record};
 
 /// The `RUST_LOG` of every daemon.
 pub const LOG_FILTER: &str = "info,openraft=error,h2=warn,hyper=warn,tonic=warn,rustls=warn,\
-    agent::runtime::simulated=debug,client::commit=debug,client::informer::follow=trace";
+    agent::runtime::simulated=debug,client::commit=debug,client::informer::follow=trace,\
+    controllers::queue::preemption=debug,scheduler::preempt=debug";
 
-/// Adds the server's writes and informers, which must have reached the revision `due`. Returns whether it has any informer.
+/// Adds the server's writes, decisions and informers, which must have reached the revision `due`. Returns whether it has any informer.
 pub fn read_server(server: &str, log: &Path, due: i64, record: &mut Record) -> bool {
     let mut latest = BTreeMap::new();
     for line in read(log).lines() {
@@ -35,10 +41,43 @@ pub fn read_server(server: &str, log: &Path, due: i64, record: &mut Record) -> b
                 epoch: required(line, " epoch="),
                 revision: required(line, " revision="),
             });
+        } else if line.contains("decided to preempt for a workload") {
+            record.decisions.push(engine_decision(line));
+        } else if line.contains("decided to preempt for Pods") {
+            record.decisions.push(scheduler_decision(line));
         }
     }
     latest.values().for_each(|index| record.caches[*index].due = due);
     !latest.is_empty()
+}
+
+fn engine_decision(line: &str) -> Decision {
+    let engine = EngineState {
+        epoch: required(line, " epoch="),
+        number: required(line, " number="),
+        jobs_revision: required(line, " jobs_revision="),
+        pods_revision: required(line, " pods_revision="),
+        grants: json(line, " grants="),
+        promises: json(line, " promises="),
+    };
+    Decision {
+        at: timestamp(line),
+        preemptor: json(line, " preemptor="),
+        victims: json(line, " victims="),
+        engine: Some(engine),
+    }
+}
+
+fn scheduler_decision(line: &str) -> Decision {
+    let pods: Vec<String> = json(line, " preemptors=");
+    let preemptor = Allotment {
+        workload: pods[0].clone(),
+        count: pods.len() as i64,
+        nodes: json(line, " nodes="),
+        ..Allotment::default()
+    };
+    let chosen = Chosen { ground: Ground::PodPriority, workload: None, is_whole: false, pods: json(line, " victims=") };
+    Decision { at: timestamp(line), preemptor, victims: vec![chosen], engine: None }
 }
 
 pub fn runs(nodes: &[Node], journal: &[Entry]) -> Vec<ContainerRun> {
@@ -72,6 +111,19 @@ fn field<T: FromStr>(line: &str, label: &str) -> Option<T> {
 
 fn required<T: FromStr>(line: &str, label: &str) -> T {
     field(line, label).unwrap_or_else(|| panic!("no{label} in the log line {line:?}"))
+}
+
+fn json<T: DeserializeOwned>(line: &str, label: &str) -> T {
+    let first_value = |(_, rest)| serde_json::Deserializer::from_str(rest).into_iter().next()?.ok();
+    line.rsplit_once(label).and_then(first_value).unwrap_or_else(|| panic!("no{label} in the log line {line:?}"))
+}
+
+/// The true time at which a correct clock shows the line's time.
+fn timestamp(line: &str) -> Duration {
+    let logged = line.split(' ').next().and_then(|time| chrono::DateTime::parse_from_rfc3339(time).ok());
+    let logged = logged.unwrap_or_else(|| panic!("no time in the log line {line:?}"));
+    let seconds = u64::try_from(logged.timestamp() - unix_time(Duration::ZERO)).unwrap_or_default();
+    Duration::new(seconds, logged.timestamp_subsec_nanos())
 }
 
 fn plural(kind: &str) -> String {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::trace::Trace;
+use crate::decision::{Allotment, Chosen, Decision, EngineState, Ground};
 use crate::object::{Object, unix_time};
 use crate::record::{Branch, ContainerRun, Entry, Event, Findings, NodeFault, Record, Stored};
 
@@ -23,6 +24,16 @@ fn merge(object: &mut Value, patch: &Value) {
     match patch.as_object() {
         Some(fields) if object.is_object() => fields.iter().for_each(|(name, it)| merge(&mut object[name], it)),
         _ => *object = patch.clone(),
+    }
+}
+
+pub fn allotment(workload: &str, count: i64, nodes: &[&str]) -> Allotment {
+    Allotment {
+        workload: workload.to_owned(),
+        count,
+        flavors: [("cpu".to_owned(), "any".to_owned())].into(),
+        nodes: nodes.iter().map(|node| (*node).to_owned()).collect(),
+        placed: 0,
     }
 }
 
@@ -103,6 +114,62 @@ impl Script {
 
     pub fn evict(&mut self, job: &str) -> &mut Script {
         self.commit([(job, json!({"status": {"queue": {"evictions": 1, "eviction": {"reason": "Preempted"}}}}))])
+    }
+
+    pub fn wait_millis(&mut self, millis: u64) -> &mut Script {
+        self.record.branches[0].ended += Duration::from_millis(millis);
+        self
+    }
+
+    /// Records that the engine has chosen these Jobs, by rank if they are in the preemptor's queue and otherwise to reclaim.
+    pub fn decide(&mut self, preemptor: &str, victims: &[&str]) -> &mut Script {
+        let job = &self.objects[preemptor];
+        let chosen = |name: &&str| {
+            let is_own = self.objects[*name].text("status.queue.name") == job.text("status.queue.name");
+            let ground = if is_own { Ground::InQueue } else { Ground::Reclaim };
+            Chosen { ground, workload: Some((*name).to_owned()), is_whole: true, pods: Vec::new() }
+        };
+        let branch = &self.record.branches[0];
+        let revision = branch.last_revision();
+        self.record.decisions.push(Decision {
+            at: branch.ended,
+            preemptor: allotment(preemptor, job.number("spec.parallelism") - job.admitted_pods(), &[]),
+            victims: victims.iter().map(chosen).collect(),
+            engine: Some(EngineState { jobs_revision: revision, pods_revision: revision, ..EngineState::default() }),
+        });
+        self
+    }
+
+    pub fn evict_for(&mut self, preemptor: &str, victims: &[&str]) -> &mut Script {
+        victims.iter().fold(self.decide(preemptor, victims), |script, job| script.evict(job))
+    }
+
+    /// The scheduler preempts a Pod for another Pod.
+    pub fn preempt_for(&mut self, preemptor: &str, victim: &str) -> &mut Script {
+        let pods = vec![victim.to_owned()];
+        self.record.decisions.push(Decision {
+            at: self.record.branches[0].ended,
+            preemptor: allotment(preemptor, 1, &[self.objects[victim].node()]),
+            victims: vec![Chosen { ground: Ground::PodPriority, workload: None, is_whole: false, pods }],
+            engine: None,
+        });
+        self.preempt(victim)
+    }
+
+    /// The last decision.
+    pub fn decision(&mut self) -> &mut Decision {
+        self.record.decisions.last_mut().expect("the script has a decision")
+    }
+
+    /// What the engine knew in the last decision.
+    pub fn engine(&mut self) -> &mut EngineState {
+        self.decision().engine.as_mut().expect("the engine has decided")
+    }
+
+    /// Changes the ground of the last decision.
+    pub fn on_ground(&mut self, ground: Ground) -> &mut Script {
+        self.decision().victims.iter_mut().for_each(|chosen| chosen.ground = ground);
+        self
     }
 
     pub fn preempt(&mut self, pod: &str) -> &mut Script {

@@ -5,6 +5,7 @@ mod attempts;
 mod avoided;
 #[cfg(test)]
 mod boundaries;
+mod decided;
 #[cfg(test)]
 mod fixtures;
 mod interrupted;
@@ -12,7 +13,9 @@ mod limits;
 mod outages;
 mod permitted;
 mod preemption;
+mod preemptors;
 mod progress;
+mod recorded;
 mod resource;
 mod shares;
 mod stand_ins;
@@ -26,11 +29,12 @@ use crate::record::{Findings, Record};
 
 type Checker = fn(&Trace, &mut Findings);
 
-const CHECKERS: [(&str, Checker); 14] = [
+const CHECKERS: [(&str, Checker); 15] = [
+    ("recorded", recorded::check),
     ("permitted", permitted::check),
     ("sufficient", preemption::check_sufficient),
     ("minimal", preemption::check_minimal),
-    ("preemptors", preemption::check_starts),
+    ("preemptors", preemptors::check),
     ("interrupted", interrupted::check),
     ("outages", interrupted::check_outages),
     ("avoided", avoided::check),

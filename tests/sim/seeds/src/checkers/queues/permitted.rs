@@ -1,4 +1,4 @@
-//! Each victim has a waiting workload whose policy allows it to preempt that victim.
+//! The policy of each victim's preemptor allows it on the recorded ground.
 //!
 //! Under faults the usage and the time that the leader saw are unknown, so only policies and priorities are compared.
 
@@ -6,68 +6,68 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use super::decided::Decided;
 use super::resource::{self, Resource, Slot};
 use super::state::{Demand, Gone, State};
 use super::trace::{Trace, Victim};
+use crate::decision::Ground;
 use crate::object::{Object, unix_time};
 use crate::record::Findings;
 
 const FIRST_BACK_OFF_SECONDS: i64 = 10;
 
 pub fn check(trace: &Trace, findings: &mut Findings) {
-    for victim in &trace.victims {
+    for decided in Decided::all(trace, findings) {
         if !trace.is_exact {
             findings.exempt("usage and time: faults");
         }
-        findings.require(preemptors(trace, victim).next().is_some(), victim.at, victim.key, || {
-            "no waiting workload may preempt it".to_owned()
+        let Decided { victim, ground, .. } = decided;
+        findings.require(permitted_demands(decided).next().is_some(), victim.at, victim.key, || {
+            match decided.demands().next() {
+                Some((_, demand)) => format!("{} may not preempt it on the ground {ground:?}", demand.job.name()),
+                None => format!("its preemptor {} does not wait", decided.preemptor()),
+            }
         });
     }
 }
 
-/// The workloads that may have preempted the victim, each with the state in which it may.
-pub fn preemptors<'t, 'a>(
-    trace: &'t Trace<'a>,
-    victim: &'t Victim<'a>,
-) -> impl Iterator<Item = (&'t State<'a>, Demand<'a>)> {
-    let demands = trace.before(victim).flat_map(|state| state.demands().map(move |demand| (state, demand)));
-    demands.filter(move |&(state, demand)| Case { trace, state, demand, victim }.is_permitted())
-}
-
-/// Only the message records the ground of a preemption.
-fn is_by_other_queue(victim: &Victim) -> bool {
-    victim.message.contains("of the cohort")
+/// The states in which the preemptor may preempt the victim, each with what it asks for.
+pub fn permitted_demands<'t, 'a>(decided: Decided<'t, 'a>) -> impl Iterator<Item = (&'t State<'a>, Demand<'a>)> {
+    let Decided { trace, victim, .. } = decided;
+    decided.demands().filter(move |&(state, demand)| Case { trace, decided, state, demand, victim }.is_permitted())
 }
 
 struct Case<'t, 'a> {
     trace: &'t Trace<'a>,
+    decided: Decided<'t, 'a>,
     state: &'t State<'a>,
     demand: Demand<'a>,
     victim: &'t Victim<'a>,
 }
 
-impl Case<'_, '_> {
+impl<'a> Case<'_, 'a> {
     fn is_permitted(&self) -> bool {
         let Case { state, demand, victim, .. } = self;
-        let class = |job: &Value| state.named("PriorityClass", job.text("spec.template.spec.priorityClassName"));
-        if class(demand.job)["preemptionPolicy"] == "Never" || self.backs_off() {
+        let class = state.priority_class(demand.job);
+        if class["preemptionPolicy"] == "Never" || self.backs_off() {
             return false;
         }
         if !demand.queue.is_null() && !victim.pods.iter().all(|pod| self.can_stop(pod)) {
             return false;
         }
-        let (own, other) = (state.queue_of(demand.job), state.queue_of(victim.job));
-        if own.name() != other.name() && own.shares_quota_with(other) {
-            return self.reclaims(own, other) || self.is_fair(own, other);
+        let own = state.queue_of(demand.job);
+        let other = state.queue_of(victim.job);
+        let is_peer = own.name() != other.name() && own.shares_quota_with(other);
+        match self.decided.ground {
+            Ground::Reclaim => is_peer && self.reclaims(own, other),
+            Ground::FairShare => is_peer && self.is_fair(own, other),
+            Ground::InQueue => own.name() == other.name() && self.allows("withinClusterQueue"),
+            Ground::PodPriority => {
+                // A Pod that is older than its class does not have the class's priority.
+                let priority = victim.pods.iter().map(|pod| pod.number("spec.priority")).min().unwrap_or_default();
+                !is_peer && class.number("value") > priority
+            }
         }
-        // A Job that waits in the victim's own queue must not justify what another queue has done.
-        if is_by_other_queue(victim) {
-            return false;
-        }
-        // A Pod that is older than its class does not have the class's priority.
-        let priority = victim.pods.iter().map(|pod| pod.number("spec.priority")).min().unwrap_or_default();
-        class(demand.job).number("value") > priority
-            || (own.name() == other.name() && self.allows("withinClusterQueue"))
     }
 
     fn can_stop(&self, pod: &Value) -> bool {
@@ -84,11 +84,7 @@ impl Case<'_, '_> {
     }
 
     fn allows(&self, policy: &str) -> bool {
-        self.allows_against(self.victim.job, policy)
-    }
-
-    fn allows_against(&self, victim: &Value, policy: &str) -> bool {
-        let [own, other] = [self.demand.job, victim].map(|job| job.at("status.queue"));
+        let [own, other] = [self.demand.job, self.victim.job].map(|job| job.at("status.queue"));
         let priority = |it: &Value| if it["priorityFromClass"] == true { it.number("priority") } else { 0 };
         match self.demand.queue.at("spec.preemption").text(policy) {
             "Any" => true,
@@ -111,40 +107,35 @@ impl Case<'_, '_> {
 
     /// What the preemptor's queue borrows once the preemptor runs.
     fn borrowed_afterwards(&self, own: &Value, slot: Slot) -> i64 {
-        let mut gone = self.trace.gone_with(self.victim, self.state);
-        // A victim in its own queue may have finished before its eviction was written.
-        let finishing = self.trace.finishing_with(self.victim, self.state);
-        gone.extend(finishing.filter(|job| self.allows_against(job, "withinClusterQueue")).map(Object::uid));
-        self.state.used_at_least(own, slot, &gone) - slot.nominal(own)
+        self.state.used_at_least(own, slot, &self.decided.gone(self.state)) - slot.nominal(own)
             + self.demand.min * slot.resource.of(self.demand.pod)
     }
 
-    /// Whether the queue still borrows before the last of its victims goes, in some order.
+    /// The Jobs whose first grant had no Pods at the decision. They might still have refused it.
+    fn unused_grants(&self) -> Gone<'a> {
+        let unused = self.decided.unstored_grants().filter(|grant| !grant.flavors.is_empty() && grant.placed == 0);
+        unused.map(|grant| grant.workload.as_str()).collect()
+    }
+
+    /// Whether the queue still borrows before the last of its victims goes, in some order. Unused grants go before running work.
     fn is_borrower(&self, queue: &Value, resource: Resource) -> bool {
         if !resource.is_charged_by(queue) || resource.per_pod(self.victim.job) == 0 {
             return false;
         }
         let is_leaving = |job: &&Value| job.is_stopping() && self.state.pods_of(job).all(|pod| self.can_stop(pod));
-        let leaving = || self.state.all("Job").filter(is_leaving).map(Object::uid);
-        let is_alike = |it: &&Victim| {
-            it.job.text("status.queue.name") == queue.name() && it.job.flavor() == self.victim.job.flavor()
+        let stopping: Gone = self.state.all("Job").filter(is_leaving).map(Object::uid).collect();
+        let leaving = &(&stopping - &self.decided.chosen(self.state)) | &self.decided.chosen_earlier(self.state);
+        let is_alike = |other: &&Victim| {
+            other.job.text("status.queue.name") == queue.name() && other.job.flavor() == self.victim.job.flavor()
         };
-        // A later victim may belong to another decision. If it does not, its own check covers this one.
-        let earlier = self.trace.chosen_with(self.victim).filter(|it| it.at <= self.victim.at);
-        // Two decisions of one pass are written together, so the queue's own may have been the second.
-        let may_follow =
-            |it: &Victim| it.at == self.victim.at && is_by_other_queue(self.victim) && !is_by_other_queue(it);
-        let victims: Vec<&Victim> = earlier.filter(is_alike).filter(|it| !may_follow(it)).collect();
-        // A preemptor that is reclaimed as soon as it has its grant may store that grant after the other victims have stopped.
-        let is_unstored = |it: &&Victim| {
-            let stored = self.state.named("Job", it.job.name());
-            stored.admitted_pods() == 0 && stored.hold().at("preempting") == true && it.at > self.victim.at
-        };
-        let unstored = self.trace.chosen_with(self.victim).filter(is_alike).find(is_unstored);
-        let granted = unstored.map_or(0, |it| it.job.admitted_pods() * resource.per_pod(it.job));
-        victims.iter().any(|last| {
-            let earlier = victims.iter().filter(|it| !std::ptr::eq(**it, *last)).flat_map(|it| it.uids());
-            self.borrowed(queue, resource.in_flavor(self.flavor()), &earlier.chain(leaving()).collect()) + granted > 0
+        let victims = Vec::from_iter(self.decided.peers().map(|peer| peer.victim).filter(is_alike));
+        let unused = self.unused_grants();
+        let is_unused = |victim: &&Victim| unused.contains(victim.job.uid());
+        victims.iter().filter(|last| !is_unused(last) || victims.iter().all(is_unused)).any(|last| {
+            let mut gone = &leaving | &unused;
+            gone.remove(last.job.uid());
+            gone.extend(victims.iter().filter(|other| !std::ptr::eq(**other, *last)).flat_map(|other| other.uids()));
+            self.borrowed(queue, resource.in_flavor(self.flavor()), &gone) > 0
         })
     }
 
@@ -220,7 +211,8 @@ impl Case<'_, '_> {
         let before = self.share(other, |it| {
             flavors.iter().map(|flavor| self.borrowed(other, it.in_flavor(flavor), &Gone::new()).max(0)).sum()
         });
-        (self.victim.pods.is_empty() || self.victim.pods.iter().any(has_run))
+        // A Pod that is on no node has no run to protect.
+        (self.victim.pods.iter().all(|pod| pod.node().is_empty()) || self.victim.pods.iter().any(has_run))
             && self.demand.charged().any(|it| self.is_borrower(other, it))
             && self.share(own, |it| self.borrowed_afterwards(own, it.in_flavor(self.flavor()))) < before
     }
@@ -234,7 +226,10 @@ mod tests {
     fn only_an_owner_preempts_and_only_a_borrower() {
         for (running, waiting, violations) in [("guest", "red", 0), ("blue", "red", 1), ("red", "guest", 1)] {
             let mut script = Script::new();
-            script.run("victim", running, 8, &["n1"]).submit("preemptor", waiting, 8).evict("victim");
+            script
+                .run("victim", running, 8, &["n1"])
+                .submit("preemptor", waiting, 8)
+                .evict_for("preemptor", &["victim"]);
             script.expect(super::check, violations);
         }
     }

@@ -56,7 +56,7 @@ fn problem(trace: &Trace, times: &PodTimes, findings: &mut Findings) -> Option<S
     let avoided_before = avoided(granted.saturating_sub(LAG));
     let avoids_more = avoided(decided).iter().any(|node| !avoided_before.contains(node));
     if findings.exempts(!trace.is_exact, "binding: faults")
-        || findings.exempts(trace.has_outside_change(granted, decided), "binding: outside change")
+        || findings.exempts(trace.outside_changes(granted, decided).next().is_some(), "binding: outside change")
         || findings.exempts(has_lost_node, "binding: node unready")
         || findings.exempts(avoids_more, "binding: node avoided since")
         || findings.exempts(is_overtaken, "binding: overtaken")

@@ -23,6 +23,7 @@ pub type Gone<'a> = BTreeSet<&'a str>;
 #[derive(Clone, Default)]
 pub struct State<'a> {
     pub at: Duration,
+    pub revision: i64,
     /// By kind, without the Jobs and Pods that have ended.
     objects: BTreeMap<&'static str, Rc<[&'a Value]>>,
 }
@@ -107,6 +108,14 @@ impl<'a> State<'a> {
         self.all(kind).find(|it| it.name() == name).unwrap_or(&Value::Null)
     }
 
+    pub fn with_uid(&self, kind: &'static str, uid: &str) -> &'a Value {
+        self.all(kind).find(|object| object.uid() == uid).unwrap_or(&Value::Null)
+    }
+
+    pub fn priority_class(&self, job: &Value) -> &'a Value {
+        self.named("PriorityClass", job.text("spec.template.spec.priorityClassName"))
+    }
+
     pub fn pods_of(&self, job: &Value) -> impl Iterator<Item = &'a Value> {
         let uid = job.uid();
         self.all("Pod").filter(move |pod| pod.owner() == uid)
@@ -146,6 +155,12 @@ impl<'a> State<'a> {
                 ..whole
             });
         }
+        self.demand_for_nodes(job)
+    }
+
+    /// The Job's Pods that are on no node.
+    pub fn demand_for_nodes(&self, job: &'a Value) -> Option<Demand<'a>> {
+        let whole = self.whole(job);
         let unbound: Vec<&Value> = self.pods_of(job).filter(|pod| pod.node().is_empty()).collect();
         Some(Demand { pod: unbound.first()?, queue: &Value::Null, min: 1, max: unbound.len() as i64, ..whole })
     }

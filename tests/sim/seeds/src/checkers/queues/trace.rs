@@ -6,8 +6,9 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::outages::{self, Outage};
-use super::state::{Gone, State};
+use super::state::State;
 use crate::checkers::replay::{Step, Write, replay};
+use crate::decision::{Decision, Ground};
 use crate::object::Object;
 use crate::record::{Branch, Event, Record};
 
@@ -63,11 +64,10 @@ pub struct Victim<'a> {
     /// As it was before.
     pub job: &'a Value,
     pub pods: Vec<&'a Value>,
-    /// The cause that it was given.
-    pub message: &'a str,
+    pub revision: i64,
+    /// The index in the record of the decision that has chosen it, and the ground.
+    pub decision: Option<(usize, Ground)>,
     loses_admission: bool,
-    /// The number of states before it.
-    states: usize,
 }
 
 impl<'a> Victim<'a> {
@@ -107,6 +107,7 @@ impl<'a> Trace<'a> {
         step.writes("Job").for_each(|job| self.follow_job(step, &state, job));
         step.writes("Pod").for_each(|pod| self.follow_pod(step, pod));
         state.at = step.at;
+        state.revision = step.revision;
         kinds.into_iter().for_each(|kind| state.set(kind, step.all(kind)));
         self.states.push(state);
     }
@@ -117,9 +118,10 @@ impl<'a> Trace<'a> {
         {
             return;
         }
-        let (key, at, job, states) = (write.key, step.at, write.old, self.states.len());
-        let message = write.new.text("status.queue.eviction.message");
-        let victim = |pods, loses_admission| Victim { key, at, job, pods, message, loses_admission, states };
+        let Write { key, old: job, .. } = write;
+        let Step { at, revision, .. } = *step;
+        let decision = self.decision_against(job.uid(), revision);
+        let victim = |pods, loses_admission| Victim { key, at, job, pods, revision, decision, loses_admission };
         let pods = before.pods_of(job).filter(|pod| !pod.is_deleting());
         if job.array_minimum() == Some(1) {
             self.victims.extend(pods.map(|pod| victim(vec![pod], false)));
@@ -164,16 +166,40 @@ impl<'a> Trace<'a> {
             return;
         }
         let job = job();
-        let is_same = |it: &&mut Victim| it.job.uid() == job.uid() && job.is_gang() && it.at + LAG >= at;
+        let created = times.created;
+        let revision = step.revision;
+        let decision = self.decision_against(pod.uid(), revision);
+        // A decision does not name the Pods of a gang that are on no node.
+        let is_same = |earlier: &&mut Victim| {
+            let is_together =
+                if decision.is_some() { earlier.decision == decision } else { created <= earlier.at + LAG };
+            earlier.job.uid() == job.uid() && job.is_gang() && is_together
+        };
         match self.victims.iter_mut().rfind(is_same) {
             Some(gang) => gang.pods.push(pod),
             None if job.is_stopping() => {}
             None => {
-                let states = self.states.len();
-                let message = new.condition("DisruptionTarget").map_or("", |it| it.text("message"));
-                self.victims.push(Victim { key, at, job, pods: vec![pod], message, loses_admission: false, states });
+                self.victims.push(Victim { key, at, job, pods: vec![pod], revision, decision, loses_admission: false })
             }
         }
+    }
+
+    /// The last decision before this revision that has chosen this Job or Pod.
+    fn decision_against(&self, uid: &str, revision: i64) -> Option<(usize, Ground)> {
+        let decisions = self.record.decisions.iter().enumerate();
+        let earlier =
+            decisions.filter(|(_, decision)| decision.engine.as_ref().is_none_or(|seen| seen.jobs_revision < revision));
+        let against = earlier.filter_map(|(index, decision)| {
+            let chosen = decision.victims.iter().find(|chosen| chosen.includes(uid))?;
+            Some((index, chosen.ground))
+        });
+        against.max_by_key(|(index, _)| (self.record.decisions[*index].engine.as_ref().map(|seen| seen.epoch), *index))
+    }
+
+    /// The UID of the Job for which the decision makes room.
+    pub fn preemptor_of(&self, decision: &'a Decision) -> &'a str {
+        let uid = decision.preemptor.workload.as_str();
+        self.pods.get(uid).map_or(uid, |times| times.pod.owner())
     }
 
     pub fn pods_of(&self, job: &Value) -> impl Iterator<Item = &PodTimes<'a>> {
@@ -200,6 +226,10 @@ impl<'a> Trace<'a> {
         &self.states[self.index_at(at)]
     }
 
+    pub fn state_at_revision(&self, revision: i64) -> &State<'a> {
+        &self.states[self.states.partition_point(|state| state.revision <= revision) - 1]
+    }
+
     pub fn during(&self, from: Duration, to: Duration) -> &[State<'a>] {
         &self.states[self.index_at(from)..=self.index_at(to)]
     }
@@ -209,34 +239,11 @@ impl<'a> Trace<'a> {
         (self.branch.started.as_secs()..self.branch.ended.as_secs()).map(Duration::from_secs)
     }
 
-    /// The states in which the victim may have been chosen, newest first. Under faults, that is any earlier one.
-    pub fn before(&self, victim: &Victim) -> impl Iterator<Item = &State<'a>> {
-        let first = if self.is_exact { self.index_at(victim.at.saturating_sub(LAG)) } else { 0 };
-        self.states[first..victim.states].iter().rev()
-    }
-
-    /// The victims that may have been chosen together with this one, which is among them.
-    pub fn chosen_with(&self, victim: &Victim) -> impl Iterator<Item = &Victim<'a>> {
-        self.victims.iter().filter(|other| other.at.abs_diff(victim.at) <= LAG)
-    }
-
-    /// Those victims, and all else that is stopping.
-    pub fn gone_with(&self, victim: &Victim, state: &State<'a>) -> Gone<'a> {
-        // The same decision may have evicted a Job without Pods, which returns its quota without stopping first.
-        let has_returned = |job: &&Value| {
-            let after = self.state_at(victim.at).named("Job", job.name());
-            job.admitted_pods() > 0
-                && after.admitted_pods() == 0
-                && after.text("status.queue.eviction.reason") == "Unschedulable"
-        };
-        let returned = state.all("Job").filter(has_returned).map(Object::uid);
-        self.chosen_with(victim).flat_map(Victim::uids).chain(state.stopping()).chain(returned).collect()
-    }
-
-    /// The Jobs of this state that end as the victim is chosen.
-    pub fn finishing_with(&self, victim: &Victim, state: &State<'a>) -> impl Iterator<Item = &'a Value> {
-        let later = self.state_at(victim.at + LAG);
-        state.all("Job").filter(move |job| later.named("Job", job.name()).is_null())
+    /// The states in which the victim may have been chosen at this time, newest first. Under faults, that is any earlier one.
+    pub fn before(&self, victim: &Victim, chosen: Duration) -> impl Iterator<Item = &State<'a>> + use<'_, 'a> {
+        let last = self.states.partition_point(|state| state.revision < victim.revision) - 1;
+        let first = if self.is_exact { self.index_at(chosen.saturating_sub(LAG)).min(last) } else { 0 };
+        self.states[first..=last].iter().rev()
     }
 
     /// By when the cluster has reacted to something at this time.
@@ -249,11 +256,13 @@ impl<'a> Trace<'a> {
         self.restarts.iter().any(|at| (from..=to).contains(at))
     }
 
-    /// Whether a user did anything but create objects.
-    pub fn has_outside_change(&self, from: Duration, to: Duration) -> bool {
-        self.record.journal.iter().any(|entry| match &entry.event {
-            Event::Action { verb, started, .. } => verb != "create" && *started <= to && entry.at + LAG >= from,
-            _ => false,
+    /// The kind and name of the object of each action of a user in this period, except for creations.
+    pub fn outside_changes(&self, from: Duration, to: Duration) -> impl Iterator<Item = (&'a str, &'a str)> {
+        self.record.journal.iter().filter_map(move |entry| {
+            let Event::Action { verb, object, started, .. } = &entry.event else { return None };
+            let mut words = object.split(' ');
+            let target = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
+            (verb != "create" && *started <= to && entry.at + LAG >= from).then_some(target)
         })
     }
 }

@@ -1,12 +1,14 @@
 //! Each exemption and tolerance of the queue checkers, with a neighbouring case that must still fail.
 
+mod needed;
 mod nodes;
+mod starts;
 mod victims;
 mod waiting;
 
 use super::fixtures::Script;
 use super::trace::Trace;
-use super::{Checker, avoided, interrupted, limits, permitted, preemption, progress, shares, stand_ins};
+use super::{Checker, avoided, interrupted, limits, permitted, preemption, preemptors, progress, shares, stand_ins};
 use crate::record::{Event, Findings, NodeFault, Record};
 use crate::saved::Saved;
 use serde_json::json;
@@ -37,14 +39,32 @@ fn contended(script: &mut Script, cpus: i64) -> &mut Script {
     script.submit("owner", "red", cpus).wait(1)
 }
 
+/// Lets `owner` preempt the Jobs of its own queue that have a lower priority.
+fn rank_owner(script: &mut Script, priority: i64) -> &mut Script {
+    script.set("red", "spec.preemption.withinClusterQueue", json!("LowerPriority"));
+    script.set("owner", "status.queue", json!({"priority": priority, "priorityFromClass": true})).wait(1)
+}
+
+/// Gives the Job's Pods a PriorityClass with this value.
+fn set_class<'s>(script: &'s mut Script, job: &str, value: i64) -> &'s mut Script {
+    let class = format!("class-{value}");
+    script.commit([(class.as_str(), json!({"kind": "PriorityClass", "value": value}))]);
+    script.set(job, "spec.template.spec.priorityClassName", json!(class))
+}
+
+/// An unqueued Job with the Pod `NAME-0`, which is on no node.
+fn unqueued<'s>(script: &'s mut Script, job: &str, cpus: i64) -> &'s mut Script {
+    script.submit(job, "", cpus).set(job, "status.queue", json!(null)).pod(&format!("{job}-0"), job, 0, "")
+}
+
 #[test]
 fn a_partition_exempts_a_seed_but_a_failing_node_does_not() {
     type Violate = fn(&mut Script) -> &mut Script;
     let cases: [(Checker, Violate); 10] = [
-        (permitted::check, |it| it.run("a", "blue", 8, &["n1"]).submit("b", "red", 8).evict("a")),
-        (preemption::check_sufficient, |it| contended(it, 8).evict("a")),
-        (preemption::check_minimal, |it| contended(it, 4).evict("a").evict("b")),
-        (preemption::check_starts, |it| contended(it, 4).evict("a").end("a-0", "Failed")),
+        (permitted::check, |script| script.run("a", "blue", 8, &["n1"]).submit("b", "red", 8).evict_for("b", &["a"])),
+        (preemption::check_sufficient, |script| contended(script, 8).evict_for("owner", &["a"])),
+        (preemption::check_minimal, |script| contended(script, 4).evict_for("owner", &["a", "b"])),
+        (preemptors::check, |script| contended(script, 4).evict_for("owner", &["a"]).end("a-0", "Failed")),
         (progress::check_idle, |it| it.submit("a", "red", 8)),
         (stand_ins::check, |it| it.run("a", "red", 4, &[""])),
         (limits::check, |it| it.run("a", "guest", 4, &["n1"]).preempt("a-0")),

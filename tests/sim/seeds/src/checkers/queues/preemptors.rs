@@ -1,0 +1,190 @@
+//! A preemptor starts once its victims have stopped, unless something that concerns it has happened since the decision.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::decided::Decided;
+use super::preemption::fitting_demands;
+use super::progress::back_off_end;
+use super::state::{Gone, State};
+use super::trace::{LAG, PodTimes, Trace};
+use crate::decision::Decision;
+use crate::object::{Object, unix_time};
+use crate::record::Findings;
+
+pub fn check(trace: &Trace, findings: &mut Findings) {
+    for decided in Decided::all(trace, findings) {
+        if findings.exempts(!trace.is_exact, "faults") {
+            continue;
+        }
+        let Some((state, demand)) = fitting_demands(decided).next() else {
+            findings.exempt("no preemptor");
+            continue;
+        };
+        let wait = Wait::new(decided, state, demand.job);
+        let has_started = wait.bound_pods().any(|times| times.job.uid() == wait.job.uid());
+        if !has_started
+            && (findings.exempts(wait.is_overtaken(), "overtaken")
+                || findings.exempts(wait.is_stopped(), "preemptor stopped")
+                || findings.exempts(wait.has_lost_node(), "its node failed")
+                || findings.exempts(wait.deadline > trace.branch.ended, "due after the end")
+                || findings.exempts(wait.has_outside_change(), "outside change"))
+        {
+            continue;
+        }
+        findings.require(has_started, decided.victim.at, decided.victim.key, || {
+            format!("it was preempted, but {} has not started by {:.1?}", wait.job.name(), wait.deadline)
+        });
+    }
+}
+
+/// The time from a decision until its preemptor must have started.
+struct Wait<'t, 'a> {
+    trace: &'t Trace<'a>,
+    decided: Decided<'t, 'a>,
+    /// The cluster and the preemptor at the decision.
+    state: &'t State<'a>,
+    job: &'a Value,
+    /// What was stopping by then.
+    gone: Gone<'a>,
+    from: Duration,
+    deadline: Duration,
+}
+
+impl<'t, 'a> Wait<'t, 'a> {
+    fn new(decided: Decided<'t, 'a>, state: &'t State<'a>, job: &'a Value) -> Self {
+        let trace = decided.trace;
+        let gone = decided.gone(state);
+        let ends = gone.iter().filter_map(|uid| Some(trace.pods.get(uid)?.ended));
+        let deadline = trace.deadline(ends.fold(decided.victim.at, Ord::max));
+        let wait = Wait { trace, decided, state, job, gone, from: decided.decision.at, deadline };
+        Wait { deadline: wait.after_back_off(), ..wait }
+    }
+
+    /// The preemptor's versions. It is `null` once it has ended.
+    fn versions(&self) -> impl Iterator<Item = &'a Value> {
+        let states = self.trace.during(self.from, self.deadline).iter();
+        let later = states.filter(|state| state.revision >= self.state.revision);
+        later.map(|state| state.with_uid("Job", self.job.uid()))
+    }
+
+    /// A preemptor whose Pod has failed may start after its back-off, but before it takes new victims.
+    fn after_back_off(&self) -> Duration {
+        let Some(end) = self.versions().filter_map(back_off_end).max() else { return self.deadline };
+        let end = self.trace.deadline(self.from + Duration::from_secs((end - unix_time(self.from)).max(0) as u64));
+        let preempts_again = |later: &&Decision| {
+            later.at > self.deadline && !later.victims.is_empty() && self.trace.preemptor_of(later) == self.job.uid()
+        };
+        let again = self.decided.later_decisions().iter().find(preempts_again);
+        again.map_or(end, |later| later.at.min(end)).max(self.deadline)
+    }
+
+    fn bound_pods(&self) -> impl Iterator<Item = &'t PodTimes<'a>> {
+        let period = self.from..=self.deadline;
+        self.trace.pods.values().filter(move |times| times.bound.is_some_and(|at| period.contains(&at)))
+    }
+
+    /// The nodes that were freed or promised for the preemptor.
+    fn nodes(&self) -> BTreeSet<&'a str> {
+        let promised = self.decided.decision.preemptor.nodes.iter().map(String::as_str);
+        let held = self.versions().flat_map(|job| job.hold().list("nodes")).filter_map(Value::as_str);
+        let freed = self.decided.peers().flat_map(|peer| &peer.victim.pods).map(|pod| pod.node());
+        promised.chain(held).chain(freed).collect()
+    }
+
+    /// Whether the Job with this UID has begun to wait since the decision.
+    fn is_newcomer(&self, uid: &str) -> bool {
+        let state = self.trace.state_at(self.from);
+        state.demand(state.with_uid("Job", uid)).is_none()
+    }
+
+    /// Whether a newcomer of higher rank has taken the preemptor's nodes, or its quota.
+    fn is_overtaken(&self) -> bool {
+        let nodes = self.nodes();
+        let class_priority = |job| self.trace.state_at(self.deadline).priority_class(job).number("value");
+        let mut newcomers = self.bound_pods().filter(|times| self.is_newcomer(times.job.uid()));
+        newcomers.any(|PodTimes { job, pod, .. }| {
+            let is_ahead_in_queue = job.text("status.queue.name") == self.job.text("status.queue.name")
+                && job.number("status.queue.priority") > self.job.number("status.queue.priority");
+            let takes_node = nodes.contains(pod.node());
+            let takes_quota = job.flavor() == self.decided.decision.preemptor.flavor();
+            (is_ahead_in_queue && (takes_node || takes_quota))
+                || (class_priority(job) > class_priority(self.job) && takes_node)
+        })
+    }
+
+    /// Whether it was stopped for a cause that the decision could not know.
+    fn is_stopped(&self) -> bool {
+        let Some(job) = self.versions().find(|job| job.is_null() || job.is_stopping()) else { return false };
+        let eviction = if job.has("status.queue.admission") { job.text("status.queue.eviction.reason") } else { "" };
+        match eviction {
+            "Preempted" => self.has_unforeseen_rival(),
+            "FailedCreate" => self.trace.pods.values().any(|times| {
+                let is_unqueued = !times.job.has("status.queue");
+                let is_new = (self.from..=self.deadline).contains(&times.created);
+                is_unqueued && is_new && times.pod.namespace() == job.namespace()
+            }),
+            // Only a failed node or an outside change explains it.
+            "Unschedulable" => false,
+            _ => true,
+        }
+    }
+
+    /// Whether it was evicted for a newcomer, or for a Job to which other work has since left quota or nodes.
+    fn has_unforeseen_rival(&self) -> bool {
+        let evicts = |later: &&Decision| later.victims.iter().any(|chosen| chosen.includes(self.job.uid()));
+        let Some(eviction) = self.decided.later_decisions().iter().find(evicts) else { return false };
+        let rival = self.trace.preemptor_of(eviction);
+        let queue = self.state.with_uid("Job", rival).text("status.queue.name");
+        let leaves_room = |times: &PodTimes| {
+            let is_related = times.job.text("status.queue.name") == queue
+                || eviction.preemptor.nodes.iter().any(|node| node == times.pod.node());
+            is_related && !self.gone.contains(times.pod.uid()) && (self.from..=eviction.at).contains(&times.ended)
+        };
+        self.is_newcomer(rival) || self.trace.pods.values().any(leaves_room)
+    }
+
+    /// Whether one of its nodes has become unready, or has since failed its Pods.
+    fn has_lost_node(&self) -> bool {
+        let nodes = self.nodes();
+        let avoided = |at| {
+            let state = self.trace.state_at(at);
+            BTreeSet::from_iter(state.avoided(&state.whole(state.with_uid("Job", self.job.uid()))))
+        };
+        let avoided_before = avoided(self.from.saturating_sub(LAG));
+        self.trace.turning_unready(self.from, self.deadline).any(|node| nodes.contains(node.name()))
+            || avoided(self.deadline).difference(&avoided_before).any(|node| nodes.contains(node))
+    }
+
+    /// Whether a user has changed the preemptor, a victim, one of its nodes, its namespace, or a queue of its cohort.
+    fn has_outside_change(&self) -> bool {
+        let jobs = Vec::from_iter(self.decided.peers().map(|peer| peer.victim.job).chain([self.job]));
+        let is_involved = |name: &str| jobs.iter().any(|job| [job.name(), job.original_name()].contains(&name));
+        self.trace.outside_changes(self.from, self.deadline).any(|(kind, name)| match kind {
+            "Job" => is_involved(name),
+            "Pod" => is_involved(name.trim_end_matches("-*")),
+            "Node" => self.nodes().contains(name),
+            "Namespace" => name == self.job.namespace(),
+            "ClusterQueue" => self.state.cohort(self.state.queue_of(self.job)).any(|queue| queue.name() == name),
+            _ => false,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::fixtures::Script;
+
+    #[test]
+    fn the_preemptor_must_get_the_room() {
+        for (next, violations) in [("owner", 0), ("other", 1)] {
+            let mut script = Script::new();
+            script.run("a", "guest", 8, &["n1"]).run("b", "guest", 8, &["n2"]);
+            script.submit("owner", "red", 8).submit("other", "red", 8).wait(1).evict_for("owner", &["a"]);
+            script.wait(1).end("a-0", "Failed").run(next, "red", 8, &["n1"]).wait(10);
+            script.expect(super::check, violations);
+        }
+    }
+}
