@@ -2,7 +2,8 @@
 
 use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster};
-use tests::patience::{eventually, seconds};
+use tests::jobs::{names, until_running};
+use tests::patience::{eventually, seconds, wait_for_text};
 
 use super::{
     QUEUE, V1BETA2, cluster_queue, flavor, has, job, kubectl, list, local_queue, place, pod, send, warnings, with,
@@ -69,6 +70,36 @@ fn nodes_and_run_times_are_checked_on_every_way_into_a_queue() {
         let listed = run("queue list").ok();
         if listed.contains("jobs 1/1, cpu 1 (no quota)") { Ok(()) } else { Err(listed) }
     });
+}
+
+#[test]
+fn a_short_task_timeout_starts_before_a_cordon_like_no_limit() {
+    let cluster = Cluster::start(&["--runtime", "simulated"]);
+    let client = cluster.client();
+    let run = |line: &str| client.raftsman(&line.split(' ').collect::<Vec<_>>()).ok();
+    run("queue create q --pods 20 --default-run-time 4h --max-run-time 2d");
+    run(&format!("node cordon {} --at 24h", names(&client, "nodes")[0]));
+    let limited = |name: &str, completions: u32, limit: Value| {
+        let spec =
+            json!({"backoffLimit": 0, "completions": completions, "parallelism": 1, "template": {"spec": limit}});
+        client.create(&job_with(name, "q", spec));
+    };
+    for (name, completions, limit) in [
+        ("unlimited", 2, json!({})),
+        ("array", 2, json!({"runDeadlineSeconds": 600})),
+        ("single", 1, json!({"runDeadlineSeconds": 600})),
+        ("pod-deadline", 1, json!({"activeDeadlineSeconds": 600})),
+    ] {
+        limited(name, completions, limit);
+        until_running(&client, name, 1);
+        assert_eq!(place(&client, name)["admission"]["runSeconds"], 4 * 3600, "{name}");
+    }
+
+    limited("long", 2, json!({"runDeadlineSeconds": 5 * 3600}));
+    wait_for_text(&["planned cordon"], || run("job why long"));
+    run(&format!("node uncordon {}", names(&client, "nodes")[0]));
+    until_running(&client, "long", 1);
+    assert_eq!(place(&client, "long")["admission"]["runSeconds"], 48 * 3600);
 }
 
 fn flags_take_effect_in_the_default_queue(client: &Client) {
