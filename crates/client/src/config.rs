@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use transport::Line;
 
+use crate::in_cluster::{self, InClusterError};
 use crate::kubeconfig::{self, KubeconfigError};
 
 /// What a [`crate::Client`] needs to know. Certificates and keys are PEM.
@@ -27,9 +28,17 @@ pub struct Config {
     pub server_cache: Option<PathBuf>,
 }
 
+/// The files that hold a client's credentials.
+#[derive(Clone, Debug)]
+pub enum Source {
+    Kubeconfig(KubeconfigSource),
+    /// The directory in which a Pod finds its token.
+    ServiceAccount(PathBuf),
+}
+
 /// A context in kubeconfig files.
 #[derive(Clone, Debug)]
-pub struct Source {
+pub struct KubeconfigSource {
     pub paths: Vec<PathBuf>,
     pub context: String,
 }
@@ -65,5 +74,18 @@ impl Config {
     /// Merges several files as kubectl merges `KUBECONFIG`, and follows `context` or else the current one.
     pub fn from_kubeconfigs(paths: &[PathBuf], context: Option<&str>) -> Result<Config, KubeconfigError> {
         kubeconfig::read(paths, context)
+    }
+
+    /// Uses the ServiceAccount and the namespace of the Pod in which this process runs. `None` outside a Pod.
+    pub fn in_cluster() -> Option<Result<Config, InClusterError>> {
+        in_cluster::read()
+    }
+
+    /// The kubeconfig files that it follows, if any.
+    pub fn kubeconfigs(&self) -> &[PathBuf] {
+        match &self.source {
+            Some(Source::Kubeconfig(source)) => &source.paths,
+            Some(Source::ServiceAccount(_)) | None => &[],
+        }
     }
 }

@@ -21,6 +21,7 @@ pub mod files;
 mod foreign;
 mod handoff;
 mod history;
+pub mod in_cluster;
 pub mod informer;
 mod join;
 mod keys;

@@ -1,4 +1,4 @@
-//! Follows the credentials in a kubeconfig, so that a renewed certificate or token, or a rotated CA, needs no restart.
+//! Follows the credentials of a kubeconfig or a ServiceAccount, so that a renewed certificate or token, or a rotated CA, needs no restart.
 
 use std::sync::Weak;
 use std::sync::atomic::Ordering;
@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use crate::config::Source;
 use crate::error::decode_details;
-use crate::kubeconfig;
 use crate::servers::{Server, Servers};
+use crate::{in_cluster, kubeconfig};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after a credential plugin has failed in the background.
@@ -44,7 +44,7 @@ pub(crate) async fn await_token(servers: &Servers, server: &mut Server, status: 
 /// As in kubectl, a 401 invalidates what a plugin has returned, whatever its expiry. Calls that fail together run it once.
 async fn rerun_plugin(servers: &Servers, rejected: &Server) {
     let mut known = servers.kubeconfig.lock().await;
-    if let Some(source) = servers.config().source.filter(|_| !rejected.is_superseded()) {
+    if let Some(Source::Kubeconfig(source)) = servers.config().source.filter(|_| !rejected.is_superseded()) {
         known.issued = None;
         // The caller reports the 401, and `run` logs an error that persists.
         if let Ok(config) = kubeconfig::reread(&source, &mut known).await
@@ -73,12 +73,16 @@ pub(crate) async fn run(servers: Weak<Servers>, source: Source) {
         tokio::time::sleep(pause).await;
         let Some(servers) = servers.upgrade() else { return };
         let mut known = servers.kubeconfig.lock().await;
-        let error = match kubeconfig::reread(&source, &mut known).await {
+        let reread = match &source {
+            Source::Kubeconfig(files) => kubeconfig::reread(files, &mut known).await.map_err(|error| error.to_string()),
+            Source::ServiceAccount(directory) => in_cluster::credentials(directory).map_err(|error| error.to_string()),
+        };
+        let error = match reread {
             Ok(config) => servers.set_credentials(config.ca, config.identity).err().map(|error| error.to_string()),
-            Err(error) => Some(error.to_string()),
+            Err(error) => Some(error),
         };
         if let Some(error) = error.as_ref().filter(|_| error != last_error) {
-            tracing::warn!(%error, "cannot reload the kubeconfig; still using the previous credentials");
+            tracing::warn!(%error, "cannot reload the credentials; still using the previous ones");
         }
         pause = if known.has_plugin && error.is_some() { PLUGIN_RETRY } else { INTERVAL };
         last_error = error;

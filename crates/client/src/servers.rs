@@ -264,7 +264,7 @@ impl Servers {
         }
         state.config = config;
         self.changed.send_replace(());
-        tracing::info!("reloaded the credentials from the kubeconfig");
+        tracing::info!("reloaded the credentials");
         Ok(())
     }
 

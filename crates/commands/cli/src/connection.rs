@@ -29,7 +29,7 @@ pub const AFTER_EXPIRY: &str = "replace the file with admin.kubeconfig from a se
 #[derive(Clone, Debug, clap::Args)]
 pub struct Connection {
     /// Path to the kubeconfig file [default: the files in $KUBECONFIG, else the dev cluster's, else ~/.kube/config, else
-    /// /var/lib/raftsman/admin.kubeconfig]
+    /// /var/lib/raftsman/admin.kubeconfig, else the Pod's ServiceAccount]
     #[arg(long, value_name = "FILE", env = "RAFTSMAN_KUBECONFIG", overrides_with = "kubeconfig")]
     #[arg(help_heading = HEADING)]
     kubeconfig: Option<PathBuf>,
@@ -246,7 +246,7 @@ fn listed_files(list: &OsStr) -> Result<Vec<PathBuf>, Failure> {
 }
 
 /// The dev cluster's kubeconfig, else `~/.kube/config`, else this machine's server's. A later one is also used for a
-/// `--context` that an earlier one lacks.
+/// `--context` that an earlier one lacks. Without any of them, a Pod uses its ServiceAccount.
 fn default_config(context: Option<&str>) -> Result<Config, Failure> {
     let dev = default_data_dir().ok().map(|directory| directory.join("admin.kubeconfig"));
     let home = variable("HOME").map(|home| Path::new(&home).join(".kube/config"));
@@ -262,6 +262,12 @@ fn default_config(context: Option<&str>) -> Result<Config, Failure> {
     if !lacking.is_empty() {
         return Err(Failure::Failed(lacking.join("; ")));
     }
+    if context.is_none()
+        && let Some(config) = Config::in_cluster()
+    {
+        exit_code::advise_for_service_account();
+        return config.map_err(|error| Failure::Unreachable(format!("no cluster is configured: {error}")));
+    }
     let missing: String = candidates.iter().map(|path| format!("{} does not exist; ", path.display())).collect();
     Err(Failure::Unreachable(format!("no cluster is configured: {missing}start `raftsman dev`, or pass --kubeconfig")))
 }
@@ -270,8 +276,8 @@ fn default_config(context: Option<&str>) -> Result<Config, Failure> {
 fn warn_if_expiring(config: &Config) {
     let now = Utc::now();
     let Some(info) = Credentials::of(config).info().filter(|info| info.is_expiring(now)) else { return };
-    let file = match config.source.as_ref().map(|source| &source.paths[..]) {
-        Some([path]) => path.display().to_string(),
+    let file = match config.kubeconfigs() {
+        [path] => path.display().to_string(),
         _ => "the kubeconfig".to_owned(),
     };
     let at = api::time::rfc3339(info.not_after);

@@ -5,12 +5,30 @@ pub mod output;
 use std::fmt::Display;
 use std::io::ErrorKind;
 use std::process::ExitCode;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 pub use connection_error::Cause;
 use connection_error::Defect;
 
 /// What a shell reports for a program that SIGPIPE has killed.
 pub const CLOSED_PIPE: u8 = 141;
+
+static USES_SERVICE_ACCOUNT: AtomicBool = AtomicBool::new(false);
+
+/// Notes that this process authenticates as its Pod's ServiceAccount, which changes the advice after a 401 or a 403.
+pub fn advise_for_service_account() {
+    USES_SERVICE_ACCOUNT.store(true, Ordering::Relaxed);
+}
+
+/// What to do if the server has rejected a Pod's ServiceAccount. Quotas and policies also cause a 403.
+fn service_account_advice(error: &client::Error) -> &'static str {
+    if error.reason() == "Forbidden" {
+        "if the Pod's ServiceAccount lacks a permission, run the Job with `--service-account NAME`, and grant that account a \
+         role: `kubectl create rolebinding NAME -n NAMESPACE --clusterrole edit --serviceaccount NAMESPACE:NAME`"
+    } else {
+        "the Pod's ServiceAccount token is no longer valid; check that the account still exists, and run the Job again"
+    }
+}
 
 /// A failed command. Each variant is an exit code that scripts may rely on.
 #[derive(Debug)]
@@ -153,6 +171,9 @@ impl From<client::Error> for Failure {
                 ),
                 cause => Failure::unreachable(&text, cause, "API server"),
             },
+            _ if error.is_unauthorized() && USES_SERVICE_ACCOUNT.load(Ordering::Relaxed) => {
+                Failure::Denied(text).and(service_account_advice(&error))
+            }
             // A 401 that only repeats its reason explains nothing.
             _ if error.is_unauthorized() && text == api::status::unauthorized().reason() => Failure::Denied(text)
                 .and("the credential is missing, expired, revoked or from another cluster; ask for a new kubeconfig"),

@@ -103,7 +103,8 @@ pub(super) async fn kubeconfig(
     key: Request,
 ) -> Result<Option<pki::Info>, Failure> {
     let config = connection.config()?;
-    let (old, paths) = (Credentials::of(&config), config.source.as_ref().map_or(&[][..], |source| &source.paths));
+    let old = Credentials::of(&config);
+    let paths = config.kubeconfigs();
     if let Some(info) = old.info().filter(|info| info.validity().is_expired(Utc::now())) {
         let at = api::time::rfc3339(info.not_after);
         return Err(Failure::Denied(format!(

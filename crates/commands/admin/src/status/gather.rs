@@ -167,7 +167,7 @@ fn noted<T>(unavailable: &mut BTreeMap<String, String>, section: &str, result: R
 
 /// The server's data directory, if the kubeconfig is the one in it.
 fn data_dir_of(config: &client::Config) -> Option<PathBuf> {
-    let [kubeconfig] = &config.source.as_ref()?.paths[..] else { return None };
+    let [kubeconfig] = config.kubeconfigs() else { return None };
     let directory = kubeconfig.parent()?;
     (kubeconfig.ends_with("admin.kubeconfig") && directory.join("pki/api.crt").exists()).then(|| directory.to_owned())
 }

@@ -35,6 +35,10 @@ pub struct TemplateArgs {
     /// Run as this user and group. Names are looked up on this machine, not in the image
     #[arg(short, long, value_name = "USER[:GROUP]", value_parser = user::parse, help_heading = heading::CONTAINER)]
     pub user: Option<User>,
+    /// Run as this ServiceAccount, which raftsman and kubectl use inside the container [default: "default"]
+    #[arg(long, alias = "serviceaccount", value_name = "NAME", value_parser = values::service_account)]
+    #[arg(help_heading = heading::CONTAINER)]
+    service_account: Option<String>,
     /// CPUs to reserve and be limited to, such as 2 or 500m. Rounded up, also the default of OMP_NUM_THREADS
     #[arg(long, visible_alias = "cpus", value_name = "QUANTITY", value_parser = values::cpu)]
     #[arg(help_heading = heading::RESOURCES)]
@@ -164,6 +168,7 @@ impl TemplateArgs {
                 "metadata": {"labels": self.labels(), "annotations": annotations},
                 "spec": {
                     "restartPolicy": "Never",
+                    "serviceAccountName": self.service_account,
                     "priorityClassName": self.priority_class,
                     "nodeSelector": self.node_selector.iter().cloned().collect::<BTreeMap<_, _>>(),
                     "tolerations": self.tolerate,

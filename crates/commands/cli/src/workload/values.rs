@@ -28,6 +28,8 @@ pub enum Error {
     LocalVolume(String),
     #[error("expected SIGNAL[@TIME], such as USR1@5m, with one of {}", SIGNALS.join(", "))]
     Signal,
+    #[error("expected the name of a ServiceAccount in the Job's namespace, such as driver")]
+    ServiceAccount,
     #[error("expected KEY=VALUE")]
     Label,
     #[error("expected a taint such as gpu, gpu=true or gpu=true:NoSchedule; the effects are {}", EFFECTS.join(", "))]
@@ -67,6 +69,10 @@ pub fn memory(text: &str) -> Result<String, Error> {
 pub fn array(text: &str) -> Result<i32, Error> {
     let size = text.parse().ok().filter(|size: &i32| (1..=ARRAY_MAX).contains(&i64::from(*size)));
     size.ok_or_else(|| Error::Array(spelling::array(text)))
+}
+
+pub fn service_account(text: &str) -> Result<String, Error> {
+    api::names::dns_subdomain(text).is_empty().then(|| text.to_owned()).ok_or(Error::ServiceAccount)
 }
 
 pub fn gpus(text: &str) -> Result<u16, Error> {

@@ -17,7 +17,9 @@ pub(super) async fn update(connection: &Connection, mut listed: Vec<ApiServer>, 
     let listed: Vec<String> = listed.into_iter().map(|server| server.url).collect();
     let config = connection.config()?;
     // A server that has just started may know of none.
-    let Some(source) = config.source.as_ref().filter(|_| !listed.is_empty()) else { return Ok(()) };
+    if listed.is_empty() || config.kubeconfigs().is_empty() {
+        return Ok(());
+    }
     remember_servers(&config, in_use, &listed);
     for url in config.servers.iter().filter(|url| *url != in_use && !listed.contains(url)) {
         if !probe(&config, url, config.server_name.clone()).await.is_err_and(|error| is_gone(&error)) {
@@ -30,7 +32,7 @@ pub(super) async fn update(connection: &Connection, mut listed: Vec<ApiServer>, 
             );
             continue;
         }
-        Credentials::of(&config).replace_server(&source.paths, url, in_use)?;
+        Credentials::of(&config).replace_server(config.kubeconfigs(), url, in_use)?;
         remember_servers(&connection.config()?, in_use, &listed);
         println!("Replaced {url}, which is no longer a server of this cluster, with {in_use}");
     }
