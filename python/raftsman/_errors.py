@@ -7,6 +7,12 @@ class ClusterError(Exception):
     __module__ = "raftsman"
 
 
+class JobNotFound(ClusterError):
+    """The cluster has responded that it has neither a Job of that name nor a record of one."""
+
+    __module__ = "raftsman"
+
+
 class TaskFailed(ClusterError):
     """A call neither returned nor raised. `reason` is a word such as `OOMKilled`, and `index` is the task's."""
 

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 from . import _import_path, _job, _options, _payload
 from ._batch import Future
 from ._cli import Cli
-from ._errors import ClusterError
+from ._errors import ClusterError, JobNotFound
 from ._tracker import Tracker
 from ._watch import Event, Watch
 
@@ -85,7 +85,7 @@ class Executor(concurrent.futures.Executor):
             if event["type"] == "lost":
                 raise ClusterError(event["message"])
             if event["end"] == "NotFound":
-                raise ClusterError(f"Job {name} is neither in the namespace nor in `raftsman job history`")
+                raise JobNotFound(f"Job {name} is neither in the namespace nor in `raftsman job history`")
             self._cli.has_connected = True
             return self._tracker.follow(_job.from_labels(event["name"], event["uid"], event["labels"]))
 

@@ -37,6 +37,7 @@ class Options(TypedDict, total=False):
     env_file: StrPath | Sequence[StrPath]
     secret: str | Sequence[str]
     user: str | int | None
+    service_account: str | None
     workdir: str | None
     cpu: float | str | None
     memory: str | None

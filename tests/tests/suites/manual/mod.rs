@@ -12,6 +12,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod commands;
+mod drivers;
 mod examples;
 pub mod failover_demo;
 mod grpc_client;
