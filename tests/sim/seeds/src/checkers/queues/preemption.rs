@@ -86,6 +86,7 @@ fn needs<'a>(decided: Decided<'_, 'a>, state: &State<'a>, demand: &Demand) -> bo
     let reclaims = victim.job.text("status.queue.name") == demand.queue.name()
         && decided.decision.victims.iter().any(|chosen| chosen.ground == Ground::Reclaim);
     let allotted = decided.jobs_with_allotments(state);
+    // A later version of a Job can also free room that the Job held at the decision.
     [state.clone(), with_unrecorded_room(decided, state)].into_iter().any(|mut contended| {
         allotted.iter().for_each(|job| contended.put("Job", job));
         let demand = &Demand { job: contended.with_uid("Job", demand.job.uid()), ..*demand };

@@ -75,6 +75,16 @@ mod tests {
     }
 
     #[test]
+    fn a_decision_covers_the_pods_that_its_gang_had_then() {
+        for (delay, violations) in [(0, 0), (1, 1)] {
+            let mut script = waiting();
+            script.spec = json!({"scheduling": {"schedulingPolicy": {"gang": {}}}});
+            script.run("gang", "", 1, &["n1"]).preempt_for("b-0", "gang-0");
+            script.wait(delay).pod("gang-1", "gang", 1, "").wait(5).preempt("gang-1").expect(check, violations);
+        }
+    }
+
+    #[test]
     fn a_decision_must_precede_its_eviction_closely() {
         waiting().decide("owner", &["a"]).wait(1).evict("a").expect(check, 1);
         waiting().evict("a").decide("owner", &["a"]).expect(check, 1);
