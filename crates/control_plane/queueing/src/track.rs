@@ -21,6 +21,9 @@ impl Engine {
         self.refresh();
         match workload {
             Some(Workload::Waiting(waiting)) if self.waiting.get(&id) == Some(&waiting) => {}
+            Some(Workload::Waiting(waiting)) if self.differs_only_in_placement(&id, &waiting) => {
+                self.replace_waiting(id, waiting)
+            }
             Some(Workload::Admitted(admitted)) => self.set_admitted(id, admitted),
             workload => {
                 self.remove_waiting(&id);
@@ -32,6 +35,25 @@ impl Engine {
                     self.add_waiting(id, waiting);
                 }
             }
+        }
+    }
+
+    /// Whether a workload without quota asks for the same as before, but for other nodes, as when it begins or ceases to avoid one.
+    fn differs_only_in_placement(&self, id: &Id, new: &Waiting) -> bool {
+        self.waiting.get(id).filter(|_| !self.holders.contains_key(id)).is_some_and(|old| {
+            let shape = Arc::new(Shape { pod: old.shape.pod.clone(), ..Shape::clone(&new.shape) });
+            *old == Waiting { shape, ..new.clone() }
+        })
+    }
+
+    /// Keeps the workload's promise if its flavors still suit. The next review moves it off the nodes that the new Pods cannot use.
+    fn replace_waiting(&mut self, id: Id, waiting: Waiting) {
+        if let Some(promise) = self.kept[Phase::Promised].get(&id).and_then(|promise| self.refit(promise, &waiting)) {
+            self.kept.insert(id.clone(), promise);
+            self.waiting.insert(id, waiting);
+        } else {
+            self.remove_waiting(&id);
+            self.add_waiting(id, waiting);
         }
     }
 
@@ -74,11 +96,9 @@ impl Engine {
         if self.waiting.get(&id) == more.as_ref() {
             return;
         }
-        let promise = self.kept[Phase::Promised].get(&id).filter(|it| it.room.fit.shape.held.is_some());
-        if let Some((promise, more)) = promise.and_then(|it| Some((self.refit(it, more.as_ref()?)?, more.clone()?))) {
-            // Its next review moves it off the nodes that the new Pods cannot use.
-            self.kept.insert(id.clone(), promise);
-            self.waiting.insert(id, more);
+        let was_admitted = self.kept[Phase::Promised].get(&id).is_some_and(|kept| kept.room.fit.shape.held.is_some());
+        if was_admitted && let Some(more) = more {
+            self.replace_waiting(id, more);
         } else {
             self.remove_waiting(&id);
             more.into_iter().for_each(|more| self.add_waiting(id.clone(), more));

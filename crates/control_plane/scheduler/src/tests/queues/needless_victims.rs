@@ -148,3 +148,18 @@ fn revoking_an_unused_grant_justifies_no_victim_within_its_queues_quota() {
         assert_eq!(lab.victims(), victims, "a quota of {quota}");
     }
 }
+
+#[test]
+fn a_promise_outlasts_a_change_of_the_nodes_that_its_pods_may_use() {
+    let mut lab = lab(2, &[("owner", 16), ("other", 8), ("guest", 0)]);
+    lab.run("victim", job("guest", 4, FOREVER).on(0));
+    lab.run("entitled", job("other", 8, FOREVER).on(1));
+    lab.run("blocked", job("owner", 8, FOREVER).on(1));
+    lab.run("preemptor", job("owner", 8, FOREVER).on(0));
+    lab.run("small", job("owner", 4, FOREVER));
+    let template = lab.jobs.get_mut("preemptor").unwrap().job.spec.as_mut().unwrap().template.as_mut().unwrap();
+    template.spec.as_mut().unwrap().node_selector.clear();
+    lab.observe(&"preemptor".into());
+    lab.advance(40);
+    assert_eq!((lab.victims(), lab.running("preemptor"), lab.running("small")), (vec!["victim"], 1, 0));
+}
