@@ -21,6 +21,7 @@
 # Simulate:
 #   make sim                run seeds on an optimized build: MINUTES=10 FROM=1 TWICE=0
 #   make sim SEED=n         replay one seed of the simulation, and shrink it if it fails
+#   make sim-decisions      run seeds of the decision simulator: MINUTES=10 FROM=1, or SEED=n
 #   make sim-planted        check that the simulation finds the bugs in tests/planted
 #
 # Test on other systems and releases:
@@ -89,7 +90,7 @@ LAST_RELEASE := 589df17d
 # Releases link our own build of RocksDB, which runs on older systems than conda-forge's.
 RELEASE := ROCKSDB_LIB_DIR="$(RAFTSMAN_CACHE)/rocksdb"
 
-.PHONY: help console screenshots test-console demo demo-cluster build dist test test-failover test-quick sim sim-planted durations python bench-python test-clients test-install test-upgrade test-chaos test-queues test-files test-full test-network test-cgroup2 test-nfs test-dns-outage test-ecosystem test-keycloak test-rbac test-pod-security test-certificates test-s3 test-alerts docs verify verify-rust verify-others audit fix bench bench-failover bench-queues bench-week bench-age bench-nodes bench-kubernetes peers images rocksdb invalidate needs test-fresh test-compose
+.PHONY: help console screenshots test-console demo demo-cluster build dist test test-failover test-quick sim sim-decisions sim-planted durations python bench-python test-clients test-install test-upgrade test-chaos test-queues test-files test-full test-network test-cgroup2 test-nfs test-dns-outage test-ecosystem test-keycloak test-rbac test-pod-security test-certificates test-s3 test-alerts docs verify verify-rust verify-others audit fix bench bench-failover bench-queues bench-week bench-age bench-nodes bench-kubernetes peers images rocksdb invalidate needs test-fresh test-compose
 
 help:
 	@sed '/^$$/Q' Makefile | cut -c3-
@@ -156,6 +157,12 @@ sim: rocksdb
 	cargo build --locked --workspace --profile $(PROFILE) --bin raftsman --bin sim-kernel --bin sim-seeds
 	"$(TARGET)/$(PROFILE:dev=debug)/sim-seeds" \
 	  $(if $(SEED),replay $(SEED) $(if $(TWICE:0=),--twice),run --from $(or $(FROM),1) --minutes $(or $(MINUTES),10) --twice $(or $(TWICE),0)) $(FLAGS)
+
+sim-decisions: PROFILE = sim
+sim-decisions: rocksdb
+	cargo build --locked --workspace --profile $(PROFILE) --bin sim-decisions
+	"$(TARGET)/$(PROFILE:dev=debug)/sim-decisions" \
+	  $(if $(SEED),replay $(SEED),run --from $(or $(FROM),1) --minutes $(or $(MINUTES),10)) $(FLAGS)
 
 sim-planted: rocksdb
 	tests/planted/run.sh

@@ -36,6 +36,7 @@ SCENARIOS = "scenarios/scenarios"
 # The first seed runs twice, to compare its traces. In seed 7, the nodes' server stays cut
 # off from its peers. Two stress queues, and the last repairs a pipeline.
 SEEDS = ["run", "--from=1", "--count=2", "--twice=1", "--also=7,1000003,1000076,2000001"]
+DECISION_SEEDS = [["run", "--from=1", "--count=3", "--twice"], ["run", "--from=4", "--count=37"]]
 # A simulation's result does not depend on load, so it runs in the time that other tests leave idle. Only its limits count real
 # time: the one for a whole run is raised, and a lower priority could trip the watchdog for a single step.
 IN_BACKGROUND = ["nice", "-n10", "env", f"RAFTSMAN_SIM_MINUTES={os.environ.get('RAFTSMAN_SIM_MINUTES', '40')}"]
@@ -105,6 +106,9 @@ def run_simulations(report: Report, scenarios: Binary) -> None:
     # A simulation keeps exactly one CPU busy.
     report.test(scenarios, len(os.sched_getaffinity(0)), phase="the scenarios", prefix=IN_BACKGROUND)
     report.check("the simulation's fixed seeds", [*IN_BACKGROUND, scenarios.path.parent.with_name("sim-seeds"), *SEEDS])
+    decisions = scenarios.path.parent.with_name("sim-decisions")
+    for seeds in DECISION_SEEDS:
+        report.check(f"the decision simulator's fixed seeds {seeds[1]}", [*IN_BACKGROUND, decisions, *seeds])
 
 
 def run_all(report: Report) -> None:

@@ -79,12 +79,12 @@ class Runner(unittest.TestCase):
         with tempfile.TemporaryDirectory() as directory, contextlib.redirect_stdout(io.StringIO()) as printed:
             scenarios = Path(directory, "deps/scenarios")
             scenarios.parent.mkdir()
-            for path in [scenarios, Path(directory, "sim-seeds")]:
+            for path in [scenarios, Path(directory, "sim-seeds"), Path(directory, "sim-decisions")]:
                 path.write_text(executable("nice\nexit 1"))
                 path.chmod(0o755)
             run_simulations(report, Binary("scenarios", scenarios, Path(directory)))
-        self.assertEqual(printed.getvalue().split(), [str(min(os.nice(0) + 10, 19))] * 2)
-        self.assertEqual(len(report.failures), 2)
+        self.assertEqual(printed.getvalue().split(), [str(min(os.nice(0) + 10, 19))] * 4)
+        self.assertEqual(len(report.failures), 4)
 
     def test_a_crate_that_the_demo_compiles_differently_fails(self):
         report = Report()

@@ -6,6 +6,7 @@
 
 use std::io;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, Builder, JoinHandle};
 use std::time::Duration;
 
@@ -25,10 +26,22 @@ pub fn scoped<T: Send>(name: &str, work: impl FnOnce() -> T + Send) -> io::Resul
     })
 }
 
+static USES_BLOCKING_POOL: AtomicBool = AtomicBool::new(true);
+
+/// From now on, [`blocking`] runs its work in an ordinary task. A deterministic simulation must have only one thread.
+pub fn disable_blocking_pool() {
+    USES_BLOCKING_POOL.store(false, Ordering::Relaxed);
+}
+
 /// Runs `work` in the current runtime's blocking pool. Dropping the handle does not cancel it.
 #[track_caller]
 pub fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> tokio::task::JoinHandle<T> {
-    tokio::task::spawn_blocking(Box::new(work) as Box<dyn FnOnce() -> T + Send>)
+    let work: Box<dyn FnOnce() -> T + Send> = Box::new(work);
+    if USES_BLOCKING_POOL.load(Ordering::Relaxed) {
+        tokio::task::spawn_blocking(work)
+    } else {
+        spawn(async move { work() })
+    }
 }
 
 /// Like `tokio::spawn`, and quicker to compile.

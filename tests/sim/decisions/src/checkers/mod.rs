@@ -1,0 +1,62 @@
+//! Judges a history. The checkers compute what is allowed from the stored objects and the plan, with none of the engine's code.
+
+mod limits;
+mod order;
+mod outcomes;
+mod preemption;
+mod progress;
+pub mod room;
+#[cfg(test)]
+mod tests;
+
+use std::fmt;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::history::History;
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Violation {
+    pub checker: String,
+    pub at: Duration,
+    pub message: String,
+}
+
+impl Violation {
+    pub fn new(checker: &str, at: Duration, message: impl Into<String>) -> Violation {
+        Violation { checker: checker.to_owned(), at, message: message.into() }
+    }
+}
+
+impl fmt::Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} at {:.3} s: {}", self.checker, self.at.as_secs_f64(), self.message)
+    }
+}
+
+/// The time and description of a checker's first violation.
+type Finding = Option<(Duration, String)>;
+type Checker = fn(&History) -> Finding;
+
+const CHECKERS: [(&str, Checker); 13] = [
+    ("quota", limits::quota),
+    ("nodes", limits::nodes),
+    ("gangs", limits::gangs),
+    ("recorded", preemption::recorded),
+    ("permitted", preemption::permitted),
+    ("minimal", preemption::minimal),
+    ("useful", preemption::useful),
+    ("order", order::order),
+    ("starvation", order::starvation),
+    ("idle", progress::idle),
+    ("accepted", progress::accepted),
+    ("finished", outcomes::finished),
+    ("results", outcomes::results),
+];
+
+pub fn check(history: &History) -> Vec<Violation> {
+    let run =
+        |(name, checker): (&str, Checker)| checker(history).map(|(at, message)| Violation::new(name, at, message));
+    CHECKERS.into_iter().filter_map(run).collect()
+}

@@ -1,0 +1,103 @@
+//! Who may start before whom.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::Finding;
+use super::room::{Room, waiting_in};
+use crate::history::{History, LAG};
+use crate::plan::{GRACE_SECONDS, Plan};
+use crate::state::{Job, State};
+
+/// The first Job of a queue reserves after 60 seconds. The rest is for the Pods in its way, none of which runs for 30 seconds.
+const STARVED_AFTER: Duration = Duration::from_secs(180);
+
+/// A Job that has been granted more Pods.
+struct Admission<'a> {
+    at: Duration,
+    job: &'a Job,
+    queue: &'a str,
+    pods: i64,
+}
+
+fn admissions(history: &History) -> impl Iterator<Item = Admission<'_>> {
+    history.changes().flat_map(|(before, after)| {
+        after.all_jobs().filter_map(move |job| {
+            let pods = job.granted - before.jobs.get(&*job.uid)?.granted;
+            (pods > 0).then_some(Admission { at: after.at, job, queue: job.queue.as_deref()?, pods })
+        })
+    })
+}
+
+/// A preemptor keeps the turn that it had when it preempted.
+fn redeems_promise(history: &History, admission: &Admission) -> bool {
+    let recently = admission.at.saturating_sub(Duration::from_secs(GRACE_SECONDS) + 2 * LAG)..admission.at;
+    let mut recent = history.preemptions.iter().filter(|preemption| recently.contains(&preemption.at));
+    recent.any(|preemption| preemption.preemptor.workload == admission.job.uid)
+}
+
+/// Whether `earlier`, which waits for so many Pods, has to start before the admitted Job.
+fn has_precedence(plan: &Plan, state: &State, earlier: &Job, pods: i64, admission: &Admission) -> bool {
+    let later = admission.job;
+    let queue = plan.queue(admission.queue);
+    let room = Room::of(plan, state);
+    // A full ResourceQuota holds up only the Jobs that it covers.
+    let shares_resource_quota = earlier.namespace == later.namespace && room.resource_quota(later).is_some();
+    if !earlier.is_ahead_of(later) || !(shares_resource_quota || room.fits_resource_quota(earlier, pods)) {
+        return false;
+    }
+    // A time limit lets a Job pass a reservation, and an interrupted gang keeps its nodes.
+    let has_privilege = later.has_time_limit || queue.limits_run_time || (later.is_gang && later.evictions > 0);
+    let fits_in_its_place = earlier.cpus <= later.cpus && pods <= admission.pods && !earlier.avoids_nodes;
+    // It may be waiting for victims, who leave other room to the later Job.
+    queue.is_strict || (fits_in_its_place && !has_privilege && !earlier.has_hold)
+}
+
+/// In a strict queue no Job passes another. In any queue, no Job passes one that would have fitted in its place.
+pub fn order(history: &History) -> Finding {
+    admissions(history).find_map(|admission| {
+        let period = admission.at.saturating_sub(LAG)..admission.at + LAG;
+        if !history.is_calm(period.clone()) || redeems_promise(history, &admission) {
+            return None;
+        }
+        let states = history.during(period);
+        let is_passed_in = |state: &State, passed: &Job| {
+            let mut waiting = waiting_in(&history.plan, state, admission.queue).into_iter();
+            waiting.any(|(job, pods)| {
+                (&job.uid, job.granted) == (&passed.uid, passed.granted)
+                    && has_precedence(&history.plan, state, job, pods, &admission)
+            })
+        };
+        let passed = states[0].all_jobs().find(|job| states.iter().all(|state| is_passed_in(state, job)))?;
+        Some((admission.at, format!("{} has passed {} in queue {}", admission.job.name, passed.name, admission.queue)))
+    })
+}
+
+/// Later Jobs do not keep the first Job of a queue from its nominal quota, its ResourceQuota or the nodes for ever.
+pub fn starvation(history: &History) -> Finding {
+    let plan = &history.plan;
+    let mut admissions = admissions(history).peekable();
+    // By queue: its first Job, how many Pods that has been granted, and since when both have been so.
+    let mut heads = BTreeMap::<&str, (&Job, Duration)>::new();
+    for state in &history.states {
+        for queue in &plan.queues {
+            let first = waiting_in(plan, state, &queue.name).into_iter().next();
+            let is_entitled = |(job, pods): &(&Job, i64)| Room::empty(plan, state).fits_nominal_quota(job, *pods);
+            let known = heads.remove(&*queue.name);
+            if let Some((job, _)) = first.filter(is_entitled) {
+                let same = known.filter(|(known, _)| (&known.uid, known.granted) == (&job.uid, job.granted));
+                heads.insert(&queue.name, same.unwrap_or((job, state.at)));
+            }
+        }
+        while let Some(admission) = admissions.next_if(|admission| admission.at <= state.at) {
+            let Some((head, since)) = heads.get(admission.queue) else { continue };
+            let waited = state.at - *since;
+            if waited > STARVED_AFTER && history.is_calm(state.at - STARVED_AFTER..state.at) {
+                let message =
+                    format!("{} has been first for {waited:.0?}, and {} passes it", head.name, admission.job.name);
+                return Some((state.at, message));
+            }
+        }
+    }
+    None
+}

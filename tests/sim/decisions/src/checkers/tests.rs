@@ -1,0 +1,251 @@
+//! Each checker must reject a small history, and accept one that differs in the point that matters.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::CHECKERS;
+use crate::events::{Allotment, Ground, Preemption, Victim};
+use crate::history::History;
+use crate::plan::{self, Action, Fault, Plan, Queue, ResourceQuota, Step};
+use crate::state::{Job, Node, Outcome, Pod, State};
+
+/// One node of 8 CPUs. The queues `red` and `blue` own 4 each, and the namespace `small` may use 2.
+struct Story(History);
+
+impl Story {
+    fn new() -> Story {
+        let queue = |name: &str| Queue {
+            name: name.to_owned(),
+            nominal: 4,
+            is_in_cohort: true,
+            preempts_lower_priority: true,
+            reclaims: true,
+            ..Queue::default()
+        };
+        let plan = Plan { queues: vec![queue("red"), queue("blue")], ..Plan::default() };
+        let quota = ResourceQuota { cpus: 2, ..ResourceQuota::default() };
+        let state = State {
+            nodes: [("n0".into(), Node { cpus: 8, is_ready: true, is_usable: true })].into(),
+            resource_quotas: [("small".into(), Arc::new(quota))].into(),
+            ..State::default()
+        };
+        Story(History {
+            plan,
+            start: Duration::ZERO,
+            end: Duration::ZERO,
+            states: vec![state],
+            preemptions: Vec::new(),
+        })
+    }
+
+    fn wait(&mut self, seconds: u64) {
+        self.0.end += Duration::from_secs(seconds);
+    }
+
+    /// Adds a state a second later.
+    fn change(&mut self, change: impl FnOnce(&mut State)) {
+        self.wait(1);
+        let mut state = State { at: self.0.end, revision: self.0.last().revision + 1, ..self.0.last().clone() };
+        change(&mut state);
+        self.0.states.push(state);
+    }
+
+    fn edit(&mut self, name: &str, edit: impl FnOnce(&mut Job)) {
+        self.change(|state| edit(Arc::make_mut(state.jobs.get_mut(name).unwrap())));
+    }
+
+    fn submit(&mut self, name: &str, job: Job) {
+        let sequence = self.0.last().revision;
+        let job = Job { uid: name.to_owned(), name: name.to_owned(), sequence, ..job };
+        self.change(|state| drop(state.jobs.insert(name.into(), Arc::new(job))));
+    }
+
+    /// Admits the Job for one more Pod, and binds that.
+    fn start(&mut self, name: &str) {
+        self.change(|state| {
+            let job = Arc::make_mut(state.jobs.get_mut(name).unwrap());
+            job.granted += 1;
+            job.admitted = Some(job.admitted.unwrap_or(0) + 1);
+            job.wants = None;
+            let uid = format!("{name}-{}", job.granted);
+            let pod = Pod { uid: uid.clone(), job: name.to_owned(), node: Some("n0".to_owned()), ..Pod::default() };
+            state.pods.insert(uid.into(), Arc::new(pod));
+        });
+    }
+
+    fn run(&mut self, name: &str, job: Job) {
+        self.submit(name, job);
+        self.start(name);
+    }
+
+    fn preempt(&mut self, preemptor: &str, ground: Ground, victims: &[&str]) {
+        self.wait(5);
+        let victim =
+            |name: &&str| Victim { ground, workload: Some((*name).to_owned()), is_whole: true, pods: Vec::new() };
+        self.0.preemptions.push(Preemption {
+            at: self.0.end,
+            revision: self.0.last().revision,
+            preemptor: Allotment { workload: preemptor.to_owned(), count: 1, nodes: Vec::new() },
+            victims: victims.iter().map(victim).collect(),
+            ..Preemption::default()
+        });
+    }
+
+    fn fails(&self, checker: &str) -> bool {
+        let (_, check) = CHECKERS.into_iter().find(|(name, _)| *name == checker).unwrap();
+        check(&self.0).is_some()
+    }
+}
+
+fn job(queue: &str, cpus: i64) -> Job {
+    Job { queue: Some(queue.to_owned()), cpus, parallelism: 1, completions: 1, wants: Some(1), ..Job::default() }
+}
+
+fn in_small_namespace(job: Job) -> Job {
+    Job { namespace: "small".to_owned(), ..job }
+}
+
+#[test]
+fn a_cohort_and_a_node_must_not_be_overdrawn() {
+    for (cpus, fails) in [(2, false), (3, true)] {
+        let mut story = Story::new();
+        story.run("a", job("red", 6));
+        story.run("b", job("blue", cpus));
+        assert_eq!([story.fails("quota"), story.fails("nodes")], [fails; 2]);
+    }
+}
+
+#[test]
+fn a_gang_must_not_be_bound_in_part() {
+    for (parallelism, fails) in [(1, false), (2, true)] {
+        let mut story = Story::new();
+        story.run("gang", Job { is_gang: true, parallelism, completions: parallelism, ..job("red", 1) });
+        assert_eq!(story.fails("gangs"), fails);
+    }
+}
+
+#[test]
+fn only_another_namespace_may_pass_a_job_that_its_resource_quota_holds_back() {
+    for (later, fails) in [(job("red", 1), false), (in_small_namespace(job("red", 1)), true)] {
+        let mut story = Story::new();
+        story.0.plan.queues[0].is_strict = true;
+        story.run("running", in_small_namespace(job("red", 1)));
+        story.submit("first", in_small_namespace(job("red", 2)));
+        story.wait(5);
+        story.run("later", later);
+        assert_eq!(story.fails("order"), fails);
+    }
+}
+
+#[test]
+fn without_strict_order_only_a_smaller_job_may_pass() {
+    for (cpus, fails) in [(1, false), (2, true)] {
+        let mut story = Story::new();
+        story.submit("first", job("red", 2));
+        story.wait(5);
+        story.run("later", job("red", cpus));
+        assert_eq!(story.fails("order"), fails);
+    }
+}
+
+#[test]
+fn the_first_job_must_not_be_passed_for_ever() {
+    for (seconds, fails) in [(100, false), (200, true)] {
+        let mut story = Story::new();
+        story.submit("first", job("red", 4));
+        story.wait(seconds);
+        story.run("later", job("red", 1));
+        assert_eq!(story.fails("starvation"), fails);
+    }
+}
+
+#[test]
+fn a_job_that_may_preempt_for_its_resource_quota_must_not_wait_unless_there_is_a_fault() {
+    for (priority, has_fault, fails) in [(0, false, false), (9, true, false), (9, false, true)] {
+        let mut story = Story::new();
+        let action = Action::Fault { fault: Fault::LeaderCrash, duration_ms: 0 };
+        story.0.plan.steps.extend(has_fault.then_some(Step { at_ms: 0, action }));
+        story.run("running", in_small_namespace(job("red", 2)));
+        story.submit("next", Job { priority, ..in_small_namespace(job("red", 1)) });
+        story.wait(10);
+        assert_eq!(story.fails("idle"), fails);
+    }
+}
+
+#[test]
+fn only_a_job_that_could_never_fit_may_be_rejected() {
+    for (cpus, fails) in [(3, false), (2, true)] {
+        let mut story = Story::new();
+        story.submit("a", in_small_namespace(job("red", cpus)));
+        story.edit("a", |job| job.is_rejected = true);
+        assert_eq!(story.fails("accepted"), fails);
+    }
+}
+
+#[test]
+fn a_preempted_job_needs_a_decision() {
+    for (victim, fails) in [("a", false), ("b", true)] {
+        let mut story = Story::new();
+        story.run("a", job("red", 1));
+        story.preempt("c", Ground::InQueue, &[victim]);
+        story.edit("a", |job| *job = Job { evictions: 1, eviction: Some("Preempted".to_owned()), ..job.clone() });
+        assert_eq!(story.fails("recorded"), fails);
+    }
+}
+
+#[test]
+fn a_stopping_job_counts_as_borrowed_only_while_its_pod_is_stuck() {
+    for (is_stopping, seconds, fails) in [(false, 0, false), (true, 0, true), (true, 60, false)] {
+        let mut story = Story::new();
+        story.run("victim", job("blue", 3));
+        story.run("other", job("blue", 3));
+        story.edit("other", |job| job.is_stopping = is_stopping);
+        story.change(|state| Arc::make_mut(state.pods.get_mut("other-1").unwrap()).deadline = Some(state.at));
+        story.submit("owner", job("red", 4));
+        story.wait(seconds);
+        story.preempt("owner", Ground::Reclaim, &["victim"]);
+        assert_eq!(story.fails("permitted"), fails);
+    }
+}
+
+#[test]
+fn no_victim_may_be_needless() {
+    for (cpus, fails) in [(4, false), (2, true)] {
+        let mut story = Story::new();
+        story.run("a", job("red", 2));
+        story.run("b", job("red", 2));
+        story.submit("urgent", Job { priority: 9, ..job("red", cpus) });
+        story.preempt("urgent", Ground::InQueue, &["a", "b"]);
+        assert_eq!(story.fails("minimal"), fails);
+    }
+}
+
+#[test]
+fn a_preemptor_must_start_unless_a_job_of_its_own_queue_outranks_it() {
+    for (queue, fails) in [("red", false), ("blue", true)] {
+        let mut story = Story::new();
+        story.run("victim", job("red", 4));
+        story.submit("urgent", Job { priority: 5, ..job("red", 4) });
+        story.preempt("urgent", Ground::InQueue, &["victim"]);
+        story.submit("top", Job { priority: 9, ..job(queue, 4) });
+        story.wait(60);
+        assert_eq!(story.fails("useful"), fails);
+    }
+}
+
+#[test]
+fn a_job_must_end_and_with_the_result_that_its_pods_have_earned() {
+    let failed = |reason: &str| Some(Outcome::Failed { reason: reason.to_owned() });
+    for (outcome, fails) in [
+        (None, [true, false]),
+        (failed("Cancelled"), [false, false]),
+        (failed("BackoffLimitExceeded"), [false, true]),
+        (Some(Outcome::Complete), [false, true]),
+    ] {
+        let mut story = Story::new();
+        let action = Action::Submit(plan::Job { name: "a".to_owned(), ..plan::Job::default() });
+        story.0.plan.steps.push(Step { at_ms: 0, action });
+        story.submit("a", Job { outcome, ..job("red", 1) });
+        assert_eq!([story.fails("finished"), story.fails("results")], fails);
+    }
+}
