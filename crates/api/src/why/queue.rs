@@ -44,7 +44,7 @@ fn verb(eviction: &JobEviction) -> &'static str {
 pub(super) fn waiting(job: &Job, place: &JobQueueStatus, reason: &str, why: &Diagnosis) -> Finding {
     let message = why.message.as_str();
     let mut line = match (reason, message) {
-        (reason::WAITING_FOR_QUOTA, _) if why.has(CauseType::ReservedForOthers) => {
+        (reason::WAITING_FOR_QUOTA, _) if why.has_any(&[CauseType::ReservedForOthers, CauseType::QuotaExceeded]) => {
             format!("waits for quota in the queue {}: {message}", place.name)
         }
         (reason::WAITING_FOR_QUOTA, _) => format!("waits for quota in the queue {}", place.name),
@@ -69,6 +69,7 @@ pub(super) fn waiting(job: &Job, place: &JobQueueStatus, reason: &str, why: &Dia
 fn next_step(job: &Job, queue: &str, reason: &str, why: &Diagnosis) -> String {
     let (name, namespace) = (job.name(), job.namespace());
     let show = Command::on("raftsman queue show", queue, namespace);
+    let describe_quota = Command::within("kubectl describe quota", namespace);
     let relabel =
         Command::on("kubectl label job", name, namespace).flag("--overwrite", format!("{}=QUEUE", queue::QUEUE_LABEL));
     let is_requeued = job.status.as_ref().is_some_and(|status| condition::is_true(&status.conditions, "Requeued"));
@@ -88,6 +89,10 @@ fn next_step(job: &Job, queue: &str, reason: &str, why: &Diagnosis) -> String {
              before that work can start. See {show}.{}",
             partial_start(job).unwrap_or_default()
         ),
+        reason::WAITING_FOR_QUOTA if why.has(CauseType::QuotaExceeded) => format!(
+            "It starts when its turn comes and other Pods of the namespace have ended, or when an administrator raises the \
+             ResourceQuota. See {describe_quota}.{}", partial_start(job).unwrap_or_default()
+        ),
         reason::WAITING_FOR_QUOTA => format!("It starts when its turn comes and enough quota is free. See {show}."),
         reason::WAITING_FOR_NODES => format!(
             "The quota is free. It starts when its turn comes and enough running Pods have ended; see {show}. To start it \
@@ -98,6 +103,10 @@ fn next_step(job: &Job, queue: &str, reason: &str, why: &Diagnosis) -> String {
              default after 5 minutes, unless `raftsman status` reports that eviction is paused.".to_owned()
         }
         reason::WAITING_FOR_PREEMPTED => "It starts when the Pods of the preempted Jobs have stopped.".to_owned(),
+        reason::EXCEEDS_MAX_QUOTA if why.has(CauseType::QuotaExceeded) => format!(
+            "Lower its minimum parallelism, or lower its requests {RESUBMIT}, or have an administrator raise the \
+             ResourceQuota; see {describe_quota}. It blocks no other Job."
+        ),
         reason::EXCEEDS_MAX_QUOTA => format!(
             "Lower its parallelism, or lower its requests {RESUBMIT}, or have an administrator raise the quota; see \
              {show}. It blocks no other Job."
@@ -144,7 +153,7 @@ pub(super) fn pending(job: &Job) -> Option<Finding> {
     let line = format!("waits in the queue {queue} for quota and nodes for another {}", queue_text::pods(pods));
     // Its status does not say which of the two it lacks.
     let step = next_step(job, queue, reason::WAITING_FOR_QUOTA, &Diagnosis::default())
-        + " If the quota is free, no node can take its Pods now: see `raftsman node list`.";
+        + " If the quota is free, a ResourceQuota is full or no node can take its Pods now: see `raftsman node list`.";
     Some(Finding::new(reason::WAITING_FOR_QUOTA, line, step))
 }
 

@@ -19,7 +19,6 @@ use crate::amount::Name;
 use crate::kept::{Kept, Phase};
 use crate::nodes::Nodes;
 use crate::pass::Pass;
-use crate::rank;
 use crate::room::{self, Rooms};
 use crate::search::{Findings, Search};
 use crate::spec::Policy;
@@ -52,13 +51,13 @@ impl Engine {
             self.queues.values_mut().for_each(|queue| queue.searches_from = now);
             self.timers.clone().iter().for_each(|(_, name)| self.wake_at(name, now));
         }
-        self.recent_grants.expire(now);
         self.tell(nodes);
         self.review_parked(nodes, now);
         self.restore_holds(nodes, now);
         self.restore_room(nodes);
         self.leave_avoided_flavors(nodes);
         self.follow_nodes(nodes);
+        self.review_namespace_reservations(nodes);
         let (mut turns, mut served) = (BTreeMap::new(), 0);
         let mut ready: Vec<Pass> = Vec::new();
         for (pool, dirty) in self.changed_pools(nodes, now) {
@@ -173,10 +172,8 @@ impl Engine {
         self.leave_line(&name);
         let mut findings = Findings::default();
         let outcome = self.serve(&name, pass, nodes, &mut findings);
-        if findings.awaits_refusal || matches!(outcome, Outcome::Advanced) {
-            let since = &mut self.queue_mut(&name).0.awaits_refusal_since;
-            *since = findings.awaits_refusal.then(|| since.unwrap_or(pass.now));
-        }
+        // A reservation in a queue goes only to the first blocked workload. From here on, all are treated alike.
+        findings.blocked.append(&mut findings.held_back);
         let (work, parked) =
             (u32::try_from(findings.effort.work).unwrap_or(u32::MAX), self.park(&findings.blocked, nodes, pass.now));
         self.searches_paid_until = findings.effort.paid_until(self.searches_paid_until.max(pass.now));
@@ -213,17 +210,30 @@ impl Engine {
         pass.blocked.extend((awaits_nodes || matches!(outcome, Outcome::Blocked)).then_some(name));
     }
 
+    /// The workloads that a ResourceQuota holds back reserve room in it, and not on nodes that others could use meanwhile.
+    fn hold_back(&mut self, name: &Name, findings: &Findings, nodes: &mut dyn Nodes) {
+        for blocked in findings.held_back.iter().filter(|blocked| !blocked.possible.is_empty()) {
+            self.reserve_resource_quota(&blocked.id, &blocked.fit);
+        }
+        if findings.is_reserver_held_back {
+            self.clear_reserver(name);
+            self.tell(nodes);
+        }
+    }
+
     /// Starts one workload of a queue that has left the line.
     fn serve(&mut self, name: &Name, pass: &mut Pass, nodes: &mut dyn Nodes, findings: &mut Findings) -> Outcome {
         let (queue, pool, now) = (&self.queues[name], &self.pools[&pass.pool], pass.now);
-        let Some(head) = rank::heads(queue, pool, now).next() else { return Outcome::Parked };
         let (strict, is_contended) =
             (queue.spec.strict, pass.is_contended || !pool.line.is_empty() || queue.users.len() > 1);
         let mut rooms = Rooms::new(queue, pool, pass.hold.as_ref(), now);
         let hold = pass.hold.as_ref();
-        let first = Search { engine: self, queue, rooms: &rooms, hold, nodes, findings, is_contended, now }.first(head);
+        let first = Search { engine: self, queue, rooms: &rooms, hold, nodes, findings, is_contended, now }.first();
+        self.hold_back(name, findings, nodes);
+        let head = first.as_ref().map(|start| &start.ask.id).or(findings.blocked.first().map(|blocked| &blocked.id));
+        let Some(order) = head.map(|id| self.waiting[id].order) else { return Outcome::Parked };
         // Under StrictFIFO, the next workload may preempt too, but must not start before an earlier preemptor.
-        let is_behind = strict && self.promised(name).any(|id| self.waiting[id].order < head.0.0);
+        let is_behind = strict && self.promised(name).any(|id| self.waiting[id].order < order);
         if let Some(start) = first.filter(|start| !is_behind || start.preempts()) {
             self.end_reservations(name, &start.ask.id);
             self.start(start, pass, nodes);
@@ -235,7 +245,7 @@ impl Engine {
             return Outcome::Blocked;
         }
 
-        let mut below_ceiling = Rooms::below_ceiling(queue, now);
+        let mut below_ceiling = Rooms::below_ceiling(&self.queues[name], now);
         let head = blocked.id.clone();
         let (in_pool, is_capped) = self.reserve(blocked, [&mut rooms, &mut below_ceiling], pass, nodes);
         let queue = &self.queues[name];

@@ -21,6 +21,12 @@ pub(crate) const DUE_SECONDS: i64 = 5;
 /// A Pod that is still there this long after its grace period is stuck, and nobody waits for it any more.
 pub const STUCK_AFTER_SECONDS: i64 = 30;
 
+/// From when a stopping Job is charged only for its remaining Pods, given the time from which one of them is stuck. Until then
+/// it keeps all its quota, so that smaller Jobs do not take that piece by piece. An interrupted gang keeps it for longer.
+pub fn shrinks_from(stuck_from: Option<Instant>, keeps_room_until: Option<Instant>) -> Option<Instant> {
+    stuck_from.and(stuck_from.max(keeps_room_until))
+}
+
 /// Which victims one search considers, besides those that the preemptor outranks.
 #[derive(Clone, Copy)]
 pub(crate) struct Strategy {
@@ -155,8 +161,10 @@ impl<'a> Occupants<'a> {
 
     /// Whether the Job controller returns the quota of a stopping workload Pod by Pod.
     fn shrinks(&self, holder: &Holder, pods: &[Occupant]) -> bool {
-        let keeps_room = holder.admitted.shape.as_ref().is_some_and(|it| it.keeps_room_until > Some(self.engine.now));
-        !keeps_room && pods.iter().any(|pod| pod.state == Occupancy::Stuck)
+        let now = self.engine.now;
+        let stuck_from = pods.iter().any(|pod| pod.state == Occupancy::Stuck).then_some(now);
+        let keeps_room_until = holder.admitted.shape.as_ref().and_then(|shape| shape.keeps_room_until);
+        shrinks_from(stuck_from, keeps_room_until).is_some_and(|from| from <= now)
     }
 
     pub fn unused_grants(&self, now: Instant) -> Vec<UnusedGrant<'a>> {
@@ -166,22 +174,6 @@ impl<'a> Occupants<'a> {
             Some((id, (due.len() < self.groups[id].len()).then_some(due.len() as i32), *until))
         };
         self.engine.holders.iter().filter_map(unused).collect()
-    }
-
-    /// What leaves if those of these unused grants are refused whose namespace is over a ResourceQuota. `None` without any.
-    pub fn with_refusals(&self, leaving: &Leaving<'a>, unused: &[&Id], nodes: &dyn Nodes) -> Option<Leaving<'a>> {
-        let (mut after, mut fits) = (None, BTreeMap::new());
-        for id in unused {
-            let holder = &self.engine.holders[*id];
-            let Some(shape) = &holder.admitted.shape else { continue };
-            if !*fits.entry(shape).or_insert_with(|| self.engine.fits_namespace(shape, 0, std::iter::empty(), nodes)) {
-                let after = after.get_or_insert_with(|| leaving.clone());
-                after.pods.extend(self.groups[*id].iter().map(|pod| pod.uid.clone()));
-                after.holders.push((holder, None));
-                after.balance.credit(holder, None);
-            }
-        }
-        after
     }
 
     /// How many Pods an array can lose without falling below its minimum. Those that are only expected may never be created.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api::cause::{CauseType, Diagnosis};
-use api::meta::{Object, key_of};
+use api::meta::{Object, key_of, split_key};
 use api::proto::kueue_v1beta2::{ClusterQueue, Cohort, LocalQueue, ResourceFlavor};
 use api::queue::StopPolicy;
 use api::queue_policy::QueuePolicy;
@@ -77,6 +77,11 @@ impl Engine {
         }
         self.namespaces.remove(name);
         self.namespaces.extend(labels.map(|labels| (name.into(), labels.clone())));
+        self.evaluate_namespace(name);
+    }
+
+    /// Evaluates the waiting workloads of a namespace again.
+    pub(crate) fn evaluate_namespace(&mut self, name: &str) {
         for key in self.locals_in(name).map(|(key, _)| key.clone()).collect::<Vec<Name>>() {
             self.withdraw_classes(&key);
             self.offer_classes(&key);
@@ -235,6 +240,7 @@ impl Engine {
 
     /// Takes the waiting workloads of a LocalQueue out of its ClusterQueue.
     fn withdraw_classes(&mut self, key: &Name) {
+        self.end_namespace_reservation(split_key(key).0);
         if let Some(spec) = self.local_mut(key).spec.clone() {
             self.clear_reserver(&spec.cluster_queue);
             let promised = self.promised(&spec.cluster_queue);

@@ -12,6 +12,7 @@ use api::taint;
 use crate::amount::{self, Name, Need, Totals, quantity};
 use crate::layout::Layout;
 use crate::notice::{Notice, reason};
+use crate::resource_quota::PodCharge;
 use crate::spec::QueueSpec;
 use crate::workload::Shape;
 
@@ -56,6 +57,8 @@ pub(crate) struct Fit {
     pub is_covered: bool,
     /// It returns the quota of a grant after this many seconds at most.
     pub time_limit: Option<i64>,
+    /// What each Pod will use of the namespace's ResourceQuotas.
+    pub charge: PodCharge,
 }
 
 /// A flavor for each request of a [`Fit`].
@@ -98,9 +101,10 @@ impl Fit {
         let amounts = amounts.into_iter().chain([(api::queue::PODS.to_owned(), 1)]);
         let amounts = amounts.filter(|(_, amount)| *amount > 0 && shape.needs_nodes);
         let per_pod = amounts.map(|(name, amount)| (name.into(), amount)).collect();
-        let time_limit =
-            [shape.time_limit, shape.pod_limit, spec.policy.run_seconds(shape.own_limit)].into_iter().flatten().min();
-        Ok(Fit { shape: shape.clone(), queue: queue.clone(), requests, least, per_pod, is_covered, time_limit })
+        let run_seconds = spec.policy.run_seconds(shape.own_limit);
+        let time_limit = [shape.time_limit, shape.pod_limit, run_seconds].into_iter().flatten().min();
+        let charge = shape.charge_with(run_seconds).clone();
+        Ok(Fit { shape: shape.clone(), queue: queue.clone(), requests, least, per_pod, is_covered, time_limit, charge })
     }
 
     /// The combinations of flavors, in order of preference.

@@ -39,6 +39,7 @@ impl Engine {
 
     pub(crate) fn start(&mut self, Start { ask, fit, flavors, way }: Start, pass: &mut Pass, nodes: &mut dyn Nodes) {
         self.pool_mut(&pass.pool).lacks_nodes_since = None;
+        self.note_namespace_start(&ask.id, &fit);
         let preemption = match way {
             Way::Fits(placement) => return self.grant(&ask, (&fit, &flavors), &placement, nodes, pass.now),
             Way::Preempts(preemption) => preemption,
@@ -189,7 +190,7 @@ impl Engine {
     fn redeemable(&self, ask: &Ask, booking: &Booking, nodes: &mut dyn Nodes) -> Option<Placement> {
         let (Booking { fit, flavors, placement, .. }, all) = (booking, booking.placement.count);
         let balance = Balance::new(self, &fit.queue, None);
-        let quota = fit.most(flavors, |index| balance.surplus((index, 0)));
+        let quota = fit.most(flavors, |index| balance.surplus((index, 0))).min(self.headroom(&ask.id, fit).pods());
         let whole = (quota >= all).then(|| nodes.fit(ask, (all, all), &[])).flatten();
         let (least, most) = (fit.shape.min_count, quota.min(all - 1).min(self.wanted(&ask.id)));
         let is_earlier = |other: &Id| self.waiting[other].order < ask.waiting.order;
@@ -197,12 +198,7 @@ impl Engine {
         if whole.is_some() || !fit.shape.is_array || most < least || is_behind() {
             return whole;
         }
-        let mut part = nodes.fit(&Ask { preferred: placement.nodes.clone(), ..ask.clone() }, (least, most), &[])?;
-        // Its victims may still fill its ResourceQuota, in which the whole promise is counted.
-        let fits = |count: &i32| self.fits_namespace(&fit.shape, count - all, std::iter::empty(), nodes);
-        part.count = [part.count, least].into_iter().find(fits)?;
-        part.nodes.truncate(part.count as usize);
-        Some(part)
+        nodes.fit(&Ask { preferred: placement.nodes.clone(), ..ask.clone() }, (least, most), &[])
     }
 
     /// Where the workload starts once the Pods that are leaving have ended.
@@ -216,7 +212,9 @@ impl Engine {
         let mut occupants = Occupants::of(self, nodes);
         occupants.trusts_absence = true;
         let leaving = occupants.leaving(Balance::new(self, &fit.queue, None), i64::MAX);
-        leaving.balance.fits(&fit.amounts(flavors, count)).then(|| nodes.fit(ask, (count, count), &leaving.pods))?
+        let headroom = self.headroom(&ask.id, fit).without(leaving.holders.iter().copied());
+        let has_quota = leaving.balance.fits(&fit.amounts(flavors, count)) && headroom.pods() >= count;
+        has_quota.then(|| nodes.fit(ask, (count, count), &leaving.pods))?
     }
 
     /// Charges a promise for the rest of the pass if `sign` is 1, and undoes that if it is -1.
@@ -279,7 +277,6 @@ impl Engine {
         now: Instant,
     ) {
         let (id, pods) = (ask.id.clone(), placement.count);
-        self.note_grant(ask);
         self.remove_waiting(&id);
         if let Some(held) = self.holders.get(&id).map(|holder| holder.admitted.clone()) {
             self.set_admitted(id.clone(), Admitted { count: held.count + pods, ..held });

@@ -69,6 +69,7 @@ impl Engine {
         let flavors = options.into_iter().find(|flavors| {
             stopping.is_some()
                 || (Balance::new(self, &fit.queue, None).fits(&fit.amounts(flavors, shape.min_count))
+                    && self.headroom(id, &fit).pods() >= shape.min_count
                     && nodes.obstacle(&self.ask(id, &fit, flavors, nodes, self.now)).is_none_or(|it| it.is_temporary))
         })?;
         self.kept.insert(id.clone(), Kept::vacate(Booking::new(fit.clone(), flavors.clone()), self.now));

@@ -129,6 +129,18 @@ impl<Room> Kept<Room> {
         self.phase != Phase::Yielded || self.start.is_some()
     }
 
+    /// Whether work may use what a reservation keeps: it ends in time, or the awaited work may be waiting for it.
+    pub(crate) fn lets_pass(
+        &self,
+        time_limit: Option<i64>,
+        id: Option<&str>,
+        creator: Option<&str>,
+        now: Instant,
+    ) -> bool {
+        let seconds = self.awaited.deadline(id, self.start).map(|end| (end - now).num_seconds());
+        self.awaited.exempts(creator) || time_limit.is_some_and(|limit| Some(limit) <= seconds)
+    }
+
     /// Whether it has made no progress for this long, or the clock has been set back.
     pub fn is_idle_for(&self, seconds: i64, now: Instant) -> bool {
         !(0..seconds).contains(&(now - self.since).num_seconds())

@@ -19,6 +19,7 @@ use crate::kept::Phase;
 use crate::nodes::Nodes;
 use crate::notice::Notice;
 use crate::preemption_record::{Allotment, PreemptionRecord, Revisions};
+use crate::resource_quota::PodCharge;
 use crate::spec::Ground;
 use crate::state::{Decision, Engine};
 use crate::workload::{Admitted, Id, Workload};
@@ -203,10 +204,14 @@ impl Ledger {
     }
 
     /// Records an unfinished Pod of the Job `id`.
-    pub fn add_pod(&mut self, id: &Id, key: Arc<str>, charge: &Charge, is_deleting: bool) {
+    pub fn add_pod(&mut self, id: &Id, key: Arc<str>, charge: &Charge, in_namespace: PodCharge, is_deleting: bool) {
         let charged = || Admitted::of(api::meta::split_key(&key).0, &charge.status()?);
         let first = || Box::new(Pods { charge: charged(), deleting: BTreeMap::new() });
-        self.touch(id).pods.get_or_insert_with(first).deleting.insert(key, is_deleting);
+        let pods = self.touch(id).pods.get_or_insert_with(first);
+        pods.deleting.insert(key, is_deleting);
+        if let Some(charged) = &mut pods.charge {
+            charged.charge = in_namespace;
+        }
     }
 
     /// A Pod of the Job `id`, or the bare Pod `id`, has ended or is gone.

@@ -41,7 +41,7 @@ fn observe(ledger: &mut Ledger, name: &str, version: i64, is_admitted: bool) {
 fn add_pod(ledger: &mut Ledger, name: &str) {
     let job = job(name, true);
     let charge = Charge::of_job(&job, api::job_demand::held(&job).unwrap());
-    ledger.add_pod(&name.into(), "ns/pod".into(), &charge, false);
+    ledger.add_pod(&name.into(), "ns/pod".into(), &charge, PodCharge::default(), false);
 }
 
 /// The grants that are issued now, as `NAME@VERSION`.

@@ -159,6 +159,9 @@ impl Engine {
     /// `None` if the workload does not wait.
     pub fn explain(&self, id: &Id) -> Option<Explanation> {
         let (notice, shape) = (self.notice(id)?, &self.waiting.get(id)?.shape);
+        let fit = self.evaluate(shape).0.filter(|_| notice.reason == reason::WAITING_FOR_QUOTA);
+        let shortage = fit.and_then(|fit| self.resource_quota_shortage(id, &fit));
+        let notice = shortage.map_or(notice, |why| Notice::new(reason::WAITING_FOR_QUOTA, why));
         let mut short = Vec::new();
         if let Ok(name) = self.open_queue(&shape.local_queue) {
             let queue = &self.queues[name];

@@ -22,12 +22,12 @@ use crate::state::{Engine, PoolId, Stalled};
 use crate::workload::Id;
 
 /// A workload reserves against later ones in its own queue once it has waited this long.
-const RESERVE_AFTER_SECONDS: i64 = 60;
-const QUEUE_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const RESERVE_AFTER_SECONDS: i64 = 60;
+pub(crate) const QUEUE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Shorter, because a reservation in a cohort begins at once.
 const COHORT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A workload that still runs this long after its time limit has no known end.
-const OVERDUE_SECONDS: i64 = 60;
+pub(crate) const OVERDUE_SECONDS: i64 = 60;
 
 impl Engine {
     /// Takes what is kept against later workloads out of the queue's rooms. Returns what is kept of the pool if it is the

@@ -63,10 +63,7 @@ impl Rooms {
     }
 
     fn usable(&self, time_limit: Option<i64>, id: Option<&str>, creator: Option<&str>) -> &[Room] {
-        let passes = |Kept { start, awaited, .. }: &Kept<()>| {
-            let seconds = awaited.deadline(id, *start).map(|end| (end - self.now).num_seconds());
-            awaited.exempts(creator) || time_limit.is_some_and(|limit| Some(limit) <= seconds)
-        };
+        let passes = |kept: &Kept<()>| kept.lets_pass(time_limit, id, creator, self.now);
         if self.reservations.iter().all(passes) { &self.free } else { &self.spare }
     }
 

@@ -1,15 +1,16 @@
 //! Finds how one workload can start: with which flavors, how many Pods, which nodes and which victims.
 
 use std::cell::OnceCell;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::time::Instant;
 
 use crate::amount::Totals;
-use crate::candidates::{DUE_SECONDS, Occupants};
+use crate::candidates::Occupants;
 use crate::fit::{Fit, Flavoring};
-use crate::kept::{Kept, Phase};
+use crate::kept::Kept;
 use crate::nodes::{Ask, Nodes, Placement};
 use crate::rank::{self, Head};
 use crate::room::{Room, Rooms};
@@ -61,13 +62,18 @@ pub(crate) struct Blocked {
 /// What a search has learned besides a start.
 #[derive(Default)]
 pub(crate) struct Findings {
+    /// The first is the workload whose turn it is.
     pub blocked: Vec<Blocked>,
+    /// For each full ResourceQuota, the first of the workloads before that one which it holds back.
+    pub held_back: Vec<Blocked>,
+    /// The workload that has reserved nodes for the queue cannot start before a ResourceQuota has room.
+    pub is_reserver_held_back: bool,
+    /// How many classes [`Search::first`] has looked at.
+    examined: usize,
     /// Some workload had quota, but no nodes.
     pub lacks_nodes: bool,
     /// Some workload may find victims once Pods have changed.
     pub lacks_victims: bool,
-    /// A preemption waits to see whether another Job refuses its grant.
-    pub awaits_refusal: bool,
     /// How many classes the next search skips; 0 if this one has reached the end.
     pub resume: Option<usize>,
     pub effort: Effort,
@@ -87,9 +93,48 @@ pub(crate) struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// Tries the queue's first workload. If that cannot start, it is the first of the findings.
-    pub fn first(&mut self, head: Head) -> Option<Start> {
-        self.attempt(head, true, self.hold.is_none()).map_err(|blocked| self.findings.blocked.push(blocked)).ok()
+    /// Tries the workload whose turn it is. If that cannot start, it is the first of the findings.
+    ///
+    /// A full ResourceQuota must not block other namespaces. So a workload that it holds back only tries to preempt, and
+    /// otherwise leaves the turn to the next. In a strict queue, that is the next one which those limits do not cover.
+    pub fn first(&mut self) -> Option<Start> {
+        let engine = self.engine;
+        let queue = self.queue;
+        let mut awaited_limits = BTreeSet::new();
+        let mut attempts = 0;
+        for head @ ((_, id), fit) in rank::heads(queue, &engine.pools[&queue.pool], self.now) {
+            self.findings.examined += 1;
+            let limits = || fit.charge.limits().map(|limit| (fit.shape.namespace(), limit));
+            let is_behind = limits().any(|limit| awaited_limits.contains(&limit));
+            let may_start = !(is_behind && queue.spec.strict);
+            let is_next = self.hold.is_none() && !engine.is_behind_reservation(id, fit);
+            if may_start && self.has_headroom(head) {
+                return self.attempt(head, true, is_next).map_err(|blocked| self.findings.blocked.push(blocked)).ok();
+            }
+            self.findings.is_reserver_held_back |= queue.reserver.as_ref() == Some(id);
+            let may_preempt = may_start && attempts < TRIALS_MAX && (!is_behind || attempts < PREEMPTORS_MAX);
+            let blocked = if may_preempt {
+                attempts += 1;
+                match self.attempt(head, true, is_next && !is_behind) {
+                    Ok(start) => return Some(start),
+                    Err(blocked) => blocked,
+                }
+            } else if is_behind {
+                continue;
+            } else {
+                Blocked { id: id.clone(), fit: fit.clone(), possible: fit.flavorings(), with_quota: Vec::new() }
+            };
+            if !is_behind {
+                awaited_limits.extend(limits());
+                self.findings.held_back.push(blocked);
+            }
+        }
+        None
+    }
+
+    /// Whether the workload's ResourceQuotas have room for it now.
+    fn has_headroom(&self, ((_, id), fit): Head) -> bool {
+        fit.charge.is_empty() || self.engine.unreserved_headroom(id, fit).pods() >= fit.shape.min_count
     }
 
     /// The preemption priority of the earliest workload above `priority` that may preempt and can start, with or without victims.
@@ -109,7 +154,8 @@ impl Search<'_> {
     /// Finds the earliest workload that can pass the first.
     pub fn later(&mut self) -> Option<Start> {
         let (queue, rooms) = (self.queue, self.rooms);
-        let mut heads = rank::heads(queue, &self.engine.pools[&queue.pool], self.now).enumerate().skip(1);
+        let mut heads =
+            rank::heads(queue, &self.engine.pools[&queue.pool], self.now).enumerate().skip(self.findings.examined);
         let has_quota = |((_, id), fit): Head| fit.is_within(|index| rooms.for_workload(id, fit)[index].all);
         for (_, head) in heads.by_ref().take(PREEMPTORS_MAX).filter(|(_, it)| queue.spec.preempts() || has_quota(*it)) {
             // An earlier leader may have preempted for its PriorityClass, without storing the promise.
@@ -118,7 +164,9 @@ impl Search<'_> {
                 Err(blocked) => self.findings.blocked.push(blocked),
             }
         }
-        if queue.heads.len() <= 1 + PREEMPTORS_MAX || rooms.excludes_all(&queue.layout, &queue.minima) {
+        if queue.heads.len() <= self.findings.examined + PREEMPTORS_MAX
+            || rooms.excludes_all(&queue.layout, &queue.minima)
+        {
             return None;
         }
         if queue.minima.fit_no_node(self.nodes) {
@@ -127,6 +175,9 @@ impl Search<'_> {
         }
         let mut trials = 0;
         for (position, head) in heads.filter(|(_, head)| has_quota(*head)) {
+            if !self.has_headroom(head) {
+                continue;
+            }
             let is_too_large = head.1.per_pod.iter().any(|(resource, amount)| self.nodes.headroom(resource) < *amount);
             if is_too_large || (trials >= TRIALS_MAX && position < queue.sweep.0) {
                 self.findings.lacks_nodes = true;
@@ -184,7 +235,9 @@ impl Search<'_> {
                     Some(_) => continue,
                 };
                 let Some(found) = self.preempt(fit, option, (least, wanted)) else { continue };
-                if self.postpones(&found) || (found.victims.is_empty() && !is_next) {
+                // The Pods of an array that are about to be created can soon be preempted one by one.
+                let is_premature = found.victims.iter().any(|victim| victim.is_premature);
+                if is_premature || (found.victims.is_empty() && !is_next) {
                     break;
                 }
                 return Ok(start(option, Way::Preempts(found)));
@@ -200,19 +253,6 @@ impl Search<'_> {
         Err(Blocked { id: id.clone(), fit: fit.clone(), possible, with_quota })
     }
 
-    /// Whether to wait for the outcome of recent grants, which may spare victims.
-    fn postpones(&mut self, found: &Preemption) -> bool {
-        let is_premature = found.victims.iter().any(|victim| victim.is_premature);
-        let awaits_refusal = !is_premature && found.may_be_needless && self.may_await_refusal();
-        self.findings.awaits_refusal |= awaits_refusal;
-        is_premature || awaits_refusal
-    }
-
-    /// This is bounded, because a backlog in a full namespace gets one such grant after another.
-    fn may_await_refusal(&self) -> bool {
-        self.queue.awaits_refusal_since.is_none_or(|since| (0..DUE_SECONDS).contains(&(self.now - since).num_seconds()))
-    }
-
     /// The first of the options in which the most Pods start now, and those that have quota but no nodes.
     fn fit_now(
         &mut self,
@@ -224,17 +264,10 @@ impl Search<'_> {
         let least = fit.shape.min_count;
         let (mut best, mut with_quota) = (None::<(usize, Placement)>, Vec::new());
         for (position, (ask, flavors)) in options.iter().enumerate() {
-            let most = fit.most(flavors, |index| rooms[index].all).min(wanted);
+            let in_namespace = self.engine.unreserved_headroom(&ask.id, fit).pods();
+            let most = fit.most(flavors, |index| rooms[index].all).min(wanted).min(in_namespace);
             let to_beat = best.as_ref().map_or(least - 1, |(_, placement)| placement.count);
             if most <= to_beat {
-                continue;
-            }
-            if self.engine.crowds_preemptor(ask, most, self.nodes) {
-                self.findings.lacks_victims = true;
-                self.findings
-                    .effort
-                    .retry_by(self.engine.kept[Phase::Granted].values().filter_map(|it| it.start).min());
-                self.findings.effort.retry_by(self.engine.namespace_retry_at(ask));
                 continue;
             }
             match self.nodes.fit(ask, (least, most), &[]) {
@@ -258,13 +291,18 @@ impl Search<'_> {
         if free >= least && fit.most(flavors, |index| self.rooms.for_workload(&ask.id, fit)[index].all) < least {
             return None;
         }
+        let headroom = &engine.headroom(&ask.id, fit);
+        if headroom.pods() >= least && engine.unreserved_headroom(&ask.id, fit).pods() < least {
+            return None;
+        }
         let not_before =
             fit.shape.preempts_from.max(Some(self.queue.searches_from.max(engine.searches_paid_until - SEARCH_BURST)));
         let most = if fit.shape.is_array { most.min(PREEMPTING_MAX.max(least)) } else { most };
         let occupants = OnceCell::new();
         let mut search = |count: i32| {
             let (needs, is_covered) = (&fit.amounts(flavors, count), fit.is_covered);
-            let preemptor = Preemptor { engine, name: &fit.queue, ask, count, needs, is_covered, reserved, now };
+            let preemptor =
+                Preemptor { engine, name: &fit.queue, ask, count, needs, headroom, is_covered, reserved, now };
             preemptor.grounds(self.nodes).first()?;
             self.findings.lacks_victims = true;
             let effort = &mut self.findings.effort;
@@ -272,7 +310,6 @@ impl Search<'_> {
                 effort.retry_by(not_before);
                 return None;
             }
-            effort.retry_by(engine.namespace_retry_at(ask));
             preemptor.search(occupants.get_or_init(|| Occupants::of(engine, self.nodes)), self.nodes, effort)
         };
         let (mut best, mut too_many) = (search(least)?, i64::from(most) + 1);

@@ -13,7 +13,6 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use api::proto::batch_v1::{JobAdmission, JobHold};
-use api::proto::core_v1::ResourceQuota;
 use api::queue_policy::HALF_LIFE_SECONDS;
 use api::time::Instant;
 
@@ -27,7 +26,7 @@ use crate::minima::Minima;
 use crate::nodes::Versions;
 use crate::notice::Notice;
 use crate::preemption_record::PreemptionRecord;
-use crate::recent_grants::RecentGrants;
+use crate::resource_quota::Namespace;
 use crate::spec::{Ground, GroupSpec, LocalSpec, QueueSpec};
 use crate::workload::{Admitted, Id, Order, Shape, Waiting};
 
@@ -63,7 +62,9 @@ pub struct Engine {
     pub(crate) cohorts: HashMap<Name, Vec<GroupSpec>>,
     /// The half-lives that Cohort objects set.
     pub(crate) half_lives: HashMap<Name, i64>,
-    pub(crate) resource_quotas: HashMap<Name, Vec<Arc<ResourceQuota>>>,
+    pub(crate) resource_quotas: HashMap<Name, Namespace>,
+    /// The namespaces in whose ResourceQuotas a workload has reserved room.
+    pub(crate) reserving_namespaces: BTreeSet<Name>,
     pub(crate) namespaces: HashMap<Name, BTreeMap<String, String>>,
     pub(crate) capacity: Amounts,
     /// The cohorts that share `capacity`.
@@ -83,7 +84,6 @@ pub struct Engine {
     pub(crate) reshaped: BTreeSet<Id>,
     /// The holders that avoid nodes, and may need other flavors for that.
     pub(crate) avoiding: BTreeSet<Id>,
-    pub(crate) recent_grants: RecentGrants,
     pub(crate) stored_holds: Vec<(Id, JobHold)>,
     /// False during the first round of a leader, which restores what an earlier one has kept.
     pub(crate) has_decided: bool,
@@ -259,8 +259,6 @@ pub(crate) struct Queue {
     pub sweep: (usize, u64),
     /// The end of the pause after an expensive search for victims has failed.
     pub searches_from: Instant,
-    /// Since when its preemptions have waited for other Jobs to refuse their grants.
-    pub awaits_refusal_since: Option<Instant>,
     pub reservation: Option<Kept<Stalled>>,
     /// The timeouts of its reservations in the queue and in the cohort.
     pub queue_timeout: Timeout,

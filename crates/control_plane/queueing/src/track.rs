@@ -27,8 +27,8 @@ impl Engine {
             Some(Workload::Admitted(admitted)) => self.set_admitted(id, admitted),
             workload => {
                 self.remove_waiting(&id);
-                if let Some(holder) = self.holders.get(&id) {
-                    self.note_release(&holder.admitted.cluster_queue.clone(), holder.serial);
+                if self.holders.contains_key(&id) {
+                    self.note_release(&id);
                     self.unlink(&id);
                 }
                 if let Some(Workload::Waiting(waiting)) = workload {
@@ -70,7 +70,7 @@ impl Engine {
                     self.reshaped.insert(id.clone());
                 }
                 if admitted.count < known.admitted.count {
-                    self.note_release(&admitted.cluster_queue, serial);
+                    self.note_release(&id);
                 }
                 self.unlink(&id);
                 (serial, is_evicted)
@@ -105,7 +105,10 @@ impl Engine {
         }
     }
 
-    fn note_release(&mut self, name: &Name, serial: u64) {
+    fn note_release(&mut self, id: &Id) {
+        self.note_namespace_release(id);
+        let name = &self.holders[id].admitted.cluster_queue.clone();
+        let serial = self.holders[id].serial;
         let (queue, pool) = self.queue_mut(name);
         pool.is_freed = true;
         queue.reservation.iter_mut().for_each(|kept| kept.note_end(serial));
@@ -160,6 +163,7 @@ impl Engine {
     fn account(&mut self, holder: &Holder, sign: i128) {
         let (name, key) = (&holder.admitted.cluster_queue, &holder.admitted.local_queue);
         self.charge(name, &holder.totals, sign);
+        self.charge_namespace(&holder.admitted, sign);
         self.queue_mut(name).0.count_unlisted(&holder.admitted, sign);
         if let Some(user) = self.queue_mut(name).0.user(&holder.admitted.user) {
             holder.totals.iter().for_each(|(slot, amount)| user.used.add(slot, sign * amount));
@@ -243,6 +247,9 @@ impl Engine {
         let Some(promise) = self.kept.remove(Phase::Promised, id) else { return false };
         self.queue_mut(&promise.room.fit.queue).1.is_freed = true;
         self.dirty.insert(promise.room.fit.queue.clone());
+        if !promise.room.fit.charge.is_empty() {
+            self.wake_namespace(promise.room.fit.shape.namespace(), self.now);
+        }
         self.withdrawn.push(id.clone());
         self.clear_hold(id);
         true
@@ -276,6 +283,7 @@ impl Engine {
     /// Removes a waiting workload from its class.
     pub(crate) fn delist(&mut self, id: &Id) {
         self.stop_reserving(id);
+        self.release_resource_quota(id);
         let Waiting { shape, order, .. } = self.waiting[id].clone();
         if self.locals[&shape.local_queue].classes[&shape].members.len() > 1 {
             self.change_members(&shape, |members| members.remove(&(order, id.clone())));
@@ -325,7 +333,8 @@ impl Engine {
         let fit = self.open_queue(&shape.local_queue).and_then(|name| {
             let queue = &self.queues[name];
             let requests = fit::requests(shape, (name, &queue.spec), &queue.layout, &self.flavors)?;
-            Fit::new(shape, (name, &queue.spec), &queue.layout, &self.pools[&queue.pool].quota, requests)
+            let fit = Fit::new(shape, (name, &queue.spec), &queue.layout, &self.pools[&queue.pool].quota, requests)?;
+            self.check_resource_quotas(&fit).map(|()| fit)
         });
         match fit {
             Ok(fit) => {

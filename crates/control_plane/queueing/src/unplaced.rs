@@ -133,6 +133,7 @@ impl Engine {
             notice = Notice::new(reason::UNSCHEDULABLE, obstacle.why);
             self.parked.insert(shape.clone(), (found.queue.clone(), obstacle.has_claims));
             self.stop_reserving(id);
+            self.release_resource_quota(id);
         }
         let is_parked = fit.is_none();
         self.offer(&mut class, fit, notice);
@@ -154,7 +155,7 @@ impl Engine {
         nodes.is_crowded_out(&ask, &is_in_pool).then(|| Diagnosis::new(text, CauseType::UsedOutsideCohort))
     }
 
-    /// Renews the notices of a queue's workloads that have quota but no nodes, or have reserved nodes.
+    /// Renews the notices of a queue's workloads that have quota but no nodes, have reserved nodes, or wait for a ResourceQuota.
     pub(crate) fn note_waits(&mut self, name: &Name, blocked: &[Blocked], nodes: &mut dyn Nodes, now: Instant) {
         let (mut before, mut waits) = (std::mem::take(&mut self.queue_mut(name).0.node_waits), BTreeMap::new());
         for Blocked { id, fit, with_quota, .. } in blocked {
@@ -163,16 +164,21 @@ impl Engine {
                 let placement = Placement { count: fit.shape.min_count, nodes: reserved.room.clone() };
                 self.stored_hold(&reserved.with(Booking { placement, ..booking.clone() }))
             });
-            if (with_quota.is_empty() && hold.is_none()) || self.holders.contains_key(id) {
+            let shortage = self.resource_quota_shortage(id, fit);
+            if (with_quota.is_empty() && hold.is_none() && shortage.is_none()) || self.holders.contains_key(id) {
                 continue;
             }
             let first = NodeWait { due: time::later(now, REPORT_AFTER_SECONDS), notice: None };
             let mut wait = before.remove(id).unwrap_or(first);
             let reason = if with_quota.is_empty() { reason::WAITING_FOR_QUOTA } else { reason::WAITING_FOR_NODES };
-            if now >= wait.due || wait.notice.as_ref().is_some_and(|it| (it.reason, &it.hold) != (reason, &hold)) {
+            let is_outdated = |notice: &Notice| {
+                (notice.reason, &notice.hold) != (reason, &hold)
+                    || notice.why.has(CauseType::QuotaExceeded) != shortage.is_some()
+            };
+            if now >= wait.due || wait.notice.as_deref().is_some_and(is_outdated) {
                 let explain = |it| self.in_flavor(fit, it, nodes.explain(&self.ask(id, fit, it, nodes, now)));
                 let why = with_quota.iter().map(explain).reduce(Diagnosis::and);
-                let why = why.unwrap_or_else(|| self.evaluate(&fit.shape).1.why.clone());
+                let why = why.or(shortage).unwrap_or_else(|| self.evaluate(&fit.shape).1.why.clone());
                 let outsiders = with_quota.iter().find_map(|it| self.outsiders(id, fit, it, nodes));
                 let why = why.and(outsiders.unwrap_or_default());
                 let notice = Some(Arc::new(Notice { reason, why, hold }));

@@ -18,6 +18,7 @@ use prost::Message;
 use crate::amount::{self, Amounts, Name};
 use crate::awaited::{creator_account, driver_account};
 use crate::interrupted::keeps_room_until;
+use crate::resource_quota::PodCharge;
 
 /// The condition of a Job that was parked and asks again only because its back-off has ended. It does not preempt.
 pub const REQUEUED: &str = api::condition::REQUEUED;
@@ -79,6 +80,10 @@ pub struct Shape {
     pub creator: Option<Name>,
     /// The quantities that each Pod requests, by resource.
     pub requests: Vec<(String, String)>,
+    /// What each Pod uses of the namespace's ResourceQuotas.
+    pub charge: PodCharge,
+    /// The same for an array that is not admitted yet, if its queue gives its Pods a deadline.
+    pub charge_with_deadline: Option<PodCharge>,
     /// An encoded Pod with only what decides its placement.
     pub pod: Vec<u8>,
     /// For an admitted Job that avoids nodes and could change its flavors: a Pod with its own node selector and tolerations.
@@ -170,6 +175,8 @@ impl Shape {
             together: 0,
             held: Some((admission.cluster_queue.as_str().into(), admission.flavors.clone())),
             requests: admission.requests.iter().map(|(name, amount)| (name.clone(), amount.string.clone())).collect(),
+            charge: self.charge_with(admission.run_seconds).clone(),
+            charge_with_deadline: None,
             never_preempts: self.never_preempts || admission.min_count == 0,
             ..self
         }
@@ -210,13 +217,15 @@ pub struct Admitted {
     pub cluster_queue: Name,
     /// What each Pod is charged.
     pub requests: Amounts,
+    /// What each Pod uses of the namespace's ResourceQuotas.
+    pub charge: PodCharge,
     /// The flavor that is charged, by resource.
     pub flavors: BTreeMap<String, String>,
     /// The Pods that it is charged for.
     pub count: i32,
     /// If this is above `count`, it waits for the difference.
     pub wanted: i32,
-    /// The shape of one more Pod. It may be unset unless the workload wants more or keeps room, or its namespace has a ResourceQuota.
+    /// The shape of one more Pod. It may be unset unless the workload wants more or keeps room.
     pub shape: Option<Arc<Shape>>,
     /// The fewest Pods with which an array runs; 0 for a workload that is evicted whole.
     pub min_count: i32,
@@ -239,6 +248,7 @@ impl Admitted {
             local_queue,
             cluster_queue: admission.cluster_queue.as_str().into(),
             requests: amount::amounts(&admission.requests),
+            charge: PodCharge::default(),
             flavors: admission.flavors.clone(),
             count: admission.count,
             wanted: 0,
@@ -297,6 +307,7 @@ impl Waiting {
             name: self.name.clone(),
             user: shape.user.clone(),
             ends: limit.map(|seconds| time::later(admitted.since, seconds)),
+            charge: shape.charge_with(admission.run_seconds).clone(),
             wanted: if shape.is_array { shape.count } else { 0 },
             shape: Some(Arc::new(Shape::clone(shape).within(admission))),
             ..admitted

@@ -12,6 +12,7 @@ use api::kind::Kind;
 use api::proto::batch_v1::{JobAdmission, JobFailure, JobUsage};
 use api::proto::core_v1::{Pod, PodCondition, PodSpec, PodStatus, Toleration};
 use api::proto::meta_v1::OwnerReference;
+use api::quota::Usage;
 use api::time::{self, Instant};
 use api::why::pod::{Failure, Pending};
 use api::why::reason::{CONTAINER_CREATING, CRASH_LOOP};
@@ -122,6 +123,8 @@ pub struct PodView {
     pub devices: Box<[String]>,
     /// Its place in a queue, or the quota that it is charged.
     pub queue: Option<Box<PodQueue>>,
+    /// What it uses of ResourceQuotas, until it has ended.
+    pub quota_usage: Option<Arc<Usage>>,
     /// Set once it is bound.
     pub accounting: Option<PodUsage>,
     /// It is exempt from retirement: a user wants that, or only its node has its whole log.
@@ -163,6 +166,7 @@ impl PodView {
         let meta = pod.metadata.unwrap_or_default();
         let (spec, status) = (pod.spec.unwrap_or_default(), pod.status.unwrap_or_default());
         let containers = || status.init_container_statuses.iter().chain(&status.container_statuses);
+        let quota_usage = (!Phase::of(&status.phase).has_ended()).then(|| quota_usage(&spec));
         let object = ObjectView::new(Pod::INFO, &meta);
         let ready = condition::find(&status.conditions, "Ready");
         let ready_since = ready.and_then(|ready| time::opt(&ready.last_transition_time));
@@ -180,6 +184,7 @@ impl PodView {
         let was_cut_short = was_deleted || (object.deletion.is_some() && status.phase != Phase::Succeeded.word());
         PodView {
             queue,
+            quota_usage,
             accounting,
             is_kept: has_long_log || api::retirement::is_kept(&meta),
             preempted: was_cut_short && is_disrupted(&status, job_gang::PREEMPTED),
@@ -330,6 +335,11 @@ fn labels(mut labels: BTreeMap<String, String>) -> Arc<BTreeMap<String, String>>
 fn rate(rate: Rate) -> Arc<Rate> {
     static LATEST: Common<Rate> = Common::new();
     LATEST.share(rate)
+}
+
+fn quota_usage(spec: &PodSpec) -> Arc<Usage> {
+    static LATEST: Common<Usage> = Common::new();
+    LATEST.share(Usage::of_pod(spec, false))
 }
 
 fn conditions(status: PodStatus) -> Arc<Vec<(String, String)>> {

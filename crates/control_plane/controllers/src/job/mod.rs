@@ -150,7 +150,6 @@ impl JobController {
             violation,
             quotas,
             is_other_assembling,
-            follows_returned_grant: self.waiters.follows_returned_grant(),
             has_queue_deadline: added_deadline.is_some(),
         }
     }

@@ -3,7 +3,6 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use api::meta::Object;
 use api::proto::batch_v1::Job;
@@ -14,24 +13,15 @@ use super::decide::Needs;
 use crate::cache::informers::Informers;
 use crate::job::quota_waiters::QuotaWaiters;
 
-/// A returned grant has reached the next Job within this time.
-const REGRANT: Duration = Duration::from_millis(500);
-
 pub(super) struct Waiters {
     quotas: QuotaWaiters,
     /// By namespace, the key of the Job whose gang is being created in several Commits.
     assembling: Mutex<HashMap<String, String>>,
-    /// When a Job last returned a grant because its ResourceQuota was full.
-    returned: Mutex<Option<Instant>>,
 }
 
 impl Waiters {
     pub(super) fn start(informers: &Arc<Informers>, queue: &WorkQueue) -> Waiters {
-        Waiters {
-            quotas: QuotaWaiters::start(informers, queue.clone()),
-            assembling: Mutex::default(),
-            returned: Mutex::default(),
-        }
+        Waiters { quotas: QuotaWaiters::start(informers, queue.clone()), assembling: Mutex::default() }
     }
 
     /// Whether another Job in this namespace is creating a gang.
@@ -39,17 +29,10 @@ impl Waiters {
         self.assembling.lock().get(namespace).is_some_and(|holder| holder != key)
     }
 
-    pub(super) fn follows_returned_grant(&self) -> bool {
-        self.returned.lock().is_some_and(|at| at.elapsed() < REGRANT)
-    }
-
     /// Records what a reconcile found.
     pub(super) fn record(&self, key: &str, job: &Job, needs: &Needs) {
         if let Some((shortage, pods)) = &needs.quota {
             self.quotas.wait(job, shortage, *pods);
-        }
-        if needs.has_returned_grant {
-            *self.returned.lock() = Some(Instant::now());
         }
         if needs.is_assembling {
             self.assembling.lock().insert(job.namespace().to_owned(), key.to_owned());

@@ -5,13 +5,16 @@ use std::sync::Arc;
 
 use api::kind::Kind;
 use api::meta::Object;
+use api::proto::core_v1::ResourceQuota;
+use api::quota::Usage;
 use client::informer::{Delta, Informer};
 use parking_lot::Mutex;
 use queueing::Id;
 use tokio::sync::Notify;
 
-use crate::cache::informers::Informers;
+use crate::cache::informers::{Informers, NAMESPACE};
 use crate::cache::job_view::JobView;
+use crate::cache::pod_queue::PodQueue;
 use crate::cache::pod_view::PodView;
 
 /// An object that configures queues, by its key.
@@ -25,8 +28,6 @@ pub enum Setting {
     Node(Arc<str>),
     /// The LimitRanges and ResourceQuotas of this namespace.
     Limits(Arc<str>),
-    /// The usage of its ResourceQuotas.
-    QuotaUsage(Arc<str>),
     /// Any PriorityClass.
     Priorities,
 }
@@ -46,6 +47,8 @@ pub struct Changes {
     pub jobs: VecDeque<JobChange>,
     /// A Pod's key, and the workload that it has joined, changed or left.
     pub pods: Vec<(Arc<str>, Id)>,
+    /// The keys of Pods without a queued Job whose use of a ResourceQuota has changed.
+    pub other_pods: Vec<Arc<str>>,
 }
 
 #[derive(Default)]
@@ -61,6 +64,11 @@ pub fn version(resource_version: &str) -> i64 {
 
 pub fn workload_of(pod: &PodView) -> Option<&str> {
     Some(pod.queue.as_ref()?.workload_uid(&pod.uid))
+}
+
+/// What a Pod uses of ResourceQuotas, unless the admission of a Job covers that.
+pub fn other_usage(pod: &PodView) -> Option<&Usage> {
+    pod.quota_usage.as_deref().filter(|_| !matches!(pod.queue.as_deref(), Some(PodQueue::Charged(_))))
 }
 
 impl Inbox {
@@ -82,12 +90,14 @@ impl Inbox {
         let in_namespace = |key: Arc<str>| Setting::Limits(api::meta::split_key(&key).0.into());
         inbox.follow_setting(&informers.policies.limit_ranges, in_namespace, |old, new| old.spec == new.spec);
         inbox.follow_setting(&informers.policies.quotas, in_namespace, |old, new| old.spec == new.spec);
-        let usage = |key: Arc<str>| Setting::QuotaUsage(api::meta::split_key(&key).0.into());
-        inbox.follow_setting(&informers.policies.quotas, usage, |_, _| false);
         inbox.follow_setting(&informers.policies.priority_classes, |_| Setting::Priorities, |_, _| false);
         let (for_jobs, for_pods) = (inbox.clone(), inbox.clone());
         informers.jobs.on_change(move |delta| for_jobs.job_changed(delta));
-        informers.pods.on_change(move |delta| for_pods.pod_changed(delta));
+        let quotas = informers.policies.quotas.clone();
+        informers.pods.on_change(move |delta| {
+            for_pods.pod_changed(delta);
+            for_pods.other_pod_changed(delta, &quotas);
+        });
         inbox
     }
 
@@ -128,6 +138,14 @@ impl Inbox {
         }
         for id in before.filter(|_| before != after).into_iter().chain(after) {
             self.add(|changes| changes.pods.push((delta.key.clone(), id.into())));
+        }
+    }
+
+    /// A namespace that gets its first ResourceQuota later is counted then.
+    fn other_pod_changed(&self, delta: &Delta<PodView>, quotas: &Informer<ResourceQuota>) {
+        let has_changed = delta.old.as_deref().and_then(other_usage) != delta.new.as_deref().and_then(other_usage);
+        if has_changed && !quotas.by_index(NAMESPACE, api::meta::split_key(&delta.key).0).is_empty() {
+            self.add(|changes| changes.other_pods.push(delta.key.clone()));
         }
     }
 

@@ -9,11 +9,12 @@ use api::condition;
 use api::kind::Kind;
 use api::meta::{Object, key_of, split_key};
 use api::proto::batch_v1::{Job, JobHold};
+use api::quota::Usage;
 use client::Fence;
 use futures::FutureExt;
 use futures::future::OptionFuture;
 use queueing::nodes::Unlimited;
-use queueing::{Amounts, Id, Ledger, Shape, Subject, Workload};
+use queueing::{Amounts, Id, Ledger, PodCharge, Shape, Subject, Workload};
 use scheduler::Admission;
 use tokio::sync::{Mutex, watch};
 use tokio::task::coop::consume_budget;
@@ -137,7 +138,7 @@ impl<'a> Leader<'a> {
         changes.settings.extend(queues.local_queues.keys().into_iter().map(Setting::LocalQueue));
         changes.settings.extend(informers.namespaces.keys().into_iter().map(Setting::Namespace));
         changes.settings.extend(informers.nodes.keys().into_iter().map(Setting::Node));
-        let in_namespace = |key: Arc<str>| Setting::QuotaUsage(split_key(&key).0.into());
+        let in_namespace = |key: Arc<str>| Setting::Limits(split_key(&key).0.into());
         changes.settings.extend(informers.policies.quotas.keys().into_iter().map(in_namespace));
         for job in informers.jobs.list().iter().filter(|job| job.is_queued) {
             self.observe_job(key_of(&job.namespace, &job.name).into(), job);
@@ -161,6 +162,10 @@ impl<'a> Leader<'a> {
         }
         for (key, id) in changes.pods {
             self.pod_changed(key, &id);
+            consume_budget().await;
+        }
+        for key in changes.other_pods {
+            self.count_other_pod(&key);
             consume_budget().await;
         }
     }
@@ -193,12 +198,35 @@ impl<'a> Leader<'a> {
                 self.nodes.each.extend(new.map(|new| (name, new)));
                 engine.set_capacity(self.nodes.total.clone());
             }
-            Setting::QuotaUsage(namespace) => {
-                engine.set_resource_quotas(&namespace, informers.policies.quotas(&namespace))
-            }
-            Setting::Limits(namespace) => self.observe_again(informers.jobs.by_index(NAMESPACE, &namespace)),
+            Setting::Limits(namespace) => self.limits_changed(&namespace),
             Setting::Priorities => self.observe_again(informers.jobs.list()),
         }
+    }
+
+    fn limits_changed(&mut self, namespace: &str) {
+        let informers = &self.context.informers;
+        self.ledger.engine.set_resource_quotas(namespace, &informers.policies.quotas(namespace));
+        self.observe_again(informers.jobs.by_index(NAMESPACE, namespace));
+        let counted = self.ledger.engine.other_pods(namespace);
+        counted.iter().for_each(|key| self.count_other_pod(key));
+        for pod in informers.pods.by_index(NAMESPACE, namespace).iter().filter(|pod| !pod.is_terminal()) {
+            let key: Arc<str> = key_of(namespace, &pod.name).into();
+            self.count_other_pod(&key);
+            if let Some(PodQueue::Charged(charge)) = pod.queue.as_deref() {
+                self.pod_changed(key, &charge.job_uid().into());
+            }
+        }
+    }
+
+    fn charge(&self, namespace: &str, usage: Option<&Usage>) -> PodCharge {
+        let quotas = self.context.informers.policies.quotas(namespace);
+        usage.map(|usage| PodCharge::of(usage, &quotas)).unwrap_or_default()
+    }
+
+    fn count_other_pod(&mut self, key: &Arc<str>) {
+        let pod = self.context.informers.pods.get_key(key);
+        let charge = self.charge(split_key(key).0, pod.as_deref().and_then(inbox::other_usage));
+        self.ledger.engine.set_other_pod(key, charge);
     }
 
     /// The Pods of these Jobs may now get other defaults.
@@ -242,18 +270,22 @@ impl<'a> Leader<'a> {
         let (policies, namespace) = (&self.context.informers.policies, job.namespace());
         let limit_ranges = policies.limit_ranges(namespace);
         let mut workload = Workload::of_job(job, &limit_ranges)?;
+        let quotas = policies.quotas(namespace);
+        if !quotas.is_empty() {
+            let template = job.spec.as_ref()?.template.as_ref()?.spec.as_ref()?;
+            workload.count_against(&quotas, job, &policies.admitted_spec(namespace, template));
+        }
         // A new leader needs the shapes of all admitted Jobs, to keep room for their missing Pods.
         let is_new = self.ledger.version(job.uid()).is_none();
         let shape = match &mut workload {
             Workload::Waiting(waiting) => &mut waiting.shape,
-            Workload::Admitted(admitted)
-                if admitted.shape.is_none() && !is_new && policies.quotas(namespace).is_empty() =>
-            {
-                return Some(workload);
-            }
-            Workload::Admitted(admitted) => {
-                admitted.shape.get_or_insert_with(|| Arc::new(Shape::of_job(job, &limit_ranges).unwrap_or_default()))
-            }
+            Workload::Admitted(admitted) if admitted.shape.is_none() && !is_new => return Some(workload),
+            Workload::Admitted(admitted) => admitted.shape.get_or_insert_with(|| {
+                Arc::new(Shape {
+                    charge: admitted.charge.clone(),
+                    ..Shape::of_job(job, &limit_ranges).unwrap_or_default()
+                })
+            }),
         };
         let (shape, mut pod) = (Arc::make_mut(shape), (self.context.sample_pod)(job));
         pod.set_defaults();
@@ -270,7 +302,10 @@ impl<'a> Leader<'a> {
     fn pod_changed(&mut self, key: Arc<str>, id: &Id) {
         let pod = self.context.informers.pods.get_key(&key).filter(|pod| inbox::workload_of(pod) == Some(&**id));
         match pod.as_ref().and_then(|pod| Some((pod, pod.queue.as_deref()?))) {
-            Some((pod, PodQueue::Charged(charge))) => self.ledger.add_pod(id, key, charge, pod.deletion.is_some()),
+            Some((pod, PodQueue::Charged(charge))) => {
+                let in_namespace = self.charge(&pod.namespace, pod.quota_usage.as_deref());
+                self.ledger.add_pod(id, key, charge, in_namespace, pod.deletion.is_some());
+            }
             Some((pod, PodQueue::Bare(bare))) => {
                 let version = inbox::version(&pod.resource_version);
                 let mut workload = bare.workload.clone();

@@ -36,18 +36,31 @@ impl Choice<'_, '_> {
         let candidates = Vec::from_iter(self.victims.iter().map(|victim| &victim.candidate));
         let mut set = nodes.make_room(ask, count, &self.leaving.pods, &candidates, &|set| self.permits(set))?;
         let settled = if set.len() > PUT_BACK_MAX { set.len() } else { 0 };
+        self.add_for_resource_quota(&mut set);
         self.add_for_quota(&mut set);
         self.validate(&set, Credit::ByPolicy, nodes)?;
         self.minimize(&mut set, settled, nodes);
         self.exchange(&mut set, nodes);
         let placement = self.place(&set, Credit::All, nodes)?;
         let grace = self.members(&set).map(|victim| victim.grace).max().unwrap_or(self.leaving.grace);
-        (!set.is_empty() || self.may_await()).then(|| Preemption {
-            victims: self.finish(&set),
-            placement,
-            grace,
-            may_be_needless: self.refusals_spare_a_victim(&set, nodes),
-        })
+        (!set.is_empty() || self.may_await()).then(|| Preemption { victims: self.finish(&set), placement, grace })
+    }
+
+    /// These victims come first, because they also return quota, whereas others may return nothing to its namespace.
+    fn add_for_resource_quota(&self, set: &mut Vec<usize>) {
+        let count = self.preemptor.count;
+        let mut headroom = self.headroom(set);
+        for (index, victim) in self.victims.iter().enumerate() {
+            let relieves = self.holder(victim).is_some_and(|holder| headroom.is_relieved_by(holder, count));
+            if relieves && victim.ground != Ground::PodPriority && !set.contains(&index) {
+                set.push(index);
+                if self.permits(set) {
+                    headroom = self.headroom(set);
+                } else {
+                    set.pop();
+                }
+            }
+        }
     }
 
     fn add_for_quota(&self, set: &mut Vec<usize>) {
@@ -109,18 +122,6 @@ impl Choice<'_, '_> {
                 *set = other;
             }
         }
-    }
-
-    fn refusals_spare_a_victim(self, set: &[usize], nodes: &mut dyn Nodes) -> bool {
-        let is_victim = |id| set.iter().any(|index| self.victims[*index].workload.as_ref() == Some(id));
-        let unused = self.unused.iter().filter(|(id, pods, _)| pods.is_none() && !is_victim(*id));
-        let unused = Vec::from_iter(unused.map(|(id, ..)| *id));
-        let Some(leaving) = &self.occupants.with_refusals(self.leaving, &unused, nodes) else { return false };
-        let choice = Choice { leaving, ..self };
-        (0..set.len())
-            .rev()
-            .take(PUT_BACK_MAX)
-            .any(|spared| choice.validate(&[&set[..spared], &set[spared + 1..]].concat(), Credit::All, nodes).is_some())
     }
 
     /// Quota that is being returned anyway is divided by fair sharing, unless this workload could have caused that.

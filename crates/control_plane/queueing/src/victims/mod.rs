@@ -16,6 +16,7 @@ use crate::candidates::{Occupants, Strategy, Victim, allows};
 use crate::kept::Phase;
 use crate::nodes::{Ask, Nodes, Placement};
 use crate::rank;
+use crate::resource_quota::Headroom;
 use crate::spec::{Ground, Policy};
 use crate::state::{Engine, Queue};
 
@@ -32,8 +33,6 @@ pub(crate) struct Preemption {
     pub placement: Placement,
     /// The seconds after which they have stopped.
     pub grace: i64,
-    /// A victim is needed only because of a grant that its Job will probably refuse.
-    pub may_be_needless: bool,
 }
 
 /// What the searches of a pass have found besides victims.
@@ -64,6 +63,8 @@ pub(crate) struct Preemptor<'a> {
     pub ask: &'a Ask,
     pub count: i32,
     pub needs: &'a Needs,
+    /// What is free in its ResourceQuotas.
+    pub headroom: &'a Headroom<'a>,
     /// See [`crate::unlisted`].
     pub is_covered: bool,
     pub reserved: Option<&'a Totals>,

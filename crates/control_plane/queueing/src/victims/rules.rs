@@ -9,6 +9,7 @@ use crate::amount::{Name, Slot};
 use crate::balance::Balance;
 use crate::candidates::{Excess, Leaving, Occupants, UnusedGrant, Victim};
 use crate::nodes::{Nodes, Placement};
+use crate::resource_quota::Headroom;
 use crate::spec::Ground;
 use crate::state::Holder;
 use crate::unlisted::is_device;
@@ -37,7 +38,7 @@ pub(super) struct Choice<'a, 'c> {
     /// The Pods that it waits for, and all that are leaving. A queue does not borrow for the latter.
     pub leaving: &'c Leaving<'a>,
     pub all_leaving: &'c Leaving<'a>,
-    /// Their Jobs may still refuse these grants, so no other workload is evicted because its queue borrows for them.
+    /// These grants can still be revoked, so no other workload is evicted because its queue borrows for them.
     pub unused: &'c [UnusedGrant<'a>],
     pub across: Option<Ground>,
     pub victims: Vec<Victim>,
@@ -109,6 +110,12 @@ impl<'a> Choice<'a, '_> {
             lacks.then_some(Shortfall { slot, others_help })
         };
         self.preemptor.needs.iter().filter_map(lack).collect()
+    }
+
+    /// What is free in the preemptor's ResourceQuotas once these victims have stopped.
+    pub fn headroom(&self, set: &[usize]) -> Headroom<'a> {
+        let victims = self.members(set).filter_map(|victim| Some((self.holder(victim)?, victim.pods)));
+        self.preemptor.headroom.clone().without(victims.chain(self.leaving.holders.iter().copied()))
     }
 
     pub fn permits(&self, set: &[usize]) -> bool {
@@ -198,13 +205,10 @@ impl<'a> Choice<'a, '_> {
 
     /// Where the preemptor starts, if these victims free all that it needs.
     pub fn place(&self, set: &[usize], credit: Credit, nodes: &mut dyn Nodes) -> Option<Placement> {
-        let Preemptor { engine, ask, count, .. } = self.preemptor;
+        let Preemptor { ask, count, .. } = self.preemptor;
         let victims = || self.members(set);
         let across = self.across.filter(|across| victims().any(|victim| victim.ground == *across));
-        let gone = victims().filter_map(|victim| Some((self.holder(victim)?, victim.pods)));
-        let gone = gone.chain(self.leaving.holders.iter().copied());
-        let is_valid = self.lacking(set, across, credit).is_empty()
-            && engine.fits_namespace(&ask.waiting.shape, count, gone, nodes);
+        let is_valid = self.lacking(set, across, credit).is_empty() && self.headroom(set).pods() >= count;
         let without = victims().flat_map(|victim| &victim.candidate.pods).chain(&self.leaving.pods);
         is_valid.then(|| nodes.fit(ask, (count, count), &Vec::from_iter(without.cloned())))?
     }

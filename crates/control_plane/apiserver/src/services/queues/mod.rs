@@ -13,6 +13,7 @@
 mod forecast;
 mod outlook;
 mod place;
+mod policies;
 mod reader;
 mod report;
 mod run_times;

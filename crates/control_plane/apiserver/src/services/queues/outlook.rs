@@ -16,14 +16,15 @@ use apiserver_core::model::object::AnyObject;
 use apiserver_core::model::resource::resource_of;
 use apiserver_core::storage::cache::CachedObject;
 use proto::batch_v1::{Job, JobHold, JobQueueStatus};
-use proto::core_v1::{LimitRange, Node, Pod};
+use proto::core_v1::{Node, Pod};
 use proto::raftsman_v1::{QueueEntry, QueueEstimate};
 use queueing::{Engine, Explanation, Id, Notice, Waiting, Workload};
 
 use super::forecast::{Basis, Estimate, Forecast, Subject, expected_end};
+use super::policies::Policies;
 use super::reader::Reader;
 use super::run_times::{RunTimes, Runs};
-use super::snapshot::{Holder, Member, Snapshot, all};
+use super::snapshot::{Holder, Member, Snapshot};
 use super::tasks::Tasks;
 use crate::registry::Registry;
 
@@ -42,7 +43,8 @@ pub(super) struct Outlook<'a> {
     registry: &'a Registry,
     /// It has decided nothing, so it describes the present.
     engine: Engine,
-    limit_ranges: HashMap<String, Vec<Arc<LimitRange>>>,
+    /// By namespace.
+    policies: HashMap<String, Arc<Policies>>,
     starts: HashMap<Id, Estimate>,
     ends: HashMap<Id, Estimate>,
     /// Workloads up to this position in their queue are in the forecast.
@@ -63,7 +65,7 @@ impl<'a> Outlook<'a> {
         let mut outlook = Outlook {
             registry,
             engine: snapshot.engine(&registry.caches, cohort),
-            limit_ranges: HashMap::new(),
+            policies: HashMap::new(),
             starts: HashMap::new(),
             ends: HashMap::new(),
             horizon: (COHORT_HORIZON / busy.max(1)).clamp(HORIZON_MIN, HORIZON),
@@ -73,10 +75,10 @@ impl<'a> Outlook<'a> {
             now,
         };
         let (mut forecast, mut run_times) = (Forecast::default(), RunTimes::new(registry, now));
+        for holder in cohort.iter().flat_map(|name| snapshot.holders(name)) {
+            outlook.add_holder(holder, (&mut forecast, &mut run_times), now);
+        }
         for name in cohort {
-            for holder in snapshot.holders(name) {
-                outlook.add_holder(holder, (&mut forecast, &mut run_times), now);
-            }
             for member in snapshot.waiting(name).iter().take(outlook.horizon) {
                 let object = member.object.decode();
                 outlook.lacks_nodes |=
@@ -98,6 +100,9 @@ impl<'a> Outlook<'a> {
 
     fn add_holder(&mut self, holder: &Holder, (forecast, run_times): (&mut Forecast, &mut RunTimes<'_>), now: Instant) {
         let mut object = holder.object.decode();
+        if let Some(job) = object.downcast_ref::<Job>() {
+            self.charge_holder(&holder.id, job);
+        }
         let runs: Runs = object.downcast_ref::<Job>().map(|job| run_times.of(job)).unwrap_or_default();
         let stopped = holder.admitted.stopping.then(|| (stopped_by(&object, now).max(now), Basis::Deadlines));
         if let Some(node) = stopped.and_then(|_| self.unreachable(holder.nodes())) {
@@ -118,6 +123,25 @@ impl<'a> Outlook<'a> {
         forecast.subjects.insert(holder.id.clone(), Subject { waiting: self.demand(&object), runs });
     }
 
+    /// Reads the policies of a namespace once, and tells the engine of its ResourceQuotas.
+    fn policies(&mut self, namespace: &str) -> Arc<Policies> {
+        let read = |namespace: &String| {
+            let policies = Policies::read(&self.registry.caches, namespace);
+            self.engine.set_resource_quotas(namespace, &policies.quotas);
+            Arc::new(policies)
+        };
+        self.policies.entry(namespace.to_owned()).or_insert_with_key(read).clone()
+    }
+
+    /// The cached holders do not know what they use of ResourceQuotas.
+    fn charge_holder(&mut self, id: &Id, job: &Job) {
+        let policies = self.policies(job.namespace());
+        if let Some(admitted) = self.engine.admitted(id).filter(|_| !policies.quotas.is_empty()) {
+            let workload = policies.counted(Workload::Admitted(admitted.clone()), job);
+            self.engine.set(id.clone(), Some(workload));
+        }
+    }
+
     fn unreachable(&self, nodes: impl IntoIterator<Item: AsRef<str>>) -> Option<String> {
         nodes.into_iter().find_map(|name| {
             let node =
@@ -136,8 +160,8 @@ impl<'a> Outlook<'a> {
     fn demand(&mut self, object: &AnyObject) -> Option<Waiting> {
         let workload = match object.downcast_ref::<Job>() {
             Some(job) => {
-                let read = |namespace: &String| all(&self.registry.caches, namespace).map(Arc::new).collect();
-                Workload::of_job(job, self.limit_ranges.entry(job.namespace().to_owned()).or_insert_with_key(read))
+                let policies = self.policies(job.namespace());
+                Workload::of_job(job, &policies.limit_ranges).map(|workload| policies.counted(workload, job))
             }
             None => Workload::of_pod(object.downcast_ref::<Pod>()?),
         };
@@ -148,6 +172,9 @@ impl<'a> Outlook<'a> {
 
     fn add_waiting(&mut self, object: &AnyObject) -> Option<Waiting> {
         let waiting = self.demand(object)?;
+        let namespace = &object.metadata().namespace;
+        let policies = self.policies(namespace);
+        self.engine.assume_reported_usage(namespace, &policies.quotas);
         self.engine.set(id(object), Some(Workload::Waiting(waiting.clone())));
         Some(waiting)
     }
@@ -156,7 +183,7 @@ impl<'a> Outlook<'a> {
     pub fn explain(&mut self, object: &AnyObject) -> Option<(Waiting, Explanation)> {
         let waiting = self.add_waiting(object)?;
         let mut explanation = self.engine.explain(&id(object))?;
-        let has_quota = explanation.short.is_empty();
+        let has_quota = explanation.short.is_empty() && !explanation.notice.why.has(CauseType::QuotaExceeded);
         explanation.notice = match stored_refusal(object) {
             _ if explanation.notice.reason != reason::WAITING_FOR_QUOTA => explanation.notice,
             Some((reason::WAITING_FOR_PREEMPTED, why)) => {

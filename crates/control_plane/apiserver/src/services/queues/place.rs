@@ -107,6 +107,7 @@ impl<'a> Places<'a> {
         // Its conditions then say whether the controllers have seen it.
         let is_unseen = explanation.notice.reason == reason::WAITING_FOR_QUOTA
             && explanation.short.is_empty()
+            && !explanation.notice.why.has(CauseType::QuotaExceeded)
             && stored_refusal(&object).is_none();
         let notice = behind_first(&place, &explanation, now).unwrap_or(explanation.notice);
         Some((place, without_nodes.or((!is_unseen).then_some(notice))))
@@ -152,7 +153,7 @@ fn behind_first(place: &QueuePlace, Explanation { notice, short }: &Explanation,
     let start = queue_text::when(first.expected_start.as_ref()?, now);
     let text =
         format!("{} {}/{} goes first, and is expected to start {start}", first.kind, first.namespace, first.name);
-    let is_unexplained = notice.reason == reason::WAITING_FOR_QUOTA
+    let is_unexplained = (notice.reason == reason::WAITING_FOR_QUOTA && !notice.why.has(CauseType::QuotaExceeded))
         || (notice.reason == reason::WAITING_FOR_NODES && notice.why.causes.is_empty());
     is_unexplained.then(|| Notice::new(notice.reason, Diagnosis::new(text, CauseType::ReservedForOthers)))
 }
@@ -166,6 +167,7 @@ fn no_estimate(outlook: &Outlook<'_>, Explanation { notice, short }: &Explanatio
         other if other != reason::WAITING_FOR_QUOTA => "the Job or its queue must be changed first",
         _ if outlook.lacks_nodes => "a Job that may go first waits for nodes",
         _ if position > outlook.horizon => &format!("only the first {} Jobs get an estimate", outlook.horizon),
+        _ if notice.why.has(CauseType::QuotaExceeded) => "it depends on when other Pods of the namespace end",
         _ if short.is_empty() => "the free quota is kept for another Job, or its nodes cannot take this one",
         _ if outlook.is_partial => "the Jobs that go first are too many, or have no deadline and no earlier runs",
         _ => "the Jobs that go first have no deadline and no earlier runs",

@@ -27,7 +27,7 @@ use api::why::reason::{
 };
 use api::{condition, job_gang, resources, text};
 use chrono::TimeDelta;
-use queueing::{REQUEUED, STUCK_AFTER_SECONDS, keeps_room_until};
+use queueing::{REQUEUED, STUCK_AFTER_SECONDS, keeps_room_until, shrinks_from};
 
 use super::fate::Pods;
 use super::room::{self, Obstacle};
@@ -35,8 +35,6 @@ use super::turn::{Turn, count, exactly};
 use super::{array, failures, interruptions, shared, unstarted, waiting};
 use crate::directives::Directive;
 
-/// The usage of a ResourceQuota falls a moment after a Pod has ended. A Job keeps its turn for this long meanwhile.
-const SHORTAGE_GRACE: TimeDelta = TimeDelta::seconds(3);
 /// Each retry of a parked Job takes a turn in its queue, so retries are rare.
 const REJECTED_RETRY_MIN: TimeDelta = TimeDelta::seconds(5);
 const REJECTED_RETRY_MAX: TimeDelta = TimeDelta::minutes(5);
@@ -151,28 +149,22 @@ fn refuse(turn: &mut Turn<'_>) {
 }
 
 fn accept(turn: &mut Turn<'_>, grant: &JobAdmission, work: Work) {
-    let now = turn.snapshot.now;
     if grant.count < work.together || has_outgrown(turn, grant) || shared::has_new_exclusion(turn) {
         return refuse(turn);
     }
-    let grace_end = time::opt(&grant.time).map(|granted| granted + SHORTAGE_GRACE).filter(|end| *end > now);
-    // A grant that is passed on follows no Pod's end. If each Job kept it, a long line of them would leave the quota idle.
-    let has_preempted =
-        turn.snapshot.job.status.iter().flat_map(|it| &it.queue).flat_map(|it| &it.hold).any(|it| it.preempting);
-    let grace_end = grace_end.filter(|_| has_preempted || !turn.snapshot.limits.follows_returned_grant);
-    match (room::obstacle(turn, pods_together(work)), grace_end) {
-        (None, _) => {
-            let grant = job_demand::storable(grant, turn.snapshot.cluster_version);
-            admit(turn, JobAdmission { count: grant.count.min(work.runnable), ..grant });
-        }
-        (Some(Obstacle::Quota(_)), Some(end)) if room::never_fit(turn, pods_together(work)).is_none() => {
-            turn.look_at(end)
-        }
-        (Some(obstacle), _) => {
-            turn.needs.has_returned_grant = matches!(obstacle, Obstacle::Quota(_));
-            give_way(turn, &obstacle, work);
-        }
+    if let Some(obstacle) = room::obstacle(turn, pods_together(work)) {
+        return give_way(turn, &obstacle, work);
     }
+    if job_demand::array_minimum(&turn.snapshot.job).is_none()
+        && let Some(why) = room::never_fit(turn, usize::try_from(work.runnable).unwrap_or_default())
+        && let Some(quota) = why.name(CauseType::QuotaExceeded)
+    {
+        let message =
+            format!("ResourceQuota {quota} is too small for all {} Pods at once, so they run in waves", work.runnable);
+        turn.warning(FAILED_CREATE, &message);
+    }
+    let grant = job_demand::storable(grant, turn.snapshot.cluster_version);
+    admit(turn, JobAdmission { count: grant.count.min(work.runnable), ..grant });
 }
 
 /// Parks a Job whose Pods would be rejected.
@@ -255,14 +247,9 @@ fn grow(turn: &mut Turn<'_>, pods: &Pods<'_>, work: &mut Work) {
     }
 }
 
-/// Why an admitted Job has had no Pods for longer than the grace period.
+/// Why an admitted Job without Pods still cannot create any.
 fn lasting_obstacle(turn: &mut Turn<'_>, pods: &Pods<'_>, work: Work) -> Option<Diagnosis> {
-    let waiting = turn.status.waiting.as_ref().filter(|it| it.reason == FAILED_CREATE && pods.active.is_empty())?;
-    let end = time::opt(&waiting.since)? + SHORTAGE_GRACE;
-    if end > turn.snapshot.now {
-        turn.look_at(end);
-        return None;
-    }
+    turn.status.waiting.as_ref().filter(|waiting| waiting.reason == FAILED_CREATE && pods.active.is_empty())?;
     room::obstacle(turn, pods_together(work))?.why().cloned()
 }
 
@@ -316,8 +303,7 @@ pub(super) fn give_back(turn: &mut Turn<'_>, pods: &Pods<'_>, work: Work) {
     }
 }
 
-/// A Job that is evicted or ending returns its quota all at once, so that smaller Jobs do not take it piece by piece. But a stuck Pod
-/// may take minutes or never end, so the Job is then charged only for its remaining Pods. Preemptors count on that.
+/// A stuck Pod may take minutes or never end, so a Job that is evicted or ending is then charged only for its remaining Pods.
 pub(super) fn shrink_if_stuck(turn: &mut Turn<'_>, is_ending: bool) {
     if !holds_quota(turn) || (!is_ending && turn.admission().is_some()) {
         return;
@@ -326,8 +312,8 @@ pub(super) fn shrink_if_stuck(turn: &mut Turn<'_>, is_ending: bool) {
     let remaining = || snapshot.pods.iter().filter(|pod| !pod.is_terminal());
     let overdue = remaining().filter_map(|pod| pod.deletion).min().map(|at| time::later(at, STUCK_AFTER_SECONDS));
     let awaits_node = remaining().any(|pod| snapshot.nodes.reasons.contains_key(&pod.node));
-    let Some(stuck) = awaits_node.then_some(snapshot.now).or(overdue) else { return };
-    let from = keeps_room_until(turn.spec, &turn.status).map_or(stuck, |until| until.max(stuck));
+    let stuck_from = awaits_node.then_some(snapshot.now).or(overdue);
+    let Some(from) = shrinks_from(stuck_from, keeps_room_until(turn.spec, &turn.status)) else { return };
     if from > snapshot.now {
         turn.look_at(from);
     } else if let Some(admission) = &mut queue(turn).admission {
@@ -369,11 +355,15 @@ fn release(turn: &mut Turn<'_>, work: Work) {
 fn park(turn: &mut Turn<'_>, reason: &str, why: &Diagnosis, since: Instant, work: Work) {
     let now = turn.snapshot.now;
     let age = turn.snapshot.job.created_at().map_or(TimeDelta::zero(), |created| now - created);
+    let back_off = (age / 2).clamp(REJECTED_RETRY_MIN, REJECTED_RETRY_MAX);
+    let is_short = room::shortage(turn, pods_together(work)).is_some();
     let retry = match reason {
         PODS_READY_TIMEOUT => TimeDelta::from_std(unstarted::delay(turn)).ok(),
         // Without its grant, the Job would not see a shortage in the scope Terminating.
-        _ if room::shortage(turn, pods_together(work)).is_some() && !turn.snapshot.limits.has_queue_deadline => None,
-        _ => Some((age / 2).clamp(REJECTED_RETRY_MIN, REJECTED_RETRY_MAX)),
+        _ if is_short && turn.snapshot.limits.has_queue_deadline => Some(back_off),
+        // It learns when a shortage ends. And its queue counts the Pods that have taken its ResourceQuota.
+        _ if is_short || why.has(CauseType::QuotaExceeded) => None,
+        _ => Some(back_off),
     };
     let waiting = JobWaiting {
         reason: reason.to_owned(),
@@ -395,7 +385,12 @@ fn stays_parked(turn: &mut Turn<'_>, work: Work) -> bool {
         return true;
     }
     let obstacle = if waiting.reason == PODS_READY_TIMEOUT { None } else { room::obstacle(turn, pods_together(work)) };
-    let Some(Obstacle::Quota(why)) = obstacle else { return false };
+    let why = match obstacle {
+        Some(Obstacle::Quota(why)) => why,
+        // It could not use a grant before its next try is due.
+        Some(Obstacle::Rejected(_)) => return true,
+        Some(Obstacle::OtherGang) | None => return false,
+    };
     // The usage in other messages changes too often to be written. This one changes only with the quota or the Job.
     if why.message != waiting.message
         && [&why, &waiting.diagnosis()].iter().any(|it| it.has(CauseType::QuotaTooSmallForGang))

@@ -6,24 +6,15 @@
 //!
 //! `pending` counts only Pods that nothing but quota holds back, because the queue may preempt for them.
 
-use std::time::Duration;
-
 use api::job_demand::{self, Work};
-use api::meta::Object;
 use api::proto::batch_v1::{JobAdmission, JobHold};
-use chrono::TimeDelta;
 
-use super::fate::{Ended, Pods};
-use super::liveness::revision;
-use super::room;
+use super::fate::Pods;
 use super::turn::{Turn, count};
 use crate::directives::Directive;
 
 /// Bounds `admission.pending`, and with it the cost of a reconcile.
 pub(super) const PENDING_MAX: usize = 100_000;
-/// How long after a Pod's end an array waits for the status of a ResourceQuota. Stored times are rounded down to seconds.
-const QUOTA_LAG_MAX: TimeDelta = TimeDelta::seconds(2);
-const QUOTA_POLL: Duration = Duration::from_millis(20);
 
 /// The new Pods of an array in one reconcile.
 #[derive(Clone, Copy)]
@@ -47,25 +38,6 @@ pub(super) fn budget(turn: &mut Turn<'_>, pods: &Pods<'_>, work: Work) -> Option
     admission.min_count = minimum.min(work.runnable).max(1);
     let allowed = (admission.count - stored).max(floor(admission) - alive).min(admission.count - alive);
     Some(Budget { allowed: usize::try_from(allowed).unwrap_or_default(), due: 0 })
-}
-
-/// Whether a full ResourceQuota is older than the ends of the uncounted Pods. If the array counted them now, it would return their
-/// quota without asking for more. A later Job would take its turn, and could then be preempted for nothing.
-pub(super) fn awaits_resource_quota(turn: &mut Turn<'_>, pods: &Pods<'_>) -> bool {
-    if pods.ended.is_empty() || turn.admission().is_none_or(|admission| admission.min_count == 0) {
-        return false;
-    }
-    let Some(shortage) = room::shortage(turn, 1) else { return false };
-    let Some(quota) = turn.snapshot.limits.quotas.iter().find(|it| it.name() == &*shortage.quota) else { return false };
-    let is_unreported = |it: &Ended<'_>| {
-        let is_recent = it.finished.is_some_and(|at| (turn.snapshot.now - at).abs() < QUOTA_LAG_MAX);
-        it.pod.is_terminal() && is_recent && revision(&it.pod.resource_version) > revision(quota.resource_version())
-    };
-    let waits = pods.ended.iter().all(is_unreported);
-    if waits {
-        turn.look_again(QUOTA_POLL);
-    }
-    waits
 }
 
 fn promise(turn: &Turn<'_>) -> Option<JobHold> {

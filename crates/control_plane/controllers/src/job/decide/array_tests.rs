@@ -133,22 +133,10 @@ fn a_back_off_does_not_delay_the_pods_for_which_an_array_has_preempted() {
 }
 
 #[test]
-fn an_array_keeps_its_turn_until_its_resource_quota_shows_a_pods_end() {
-    let report = |world: &mut World, revision: &str, used: &str| {
-        let (hard, metadata) = (json!({"pods": "2"}), json!({"name": "q", "resourceVersion": revision}));
-        let quota =
-            json!({"metadata": metadata, "spec": {"hard": hard}, "status": {"hard": hard, "used": {"pods": used}}});
-        world.limits.quotas = vec![Arc::new(api::proto::json::decode(quota.to_string().as_bytes()).unwrap().value)];
-    };
-    // The status shows the end, or that another Pod has taken the room, or it does not change.
-    for (revision, used, seconds, pending) in [("999", "1", 0, 1), ("999", "2", 0, 0), ("1", "2", 2, 0)] {
-        let mut world = array(2);
-        world.grant();
-        report(&mut world, "1", "2");
-        world.report(&world.created[0].clone(), Phase::Succeeded);
-        assert_eq!(quota(&mut world), (2, 0, 1));
-        report(&mut world, revision, used);
-        world.wait(seconds);
-        assert_eq!((quota(&mut world), world.status().succeeded), ((1, pending, 1), 1));
-    }
+fn an_array_asks_for_more_although_the_status_of_its_resource_quota_is_full() {
+    let mut world = array(2);
+    world.grant();
+    world.pod_quota(2, 2);
+    world.report(&world.created[0].clone(), Phase::Succeeded);
+    assert_eq!((quota(&mut world), world.status().succeeded), ((1, 1, 1), 1));
 }

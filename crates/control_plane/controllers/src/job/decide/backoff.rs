@@ -10,7 +10,7 @@ use api::proto::batch_v1::{JobBackOff, JobStatus};
 use api::time::{self, Instant};
 use chrono::TimeDelta;
 
-const DELAY_MAX: Duration = Duration::from_secs(600);
+const DELAY_MAX: Duration = Duration::from_secs(api::own_limit::RETRY_DELAY_MAX_SECONDS.unsigned_abs());
 const DELAYS: pacing::Backoff = pacing::Backoff::new(Duration::from_secs(10), DELAY_MAX);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

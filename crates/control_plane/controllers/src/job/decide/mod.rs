@@ -191,8 +191,6 @@ pub struct Needs {
     pub quota: Option<(Shortage, usize)>,
     /// It is creating a gang in several Commits, and other gangs of its namespace should wait.
     pub is_assembling: bool,
-    /// It has returned a grant because its ResourceQuota was full.
-    pub has_returned_grant: bool,
 }
 
 /// Decides. Never fails: what can't be done is told in the Plan. `is_taken` tells whether a Pod of the Job's namespace has a name.
@@ -224,9 +222,6 @@ pub fn decide(snapshot: &Snapshot, is_taken: &dyn Fn(&str) -> bool) -> Decision 
     }
     if belong::settle(&mut turn) {
         return turn.plan("adopting or releasing Pods");
-    }
-    if array::awaits_resource_quota(&mut turn, &pods) {
-        return turn.plan("waiting for the status of a ResourceQuota");
     }
     for step in [liveness::await_nodes, continuation::advance, relocation::request] {
         step(&mut turn, &mut pods);

@@ -163,7 +163,7 @@ fn pods_that_would_request_more_need_a_new_admission() {
 #[test]
 fn a_job_that_cannot_run_is_parked_until_its_cause_may_be_gone() {
     let mut world = queued(&json!({"parallelism": 1, "completions": 1}));
-    world.pod_quota(1, 1);
+    world.pod_quota(0, 0);
     world.grant();
     world.wait(3600);
     assert_eq!((world.held(), job_demand::of(&world.job)), (None, None));
@@ -186,42 +186,20 @@ fn a_gang_larger_than_its_resource_quota_is_parked_before_its_turn() {
 }
 
 #[test]
-fn a_parked_gang_learns_whether_the_resource_quota_is_large_enough() {
+fn a_parked_gang_asks_again_once_the_resource_quota_is_large_enough() {
     let gang = json!({"schedulingPolicy": {"gang": {}}});
     let mut world = queued(&json!({"parallelism": 8, "completions": 8, "scheduling": gang}));
     world.pod_quota(4, 1);
     world.grant();
-    for (hard, is_too_small) in [(4, true), (8, false), (7, true)] {
+    for hard in [4, 7] {
         world.pod_quota(hard, 1);
         world.settle();
         let message = &job_demand::parked(&world.job).expect("it is parked").message;
-        assert_eq!(message.contains(api::quota::REQUESTED_BY_GANG), is_too_small, "{message}");
+        assert!(message.contains(api::quota::REQUESTED_BY_GANG) && message.ends_with(&format!("={hard}")), "{message}");
     }
-}
-
-#[test]
-fn only_a_job_that_could_fit_its_resource_quota_keeps_its_turn_for_a_moment() {
-    for (hard, keeps_turn) in [(1, true), (0, false)] {
-        let mut world = queued(&json!({"parallelism": 1, "completions": 1}));
-        world.pod_quota(hard, hard);
-        let grant = JobAdmission { count: 1, time: Some(time::to_time(world.now)), ..Default::default() };
-        world.direct(Directive::Grant(Arc::new(grant)));
-        assert_eq!(job_demand::parked(&world.job).is_none(), keeps_turn);
-    }
-}
-
-#[test]
-fn only_a_preemptor_keeps_a_grant_that_another_job_has_just_returned() {
-    for preempting in [false, true] {
-        let mut world = queued(&json!({"parallelism": 1, "completions": 1}));
-        let hold = Some(JobHold { count: 1, preempting, ..Default::default() });
-        world.direct(Directive::Wait(Arc::new(Notice { reason: "WaitingForQuota", why: "".into(), hold })));
-        world.pod_quota(1, 1);
-        world.limits.follows_returned_grant = true;
-        let grant = JobAdmission { count: 1, time: Some(time::to_time(world.now)), ..Default::default() };
-        world.direct(Directive::Grant(Arc::new(grant)));
-        assert_eq!(job_demand::parked(&world.job).is_none(), preempting);
-    }
+    world.pod_quota(8, 1);
+    world.settle();
+    assert!(job_demand::of(&world.job).is_some());
 }
 
 #[test]
@@ -362,5 +340,16 @@ proptest! {
             world.settle();
         }
         prop_assert!(JobState::of(&world.job).is_finished(), "{:?}", world.job.status);
+    }
+}
+
+#[test]
+fn a_job_uses_its_grant_unless_a_limit_is_full_that_its_queue_does_not_count() {
+    for (limit, pods) in [("pods", 1), ("count/pods", 0)] {
+        let mut world = queued(&json!({"parallelism": 1, "completions": 1}));
+        let quota = json!({"spec": {"hard": {limit: "1"}}, "status": {"used": {limit: "1"}}});
+        world.limits.quotas = vec![Arc::new(api::proto::json::decode(quota.to_string().as_bytes()).unwrap().value)];
+        world.grant();
+        assert_eq!((world.alive().len(), job_demand::parked(&world.job).is_some()), (pods, pods == 0), "{limit}");
     }
 }

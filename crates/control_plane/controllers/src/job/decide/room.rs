@@ -1,12 +1,18 @@
 //! Whether the API server would accept more Pods of a Job. A group is atomic, so a Job creates only as many as fit.
+//!
+//! The queue has already counted a queued Job's Pods against the ResourceQuotas, so such a Job does not ask their status again.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::cause::{CauseType, Diagnosis};
+use api::job_demand;
 use api::kind::Kind;
+use api::proto::batch_v1::JobStatus;
 use api::proto::core_v1::{Pod, PodSpec, ResourceQuota};
+use api::quantity::Quantity;
 use api::quota::{self, Shortage};
+use api::why::reason::FAILED_CREATE;
 
 use super::turn::Turn;
 use super::waiting;
@@ -24,8 +30,6 @@ pub struct Limits {
     pub quotas: Vec<Arc<ResourceQuota>>,
     /// Another gang is being created in several Commits. Two of them could each take half of a ResourceQuota.
     pub is_other_assembling: bool,
-    /// Some Job has just returned a grant because its ResourceQuota was full.
-    pub follows_returned_grant: bool,
     /// The Pods are in the quota scope `Terminating` only because of the run time limit in the Job's grant.
     pub has_queue_deadline: bool,
 }
@@ -63,7 +67,30 @@ pub(super) fn shortage(turn: &Turn<'_>, pods: usize) -> Option<Shortage> {
         return Some(Shortage::of_invalid(pods, message.clone()));
     }
     let spec = pod_spec(turn).filter(|_| !quotas.is_empty())?;
+    if relies_on_queue(turn) {
+        let quotas = Vec::from_iter(quotas.iter().map(|quota| without_limits_of_queues(quota)));
+        return quota::check_pods(&quotas, spec, pods).err();
+    }
     quota::check_pods(quotas, spec, pods).err()
+}
+
+/// False for an admitted Job whose Pods have been rejected, because an unqueued Pod was faster or a quota was lowered. It then
+/// creates as many as the status allows.
+fn relies_on_queue(turn: &Turn<'_>) -> bool {
+    let is_rejected =
+        |status: &JobStatus| status.waiting.as_ref().is_some_and(|waiting| waiting.reason == FAILED_CREATE);
+    let job = &turn.snapshot.job;
+    turn.status.queue.is_some() && !(job_demand::held(job).is_some() && job.status.as_ref().is_some_and(is_rejected))
+}
+
+/// The limits stay listed, because they also require each container to state its resources.
+fn without_limits_of_queues(quota: &ResourceQuota) -> ResourceQuota {
+    let mut quota = quota.clone();
+    let hard = quota.spec.iter_mut().flat_map(|spec| &mut spec.hard);
+    for (_, limit) in hard.filter(|(name, _)| queueing::counts_limit(name)) {
+        *limit = Quantity::whole(i64::MAX).into();
+    }
+    quota
 }
 
 /// Why they would not allow so many Pods even in an empty namespace.
@@ -94,6 +121,9 @@ pub(super) fn obstacle(turn: &mut Turn<'_>, pods: usize) -> Option<Obstacle> {
     if let Some(shortage) = shortage(turn, pods) {
         let why = (pods > 1).then(|| never_fit(turn, pods)).flatten().unwrap_or_else(|| diagnose(turn, &shortage));
         turn.needs.quota = Some((shortage, pods));
+        return Some(Obstacle::Quota(why));
+    }
+    if let Some(why) = never_fit(turn, pods) {
         return Some(Obstacle::Quota(why));
     }
     let rejected = &turn.snapshot.rejected;

@@ -329,45 +329,6 @@ fn a_job_that_could_never_run_all_its_pods_at_once_runs_in_waves() {
 }
 
 #[test]
-fn a_preemptor_must_fit_its_resource_quota_once_its_victims_are_gone() {
-    let mut lab = lab(1, &[("owner", 8), ("guest", 0)]);
-    lab.run("victim", job("guest", 8, FOREVER));
-    lab.submit("mine", job("owner", 8, FOREVER));
-    for (used, victims) in [("3", 0), ("2", 1)] {
-        let quota = json!({"spec": {"hard": {"pods": "2"}}, "status": {"used": {"pods": used}}});
-        lab.queues.ledger.engine.set_resource_quotas("ns", vec![Arc::new(object(&quota))]);
-        lab.advance(1);
-        assert_eq!(lab.victims().len(), victims);
-    }
-}
-
-#[test]
-fn a_preemptor_counts_pods_that_the_status_of_its_resource_quota_does_not_show_yet() {
-    let mut lab = lab(1, &[("owner", 8), ("guest", 0)]);
-    let quota = json!({"spec": {"hard": {"pods": "2"}}, "status": {"used": {"pods": "1"}}});
-    lab.queues.ledger.engine.set_resource_quotas("ns", vec![Arc::new(object(&quota))]);
-    lab.run("victim", job("guest", 6, FOREVER));
-    lab.run("first", job("owner", 2, FOREVER));
-    lab.run("pair", job("owner", 2, FOREVER).gang(2));
-    assert_eq!(lab.victims().len(), 0);
-}
-
-#[test]
-fn a_preemptor_keeps_its_resource_quota_until_its_pods_exist() {
-    let mut lab = lab(1, &[("owner", 8), ("guest", 0)]);
-    let quota = json!({"spec": {"hard": {"pods": "1"}}, "status": {"used": {"pods": "1"}}});
-    lab.queues.ledger.engine.set_resource_quotas("ns", vec![Arc::new(object(&quota))]);
-    lab.run("victim", job("guest", 8, FOREVER));
-    lab.run("mine", job("owner", 4, FOREVER));
-    lab.run("rival", job("guest", 4, FOREVER));
-    let (pod, _) = lab.jobs.get_mut("victim").unwrap().tasks.pop_first().unwrap();
-    lab.world.pod_gone(&pod);
-    lab.reconcile(&"victim".into(), None);
-    lab.stall("last", job("guest", 8, FOREVER));
-    assert_eq!(["mine", "rival"].map(|name| lab.world.cluster.stand_ins_of(name).len()), [1, 0]);
-}
-
-#[test]
 fn a_grant_without_pods_is_evicted_before_a_running_job() {
     let mut lab = lab(2, &[("owner", 16), ("guest", 0)]);
     lab.run("running", job("guest", 8, FOREVER));

@@ -4,6 +4,7 @@
 mod drafts;
 mod pods;
 pub mod quota;
+mod resource_quota;
 mod store;
 mod writes;
 
@@ -12,7 +13,7 @@ use std::sync::Arc;
 
 use api::meta::Object;
 use api::proto::batch_v1::{Job, JobAdmission, JobEviction, JobInterruption, JobQueueStatus};
-use api::proto::core_v1::{Node, Pod};
+use api::proto::core_v1::{Node, Pod, ResourceQuota};
 use api::proto::kueue_v1beta2::ClusterQueue;
 use api::time::{self, Instant, to_time};
 use api::{job_demand, job_gang};
@@ -104,6 +105,7 @@ pub struct Lab {
     pub yields: usize,
     pub leader_changes: usize,
     specs: BTreeMap<String, ClusterQueue>,
+    resource_quotas: Vec<Arc<ResourceQuota>>,
     pub now: i64,
     serial: i64,
     /// The unfinished Jobs.
@@ -151,6 +153,7 @@ impl Lab {
             yields,
             leader_changes,
             specs,
+            resource_quotas: Vec::new(),
             now,
             serial,
             jobs,
@@ -183,6 +186,7 @@ impl Lab {
                 old.queue_report(&name).and_then(|it| it.remembered);
             self.set_queue(&name, queue);
         }
+        self.queues.ledger.engine.set_resource_quotas("ns", &self.resource_quotas);
         self.restore_workloads();
         for id in Vec::from_iter(self.jobs.keys().cloned()) {
             self.observe(&id);
@@ -252,6 +256,9 @@ impl Lab {
             }
         });
         shape.into_iter().for_each(|shape| crate::describe(Arc::make_mut(shape), run.pod()));
+        if let Some(workload) = workload.as_mut().filter(|_| !self.resource_quotas.is_empty()) {
+            workload.count_against(&self.resource_quotas, &run.job, &run.pod().spec.unwrap());
+        }
         self.queues.ledger.observe(id, Subject::Job(id.clone()), run.version, workload.clone());
         if workload.is_none() {
             self.jobs.remove(id);

@@ -9,4 +9,5 @@ mod least_work;
 mod needless_victims;
 mod owners;
 mod properties;
+mod resource_quotas;
 mod week;

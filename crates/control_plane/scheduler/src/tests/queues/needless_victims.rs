@@ -1,11 +1,9 @@
 //! A victim stops only for a preemptor that needs its room and then uses it.
 
-use std::sync::Arc;
-
 use serde_json::json;
 
 use super::cases::lab;
-use super::lab::{FOREVER, job, object};
+use super::lab::{FOREVER, job};
 
 #[test]
 fn the_quota_of_a_victim_of_the_priority_class_spares_borrowers() {
@@ -32,32 +30,6 @@ fn a_priority_class_preempts_only_if_the_policy_could_free_the_quota() {
         lab.run("urgent", job("q", 8, FOREVER).on(0).class(9));
         lab.advance(30);
         assert_eq!((&*lab.victims(), lab.running("urgent") == 1), (victims, !victims.is_empty()));
-    }
-}
-
-#[test]
-fn a_preemptor_waits_until_its_resource_quota_shows_the_latest_grant() {
-    for (hard, victims) in [(3, &[][..]), (4, &["victim"])] {
-        let mut lab = lab(1, &[("owner", 8), ("guest", 0)]);
-        let quota = |used: i32| {
-            let [hard, used] = [hard, used].map(|pods| json!({"pods": pods.to_string()}));
-            vec![Arc::new(object(&json!({"spec": {"hard": hard}, "status": {"used": used}})))]
-        };
-        lab.run("victim", job("guest", 6, FOREVER));
-        // The other Pod is not queued.
-        lab.queues.ledger.engine.set_resource_quotas("ns", quota(2));
-        lab.submit("first", job("owner", 2, FOREVER));
-        lab.advance(0);
-        if hard == 4 {
-            lab.queues.ledger.engine.set_resource_quotas("ns", quota(3));
-        }
-        lab.submit("pair", job("owner", 2, FOREVER).gang(2));
-        lab.advance(0);
-        if hard == 3 {
-            lab.queues.ledger.engine.set_resource_quotas("ns", quota(3));
-        }
-        lab.advance(2);
-        assert_eq!(lab.victims(), victims);
     }
 }
 
@@ -107,20 +79,6 @@ fn an_unused_grant_is_revoked_without_starting_its_pods() {
     lab.stall("unused", job("guest", 8, FOREVER));
     lab.run("mine", job("owner", 8, FOREVER));
     assert_eq!((lab.victims().len(), lab.jobs["unused"].place().evictions, lab.running("mine")), (0, 0, 1));
-}
-
-#[test]
-fn a_preemptor_briefly_awaits_a_grant_that_exceeds_its_resource_quota() {
-    for (hard, seconds, victims) in [("0", 2, 0), ("0", 6, 1), ("1", 0, 1)] {
-        let mut lab = lab(1, &[("owner", 4), ("other", 4), ("guest", 0)]);
-        let quota = json!({"spec": {"hard": {"pods": hard}, "scopes": ["Terminating"]}});
-        lab.queues.ledger.engine.set_resource_quotas("ns", vec![Arc::new(object(&quota))]);
-        lab.run("victim", job("guest", 4, FOREVER));
-        lab.stall("unused", job("other", 4, FOREVER).pod(json!({"activeDeadlineSeconds": 60})));
-        lab.run("mine", job("owner", 4, FOREVER));
-        lab.advance(seconds);
-        assert_eq!(lab.victims().len(), victims, "a quota of {hard} after {seconds} s");
-    }
 }
 
 #[test]

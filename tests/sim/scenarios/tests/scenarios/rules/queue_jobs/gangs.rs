@@ -5,9 +5,10 @@
 use serde_json::{Value, json};
 use tests::cluster::Client;
 use tests::dice::rounds;
+use tests::fields::condition;
 use tests::jobs::{pods, wait_complete, wait_ready, wait_until};
 use tests::patience::seconds;
-use tests::queues::{create_queue, queued, wait_held};
+use tests::queues::{create_queue, queued};
 use tests::simulated;
 
 use super::pod_quota;
@@ -81,16 +82,16 @@ fn start_both(client: &Client, size: usize, is_queued: bool) -> &'static str {
         client.create(&if is_queued { queued(client, job) } else { job });
     }
     client.create(&simulated::job("signal", "", json!({})));
-    let is_refused = |status: &Value| status["waiting"]["reason"] == "FailedCreate" && status["active"].is_null();
+    let is_refused = |status: &Value| {
+        let is_held = condition(status, "QuotaReserved")["message"] == "waiting for pods in ResourceQuota pods";
+        status["active"].is_null() && if is_queued { is_held } else { status["waiting"]["reason"] == "FailedCreate" }
+    };
     let winner = client.wait_for_all("jobs", "", seconds(15), |jobs| {
         let job = |name: &str| jobs.iter().find(|job| job["metadata"]["name"] == name).unwrap_or(&Value::Null);
         let statuses = ["a", "b"].map(|name| &job(name)["status"]);
         let winner = (0..2).find(|at| statuses[*at]["active"] == size && is_refused(statuses[1 - at]));
         winner.map(|at| ["a", "b"][at]).ok_or(format!("{statuses:?}"))
     });
-    if is_queued {
-        assert!(wait_held(client, other(winner), "FailedCreate").contains("exceeded quota"));
-    }
     assert_eq!(pods(client, other(winner)), Vec::<Value>::new());
     winner
 }

@@ -166,11 +166,11 @@ fn a_resource_quota_slows_a_job_down(client: &Client) {
     create_queue(client, &["--jobs", "2"]);
     pod_quota(client, 2);
     client.create(&queued(client, job("wide", "run=1h", json!({"parallelism": 5, "completions": 5}))));
-    wait_until(client, "wide", |status| status["ready"] == 2 && status["waiting"]["reason"] == "FailedCreate");
+    wait_until(client, "wide", |status| status["ready"] == 2 && status["queue"]["admission"]["count"] == 2);
     client.create(&queued(client, job("next", "", json!({"parallelism": 3, "completions": 6}))));
-    assert!(wait_held(client, "next", "FailedCreate").contains("exceeded quota"));
+    wait_held(client, "next", "WaitingForQuota");
     eventually(SOON, || match client.raftsman(&["job", "why", "next"]) {
-        ran if ran.stdout.contains("exceeded quota") => Ok(()),
+        ran if ran.stdout.contains("waiting for pods in ResourceQuota pods") => Ok(()),
         ran => Err(ran.to_string()),
     });
     client.delete("job", "wide");

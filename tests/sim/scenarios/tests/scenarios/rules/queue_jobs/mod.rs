@@ -3,6 +3,7 @@
 mod gangs;
 mod holding;
 mod order;
+mod resource_quotas;
 mod retries;
 
 use serde_json::json;

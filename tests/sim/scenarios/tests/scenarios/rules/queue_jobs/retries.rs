@@ -28,22 +28,6 @@ fn jobs_that_cannot_run_harm_nobody_and_recover() {
     });
 }
 
-#[test]
-fn jobs_beyond_their_resource_quota_do_not_each_keep_the_free_slot() {
-    scenario(|| {
-        let cluster = Cluster::start(&["--runtime", "simulated"]);
-        let client = &cluster.client();
-        super::pod_quota(client, 1);
-        create_queue(client, &["--jobs", "2"]);
-        client.create(&queued(client, job("running", "run=1h", json!({}))));
-        wait_ready(client, "running", 1);
-        (0..15).for_each(|number| client.create(&queued(client, job(&format!("j{number}"), "", json!({})))));
-        let simulated = std::time::Instant::now();
-        wait_held(client, "j14", "FailedCreate");
-        assert!(simulated.elapsed().as_secs() < 6, "{:?}", simulated.elapsed());
-    });
-}
-
 fn urgent(client: &Client, name: &str) -> Value {
     let mut job = queued(client, job(name, "", json!({})));
     job["spec"]["template"]["spec"]["priorityClassName"] = json!("high");
@@ -74,7 +58,7 @@ fn a_forbidden_class_does_not_preempt(client: &Client) {
     client.create(&json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "high"}, "spec": spec}));
     start_victim(client);
     client.create(&urgent(client, "forbidden"));
-    wait_held(client, "forbidden", "WaitingForQuota");
+    wait_held(client, "forbidden", "ExceedsMaxQuota");
     assert_eq!(client.get("job", "low")["status"]["queue"]["evictions"], Value::Null);
     client.delete("resourcequota", "high");
     wait_complete(client, "forbidden");

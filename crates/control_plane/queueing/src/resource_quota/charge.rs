@@ -1,0 +1,106 @@
+//! What one Pod uses of the ResourceQuotas of its namespace.
+
+use std::sync::Arc;
+
+use api::job_demand;
+use api::proto::batch_v1::Job;
+use api::proto::core_v1::{PodSpec, ResourceQuota};
+use api::quantity::Quantity;
+use api::quota::{self, Usage};
+
+use crate::amount::Name;
+use crate::workload::{Shape, Workload};
+
+/// Whether the engine enforces this limit for queued Jobs. `count/pods` includes the Pods that have ended, which it does not see.
+pub fn counts_limit(name: &str) -> bool {
+    name != "count/pods" && quota::kind_of(name).is_some_and(|kind| kind.kind == "Pod")
+}
+
+/// One entry of a ResourceQuota's `spec.hard`.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(crate) struct Limit {
+    pub quota: Name,
+    pub resource: Name,
+}
+
+/// The amounts in a list of `quota` that the engine counts, in millicores or whole units.
+pub(super) fn counted<'a>(
+    quota: &'a ResourceQuota,
+    amounts: impl IntoIterator<Item = (String, Quantity)> + 'a,
+) -> impl Iterator<Item = (Limit, i128)> + 'a {
+    amounts.into_iter().filter(|(name, _)| counts_limit(name)).map(|(name, amount)| {
+        let is_cpu = matches!(name.as_str(), "cpu" | "requests.cpu" | "limits.cpu");
+        let limit = Limit { quota: api::meta::Object::name(quota).into(), resource: name.into() };
+        (limit, i128::from(if is_cpu { amount.millis() } else { amount.value() }))
+    })
+}
+
+/// What one Pod uses of each limit that covers it. It is empty in a namespace without ResourceQuotas.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct PodCharge(pub(super) Vec<(Limit, i128)>);
+
+impl PodCharge {
+    pub fn of(usage: &Usage, quotas: &[Arc<ResourceQuota>]) -> PodCharge {
+        let with_spec = quotas.iter().filter_map(|quota| Some((quota, quota.spec.as_ref()?)));
+        PodCharge(with_spec.flat_map(|(quota, spec)| counted(quota, usage.charged_to(spec))).collect())
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn limits(&self) -> impl Iterator<Item = &Limit> {
+        self.0.iter().map(|(limit, _)| limit)
+    }
+
+    pub(crate) fn get(&self, wanted: &Limit) -> i128 {
+        self.0.iter().find(|(limit, _)| limit == wanted).map_or(0, |(_, amount)| *amount)
+    }
+
+    /// How many such Pods an empty namespace could take, but at least one.
+    fn capacity(&self, quotas: &[Arc<ResourceQuota>]) -> i32 {
+        let counts = super::hard_limits(quotas).filter_map(|(limit, hard)| hard.checked_div(self.get(&limit)));
+        counts.fold(i32::MAX.into(), i128::min).max(1) as i32
+    }
+}
+
+impl Shape {
+    /// What each Pod uses under an admission with this run time. It becomes the deadline of an array's Pods, which puts them in
+    /// the scope `Terminating`.
+    pub(crate) fn charge_with(&self, run_seconds: Option<i64>) -> &PodCharge {
+        self.charge_with_deadline.as_ref().filter(|_| run_seconds.is_some()).unwrap_or(&self.charge)
+    }
+}
+
+impl Workload {
+    /// Makes the workload of `job` count against the ResourceQuotas of its namespace. `pod` is the spec of its Pods, with the
+    /// defaults that the API server adds.
+    pub fn count_against(&mut self, quotas: &[Arc<ResourceQuota>], job: &Job, pod: &PodSpec) {
+        let charge_with = |deadline: Option<i64>| {
+            let spec = PodSpec { active_deadline_seconds: pod.active_deadline_seconds.or(deadline), ..pod.clone() };
+            PodCharge::of(&Usage::of_pod(&spec, false), quotas)
+        };
+        match self {
+            Workload::Waiting(waiting) => {
+                let shape = Arc::make_mut(&mut waiting.shape);
+                shape.charge = charge_with(None);
+                shape.charge_with_deadline = shape.is_array.then(|| charge_with(Some(1)));
+                // A Job that has not asked for its Pods to start together runs in waves if they never could.
+                if shape.together == 0 && !shape.is_array && shape.min_count == shape.count {
+                    shape.count = shape.count.min(shape.charge.capacity(quotas));
+                    shape.min_count = shape.count;
+                }
+            }
+            Workload::Admitted(admitted) => {
+                let array = job_demand::held(job).filter(|admission| admission.min_count > 0);
+                admitted.charge = charge_with(array.and_then(|admission| admission.run_seconds));
+                if array.is_none() {
+                    admitted.wanted = admitted.wanted.min(admitted.charge.capacity(quotas));
+                }
+                if let Some(shape) = &mut admitted.shape {
+                    Arc::make_mut(shape).charge = admitted.charge.clone();
+                }
+            }
+        }
+    }
+}
