@@ -2,7 +2,7 @@
 //!
 //! Backfill and planned cordons count only on deadlines that bound the whole run. A limit on each attempt does not, because
 //! image pulls, file transfers or retries come on top. If it always lifted the queue's default, a Job with a short limit would
-//! wait where one without a limit starts. [`crate::queue_policy::QueuePolicy::run_seconds`] has the rule.
+//! wait where one without a limit starts. [`crate::queue_policy::QueuePolicy::run_seconds_for`] has the rule.
 
 use proto::batch_v1::{Job, JobSpec};
 use proto::core_v1::PodSpec;
@@ -90,7 +90,7 @@ mod tests {
     const MAX: Option<i64> = Some(48 * HOUR);
 
     fn granted(own: OwnLimit) -> Option<i64> {
-        QueuePolicy { default_run_time: DEFAULT, max_run_time: MAX, ..QueuePolicy::default() }.run_seconds(own)
+        QueuePolicy { default_run_time: DEFAULT, max_run_time: MAX, ..QueuePolicy::default() }.run_seconds_for(own)
     }
 
     /// What the queue grants a Job with these fields. Unless they say otherwise, nothing is retried.

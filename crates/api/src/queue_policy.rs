@@ -75,15 +75,18 @@ impl QueuePolicy {
         }
     }
 
-    /// The limit that the queue sets. The default applies unless a deadline replaces it, or the attempts may need that long.
-    /// The maximum also binds a workload with its own limit, which its user could raise later.
-    pub fn run_seconds(&self, own: OwnLimit) -> Option<i64> {
-        let default = self.default_run_time.filter(|default| match own {
-            OwnLimit::Unlimited => true,
-            OwnLimit::Attempts(seconds) => seconds < *default,
-            OwnLimit::Deadline => false,
-        });
-        default.into_iter().chain(self.max_run_time).min()
+    /// The limit that the queue sets. The maximum also binds a workload with its own limit, which its user could raise later.
+    pub fn run_seconds(&self, has_own_limit: bool) -> Option<i64> {
+        self.default_run_time.filter(|_| !has_own_limit).into_iter().chain(self.max_run_time).min()
+    }
+
+    /// The limit for a workload. The default applies unless a deadline replaces it, or the attempts may need that long.
+    pub fn run_seconds_for(&self, own: OwnLimit) -> Option<i64> {
+        self.run_seconds(match own {
+            OwnLimit::Unlimited => false,
+            OwnLimit::Attempts(seconds) => Some(seconds) >= self.default_run_time,
+            OwnLimit::Deadline => true,
+        })
     }
 }
 

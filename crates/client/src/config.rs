@@ -28,19 +28,21 @@ pub struct Config {
     pub server_cache: Option<PathBuf>,
 }
 
-/// The files that hold a client's credentials.
+/// A context in kubeconfig files. Without files, `context` is the directory in which a Pod finds its ServiceAccount's token.
 #[derive(Clone, Debug)]
-pub enum Source {
-    Kubeconfig(KubeconfigSource),
-    /// The directory in which a Pod finds its token.
-    ServiceAccount(PathBuf),
-}
-
-/// A context in kubeconfig files.
-#[derive(Clone, Debug)]
-pub struct KubeconfigSource {
+pub struct Source {
     pub paths: Vec<PathBuf>,
     pub context: String,
+}
+
+impl Source {
+    pub(crate) fn of_service_account(directory: &Path) -> Source {
+        Source { paths: Vec::new(), context: directory.to_string_lossy().into_owned() }
+    }
+
+    pub(crate) fn service_account(&self) -> Option<&Path> {
+        self.paths.is_empty().then(|| Path::new(&self.context))
+    }
 }
 
 /// How the caller proves who it is.
@@ -83,9 +85,6 @@ impl Config {
 
     /// The kubeconfig files that it follows, if any.
     pub fn kubeconfigs(&self) -> &[PathBuf] {
-        match &self.source {
-            Some(Source::Kubeconfig(source)) => &source.paths,
-            Some(Source::ServiceAccount(_)) | None => &[],
-        }
+        self.source.as_ref().map_or(&[], |source| &source.paths)
     }
 }

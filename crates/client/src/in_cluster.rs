@@ -40,7 +40,7 @@ fn read_at(host: &str, port: &str, directory: &Path) -> Result<Config, InCluster
     Ok(Config {
         servers: vec![format!("https://{host}:{port}")],
         namespace: Some(text(&directory.join("namespace"))?),
-        source: Some(Source::ServiceAccount(directory.to_owned())),
+        source: Some(Source::of_service_account(directory)),
         ..credentials
     })
 }

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
 
-use crate::config::{Config, Identity, KubeconfigSource, Source};
+use crate::config::{Config, Identity, Source};
 pub use error::KubeconfigError;
 use merged::{Entry, Merged};
 use plugin::{Issued, Plugin};
@@ -44,7 +44,7 @@ pub(crate) struct Known {
 }
 
 /// As [`read`], but reuses what is `known` while the kubeconfigs are unchanged. The files that they name are always read.
-pub(crate) async fn reread(source: &KubeconfigSource, known: &mut Known) -> Result<Config, KubeconfigError> {
+pub(crate) async fn reread(source: &Source, known: &mut Known) -> Result<Config, KubeconfigError> {
     if !known.merged.as_ref().is_some_and(Merged::is_current) {
         *known = Known::default();
     }
@@ -81,7 +81,7 @@ fn resolve(
         source: paths
             .iter()
             .all(|path| path.is_file())
-            .then(|| Source::Kubeconfig(KubeconfigSource { paths: paths.to_vec(), context: context.name.clone() })),
+            .then(|| Source { paths: paths.to_vec(), context: context.name.clone() }),
         server_cache: None,
     };
     let user = user.filter(|user| user.has("exec") && config.identity == Identity::Anonymous);

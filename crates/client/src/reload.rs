@@ -44,7 +44,9 @@ pub(crate) async fn await_token(servers: &Servers, server: &mut Server, status: 
 /// As in kubectl, a 401 invalidates what a plugin has returned, whatever its expiry. Calls that fail together run it once.
 async fn rerun_plugin(servers: &Servers, rejected: &Server) {
     let mut known = servers.kubeconfig.lock().await;
-    if let Some(Source::Kubeconfig(source)) = servers.config().source.filter(|_| !rejected.is_superseded()) {
+    if let Some(source) = servers.config().source.filter(|source| source.service_account().is_none())
+        && !rejected.is_superseded()
+    {
         known.issued = None;
         // The caller reports the 401, and `run` logs an error that persists.
         if let Ok(config) = kubeconfig::reread(&source, &mut known).await
@@ -73,9 +75,9 @@ pub(crate) async fn run(servers: Weak<Servers>, source: Source) {
         tokio::time::sleep(pause).await;
         let Some(servers) = servers.upgrade() else { return };
         let mut known = servers.kubeconfig.lock().await;
-        let reread = match &source {
-            Source::Kubeconfig(files) => kubeconfig::reread(files, &mut known).await.map_err(|error| error.to_string()),
-            Source::ServiceAccount(directory) => in_cluster::credentials(directory).map_err(|error| error.to_string()),
+        let reread = match source.service_account() {
+            None => kubeconfig::reread(&source, &mut known).await.map_err(|error| error.to_string()),
+            Some(directory) => in_cluster::credentials(directory).map_err(|error| error.to_string()),
         };
         let error = match reread {
             Ok(config) => servers.set_credentials(config.ca, config.identity).err().map(|error| error.to_string()),

@@ -110,7 +110,7 @@ fn missing_and_unsupported_settings_are_errors() {
 #[tokio::test]
 async fn rereading_follows_the_kubeconfig_and_the_files_that_it_names() {
     let directory = tempfile::tempdir().unwrap();
-    let source = KubeconfigSource { paths: vec![directory.path().join("config")], context: "dev".into() };
+    let source = Source { paths: vec![directory.path().join("config")], context: "dev".into() };
     let mut parsed = Known::default();
     for (file, text, expected) in [
         ("config", TEXT, Some("secret")),
@@ -128,7 +128,7 @@ async fn rereading_follows_the_kubeconfig_and_the_files_that_it_names() {
 async fn a_plugin_runs_again_only_when_its_token_has_expired() {
     let directory = tempfile::tempdir().unwrap();
     let (source, output) = (
-        KubeconfigSource { paths: vec![directory.path().join("config")], context: "dev".into() },
+        Source { paths: vec![directory.path().join("config")], context: "dev".into() },
         directory.path().join("output"),
     );
     let exec = format!(

@@ -101,7 +101,7 @@ impl Fit {
         let amounts = amounts.into_iter().chain([(api::queue::PODS.to_owned(), 1)]);
         let amounts = amounts.filter(|(_, amount)| *amount > 0 && shape.needs_nodes);
         let per_pod = amounts.map(|(name, amount)| (name.into(), amount)).collect();
-        let run_seconds = spec.policy.run_seconds(shape.own_limit);
+        let run_seconds = spec.policy.run_seconds_for(shape.own_limit);
         let time_limit = [shape.time_limit, shape.pod_limit, run_seconds].into_iter().flatten().min();
         let charge = shape.charge_with(run_seconds).clone();
         Ok(Fit { shape: shape.clone(), queue: queue.clone(), requests, least, per_pod, is_covered, time_limit, charge })

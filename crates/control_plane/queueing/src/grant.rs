@@ -300,7 +300,7 @@ impl Engine {
             granted: count.into(),
             requests: fit.shape.requests.iter().map(quantity).collect(),
             flavors: fit.flavor_names(flavors, &queue.layout),
-            run_seconds: queue.spec.policy.run_seconds(fit.shape.own_limit),
+            run_seconds: queue.spec.policy.run_seconds_for(fit.shape.own_limit),
             requeue_after_seconds: queue.spec.policy.requeue_after,
             max_grace_seconds: queue.spec.policy.max_grace_period,
             ..Default::default()

@@ -149,6 +149,11 @@ pub fn array_minimum(job: &Job) -> Option<i32> {
     queue::min_parallelism(job.meta()).or(never_together.then_some(1))
 }
 
+/// Whether the Job or its Pods have a time limit. [`crate::own_limit::OwnLimit`] tells whether that replaces its queue's default.
+pub fn has_own_limit(job: &Job) -> bool {
+    crate::own_limit::OwnLimit::of_job(job) != crate::own_limit::OwnLimit::Unlimited
+}
+
 /// What each Pod of the Job will request, with the defaults of its namespace's LimitRanges.
 pub fn pod_requests(job: &Job, limit_ranges: &[Arc<LimitRange>]) -> BTreeMap<String, Quantity> {
     let Some(spec) = job.spec.as_ref().and_then(|spec| spec.template.as_ref()?.spec.as_ref()) else {

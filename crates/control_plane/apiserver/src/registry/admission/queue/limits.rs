@@ -115,7 +115,7 @@ impl<'a> Subject<'a> {
             };
         let own = self.limits().map(|(_, seconds, _)| seconds).min();
         let own_limit = self.job.map_or_else(|| OwnLimit::of_pod(self.meta, self.pod), OwnLimit::of_job);
-        let of_queue = self.policy(request, effects).and_then(|policy| policy.run_seconds(own_limit));
+        let of_queue = self.policy(request, effects).and_then(|policy| policy.run_seconds_for(own_limit));
         effects.warnings.push(match own.into_iter().chain(of_queue).min() {
             None => format!("{field}: has no effect without a time limit; set activeDeadlineSeconds (--timeout)"),
             Some(limit) if limit > signal.seconds_before => return,
