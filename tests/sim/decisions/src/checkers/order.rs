@@ -36,6 +36,18 @@ fn redeems_promise(history: &History, admission: &Admission) -> bool {
     recent.any(|preemption| preemption.preemptor.workload == admission.job.uid)
 }
 
+/// Whether the Job's ResourceQuota lacks room for it, alone or beside a Job that is ahead of it or has preempted.
+fn is_held_back(state: &State, room: &Room, job: &Job, pods: i64) -> bool {
+    let has_claim = |other: &&Job| other.is_ahead_of(job) || (other.has_hold && other.uid != job.uid);
+    let mut claimants = state.all_jobs().filter(|other| other.namespace == job.namespace).filter(has_claim);
+    let crowds_out = |other: &Job| {
+        let mut room = room.clone();
+        room.charge(other, other.wants.unwrap_or(0));
+        !room.fits_resource_quota(job, pods)
+    };
+    !room.fits_resource_quota(job, pods) || claimants.any(crowds_out)
+}
+
 /// Whether `earlier`, which waits for so many Pods, has to start before the admitted Job.
 fn has_precedence(plan: &Plan, state: &State, earlier: &Job, pods: i64, admission: &Admission) -> bool {
     let later = admission.job;
@@ -43,7 +55,7 @@ fn has_precedence(plan: &Plan, state: &State, earlier: &Job, pods: i64, admissio
     let room = Room::of(plan, state);
     // A full ResourceQuota holds up only the Jobs that it covers.
     let shares_resource_quota = earlier.namespace == later.namespace && room.resource_quota(later).is_some();
-    if !earlier.is_ahead_of(later) || !(shares_resource_quota || room.fits_resource_quota(earlier, pods)) {
+    if !earlier.is_ahead_of(later) || (!shares_resource_quota && is_held_back(state, &room, earlier, pods)) {
         return false;
     }
     // A time limit lets a Job pass a reservation, and an interrupted gang keeps its nodes.

@@ -138,6 +138,20 @@ fn only_another_namespace_may_pass_a_job_that_its_resource_quota_holds_back() {
 }
 
 #[test]
+fn another_namespace_may_also_pass_the_jobs_behind_one_that_is_held_back() {
+    for (priority, fails) in [(0, false), (9, true)] {
+        let mut story = Story::new();
+        story.0.plan.queues[0].is_strict = true;
+        story.run("running", in_small_namespace(job("red", 1)));
+        story.submit("large", in_small_namespace(job("red", 2)));
+        story.submit("small", Job { priority, ..in_small_namespace(job("red", 1)) });
+        story.wait(5);
+        story.run("later", job("red", 1));
+        assert_eq!(story.fails("order"), fails);
+    }
+}
+
+#[test]
 fn without_strict_order_only_a_smaller_job_may_pass() {
     for (cpus, fails) in [(1, false), (2, true)] {
         let mut story = Story::new();

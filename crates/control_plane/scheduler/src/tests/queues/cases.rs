@@ -1,5 +1,3 @@
-use std::sync::Arc;
-
 use queueing::reason::{UNSCHEDULABLE, WAITING_FOR_NODES};
 use serde_json::{Value, json};
 

@@ -38,7 +38,7 @@ fn a_backlog_in_a_full_namespace_does_not_block_a_shared_strict_queue() {
         (0..15).for_each(|number| client.create(&queued(client, job(&format!("j{number}"), "", json!({})))));
         wait_held(client, "j14", "WaitingForQuota");
         let shared = client.get("localqueue", &client.namespace)["spec"].clone();
-        let other = &cluster.new_namespace("other");
+        let other = &client.new_namespace("other");
         other.create(&kueue("LocalQueue", &other.namespace, shared));
         other.create(&queued(other, job("free", "", json!({}))));
         wait_complete(other, "free");
