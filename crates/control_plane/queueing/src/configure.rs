@@ -77,11 +77,6 @@ impl Engine {
         }
         self.namespaces.remove(name);
         self.namespaces.extend(labels.map(|labels| (name.into(), labels.clone())));
-        self.evaluate_namespace(name);
-    }
-
-    /// Evaluates the waiting workloads of a namespace again.
-    pub(crate) fn evaluate_namespace(&mut self, name: &str) {
         for key in self.locals_in(name).map(|(key, _)| key.clone()).collect::<Vec<Name>>() {
             self.withdraw_classes(&key);
             self.offer_classes(&key);

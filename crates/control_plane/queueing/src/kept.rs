@@ -151,6 +151,11 @@ impl<Room> Kept<Room> {
         self.has_progressed |= serial < self.serial;
     }
 
+    /// Like the end of awaited work.
+    pub(crate) fn note_progress(&mut self) {
+        self.has_progressed = true;
+    }
+
     /// Restarts its timer. After a yield, it also waits for the work that it has let pass.
     pub fn renew(&mut self, next_serial: u64, now: Instant) {
         (self.since, self.has_progressed) = (now, false);

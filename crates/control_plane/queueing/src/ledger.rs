@@ -89,7 +89,7 @@ impl Record {
     /// What the engine must count.
     fn workload(&self) -> Option<Workload> {
         let live = self.pods.as_ref().map_or(0, |pods| i32::try_from(pods.deleting.len()).unwrap_or(i32::MAX));
-        let admitted = match (&self.stored, &self.grant) {
+        let mut admitted = match (&self.stored, &self.grant) {
             (Some(Workload::Admitted(admitted)), grant) => Admitted {
                 count: admitted.count.max(grant.as_ref().map_or(0, |grant| grant.count)),
                 ..admitted.clone()
@@ -100,6 +100,10 @@ impl Record {
                 None => return stored.clone(),
             },
         };
+        // Its running Pods may have had larger defaults than new ones get.
+        if let Some(running) = self.pods.as_ref().and_then(|pods| pods.charge.as_ref()) {
+            admitted.charge.cover(&running.charge);
+        }
         Some(Workload::Admitted(Admitted { count: admitted.count.max(live), ..admitted }))
     }
 
@@ -210,7 +214,7 @@ impl Ledger {
         let pods = self.touch(id).pods.get_or_insert_with(first);
         pods.deleting.insert(key, is_deleting);
         if let Some(charged) = &mut pods.charge {
-            charged.charge = in_namespace;
+            charged.charge.cover(&in_namespace);
         }
     }
 

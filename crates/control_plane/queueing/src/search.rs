@@ -105,7 +105,8 @@ impl Search<'_> {
         for head @ ((_, id), fit) in rank::heads(queue, &engine.pools[&queue.pool], self.now) {
             self.findings.examined += 1;
             let limits = || fit.charge.limits().map(|limit| (fit.shape.namespace(), limit));
-            let is_behind = limits().any(|limit| awaited_limits.contains(&limit));
+            // Where users are ranked, an earlier head may be waiting for the room that this one has reserved.
+            let is_behind = limits().any(|limit| awaited_limits.contains(&limit)) && !engine.has_reserved(id, fit);
             let may_start = !(is_behind && queue.spec.strict);
             let is_next = self.hold.is_none() && !engine.is_behind_reservation(id, fit);
             if may_start && self.has_headroom(head) {

@@ -140,6 +140,8 @@ impl<'a> Leader<'a> {
         changes.settings.extend(informers.nodes.keys().into_iter().map(Setting::Node));
         let in_namespace = |key: Arc<str>| Setting::Limits(split_key(&key).0.into());
         changes.settings.extend(informers.policies.quotas.keys().into_iter().map(in_namespace));
+        // Before the Jobs: a limit makes the known ones be observed again, which would drop the shapes of admitted Jobs.
+        self.record(std::mem::take(&mut changes)).await;
         for job in informers.jobs.list().iter().filter(|job| job.is_queued) {
             self.observe_job(key_of(&job.namespace, &job.name).into(), job);
             consume_budget().await;

@@ -23,15 +23,14 @@ pub(crate) struct Limit {
     pub resource: Name,
 }
 
-/// The amounts in a list of `quota` that the engine counts, in millicores or whole units.
+/// The amounts in a list of `quota` that the engine counts, in thousandths.
 pub(super) fn counted<'a>(
     quota: &'a ResourceQuota,
     amounts: impl IntoIterator<Item = (String, Quantity)> + 'a,
 ) -> impl Iterator<Item = (Limit, i128)> + 'a {
     amounts.into_iter().filter(|(name, _)| counts_limit(name)).map(|(name, amount)| {
-        let is_cpu = matches!(name.as_str(), "cpu" | "requests.cpu" | "limits.cpu");
         let limit = Limit { quota: api::meta::Object::name(quota).into(), resource: name.into() };
-        (limit, i128::from(if is_cpu { amount.millis() } else { amount.value() }))
+        (limit, i128::from(amount.millis()))
     })
 }
 
@@ -55,6 +54,16 @@ impl PodCharge {
 
     pub(crate) fn get(&self, wanted: &Limit) -> i128 {
         self.0.iter().find(|(limit, _)| limit == wanted).map_or(0, |(_, amount)| *amount)
+    }
+
+    /// Raises each amount to that of `other`.
+    pub(crate) fn cover(&mut self, other: &PodCharge) {
+        for (limit, amount) in &other.0 {
+            match self.0.iter_mut().find(|(own, _)| own == limit) {
+                Some((_, own)) => *own = (*own).max(*amount),
+                None => self.0.push((limit.clone(), *amount)),
+            }
+        }
     }
 
     /// How many such Pods an empty namespace could take, but at least one.
@@ -86,9 +95,10 @@ impl Workload {
                 shape.charge = charge_with(None);
                 shape.charge_with_deadline = shape.is_array.then(|| charge_with(Some(1)));
                 // A Job that has not asked for its Pods to start together runs in waves if they never could.
-                if shape.together == 0 && !shape.is_array && shape.min_count == shape.count {
-                    shape.count = shape.count.min(shape.charge.capacity(quotas));
-                    shape.min_count = shape.count;
+                let capacity = shape.charge.capacity(quotas);
+                if shape.together == 0 && !shape.is_array && shape.min_count == shape.count && capacity < shape.count {
+                    shape.count = capacity;
+                    shape.min_count = 1;
                 }
             }
             Workload::Admitted(admitted) => {

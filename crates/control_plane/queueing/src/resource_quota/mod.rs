@@ -21,15 +21,19 @@ use crate::amount::Name;
 use crate::fit::Fit;
 use crate::kept::{Phase, Timeout};
 use crate::notice::{Notice, reason};
-use crate::state::{Engine, Holder};
+use crate::state::{Class, Engine, Holder};
 use crate::workload::{Admitted, Id, Shape};
+
+/// In thousandths.
+type Amounts = BTreeMap<Limit, i128>;
 
 /// The limits of one namespace, and their usage.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Namespace {
-    hard: BTreeMap<Limit, i128>,
-    /// By holders and by `other_pods`, without zeros.
-    used: BTreeMap<Limit, i128>,
+    hard: Amounts,
+    /// By holders and by `other_pods`.
+    used: Amounts,
+    used_by_others: Amounts,
     /// By key, the unfinished Pods that belong to no queued Job. A queued bare Pod counts from its creation, so it is here too.
     other_pods: HashMap<Arc<str>, PodCharge>,
     reservation: Option<Reservation>,
@@ -41,14 +45,12 @@ fn hard_limits(quotas: &[Arc<ResourceQuota>]) -> impl Iterator<Item = (Limit, i1
     with_spec.flat_map(|(quota, spec)| charge::counted(quota, parse_amounts(&spec.hard)))
 }
 
-impl Namespace {
-    /// A negative number of Pods is subtracted.
-    fn add(&mut self, charge: &PodCharge, pods: i128) {
-        for (limit, amount) in &charge.0 {
-            *self.used.entry(limit.clone()).or_default() += amount * pods;
-        }
-        self.used.retain(|_, used| *used != 0);
+/// A negative number of Pods is subtracted. No zeros remain.
+fn add(used: &mut Amounts, charge: &PodCharge, pods: i128) {
+    for (limit, amount) in &charge.0 {
+        *used.entry(limit.clone()).or_default() += amount * pods;
     }
+    used.retain(|_, used| *used != 0);
 }
 
 /// What is free of one limit that covers a workload's Pods.
@@ -115,7 +117,30 @@ impl Engine {
         let hard = BTreeMap::from_iter(hard_limits(quotas));
         if self.resource_quotas.get(namespace).map_or(!hard.is_empty(), |known| known.hard != hard) {
             self.change_namespace(namespace, |known| known.hard = hard);
-            self.evaluate_namespace(namespace);
+            self.check_classes(namespace);
+        }
+    }
+
+    /// Takes the classes out of line that can no longer fit, and puts back those that can. Others keep what they have reserved.
+    fn check_classes(&mut self, namespace: &str) {
+        let classes = self.locals_in(namespace).flat_map(|(_, local)| &local.classes);
+        let has_changed = |(shape, class): &(&Arc<Shape>, &Class)| {
+            let is_too_large = |notice: &Notice| notice.why.has(CauseType::QuotaTooSmall);
+            let (_, notice) = self.evaluate(shape);
+            (is_too_large(&notice) || is_too_large(&class.notice)) && notice != class.notice
+        };
+        for shape in Vec::from_iter(classes.filter(has_changed).map(|(shape, _)| shape.clone())) {
+            let Some(mut class) = self.local_mut(&shape.local_queue).classes.remove(&shape) else { continue };
+            self.list(&class, -1);
+            for (_, id) in &class.members {
+                self.stop_reserving(id);
+                self.release_resource_quota(id);
+            }
+            let (fit, notice) = self.evaluate(&shape);
+            self.offer(&mut class, fit, notice);
+            self.parked.remove(&shape);
+            self.touch_local(&shape.local_queue);
+            self.local_mut(&shape.local_queue).classes.insert(shape, class);
         }
     }
 
@@ -128,9 +153,11 @@ impl Engine {
         }
         self.change_namespace(namespace, |known| {
             if let Some(old) = known.other_pods.remove(key) {
-                known.add(&old, -1);
+                add(&mut known.used, &old, -1);
+                add(&mut known.used_by_others, &old, -1);
             }
-            known.add(&charge, 1);
+            add(&mut known.used, &charge, 1);
+            add(&mut known.used_by_others, &charge, 1);
             known.other_pods.extend((!charge.is_empty()).then(|| (key.clone(), charge)));
         });
     }
@@ -155,7 +182,7 @@ impl Engine {
     pub(crate) fn charge_namespace(&mut self, admitted: &Admitted, sign: i128) {
         if !admitted.charge.is_empty() {
             let pods = sign * i128::from(admitted.count);
-            self.change_namespace(admitted.namespace(), |known| known.add(&admitted.charge, pods));
+            self.change_namespace(admitted.namespace(), |known| add(&mut known.used, &admitted.charge, pods));
         }
     }
 

@@ -29,7 +29,23 @@ pub(super) struct Reservation {
     pub review_at: Option<Instant>,
 }
 
+impl Namespace {
+    /// Whether the workload would fit once all queued Jobs have ended. Otherwise, holding those back gains nothing.
+    fn could_fit(&self, fit: &Fit) -> bool {
+        self.hard.iter().all(|(limit, hard)| {
+            let needed = fit.charge.get(limit) * i128::from(fit.shape.min_count);
+            needed == 0 || needed + self.used_by_others.get(limit).copied().unwrap_or_default() <= *hard
+        })
+    }
+}
+
 impl Engine {
+    /// Whether this workload has reserved room in its ResourceQuotas.
+    pub(crate) fn has_reserved(&self, id: &Id, fit: &Fit) -> bool {
+        let known = self.resource_quotas.get(fit.shape.namespace());
+        known.and_then(|known| known.reservation.as_ref()).is_some_and(|reservation| reservation.owner == *id)
+    }
+
     fn reservation_in(&mut self, namespace: &str) -> Option<&mut Reservation> {
         self.resource_quotas.get_mut(namespace)?.reservation.as_mut()
     }
@@ -65,6 +81,9 @@ impl Engine {
         if fit.shape.is_forbidden || self.reservation_in(namespace).is_some_and(|other| other.order <= order) {
             return;
         }
+        if !self.resource_quotas.get(namespace).is_some_and(|known| known.could_fit(fit)) {
+            return;
+        }
         if self.now < from {
             return self.wake_at(&fit.queue, from);
         }
@@ -89,12 +108,20 @@ impl Engine {
         }
     }
 
-    /// A holder has returned some of its Pods.
+    /// A holder has returned some of its Pods. That is progress for a reservation that waits for it, or for nothing any more.
     pub(crate) fn note_namespace_release(&mut self, id: &Id) {
         let holder = &self.holders[id];
-        let known = self.resource_quotas.get_mut(holder.admitted.namespace());
-        if let Some(reservation) = known.and_then(|known| known.reservation.as_mut()) {
-            reservation.kept.note_end(holder.serial);
+        let namespace = holder.admitted.namespace().to_owned();
+        let Some(awaited_below) =
+            self.resource_quotas.get(&*namespace).and_then(|known| Some(known.reservation.as_ref()?.kept.serial()))
+        else {
+            return;
+        };
+        let is_awaited = |id: &Id| self.holders[id].serial < awaited_below;
+        let has_progressed =
+            is_awaited(id) || !self.locals_in(&namespace).flat_map(|(_, local)| &local.holders).any(is_awaited);
+        if let Some(reservation) = self.reservation_in(&namespace).filter(|_| has_progressed) {
+            reservation.kept.note_progress();
         }
     }
 
@@ -119,6 +146,10 @@ impl Engine {
             let Some(reservation) = self.reservation_in(&name) else { continue };
             if reservation.review_at.is_some_and(|at| at <= now) {
                 let reviewed = reservation.clone();
+                if !self.resource_quotas[&name].could_fit(&reviewed.fit) {
+                    self.end_namespace_reservation(&name);
+                    continue;
+                }
                 let reviewed = self.reviewed(reviewed, nodes);
                 self.reservation_in(&name).into_iter().for_each(|reservation| *reservation = reviewed.clone());
             }
@@ -136,7 +167,9 @@ impl Engine {
         let namespace = fit.shape.namespace();
         let ends = self.ends_in(namespace, nodes);
         let mut headroom = self.headroom(&reservation.owner, &fit);
-        let start = ends.iter().find_map(|end| {
+        // If it fits already, it waits for quota or nodes, and these ends say nothing about its start.
+        let is_short = headroom.pods() < fit.shape.min_count;
+        let start = ends.iter().take_while(|_| is_short).find_map(|end| {
             headroom.add(&end.holder.admitted.charge, end.pods);
             (headroom.pods() >= fit.shape.min_count).then_some(end.at)
         });

@@ -195,6 +195,10 @@ impl<'a> Outlook<'a> {
                     self.stuck_node(object).map(stuck).unwrap_or_default().and(why),
                 )
             }
+            // The engine here knows of no promise or reservation in a ResourceQuota.
+            Some((reason::WAITING_FOR_QUOTA, why)) if why.has(CauseType::QuotaExceeded) => {
+                Notice::new(reason::WAITING_FOR_QUOTA, why)
+            }
             Some((reason::UNSCHEDULABLE, why)) => Notice::new(reason::UNSCHEDULABLE, why),
             Some((reason::WAITING_FOR_NODES, why)) if has_quota => Notice::new(reason::WAITING_FOR_NODES, why),
             _ if has_quota && self.lacks_nodes => {

@@ -60,10 +60,11 @@ fn only_pods_that_could_be_created_are_pending() {
         assert_eq!(quota(&mut world), (3, 0, 3));
         world.wait(10);
         assert_eq!(quota(&mut world), (3, 1, 3));
-        world.pod_quota(3, 3);
+        // The queue does not count this limit.
+        world.object_quota("count/pods", 3, 3);
         world.grant();
         assert_eq!((quota(&mut world), job_demand::held(&world.job).unwrap().granted), ((3, 0, 3), 5));
-        world.pod_quota(3, 1);
+        world.object_quota("count/pods", 3, 1);
         world.report_all(Phase::Succeeded);
         assert_eq!(quota(&mut world), (0, 2, 0));
         world.rejected = [Target::create(Pod::INFO)].into_iter().collect();

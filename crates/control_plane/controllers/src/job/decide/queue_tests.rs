@@ -347,9 +347,21 @@ proptest! {
 fn a_job_uses_its_grant_unless_a_limit_is_full_that_its_queue_does_not_count() {
     for (limit, pods) in [("pods", 1), ("count/pods", 0)] {
         let mut world = queued(&json!({"parallelism": 1, "completions": 1}));
-        let quota = json!({"spec": {"hard": {limit: "1"}}, "status": {"used": {limit: "1"}}});
-        world.limits.quotas = vec![Arc::new(api::proto::json::decode(quota.to_string().as_bytes()).unwrap().value)];
+        world.object_quota(limit, 1, 1);
         world.grant();
         assert_eq!((world.alive().len(), job_demand::parked(&world.job).is_some()), (pods, pods == 0), "{limit}");
     }
+}
+
+#[test]
+fn a_job_that_holds_more_than_a_lowered_resource_quota_follows_its_status() {
+    let mut world = queued(&json!({"parallelism": 4, "completions": 4, "backoffLimit": 9}));
+    world.grant();
+    for name in world.created[..3].to_vec() {
+        world.report(&name, Phase::Failed);
+    }
+    world.pod_quota(1, 1);
+    world.settle();
+    world.wait(600);
+    assert_eq!(world.alive().len(), 1);
 }

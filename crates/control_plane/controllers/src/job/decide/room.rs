@@ -8,7 +8,6 @@ use std::time::Duration;
 use api::cause::{CauseType, Diagnosis};
 use api::job_demand;
 use api::kind::Kind;
-use api::proto::batch_v1::JobStatus;
 use api::proto::core_v1::{Pod, PodSpec, ResourceQuota};
 use api::quantity::Quantity;
 use api::quota::{self, Shortage};
@@ -74,13 +73,14 @@ pub(super) fn shortage(turn: &Turn<'_>, pods: usize) -> Option<Shortage> {
     quota::check_pods(quotas, spec, pods).err()
 }
 
-/// False for an admitted Job whose Pods have been rejected, because an unqueued Pod was faster or a quota was lowered. It then
-/// creates as many as the status allows.
+/// False for an admitted Job whose Pods have been rejected because an unqueued Pod was faster, or that holds more than a lowered
+/// quota allows. It then creates as many as the status allows.
 fn relies_on_queue(turn: &Turn<'_>) -> bool {
-    let is_rejected =
-        |status: &JobStatus| status.waiting.as_ref().is_some_and(|waiting| waiting.reason == FAILED_CREATE);
     let job = &turn.snapshot.job;
-    turn.status.queue.is_some() && !(job_demand::held(job).is_some() && job.status.as_ref().is_some_and(is_rejected))
+    let Some(held) = job_demand::held(job) else { return turn.status.queue.is_some() };
+    let waiting = job.status.as_ref().and_then(|status| status.waiting.as_ref());
+    waiting.is_none_or(|waiting| waiting.reason != FAILED_CREATE)
+        && never_fit(turn, usize::try_from(held.count).unwrap_or_default()).is_none()
 }
 
 /// The limits stay listed, because they also require each container to state its resources.

@@ -139,3 +139,55 @@ fn a_preemptor_keeps_its_resource_quota_until_its_pods_exist() {
     lab.stall("last", job("guest", 8, FOREVER));
     assert_eq!(["mine", "rival"].map(|name| lab.world.cluster.stand_ins_of(name).len()), [1, 0]);
 }
+
+#[test]
+fn a_job_that_runs_in_waves_starts_beside_an_unqueued_pod() {
+    let mut lab = limited(2, "StrictFIFO");
+    lab.set_resource_quota(json!({"hard": {"pods": "3"}}));
+    lab.count_unqueued_pod(0, true);
+    lab.run("waves", job("q", 1, 10).pods(5, 5));
+    assert_eq!(lab.running("waves"), 2);
+}
+
+#[test]
+fn a_job_reserves_only_once_unqueued_pods_leave_enough_room() {
+    let mut lab = limited(2, "BestEffortFIFO");
+    lab.set_resource_quota(json!({"hard": {"pods": "4"}}));
+    lab.count_unqueued_pod(0, true);
+    lab.run("gang", job("q", 1, 10).gang(4));
+    lab.advance(200);
+    lab.run("stream", job("q", 1, 20).pods(1000, 4));
+    lab.advance(100);
+    assert_eq!(lab.running("stream"), 3);
+    lab.count_unqueued_pod(0, false);
+    lab.advance(40);
+    assert!(lab.started_at("gang").is_some());
+}
+
+#[test]
+fn a_larger_resource_quota_puts_a_job_back_in_line_and_lets_a_preemptor_start() {
+    let mut lab = limited(2, "BestEffortFIFO");
+    lab.run("too-large", job("q", 4, FOREVER));
+    lab.run("victim", job("q", 2, FOREVER));
+    lab.run("urgent", job("q", 2, FOREVER).class(9));
+    lab.set_resource_quota(json!({"hard": {format!("requests.{GPU}"): "5"}}));
+    lab.advance(1);
+    assert_eq!(lab.jobs["too-large"].notice.as_ref().unwrap().reason, WAITING_FOR_QUOTA);
+    assert_eq!((lab.running("urgent"), lab.victims()), (1, vec!["victim"]));
+}
+
+#[test]
+fn fractions_of_a_byte_add_up_as_in_the_api_server() {
+    let mut lab = limited(2, "BestEffortFIFO");
+    lab.change_node(0, |node| {
+        node.status
+            .as_mut()
+            .unwrap()
+            .allocatable
+            .insert("memory".to_owned(), api::quantity::Quantity::bytes(1 << 31).into());
+    });
+    lab.set_resource_quota(json!({"hard": {"requests.memory": "1Gi"}}));
+    let containers = json!([{"resources": {"requests": {GPU: "1", "memory": "0.2Gi"}}}]);
+    lab.run("gang", job("q", 1, 10).gang(5).pod(json!({"containers": containers})));
+    assert_eq!(lab.running("gang"), 5, "{:?}", lab.jobs["gang"].notice);
+}

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::{Lab, object};
 
 impl Lab {
-    /// Call it before Jobs are submitted.
+    /// Jobs that were submitted before keep their charges, so a later call should change only amounts.
     pub fn set_resource_quota(&mut self, spec: Value) {
         self.resource_quotas = vec![Arc::new(object(&json!({"metadata": {"name": "cap"}, "spec": spec})))];
         self.queues.ledger.engine.set_resource_quotas("ns", &self.resource_quotas);
