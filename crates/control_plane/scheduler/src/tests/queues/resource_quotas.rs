@@ -187,7 +187,7 @@ fn fractions_of_a_byte_add_up_as_in_the_api_server() {
             .insert("memory".to_owned(), api::quantity::Quantity::bytes(1 << 31).into());
     });
     lab.set_resource_quota(json!({"hard": {"requests.memory": "1Gi"}}));
-    let containers = json!([{"resources": {"requests": {GPU: "1", "memory": "0.2Gi"}}}]);
+    let containers = json!([{"resources": {"requests": {GPU: "1", "memory": "214748364800m"}}}]);
     lab.run("gang", job("q", 1, 10).gang(5).pod(json!({"containers": containers})));
     assert_eq!(lab.running("gang"), 5, "{:?}", lab.jobs["gang"].notice);
 }
