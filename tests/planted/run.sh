@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # run.sh [PATCH...]: applies each planted bug to a copy of HEAD, and runs seeds until one fails that passes without the bug.
-# A line "First seed: N" in a patch selects the kind of seeds.
+# A line "First seed: N" in a patch selects the kind of seeds. SIMULATOR=sim-decisions uses the decision simulator.
 set -euo pipefail
 [ $# -gt 0 ] || set -- "$(dirname "$0")"/*.patch
 mapfile -t patches < <(realpath "$@")
@@ -10,8 +10,9 @@ cd "$(dirname "$0")/../.."
 
 work="$RAFTSMAN_CACHE/planted"
 seeds="${SEEDS:-300}"
+simulator="${SIMULATOR:-sim-seeds}"
 export CARGO_TARGET_DIR="$work/target" CARGO_INCREMENTAL=1
-build() { cargo build --quiet --locked --workspace --profile sim --bin raftsman --bin sim-kernel --bin sim-seeds; }
+build() { cargo build --quiet --locked --workspace --profile sim --bin raftsman --bin sim-kernel --bin "$simulator"; }
 
 git init --quiet "$work/source"
 git -C "$work/source" fetch --quiet "$PWD" HEAD
@@ -19,7 +20,7 @@ cd "$work/source"
 git reset --quiet --hard FETCH_HEAD
 build
 mkdir -p "$work/clean/deps"
-(cd "$work/target/sim" && cp --parents raftsman sim-kernel sim-seeds deps/libsim_preload.so "$work/clean")
+(cd "$work/target/sim" && cp --parents raftsman sim-kernel "$simulator" deps/libsim_preload.so "$work/clean")
 
 status=0
 for patch in "${patches[@]}"; do
@@ -31,15 +32,15 @@ for patch in "${patches[@]}"; do
     continue
   fi
   first=$(sed -n 's/^First seed: //p' "$patch")
-  "$work/target/sim/sim-seeds" run --from "${FROM:-${first:-1}}" --count "$seeds" --fail-fast >"$work/$name.log" || true
+  "$work/target/sim/$simulator" run --from "${FROM:-${first:-1}}" --count "$seeds" --fail-fast >"$work/$name.log" || true
   seed=$(awk '$1 == "seed" && /FAILED/ { print $2 + 0 }' "$work/$name.log" | sort -n | head -1)
   if [ -z "$seed" ]; then
     echo "$name: NOT FOUND in $seeds seeds; see $work/$name.log"
     status=1
-  elif grep -q "^seed $seed:.*) harness " "$work/$name.log"; then
+  elif grep -q -e "^seed $seed:.*) harness " -e "^seed $seed: FAILED crash " "$work/$name.log"; then
     echo "$name: seed $seed has crashed or hung; see $work/$name.log"
     status=1
-  elif "$work/clean/sim-seeds" replay "$seed" --no-shrink >/dev/null; then
+  elif "$work/clean/$simulator" replay "$seed" --no-shrink >/dev/null; then
     echo "$name: found by $(grep "^seed $seed:" "$work/$name.log")"
   else
     echo "$name: seed $seed also fails without the bug"

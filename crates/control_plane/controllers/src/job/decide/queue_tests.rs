@@ -357,8 +357,9 @@ fn a_job_uses_its_grant_unless_a_limit_is_full_that_its_queue_does_not_count() {
 fn a_job_that_holds_more_than_a_lowered_resource_quota_follows_its_status() {
     let mut world = queued(&json!({"parallelism": 4, "completions": 4, "backoffLimit": 9}));
     world.grant();
-    for name in world.created[..3].to_vec() {
-        world.report(&name, Phase::Failed);
+    let names = world.created.clone();
+    for name in &names[..3] {
+        world.report(name, Phase::Failed);
     }
     world.pod_quota(1, 1);
     world.settle();
