@@ -113,14 +113,14 @@ async fn simulate(plan: Plan, directory: &Path) -> History {
     History { plan, start, end: host::elapsed(), states, preemptions: Vec::new() }
 }
 
-/// The Job cannot run even in an empty cluster, or depends on one that does not exist.
+/// The Job cannot run even in an empty cluster, depends on one that does not exist, or is the retry of one that was suspended.
 fn is_hopeless(plan: &Plan, state: &State, job: &Job) -> bool {
     let pods = job.wants.unwrap_or(if job.is_gang { job.parallelism.min(job.completions - job.succeeded) } else { 1 });
     let is_missing = |name: &str| {
         let mut named = state.all_jobs().filter(|other| other.name == name && other.namespace == job.namespace);
         named.all(|parent| parent.outcome == Some(Outcome::Deleted))
     };
-    !Room::empty(plan, state).fits(job, pods) || job.depends_on.as_deref().is_some_and(is_missing)
+    job.is_suspended || !Room::empty(plan, state).fits(job, pods) || job.depends_on.as_deref().is_some_and(is_missing)
 }
 
 fn digest(history: &History) -> u64 {

@@ -52,6 +52,7 @@ pub struct Job {
     pub granted: i64,
     /// It will return all its quota.
     pub is_stopping: bool,
+    pub is_suspended: bool,
     pub evictions: i32,
     /// The reason of its latest eviction, until it is admitted again.
     pub eviction: Option<String>,
@@ -161,6 +162,7 @@ impl Job {
             min_count: admission.map_or(0, |admission| admission.min_count.into()),
             granted: admission.map_or(0, |admission| admission.granted),
             is_stopping,
+            is_suspended: spec.suspend == Some(true),
             evictions: place.evictions,
             eviction: place.eviction.map(|eviction| eviction.reason),
             has_hold: place.hold.is_some(),
