@@ -7,10 +7,11 @@ use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use api::resources::Amounts;
 use client::{Fence, WorkQueue};
 use parking_lot::RwLock;
 pub use queueing::Directive;
-use queueing::{Id, Issued};
+use queueing::{Id, Issued, KeptRoom};
 use tokio::sync::watch;
 
 /// How long a Job waits for its grant to be renewed, if the engine does not run.
@@ -31,6 +32,7 @@ struct Term {
     issued: HashMap<Id, Issued>,
     /// Since when each Job has waited for its grant to be renewed.
     outdated: HashMap<Id, Instant>,
+    kept_room: KeptRoom,
 }
 
 impl Directives {
@@ -52,6 +54,18 @@ impl Directives {
         let mut term = self.term.write();
         term.issued.get(uid)?.1.filter(|version| resource_version.parse::<i64>() != Ok(*version))?;
         RENEWAL_MAX.checked_sub(term.outdated.entry(uid.into()).or_insert_with(Instant::now).elapsed())
+    }
+
+    /// What unqueued Jobs must leave free of the ResourceQuota with this key.
+    pub(crate) fn kept_room(&self, quota: &str) -> Option<Amounts> {
+        self.term.read().kept_room.get(quota).cloned()
+    }
+
+    pub(crate) fn set_kept_room(&self, epoch: i64, room: KeptRoom) {
+        let mut term = self.term.write();
+        if term.epoch == epoch {
+            term.kept_room = room;
+        }
     }
 
     pub(crate) fn is_current(&self, epoch: i64) -> bool {

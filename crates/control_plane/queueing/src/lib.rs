@@ -55,7 +55,7 @@ pub use ledger::{Counted, Directive, Issued, Ledger, Subject, Update};
 pub use notice::{Notice, reason};
 pub use preemption_record::{Allotment, PreemptionRecord, Revisions, VictimRecord};
 pub use report::{Explanation, QueueReport, Shortage, Usage};
-pub use resource_quota::{PodCharge, counts_limit};
+pub use resource_quota::{KeptRoom, PodCharge, counts_limit};
 pub use spec::Ground;
 pub use state::{Changed, Decision, Engine};
 pub use workload::{Admitted, Id, Order, REQUEUED, Shape, Waiting, Workload};

@@ -144,7 +144,12 @@ impl JobController {
         let check = |spec| api::limit_range::check_pod(&policies.limit_ranges(namespace), spec).err();
         let violation = defaulted.as_ref().and_then(check).map(|violation| violation.to_string());
         let is_other_assembling = self.waiters.is_other_assembling(namespace, key);
-        let quotas = self.reservations.added_to(policies.quotas(namespace), key, std::time::Instant::now());
+        let mut quotas = self.reservations.added_to(policies.quotas(namespace), key, std::time::Instant::now());
+        for quota in quotas.iter_mut().filter(|_| api::queue::of_job(job).is_none()) {
+            if let Some(kept) = self.directives.kept_room(&quota.key()) {
+                quota_reservations::add_usage(quota, &kept);
+            }
+        }
         decide::Limits {
             defaulted,
             violation,

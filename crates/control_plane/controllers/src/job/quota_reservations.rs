@@ -33,6 +33,14 @@ impl Reserved {
     }
 }
 
+/// Adds to the usage in a copy of the quota's status.
+pub fn add_usage(quota: &mut Arc<ResourceQuota>, more: &Amounts) {
+    let status = Arc::make_mut(quota).status.get_or_insert_default();
+    let mut used = parse_amounts(&status.used);
+    add_amounts(&mut used, more);
+    status.used = used.into_iter().map(|(name, amount)| (name, amount.into())).collect();
+}
+
 /// By the key of the quota.
 #[derive(Default)]
 pub struct QuotaReservations(Mutex<HashMap<String, Reserved>>);
@@ -43,14 +51,11 @@ impl QuotaReservations {
         for quota in &mut quotas {
             let all = self.0.lock();
             let Some(reserved) = all.get(&quota.key()).filter(|reserved| reserved.holds(quota, now)) else { continue };
-            let status = Arc::make_mut(quota).status.get_or_insert_default();
-            let mut used = parse_amounts(&status.used);
-            reserved
-                .amounts
-                .iter()
-                .filter(|(other, _)| *other != job)
-                .for_each(|(_, more)| add_amounts(&mut used, more));
-            status.used = used.into_iter().map(|(name, amount)| (name, amount.into())).collect();
+            let mut of_others = Amounts::new();
+            for (_, more) in reserved.amounts.iter().filter(|(other, _)| *other != job) {
+                add_amounts(&mut of_others, more);
+            }
+            add_usage(quota, &of_others);
         }
         quotas
     }

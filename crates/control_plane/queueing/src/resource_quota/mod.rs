@@ -16,6 +16,7 @@ use api::resources::parse_amounts;
 
 pub(crate) use self::charge::Limit;
 pub use self::charge::{PodCharge, counts_limit};
+pub use self::reservation::KeptRoom;
 use self::reservation::Reservation;
 use crate::amount::Name;
 use crate::fit::Fit;

@@ -65,6 +65,19 @@ fn has_precedence(plan: &Plan, state: &State, earlier: &Job, pods: i64, admissio
     queue.is_strict || (fits_in_its_place && !has_privilege && !earlier.has_hold)
 }
 
+/// Whether the Job had its turn at about this time, but a preemptor or an unqueued Pod took the room before it had Pods.
+fn has_lost_grant(history: &History, job: &Job, at: Duration) -> bool {
+    let period = at.saturating_sub(LAG)..at + LAG;
+    let recent = history.preemptions.iter().filter(|preemption| period.contains(&preemption.at));
+    let is_revoked =
+        recent.flat_map(|preemption| &preemption.victims).any(|victim| victim.workload.as_ref() == Some(&job.uid));
+    let is_overtaken = |state: &State| {
+        let is_rival = |other: &Job| other.queue.is_none() && other.namespace == job.namespace;
+        state.jobs[&*job.uid].is_rejected && state.live_pods().any(|pod| is_rival(&state.jobs[&*pod.job]))
+    };
+    is_revoked || history.during(period).iter().any(is_overtaken)
+}
+
 /// In a strict queue no Job passes another. In any queue, no Job passes one that would have fitted in its place.
 pub fn order(history: &History) -> Finding {
     admissions(history).find_map(|admission| {
@@ -80,7 +93,8 @@ pub fn order(history: &History) -> Finding {
                     && has_precedence(&history.plan, state, job, pods, &admission)
             })
         };
-        let passed = states[0].all_jobs().find(|job| states.iter().all(|state| is_passed_in(state, job)))?;
+        let mut passed = states[0].all_jobs().filter(|job| states.iter().all(|state| is_passed_in(state, job)));
+        let passed = passed.find(|job| !has_lost_grant(history, job, admission.at))?;
         Some((admission.at, format!("{} has passed {} in queue {}", admission.job.name, passed.name, admission.queue)))
     })
 }

@@ -152,6 +152,30 @@ fn another_namespace_may_also_pass_the_jobs_behind_one_that_is_held_back() {
 }
 
 #[test]
+fn a_job_whose_grant_is_revoked_has_not_been_passed() {
+    for (victim, fails) in [("first", false), ("other", true)] {
+        let mut story = Story::new();
+        story.submit("first", job("red", 1));
+        story.submit("later", job("red", 1));
+        story.preempt("owner", Ground::Reclaim, &[victim]);
+        story.start("later");
+        assert_eq!(story.fails("order"), fails);
+    }
+}
+
+#[test]
+fn a_rejected_job_may_be_passed_only_beside_an_unqueued_pod() {
+    for (queue, fails) in [(None, false), (Some("blue".to_owned()), true)] {
+        let mut story = Story::new();
+        story.run("rival", Job { queue, ..job("red", 1) });
+        story.submit("first", Job { is_rejected: true, ..job("red", 1) });
+        story.wait(5);
+        story.run("later", job("red", 1));
+        assert_eq!(story.fails("order"), fails);
+    }
+}
+
+#[test]
 fn without_strict_order_only_a_smaller_job_may_pass() {
     for (cpus, fails) in [(1, false), (2, true)] {
         let mut story = Story::new();

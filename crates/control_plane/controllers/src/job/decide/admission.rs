@@ -356,7 +356,7 @@ fn park(turn: &mut Turn<'_>, reason: &str, why: &Diagnosis, since: Instant, work
     let now = turn.snapshot.now;
     let age = turn.snapshot.job.created_at().map_or(TimeDelta::zero(), |created| now - created);
     let back_off = (age / 2).clamp(REJECTED_RETRY_MIN, REJECTED_RETRY_MAX);
-    let is_short = room::shortage(turn, pods_together(work)).is_some();
+    let is_short = room::shortage_beside_queue(turn, pods_together(work)).is_some();
     let retry = match reason {
         PODS_READY_TIMEOUT => TimeDelta::from_std(unstarted::delay(turn)).ok(),
         // Without its grant, the Job would not see a shortage in the scope Terminating.

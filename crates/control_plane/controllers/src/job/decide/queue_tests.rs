@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::job_demand;
 use api::job_state::JobState;
-use api::proto::batch_v1::{JobAdmission, JobHold, JobQueueStatus};
+use api::proto::batch_v1::{JobAdmission, JobHold, JobQueueStatus, JobWaiting};
 use api::proto::core_v1::PodSpec;
 use api::time;
 use proptest::prelude::*;
@@ -365,4 +365,17 @@ fn a_job_that_holds_more_than_a_lowered_resource_quota_follows_its_status() {
     world.settle();
     world.wait(600);
     assert_eq!(world.alive().len(), 1);
+}
+
+#[test]
+fn a_job_that_an_unqueued_pod_has_overtaken_returns_to_its_queue_without_a_back_off() {
+    let mut world = queued(&json!({"parallelism": 1, "completions": 2}));
+    world.grant();
+    world.limits.has_queue_deadline = true;
+    world.pod_quota(1, 1);
+    let rejected = JobWaiting { reason: "FailedCreate".to_owned(), ..JobWaiting::default() };
+    world.job.status.as_mut().unwrap().waiting = Some(rejected);
+    world.report_all(Phase::Succeeded);
+    world.settle();
+    assert_eq!((world.held(), job_demand::of(&world.job).is_some()), (None, true));
 }

@@ -61,16 +61,24 @@ pub(super) fn pod_spec<'a>(turn: &Turn<'a>) -> Option<&'a PodSpec> {
 
 /// Why the LimitRanges and ResourceQuotas do not allow so many more Pods.
 pub(super) fn shortage(turn: &Turn<'_>, pods: usize) -> Option<Shortage> {
-    let Limits { violation, quotas, .. } = &turn.snapshot.limits;
-    if let Some(message) = violation {
+    if relies_on_queue(turn) {
+        shortage_beside_queue(turn, pods)
+    } else {
+        shortage_in(&turn.snapshot.limits.quotas, turn, pods)
+    }
+}
+
+/// The same, without the limits that a queue counts.
+pub(super) fn shortage_beside_queue(turn: &Turn<'_>, pods: usize) -> Option<Shortage> {
+    let quotas = turn.snapshot.limits.quotas.iter().map(|quota| Arc::new(without_limits_of_queues(quota)));
+    shortage_in(&Vec::from_iter(quotas), turn, pods)
+}
+
+fn shortage_in(quotas: &[Arc<ResourceQuota>], turn: &Turn<'_>, pods: usize) -> Option<Shortage> {
+    if let Some(message) = &turn.snapshot.limits.violation {
         return Some(Shortage::of_invalid(pods, message.clone()));
     }
-    let spec = pod_spec(turn).filter(|_| !quotas.is_empty())?;
-    if relies_on_queue(turn) {
-        let quotas = Vec::from_iter(quotas.iter().map(|quota| without_limits_of_queues(quota)));
-        return quota::check_pods(&quotas, spec, pods).err();
-    }
-    quota::check_pods(quotas, spec, pods).err()
+    quota::check_pods(quotas, pod_spec(turn)?, pods).err()
 }
 
 /// False for an admitted Job whose Pods have been rejected because an unqueued Pod was faster, or that holds more than a lowered

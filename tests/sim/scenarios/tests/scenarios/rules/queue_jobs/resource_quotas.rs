@@ -22,6 +22,7 @@ fn a_queue_decides_about_the_resource_quota_too() {
                 ("order", a_strict_queue_keeps_its_order),
                 ("preemption", idle_quota_does_not_stop_a_preemption),
                 ("unqueued", an_unqueued_pod_counts),
+                ("promised", an_unqueued_job_leaves_the_room_of_a_preemptor),
             ],
         );
     });
@@ -90,4 +91,18 @@ fn an_unqueued_pod_counts(client: &Client) {
     });
     client.delete("job", "unqueued");
     wait_complete(client, "queued");
+}
+
+fn an_unqueued_job_leaves_the_room_of_a_preemptor(client: &Client) {
+    pod_quota(client, 2);
+    create_queue(client, &["--jobs", "10", "--preempt"]);
+    for (name, simulate) in [("fast", "run=1h"), ("slow", "run=1h,stop=5s")] {
+        client.create(&queued(client, job(name, simulate, json!({}))));
+        wait_ready(client, name, 1);
+    }
+    client.create(&job("unqueued", "run=1h", json!({})));
+    let mut urgent = queued(client, job("urgent", "", json!({"parallelism": 2, "completions": 2})));
+    urgent["spec"]["template"]["spec"]["priorityClassName"] = json!("high");
+    client.create(&urgent);
+    wait_complete(client, "urgent");
 }
