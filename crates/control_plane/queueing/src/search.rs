@@ -1,7 +1,7 @@
 //! Finds how one workload can start: with which flavors, how many Pods, which nodes and which victims.
 
 use std::cell::OnceCell;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -100,13 +100,16 @@ impl Search<'_> {
     pub fn first(&mut self) -> Option<Start> {
         let engine = self.engine;
         let queue = self.queue;
-        let mut awaited_limits = BTreeSet::new();
+        // The limits that an earlier head waits for, and whether that head must respect their reservation.
+        let mut awaited_limits = BTreeMap::new();
         let mut attempts = 0;
         for head @ ((_, id), fit) in rank::heads(queue, &engine.pools[&queue.pool], self.now) {
             self.findings.examined += 1;
             let limits = || fit.charge.limits().map(|limit| (fit.shape.namespace(), limit));
             // Where users are ranked, an earlier head may be waiting for the room that this one has reserved.
-            let is_behind = limits().any(|limit| awaited_limits.contains(&limit)) && !engine.has_reserved(id, fit);
+            let is_behind = limits()
+                .filter_map(|limit| awaited_limits.get(&limit))
+                .any(|&respects_reservation: &bool| !(respects_reservation && engine.has_reserved(id, fit)));
             let may_start = !(is_behind && queue.spec.strict);
             let is_next = self.hold.is_none() && !engine.is_behind_reservation(id, fit);
             if may_start && self.has_headroom(head) {
@@ -126,7 +129,8 @@ impl Search<'_> {
                 Blocked { id: id.clone(), fit: fit.clone(), possible: fit.flavorings(), with_quota: Vec::new() }
             };
             if !is_behind {
-                awaited_limits.extend(limits());
+                let respects_reservation = engine.is_behind_reservation(id, fit);
+                awaited_limits.extend(limits().map(|limit| (limit, respects_reservation)));
                 self.findings.held_back.push(blocked);
             }
         }

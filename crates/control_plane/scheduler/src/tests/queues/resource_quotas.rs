@@ -191,3 +191,15 @@ fn fractions_of_a_byte_add_up_as_in_the_api_server() {
     lab.run("gang", job("q", 1, 10).gang(5).pod(json!({"containers": containers})));
     assert_eq!(lab.running("gang"), 5, "{:?}", lab.jobs["gang"].notice);
 }
+
+#[test]
+fn a_reservation_does_not_let_its_owner_pass_a_more_urgent_job_of_a_strict_queue() {
+    let mut lab = limited(4, "StrictFIFO");
+    lab.run("long", job("q", 3, 200).class(9));
+    lab.run("short", job("q", 1, 90).class(9));
+    lab.run("reserver", job("q", 1, 500));
+    lab.advance(70);
+    lab.run("urgent", job("q", 4, 10).class(9));
+    lab.advance(200);
+    assert_eq!(order_of_starts(&lab), ["long", "short", "urgent", "reserver"]);
+}
