@@ -16,7 +16,7 @@ use crate::cluster::Cluster;
 use crate::coverage::{self, Pair};
 use crate::history::History;
 use crate::plan::{Action, Fault, Plan, Step, UserRequest};
-use crate::state::{Job, Outcome, State};
+use crate::state::{Job, State};
 use crate::store::Store;
 use crate::{actions, events, host, timeline};
 
@@ -118,7 +118,7 @@ fn is_hopeless(plan: &Plan, state: &State, job: &Job) -> bool {
     let pods = job.wants.unwrap_or(if job.is_gang { job.parallelism.min(job.completions - job.succeeded) } else { 1 });
     let is_missing = |name: &str| {
         let mut named = state.all_jobs().filter(|other| other.name == name && other.namespace == job.namespace);
-        named.all(|parent| parent.outcome == Some(Outcome::Deleted))
+        named.all(|parent| parent.is_deleted)
     };
     job.is_suspended || !Room::empty(plan, state).fits(job, pods) || job.depends_on.as_deref().is_some_and(is_missing)
 }

@@ -68,6 +68,8 @@ pub struct Job {
     pub succeeded: i64,
     pub failed: i64,
     pub outcome: Option<Outcome>,
+    /// It is gone from the store, whether or not it had finished.
+    pub is_deleted: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -163,6 +165,7 @@ impl Job {
             granted: admission.map_or(0, |admission| admission.granted),
             is_stopping,
             is_suspended: spec.suspend == Some(true),
+            is_deleted: false,
             evictions: place.evictions,
             eviction: place.eviction.map(|eviction| eviction.reason),
             has_hold: place.hold.is_some(),
@@ -264,7 +267,14 @@ impl State {
             ("jobs", None) => {
                 let job = self.jobs.values_mut().find(|job| api::meta::key_of(&job.namespace, &job.name) == key)?;
                 let outcome = job.outcome.clone().or(Some(Outcome::Deleted));
-                *job = Arc::new(Job { wants: None, admitted: None, has_hold: false, outcome, ..Job::clone(job) });
+                *job = Arc::new(Job {
+                    wants: None,
+                    admitted: None,
+                    has_hold: false,
+                    outcome,
+                    is_deleted: true,
+                    ..Job::clone(job)
+                });
                 Some(true)
             }
             ("pods", _) => Some(set(&mut self.pods, key, value.map(|value| Arc::new(read(value, Pod::of))))),
