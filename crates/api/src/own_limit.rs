@@ -10,7 +10,7 @@ use proto::meta_v1::ObjectMeta;
 
 use crate::checkpoint::{self, CONTINUATIONS_DEFAULT};
 use crate::meta::Object;
-use crate::{job_demand, queue};
+use crate::{job_demand, job_gang, queue};
 
 /// The longest back-off before a retry.
 pub const RETRY_DELAY_MAX_SECONDS: i64 = 600;
@@ -46,7 +46,7 @@ impl OwnLimit {
             // Each attempt is a new Pod, and so a run of its own.
             Some(seconds) if is_array && pod.restart_policy == "Never" => OwnLimit::Attempts(seconds),
             Some(_) if has_deadline && !is_array => OwnLimit::Deadline,
-            Some(seconds) => OwnLimit::Attempts(all_attempts(spec, seconds)),
+            Some(seconds) => OwnLimit::Attempts(all_attempts(spec, seconds, is_array)),
         }
     }
 
@@ -63,8 +63,8 @@ impl OwnLimit {
     }
 }
 
-/// How long all retries and continuations of a Job can take, if each attempt runs for `seconds`.
-fn all_attempts(spec: &JobSpec, seconds: i64) -> i64 {
+/// How long all waves, retries and continuations of a Job can take, if each attempt runs for `seconds`.
+fn all_attempts(spec: &JobSpec, seconds: i64, is_array: bool) -> i64 {
     let mut rules = spec.pod_failure_policy.iter().flat_map(|policy| &policy.rules);
     if rules.any(|rule| rule.action == "Ignore" && rule.on_exit_codes.is_some()) {
         return i64::MAX;
@@ -74,7 +74,10 @@ fn all_attempts(spec: &JobSpec, seconds: i64) -> i64 {
     let continuations = checkpoint::of_job(spec)
         .filter(|checkpoint| checkpoint.exit_code.is_some())
         .map_or(0, |checkpoint| checkpoint.max_continuations.unwrap_or(CONTINUATIONS_DEFAULT));
-    let attempts = 1 + retries + i64::from(continuations);
+    // Too few nodes or a small ResourceQuota can make its Pods run one after another.
+    let may_run_in_waves = !is_array && job_gang::min_count(spec).is_none();
+    let waves = spec.completions.or(spec.parallelism).filter(|_| may_run_in_waves).unwrap_or(1).max(1);
+    let attempts = i64::from(waves) + retries + i64::from(continuations);
     attempts.saturating_mul(seconds).saturating_add(retries * RETRY_DELAY_MAX_SECONDS)
 }
 
@@ -134,6 +137,16 @@ mod tests {
 
         let restarted_in_place = json!({"runDeadlineSeconds": HOUR, "restartPolicy": "OnFailure"});
         assert_eq!(granted_to_job(json!({"completions": 10, "backoffLimit": 6}), restarted_in_place), MAX);
+    }
+
+    #[test]
+    fn the_default_run_time_cuts_off_no_wave() {
+        let pods = |count: i32| json!({"completions": count, "parallelism": count});
+        assert_eq!(granted_to_job(pods(3), task_timeout(HOUR)), DEFAULT);
+        assert_eq!(granted_to_job(pods(4), task_timeout(HOUR)), MAX);
+        let mut gang = pods(4);
+        gang["scheduling"] = json!({"schedulingPolicy": {"gang": {}}});
+        assert_eq!(granted_to_job(gang, task_timeout(HOUR)), DEFAULT);
     }
 
     #[test]
