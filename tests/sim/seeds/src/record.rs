@@ -19,6 +19,8 @@ pub struct Record {
     pub fenced_writes: Vec<FencedWrite>,
     /// Each server's, in its order.
     pub decisions: Vec<Decision>,
+    /// The UIDs of the Jobs whose gangs the scheduler has stopped because it could not place all their Pods.
+    pub incomplete_gangs: Vec<String>,
     pub caches: Vec<CacheSample>,
     /// What could not be observed. Each one fails the run.
     pub gaps: Vec<Violation>,

@@ -24,6 +24,7 @@ pub struct Saved {
     /// The Pod's UID, the start and the end.
     runs: Vec<(String, Duration, Option<Duration>)>,
     decisions: Vec<Decision>,
+    incomplete_gangs: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -79,6 +80,7 @@ impl Saved {
             journal: record.journal.iter().filter_map(|it| Some((it.at, SavedEvent::of(it.event.clone())?))).collect(),
             runs: record.runs.iter().map(|run| (run.pod_uid.clone(), run.started, run.ended)).collect(),
             decisions: record.decisions.clone(),
+            incomplete_gangs: record.incomplete_gangs.clone(),
         })
     }
 
@@ -97,6 +99,7 @@ impl Saved {
             journal: self.journal.into_iter().map(|(at, event)| Entry { at, event: event.into_event() }).collect(),
             runs: self.runs.into_iter().map(run).collect(),
             decisions: self.decisions,
+            incomplete_gangs: self.incomplete_gangs,
             ..Record::default()
         }
     }

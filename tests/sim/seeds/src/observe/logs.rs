@@ -45,6 +45,9 @@ pub fn read_server(server: &str, log: &Path, due: i64, record: &mut Record) -> b
             record.decisions.push(engine_decision(line));
         } else if line.contains("decided to preempt for Pods") {
             record.decisions.push(scheduler_decision(line));
+        } else if line.contains("stopping a gang whose other Pods cannot be placed") {
+            let key: String = json(line, " gang=");
+            record.incomplete_gangs.extend(key.split_once('/').map(|(_, uid)| uid.to_owned()));
         }
     }
     latest.values().for_each(|index| record.caches[*index].due = due);

@@ -85,6 +85,16 @@ mod tests {
     }
 
     #[test]
+    fn only_a_gang_that_was_stopped_as_incomplete_needs_no_decision() {
+        for (incomplete, violations) in [("gang", 0), ("other", 1)] {
+            let mut script = waiting();
+            script.spec = json!({"scheduling": {"schedulingPolicy": {"gang": {}}}});
+            script.record.incomplete_gangs.push(incomplete.to_owned());
+            script.run("gang", "", 1, &["n1"]).evict_for("owner", &["b"]).preempt("gang-0").expect(check, violations);
+        }
+    }
+
+    #[test]
     fn a_decision_must_precede_its_eviction_closely() {
         waiting().decide("owner", &["a"]).wait(1).evict("a").expect(check, 1);
         waiting().evict("a").decide("owner", &["a"]).expect(check, 1);

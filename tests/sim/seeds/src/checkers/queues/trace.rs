@@ -160,15 +160,17 @@ impl<'a> Trace<'a> {
         if new.is_null() || !new.is_live() {
             times.ended = times.ended.min(at);
         }
-        // The scheduler gives the same reason when it stops an incomplete gang.
-        let has_preemptor = |it: &Value| !it.text("message").contains("cannot be placed");
-        if !new.is_preempted() || old.is_preempted() || !new.condition("DisruptionTarget").is_some_and(has_preemptor) {
+        if !new.is_preempted() || old.is_preempted() {
             return;
         }
         let job = job();
         let created = times.created;
         let revision = step.revision;
         let decision = self.decision_against(pod.uid(), revision);
+        // The scheduler gives the same reason when it stops an incomplete gang.
+        if decision.is_none() && self.record.incomplete_gangs.iter().any(|uid| uid == job.uid()) {
+            return;
+        }
         // A decision does not name the Pods of a gang that are on no node.
         let is_same = |earlier: &&mut Victim| {
             let is_together =
