@@ -26,9 +26,12 @@ pub async fn set_up(client: &Client, plan: &Plan) -> Result<(), client::Error> {
         client.create(of_pods).await?;
         client.create(of_workloads).await?;
     }
-    client.create(manifests::flavor()).await?;
+    let flavors = manifests::flavors(plan);
+    for flavor in &flavors {
+        client.create(flavor.clone()).await?;
+    }
     for queue in &plan.queues {
-        client.create(manifests::cluster_queue(queue)).await?;
+        client.create(manifests::cluster_queue(queue, &flavors)).await?;
         for namespace in NAMESPACES {
             client.create(manifests::local_queue(namespace, &queue.name)).await?;
         }
@@ -43,7 +46,10 @@ pub async fn set_up(client: &Client, plan: &Plan) -> Result<(), client::Error> {
 pub async fn perform(action: &Action, plan: &Plan, cluster: &RefCell<Cluster>) -> Result<(), client::Error> {
     let client = cluster.borrow().client.clone();
     match action {
-        Action::Submit(job) => client.create(manifests::job(job)).await.map(drop),
+        Action::Submit(job) => {
+            let user = cluster.borrow().users[job.user].clone();
+            user.create(manifests::job(job)).await.map(drop)
+        }
         Action::User { job, request } => match plan.job(job) {
             Some(job) => send(&client, job.namespace(), &job.name, *request).await,
             None => Ok(()),

@@ -5,9 +5,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use agent::types::Capacity;
+use apiserver::Inside;
 use client::Client;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+use rcgen::{CertificateParams, DnType, KeyPair};
 use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
@@ -15,7 +17,7 @@ use transport::Line;
 use transport::line::Here;
 
 use crate::network::Connection;
-use crate::plan::Plan;
+use crate::plan::{Plan, USERS};
 use crate::store::Store;
 
 /// The controllers and the scheduler of one server. Each has its own informers, which lag independently.
@@ -34,8 +36,9 @@ pub struct Agent {
 }
 
 pub struct Cluster {
-    /// The users' client, which no fault affects.
+    /// The administrator's client. No fault affects it, or those of the users.
     pub client: Client,
+    pub users: [Client; USERS.len()],
     /// The first is the leader, or is about to be.
     pub servers: Vec<Server>,
     pub agents: Vec<Agent>,
@@ -49,7 +52,7 @@ pub fn node_name(index: usize) -> String {
     format!("n{index}")
 }
 
-async fn start_api_server(store: &Store) -> Here {
+async fn start_api_server(store: &Store) -> Inside {
     // A Job with a checkpoint is accepted only if some server stores files. Simulated nodes never upload any.
     let holder = r#"{"name": "simulated", "url": "", "location": "simulated", "member": false, "expires": 9999999999}"#;
     store.put("/registry/raftsman.io/file-stores/simulated", holder);
@@ -66,7 +69,21 @@ async fn start_api_server(store: &Store) -> Here {
     tokio::task::spawn_local(async move {
         apiserver::run(config, listener, std::future::pending()).await.expect("the API server runs");
     });
-    match is_ready.await.expect("the API server starts").inside.line(None) {
+    is_ready.await.expect("the API server starts").inside
+}
+
+/// A certificate in PEM, for a user who may do everything. A server in the same process does not ask who has signed it.
+fn certificate(user: &str) -> Vec<u8> {
+    let mut params = CertificateParams::default();
+    params.distinguished_name.push(DnType::CommonName, user);
+    params.distinguished_name.push(DnType::OrganizationName, "system:masters");
+    let signed = KeyPair::generate().and_then(|key| params.self_signed(&key));
+    signed.expect("the parameters are valid").pem().into_bytes()
+}
+
+/// Without a user, calls are made with the server's own identity.
+fn line(server: &Inside, user: Option<&str>) -> Here {
+    match server.line(user.map(certificate).as_deref()) {
         Some(Line::Here(api)) => api,
         _ => unreachable!("the server is in this process"),
     }
@@ -79,12 +96,14 @@ fn connect(connection: &Connection) -> Client {
 impl Cluster {
     /// The agents keep their state below `directory`.
     pub async fn start(plan: &Plan, store: &Store, directory: &Path) -> Cluster {
-        let api = start_api_server(store).await;
+        let server = start_api_server(store).await;
+        let connect_as = |user| connect(&Connection::new(line(&server, user), Duration::ZERO, 0));
         let mut cluster = Cluster {
-            client: connect(&Connection::new(api.clone(), Duration::ZERO, 0)),
+            client: connect_as(None),
+            users: USERS.map(|user| connect_as(Some(user))),
             servers: Vec::new(),
             agents: Vec::new(),
-            api,
+            api: line(&server, None),
             latency: Duration::from_millis(plan.latency_ms),
             directory: directory.to_owned(),
             rng: StdRng::seed_from_u64(plan.seed),

@@ -1,11 +1,15 @@
 //! Generates a seed's plan: more work than a few small nodes can run at once, users who interfere, and faults.
 
+use std::collections::BTreeSet;
+
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
 use crate::network::Traffic;
-use crate::plan::{Action, Fault, Feature, Job, NAMESPACES, NodeFault, Plan, Queue, ResourceQuota, Step, UserRequest};
+use crate::plan::{
+    Action, Fault, Feature, Job, NAMESPACES, NodeFault, Plan, Policy, Queue, ResourceQuota, Step, USERS, UserRequest,
+};
 
 /// Each feature, and the percentage of Jobs that have it.
 pub const FEATURES: [(Feature, u32); 19] = [
@@ -30,6 +34,21 @@ pub const FEATURES: [(Feature, u32); 19] = [
     (Feature::ResourceQuota, 55),
 ];
 
+/// Each policy, and the percentage of queues that have it in a plan with policies.
+const POLICIES: [(Policy, u32); 6] = [
+    (Policy::FairUsers, 50),
+    (Policy::TripleWeight, 30),
+    (Policy::PreemptsNewer, 30),
+    (Policy::ReclaimsOnlyLowerPriority, 20),
+    (Policy::PrefersPreempting, 30),
+    (Policy::AvoidsBorrowing, 30),
+];
+
+/// A node that does not answer is no longer ready after this time.
+const NODE_GRACE_MS: u64 = controllers::node::GRACE.as_secs() * 1000;
+const LONGEST_RUN_MS: u64 = 70_000;
+const STREAM_TASKS: i64 = 48;
+
 struct Generator {
     rng: StdRng,
     plan: Plan,
@@ -41,6 +60,12 @@ pub fn plan(seed: u64) -> Plan {
     let last_arrival_ms = generator.jobs();
     if generator.chance(60) {
         generator.faults(last_arrival_ms + 20_000);
+    }
+    if generator.chance(60) {
+        generator.work_through_outage();
+    }
+    if generator.chance(25) {
+        generator.policies();
     }
     generator.plan.steps.sort_by_key(|step| step.at_ms);
     generator.plan
@@ -77,6 +102,7 @@ impl Generator {
                 preempts_for_fair_share,
                 limits_run_time: self.chance(20),
                 requeues_early: self.chance(25),
+                policies: BTreeSet::new(),
             };
             self.plan.queues.push(queue);
         }
@@ -102,7 +128,7 @@ impl Generator {
                 // Its tasks keep coming for minutes, and could starve a larger Job.
                 job.features.retain(|feature| [Feature::Queue, Feature::ResourceQuota].contains(feature));
                 job.features.insert(Feature::Array);
-                job = Job { cpus: 1, run_ms: 25_000, parallelism: 4, completions: 48, ..job };
+                job = Job { cpus: 1, run_ms: 25_000, parallelism: 4, completions: STREAM_TASKS, ..job };
             }
             if self.chance(15) {
                 self.interfere(at_ms, &job);
@@ -134,6 +160,7 @@ impl Generator {
             cpus: self.pick(&[1, 1, 2, 2, 2, 3, 4]),
             // Equal run times make ends coincide.
             run_ms: self.pick(&[500, 3_000, 3_000, 10_000, 10_000, 25_000]),
+            user: 0,
             queue: self.pick(&queues).name,
             namespace: self.pick(&[NAMESPACES[1], NAMESPACES[1], NAMESPACES[2]]).to_owned(),
             parallelism,
@@ -185,6 +212,36 @@ impl Generator {
             };
             let at_ms = self.rng.random_range(0..until_ms);
             self.add(at_ms, Action::Fault { fault, duration_ms });
+        }
+    }
+
+    /// Most Jobs have ended before a lost node is noticed. This keeps some running until then, and lets the later ones arrive then.
+    fn work_through_outage(&mut self) {
+        let is_outage = |step: &&Step| matches!(step.action, Action::Fault { fault: Fault::Node { .. }, duration_ms } if duration_ms > NODE_GRACE_MS);
+        let Some(outage_ms) = self.plan.steps.iter().find(is_outage).map(|step| step.at_ms) else { return };
+        let mut steps = std::mem::take(&mut self.plan.steps);
+        for step in &mut steps {
+            match &mut step.action {
+                Action::Fault { .. } => {}
+                _ if step.at_ms > outage_ms => step.at_ms += NODE_GRACE_MS,
+                Action::Submit(job) if job.completions < STREAM_TASKS && self.chance(50) => job.run_ms = LONGEST_RUN_MS,
+                _ => {}
+            }
+        }
+        self.plan.steps = steps;
+    }
+
+    /// Adds flavors, users and the settings of queues that only some checkers can judge.
+    fn policies(&mut self) {
+        self.plan.has_flavors = self.chance(60);
+        for index in 0..self.plan.queues.len() {
+            let policies = POLICIES.into_iter().filter(|(_, percent)| self.chance(*percent)).map(|(policy, _)| policy);
+            self.plan.queues[index].policies = policies.collect();
+        }
+        for step in &mut self.plan.steps {
+            if let Action::Submit(job) = &mut step.action {
+                job.user = self.rng.random_range(0..USERS.len());
+            }
         }
     }
 

@@ -3,9 +3,10 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use crate::cluster::node_name;
 use crate::events::Preemption;
-use crate::plan::{Action, Plan, Step};
-use crate::state::State;
+use crate::plan::{Action, Fault, NodeFault, Plan, Step};
+use crate::state::{Node, State};
 
 /// Without a fault, every component learns of a change and acts on it within this time.
 pub const LAG: Duration = Duration::from_secs(2);
@@ -51,6 +52,20 @@ impl History {
         let overlaps =
             move |step: &&Step| self.start + step.at() <= period.end && period.start <= self.start + step.end() + after;
         self.plan.steps.iter().filter(overlaps)
+    }
+
+    /// Whether the only faults that affect the period are of nodes that everybody knows to be out of use.
+    pub fn is_steady(&self, period: Range<Duration>) -> bool {
+        let states = self.during(period.start.saturating_sub(LAG)..period.end);
+        self.steps_in(period, RECOVERY).all(|step| match step.action {
+            Action::Fault { fault: Fault::Node { index, kind }, .. } => {
+                let name = node_name(index);
+                let is_out = |node: &Node| if kind == NodeFault::Drain { !node.is_usable } else { !node.is_ready };
+                states.iter().all(|state| state.nodes.get(&*name).is_none_or(is_out))
+            }
+            Action::Fault { .. } => false,
+            _ => true,
+        })
     }
 
     /// Whether no fault affects the period.

@@ -1,14 +1,15 @@
 //! The API objects that a plan describes.
 
+use api::meta::Object;
 use proto::batch_v1::Job;
 use proto::core_v1::{Namespace, ResourceQuota};
 use proto::kueue_v1beta2::{ClusterQueue, LocalQueue, ResourceFlavor, WorkloadPriorityClass};
 use proto::scheduling_v1::PriorityClass;
 use serde_json::{Value, json};
 
-use crate::plan::{self, Feature, GRACE_SECONDS, QUEUE_RUN_SECONDS};
+use crate::cluster::node_name;
+use crate::plan::{self, Feature, GRACE_SECONDS, Plan, Policy, QUEUE_RUN_SECONDS};
 
-const FLAVOR: &str = "any";
 /// The names and values of both kinds of priority class.
 pub const PRIORITIES: [(&str, i32); 2] = [("high", 100), ("top", 200)];
 
@@ -20,8 +21,13 @@ pub fn namespace(name: &str) -> Namespace {
     object(&json!({"metadata": {"name": name}}))
 }
 
-pub fn flavor() -> ResourceFlavor {
-    object(&json!({"metadata": {"name": FLAVOR}}))
+pub fn flavors(plan: &Plan) -> Vec<ResourceFlavor> {
+    if !plan.has_flavors {
+        return vec![object(&json!({"metadata": {"name": "any"}}))];
+    }
+    let of_node =
+        |name| object(&json!({"metadata": {"name": name}, "spec": {"nodeLabels": {"kubernetes.io/hostname": name}}}));
+    (0..plan.node_cpus.len()).map(node_name).map(of_node).collect()
 }
 
 pub fn priority_classes(name: &str, value: i32) -> (PriorityClass, WorkloadPriorityClass) {
@@ -29,7 +35,7 @@ pub fn priority_classes(name: &str, value: i32) -> (PriorityClass, WorkloadPrior
     (object(&manifest), object(&manifest))
 }
 
-pub fn cluster_queue(queue: &plan::Queue) -> ClusterQueue {
+pub fn cluster_queue(queue: &plan::Queue, flavors: &[ResourceFlavor]) -> ClusterQueue {
     let mut quota = json!({"name": "cpu", "nominalQuota": queue.nominal.to_string()});
     let mut annotations = json!({});
     let mut spec = json!({"namespaceSelector": {}});
@@ -58,8 +64,21 @@ pub fn cluster_queue(queue: &plan::Queue) -> ClusterQueue {
             annotations[api::queue_policy::MIN_RUN_TIME] = json!("3s");
         }
     }
-    spec["resourceGroups"] =
-        json!([{"coveredResources": ["cpu"], "flavors": [{"name": FLAVOR, "resources": [quota]}]}]);
+    for policy in &queue.policies {
+        match policy {
+            Policy::FairUsers => annotations[api::queue_policy::FAIR_USERS] = json!("true"),
+            Policy::TripleWeight => spec["fairSharing"]["weight"] = json!("3"),
+            Policy::PreemptsNewer => spec["preemption"]["withinClusterQueue"] = json!("LowerOrNewerEqualPriority"),
+            Policy::ReclaimsOnlyLowerPriority if queue.is_in_cohort => {
+                spec["preemption"]["reclaimWithinCohort"] = json!("LowerPriority");
+            }
+            Policy::ReclaimsOnlyLowerPriority => {}
+            Policy::PrefersPreempting => spec["flavorFungibility"]["whenCanPreempt"] = json!("MayStopSearch"),
+            Policy::AvoidsBorrowing => spec["flavorFungibility"]["whenCanBorrow"] = json!("TryNextFlavor"),
+        }
+    }
+    let flavors = Vec::from_iter(flavors.iter().map(|flavor| json!({"name": flavor.name(), "resources": [quota]})));
+    spec["resourceGroups"] = json!([{"coveredResources": ["cpu"], "flavors": flavors}]);
     object(&json!({"metadata": {"name": queue.name, "annotations": annotations}, "spec": spec}))
 }
 

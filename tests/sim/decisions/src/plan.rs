@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::network::Traffic;
 
 pub const NAMESPACES: [&str; 3] = ["default", "team-a", "team-b"];
+pub const USERS: [&str; 2] = ["first-user", "second-user"];
 /// `raftsman.io/max-run-time` of a queue that has one.
 pub const QUEUE_RUN_SECONDS: u64 = 40;
 /// `terminationGracePeriodSeconds` of every Pod.
@@ -20,6 +21,9 @@ pub struct Plan {
     /// The longest usual delay of a message.
     pub latency_ms: u64,
     pub node_cpus: Vec<i64>,
+    /// Each node is a flavor of its own name, in which each queue has its whole quota. Otherwise there is one flavor.
+    #[serde(default)]
+    pub has_flavors: bool,
     pub queues: Vec<Queue>,
     pub resource_quotas: Vec<ResourceQuota>,
     pub steps: Vec<Step>,
@@ -41,6 +45,20 @@ pub struct Queue {
     pub limits_run_time: bool,
     /// Its `raftsman.io/requeue-after` is shorter than a slow victim takes to stop.
     pub requeues_early: bool,
+    pub policies: BTreeSet<Policy>,
+}
+
+/// A setting of a queue that changes its order or its choice of victims in a way that the checkers do not model.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Policy {
+    FairUsers,
+    TripleWeight,
+    PreemptsNewer,
+    ReclaimsOnlyLowerPriority,
+    /// It preempts in one flavor before it tries the next.
+    PrefersPreempting,
+    /// It tries the next flavor before it borrows in one.
+    AvoidsBorrowing,
 }
 
 /// A namespace has at most one.
@@ -88,6 +106,8 @@ pub struct Job {
     /// Of each Pod.
     pub cpus: i64,
     pub run_ms: u64,
+    /// The index in [`USERS`] of who submits it.
+    pub user: usize,
     /// Each of the following applies only with its feature.
     pub queue: String,
     pub namespace: String,
@@ -161,6 +181,11 @@ pub enum NodeFault {
 }
 
 impl Plan {
+    /// Whether the checkers can compute whose turn it is, and who may be preempted.
+    pub fn is_modelled(&self) -> bool {
+        !self.has_flavors && self.queues.iter().all(|queue| queue.policies.is_empty())
+    }
+
     pub fn queue(&self, name: &str) -> &Queue {
         self.queues.iter().find(|queue| queue.name == name).expect("Jobs name only the plan's queues")
     }

@@ -120,7 +120,11 @@ fn is_hopeless(plan: &Plan, state: &State, job: &Job) -> bool {
         let mut named = state.all_jobs().filter(|other| other.name == name && other.namespace == job.namespace);
         named.all(|parent| parent.is_deleted)
     };
-    job.is_suspended || !Room::empty(plan, state).fits(job, pods) || job.depends_on.as_deref().is_some_and(is_missing)
+    let could_fit = match job.queue {
+        Some(_) => state.by_flavor(plan).iter().any(|part| Room::empty(plan, part).fits(job, pods)),
+        None => Room::empty(plan, state).fits(job, pods),
+    };
+    job.is_suspended || !could_fit || job.depends_on.as_deref().is_some_and(is_missing)
 }
 
 fn digest(history: &History) -> u64 {

@@ -1,5 +1,6 @@
 //! What the checkers see of the store at one revision. Amounts are whole CPUs.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,9 +14,10 @@ use proto::mvccpb::Event;
 use proto::mvccpb::event::EventType;
 use proto::{batch_v1, core_v1};
 
+use crate::cluster::node_name;
 use crate::host;
 use crate::manifests::PRIORITIES;
-use crate::plan::ResourceQuota;
+use crate::plan::{Plan, ResourceQuota};
 use crate::store::Commit;
 
 pub type Uid = String;
@@ -46,6 +48,8 @@ pub struct Job {
     pub wants: Option<i64>,
     /// The Pods for which it holds quota; `None` without an admission.
     pub admitted: Option<i64>,
+    /// The flavor of its admission, or empty.
+    pub flavor: String,
     /// The fewest Pods for which an admitted array stays charged.
     pub min_count: i64,
     /// The Pods that its admission has been granted in all.
@@ -161,6 +165,7 @@ impl Job {
                 None => demand(job).map(|demand| demand.min_count.into()),
             },
             admitted: admission.map(|admission| admission.count.into()),
+            flavor: admission.and_then(|admission| admission.flavors.get("cpu")).cloned().unwrap_or_default(),
             min_count: admission.map_or(0, |admission| admission.min_count.into()),
             granted: admission.map_or(0, |admission| admission.granted),
             is_stopping,
@@ -186,6 +191,11 @@ impl Job {
     /// Whether it is admitted, and has all the Pods that it can use.
     pub fn is_satisfied(&self) -> bool {
         self.admitted.is_some_and(|pods| self.succeeded + pods >= self.completions)
+    }
+
+    /// Such a gang may keep its room for a while.
+    pub fn is_interrupted_gang(&self) -> bool {
+        self.is_gang && self.eviction.as_deref().is_some_and(|reason| reason != "Preempted")
     }
 
     /// Whether it is before `other` in the order of a queue.
@@ -285,6 +295,22 @@ impl State {
             }
             _ => None,
         }
+    }
+
+    /// For each flavor of the plan, the part of the state that counts against its quotas.
+    pub fn by_flavor(&self, plan: &Plan) -> Vec<Cow<'_, State>> {
+        if !plan.has_flavors {
+            return vec![Cow::Borrowed(self)];
+        }
+        let part = |flavor: String| {
+            let mut part = self.clone();
+            part.nodes.retain(|name, _| **name == flavor);
+            part.jobs.retain(|_, job| job.admitted.is_none() || job.flavor == flavor);
+            part.pods.retain(|_, pod| part.jobs.contains_key(&*pod.job));
+            part.pods.retain(|_, pod| part.jobs[&*pod.job].admitted.is_some() || pod.node.as_ref() == Some(&flavor));
+            Cow::Owned(part)
+        };
+        (0..plan.node_cpus.len()).map(node_name).map(part).collect()
     }
 
     /// The Pods that have not ended.

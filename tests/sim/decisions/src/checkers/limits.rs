@@ -8,10 +8,12 @@ use crate::state::{Job, State};
 /// No queue uses more than it may have, and a queued Job creates Pods only within its admission.
 pub fn quota(history: &History) -> Finding {
     history.changes().find_map(|(before, state)| {
-        let room = Room::of(&history.plan, state);
-        if let Some(queue) = history.plan.queues.iter().find(|queue| room.available_to(&queue.name) < 0) {
-            let excess = -room.available_to(&queue.name);
-            return Some((state.at, format!("queue {} or its cohort is overdrawn by {excess} CPUs", queue.name)));
+        for part in state.by_flavor(&history.plan) {
+            let room = Room::of(&history.plan, &part);
+            if let Some(queue) = history.plan.queues.iter().find(|queue| room.available_to(&queue.name) < 0) {
+                let excess = -room.available_to(&queue.name);
+                return Some((state.at, format!("queue {} or its cohort is overdrawn by {excess} CPUs", queue.name)));
+            }
         }
         let created = state.pods.iter().filter(|(key, _)| !before.pods.contains_key(*key));
         let mut creators = created.map(|(_, pod)| &state.jobs[&*pod.job]).filter(|job| job.queue.is_some());

@@ -15,6 +15,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::history::History;
+use crate::plan::Plan;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Violation {
@@ -39,24 +40,32 @@ impl fmt::Display for Violation {
 type Finding = Option<(Duration, String)>;
 type Checker = fn(&History) -> Finding;
 
-const CHECKERS: [(&str, Checker); 13] = [
+const FOR_ALL_PLANS: [(&str, Checker); 9] = [
     ("quota", limits::quota),
     ("nodes", limits::nodes),
     ("gangs", limits::gangs),
     ("recorded", preemption::recorded),
-    ("permitted", preemption::permitted),
-    ("minimal", preemption::minimal),
     ("useful", preemption::useful),
-    ("order", order::order),
-    ("starvation", order::starvation),
-    ("idle", progress::idle),
     ("accepted", progress::accepted),
+    ("returned", progress::returned),
     ("finished", outcomes::finished),
     ("results", outcomes::results),
 ];
 
+const FOR_MODELLED_PLANS: [(&str, Checker); 5] = [
+    ("permitted", preemption::permitted),
+    ("minimal", preemption::minimal),
+    ("order", order::order),
+    ("starvation", order::starvation),
+    ("idle", progress::idle),
+];
+
+fn checkers_for(plan: &Plan) -> impl Iterator<Item = (&'static str, Checker)> {
+    FOR_ALL_PLANS.into_iter().chain(FOR_MODELLED_PLANS.into_iter().filter(|_| plan.is_modelled()))
+}
+
 pub fn check(history: &History) -> Vec<Violation> {
     let run =
         |(name, checker): (&str, Checker)| checker(history).map(|(at, message)| Violation::new(name, at, message));
-    CHECKERS.into_iter().filter_map(run).collect()
+    checkers_for(&history.plan).filter_map(run).collect()
 }

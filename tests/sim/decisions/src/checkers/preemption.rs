@@ -4,17 +4,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::Finding;
-use super::room::{Room, is_room_kept};
+use super::room::{Room, is_room_kept, is_stuck};
 use crate::events::{Ground, Preemption, Victim};
 use crate::history::{History, LAG};
 use crate::plan::{Action, GRACE_SECONDS, Plan};
-use crate::state::{Job, State};
+use crate::state::{Job, Pod, State};
 
 /// A preemptor has Pods on nodes this long after its decision.
 const STARTS_WITHIN: Duration = Duration::from_secs(GRACE_SECONDS + 8);
-
-/// Nobody waits for a Pod this long after its grace period. The scheduler may begin to count before the deletion is stored.
-const STUCK_AFTER: Duration = Duration::from_secs(30).saturating_sub(LAG);
 
 fn job_of<'a>(state: &'a State, victim: &Victim) -> Option<&'a Job> {
     state.jobs.get(victim.workload.as_deref()?).map(|job| &**job)
@@ -59,14 +56,8 @@ fn borrows_until_the_last(plan: &Plan, state: &State, preemption: &Preemption, q
     };
     let lost: i64 = victims.clone().map(|victim| loss(state, victim)).sum();
     let last = victims.map(step).max().unwrap_or(0);
-    let is_stuck = |job: &Job| {
-        state.live_pods_of(job).any(|pod| {
-            let is_overdue = pod.deadline.is_some_and(|deadline| deadline + STUCK_AFTER <= preemption.at);
-            is_overdue
-                || pod.node.as_deref().is_some_and(|name| state.nodes.get(name).is_none_or(|node| !node.is_ready))
-        })
-    };
-    let staying = state.all_jobs().filter(|job| is_of_queue(job) && (!job.is_stopping || is_stuck(job)));
+    let has_stuck_pod = |job: &Job| state.live_pods_of(job).any(|pod| is_stuck(state, pod, preemption.at));
+    let staying = state.all_jobs().filter(|job| is_of_queue(job) && (!job.is_stopping || has_stuck_pod(job)));
     let used: i64 = staying.map(|job| job.admitted.unwrap_or(0) * job.cpus).sum();
     lost == 0 || used - lost + last > plan.queue(queue).nominal
 }
@@ -107,7 +98,7 @@ fn fits_sparing(plan: &Plan, state: &State, preemption: &Preemption, spared: usi
     let mut known = state.clone();
     known.jobs.retain(|_, job| !is_promised(job) || job.admitted.is_some());
     known.pods.retain(|_, pod| known.jobs.contains_key(&*pod.job));
-    if is_room_kept(&known, preemptor) || preemptor.avoids_nodes || state.nodes.values().any(|node| !node.is_usable) {
+    if is_room_kept(&known, preemptor) || preemptor.avoids_nodes {
         return None;
     }
     let mut room = Room::of(plan, state);
@@ -121,15 +112,17 @@ fn fits_sparing(plan: &Plan, state: &State, preemption: &Preemption, spared: usi
         BTreeSet::from_iter(others.clone().filter(|victim| victim.is_whole).flat_map(|victim| &victim.workload));
     let deleted = BTreeSet::from_iter(others.flat_map(|victim| &victim.pods));
     for job in state.all_jobs() {
+        let can_end = |pod: &&Pod| !is_stuck(state, pod, preemption.at);
         if job.is_stopping || evicted.contains(&job.uid) {
-            room.remove_job(job);
+            room.charge(job, state.live_pods_of(job).count() as i64 - state.charged(job));
+            state.live_pods_of(job).filter(can_end).for_each(|pod| room.remove_pod(pod));
             continue;
         }
         let is_not_replaced = job.queue.is_none() || job.min_count == 1;
         let leaving = state
             .live_pods_of(job)
             .filter(|pod| deleted.contains(&pod.uid) || (pod.deadline.is_some() && is_not_replaced));
-        leaving.filter(|pod| pod.node.is_some()).for_each(|pod| room.remove_pod(pod));
+        leaving.filter(|pod| pod.node.is_some()).filter(can_end).for_each(|pod| room.remove_pod(pod));
     }
     let pods = preemption.preemptor.count;
     Some(room.fits(preemptor, pods) && room.fits_nominal_quota(preemptor, pods))
@@ -137,10 +130,7 @@ fn fits_sparing(plan: &Plan, state: &State, preemption: &Preemption, spared: usi
 
 /// No victim could be spared.
 pub fn minimal(history: &History) -> Finding {
-    let is_judged = |preemption: &&Preemption| {
-        preemption.grants.is_empty() && history.is_calm(preemption.at.saturating_sub(LAG)..preemption.at)
-    };
-    history.preemptions.iter().filter(is_judged).find_map(|preemption| {
+    history.preemptions.iter().filter(|preemption| preemption.grants.is_empty()).find_map(|preemption| {
         let states = history.seen_by(preemption);
         let is_needless = |spared: &usize| {
             states.iter().all(|state| fits_sparing(&history.plan, state, preemption, *spared) == Some(true))
@@ -189,7 +179,7 @@ pub fn useful(history: &History) -> Finding {
         };
         let before = bound(&states[0]);
         let has_started = states.iter().any(|state| !bound(state).is_subset(&before));
-        (!has_started && history.is_calm(period) && !is_overtaken(history, preemption, states))
+        (!has_started && history.is_steady(period) && !is_overtaken(history, preemption, states))
             .then(|| (preemption.at, format!("{} has preempted, but did not start", name_of(history, preemption))))
     })
 }

@@ -1,10 +1,10 @@
-//! A Job that could start does, and a grant leads to Pods.
+//! A Job that could start does, a grant leads to Pods, and quota is returned.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::Finding;
-use super::room::{Room, is_room_kept, waiting_in};
+use super::room::{Room, is_room_kept, is_stuck, waiting_in};
 use crate::history::{History, LAG};
 use crate::plan::{Action, Plan, Queue};
 use crate::state::{Job, State};
@@ -16,7 +16,8 @@ const IDLE_MAX: Duration = Duration::from_secs(8);
 fn candidates<'a>(plan: &Plan, state: &'a State, room: &Room, queue: &Queue) -> Vec<(&'a Job, i64)> {
     let mut candidates: Vec<(&Job, i64)> = Vec::new();
     for (job, pods) in waiting_in(plan, state, &queue.name) {
-        if candidates.iter().any(|(earlier, _)| earlier.namespace == job.namespace) {
+        let is_behind = candidates.iter().any(|(earlier, _)| earlier.namespace == job.namespace);
+        if is_behind && room.resource_quota(job).is_some() {
             continue;
         }
         candidates.push((job, pods));
@@ -108,5 +109,22 @@ pub fn accepted(history: &History) -> Finding {
         let is_possible = Room::empty(&history.plan, state).fits_resource_quota(job, job.wants.unwrap_or(1));
         (is_possible && !is_changed && !has_unqueued)
             .then(|| (state.at, format!("{} was admitted, and then its Pods were rejected", job.name)))
+    })
+}
+
+/// A stopping Job is charged for Pods that have ended only while it can expect the others to end soon.
+pub fn returned(history: &History) -> Finding {
+    let holds_needlessly = |state: &State, job: &Job| {
+        let live = Vec::from_iter(state.live_pods_of(job));
+        let awaits_stuck_pod = live.iter().any(|pod| is_stuck(state, pod, state.at)) && !job.is_interrupted_gang();
+        job.is_stopping && job.admitted > Some(live.len() as i64) && (live.is_empty() || awaits_stuck_pod)
+    };
+    history.states.iter().find_map(|state| {
+        let period = state.at..state.at + IDLE_MAX;
+        let persists = |job: &&Job| {
+            history.during(period.clone()).iter().all(|later| holds_needlessly(later, &later.jobs[&*job.uid]))
+        };
+        let job = state.all_jobs().filter(|job| holds_needlessly(state, job)).find(persists)?;
+        history.is_steady(period).then(|| (state.at, format!("{} is stopping, and keeps quota for no Pod", job.name)))
     })
 }

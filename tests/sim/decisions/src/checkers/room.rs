@@ -1,9 +1,14 @@
 //! Whether Pods fit the quota of their queue, the ResourceQuota of their namespace, and the nodes.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use crate::history::LAG;
 use crate::plan::{Plan, ResourceQuota};
 use crate::state::{Job, Pod, State};
+
+/// Nobody waits for a Pod this long after its grace period. The scheduler may begin to count before the deletion is stored.
+const STUCK_AFTER: Duration = Duration::from_secs(30).saturating_sub(LAG);
 
 #[derive(Clone, Copy, Default)]
 struct NamespaceUsage {
@@ -121,14 +126,19 @@ impl<'a> Room<'a> {
     }
 }
 
+/// Whether nobody may count on the end of this Pod.
+pub fn is_stuck(state: &State, pod: &Pod, now: Duration) -> bool {
+    let is_overdue = pod.deadline.is_some_and(|deadline| deadline + STUCK_AFTER <= now);
+    is_overdue || pod.node.as_deref().is_some_and(|name| state.nodes.get(name).is_none_or(|node| !node.is_ready))
+}
+
 /// Whether the nodes may keep room that no bound Pod shows, for another Job than `job`: for Pods that are admitted or
 /// pending, for a reservation, or for a gang that a node has interrupted.
 pub fn is_room_kept(state: &State, job: &Job) -> bool {
     state.all_jobs().filter(|other| other.outcome.is_none()).any(|other| {
         let bound = state.live_pods_of(other).filter(|pod| pod.node.is_some()).count() as i64;
         let has_reserved = other.uid != job.uid && other.has_hold;
-        let was_interrupted = other.is_gang && other.eviction.as_deref().is_some_and(|reason| reason != "Preempted");
-        (state.charged(other) > bound && !other.is_stopping) || has_reserved || was_interrupted
+        (state.charged(other) > bound && !other.is_stopping) || has_reserved || other.is_interrupted_gang()
     })
 }
 

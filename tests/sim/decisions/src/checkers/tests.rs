@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::CHECKERS;
+use super::checkers_for;
 use crate::events::{Allotment, Ground, Preemption, Victim};
 use crate::history::History;
-use crate::plan::{self, Action, Fault, Plan, Queue, ResourceQuota, Step};
+use crate::plan::{self, Action, Fault, NodeFault, Plan, Queue, ResourceQuota, Step};
 use crate::state::{Job, Node, Outcome, Pod, State};
 
 /// One node of 8 CPUs. The queues `red` and `blue` own 4 each, and the namespace `small` may use 2.
@@ -92,7 +92,7 @@ impl Story {
     }
 
     fn fails(&self, checker: &str) -> bool {
-        let (_, check) = CHECKERS.into_iter().find(|(name, _)| *name == checker).unwrap();
+        let (_, check) = checkers_for(&self.0.plan).find(|(name, _)| *name == checker).unwrap();
         check(&self.0).is_some()
     }
 }
@@ -211,6 +211,22 @@ fn a_job_that_may_preempt_for_its_resource_quota_must_not_wait_unless_there_is_a
 }
 
 #[test]
+fn a_job_that_a_full_resource_quota_does_not_cover_takes_the_turn() {
+    for (has_pod_deadline, fails) in [(true, false), (false, true)] {
+        let mut story = Story::new();
+        story.0.plan.queues[0].is_in_cohort = false;
+        let quota = ResourceQuota { cpus: 4, pods: Some(1), terminating: Some(false), ..ResourceQuota::default() };
+        story.change(|state| drop(state.resource_quotas.insert("small".into(), Arc::new(quota))));
+        story.run("running", in_small_namespace(job("red", 2)));
+        story.submit("held-back", in_small_namespace(job("red", 1)));
+        story.submit("large", Job { has_pod_deadline, ..in_small_namespace(job("red", 3)) });
+        story.submit("last", job("red", 1));
+        story.wait(10);
+        assert_eq!(story.fails("idle"), fails);
+    }
+}
+
+#[test]
 fn only_a_job_that_could_never_fit_may_be_rejected() {
     for (cpus, fails) in [(3, false), (2, true)] {
         let mut story = Story::new();
@@ -255,6 +271,60 @@ fn no_victim_may_be_needless() {
         story.submit("urgent", Job { priority: 9, ..job("red", cpus) });
         story.preempt("urgent", Ground::InQueue, &["a", "b"]);
         assert_eq!(story.fails("minimal"), fails);
+    }
+}
+
+#[test]
+fn a_victim_is_needed_in_place_of_a_stopping_pod_only_if_that_is_stuck() {
+    for (seconds, fails) in [(60, false), (0, true)] {
+        let mut story = Story::new();
+        story.run("stopping", job("red", 2));
+        story.run("victim", job("red", 2));
+        story.edit("stopping", |job| job.is_stopping = true);
+        story.change(|state| Arc::make_mut(state.pods.get_mut("stopping-1").unwrap()).deadline = Some(state.at));
+        story.submit("urgent", Job { priority: 9, ..job("red", 2) });
+        story.wait(seconds);
+        story.preempt("urgent", Ground::InQueue, &["victim"]);
+        assert_eq!(story.fails("minimal"), fails);
+    }
+}
+
+#[test]
+fn a_lost_node_excuses_a_preemptor_only_until_it_is_known_to_be_lost() {
+    for (is_ready, fails) in [(true, false), (false, true)] {
+        let mut story = Story::new();
+        let action = Action::Fault { fault: Fault::Node { index: 1, kind: NodeFault::Partition }, duration_ms: 99_000 };
+        story.0.plan.steps.push(Step { at_ms: 0, action });
+        story.change(|state| drop(state.nodes.insert("n1".into(), Node { cpus: 8, is_ready, is_usable: is_ready })));
+        story.run("victim", job("red", 4));
+        story.submit("urgent", Job { priority: 5, ..job("red", 4) });
+        story.preempt("urgent", Ground::InQueue, &["victim"]);
+        story.wait(60);
+        assert_eq!(story.fails("useful"), fails);
+    }
+}
+
+#[test]
+fn a_stopping_job_keeps_its_whole_quota_only_while_its_pods_can_end() {
+    for (is_ready, fails) in [(true, false), (false, true)] {
+        let mut story = Story::new();
+        story.run("pair", job("red", 1));
+        story.edit("pair", |job| *job = Job { admitted: Some(2), is_stopping: true, ..job.clone() });
+        story.change(|state| state.nodes.get_mut("n0").unwrap().is_ready = is_ready);
+        story.wait(10);
+        assert_eq!(story.fails("returned"), fails);
+    }
+}
+
+#[test]
+fn each_flavor_has_its_own_quota() {
+    for (flavor, fails) in [("n1", false), ("n0", true)] {
+        let mut story = Story::new();
+        story.0.plan = Plan { has_flavors: true, node_cpus: vec![8, 8], ..story.0.plan };
+        story.run("a", Job { flavor: "n0".to_owned(), ..job("red", 6) });
+        story.submit("b", job("red", 6));
+        story.edit("b", |job| *job = Job { flavor: flavor.to_owned(), admitted: Some(1), ..job.clone() });
+        assert_eq!(story.fails("quota"), fails);
     }
 }
 

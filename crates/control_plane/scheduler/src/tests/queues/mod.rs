@@ -8,6 +8,5 @@ pub mod lab;
 mod least_work;
 mod needless_victims;
 mod owners;
-mod properties;
 mod resource_quotas;
 mod week;
