@@ -105,7 +105,8 @@ fn next_step(job: &Job, queue: &str, reason: &str, why: &Diagnosis) -> String {
         reason::WAITING_FOR_PREEMPTED => "It starts when the Pods of the preempted Jobs have stopped.".to_owned(),
         reason::EXCEEDS_MAX_QUOTA if why.has(CauseType::QuotaExceeded) => format!(
             "Lower its minimum parallelism, or lower its requests {RESUBMIT}, or have an administrator raise the \
-             ResourceQuota; see {describe_quota}. It blocks no other Job."
+             ResourceQuota; see {describe_quota}. If that has scopes, another priority class or time limit may avoid it. \
+             It blocks no other Job."
         ),
         reason::EXCEEDS_MAX_QUOTA => format!(
             "Lower its parallelism, or lower its requests {RESUBMIT}, or have an administrator raise the quota; see \

@@ -3,10 +3,11 @@
 //! A grant is valid for one resourceVersion of its Job, and the Job controller writes under that version. So once the queue
 //! controller sees a newer version without the admission, it knows that the grant can no longer be written.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use api::proto::batch_v1::Job;
 use api::resources::Amounts;
 use client::{Fence, WorkQueue};
 use parking_lot::RwLock;
@@ -56,9 +57,9 @@ impl Directives {
         RENEWAL_MAX.checked_sub(term.outdated.entry(uid.into()).or_insert_with(Instant::now).elapsed())
     }
 
-    /// What unqueued Jobs must leave free of the ResourceQuota with this key.
-    pub(crate) fn kept_room(&self, quota: &str) -> Option<Amounts> {
-        self.term.read().kept_room.get(quota).cloned()
+    /// What an unqueued Job must leave free, by the key of each ResourceQuota.
+    pub(crate) fn kept_room(&self, job: &Job, now: api::time::Instant) -> BTreeMap<String, Amounts> {
+        self.term.read().kept_room.against(job, now)
     }
 
     pub(crate) fn set_kept_room(&self, epoch: i64, room: KeptRoom) {

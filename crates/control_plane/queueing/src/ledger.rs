@@ -19,7 +19,7 @@ use crate::kept::Phase;
 use crate::nodes::Nodes;
 use crate::notice::Notice;
 use crate::preemption_record::{Allotment, PreemptionRecord, Revisions};
-use crate::resource_quota::PodCharge;
+use crate::resource_quota::{PodCharge, PodCharges};
 use crate::spec::Ground;
 use crate::state::{Decision, Engine};
 use crate::workload::{Admitted, Id, Workload};
@@ -67,6 +67,7 @@ struct Pods {
     charge: Option<Admitted>,
     /// Whether each is being deleted, by key.
     deleting: BTreeMap<Arc<str>, bool>,
+    in_namespace: PodCharges,
 }
 
 #[derive(Default)]
@@ -100,9 +101,10 @@ impl Record {
                 None => return stored.clone(),
             },
         };
-        // Its running Pods may have had larger defaults than new ones get.
-        if let Some(running) = self.pods.as_ref().and_then(|pods| pods.charge.as_ref()) {
-            admitted.charge.cover(&running.charge);
+        // Its running Pods may have had other defaults than new ones get.
+        if let Some(pods) = &self.pods {
+            let of_new_pods = (admitted.count > live).then_some(&admitted.charge);
+            admitted.charge = pods.in_namespace.largest(of_new_pods);
         }
         Some(Workload::Admitted(Admitted { count: admitted.count.max(live), ..admitted }))
     }
@@ -175,9 +177,9 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// The version at which a workload was last observed.
+    /// The version at which a workload was last observed. `None` if only its Pods are known.
     pub fn version(&self, id: &str) -> Option<i64> {
-        self.records.get(id).map(|record| record.version)
+        self.records.get(id).filter(|record| record.subject.is_some()).map(|record| record.version)
     }
 
     fn touch(&mut self, id: &Id) -> &mut Record {
@@ -210,12 +212,11 @@ impl Ledger {
     /// Records an unfinished Pod of the Job `id`.
     pub fn add_pod(&mut self, id: &Id, key: Arc<str>, charge: &Charge, in_namespace: PodCharge, is_deleting: bool) {
         let charged = || Admitted::of(api::meta::split_key(&key).0, &charge.status()?);
-        let first = || Box::new(Pods { charge: charged(), deleting: BTreeMap::new() });
+        let first =
+            || Box::new(Pods { charge: charged(), deleting: BTreeMap::new(), in_namespace: PodCharges::default() });
         let pods = self.touch(id).pods.get_or_insert_with(first);
+        pods.in_namespace.set(&key, in_namespace);
         pods.deleting.insert(key, is_deleting);
-        if let Some(charged) = &mut pods.charge {
-            charged.charge.cover(&in_namespace);
-        }
     }
 
     /// A Pod of the Job `id`, or the bare Pod `id`, has ended or is gone.
@@ -225,6 +226,7 @@ impl Ledger {
             *record = Record::default();
         }
         record.pods.take_if(|pods| {
+            pods.in_namespace.remove(key);
             pods.deleting.remove(key);
             pods.deleting.is_empty()
         });
@@ -258,6 +260,9 @@ impl Ledger {
             // The scheduler has its own informer. Quota that is returned before the node would go to the wrong workload.
             let charged = if let Some(Workload::Admitted(admitted)) = &workload { admitted.count } else { 0 };
             if self.engine.holders.contains_key(id) && nodes.pods(id) > usize::try_from(charged).unwrap_or_default() {
+                if charged == 0 {
+                    self.engine.expect_release(id);
+                }
                 self.touched.insert(id.clone());
                 continue;
             }

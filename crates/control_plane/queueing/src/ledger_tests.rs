@@ -1,4 +1,5 @@
 use api::proto::batch_v1::Job;
+use api::proto::core_v1::PodSpec;
 use api::proto::json::decode;
 use api::proto::kueue_v1beta2::ClusterQueue;
 
@@ -111,6 +112,45 @@ fn a_new_leader_charges_the_pods_of_a_job_that_it_never_saw() {
     assert_eq!(grants(&mut ledger), [""; 0]);
     ledger.remove_pod(&"a".into(), "ns/pod");
     assert_eq!(grants(&mut ledger), ["b@2"]);
+}
+
+#[test]
+fn a_job_is_still_new_if_only_its_pods_have_been_seen() {
+    let mut ledger = one_at_a_time();
+    add_pod(&mut ledger, "a");
+    assert_eq!(ledger.version("a"), None);
+    observe(&mut ledger, "a", 7, true);
+    assert_eq!(ledger.version("a"), Some(7));
+}
+
+#[test]
+fn a_running_pod_counts_with_the_defaults_that_it_was_created_with() {
+    let quota = br#"{"metadata": {"name": "cap"}, "spec": {"hard": {"limits.cpu": "4"}}}"#;
+    let quotas = [Arc::new(decode(quota).unwrap().value)];
+    let pod = |cpus: i32| -> PodSpec {
+        let json = format!(r#"{{"containers": [{{"resources": {{"limits": {{"cpu": "{cpus}"}}}}}}]}}"#);
+        decode(json.as_bytes()).unwrap().value
+    };
+    // What the Pod is said to use over time, the default for new Pods, and whether another Job fits.
+    for (history, default_cpus, fits) in [(&[3][..], 1, true), (&[4], 1, false), (&[1], 3, true), (&[4, 3], 1, true)] {
+        let mut ledger = one_at_a_time();
+        let unlimited = decode(br#"{"spec": {"namespaceSelector": {}}}"#).unwrap().value;
+        ledger.engine.set_cluster_queue("q", Some(&unlimited));
+        ledger.engine.set_resource_quotas("ns", &quotas);
+        for (name, version, is_admitted) in [("a", 1, true), ("b", 2, false)] {
+            let job = job(name, is_admitted);
+            let mut workload = Workload::of_job(&job, &[]).unwrap();
+            workload.count_against(&quotas, &job, &pod(default_cpus));
+            ledger.observe(&name.into(), Subject::Job(name.into()), version, Some(workload));
+        }
+        let running = job("a", true);
+        let charge = Charge::of_job(&running, api::job_demand::held(&running).unwrap());
+        for cpus in history {
+            let in_namespace = PodCharge::of(&api::quota::Usage::of_pod(&pod(*cpus), false), &quotas);
+            ledger.add_pod(&"a".into(), "ns/pod".into(), &charge, in_namespace, false);
+        }
+        assert_eq!(grants(&mut ledger) == ["b@2"], fits, "{history:?}, {default_cpus}");
+    }
 }
 
 #[test]

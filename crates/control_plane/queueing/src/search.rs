@@ -129,8 +129,11 @@ impl Search<'_> {
                 Blocked { id: id.clone(), fit: fit.clone(), possible: fit.flavorings(), with_quota: Vec::new() }
             };
             if !is_behind {
+                // One that cannot reserve leaves that to the next.
+                let keeps_turn =
+                    queue.spec.strict || attempts >= PREEMPTORS_MAX || engine.may_reserve_resource_quota(fit);
                 let respects_reservation = engine.is_behind_reservation(id, fit);
-                awaited_limits.extend(limits().map(|limit| (limit, respects_reservation)));
+                awaited_limits.extend(limits().filter(|_| keeps_turn).map(|limit| (limit, respects_reservation)));
                 self.findings.held_back.push(blocked);
             }
         }

@@ -38,6 +38,14 @@ impl Engine {
         }
     }
 
+    /// A holder will return all its quota without being evicted, so that no longer justifies a preemption.
+    pub(crate) fn expect_release(&mut self, id: &Id) {
+        let holder = &self.holders[id];
+        if !holder.is_stopping() {
+            self.set_admitted(id.clone(), Admitted { stopping: true, ..holder.admitted.clone() });
+        }
+    }
+
     /// Whether a workload without quota asks for the same as before, but for other nodes, as when it begins or ceases to avoid one.
     fn differs_only_in_placement(&self, id: &Id, new: &Waiting) -> bool {
         self.waiting.get(id).filter(|_| !self.holders.contains_key(id)).is_some_and(|old| {

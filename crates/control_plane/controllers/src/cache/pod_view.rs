@@ -123,8 +123,8 @@ pub struct PodView {
     pub devices: Box<[String]>,
     /// Its place in a queue, or the quota that it is charged.
     pub queue: Option<Box<PodQueue>>,
-    /// What it uses of ResourceQuotas, until it has ended.
-    pub quota_usage: Option<Arc<Usage>>,
+    /// What it uses of ResourceQuotas.
+    pub quota_usage: Arc<Usage>,
     /// Set once it is bound.
     pub accounting: Option<PodUsage>,
     /// It is exempt from retirement: a user wants that, or only its node has its whole log.
@@ -166,7 +166,7 @@ impl PodView {
         let meta = pod.metadata.unwrap_or_default();
         let (spec, status) = (pod.spec.unwrap_or_default(), pod.status.unwrap_or_default());
         let containers = || status.init_container_statuses.iter().chain(&status.container_statuses);
-        let quota_usage = (!Phase::of(&status.phase).has_ended()).then(|| quota_usage(&spec));
+        let quota_usage = quota_usage(&spec, Phase::of(&status.phase).has_ended());
         let object = ObjectView::new(Pod::INFO, &meta);
         let ready = condition::find(&status.conditions, "Ready");
         let ready_since = ready.and_then(|ready| time::opt(&ready.last_transition_time));
@@ -337,9 +337,9 @@ fn rate(rate: Rate) -> Arc<Rate> {
     LATEST.share(rate)
 }
 
-fn quota_usage(spec: &PodSpec) -> Arc<Usage> {
+fn quota_usage(spec: &PodSpec, has_ended: bool) -> Arc<Usage> {
     static LATEST: Common<Usage> = Common::new();
-    LATEST.share(Usage::of_pod(spec, false))
+    LATEST.share(Usage::of_pod(spec, has_ended))
 }
 
 fn conditions(status: PodStatus) -> Arc<Vec<(String, String)>> {

@@ -122,7 +122,7 @@ impl JobController {
         }
     }
 
-    fn limits(&self, key: &str, job: &Job, directive: Option<&Directive>) -> decide::Limits {
+    fn limits(&self, key: &str, job: &Job, directive: Option<&Directive>, now: Instant) -> decide::Limits {
         let template = job.spec.as_ref().and_then(|spec| spec.template.as_ref()?.spec.as_ref());
         let Some(template) = template.filter(|_| !JobState::of(job).is_finished()) else {
             return decide::Limits::default();
@@ -145,15 +145,20 @@ impl JobController {
         let violation = defaulted.as_ref().and_then(check).map(|violation| violation.to_string());
         let is_other_assembling = self.waiters.is_other_assembling(namespace, key);
         let mut quotas = self.reservations.added_to(policies.quotas(namespace), key, std::time::Instant::now());
-        for quota in quotas.iter_mut().filter(|_| api::queue::of_job(job).is_none()) {
-            if let Some(kept) = self.directives.kept_room(&quota.key()) {
-                quota_reservations::add_usage(quota, &kept);
+        let mut with_kept_room = Vec::new();
+        if !quotas.is_empty() && api::queue::of_job(job).is_none() {
+            let kept_room = self.directives.kept_room(job, now);
+            for quota in &mut quotas {
+                let Some(kept) = kept_room.get(&quota.key()) else { continue };
+                quota_reservations::add_usage(quota, kept);
+                with_kept_room.push(quota.name().to_owned());
             }
         }
         decide::Limits {
             defaulted,
             violation,
             quotas,
+            with_kept_room,
             is_other_assembling,
             has_queue_deadline: added_deadline.is_some(),
         }
@@ -198,7 +203,7 @@ impl Controller for JobController {
             seed,
             group_max,
             earlier_attempt: earlier_attempt::running(&self.informers, &job, now),
-            limits: self.limits(key, &job, directive.as_ref()),
+            limits: self.limits(key, &job, directive.as_ref(), now),
             directive,
             stalls: pods.iter().filter_map(|pod| self.stalls.read(pod).map(|time| (pod.uid.clone(), time))).collect(),
             nodes: self.nodes.problems(&job, &pods),

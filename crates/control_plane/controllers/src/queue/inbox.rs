@@ -47,7 +47,7 @@ pub struct Changes {
     pub jobs: VecDeque<JobChange>,
     /// A Pod's key, and the workload that it has joined, changed or left.
     pub pods: Vec<(Arc<str>, Id)>,
-    /// The keys of Pods without a queued Job whose use of a ResourceQuota has changed.
+    /// The keys of Pods whose [`other_usage`] has changed.
     pub other_pods: Vec<Arc<str>>,
 }
 
@@ -68,7 +68,7 @@ pub fn workload_of(pod: &PodView) -> Option<&str> {
 
 /// What a Pod uses of ResourceQuotas, unless the admission of a Job covers that.
 pub fn other_usage(pod: &PodView) -> Option<&Usage> {
-    pod.quota_usage.as_deref().filter(|_| !matches!(pod.queue.as_deref(), Some(PodQueue::Charged(_))))
+    (!matches!(pod.queue.as_deref(), Some(PodQueue::Charged(_)))).then_some(&*pod.quota_usage)
 }
 
 impl Inbox {

@@ -211,7 +211,7 @@ impl<'a> Leader<'a> {
         self.observe_again(informers.jobs.by_index(NAMESPACE, namespace));
         let counted = self.ledger.engine.other_pods(namespace);
         counted.iter().for_each(|key| self.count_other_pod(key));
-        for pod in informers.pods.by_index(NAMESPACE, namespace).iter().filter(|pod| !pod.is_terminal()) {
+        for pod in informers.pods.by_index(NAMESPACE, namespace) {
             let key: Arc<str> = key_of(namespace, &pod.name).into();
             self.count_other_pod(&key);
             if let Some(PodQueue::Charged(charge)) = pod.queue.as_deref() {
@@ -305,7 +305,7 @@ impl<'a> Leader<'a> {
         let pod = self.context.informers.pods.get_key(&key).filter(|pod| inbox::workload_of(pod) == Some(&**id));
         match pod.as_ref().and_then(|pod| Some((pod, pod.queue.as_deref()?))) {
             Some((pod, PodQueue::Charged(charge))) => {
-                let in_namespace = self.charge(&pod.namespace, pod.quota_usage.as_deref());
+                let in_namespace = self.charge(&pod.namespace, Some(&pod.quota_usage));
                 self.ledger.add_pod(id, key, charge, in_namespace, pod.deletion.is_some());
             }
             Some((pod, PodQueue::Bare(bare))) => {

@@ -1,5 +1,6 @@
 //! What one Pod uses of the ResourceQuotas of its namespace.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api::job_demand;
@@ -11,9 +12,9 @@ use api::quota::{self, Usage};
 use crate::amount::Name;
 use crate::workload::{Shape, Workload};
 
-/// Whether the engine enforces this limit for queued Jobs. `count/pods` includes the Pods that have ended, which it does not see.
+/// Whether the engine enforces this limit for queued Jobs.
 pub fn counts_limit(name: &str) -> bool {
-    name != "count/pods" && quota::kind_of(name).is_some_and(|kind| kind.kind == "Pod")
+    quota::kind_of(name).is_some_and(|kind| kind.kind == "Pod")
 }
 
 /// One entry of a ResourceQuota's `spec.hard`.
@@ -57,7 +58,7 @@ impl PodCharge {
     }
 
     /// Raises each amount to that of `other`.
-    pub(crate) fn cover(&mut self, other: &PodCharge) {
+    fn cover(&mut self, other: &PodCharge) {
         for (limit, amount) in &other.0 {
             match self.0.iter_mut().find(|(own, _)| own == limit) {
                 Some((_, own)) => *own = (*own).max(*amount),
@@ -70,6 +71,33 @@ impl PodCharge {
     fn capacity(&self, quotas: &[Arc<ResourceQuota>]) -> i32 {
         let counts = super::hard_limits(quotas).filter_map(|(limit, hard)| hard.checked_div(self.get(&limit)));
         counts.fold(i32::MAX.into(), i128::min).max(1) as i32
+    }
+}
+
+/// The charges of a workload's unfinished Pods. They differ only if the namespace's defaults have changed.
+#[derive(Default)]
+pub(crate) struct PodCharges(BTreeMap<PodCharge, BTreeSet<Arc<str>>>);
+
+impl PodCharges {
+    pub fn set(&mut self, key: &Arc<str>, charge: PodCharge) {
+        self.remove(key);
+        if !charge.is_empty() {
+            self.0.entry(charge).or_default().insert(key.clone());
+        }
+    }
+
+    pub fn remove(&mut self, key: &str) {
+        self.0.retain(|_, keys| {
+            keys.remove(key);
+            !keys.is_empty()
+        });
+    }
+
+    /// The most that any of them, or `other`, uses of each limit.
+    pub fn largest(&self, other: Option<&PodCharge>) -> PodCharge {
+        let mut largest = PodCharge::default();
+        other.into_iter().chain(self.0.keys()).for_each(|charge| largest.cover(charge));
+        largest
     }
 }
 

@@ -4,6 +4,7 @@
 //! behind all of these, so no decision reads it.
 
 mod charge;
+mod kept_room;
 mod reservation;
 
 use std::collections::{BTreeMap, HashMap};
@@ -14,9 +15,9 @@ use api::meta::split_key;
 use api::proto::core_v1::ResourceQuota;
 use api::resources::parse_amounts;
 
-pub(crate) use self::charge::Limit;
+pub(crate) use self::charge::{Limit, PodCharges};
 pub use self::charge::{PodCharge, counts_limit};
-pub use self::reservation::KeptRoom;
+pub use self::kept_room::KeptRoom;
 use self::reservation::Reservation;
 use crate::amount::Name;
 use crate::fit::Fit;
@@ -35,7 +36,8 @@ pub(crate) struct Namespace {
     /// By holders and by `other_pods`.
     used: Amounts,
     used_by_others: Amounts,
-    /// By key, the unfinished Pods that belong to no queued Job. A queued bare Pod counts from its creation, so it is here too.
+    /// By key, the Pods that no admission covers: unqueued ones, those that have ended and still use `count/pods`, and queued
+    /// bare Pods, which count from their creation.
     other_pods: HashMap<Arc<str>, PodCharge>,
     reservation: Option<Reservation>,
     timeout: Timeout,
@@ -145,7 +147,7 @@ impl Engine {
         }
     }
 
-    /// Records what an unfinished Pod uses that belongs to no queued Job. `key` is `namespace/name`.
+    /// Records what a Pod uses that no Job's admission covers. `key` is `namespace/name`.
     pub fn set_other_pod(&mut self, key: &Arc<str>, charge: PodCharge) {
         let (namespace, _) = split_key(key);
         let known = self.resource_quotas.get(namespace).and_then(|known| known.other_pods.get(key));

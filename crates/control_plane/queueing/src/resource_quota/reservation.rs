@@ -3,15 +3,12 @@
 //! The reservation binds the later workloads of its namespace in all queues, and follows the rules of one in a queue. It lasts
 //! until its owner starts, because that may still have to wait for quota or nodes.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::meta::key_of;
-use api::quantity::Quantity;
 use api::time::{self, Instant};
 
-use super::{Headroom, Limit, Namespace};
+use super::{Headroom, Namespace};
 use crate::awaited::Running;
 use crate::fit::Fit;
 use crate::kept::{Kept, Phase};
@@ -20,16 +17,13 @@ use crate::reserve::{OVERDUE_SECONDS, QUEUE_TIMEOUT, RESERVE_AFTER_SECONDS};
 use crate::state::{Engine, Holder};
 use crate::workload::{Id, Order};
 
-/// Amounts by the `namespace/name` of a ResourceQuota.
-pub type KeptRoom = BTreeMap<String, api::resources::Amounts>;
-
 #[derive(Clone, Debug)]
 pub(super) struct Reservation {
     owner: Id,
     order: Order,
-    fit: Arc<Fit>,
+    pub fit: Arc<Fit>,
     /// Its room is the timeout that has expired, until another workload passes.
-    kept: Kept<Option<Duration>>,
+    pub kept: Kept<Option<Duration>>,
     /// After a yield with a known start: until when others may use the room.
     latest: Option<Instant>,
     pub review_at: Option<Instant>,
@@ -46,25 +40,10 @@ impl Namespace {
 }
 
 impl Engine {
-    /// The room in ResourceQuotas that is kept for preemptors and reservations. Unqueued Jobs leave it free. Otherwise they would
-    /// take what a victim returns, and the preemptor would evict another.
-    pub fn kept_in_resource_quotas(&self) -> KeptRoom {
-        let preemptors = self.kept.rooms(Phase::Promised).chain(self.kept.rooms(Phase::Granted));
-        let reservations =
-            self.reserving_namespaces.iter().filter_map(|name| self.resource_quotas[name].reservation.as_ref());
-        let binding = reservations.filter(|reservation| reservation.kept.binds());
-        let claims = preemptors
-            .map(|booking| (&booking.fit, booking.placement.count))
-            .chain(binding.map(|reservation| (&reservation.fit, reservation.fit.shape.min_count)));
-        let mut room = KeptRoom::new();
-        for (fit, pods) in claims {
-            for (Limit { quota, resource }, amount) in &fit.charge.0 {
-                let amount = Quantity::milli(i64::try_from(amount * i128::from(pods)).unwrap_or(i64::MAX));
-                let sum = room.entry(key_of(fit.shape.namespace(), quota)).or_default().entry(resource.to_string());
-                sum.and_modify(|sum| *sum = sum.plus(amount)).or_insert(amount);
-            }
-        }
-        room
+    /// Whether a reservation can help this workload: its namespace allows its Pods, and unqueued Pods leave enough room.
+    pub(crate) fn may_reserve_resource_quota(&self, fit: &Fit) -> bool {
+        let known = self.resource_quotas.get(fit.shape.namespace());
+        !fit.shape.is_forbidden && known.is_some_and(|known| known.could_fit(fit))
     }
 
     /// Whether this workload has reserved room in its ResourceQuotas.
@@ -105,10 +84,8 @@ impl Engine {
         let order = self.waiting[id].order;
         let from = time::later(self.waiting[id].since, RESERVE_AFTER_SECONDS);
         let namespace = fit.shape.namespace();
-        if fit.shape.is_forbidden || self.reservation_in(namespace).is_some_and(|other| other.order <= order) {
-            return;
-        }
-        if !self.resource_quotas.get(namespace).is_some_and(|known| known.could_fit(fit)) {
+        let is_reserved = self.reservation_in(namespace).is_some_and(|other| other.order <= order);
+        if is_reserved || !self.may_reserve_resource_quota(fit) {
             return;
         }
         if self.now < from {

@@ -60,13 +60,12 @@ fn only_pods_that_could_be_created_are_pending() {
         assert_eq!(quota(&mut world), (3, 0, 3));
         world.wait(10);
         assert_eq!(quota(&mut world), (3, 1, 3));
-        // The queue does not count this limit.
-        world.object_quota("count/pods", 3, 3);
+        world.limits.violation = Some("a LimitRange rejects the Pod".to_owned());
         world.grant();
         assert_eq!((quota(&mut world), job_demand::held(&world.job).unwrap().granted), ((3, 0, 3), 5));
-        world.object_quota("count/pods", 3, 1);
+        world.limits.violation = None;
         world.report_all(Phase::Succeeded);
-        assert_eq!(quota(&mut world), (0, 2, 0));
+        assert_eq!(quota(&mut world), (0, 4, 0));
         world.rejected = [Target::create(Pod::INFO)].into_iter().collect();
         world.grant();
         assert_eq!(quota(&mut world), (1, 0, 0), "it keeps what the retry needs");

@@ -344,12 +344,13 @@ proptest! {
 }
 
 #[test]
-fn a_job_uses_its_grant_unless_a_limit_is_full_that_its_queue_does_not_count() {
-    for (limit, pods) in [("pods", 1), ("count/pods", 0)] {
+fn a_job_uses_its_grant_whatever_the_status_of_its_resource_quota_unless_its_pod_is_invalid() {
+    for (violation, pods) in [(None, 1), (Some("a LimitRange rejects the Pod"), 0)] {
         let mut world = queued(&json!({"parallelism": 1, "completions": 1}));
-        world.object_quota(limit, 1, 1);
+        world.pod_quota(1, 1);
+        world.limits.violation = violation.map(str::to_owned);
         world.grant();
-        assert_eq!((world.alive().len(), job_demand::parked(&world.job).is_some()), (pods, pods == 0), "{limit}");
+        assert_eq!((world.alive().len(), job_demand::parked(&world.job).is_some()), (pods, pods == 0));
     }
 }
 

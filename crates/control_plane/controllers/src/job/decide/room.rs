@@ -27,6 +27,8 @@ pub struct Limits {
     /// Why a LimitRange rejects that spec.
     pub violation: Option<String>,
     pub quotas: Vec<Arc<ResourceQuota>>,
+    /// The names of those whose usage here includes room that is kept for queued Jobs.
+    pub with_kept_room: Vec<String>,
     /// Another gang is being created in several Commits. Two of them could each take half of a ResourceQuota.
     pub is_other_assembling: bool,
     /// The Pods are in the quota scope `Terminating` only because of the run time limit in the Job's grant.
@@ -68,7 +70,7 @@ pub(super) fn shortage(turn: &Turn<'_>, pods: usize) -> Option<Shortage> {
     }
 }
 
-/// The same, without the limits that a queue counts.
+/// The same, without the amounts that a queue counts.
 pub(super) fn shortage_beside_queue(turn: &Turn<'_>, pods: usize) -> Option<Shortage> {
     let quotas = turn.snapshot.limits.quotas.iter().map(|quota| Arc::new(without_limits_of_queues(quota)));
     shortage_in(&Vec::from_iter(quotas), turn, pods)
@@ -112,7 +114,9 @@ pub(super) fn never_fit(turn: &Turn<'_>, pods: usize) -> Option<Diagnosis> {
 pub(super) fn diagnose(turn: &Turn<'_>, shortage: &Shortage) -> Diagnosis {
     let causes =
         never_fit(turn, 1).map_or_else(|| vec![CauseType::QuotaExceeded.named(&*shortage.quota)], |it| it.causes);
-    Diagnosis { message: shortage.message.clone(), causes }
+    let is_kept = turn.snapshot.limits.with_kept_room.iter().any(|name| *name == *shortage.quota);
+    let remark = if is_kept { "; the usage includes room that is kept for a queued Job" } else { "" };
+    Diagnosis { message: format!("{}{remark}", shortage.message), causes }
 }
 
 /// Whether a ResourceQuota is too small for so many Pods whatever their grant, whose time limit can change their scopes.

@@ -141,12 +141,8 @@ impl World {
 
     /// The namespace has a ResourceQuota of so many Pods.
     pub(super) fn pod_quota(&mut self, hard: i32, used: i32) {
-        self.object_quota("pods", hard, used);
-    }
-
-    pub(super) fn object_quota(&mut self, limit: &str, hard: i32, used: i32) {
-        let hard = json!({limit: hard.to_string()});
-        let used = json!({limit: used.to_string()});
+        let hard = json!({"pods": hard.to_string()});
+        let used = json!({"pods": used.to_string()});
         let quota = json!({"metadata": {"name": "q"}, "spec": {"hard": hard}, "status": {"hard": hard, "used": used}});
         self.limits.quotas = vec![Arc::new(api::proto::json::decode(quota.to_string().as_bytes()).unwrap().value)];
     }

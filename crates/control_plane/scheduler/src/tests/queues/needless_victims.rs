@@ -82,6 +82,20 @@ fn an_unused_grant_is_revoked_without_starting_its_pods() {
 }
 
 #[test]
+fn a_finished_job_does_not_borrow_while_the_scheduler_still_sees_its_pod() {
+    let mut lab = lab(1, &[("owner", 4), ("guest", 4)]);
+    lab.run("finished", job("guest", 4, FOREVER));
+    lab.run("running", job("guest", 4, FOREVER));
+    let finished = lab.jobs.get_mut("finished").unwrap();
+    finished.tasks.clear();
+    finished.job.status.as_mut().unwrap().succeeded = 1;
+    lab.reconcile(&"finished".into(), None);
+    lab.stall("mine", job("owner", 4, FOREVER));
+    let [decision] = lab.queues.ledger.preemptions() else { panic!("it must claim the finished Job's room") };
+    assert_eq!(decision.victims, []);
+}
+
+#[test]
 fn a_preemptor_that_loses_its_unused_grant_backs_off() {
     let mut lab = lab(1, &[]);
     lab.queue("q", 8, json!({"spec": {"preemption": {"withinClusterQueue": "LowerPriority"}}}));

@@ -1,10 +1,10 @@
 //! A ResourceQuota is one more limit in the engine's decision.
 
 use queueing::reason::{EXCEEDS_MAX_QUOTA, WAITING_FOR_QUOTA};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::cases::lab;
-use super::lab::{FOREVER, GPU, Lab, job};
+use super::lab::{FOREVER, GPU, Lab, job, object};
 
 /// One queue with room to spare, in a namespace that may use so many GPUs.
 fn limited(gpus: i64, strategy: &str) -> Lab {
@@ -202,4 +202,88 @@ fn a_reservation_does_not_let_its_owner_pass_a_more_urgent_job_of_a_strict_queue
     lab.run("urgent", job("q", 4, 10).class(9));
     lab.advance(200);
     assert_eq!(order_of_starts(&lab), ["long", "short", "urgent", "reserver"]);
+}
+
+#[test]
+fn a_job_still_starts_after_small_ones_have_passed_its_yielded_reservation() {
+    let mut lab = limited(4, "BestEffortFIFO");
+    lab.run("first", job("q", 1, 150));
+    lab.run("large", job("q", 4, 10));
+    lab.advance(130);
+    for number in 0..60 {
+        lab.run(&format!("small{number}"), job("q", 1, 50));
+        lab.advance(19);
+    }
+    assert!(lab.started_at("large").is_some_and(|at| at < 600), "{:?}", lab.started);
+}
+
+#[test]
+fn where_users_are_ranked_a_reservation_does_not_block_a_strict_queue() {
+    let by = |user: &str| json!({"status": {"createdBy": user}});
+    let mut lab = limited(4, "StrictFIFO");
+    let annotations = json!({api::queue_policy::FAIR_USERS: "true"});
+    lab.queue("q", 32, json!({"metadata": {"annotations": annotations}, "spec": {"queueingStrategy": "StrictFIFO"}}));
+    lab.run("running", job("q", 1, 100).with(by("heavy")));
+    lab.run("reserver", job("q", 4, 10).with(by("heavy")));
+    lab.advance(70);
+    lab.run("newcomer", job("q", 4, 10).with(by("light")));
+    lab.advance(50);
+    assert_eq!(order_of_starts(&lab), ["running", "reserver", "newcomer"]);
+}
+
+#[test]
+fn a_job_does_not_preempt_while_finished_pods_fill_its_count_of_pods() {
+    for (finished, victims) in [(2, 0), (1, 1)] {
+        let mut lab = lab(1, &[("owner", 8), ("guest", 0)]);
+        lab.set_resource_quota(json!({"hard": {"count/pods": "2"}}));
+        lab.run("victim", job("guest", 8, FOREVER));
+        (0..finished).for_each(|number| lab.count_unqueued_pod(number, false));
+        lab.run("mine", job("owner", 8, FOREVER));
+        assert_eq!(lab.victims().len(), victims);
+    }
+}
+
+#[test]
+fn a_job_that_cannot_reserve_leaves_that_to_the_next() {
+    let mut lab = limited(4, "BestEffortFIFO");
+    lab.set_resource_quota(json!({"hard": {"pods": "6", format!("requests.{GPU}"): "6"}}));
+    lab.count_unqueued_pod(0, true);
+    lab.run("first", job("q", 1, 20));
+    lab.run("gang", job("q", 1, 10).gang(6));
+    lab.run("large", job("q", 6, 10));
+    lab.run("stream", job("q", 1, 20).pods(1000, 4));
+    lab.advance(120);
+    assert!(lab.started_at("large").is_some());
+}
+
+#[test]
+fn a_reservation_binds_an_unqueued_job_until_it_yields_unless_that_is_an_executor_or_ends_in_time() {
+    let within = |seconds: i64| json!({"spec": {"activeDeadlineSeconds": seconds}});
+    let mut lab = limited(4, "BestEffortFIFO");
+    lab.run("driver", job("q", 1, FOREVER).with(within(16_000)).pod(json!({"serviceAccountName": "driver"})));
+    lab.run("large", job("q", 4, 10));
+    lab.advance(70);
+    let is_bound = |lab: &Lab, mut job: Value| {
+        job["metadata"] = json!({"namespace": "ns"});
+        !lab.queues.ledger.engine.kept_in_resource_quotas().against(&object(&job), lab.instant()).is_empty()
+    };
+    assert!(is_bound(&lab, json!({})));
+    assert!(is_bound(&lab, within(20_000)));
+    assert!(!is_bound(&lab, within(100)));
+    assert!(!is_bound(&lab, json!({"status": {"createdBy": "system:serviceaccount:ns:driver"}})));
+    lab.advance(1100);
+    assert!(!is_bound(&lab, json!({})));
+}
+
+#[test]
+fn a_preemptor_keeps_no_room_from_unqueued_jobs_once_it_runs() {
+    let mut lab = limited(2, "BestEffortFIFO");
+    lab.run("victim", job("q", 2, FOREVER));
+    lab.run("urgent", job("q", 1, FOREVER).class(9));
+    let unqueued = object(&json!({"metadata": {"namespace": "ns"}}));
+    let is_kept =
+        |lab: &Lab| !lab.queues.ledger.engine.kept_in_resource_quotas().against(&unqueued, lab.instant()).is_empty();
+    assert!(is_kept(&lab));
+    lab.advance(40);
+    assert!(!is_kept(&lab));
 }

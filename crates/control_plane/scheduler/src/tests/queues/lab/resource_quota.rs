@@ -16,9 +16,9 @@ impl Lab {
         self.queues.ledger.engine.set_resource_quotas("ns", &self.resource_quotas);
     }
 
-    /// A Pod without requests, which is on no node.
-    pub fn count_unqueued_pod(&mut self, number: usize, exists: bool) {
-        let charge = PodCharge::of(&Usage::of_pod(&PodSpec::default(), !exists), &self.resource_quotas);
+    /// A Pod without requests, which is on no node. One that does not run has ended.
+    pub fn count_unqueued_pod(&mut self, number: usize, runs: bool) {
+        let charge = PodCharge::of(&Usage::of_pod(&PodSpec::default(), !runs), &self.resource_quotas);
         self.queues.ledger.engine.set_other_pod(&format!("ns/unqueued-{number}").into(), charge);
     }
 }
