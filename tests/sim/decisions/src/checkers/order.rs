@@ -23,7 +23,9 @@ struct Admission<'a> {
 fn admissions(history: &History) -> impl Iterator<Item = Admission<'_>> {
     history.changes().flat_map(|(before, after)| {
         after.all_jobs().filter_map(move |job| {
-            let pods = job.granted - before.jobs.get(&*job.uid)?.granted;
+            let earlier = before.jobs.get(&*job.uid)?;
+            // An admitted Job may store several grants of one Pod in one write.
+            let pods = (job.granted - earlier.granted).min(if earlier.admitted.is_some() { 1 } else { i64::MAX });
             (pods > 0).then_some(Admission { at: after.at, job, queue: job.queue.as_deref()?, pods })
         })
     })
@@ -36,9 +38,13 @@ fn redeems_promise(history: &History, admission: &Admission) -> bool {
     recent.any(|preemption| preemption.preemptor.workload == admission.job.uid)
 }
 
-/// Whether the Job's ResourceQuota lacks room for it, alone or beside a Job that is ahead of it or has preempted.
+/// Whether the Job's ResourceQuota lacks room for it, alone or beside a Job that is ahead of it, has preempted, or may just
+/// have been granted in another queue.
 fn is_held_back(state: &State, room: &Room, job: &Job, pods: i64) -> bool {
-    let has_claim = |other: &&Job| other.is_ahead_of(job) || (other.has_hold && other.uid != job.uid);
+    let may_have_grant =
+        |other: &Job| other.queue != job.queue && other.wants.is_some_and(|pods| room.fits(other, pods));
+    let has_claim =
+        |other: &&Job| other.is_ahead_of(job) || (other.has_hold && other.uid != job.uid) || may_have_grant(other);
     let mut claimants = state.all_jobs().filter(|other| other.namespace == job.namespace).filter(has_claim);
     let crowds_out = |other: &Job| {
         let mut room = room.clone();
@@ -100,6 +106,7 @@ pub fn order(history: &History) -> Finding {
 }
 
 /// Later Jobs do not keep the first Job of a queue from its nominal quota, its ResourceQuota or the nodes for ever.
+/// Unqueued Pods that fill its ResourceQuota are outside that order.
 pub fn starvation(history: &History) -> Finding {
     let plan = &history.plan;
     let mut admissions = admissions(history).peekable();
@@ -108,7 +115,12 @@ pub fn starvation(history: &History) -> Finding {
     for state in &history.states {
         for queue in &plan.queues {
             let first = waiting_in(plan, state, &queue.name).into_iter().next();
-            let is_entitled = |(job, pods): &(&Job, i64)| Room::empty(plan, state).fits_nominal_quota(job, *pods);
+            let is_entitled = |(job, pods): &(&Job, i64)| {
+                let mut room = Room::empty(plan, state);
+                let unqueued = state.all_jobs().filter(|other| other.queue.is_none());
+                unqueued.for_each(|other| room.charge(other, state.charged(other)));
+                room.fits_nominal_quota(job, *pods) && room.fits_resource_quota(job, *pods)
+            };
             let known = heads.remove(&*queue.name);
             if let Some((job, _)) = first.filter(is_entitled) {
                 let same = known.filter(|(known, _)| (&known.uid, known.granted) == (&job.uid, job.granted));

@@ -58,7 +58,9 @@ fn borrows_until_the_last(plan: &Plan, state: &State, preemption: &Preemption, q
     let last = victims.map(step).max().unwrap_or(0);
     let has_stuck_pod = |job: &Job| state.live_pods_of(job).any(|pod| is_stuck(state, pod, preemption.at));
     let staying = state.all_jobs().filter(|job| is_of_queue(job) && (!job.is_stopping || has_stuck_pod(job)));
-    let used: i64 = staying.map(|job| job.admitted.unwrap_or(0) * job.cpus).sum();
+    // The Pods of a deleted Job run on if they are orphaned.
+    let orphans = |job: &Job| state.live_pods_of(job).filter(|pod| job.is_deleted && pod.deadline.is_none()).count();
+    let used: i64 = staying.map(|job| job.admitted.unwrap_or(orphans(job) as i64) * job.cpus).sum();
     lost == 0 || used - lost + last > plan.queue(queue).nominal
 }
 
@@ -163,7 +165,12 @@ fn is_overtaken(history: &History, preemption: &Preemption, states: &[State]) ->
     let has_changed = |state: &State| {
         let wants_no_more =
             state.jobs.get(uid).is_some_and(|job| job.outcome.is_some() || job.is_stopping || job.is_satisfied());
-        wants_no_more || state.all_jobs().any(takes_its_room)
+        // It has counted on the room of a suspended Job, which was resumed before it had returned that.
+        let is_resumed = |job: &Job| {
+            let was_leaving = states[0].jobs.get(&*job.uid).is_some_and(|job| job.is_suspended && job.is_stopping);
+            was_leaving && !job.is_suspended && job.admitted.is_some()
+        };
+        wants_no_more || state.all_jobs().any(|job| takes_its_room(job) || is_resumed(job))
     };
     is_disturbed || is_preempted || states.iter().any(has_changed)
 }

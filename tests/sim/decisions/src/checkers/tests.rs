@@ -198,6 +198,18 @@ fn the_first_job_must_not_be_passed_for_ever() {
 }
 
 #[test]
+fn the_first_job_may_be_passed_for_as_long_as_unqueued_pods_fill_its_resource_quota() {
+    for (queue, fails) in [(None, false), (Some("blue".to_owned()), true)] {
+        let mut story = Story::new();
+        story.run("running", in_small_namespace(Job { queue, ..job("", 1) }));
+        story.submit("first", in_small_namespace(job("red", 2)));
+        story.wait(200);
+        story.run("later", job("red", 1));
+        assert_eq!(story.fails("starvation"), fails);
+    }
+}
+
+#[test]
 fn a_job_that_may_preempt_for_its_resource_quota_must_not_wait_unless_there_is_a_fault() {
     for (priority, has_fault, fails) in [(0, false, false), (9, true, false), (9, false, true)] {
         let mut story = Story::new();
@@ -263,6 +275,34 @@ fn a_stopping_job_counts_as_borrowed_only_while_its_pod_is_stuck() {
 }
 
 #[test]
+fn the_pod_of_a_deleted_job_counts_as_borrowed_only_until_it_is_deleted_too() {
+    for (is_terminating, fails) in [(false, false), (true, true)] {
+        let mut story = Story::new();
+        story.run("victim", job("blue", 3));
+        story.run("deleted", job("blue", 3));
+        story.edit("deleted", |job| *job = Job { is_deleted: true, admitted: None, ..job.clone() });
+        story.change(|state| {
+            Arc::make_mut(state.pods.get_mut("deleted-1").unwrap()).deadline = is_terminating.then_some(state.at);
+        });
+        story.submit("owner", job("red", 4));
+        story.preempt("owner", Ground::Reclaim, &["victim"]);
+        assert_eq!(story.fails("permitted"), fails);
+    }
+}
+
+#[test]
+fn only_an_admitted_array_may_pass_a_pair_with_two_pods_at_once() {
+    for (admitted, fails) in [(Some(0), false), (None, true)] {
+        let mut story = Story::new();
+        story.submit("pair", Job { wants: Some(2), ..job("red", 2) });
+        story.submit("array", Job { admitted, ..job("red", 2) });
+        story.wait(5);
+        story.edit("array", |job| *job = Job { admitted: Some(2), granted: 2, ..job.clone() });
+        assert_eq!(story.fails("order"), fails);
+    }
+}
+
+#[test]
 fn no_victim_may_be_needless() {
     for (cpus, fails) in [(4, false), (2, true)] {
         let mut story = Story::new();
@@ -313,6 +353,35 @@ fn a_stopping_job_keeps_its_whole_quota_only_while_its_pods_can_end() {
         story.change(|state| state.nodes.get_mut("n0").unwrap().is_ready = is_ready);
         story.wait(10);
         assert_eq!(story.fails("returned"), fails);
+    }
+}
+
+#[test]
+fn a_suspended_job_excuses_a_preemptor_only_if_it_is_resumed() {
+    for (is_suspended, fails) in [(false, false), (true, true)] {
+        let mut story = Story::new();
+        story.run("victim", job("red", 2));
+        story.run("paused", job("red", 2));
+        story.edit("paused", |job| *job = Job { is_suspended: true, is_stopping: true, ..job.clone() });
+        story.submit("urgent", Job { priority: 5, ..job("red", 4) });
+        story.preempt("urgent", Ground::InQueue, &["victim"]);
+        story.edit("paused", |job| job.is_suspended = is_suspended);
+        story.wait(60);
+        assert_eq!(story.fails("useful"), fails);
+    }
+}
+
+#[test]
+fn a_later_job_of_another_queue_holds_a_job_back_only_if_it_could_have_a_grant() {
+    for (blue_cpus, fails) in [(4, false), (0, true)] {
+        let mut story = Story::new();
+        story.0.plan.queues[0].is_strict = true;
+        story.0.plan.queues[1] = Queue { name: "blue".to_owned(), nominal: blue_cpus, ..Queue::default() };
+        story.submit("first", in_small_namespace(job("red", 2)));
+        story.submit("rival", in_small_namespace(job("blue", 1)));
+        story.wait(5);
+        story.run("later", job("red", 1));
+        assert_eq!(story.fails("order"), fails);
     }
 }
 
