@@ -16,7 +16,7 @@ const PORT: &str = "KUBERNETES_SERVICE_PORT";
 #[derive(Debug, thiserror::Error)]
 pub enum InClusterError {
     #[error(
-        "this Pod has no ServiceAccount token, because {} does not exist; name an account with `--service-account NAME` \
+        "this Pod has no ServiceAccount token, because {} does not exist; submit a new Job with `--service-account NAME` \
          or serviceAccountName, and remove any `automountServiceAccountToken: false` from the Pod and the account",
         .0.display()
     )]

@@ -253,7 +253,11 @@ fn default_config(context: Option<&str>) -> Result<Config, Failure> {
     let server = Some(PathBuf::from(SERVER_KUBECONFIG)).filter(|path| path.exists());
     let candidates: Vec<PathBuf> = dev.into_iter().chain(home).chain(server).collect();
     let mut lacking = Vec::new();
-    for path in candidates.iter().filter(|path| is_present(path)) {
+    let in_cluster = context.is_none().then(Config::in_cluster).flatten();
+    // A container that sees the host's files must not fail on those of another user.
+    let is_usable =
+        |path: &Path| if in_cluster.is_some() { std::fs::File::open(path).is_ok() } else { is_present(path) };
+    for path in candidates.iter().filter(|path| is_usable(path)) {
         match Config::from_kubeconfigs(std::slice::from_ref(path), context) {
             Err(error @ KubeconfigError::NoContext { .. }) if context.is_some() => lacking.push(error.to_string()),
             result => return result.map_err(Failure::failed),
@@ -262,9 +266,7 @@ fn default_config(context: Option<&str>) -> Result<Config, Failure> {
     if !lacking.is_empty() {
         return Err(Failure::Failed(lacking.join("; ")));
     }
-    if context.is_none()
-        && let Some(config) = Config::in_cluster()
-    {
+    if let Some(config) = in_cluster {
         exit_code::advise_for_service_account();
         return config.map_err(|error| Failure::Unreachable(format!("no cluster is configured: {error}")));
     }

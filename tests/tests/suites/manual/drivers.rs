@@ -145,5 +145,8 @@ fn errors(client: &Client) {
         assert!(!denial.contains("JobNotFound"), "{denial}");
     }
 
+    let locked_home = "HOME=$(mktemp -d); chmod 0 $HOME; raftsman job list";
+    assert_has(&printed("--service-account unbound --user 1000:1000", locked_home, 4), &["unbound\" cannot"]);
+
     assert_has(&project.run(client, "--service-account=", &["true"]).fails(2), &["the name of a ServiceAccount"]);
 }
