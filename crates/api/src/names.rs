@@ -241,6 +241,14 @@ pub fn mask_trailing_dash(prefix: &str) -> std::borrow::Cow<'_, str> {
     }
 }
 
+/// The user name of a ServiceAccount is this, followed by `NAMESPACE:NAME`.
+pub const SERVICE_ACCOUNT_PREFIX: &str = "system:serviceaccount:";
+
+/// Whether this user name is that of a ServiceAccount.
+pub fn is_service_account(user: &str) -> bool {
+    user.starts_with(SERVICE_ACCOUNT_PREFIX)
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

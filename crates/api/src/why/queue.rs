@@ -63,7 +63,16 @@ pub(super) fn waiting(job: &Job, place: &JobQueueStatus, reason: &str, why: &Dia
             if place.evictions > 1 { format!(" ({} evictions so far)", place.evictions) } else { String::new() };
         line += &format!("; it was {}{times}: {}", verb(eviction), eviction.message);
     }
-    Finding::new(reason, line, next_step(job, &place.name, reason, why)).because(why)
+    let mut step = next_step(job, &place.name, reason, why);
+    if [reason::WAITING_FOR_QUOTA, reason::WAITING_FOR_NODES].contains(&reason) && is_from_service_account(job) {
+        step += " If a Job has submitted it and waits for it, that one may hold the room that this Job or an earlier one \
+                 needs, and neither would end. Run such a driver in a queue of its own.";
+    }
+    Finding::new(reason, line, step).because(why)
+}
+
+fn is_from_service_account(job: &Job) -> bool {
+    job.status.as_ref().is_some_and(|status| crate::names::is_service_account(&status.created_by))
 }
 
 fn next_step(job: &Job, queue: &str, reason: &str, why: &Diagnosis) -> String {

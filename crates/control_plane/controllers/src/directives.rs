@@ -33,7 +33,8 @@ struct Term {
     issued: HashMap<Id, Issued>,
     /// Since when each Job has waited for its grant to be renewed.
     outdated: HashMap<Id, Instant>,
-    kept_room: KeptRoom,
+    /// `None` until the engine has decided.
+    kept_room: Option<KeptRoom>,
 }
 
 impl Directives {
@@ -59,13 +60,20 @@ impl Directives {
 
     /// What an unqueued Job must leave free, by the key of each ResourceQuota.
     pub(crate) fn kept_room(&self, job: &Job, now: api::time::Instant) -> BTreeMap<String, Amounts> {
-        self.term.read().kept_room.against(job, now)
+        self.term.read().kept_room.as_ref().map(|room| room.against(job, now)).unwrap_or_default()
+    }
+
+    /// Whether the engine has said in this term which room it keeps.
+    pub(crate) fn knows_kept_room(&self) -> bool {
+        let epoch = self.fence.borrow().as_ref().map(|fence| fence.epoch);
+        let term = self.term.read();
+        Some(term.epoch) == epoch && term.kept_room.is_some()
     }
 
     pub(crate) fn set_kept_room(&self, epoch: i64, room: KeptRoom) {
         let mut term = self.term.write();
         if term.epoch == epoch {
-            term.kept_room = room;
+            term.kept_room = Some(room);
         }
     }
 
@@ -107,6 +115,18 @@ impl Directives {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_kept_room_is_unknown_until_the_engine_of_this_term_has_decided() {
+        let fence = watch::Sender::new(Some(Fence { epoch: 7, ..Default::default() }));
+        let directives = Directives::new(fence.subscribe());
+        directives.reset(7);
+        assert!(!directives.knows_kept_room());
+        directives.set_kept_room(7, KeptRoom::default());
+        assert!(directives.knows_kept_room());
+        fence.send_replace(Some(Fence { epoch: 9, ..Default::default() }));
+        assert!(!directives.knows_kept_room());
+    }
 
     #[test]
     fn a_grant_is_valid_for_one_version_in_one_term() {

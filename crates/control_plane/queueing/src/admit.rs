@@ -18,6 +18,7 @@ use api::time::{self, Instant};
 use crate::amount::Name;
 use crate::kept::{Kept, Phase};
 use crate::nodes::Nodes;
+use crate::notice::{Notice, reason};
 use crate::pass::Pass;
 use crate::room::{self, Rooms};
 use crate::search::{Findings, Search};
@@ -25,6 +26,7 @@ use crate::spec::Policy;
 use crate::state::{Decision, Engine, PoolId, Tier};
 use crate::unplaced::REVIEWS_MAX;
 use crate::victims::PAUSE_MAX;
+use crate::workload::Id;
 
 /// A queue pauses its search for victims after examining more Pods than this without success, so that others can search.
 const FREE_WORK: u32 = 5_000;
@@ -57,6 +59,7 @@ impl Engine {
         self.restore_room(nodes);
         self.leave_avoided_flavors(nodes);
         self.follow_nodes(nodes);
+        self.restore_namespace_reservations(nodes);
         self.review_namespace_reservations(nodes);
         let (mut turns, mut served) = (BTreeMap::new(), 0);
         let mut ready: Vec<Pass> = Vec::new();
@@ -221,6 +224,30 @@ impl Engine {
         }
     }
 
+    /// Reservations in ResourceQuotas are not stored. A new leader makes them again before it lets any workload pass.
+    fn restore_namespace_reservations(&mut self, nodes: &mut dyn Nodes) {
+        if self.has_decided {
+            return;
+        }
+        let limited = self.queues.iter().filter(|(_, queue)| queue.heads.values().any(|fit| !fit.charge.is_empty()));
+        for name in BTreeSet::from_iter(limited.map(|(name, _)| name.clone())) {
+            let (queue, findings, now) = (&self.queues[&name], &mut Findings::default(), self.now);
+            let rooms = &Rooms::new(queue, &self.pools[&queue.pool], None, now);
+            Search { engine: self, queue, rooms, hold: None, nodes, findings, is_contended: true, now }.first();
+            self.hold_back(&name, findings, nodes);
+        }
+    }
+
+    /// Tells these arrays why they wait. They then return their admissions, which count against a limit on the queue's Jobs.
+    fn dismiss_empty_arrays(&mut self, findings: &Findings, starting: Option<&Id>) {
+        for (id, fit) in findings.empty_arrays.iter().filter(|(id, _)| Some(id) != starting) {
+            if let Some(why) = self.resource_quota_shortage(id, fit) {
+                let notice = Notice::new(reason::WAITING_FOR_QUOTA, why);
+                self.decisions.push(Decision::Wait { id: id.clone(), notice });
+            }
+        }
+    }
+
     /// Starts one workload of a queue that has left the line.
     fn serve(&mut self, name: &Name, pass: &mut Pass, nodes: &mut dyn Nodes, findings: &mut Findings) -> Outcome {
         let (queue, pool, now) = (&self.queues[name], &self.pools[&pass.pool], pass.now);
@@ -230,6 +257,7 @@ impl Engine {
         let hold = pass.hold.as_ref();
         let first = Search { engine: self, queue, rooms: &rooms, hold, nodes, findings, is_contended, now }.first();
         self.hold_back(name, findings, nodes);
+        self.dismiss_empty_arrays(findings, first.as_ref().map(|start| &start.ask.id));
         let head = first.as_ref().map(|start| &start.ask.id).or(findings.blocked.first().map(|blocked| &blocked.id));
         let Some(order) = head.map(|id| self.waiting[id].order) else { return Outcome::Parked };
         // Under StrictFIFO, the next workload may preempt too, but must not start before an earlier preemptor.

@@ -5,23 +5,22 @@
 
 use std::collections::BTreeSet;
 
+use api::names::{SERVICE_ACCOUNT_PREFIX, is_service_account};
 use api::proto::core_v1::PodSpec;
 use api::time::Instant;
 
 use crate::amount::Name;
 use crate::workload::Id;
 
-const ACCOUNT_PREFIX: &str = "system:serviceaccount:";
-
 /// The user who has created some work, if that is a ServiceAccount.
 pub fn creator_account(creator: &str) -> Option<Name> {
-    creator.starts_with(ACCOUNT_PREFIX).then(|| creator.into())
+    is_service_account(creator).then(|| creator.into())
 }
 
 /// The user as which such Pods create work. `None` if that user has created them, or else each would let its siblings pass.
 pub fn driver_account(namespace: &str, spec: &PodSpec, creator: &str) -> Option<Name> {
     let name = if spec.service_account_name.is_empty() { "default" } else { &spec.service_account_name };
-    let account = format!("{ACCOUNT_PREFIX}{namespace}:{name}");
+    let account = format!("{SERVICE_ACCOUNT_PREFIX}{namespace}:{name}");
     (account != creator).then(|| account.into())
 }
 

@@ -160,14 +160,6 @@ impl Engine {
             self.set_aside(&promise.room, 1, pass);
             self.kept.insert(id, promise);
         }
-        // Unqueued Jobs leave a grant's room in ResourceQuotas free until a pass ends it, and a bind starts no pass.
-        let granted = self.kept[Phase::Granted].values().filter(|kept| !kept.room.fit.charge.is_empty());
-        for (queue, due) in Vec::from_iter(granted.filter_map(|kept| Some((kept.room.fit.queue.clone(), kept.start?))))
-        {
-            if self.queues.contains_key(&queue) {
-                self.wake_at(&queue, due);
-            }
-        }
     }
 
     /// Grants what fits of a promise. The rest stays promised.

@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use api::cause::CauseType;
 use api::proto::batch_v1::JobAdmission;
 use api::time::Instant;
 
@@ -19,7 +20,7 @@ use crate::kept::Phase;
 use crate::nodes::Nodes;
 use crate::notice::Notice;
 use crate::preemption_record::{Allotment, PreemptionRecord, Revisions};
-use crate::resource_quota::{PodCharge, PodCharges};
+use crate::resource_quota::{KeptRoom, PodCharge, PodCharges};
 use crate::spec::Ground;
 use crate::state::{Decision, Engine};
 use crate::workload::{Admitted, Id, Workload};
@@ -87,9 +88,13 @@ struct Record {
 }
 
 impl Record {
+    fn live_pods(&self) -> i32 {
+        self.pods.as_ref().map_or(0, |pods| i32::try_from(pods.deleting.len()).unwrap_or(i32::MAX))
+    }
+
     /// What the engine must count.
     fn workload(&self) -> Option<Workload> {
-        let live = self.pods.as_ref().map_or(0, |pods| i32::try_from(pods.deleting.len()).unwrap_or(i32::MAX));
+        let live = self.live_pods();
         let mut admitted = match (&self.stored, &self.grant) {
             (Some(Workload::Admitted(admitted)), grant) => Admitted {
                 count: admitted.count.max(grant.as_ref().map_or(0, |grant| grant.count)),
@@ -170,6 +175,8 @@ pub struct Ledger {
     lingering: BTreeSet<(i64, Id)>,
     /// The records that have changed since the engine was told.
     touched: BTreeSet<Id>,
+    /// The workloads under a ResourceQuota whose grants are not stored.
+    granted: BTreeSet<Id>,
     revisions: Revisions,
     /// Those of the latest `decide`.
     preemptions: Vec<PreemptionRecord>,
@@ -280,6 +287,7 @@ impl Ledger {
         for decision in self.engine.decide(nodes, now) {
             touched.push(self.apply(decision, nodes, &mut counted));
         }
+        self.note_grants(&touched);
         let update = |id: Id| {
             let record = self.records.get(&id);
             let subjects = record.map(|record| record.subjects()).unwrap_or_default();
@@ -290,6 +298,25 @@ impl Ledger {
             touched.into_iter().rev().filter(|id| seen.insert(id.clone())).map(update).collect();
         updates.reverse();
         (updates, counted)
+    }
+
+    fn note_grants(&mut self, changed: &[Id]) {
+        for id in changed {
+            let has_grant = self.records.get(id).is_some_and(|record| record.grant.is_some());
+            if has_grant && self.engine.holders.get(id).is_some_and(|holder| !holder.admitted.charge.is_empty()) {
+                self.granted.insert(id.clone());
+            } else {
+                self.granted.remove(id);
+            }
+        }
+    }
+
+    /// What unqueued Jobs must leave free after the latest [`Ledger::decide`]. A Job creates its Pods as it stores its grant.
+    pub fn kept_room(&self) -> KeptRoom {
+        self.engine.kept_room(self.granted.iter().filter_map(|id| {
+            let record = self.records.get(id)?;
+            Some((id, record.grant.as_ref()?.count - record.live_pods()))
+        }))
     }
 
     /// The preemptions of the latest [`Ledger::decide`], in order.
@@ -336,13 +363,16 @@ impl Ledger {
                 }
                 (record.grant, record.wait) = (Some(admission), None);
             }
-            Decision::Grow { pods, .. } => match (&record.grant, &record.stored) {
-                (Some(grant), _) => record.grant = Some(more(grant, pods)),
-                (None, Some(Workload::Admitted(stored))) => {
-                    record.grant = Some(more(&Record::stored_grant(stored), pods))
+            Decision::Grow { pods, .. } => {
+                record.wait.take_if(|notice| notice.why.has(CauseType::QuotaExceeded));
+                match (&record.grant, &record.stored) {
+                    (Some(grant), _) => record.grant = Some(more(grant, pods)),
+                    (None, Some(Workload::Admitted(stored))) => {
+                        record.grant = Some(more(&Record::stored_grant(stored), pods))
+                    }
+                    (None, _) => {}
                 }
-                (None, _) => {}
-            },
+            }
             Decision::Preempt { record, .. } => self.add_preemption(*record, nodes),
             Decision::Shrink { preemptor: (by, ground), .. } => counted.push(Counted::Preempted { by, ground }),
             Decision::Evict { notice, preemptor, .. } => {

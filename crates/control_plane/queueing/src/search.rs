@@ -66,6 +66,8 @@ pub(crate) struct Findings {
     pub blocked: Vec<Blocked>,
     /// For each full ResourceQuota, the first of the workloads before that one which it holds back.
     pub held_back: Vec<Blocked>,
+    /// The admitted arrays without Pods that a ResourceQuota holds back.
+    pub empty_arrays: Vec<(Id, Arc<Fit>)>,
     /// The workload that has reserved nodes for the queue cannot start before a ResourceQuota has room.
     pub is_reserver_held_back: bool,
     /// How many classes [`Search::first`] has looked at.
@@ -116,6 +118,9 @@ impl Search<'_> {
                 return self.attempt(head, true, is_next).map_err(|blocked| self.findings.blocked.push(blocked)).ok();
             }
             self.findings.is_reserver_held_back |= queue.reserver.as_ref() == Some(id);
+            if fit.shape.held.is_some() && engine.holders[id].admitted.count == 0 {
+                self.findings.empty_arrays.push((id.clone(), fit.clone()));
+            }
             let may_preempt = may_start && attempts < TRIALS_MAX && (!is_behind || attempts < PREEMPTORS_MAX);
             let blocked = if may_preempt {
                 attempts += 1;

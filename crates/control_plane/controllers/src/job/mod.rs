@@ -65,6 +65,10 @@ pub fn sample_pod(job: &Job) -> api::proto::core_v1::Pod {
     pod
 }
 
+/// How long unqueued Jobs under a ResourceQuota wait for the first decision of a new leader's queue engine, if that does not run.
+const FIRST_DECISION_MAX: Duration = Duration::from_secs(20);
+const FIRST_DECISION_POLL: Duration = Duration::from_millis(250);
+
 /// Runs Jobs to their end.
 pub struct JobController {
     informers: Arc<Informers>,
@@ -120,6 +124,14 @@ impl JobController {
             group_max,
             took_over_at: Mutex::default(),
         }
+    }
+
+    /// Whether this Job could take room in a ResourceQuota that an earlier leader has kept for a queued one.
+    fn needs_kept_room(&self, job: &Job) -> bool {
+        api::queue::of_job(job).is_none()
+            && !self.directives.knows_kept_room()
+            && !self.informers.policies.quotas(job.namespace()).is_empty()
+            && !self.informers.queues.local_queues.keys().is_empty()
     }
 
     fn limits(&self, key: &str, job: &Job, directive: Option<&Directive>, now: Instant) -> decide::Limits {
@@ -185,6 +197,10 @@ impl Controller for JobController {
         {
             return Plan { requeue_after: Some(wait), ..Plan::nothing("waiting for its grant to be renewed") };
         }
+        let leading_for = self.took_over_at.lock().map_or(Duration::MAX, |at| at.elapsed());
+        if leading_for < FIRST_DECISION_MAX && self.needs_kept_room(&job) {
+            return Plan { requeue_after: Some(FIRST_DECISION_POLL), ..Plan::nothing("waiting for the queues") };
+        }
         let sources =
             observe::Sources { informers: &self.informers, retired: &self.retired, past_runs: &self.past_runs };
         let parents = observe::parents(sources, &job);
@@ -199,7 +215,7 @@ impl Controller for JobController {
         let directive = api::queue::of_job(&job).and_then(|_| self.directives.get(job.uid(), job.resource_version()));
         let snapshot = Snapshot {
             now,
-            leading_for: self.took_over_at.lock().map_or(Duration::MAX, |at| at.elapsed()),
+            leading_for,
             seed,
             group_max,
             earlier_attempt: earlier_attempt::running(&self.informers, &job, now),

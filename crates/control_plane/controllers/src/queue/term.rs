@@ -83,7 +83,7 @@ impl Term {
         let (context, began) = (&self.context, Instant::now());
         let (updates, counted) = self.ledger.decide(nodes, now);
         self.ledger.preemptions().iter().for_each(|record| log_preemption(self.epoch, record));
-        context.directives.set_kept_room(self.epoch, self.ledger.engine.kept_in_resource_quotas());
+        context.directives.set_kept_room(self.epoch, self.ledger.kept_room());
         if !updates.is_empty() {
             context.metrics.count(counted, &context.informers, now, began.elapsed());
         }

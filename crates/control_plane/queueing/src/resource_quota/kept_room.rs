@@ -1,4 +1,4 @@
-//! The room in ResourceQuotas that the engine keeps for preemptors and reservations, as unqueued Jobs must respect it.
+//! The room in ResourceQuotas that the engine keeps for preemptors, reservations and new grants, as unqueued Jobs must respect it.
 //!
 //! They would otherwise take what a victim returns, and the preemptor would evict another. Nobody ranks them against queued
 //! Jobs, so a reservation that has yielded does not bind them at all.
@@ -16,11 +16,12 @@ use super::{Limit, PodCharge};
 use crate::amount::Name;
 use crate::kept::{Kept, Phase};
 use crate::state::Engine;
+use crate::workload::Id;
 
 struct Claim {
     charge: PodCharge,
     pods: i32,
-    /// `None` for a preemptor, which nobody may pass.
+    /// `None` for a promise or a grant, which nobody may pass.
     reservation: Option<Kept<()>>,
 }
 
@@ -39,6 +40,12 @@ impl Claim {
 pub struct KeptRoom(BTreeMap<Name, Vec<Claim>>);
 
 impl KeptRoom {
+    fn add(&mut self, namespace: &str, charge: &PodCharge, pods: i32, reservation: Option<Kept<()>>) {
+        if pods > 0 && !charge.is_empty() {
+            self.0.entry(namespace.into()).or_default().push(Claim { charge: charge.clone(), pods, reservation });
+        }
+    }
+
     /// What an unqueued Job must leave free, by the `namespace/name` of each ResourceQuota.
     pub fn against(&self, job: &Job, now: Instant) -> BTreeMap<String, Amounts> {
         let mut room = BTreeMap::<String, Amounts>::new();
@@ -54,8 +61,9 @@ impl KeptRoom {
 }
 
 impl Engine {
-    pub fn kept_in_resource_quotas(&self) -> KeptRoom {
-        let preemptors = self.kept.rooms(Phase::Promised).chain(self.kept.rooms(Phase::Granted));
+    /// `granted` has the holders whose new Pods do not exist yet, and how many those are.
+    pub(crate) fn kept_room<'a>(&self, granted: impl Iterator<Item = (&'a Id, i32)>) -> KeptRoom {
+        let preemptors = self.kept.rooms(Phase::Promised);
         let preemptors = preemptors.map(|booking| (&booking.fit, booking.placement.count, None));
         let reservations = self.reserving_namespaces.iter().filter_map(|name| {
             let reservation = self.resource_quotas[name].reservation.as_ref()?;
@@ -63,9 +71,11 @@ impl Engine {
             (reservation.kept.phase() == Phase::Reserved).then_some(claim)
         });
         let mut room = KeptRoom::default();
-        for (fit, pods, reservation) in preemptors.chain(reservations).filter(|(fit, ..)| !fit.charge.is_empty()) {
-            let claim = Claim { charge: fit.charge.clone(), pods, reservation };
-            room.0.entry(fit.shape.namespace().into()).or_default().push(claim);
+        for (fit, pods, reservation) in preemptors.chain(reservations) {
+            room.add(fit.shape.namespace(), &fit.charge, pods, reservation);
+        }
+        for (holder, pods) in granted.filter_map(|(id, pods)| Some((self.holders.get(id)?, pods))) {
+            room.add(holder.admitted.namespace(), &holder.admitted.charge, pods, None);
         }
         room
     }

@@ -245,7 +245,14 @@ impl Engine {
     /// Why a ResourceQuota holds a waiting workload back, if one does.
     pub(crate) fn resource_quota_shortage(&self, id: &Id, fit: &Fit) -> Option<Diagnosis> {
         let limit = self.unreserved_headroom(id, fit).short(fit.shape.min_count).next()?;
-        Some(exceeded(limit, format!("waiting for {} in ResourceQuota {}", limit.resource, limit.quota)))
+        let remark = if &*limit.resource == "count/pods" {
+            ", which counts finished Pods until they or their Jobs are deleted"
+        } else if self.resource_quotas[fit.shape.namespace()].could_fit(fit) {
+            ""
+        } else {
+            ", of which unqueued Pods leave too little"
+        };
+        Some(exceeded(limit, format!("waiting for {} in ResourceQuota {}{remark}", limit.resource, limit.quota)))
     }
 }
 

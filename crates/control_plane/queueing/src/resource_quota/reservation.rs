@@ -31,7 +31,7 @@ pub(super) struct Reservation {
 
 impl Namespace {
     /// Whether the workload would fit once all queued Jobs have ended. Otherwise, holding those back gains nothing.
-    fn could_fit(&self, fit: &Fit) -> bool {
+    pub(super) fn could_fit(&self, fit: &Fit) -> bool {
         self.hard.iter().all(|(limit, hard)| {
             let needed = fit.charge.get(limit) * i128::from(fit.shape.min_count);
             needed == 0 || needed + self.used_by_others.get(limit).copied().unwrap_or_default() <= *hard

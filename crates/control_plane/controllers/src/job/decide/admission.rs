@@ -298,7 +298,8 @@ pub(super) fn give_back(turn: &mut Turn<'_>, pods: &Pods<'_>, work: Work) {
     }
     let waits = turn.admission().is_some_and(|admission| admission.pending > 0);
     update_hold(turn, waits);
-    if alive == 0 && (turn.admission().is_none() || !work.can_start() || (waits && has_waited_too_long(turn))) {
+    let gives_up = |turn: &mut Turn<'_>| waits && (is_held_back(turn) || has_waited_too_long(turn));
+    if alive == 0 && (turn.admission().is_none() || !work.can_start() || gives_up(turn)) {
         release(turn, work);
     }
 }
@@ -319,6 +320,11 @@ pub(super) fn shrink_if_stuck(turn: &mut Turn<'_>, is_ending: bool) {
     } else if let Some(admission) = &mut queue(turn).admission {
         admission.count = admission.count.min(count(remaining().count()));
     }
+}
+
+/// Whether its queue says that a ResourceQuota has no room for its next Pod. It must not keep the Jobs of other namespaces waiting.
+fn is_held_back(turn: &Turn<'_>) -> bool {
+    matches!(&turn.snapshot.directive, Some(Directive::Wait(notice)) if notice.why.has(CauseType::QuotaExceeded))
 }
 
 /// An array without Pods waits for its flavor only for so long. Then it asks again, for any flavor.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use api::cause::{CauseType, Diagnosis};
 use api::kind::Kind;
 use api::proto::batch_v1::{JobAdmission, JobHold};
 use api::proto::core_v1::Pod;
@@ -39,6 +40,19 @@ fn each_new_pod_needs_a_grant_also_across_several_commits() {
     assert_eq!(world.held(), Some(0));
     world.wait(1);
     assert_eq!((world.held(), job_demand::of(&world.job).is_some()), (None, true), "it may change its flavor");
+}
+
+#[test]
+fn an_array_without_pods_returns_its_admission_at_once_only_if_a_resource_quota_holds_it_back() {
+    for (cause, held) in [(CauseType::ReservedForOthers, Some(0)), (CauseType::QuotaExceeded, None)] {
+        let mut world = array(2);
+        world.grant();
+        world.report_all(Phase::Succeeded);
+        assert_eq!(quota(&mut world), (0, 2, 0));
+        let why = Diagnosis::new("", cause);
+        world.direct(Directive::Wait(Arc::new(Notice { reason: "WaitingForQuota", why, hold: None })));
+        assert_eq!(world.held(), held);
+    }
 }
 
 #[test]

@@ -265,7 +265,7 @@ fn a_reservation_binds_an_unqueued_job_until_it_yields_unless_that_is_an_executo
     lab.advance(70);
     let is_bound = |lab: &Lab, mut job: Value| {
         job["metadata"] = json!({"namespace": "ns"});
-        !lab.queues.ledger.engine.kept_in_resource_quotas().against(&object(&job), lab.instant()).is_empty()
+        !lab.queues.ledger.kept_room().against(&object(&job), lab.instant()).is_empty()
     };
     assert!(is_bound(&lab, json!({})));
     assert!(is_bound(&lab, within(20_000)));
@@ -276,14 +276,44 @@ fn a_reservation_binds_an_unqueued_job_until_it_yields_unless_that_is_an_executo
 }
 
 #[test]
-fn a_preemptor_keeps_no_room_from_unqueued_jobs_once_it_runs() {
-    let mut lab = limited(2, "BestEffortFIFO");
-    lab.run("victim", job("q", 2, FOREVER));
-    lab.run("urgent", job("q", 1, FOREVER).class(9));
+fn unqueued_jobs_leave_the_room_of_a_promise_and_of_a_grant_until_its_pods_exist() {
     let unqueued = object(&json!({"metadata": {"namespace": "ns"}}));
-    let is_kept =
-        |lab: &Lab| !lab.queues.ledger.engine.kept_in_resource_quotas().against(&unqueued, lab.instant()).is_empty();
+    let is_kept = |lab: &Lab| !lab.queues.ledger.kept_room().against(&unqueued, lab.instant()).is_empty();
+    let mut lab = limited(2, "BestEffortFIFO");
+    lab.run("victim", job("q", 2, 5));
+    lab.run("urgent", job("q", 2, 5).class(9));
     assert!(is_kept(&lab));
-    lab.advance(40);
+    lab.advance(60);
+    lab.run("running", job("q", 1, FOREVER));
     assert!(!is_kept(&lab));
+    lab.stall("granted", job("q", 1, FOREVER));
+    assert!(is_kept(&lab));
+}
+
+#[test]
+fn a_new_leader_reserves_again_before_a_later_job_can_pass() {
+    for queue in ["q", "other"] {
+        let mut lab = limited(3, "BestEffortFIFO");
+        lab.queue("other", 32, json!({}));
+        lab.run("running", job("q", 1, 100));
+        lab.run("large", job("q", 3, 10));
+        lab.advance(65);
+        lab.run("small", job(queue, 1, 100));
+        lab.change_leader();
+        lab.advance(60);
+        assert_eq!(order_of_starts(&lab), ["running", "large", "small"], "in {queue}");
+    }
+}
+
+#[test]
+fn an_array_is_told_that_its_resource_quota_holds_it_back_once_it_has_no_pods() {
+    let mut lab = limited(2, "BestEffortFIFO");
+    lab.set_resource_quota(json!({"hard": {"pods": "1"}}));
+    lab.run("array", job("q", 1, 10).pods(4, 2));
+    lab.count_unqueued_pod(0, true);
+    lab.advance(1);
+    assert_eq!(lab.jobs["array"].notice, None);
+    lab.advance(20);
+    let message = &lab.jobs["array"].notice.as_ref().unwrap().why.message;
+    assert_eq!(message, "waiting for pods in ResourceQuota cap, of which unqueued Pods leave too little");
 }
