@@ -38,20 +38,18 @@ fn redeems_promise(history: &History, admission: &Admission) -> bool {
     recent.any(|preemption| preemption.preemptor.workload == admission.job.uid)
 }
 
-/// Whether the Job's ResourceQuota lacks room for it, alone or beside a Job that is ahead of it, has preempted, or may just
+/// Whether the Job's ResourceQuota lacks room for it, beside the Jobs that are ahead of it, have preempted, or may just
 /// have been granted in another queue.
-fn is_held_back(state: &State, room: &Room, job: &Job, pods: i64) -> bool {
+fn is_held_back<'a>(state: &'a State, room: &Room<'a>, job: &Job, pods: i64) -> bool {
     let may_have_grant =
         |other: &Job| other.queue != job.queue && other.wants.is_some_and(|pods| room.fits(other, pods));
     let has_claim =
         |other: &&Job| other.is_ahead_of(job) || (other.has_hold && other.uid != job.uid) || may_have_grant(other);
-    let mut claimants = state.all_jobs().filter(|other| other.namespace == job.namespace).filter(has_claim);
-    let crowds_out = |other: &Job| {
-        let mut room = room.clone();
-        room.charge(other, other.wants.unwrap_or(0));
-        !room.fits_resource_quota(job, pods)
-    };
-    !room.fits_resource_quota(job, pods) || claimants.any(crowds_out)
+    let mut claimed = room.clone();
+    for other in state.all_jobs().filter(|other| other.namespace == job.namespace).filter(has_claim) {
+        claimed.charge(other, other.wants.unwrap_or(0));
+    }
+    !claimed.fits_resource_quota(job, pods)
 }
 
 /// Whether `earlier`, which waits for so many Pods, has to start before the admitted Job.

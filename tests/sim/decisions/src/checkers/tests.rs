@@ -386,6 +386,21 @@ fn a_later_job_of_another_queue_holds_a_job_back_only_if_it_could_have_a_grant()
 }
 
 #[test]
+fn several_jobs_together_can_hold_a_job_back() {
+    for (preemptors, fails) in [(2, false), (1, true)] {
+        let mut story = Story::new();
+        story.0.plan.queues[0].is_strict = true;
+        story.submit("first", in_small_namespace(job("red", 1)));
+        for number in 0..preemptors {
+            story.submit(&format!("preemptor{number}"), Job { has_hold: true, ..in_small_namespace(job("blue", 1)) });
+        }
+        story.wait(5);
+        story.run("later", job("red", 1));
+        assert_eq!(story.fails("order"), fails);
+    }
+}
+
+#[test]
 fn each_flavor_has_its_own_quota() {
     for (flavor, fails) in [("n1", false), ("n0", true)] {
         let mut story = Story::new();
