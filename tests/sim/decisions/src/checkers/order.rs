@@ -6,10 +6,12 @@ use std::time::Duration;
 use super::Finding;
 use super::room::{Room, waiting_in};
 use crate::history::{History, LAG};
-use crate::plan::{GRACE_SECONDS, Plan};
+use crate::plan::{Action, GRACE_SECONDS, Plan};
 use crate::state::{Job, State};
 
-/// The first Job of a queue reserves after 60 seconds. The rest is for the Pods in its way, none of which runs for 30 seconds.
+/// A reservation may yield to later Jobs if it waits for longer Pods than these.
+const SHORT_RUN_MS: u64 = 30_000;
+/// The first Job of a queue reserves after 60 seconds. The rest is for the Pods in its way.
 const STARVED_AFTER: Duration = Duration::from_secs(180);
 
 /// A Job that has been granted more Pods.
@@ -107,6 +109,9 @@ pub fn order(history: &History) -> Finding {
 /// Unqueued Pods that fill its ResourceQuota are outside that order.
 pub fn starvation(history: &History) -> Finding {
     let plan = &history.plan;
+    if plan.steps.iter().any(|step| matches!(&step.action, Action::Submit(job) if job.run_ms >= SHORT_RUN_MS)) {
+        return None;
+    }
     let mut admissions = admissions(history).peekable();
     // By queue: its first Job, how many Pods that has been granted, and since when both have been so.
     let mut heads = BTreeMap::<&str, (&Job, Duration)>::new();

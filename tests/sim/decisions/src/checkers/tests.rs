@@ -401,6 +401,22 @@ fn several_jobs_together_can_hold_a_job_back() {
 }
 
 #[test]
+fn the_first_job_may_be_passed_for_long_only_beside_long_pods() {
+    for (run_ms, fails) in [(70_000, false), (25_000, true)] {
+        let mut story = Story::new();
+        story
+            .0
+            .plan
+            .steps
+            .push(Step { at_ms: 0, action: Action::Submit(plan::Job { run_ms, ..plan::Job::default() }) });
+        story.submit("first", job("red", 4));
+        story.wait(200);
+        story.run("later", job("red", 1));
+        assert_eq!(story.fails("starvation"), fails);
+    }
+}
+
+#[test]
 fn each_flavor_has_its_own_quota() {
     for (flavor, fails) in [("n1", false), ("n0", true)] {
         let mut story = Story::new();

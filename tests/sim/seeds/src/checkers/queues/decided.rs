@@ -68,7 +68,7 @@ impl<'t, 'a> Decided<'t, 'a> {
         }
         let demand = state.demand(job).filter(|demand| !demand.queue.is_null())?;
         let has_grant = self.unstored_grants().any(|grant| grant.workload == job.uid());
-        let least = if has_grant { 1 } else { demand.min };
+        let least = if has_grant || state.exceeds_namespace(&demand) { 1 } else { demand.min };
         let count = self.decision.preemptor.count.min(demand.max).max(least);
         Some(Demand { min: count, max: count, flavor: self.decision.preemptor.flavor(), ..demand })
     }

@@ -117,6 +117,14 @@ impl<'a> Case<'_, 'a> {
         unused.map(|grant| grant.workload.as_str()).collect()
     }
 
+    /// The further Pods that the victim has just been granted, if it can only be evicted whole.
+    fn unstored_growth(&self, victim: &Victim) -> i64 {
+        let job = self.state.with_uid("Job", victim.job.uid());
+        let grant = self.decided.unstored_grants().find(|grant| grant.workload == job.uid());
+        let can_grow = job.admitted_pods() > 0 && job.array_minimum().is_none();
+        grant.filter(|_| can_grow).map_or(0, |grant| (grant.count - job.admitted_pods()).max(0))
+    }
+
     /// Whether the queue still borrows before the last of its victims goes, in some order. Unused grants go before running work.
     fn is_borrower(&self, queue: &Value, resource: Resource) -> bool {
         if !resource.is_charged_by(queue) || resource.per_pod(self.victim.job) == 0 {
@@ -135,7 +143,8 @@ impl<'a> Case<'_, 'a> {
             let mut gone = &leaving | &unused;
             gone.remove(last.job.uid());
             gone.extend(victims.iter().filter(|other| !std::ptr::eq(**other, *last)).flat_map(|other| other.uids()));
-            self.borrowed(queue, resource.in_flavor(self.flavor()), &gone) > 0
+            let growth = self.unstored_growth(last) * resource.per_pod(last.job);
+            self.borrowed(queue, resource.in_flavor(self.flavor()), &gone) + growth > 0
         })
     }
 

@@ -27,6 +27,7 @@ pub fn check(trace: &Trace, findings: &mut Findings) {
         let has_started = wait.bound_pods().any(|times| times.job.uid() == wait.job.uid());
         if !has_started
             && (findings.exempts(wait.is_overtaken(), "overtaken")
+                || findings.exempts(wait.is_outranked(), "outranked")
                 || findings.exempts(wait.is_stopped(), "preemptor stopped")
                 || findings.exempts(wait.has_lost_node(), "its node failed")
                 || findings.exempts(wait.deadline > trace.branch.ended, "due after the end")
@@ -106,13 +107,28 @@ impl<'t, 'a> Wait<'t, 'a> {
         let class_priority = |job| self.trace.state_at(self.deadline).priority_class(job).number("value");
         let mut newcomers = self.bound_pods().filter(|times| self.is_newcomer(times.job.uid()));
         newcomers.any(|PodTimes { job, pod, .. }| {
-            let is_ahead_in_queue = job.text("status.queue.name") == self.job.text("status.queue.name")
-                && job.number("status.queue.priority") > self.job.number("status.queue.priority");
             let takes_node = nodes.contains(pod.node());
             let takes_quota = job.flavor() == self.decided.decision.preemptor.flavor();
-            (is_ahead_in_queue && (takes_node || takes_quota))
+            (self.is_behind(job) && (takes_node || takes_quota))
                 || (class_priority(job) > class_priority(self.job) && takes_node)
         })
+    }
+
+    /// Whether a newcomer of higher rank in its queue has needed a promise, which ends those that it outranks.
+    fn is_outranked(&self) -> bool {
+        let mut later = self.decided.later_decisions().iter().filter(|later| later.at <= self.deadline);
+        later.any(|later| {
+            let uid = self.trace.preemptor_of(later);
+            let rival = self.trace.state_at(later.at + LAG).with_uid("Job", uid);
+            self.is_newcomer(uid)
+                && self.is_behind(rival)
+                && later.preemptor.flavor() == self.decided.decision.preemptor.flavor()
+        })
+    }
+
+    fn is_behind(&self, job: &Value) -> bool {
+        job.text("status.queue.name") == self.job.text("status.queue.name")
+            && job.number("status.queue.priority") > self.job.number("status.queue.priority")
     }
 
     /// Whether it was stopped for a cause that the decision could not know.
@@ -149,13 +165,15 @@ impl<'t, 'a> Wait<'t, 'a> {
     /// Whether one of its nodes has become unready, or has since failed its Pods.
     fn has_lost_node(&self) -> bool {
         let nodes = self.nodes();
-        let avoided = |at| {
-            let state = self.trace.state_at(at);
-            BTreeSet::from_iter(state.avoided(&state.whole(state.with_uid("Job", self.job.uid()))))
+        let avoids = |state: &State<'a>, node: &str| {
+            state.avoided(&state.whole(state.with_uid("Job", self.job.uid()))).contains(&node)
         };
-        let avoided_before = avoided(self.from.saturating_sub(LAG));
+        let is_newly_avoided = |node: &&str| {
+            let mut at_decision = self.trace.during(self.from.saturating_sub(LAG), self.from).iter();
+            avoids(self.trace.state_at(self.deadline), node) && at_decision.any(|state| !avoids(state, node))
+        };
         self.trace.turning_unready(self.from, self.deadline).any(|node| nodes.contains(node.name()))
-            || avoided(self.deadline).difference(&avoided_before).any(|node| nodes.contains(node))
+            || nodes.iter().any(is_newly_avoided)
     }
 
     /// Whether a user has changed the preemptor, a victim, one of its nodes, its namespace, or a queue of its cohort.

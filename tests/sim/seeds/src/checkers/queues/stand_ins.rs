@@ -1,18 +1,11 @@
 //! The real Pods of an admitted Job are like the stand-ins for which it was admitted: they request what is charged, run in
 //! its flavor, and without outside changes get a node at once.
 
-use std::time::Duration;
-
-use serde_json::Value;
-
 use super::resource::Resource;
 use super::state::State;
 use super::trace::{LAG, PodTimes, Trace};
 use crate::object::Object;
 use crate::record::Findings;
-
-/// A grant is not stored for up to this long while a ResourceQuota is full.
-const SHORTAGE_GRACE: Duration = Duration::from_secs(3);
 
 pub fn check(trace: &Trace, findings: &mut Findings) {
     for times in trace.pods.values().filter(|it| it.job.admitted_pods() > 0) {
@@ -37,9 +30,6 @@ fn problem(trace: &Trace, times: &PodTimes, findings: &mut Findings) -> Option<S
     let is_peer = |it: &&PodTimes| it.job.uid() == job.uid() && it.job.at(time) == job.at(time);
     let first = trace.pods.values().filter(is_peer).min_by_key(|it| it.created)?;
     let granted = if job.array_minimum() == Some(1) { created } else { first.created };
-    let earliest = granted.saturating_sub(SHORTAGE_GRACE);
-    let was_short = trace.during(earliest, granted).iter().any(|it| it.at < granted && has_full_quota(it, job));
-    let granted = if was_short { earliest } else { granted };
     let decided = times.unschedulable.map_or(placed, |(at, _)| at);
     // A Pod without a queue may take that room if it has a higher priority.
     let is_overtaken = trace.pods.values().any(|it| {
@@ -68,16 +58,6 @@ fn problem(trace: &Trace, times: &PodTimes, findings: &mut Findings) -> Option<S
         Some((_, message)) => Some(format!("is unschedulable, although its Job is admitted: {message}")),
         None => (placed > trace.deadline(created)).then(|| format!("has no node until {placed:.1?}")),
     }
-}
-
-/// Whether a ResourceQuota has no room for the Pods that the Job must create together.
-fn has_full_quota(state: &State, job: &Value) -> bool {
-    let needed = Resource::Cpu.per_pod(job) * if job.is_gang() { job.admitted_pods() } else { 1 };
-    state.all("ResourceQuota").filter(|it| it.namespace() == job.namespace()).any(|quota| {
-        let [used, hard] =
-            ["status.used", "spec.hard"].map(|path| quota.at(path).get("requests.cpu").map(|it| it.number("")));
-        hard.is_some_and(|hard| used.unwrap_or_default() + needed > hard)
-    })
 }
 
 #[cfg(test)]

@@ -176,7 +176,6 @@ impl<'a> State<'a> {
 
     /// Whether the Job keeps the later Jobs of a strict queue waiting. It does so also while it waits for an unready node.
     pub fn blocks(&self, job: &'a Value, later: &Value) -> bool {
-        let place = |job: &Value| (-job.number("status.queue.priority"), job.number("status.queue.sequence"));
         let queue = self.queue_of(job);
         queue.text("spec.queueingStrategy") == "StrictFIFO"
             && queue.name() == later.text("status.queue.name")
@@ -212,15 +211,16 @@ impl<'a> State<'a> {
     }
 
     pub fn runs_in_waves(&self, demand: &Demand, flavor: &str) -> bool {
-        let is_plain = !demand.job.is_gang() && demand.job.array_minimum().is_none();
-        is_plain && self.fitting_nodes(demand, flavor, Room::Empty) < demand.min
+        is_plain(demand.job) && self.fitting_nodes(demand, flavor, Room::Empty) < demand.min
     }
 
     /// What the admitted Jobs of a queue request.
     pub fn used(&self, queue: &Value, slot: Slot, gone: &Gone) -> i64 {
         let charge = |job: &Value| {
             let returned = self.pods_of(job).filter(|pod| gone.contains(pod.uid()) && job.array_minimum().is_some());
-            (job.admitted_pods() - returned.count() as i64) * slot.resource.per_pod(job)
+            // An array stays charged for a minimum above one.
+            let kept = job.array_minimum().filter(|minimum| *minimum > 1).unwrap_or(0).min(job.admitted_pods());
+            (job.admitted_pods() - returned.count() as i64).max(kept) * slot.resource.per_pod(job)
         };
         self.holders(queue, slot.flavor, gone).map(charge).sum()
     }
@@ -331,9 +331,23 @@ impl<'a> State<'a> {
                 .filter(is_local)
                 .flat_map(|job| self.held(job, room).map(|pods| pods * Resource::Cpu.per_pod(job)));
             let used: i64 = self.staying(room).filter(is_local).map(Object::cpus).chain(held).sum();
+            let used = used + if matches!(room, Room::AtLeast(_)) { self.reserved_in_namespace(demand) } else { 0 };
             Some((hard - used).max(0) / demand.pod.cpus().max(1))
         });
         fitting.min().unwrap_or(UNLIMITED)
+    }
+
+    /// A reservation in a ResourceQuota is not stored. This is the most CPUs that an earlier Job which has waited long may keep.
+    fn reserved_in_namespace(&self, demand: &Demand) -> i64 {
+        let is_earlier = |job: &&Value| job.namespace() == demand.job.namespace() && place(job) < place(demand.job);
+        let reservers = self.others(demand).filter(is_earlier).filter(|job| self.may_reserve(job));
+        let queued = reservers.filter_map(|job| self.demand(job)).filter(|other| !other.queue.is_null());
+        queued.map(|other| other.min * other.pod.cpus()).max().unwrap_or_default()
+    }
+
+    /// Whether the Job may start with one Pod, because its ResourceQuota could never take them all.
+    pub fn exceeds_namespace(&self, demand: &Demand) -> bool {
+        is_plain(demand.job) && self.fitting_namespace(demand, Room::Empty) < demand.min
     }
 
     /// For how many Pods a gang may keep free room, because it has lost a node.
@@ -441,6 +455,15 @@ impl<'a> State<'a> {
 pub fn remaining(job: &Value) -> i64 {
     let settled = job.number("status.succeeded") + job.indexes("status.failedIndexes").len() as i64;
     job.at("spec.completions").as_i64().unwrap_or(UNLIMITED) - settled
+}
+
+/// Its place in the order of a queue.
+fn place(job: &Value) -> (i64, i64) {
+    (-job.number("status.queue.priority"), job.number("status.queue.sequence"))
+}
+
+fn is_plain(job: &Value) -> bool {
+    !job.is_gang() && job.array_minimum().is_none()
 }
 
 fn is_usable(node: &Value) -> bool {

@@ -142,3 +142,15 @@ fn a_victim_is_needed_only_for_the_recorded_preemptor() {
         script.evict_for(preemptor, &["a"]).on_ground(Ground::PodPriority);
     });
 }
+
+#[test]
+fn the_stopping_pod_of_an_array_frees_quota_only_above_its_minimum() {
+    boundary(check_minimal, [2, 1], |script, minimum| {
+        script.set("blue", "spec.stopPolicy", json!("Hold")).run("victim", "guest", 2, &["n2"]);
+        script.spec = json!({"completions": 9, "parallelism": 2});
+        script.run("array", "red", 2, &["n1", "n1"]).set("array-0", "metadata.deletionTimestamp", json!(""));
+        let annotations = json!({"kueue.x-k8s.io/job-min-parallelism": minimum.to_string()});
+        script.set("array", "metadata.annotations", annotations);
+        script.submit("owner", "red", 4).wait(1).evict_for("owner", &["victim"]);
+    });
+}

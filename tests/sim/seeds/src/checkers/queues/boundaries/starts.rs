@@ -124,3 +124,13 @@ fn only_the_failure_of_its_own_node_excuses_a_preemptor() {
         freed(script).avoid("owner", node).wait(9);
     });
 }
+
+#[test]
+fn only_the_promise_of_a_newcomer_that_is_ahead_in_the_same_queue_ends_another() {
+    for wrong in [("new", "red", 0), ("new", "blue", 1), ("other", "red", 1)] {
+        boundary(check, [("new", "red", 1), wrong], |script, (job, queue, priority)| {
+            freed(script).submit(job, queue, 4).set(job, "status.queue.priority", json!(priority));
+            script.decide(job, &[]).wait(9);
+        });
+    }
+}

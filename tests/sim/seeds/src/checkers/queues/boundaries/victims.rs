@@ -169,3 +169,22 @@ fn fair_sharing_spares_a_new_pod_only_once_it_is_on_a_node() {
         script.evict_for("fair", &["a"]).on_ground(Ground::FairShare);
     });
 }
+
+#[test]
+fn a_job_borrows_by_its_own_growth_as_soon_as_that_is_granted() {
+    boundary(permitted::check, [3, 2], |script, granted| {
+        script.run("a", "blue", 4, &["n1"]).submit("owner", "red", 8).wait(1).evict_for("owner", &["a"]);
+        let grant = Allotment { flavors: Default::default(), placed: 1, ..allotment("a", granted, &[]) };
+        script.decision().engine.as_mut().unwrap().grants.push(grant);
+    });
+}
+
+#[test]
+fn a_job_reclaims_for_one_pod_only_if_its_resource_quota_could_never_take_all() {
+    boundary(permitted::check, [8, 12], |script, cpus| {
+        script.commit([("quota", json!({"kind": "ResourceQuota", "spec": {"hard": {"requests.cpu": cpus}}}))]);
+        script.run("a", "guest", 8, &["n1"]).submit("owner", "red", 6);
+        script.set("owner", "spec", json!({"completions": 2, "parallelism": 2})).wait(1).evict_for("owner", &["a"]);
+        script.decision().preemptor.count = 1;
+    });
+}

@@ -98,12 +98,17 @@ fn only_a_restore_excuses_missing_results() {
 }
 
 #[test]
-fn a_grant_precedes_its_pod_only_under_a_full_resource_quota() {
-    for wrong in [(4, 2), (5, 4)] {
-        boundary(stand_ins::check, [(5, 2), wrong], |script, (used, seconds)| {
-            let (spec, status) = (json!({"hard": {"requests.cpu": 8}}), json!({"used": {"requests.cpu": used}}));
-            script.commit([("quota", json!({"kind": "ResourceQuota", "spec": spec, "status": status}))]);
-            script.act("drain", "n1").wait(seconds).run("a", "red", 4, &[""]).wait(9);
+fn only_an_earlier_job_that_has_waited_a_minute_may_reserve_its_resource_quota() {
+    for wrong in [(-30, 1), (-60, 3)] {
+        boundary(check_idle, [(-60, 1), wrong], |script, (created, sequence)| {
+            script.commit([("quota", json!({"kind": "ResourceQuota", "spec": {"hard": {"requests.cpu": 8}}}))]);
+            script.run("running", "red", 2, &["n1"]).submit("large", "blue", 8).submit("small", "red", 2);
+            script.set("large", "status.queue.sequence", json!(sequence)).set(
+                "small",
+                "status.queue.sequence",
+                json!(2),
+            );
+            script.set_time("large", "metadata.creationTimestamp", created).wait(9);
         });
     }
 }
