@@ -5,6 +5,8 @@ use std::sync::Arc;
 use api::proto::core_v1::Pod;
 use prost::Message;
 
+use crate::bookings::Booking;
+use crate::fit::Flavoring;
 use crate::nodes::{Ask, Nodes};
 use crate::notice::{Notice, reason};
 use crate::state::Engine;
@@ -39,9 +41,22 @@ impl Engine {
         Some(fit.flavorings().iter().any(|flavors| {
             let flavors = flavors.iter().filter_map(spec).collect();
             let ask = Ask { waiting: waiting.clone(), flavors, time_limit: fit.time_limit, ..ask.clone() };
-            nodes.obstacle(&ask).is_none() && !nodes.runs_in_waves(&ask) && nodes.dropped_exclusions(&ask) < dropped
+            avoids_more(&ask, dropped, nodes)
         }))
     }
+
+    /// The same for a preemptor, whose promised nodes may have failed, or which may have begun to avoid them.
+    pub(crate) fn has_better_flavors_than(&self, id: &Id, promise: &Booking, nodes: &mut dyn Nodes) -> bool {
+        let Booking { fit, flavors, .. } = promise;
+        let dropped = nodes.dropped_exclusions(&self.ask(id, fit, flavors, nodes, self.now));
+        let is_better = |other: &Flavoring| avoids_more(&self.ask(id, fit, other, nodes, self.now), dropped, nodes);
+        dropped > 0 && fit.flavorings().iter().any(is_better)
+    }
+}
+
+/// Whether the Pods could run together in these flavors, on fewer than `dropped` of the nodes that they avoid.
+fn avoids_more(ask: &Ask, dropped: usize, nodes: &mut dyn Nodes) -> bool {
+    nodes.obstacle(ask).is_none() && !nodes.runs_in_waves(ask) && nodes.dropped_exclusions(ask) < dropped
 }
 
 impl Shape {

@@ -9,7 +9,7 @@ use api::proto::batch_v1::{JobAdmission, JobHold};
 use api::proto::resource;
 use api::time::{self, Instant};
 
-use crate::amount::Totals;
+use crate::amount::{Name, Totals};
 use crate::balance::Balance;
 use crate::bookings::Booking;
 use crate::candidates::{DUE_SECONDS, Occupants, Victim};
@@ -99,22 +99,26 @@ impl Engine {
     }
 
     /// Ends outranked promises, whose workloads would be admitted only to be preempted. They stay if no workload of higher
-    /// priority can start without them either, because their victims would then have stopped for nothing.
+    /// priority can start without them either, because their victims would then have stopped for nothing. A workload that
+    /// fits beside them starts first.
     pub(crate) fn yield_promises(&mut self, pass: &mut Pass, nodes: &mut dyn Nodes) {
         let now = pass.now;
         let is_due = |booking: &Booking| booking.outranked_from.is_some_and(|at| at <= now);
         let names = self.kept.rooms(Phase::Promised).filter(|it| is_due(it)).map(|it| it.fit.queue.clone());
         for name in BTreeSet::from_iter(names.filter(|name| self.queues[name].pool == pass.pool)) {
+            let of_queue =
+                self.kept[Phase::Promised].iter().filter(|(_, it)| is_due(&it.room) && it.room.fit.queue == name);
+            let lowest = of_queue.map(|(id, _)| self.waiting[id].preemption_priority()).min();
+            let findings = &mut Findings::default();
+            if self.rival_priority(&name, lowest, false, findings, nodes).is_some() {
+                continue;
+            }
             let outranked = self.kept.take_if(Phase::Promised, |_, it| is_due(&it.room) && it.room.fit.queue == name);
             for (id, promise) in &outranked {
                 nodes.withdraw(id);
                 self.set_aside(&promise.room, -1, pass);
             }
-            let lowest = outranked.iter().map(|(id, _)| self.waiting[id].preemption_priority()).min();
-            let (queue, findings) = (&self.queues[&name], &mut Findings::default());
-            let rooms = &Rooms::new(queue, &self.pools[&pass.pool], None, now);
-            let rival = Search { engine: self, queue, rooms, hold: None, nodes, findings, is_contended: true, now }
-                .startable_above(lowest);
+            let rival = self.rival_priority(&name, lowest, true, findings, nodes);
             self.searches_paid_until = findings.effort.paid_until(self.searches_paid_until.max(now));
             for (id, mut promise) in outranked {
                 promise.room.outranked_from = findings.effort.retry_at;
@@ -130,6 +134,21 @@ impl Engine {
         }
     }
 
+    /// See [`Search::startable_above`].
+    fn rival_priority(
+        &self,
+        name: &Name,
+        above: Option<i32>,
+        with_victims: bool,
+        findings: &mut Findings,
+        nodes: &mut dyn Nodes,
+    ) -> Option<i32> {
+        let (queue, now) = (&self.queues[name], self.now);
+        let rooms = &Rooms::new(queue, &self.pools[&queue.pool], None, now);
+        Search { engine: self, queue, rooms, hold: None, nodes, findings, is_contended: true, now }
+            .startable_above(above, with_victims)
+    }
+
     /// Admits the preemptors whose victims have stopped, and gives up those whose victims never will. The one with the earliest expected
     /// start goes first, so that a slow victim delays only its own preemptor.
     pub(crate) fn keep_promises(&mut self, pass: &mut Pass, nodes: &mut dyn Nodes) {
@@ -141,6 +160,11 @@ impl Engine {
         // Each review visits all Pods.
         let interval = REVIEW_SECONDS + self.kept[Phase::Promised].len() as i64 / 4;
         for (.., id) in own {
+            if self.has_better_flavors_than(&id, &self.kept[Phase::Promised][&id].room, nodes) {
+                self.requeue(&id);
+                self.tell(nodes);
+                continue;
+            }
             self.redeem(&id, nodes);
             let Some(mut promise) = self.kept[Phase::Promised].get(&id).cloned() else { continue };
             if promise.is_idle_for(interval, pass.now) {

@@ -54,7 +54,7 @@ impl Engine {
         Some(Ask { id: id.clone(), waiting, flavors, time_limit, since, rivals, preferred })
     }
 
-    /// In the order of admission.
+    /// In the order of admission. Arrays come last, because they return the quota of Pods that have ended.
     fn unplaced(&self, nodes: &dyn Nodes) -> Vec<Unplaced<'_>> {
         let holders = self.holders.iter().filter(|(_, holder)| !holder.is_stopping());
         let mut all = Vec::from_iter(holders.filter_map(|(id, Holder { admitted, .. })| {
@@ -63,7 +63,7 @@ impl Engine {
             let ask = Ask { rivals, ..self.ask_as_holder(id)? };
             Some(Unplaced { ask, admitted, pods })
         }));
-        all.sort_by_key(|it| (it.admitted.since, it.admitted.order));
+        all.sort_by_key(|it| (it.admitted.min_count > 0, it.admitted.since, it.admitted.order));
         all
     }
 }

@@ -150,15 +150,17 @@ impl Search<'_> {
         fit.charge.is_empty() || self.engine.unreserved_headroom(id, fit).pods() >= fit.shape.min_count
     }
 
-    /// The preemption priority of the earliest workload above `priority` that may preempt and can start, with or without victims.
-    pub fn startable_above(&mut self, priority: Option<i32>) -> Option<i32> {
+    /// The preemption priority of the earliest workload above `priority` that may preempt and can start, with victims only if `with_victims`.
+    pub fn startable_above(&mut self, priority: Option<i32>, with_victims: bool) -> Option<i32> {
         let (engine, queue) = (self.engine, self.queue);
         let heads = rank::heads(queue, &engine.pools[&queue.pool], self.now).enumerate();
         heads.take(if queue.spec.strict { 1 } else { 1 + PREEMPTORS_MAX }).find_map(
             |(position, head @ ((_, id), fit))| {
                 let own = Some(engine.waiting[id].preemption_priority());
                 own.filter(|_| {
-                    own > priority && !fit.shape.never_preempts && self.attempt(head, true, position == 0).is_ok()
+                    own > priority
+                        && !fit.shape.never_preempts
+                        && self.attempt(head, with_victims, position == 0).is_ok()
                 })
             },
         )

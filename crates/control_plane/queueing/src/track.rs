@@ -26,6 +26,11 @@ impl Engine {
             }
             Some(Workload::Admitted(admitted)) => self.set_admitted(id, admitted),
             workload => {
+                // An array without Pods may return its admission while its victims stop.
+                let promise = self.kept[Phase::Promised].get(&id).filter(|_| self.holders.contains_key(&id));
+                if let Some(hold) = promise.map(|promise| self.stored_hold(promise)).filter(|_| workload.is_some()) {
+                    self.restore(id.clone(), hold);
+                }
                 self.remove_waiting(&id);
                 if self.holders.contains_key(&id) {
                     self.note_release(&id);

@@ -45,7 +45,7 @@ impl Engine {
     }
 
     /// The value of `status.queue.hold`.
-    fn stored_hold(&self, kept: &Kept<Booking>) -> JobHold {
+    pub(crate) fn stored_hold(&self, kept: &Kept<Booking>) -> JobHold {
         let Booking { fit, flavors, placement, .. } = &kept.room;
         JobHold {
             flavors: fit.flavor_names(flavors, &self.queues[&fit.queue].layout),

@@ -86,7 +86,8 @@ fn fit_ignoring(kinds: &[Phase], trial: &mut Trial, pods: &[WaitingPod], stand_i
 fn vacancies(workload: &str, cluster: &Cluster) -> Vec<Arc<Placed>> {
     let mut all =
         Vec::from_iter(cluster.stand_ins_of(workload).filter(|it| it.pod.role() < Some(Phase::Promised)).cloned());
-    all.sort_by_key(|placed| placed.pod.role());
+    // The room of a preempted Pod is promised to its preemptor.
+    all.sort_by_key(|placed| (placed.pod.role(), placed.pod.is_preempted));
     all
 }
 

@@ -4,7 +4,7 @@ use api::proto::batch_v1::{JobEviction, JobHold};
 use serde_json::json;
 
 use super::cases::lab;
-use super::lab::{Draft, FOREVER, Lab, groups, job, object};
+use super::lab::{Draft, FOREVER, Lab, groups, job, node_of, object};
 
 const HOURS_4: i64 = 4 * 3600;
 
@@ -217,4 +217,64 @@ fn a_preemptor_counts_on_the_quota_of_a_stopping_job_except_for_its_stuck_pods()
         lab.advance(10);
         assert_eq!((lab.victims(), hold(&lab, "mine").is_some()), (victims, true), "{quota}");
     }
+}
+
+#[test]
+fn a_preemptor_leaves_a_flavor_in_which_only_a_node_that_it_avoids_remains() {
+    let mut lab = lab(3, &[]);
+    for (name, gpus) in [("owner", 16), ("guest", 0)] {
+        lab.queue(name, 0, json!({"spec": {"resourceGroups": groups(&[("even", gpus), ("odd", gpus)])}}));
+    }
+    lab.run("victim", job("guest", 8, FOREVER).on(0));
+    lab.run("other", job("owner", 8, 100).on(1));
+    lab.run("mine", job("owner", 8, FOREVER).pod(json!({"avoidedNodes": {"broken": ["n2"]}})));
+    assert_eq!(lab.victims(), ["victim"]);
+    cordon(&mut lab, 0, true);
+    lab.advance(120);
+    assert_eq!(lab.nodes_of("mine"), ["n1"]);
+}
+
+#[test]
+fn an_array_keeps_its_promise_when_it_returns_its_admission() {
+    let mut lab = lab(2, &[("owner", 16), ("other", 16), ("guest", 0)]);
+    lab.run("victim", job("guest", 8, FOREVER).on(0));
+    lab.run("blocked", job("owner", 8, FOREVER).on(0).pod(json!({"preemptionPolicy": "Never"})));
+    lab.run("array", job("owner", 8, 5).pods(3, 2));
+    assert_eq!((lab.victims(), lab.running("array")), (vec!["victim"], 1));
+    cordon(&mut lab, 1, true);
+    lab.advance(10);
+    assert_eq!(lab.jobs["array"].place().admission.as_ref().map(|admission| admission.count), Some(0));
+    lab.jobs.get_mut("array").unwrap().job.status.as_mut().unwrap().queue.as_mut().unwrap().admission = None;
+    lab.observe(&"array".into());
+    lab.advance(21);
+    assert_eq!((lab.running("array"), lab.running("blocked")), (1, 0));
+}
+
+#[test]
+fn an_array_replaces_a_pod_for_its_minimum_beside_the_room_of_its_preemptor() {
+    let mut lab = lab(3, &[("owner", 8), ("guest", 0), ("lender", 24)]);
+    let minimum = json!({"metadata": {"annotations": {api::queue::MIN_PARALLELISM: "2"}}});
+    lab.run("array", job("guest", 8, FOREVER).pods(9, 3).with(minimum));
+    lab.run("mine", job("owner", 8, FOREVER).on(0));
+    let tasks = &mut lab.jobs.get_mut("array").unwrap().tasks;
+    for node in ["n0", "n1"] {
+        let (name, _) = tasks.extract_if(.., |_, task| node_of(&task.pod) == node).next().unwrap();
+        lab.store.remove(&name);
+    }
+    lab.reconcile(&"array".into(), None);
+    lab.advance(1);
+    assert_eq!((lab.running("mine"), lab.running("array")), (1, 2));
+}
+
+#[test]
+fn a_new_leader_keeps_room_for_a_retry_before_the_ended_pod_of_an_array() {
+    let mut lab = lab(2, &[("q", 99)]);
+    lab.run("array", job("q", 8, FOREVER).pods(9, 1));
+    lab.run("retry", job("q", 8, FOREVER));
+    end_pod(&mut lab, "array");
+    end_pod(&mut lab, "retry");
+    cordon(&mut lab, 1, true);
+    lab.change_leader();
+    lab.advance(1);
+    assert_eq!(kept_on(&lab, "retry"), ["n0"]);
 }

@@ -135,3 +135,17 @@ fn a_promise_outlasts_a_change_of_the_nodes_that_its_pods_may_use() {
     lab.advance(40);
     assert_eq!((lab.victims(), lab.running("preemptor"), lab.running("small")), (vec!["victim"], 1, 0));
 }
+
+#[test]
+fn a_promise_outlasts_the_arrival_of_a_more_urgent_job_that_fits_beside_it() {
+    let mut lab = lab(2, &[("guest", 0)]);
+    let spec = json!({"queueingStrategy": "StrictFIFO", "preemption": {"withinClusterQueue": "LowerPriority"}});
+    lab.queue("q", 16, json!({"spec": spec}));
+    lab.run("victim", job("guest", 8, FOREVER).on(0));
+    lab.run("running", job("q", 4, FOREVER).on(1).class(9));
+    lab.run("preemptor", job("q", 8, FOREVER).on(0));
+    lab.run("blocked", job("q", 8, FOREVER).on(1).class(5));
+    lab.run("urgent", job("q", 4, FOREVER).on(1).class(9));
+    lab.advance(40);
+    assert_eq!((lab.running("urgent"), lab.running("preemptor")), (1, 1));
+}
