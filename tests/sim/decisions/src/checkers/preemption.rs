@@ -163,8 +163,10 @@ fn is_overtaken(history: &History, preemption: &Preemption, states: &[State]) ->
         }
     };
     let has_changed = |state: &State| {
-        let wants_no_more =
-            state.jobs.get(uid).is_some_and(|job| job.outcome.is_some() || job.is_stopping || job.is_satisfied());
+        let wants_no_more = state.jobs.get(uid).is_some_and(|job| {
+            // A retry of its dependency makes it wait again.
+            job.outcome.is_some() || job.is_stopping || job.is_satisfied() || job.depends_on.is_some()
+        });
         // It has counted on the room of a suspended Job, which was resumed before it had returned that.
         let is_resumed = |job: &Job| {
             let was_leaving = states[0].jobs.get(&*job.uid).is_some_and(|job| job.is_suspended && job.is_stopping);

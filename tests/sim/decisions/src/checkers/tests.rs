@@ -335,7 +335,8 @@ fn a_lost_node_excuses_a_preemptor_only_until_it_is_known_to_be_lost() {
         let mut story = Story::new();
         let action = Action::Fault { fault: Fault::Node { index: 1, kind: NodeFault::Partition }, duration_ms: 99_000 };
         story.0.plan.steps.push(Step { at_ms: 0, action });
-        story.change(|state| drop(state.nodes.insert("n1".into(), Node { cpus: 8, is_ready, is_usable: is_ready })));
+        let node = Node { cpus: 8, is_ready, is_usable: is_ready };
+        story.change(|state| state.nodes.extend([("n1".into(), node)]));
         story.run("victim", job("red", 4));
         story.submit("urgent", Job { priority: 5, ..job("red", 4) });
         story.preempt("urgent", Ground::InQueue, &["victim"]);
@@ -413,6 +414,19 @@ fn the_first_job_may_be_passed_for_long_only_beside_long_pods() {
         story.wait(200);
         story.run("later", job("red", 1));
         assert_eq!(story.fails("starvation"), fails);
+    }
+}
+
+#[test]
+fn a_dependency_excuses_only_the_preemptor_that_waits_for_it_again() {
+    for (dependent, fails) in [("urgent", false), ("victim", true)] {
+        let mut story = Story::new();
+        story.run("victim", job("red", 4));
+        story.submit("urgent", Job { priority: 5, ..job("red", 4) });
+        story.preempt("urgent", Ground::InQueue, &["victim"]);
+        story.edit(dependent, |job| job.depends_on = Some("parent".to_owned()));
+        story.wait(60);
+        assert_eq!(story.fails("useful"), fails);
     }
 }
 
