@@ -138,7 +138,7 @@ fn a_promise_outlasts_a_change_of_the_nodes_that_its_pods_may_use() {
 
 #[test]
 fn a_promise_outlasts_the_arrival_of_a_more_urgent_job_that_fits_beside_it() {
-    let mut lab = lab(2, &[("guest", 0)]);
+    let mut lab = lab(2, &[("guest", 0), ("lender", 16)]);
     let spec = json!({"queueingStrategy": "StrictFIFO", "preemption": {"withinClusterQueue": "LowerPriority"}});
     lab.queue("q", 16, json!({"spec": spec}));
     lab.run("victim", job("guest", 8, FOREVER).on(0));
