@@ -61,6 +61,10 @@ fn way_to_start(
     if is_anything_stopping || job.evictions > 0 || job.is_requeued {
         return None;
     }
+    // It evicts nobody while it could borrow, and only another queue's reservation may be in the way.
+    if has_rivals && !room.fits_nominal_quota(job, pods) && pods * job.cpus <= room.available_to(&queue.name) {
+        return None;
+    }
     let is_lower = |other: &Job| other.queue == job.queue && other.priority < job.priority;
     let only_borrows = |other: &Job| other.queue.as_ref().is_some_and(|name| plan.queue(name).nominal == 0);
     if queue.preempts_lower_priority && fits_without(room, state, candidate, is_lower) {

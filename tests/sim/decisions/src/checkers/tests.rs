@@ -431,6 +431,21 @@ fn a_dependency_excuses_only_the_preemptor_that_waits_for_it_again() {
 }
 
 #[test]
+fn a_job_that_could_borrow_may_delay_its_preemption_only_beside_another_queues_job() {
+    for (has_rival, fails) in [(true, false), (false, true)] {
+        let mut story = Story::new();
+        story.change(|state| state.nodes.get_mut("n0").unwrap().cpus = 4);
+        story.run("running", job("red", 3));
+        if has_rival {
+            story.submit("rival", Job { is_requeued: true, ..job("blue", 4) });
+        }
+        story.submit("urgent", Job { priority: 9, ..job("red", 2) });
+        story.wait(10);
+        assert_eq!(story.fails("idle"), fails);
+    }
+}
+
+#[test]
 fn each_flavor_has_its_own_quota() {
     for (flavor, fails) in [("n1", false), ("n0", true)] {
         let mut story = Story::new();
