@@ -231,7 +231,9 @@ impl Engine {
         }
         let limited = self.queues.iter().filter(|(_, queue)| queue.heads.values().any(|fit| !fit.charge.is_empty()));
         for name in BTreeSet::from_iter(limited.map(|(name, _)| name.clone())) {
-            let (queue, findings, now) = (&self.queues[&name], &mut Findings::default(), self.now);
+            let queue = &self.queues[&name];
+            let findings = &mut Findings::default();
+            let now = self.now;
             let rooms = &Rooms::new(queue, &self.pools[&queue.pool], None, now);
             Search { engine: self, queue, rooms, hold: None, nodes, findings, is_contended: true, now }.first();
             self.hold_back(&name, findings, nodes);

@@ -143,7 +143,8 @@ impl Engine {
         findings: &mut Findings,
         nodes: &mut dyn Nodes,
     ) -> Option<i32> {
-        let (queue, now) = (&self.queues[name], self.now);
+        let queue = &self.queues[name];
+        let now = self.now;
         let rooms = &Rooms::new(queue, &self.pools[&queue.pool], None, now);
         Search { engine: self, queue, rooms, hold: None, nodes, findings, is_contended: true, now }
             .startable_above(above, with_victims)
