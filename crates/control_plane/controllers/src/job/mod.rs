@@ -15,6 +15,7 @@ mod outputs;
 mod past_runs;
 mod quota_reservations;
 mod quota_waiters;
+mod renewals;
 mod retired;
 mod shared_blame;
 mod stopped_peaks;

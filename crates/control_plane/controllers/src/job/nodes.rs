@@ -15,16 +15,15 @@ use parking_lot::Mutex;
 
 use super::alternatives::Alternatives;
 use super::decide::{Heartbeat, NodeProblems};
+use super::renewals::Renewals;
 use crate::cache::informers::{Informers, NODE, NODE_LEASES};
 use crate::cache::pod_view::PodView;
 
 /// The reason of the condition `Unhealthy` while nothing is known yet.
 const FIRST_CHECK: &str = "HealthCheckPending";
-/// An agent renews its Lease every 10 seconds, and not within 15 of a reboot.
-const RENEWAL_GAP_MAX: chrono::TimeDelta = chrono::TimeDelta::seconds(13);
 
-/// By node: its latest renewal, and the latest that vouches for its Pods.
-type Heartbeats = Arc<Mutex<HashMap<String, (Heartbeat, Heartbeat)>>>;
+/// By node.
+type Heartbeats = Arc<Mutex<HashMap<String, Renewals>>>;
 
 pub(super) struct Nodes {
     alternatives: Alternatives,
@@ -80,7 +79,7 @@ impl Nodes {
         let names: HashSet<&str> = bound.map(|pod| pod.node.as_str()).collect();
         let of = |name: &str| problem(self.informer.get_key(name).as_deref()).map(|reason| (name.to_owned(), reason));
         let is_needed = api::job_demand::deadline(job).is_some() || pods.iter().any(|pod| pod.gang_min_count > 0);
-        let heartbeat = |name: &&str| self.heartbeats.lock().get(*name).map(|(_, it)| ((*name).to_owned(), *it));
+        let heartbeat = |name: &&str| self.heartbeats.lock().get(*name).map(|it| ((*name).to_owned(), it.vouching));
         let heartbeats = names.iter().filter(|_| is_needed).filter_map(heartbeat).collect();
         let has_check =
             |name: &&&str| is_needed && self.informer.get_key(name).is_some_and(|node| has_health_check(&node));
@@ -95,8 +94,6 @@ impl Nodes {
     }
 }
 
-/// After a reboot or a partition, an agent renews its Lease before it reports the Pods that have ended. So the first renewal after
-/// a gap counts only when the next has followed.
 fn follow_leases(leases: &Informer<Lease>) -> Heartbeats {
     let heartbeats = Heartbeats::default();
     let all = heartbeats.clone();
@@ -109,11 +106,10 @@ fn follow_leases(leases: &Informer<Lease>) -> Heartbeats {
             all.remove(lease.name());
             return;
         };
-        let gap = renewed(&delta.old).map(|before| (at - before).abs());
         let new = Heartbeat { revision: lease.resource_version().parse().unwrap_or(0), seen: chrono::Utc::now() };
-        let (latest, vouching) = all.entry(lease.name().to_owned()).or_default();
-        if let Some(gap) = gap.filter(|gap| !gap.is_zero()) {
-            (*vouching, *latest) = (if gap <= RENEWAL_GAP_MAX { new } else { *latest }, new);
+        let renewals = all.entry(lease.name().to_owned()).or_default();
+        if let Some(before) = renewed(&delta.old) {
+            renewals.record(new, (at - before).abs());
         }
     });
     heartbeats
