@@ -54,6 +54,15 @@ struct Symptoms {
     deadline: Option<Instant>,
 }
 
+impl Symptoms {
+    /// The value that an agent copies to prove that its node has outlived them.
+    fn ping(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        self.hash(&mut hasher);
+        hasher.finish()
+    }
+}
+
 pub(super) fn revision(resource_version: &str) -> u64 {
     resource_version.parse().unwrap_or_default()
 }
@@ -78,7 +87,13 @@ pub(super) fn await_nodes(turn: &mut Turn<'_>, pods: &mut Pods<'_>) {
     }
     turn.defers_limits = snapshot.pods.iter().any(|pod| pod.is_requeued);
     let lacks_quota = turn.status.queue.is_some() && turn.admission().is_none();
-    if lacks_quota || spec.suspend == Some(true) || gang::displaced(turn).is_some() {
+    if lacks_quota || spec.suspend == Some(true) {
+        return;
+    }
+    if gang::displaced(turn).is_some() {
+        if deadline.is_some() {
+            defer_deadline(turn, pods, &Symptoms { deadline, ..Symptoms::default() });
+        }
         return;
     }
     requeue::excuse_wait(turn, pods);
@@ -99,13 +114,11 @@ pub(super) fn await_nodes(turn: &mut Turn<'_>, pods: &mut Pods<'_>) {
     if symptoms == Symptoms::default() {
         return;
     }
-    let mut hasher = DefaultHasher::new();
-    symptoms.hash(&mut hasher);
-    let ping = hasher.finish();
+    let ping = symptoms.ping();
     let failed_ranks = pods.ended.iter().filter(|ended| is_suspect(ended) && ended.failure().is_some());
     let first_failure = failed_ranks.filter_map(Ended::at).min();
     let awaits_checks = first_failure.is_some_and(|at| (snapshot.now - at).abs() < CHECK_WAIT);
-    let unproven = unproven(turn, pods, &symptoms, ping, awaits_checks);
+    let unproven = unproven(turn, pods, &symptoms, awaits_checks);
     if unproven.is_empty() {
         return;
     }
@@ -134,15 +147,19 @@ pub(super) fn await_nodes(turn: &mut Turn<'_>, pods: &mut Pods<'_>) {
     }
 }
 
+/// A displaced gang stops anyway, but its deadline may have passed only because a node has failed.
+fn defer_deadline(turn: &mut Turn<'_>, pods: &mut Pods<'_>, symptoms: &Symptoms) {
+    pods.defer_disrupted();
+    if !unproven(turn, pods, symptoms, false).is_empty() {
+        turn.defers_limits = true;
+        turn.look_again(LEASE_POLL);
+    }
+}
+
 /// The Pods that may have ended with their nodes.
-fn unproven<'a>(
-    turn: &Turn<'_>,
-    pods: &Pods<'a>,
-    symptoms: &Symptoms,
-    ping: u64,
-    awaits_checks: bool,
-) -> Vec<&'a PodView> {
+fn unproven<'a>(turn: &Turn<'_>, pods: &Pods<'a>, symptoms: &Symptoms, awaits_checks: bool) -> Vec<&'a PodView> {
     let nodes = &turn.snapshot.nodes;
+    let ping = symptoms.ping();
     let restarted = pods.active.iter().filter(|pod| pod.restarts > 0 && symptoms.restarts.is_some());
     let since = restarted.map(|pod| revision(&pod.resource_version)).max().max(symptoms.ended);
     let is_stale = |it: &Heartbeat| Some(it.revision) < since || Some(it.seen) < symptoms.deadline;

@@ -203,6 +203,32 @@ fn a_node_that_dies_during_its_drain_costs_no_time() {
 }
 
 #[test]
+fn draining_the_dead_node_of_an_overdue_gang_does_not_fail_it() {
+    let spec = json!({"activeDeadlineSeconds": 50, "scheduling": {"schedulingPolicy": {"gang": {}}}});
+    for mut world in both(2, spec) {
+        let (peer, lost) = start(&mut world);
+        world.wait(60);
+        world.pods.get_mut(&lost).unwrap().in_grace = true;
+        world.disrupt(&lost, api::drain::EVICTION);
+        world.settle();
+        assert!(super::decided_end(&world.job).is_none(), "{:?}", world.job);
+        world.report(&peer, Phase::Failed);
+
+        let mut healthy = world.clone();
+        healthy.nodes.heartbeats.insert("far".into(), Heartbeat { revision: 1, seen: healthy.now });
+        healthy.settle();
+        // A queued gang has been evicted by then, which ends its time limit.
+        let expected = healthy.status().queue.is_none().then_some(JobState::Failing);
+        assert_eq!(super::decided_end(&healthy.job), expected);
+
+        reboot(&mut world, &lost, Phase::Failed);
+        start(&mut world);
+        world.wait(49);
+        assert_runs(&world, 4);
+    }
+}
+
+#[test]
 fn container_restarts_that_a_reboot_causes_are_free() {
     let template = json!({"spec": {"restartPolicy": "OnFailure"}});
     for mut world in both(2, json!({"template": template, "scheduling": {"schedulingPolicy": {"gang": {}}}})) {
