@@ -157,6 +157,11 @@ impl Engine {
 
     /// The next queue in line. Once the rest of the line cannot admit anything new, only the dirty queues remain.
     fn next_queue(&self, pass: &mut Pass, nodes: &mut dyn Nodes) -> Option<Name> {
+        let is_in_line = |name: &Name| self.queues[name].rank.is_some();
+        if let Some(name) = std::iter::from_fn(|| pass.yielded.pop_first()).find(is_in_line) {
+            pass.dirty.remove(&name);
+            return Some(name);
+        }
         let pool = &self.pools[&pass.pool];
         let next = self.next_in_line(pool, pass.now)?;
         let hold = pass.hold.as_ref().filter(|_| next.tier != Tier::Nominal);
@@ -168,7 +173,7 @@ impl Engine {
             pass.dirty.remove(&next.queue);
             return Some(next.queue.clone());
         }
-        std::iter::from_fn(|| pass.dirty.pop_first()).find(|name| self.queues[name].rank.is_some())
+        std::iter::from_fn(|| pass.dirty.pop_first()).find(is_in_line)
     }
 
     fn take_turn(&mut self, name: Name, pass: &mut Pass, nodes: &mut dyn Nodes) {

@@ -18,6 +18,8 @@ use crate::workload::{Admitted, Id, Waiting};
 const USUAL_GRACE_SECONDS: i64 = 30;
 /// A Pod that has been granted is expected on its node within this time.
 pub(crate) const DUE_SECONDS: i64 = 5;
+/// How often a search is repeated while a grant is overdue and still not stored.
+const UNSTORED_REVIEW_SECONDS: i64 = 1;
 /// A Pod that is still there this long after its grace period is stuck, and nobody waits for it any more.
 pub const STUCK_AFTER_SECONDS: i64 = 30;
 
@@ -81,7 +83,8 @@ pub(crate) fn allows(policy: Policy, preemptor: &Waiting, victim: &Admitted) -> 
     }
 }
 
-/// A recent grant without Pods: its workload, for how many Pods or `None` for all, and until when they are expected.
+/// A grant that is not stored, or is recent and has no Pods: its workload, for how many Pods or `None` for all, and when that
+/// may have changed.
 pub(crate) type UnusedGrant<'a> = (&'a Id, Option<i32>, Instant);
 
 /// Until when a Pod that has just been granted is expected.
@@ -170,8 +173,11 @@ impl<'a> Occupants<'a> {
     pub fn unused_grants(&self, now: Instant) -> Vec<UnusedGrant<'a>> {
         let unused = |(id, holder): (&'a Id, &Holder)| {
             let due = Vec::from_iter(self.groups[id].iter().filter_map(|pod| due_until(pod, now)));
-            let until = due.iter().min().filter(|_| !holder.is_stopping())?;
-            Some((id, (due.len() < self.groups[id].len()).then_some(due.len() as i32), *until))
+            let Admitted { count, unstored, .. } = holder.admitted;
+            let review = (unstored > 0).then(|| time::later(now, UNSTORED_REVIEW_SECONDS));
+            let until = due.iter().copied().min().or(review).filter(|_| !holder.is_stopping())?;
+            let is_whole = unstored == count || (!due.is_empty() && due.len() == self.groups[id].len());
+            Some((id, (!is_whole).then_some(unstored.max(due.len() as i32)), until))
         };
         self.engine.holders.iter().filter_map(unused).collect()
     }
@@ -208,7 +214,9 @@ impl<'a> Occupants<'a> {
                 let grace = unit.iter().map(|pod| pod.grace).max().unwrap_or_default();
                 let is_array =
                     admitted.is_some_and(|it| it.min_count > 0 || it.shape.as_ref().is_some_and(|it| it.is_array));
-                let is_premature = is_array && unit.iter().any(is_due);
+                // Only its stored admission says that an array can lose single Pods.
+                let is_new = admitted.is_some_and(|it| it.min_count == 0 && it.unstored > 0);
+                let is_premature = is_array && (is_new || unit.iter().any(is_due));
                 let uids = unit.iter().map(|pod| pod.uid.clone()).collect();
                 // Taking back a grant without Pods destroys no work, unless others have been preempted for it.
                 let is_free = !is_array

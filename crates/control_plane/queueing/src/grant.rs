@@ -125,6 +125,7 @@ impl Engine {
                 if Some(self.waiting[&id].preemption_priority()) < rival {
                     self.kept.insert(id.clone(), promise);
                     self.requeue(&id);
+                    pass.yielded.insert(name.clone());
                 } else {
                     self.set_aside(&promise.room, 1, pass);
                     self.promise(&id, promise, nodes);

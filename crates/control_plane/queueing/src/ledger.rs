@@ -111,7 +111,13 @@ impl Record {
             let of_new_pods = (admitted.count > live).then_some(&admitted.charge);
             admitted.charge = pods.in_namespace.largest(of_new_pods);
         }
-        Some(Workload::Admitted(Admitted { count: admitted.count.max(live), ..admitted }))
+        Some(Workload::Admitted(Admitted { count: admitted.count.max(live), unstored: self.unstored(), ..admitted }))
+    }
+
+    /// The Pods that have been granted beyond the stored admission.
+    fn unstored(&self) -> i32 {
+        let stored = if let Some(Workload::Admitted(admitted)) = &self.stored { admitted.count } else { 0 };
+        self.grant.as_ref().map_or(0, |grant| (grant.count - stored).max(0))
     }
 
     /// What the Pods of a Job hold that has no admission any more. Those of a deleted Job run on if they were orphaned.
@@ -266,7 +272,10 @@ impl Ledger {
             let workload = record.workload();
             // The scheduler has its own informer. Quota that is returned before the node would go to the wrong workload.
             let charged = if let Some(Workload::Admitted(admitted)) = &workload { admitted.count } else { 0 };
-            if self.engine.holders.contains_key(id) && nodes.pods(id) > usize::try_from(charged).unwrap_or_default() {
+            if let Some(holder) = self.engine.holders.get_mut(id)
+                && nodes.pods(id) > usize::try_from(charged).unwrap_or_default()
+            {
+                holder.admitted.unstored = (holder.admitted.count - charged + record.unstored()).max(0);
                 if charged == 0 {
                     self.engine.expect_release(id);
                 }
@@ -302,7 +311,11 @@ impl Ledger {
 
     fn note_grants(&mut self, changed: &[Id]) {
         for id in changed {
-            let has_grant = self.records.get(id).is_some_and(|record| record.grant.is_some());
+            let record = self.records.get(id);
+            let has_grant = record.is_some_and(|record| record.grant.is_some());
+            if let (Some(record), Some(holder)) = (record.filter(|_| has_grant), self.engine.holders.get_mut(id)) {
+                holder.admitted.unstored = record.unstored();
+            }
             if has_grant && self.engine.holders.get(id).is_some_and(|holder| !holder.admitted.charge.is_empty()) {
                 self.granted.insert(id.clone());
             } else {

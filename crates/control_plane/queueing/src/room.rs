@@ -25,6 +25,8 @@ pub(crate) struct Rooms {
     spare: Vec<Room>,
     /// A workload that may pass all of these may use `free`.
     reservations: Vec<Kept<()>>,
+    /// What is reserved for a workload of this queue, by slot.
+    in_queue: Vec<(usize, i128)>,
     now: Instant,
 }
 
@@ -39,14 +41,14 @@ impl Rooms {
             free.push(Room { own, all });
             spare.push(Room { own, all: own.max(quota.available(used, pool_free - reserved)) });
         }
-        Rooms { free, spare, reservations: Vec::from_iter(hold.map(|hold| hold.with(()))), now }
+        Rooms { free, spare, reservations: Vec::from_iter(hold.map(|hold| hold.with(()))), in_queue: Vec::new(), now }
     }
 
     /// The room that the queue's own limits leave, whatever its cohort has.
     pub fn below_ceiling(queue: &Queue, now: Instant) -> Rooms {
         let all = queue.layout.quotas.iter().map(|(slot, quota)| quota.available(queue.used.get(slot), UNLIMITED));
         let free: Vec<Room> = all.map(|all| Room { own: 0, all }).collect();
-        Rooms { spare: free.clone(), free, reservations: Vec::new(), now }
+        Rooms { spare: free.clone(), free, reservations: Vec::new(), in_queue: Vec::new(), now }
     }
 
     /// Keeps `needs` for a workload of this queue.
@@ -56,6 +58,20 @@ impl Rooms {
             self.spare[*index] = Room { own: own.min(all - amount), all: all - amount };
         }
         self.reservations.push(kept.clone());
+        self.in_queue = needs.to_vec();
+    }
+
+    /// Whether these needs would take nominal quota that is reserved in the queue. The reserver can reclaim only once that is
+    /// unused, so later workloads must not fill it again by preempting in other queues.
+    pub fn takes_reserved_nominal(&self, queue: &Queue, id: &str, fit: &Fit, needs: &[(usize, i128)]) -> bool {
+        let nominal = |index: usize| queue.layout.quotas[index].1.limits.nominal;
+        let is_taken = |&(index, reserved): &(usize, i128)| {
+            let spare = nominal(index) - queue.used.get(&queue.layout.quotas[index].0) - reserved;
+            reserved > 0 && needs.iter().any(|need| need.0 == index && need.1 > spare.max(0))
+        };
+        self.in_queue.iter().all(|(index, reserved)| *reserved <= nominal(*index))
+            && self.in_queue.iter().any(is_taken)
+            && !self.lets_pass(fit.time_limit, Some(id), fit.shape.creator.as_deref())
     }
 
     pub fn for_workload(&self, id: &str, fit: &Fit) -> &[Room] {
@@ -63,8 +79,11 @@ impl Rooms {
     }
 
     fn usable(&self, time_limit: Option<i64>, id: Option<&str>, creator: Option<&str>) -> &[Room] {
-        let passes = |kept: &Kept<()>| kept.lets_pass(time_limit, id, creator, self.now);
-        if self.reservations.iter().all(passes) { &self.free } else { &self.spare }
+        if self.lets_pass(time_limit, id, creator) { &self.free } else { &self.spare }
+    }
+
+    fn lets_pass(&self, time_limit: Option<i64>, id: Option<&str>, creator: Option<&str>) -> bool {
+        self.reservations.iter().all(|kept| kept.lets_pass(time_limit, id, creator, self.now))
     }
 
     /// True only if none of the shapes in `minima` fits.

@@ -316,8 +316,19 @@ impl Search<'_> {
         let occupants = OnceCell::new();
         let mut search = |count: i32| {
             let (needs, is_covered) = (&fit.amounts(flavors, count), fit.is_covered);
-            let preemptor =
-                Preemptor { engine, name: &fit.queue, ask, count, needs, headroom, is_covered, reserved, now };
+            let spares_peers = self.rooms.takes_reserved_nominal(self.queue, &ask.id, fit, needs);
+            let preemptor = Preemptor {
+                engine,
+                name: &fit.queue,
+                ask,
+                count,
+                needs,
+                headroom,
+                is_covered,
+                spares_peers,
+                reserved,
+                now,
+            };
             preemptor.grounds(self.nodes).first()?;
             self.findings.lacks_victims = true;
             let effort = &mut self.findings.effort;

@@ -223,6 +223,9 @@ pub struct Admitted {
     pub flavors: BTreeMap<String, String>,
     /// The Pods that it is charged for.
     pub count: i32,
+    /// Those of them that the stored admission lacks, as the [`crate::Ledger`] knows it: they have just been granted, or have
+    /// ended and the scheduler has not seen that yet.
+    pub unstored: i32,
     /// If this is above `count`, it waits for the difference.
     pub wanted: i32,
     /// The shape of one more Pod. It may be unset unless the workload wants more or keeps room.
@@ -251,6 +254,7 @@ impl Admitted {
             charge: PodCharge::default(),
             flavors: admission.flavors.clone(),
             count: admission.count,
+            unstored: 0,
             wanted: 0,
             name: Name::default(),
             user: Name::default(),

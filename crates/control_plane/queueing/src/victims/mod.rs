@@ -67,6 +67,8 @@ pub(crate) struct Preemptor<'a> {
     pub headroom: &'a Headroom<'a>,
     /// See [`crate::unlisted`].
     pub is_covered: bool,
+    /// It must not preempt in the other queues of its cohort.
+    pub spares_peers: bool,
     pub reserved: Option<&'a Totals>,
     pub now: Instant,
 }
@@ -98,7 +100,8 @@ impl<'a> Preemptor<'a> {
             || (nodes.lowest_priority().is_some_and(|it| Some(it) < waiting.shape.preempts_below)
                 && balance.fits(self.needs));
         let all = [(reclaims, Some(Ground::Reclaim)), (shares, Some(Ground::FairShare)), (outranks, None)];
-        all.into_iter().filter_map(|(applies, ground)| applies.then_some(ground)).collect()
+        let applicable = all.into_iter().filter_map(|(applies, ground)| applies.then_some(ground));
+        applicable.filter(|across| across.is_none() || !self.spares_peers).collect()
     }
 
     /// The other queues of its cohort.

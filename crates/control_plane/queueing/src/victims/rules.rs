@@ -38,7 +38,8 @@ pub(super) struct Choice<'a, 'c> {
     /// The Pods that it waits for, and all that are leaving. A queue does not borrow for the latter.
     pub leaving: &'c Leaving<'a>,
     pub all_leaving: &'c Leaving<'a>,
-    /// These grants can still be revoked, so no other workload is evicted because its queue borrows for them.
+    /// These grants can still be revoked, or may replace work whose end has not been seen. So no other workload is evicted
+    /// because its queue borrows for them.
     pub unused: &'c [UnusedGrant<'a>],
     pub across: Option<Ground>,
     pub victims: Vec<Victim>,
@@ -137,12 +138,7 @@ impl<'a> Choice<'a, '_> {
     /// Each other queue must still be over its entitlement before its last eviction, in some order of its victims.
     fn queues_keep_their_entitlement(&self, set: &[usize]) -> bool {
         let mut after = self.balance(self.all_leaving, set, |ground| Some(ground) == self.across);
-        for (id, pods, _) in self.unused {
-            let revokes = |it: &Victim| it.workload.as_ref() == Some(id) && (it.pods.is_none() || it.is_premature);
-            if !self.members(set).any(revokes) {
-                after.credit(&self.preemptor.engine.holders[*id], *pods);
-            }
-        }
+        self.remaining_unused(set).for_each(|(holder, pods)| after.credit(holder, pods));
         let mut has_last = BTreeMap::<(&Name, &Excess), bool>::new();
         for victim in self.members(set).filter(|victim| Some(victim.ground) == self.across) {
             let Some(holder) = self.holder(victim) else { continue };
@@ -171,6 +167,15 @@ impl<'a> Choice<'a, '_> {
         has_last.values().all(|found| *found)
     }
 
+    /// The unused grants that these victims do not include.
+    fn remaining_unused(&self, set: &[usize]) -> impl Iterator<Item = (&'a Holder, Option<i32>)> {
+        let remaining = self.unused.iter().filter(|(id, ..)| {
+            let revokes = |it: &Victim| it.workload.as_ref() == Some(id) && (it.pods.is_none() || it.is_premature);
+            !self.members(set).any(revokes)
+        });
+        remaining.map(|(id, pods, _)| (&self.preemptor.engine.holders[*id], *pods))
+    }
+
     /// An unused grant is revoked before its queue loses running work.
     fn may_go_last(&self, victim: &Victim, set: &[usize]) -> bool {
         let is_unused =
@@ -192,7 +197,7 @@ impl<'a> Choice<'a, '_> {
         let (engine, queue) = (self.preemptor.engine, &self.preemptor.engine.queues[name]);
         let earlier = self.members(set).filter(|it| !std::ptr::eq(*it, last));
         let gone = earlier.filter_map(|it| Some((self.holder(it)?, it.pods))).chain(self.all_leaving.holders.clone());
-        let returned = gone.filter_map(|(Holder { admitted, .. }, pods)| {
+        let returned = gone.chain(self.remaining_unused(set)).filter_map(|(Holder { admitted, .. }, pods)| {
             let counts = admitted.cluster_queue == *name && queue.layout.covers(&admitted.requests);
             counts.then_some(admitted.requests.get(resource)? * i128::from(pods.unwrap_or(admitted.count)))
         });

@@ -81,6 +81,20 @@ fn a_pod_takes_its_kept_room_beside_a_nominated_pod_and_its_victim() {
 }
 
 #[test]
+fn an_urgent_pod_does_not_wait_for_the_room_that_is_kept_after_a_deleted_pod() {
+    let mut lab = lab(1, &[("q", 99)]);
+    lab.run("backing-off", job("q", 8, FOREVER));
+    let (name, mut deleted) = lab.jobs.get_mut("backing-off").unwrap().tasks.pop_first().unwrap();
+    deleted.pod.metadata.as_mut().unwrap().deletion_timestamp = Some(api::time::to_time(lab.instant()));
+    lab.world.see(deleted.pod);
+    lab.world.pod_gone(&name);
+    let spec = json!({"priority": 9, "resolvedPriorityClass": {"value": 9}, "containers": [{"resources": {"requests": {GPU: "4"}}}]});
+    lab.world.see(api::proto::core_v1::Pod { spec: Some(object(&spec)), ..testing::pod("urgent", &[]) });
+    lab.advance(5);
+    assert!(lab.world.cluster.is_placed("urgent"));
+}
+
+#[test]
 fn a_queue_loses_no_more_than_it_borrows_and_the_owner_reserves_instead() {
     let mut lab = lab(2, &[("owner", 8), ("guest", 8)]);
     (0..5).for_each(|number| {
@@ -99,10 +113,11 @@ fn a_queue_loses_no_more_than_it_borrows_and_the_owner_reserves_instead() {
 }
 
 #[test]
-fn a_grant_without_pods_makes_no_borrower_while_it_may_be_refused() {
+fn a_stored_grant_without_pods_makes_no_borrower_while_they_may_be_rejected() {
     let mut lab = lab(2, &[("owner", 8), ("guest", 8)]);
     lab.run("within", job("guest", 8, FOREVER).on(0));
-    lab.stall("beyond", job("guest", 8, FOREVER));
+    let grant = lab.stall("beyond", job("guest", 8, FOREVER)).unwrap();
+    lab.store_grant("beyond", &grant);
     lab.run("train", job("owner", 8, FOREVER).on(0));
     lab.advance(3);
     assert!(lab.victims().is_empty());

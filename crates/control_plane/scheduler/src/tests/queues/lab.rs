@@ -237,12 +237,21 @@ impl Lab {
         self.advance(1);
     }
 
-    /// Submits a Job whose controller does not act on its grant.
-    pub fn stall(&mut self, name: &str, draft: Draft) {
+    /// Submits a Job whose controller does not act on its grant, and returns that.
+    pub fn stall(&mut self, name: &str, draft: Draft) -> Option<Arc<JobAdmission>> {
         self.submit(name, draft);
         let now = self.instant();
         self.world.pass_with(Some(&mut self.queues), now);
-        self.queues.updates.clear();
+        std::mem::take(&mut self.queues.updates).into_iter().find_map(|update| match update.issued {
+            Some((Directive::Grant(grant), _)) if &*update.id == name => Some(grant),
+            _ => None,
+        })
+    }
+
+    /// The Job stores its grant, and creates no Pods.
+    pub fn store_grant(&mut self, name: &str, grant: &JobAdmission) {
+        self.jobs.get_mut(name).unwrap().place_mut().admission = Some(grant.clone());
+        self.observe(&name.into());
     }
 
     pub fn observe(&mut self, id: &Id) {
@@ -267,6 +276,12 @@ impl Lab {
 
     /// What the Job controller does.
     pub fn reconcile(&mut self, id: &Id, grant: Option<&JobAdmission>) {
+        self.create_pods(id, grant);
+        self.observe(id);
+    }
+
+    /// The same, before the ledger has seen the Job's new version.
+    pub fn create_pods(&mut self, id: &Id, grant: Option<&JobAdmission>) {
         let (now, run) = (self.instant(), self.jobs.get_mut(id).unwrap());
         let (runnable, minimum) =
             (job_demand::of(&run.job).map_or(0, |it| it.count), job_demand::array_minimum(&run.job));
@@ -276,9 +291,7 @@ impl Lab {
             (admission.count, admission.granted, place.eviction) = (grant.count, grant.granted, None);
         }
         place.admission.take_if(|_| alive == 0 && (runnable == 0 || place.eviction.is_some()));
-        let Some(admission) = place.admission.as_mut().filter(|_| place.eviction.is_none()) else {
-            return self.observe(id);
-        };
+        let Some(admission) = place.admission.as_mut().filter(|_| place.eviction.is_none()) else { return };
         if let Some(minimum) = minimum {
             admission.min_count = minimum.min(runnable);
             admission.count =
@@ -298,7 +311,6 @@ impl Lab {
             run.tasks.insert(uid, Task { pod, started: None, ends: 0 });
         }
         self.deliver(usize::MAX);
-        self.observe(id);
     }
 
     fn bind(&mut self, id: &Id, uid: &str, node: String) {

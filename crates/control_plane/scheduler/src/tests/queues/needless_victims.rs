@@ -49,6 +49,19 @@ fn a_promise_yields_only_to_a_job_that_can_start() {
 }
 
 #[test]
+fn the_room_of_a_promise_that_yields_does_not_go_to_another_queue() {
+    let mut lab = lab(2, &[("lender", 16), ("guest", 0)]);
+    lab.queue("busy", 0, json!({"spec": {"preemption": {"withinClusterQueue": "LowerPriority"}}}));
+    lab.run("victim", job("busy", 4, FOREVER).on(0));
+    lab.run("bystander", job("busy", 8, FOREVER).on(1));
+    lab.run("first", job("busy", 8, FOREVER).on(0).class(5));
+    lab.run("small", job("guest", 4, FOREVER));
+    lab.run("urgent", job("busy", 8, FOREVER).class(9));
+    lab.advance(40);
+    assert_eq!((lab.victims(), lab.running("urgent"), lab.running("small")), (vec!["victim"], 1, 0));
+}
+
+#[test]
 fn a_promise_does_not_yield_to_a_job_that_also_needs_the_quota_of_a_higher_one() {
     let mut lab = lab(4, &[("guest", 0)]);
     let spec = json!({"queueingStrategy": "StrictFIFO", "preemption": {"withinClusterQueue": "LowerPriority"}});
@@ -119,6 +132,43 @@ fn revoking_an_unused_grant_justifies_no_victim_within_its_queues_quota() {
         lab.run("mine", job("owner", 6, FOREVER));
         assert_eq!(lab.victims(), victims, "a quota of {quota}");
     }
+}
+
+#[test]
+fn a_grant_that_stays_unstored_justifies_no_victim_until_it_is_stored() {
+    let mut lab = lab(2, &[("owner", 12), ("guest", 4)]);
+    lab.run("running", job("guest", 4, FOREVER).on(0));
+    let grant = lab.stall("late", job("guest", 4, FOREVER).on(1)).unwrap();
+    lab.run("mine", job("owner", 8, FOREVER).on(0));
+    lab.advance(20);
+    assert_eq!(lab.victims(), [""; 0]);
+    lab.reconcile(&"late".into(), Some(&grant));
+    lab.advance(40);
+    assert_eq!((lab.victims(), lab.running("mine")), (vec!["running"], 1));
+}
+
+#[test]
+fn an_array_whose_pods_are_seen_before_its_admission_is_not_evicted_whole() {
+    let mut lab = lab(1, &[("owner", 4), ("guest", 4)]);
+    let grant = lab.stall("array", job("guest", 4, FOREVER).pods(9, 2)).unwrap();
+    lab.create_pods(&"array".into(), Some(&grant));
+    lab.run("mine", job("owner", 4, FOREVER));
+    lab.observe(&"array".into());
+    lab.advance(40);
+    assert_eq!((lab.victims(), lab.running("array"), lab.running("mine")), (vec!["array"], 1, 1));
+}
+
+#[test]
+fn a_pod_whose_end_only_the_scheduler_has_missed_does_not_count_as_borrowed() {
+    let mut lab = lab(1, &[("owner", 4), ("guest", 4)]);
+    lab.run("array", job("guest", 4, FOREVER).pods(9, 2));
+    let (ended, _) = lab.jobs.get_mut("array").unwrap().tasks.pop_first().unwrap();
+    lab.reconcile(&"array".into(), None);
+    lab.stall("mine", job("owner", 4, FOREVER));
+    assert_eq!(lab.queues.ledger.preemptions(), []);
+    lab.world.pod_gone(&ended);
+    lab.advance(40);
+    assert_eq!((lab.victims().len(), lab.running("array"), lab.running("mine")), (0, 1, 1));
 }
 
 #[test]

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::awaited::unqueued;
 use super::cases::lab;
-use super::lab::{Draft, FOREVER, GPU, Lab, job, object};
+use super::lab::{Draft, FOREVER, GPU, Lab, groups, job, object};
 
 /// Two nodes of 8 GPUs and 16 CPUs. The queues `a` and `b` each own half of the GPUs, and list nothing else.
 fn teams() -> Lab {
@@ -80,6 +80,18 @@ fn half_of_the_gpus_come_with_half_of_the_cpus() {
 }
 
 #[test]
+fn the_cpus_of_an_unstored_grant_do_not_put_a_queue_over_its_half() {
+    let mut lab = teams();
+    lab.run("running", using("a", 1, 16).on(0));
+    let grant = lab.stall("late", using("a", 1, 2).on(1)).unwrap();
+    lab.run("mine", using("b", 1, 2).on(0));
+    assert_eq!(lab.victims(), [""; 0]);
+    lab.reconcile(&"late".into(), Some(&grant));
+    lab.advance(40);
+    assert_eq!((lab.victims(), lab.running("mine")), (vec!["running"], 1));
+}
+
+#[test]
 fn use_without_quota_is_reported_until_it_is_listed() {
     let mut lab = teams();
     lab.run("sweep", using("a", 0, 3).pods(9, 2));
@@ -95,6 +107,21 @@ fn owners_share_scarce_nodes_in_proportion_to_their_quotas() {
     ["a", "b"].into_iter().for_each(|name| lab.run(name, job(name, 1, 20).pods(999, 99)));
     lab.advance(60);
     assert_eq!((lab.running("a"), lab.running("b")), (6, 2));
+}
+
+#[test]
+fn a_later_job_does_not_reclaim_the_nominal_quota_that_the_first_has_reserved() {
+    let mut lab = lab(2, &[("guest", 8)]);
+    let mut quota = groups(&[("any", 8)]);
+    quota[0]["flavors"][0]["resources"][0]["borrowingLimit"] = json!("0");
+    lab.queue("owner", 8, json!({"spec": {"resourceGroups": quota}}));
+    lab.run("running", job("owner", 4, 100));
+    lab.run("borrower", job("guest", 4, FOREVER).pods(9, 3));
+    lab.run("first", job("owner", 8, FOREVER));
+    lab.advance(70);
+    lab.run("later", job("owner", 4, FOREVER));
+    lab.advance(70);
+    assert_eq!((lab.running("first"), lab.running("later")), (1, 0));
 }
 
 #[test]
