@@ -79,7 +79,8 @@ fn cancel_infeasible(user: &User, objects: &[Value]) -> Result<(), Failure> {
     }
     let (feasible, infeasible): (Vec<_>, Vec<_>) = jobs().partition(|job| state.is_feasible(job));
     let may_block = |job: &Value, other: &Value| {
-        let lacks_quota = other.list("status.waiting.causes").iter().any(|cause| cause["type"] == "QuotaExceeded");
+        let reports = other.list("status.conditions").iter().chain([other.at("status.waiting")]);
+        let lacks_quota = reports.flat_map(|it| it.list("causes")).any(|cause| cause["type"] == "QuotaExceeded");
         lacks_quota && !job.has("status.queue") && job.namespace() == other.namespace()
     };
     for job in infeasible {

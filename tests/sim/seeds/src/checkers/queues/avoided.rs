@@ -15,13 +15,16 @@ pub fn check(trace: &Trace, findings: &mut Findings) {
             entries.map(|it| it.text("name")).chain(other_exclusions(times.job)).chain(failed_node(trace, times)),
         );
         let Some(bound) = times.bound.filter(|_| !avoided.is_empty()) else { continue };
-        // A Job stays in its flavor while it has Pods.
+        // A Job stays in its flavor while it has Pods, and leaves it only if it lacks nodes there before it creates one.
         let has_pods = trace.pods_of(times.job).any(|it| it.created < times.created && it.ended + LAG > times.created);
-        let has_choice = |state: &State| {
-            let whole = Demand { flavor: if has_pods { times.job.flavor() } else { "" }, ..state.whole(times.job) };
+        let has_choice_in = |state: &State, flavor: &str| {
+            let whole = Demand { flavor, ..state.whole(times.job) };
             let mut options = whole.flavors().into_iter().map(|flavor| Demand { flavor, ..whole });
             options.any(|it| state.fits_without(&it, &avoided) && state.fits(&it, Room::Empty))
         };
+        let before = trace.during(times.created.saturating_sub(LAG), times.created);
+        let stays = has_pods || before.iter().any(|state| has_choice_in(state, times.job.flavor()));
+        let has_choice = |state: &State| has_choice_in(state, if stays { times.job.flavor() } else { "" });
         let states = trace.during(times.created.saturating_sub(REACTION), bound);
         if findings.exempts(!trace.is_exact, "faults")
             || findings.exempts(!states.iter().all(has_choice), "no other node")

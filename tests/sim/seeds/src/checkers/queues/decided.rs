@@ -5,8 +5,11 @@ use serde_json::{Value, json};
 use super::state::{Demand, Gone, State};
 use super::trace::{LAG, Trace, Victim};
 use crate::decision::{Allotment, Decision, Ground};
-use crate::object::Object;
+use crate::object::{Object, unix_time};
 use crate::record::Findings;
+
+/// Nobody waits any more for a Pod that is still there this long after its grace period.
+const STUCK_AFTER_SECONDS: i64 = 30;
 
 #[derive(Clone, Copy)]
 pub struct Decided<'t, 'a> {
@@ -68,9 +71,22 @@ impl<'t, 'a> Decided<'t, 'a> {
         }
         let demand = state.demand(job).filter(|demand| !demand.queue.is_null())?;
         let has_grant = self.unstored_grants().any(|grant| grant.workload == job.uid());
-        let least = if has_grant || state.exceeds_namespace(&demand) { 1 } else { demand.min };
+        let least = if has_grant { 1 } else { state.in_waves(demand).min };
         let count = self.decision.preemptor.count.min(demand.max).max(least);
         Some(Demand { min: count, max: count, flavor: self.decision.preemptor.flavor(), ..demand })
+    }
+
+    /// Whether the Pod can be expected to end once it is told to. Under faults, the clocks may differ.
+    pub fn can_stop(&self, state: &State<'a>, pod: &Value) -> bool {
+        let is_overdue = |end: i64| self.trace.is_exact && end + STUCK_AFTER_SECONDS <= unix_time(self.decision.at);
+        let is_reachable = pod.node().is_empty() || state.named("Node", pod.node()).condition("Ready").is_some();
+        is_reachable && !pod.time("metadata.deletionTimestamp").is_some_and(is_overdue)
+    }
+
+    /// The Pods that cannot stop, and their Jobs.
+    pub fn stuck(&self, state: &State<'a>) -> Gone<'a> {
+        let pods = state.all("Pod").filter(|pod| !self.can_stop(state, pod));
+        pods.flat_map(|pod| [pod.uid(), pod.owner()]).collect()
     }
 
     /// All that the decision stops. That includes a Job that finishes, or gives up its grant, before it is evicted.
@@ -102,7 +118,11 @@ impl<'t, 'a> Decided<'t, 'a> {
                 && after.admitted_pods() == 0
                 && after.text("status.queue.eviction.reason") == "Unschedulable"
         };
+        // The same pass evicts the Jobs of a queue that is being drained.
+        let is_drained = |job: &&Value| state.queue_of(job).text("spec.stopPolicy") == "HoldAndDrain";
+        let drained = state.all("Job").filter(is_drained).flat_map(|job| state.pods_of(job).chain([job]));
         let mut gone = self.chosen(state);
+        gone.extend(drained.map(Object::uid));
         gone.extend(self.chosen_earlier(state));
         gone.extend(state.stopping());
         gone.extend(state.all("Job").filter(has_returned).map(Object::uid));

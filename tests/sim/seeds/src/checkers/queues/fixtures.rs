@@ -69,6 +69,15 @@ impl Script {
         self
     }
 
+    /// Deletes the Job, and leaves its Pod running.
+    pub fn orphan(&mut self, job: &str, pod: &str) -> &mut Script {
+        let charge = format!("{job} {}", self.objects[job].at("status.queue"));
+        self.set(pod, "metadata", json!({"ownerReferences": [], "annotations": {"raftsman.io/queue-charge": charge}}));
+        let branch = &mut self.record.branches[0];
+        branch.push(branch.ended, [(job.to_owned(), None)]);
+        self
+    }
+
     pub fn wait(&mut self, seconds: u64) -> &mut Script {
         self.record.branches[0].ended += Duration::from_secs(seconds);
         self

@@ -52,7 +52,7 @@ impl<'a> Case<'_, 'a> {
         if class["preemptionPolicy"] == "Never" || self.backs_off() {
             return false;
         }
-        if !demand.queue.is_null() && !victim.pods.iter().all(|pod| self.can_stop(pod)) {
+        if !demand.queue.is_null() && !victim.pods.iter().all(|pod| self.decided.can_stop(self.state, pod)) {
             return false;
         }
         let own = state.queue_of(demand.job);
@@ -68,10 +68,6 @@ impl<'a> Case<'_, 'a> {
                 !is_peer && class.number("value") > priority
             }
         }
-    }
-
-    fn can_stop(&self, pod: &Value) -> bool {
-        pod.node().is_empty() || self.state.named("Node", pod.node()).condition("Ready").is_some()
     }
 
     fn backs_off(&self) -> bool {
@@ -100,6 +96,11 @@ impl<'a> Case<'_, 'a> {
         if self.demand.flavors() == [""] { "" } else { self.victim.job.flavor() }
     }
 
+    /// Whether the preemptor is charged for the resource.
+    fn is_charged(&self, resource: Resource) -> bool {
+        self.demand.charged().any(|it| it == resource)
+    }
+
     /// Quota that is only held for a queue's waiting Jobs is not borrowed.
     fn borrowed(&self, queue: &Value, slot: Slot, gone: &Gone) -> i64 {
         self.state.used(queue, slot, gone) - slot.nominal(queue)
@@ -111,26 +112,28 @@ impl<'a> Case<'_, 'a> {
             + self.demand.min * slot.resource.of(self.demand.pod)
     }
 
-    /// The Jobs whose first grant had no Pods at the decision. They might still have refused it.
+    /// The Jobs whose first grant the engine had not seen stored. They might still have refused it.
     fn unused_grants(&self) -> Gone<'a> {
-        let unused = self.decided.unstored_grants().filter(|grant| !grant.flavors.is_empty() && grant.placed == 0);
+        let unused = self.decided.unstored_grants().filter(|grant| !grant.flavors.is_empty());
         unused.map(|grant| grant.workload.as_str()).collect()
     }
 
-    /// The further Pods that the victim has just been granted, if it can only be evicted whole.
+    /// The Pods that the victim has just been granted, if it can only be evicted whole.
     fn unstored_growth(&self, victim: &Victim) -> i64 {
         let job = self.state.with_uid("Job", victim.job.uid());
         let grant = self.decided.unstored_grants().find(|grant| grant.workload == job.uid());
-        let can_grow = job.admitted_pods() > 0 && job.array_minimum().is_none();
-        grant.filter(|_| can_grow).map_or(0, |grant| (grant.count - job.admitted_pods()).max(0))
+        let is_whole = victim.job.array_minimum().is_none();
+        grant.filter(|_| is_whole).map_or(0, |grant| (grant.count - job.admitted_pods()).max(0))
     }
 
-    /// Whether the queue still borrows before the last of its victims goes, in some order. Unused grants go before running work.
-    fn is_borrower(&self, queue: &Value, resource: Resource) -> bool {
-        if !resource.is_charged_by(queue) || resource.per_pod(self.victim.job) == 0 {
-            return false;
-        }
-        let is_leaving = |job: &&Value| job.is_stopping() && self.state.pods_of(job).all(|pod| self.can_stop(pod));
+    /// Whether the victim uses a `contested` resource that its queue borrows, and the queue still borrows one before the last of
+    /// its victims goes, in some order. Unused grants go before running work.
+    fn is_borrower(&self, queue: &Value, contested: impl Fn(Resource) -> bool) -> bool {
+        let contested =
+            Vec::from_iter(Resource::ALL.into_iter().filter(|it| it.is_charged_by(queue) && contested(*it)));
+        let is_leaving = |job: &&Value| {
+            job.is_stopping() && self.state.pods_of(job).all(|pod| self.decided.can_stop(self.state, pod))
+        };
         let stopping: Gone = self.state.all("Job").filter(is_leaving).map(Object::uid).collect();
         let leaving = &(&stopping - &self.decided.chosen(self.state)) | &self.decided.chosen_earlier(self.state);
         let is_alike = |other: &&Victim| {
@@ -139,21 +142,27 @@ impl<'a> Case<'_, 'a> {
         let victims = Vec::from_iter(self.decided.peers().map(|peer| peer.victim).filter(is_alike));
         let unused = self.unused_grants();
         let is_unused = |victim: &&Victim| unused.contains(victim.job.uid());
-        victims.iter().filter(|last| !is_unused(last) || victims.iter().all(is_unused)).any(|last| {
+        let borrows_with = |victim: &Victim, earlier: Gone<'a>| {
             let mut gone = &leaving | &unused;
-            gone.remove(last.job.uid());
-            gone.extend(victims.iter().filter(|other| !std::ptr::eq(**other, *last)).flat_map(|other| other.uids()));
-            let growth = self.unstored_growth(last) * resource.per_pod(last.job);
-            self.borrowed(queue, resource.in_flavor(self.flavor()), &gone) + growth > 0
-        })
+            gone.remove(victim.job.uid());
+            gone.extend(earlier);
+            contested.iter().filter(|it| it.per_pod(victim.job) > 0).any(|resource| {
+                let growth = self.unstored_growth(victim) * resource.per_pod(victim.job);
+                self.borrowed(queue, resource.in_flavor(self.flavor()), &gone) + growth > 0
+            })
+        };
+        let can_go_last = |last: &&Victim<'a>| {
+            let earlier = victims.iter().filter(|other| !std::ptr::eq(**other, *last)).flat_map(|other| other.uids());
+            (!is_unused(last) || victims.iter().all(is_unused)) && borrows_with(last, earlier.collect())
+        };
+        borrows_with(self.victim, Gone::new()) && victims.iter().any(can_go_last)
     }
 
     fn reclaims(&self, own: &Value, other: &Value) -> bool {
-        let is_lent = |it: Resource| {
-            self.is_borrower(other, it) && self.borrowed_afterwards(own, it.in_flavor(self.flavor())) <= 0
-        };
+        let is_owned =
+            |it: Resource| self.is_charged(it) && self.borrowed_afterwards(own, it.in_flavor(self.flavor())) <= 0;
         self.allows("reclaimWithinCohort")
-            && (!self.trace.is_exact || self.demand.charged().any(is_lent) || self.reclaims_unlisted(own, other))
+            && (!self.trace.is_exact || self.is_borrower(other, is_owned) || self.reclaims_unlisted(own, other))
     }
 
     /// Use without quota counts as borrowing, against a preemptor that stays within its own quota.
@@ -172,8 +181,7 @@ impl<'a> Case<'_, 'a> {
             let used = self.state.used(other, it.in_flavor(""), &Gone::new());
             is_oversized(other, pod, it) && self.exceeds_allowance(other, it, used, |listed| listed.owned_by(other))
         };
-        let borrows_unlisted =
-            Resource::ALL.into_iter().any(|it| !it.is_charged_by(own) && self.is_borrower(other, it));
+        let borrows_unlisted = self.is_borrower(other, |it| self.is_charged(it) || !it.is_charged_by(own));
         owned == demand.charged().count()
             && (borrows_unlisted || (is_modest && resource::requested(demand.pod).any(is_overused)))
     }
@@ -222,7 +230,7 @@ impl<'a> Case<'_, 'a> {
         });
         // A Pod that is on no node has no run to protect.
         (self.victim.pods.iter().all(|pod| pod.node().is_empty()) || self.victim.pods.iter().any(has_run))
-            && self.demand.charged().any(|it| self.is_borrower(other, it))
+            && self.is_borrower(other, |it| self.is_charged(it))
             && self.share(own, |it| self.borrowed_afterwards(own, it.in_flavor(self.flavor()))) < before
     }
 }

@@ -80,7 +80,8 @@ fn with_unrecorded_room<'a>(decided: Decided<'_, 'a>, state: &State<'a>) -> Stat
 fn needs<'a>(decided: Decided<'_, 'a>, state: &State<'a>, demand: &Demand) -> bool {
     let victim = decided.victim;
     // As in Kubernetes, a Pod need not wait for Pods that others have stopped.
-    let gone = if demand.queue.is_null() { decided.chosen(state) } else { decided.gone(state) };
+    let gone =
+        if demand.queue.is_null() { decided.chosen(state) } else { &decided.gone(state) - &decided.stuck(state) };
     let others = &gone - &victim.uids().chain([victim.job.uid()]).collect();
     // To reclaim, it must also make room within its nominal quota.
     let reclaims = victim.job.text("status.queue.name") == demand.queue.name()

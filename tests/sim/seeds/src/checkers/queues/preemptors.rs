@@ -61,7 +61,27 @@ impl<'t, 'a> Wait<'t, 'a> {
         let ends = gone.iter().filter_map(|uid| Some(trace.pods.get(uid)?.ended));
         let deadline = trace.deadline(ends.fold(decided.victim.at, Ord::max));
         let wait = Wait { trace, decided, state, job, gone, from: decided.decision.at, deadline };
+        let wait = Wait { deadline: wait.after_earlier_promises(), ..wait };
         Wait { deadline: wait.after_back_off(), ..wait }
+    }
+
+    /// Promises of one cohort get quota in the order of their expected starts. So it may wait for the victims of a later
+    /// decision, if those are not expected to take longer than its own.
+    fn after_earlier_promises(&self) -> Duration {
+        let expected_start = |uid: &str| {
+            let mut states = self.trace.during(self.from, self.deadline).iter();
+            states.find_map(|state| state.with_uid("Job", uid).hold().time("expectedStart"))
+        };
+        let goes_first = |other: &Decided| {
+            let queue = self.state.queue_of(other.victim.job);
+            (self.from..=self.deadline).contains(&other.decision.at)
+                && other.preemptor() != self.job.uid()
+                && queue.shares_quota_with(self.state.queue_of(self.job))
+                && expected_start(other.preemptor()).is_some_and(|start| Some(start) <= expected_start(self.job.uid()))
+        };
+        let others = self.trace.victims.iter().filter_map(|victim| Decided::of(self.trace, victim));
+        let pods = others.filter(goes_first).flat_map(|other| &other.victim.pods);
+        pods.map(|pod| self.trace.deadline(self.trace.pods[pod.uid()].ended)).fold(self.deadline, Ord::max)
     }
 
     /// The preemptor's versions. It is `null` once it has ended.
@@ -162,23 +182,32 @@ impl<'t, 'a> Wait<'t, 'a> {
         self.is_newcomer(rival) || self.trace.pods.values().any(leaves_room)
     }
 
-    /// Whether one of its nodes has become unready, or has since failed its Pods.
-    fn has_lost_node(&self) -> bool {
-        let nodes = self.nodes();
-        let avoids = |state: &State<'a>, node: &str| {
-            state.avoided(&state.whole(state.with_uid("Job", self.job.uid()))).contains(&node)
+    /// The nodes of the stopping Pods whose quota or ResourceQuota it may be waiting for.
+    fn awaited_nodes(&self) -> BTreeSet<&'a str> {
+        let is_awaited = |times: &&PodTimes| {
+            let shares_quota = self.state.queue_of(times.job).shares_quota_with(self.state.queue_of(self.job));
+            let is_limited = self.state.all("ResourceQuota").any(|quota| quota.namespace() == self.job.namespace());
+            self.decided.decision.engine.is_some()
+                && ((shares_quota && times.job.flavor() == self.decided.decision.preemptor.flavor())
+                    || (is_limited && times.pod.namespace() == self.job.namespace()))
         };
-        let is_newly_avoided = |node: &&str| {
-            let mut at_decision = self.trace.during(self.from.saturating_sub(LAG), self.from).iter();
-            avoids(self.trace.state_at(self.deadline), node) && at_decision.any(|state| !avoids(state, node))
-        };
-        self.trace.turning_unready(self.from, self.deadline).any(|node| nodes.contains(node.name()))
-            || nodes.iter().any(is_newly_avoided)
+        let stopping = self.gone.iter().filter_map(|uid| self.trace.pods.get(uid));
+        stopping.filter(is_awaited).map(|times| times.pod.node()).collect()
     }
 
-    /// Whether a user has changed the preemptor, a victim, one of its nodes, its namespace, or a queue of its cohort.
+    /// Whether one of its nodes or of the awaited ones has become unready, or one of its own has since failed its Pods.
+    fn has_lost_node(&self) -> bool {
+        let nodes = self.nodes();
+        let needed = &nodes | &self.awaited_nodes();
+        self.trace.turning_unready(self.from, self.deadline).any(|node| needed.contains(node.name()))
+            || self.trace.newly_avoided(self.job, self.from, self.deadline).any(|node| nodes.contains(node))
+    }
+
+    /// Whether a user has changed the preemptor, a victim, a suspended Job whose room it counts on, one of its nodes, its
+    /// namespace, or a queue of its cohort.
     fn has_outside_change(&self) -> bool {
-        let jobs = Vec::from_iter(self.decided.peers().map(|peer| peer.victim.job).chain([self.job]));
+        let suspended = self.state.all("Job").filter(|job| job.is_suspended() && job.admitted_pods() > 0);
+        let jobs = Vec::from_iter(self.decided.peers().map(|peer| peer.victim.job).chain(suspended).chain([self.job]));
         let is_involved = |name: &str| jobs.iter().any(|job| [job.name(), job.original_name()].contains(&name));
         self.trace.outside_changes(self.from, self.deadline).any(|(kind, name)| match kind {
             "Job" => is_involved(name),

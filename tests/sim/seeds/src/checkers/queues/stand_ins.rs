@@ -3,7 +3,7 @@
 
 use super::resource::Resource;
 use super::state::State;
-use super::trace::{LAG, PodTimes, Trace};
+use super::trace::{PodTimes, Trace};
 use crate::object::Object;
 use crate::record::Findings;
 
@@ -39,12 +39,7 @@ fn problem(trace: &Trace, times: &PodTimes, findings: &mut Findings) -> Option<S
     let waits_for_peers = state.runs_in_waves(&state.whole(first.job), job.flavor());
     let has_lost_node = trace.turning_unready(granted, decided).any(|node| state.suits(node, pod, job.flavor()));
     // The room was kept before the Job began to avoid a node.
-    let avoided = |at| {
-        let state = trace.state_at(at);
-        state.avoided(&state.whole(state.named("Job", job.name())))
-    };
-    let avoided_before = avoided(granted.saturating_sub(LAG));
-    let avoids_more = avoided(decided).iter().any(|node| !avoided_before.contains(node));
+    let avoids_more = trace.newly_avoided(job, granted, decided).next().is_some();
     if findings.exempts(!trace.is_exact, "binding: faults")
         || findings.exempts(trace.outside_changes(granted, decided).next().is_some(), "binding: outside change")
         || findings.exempts(has_lost_node, "binding: node unready")

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::avoided::other_exclusions;
 use super::resource::{self, Resource, Slot, held_flavor};
@@ -180,7 +180,7 @@ impl<'a> State<'a> {
         queue.text("spec.queueingStrategy") == "StrictFIFO"
             && queue.name() == later.text("status.queue.name")
             && place(job) < place(later)
-            && self.fits(&self.whole(job), Room::Empty)
+            && self.fits(&self.in_waves(self.whole(job)), Room::Empty)
     }
 
     pub fn fits(&self, demand: &Demand, room: Room) -> bool {
@@ -222,7 +222,21 @@ impl<'a> State<'a> {
             let kept = job.array_minimum().filter(|minimum| *minimum > 1).unwrap_or(0).min(job.admitted_pods());
             (job.admitted_pods() - returned.count() as i64).max(kept) * slot.resource.per_pod(job)
         };
-        self.holders(queue, slot.flavor, gone).map(charge).sum()
+        self.holders(queue, slot.flavor, gone).map(charge).sum::<i64>() + self.used_by_orphans(queue, slot, gone)
+    }
+
+    /// The Pods that run on after the deletion of their Job stay charged as their annotation says.
+    fn used_by_orphans(&self, queue: &Value, slot: Slot, gone: &Gone) -> i64 {
+        let is_charged = |pod: &&Value| {
+            let annotation = pod.annotation("raftsman.io/queue-charge").as_str().unwrap_or_default();
+            let Some((job, status)) = annotation.split_once(' ') else { return false };
+            let charged = json!({"status": {"queue": status.parse::<Value>().expect("a charge is JSON")}});
+            self.with_uid("Job", job).is_null()
+                && charged.text("status.queue.name") == queue.name()
+                && ["", charged.flavor()].contains(&slot.flavor)
+        };
+        let orphans = self.all("Pod").filter(|pod| pod.owner().is_empty() && !pod.is_deleting());
+        orphans.filter(|pod| !gone.contains(pod.uid())).filter(is_charged).map(|pod| slot.resource.of(pod)).sum()
     }
 
     /// The same without the Pods of arrays that have ended, whose quota is about to be returned.
@@ -264,7 +278,7 @@ impl<'a> State<'a> {
     /// of its queue that has waited long, and against borrowing for a Job of another queue.
     fn reserved(&self, demand: &Demand, slot: Slot) -> [i64; 2] {
         let mut reserved = [0, 0];
-        for other in self.others(demand).filter_map(|job| self.demand(job)) {
+        for other in self.others(demand).filter_map(|job| self.demand(job)).map(|it| self.in_waves(it)) {
             let is_foreign = other.queue.name() != demand.queue.name();
             if (is_foreign || self.may_reserve(other.job))
                 && other.job.hold().is_null()
@@ -345,9 +359,10 @@ impl<'a> State<'a> {
         queued.map(|other| other.min * other.pod.cpus()).max().unwrap_or_default()
     }
 
-    /// Whether the Job may start with one Pod, because its ResourceQuota could never take them all.
-    pub fn exceeds_namespace(&self, demand: &Demand) -> bool {
-        is_plain(demand.job) && self.fitting_namespace(demand, Room::Empty) < demand.min
+    /// The same demand, but from one Pod on if its ResourceQuota could never take them all.
+    pub fn in_waves(&self, demand: Demand<'a>) -> Demand<'a> {
+        let is_too_large = is_plain(demand.job) && self.fitting_namespace(&demand, Room::Empty) < demand.min;
+        if is_too_large { Demand { min: 1, ..demand } } else { demand }
     }
 
     /// For how many Pods a gang may keep free room, because it has lost a node.
@@ -423,7 +438,17 @@ impl<'a> State<'a> {
             Room::Surviving => node.condition("Ready").is_some(),
             Room::AtMost(_) | Room::AtLeast(_) => is_usable(node) && !avoided.contains(&node.name()),
         });
-        nodes.filter(|node| self.suits(node, demand.pod, flavor)).map(fitting).sum()
+        let each = nodes.filter(|node| self.suits(node, demand.pod, flavor)).map(fitting);
+        // The first Pod binds a claim to its node, and room that is held for another of its users does so in advance.
+        let shares_claim =
+            |job: &Value| claims(job.at("spec.template")).any(|it| claims(demand.pod).any(|own| own == it));
+        if claims(demand.pod).next().is_none() {
+            each.sum()
+        } else if holders.iter().any(|(job, ..)| shares_claim(job)) {
+            each.min().unwrap_or_default()
+        } else {
+            each.max().unwrap_or_default()
+        }
     }
 
     /// Whether the node's labels, its own taints and the claims allow the Pod there.
@@ -439,15 +464,13 @@ impl<'a> State<'a> {
             let selected = claim.annotation("volume.kubernetes.io/selected-node");
             !claim.is_null() && (selected.is_null() || selected == node.name())
         };
-        let mut claims =
-            pod.list("spec.volumes").iter().filter_map(|it| it.at("persistentVolumeClaim.claimName").as_str());
         selectors
             .into_iter()
             .filter_map(Value::as_object)
             .flatten()
             .all(|(key, it)| node.at("metadata.labels")[key] == *it)
             && node.list("spec.taints").iter().all(is_tolerated)
-            && claims.all(is_reachable)
+            && claims(pod).all(is_reachable)
     }
 }
 
@@ -455,6 +478,10 @@ impl<'a> State<'a> {
 pub fn remaining(job: &Value) -> i64 {
     let settled = job.number("status.succeeded") + job.indexes("status.failedIndexes").len() as i64;
     job.at("spec.completions").as_i64().unwrap_or(UNLIMITED) - settled
+}
+
+fn claims(pod: &Value) -> impl Iterator<Item = &str> {
+    pod.list("spec.volumes").iter().filter_map(|it| it.at("persistentVolumeClaim.claimName").as_str())
 }
 
 /// Its place in the order of a queue.

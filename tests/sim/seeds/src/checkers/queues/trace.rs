@@ -220,6 +220,16 @@ impl<'a> Trace<'a> {
             })
     }
 
+    /// The nodes that the Job avoids at `to`, and that a decision at `from` may have counted on.
+    pub fn newly_avoided(&self, job: &Value, from: Duration, to: Duration) -> impl Iterator<Item = &'a str> {
+        let uid = job.uid();
+        let avoided = move |state: &State<'a>| state.avoided(&state.whole(state.with_uid("Job", uid)));
+        let seen = self.during(from.saturating_sub(LAG), from);
+        avoided(self.state_at(to))
+            .into_iter()
+            .filter(move |node| seen.iter().any(|state| !avoided(state).contains(node)))
+    }
+
     fn index_at(&self, at: Duration) -> usize {
         self.states.partition_point(|state| state.at <= at) - 1
     }

@@ -154,3 +154,33 @@ fn the_stopping_pod_of_an_array_frees_quota_only_above_its_minimum() {
         script.submit("owner", "red", 4).wait(1).evict_for("owner", &["victim"]);
     });
 }
+
+#[test]
+fn a_victim_makes_room_together_with_another_job_only_if_that_jobs_queue_is_being_drained() {
+    boundary(check_sufficient, ["HoldAndDrain", "Hold"], |script, policy| {
+        script.run("a", "guest", 4, &["n1"]).run("b", "blue", 4, &["n1"]).run("c", "blue", 1, &["n2"]);
+        script.submit("owner", "red", 8).set("blue", "spec.stopPolicy", json!(policy));
+        script.wait(1).evict_for("owner", &["a"]);
+    });
+}
+
+#[test]
+fn a_victim_is_needed_beside_a_free_node_only_if_a_promise_confines_the_preemptors_claim() {
+    boundary(check_minimal, ["data", "other"], |script, claim| {
+        let volumes = |name: &str| json!([{"persistentVolumeClaim": {"claimName": name}}]);
+        script.commit(["data", "other"].map(|name| (name, json!({"kind": "PersistentVolumeClaim"}))));
+        script.run("a", "guest", 4, &["n1"]).submit("first", "red", 4).promise("first", 1, "n1");
+        script.set("first", "spec.template.spec.volumes", volumes(claim));
+        script.submit("owner", "red", 4).set("owner", "spec.template.spec.volumes", volumes("data"));
+        script.wait(1).evict_for("owner", &["a"]);
+    });
+}
+
+#[test]
+fn a_victim_is_needed_in_place_of_a_stopping_pod_only_if_that_is_stuck() {
+    boundary(check_minimal, [30, 29], |script, overdue| {
+        script.run("a", "guest", 8, &["n1"]).run("b", "guest", 8, &["n2"]).set("b", "spec.suspend", json!(true));
+        script.set_time("b-0", "metadata.deletionTimestamp", 0);
+        script.submit("owner", "red", 8).wait(overdue).evict_for("owner", &["a"]);
+    });
+}

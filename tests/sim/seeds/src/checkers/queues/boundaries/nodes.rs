@@ -162,19 +162,40 @@ fn an_admitted_pod_may_lose_a_node_only_after_its_grant() {
     }
 }
 
+/// Confines the flavor `any` to `n1`, and gives `red` this quota in a flavor that has all nodes.
+fn with_second_flavor(script: &mut Script, quota: i64) -> &mut Script {
+    let flavors = [("any", 8), ("other", quota)]
+        .map(|(name, cpus)| json!({"name": name, "resources": [{"name": "cpu", "nominalQuota": cpus}]}));
+    script.commit([("any", json!({"kind": "ResourceFlavor", "spec": {"nodeLabels": {"model": "x"}}}))]);
+    script.set("n1", "metadata.labels.model", json!("x"));
+    script.set("red", "spec.resourceGroups", json!([{"flavors": flavors}]))
+}
+
+#[test]
+fn a_job_stays_in_its_flavor_if_that_had_another_node_when_it_created_its_pod() {
+    boundary(avoided::check, [0, 1], |script, seconds| {
+        let status = json!({"allocatable": {"cpu": "8"}, "conditions": [{"type": "Ready", "status": "True"}]});
+        script.commit([("n3", json!({"kind": "Node", "metadata": {"labels": {"model": "x"}}, "status": status}))]);
+        with_second_flavor(script, 8).run("a", "red", 4, &["n1"]).end("a-0", "Failed").avoid("a", "n1");
+        script.wait(10).unready("n3").wait(seconds).pod("again", "a", 0, "n1").wait(1);
+    });
+}
+
+#[test]
+fn the_pods_of_a_job_run_in_waves_if_a_claim_confines_them_to_one_node() {
+    let claim = json!([{"persistentVolumeClaim": {"claimName": "data"}}]);
+    boundary(stand_ins::check, [claim, json!([])], |script, volumes| {
+        script.commit([("data", json!({"kind": "PersistentVolumeClaim"}))]);
+        script.spec = json!({"template": {"spec": {"volumes": volumes}}});
+        script.run("a", "red", 4, &["n1", "n1", ""]).wait(9);
+    });
+}
+
 #[test]
 fn a_job_without_pods_leaves_a_flavor_whose_only_node_it_avoids() {
     for allowed in [("Running", 8), ("Failed", 0)] {
         boundary(avoided::check, [allowed, ("Failed", 8)], |script, (phase, quota)| {
-            let flavors = [("any", 8), ("other", quota)]
-                .map(|(name, cpus)| json!({"name": name, "resources": [{"name": "cpu", "nominalQuota": cpus}]}));
-            script.commit([("any", json!({"kind": "ResourceFlavor", "spec": {"nodeLabels": {"model": "x"}}}))]);
-            script.set("n1", "metadata.labels.model", json!("x")).set(
-                "red",
-                "spec.resourceGroups",
-                json!([{"flavors": flavors}]),
-            );
-            script
+            with_second_flavor(script, quota)
                 .run("a", "red", 4, &["n1"])
                 .end("a-0", phase)
                 .avoid("a", "n1")
@@ -194,4 +215,12 @@ fn a_retry_returns_only_after_half_of_its_time_limit_and_if_the_other_nodes_are_
             script.end("a-0", "Failed").avoid("a", "n1").wait(seconds).pod("again", "a", 0, "n1");
         });
     }
+}
+
+#[test]
+fn an_admitted_pod_may_lose_a_node_whose_avoidance_had_lapsed_at_its_grant() {
+    boundary(stand_ins::check, [100, 400], |script, millis| {
+        script.submit("a", "red", 4).avoid("a", "n1").wait(5).set("a", "status.avoidance.nodes", json!([]));
+        script.wait_millis(100).avoid("a", "n1").wait_millis(millis).run("a", "red", 4, &[""]).wait(9);
+    });
 }

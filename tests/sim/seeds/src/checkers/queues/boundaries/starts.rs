@@ -126,6 +126,16 @@ fn only_the_failure_of_its_own_node_excuses_a_preemptor() {
 }
 
 #[test]
+fn another_nodes_failure_excuses_a_preemptor_only_if_it_waits_for_the_quota_of_a_pod_there() {
+    boundary(check, ["all", "other"], |script, cohort| {
+        script.run("a", "guest", 4, &["n1", "n1"]).run("stopping", "blue", 8, &["n2"]);
+        script.set("blue", "spec.cohortName", json!(cohort)).set("stopping", "spec.suspend", json!(true));
+        script.submit("owner", "red", 8).wait(1).evict_for("owner", &["a"]).end("a-0", "Failed").end("a-1", "Failed");
+        script.wait(1).unready("n2").end("stopping-0", "Failed").wait(9);
+    });
+}
+
+#[test]
 fn only_the_promise_of_a_newcomer_that_is_ahead_in_the_same_queue_ends_another() {
     for wrong in [("new", "red", 0), ("new", "blue", 1), ("other", "red", 1)] {
         boundary(check, [("new", "red", 1), wrong], |script, (job, queue, priority)| {
@@ -133,4 +143,22 @@ fn only_the_promise_of_a_newcomer_that_is_ahead_in_the_same_queue_ends_another()
             script.decide(job, &[]).wait(9);
         });
     }
+}
+
+#[test]
+fn a_preemptor_waits_for_the_victims_of_another_only_if_that_is_expected_to_start_first() {
+    boundary(check, [30, 31], |script, expected| {
+        freed(script).evict_for("other", &["c"]).promise("other", 1, "n2");
+        script.set_time("owner", "status.queue.hold.expectedStart", 30);
+        script.set_time("other", "status.queue.hold.expectedStart", expected).wait(10).end("c-0", "Failed");
+        script.run("other", "blue", 4, &["n2"]).run("owner", "red", 4, &["n1"]).wait(9);
+    });
+}
+
+#[test]
+fn resuming_a_job_excuses_a_preemptor_only_if_it_was_returning_its_room() {
+    boundary(check, [true, false], |script, was_suspended| {
+        contended(script, 4).set("c", "spec.suspend", json!(was_suspended)).wait(1).evict_for("owner", &["a"]);
+        script.end("a-0", "Failed").end("c-0", "Failed").wait(1).act("patch", "Job c {}").wait(9);
+    });
 }

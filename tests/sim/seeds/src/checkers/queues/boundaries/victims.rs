@@ -25,6 +25,11 @@ fn a_stopping_job_borrows_only_while_it_is_stuck() {
         script.run("a", "blue", 8, &["n1"]).run("b", "blue", 8, &["n2"]).set("b", "spec.suspend", json!(true));
         script.unready(node).submit("owner", "red", 8).wait(1).evict_for("owner", &["a"]);
     });
+    boundary(permitted::check, [30, 29], |script, overdue| {
+        script.run("a", "blue", 8, &["n1"]).run("b", "blue", 8, &["n2"]).set("b", "spec.suspend", json!(true));
+        script.set_time("b-0", "metadata.deletionTimestamp", 0);
+        script.submit("owner", "red", 8).wait(overdue).evict_for("owner", &["a"]);
+    });
 }
 
 #[test]
@@ -126,12 +131,24 @@ fn running_work_is_not_evicted_because_its_queue_borrows_for_an_unstored_grant()
 }
 
 #[test]
-fn a_grant_counts_as_borrowed_once_the_scheduler_has_seen_its_pod() {
-    boundary(permitted::check, [1, 0], |script, placed| {
-        script.run("a", "blue", 4, &["n1"]).submit("late", "blue", 8).submit("owner", "red", 8).wait(1);
-        script.decide("owner", &["a"]).engine().grants.push(Allotment { placed, ..allotment("late", 1, &[]) });
-        script.wait_millis(1).run("late", "blue", 8, &["n2"]).evict("a");
+fn a_grant_with_a_pod_counts_as_borrowed_only_once_the_engine_has_seen_it_stored() {
+    boundary(permitted::check, [true, false], |script, is_seen| {
+        script.run("a", "blue", 4, &["n1"]).run("late", "blue", 8, &["n2"]).submit("owner", "red", 8).wait(1);
+        let unstored = (!is_seen).then(|| Allotment { placed: 1, ..allotment("late", 1, &[]) });
+        script.evict_for("owner", &["a"]).engine().grants.extend(unstored);
     });
+}
+
+#[test]
+fn a_victim_that_borrows_cpus_may_go_before_one_that_borrows_memory() {
+    for (memory_quota, violations) in [(16, 0), (21, 2)] {
+        let mut script = Script::new();
+        set_quota(&mut script, "red", &[("cpu", 12), ("memory", 32)]);
+        set_quota(&mut script, "blue", &[("cpu", 4), ("memory", memory_quota)]);
+        script.run("cpus", "blue", 2, &["n1"]).memory = 21;
+        script.run("memory", "blue", 3, &["n1"]).submit("owner", "red", 8).wait(1);
+        script.evict_for("owner", &["cpus", "memory"]).expect(permitted::check, violations);
+    }
 }
 
 #[test]
@@ -186,5 +203,23 @@ fn a_job_reclaims_for_one_pod_only_if_its_resource_quota_could_never_take_all() 
         script.run("a", "guest", 8, &["n1"]).submit("owner", "red", 6);
         script.set("owner", "spec", json!({"completions": 2, "parallelism": 2})).wait(1).evict_for("owner", &["a"]);
         script.decision().preemptor.count = 1;
+    });
+}
+
+#[test]
+fn an_orphan_counts_as_borrowed_only_until_it_is_deleted() {
+    boundary(permitted::check, [json!(null), json!("")], |script, deleted| {
+        script.run("a", "blue", 8, &["n1"]).run("b", "blue", 4, &["n2"]).orphan("b", "b-0");
+        script.set("b-0", "metadata.deletionTimestamp", deleted);
+        script.submit("owner", "red", 8).wait(1).evict_for("owner", &["a"]);
+    });
+}
+
+#[test]
+fn a_grant_borrows_beside_a_job_that_ends_before_it_is_stored() {
+    boundary(permitted::check, [5, 4], |script, cpus| {
+        script.run("a", "blue", 4, &["n1"]).submit("late", "blue", cpus).submit("owner", "red", 8).wait(1);
+        script.decide("owner", &["late"]).engine().grants.push(allotment("late", 1, &[]));
+        script.wait_millis(1).condition("a", "Complete", "").run("late", "blue", cpus, &["n2"]).evict("late");
     });
 }

@@ -156,3 +156,20 @@ fn a_requeued_array_stops_only_a_pod_whose_start_is_not_stored_yet() {
         });
     }
 }
+
+#[test]
+fn a_job_waits_for_the_quota_of_an_orphan_only_if_that_is_in_its_cohort() {
+    boundary(check_idle, ["all", "other"], |script, cohort| {
+        script.set("red", "spec.cohortName", json!("alone")).set("guest", "spec.cohortName", json!(cohort));
+        script.run("gone", "guest", 4, &["n1"]).orphan("gone", "gone-0").submit("a", "blue", 8).wait(9);
+    });
+}
+
+#[test]
+fn a_job_that_exceeds_its_cohort_may_reserve_only_if_its_resource_quota_makes_it_run_in_waves() {
+    boundary(check_idle, [20, 24], |script, cpus| {
+        script.commit([("quota", json!({"kind": "ResourceQuota", "spec": {"hard": {"requests.cpu": cpus}}}))]);
+        script.run("busy", "guest", 6, &["n1"]).submit("a", "guest", 4).submit("large", "red", 8);
+        script.set("large", "spec", json!({"completions": 3, "parallelism": 3})).wait(9);
+    });
+}
