@@ -55,7 +55,8 @@ pub(crate) struct Victim {
     pub excess: Excess,
     /// The seconds that it may take to stop.
     pub grace: i64,
-    /// It includes Pods of an array that are about to be created, and can only then be preempted one by one.
+    /// It includes Pods of an array that are about to be created, and can only then be preempted one by one. Or it is evicted
+    /// whole, and its charge differs from its stored admission.
     pub is_premature: bool,
     /// `None` for unqueued Pods.
     pub workload: Option<Id>,
@@ -214,9 +215,10 @@ impl<'a> Occupants<'a> {
                 let grace = unit.iter().map(|pod| pod.grace).max().unwrap_or_default();
                 let is_array =
                     admitted.is_some_and(|it| it.min_count > 0 || it.shape.as_ref().is_some_and(|it| it.is_array));
-                // Only its stored admission says that an array can lose single Pods.
-                let is_new = admitted.is_some_and(|it| it.min_count == 0 && it.unstored > 0);
-                let is_premature = is_array && (is_new || unit.iter().any(is_due));
+                // Its size is about to change, or its stored admission will say that it can lose single Pods.
+                let is_changing = admitted.is_some_and(|it| it.min_count == 0 && it.unstored > 0)
+                    && unit.iter().any(|pod| pod.state != Occupancy::Expected);
+                let is_premature = is_changing || (is_array && unit.iter().any(is_due));
                 let uids = unit.iter().map(|pod| pod.uid.clone()).collect();
                 // Taking back a grant without Pods destroys no work, unless others have been preempted for it.
                 let is_free = !is_array

@@ -15,7 +15,7 @@ pub(crate) struct Pass {
     pub now: Instant,
     /// The queues that have changed, and have not been served since.
     pub dirty: BTreeSet<Name>,
-    /// The queues in which a promise has yielded. They go first, so that its room does not go to another queue.
+    /// The queues in which a promise has yielded. They go first, so that its room does not go to another queue of the pool.
     pub yielded: BTreeSet<Name>,
     /// The queues that return to the line when the pass ends.
     pub blocked: Vec<Name>,

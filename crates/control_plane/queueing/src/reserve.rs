@@ -63,7 +63,11 @@ impl Engine {
             let has_turn = is_first && !nodes.is_constrained(&self.ask(id, fit, &flavors, nodes, now));
             [None, has_turn.then(|| Kept::yielded((), now))]
         } else {
-            self.reserve_quota(blocked, &needs, is_first, nodes)
+            let [in_queue, in_pool] = self.reserve_quota(blocked, &needs, is_first, nodes);
+            if in_queue.is_some() && !fit.shape.never_preempts {
+                rooms.expect_reclaim(&needs);
+            }
+            [in_queue, in_pool]
         };
         if let Some(kept) = in_queue {
             rooms.reserve(&needs, &kept);

@@ -25,8 +25,8 @@ pub(crate) struct Rooms {
     spare: Vec<Room>,
     /// A workload that may pass all of these may use `free`.
     reservations: Vec<Kept<()>>,
-    /// What is reserved for a workload of this queue, by slot.
-    in_queue: Vec<(usize, i128)>,
+    /// The quota that a workload of this queue has reserved and may reclaim, by slot.
+    to_reclaim: Vec<(usize, i128)>,
     now: Instant,
 }
 
@@ -41,14 +41,14 @@ impl Rooms {
             free.push(Room { own, all });
             spare.push(Room { own, all: own.max(quota.available(used, pool_free - reserved)) });
         }
-        Rooms { free, spare, reservations: Vec::from_iter(hold.map(|hold| hold.with(()))), in_queue: Vec::new(), now }
+        Rooms { free, spare, reservations: Vec::from_iter(hold.map(|hold| hold.with(()))), to_reclaim: Vec::new(), now }
     }
 
     /// The room that the queue's own limits leave, whatever its cohort has.
     pub fn below_ceiling(queue: &Queue, now: Instant) -> Rooms {
         let all = queue.layout.quotas.iter().map(|(slot, quota)| quota.available(queue.used.get(slot), UNLIMITED));
         let free: Vec<Room> = all.map(|all| Room { own: 0, all }).collect();
-        Rooms { spare: free.clone(), free, reservations: Vec::new(), in_queue: Vec::new(), now }
+        Rooms { spare: free.clone(), free, reservations: Vec::new(), to_reclaim: Vec::new(), now }
     }
 
     /// Keeps `needs` for a workload of this queue.
@@ -58,7 +58,10 @@ impl Rooms {
             self.spare[*index] = Room { own: own.min(all - amount), all: all - amount };
         }
         self.reservations.push(kept.clone());
-        self.in_queue = needs.to_vec();
+    }
+
+    pub fn expect_reclaim(&mut self, needs: &[(usize, i128)]) {
+        self.to_reclaim = needs.to_vec();
     }
 
     /// Whether these needs would take nominal quota that is reserved in the queue. The reserver can reclaim only once that is
@@ -69,8 +72,8 @@ impl Rooms {
             let spare = nominal(index) - queue.used.get(&queue.layout.quotas[index].0) - reserved;
             reserved > 0 && needs.iter().any(|need| need.0 == index && need.1 > spare.max(0))
         };
-        self.in_queue.iter().all(|(index, reserved)| *reserved <= nominal(*index))
-            && self.in_queue.iter().any(is_taken)
+        self.to_reclaim.iter().all(|(index, reserved)| *reserved <= nominal(*index))
+            && self.to_reclaim.iter().any(is_taken)
             && !self.lets_pass(fit.time_limit, Some(id), fit.shape.creator.as_deref())
     }
 

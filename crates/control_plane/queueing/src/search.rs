@@ -250,7 +250,7 @@ impl Search<'_> {
                     Some(_) => continue,
                 };
                 let Some(found) = self.preempt(fit, option, (least, wanted)) else { continue };
-                // The Pods of an array that are about to be created can soon be preempted one by one.
+                // A smaller set may soon be enough.
                 let is_premature = found.victims.iter().any(|victim| victim.is_premature);
                 if is_premature || (found.victims.is_empty() && !is_next) {
                     break;

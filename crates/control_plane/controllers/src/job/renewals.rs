@@ -12,13 +12,20 @@ const GAP_MAX: TimeDelta = TimeDelta::seconds(13);
 /// A little less than the interval, so that the next regular renewal counts.
 const REPORTS_WITHIN: TimeDelta = TimeDelta::seconds(8);
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 pub(super) struct Renewals {
     /// The latest renewal that vouches for the node's Pods.
     pub vouching: Heartbeat,
     latest: Heartbeat,
     /// How much longer the agent must renew without a gap before that counts.
     probation: TimeDelta,
+}
+
+impl Default for Renewals {
+    /// The first renewal that a leader sees may have followed a reboot.
+    fn default() -> Self {
+        Renewals { vouching: Heartbeat::default(), latest: Heartbeat::default(), probation: REPORTS_WITHIN }
+    }
 }
 
 impl Renewals {
@@ -63,6 +70,7 @@ mod tests {
 
     #[test]
     fn the_quick_renewals_of_a_rebooted_agent_do_not_count() {
+        assert_eq!(vouching(&[5]), 0);
         assert_eq!(vouching(&[10_000, 25_000]), 1);
         assert_eq!(vouching(&[10_000, 25_000, 5, 1000]), 1);
         assert_eq!(vouching(&[10_000, 25_000, 5, 10_000]), 4);

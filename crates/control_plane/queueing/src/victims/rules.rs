@@ -138,7 +138,8 @@ impl<'a> Choice<'a, '_> {
     /// Each other queue must still be over its entitlement before its last eviction, in some order of its victims.
     fn queues_keep_their_entitlement(&self, set: &[usize]) -> bool {
         let mut after = self.balance(self.all_leaving, set, |ground| Some(ground) == self.across);
-        self.remaining_unused(set).for_each(|(holder, pods)| after.credit(holder, pods));
+        let unused = Vec::from_iter(self.remaining_unused(set));
+        unused.iter().for_each(|(holder, pods)| after.credit(holder, *pods));
         let mut has_last = BTreeMap::<(&Name, &Excess), bool>::new();
         for victim in self.members(set).filter(|victim| Some(victim.ground) == self.across) {
             let Some(holder) = self.holder(victim) else { continue };
@@ -148,7 +149,7 @@ impl<'a> Choice<'a, '_> {
                 Excess::Uncovered if self.is_owner() || holder.part(None).next().is_none() => {}
                 Excess::Oversized(resource) if self.is_owner() => {
                     let found = has_last.entry((name, &victim.excess)).or_default();
-                    *found = *found || self.overuses_before(victim, (name, resource), set);
+                    *found = *found || self.overuses_before(victim, (name, resource), set, &unused);
                 }
                 _ => {
                     let slots = || holder.part(victim.pods).map(|it| it.0).filter(|slot| self.is_contested(slot));
@@ -193,11 +194,17 @@ impl<'a> Choice<'a, '_> {
     }
 
     /// Whether a queue still uses too much of an unlisted resource when only `last` remains of the set.
-    fn overuses_before(&self, last: &Victim, (name, resource): (&Name, &str), set: &[usize]) -> bool {
+    fn overuses_before(
+        &self,
+        last: &Victim,
+        (name, resource): (&Name, &str),
+        set: &[usize],
+        unused: &[(&'a Holder, Option<i32>)],
+    ) -> bool {
         let (engine, queue) = (self.preemptor.engine, &self.preemptor.engine.queues[name]);
         let earlier = self.members(set).filter(|it| !std::ptr::eq(*it, last));
         let gone = earlier.filter_map(|it| Some((self.holder(it)?, it.pods))).chain(self.all_leaving.holders.clone());
-        let returned = gone.chain(self.remaining_unused(set)).filter_map(|(Holder { admitted, .. }, pods)| {
+        let returned = gone.chain(unused.iter().copied()).filter_map(|(Holder { admitted, .. }, pods)| {
             let counts = admitted.cluster_queue == *name && queue.layout.covers(&admitted.requests);
             counts.then_some(admitted.requests.get(resource)? * i128::from(pods.unwrap_or(admitted.count)))
         });

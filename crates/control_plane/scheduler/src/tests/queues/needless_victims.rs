@@ -172,6 +172,30 @@ fn a_pod_whose_end_only_the_scheduler_has_missed_does_not_count_as_borrowed() {
 }
 
 #[test]
+fn a_job_is_not_evicted_whole_for_a_pod_whose_end_only_the_scheduler_has_missed() {
+    let mut lab = lab(1, &[("owner", 4), ("guest", 4)]);
+    lab.run("pair", job("guest", 4, FOREVER).pods(2, 2));
+    let pair = lab.jobs.get_mut("pair").unwrap();
+    let (ended, _) = pair.tasks.pop_first().unwrap();
+    pair.job.status.as_mut().unwrap().succeeded = 1;
+    lab.reconcile(&"pair".into(), None);
+    lab.stall("mine", job("owner", 4, FOREVER));
+    assert_eq!(lab.queues.ledger.preemptions(), []);
+    lab.world.pod_gone(&ended);
+    lab.advance(40);
+    assert_eq!((lab.victims().len(), lab.running("pair"), lab.running("mine")), (0, 1, 1));
+}
+
+#[test]
+fn the_overdue_first_grant_of_an_array_is_revoked() {
+    let mut lab = lab(1, &[("owner", 8), ("guest", 0)]);
+    lab.stall("array", job("guest", 4, FOREVER).pods(9, 2)).unwrap();
+    lab.run("mine", job("owner", 8, FOREVER));
+    lab.advance(10);
+    assert_eq!(lab.running("mine"), 1);
+}
+
+#[test]
 fn a_promise_outlasts_a_change_of_the_nodes_that_its_pods_may_use() {
     let mut lab = lab(2, &[("owner", 16), ("other", 8), ("guest", 0)]);
     lab.run("victim", job("guest", 4, FOREVER).on(0));

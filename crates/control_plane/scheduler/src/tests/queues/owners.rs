@@ -125,6 +125,20 @@ fn a_later_job_does_not_reclaim_the_nominal_quota_that_the_first_has_reserved() 
 }
 
 #[test]
+fn a_later_job_reclaims_the_reserved_nominal_quota_if_the_first_never_preempts() {
+    let mut lab = lab(2, &[("owner", 8), ("guest", 0)]);
+    lab.run("borrower", job("guest", 8, 9000).with(json!({"spec": {"activeDeadlineSeconds": 9000}})));
+    let polite =
+        json!({"resolvedPriorityClass": {"value": 0, "preemptionPolicy": "Never"}, "preemptionPolicy": "Never"});
+    lab.run("first", job("owner", 8, FOREVER).pod(polite));
+    lab.advance(70);
+    assert_eq!(lab.victims(), [""; 0]);
+    lab.run("later", job("owner", 4, FOREVER));
+    lab.advance(40);
+    assert_eq!((lab.victims(), lab.running("later")), (vec!["borrower"], 1));
+}
+
+#[test]
 fn fair_sharing_does_not_take_what_an_owner_reclaims_after_its_back_off() {
     let mut lab = lab(1, &[("owner", 8)]);
     let fair = json!({"raftsman.io/fair-preemption": "true", "raftsman.io/min-run-time": "1s"});
