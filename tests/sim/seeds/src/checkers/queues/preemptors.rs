@@ -61,26 +61,34 @@ impl<'t, 'a> Wait<'t, 'a> {
         let ends = gone.iter().filter_map(|uid| Some(trace.pods.get(uid)?.ended));
         let deadline = trace.deadline(ends.fold(decided.victim.at, Ord::max));
         let wait = Wait { trace, decided, state, job, gone, from: decided.decision.at, deadline };
-        let wait = Wait { deadline: wait.after_earlier_promises(), ..wait };
+        let wait = Wait { deadline: wait.after_later_victims(), ..wait };
         Wait { deadline: wait.after_back_off(), ..wait }
     }
 
-    /// Promises of one cohort get quota in the order of their expected starts. So it may wait for the victims of a later
-    /// decision, if those are not expected to take longer than its own.
-    fn after_earlier_promises(&self) -> Duration {
+    /// It may wait for the victims of a later decision in two cases. Promises of one cohort get quota in the order of their
+    /// expected starts. And an array that is evicted whole keeps the quota of its stopping Pods until the last has ended.
+    fn after_later_victims(&self) -> Duration {
         let expected_start = |uid: &str| {
             let mut states = self.trace.during(self.from, self.deadline).iter();
             states.find_map(|state| state.with_uid("Job", uid).hold().time("expectedStart"))
         };
         let goes_first = |other: &Decided| {
             let queue = self.state.queue_of(other.victim.job);
-            (self.from..=self.deadline).contains(&other.decision.at)
-                && other.preemptor() != self.job.uid()
-                && queue.shares_quota_with(self.state.queue_of(self.job))
+            queue.shares_quota_with(self.state.queue_of(self.job))
                 && expected_start(other.preemptor()).is_some_and(|start| Some(start) <= expected_start(self.job.uid()))
         };
+        let keeps_awaited_quota = |other: &Decided<'_, 'a>| {
+            let job = other.victim.job;
+            other.decision.victims.iter().any(|chosen| chosen.evicted() == Some(job.uid()))
+                && self.state.pods_of(job).any(|pod| self.gone.contains(pod.uid()))
+        };
+        let delays = |other: &Decided<'_, 'a>| {
+            (self.from..=self.deadline).contains(&other.decision.at)
+                && other.preemptor() != self.job.uid()
+                && (goes_first(other) || keeps_awaited_quota(other))
+        };
         let others = self.trace.victims.iter().filter_map(|victim| Decided::of(self.trace, victim));
-        let pods = others.filter(goes_first).flat_map(|other| &other.victim.pods);
+        let pods = others.filter(delays).flat_map(|other| &other.victim.pods);
         pods.map(|pod| self.trace.deadline(self.trace.pods[pod.uid()].ended)).fold(self.deadline, Ord::max)
     }
 
@@ -182,14 +190,18 @@ impl<'t, 'a> Wait<'t, 'a> {
         self.is_newcomer(rival) || self.trace.pods.values().any(leaves_room)
     }
 
+    fn shares_resource_quota_with(&self, object: &Value) -> bool {
+        object.namespace() == self.job.namespace()
+            && self.state.all("ResourceQuota").any(|quota| quota.namespace() == self.job.namespace())
+    }
+
     /// The nodes of the stopping Pods whose quota or ResourceQuota it may be waiting for.
     fn awaited_nodes(&self) -> BTreeSet<&'a str> {
         let is_awaited = |times: &&PodTimes| {
             let shares_quota = self.state.queue_of(times.job).shares_quota_with(self.state.queue_of(self.job));
-            let is_limited = self.state.all("ResourceQuota").any(|quota| quota.namespace() == self.job.namespace());
             self.decided.decision.engine.is_some()
                 && ((shares_quota && times.job.flavor() == self.decided.decision.preemptor.flavor())
-                    || (is_limited && times.pod.namespace() == self.job.namespace()))
+                    || self.shares_resource_quota_with(times.pod))
         };
         let stopping = self.gone.iter().filter_map(|uid| self.trace.pods.get(uid));
         stopping.filter(is_awaited).map(|times| times.pod.node()).collect()
@@ -206,13 +218,20 @@ impl<'t, 'a> Wait<'t, 'a> {
     /// Whether a user has changed the preemptor, a victim, a suspended Job whose room it counts on, one of its nodes, its
     /// namespace, or a queue of its cohort.
     fn has_outside_change(&self) -> bool {
+        let nodes = self.nodes();
+        let is_counted_on = |job: &&Value| {
+            self.state.queue_of(job).shares_quota_with(self.state.queue_of(self.job))
+                || self.shares_resource_quota_with(job)
+                || self.state.pods_of(job).any(|pod| nodes.contains(pod.node()))
+        };
         let suspended = self.state.all("Job").filter(|job| job.is_suspended() && job.admitted_pods() > 0);
+        let suspended = suspended.filter(is_counted_on);
         let jobs = Vec::from_iter(self.decided.peers().map(|peer| peer.victim.job).chain(suspended).chain([self.job]));
         let is_involved = |name: &str| jobs.iter().any(|job| [job.name(), job.original_name()].contains(&name));
         self.trace.outside_changes(self.from, self.deadline).any(|(kind, name)| match kind {
             "Job" => is_involved(name),
             "Pod" => is_involved(name.trim_end_matches("-*")),
-            "Node" => self.nodes().contains(name),
+            "Node" => nodes.contains(name),
             "Namespace" => name == self.job.namespace(),
             "ClusterQueue" => self.state.cohort(self.state.queue_of(self.job)).any(|queue| queue.name() == name),
             _ => false,

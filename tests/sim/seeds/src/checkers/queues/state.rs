@@ -438,17 +438,23 @@ impl<'a> State<'a> {
             Room::Surviving => node.condition("Ready").is_some(),
             Room::AtMost(_) | Room::AtLeast(_) => is_usable(node) && !avoided.contains(&node.name()),
         });
-        let each = nodes.filter(|node| self.suits(node, demand.pod, flavor)).map(fitting);
+        let nodes = nodes.filter(|node| self.suits(node, demand.pod, flavor));
+        if claims(demand.pod).next().is_none() {
+            return nodes.map(fitting).sum();
+        }
         // The first Pod binds a claim to its node, and room that is held for another of its users does so in advance.
         let shares_claim =
             |job: &Value| claims(job.at("spec.template")).any(|it| claims(demand.pod).any(|own| own == it));
-        if claims(demand.pod).next().is_none() {
-            each.sum()
-        } else if holders.iter().any(|(job, ..)| shares_claim(job)) {
-            each.min().unwrap_or_default()
-        } else {
-            each.max().unwrap_or_default()
+        let sharers = Vec::from_iter(holders.iter().filter(|(job, ..)| shares_claim(job)));
+        if sharers.is_empty() {
+            return nodes.map(fitting).max().unwrap_or_default();
         }
+        let may_bind = |node: &&Value| {
+            sharers.iter().any(|&&(job, [admitted, _], kept)| {
+                admitted > 0 || kept > 0 || job.hold().list("nodes").iter().any(|held| held == node.name())
+            })
+        };
+        nodes.filter(may_bind).map(fitting).min().unwrap_or_default()
     }
 
     /// Whether the node's labels, its own taints and the claims allow the Pod there.

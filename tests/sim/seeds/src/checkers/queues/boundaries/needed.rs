@@ -166,14 +166,16 @@ fn a_victim_makes_room_together_with_another_job_only_if_that_jobs_queue_is_bein
 
 #[test]
 fn a_victim_is_needed_beside_a_free_node_only_if_a_promise_confines_the_preemptors_claim() {
-    boundary(check_minimal, ["data", "other"], |script, claim| {
-        let volumes = |name: &str| json!([{"persistentVolumeClaim": {"claimName": name}}]);
-        script.commit(["data", "other"].map(|name| (name, json!({"kind": "PersistentVolumeClaim"}))));
-        script.run("a", "guest", 4, &["n1"]).submit("first", "red", 4).promise("first", 1, "n1");
-        script.set("first", "spec.template.spec.volumes", volumes(claim));
-        script.submit("owner", "red", 4).set("owner", "spec.template.spec.volumes", volumes("data"));
-        script.wait(1).evict_for("owner", &["a"]);
-    });
+    for wrong in [("other", "n1"), ("data", "n2")] {
+        boundary(check_minimal, [("data", "n1"), wrong], |script, (claim, node)| {
+            let volumes = |name: &str| json!([{"persistentVolumeClaim": {"claimName": name}}]);
+            script.commit(["data", "other"].map(|name| (name, json!({"kind": "PersistentVolumeClaim"}))));
+            script.run("a", "guest", 4, &["n1"]).submit("first", "red", 4).promise("first", 1, node);
+            script.set("first", "spec.template.spec.volumes", volumes(claim));
+            script.submit("owner", "red", 4).set("owner", "spec.template.spec.volumes", volumes("data"));
+            script.wait(1).evict_for("owner", &["a"]);
+        });
+    }
 }
 
 #[test]

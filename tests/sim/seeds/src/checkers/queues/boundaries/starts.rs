@@ -162,3 +162,27 @@ fn resuming_a_job_excuses_a_preemptor_only_if_it_was_returning_its_room() {
         script.end("a-0", "Failed").end("c-0", "Failed").wait(1).act("patch", "Job c {}").wait(9);
     });
 }
+
+#[test]
+fn resuming_a_job_excuses_a_preemptor_only_if_their_room_is_related() {
+    boundary(check, ["all", "other"], |script, cohort| {
+        script.run("a", "guest", 8, &["n1"]).run("paused", "blue", 8, &["n2"]).submit("owner", "red", 8);
+        script.set("blue", "spec.cohortName", json!(cohort)).set("paused", "spec.suspend", json!(true));
+        script.wait(1).evict_for("owner", &["a"]).end("a-0", "Failed").end("paused-0", "Failed");
+        script.wait(1).act("patch", "Job paused {}").wait(9);
+    });
+}
+
+#[test]
+fn a_preemptor_waits_for_a_whole_eviction_only_if_that_includes_its_own_victim() {
+    boundary(check, ["array", "b"], |script, evicted| {
+        script.run("array", "guest", 4, &["n1", "n1"]).run("b", "guest", 8, &["n2"]);
+        script.set("array", "status.queue.admission.minCount", json!(1));
+        script.submit("owner", "red", 4).submit("other", "blue", 4).wait(1).decide("owner", &["array"]);
+        let chosen = &mut script.decision().victims[0];
+        (chosen.is_whole, chosen.pods) = (false, vec!["array-1".to_owned()]);
+        script.preempt("array-1").wait(1).evict_for("other", &[evicted]).end("array-1", "Failed");
+        script.wait(10).end(&format!("{evicted}-0"), "Failed");
+        script.run("other", "blue", 4, &["n2"]).run("owner", "red", 4, &["n1"]).wait(9);
+    });
+}
