@@ -141,8 +141,9 @@ impl<'a> Occupants<'a> {
             let mut going = Vec::from_iter(pods.iter().filter(leaves));
             let staying = (pods.len() - going.len()) as i32;
             if let Some(holder) = holder.filter(|_| !is_stopping) {
-                // An array replaces the Pods that it needs for its minimum.
-                going.truncate(pods.len().saturating_sub(holder.admitted.kept() as usize));
+                // An array replaces the Pods that it needs for its minimum. A new leader has yet to keep room for those that ended.
+                let charged = pods.len().max(holder.admitted.count as usize);
+                going.truncate(charged.saturating_sub(holder.admitted.kept() as usize));
             }
             leaving.grace = going.iter().map(|pod| pod.grace).fold(leaving.grace, i64::max);
             leaving.pods.extend(going.iter().map(|pod| pod.uid.clone()));

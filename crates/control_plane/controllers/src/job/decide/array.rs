@@ -23,6 +23,8 @@ pub(super) struct Budget {
     pub allowed: usize,
     /// How many it would create with unlimited quota.
     pub due: usize,
+    /// The count that stays charged between Pods.
+    floor: i32,
 }
 
 /// Writes `minCount` of an admitted array, and returns its budget.
@@ -34,10 +36,13 @@ pub(super) fn budget(turn: &mut Turn<'_>, pods: &Pods<'_>, work: Work) -> Option
         minimum => minimum.filter(|_| turn.is_newly_admitted || admission.run_seconds.is_none())?,
     };
     let (stored, alive) = (turn.stored_pods(), count(pods.alive()));
+    // The room of a preempted Pod goes to its preemptor, so the minimum needs other room.
+    let preempted = count(turn.snapshot.pods.iter().filter(|pod| pod.preempted && !pod.is_terminal()).count());
     let admission = turn.status.queue.as_mut()?.admission.as_mut()?;
     admission.min_count = minimum.min(work.runnable).max(1);
-    let allowed = (admission.count - stored).max(floor(admission) - alive).min(admission.count - alive);
-    Some(Budget { allowed: usize::try_from(allowed).unwrap_or_default(), due: 0 })
+    let floor = if admission.min_count > 1 { admission.min_count + preempted } else { 0 };
+    let allowed = (admission.count - stored).max(floor - alive).min(admission.count - alive);
+    Some(Budget { allowed: usize::try_from(allowed).unwrap_or_default(), due: 0, floor })
 }
 
 fn promise(turn: &Turn<'_>) -> Option<JobHold> {
@@ -59,15 +64,10 @@ pub(super) fn rest_of_promise(turn: &Turn<'_>) -> Option<JobHold> {
     promise(turn).map(|it| JobHold { count: it.count - turn.active_change.max(0), ..it }).filter(|it| it.count > 0)
 }
 
-/// The count that stays charged between Pods.
-fn floor(admission: &JobAdmission) -> i32 {
-    if admission.min_count > 1 { admission.min_count } else { 0 }
-}
-
 impl Budget {
     /// Writes `count` and `pending`. `existing`: the Pods that have not ended, without those of this reconcile.
     pub(super) fn settle(self, admission: &mut JobAdmission, existing: usize) {
-        let needed = count(existing + self.due.min(self.allowed)).max(floor(admission));
+        let needed = count(existing + self.due.min(self.allowed)).max(self.floor);
         admission.count = admission.count.min(needed);
         admission.pending = (count(existing + self.due) - admission.count).clamp(0, count(self.due));
     }

@@ -65,6 +65,20 @@ fn a_minimum_above_one_stays_charged() {
 }
 
 #[test]
+fn a_preempted_pod_does_not_count_towards_the_minimum() {
+    let mut world = array(3);
+    world.job.metadata.as_mut().unwrap().annotations.insert(api::queue::MIN_PARALLELISM.into(), "2".into());
+    world.grant();
+    world.report_all(Phase::Running);
+    let first = world.created.clone();
+    world.preempt(&first[2]);
+    first[..2].iter().for_each(|pod| world.report(pod, Phase::Succeeded));
+    assert_eq!(quota(&mut world), (3, 0, 3));
+    world.report(&first[2], Phase::Failed);
+    assert_eq!(quota(&mut world), (2, 1, 2));
+}
+
+#[test]
 fn only_pods_that_could_be_created_are_pending() {
     for per_index in [None, Some(3)] {
         let mut world = array(4);

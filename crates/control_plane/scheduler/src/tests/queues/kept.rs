@@ -1,5 +1,6 @@
 //! Capacity that is kept for a Job: reserved, promised, granted or vacated.
 
+use api::meta::Object;
 use api::proto::batch_v1::{JobEviction, JobHold};
 use serde_json::json;
 
@@ -277,4 +278,17 @@ fn a_new_leader_keeps_room_for_a_retry_before_the_ended_pod_of_an_array() {
     lab.change_leader();
     lab.advance(1);
     assert_eq!(kept_on(&lab, "retry"), ["n0"]);
+}
+
+#[test]
+fn a_new_leader_leaves_a_preemptor_the_room_of_an_array_whose_other_pods_have_ended() {
+    let mut lab = lab(3, &[("owner", 8), ("guest", 16)]);
+    let minimum = json!({"metadata": {"annotations": {api::queue::MIN_PARALLELISM: "2"}}});
+    lab.run("array", job("guest", 8, FOREVER).pods(9, 3).with(minimum));
+    lab.run("mine", job("owner", 8, FOREVER));
+    let promised = kept_on(&lab, "mine");
+    lab.jobs.get_mut("array").unwrap().tasks.retain(|_, task| task.pod.is_deleting());
+    lab.change_leader();
+    lab.advance(1);
+    assert_eq!((kept_on(&lab, "mine"), kept_on(&lab, "array").len()), (promised, 2));
 }
