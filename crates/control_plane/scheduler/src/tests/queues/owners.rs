@@ -80,6 +80,17 @@ fn half_of_the_gpus_come_with_half_of_the_cpus() {
 }
 
 #[test]
+fn no_cpus_come_with_a_gpu_quota_of_zero() {
+    let mut lab = teams();
+    lab.queue("guest", 0, json!({}));
+    let mut quota = groups(&[("any", 0)]);
+    quota.as_array_mut().unwrap().push(only_cpus(16)["spec"]["resourceGroups"][0].clone());
+    quota[1]["flavors"][0]["name"] = json!("f");
+    lab.queue("etl", 0, json!({"spec": {"resourceGroups": quota}}));
+    assert_eq!(contest(lab, using("guest", 1, 16).gang(2), using("etl", 0, 2)), (1, 2));
+}
+
+#[test]
 fn the_cpus_of_an_unstored_grant_do_not_put_a_queue_over_its_half() {
     let mut lab = teams();
     lab.run("running", using("a", 1, 16).on(0));
