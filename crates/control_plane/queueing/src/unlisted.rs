@@ -66,7 +66,8 @@ impl Engine {
     fn allowance(&self, queue: &Queue, resource: &str, amounts: &Amounts) -> Option<i128> {
         let owned = self.pools[&queue.pool].lendable.get(resource).unwrap_or(&0);
         let unowned = (self.capacity.get(resource)? - owned).max(0);
-        let listed = amounts.iter().filter(|it| queue.layout.lists(it.0));
+        // An amount of zero counts, so that a quota of zero has an allowance of zero.
+        let listed = amounts.iter().filter(|(name, _)| queue.layout.lists(name));
         listed.filter_map(|(name, amount)| Some(unowned.saturating_mul(*amount) / self.capacity.get(name)?)).max()
     }
 
