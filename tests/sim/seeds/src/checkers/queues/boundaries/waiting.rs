@@ -173,3 +173,14 @@ fn a_job_that_exceeds_its_cohort_may_reserve_only_if_its_resource_quota_makes_it
         script.set("large", "spec", json!({"completions": 3, "parallelism": 3})).wait(9);
     });
 }
+
+#[test]
+fn a_job_that_exceeds_its_cohort_blocks_a_strict_queue_only_if_its_resource_quota_makes_it_run_in_waves() {
+    boundary(check_idle, [20, 24], |script, cpus| {
+        script.commit([("quota", json!({"kind": "ResourceQuota", "spec": {"hard": {"requests.cpu": cpus}}}))]);
+        script.set("red", "spec.queueingStrategy", json!("StrictFIFO"));
+        beside_room(script).run("b", "blue", 1, &["n2"]).submit("large", "red", 8);
+        script.set("large", "spec", json!({"completions": 3, "parallelism": 3}));
+        script.set("a", "status.queue.sequence", json!(1)).wait(9);
+    });
+}
