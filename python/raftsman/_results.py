@@ -30,6 +30,7 @@ class Results:
         self.cli, self.job = cli, job
         # The cause of each failed task, from the watch.
         self.failures: dict[int, Event] = {}
+        self._resumed_without_files: set[int] = set()
         self._explanations: dict[tuple[str, int | None], str] = {}
 
     def fetch(self, tasks: set[int], status: Event) -> dict[int, Outcome]:
@@ -47,6 +48,8 @@ class Results:
                 kind, data = records.pop(call, (None, b""))
                 if kind == journal.RETURNED:
                     outcomes[call] = load_result(data, place)
+                    if call in self._resumed_without_files:
+                        notify(journal.missing_files_warning(f"call {call}, in {place},"))
                 elif kind == journal.RAISED:
                     outcomes[call] = None, load_exception(data, place)
                 else:
@@ -77,7 +80,10 @@ class Results:
                     raise ClusterError(problem)
                 for task in list(missing):
                     with contextlib.suppress(FileNotFoundError):
-                        records.update(journal.read(str(Path(directory, area, str(task), journal.FILE))))
+                        path = str(Path(directory, area, str(task), journal.FILE))
+                        records.update(journal.read(path))
+                        if self.job.collects:
+                            self._resumed_without_files |= journal.resumed_without_files(path)
                         missing.remove(task)
             if not missing & expected:
                 break

@@ -47,7 +47,7 @@ class Collecting(Task):
         assert self.ran.returncode not in (0, 247)
         between()
         assert self.attempt() == [None] * 3 and self.ran.returncode == 0
-        assert os.listdir(self.directory / journal.DIRECTORY) == ["journal"]
+        assert sorted(os.listdir(self.directory / journal.DIRECTORY)) == ["current", "journal", "progress"]
         runs = (self.directory / "calls").read_text().count("a")
         assert runs == 1 or "repeat" in self.log
         return runs, {it.name: "".join(sorted(it.read_text())) for it in self.directory.glob("out/*")}
@@ -141,4 +141,4 @@ def test_a_task_that_failed_after_its_calls_repeats_them(task, write, names):
 
 
 def test_a_single_call_needs_no_snapshot(task):
-    assert task.map(lambda _: os.listdir(".raftsman-results"), "a") == [["journal"]]
+    assert task.map(lambda _: sorted(os.listdir(".raftsman-results")), "a") == [["journal", "progress"]]

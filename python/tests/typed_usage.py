@@ -1,8 +1,9 @@
 """Checked by mypy, not run. With --strict, an unused `type: ignore` is an error."""
 
 from collections.abc import Iterator
+from pathlib import Path
 
-from raftsman import Executor, Future
+from raftsman import Executor, Future, checkpoint_dir
 from typing_extensions import assert_type
 
 
@@ -15,4 +16,5 @@ with Executor(upload=".", cpu=2) as pool:
     assert_type(pool.submit_many(score, [0.1]), list[Future[str]])
     assert_type(pool.map(score, [0.1]), Iterator[str])
     pool.submit(score, "high")  # type: ignore[arg-type]
+assert_type(checkpoint_dir(), Path)
 Executor(memroy="1Gi")  # type: ignore[call-arg]

@@ -9,12 +9,14 @@ import os
 import sys
 from struct import Struct
 
-from . import journal, pickling
+from . import flags, journal, pickling
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    import mmap
     from typing import Any
 
+    from .progress import Progress
     from .snapshot import Snapshot
 
 OFFSET = Struct("<Q")
@@ -41,36 +43,88 @@ class Calls:
         except ModuleNotFoundError as error:
             raise ModuleNotFoundError(f"{error} on the node{MISSING_MODULE}", name=error.name) from error
 
-    def run(self, calls: list[int], output: int) -> None:
-        """Appends each call's outcome to the journal."""
+
+class Runner:
+    """Runs calls in the supervisor's child, and appends their outcomes to the journal.
+
+    A call that was told to stop has no outcome, because it may have returned or raised only for that reason.
+    """
+
+    def __init__(self, calls: Calls, output: int, progress: "Progress", shared: "mmap.mmap") -> None:
+        self.calls = calls
+        self.output = output
+        self.progress = progress
+        self.shared = shared
+        self.process = os.getpid()
+
+    def run(self, remaining: list[int]) -> None:
         # A crashed sibling has moved the position of the inherited file.
-        self.file = open(self.file.name, "rb")
+        self.calls.file = open(self.calls.file.name, "rb")
+        self.progress.select(remaining[0])
         try:
-            function = self.load()
+            function = self.calls.load()
         except BaseException as error:
             data = pickling.report(error)
-            for call in calls:
-                journal.append(output, call, journal.RAISED, data)
+            if self.begin_recording():
+                self.progress.mark()
+                for call in remaining:
+                    journal.append(self.output, call, journal.RAISED, data)
+            self.shared[flags.RECORDING] = False
             return
-        for call in calls:
-            self.run_one(function, call, output)
+        for call in remaining:
+            if self.shared[flags.STOP_SIGNAL]:
+                return
+            self.run_one(function, call)
+            self.shared[flags.RECORDING] = False
 
-    def run_one(self, function: "Any", call: int, output: int) -> None:
-        journal.append(output, call, journal.STARTED)
-        os.putenv(CURRENT_CALL, str(call))
-        process, problem = os.getpid(), ""
+    def run_one(self, function: "Any", call: int) -> None:
+        self.start(call)
         try:
-            args, kwargs = self.load(call)
+            args, kwargs = self.calls.load(call)
+            # A handler that an import or an earlier call installed may have taken the signal.
+            if self.shared[flags.STOP_SIGNAL]:
+                return
             result = function(*args, **kwargs)
-            problem = "the result cannot be pickled: "
-            kind, data = journal.RETURNED, pickling.dumps(result)
         except BaseException as error:
-            if os.getpid() != process:
+            if os.getpid() != self.process:
                 raise
-            kind, data = journal.RAISED, pickling.report(error, problem)
-        if os.getpid() != process:
+            if self.begin_recording():
+                self.record(call, journal.RAISED, pickling.report(error))
+            else:
+                pickling.log(error)
+            return
+        if os.getpid() != self.process:
             # The function has forked, and only the parent may go on.
             sys.exit(0)
-        if self.snapshot:
-            self.snapshot.update(call if kind == journal.RETURNED else None)
-        journal.append(output, call, kind, data)
+        if not self.begin_recording():
+            print(f"raftsman: call {call} returned after it was told to stop, so it has no result", file=sys.stderr)
+            return
+        try:
+            data = pickling.dumps(result)
+        except BaseException as error:
+            self.record(call, journal.RAISED, pickling.report(error, "the result cannot be pickled: "))
+        else:
+            self.record(call, journal.RETURNED, data)
+
+    def start(self, call: int) -> None:
+        note = b""
+        # Only a task with several calls and `collect=` has a snapshot.
+        if self.calls.snapshot and self.progress.has_saved(call):
+            note = journal.WITHOUT_FILES
+            print(f"raftsman: {journal.missing_files_warning(f'call {call}')}", file=sys.stderr)
+        journal.append(self.output, call, journal.STARTED, note)
+        os.putenv(CURRENT_CALL, str(call))
+        self.progress.select(call)
+
+    def begin_recording(self) -> bool:
+        """Returns whether the outcome counts. The supervisor uses the two flags in the opposite order."""
+        self.shared[flags.RECORDING] = True
+        return not self.shared[flags.STOP_SIGNAL]
+
+    def record(self, call: int, kind: int, data: bytes) -> None:
+        if self.calls.snapshot:
+            self.calls.snapshot.update(call if kind == journal.RETURNED else None)
+        self.progress.mark()
+        journal.append(self.output, call, kind, data)
+        if kind == journal.RETURNED:
+            self.progress.remove(call)

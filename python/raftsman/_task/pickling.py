@@ -58,8 +58,8 @@ def dumps(value: object) -> bytes:
     return buffer.getvalue()
 
 
-def report(error: BaseException, problem: str = "") -> bytes:
-    """Logs an exception, and returns the data of its record. With `problem`, the caller gets a RemoteError."""
+def log(error: BaseException) -> str:
+    """Prints an exception's traceback, and returns it."""
     import contextlib
     import traceback
 
@@ -67,6 +67,14 @@ def report(error: BaseException, problem: str = "") -> bytes:
     text = "".join(traceback.format_exception(type(error), error, frames))
     with contextlib.suppress(OSError, ValueError):
         print(text, end="", file=sys.stderr, flush=True)
+    return text
+
+
+def report(error: BaseException, problem: str = "") -> bytes:
+    """Logs an exception, and returns the data of its record. With `problem`, the caller gets a RemoteError."""
+    import traceback
+
+    text = log(error)
     summary = problem + "".join(traceback.format_exception_only(error)).strip()
     try:
         pickled = b"" if problem else dumps(error if round_trips(error) else (type(error), error.args, vars(error)))

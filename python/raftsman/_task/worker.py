@@ -10,8 +10,9 @@ import gc
 import os
 import sys
 
-from . import journal
-from .calls import CURRENT_CALL, Calls
+from . import flags, journal, shutdown
+from .calls import CURRENT_CALL, Calls, Runner
+from .progress import Progress
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -19,7 +20,18 @@ if TYPE_CHECKING:
 else:
     import _signal as signal
 
-FORWARDED = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2)
+# Each of these tells the task to stop. SIGCONT is left out, because it also follows a pause.
+FORWARDED = (
+    signal.SIGTERM,
+    signal.SIGINT,
+    signal.SIGHUP,
+    signal.SIGQUIT,
+    signal.SIGUSR1,
+    signal.SIGUSR2,
+    signal.SIGALRM,
+    signal.SIGXCPU,
+    signal.SIGURG,
+)
 # These leave no traceback for `job why` to show.
 DEATHS = {journal.CRASHED: "ended its process", journal.KILLED: "was killed twice, probably because it ran out of memory"}
 # The cluster reports this exit code as OOMKilled, if that is what killed the earlier Pods.
@@ -37,7 +49,7 @@ def main(path: str, namespace: dict[str, object]) -> None:
     first = int(os.environ["JOB_COMPLETION_INDEX"]) * calls.chunksize
     own = range(first, min(first + calls.chunksize, calls.count))
     root = os.path.dirname(os.path.dirname(path))
-    task = Task(os.path.join(root, journal.FILE), own)
+    task = Task(root, own)
     if calls.chunksize > 1:
         task.begin_pass()
     is_restored = False
@@ -73,13 +85,24 @@ def describe(code: int) -> str:
 class Task:
     """A pass gives each call without a result one try. It began at the journal's offset `since`."""
 
-    def __init__(self, path: str, calls: range) -> None:
-        self.path, self.marker, self.calls = path, path + ".pass", calls
-        self.output = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o666)
+    def __init__(self, root: str, calls: range) -> None:
+        self.root = root
+        self.path = os.path.join(root, journal.FILE)
+        self.calls = calls
+        # Without its directory, the node agent would count a new journal as progress.
+        self.progress = Progress(os.path.dirname(self.path), calls)
+        self.output = os.open(self.path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o666)
         self.since = self.refresh()
+        self.progress.journal_size = self.since
         # Results up to this offset have lost their files, so their calls run again.
         self.stale = self.since if journal.COLLECTS in os.environ else 0
         self.child, self.is_stopping = 0, False
+        self.shared = flags.create()
+        self.marker = f"{self.progress.directory}/pass"
+        # The last attempt may have ended between a call's record and the removal of its directory.
+        for call in self.progress.saved_calls():
+            if call in self.records and self.records[call][0] == journal.RETURNED:
+                self.progress.remove(call)
 
     def refresh(self) -> int:
         self.records, end = journal.scan(self.path)
@@ -115,7 +138,11 @@ class Task:
         if fields[2:] == [host]:
             self.since = int(fields[0])
             if (suspect := self.unfinished()) is not None:
-                journal.append(self.output, suspect, journal.KILLED if str(suspect) == fields[1] else journal.INTERRUPTED)
+                if str(suspect) == fields[1]:
+                    self.progress.mark()
+                    journal.append(self.output, suspect, journal.KILLED)
+                else:
+                    journal.append(self.output, suspect, journal.INTERRUPTED)
                 self.refresh()
         with open(self.marker, "w") as file:
             file.write(f"{self.since} {suspect} {host}")
@@ -126,7 +153,10 @@ class Task:
             os.unlink(self.marker)
 
     def forward(self, number: int, _frame: object) -> None:
+        self.shared[flags.STOP_SIGNAL] = number
         self.end_pass()
+        if self.shared[flags.RECORDING]:
+            return
         try:
             os.kill(self.child, number)
         except ProcessLookupError:
@@ -138,7 +168,10 @@ class Task:
         while remaining := self.remaining():
             code = self.run_in_child(calls, remaining)
             self.refresh()
-            failure = 128 - code if code < 0 else failure
+            if code < 0:
+                failure = 128 - code
+            elif self.is_stopping:
+                failure = 128 + self.shared[flags.STOP_SIGNAL]
             # The rest of the container may be killed a moment later, and the next call would get the blame.
             if code == -signal.SIGKILL:
                 return failure
@@ -147,6 +180,7 @@ class Task:
                 calls.snapshot.check_after_exit()
             if self.is_stopping or (call := self.unfinished()) is None:
                 break
+            self.progress.mark()
             journal.append(self.output, call, journal.CRASHED, describe(code).encode())
             self.refresh()
         for call, (kind, _, _) in self.records.items():
@@ -160,13 +194,22 @@ class Task:
     def run_in_child(self, calls: Calls, remaining: list[int]) -> int:
         # The child's collections would otherwise touch, and so copy, every page.
         gc.freeze()
-        mask = signal.pthread_sigmask(signal.SIG_BLOCK, FORWARDED)
+        self.shared[flags.RECORDING] = False
+        self.shared[flags.EXITING] = False
+        mask = signal.pthread_sigmask(signal.SIG_BLOCK, (*FORWARDED, signal.SIGCHLD))
         self.child = os.fork()
         for number in FORWARDED:
             signal.signal(number, self.forward if self.child else signal.SIG_DFL)
-        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
         if not self.child:
-            calls.run(remaining, self.output)
+            signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+            child_exit = shutdown.ChildExit(self.shared)
+            try:
+                Runner(calls, self.output, self.progress, self.shared).run(remaining)
+            finally:
+                child_exit.begin()
             # A normal exit, which flushes the function's files and runs its exit handlers.
             sys.exit(0)
-        return os.waitstatus_to_exitcode(os.waitpid(self.child, 0)[1])
+        signal.pthread_sigmask(signal.SIG_SETMASK, {*mask, signal.SIGCHLD})
+        code = shutdown.wait(self.child, self.shared, self.root)
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+        return code
