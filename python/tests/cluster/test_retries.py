@@ -3,9 +3,12 @@
 import json
 import os
 import re
+import signal
+import threading
 import time
 
 import pytest
+import raftsman
 
 
 def test_a_future_waits_for_its_retries(cluster, count):
@@ -99,3 +102,95 @@ def test_exit_code_247_of_another_job_is_no_oom_kill(cluster):
     cluster.until(lambda: "Failed" in cluster.run("job", "list", "own"))
     failures = json.loads(cluster.run("job", "why", "own", "-o", "json"))["failures"]
     assert [(it["reason"], it["exitCode"]) for it in failures] == [("Error", 247)]
+
+
+@pytest.fixture
+def until_stopped(count):
+    """A function for tasks, which returns on SIGTERM. The file `count-waiting` appears when it is ready for that."""
+
+    def until_stopped():
+        signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+        count("waiting")
+        signal.sigwait([signal.SIGTERM])
+
+    return until_stopped
+
+
+def suspend_and_resume(cluster, job):
+    cluster.until((cluster.directory / "count-waiting").exists)
+    cluster.run("job", "suspend", job)
+    cluster.until(lambda: "Suspended" in cluster.run("job", "list", job))
+    cluster.run("job", "resume", job)
+
+
+def test_a_call_that_returns_on_a_suspension_runs_again(cluster, pool, count, until_stopped):
+    future = pool.submit(lambda: until_stopped() if count("call") == 1 else "whole")
+    suspend_and_resume(cluster, future.job)
+    assert future.result() == "whole"
+
+
+def test_a_call_that_returns_on_its_timeout_fails_and_is_retried(cluster, until_stopped, tmp_path):
+    pool = cluster.executor(task_timeout=3)
+    future = pool.submit(lambda: "whole" if (tmp_path / "retried").exists() else until_stopped())
+    assert isinstance(future.exception(), raftsman.TaskFailed)
+    (tmp_path / "retried").touch()
+    cluster.until(lambda: "Failed" in cluster.run("job", "list", future.job))
+    cluster.run("job", "retry", future.job, "--task-timeout=1h")
+    assert pool.attach(future.job)[0].result() == "whole"
+
+
+def test_a_call_that_leaves_a_thread_is_delivered(cluster, pool, monkeypatch):
+    script = raftsman._payload.SCRIPT.replace("worker.main", "worker.shutdown.GRACE_SECONDS = 0\nworker.main")
+    monkeypatch.setattr(raftsman._payload, "SCRIPT", script)
+    future = pool.submit(lambda: threading.Thread(target=time.sleep, args=[3600], name="prefetcher").start())
+    assert future.result() is None
+    assert "threads left running: prefetcher" in cluster.run("job", "logs", future.job)
+
+
+@pytest.fixture
+def train(until_stopped):
+    """Saves its first step, and waits to be stopped. Returns the step from which it resumed."""
+
+    def train(key):
+        state = raftsman.checkpoint_dir() / "step"
+        step = int(state.read_text()) if state.exists() else 0
+        os.makedirs("out", exist_ok=True)
+        with open(f"out/{key}", "a") as file:
+            file.write(str(step))
+        if step == 0 and key == "long":
+            state.write_text("1")
+            until_stopped()
+        return step
+
+    return train
+
+
+def test_a_call_resumes_from_its_directory_with_its_collected_files(cluster, train, tmp_path):
+    future = cluster.executor(collect="out/").submit(train, "long")
+    suspend_and_resume(cluster, future.job)
+    assert future.result() == 1
+    cluster.run("job", "download", future.job, "files")
+    assert (tmp_path / "files/0/out/long").read_text() == "01"
+
+
+def test_a_call_among_several_resumes_with_a_warning_about_its_files(cluster, train, capsys):
+    futures = cluster.executor(collect="out/").submit_many(train, ["short", "long"], chunksize=2)
+    suspend_and_resume(cluster, futures[0].job)
+    assert [future.result() for future in futures] == [0, 1]
+    assert re.findall(r"warning: call (\d+).*chunksize=1", capsys.readouterr().err) == ["1"]
+
+
+def limited_queue(cluster, name):
+    limits = ["--cpu=1", "--default-run-time=8s", "--max-run-time=8s"]
+    cluster.run("queue", "create", name, f"--cluster-queue={cluster.namespace}-{name}", *limits)
+    return cluster.executor(queue=name, cpu=0.5)
+
+
+def test_a_call_that_saves_nothing_fails_at_the_limit_of_its_queue(cluster, count, tmp_path):
+    future = limited_queue(cluster, "unsaved").submit(lambda: count("call") == 1 and time.sleep(3600))
+    assert isinstance(future.exception(), raftsman.TaskFailed)
+    assert (tmp_path / "count-call").read_text() == "x"
+
+
+def test_a_call_that_saves_continues_past_the_limit_of_its_queue(cluster, train):
+    assert limited_queue(cluster, "saved").submit(train, "long").result() == 1
