@@ -1,0 +1,189 @@
+"""One server and real agents on the loopback interface. Each node has its own processes, mounts and boot ID, and one imaginary GPU."""
+
+import base64
+import http.client
+import json
+import os
+import re
+import signal
+import ssl
+import subprocess
+import time
+import uuid
+from collections.abc import Callable
+from pathlib import Path
+
+TIMEOUT = 120
+JOBS = "/apis/batch/v1/namespaces/default/jobs"
+CORE = "/api/v1/namespaces/default"
+
+
+class Failure(Exception):
+    """The test has failed."""
+
+
+def require(condition: object, problem: str) -> None:
+    if not condition:
+        raise Failure(problem)
+
+
+def wait(what: str, probe: Callable):
+    """Returns the first true result of `probe`."""
+    deadline = time.monotonic() + TIMEOUT
+    while not (result := probe()):
+        require(time.monotonic() < deadline, f"timed out waiting for {what}")
+        time.sleep(0.2)
+    return result
+
+
+class Cluster:
+    """Lives in the current directory. Use it only under `isolation.run`, which also ends its processes."""
+
+    def __init__(self, binary: Path, nodes: int):
+        self.binary = binary
+        self.directory = Path.cwd()
+        self.data = self.directory / "server"
+        self.agents: dict[str, subprocess.Popen] = {}
+        os.environ["KUBECONFIG"] = str(self.data / "admin.kubeconfig")
+        os.environ["XDG_STATE_HOME"] = str(self.directory / "xdg-state")
+        os.environ["XDG_CACHE_HOME"] = str(self.directory / "xdg-cache")
+        subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+        self._start_server("--init", "--pod-network=false")
+        self.connection = self._connect()
+        for index in range(nodes):
+            self.boot(f"node-{index}")
+
+    def attempt(self, *arguments: object) -> subprocess.CompletedProcess:
+        """Runs the CLI. Its stdout includes its stderr."""
+        return subprocess.run(
+            [self.binary, *map(str, arguments)], timeout=TIMEOUT, text=True,
+            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+        )
+
+    def cli(self, *arguments: object) -> str:
+        result = self.attempt(*arguments)
+        require(result.returncode == 0, f"`{arguments[0]} {arguments[1]}` exited with {result.returncode}: {result.stdout.strip()}")
+        return result.stdout
+
+    def api(self, path: str, method: str = "GET", body: object = None) -> dict:
+        try:
+            return self._request(path, method, body)
+        except (OSError, http.client.HTTPException):
+            # The server has restarted, or has closed an idle connection.
+            self.connection.close()
+            return self._request(path, method, body)
+
+    def submit(self, name: str, flags: list[str], command: list[str]) -> None:
+        self.cli("job", "run", "--detach", "--image=host", f"--name={name}", *flags, "--", *command)
+
+    def condition(self, job: str, kind: str) -> dict | None:
+        conditions = self.api(f"{JOBS}/{job}").get("status", {}).get("conditions", [])
+        return next((condition for condition in conditions if condition["type"] == kind and condition["status"] == "True"), None)
+
+    def require_not_failed(self, job: str) -> None:
+        if failed := self.condition(job, "Failed"):
+            raise Failure(f"{job} failed: {failed.get('reason')}: {failed.get('message')}")
+
+    def wait_until_complete(self, job: str) -> None:
+        wait(f"{job} to complete", lambda: self.require_not_failed(job) or self.condition(job, "Complete"))
+
+    def pod_phases(self, job: str) -> list[str]:
+        return [pod["status"]["phase"] for pod in self.api(f"{CORE}/pods?labelSelector=job-name%3D{job}")["items"]]
+
+    def create_queues(self, *guest_flags: str) -> None:
+        """The queue `owner` has all GPUs, and `guest` borrows them."""
+        self.cli("queue", "create", "owner", "--cohort=all", f"--gpu={len(self.agents)}")
+        self.cli("queue", "create", "guest", "--cohort=all", "--gpu=0", *guest_flags)
+
+    def reclaim_gpus(self) -> None:
+        """Runs a Job of the owner that needs every GPU."""
+        self.submit("owner", ["--queue=owner", "--gpus=1", f"--array={len(self.agents)}", "--gang"], ["true"])
+        self.wait_until_complete("owner")
+
+    def boot(self, node: str) -> None:
+        devices = self.directory / f"{node}.cdi"
+        devices.mkdir(exist_ok=True)
+        gpu = {"name": "0", "containerEdits": {"env": [f"NODE={node}"]}}
+        (devices / "gpu.json").write_text(json.dumps({"cdiVersion": "0.6.0", "kind": "nvidia.com/gpu", "devices": [gpu]}))
+        boot_id = self.directory / f"{node}.boot-id"
+        boot_id.write_text(f"{uuid.uuid4()}\n")
+        self.agents[node] = self._start(node, [
+            "unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc",
+            "sh", "-c", 'mount --bind "$0" /proc/sys/kernel/random/boot_id || exit; "$@" & wait', boot_id,
+            self.binary, "agent", f"--kubeconfig={os.environ['KUBECONFIG']}", f"--data-dir={self.directory / node}",
+            f"--node-name={node}", "--image-root=*=/", f"--cdi-spec-dir={devices}", "--loopback-dns=false", "--pod-network=false",
+            "--eviction-hard=nodefs.available<1Gi",
+        ])
+
+    def crash(self, node: str) -> None:
+        """Kills the node's PID namespace, and returns when all its processes are gone."""
+        unshare = self.agents[node]
+        init = int(Path(f"/proc/{unshare.pid}/task/{unshare.pid}/children").read_text())
+        os.kill(init, signal.SIGKILL)
+        unshare.wait(TIMEOUT)
+
+    def save_snapshot(self) -> None:
+        self.cli("snapshot", "save", "snapshot", f"--pki-dir={self.data / 'pki'}")
+
+    def restore_paused(self) -> None:
+        """Replaces the store. The file store stays, and the agents keep running."""
+        self.server.terminate()
+        self.server.wait(TIMEOUT)
+        (self.data / "store").rename(self.directory / "replaced-store")
+        self.cli("snapshot", "restore", "snapshot", f"--data-dir={self.data}", "--name=server", "--paused")
+        self._start_server()
+
+    def diagnostics(self) -> str:
+        lines = []
+        for job in self.api(JOBS)["items"]:
+            name = job["metadata"]["name"]
+            lines += [f"--- job why {name}", self.attempt("job", "why", name).stdout.rstrip()]
+            lines += [f"--- job logs {name}", *self.attempt("job", "logs", name).stdout.splitlines()[-20:]]
+        lines.append("--- Pods")
+        for pod in self.api(f"{CORE}/pods")["items"]:
+            status = pod["status"]
+            lines.append(f"{pod['metadata']['name']} {pod['spec'].get('nodeName')} {status['phase']} {status.get('reason', '')}")
+            for condition in status.get("conditions", []):
+                if condition["type"].startswith(("raftsman.io/", "Disruption")):
+                    lines.append(f"  {condition['type']} {condition.get('reason')}: {condition.get('message', '')}")
+        lines.append("--- warning events")
+        for event in self.api(f"{CORE}/events?fieldSelector=type%3DWarning")["items"]:
+            lines.append(f"{event['involvedObject']['name']} {event['reason']}: {event['message']}")
+        return "\n".join(lines)
+
+    def _start_server(self, *flags: str) -> None:
+        command = [self.binary, "server", f"--data-dir={self.data}", "--name=server", "--advertise-address=127.0.0.1"]
+        self.server = self._start("server", [*command, "--files-min-free=1Gi", *flags])
+
+    def _start(self, name: str, command: list) -> subprocess.Popen:
+        output = self.directory / f"{name}.out"
+        log = self.directory / f"{name}.log"
+        with output.open("w") as stdout, log.open("a") as stderr:
+            process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=stdout, stderr=stderr)
+
+        def is_ready():
+            require(process.poll() is None, f"{name} has exited: {log.read_text()[-2000:]}")
+            return re.search("^ready", output.read_text(), re.MULTILINE)
+
+        wait(f"{name} to start", is_ready)
+        return process
+
+    def _connect(self) -> http.client.HTTPSConnection:
+        kubeconfig = Path(os.environ["KUBECONFIG"]).read_text()
+
+        def pem(key: str) -> str:
+            return base64.b64decode(re.search(rf'{key}-data"?: "?([\w+/=]+)', kubeconfig)[1]).decode()
+
+        identity = self.directory / "admin.pem"
+        identity.write_text(pem("client-certificate") + pem("client-key"))
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.load_verify_locations(cadata=pem("certificate-authority"))
+        context.load_cert_chain(identity)
+        return http.client.HTTPSConnection("127.0.0.1", 6443, context=context, timeout=TIMEOUT)
+
+    def _request(self, path: str, method: str, body: object) -> dict:
+        self.connection.request(method, path, None if body is None else json.dumps(body), {"Content-Type": "application/json"})
+        response = self.connection.getresponse()
+        text = response.read().decode()
+        require(response.status < 300, f"{method} {path} returned {response.status}: {text}")
+        return json.loads(text)
