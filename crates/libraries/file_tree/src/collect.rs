@@ -7,6 +7,8 @@
 //! | Ends at another regular file of the volume | That file |
 //! | Ends anywhere else | The same link, with a warning |
 //!
+//! A [verbatim](Collector::verbatim) archive is for the same volume instead. It keeps every link, and adds what the links need.
+//!
 //! A process that writes to the volume can race with the resolution of links, so the caller must be confined to the volume.
 
 use std::collections::BTreeMap;
@@ -67,18 +69,54 @@ pub struct Collector {
     roots: Vec<Arc<Root>>,
     /// Whether an entry that has vanished or cannot be archived is a warning, instead of an error.
     is_lenient: bool,
+    is_verbatim: bool,
 }
 
 impl Collector {
     pub fn new(volume: &Path, mounts: Vec<PathBuf>, is_lenient: bool) -> Collector {
-        Collector { volume: volume.to_owned(), mounts, roots: Vec::new(), is_lenient }
+        Collector { volume: volume.to_owned(), mounts, roots: Vec::new(), is_lenient, is_verbatim: false }
+    }
+
+    /// Lists `paths` under their real names, with the symlinks that lead to them, and the regular files that their symlinks
+    /// lead to. A path that does not exist is left out.
+    pub fn verbatim(volume: &Path, mounts: Vec<PathBuf>, paths: &[&Path]) -> Result<Collector, Error> {
+        let mut collector = Collector { is_verbatim: true, ..Collector::new(volume, mounts, true) };
+        let mut needed = Vec::new();
+        for path in paths {
+            let target = collector.trace(path, &mut needed);
+            needed.extend(target.ok());
+        }
+        collector.add_in_place(needed)?;
+        let mut needed = Vec::new();
+        collector.walk(&mut Warnings::default(), |entry, _| {
+            if matches!(entry.kind, Kind::Symlink(_)) {
+                let target = collector.trace(&entry.name, &mut needed);
+                needed.extend(target.ok().filter(|target| target.is_file()));
+            }
+            Ok(())
+        })?;
+        collector.add_in_place(needed)?;
+        Ok(collector)
+    }
+
+    fn add_in_place(&mut self, sources: Vec<PathBuf>) -> Result<(), Error> {
+        for source in sources {
+            let name = source.strip_prefix(&self.volume).unwrap_or(&source).to_owned();
+            self.roots.push(Arc::new(Root { name: relative_name(&name)?, source }));
+        }
+        self.keep_outermost();
+        Ok(())
     }
 
     pub fn add(&mut self, path: &Path) -> Result<(), PathError> {
         self.roots.push(Arc::new(Root { source: self.resolve(path)?, name: relative_name(path)? }));
+        self.keep_outermost();
+        Ok(())
+    }
+
+    fn keep_outermost(&mut self) {
         self.roots.sort_by(|a, b| a.name.cmp(&b.name));
         self.roots.dedup_by(|inner, outer| inner.name.starts_with(&outer.name));
-        Ok(())
     }
 
     /// Calls `visit` with every entry, parents first.
@@ -121,7 +159,9 @@ impl Collector {
             Entry::new(root, name, &path.symlink_metadata().map_err(Error::reading(&path))?)
         };
         let (mut entry, path) = (describe(root)?, root.source_of(name));
-        if let Kind::Symlink(target) = &entry.kind {
+        if let Kind::Symlink(target) = &entry.kind
+            && !self.is_verbatim
+        {
             let real = self.resolve(path.strip_prefix(&self.volume).unwrap_or(name)).ok();
             let is_in_place = path == self.volume.join(name);
             match (real.as_ref().and_then(|real| self.name_of(real)), real) {
@@ -162,6 +202,11 @@ impl Collector {
 
     /// The path on disk, without symlinks, that a container would reach by this path within the volume.
     fn resolve(&self, path: &Path) -> Result<PathBuf, PathError> {
+        self.trace(path, &mut Vec::new())
+    }
+
+    /// The same, and adds the symlinks on the way to `followed`.
+    fn trace(&self, path: &Path, followed: &mut Vec<PathBuf>) -> Result<PathBuf, PathError> {
         let parts = |path: &Path| path.iter().rev().filter(|part| *part != ".").map(OsString::from).collect::<Vec<_>>();
         let (missing, escapes) = (|| PathError::Missing(path.to_owned()), || PathError::Escapes(path.to_owned()));
         let (mut pending, mut real, mut links) = (parts(path), self.volume.clone(), 0);
@@ -182,6 +227,7 @@ impl Collector {
                 Ok(_) if links == LINKS_MAX => return Err(missing()),
                 Ok(target) => {
                     links += 1;
+                    followed.push(next);
                     let mounts = self.mounts.iter().filter(|mount| mount.is_absolute());
                     let inside = mounts.filter_map(|mount| target.strip_prefix(mount).ok());
                     let inside = inside.min_by_key(|rest| rest.as_os_str().len());

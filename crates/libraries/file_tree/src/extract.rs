@@ -46,6 +46,8 @@ pub enum Modes {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Overwrite {
     Never,
+    /// Like `Never`, but such a file or symlink is skipped instead of being an error.
+    Skip,
     /// Files and symlinks replace each other.
     Files,
     /// They also replace directories, and the reverse.
@@ -321,6 +323,7 @@ impl Place<'_> {
         fill: impl FnOnce(T) -> Result<(), Error>,
     ) -> Result<(), Error> {
         match (self.existing()?, overwrite) {
+            (Some(_), Overwrite::Skip) => return Ok(()),
             (Some(SFlag::S_IFDIR), Overwrite::Never | Overwrite::Files) => {
                 return Err(Error::TypeMismatch(self.path.clone()));
             }

@@ -35,6 +35,8 @@ pub enum Mode {
     Content,
     /// The results of a failed Pod. They omit what is missing or too large.
     Partial,
+    /// Collected files for the next attempt. Like `Partial`, but symlinks and empty directories stay as they are.
+    Verbatim,
     /// Files that may be in use, without limits. A missing path is a warning.
     Snapshot,
     /// The same for paths that the user has named, so a missing one is an error.
@@ -47,10 +49,15 @@ impl Mode {
             "complete" => Mode::Complete,
             "content" => Mode::Content,
             "partial" => Mode::Partial,
+            "verbatim" => Mode::Verbatim,
             "snapshot" => Mode::Snapshot,
             "selection" => Mode::Selection,
             _ => return None,
         })
+    }
+
+    fn may_omit(self) -> bool {
+        matches!(self, Mode::Partial | Mode::Verbatim)
     }
 }
 
@@ -87,10 +94,10 @@ pub fn report(result: Result<(), Error>) -> u8 {
 }
 
 /// Extracts the archive on stdin over what `directory` has. The files belong to the given user, and everybody can write them.
-pub fn extract(directory: &Path, uid: u32, gid: u32) -> Result<(), Error> {
+pub fn extract(directory: &Path, uid: u32, gid: u32, overwrite: Overwrite) -> Result<(), Error> {
     enter(directory)?;
     setgid(Gid::from_raw(gid)).and_then(|()| setuid(Uid::from_raw(uid))).map_err(io::Error::from)?;
-    let options = Options { modes: Modes::Shared, overwrite: Overwrite::All, limits: Limits::BUNDLE };
+    let options = Options { modes: Modes::Shared, overwrite, limits: Limits::BUNDLE };
     file_tree::extract(DiskGuard(io::stdin()), Path::new("/"), options)?;
     Ok(())
 }
@@ -103,26 +110,14 @@ pub fn pack(directory: &Path, paths: &[&str], mode: Mode) -> u8 {
         return report(Err(error));
     }
     warnings.lines().for_each(|line| eprintln!("{line}"));
-    if mode == Mode::Partial && warnings.has_omissions { exit_codes::OMITTED } else { 0 }
+    if mode.may_omit() && warnings.has_omissions { exit_codes::OMITTED } else { 0 }
 }
 
 fn write_archive(directory: &Path, paths: &[&str], mode: Mode, warnings: &mut Warnings) -> Result<(), Error> {
     use file_tree::Error::{TooLarge, TooManyEntries};
     enter(directory)?;
     let is_live = matches!(mode, Mode::Snapshot | Mode::Selection);
-    let mounts = std::env::var("RAFTSMAN_MOUNT_PATHS").unwrap_or_else(|_| "/work".to_owned());
-    let mounts = mounts.lines().map(PathBuf::from).collect();
-    let mut collector = Collector::new(Path::new("/"), mounts, is_live || mode == Mode::Partial);
-    for path in paths.iter().map(Path::new) {
-        match collector.add(path) {
-            Ok(()) => {}
-            Err(PathError::Tree(error)) => return Err(error.into()),
-            Err(_) if matches!(mode, Mode::Partial | Mode::Snapshot) => {
-                warnings.add("a collected path does not exist in the volume", path);
-            }
-            Err(error) => return Err(Error::Path(error)),
-        }
-    }
+    let collector = collector(paths, mode, warnings)?;
     let out = BufWriter::with_capacity(BUFFER_BYTES, raw_stdout()?);
     let limits = if is_live { Limits::NONE } else { Limits::BUNDLE };
     let mut writer = Writer::new(out, Attributes::Normalized, limits);
@@ -135,7 +130,7 @@ fn write_archive(directory: &Path, paths: &[&str], mode: Mode, warnings: &mut Wa
             match if is_live { writer.write_current(&entry) } else { writer.write(&entry).map(|()| true) } {
                 Ok(true) => {}
                 Ok(false) => warnings.add("files changed while they were read, and may be incomplete", &entry.name),
-                Err(TooLarge(_) | TooManyEntries(_)) if mode == Mode::Partial => {
+                Err(TooLarge(_) | TooManyEntries(_)) if mode.may_omit() => {
                     warnings.has_omissions = true;
                     warnings.add("omitted what exceeds 5 GiB or 200,000 entries", &entry.name);
                 }
@@ -148,6 +143,27 @@ fn write_archive(directory: &Path, paths: &[&str], mode: Mode, warnings: &mut Wa
         writer.finish()?;
     }
     Ok(())
+}
+
+fn collector(paths: &[&str], mode: Mode, warnings: &mut Warnings) -> Result<Collector, Error> {
+    let mounts = std::env::var("RAFTSMAN_MOUNT_PATHS").unwrap_or_else(|_| "/work".to_owned());
+    let mounts = mounts.lines().map(PathBuf::from).collect();
+    let paths = Vec::from_iter(paths.iter().map(Path::new));
+    if mode == Mode::Verbatim {
+        return Ok(Collector::verbatim(Path::new("/"), mounts, &paths)?);
+    }
+    let mut collector = Collector::new(Path::new("/"), mounts, !matches!(mode, Mode::Complete | Mode::Content));
+    for path in paths {
+        match collector.add(path) {
+            Ok(()) => {}
+            Err(PathError::Tree(error)) => return Err(error.into()),
+            Err(_) if matches!(mode, Mode::Partial | Mode::Snapshot) => {
+                warnings.add("a collected path does not exist in the volume", path);
+            }
+            Err(error) => return Err(Error::Path(error)),
+        }
+    }
+    Ok(collector)
 }
 
 /// Without the line buffering of [`io::stdout`].

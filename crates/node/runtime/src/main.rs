@@ -42,8 +42,8 @@ const USAGE: &str = "usage: raftsman-runtime fork-server PADDING (run by the age
        raftsman-runtime check-devices (run by the agent)
        raftsman-runtime filter < PROFILE (run by the agent)
        raftsman-runtime unpack DIRECTORY < LAYER (run by the agent)
-       raftsman-runtime extract DIRECTORY UID GID < TAR (run by the agent)
-       raftsman-runtime pack DIRECTORY complete|content|partial|snapshot|selection PATH... > TAR (run by the agent)
+       raftsman-runtime extract|extract-missing DIRECTORY UID GID < TAR (run by the agent)
+       raftsman-runtime pack DIRECTORY complete|content|partial|verbatim|snapshot|selection PATH... > TAR (run by the agent)
        raftsman-runtime hold (run by raftsman volume cp)
        raftsman-runtime tar-create PATH > TAR (run by raftsman volume cp)
        raftsman-runtime tar-extract DIRECTORY [--force] < TAR (run by raftsman volume cp)";
@@ -73,8 +73,11 @@ fn main() -> ExitCode {
             println!("{digest}");
             0
         }),
-        ["extract", dir, uid, gid] => match (uid.parse(), gid.parse()) {
-            (Ok(uid), Ok(gid)) => Ok(files::report(files::extract(Path::new(dir), uid, gid))),
+        [verb @ ("extract" | "extract-missing"), dir, uid, gid] => match (uid.parse(), gid.parse()) {
+            (Ok(uid), Ok(gid)) => {
+                let overwrite = if verb == "extract" { Overwrite::All } else { Overwrite::Skip };
+                Ok(files::report(files::extract(Path::new(dir), uid, gid, overwrite)))
+            }
             _ => Err(USAGE.to_owned()),
         },
         ["pack", dir, mode, ref paths @ ..] => files::Mode::named(mode)
