@@ -1,10 +1,15 @@
 //! Checkpoints: a directory of a `files` volume that each attempt of a task passes on to the next.
 
-use proto::batch_v1::{Job, JobCheckpoints, JobSpec};
-use proto::core_v1::{FilesCheckpoint, PodSpec};
+use std::path::Path;
 
-use crate::files;
+use proto::batch_v1::{Job, JobCheckpoints, JobSpec};
+use proto::core_v1::{FilesCheckpoint, PodSpec, PodStatus};
+
 use crate::meta::Object;
+use crate::{condition, files};
+
+/// The cluster version from which collected files continue with a checkpoint, and a gang restarts from one attempt.
+pub const SETS_SINCE: u32 = 5;
 
 /// The Pod condition that says whether an attempt has stored a checkpoint. Its reasons follow.
 pub const CONDITION: &str = "raftsman.io/CheckpointStored";
@@ -26,6 +31,93 @@ pub const CONTINUATIONS_MAX: i32 = 10_000;
 
 /// Keeps the IDs of checkpoints apart from those of results.
 const ID_SUFFIX: &str = "-checkpoint";
+
+/// Follows a checkpoint's ID in that of its collected files.
+pub const COLLECTED_SUFFIX: &str = ".collected";
+/// The warning of results that lack collected files.
+pub const INCOMPLETE: &str = "these results may be incomplete: collected files of an earlier attempt could not be restored \
+    with its checkpoint; `job download --list` shows what that attempt has left";
+
+/// The checkpoint of the Python executor.
+const EXECUTOR: &str = ".raftsman-results";
+/// If the executor has created this directory, the rest of its checkpoint is bookkeeping.
+pub const EXECUTOR_PROGRESS: &str = ".raftsman-results/progress";
+/// The executor passes collected files on by its own rules, unless its only call has saved files here.
+pub const EXECUTOR_SINGLE_CALL: &str = ".raftsman-results/progress/single";
+
+/// Whether a checkpoint's path is that of the Python executor.
+pub fn is_executor(path: &str) -> bool {
+    Path::new(path) == Path::new(EXECUTOR)
+}
+
+/// The collected paths that are not part of the checkpoint at `path`.
+pub fn collected_beside(path: &str, collected: &[String]) -> Vec<String> {
+    let parts = |path| Path::new(".").join(path);
+    collected.iter().filter(|other| !parts(other.as_str()).starts_with(parts(path))).cloned().collect()
+}
+
+/// What became of the checkpoint of one Pod.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// [`STORED`].
+    Stored,
+    /// [`CONTINUED`].
+    Continued,
+    /// [`NOT_CONTINUED`] with something new.
+    BeyondLimit,
+    /// [`NOTHING_NEW`].
+    NothingNew,
+    /// [`NOT_CONTINUED`] without anything new.
+    NothingToContinue,
+    /// [`FAILED`].
+    Failed,
+}
+
+impl Outcome {
+    const ALL: [Outcome; 6] = [
+        Outcome::Stored,
+        Outcome::Continued,
+        Outcome::BeyondLimit,
+        Outcome::NothingNew,
+        Outcome::NothingToContinue,
+        Outcome::Failed,
+    ];
+
+    /// `None` until the node has reported it.
+    pub fn of(status: &PodStatus) -> Option<Outcome> {
+        let found = condition::find(&status.conditions, CONDITION)?;
+        let is_meant = |it: &Outcome| it.reason() == found.reason && it.has_saved() == (found.status == "True");
+        Outcome::ALL.into_iter().find(is_meant)
+    }
+
+    /// The reason of the Pod's condition.
+    pub fn reason(self) -> &'static str {
+        match self {
+            Outcome::Stored => STORED,
+            Outcome::Continued => CONTINUED,
+            Outcome::BeyondLimit | Outcome::NothingToContinue => NOT_CONTINUED,
+            Outcome::NothingNew => NOTHING_NEW,
+            Outcome::Failed => FAILED,
+        }
+    }
+
+    /// The status of that condition: whether the program has saved something new, and that is stored.
+    pub fn has_saved(self) -> bool {
+        matches!(self, Outcome::Stored | Outcome::Continued | Outcome::BeyondLimit)
+    }
+
+    /// Whether the Pod has exited with the checkpoint's `exitCode`.
+    pub fn asks_to_continue(self) -> bool {
+        matches!(self, Outcome::Continued | Outcome::BeyondLimit | Outcome::NothingToContinue)
+    }
+}
+
+/// Whether an attempt has made progress, from the outcomes of its Pods. In a gang, often only one rank saves, but all go back if
+/// one cannot store its part.
+pub fn made_progress(outcomes: impl IntoIterator<Item = Outcome>, is_gang: bool) -> bool {
+    let outcomes = Vec::from_iter(outcomes);
+    outcomes.iter().any(|outcome| outcome.has_saved()) && !(is_gang && outcomes.contains(&Outcome::Failed))
+}
 
 /// The Pod's checkpoint. There is at most one.
 pub fn of_pod(spec: &PodSpec) -> Option<&FilesCheckpoint> {
@@ -51,7 +143,7 @@ pub fn is_id(group: &str) -> bool {
 pub fn set_id(job: &mut Job) {
     if job.spec.as_ref().and_then(of_job).is_some() && id(job).is_none() {
         let id = format!("{}{ID_SUFFIX}", job.uid());
-        job.status.get_or_insert_default().checkpoints = Some(JobCheckpoints { id, rewinds: 0 });
+        job.status.get_or_insert_default().checkpoints = Some(JobCheckpoints { id, ..JobCheckpoints::default() });
     }
 }
 
@@ -59,7 +151,17 @@ pub fn set_id(job: &mut Job) {
 pub fn stamp(pod: &mut PodSpec, series: Option<&JobCheckpoints>) {
     let sources = pod.volumes.iter_mut().filter_map(|volume| volume.volume_source.as_mut()?.files.as_mut());
     for checkpoint in sources.filter_map(|source| source.checkpoint.as_mut()) {
-        JobCheckpoints { id: checkpoint.id, rewinds: checkpoint.rewinds } = series.cloned().unwrap_or_default();
+        JobCheckpoints { id: checkpoint.id, rewinds: checkpoint.rewinds, attempt: checkpoint.attempt } =
+            series.cloned().unwrap_or_default();
+        checkpoint.ranks = 0;
+    }
+}
+
+/// Tells a new Pod that [`stamp`] has given an attempt how many ranks take part in it.
+pub fn stamp_ranks(pod: &mut PodSpec, ranks: i32) {
+    let sources = pod.volumes.iter_mut().filter_map(|volume| volume.volume_source.as_mut()?.files.as_mut());
+    for checkpoint in sources.filter_map(|source| source.checkpoint.as_mut()).filter(|it| it.attempt != 0) {
+        checkpoint.ranks = ranks;
     }
 }
 
@@ -92,4 +194,30 @@ pub fn start_from(retry: &mut Job, start: Start) -> Result<(), NoCheckpoints> {
         (Start::Previous, Some(series)) => series.rewinds = series.rewinds.saturating_add(1),
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Outcome::*;
+    use super::*;
+
+    #[test]
+    fn a_gang_makes_progress_if_one_rank_saves_and_none_fails_to_store() {
+        for (outcomes, alone, in_gang) in [
+            (&[][..], false, false),
+            (&[NothingNew, NothingToContinue], false, false),
+            (&[NothingNew, Stored], true, true),
+            (&[Continued, NothingToContinue], true, true),
+            (&[Stored, Failed], true, false),
+        ] {
+            let judged = [false, true].map(|is_gang| made_progress(outcomes.iter().copied(), is_gang));
+            assert_eq!(judged, [alone, in_gang], "{outcomes:?}");
+        }
+    }
+
+    #[test]
+    fn paths_within_the_checkpoint_are_not_stored_twice() {
+        let collected = ["state", "./state/model", "states/", "results/", "."].map(String::from);
+        assert_eq!(collected_beside("state/", &collected), ["states/", "results/", "."]);
+    }
 }

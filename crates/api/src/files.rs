@@ -1,7 +1,7 @@
 //! Files for Jobs: the volume source `files`, and which uploads and results a workload uses.
 
 use proto::batch_v1::{Job, JobSpec};
-use proto::core_v1::{FilesVolumeSource, PodSpec, Volume};
+use proto::core_v1::{FilesVolumeSource, PodSpec, PodStatus, Volume};
 
 /// The cluster version that files need.
 pub const SINCE: u32 = 3;
@@ -81,6 +81,11 @@ pub fn stored_paths(source: &FilesVolumeSource) -> impl Iterator<Item = &String>
 /// The volume with such paths. There is at most one.
 pub fn stored(spec: &PodSpec) -> Option<&Volume> {
     spec.volumes.iter().find(|volume| source(volume).is_some_and(|files| stored_paths(files).next().is_some()))
+}
+
+/// Whether the Pod's containers have exited for good, and its node has begun to store its results or its checkpoint.
+pub fn has_only_files_left(status: &PodStatus) -> bool {
+    crate::condition::find(&status.conditions, STORED_CONDITION).is_some()
 }
 
 /// Whether the Job's Pods leave results.

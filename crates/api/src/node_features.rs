@@ -17,6 +17,9 @@ pub const FILES: &str = "Files";
 /// The agent stores and restores the `checkpoint` of a `files` volume.
 pub const CHECKPOINTS: &str = "Checkpoints";
 
+/// The agent restores collected files with a checkpoint, and stores the checkpoints of a gang's attempt as one set.
+pub const CHECKPOINT_SETS: &str = "CheckpointSets";
+
 /// The agent sends stdout and stderr separately on request, and replays earlier output to an attach session.
 pub const OUTPUT_STREAMS: &str = "OutputStreams";
 
@@ -40,6 +43,7 @@ pub const ROOTLESS: &str = "Rootless";
 
 /// The features of this release's agent, sorted.
 pub const DECLARED: &[&str] = &[
+    CHECKPOINT_SETS,
     CHECKPOINTS,
     DEADLINE_SIGNAL,
     ENV_UPLOAD,
@@ -55,6 +59,7 @@ pub const DECLARED: &[&str] = &[
 
 /// The features that a Pod can require: those of every agent, and those that depend on the node's settings.
 pub const KNOWN: &[&str] = &[
+    CHECKPOINT_SETS,
     CHECKPOINTS,
     DEADLINE_SIGNAL,
     ENV_UPLOAD,
@@ -88,6 +93,7 @@ pub fn needed(spec: &PodSpec) -> Vec<String> {
     let implied = [
         crate::files::is_used(spec).then_some(FILES),
         crate::checkpoint::of_pod(spec).map(|_| CHECKPOINTS),
+        crate::checkpoint::of_pod(spec).filter(|checkpoint| checkpoint.attempt != 0).map(|_| CHECKPOINT_SETS),
         spec.run_deadline_seconds.map(|_| RUN_DEADLINE),
         spec.deadline_signal.as_ref().map(|_| DEADLINE_SIGNAL),
         crate::parameters::upload(spec).map(|_| ENV_UPLOAD),

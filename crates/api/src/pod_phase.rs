@@ -43,6 +43,11 @@ pub fn has_ended(pod: &Pod) -> bool {
     pod.status.as_ref().is_some_and(|status| Phase::of(&status.phase).has_ended())
 }
 
+/// Whether the Pod counts against its node, its queue and its ResourceQuotas: it has not ended, and does more than store files.
+pub fn holds_resources(pod: &Pod) -> bool {
+    !has_ended(pod) && !pod.status.as_ref().is_some_and(crate::files::has_only_files_left)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -196,6 +196,9 @@ types! {
     NodeSetup { counts_nodes: false },
     /// The Job controller is about to move a stuck Pod to another node.
     Relocating { counts_nodes: false },
+
+    /// The namespace or the servers have no room for more files.
+    FilesFull { counts_nodes: false },
 }
 
 impl CauseType {

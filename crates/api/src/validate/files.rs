@@ -207,7 +207,13 @@ mod tests {
             ("a", None, Some(1), "", ""),
             ("a", None, None, "1b", "c.id"),
         ] {
-            let own = FilesCheckpoint { path: path.into(), exit_code, max_continuations, id: id.into(), rewinds: 0 };
+            let own = FilesCheckpoint {
+                path: path.into(),
+                exit_code,
+                max_continuations,
+                id: id.into(),
+                ..FilesCheckpoint::default()
+            };
             let mut errors = Errors::new();
             checkpoint(&own, &Path::new("c"), &mut errors);
             assert_eq!(errors.iter().map(ToString::to_string).collect::<String>().split(':').next(), Some(field));

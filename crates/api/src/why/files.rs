@@ -3,11 +3,11 @@
 use proto::batch_v1::{Job, JobFailure};
 use proto::core_v1::{PodCondition, PodStatus};
 
-use super::RESUBMIT;
 use super::failure::MESSAGE_MAX;
+use super::{Finding, RESUBMIT};
 use crate::advice::Command;
 use crate::cause::CauseType::*;
-use crate::cause::Diagnosis;
+use crate::cause::{Diagnosed, Diagnosis};
 use crate::files::{KEPT_HOURS, STORED_CONDITION, STORING};
 use crate::meta::Object;
 use crate::{checkpoint, condition, text};
@@ -17,7 +17,29 @@ pub const RETRYING: &str = "retrying: ";
 
 /// The condition of a Pod whose containers have exited, while its node stores its results or its checkpoint.
 pub fn storing(status: &PodStatus) -> Option<&PodCondition> {
-    condition::find(&status.conditions, STORED_CONDITION).filter(|stored| stored.reason == STORING)
+    // A rank of a gang stores its checkpoint after its results.
+    let mut found = [STORED_CONDITION, checkpoint::CONDITION].into_iter();
+    found.find_map(|kind| condition::find(&status.conditions, kind).filter(|stored| stored.reason == STORING))
+}
+
+/// Puts a wait for files before what else is known of a Job that is failing, suspended or evicted.
+pub(super) fn add_storing(job: &Job, found: Finding) -> Finding {
+    let waiting = job.status.as_ref().and_then(|status| status.waiting.as_ref());
+    let Some(waiting) = waiting.filter(|waiting| waiting.reason == STORING && found.reason != STORING) else {
+        return found;
+    };
+    let why = waiting.diagnosis();
+    let line = storing_line(&why.message);
+    let next_step = transfer_step(job, &why);
+    if found.line.is_empty() {
+        return Finding::new(STORING, line, next_step).because(&why);
+    }
+    let next_step = format!("{next_step} {}", found.next_step);
+    Finding { line: format!("{line}; {}", found.line), next_step, ..found }.because(&why)
+}
+
+pub(super) fn storing_line(message: &str) -> String {
+    format!("waits for its files to be stored: {message}")
 }
 
 /// What became of the Pod's checkpoint, if its Job should show that.

@@ -120,7 +120,7 @@ fn with_lead(job: &Job, now: Instant, lead: Option<Finding>) -> (Why, Vec<Cause>
             }
         },
     };
-    let found = lost_pod::add(job, found);
+    let found = files::add_storing(job, lost_pod::add(job, found));
     let found = match unsent_data::of_job(job) {
         None => found,
         Some(loss) if found.reason.is_empty() => {

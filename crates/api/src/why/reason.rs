@@ -135,6 +135,7 @@ reasons! {
     /// The Pod could not start on its node, and was replaced by one on another.
     RELOCATED = "Relocated" { passes: true, node: true, turn: false },
     /// A rank was interrupted, and runs again without the ranks that had succeeded.
+    PAUSED_BY_RESTORE = "PausedByRestore" { passes: false, node: false, turn: false },
     GANG_RESTARTED_IN_PART = "GangRestartedInPart" { passes: false, node: false, turn: false },
     /// The Pod failed while its node was unhealthy.
     NODE_UNHEALTHY = "NodeUnhealthy" { passes: false, node: true, turn: false },

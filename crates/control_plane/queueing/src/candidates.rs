@@ -244,7 +244,7 @@ impl<'a> Occupants<'a> {
                     .rev()
                     .filter(|pod| pod[0].state == Occupancy::Running || is_due(&pod[0]))
                     .for_each(|pod| add(pod, Some(1)));
-            } else if pods.iter().all(|pod| !matches!(pod.state, Occupancy::Storing | Occupancy::Stuck)) {
+            } else if pods.iter().all(|pod| pod.state != Occupancy::Stuck) {
                 add(pods, None);
             }
         }

@@ -66,8 +66,6 @@ pub enum Occupancy {
     /// The Pod has not been created or bound yet.
     Expected,
     Running,
-    /// It has done its work, and ends once its results are stored.
-    Storing,
     /// It is terminating, or has just ended.
     Leaving,
     /// Its node is not ready, or its grace period is long over.

@@ -345,7 +345,7 @@ impl Workload {
             Some(_) if admission.min_count > 0 => admission.count.saturating_add(admission.pending),
             // A gang or work queue that was admitted with fewer Pods than it asked for keeps that size, as in Kueue.
             Some(demand) if demand.min_count == demand.count || job_demand::array_minimum(job).is_some() => {
-                demand.count
+                demand.count - admission.storing
             }
             _ => 0,
         };

@@ -182,6 +182,9 @@ impl Pods {
         if has_ended(&pod) || api::meta::Object::is_deleting(&pod) {
             self.shared.allocation.leave(&uid);
         }
+        if pod.status.as_ref().is_some_and(api::files::has_only_files_left) {
+            self.ports.release_unmapped(&uid);
+        }
         let is_listed = self.listed.is_some();
         match self.entries.get(&uid) {
             Some(Entry::Working(mailbox)) if is_listed => {

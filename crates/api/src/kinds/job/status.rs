@@ -59,6 +59,7 @@ fn queue(status: &JobStatus, errors: &mut Errors) {
         ("count", Some(admission.count.into())),
         ("minCount", Some(admission.min_count.into())),
         ("pending", Some(admission.pending.into())),
+        ("storing", Some(admission.storing.into())),
         ("granted", Some(admission.granted)),
         ("runSeconds", admission.run_seconds),
         ("requeueAfterSeconds", admission.requeue_after_seconds),
@@ -296,7 +297,8 @@ fn never_back(job: &Job, new: &JobStatus, old: &JobStatus, errors: &mut Errors) 
         errors.push(Error::invalid(&status.child("failed"), new.failed, "cannot decrease the failed counter"));
     }
     let spec = job.spec.clone().unwrap_or_default();
-    let may_shrink = is_indexed(&spec) && spec.completions == spec.parallelism;
+    let is_elastic = is_indexed(&spec) && spec.completions == spec.parallelism;
+    let may_shrink = is_elastic || super::gang::is_interrupted_whole(&spec);
     if new.succeeded < old.succeeded && !may_shrink {
         let detail = "cannot decrease the succeeded counter";
         errors.push(Error::invalid(&status.child("succeeded"), new.succeeded, detail));

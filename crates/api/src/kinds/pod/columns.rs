@@ -88,6 +88,9 @@ fn view(pod: &Pod, status: &PodStatus) -> View {
         view.reason.clone_from(&status.reason);
     }
     let finished = Phase::of(&status.phase).has_ended();
+    if finished && crate::checkpoint::Outcome::of(status) == Some(crate::checkpoint::Outcome::Continued) {
+        crate::checkpoint::CONTINUED.clone_into(&mut view.reason);
+    }
     if pod.is_deleting() && !finished {
         view.reason = match status.reason.as_str() {
             "NodeLost" => "Unknown".to_string(),

@@ -62,6 +62,13 @@ pub fn warn_of_unlisted(listed: &PodDirectories) {
     }
 }
 
+/// Whether partial results of the selected tasks wait on a node.
+pub async fn has_unsent(session: &Session, request: &ListResultsRequest, selected: &Indexes) -> bool {
+    let listed = from_node::list(session, &request.job, &request.uid).await.unwrap_or_default();
+    let mut unsent = listed.directories.iter().filter(|directory| directory.unsent);
+    unsent.any(|directory| is_selected(selected, directory.source.as_ref().and_then(|source| source.index)))
+}
+
 pub async fn list(
     session: &Session,
     transfer: &Transfer,
@@ -70,10 +77,11 @@ pub async fn list(
 ) -> Result<(), Failure> {
     require_support(session).await?;
     let (mut rows, mut warnings) = (Vec::new(), HashSet::new());
-    let mut add = |item: Item, job: &str, size: String, time: &Option<Time>| {
+    let mut add = |item: Item, note: Option<&str>, job: &str, size: String, time: &Option<Time>| {
         let age = api::time::opt(time).map(|time| api::duration::human(Utc::now() - time)).unwrap_or_default();
         let index = item.index.map_or("-".to_owned(), |index| index.to_string());
-        rows.push((item.index, [index, item.kind.name().to_owned(), item.pod, job.to_owned(), size, age]));
+        let kind = Vec::from_iter([item.kind.name()].into_iter().chain(note)).join(",");
+        rows.push((item.index, [index, kind, item.pod, job.to_owned(), size, age]));
     };
     for checkpoints in [false, true] {
         let listed =
@@ -88,7 +96,10 @@ pub async fn list(
                 listed => listed.map_err(remote::failure)?,
             };
         listed.warnings.into_iter().filter(|it| warnings.insert(it.clone())).for_each(|it| report("Warning", &it));
-        listed.results.iter().for_each(|it| add(item(it, true), &it.job, size(it.bytes), &it.time));
+        for result in &listed.results {
+            let note = result.unmatched.then_some("unmatched");
+            add(item(result, true), note, &result.job, size(result.bytes), &result.time);
+        }
     }
     let on_nodes = from_node::list(session, &request.job, &request.uid).await;
     let on_nodes = on_nodes.inspect_err(|error| report("Warning", &format!("cannot list the files on nodes: {error}")));
@@ -96,7 +107,8 @@ pub async fn list(
     warn_of_unlisted(&on_nodes);
     for directory in on_nodes.directories.iter().rev().filter(|it| it.unavailable.is_empty()) {
         if let Some(source) = directory.source.as_ref().filter(|source| is_selected(selected, source.index)) {
-            add(from_node::item(directory, &[], true), &source.job, "-".to_owned(), &directory.time);
+            let note = directory.unsent.then_some("unsent");
+            add(from_node::item(directory, &[], true), note, &source.job, "-".to_owned(), &directory.time);
         }
     }
     if rows.is_empty() {

@@ -73,7 +73,7 @@ pub struct DownloadArgs {
     /// Get the collected paths and checkpoints of running tasks as they are now, in DIR/live
     #[arg(long)]
     live: bool,
-    /// Get the whole working directory of tasks whose files could not be collected, in DIR/rescue
+    /// Get the whole working directory of tasks whose files could not be collected or stored, in DIR/rescue
     #[arg(long)]
     rescue: bool,
     /// With --live or --rescue, get this path under /work instead. Repeatable
@@ -196,7 +196,9 @@ impl Download {
             report("Warning", &api::lineage::warning(outdated));
         }
         let Some(mut text) = shortfall(&listed, &self.selected, self.args.partial) else { return Ok(()) };
-        if listed.job_result.is_empty() {
+        if self.args.partial && attempts::has_unsent(&self.session, &self.request, &self.selected).await {
+            text += "; some partial results could not be stored so far, and --rescue downloads them from their nodes";
+        } else if listed.job_result.is_empty() {
             text += "; --live downloads the current files of running tasks";
         } else if self.needs_rescue(&listed.job).await {
             text += "; --rescue downloads what could not be collected, while its node keeps it";
@@ -250,7 +252,9 @@ impl Download {
             report("Warning", "a node could not store the files of an attempt; --rescue gets them while it keeps them");
         }
         let mut choice = attempts::Choice::new(self.args.attempt.as_deref());
-        let wanted: Vec<_> = listed.results.iter().filter(|it| choice.takes(&it.job, &it.pod, it.index)).collect();
+        let is_offered = |result: &&TaskResult| self.args.attempt.is_some() || !result.unmatched;
+        let wanted: Vec<_> =
+            listed.results.iter().filter(is_offered).filter(|it| choice.takes(&it.job, &it.pod, it.index)).collect();
         if wanted.is_empty() {
             return Err(self.nothing(if self.args.checkpoint { "checkpoint" } else { "stored files" }));
         }

@@ -66,8 +66,8 @@ pub struct TemplateArgs {
     /// Fail an attempt whose command has run this long (each task of an array separately). No waiting counts
     #[arg(long, value_name = "DURATION", value_parser = values::seconds_with_unit, help_heading = heading::LIMITS)]
     task_timeout: Option<u32>,
-    /// Send the command a signal this long (default: 60s) before its time limit or that of its queue, such as USR1@5m. The
-    /// attempt then fails even if it exits with 0
+    /// Send the command a signal this long (default: 60s) before its time limit or that of its queue, such as USR1@5m, and
+    /// first at any other planned stop. The attempt then fails even if it exits with 0
     #[arg(long, value_name = "SIGNAL[@TIME]", value_parser = values::signal, help_heading = heading::LIMITS)]
     pub(super) signal: Option<(&'static str, u32)>,
     /// Fail an attempt whose container has not started this long after it was assigned to a node

@@ -127,5 +127,5 @@ fn unavailable(pod: &Pod, responses: &HashMap<String, PodDirectories>) -> Option
         _ => return None,
     };
     let source = ResultSource { job, job_uid, pod: name, pod_uid, index, node, ..Default::default() };
-    Some(PodDirectory { source: Some(source), kept, time: status.start_time, unavailable })
+    Some(PodDirectory { source: Some(source), kept, time: status.start_time, unavailable, unsent: false })
 }

@@ -3,11 +3,13 @@
 //! ```text
 //!  /registry/raftsman.io/files/NAMESPACE_UID/sha256:HEX                   an upload
 //!  /registry/raftsman.io/files/NAMESPACE_UID/RESULTS_ID/INDEX/POD_UID     the results of a Pod
-//!  /registry/raftsman.io/files/NAMESPACE_UID/CHECKPOINTS_ID/INDEX/POD_UID its checkpoint
+//!  /registry/raftsman.io/files/NAMESPACE_UID/CHECKPOINTS_ID/INDEX/POD_UID its checkpoint, and with `.collected` the files that continue with it
 //! ```
 
 use std::collections::BTreeMap;
 
+use api::checkpoint::COLLECTED_SUFFIX;
+use proto::raftsman_v1::{CheckpointOrigin, CollectedFiles, GangAttempt};
 use serde::{Deserialize, Serialize};
 
 pub const PREFIX: &str = "/registry/raftsman.io/files/";
@@ -81,6 +83,87 @@ pub struct Checkpoint {
     pub rewinds: u32,
     pub continuations: u32,
     pub job_uid: String,
+    #[serde(skip_serializing_if = "is_default")]
+    pub collected: Option<Collected>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub incomplete: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub gang: Option<Gang>,
+    /// This bundle is not the checkpoint, but its collected files.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_collected: bool,
+}
+
+/// The stored form of `CollectedFiles`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Collected {
+    pub digest: String,
+    pub bytes: u64,
+    pub paths: u64,
+    pub uploads: u64,
+}
+
+/// The stored form of a `GangAttempt`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Gang {
+    pub id: i64,
+    pub ranks: u32,
+    pub resumed: i64,
+    pub progress: bool,
+    pub empty: bool,
+}
+
+impl From<CheckpointOrigin> for Checkpoint {
+    fn from(origin: CheckpointOrigin) -> Checkpoint {
+        let CheckpointOrigin { sequence, parent, rewinds, continuations, job_uid, collected, incomplete, gang } =
+            origin;
+        let collected = collected.map(|CollectedFiles { digest, bytes, paths, uploads }| Collected {
+            digest,
+            bytes,
+            paths,
+            uploads,
+        });
+        let gang = gang.map(|GangAttempt { id, ranks, resumed, progress, empty }| Gang {
+            id,
+            ranks,
+            resumed,
+            progress,
+            empty,
+        });
+        Checkpoint {
+            sequence,
+            parent,
+            rewinds,
+            continuations,
+            job_uid,
+            collected,
+            incomplete,
+            gang,
+            is_collected: false,
+        }
+    }
+}
+
+impl From<Checkpoint> for CheckpointOrigin {
+    fn from(stored: Checkpoint) -> CheckpointOrigin {
+        let Checkpoint { sequence, parent, rewinds, continuations, job_uid, collected, incomplete, gang, .. } = stored;
+        let collected = collected.map(|Collected { digest, bytes, paths, uploads }| CollectedFiles {
+            digest,
+            bytes,
+            paths,
+            uploads,
+        });
+        let gang = gang.map(|Gang { id, ranks, resumed, progress, empty }| GangAttempt {
+            id,
+            ranks,
+            resumed,
+            progress,
+            empty,
+        });
+        CheckpointOrigin { sequence, parent, rewinds, continuations, job_uid, collected, incomplete, gang }
+    }
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -91,6 +174,11 @@ impl Bundle {
     /// The bytes that count against the limits.
     pub fn charged(&self) -> u64 {
         self.bytes.saturating_sub(self.shared)
+    }
+
+    /// Whether it has the collected files that continue with a checkpoint.
+    pub fn is_collected(&self) -> bool {
+        self.checkpoint.as_ref().is_some_and(|checkpoint| checkpoint.is_collected)
     }
 
     /// Whether it has been sealed, and is not known to be lost.
@@ -122,7 +210,8 @@ impl<'a> Id<'a> {
     pub fn parse(id: &'a str) -> Self {
         let mut parts = id.splitn(3, '/');
         let group = parts.next().unwrap_or_default();
-        Id { group, index: parts.next().and_then(|index| index.parse().ok()), pod_uid: parts.next() }
+        let index = parts.next().and_then(|index| index.parse().ok());
+        Id { group, index, pod_uid: parts.next().map(|last| last.strip_suffix(COLLECTED_SUFFIX).unwrap_or(last)) }
     }
 
     pub fn of_key(key: &'a str) -> Self {

@@ -2,14 +2,16 @@
 //! writes only its Pods' results.
 
 use api::meta::Object;
+use api::node_features::CHECKPOINT_SETS;
 use api::status::{self, StatusError};
 use api::{checkpoint, files, indexes, names};
 use apiserver_core::auth::{Attributes, Deed, OWN_GROUP, audit};
 use apiserver_core::job_lookup;
 use apiserver_core::model::context::RequestContext;
-use apiserver_core::model::resource::{Target, pods};
+use apiserver_core::model::resource::{Target, pods, resource_of};
 use apiserver_core::model::workload;
-use proto::core_v1::Pod;
+use apiserver_core::storage::version;
+use proto::core_v1::{Node, Pod};
 use proto::raftsman_v1::ResultSource;
 
 use super::service::{Files, SUBJECT};
@@ -77,8 +79,13 @@ impl Files {
             self.handles.caches.consistent().await?;
             let pod = self.unfinished_pod(namespace, &source.pod, &source.pod_uid)?;
             let group = pod.spec.as_ref().and_then(checkpoint::of_pod).map(|it| it.id.as_str());
+            if source.collected {
+                version::require(&self.handles.caches, checkpoint::SETS_SINCE, "collected files in a checkpoint")
+                    .await?;
+            }
+            let suffix = if source.collected { checkpoint::COLLECTED_SUFFIX } else { "" };
             return match group.filter(|id| checkpoint::is_id(id) && is_described(&pod, source)) {
-                Some(group) => Ok(files::result_bundle(group, source.index, &source.pod_uid)),
+                Some(group) => Ok(files::result_bundle(group, source.index, &source.pod_uid) + suffix),
                 None => Err(status::forbidden(SUBJECT, "", "the Pod has no checkpoint, or another node, Job or index")),
             };
         }
@@ -93,6 +100,24 @@ impl Files {
             None if !source.partial => Err(status::not_found(pods().info, &source.pod)),
             _ => Ok(files::result_bundle(results_id, source.index, &source.pod_uid)),
         }
+    }
+
+    /// Whether these are the results of a Pod that an agent before 0.5.0 has started from a checkpoint, without the collected
+    /// files of earlier attempts. That agent does not warn of it.
+    pub(super) fn has_resumed_without_files(&self, namespace: &str, source: &ResultSource) -> bool {
+        let has_resumed = || {
+            let spec = self.pod(namespace, &source.pod)?.spec?;
+            let own = checkpoint::of_pod(&spec).filter(|own| !checkpoint::is_executor(&own.path))?;
+            let collected = &files::source(files::collected(&spec)?)?.collect;
+            checkpoint::collected_beside(&own.path, collected).first()?;
+            let node =
+                self.handles.cached(Target { resource: resource_of::<Node>(), namespace: "", name: &source.node })?;
+            let features = node.decode().downcast::<Node>()?.status?.declared_features;
+            let task = files::result_bundle(&own.id, source.index, "");
+            let is_old = !features.iter().any(|feature| feature == CHECKPOINT_SETS);
+            Some(is_old && !self.records(&self.namespace(namespace).ok()?.uid, &task).is_empty())
+        };
+        source.checkpoint.is_none() && !source.partial && has_resumed() == Some(true)
     }
 
     /// Fences a lost node: once its Pod has ended, the next attempt may have started from the previous checkpoint.

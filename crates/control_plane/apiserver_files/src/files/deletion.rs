@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api::status::{self, StatusError};
-use apiserver_core::model::bundle::{Bundle, Id, State};
+use apiserver_core::model::bundle::{Bundle, Id, State, split_key};
 use apiserver_core::model::context::RequestContext;
 use apiserver_core::model::strategy;
 use apiserver_core::reconciler::Reconciler;
@@ -153,6 +153,16 @@ impl Files {
             self.handles.records().commit(deletion_of(batch)).await?;
         }
         Ok(())
+    }
+
+    /// Deletes the checkpoints that the task of the record at `key` does not keep.
+    pub(super) async fn erase_surplus(&self, key: &str) -> Result<(), StatusError> {
+        let id = Id::of_key(key);
+        let task = self.records(split_key(key).0, &api::files::result_bundle(id.group, id.index, ""));
+        let kept = retention::kept(&task);
+        let is_surplus =
+            |it: &&Record<Bundle>| it.value.state != State::Open && retention::position(it, &kept).is_none();
+        self.erase(&Vec::from_iter(task.iter().filter(is_surplus).cloned())).await
     }
 
     /// Deletes the records of deleted namespaces and, if `is_expiry_due`, those that have expired.

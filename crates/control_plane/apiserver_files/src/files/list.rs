@@ -1,11 +1,13 @@
 //! Lists a Job's results, a namespace's files, and what has been lost.
 
+use std::cell::OnceCell;
+
 use api::indexes::{Indexes, is_indexed};
 use api::meta::{self, Object};
 use api::status::{self, StatusError};
 use api::{checkpoint, files, job_record, retry, time};
 use apiserver_core::job_lookup;
-use apiserver_core::model::bundle::{self, Bundle, Checkpoint, Id, State, split_key};
+use apiserver_core::model::bundle::{self, Bundle, Id, State, split_key};
 use apiserver_core::model::context::RequestContext;
 use apiserver_core::model::resource::resource_of;
 use apiserver_core::storage::handles::Handles;
@@ -14,11 +16,11 @@ use apiserver_core::storage::version;
 use proto::batch_v1::Job;
 use proto::meta_v1::Time;
 use proto::raftsman_v1::{
-    CheckpointOrigin, ListFilesRequest, ListFilesResponse, ListResultsRequest, ListResultsResponse, StoredFiles,
-    TaskResult,
+    ListFilesRequest, ListFilesResponse, ListResultsRequest, ListResultsResponse, StoredFiles, TaskResult,
 };
 
 use super::eviction::eviction_notice;
+use super::gangs::{self, Unmatched};
 use super::retention::{Kind, groups, kept};
 use super::service::{EXTENDED_SINCE, Files, namespaces};
 use super::uses::Uses;
@@ -35,14 +37,8 @@ fn time_of(bundle: &Bundle) -> Option<Time> {
     chrono::DateTime::from_timestamp_millis(bundle.time).map(time::to_time)
 }
 
-fn task_result(Record { key, value, .. }: &Record<Bundle>, other_attempts: usize) -> TaskResult {
-    let origin = |Checkpoint { sequence, parent, rewinds, continuations, job_uid }| CheckpointOrigin {
-        sequence,
-        parent,
-        rewinds,
-        continuations,
-        job_uid,
-    };
+fn task_result(record: &Record<Bundle>, other_attempts: usize, unmatched: &Unmatched) -> TaskResult {
+    let Record { key, value, .. } = record;
     TaskResult {
         id: split_key(key).1.to_owned(),
         digest: value.digest.clone(),
@@ -51,7 +47,8 @@ fn task_result(Record { key, value, .. }: &Record<Bundle>, other_attempts: usize
         bytes: value.bytes,
         pod: value.pod.clone(),
         time: time_of(value),
-        checkpoint: value.checkpoint.clone().map(origin),
+        checkpoint: value.checkpoint.clone().map(Into::into),
+        unmatched: unmatched.contains(record),
         warning: value.warning.clone(),
         job: value.name.clone(),
         other_attempts: other_attempts as u32,
@@ -131,6 +128,9 @@ impl Files {
         if lists_all {
             version::require(&self.handles.caches, EXTENDED_SINCE, "listing attempts or checkpoints").await?;
         }
+        if request.checkpoints {
+            self.require_recovered().await?;
+        }
         // The Job is read before the records, so each success that it has counted has its result by then.
         let response = match results_id.as_str() {
             "" => match self.meant(ctx, request).await {
@@ -144,10 +144,11 @@ impl Files {
         let wanted = wanted.map_err(|problem| status::bad_request(format!("indexes: {problem}")))?;
         let first = Some(&request.page).filter(|page| !page.is_empty()).map(|page| page.parse::<u32>()).transpose();
         let first = first.map_err(|_| status::bad_request("page must be the next_page of an earlier response"))?;
+        let group = format!("{}/", response.results_id);
         let prefix = match wanted.as_ref().filter(|wanted| wanted.len() == 1) {
             // Each Pod of an array that waits index by index asks for one.
             Some(one) => files::result_bundle(&response.results_id, one.iter().next().map(i32::cast_unsigned), ""),
-            None => format!("{}/", response.results_id),
+            None => group.clone(),
         };
         let is_wanted = |index: Option<u32>| {
             let is_in = |wanted: &Indexes| index.is_some_and(|index| wanted.contains(index.cast_signed()));
@@ -157,13 +158,19 @@ impl Files {
         // Only the records of this page are decoded.
         let entries = self.handles.caches.side.entries(&bundle::key(&namespace_uid, &prefix));
         let tasks = entries.chunk_by(|a, b| Id::of_key(&a.0).index == Id::of_key(&b.0).index);
+        let of_gang = OnceCell::new();
+        let none = Unmatched::default();
         let results = tasks.filter(|task| is_wanted(Id::of_key(&task[0].0).index)).filter_map(|task| {
             let records = task.iter().filter_map(|(key, _)| records::get(&self.handles.caches, key).ok()?);
             let records = Vec::from_iter(records);
             let kept = kept(&records);
             let others = kept.len().checked_sub(1)?;
             let listed = if lists_all { &kept[..] } else { &kept[..1] };
-            Some(Vec::from_iter(listed.iter().map(|record| task_result(record, others))))
+            let unmatched = match listed.iter().find_map(|record| gangs::attempt_of(record)) {
+                Some(_) => of_gang.get_or_init(|| Unmatched::among(&self.records(&namespace_uid, &group))),
+                None => &none,
+            };
+            Some(Vec::from_iter(listed.iter().map(|record| task_result(record, others, unmatched))))
         });
         let size = if lists_all { ATTEMPTS_PAGE } else { PAGE };
         let (results, next_page) = page(results, size, |next| next[0].index.unwrap_or_default().to_string());

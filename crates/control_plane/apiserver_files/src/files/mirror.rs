@@ -73,6 +73,9 @@ impl Mirror<'_> {
     /// Returns whether all is done.
     async fn pass(&mut self) -> Result<bool, StatusError> {
         let (caches, now) = (&self.files.handles.caches, Instant::now());
+        if !*self.files.is_recovered.borrow() {
+            Box::pin(self.files.recover_checkpoints(self.objects)).await?;
+        }
         if now >= self.next_scan {
             for directory in self.objects.directories().await? {
                 self.orphans.entry(directory).or_insert(now);
@@ -191,6 +194,7 @@ impl Mirror<'_> {
         }
         if !lost {
             Box::pin(self.files.deduplicate(self.objects, record)).await?;
+            self.objects.describe(record).await?;
         }
         self.failed.remove(&record.value.directory);
         self.checked.insert(record.value.directory.clone(), record.revision);

@@ -4,6 +4,7 @@
 //!  files-CLUSTER/DIRECTORY/index      a BundleIndex
 //!  files-CLUSTER/DIRECTORY/SHA256     a chunk, as one zstd frame
 //!  files-CLUSTER/DIRECTORY/links      in a bucket: where its other chunks are
+//!  files-CLUSTER/DIRECTORY/record     of a checkpoint: a copy of its record, for a restore
 //! ```
 //!
 //! Each object ends with the CRC-32C of its name and data, so that a read finds damage without decompressing.

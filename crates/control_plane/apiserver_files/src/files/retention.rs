@@ -4,6 +4,7 @@ use apiserver_core::model::bundle::{Bundle, Id, State, split_key};
 use apiserver_core::storage::records::Record;
 use serde::{Deserialize, Serialize};
 
+use super::gangs::Unmatched;
 use super::uses::{Need, Uses};
 
 const MINUTE: i64 = 60_000;
@@ -67,6 +68,8 @@ pub(super) enum Rank {
     /// A partial result of an index that has a later one of at least its size.
     Earlier,
     Partial,
+    /// The collected files of the current checkpoint.
+    Collected,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,7 +93,8 @@ fn tasks(group: &[Stored]) -> impl Iterator<Item = &[Stored]> {
 ///
 /// Attempts are ordered by their start, because a node that was lost can store its files late.
 pub(super) fn kept(task: &[Stored]) -> Vec<&Stored> {
-    let mut sealed = Vec::from_iter(task.iter().filter(|record| record.value.state != State::Open));
+    let mut sealed =
+        Vec::from_iter(task.iter().filter(|record| record.value.state != State::Open && !record.value.is_collected()));
     sealed.sort_by_key(|Record { value, .. }| {
         let sequence = value.checkpoint.as_ref().map(|checkpoint| checkpoint.sequence);
         let started = value.pod_created.unwrap_or(value.time / 1000);
@@ -111,6 +115,11 @@ pub(super) fn kept(task: &[Stored]) -> Vec<&Stored> {
         .max_by_key(|at| sealed[*at].value.bytes);
     let count = ATTEMPTS_KEPT + usize::from(best.value.state == State::Counted);
     (0..sealed.len()).filter(|at| *at < count || Some(*at) == largest).map(|at| sealed[at]).collect()
+}
+
+/// The place of a record in [`kept`]. Collected files have that of their checkpoint.
+pub(super) fn position(record: &Stored, kept: &[&Stored]) -> Option<usize> {
+    kept.iter().position(|other| Id::of_key(&other.key) == Id::of_key(&record.key))
 }
 
 fn may_be_counted(record: &Stored, uses: &Uses) -> bool {
@@ -134,7 +143,7 @@ pub(super) fn expire<'a>(records: &'a [Stored], uses: &Uses, retention: i64, now
                     State::Open => (now - record.value.time > OPEN_TIME).then_some(Action::Delete),
                     _ if id.is_upload() => of_upload(&record.value, is_used, retention.min(UNUSED_TIME), now),
                     _ if may_be_counted(record, uses) => None,
-                    _ => (is_expired || !kept.contains(&record)).then_some(Action::Delete),
+                    _ => (is_expired || position(record, &kept).is_none()).then_some(Action::Delete),
                 };
                 actions.extend(action.map(|action| (record, action)));
             }
@@ -156,24 +165,31 @@ fn of_upload(upload: &Bundle, is_used: bool, unused_time: i64, now: i64) -> Opti
 /// The bundles of one namespace that may be deleted to make room.
 pub(super) fn expendable<'a>(records: &'a [Stored], uses: &Uses, now: i64) -> Vec<(Rank, &'a Stored)> {
     let mut found = Vec::new();
-    for task in groups(records).flat_map(tasks) {
-        let kept = kept(task);
-        found.extend(task.iter().filter_map(|record| Some((rank(record, &kept, uses, now)?, record))));
+    for group in groups(records) {
+        let unmatched = Unmatched::among(group);
+        for task in tasks(group) {
+            let kept = kept(task);
+            let ahead = kept.iter().take_while(|record| unmatched.contains(record)).count();
+            found.extend(task.iter().filter_map(|record| Some((rank(record, &kept, ahead, uses, now)?, record))));
+        }
     }
     found
 }
 
-/// The position in the chain from which the next attempt starts: one further for each rewind since `latest` was stored.
-fn current_checkpoint(latest: &Stored, uses: &Uses) -> usize {
+/// How far the next attempt goes back in the chain: one link for each rewind since `latest` was stored.
+fn rewound(latest: &Stored, uses: &Uses) -> usize {
     let rewinds = uses.rewinds.get(Id::of_key(&latest.key).group).copied().unwrap_or_default();
     rewinds.saturating_sub(latest.value.checkpoint.as_ref().map_or(0, |it| it.rewinds)) as usize
 }
 
-fn rank(record: &Stored, kept: &[&Stored], uses: &Uses, now: i64) -> Option<Rank> {
+/// `ahead`: how many of the newest checkpoints its gang would skip.
+fn rank(record: &Stored, kept: &[&Stored], ahead: usize, uses: &Uses, now: i64) -> Option<Rank> {
     let Bundle { state, time, bytes, .. } = record.value;
     let need = uses.users.get(Id::of_key(&record.key).group).map(|user| user.need);
-    match (Kind::of(record), kept.iter().position(|it| it.key == record.key)) {
-        _ if state == State::Counted || may_be_counted(record, uses) => None,
+    match (Kind::of(record), position(record, kept)) {
+        // A rank that has run again with its gang has a later result.
+        (_, Some(0)) if state == State::Counted => None,
+        _ if may_be_counted(record, uses) => None,
         _ if state == State::Open => (now - time > SENDING_TIME).then_some(Rank::Unused),
         (Kind::Upload, _) => match need {
             Some(Need::Retry | Need::Run) => None,
@@ -182,8 +198,8 @@ fn rank(record: &Stored, kept: &[&Stored], uses: &Uses, now: i64) -> Option<Rank
             _ => Some(Rank::Fresh),
         },
         (_, None) => Some(Rank::Surplus),
-        (Kind::Checkpoints, Some(at)) => match at.saturating_sub(current_checkpoint(kept[0], uses)) {
-            0 => None,
+        (Kind::Checkpoints, Some(at)) => match at.saturating_sub(ahead + rewound(kept[0], uses)) {
+            0 => record.value.is_collected().then_some(Rank::Collected),
             1 if need.is_some() => Some(Rank::Ancestor),
             _ => Some(Rank::Superseded),
         },
@@ -195,7 +211,7 @@ fn rank(record: &Stored, kept: &[&Stored], uses: &Uses, now: i64) -> Option<Rank
 
 #[cfg(test)]
 mod tests {
-    use apiserver_core::model::bundle::{Checkpoint, key};
+    use apiserver_core::model::bundle::{Checkpoint, Gang, key};
 
     use super::*;
     use crate::files::uses::User;
@@ -296,6 +312,33 @@ mod tests {
             assert_eq!(pods(expendable(&task, &uses, NOW).into_iter().map(|it| it.1).collect()), expected);
         }
         assert_eq!(expire(&task, &Uses::default(), DAY, NOW + 2 * DAY).len(), task.len());
+    }
+
+    #[test]
+    fn collected_files_stay_with_their_checkpoint_and_a_gang_keeps_what_it_restarts_from() {
+        let mut records = Vec::new();
+        for (rank, pod, sequence, parent) in [(0, "a", 1, ""), (0, "b", 2, "a"), (1, "x", 1, "")] {
+            for suffix in ["", ".collected"] {
+                let mut record = stored(&format!("needed/{rank}/{pod}{suffix}"), State::Sealed, 0, None);
+                let gang = Gang { id: sequence.into(), ranks: 2, progress: true, ..Gang::default() };
+                record.value.checkpoint = Some(Checkpoint {
+                    sequence,
+                    parent: format!("needed/{rank}/{parent}"),
+                    gang: Some(gang),
+                    is_collected: !suffix.is_empty(),
+                    ..Checkpoint::default()
+                });
+                records.push(record);
+            }
+        }
+        assert_eq!(pods(kept(&records[..4])), "ba");
+        assert_eq!(due(&records), []);
+        let ranks = |records| Vec::from_iter(expendable(records, &uses(), NOW).into_iter().map(|found| found.0));
+        assert_eq!(ranks(&records), [Rank::Collected; 3]);
+        let mut alone = records[..4].to_vec();
+        alone.iter_mut().for_each(|record| record.value.checkpoint.as_mut().unwrap().gang = None);
+        assert_eq!(ranks(&alone), [Rank::Ancestor, Rank::Ancestor, Rank::Collected]);
+        assert_eq!(due(&alone[1..]), [("needed/0/a.collected", Action::Delete)]);
     }
 
     #[test]

@@ -41,6 +41,8 @@ pub struct Files {
     /// Held while room is made, so that concurrent requests do not each delete for the same shortage.
     pub(super) evicting: tokio::sync::Mutex<()>,
     pub(super) ledger: Ledger,
+    /// Whether this server has looked for the checkpoints that a restore has forgotten.
+    pub(super) is_recovered: tokio::sync::watch::Sender<bool>,
     pub(super) events: broadcast::Sender<Event>,
     /// Half of the CPUs, so that hashing chunks leaves time for Raft and Leases.
     cpus: tokio::sync::Semaphore,
@@ -70,6 +72,7 @@ impl Files {
             last_source: Mutex::default(),
             evicting: tokio::sync::Mutex::default(),
             ledger: Ledger::default(),
+            is_recovered: tokio::sync::watch::Sender::new(false),
             events: broadcast::Sender::new(EVENTS_QUEUED),
             cpus: tokio::sync::Semaphore::new(std::thread::available_parallelism().map_or(1, usize::from).div_ceil(2)),
         })

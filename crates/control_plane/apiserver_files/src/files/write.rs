@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use api::checkpoint::INCOMPLETE;
 use api::files::{self, SINCE};
 use api::status::{self, StatusError};
 use apiserver_core::model::bundle::{Bundle, Checkpoint, Id, NO_STORE, State, key, split_key};
@@ -16,7 +17,6 @@ use proto::raftsman_v1::{BeginBundleRequest, BundleIndex, BundleProgress, Bundle
 
 use super::objects::{INDEX, Objects};
 use super::replica::{chunk_at, object_name};
-use super::retention::kept;
 use super::room::Incoming;
 use super::service::{Files, Namespace, SUBJECT};
 use super::sharing::Sharing;
@@ -39,14 +39,15 @@ fn invalid(error: chunk::Error) -> StatusError {
     status::bad_request(error.to_string())
 }
 
-fn checkpoint(origin: CheckpointOrigin, id: &str) -> Result<Checkpoint, StatusError> {
-    let CheckpointOrigin { sequence, parent, rewinds, continuations, job_uid } = origin;
-    if parent == id || parent.len().max(job_uid.len()) > ID_BYTES_MAX {
+fn checkpoint(origin: CheckpointOrigin, id: &str, is_collected: bool) -> Result<Checkpoint, StatusError> {
+    let digest = origin.collected.as_ref().map_or("", |collected| &collected.digest);
+    let longest = origin.parent.len().max(origin.job_uid.len()).max(digest.len());
+    if Id::parse(&origin.parent) == Id::parse(id) || longest > ID_BYTES_MAX {
         return Err(status::bad_request(format!(
             "a checkpoint cannot be its own parent, and its IDs must have at most {ID_BYTES_MAX} bytes"
         )));
     }
-    Ok(Checkpoint { sequence, parent, rewinds, continuations, job_uid })
+    Ok(Checkpoint { is_collected, ..origin.into() })
 }
 
 /// The record after a Begin of `new`.
@@ -101,12 +102,15 @@ impl Files {
             created: self.now(),
             ..Bundle::default()
         };
-        let (id, new) = if let Some(source) = result {
+        let (id, new) = if let Some(mut source) = result {
             let id = self.result_id(ctx, &namespace, &source).await?;
+            if self.has_resumed_without_files(&namespace, &source) {
+                source.warning = format!("{INCOMPLETE}; {}", source.warning).trim_end_matches([';', ' ']).to_owned();
+            }
             let new = Bundle {
                 pod_created: self.pod_created(&namespace, &source),
                 warning: api::meta::cut(&source.warning, WARNING_BYTES_MAX).replace(char::is_control, " "),
-                checkpoint: source.checkpoint.map(|origin| checkpoint(origin, &id)).transpose()?,
+                checkpoint: source.checkpoint.map(|origin| checkpoint(origin, &id, source.collected)).transpose()?,
                 ..new
             };
             (id, Bundle { name: source.job, creator: source.node, pod: source.pod, partial: source.partial, ..new })
@@ -298,14 +302,11 @@ impl Files {
         self.handles.records().update(&record.key, seal).await?;
         if let Some(sealed) = self.current(&record.key, &record.value.directory) {
             self.offer(&sealed).await?;
+            objects.describe(&sealed).await?;
         }
         // A task can store thousands of checkpoints between two sweeps.
         if record.value.checkpoint.is_some() {
-            let task = self.records(namespace_uid, &files::result_bundle(id.group, id.index, ""));
-            let kept = kept(&task);
-            let surplus =
-                Vec::from_iter(task.iter().filter(|it| it.value.state != State::Open && !kept.contains(it)).cloned());
-            self.erase(&surplus).await?;
+            self.erase_surplus(&record.key).await?;
         }
         Ok(progress(&at.id, [], true))
     }

@@ -19,14 +19,14 @@ pub struct BarePod {
 }
 
 impl PodQueue {
-    /// `None` for a Pod that is not queued, or has ended.
+    /// `None` for a Pod that is not queued, or holds no resources any more.
     pub fn of(pod: &Pod) -> Option<Box<PodQueue>> {
         if let Some(workload) = Workload::of_pod(pod) {
             let waiting = matches!(workload, Workload::Waiting(_)).then(|| Box::new(pod.clone()));
             return Some(Box::new(PodQueue::Bare(Box::new(BarePod { workload, waiting }))));
         }
-        let has_ended = api::pod_phase::has_ended(pod);
-        if has_ended { None } else { Charge::of_pod(pod.meta()).map(|charge| Box::new(PodQueue::Charged(charge))) }
+        let charge = Charge::of_pod(pod.meta()).filter(|_| api::pod_phase::holds_resources(pod));
+        charge.map(|charge| Box::new(PodQueue::Charged(charge)))
     }
 
     /// The UID of the workload to which the Pod with `pod_uid` belongs.

@@ -1,11 +1,12 @@
 //! Reads from a Pod's status how its containers have run and ended.
 
+use api::cause::{CauseType, Diagnosed};
 use api::proto::batch_v1::JobFailure;
 use api::proto::core_v1::{ContainerStatus, PodCondition, PodSpec, PodStatus};
 use api::resources::is_sidecar;
 use api::silence::{NODE_LOST, NODE_UNREACHABLE};
 use api::time::{self, Instant};
-use api::{condition, files, requeue, why};
+use api::{condition, requeue, why};
 
 /// An agent keeps at most this many bytes of a termination message, so a message of this length may have been cut.
 const OUTPUT_MAX: usize = 4096;
@@ -58,8 +59,11 @@ pub(super) fn disruption(status: &PodStatus, was_deleted: bool) -> Option<Box<Po
     is_blameless.then(|| Box::new(found.clone()))
 }
 
-pub(super) fn is_storing(status: &PodStatus) -> bool {
-    why::files::storing(status).is_some() || condition::is_true(&status.conditions, files::STORED_CONDITION)
+/// Whether the node has lost the files from which the Pod's results or checkpoint would be stored.
+pub(super) fn has_lost_files(status: &PodStatus) -> bool {
+    let checkpoint = condition::find(&status.conditions, api::checkpoint::CONDITION);
+    status.diagnosis().has(CauseType::FilesLost)
+        || checkpoint.is_some_and(|it| it.diagnosis().has(CauseType::FilesLost))
 }
 
 pub(super) fn started_at(container: &ContainerStatus) -> Option<Instant> {

@@ -16,7 +16,7 @@ use api::quota::Usage;
 use api::time::{self, Instant};
 use api::why::pod::{Failure, Pending};
 use api::why::reason::{CONTAINER_CREATING, CRASH_LOOP};
-use api::{condition, files, indexes, job_gang, meta, requeue, why};
+use api::{checkpoint, condition, files, indexes, job_gang, meta, requeue, why};
 use parking_lot::Mutex;
 
 use crate::cache::object_view::{ObjectView, View};
@@ -24,7 +24,7 @@ use crate::cache::pod_address::PodAddress;
 use crate::cache::pod_claims::{self, PodClaim};
 use crate::cache::pod_queue::PodQueue;
 use crate::cache::pod_status::{
-    disruption, exits, has_unknown_result, incidents, is_damaged, is_disrupted, is_storing, last_exit, message,
+    disruption, exits, has_lost_files, has_unknown_result, incidents, is_damaged, is_disrupted, last_exit, message,
     started_at,
 };
 use crate::cache::pod_usage::{PodUsage, Rate};
@@ -63,7 +63,7 @@ pub struct PodView {
     pub conditions: Arc<Vec<(String, String)>>,
     /// The containers that have ended with another code than 0, and these codes. Init containers come last.
     pub exits: Vec<(String, i32)>,
-    /// Its node has no record of how one of its containers ended.
+    /// Its node has no record of how one of its containers ended, or no longer has its files.
     pub result_unknown: bool,
     /// Restarts of its init and app containers.
     pub restarts: i32,
@@ -77,7 +77,7 @@ pub struct PodView {
     pub interrupted: bool,
     /// When its last container ended; else when it stopped being ready, or was asked to end.
     pub finished: Option<Instant>,
-    /// Why it does not run. Set for a queued bare Pod, and like `failure` until its Job has counted it.
+    /// Why it does not run. Set for a queued bare Pod, while it stores files, and like `failure` until its Job has counted it.
     pub wait: Option<Arc<Pending>>,
     /// When that wait began, if not at its creation.
     pub waits_since: Option<Instant>,
@@ -109,8 +109,10 @@ pub struct PodView {
     pub started: Option<Instant>,
     /// `spec.jobDeadline`.
     pub job_deadline: Option<Instant>,
-    /// Its containers have succeeded, and its node stores its results or has just done so.
+    /// Its containers have exited, and its node stores its files or has stored its results.
     pub is_storing: bool,
+    /// What became of its checkpoint.
+    pub checkpoint: Option<checkpoint::Outcome>,
     /// Of an admitted bare Pod. `max_grace_seconds` is set only if it is below the Pod's own grace period.
     pub admission: Option<Box<JobAdmission>>,
     /// The scheduler has chosen a node for it, but not bound it yet.
@@ -166,7 +168,8 @@ impl PodView {
         let meta = pod.metadata.unwrap_or_default();
         let (spec, status) = (pod.spec.unwrap_or_default(), pod.status.unwrap_or_default());
         let containers = || status.init_container_statuses.iter().chain(&status.container_statuses);
-        let quota_usage = quota_usage(&spec, Phase::of(&status.phase).has_ended());
+        let is_storing = files::has_only_files_left(&status);
+        let quota_usage = quota_usage(&spec, is_storing || Phase::of(&status.phase).has_ended());
         let object = ObjectView::new(Pod::INFO, &meta);
         let ready = condition::find(&status.conditions, "Ready");
         let ready_since = ready.and_then(|ready| time::opt(&ready.last_transition_time));
@@ -180,7 +183,7 @@ impl PodView {
         let was_deleted = object.deletion.is_some() && meta.annotations.contains_key(INTERRUPTED);
         let is_tracked = object.has_finalizer(JOB_TRACKING);
         let incidents = incidents(&spec, &status, is_tracked, was_deleted);
-        let (wait, waits_since) = wait(&spec, &status, is_tracked || admission.is_some()).unzip();
+        let (wait, waits_since) = wait(&spec, &status, is_tracked || is_storing || admission.is_some()).unzip();
         let was_cut_short = was_deleted || (object.deletion.is_some() && status.phase != Phase::Succeeded.word());
         PodView {
             queue,
@@ -191,7 +194,8 @@ impl PodView {
             disruption: disruption(&status, was_deleted || (was_cut_short && spec.node_name.is_empty())),
             started: status.container_statuses.iter().filter_map(started_at).min(),
             job_deadline: time::opt(&spec.job_deadline),
-            is_storing: is_storing(&status),
+            is_storing,
+            checkpoint: checkpoint::Outcome::of(&status),
             node_failure: is_tracked.then(|| requeue::node_failure(&spec, &status)).flatten().map(Box::new),
             is_requeued: false,
             is_asked_to_move: api::relocation::is_requested(&meta),
@@ -224,7 +228,7 @@ impl PodView {
             ready: condition::is_true(&status.conditions, "Ready"),
             ready_since,
             exits: exits(&status),
-            result_unknown: containers().any(has_unknown_result),
+            result_unknown: containers().any(has_unknown_result) || has_lost_files(&status),
             restarts: sum(containers().map(|container| container.restart_count)),
             failed_restarts: sum(containers().map(|container| container.failed_restarts)),
             finished,
@@ -251,6 +255,16 @@ impl PodView {
     /// Succeeded or Failed.
     pub fn is_terminal(&self) -> bool {
         self.phase.has_ended()
+    }
+
+    /// It has not ended, but only stores its files, and so holds no resources.
+    pub fn only_stores(&self) -> bool {
+        self.is_storing && !self.is_terminal()
+    }
+
+    /// It counts against its node and its queue.
+    pub fn holds_resources(&self) -> bool {
+        !self.is_storing && !self.is_terminal()
     }
 
     /// It has ended while it was being deleted, and its agent has not removed it yet.

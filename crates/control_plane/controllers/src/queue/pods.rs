@@ -33,7 +33,7 @@ pub fn decide(pod: &PodView, directive: &Directive, cluster_version: u32) -> Opt
         (Directive::Wait(notice), Some(_)) => {
             (None, EventDraft::normal(pod.reference(), notice.reason, &notice.why.message))
         }
-        (Directive::Evict(notice), None) if pod.deletion.is_none() && !pod.is_storing => {
+        (Directive::Evict(notice), None) if pod.deletion.is_none() => {
             let delete = delete(pod).because(notice.reason, &notice.why.message);
             (Some(delete), EventDraft::normal(pod.reference(), notice.reason, &notice.why.message))
         }
@@ -58,7 +58,7 @@ pub fn end_unstarted(pod: &PodView, stalled_for: Option<Duration>, now: Instant)
 
 /// The time limit of a Pod that holds quota, and has no Job left to enforce that limit.
 pub fn orphan_deadline(pod: &PodView) -> Option<Instant> {
-    let is_running = matches!(pod.queue.as_deref()?, PodQueue::Charged(_)) && pod.deletion.is_none() && !pod.is_storing;
+    let is_running = matches!(pod.queue.as_deref()?, PodQueue::Charged(_)) && pod.deletion.is_none();
     pod.job_deadline.filter(|_| is_running && pod.job_key().is_none())
 }
 

@@ -37,7 +37,7 @@ pub enum Stage {
     Placed(String),
     /// It is not stored, and represents a Pod of a queued workload.
     StandIn(Phase),
-    /// It has ended, was deleted before it had a node, has a scheduling gate, or belongs to another scheduler.
+    /// It has ended or only stores its files, was deleted before it had a node, has a scheduling gate, or belongs to another scheduler.
     Apart,
 }
 
@@ -121,8 +121,6 @@ pub struct SeenPod {
     pub account: Option<Arc<str>>,
     /// `terminationGracePeriodSeconds`.
     pub grace: i64,
-    /// Its work is done, so preempting it would only lose its results.
-    pub is_storing: bool,
 }
 
 /// Interns what Pods have in common.
@@ -164,7 +162,6 @@ impl SeenPod {
             creator: queueing::creator_account(creator),
             account: bound.and_then(|spec| queueing::driver_account(pod.namespace(), spec, creator)),
             grace: spec.and_then(|spec| spec.termination_grace_period_seconds).unwrap_or_default(),
-            is_storing: status.and_then(api::why::files::storing).is_some(),
         }
     }
 
@@ -240,7 +237,7 @@ pub fn is_schedulable(spec: &PodSpec) -> bool {
 
 fn stage(pod: &Pod) -> Stage {
     let (Some(spec), status) = (&pod.spec, pod.status.as_ref()) else { return Stage::Apart };
-    if !is_unfinished(pod) {
+    if !api::pod_phase::holds_resources(pod) {
         return Stage::Apart;
     }
     if !spec.node_name.is_empty() {

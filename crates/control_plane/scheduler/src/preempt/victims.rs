@@ -274,7 +274,7 @@ impl<'a, 't> Search<'a, 't> {
         let mut gangs: BTreeMap<Owner, Vec<Arc<Placed>>> = BTreeMap::new();
         for placed in &self.trial.node(node).pods {
             let pod = &placed.pod;
-            let is_exempt = pod.is_storing || *pod.owner() == self.owner || (self.is_queued && pod.workload.is_some());
+            let is_exempt = *pod.owner() == self.owner || (self.is_queued && pod.workload.is_some());
             if pod.preemption_priority >= self.priority || is_exempt || self.is_stuck(placed) {
                 continue;
             }
@@ -301,8 +301,7 @@ impl<'a, 't> Search<'a, 't> {
             let running = self.trial.gang_members(key).filter(|member| !self.state.is_leaving(&member.pod));
             let cost = running.fold(Cost::default(), |sum, member| sum.plus(Cost::of(member, &self.losses)));
             self.work += cost.pods / 8;
-            let is_storing = self.trial.gang_members(key).any(|member| member.pod.is_storing);
-            (!is_storing && cost.highest_priority < Some((0, self.priority, 0))).then_some(cost)
+            (cost.highest_priority < Some((0, self.priority, 0))).then_some(cost)
         })
     }
 

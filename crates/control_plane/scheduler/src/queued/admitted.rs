@@ -38,8 +38,7 @@ pub struct Admitted {
 /// A stand-in to keep on a node. It is in no gang, so gang scheduling does not count it.
 pub fn kept(pod: &SeenPod, role: Phase, cluster: &Cluster) -> SeenPod {
     let uid = format!("kept:{}", cluster.next_serial()).into();
-    let mut stand_in =
-        SeenPod { uid, stage: Stage::StandIn(role), gang: None, deletion: None, is_storing: false, ..pod.clone() };
+    let mut stand_in = SeenPod { uid, stage: Stage::StandIn(role), gang: None, deletion: None, ..pod.clone() };
     // A preemptor waits for what is leaving. Only the room of a preempted Pod is given up without a further eviction.
     stand_in.marks.leaving &= pod.is_preempted;
     stand_in

@@ -120,7 +120,6 @@ impl<'a, 'r> View<'a, 'r> {
             Some(_) => (Occupancy::Expected, 0),
             None if is_stuck => (Occupancy::Stuck, grace),
             None if state.is_leaving(pod) => (Occupancy::Leaving, grace),
-            None if pod.is_storing => (Occupancy::Storing, grace),
             None => (Occupancy::Running, grace),
         };
         let gang = pod.gang.as_ref().filter(|gang| gang.preempt_together).map(|gang| &gang.key);

@@ -1,4 +1,4 @@
-//! Restores a task's checkpoint into a new volume, and stores it again if the attempt has changed it.
+//! Chooses the checkpoint with which an attempt starts, and finds out what the attempt has changed.
 //!
 //! Each checkpoint names the one from which it was made, and the servers list that chain from its newest link. A retry that goes
 //! back only raises the Job's `rewinds`, and a Pod skips one link for each rewind since the newest was stored.
@@ -8,130 +8,163 @@
 //!  ^
 //!  +---- C <-- D      rewinds: 1
 //! ```
+//!
+//! Each rank of a gang adds a link for every attempt, even without anything new. That tells the servers which attempts are whole.
 
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::{fs, io};
 
-use images::tree;
+use api::checkpoint::{EXECUTOR_PROGRESS, is_executor};
 use prost::Message;
-use proto::core_v1::{FilesCheckpoint, Pod};
-use proto::raftsman_v1::{CheckpointOrigin, ListResultsRequest, TaskResult};
-use transfer::Progress;
+use proto::core_v1::FilesCheckpoint;
+use proto::raftsman_v1::{CheckpointOrigin, CollectedFiles, GangAttempt, TaskResult};
 
-use super::confined::{self, Mode, Packer};
+use super::confined::{Mode, Packer};
 use super::error::Error;
-use super::fetch::{Fetcher, reference};
-use super::results::Collection;
-use super::scratch::{ROOT, unblock};
-use super::status::Status;
-use super::volume::{Owner, is_direct};
+use super::scratch::ROOT;
+use super::volume::is_direct;
 
-/// In a volume: the origin of the checkpoint that its Pod may store, and the digest of the content that it started with.
+/// In a volume: the origin of the checkpoint that its Pod may store.
 const ORIGIN: &str = "checkpoint-origin";
+/// The digest of the content that it started with, and the same for [`EXECUTOR_PROGRESS`].
 const CONTENT: &str = "checkpoint-content";
+const PROGRESS: &str = "checkpoint-progress";
 
-/// What an attempt has left for the next.
+/// What an attempt has done to the checkpoint's directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Saved {
-    Nothing,
-    /// `continuations`: how often the task had asked to be continued before.
-    New {
-        continuations: u32,
-    },
+pub enum Change {
+    /// It had no files, and has none.
+    StillEmpty,
+    Unchanged,
+    /// It had files, and has none.
+    Emptied,
+    /// Only the executor's own records have changed.
+    Bookkeeping,
+    Progress,
 }
 
-/// A volume in which no container has run yet.
-pub struct Restore<'a> {
-    pub program: &'a Path,
-    pub volume: &'a Path,
-    pub owner: Owner,
-    pub collection: &'a Collection,
-    pub checkpoint: &'a FilesCheckpoint,
+/// How the containers of an attempt have exited.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ending {
+    /// With the checkpoint's `exitCode`.
+    AsksToContinue,
+    /// With 0, or by SIGTERM.
+    Orderly,
+    Crashed,
 }
 
-impl Restore<'_> {
-    pub async fn run(self, fetcher: &Fetcher, pod: &Pod, status: &Status) -> Result<(), Error> {
-        let Restore { program, volume, owner, collection, checkpoint } = self;
-        if checkpoint.id.is_empty() {
-            return Err(Error::Rejected("only a Pod that the Job controller creates can have a checkpoint".to_owned()));
+impl Ending {
+    /// From the exit codes of the main containers.
+    pub fn of(codes: impl Iterator<Item = i32>, checkpoint: &FilesCheckpoint) -> Ending {
+        let failures = Vec::from_iter(codes.filter(|code| *code != 0));
+        if failures.iter().all(|code| *code == 128 + libc::SIGTERM && Some(*code) != checkpoint.exit_code) {
+            Ending::Orderly
+        } else if failures.iter().all(|code| Some(*code) == checkpoint.exit_code) {
+            Ending::AsksToContinue
+        } else {
+            Ending::Crashed
         }
-        let (transfer, source) = (fetcher.observed(status), collection.source());
-        let request = ListResultsRequest {
-            namespace: collection.namespace.clone(),
-            results_id: checkpoint.id.clone(),
-            pod: source.pod,
-            indexes: source.index.map(|index| index.to_string()).unwrap_or_default(),
-            checkpoints: true,
-            ..Default::default()
-        };
-        let chain = transfer.results(request).await?.results;
-        let (start, origin) = choose(&chain, checkpoint.rewinds.cast_unsigned(), source.job_uid)?;
-        if let Some(start) = start {
-            fetcher.check_room(volume, start.bytes)?;
-            // Uploaded files only seed the first attempt. `volume::create` has checked that no symlink leads there.
-            let seed = volume.join(ROOT).join(Path::new(&checkpoint.path).components().as_path());
-            unblock(move || tree::remove(&seed)).await?;
-            let done = AtomicU64::new(0);
-            let advance = |bytes| {
-                let done = done.fetch_add(bytes, Ordering::Relaxed) + bytes;
-                status.progress(Progress { done, total: start.bytes, retrying: None });
-            };
-            let extract = async {
-                let download = transfer.download(reference(pod, &start.id), &start.digest).await?;
-                confined::extract(program, download, &volume.join(ROOT), owner, advance).await
-            };
-            extract.await.map_err(|error| match error {
-                Error::Transfer(error) if error.is_not_found() => Error::NoCheckpoint,
-                error => error,
-            })?;
+    }
+}
+
+impl Change {
+    /// Whether the attempt adds a link. `has_collected`: collected files would continue with it, although they are ahead of a
+    /// checkpoint without progress.
+    pub fn is_stored(self, ending: Ending, is_rank: bool, has_collected: bool) -> bool {
+        match self {
+            Change::Progress => true,
+            Change::Bookkeeping => is_rank || !has_collected,
+            Change::StillEmpty => is_rank,
+            // A rank that has saved before, and crashes before it saves again, is behind its peers.
+            Change::Unchanged => is_rank && ending != Ending::Crashed,
+            Change::Emptied => false,
         }
-        // Most tasks start with an empty directory, which is not worth a process.
-        let (root, path) = (volume.join(ROOT), Path::new(&checkpoint.path));
-        let is_empty = is_direct(&root, path) && fs::read_dir(root.join(path)).is_ok_and(|mut it| it.next().is_none());
-        let packer = Packer::new(program, volume, collection);
-        let content = if is_empty { None } else { content(&packer, &checkpoint.path).await? };
-        fs::write(volume.join(CONTENT), content.unwrap_or_default())?;
-        Ok(fs::write(volume.join(ORIGIN), origin.encode_to_vec())?)
     }
 }
 
 /// The checkpoint to start with, and the origin of the next.
-fn choose(
-    chain: &[TaskResult],
-    rewinds: u32,
+pub fn choose<'a>(
+    chain: &'a [TaskResult],
+    own: &FilesCheckpoint,
     job_uid: String,
-) -> Result<(Option<&TaskResult>, CheckpointOrigin), Error> {
+) -> Result<(Option<&'a TaskResult>, CheckpointOrigin), Error> {
     let origin_of = |link: Option<&TaskResult>| link.and_then(|link| link.checkpoint.clone()).unwrap_or_default();
     let newest = origin_of(chain.first());
-    let start = chain.get(rewinds.saturating_sub(newest.rewinds) as usize);
-    if start.is_none() && !origin_of(chain.last()).parent.is_empty() {
+    let is_whole = origin_of(chain.last()).parent.is_empty();
+    // A rank that is replaced alone joins the attempt that its peers are still running.
+    let is_own_progress = |gang: GangAttempt| gang.id == own.attempt && gang.progress;
+    let is_usable = |link: &TaskResult| !link.unmatched || origin_of(Some(link)).gang.is_some_and(is_own_progress);
+    let current = chain.iter().position(is_usable).unwrap_or(if is_whole { chain.len() } else { 0 });
+    let rewinds = own.rewinds.cast_unsigned();
+    let start = chain.get(current + rewinds.saturating_sub(newest.rewinds) as usize);
+    if start.is_none() && !is_whole {
         return Err(Error::NoCheckpoint);
     }
+    let parent = origin_of(start);
+    let resumed = parent.gang.map_or(0, |gang| if gang.id == own.attempt { gang.resumed } else { gang.id });
+    let gang = GangAttempt { id: own.attempt, ranks: own.ranks.cast_unsigned(), resumed, ..GangAttempt::default() };
     let origin = CheckpointOrigin {
         sequence: newest.sequence.saturating_add(1),
         parent: start.map(|start| start.id.clone()).unwrap_or_default(),
         rewinds,
         continuations: if newest.job_uid == job_uid { newest.continuations } else { 0 },
         job_uid,
+        collected: Some(CollectedFiles::default()),
+        incomplete: parent.incomplete,
+        gang: (own.attempt != 0).then_some(gang),
     };
     Ok((start, origin))
 }
 
-/// The digest of the directory without its modification times. `None`: it has no files.
-async fn content(packer: &Packer, path: &str) -> Result<Option<String>, Error> {
-    Ok(packer.hash(Mode::Content, &[path.to_owned()]).await?.archive.map(|source| source.digest()))
+/// Remembers what the attempt starts with.
+pub async fn record_start(packer: &Packer, volume: &Path, path: &str, origin: &CheckpointOrigin) -> Result<(), Error> {
+    fs::write(volume.join(CONTENT), content(packer, volume, path).await?)?;
+    if is_executor(path) {
+        fs::write(volume.join(PROGRESS), content(packer, volume, EXECUTOR_PROGRESS).await?)?;
+    }
+    Ok(fs::write(volume.join(ORIGIN), origin.encode_to_vec())?)
 }
 
-/// The origin under which to store the directory. `None`: it is missing, empty, or as it was restored.
-pub async fn if_new(packer: &Packer, volume: &Path, path: &str) -> Result<Option<CheckpointOrigin>, Error> {
-    let restored = fs::read_to_string(volume.join(CONTENT))?;
-    let root = volume.join(ROOT);
-    let is_missing = is_direct(&root, Path::new(path)) && root.join(path).try_exists().is_ok_and(|exists| !exists);
-    if is_missing || content(packer, path).await?.is_none_or(|content| content == restored) {
-        return Ok(None);
+/// The origin of the checkpoint that the volume's Pod may store. `has_collected`: some collected paths continue with it.
+pub fn origin(volume: &Path, has_collected: bool) -> Result<CheckpointOrigin, Error> {
+    let mut origin = CheckpointOrigin::decode(&*fs::read(volume.join(ORIGIN))?).map_err(io::Error::other)?;
+    // An agent before 0.5.0 has restored only the directory.
+    origin.incomplete |= has_collected && origin.collected.is_none() && !origin.parent.is_empty();
+    Ok(origin)
+}
+
+pub async fn change(packer: &Packer, volume: &Path, path: &str) -> Result<Change, Error> {
+    let before = fs::read_to_string(volume.join(CONTENT))?;
+    let now = content(packer, volume, path).await?;
+    if now.is_empty() {
+        return Ok(if before.is_empty() { Change::StillEmpty } else { Change::Emptied });
     }
-    Ok(Some(CheckpointOrigin::decode(&*fs::read(volume.join(ORIGIN))?).map_err(io::Error::other)?))
+    if now == before {
+        return Ok(Change::Unchanged);
+    }
+    if !is_executor(path) || is_missing(volume, EXECUTOR_PROGRESS) {
+        return Ok(Change::Progress);
+    }
+    let before = fs::read_to_string(volume.join(PROGRESS)).unwrap_or_default();
+    let now = content(packer, volume, EXECUTOR_PROGRESS).await?;
+    Ok(if now.is_empty() || now == before { Change::Bookkeeping } else { Change::Progress })
+}
+
+pub fn is_missing(volume: &Path, path: &str) -> bool {
+    let root = volume.join(ROOT);
+    is_direct(&root, Path::new(path)) && root.join(path).try_exists().is_ok_and(|exists| !exists)
+}
+
+/// The digest of a directory without its modification times. It is empty if there are no files.
+async fn content(packer: &Packer, volume: &Path, path: &str) -> Result<String, Error> {
+    // Most tasks start with an empty directory, which is not worth a process.
+    let root = volume.join(ROOT);
+    let has_no_entries = || fs::read_dir(root.join(path)).is_ok_and(|mut entries| entries.next().is_none());
+    if is_missing(volume, path) || (is_direct(&root, Path::new(path)) && has_no_entries()) {
+        return Ok(String::new());
+    }
+    let packed = packer.hash(Mode::Content, &[path.to_owned()]).await?;
+    Ok(packed.archive.map(|source| source.digest()).unwrap_or_default())
 }
 
 #[cfg(test)]
@@ -147,10 +180,16 @@ mod tests {
                 rewinds,
                 continuations: 3,
                 job_uid: "job".into(),
+                ..CheckpointOrigin::default()
             };
             TaskResult { id: id.into(), checkpoint: Some(origin), ..TaskResult::default() }
         };
         links.iter().map(link).collect()
+    }
+
+    fn parent(chain: &[TaskResult], rewinds: i32, attempt: i64) -> Option<String> {
+        let own = FilesCheckpoint { rewinds, attempt, ..FilesCheckpoint::default() };
+        choose(chain, &own, "job".into()).ok().map(|(_, origin)| origin.parent)
     }
 
     #[test]
@@ -164,16 +203,38 @@ mod tests {
             (chain(&whole, 0), 2, Some("")),
             (chain(&cut, 0), 2, None),
         ] {
-            let parent = choose(&chain, rewinds, "job".into()).ok().map(|(_, origin)| origin.parent);
-            assert_eq!(parent.as_deref(), expected);
+            assert_eq!(parent(&chain, rewinds, 0).as_deref(), expected);
+        }
+    }
+
+    #[test]
+    fn a_rank_without_anything_new_joins_its_attempt_unless_it_has_crashed_with_older_state() {
+        let own = FilesCheckpoint { exit_code: Some(85), ..FilesCheckpoint::default() };
+        for (code, unchanged) in [(0, true), (85, true), (143, true), (1, false), (137, false)] {
+            let ending = Ending::of([code].into_iter(), &own);
+            let stored = [Change::StillEmpty, Change::Unchanged].map(|change| change.is_stored(ending, true, true));
+            assert_eq!(stored, [true, unchanged], "{code}");
+            assert!(!Change::Unchanged.is_stored(ending, false, true));
         }
     }
 
     #[test]
     fn a_retry_continues_the_sequence_with_new_continuations() {
         for (job, continuations) in [("job", 3), ("retry", 0)] {
-            let origin = choose(&chain(&[("a", "")], 0), 0, job.into()).unwrap().1;
+            let origin = choose(&chain(&[("a", "")], 0), &FilesCheckpoint::default(), job.into()).unwrap().1;
             assert_eq!((origin.sequence, origin.continuations), (8, continuations));
+        }
+    }
+
+    #[test]
+    fn a_rank_skips_an_unmatched_checkpoint_unless_it_is_replaced_alone() {
+        for (progress, attempt, rewinds, expected) in
+            [(true, 6, 0, "b"), (true, 6, 1, "a"), (true, 5, 0, "c"), (false, 5, 0, "b")]
+        {
+            let mut chain = chain(&[("c", "b"), ("b", "a"), ("a", "")], 0);
+            chain[0].unmatched = true;
+            chain[0].checkpoint.as_mut().unwrap().gang = Some(GangAttempt { id: 5, progress, ..Default::default() });
+            assert_eq!(parent(&chain, rewinds, attempt).as_deref(), Some(expected));
         }
     }
 }

@@ -20,13 +20,33 @@ const PIPE_BYTES: i32 = 1 << 20;
 /// `advance` gets the size of each chunk.
 pub async fn extract(
     program: &Path,
-    mut download: Download,
+    download: Download,
     directory: &Path,
     owner: Owner,
     advance: impl Fn(u64),
 ) -> Result<(), Error> {
+    extract_with(command(program, "extract", directory), download, owner, advance).await
+}
+
+/// Like [`extract`], but keeps the files that the directory already has.
+pub async fn extract_missing(
+    program: &Path,
+    download: Download,
+    directory: &Path,
+    owner: Owner,
+    advance: impl Fn(u64),
+) -> Result<(), Error> {
+    extract_with(command(program, "extract-missing", directory), download, owner, advance).await
+}
+
+async fn extract_with(
+    mut command: Command,
+    mut download: Download,
+    owner: Owner,
+    advance: impl Fn(u64),
+) -> Result<(), Error> {
     let ids = [owner.uid, owner.gid].map(|id| id.to_string());
-    let mut child = command(program, "extract", directory).args(ids).stdin(Stdio::piped()).spawn()?;
+    let mut child = command.args(ids).stdin(Stdio::piped()).spawn()?;
     let mut stdin = child.stdin.take().expect("it is piped");
     // The default size works too, with more context switches.
     let _ = nix::fcntl::fcntl(&stdin, nix::fcntl::FcntlArg::F_SETPIPE_SZ(PIPE_BYTES));
@@ -46,6 +66,8 @@ pub enum Mode {
     Complete,
     /// Omits what is missing or too large.
     Partial,
+    /// The same with symlinks as they are, for the next attempt.
+    Verbatim,
     /// Without modification times, so that equal files give equal bytes.
     Content,
 }
@@ -88,6 +110,7 @@ impl Packer {
         let mode = match mode {
             Mode::Complete => "complete",
             Mode::Partial => "partial",
+            Mode::Verbatim => "verbatim",
             Mode::Content => "content",
         };
         // It exits when its reader is dropped.
@@ -98,7 +121,8 @@ impl Packer {
         Ok((child, Box::new(stdout)))
     }
 
-    /// Without a file there is no archive, except in [`Mode::Complete`]. The volume must not change or move until it is sent.
+    /// Without a file there is no archive, except in [`Mode::Complete`] and [`Mode::Verbatim`]. The volume must not change or
+    /// move until it is sent.
     pub async fn hash(&self, mode: Mode, paths: &[String]) -> Result<Packed<Option<Source>>, Error> {
         let (child, stdout) = self.spawn(mode, paths, Stdio::piped())?;
         let (packer, paths) = (self.clone(), paths.to_vec());

@@ -1,4 +1,4 @@
-//! The directories from which users can fetch files: those of running Pods, and those that are kept for a rescue.
+//! The directories from which users can fetch files: those of running Pods, and those that wait in the spool.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -15,6 +15,10 @@ pub struct Directory {
     pub source: ResultSource,
     /// Otherwise the Pod still runs.
     pub is_kept: bool,
+    /// It has partial results that are not stored yet.
+    pub is_unsent: bool,
+    /// Those, if the rest of the volume is gone.
+    pub archive: Option<PathBuf>,
     /// When the volume was created.
     pub time: SystemTime,
     /// The collected paths and the checkpoint.
@@ -32,6 +36,8 @@ impl Directory {
                 namespace: collection.namespace.clone(),
                 source: collection.source(),
                 is_kept: name == KEPT,
+                is_unsent: false,
+                archive: None,
                 time: fs::metadata(directory.join(name)).ok()?.modified().ok()?,
                 paths: collection.paths.iter().chain(&collection.checkpoint).cloned().collect(),
                 volume: directory.join(&collection.volume),

@@ -23,7 +23,10 @@ pub enum Error {
     Simulated,
     #[error("{0} of the Job that this Pod depends on has no result: it has expired or was deleted")]
     NoResult(String),
-    #[error("the node no longer has the Pod's files: it rebooted before they were synced, or they were removed")]
+    #[error(
+        "the node no longer has the Pod's files: it rebooted before they were synced, they were removed, or a restore has \
+         brought back a Pod that had ended"
+    )]
     Lost,
     #[error("the checkpoint that the task should start with is lost, or is no longer kept")]
     NoCheckpoint,
@@ -47,6 +50,7 @@ impl Error {
             Error::NoResult(_) => CauseType::ResultMissing,
             Error::NoCheckpoint => CauseType::CheckpointMissing,
             Error::Lost => CauseType::FilesLost,
+            Error::Transfer(error) if error.is_full() => CauseType::FilesFull,
             Error::Io(error) if is_full(error) => CauseType::NodeDiskFull,
             Error::Transfer(error) if error.source().and_then(|it| it.downcast_ref()).is_some_and(is_full) => {
                 CauseType::NodeDiskFull

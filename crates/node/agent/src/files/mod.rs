@@ -13,6 +13,7 @@
 
 mod cache;
 mod checkpoint;
+mod collected;
 mod confined;
 mod directory;
 mod error;
@@ -21,16 +22,19 @@ mod marker;
 mod node;
 mod node_cache;
 mod parameters;
+mod restore;
 mod results;
 mod scratch;
 mod spool;
 mod status;
+mod store;
 mod volume;
 
-pub use checkpoint::Saved;
+pub use checkpoint::Ending;
 pub use directory::Directory;
 pub use error::Error;
 pub use node::Files;
 pub use spool::SENDING_GRACE;
 pub use status::Status;
+pub use store::Saved;
 pub use volume::Owner;

@@ -1,10 +1,9 @@
 //! The files of one node: each Pod's from its set-up to its release, and the background work.
 
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use api::cause::CauseType;
 use api::files::STDIN_FILE;
@@ -13,22 +12,20 @@ use api::parameters::Row;
 use client::Client;
 use images::tree;
 use pacing::Backoff;
-use parking_lot::Mutex;
 use proto::core_v1::{Container, FilesVolumeSource, Pod};
-use proto::raftsman_v1::ResultSource;
 use tokio::process::Command;
 use tokio::sync::{Notify, Semaphore};
-use transfer::{Progress, Source, Transfer};
+use transfer::Transfer;
 
 use super::cache::Bound;
-use super::checkpoint::{self, Restore, Saved};
-use super::confined::{Mode, Packer};
+use super::confined::Packer;
 use super::directory::{self, Directory};
 use super::error::Error;
 use super::fetch::Fetcher;
 use super::marker;
 use super::node_cache::NodeCaches;
 use super::parameters;
+use super::restore::Restore;
 use super::results::{Collection, RECORD};
 use super::scratch::{ROOT, Scratch, children, move_to, subdirectories, unblock, unmount};
 use super::spool::Spool;
@@ -44,27 +41,24 @@ const TRIM_INTERVAL: Duration = Duration::from_secs(600);
 const SYNC_DELAY: Duration = Duration::from_secs(5);
 /// A transfer that makes no progress for this long makes way for others, and is tried again.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(60);
-const RESULTS_TIMEOUT: (Duration, &str) = (Duration::from_secs(3600), "an hour");
-/// Shorter, because a preemption or a drain may be waiting for the Pod.
-const CHECKPOINT_TIMEOUT: (Duration, &str) = (Duration::from_secs(600), "10 minutes");
-const RETRY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(20));
+pub(super) const RETRY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(20));
 /// Pods whose results are stored at once, and volumes that are copied or restored at once.
 const CONCURRENCY: usize = 4;
 
 pub struct Files {
     pub node_caches: NodeCaches,
-    client: Client,
+    pub(super) client: Client,
     directory: PathBuf,
-    pods: PathBuf,
-    program: PathBuf,
+    pub(super) pods: PathBuf,
+    pub(super) program: PathBuf,
     /// Has its own connection, so Lease renewals never queue behind chunks.
-    transfer: Transfer,
+    pub(super) transfer: Transfer,
     scratch: Arc<Scratch>,
     fetcher: Fetcher,
     spool: Spool,
     creating: Semaphore,
     restoring: Semaphore,
-    storing: Semaphore,
+    pub(super) storing: Semaphore,
     created: Notify,
 }
 
@@ -186,8 +180,11 @@ impl Files {
                 owner,
                 collection: &collection(pod)?,
                 checkpoint,
+                pod,
+                fetcher: &self.fetcher,
+                status,
             };
-            restore.run(&self.fetcher, pod, status).await?;
+            restore.run().await?;
         }
         if let Some(collection) = Collection::of(pod).filter(|collection| directory.ends_with(&collection.volume)) {
             collection.write(&self.pods.join(uid(pod)))?;
@@ -221,92 +218,6 @@ impl Files {
         stdin_volume(container).map(|(name, _)| self.pods.join(uid(pod)).join(name).join(ROOT).join(STDIN_FILE))
     }
 
-    /// Packs and seals the results of a Pod whose containers have succeeded, and returns warnings. Cancel-safe and repeatable.
-    pub async fn store(&self, pod: &Pod, status: &Status) -> Result<String, Error> {
-        let (collection, directory) = (collection(pod)?, self.pods.join(uid(pod)));
-        let volume = directory.join(&collection.volume);
-        let pack = || async {
-            let packed = Packer::open(&self.program, &volume, &collection)
-                .await?
-                .hash(Mode::Complete, &collection.paths)
-                .await?;
-            let warning =
-                [packed.warnings, fs::read_to_string(volume.join(volume::WARNING)).unwrap_or_default()].join("; ");
-            let source = ResultSource { warning: warning.trim_matches([';', ' ']).to_owned(), ..collection.source() };
-            Ok(packed.archive.map(|archive| (archive, source)))
-        };
-        let sealed = self.seal(&collection, RESULTS_TIMEOUT, status, pack).await?.ok_or(Error::Lost)?;
-        // It is missing if an earlier agent has sealed the same results.
-        let _ = fs::remove_file(directory.join(RECORD));
-        Ok(sealed.warning)
-    }
-
-    /// Seals the checkpoint of a Pod whose containers have exited, if they have changed it. Cancel-safe and repeatable.
-    pub async fn store_checkpoint(&self, pod: &Pod, asks_to_continue: bool, status: &Status) -> Result<Saved, Error> {
-        let collection = collection(pod)?;
-        let Some(path) = &collection.checkpoint else { return Ok(Saved::Nothing) };
-        let (volume, asked) = (self.pods.join(uid(pod)).join(&collection.volume), u32::from(asks_to_continue));
-        let pack = || async {
-            let packer = Packer::open(&self.program, &volume, &collection).await?;
-            let Some(mut origin) = checkpoint::if_new(&packer, &volume, path).await? else { return Ok(None) };
-            origin.continuations = origin.continuations.saturating_add(asked);
-            let packed = packer.hash(Mode::Complete, std::slice::from_ref(path)).await?;
-            let source = ResultSource { checkpoint: Some(origin), warning: packed.warnings, ..collection.source() };
-            Ok(packed.archive.map(|archive| (archive, source)))
-        };
-        let origin =
-            self.seal(&collection, CHECKPOINT_TIMEOUT, status, pack).await?.and_then(|sealed| sealed.checkpoint);
-        Ok(origin.map_or(Saved::Nothing, |origin| Saved::New { continuations: origin.continuations - asked }))
-    }
-
-    /// Uploads what `pack` returns, and retries until that succeeds, never can, or makes no progress for `timeout`.
-    async fn seal<F: Future<Output = Result<Option<(Source, ResultSource)>, Error>>>(
-        &self,
-        collection: &Collection,
-        (timeout, in_words): (Duration, &'static str),
-        status: &Status,
-        pack: impl Fn() -> F,
-    ) -> Result<Option<ResultSource>, Error> {
-        let failing_since = Arc::new(Mutex::new(None::<Instant>));
-        let (observer, since) = (status.clone(), failing_since.clone());
-        let transfer = self.transfer.with_progress(Arc::new(move |progress: Progress| {
-            if progress.done > 0 && progress.retrying.is_none() {
-                *since.lock() = None;
-            }
-            if since.lock().is_none() {
-                observer.progress(progress);
-            }
-        }));
-        let (mut packed, mut backoff) = (None, RETRY);
-        status.set("packing the files");
-        loop {
-            let attempt = async {
-                let _permit = self.storing.acquire().await.expect("the semaphore is never closed");
-                if packed.is_none() {
-                    packed = pack().await?;
-                }
-                let Some((archive, source)) = &packed else { return Ok(None) };
-                transfer.upload(archive, collection.request(source.clone())).await?;
-                Ok::<_, Error>(Some(source.clone()))
-            };
-            match attempt.await {
-                Ok(sealed) => return Ok(sealed),
-                Err(error) if error.is_final() || error.is_disk_fault() => return Err(error),
-                Err(error) if failing_since.lock().get_or_insert_with(Instant::now).elapsed() >= timeout => {
-                    return Err(Error::Stalled(in_words, Box::new(error)));
-                }
-                Err(error) => {
-                    // The second pass did not repeat the first.
-                    packed.take_if(|_| {
-                        matches!(error, Error::Transfer(transfer::Error::Modified | transfer::Error::Tree(_)))
-                    });
-                    status.failed(&error);
-                }
-            }
-            tokio::time::sleep(backoff.fail()).await;
-        }
-    }
-
     /// Makes [`Files::release`] keep the Pod's directory for a rescue.
     pub fn keep(&self, pod_uid: &str) {
         if let Err(error) = directory::keep(&self.pods.join(pod_uid)) {
@@ -333,10 +244,10 @@ impl Files {
         self.pods.join(pod_uid).exists() || self.spool.is_sending(pod_uid)
     }
 
-    /// The directories of running Pods, and the kept ones. Blocking.
+    /// The directories of running Pods, the kept ones, and those with partial results that are not stored yet. Blocking.
     pub fn directories(&self) -> Vec<Directory> {
-        let kept = children(&self.spool.directory).into_iter().filter(|entry| directory::kept_since(entry).is_some());
-        children(&self.pods).into_iter().chain(kept).filter_map(|path| Directory::read(&path)).collect()
+        let running = children(&self.pods).into_iter().filter_map(|path| Directory::read(&path));
+        running.chain(self.spool.directories()).collect()
     }
 
     /// The command that packs the directory, without its mode and paths.
@@ -434,7 +345,7 @@ impl Files {
     }
 }
 
-fn collection(pod: &Pod) -> Result<Collection, Error> {
+pub(super) fn collection(pod: &Pod) -> Result<Collection, Error> {
     Collection::of(pod).ok_or_else(|| Error::Rejected("no Job controls the Pod".to_owned()))
 }
 

@@ -4,7 +4,7 @@
 //! the servers are unreachable. Another uploads the archives, and larger results straight from their volume. A directory that is
 //! kept for a rescue stays after that.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -47,14 +47,16 @@ pub struct Spool {
     program: PathBuf,
     /// The entries that the first task is done with, and their bytes on disk.
     prepared: Mutex<HashMap<PathBuf, u64>>,
+    /// The entries whose upload has failed.
+    delayed: Mutex<HashSet<PathBuf>>,
     added: Notify,
     packed: Notify,
 }
 
 impl Spool {
     pub fn new(files: &Path, scratch: Arc<Scratch>, program: PathBuf) -> Spool {
-        let (prepared, added, packed) = Default::default();
-        Spool { directory: files.join("spool"), scratch, program, prepared, added, packed }
+        let (prepared, delayed, added, packed) = Default::default();
+        Spool { directory: files.join("spool"), scratch, program, prepared, delayed, added, packed }
     }
 
     pub fn add(&self, pod_uid: &str, pod_directory: &Path) -> io::Result<()> {
@@ -65,6 +67,17 @@ impl Spool {
 
     pub fn is_sending(&self, pod_uid: &str) -> bool {
         has_unsent_volume(&self.directory.join(pod_uid))
+    }
+
+    /// What can be rescued: the kept directories, and the partial results that could not be stored so far. Blocking.
+    pub fn directories(&self) -> Vec<Directory> {
+        let describe = |entry: PathBuf| {
+            let is_unsent = self.delayed.lock().contains(&entry) && entry.join(RECORD).exists();
+            let directory = Directory::read(&entry).filter(|directory| directory.is_kept || is_unsent)?;
+            let archive = Some(entry.join(ARCHIVE)).filter(|archive| archive.exists());
+            Some(Directory { is_kept: true, is_unsent, archive, ..directory })
+        };
+        children(&self.directory).into_iter().filter_map(describe).collect()
     }
 
     /// Never returns.
@@ -135,6 +148,7 @@ impl Spool {
                     failures.insert(path, (count, due));
                 } else if let Err(error) = self.send(transfer, &path).await {
                     if count == 0 {
+                        self.delayed.lock().insert(path.clone());
                         tracing::warn!(%error, "cannot store partial results; retrying");
                         // Until there is room, only a rescue can get these files.
                         if matches!(&error, Error::Transfer(error) if error.is_full()) && has_unsent_volume(&path) {
@@ -257,6 +271,7 @@ impl Spool {
     fn remove(&self, entry: &Path) -> io::Result<()> {
         self.scratch.discard(entry)?;
         self.prepared.lock().remove(entry);
+        self.delayed.lock().remove(entry);
         Ok(())
     }
 }

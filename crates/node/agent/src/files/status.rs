@@ -18,7 +18,7 @@ impl Status {
         self.0.lock().clone()
     }
 
-    pub(super) fn set(&self, message: impl Into<Diagnosis>) {
+    pub fn set(&self, message: impl Into<Diagnosis>) {
         *self.0.lock() = message.into();
     }
 

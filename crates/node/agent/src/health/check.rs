@@ -93,7 +93,7 @@ impl Check {
     }
 
     /// Runs the preStop hook, and ends the container with what is left of its grace.
-    pub async fn take_leave(&self, grace: Duration) {
+    pub async fn take_leave(&self, grace: Duration, delay: Duration) {
         let begun = Instant::now();
         let hook = self.container.lifecycle.as_ref().and_then(|lifecycle| lifecycle.pre_stop.as_ref());
         if let Some(hook) = hook
@@ -102,6 +102,7 @@ impl Check {
             tracing::debug!(container = self.id.container, error, "a preStop hook failed");
             self.shared.teller.hook_failed(&self.pod, &self.container, "PreStop");
         }
+        tokio::time::sleep(delay.saturating_sub(begun.elapsed())).await;
         let left = grace.saturating_sub(begun.elapsed()).max(LAST_GRACE);
         self.shared.containers.runtime.stop(&self.id, left).await;
     }

@@ -43,9 +43,10 @@ impl Checks {
         self.replace(name, async move { check.run(known, listener).await });
     }
 
-    /// Lets a container run its hook and then ends it, in place of all other checks.
-    pub fn take_leave(&mut self, check: Check, grace: std::time::Duration) {
-        self.replace(check.container.name.clone(), async move { check.take_leave(grace).await });
+    /// Lets a container run its hook and then ends it, in place of all other checks. The stop signal comes after
+    /// `delay` at the earliest.
+    pub fn take_leave(&mut self, check: Check, grace: std::time::Duration, delay: std::time::Duration) {
+        self.replace(check.container.name.clone(), async move { check.take_leave(grace, delay).await });
     }
 
     /// A container has ended.

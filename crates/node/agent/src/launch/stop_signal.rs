@@ -23,9 +23,22 @@ pub fn number(text: &str) -> Option<i32> {
     number.filter(|number| (1..=REAL_TIME_LAST).contains(number))
 }
 
+/// Whether a process with this `/proc/PID/status` catches or blocks the signal.
+pub fn is_handled(status: &str, signal: i32) -> bool {
+    let masks = status.lines().filter_map(|line| line.strip_prefix("SigCgt:").or(line.strip_prefix("SigBlk:")));
+    masks.filter_map(|mask| u64::from_str_radix(mask.trim(), 16).ok()).any(|mask| mask >> (signal - 1) & 1 == 1)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_signal_is_handled_if_it_is_caught_or_blocked() {
+        let status = "SigBlk:\t0000000000000001\nSigIgn:\t0000000000000800\nSigCgt:\t0000000000000200\n";
+        let signals = [libc::SIGHUP, libc::SIGUSR1, libc::SIGUSR2, libc::SIGTERM];
+        assert_eq!(signals.map(|signal| is_handled(status, signal)), [true, true, false, false]);
+    }
 
     #[test]
     fn a_signal_has_many_names() {

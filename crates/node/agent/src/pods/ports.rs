@@ -149,6 +149,13 @@ impl Ports {
         self.0.send_if_modified(|state| state.holders.remove(uid).is_some());
     }
 
+    /// The Pod's containers have exited for good. The `hostPort`s of its own network stay mapped until it ends.
+    pub fn release_unmapped(&self, uid: &str) {
+        if self.0.borrow().holders.get(uid).is_some_and(|holder| !holder.has_own_network) {
+            self.release(uid);
+        }
+    }
+
     /// Completes when a claim that fails after this call is worth repeating.
     pub fn changed(&self) -> impl Future<Output = ()> + use<> {
         let mut state = self.0.subscribe();

@@ -11,8 +11,7 @@ use proto::meta_v1::Status;
 use proto::raftsman_v1::agent_message::Message as Response;
 use proto::raftsman_v1::{AgentListFilesRequest, PodDirectories, PodDirectory, ReadPodDirectoryRequest, ResultSource};
 use shim::exit_codes::BAD_PATH;
-use tokio::io::AsyncReadExt;
-use tokio::process::ChildStdout;
+use tokio::io::{AsyncRead, AsyncReadExt};
 
 use super::errors::{failure, internal};
 use super::session::Outlet;
@@ -64,6 +63,7 @@ pub async fn list(
     let describe = |directory: Directory| PodDirectory {
         source: Some(directory.source),
         kept: directory.is_kept,
+        unsent: directory.is_unsent,
         time: Some(api::time::to_time(directory.time.into())),
         unavailable: String::new(),
     };
@@ -86,6 +86,13 @@ pub async fn read(
         all.find(|it| it.source.pod_uid == pod_uid && it.source.job_uid == job_uid).ok_or_else(gone)
     };
     let directory = find().await?;
+    if let Some(archive) = &directory.archive {
+        if !request.paths.is_empty() {
+            let message = "its node has only the collected paths, as one archive; leave out --path";
+            return Err(failure(400, "BadRequest", message.to_owned()));
+        }
+        return send(tokio::fs::File::open(archive).await.map_err(|_| gone())?, outlet).await;
+    }
     let mut command = files.snapshot(&directory).await.map_err(failed)?;
     if !request.paths.is_empty() {
         command.arg("selection").args(&request.paths);
@@ -99,8 +106,8 @@ pub async fn read(
     let ((), output) =
         tokio::try_join!(send(stdout, outlet), async { child.wait_with_output().await.map_err(failed) })?;
     // A directory is renamed before it is deleted, and its files would merely seem to have vanished.
-    if !directory.volume.exists() {
-        find().await?;
+    if !directory.volume.exists() && find().await?.archive.is_some() {
+        return Err(gone());
     }
     let text = String::from_utf8_lossy(&output.stderr).trim().trim_start_matches("raftsman-runtime: ").to_owned();
     match output.status.code() {
@@ -112,10 +119,10 @@ pub async fn read(
     Ok(())
 }
 
-async fn send(mut stdout: ChildStdout, outlet: &Outlet) -> Result<(), Status> {
+async fn send(mut archive: impl AsyncRead + Unpin, outlet: &Outlet) -> Result<(), Status> {
     loop {
         let mut chunk = Vec::with_capacity(CHUNK_BYTES);
-        if stdout.read_buf(&mut chunk).await.map_err(failed)? == 0 {
+        if archive.read_buf(&mut chunk).await.map_err(failed)? == 0 {
             return Ok(());
         }
         if tokio::time::timeout(STALL_TIMEOUT, outlet.send(Response::Output(chunk))).await != Ok(true) {

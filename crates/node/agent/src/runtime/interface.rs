@@ -94,6 +94,11 @@ pub trait Runtime: Send + Sync + 'static {
         Ok(())
     }
 
+    /// Whether that process catches the signal, or blocks it in order to wait for it.
+    fn handles_signal(&self, _id: &StartId, _signal: i32) -> bool {
+        false
+    }
+
     /// Durably records why a start is about to be stopped, unless it has ended or has such a record. Where that fails, the container
     /// is killed, so that it cannot exit with 0.
     async fn interrupt(&self, _id: &StartId, _interruption: &Interruption) {}

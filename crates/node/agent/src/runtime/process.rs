@@ -339,6 +339,12 @@ impl Runtime for ProcessRuntime {
         kill(Pid::from_raw(started.pid), Signal::try_from(signal)?)
     }
 
+    fn handles_signal(&self, id: &StartId, signal: i32) -> bool {
+        let started = self.records(&id.pod_uid, std::slice::from_ref(&id.container)).pop();
+        let status = started.and_then(|started| fs::read_to_string(format!("/proc/{}/status", started.pid)).ok());
+        status.is_some_and(|status| crate::launch::stop_signal::is_handled(&status, signal))
+    }
+
     async fn interrupt(&self, id: &StartId, interruption: &record::Interruption) {
         let (Ok(dir), interruption) = (self.start_dir(id), interruption.clone()) else { return };
         let work = move || exits::interrupt(&dir, &interruption);

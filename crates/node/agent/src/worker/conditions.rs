@@ -55,6 +55,8 @@ pub fn conditions(
         conditions.push(condition(DISRUPTION, &reason, before, generation, now));
     }
     let foreign = before.iter().filter(|before| conditions.iter().all(|own| own.r#type != before.r#type));
+    // It stays until the end, because the Pod would otherwise take its resources back.
+    let foreign = foreign.filter(|before| before.reason != api::files::STORING || !is_terminal(&status.phase));
     let foreign: Vec<PodCondition> = foreign.cloned().collect();
     conditions.extend(foreign);
     conditions

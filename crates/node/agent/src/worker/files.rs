@@ -128,16 +128,9 @@ impl Worker {
         }
     }
 
-    pub(super) fn clear_storing(&mut self) {
-        let conditions = &mut self.pod.status.get_or_insert_default().conditions;
-        conditions.retain(|known| known.r#type != STORED_CONDITION || known.reason != STORING);
-    }
-
     /// Stores the results of a Pod that would otherwise succeed. Unless this sets the condition to True, the Pod fails.
     async fn store_results(&mut self) {
-        let result = self.await_seal().await;
-        self.clear_storing();
-        match result {
+        match self.await_seal().await {
             None => {}
             Some(Ok(warnings)) => {
                 let warnings = api::text::line(&warnings, MESSAGE_MAX);

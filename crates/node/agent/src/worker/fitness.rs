@@ -9,7 +9,7 @@ use api::cause::{CauseType, Diagnosed, Diagnosis};
 use api::node_health::{self, OUT_OF_SERVICE};
 use api::relocation::NODE_UNHEALTHY;
 use chrono::{TimeDelta, Utc};
-use proto::core_v1::{PodCondition, PodStatus};
+use proto::core_v1::{Pod, PodCondition, PodStatus};
 
 use super::life::{Blocked, DISRUPTION};
 use super::{Worker, status};
@@ -17,7 +17,7 @@ use crate::cdi;
 use crate::launch::limits;
 use crate::node::allocation::{WAITING, is_scheduled};
 use crate::node::fitness::{Finding, Objection};
-use crate::types::{Role, members, spec};
+use crate::types::{DEADLINE_EXCEEDED, Role, members, spec};
 
 const HEALTH_RETRY: TimeDelta = TimeDelta::milliseconds(200);
 /// A device that is freed ends the wait sooner.
@@ -166,12 +166,23 @@ impl Worker {
         let was_stopped = self.is_ending() || api::condition::is_true(&status.conditions, DISRUPTION) || is_lost;
         let is_invalid = status.diagnosis().has(CauseType::InvalidParameters);
         if !std::mem::replace(&mut self.is_counted, true) && !was_stopped && !is_invalid {
-            self.shared.fitness.pod_finished(has_failed(status));
+            let was_warned = self.lives.iter().any(|life| life.is_warned);
+            self.shared.fitness.pod_finished(has_failed(status) && !may_continue(&self.pod, was_warned));
             if has_failed(status) && !self.awaits_verdict() {
                 self.shared.fitness.recheck();
             }
         }
     }
+}
+
+/// Whether its Job may continue the Pod: it has saved its work at a time limit, or has exited along with a rank that has saved.
+fn may_continue(pod: &Pod, was_warned: bool) -> bool {
+    let Some(status) = &pod.status else { return false };
+    let is_at_limit = was_warned || status.reason == DEADLINE_EXCEEDED;
+    let is_rank = api::checkpoint::of_pod(spec(pod)).is_some_and(|checkpoint| checkpoint.attempt != 0);
+    let outcome = api::checkpoint::Outcome::of(status);
+    (is_at_limit && api::checkpoint::made_progress(outcome, false))
+        || (is_rank && outcome.is_some_and(api::checkpoint::Outcome::asks_to_continue))
 }
 
 /// A Pod that asks to continue from its checkpoint has the phase `Failed` too.

@@ -189,7 +189,7 @@ impl Worker {
             // The write might hang.
             return;
         }
-        let kept = [DISRUPTION, api::relocation::NODE_UNHEALTHY];
+        let kept = [DISRUPTION, api::relocation::NODE_UNHEALTHY, api::checkpoint::CONDITION];
         let outcome = PodStatus {
             phase: status.phase.clone(),
             reason: status.reason.clone(),

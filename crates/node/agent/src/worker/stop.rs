@@ -11,7 +11,10 @@ use super::decide::{Overdue, overdue};
 use super::life::{DISRUPTION, TURNED_OUT};
 use crate::launch::stop_signal;
 use crate::node::residents::Notice;
-use crate::types::{DEADLINE_EXCEEDED, EVICTED, Role, UNHEALTHY, spec};
+use crate::types::{DEADLINE_EXCEEDED, EVICTED, Role, StartId, UNHEALTHY, spec};
+
+/// After the deadline signal, the stop signal follows when one such part of the grace period is left.
+const STOP_SIGNAL_SHARE: u32 = 5;
 
 impl Worker {
     pub(super) async fn stop(&mut self, index: usize, grace: Duration) {
@@ -31,12 +34,41 @@ impl Worker {
             self.shared.teller.killing(&self.pod, member, condemned);
         }
         let has_hook = member.container.lifecycle.as_ref().is_some_and(|lifecycle| lifecycle.pre_stop.is_some());
-        if is_first && has_hook && !grace.is_zero() {
+        let may_wait = is_first && !grace.is_zero();
+        let notice = if may_wait { self.give_notice(index, &id, grace) } else { Duration::ZERO };
+        if may_wait && (has_hook || !notice.is_zero()) {
             let check = self.check(index, id);
-            self.checks.take_leave(check, grace);
+            self.checks.take_leave(check, grace, notice);
         } else {
             self.shared.containers.runtime.stop(&id, grace).await;
         }
+    }
+
+    /// Sends the deadline signal to a program whose Pod is deleted, unless it has had it. Returns for how long its stop signal is
+    /// held back, which would end it in the middle of saving.
+    fn give_notice(&self, index: usize, id: &StartId, grace: Duration) -> Duration {
+        let name = spec(&self.pod).deadline_signal.as_ref().map(|chosen| chosen.signal.clone()).unwrap_or_default();
+        let is_meant = self.member(index).role == Role::Main && self.is_ending() && name != "SIGTERM";
+        let Some(signal) = stop_signal::number(&name).filter(|_| is_meant) else { return Duration::ZERO };
+        let runtime = &self.shared.containers.runtime;
+        let was_warned = runtime.interruption(id).is_some_and(|record| record.reason == SIGNALED);
+        // Without a handler the signal would kill a program that saves on its stop signal.
+        if !runtime.handles_signal(id, signal) || (was_warned && self.is_past_limit()) {
+            return Duration::ZERO;
+        }
+        if !was_warned && let Err(error) = runtime.signal(id, signal) {
+            tracing::warn!(container = id.container, %error, "cannot send {name}");
+            return Duration::ZERO;
+        }
+        grace - grace / STOP_SIGNAL_SHARE
+    }
+
+    /// Whether a time limit of the Pod or its Job is stopping it.
+    fn is_past_limit(&self) -> bool {
+        let circumstances = self.circumstances(self.shared.renewals.standing());
+        let is_overdue = matches!(overdue(&self.pod, &self.lives, circumstances), Some(Overdue::End | Overdue::Run));
+        let is_job_overdue = api::time::opt(&spec(&self.pod).job_deadline).is_some_and(|at| at <= circumstances.now);
+        is_overdue || (is_job_overdue && self.is_ending())
     }
 
     /// Sends the deadline signal. The program may answer it by exiting with 0, so it is recorded as an interruption. That
@@ -66,10 +98,7 @@ impl Worker {
             let is_disruption = conditions.any(|known| known.r#type == DISRUPTION && known.reason == TURNED_OUT);
             return Some(Interruption { reason: EVICTED.to_owned(), message: status.message.clone(), is_disruption });
         }
-        let circumstances = self.circumstances(self.shared.renewals.standing());
-        let is_overdue = matches!(overdue(&self.pod, &self.lives, circumstances), Some(Overdue::End | Overdue::Run));
-        let is_job_overdue = api::time::opt(&spec(&self.pod).job_deadline).is_some_and(|at| at <= circumstances.now);
-        let reason = if is_overdue || (is_job_overdue && self.is_ending()) {
+        let reason = if self.is_past_limit() {
             DEADLINE_EXCEEDED
         } else {
             self.lives[index].health.condemned.map(|_| UNHEALTHY)?

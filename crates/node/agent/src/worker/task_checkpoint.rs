@@ -1,17 +1,19 @@
 //! Holds back the end of a Pod that has not succeeded until its `files.checkpoint` is sealed. Its Job replaces it only then.
 
 use api::cause::{CauseType, Diagnosis};
-use api::checkpoint::{self, CONDITION, CONTINUATIONS_DEFAULT, CONTINUED, FAILED, NOT_CONTINUED, NOTHING_NEW, STORED};
+use api::checkpoint::{self, CONDITION, CONTINUATIONS_DEFAULT, Outcome};
 use api::condition;
 use api::files::{STORED_CONDITION, STORING};
 use chrono::Utc;
+use futures::FutureExt;
 use proto::core_v1::{FilesCheckpoint, PodCondition};
 use shim::record::SYNC_FAILED;
 
 use super::life::Life;
-use super::transfers::{TICK, Throttled, shortened};
+use super::transfers::{MESSAGE_MAX, TICK, Throttled, shortened};
 use super::{Worker, status};
-use crate::files::{Error, Saved};
+use crate::files::{Ending, Error, Saved};
+use crate::runtime::simulated::storing;
 use crate::types::{Exit, Role, members, spec};
 
 impl Worker {
@@ -21,39 +23,50 @@ impl Worker {
             return;
         };
         let main = members(spec(&self.pod)).filter(|member| member.role == Role::Main);
-        let codes = Vec::from_iter(
-            main.filter_map(|member| Some(self.lives[member.index].exit()?.code)).filter(|code| *code != 0),
-        );
-        let asks_to_continue = !codes.is_empty() && codes.iter().all(|code| Some(*code) == checkpoint.exit_code);
-        let saved = self.await_task_checkpoint(asks_to_continue).await;
-        self.clear_storing();
-        let (reason, why) = match &saved {
-            Ok(saved) => outcome(&checkpoint, *saved, asks_to_continue),
+        let ending = Ending::of(main.filter_map(|member| Some(self.lives[member.index].exit()?.code)), &checkpoint);
+        let (outcome, why) = match self.await_task_checkpoint(ending).await {
+            Ok(saved) => {
+                if let Some(omission) = &saved.omission {
+                    let message = format!("not all collected files continue with the checkpoint: {omission}");
+                    self.shared.teller.of_pod(&self.pod, "CollectWarning", &api::text::line(&message, MESSAGE_MAX));
+                }
+                outcome(&checkpoint, &saved, ending == Ending::AsksToContinue)
+            }
             Err(error) => {
-                self.keep_files(error);
-                (FAILED, self.with_disk_cause(shortened(error.diagnosis())))
+                self.keep_files(&error);
+                (Outcome::Failed, self.with_disk_cause(shortened(error.diagnosis())))
             }
         };
-        if [FAILED, NOT_CONTINUED].contains(&reason) {
-            self.shared.teller.of_pod(&self.pod, reason, &why.message);
+        // The Job decides about a rank without anything new, because another rank may have saved.
+        let is_excusable = outcome == Outcome::NothingToContinue && checkpoint.attempt != 0;
+        if [checkpoint::FAILED, checkpoint::NOT_CONTINUED].contains(&outcome.reason()) && !is_excusable {
+            self.shared.teller.of_pod(&self.pod, outcome.reason(), &why.message);
         }
+        let causes = if outcome == Outcome::Failed { why.stored() } else { Vec::new() };
+        self.set_checkpoint_condition(outcome.has_saved(), outcome.reason(), Diagnosis { causes, ..why });
+    }
+
+    fn set_checkpoint_condition(&mut self, is_true: bool, reason: &str, why: Diagnosis) {
         let stored = PodCondition {
             r#type: CONDITION.to_owned(),
-            status: if matches!(saved, Ok(Saved::New { .. })) { "True" } else { "False" }.to_owned(),
+            status: if is_true { "True" } else { "False" }.to_owned(),
             reason: reason.to_owned(),
-            causes: if saved.is_err() { why.stored() } else { Vec::new() },
+            causes: why.causes,
             message: why.message,
             ..PodCondition::default()
         };
         condition::set(&mut self.pod.status.get_or_insert_default().conditions, stored, Utc::now());
     }
 
-    fn has_condition(&self, is_meant: impl Fn(&PodCondition) -> bool) -> bool {
-        self.pod.status.iter().flat_map(|status| &status.conditions).any(is_meant)
+    /// Whether storing has ended, with or without success.
+    fn has_concluded(&self, kind: &str) -> bool {
+        let mut conditions = self.pod.status.iter().flat_map(|status| &status.conditions);
+        conditions.any(|known| known.r#type == kind && known.reason != STORING)
     }
 
     fn needs_task_checkpoint(&self) -> bool {
-        let has_run = self.lives.iter().any(|life| life.starts > 0) && !self.shared.containers.runtime.is_simulated();
+        let can_store = !self.shared.containers.runtime.is_simulated() || storing::is_simulated(&self.pod);
+        let has_run = self.has_started() && can_store;
         let is_released =
             self.has_ended() && !self.shared.containers.sandboxes.files.recorded().contains(&self.name.uid);
         let mut circumstances = self.circumstances(self.shared.renewals.standing());
@@ -62,10 +75,10 @@ impl Worker {
         // A Pod that was told to stop may exit with 0, and a rank of a gang runs again if its peers fail.
         let is_done =
             last.phase == "Succeeded" && (self.has_ended() || (!self.is_ending() && spec(&self.pod).gang.is_none()));
-        has_run && !is_released && !is_done && !self.has_condition(|known| known.r#type == CONDITION)
+        has_run && !is_released && !is_done && !self.has_concluded(CONDITION)
     }
 
-    async fn await_task_checkpoint(&mut self, asks_to_continue: bool) -> Result<Saved, Error> {
+    async fn await_task_checkpoint(&mut self, ending: Ending) -> Result<Saved, Error> {
         let mut exits = self.lives.iter().filter_map(Life::exit);
         let is_unrecorded = |exit: &Exit| exit.causes.iter().any(|cause| cause.r#type == CauseType::NodeDisk.word());
         // `Unknown` follows a reboot.
@@ -78,15 +91,24 @@ impl Worker {
         }
         let (shared, pod, mut progress) = (self.shared.clone(), self.pod.clone(), Throttled::default());
         let status = progress.status.clone();
-        let mut storing = Box::pin(shared.containers.sandboxes.files.store_checkpoint(&pod, asks_to_continue, &status));
-        let has_results = self.has_condition(|known| known.r#type == STORED_CONDITION && known.reason != STORING);
+        let mut storing = if shared.containers.runtime.is_simulated() {
+            storing::store_checkpoint(&pod, &status).map(Ok).boxed()
+        } else {
+            shared.containers.sandboxes.files.store_checkpoint(&pod, ending, &status).boxed()
+        };
+        let has_results = self.has_concluded(STORED_CONDITION);
         while !self.gone {
             tokio::select! {
                 saved = &mut storing => return saved,
                 news = self.mailbox.take() => self.hear(news),
                 // A report of a final phase would start the next attempt.
-                () = tokio::time::sleep(TICK), if !self.has_ended() && !has_results => {
-                    self.set_stored("False", STORING, progress.message().reworded(|text| format!("{text} (checkpoint)")));
+                () = tokio::time::sleep(TICK), if !self.has_ended() => {
+                    let why = progress.message().reworded(|text| format!("{text} (checkpoint)"));
+                    if has_results {
+                        self.set_checkpoint_condition(false, STORING, Diagnosis { causes: why.stored(), ..why });
+                    } else {
+                        self.set_stored("False", STORING, why);
+                    }
                     self.report(false);
                 }
             }
@@ -95,19 +117,18 @@ impl Worker {
     }
 }
 
-/// The reason and the message of the Pod's condition.
-fn outcome(checkpoint: &FilesCheckpoint, saved: Saved, asks_to_continue: bool) -> (&'static str, Diagnosis) {
+/// The outcome, and the message of the Pod's condition.
+fn outcome(checkpoint: &FilesCheckpoint, saved: &Saved, asks_to_continue: bool) -> (Outcome, Diagnosis) {
     let limit = checkpoint.max_continuations.unwrap_or(CONTINUATIONS_DEFAULT).cast_unsigned();
-    match saved {
-        Saved::Nothing => {
-            let reason = if asks_to_continue { NOT_CONTINUED } else { NOTHING_NEW };
-            (reason, format!("it saved nothing new in {}", checkpoint.path).into())
-        }
-        Saved::New { .. } if !asks_to_continue => (STORED, Diagnosis::default()),
-        Saved::New { continuations } if continuations < limit => (CONTINUED, Diagnosis::default()),
-        Saved::New { .. } => (
-            NOT_CONTINUED,
-            format!("it has reached its limit of {limit} (--max-continuations); its checkpoint is stored").into(),
-        ),
+    if !saved.is_progress {
+        let outcome = if asks_to_continue { Outcome::NothingToContinue } else { Outcome::NothingNew };
+        (outcome, format!("it saved nothing new in {}", checkpoint.path).into())
+    } else if !asks_to_continue {
+        (Outcome::Stored, Diagnosis::default())
+    } else if saved.continuations < limit {
+        (Outcome::Continued, Diagnosis::default())
+    } else {
+        let message = format!("it has reached its limit of {limit} (--max-continuations); its checkpoint is stored");
+        (Outcome::BeyondLimit, message.into())
     }
 }

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use api::cause::CauseType;
 use api::meta::controller_of;
 use api::{condition, files, status};
 use apiserver_core::auth::is_component;
@@ -39,6 +40,7 @@ impl Plugin for Files {
             status.conditions.retain(|known| known.r#type != files::STORED_CONDITION);
             (status.phase, status.reason) = ("Failed".to_owned(), files::COLLECT_FAILED.to_owned());
             "the servers have no record of the results that the node has stored".clone_into(&mut status.message);
+            status.causes = vec![CauseType::FilesLost.into()];
         }
         Ok(())
     }

@@ -6,7 +6,6 @@
 use std::collections::{HashMap, HashSet};
 
 use api::kind::Kind;
-use api::pod_phase::Phase;
 use api::quota::{Totals, Usage};
 use api::resources::Amounts;
 use apiserver_core::model::object::Object;
@@ -21,8 +20,8 @@ pub(super) fn has_size(resource: &Resource) -> bool {
 }
 
 pub(super) fn usage(object: &dyn Object) -> Usage {
-    if let Some(Pod { spec: Some(spec), status, .. }) = object.downcast_ref::<Pod>() {
-        Usage::of_pod(spec, status.as_ref().is_some_and(|status| Phase::of(&status.phase).has_ended()))
+    if let Some(pod @ Pod { spec: Some(spec), .. }) = object.downcast_ref::<Pod>() {
+        Usage::of_pod(spec, !api::pod_phase::holds_resources(pod))
     } else if let Some(claim) = object.downcast_ref::<PersistentVolumeClaim>() {
         Usage::of_claim(claim)
     } else if let Some(service) = object.downcast_ref::<Service>() {
@@ -44,8 +43,7 @@ fn uses_the_same(before: &CachedObject, after: &CachedObject) -> bool {
     if before.resource().info.kind != Pod::INFO.kind {
         return !has_size(before.resource()) && before.is_unreadable() == after.is_unreadable();
     }
-    Phase::of(before.field("status.phase")).has_ended() == Phase::of(after.field("status.phase")).has_ended()
-        && spec(before).is_some_and(|before| Some(before) == spec(after))
+    before.holds_resources == after.holds_resources && spec(before).is_some_and(|before| Some(before) == spec(after))
 }
 
 #[derive(Default)]

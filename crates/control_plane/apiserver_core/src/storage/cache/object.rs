@@ -42,6 +42,8 @@ pub struct CachedObject {
     pub is_cron_run: bool,
     /// Whether this is a Job that keeps its waiting Pods off some node. Binds decode only these.
     pub closes_nodes: bool,
+    /// Whether this is a Pod that counts against the resources of a ResourceQuota.
+    pub holds_resources: bool,
     finished: Option<Finished>,
     at_rest: Option<Arc<AtRest>>,
     /// The JSON while some watcher is sending it; gone when the last of them is done.
@@ -98,6 +100,7 @@ impl CachedObject {
             closes_nodes: object
                 .downcast_ref()
                 .is_some_and(|job| api::avoidance::closed_to_backlog(job).next().is_some()),
+            holds_resources: object.downcast_ref().is_some_and(api::pod_phase::holds_resources),
             finished: Finished::of(&*object),
             at_rest: None,
             json: Mutex::default(),
@@ -131,6 +134,7 @@ impl CachedObject {
             lease: self.lease,
             is_cron_run: self.is_cron_run,
             closes_nodes: self.closes_nodes,
+            holds_resources: self.holds_resources,
             finished: self.finished.clone(),
             at_rest: self.at_rest.clone(),
             json: Mutex::default(),

@@ -18,7 +18,7 @@ pub enum Queued {
     Waiting { local_queue: Box<str>, order: Order, lacks_nodes: bool },
     /// It holds quota.
     Admitted { uid: Id, admitted: Box<Admitted> },
-    /// A Pod of a queued Job that has not ended. It holds quota itself if its Job no longer does.
+    /// A Pod of a queued Job that holds resources. It holds quota itself if its Job no longer does.
     Charged { job_uid: Id },
 }
 
@@ -44,8 +44,7 @@ fn of_job(job: &Job) -> Option<Queued> {
 
 fn of_pod(pod: &Pod) -> Option<Queued> {
     let Some(charge) = Charge::of_pod(pod.meta()) else { return Some(of_workload(pod.uid(), Workload::of_pod(pod)?)) };
-    let has_ended = api::pod_phase::has_ended(pod);
-    (!has_ended).then(|| Queued::Charged { job_uid: charge.job_uid().into() })
+    api::pod_phase::holds_resources(pod).then(|| Queued::Charged { job_uid: charge.job_uid().into() })
 }
 
 fn of_workload(uid: &str, workload: Workload) -> Queued {

@@ -32,7 +32,7 @@ use queueing::{REQUEUED, STUCK_AFTER_SECONDS, keeps_room_until, shrinks_from};
 use super::fate::Pods;
 use super::room::{self, Obstacle};
 use super::turn::{Turn, count, exactly};
-use super::{array, failures, interruptions, shared, unstarted, waiting};
+use super::{array, failures, interruptions, shared, storing, unstarted, waiting};
 use crate::directives::Directive;
 
 /// Each retry of a parked Job takes a turn in its queue, so retries are rare.
@@ -61,6 +61,10 @@ pub(super) fn advance(turn: &mut Turn<'_>, state: JobState, pods: &mut Pods<'_>,
     if matches!(state, JobState::Succeeding | JobState::Failing) {
         update_hold(turn, false);
         return state;
+    }
+    if turn.admission().is_some_and(|admission| admission.min_count == 0) {
+        let idle = storing::idle_slots(turn, work);
+        queue(turn).admission.iter_mut().for_each(|admission| admission.storing = idle);
     }
     if !holds_quota(turn) {
         ask(turn, state, *work);
@@ -197,7 +201,7 @@ fn admit(turn: &mut Turn<'_>, admission: JobAdmission) {
 fn keep(turn: &mut Turn<'_>, state: JobState, pods: &mut Pods<'_>, work: &mut Work) {
     let snapshot = turn.snapshot;
     // Pods that store their results may yet complete the Job.
-    let only_stores = !pods.active.is_empty() && pods.active.iter().all(|pod| pod.is_storing);
+    let only_stores = !pods.active.is_empty() && pods.active.iter().all(|pod| storing::is_finishing(pod));
     if let Some(Directive::Evict(notice)) = snapshot.directive.as_ref().filter(|_| !only_stores) {
         return evict(turn, notice.reason, &notice.why);
     }
@@ -289,10 +293,13 @@ pub(super) fn give_back(turn: &mut Turn<'_>, pods: &Pods<'_>, work: Work) {
     if !holds_quota(turn) {
         return;
     }
-    let (needed, array) = (alive.max(work.runnable).max(work.together), turn.array);
+    let uncharged = storing::uncharged(turn);
+    let charged = count(turn.snapshot.pods.iter().filter(|pod| storing::is_charged(turn, pod)).count());
+    let existing = if uncharged > 0 { charged.saturating_add(turn.active_change.max(0)) } else { alive };
+    let (needed, array) = (existing.max(work.runnable).max(work.together), turn.array);
     if let JobQueueStatus { admission: Some(admission), eviction: None, .. } = queue(turn) {
         match array {
-            Some(budget) => budget.settle(admission, pods.alive()),
+            Some(budget) => budget.settle(admission, pods.alive().saturating_sub(uncharged), uncharged),
             None => admission.count = admission.count.min(needed),
         }
     }
@@ -304,13 +311,18 @@ pub(super) fn give_back(turn: &mut Turn<'_>, pods: &Pods<'_>, work: Work) {
     }
 }
 
-/// A stuck Pod may take minutes or never end, so a Job that is evicted or ending is then charged only for its remaining Pods.
+/// A stuck Pod may take minutes or never end, and so may storing files. A Job that is evicted or ending is then charged only for
+/// its remaining Pods.
 pub(super) fn shrink_if_stuck(turn: &mut Turn<'_>, is_ending: bool) {
     if !holds_quota(turn) || (!is_ending && turn.admission().is_some()) {
         return;
     }
     let snapshot = turn.snapshot;
-    let remaining = || snapshot.pods.iter().filter(|pod| !pod.is_terminal());
+    let remaining = Vec::from_iter(snapshot.pods.iter().filter(|pod| storing::is_charged(turn, pod)));
+    if remaining.is_empty() && storing::uncharged(turn) > 0 {
+        return queue(turn).admission.iter_mut().for_each(|admission| admission.count = 0);
+    }
+    let remaining = || remaining.iter();
     let overdue = remaining().filter_map(|pod| pod.deletion).min().map(|at| time::later(at, STUCK_AFTER_SECONDS));
     let awaits_node = remaining().any(|pod| snapshot.nodes.reasons.contains_key(&pod.node));
     let stuck_from = awaits_node.then_some(snapshot.now).or(overdue);

@@ -10,6 +10,7 @@ use api::job_demand::{self, Work};
 use api::proto::batch_v1::{JobAdmission, JobHold};
 
 use super::fate::Pods;
+use super::storing;
 use super::turn::{Turn, count};
 use crate::directives::Directive;
 
@@ -35,11 +36,14 @@ pub(super) fn budget(turn: &mut Turn<'_>, pods: &Pods<'_>, work: Work) -> Option
         minimum if admission.min_count > 0 => minimum.unwrap_or(admission.min_count),
         minimum => minimum.filter(|_| turn.is_newly_admitted || admission.run_seconds.is_none())?,
     };
-    let (stored, alive) = (turn.stored_pods(), count(pods.alive()));
+    let stored = (turn.stored_pods() - admission.storing).max(0);
+    let uncharged = count(storing::uncharged(turn));
+    let alive = (count(pods.alive()) - uncharged).max(0);
     // The room of a preempted Pod goes to its preemptor, so the minimum needs other room.
-    let preempted = count(turn.snapshot.pods.iter().filter(|pod| pod.preempted && !pod.is_terminal()).count());
+    let preempted =
+        count(turn.snapshot.pods.iter().filter(|pod| pod.preempted && storing::is_charged(turn, pod)).count());
     let admission = turn.status.queue.as_mut()?.admission.as_mut()?;
-    admission.min_count = minimum.min(work.runnable).max(1);
+    admission.min_count = minimum.min(work.runnable - uncharged).max(1);
     let floor = if admission.min_count > 1 { admission.min_count + preempted } else { 0 };
     let allowed = (admission.count - stored).max(floor - alive).min(admission.count - alive);
     Some(Budget { allowed: usize::try_from(allowed).unwrap_or_default(), due: 0, floor })
@@ -65,8 +69,9 @@ pub(super) fn rest_of_promise(turn: &Turn<'_>) -> Option<JobHold> {
 }
 
 impl Budget {
-    /// Writes `count` and `pending`. `existing`: the Pods that have not ended, without those of this reconcile.
-    pub(super) fn settle(self, admission: &mut JobAdmission, existing: usize) {
+    /// Writes the numbers of Pods. `existing`: those that are charged, without those of this reconcile.
+    pub(super) fn settle(self, admission: &mut JobAdmission, existing: usize, storing: usize) {
+        admission.storing = count(storing);
         let needed = count(existing + self.due.min(self.allowed)).max(self.floor);
         admission.count = admission.count.min(needed);
         admission.pending = (count(existing + self.due) - admission.count).clamp(0, count(self.due));

@@ -17,7 +17,7 @@ use api::{deadline_signal, job_demand};
 use super::fate::{Ended, Outcome, Pods};
 use super::turn::Turn;
 use super::verdict::REPORTS_WITHIN;
-use super::{admission, gang, interruptions, requeue};
+use super::{admission, gang, gang_restart, interruptions, requeue};
 use crate::cache::pod_view::{Phase, PodView};
 
 /// Allows for rounded times, and for a node whose clock is slightly ahead.
@@ -81,8 +81,13 @@ pub(super) fn applies_to_job(turn: &Turn<'_>) -> bool {
     Slice::of(turn).is_some_and(|slice| slice.end.is_some())
 }
 
+/// Whether the Job's running Pods end because of that limit, and are followed by no others in this admission.
+pub(super) fn is_near_limit(turn: &Turn<'_>) -> bool {
+    Slice::of(turn).is_some_and(|slice| slice.end.is_some_and(|end| time::later(turn.snapshot.now, slice.lead) >= end))
+}
+
 fn has_saved(pod: &PodView) -> bool {
-    pod.conditions.iter().any(|(kind, status)| kind == checkpoint::CONDITION && status == "True")
+    checkpoint::made_progress(pod.checkpoint, false)
 }
 
 /// Stops and evicts the Job at the limit, and excuses its Pods. If this writes Pods, the reconcile must end.
@@ -117,7 +122,11 @@ fn end_slice(turn: &mut Turn<'_>, pods: &mut Pods<'_>, slice: &Slice, is_over: b
     if !is_between_pods && unfinished().all(|pod| pod.disruption.is_some()) {
         return;
     }
-    let has_progress = unfinished().any(|pod| has_saved(pod) || pod.is_requeued)
+    // A rank that has finished runs again with its gang, so its checkpoint counts too.
+    let is_gang = gang_restart::applies(turn);
+    let attempt = tracked().filter(|pod| is_gang || pod.phase != Phase::Succeeded || pod.interrupted);
+    let has_progress = checkpoint::made_progress(attempt.filter_map(|pod| pod.checkpoint), is_gang)
+        || unfinished().any(|pod| pod.is_requeued)
         || turn.status.restarts.as_ref().is_some_and(|it| it.new_checkpoint);
     // A Pod that was deleted by force will not report its end.
     let is_stopping = unfinished().any(|pod| !pod.is_terminal() && (pod.in_grace || !pod.is_requeued));

@@ -1,7 +1,5 @@
 //! Jobs with a checkpoint at their queue's run time limit.
 
-use std::sync::Arc;
-
 use api::job_state::JobState;
 use api::proto::batch_v1::JobAdmission;
 use serde_json::json;
@@ -31,8 +29,7 @@ fn run_slice(world: &mut World, seconds: i64, saves: bool) -> (i32, bool) {
     world.wait(seconds);
     for (at, pod) in world.alive().iter().enumerate().rev() {
         if saves && at == 0 {
-            let stored = vec![(api::checkpoint::CONDITION.into(), "True".into())];
-            world.pods.get_mut(&pod.name).unwrap().conditions = Arc::new(stored);
+            world.pods.get_mut(&pod.name).unwrap().checkpoint = Some(api::checkpoint::Outcome::Stored);
         }
         world.exit(&pod.name, 1);
         world.settle();

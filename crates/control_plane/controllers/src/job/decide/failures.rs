@@ -81,7 +81,11 @@ fn add_incidents(turn: &mut Turn<'_>, pod: &PodView, cause: Option<&JobFailure>,
     if !turn.records_details() {
         return;
     }
-    for incident in pod.incidents.iter().filter(|it| cause.is_none_or(|cause| !failure::is_same(it, cause))) {
+    // The exit of a rank that continues with its gang is no fault, whether or not that rank has saved.
+    let is_continued = turn.continues_gang && pod.checkpoint == Some(api::checkpoint::Outcome::NothingToContinue);
+    let is_excused = is_continued || (pod.result_unknown && turn.is_paused_by_restore());
+    let is_news = |incident: &&JobFailure| !is_excused && cause.is_none_or(|cause| !failure::is_same(incident, cause));
+    for incident in pod.incidents.iter().filter(is_news) {
         let incident = of_pod(turn, pod, incident.clone(), counts);
         failure::record(&mut turn.status.incidents, incident);
     }

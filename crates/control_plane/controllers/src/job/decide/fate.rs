@@ -179,7 +179,13 @@ impl<'a> Ended<'a> {
         let exit_code_decides = || {
             let template = spec.template.as_ref().and_then(|template| template.spec.as_ref());
             let is_kubernetes = !is_queued && !outlives_disruptions(spec) && !policy::covers_disruption(spec, pod);
-            is_kubernetes && only_replace_failed(spec) && template.is_none_or(|pod| pod.restart_policy != "Always")
+            // A program may answer that signal by saving its state and exiting with 0.
+            let is_signaled =
+                spec.deadline_signal.is_some() || template.is_some_and(|pod| pod.deadline_signal.is_some());
+            is_kubernetes
+                && !is_signaled
+                && only_replace_failed(spec)
+                && template.is_none_or(|pod| pod.restart_policy != "Always")
         };
         let outcome = if is_excused || (is_indexed(spec) && !pod.index.is_some_and(exists)) {
             Outcome::Void

@@ -11,10 +11,10 @@
 use std::sync::Arc;
 
 use api::job_demand::Work;
-use api::job_gang;
 use api::job_state::JobState;
 use api::proto::batch_v1::JobWaiting;
 use api::why::reason::GANG_RESTARTED_IN_PART;
+use api::{checkpoint, job_gang};
 
 use super::fate::{self, Outcome, Pods};
 use super::room::{self, Obstacle};
@@ -29,7 +29,9 @@ pub(super) fn is_placed(pods: &Pods<'_>) -> bool {
 }
 
 fn is_displaced(turn: &Turn<'_>, pod: &PodView) -> bool {
-    fate::is_displaced(pod, turn.spec, turn.status.queue.is_some()) && !is_unstarted_replacement(turn, pod)
+    let is_continued = turn.continues_gang && pod.checkpoint.is_some_and(checkpoint::Outcome::asks_to_continue);
+    is_continued
+        || (fate::is_displaced(pod, turn.spec, turn.status.queue.is_some()) && !is_unstarted_replacement(turn, pod))
 }
 
 /// Its peers have gone on without its predecessor, so it is replaced alone too when its node gives it up.
@@ -40,10 +42,10 @@ fn is_unstarted_replacement(turn: &Turn<'_>, pod: &PodView) -> bool {
     fate::is_turned_away(pod) && turn.snapshot.pods.iter().any(has_gone_on)
 }
 
-/// Warns if an interrupted member runs again without peers that it may wait for.
+/// Warns if an interrupted member runs again without peers that it may wait for, as it does until all servers are upgraded.
 pub(super) fn warn_of_finished_peers(turn: &mut Turn<'_>, pod: &PodView) {
     let finished = turn.counted.succeeded();
-    let needs_all = job_gang::is_preempted_whole(turn.spec) && job_gang::spans_all_completions(turn.spec);
+    let needs_all = job_gang::is_interrupted_whole(turn.spec);
     if needs_all && finished > 0 && pod.has_run && is_displaced(turn, pod) && turn.records_details() {
         let message = format!(
             "it runs again without the {finished} rank(s) that had succeeded. If it waits for them, cancel the Job and \
@@ -117,6 +119,8 @@ fn restart<'a>(turn: &mut Turn<'_>, pods: &mut Pods<'a>, slots: &mut Slots<'a>) 
     *slots = Slots { surplus: pods.active.clone(), missing: Vec::new() };
     if turn.snapshot.pods.iter().any(|pod| pod.is_tracked() && !is_displaced(turn, pod)) {
         pods.ended.retain(|ended| !is_displaced(turn, ended.pod));
+    } else if turn.continues_gang {
+        pods.ended.sort_by_key(|ended| ended.pod.checkpoint.is_some_and(checkpoint::Outcome::has_saved));
     } else if pods.ended.iter().any(|ended| ended.pod.preempted) {
         super::failures::add_preemption(turn, "by the scheduler, which restarted the gang");
         turn.normal("Preempted", "The scheduler preempted the gang. It restarts when all its Pods have ended");

@@ -73,6 +73,13 @@ impl Ledger {
         }
     }
 
+    pub(super) fn forget_successes(&mut self) {
+        match &mut self.successes {
+            Successes::Of(done) => *done = Indexes::default(),
+            Successes::Count(count) => *count = 0,
+        }
+    }
+
     /// These indexes fail without a Pod. Those that succeeded stay so.
     pub(super) fn lose(&mut self, indexes: &Indexes) {
         if let (Some(lost), Successes::Of(done)) = (&mut self.lost, &self.successes) {

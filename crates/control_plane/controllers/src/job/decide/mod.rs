@@ -49,6 +49,7 @@ mod failures;
 mod fate;
 mod gang;
 mod gang_blame;
+mod gang_restart;
 mod gate;
 mod index_failures;
 mod interruptions;
@@ -63,6 +64,7 @@ mod root_cause;
 mod scale;
 mod shared;
 mod slots;
+mod storing;
 mod turn;
 mod unhealthy;
 mod unstarted;
@@ -79,6 +81,8 @@ mod avoid_tests;
 mod cause_tests;
 #[cfg(test)]
 mod continuation_tests;
+#[cfg(test)]
+mod gang_restart_tests;
 #[cfg(test)]
 mod gang_tests;
 #[cfg(test)]
@@ -97,6 +101,8 @@ mod relocation_tests;
 mod requeue_tests;
 #[cfg(test)]
 mod result_tests;
+#[cfg(test)]
+mod storing_tests;
 #[cfg(test)]
 mod time_limit_tests;
 #[cfg(test)]
@@ -223,7 +229,7 @@ pub fn decide(snapshot: &Snapshot, is_taken: &dyn Fn(&str) -> bool) -> Decision 
     if belong::settle(&mut turn) {
         return turn.plan("adopting or releasing Pods");
     }
-    for step in [liveness::await_nodes, continuation::advance, relocation::request] {
+    for step in [liveness::await_nodes, continuation::advance, gang_restart::continue_together, relocation::request] {
         step(&mut turn, &mut pods);
         if turn.has_writes() {
             turn.more();
@@ -240,6 +246,7 @@ fn run(mut turn: Turn<'_>, mut pods: Pods<'_>, is_taken: &dyn Fn(&str) -> bool) 
     let gate = dependencies::judge(&mut turn);
     turn.counted.lose(&gate.lost);
     gang::excuse_peers(&mut turn, &mut pods);
+    gang_restart::reopen_finished_ranks(&mut turn, &mut pods);
     pods.is_broken = attempt::judge(&mut turn, &mut pods);
     interruptions::note_lost_worker(&mut turn);
     let mut all = turn.counted.clone();
@@ -411,14 +418,15 @@ fn slots<'a>(
         JobState::Suspended | JobState::Succeeding => return (stop_all(), None),
         JobState::Waiting if is_queued => {
             let mut slots = stop_all();
-            slots.surplus.retain(|pod| !pod.is_storing);
+            slots.surplus.retain(|pod| !pod.is_storing || gang_restart::applies(turn));
             return (slots, None);
         }
         _ => return (Slots::default(), None),
     };
     if let Some(admission) = turn.admission() {
         // Terminating Pods still use quota.
-        let free = |count: i32| usize::try_from(count).unwrap_or_default().saturating_sub(pods.alive());
+        let charged = pods.alive().saturating_sub(storing::uncharged(turn));
+        let free = |count: i32| usize::try_from(count).unwrap_or_default().saturating_sub(charged);
         let has_lost_workers = turn.is_newly_admitted || job_demand::has_lost_workers(&turn.status);
         if has_lost_workers && spec.completions.is_none() {
             // Also after a success.
@@ -429,6 +437,7 @@ fn slots<'a>(
     } else if job_demand::has_lost_workers(&turn.status) && slots.missing.is_empty() && pods.lingering() == 0 {
         slots.missing.extend((turn::count(pods.alive()) < spec.parallelism.unwrap_or(1)).then_some(None));
     }
+    storing::hold_back(turn, &mut slots);
     avoid::adapt(turn, pods, &mut slots);
     let unmade = job_gang::min_count(spec).and_then(|_| gang::adapt(turn, pods, work, &mut slots));
     (slots, unmade)

@@ -5,12 +5,15 @@ use std::sync::Arc;
 
 use api::deadline_signal::SIGNALED;
 use api::indexes::{Indexes, is_indexed};
+use api::meta::Object;
 use api::proto::batch_v1::{JobFailure, JobSpec, JobTaskCount};
 use api::proto::core_v1::PodCondition;
 use api::relocation::NODE_UNHEALTHY;
 use api::requeue::{self, LIMIT_EXCEEDED, NODE_FAILURE};
 use api::time::{self, Instant, to_time};
-use api::why::reason::{DEADLINE_EXCEEDED, EVICTED, NODE_NOT_FOUND, NODE_UNREACHABLE, RUN_DEADLINE_EXCEEDED};
+use api::why::reason::{
+    DEADLINE_EXCEEDED, EVICTED, NODE_NOT_FOUND, NODE_UNREACHABLE, PAUSED_BY_RESTORE, RUN_DEADLINE_EXCEEDED,
+};
 use api::why::{failure, pod::Failure};
 use api::{job_demand, job_gang};
 use chrono::TimeDelta;
@@ -135,7 +138,9 @@ fn early_signal(snapshot: &Snapshot, spec: &JobSpec, pod: &PodView) -> Option<Po
 pub(super) fn attribute<'a>(snapshot: &'a Snapshot, spec: &JobSpec) -> Cow<'a, Snapshot> {
     let mut marked = Cow::Borrowed(snapshot);
     let Some(limit) = limit(snapshot) else { return marked };
-    for (at, pod) in snapshot.pods.iter().enumerate().filter(|(_, pod)| pod.is_tracked()) {
+    let is_paused = api::restore::is_paused(snapshot.job.meta(), spec.suspend);
+    let is_meant = |pod: &PodView| pod.is_tracked() && !(is_paused && pod.result_unknown);
+    for (at, pod) in snapshot.pods.iter().enumerate().filter(|(_, pod)| is_meant(pod)) {
         let Some(mut cause) = cause(snapshot, pod).or_else(|| unhealthy::cause(snapshot, spec, pod)) else {
             if let Some(signal) = early_signal(snapshot, spec, pod) {
                 let pod = Arc::make_mut(&mut marked.to_mut().pods[at]);
@@ -171,6 +176,14 @@ pub(super) fn attribute<'a>(snapshot: &'a Snapshot, spec: &JobSpec) -> Cow<'a, S
 pub(super) fn count(turn: &mut Turn<'_>, pod: &PodView) {
     if pod.disruption.as_ref().is_some_and(|it| it.reason == SIGNALED) {
         turn.warning(SIGNALED, &format!("Pod {}: {SIGNALED_EARLY}", pod.name));
+    }
+    if pod.result_unknown && turn.is_paused_by_restore() && turn.records_details() {
+        report(
+            turn,
+            pod,
+            PAUSED_BY_RESTORE,
+            "the restore has lost its outcome, so it runs again when the Job is resumed",
+        );
     }
     // A queued Job lists this among its interruptions.
     let is_drained = pod.disruption.as_ref().is_some_and(|disruption| disruption.reason == api::drain::EVICTION);

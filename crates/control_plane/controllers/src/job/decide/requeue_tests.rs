@@ -508,9 +508,10 @@ fn an_unqueued_job_remembers_a_drain() {
 }
 
 #[test]
-fn a_rank_that_runs_again_without_its_finished_peers_is_reported() {
-    for (restart, is_reported) in [("", true), ("All", false)] {
+fn finished_ranks_run_again_after_a_node_failure_or_are_reported_as_missing() {
+    for (restart, cluster_version, is_reported) in [("", 4, true), ("All", 4, false), ("", 5, false)] {
         for mut world in both(2, json!({"scheduling": {"schedulingPolicy": {"gang": {}}, "restart": restart}})) {
+            world.cluster_version = cluster_version;
             let (finished, lost) = start(&mut world);
             world.pods.get_mut(&lost).unwrap().has_run = true;
             world.report(&finished, Phase::Succeeded);
@@ -519,6 +520,7 @@ fn a_rank_that_runs_again_without_its_finished_peers_is_reported() {
             reboot(&mut world, &lost, Phase::Failed);
             let notes = notes(&world);
             assert_eq!(notes.contains("without the 1 rank(s) that had succeeded"), is_reported, "{notes}");
+            assert_eq!(world.status().succeeded, i32::from(is_reported));
         }
     }
 }

@@ -12,7 +12,7 @@ use api::{dependency, meta};
 use super::fate::{Ended, Pods};
 use super::ledger::Ledger;
 use super::turn::Turn;
-use super::{avoid, backoff, failures, interruptions, placement, room, waiting};
+use super::{avoid, backoff, failures, gang_restart, interruptions, placement, room, waiting};
 use crate::cache::pod_view::{Failures, PodView};
 use crate::job::{inputs, outputs, template};
 use crate::runtime::plan::Write;
@@ -129,6 +129,9 @@ fn create_due(
     mut predecessors: Predecessors<'_>,
     is_taken: &dyn Fn(&str) -> bool,
 ) {
+    if !due.is_empty() {
+        gang_restart::begin_attempt(turn);
+    }
     let dependencies = dependency::of(&turn.snapshot.job);
     let (mut random, mut bytes, mut names) = (turn.snapshot.seed, 0, HashSet::new());
     for (created, index) in due.iter().enumerate() {
@@ -146,6 +149,7 @@ fn create_due(
         outputs::give(&mut pod, &dependencies, &turn.status.dependencies, *index);
         inputs::mount(pod.spec.get_or_insert_default(), &dependencies, &turn.status.dependencies, *index);
         api::checkpoint::stamp(pod.spec.get_or_insert_default(), turn.status.checkpoints.as_ref());
+        api::checkpoint::stamp_ranks(pod.spec.get_or_insert_default(), turn.spec.completions.unwrap_or(1));
         placement::stamp(turn, &mut pod, together);
         avoid::stamp(turn, pod.spec.get_or_insert_default(), failures.is_some_and(|it| it.all() > 0));
         let write = Write::create(pod);
@@ -244,7 +248,8 @@ pub(super) fn release_leaving(turn: &mut Turn<'_>, pods: &Pods<'_>) {
 pub(super) fn prune(turn: &mut Turn<'_>) {
     let Some(keep) = turn.spec.keep_failed_pods else { return };
     let mut failed: Vec<&PodView> = turn.snapshot.failed.iter().map(|pod| &**pod).collect();
-    failed.sort_by_key(|pod| (pod.finished, pod.created));
+    // A continuation must not push out a failure.
+    failed.sort_by_key(|pod| (pod.checkpoint != Some(api::checkpoint::Outcome::Continued), pod.finished, pod.created));
     let beyond = failed.len().saturating_sub(usize::try_from(keep).unwrap_or_default());
     for pod in writable(turn, failed.into_iter().take(beyond)) {
         if turn.room() == 0 {

@@ -23,9 +23,10 @@ impl<'a> Slots<'a> {
     /// Keeps a queued Job within the `count` of its admission. `most`: how many Pods may be missing.
     pub(super) fn limit(&mut self, pods: &Pods<'a>, count: i32, most: usize) {
         let count = usize::try_from(count).unwrap_or_default();
-        if self.surplus.is_empty() && pods.active.len() > count {
-            self.surplus = in_order(&pods.active);
-            self.surplus.truncate(pods.active.len() - count);
+        let charged = Vec::from_iter(pods.active.iter().copied().filter(|pod| pod.holds_resources()));
+        if self.surplus.is_empty() && charged.len() > count {
+            self.surplus = in_order(&charged);
+            self.surplus.truncate(charged.len() - count);
         }
         self.missing.truncate(most);
     }

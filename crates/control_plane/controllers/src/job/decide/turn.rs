@@ -41,6 +41,8 @@ pub(super) struct Turn<'a> {
     pub only_informs: bool,
     /// Deadlines and container restarts do not fail the Job yet: a node may have failed, or a checkpoint is being stored.
     pub defers_limits: bool,
+    /// All ranks of its gang have exited, and continue from their checkpoints together.
+    pub continues_gang: bool,
     /// Set for an admitted array.
     pub array: Option<Budget>,
     /// Why the Pods that this turn releases uncounted were interrupted, if not by an eviction or their own disruption.
@@ -65,6 +67,7 @@ impl<'a> Turn<'a> {
             is_newly_admitted: false,
             only_informs: false,
             defers_limits: false,
+            continues_gang: false,
             array: None,
             occasion: None,
             strays: false,
@@ -331,7 +334,7 @@ impl<'a> Turn<'a> {
             // It keeps its start time, because its Pods may still complete it.
             JobState::Suspended if self.is_paused_by_restore() => {
                 let message = "Job paused by a snapshot restore; running Pods continue, and no new Pods are created";
-                if self.set_condition("Suspended", true, "PausedByRestore", message) {
+                if self.set_condition("Suspended", true, reason::PAUSED_BY_RESTORE, message) {
                     self.normal("Suspended", message);
                 }
             }
@@ -384,6 +387,7 @@ impl<'a> Turn<'a> {
         self.write_counters();
         self.count_pods(pods);
         super::waiting::note_lost_pod(&mut self, pods);
+        super::storing::note_wait(&mut self, pods);
         if matches!(state, JobState::Succeeding | JobState::Failing) {
             self.end(state, pods);
         }

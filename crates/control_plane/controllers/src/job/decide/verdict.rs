@@ -162,6 +162,12 @@ fn failed_indexes(facts: &Facts<'_>) -> Option<End> {
     fails("FailedIndexes", "Job has failed indexes").filter(|_| is_last && some_failed)
 }
 
+/// Whether these successes are all that the Job needs.
+pub(super) fn is_fulfilled(spec: &JobSpec, all: &Ledger) -> bool {
+    all.succeeded() >= spec.completions.unwrap_or(1)
+        || all.done().is_some_and(|done| policy::success(spec, done).is_some())
+}
+
 fn success_policy(facts: &Facts<'_>) -> Option<End> {
     let none = Indexes::default();
     let rule = policy::success(facts.spec, facts.all.done().unwrap_or(&none))?;

@@ -32,6 +32,8 @@ pub struct NodeProblems {
     pub troubled: TroubledNodes,
     /// Only while a Pod is stuck on its node: some other nodes, and how many of the Job's Pods each could hold.
     pub alternatives: BTreeMap<String, i64>,
+    /// Only for a gang with a checkpoint: a ready node's agent cannot store that as one set.
+    pub has_old_agents: bool,
     /// Set for an admitted array without Pods if no node could take one.
     pub lack: Option<Diagnosis>,
 }
@@ -136,7 +138,7 @@ pub(super) fn failed_create(why: &Diagnosis) -> JobWaiting {
     of(Pending::obstacle(reason::FAILED_CREATE, why.clone()))
 }
 
-fn of(Pending { reason, why, .. }: Pending) -> JobWaiting {
+pub(super) fn of(Pending { reason, why, .. }: Pending) -> JobWaiting {
     JobWaiting { reason, causes: why.stored(), message: why.message, ..JobWaiting::default() }
 }
 

@@ -157,17 +157,12 @@ fn a_flavor_without_room_is_skipped() {
 }
 
 #[test]
-fn pods_that_store_results_or_cannot_stop_are_spared() {
-    let mut lab = lab(4, &[("owner", 32), ("guest", 0)]);
+fn pods_that_cannot_stop_are_spared() {
+    let mut lab = lab(3, &[("owner", 24), ("guest", 0)]);
     lab.run("quick", job("guest", 8, FOREVER));
     lab.run("slow", job("guest", 8, FOREVER).pod(json!({"terminationGracePeriodSeconds": 200})));
-    lab.run("storing", job("guest", 8, FOREVER));
     lab.run("lost", job("guest", 8, FOREVER));
-    let mut pod = lab.jobs["storing"].tasks.values().next().unwrap().pod.clone();
-    pod.status =
-        Some(object(&json!({"conditions": [{"type": api::files::STORED_CONDITION, "reason": api::files::STORING}]})));
-    lab.world.see(pod);
-    lab.change_node(3, |node| {
+    lab.change_node(2, |node| {
         node.status.as_mut().unwrap().conditions = vec![object(&json!({"type": "Ready", "status": "Unknown"}))]
     });
     for (name, victims) in [("a", vec!["quick"]), ("b", vec!["quick", "slow"]), ("c", vec!["quick", "slow"])] {

@@ -34,6 +34,15 @@ pub struct Simulation {
     pub trap: Option<i32>,
     /// Whether its runs are recorded on disk.
     pub record: bool,
+    /// How long the node takes to store the Pod's checkpoint. `None`: it stores none.
+    #[serde(default)]
+    pub store: Option<Duration>,
+    /// Whether it reports a full quota during that time.
+    #[serde(default)]
+    pub stall: bool,
+    /// The share of Pods that save nothing new.
+    #[serde(default)]
+    pub unsaved: u64,
     /// With a lower memory limit, the container is OOM-killed.
     needs: Option<u64>,
     /// `exit`, `reason` and `needs` apply only to these completion indexes.
@@ -67,6 +76,9 @@ impl Simulation {
             match part.split_once('=')? {
                 ("run", value) => simulation.run = parse_with_unit(value, "s").ok()?,
                 ("stop", value) => simulation.stop = parse_with_unit(value, "s").ok()?,
+                ("store", value) => simulation.store = Some(parse_with_unit(value, "s").ok()?),
+                ("stall", value) => simulation.stall = value.parse().ok()?,
+                ("unsaved", value) => simulation.unsaved = value.parse().ok().filter(|share| *share <= 100)?,
                 ("trap", value) => simulation.trap = Some(value.parse().ok()?),
                 ("exit", value) => simulation.exit = value.parse().ok()?,
                 ("reason", value) if is_plain(value) => simulation.reason = Some(value.to_owned()),

@@ -7,6 +7,7 @@
 mod annotation;
 mod container;
 mod faults;
+pub mod storing;
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use api::meta::Object;
 use api::quantity::Quantity;
 use api::time::Instant;
-use api::{condition, indexes, job_state, why};
+use api::{checkpoint, condition, indexes, job_state, why};
 use proto::core_v1::{ContainerStateTerminated, ContainerStatus, Pod};
 use proto::raftsman_v1::LogRun;
 
@@ -126,8 +126,10 @@ impl Summary for PodSummary {
 
     fn of(mut pod: Pod, _: Instant) -> PodSummary {
         let (spec, status) = (pod.spec.take().unwrap_or_default(), pod.status.take().unwrap_or_default());
+        let is_continued = checkpoint::Outcome::of(&status) == Some(checkpoint::Outcome::Continued);
         let state = match status.phase.as_str() {
             "Succeeded" => PodState::Succeeded,
+            "Failed" if is_continued => PodState::Succeeded,
             "Failed" => PodState::Failed,
             "Running" => PodState::Running,
             _ if spec.node_name.is_empty() => PodState::Waiting,
@@ -137,6 +139,7 @@ impl Summary for PodSummary {
         let exits = || containers().filter_map(terminated);
         let is_interrupted = pod.annotation(job_state::INTERRUPTED).is_some();
         let (reason, exit_code) = match state {
+            PodState::Succeeded if is_continued => (checkpoint::CONTINUED.to_owned(), None),
             PodState::Succeeded => (String::new(), Some(0)),
             PodState::Failed => {
                 let cause =

@@ -1,0 +1,114 @@
+//! Decides from which attempt a gang restarts. Pure.
+//!
+//! Every rank stores a checkpoint at the end of each attempt, even without anything new. So a missing one means that the rank
+//! was lost, and those of its peers are ahead of it.
+//!
+//! ```text
+//!  rank 0   A0 <-- B0      B is unmatched, and both ranks restart from A
+//!  rank 1   A1     (lost)
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use apiserver_core::model::bundle::{Bundle, Gang, Id, State};
+use apiserver_core::storage::records::Record;
+
+#[derive(Default)]
+struct Attempt {
+    ranks: u32,
+    stored: BTreeSet<u32>,
+    has_progress: bool,
+    has_empty_rank: bool,
+}
+
+/// The attempts whose checkpoints a gang does not restart from.
+#[derive(Default)]
+pub(super) struct Unmatched(BTreeSet<i64>);
+
+pub(super) fn attempt_of(record: &Record<Bundle>) -> Option<Gang> {
+    record.value.checkpoint.as_ref()?.gang
+}
+
+impl Unmatched {
+    /// `group`: all checkpoints of one Job.
+    pub fn among(group: &[Record<Bundle>]) -> Unmatched {
+        let mut attempts = BTreeMap::<i64, Attempt>::new();
+        let mut resumed = BTreeSet::new();
+        // If any rank saves, the first does.
+        let mut with_files = BTreeSet::from([0]);
+        for record in group.iter().filter(|record| record.value.state != State::Open && !record.value.is_collected()) {
+            let rank = Id::of_key(&record.key).index.unwrap_or_default();
+            let gang = attempt_of(record);
+            if gang.is_none_or(|gang| !gang.empty) {
+                with_files.insert(rank);
+            }
+            let Some(gang) = gang else { continue };
+            let attempt = attempts.entry(gang.id).or_default();
+            attempt.ranks = gang.ranks;
+            attempt.stored.insert(rank);
+            attempt.has_progress |= gang.progress;
+            attempt.has_empty_rank |= gang.empty;
+            resumed.insert(gang.resumed);
+        }
+        // Such a program has nothing to lose on a rank that has never had any files.
+        let saves_on_some_ranks = attempts.values().any(|attempt| attempt.has_progress && attempt.has_empty_rank);
+        let is_whole = |attempt: &Attempt| {
+            attempt.stored.len() >= attempt.ranks as usize
+                || (saves_on_some_ranks && attempt.stored.is_superset(&with_files))
+        };
+        // Once a rank has resumed from an attempt, it counts although older checkpoints are deleted.
+        attempts.retain(|id, attempt| !(resumed.contains(id) || (attempt.has_progress && is_whole(attempt))));
+        Unmatched(attempts.into_keys().collect())
+    }
+
+    pub fn contains(&self, record: &Record<Bundle>) -> bool {
+        attempt_of(record).is_some_and(|gang| self.0.contains(&gang.id))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use apiserver_core::model::bundle::{Checkpoint, key};
+
+    use super::*;
+
+    /// Each attempt has a letter for each rank: it has `s`aved, is `u`nchanged, is `e`mpty, or was lost (`-`).
+    fn records(attempts: &[&str]) -> Vec<Record<Bundle>> {
+        let mut all = Vec::new();
+        for (id, ranks) in (1..).zip(attempts) {
+            for (rank, letter) in ranks.chars().enumerate().filter(|(_, letter)| *letter != '-') {
+                let gang =
+                    Gang { id, ranks: ranks.len() as u32, resumed: 0, progress: letter == 's', empty: letter == 'e' };
+                let checkpoint = Some(Checkpoint { gang: Some(gang), ..Checkpoint::default() });
+                let value = Bundle { state: State::Sealed, checkpoint, ..Bundle::default() };
+                all.push(Record { key: key("ns", &format!("job/{rank}/{id}")), value, revision: 1 });
+            }
+        }
+        all
+    }
+
+    #[test]
+    fn an_attempt_counts_if_a_rank_has_saved_and_none_with_files_was_lost() {
+        for (attempts, unmatched) in [
+            (&["ss", "su", "se"][..], &[][..]),
+            (&["ss", "s-"], &[2]),
+            (&["ss", "-s"], &[2]),
+            (&["ss", "uu"], &[2]),
+            (&["s-"], &[1]),
+            (&["ee", "s-"], &[1, 2]),
+            (&["se", "s-"], &[]),
+            (&["se-"], &[]),
+            (&["-se"], &[1]),
+            (&["sue", "s-e"], &[2]),
+        ] {
+            assert_eq!(Vec::from_iter(Unmatched::among(&records(attempts)).0), unmatched, "{attempts:?}");
+        }
+    }
+
+    #[test]
+    fn an_attempt_from_which_the_gang_has_resumed_survives_the_deletion_of_its_parts() {
+        let mut records = records(&["-s", "s-"]);
+        records[1].value.checkpoint.as_mut().unwrap().gang.as_mut().unwrap().resumed = 1;
+        assert_eq!(Vec::from_iter(Unmatched::among(&records).0), [2]);
+    }
+}

@@ -1,0 +1,141 @@
+//! A gang restarts with its finished ranks, and continues as one attempt.
+
+use api::checkpoint::Outcome;
+use api::job_state::JobState;
+use api::proto::batch_v1::JobCheckpoints;
+use serde_json::{Value, json};
+
+use super::interruption_tests::{counters, running};
+use super::queue_tests::{notice, queued};
+use super::world::World;
+use crate::cache::pod_view::Phase;
+use crate::directives::Directive;
+
+const DRAINED: &str = "EvictionByEvictionAPI";
+
+fn gang(ranks: i32, edit: impl Fn(&mut Value)) -> (World, Vec<String>) {
+    let volume = json!({"name": "v", "files": {"checkpoint": {"path": "state", "exitCode": 85}}});
+    let mut spec = json!({
+        "parallelism": ranks, "completions": ranks, "completionMode": "Indexed", "backoffLimit": 1,
+        "scheduling": {"schedulingPolicy": {"gang": {}}},
+        "template": {"spec": {"restartPolicy": "Never", "volumes": [volume]}},
+    });
+    edit(&mut spec);
+    let mut world = queued(&spec);
+    world.job.status.as_mut().unwrap().checkpoints =
+        Some(JobCheckpoints { id: "a-checkpoint".into(), ..Default::default() });
+    let (world, _) = running(world);
+    let names = world.created.clone();
+    (world, names)
+}
+
+impl World {
+    fn attempt(&self) -> i64 {
+        api::checkpoint::of_pod(&self.last_spec).unwrap().attempt
+    }
+
+    /// Lets the stopped Pods end, and admits the Job again.
+    fn come_back(&mut self) {
+        self.settle();
+        let stopping = self.alive().into_iter().filter(|pod| pod.deletion.is_some());
+        stopping.for_each(|pod| self.report(&pod.name, Phase::Failed));
+        self.change(|spec| spec.suspend = Some(false));
+        self.grant();
+        self.settle();
+    }
+
+    fn ask_to_continue(&mut self, name: &str, outcome: Outcome) {
+        self.exit(name, 85);
+        let pod = self.pods.get_mut(name).unwrap();
+        pod.checkpoint = Some(outcome);
+        if outcome == Outcome::Continued {
+            outcome.reason().clone_into(&mut pod.failure.as_mut().unwrap().cause.reason);
+        }
+        self.settle();
+    }
+}
+
+#[test]
+fn every_stop_of_the_whole_gang_reopens_its_finished_ranks() {
+    let stops: [fn(&mut World, &str); 4] = [
+        |world, pod| world.disrupt(pod, DRAINED),
+        |world, pod| world.preempt(pod),
+        |world, _| world.direct(Directive::Evict(notice("Preempted"))),
+        |world, _| world.change(|spec| spec.suspend = Some(true)),
+    ];
+    for stop in stops {
+        for mode in ["Indexed", "NonIndexed"] {
+            let (mut world, names) = gang(3, |spec| spec["completionMode"] = json!(mode));
+            let first = world.attempt();
+            names[1..].iter().for_each(|name| world.report(name, Phase::Succeeded));
+            assert_eq!((counters(&mut world), world.held()), ((2, 0, 1), Some(1)));
+            stop(&mut world, &names[0]);
+            world.come_back();
+            assert_eq!((counters(&mut world), world.held()), ((0, 0, 3), Some(3)), "{mode}");
+            assert!(first != 0 && world.attempt() != first);
+        }
+    }
+}
+
+#[test]
+fn a_failed_rank_and_the_mode_single_leave_finished_ranks_alone() {
+    let (mut world, names) = gang(2, |_| ());
+    let first = world.attempt();
+    world.report(&names[1], Phase::Succeeded);
+    world.exit(&names[0], 1);
+    world.wait(60);
+    assert_eq!((counters(&mut world), world.attempt()), ((1, 1, 1), first));
+
+    let (mut world, names) = gang(2, |spec| spec["scheduling"]["disruptionMode"] = json!({"single": {}}));
+    world.report(&names[1], Phase::Succeeded);
+    world.settle();
+    world.disrupt(&names[0], DRAINED);
+    world.come_back();
+    assert_eq!((counters(&mut world), world.attempt()), ((1, 0, 1), 0));
+}
+
+#[test]
+fn a_suspension_takes_nothing_from_a_gang_that_has_just_finished() {
+    let (mut world, names) = gang(2, |_| ());
+    world.report(&names[1], Phase::Succeeded);
+    world.settle();
+    world.report(&names[0], Phase::Succeeded);
+    world.change(|spec| spec.suspend = Some(true));
+    assert_eq!(JobState::of(&world.job), JobState::Complete);
+}
+
+#[test]
+fn ranks_continue_together_if_one_has_saved() {
+    for (restart, ranks) in [("", 2), ("All", 2), ("", 150)] {
+        let (mut world, names) = gang(ranks, |spec| spec["scheduling"]["restart"] = json!(restart));
+        let first = world.attempt();
+        names[1..].iter().for_each(|name| world.ask_to_continue(name, Outcome::NothingToContinue));
+        world.wait(120);
+        assert_eq!((world.created.len(), world.alive()[0].deletion), (names.len(), None), "rank 0 is still saving");
+        let mut stuck = world.clone();
+        world.ask_to_continue(&names[0], Outcome::Continued);
+        assert_eq!(counters(&mut world), (0, 0, ranks));
+        assert!(world.attempt() != first && world.status().queue.unwrap().evictions == 0);
+        stuck.ask_to_continue(&names[0], Outcome::NothingToContinue);
+        assert!(stuck.status().failed > 0);
+    }
+}
+
+#[test]
+fn a_rank_whose_peers_run_on_continues_alone() {
+    let (mut world, names) = gang(2, |_| ());
+    let first = world.attempt();
+    world.ask_to_continue(&names[0], Outcome::Continued);
+    assert_eq!(world.created.len(), 2);
+    world.wait(10);
+    assert_eq!((world.created.len(), counters(&mut world), world.attempt()), (3, (0, 0, 2), first));
+}
+
+#[test]
+fn an_old_agent_gets_no_attempt() {
+    let (mut world, _) = gang(2, |_| ());
+    world.nodes.has_old_agents = true;
+    world.change(|spec| spec.suspend = Some(true));
+    world.come_back();
+    assert_eq!((world.created.len(), world.attempt()), (4, 0));
+}

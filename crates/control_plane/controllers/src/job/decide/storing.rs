@@ -1,0 +1,83 @@
+//! A Pod that only stores its files holds no quota. It keeps its slot, because its successor needs those files.
+//!
+//! A Job that is not an array keeps the quota for that successor, as during a back-off, while the transfer makes progress.
+
+use api::cause::CauseType;
+use api::job_demand::Work;
+use api::job_gang;
+use api::proto::batch_v1::JobWaiting;
+use api::time::to_time;
+
+use super::fate::Pods;
+use super::slots::Slots;
+use super::turn::{Turn, count};
+use super::{continuation, waiting};
+use crate::cache::pod_view::PodView;
+
+/// The cluster version from which `status.queue.admission.storing` is stored. Until then these Pods stay charged.
+const SINCE: u32 = 5;
+
+fn all<'a>(turn: &Turn<'a>) -> impl Iterator<Item = &'a PodView> + use<'a> {
+    turn.snapshot.pods.iter().map(|pod| &**pod).filter(|pod| pod.only_stores())
+}
+
+/// Whether the Pod succeeds once its files are stored.
+pub(super) fn is_finishing(pod: &PodView) -> bool {
+    pod.only_stores() && !pod.interrupted && pod.exits.is_empty() && pod.failure.is_none()
+}
+
+fn has_cause(pod: &PodView, cause: CauseType) -> bool {
+    pod.wait.as_ref().is_some_and(|wait| wait.why.has(cause))
+}
+
+/// Whether the Job's quota covers the Pod.
+pub(super) fn is_charged(turn: &Turn<'_>, pod: &PodView) -> bool {
+    pod.holds_resources() || (pod.only_stores() && turn.snapshot.cluster_version < SINCE)
+}
+
+/// The Pods that have not ended, and are not charged.
+pub(super) fn uncharged(turn: &Turn<'_>) -> usize {
+    all(turn).filter(|pod| !is_charged(turn, pod)).count()
+}
+
+/// Takes the slots that need no quota out of the `work` of an admitted Job that is not an array, and returns their number.
+pub(super) fn idle_slots(turn: &Turn<'_>, work: &mut Work) -> i32 {
+    let is_last = continuation::is_near_limit(turn);
+    let is_idle = |pod: &&PodView| is_last || is_finishing(pod) || has_cause(pod, CauseType::TransferRetrying);
+    let mut idle = count(all(turn).filter(|pod| !is_charged(turn, pod)).filter(is_idle).count());
+    if idle > 0 && job_gang::is_preempted_whole(turn.spec) {
+        if !turn.snapshot.pods.iter().any(|pod| pod.holds_resources()) {
+            idle = work.runnable;
+        } else if job_gang::restarts_whole(turn.spec) {
+            // The rank may have to run again.
+            idle = 0;
+        }
+    }
+    idle = idle.min(work.runnable);
+    work.runnable -= idle;
+    work.together = (work.together - idle).max(0);
+    idle
+}
+
+/// Starts no Pods that would have to wait for files that are being stored.
+pub(super) fn hold_back(turn: &Turn<'_>, slots: &mut Slots<'_>) {
+    // A new rank reads what its peers have stored. And while the results of one task find no room, those of further tasks would
+    // only fill the disks of their nodes.
+    let is_gang = job_gang::is_preempted_whole(turn.spec);
+    if all(turn).any(|pod| is_gang || (is_finishing(pod) && has_cause(pod, CauseType::FilesFull))) {
+        slots.missing.clear();
+    }
+}
+
+/// In any state, says that files are being stored, unless the Job has another wait or goes on without them.
+pub(super) fn note_wait(turn: &mut Turn<'_>, pods: &Pods<'_>) {
+    let is_blocked = turn.active_change <= 0 && !pods.active.iter().any(|pod| pod.holds_resources());
+    let is_stalled = |pod: &PodView| has_cause(pod, CauseType::TransferRetrying);
+    let found = all(turn).filter(|pod| is_stalled(pod) || (is_blocked && pod.deletion.is_some()));
+    let Some(pod) = found.max_by_key(|pod| is_stalled(pod)) else { return };
+    if let Some(wait) = pod.wait.as_deref().filter(|_| turn.status.waiting.is_none() && turn.records_causes()) {
+        let since = Some(to_time(pod.waits_since.unwrap_or(turn.snapshot.now)));
+        let pods = count(pods.active.iter().filter(|pod| pod.only_stores()).count());
+        turn.status.waiting = Some(JobWaiting { since, pods, ..waiting::of(wait.clone()) });
+    }
+}

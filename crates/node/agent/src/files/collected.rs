@@ -1,0 +1,36 @@
+//! The collected files that continue with a checkpoint. They are a bundle of their own, so they have their own size limit.
+
+use std::path::Path;
+
+use api::checkpoint::{self, EXECUTOR_SINGLE_CALL};
+use proto::core_v1::Pod;
+use proto::raftsman_v1::CollectedFiles;
+use ring::digest::{SHA256, digest};
+
+use super::results::Collection;
+use super::volume::{has_files, is_direct};
+use crate::types::spec;
+
+/// The collected paths that continue with the checkpoint that `root` has now.
+pub fn paths(root: &Path, collection: &Collection) -> Vec<String> {
+    let continues = |path: &&String| !checkpoint::is_executor(path) || has_files(root, Path::new(EXECUTOR_SINGLE_CALL));
+    let path = collection.checkpoint.as_ref().filter(continues);
+    path.map(|path| checkpoint::collected_beside(path, &collection.paths)).unwrap_or_default()
+}
+
+/// Whether there is certainly nothing to store at `paths`.
+pub fn are_empty(root: &Path, paths: &[String]) -> bool {
+    paths.iter().map(Path::new).all(|path| is_direct(root, path) && root.join(path) != root && !has_files(root, path))
+}
+
+/// Describes the collected files of a Pod that has none.
+pub fn describe(pod: &Pod, paths: &[String]) -> CollectedFiles {
+    let source = api::files::stored(spec(pod)).and_then(api::files::source);
+    let uploads = source.map_or(&[][..], |source| &source.uploads);
+    CollectedFiles { paths: fingerprint(paths), uploads: fingerprint(uploads), ..CollectedFiles::default() }
+}
+
+fn fingerprint(texts: &[String]) -> u64 {
+    let hash = digest(&SHA256, texts.join("\0").as_bytes());
+    u64::from_be_bytes(*hash.as_ref().first_chunk().expect("a SHA-256 has 32 bytes"))
+}
