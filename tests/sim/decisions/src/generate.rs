@@ -34,6 +34,10 @@ pub const FEATURES: [(Feature, u32); 19] = [
     (Feature::ResourceQuota, 55),
 ];
 
+/// The same among the Jobs that store checkpoints.
+const STORING_FEATURES: [(Feature, u32); 3] =
+    [(Feature::FullFileQuota, 35), (Feature::Slices, 50), (Feature::Unsaved, 25)];
+
 /// Each policy, and the percentage of queues that have it in a plan with policies.
 const POLICIES: [(Policy, u32); 6] = [
     (Policy::FairUsers, 50),
@@ -66,6 +70,9 @@ pub fn plan(seed: u64) -> Plan {
     }
     if generator.chance(25) {
         generator.policies();
+    }
+    if generator.chance(50) {
+        generator.checkpoints();
     }
     generator.plan.steps.sort_by_key(|step| step.at_ms);
     generator.plan
@@ -243,6 +250,22 @@ impl Generator {
                 job.user = self.rng.random_range(0..USERS.len());
             }
         }
+    }
+
+    /// Lets some Jobs store checkpoints.
+    fn checkpoints(&mut self) {
+        let mut steps = std::mem::take(&mut self.plan.steps);
+        for step in &mut steps {
+            if let Action::Submit(job) = &mut step.action
+                && job.completions < STREAM_TASKS
+                && self.chance(if job.has(Feature::Gang) { 80 } else { 40 })
+            {
+                job.features.extend([Feature::Checkpoint, Feature::Storing]);
+                let drawn = STORING_FEATURES.into_iter().filter(|(_, percent)| self.chance(*percent));
+                job.features.extend(drawn.map(|(feature, _)| feature));
+            }
+        }
+        self.plan.steps = steps;
     }
 
     fn slow_traffic(&mut self) -> Fault {

@@ -97,11 +97,24 @@ pub fn resource_quota(quota: &plan::ResourceQuota) -> ResourceQuota {
     object(&json!({"metadata": {"namespace": quota.namespace, "name": "quota"}, "spec": spec}))
 }
 
+/// The settings of simulated containers for their checkpoints.
+fn storing(job: &plan::Job) -> String {
+    if !job.has(Feature::Storing) {
+        return String::new();
+    }
+    let store = if job.has(Feature::FullFileQuota) { "30s,stall=true" } else { "2500ms" };
+    format!(",store={store},unsaved={}", if job.has(Feature::Unsaved) { 50 } else { 0 })
+}
+
 /// A feature that refines another, such as `RestartAll`, has no effect without it.
 pub fn job(job: &plan::Job) -> Job {
     let stop_seconds = if job.has(Feature::SlowStop) { GRACE_SECONDS - 2 } else { 1 };
-    let exit = if job.has(Feature::Failures) { "1,percent=40" } else { "0" };
-    let behaviour = format!("run={}ms,stop={stop_seconds}s,exit={exit}", job.run_ms);
+    let exit = match job.has(Feature::Slices) {
+        true => "85,percent=50",
+        false if job.has(Feature::Failures) => "1,percent=40",
+        false => "0",
+    };
+    let behaviour = format!("run={}ms,stop={stop_seconds}s,exit={exit}{}", job.run_ms, storing(job));
     let priority = PRIORITIES[usize::from(job.has_top_priority)].0;
     let is_parallel = job.has(Feature::Array) || job.has(Feature::Gang);
     let parallelism = if is_parallel { job.parallelism } else { 1 };
@@ -137,7 +150,8 @@ pub fn job(job: &plan::Job) -> Job {
             Feature::PodDeadline => pod["activeDeadlineSeconds"] = json!(job.limit_seconds),
             Feature::TaskTimeout => pod["runDeadlineSeconds"] = json!(job.limit_seconds),
             Feature::Checkpoint => {
-                pod["volumes"] = json!([{"name": "work", "files": {"checkpoint": {"path": "state"}}}]);
+                let checkpoint = json!({"path": "state", "exitCode": job.has(Feature::Slices).then_some(85)});
+                pod["volumes"] = json!([{"name": "work", "files": {"checkpoint": checkpoint}}]);
                 pod["containers"][0]["volumeMounts"] = json!([{"name": "work", "mountPath": "/work"}]);
             }
             Feature::Requeue => spec["requeueLimit"] = json!(3),
@@ -145,6 +159,7 @@ pub fn job(job: &plan::Job) -> Job {
             Feature::PodPriority => pod["priorityClassName"] = json!(priority),
             Feature::MinParallelism | Feature::RestartAll | Feature::Dependency => {}
             Feature::Failures | Feature::SlowStop | Feature::ResourceQuota => {}
+            Feature::Storing | Feature::FullFileQuota | Feature::Slices | Feature::Unsaved => {}
         }
     }
     spec["template"] = json!({"metadata": {"annotations": {"raftsman.io/simulate": behaviour}}, "spec": pod});

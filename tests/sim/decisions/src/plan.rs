@@ -96,6 +96,14 @@ pub enum Feature {
     SlowStop,
     /// It is in a namespace that may have one.
     ResourceQuota,
+    /// Its nodes store its checkpoints, which takes a few seconds. The next three refine this.
+    Storing,
+    /// Storing waits for room for much longer.
+    FullFileQuota,
+    /// Some of its Pods ask to be continued.
+    Slices,
+    /// Some of its Pods save nothing new.
+    Unsaved,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

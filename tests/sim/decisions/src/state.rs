@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::cause::{CauseType, Diagnosed};
 use api::job_state::JobState;
 use api::meta::Object;
 use api::why::reason::FAILED_CREATE;
@@ -71,6 +72,8 @@ pub struct Job {
     pub is_rejected: bool,
     pub succeeded: i64,
     pub failed: i64,
+    /// How often it has been continued past its queue's run time limit.
+    pub continuations: i32,
     pub outcome: Option<Outcome>,
     /// It is gone from the store, whether or not it had finished.
     pub is_deleted: bool,
@@ -94,6 +97,16 @@ pub struct Pod {
     pub deadline: Option<Duration>,
     /// Whether it has succeeded; `None` until it has ended.
     pub success: Option<bool>,
+    /// Set while its containers have exited, and its node stores its checkpoint.
+    pub storing: Option<Storing>,
+    /// It has stored a new checkpoint.
+    pub has_saved: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Storing {
+    Progressing,
+    Stalled,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -180,6 +193,7 @@ impl Job {
             is_rejected: status.waiting.as_ref().is_some_and(|waiting| waiting.reason == FAILED_CREATE),
             succeeded: status.succeeded.into(),
             failed: status.failed.into(),
+            continuations: status.restarts.as_ref().map_or(0, |restarts| restarts.continuations),
             outcome: match state {
                 JobState::Complete => Some(Outcome::Complete),
                 JobState::Failed => Some(Outcome::Failed { reason: reason_of(state.word())? }),
@@ -209,7 +223,12 @@ impl Pod {
         let spec = pod.spec.as_ref()?;
         let deletion = api::time::opt(&pod.meta().deletion_timestamp);
         let phase = pod.status.as_ref().map_or("", |status| &status.phase);
+        let conditions = pod.status.as_ref().map_or(&[][..], |status| &status.conditions);
+        let storing = conditions.iter().find(|found| found.reason == api::files::STORING);
+        let is_stalled = storing.is_some_and(|found| found.diagnosis().has(CauseType::TransferRetrying));
         Some(Pod {
+            storing: storing.map(|_| if is_stalled { Storing::Stalled } else { Storing::Progressing }),
+            has_saved: condition::is_true(conditions, api::checkpoint::CONDITION),
             uid: pod.uid().into(),
             name: pod.name().to_owned(),
             job: pod.meta().labels.get(api::job_state::CONTROLLER_UID)?.as_str().into(),
@@ -313,9 +332,13 @@ impl State {
         (0..plan.node_cpus.len()).map(node_name).map(part).collect()
     }
 
-    /// The Pods that have not ended.
+    /// The Pods that hold resources: they have not ended, and do more than store files.
     pub fn live_pods(&self) -> impl Iterator<Item = &Pod> {
-        self.pods.values().map(Arc::as_ref).filter(|pod| pod.success.is_none())
+        self.pods.values().map(Arc::as_ref).filter(|pod| pod.success.is_none() && pod.storing.is_none())
+    }
+
+    pub fn pods_of<'a>(&'a self, job: &'a Job) -> impl Iterator<Item = &'a Pod> {
+        self.pods.values().map(Arc::as_ref).filter(|pod| pod.job == job.uid)
     }
 
     pub fn live_pods_of<'a>(&'a self, job: &'a Job) -> impl Iterator<Item = &'a Pod> {

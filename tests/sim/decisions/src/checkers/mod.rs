@@ -1,5 +1,6 @@
 //! Judges a history. The checkers compute what is allowed from the stored objects and the plan, with none of the engine's code.
 
+mod interruptions;
 mod limits;
 mod order;
 mod outcomes;
@@ -40,7 +41,7 @@ impl fmt::Display for Violation {
 type Finding = Option<(Duration, String)>;
 type Checker = fn(&History) -> Finding;
 
-const FOR_ALL_PLANS: [(&str, Checker); 9] = [
+const FOR_ALL_PLANS: [(&str, Checker); 12] = [
     ("quota", limits::quota),
     ("nodes", limits::nodes),
     ("gangs", limits::gangs),
@@ -48,6 +49,9 @@ const FOR_ALL_PLANS: [(&str, Checker); 9] = [
     ("useful", preemption::useful),
     ("accepted", progress::accepted),
     ("returned", progress::returned),
+    ("stored", interruptions::stored),
+    ("whole", interruptions::whole),
+    ("continued", interruptions::continued),
     ("finished", outcomes::finished),
     ("results", outcomes::results),
 ];

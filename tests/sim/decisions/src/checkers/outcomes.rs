@@ -8,8 +8,9 @@ use crate::plan::{Action, Fault, Feature};
 use crate::state::{Job, Outcome};
 
 /// These may fail a Job.
-const RISKS: [Feature; 6] = [
+const RISKS: [Feature; 7] = [
     Feature::Failures,
+    Feature::Unsaved,
     Feature::Dependency,
     Feature::JobDeadline,
     Feature::ExecutionLimit,
@@ -24,7 +25,7 @@ pub fn finished(history: &History) -> Finding {
     Some((history.end, format!("{} has not finished, or still has Pods: {job:?}", job.name)))
 }
 
-/// Whether nothing in the plan can fail the Job. Preemption must not.
+/// Whether nothing in the plan can fail the Job. Preemption and continuations must not.
 fn is_safe(history: &History, job: &Job) -> bool {
     let plan = &history.plan;
     let breaks_node = |action: &Action| matches!(action, Action::Fault { fault: Fault::Node { .. }, .. });

@@ -10,7 +10,7 @@ use crate::plan::{Action, Plan, Queue};
 use crate::state::{Job, State};
 
 /// Longer than the time for which a grant without Pods is expected to be used.
-const IDLE_MAX: Duration = Duration::from_secs(8);
+pub(super) const IDLE_MAX: Duration = Duration::from_secs(8);
 
 /// The Job whose turn it is. A full ResourceQuota holds up only the Jobs that it covers, unless preempting could make room in it.
 fn candidates<'a>(plan: &Plan, state: &'a State, room: &Room, queue: &Queue) -> Vec<(&'a Job, i64)> {

@@ -1,5 +1,7 @@
 //! Each checker must reject a small history, and accept one that differs in the point that matters.
 
+mod interruptions;
+
 use std::sync::Arc;
 use std::time::Duration;
 
