@@ -46,6 +46,8 @@
 #   make test-queues        run 100 queued Jobs through ten leader kills, and two gangs of 1,000
 #   make test-full          fill a cluster with 1 GiB of memory until it refuses Jobs, and recover; on a release build
 #   make test-files         on a release build, merge 100 results through kills, and store 200 results of 5 MB beside Raft
+#   make test-interruptions run every shape of work through every interruption; CELLS="gang/*" selects some; needs root
+#   make test-training      preempt a PyTorch training, crash its node and run it past its limit; needs root and micromamba
 #   make test-network       kill an agent at random under 1,000 Pods, and run 50 Pods on one port
 #   make test-dns-outage    test DNS and connections with the agent stopped for two minutes
 #   make test-certificates  run Jobs through five certificate renewals and a CA rotation
@@ -90,7 +92,7 @@ LAST_RELEASE := 589df17d
 # Releases link our own build of RocksDB, which runs on older systems than conda-forge's.
 RELEASE := ROCKSDB_LIB_DIR="$(RAFTSMAN_CACHE)/rocksdb"
 
-.PHONY: help console screenshots test-console demo demo-cluster build dist test test-failover test-quick sim sim-decisions sim-planted durations python bench-python test-clients test-install test-upgrade test-chaos test-queues test-files test-full test-network test-cgroup2 test-nfs test-dns-outage test-ecosystem test-keycloak test-rbac test-pod-security test-certificates test-s3 test-alerts docs verify verify-rust verify-others audit fix bench bench-failover bench-queues bench-week bench-age bench-nodes bench-kubernetes peers images rocksdb invalidate needs test-fresh test-compose
+.PHONY: help console screenshots test-console demo demo-cluster build dist test test-failover test-quick sim sim-decisions sim-planted durations python bench-python test-clients test-install test-upgrade test-interruptions test-training test-chaos test-queues test-files test-full test-network test-cgroup2 test-nfs test-dns-outage test-ecosystem test-keycloak test-rbac test-pod-security test-certificates test-s3 test-alerts docs verify verify-rust verify-others audit fix bench bench-failover bench-queues bench-week bench-age bench-nodes bench-kubernetes peers images rocksdb invalidate needs test-fresh test-compose
 
 help:
 	@sed '/^$$/Q' Makefile | cut -c3-
@@ -178,7 +180,17 @@ test-clients: rocksdb python
 	cargo build --locked --workspace --bins
 	tests/clients/run.sh $(CARGO_TEST) --workspace --test suites -- projects::installed
 
-test-upgrade: rocksdb peers
+test-interruptions: rocksdb python
+	@scripts/needs.sh test
+	cargo build --locked --workspace --bins
+	set -f; "$(RAFTSMAN_CACHE)/python/bin/python" -B tests/interruptions/table.py --binary "$(TARGET)/debug/raftsman" --jobs 3 $(CELLS)
+
+test-training: rocksdb
+	@scripts/needs.sh test
+	cargo build --locked --workspace --bins
+	python3 -B tests/interruptions/training.py --binary "$(TARGET)/debug/raftsman" --python "$$(tests/interruptions/torch.sh)"
+
+test-upgrade: rocksdb peers python
 	@scripts/needs.sh test
 	scripts/released.sh $(LAST_RELEASE)
 	cargo build --locked --workspace --bins

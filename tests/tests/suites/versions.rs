@@ -5,6 +5,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
+mod checkpoints;
 mod files;
 mod queues;
 
@@ -119,6 +120,7 @@ fn three_servers_and_an_agent_are_upgraded_under_running_jobs() {
     ));
     client.wait_for("job", "long", seconds(60), |job| job["status"]["ready"] == 1);
     let project = (old_release().1 >= 3).then(|| files::Project::before(&members));
+    let runs = (old_release().1 >= 4).then(|| checkpoints::Runs::before(&members));
 
     // Until the last server is upgraded, each one can go back.
     upgrade(&mut members, 0);
@@ -160,9 +162,11 @@ fn three_servers_and_an_agent_are_upgraded_under_running_jobs() {
         let pod = eventually(seconds(60), || client.list("pods", "job-name=new").pop().ok_or("no Pod".to_owned()));
         client.wait_for_event(pod["metadata"]["name"].as_str().unwrap(), "didn't match Pod's required features");
     }
+    runs.iter().for_each(checkpoints::Runs::with_the_old_agent);
     assert_eq!(agent.stop(), Some(0));
     let _agent = members.agent("n1");
     client.wait_for_job("new", "Complete", seconds(60));
+    runs.iter().for_each(checkpoints::Runs::after);
     project.iter().for_each(files::Project::after);
 
     fs::write(shared.join("end"), "").unwrap();

@@ -2,6 +2,7 @@
 
 mod checkpoints;
 mod cli;
+mod interruptions;
 mod node;
 mod rescue;
 mod retry;

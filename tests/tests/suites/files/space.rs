@@ -12,7 +12,7 @@ use tests::cluster::{Client, Cluster};
 use tests::patience::{until_ok, wait_for_text, wait_until};
 use tests::process::{assert_has, raftsman, text};
 use tests::quotas::quota;
-use tests::team::Team;
+use tests::team::{Setup, Team};
 
 use super::objects;
 use super::user::User;
@@ -97,6 +97,49 @@ fn a_bucket_stores_a_chunk_once_and_until_its_last_bundle_goes() {
     user.run("job download sum").ok();
     assert_eq!(user.read("sum/out"), "3145729\n");
     client.delete("namespace", "team");
+    wait_until("the bucket is empty", || bucket.contents().objects.is_empty());
+}
+
+#[test]
+fn three_servers_that_delete_from_one_bucket_at_once_spare_every_chunk_in_use() {
+    const ROUNDS: usize = 4;
+    let bucket = Bucket::start();
+    let flags = bucket.flags().into_iter().chain(["--files=s3://backups/files"]).map(str::to_owned).collect();
+    let mut team = Team::start_with(Setup { server_flags: flags, ..Setup::default() });
+    team.join_server("b", &[]);
+    team.join_server("c", &[]);
+    let users = ["a", "b", "c"].map(|server| {
+        let user = User::add(&Client::at(&team.data_dir(server), "team"));
+        user.write("data", noise(0, 3));
+        user
+    });
+    // Each upload links the chunks of bundles that the other servers are deleting meanwhile.
+    let edit = |(number, user): (usize, &User)| {
+        let mut previous = None;
+        for round in 0..ROUNDS {
+            user.write("script", format!("{number} {round}"));
+            let digest = until_ok(|| user.run("files upload .")).trim().to_owned();
+            if let Some(previous) = previous.replace(digest) {
+                user.run(&format!("files delete {previous}")).ok();
+            }
+        }
+        previous.unwrap()
+    };
+    let last = std::thread::scope(|scope| {
+        let threads = Vec::from_iter(users.iter().enumerate().map(|user| scope.spawn(move || edit(user))));
+        Vec::from_iter(threads.into_iter().map(|thread| thread.join().unwrap()))
+    });
+    let indexes = || bucket.contents().objects.keys().filter(|key| key.ends_with("/index")).count();
+    wait_until("the deleted bundles are removed", || indexes() == users.len());
+    for (user, digest) in users.iter().zip(last.iter().cycle().skip(1)) {
+        user.run(&format!("files download {digest} ../copy")).ok();
+        assert!(std::fs::read(user.path("../copy/data")).unwrap() == noise(0, 3));
+    }
+    std::thread::scope(|scope| {
+        for (user, digest) in users.iter().zip(&last) {
+            scope.spawn(move || user.run(&format!("files delete {digest}")).ok());
+        }
+    });
     wait_until("the bucket is empty", || bucket.contents().objects.is_empty());
 }
 
