@@ -4,6 +4,7 @@ use std::path::Path;
 
 use proto::batch_v1::{Job, JobCheckpoints, JobSpec};
 use proto::core_v1::{FilesCheckpoint, PodSpec, PodStatus};
+use proto::meta_v1::ObjectMeta;
 
 use crate::meta::Object;
 use crate::{condition, files};
@@ -21,8 +22,13 @@ pub const CONTINUED: &str = crate::why::reason::CONTINUED;
 pub const NOT_CONTINUED: &str = crate::why::reason::NOT_CONTINUED;
 /// The directory is empty or unchanged.
 pub const NOTHING_NEW: &str = "NothingNew";
+/// A rank has stored no part of its gang's attempt, because its directory would not match those of its peers.
+pub const BEHIND: &str = "Behind";
 /// The directory could not be stored.
 pub const FAILED: &str = crate::why::reason::CHECKPOINT_FAILED;
+
+/// The annotation of a Pod that its Job has continued with its gang, or past its queue's run time limit.
+pub const CONTINUED_ANNOTATION: &str = "raftsman.io/continued";
 
 /// The default of `maxContinuations`.
 pub const CONTINUATIONS_DEFAULT: i32 = 100;
@@ -69,17 +75,20 @@ pub enum Outcome {
     NothingNew,
     /// [`NOT_CONTINUED`] without anything new.
     NothingToContinue,
+    /// [`BEHIND`].
+    Behind,
     /// [`FAILED`].
     Failed,
 }
 
 impl Outcome {
-    const ALL: [Outcome; 6] = [
+    const ALL: [Outcome; 7] = [
         Outcome::Stored,
         Outcome::Continued,
         Outcome::BeyondLimit,
         Outcome::NothingNew,
         Outcome::NothingToContinue,
+        Outcome::Behind,
         Outcome::Failed,
     ];
 
@@ -97,6 +106,7 @@ impl Outcome {
             Outcome::Continued => CONTINUED,
             Outcome::BeyondLimit | Outcome::NothingToContinue => NOT_CONTINUED,
             Outcome::NothingNew => NOTHING_NEW,
+            Outcome::Behind => BEHIND,
             Outcome::Failed => FAILED,
         }
     }
@@ -116,7 +126,13 @@ impl Outcome {
 /// one cannot store its part.
 pub fn made_progress(outcomes: impl IntoIterator<Item = Outcome>, is_gang: bool) -> bool {
     let outcomes = Vec::from_iter(outcomes);
-    outcomes.iter().any(|outcome| outcome.has_saved()) && !(is_gang && outcomes.contains(&Outcome::Failed))
+    let lacks_part = outcomes.iter().any(|outcome| matches!(outcome, Outcome::Behind | Outcome::Failed));
+    outcomes.iter().any(|outcome| outcome.has_saved()) && !(is_gang && lacks_part)
+}
+
+/// Whether the next attempt continues this Pod's work as planned, so that its end is no failure.
+pub fn is_continued(meta: &ObjectMeta, status: &PodStatus) -> bool {
+    meta.annotations.contains_key(CONTINUED_ANNOTATION) || Outcome::of(status) == Some(Outcome::Continued)
 }
 
 /// The Pod's checkpoint. There is at most one.
@@ -137,6 +153,11 @@ pub fn id(job: &Job) -> Option<&str> {
 /// Whether a group of bundles holds checkpoints.
 pub fn is_id(group: &str) -> bool {
     group.ends_with(ID_SUFFIX)
+}
+
+/// The ID of the results of the Job that has started a series of checkpoints.
+pub fn results_id_of(id: &str) -> &str {
+    id.strip_suffix(ID_SUFFIX).unwrap_or(id)
 }
 
 /// Starts a series of checkpoints for a new Job, unless it is a retry that continues one.

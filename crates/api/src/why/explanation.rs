@@ -115,6 +115,10 @@ pub fn add_running_pods(explained: &mut JobExplanation, job: &Job, pods: &[Pod])
     let mut groups = Vec::new();
     for pod in pods.iter().filter(|pod| pod.meta().finalizers.iter().any(|it| it == job_state::JOB_TRACKING)) {
         let (Some(spec), Some(status)) = (&pod.spec, &pod.status) else { continue };
+        // Whether its exit is a failure depends on what it stores.
+        if crate::files::has_only_files_left(status) {
+            continue;
+        }
         for cause in pod::incidents(spec, status, pod.is_deleting()) {
             // Here `decisive_pods` counts the containers that stay down, and so will fail their Pod.
             let is_down = |it: &ContainerStatus| it.name == cause.container && pod::ended(it).is_some();

@@ -134,8 +134,9 @@ reasons! {
     OUT_OF_SERVICE = "OutOfService" { passes: false, node: true, turn: false },
     /// The Pod could not start on its node, and was replaced by one on another.
     RELOCATED = "Relocated" { passes: true, node: true, turn: false },
-    /// A rank was interrupted, and runs again without the ranks that had succeeded.
+    /// The Job waits until the cluster is resumed after a restore.
     PAUSED_BY_RESTORE = "PausedByRestore" { passes: false, node: false, turn: false },
+    /// A rank was interrupted, and runs again without the ranks that had succeeded.
     GANG_RESTARTED_IN_PART = "GangRestartedInPart" { passes: false, node: false, turn: false },
     /// The Pod failed while its node was unhealthy.
     NODE_UNHEALTHY = "NodeUnhealthy" { passes: false, node: true, turn: false },

@@ -72,6 +72,28 @@ fn collected_files_that_are_too_large_cost_no_checkpoint_and_are_reported() {
 }
 
 #[test]
+fn a_rank_that_is_replaced_alone_resumes_from_its_own_checkpoint() {
+    let user = User::add(&Cluster::shared("rank-alone"));
+    let script = format!(
+        "[ $JOB_COMPLETION_INDEX = 1 ] || exec sleep 600; {COUNT}; echo $n > state/n; echo attempt $n; [ $n = 2 ]"
+    );
+    user.run(&format!("job run -d --name job --array 2 --gang --retries 1 --checkpoint state/ -- {script}")).ok();
+    wait_for_text(&["attempt 2"], || user.run("job logs job --index 1").stdout);
+    user.run("job cancel job").ok();
+}
+
+#[test]
+fn ranks_that_continue_together_are_not_shown_as_failed() {
+    let admin = Cluster::shared("ranks-continued");
+    let user = User::add(&admin);
+    let script = "[ $JOB_COMPLETION_INDEX = 1 ] && { [ -e out/again ] && exit; touch out/again; exit 85; }
+        [ -e state/n ] && exit; echo 1 > state/n; exit 85";
+    user.run(&format!("job run --name job --array 2 --gang {SLICES} --collect out/ -- {script}")).ok();
+    let table = admin.kubectl(&["get", "pods"]).stdout;
+    assert_eq!(["Continued", "Completed"].map(|word| table.matches(word).count()), [2, 2], "{table}");
+}
+
+#[test]
 fn a_stop_sends_the_chosen_signal_first_and_the_stop_signal_last() {
     let admin = Cluster::shared("stop-notice");
     let user = User::add(&admin);

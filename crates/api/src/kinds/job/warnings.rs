@@ -40,9 +40,10 @@ pub(in crate::kinds) fn job_spec(spec: &JobSpec, path: &Path<'_>, warnings: &mut
             "{path}.template.spec.restartPolicy: with \"OnFailure\", the files of a failed attempt stay, and are collected too; use \"Never\""
         ));
     }
-    if crate::checkpoint::of_job(spec).is_some() && super::gang::min_count(spec) > Some(1) {
+    let restarts_in_part = super::gang::min_count(spec) > Some(1) && !super::gang::is_interrupted_whole(spec);
+    if crate::checkpoint::of_job(spec).is_some() && restarts_in_part {
         warnings.push(format!(
-            "{path}.scheduling: each rank of a gang has its own checkpoint, so the ranks of a lost node resume from an older step than the others; make the ranks agree on a step at their start, or save to a shared volume"
+            "{path}.scheduling: this gang does not restart whole, so the ranks of a lost node resume from an older step than the others; make the ranks agree on a step at their start, or save to a shared volume"
         ));
     }
     let indexed = spec.completion_mode.as_deref() == Some("Indexed");
@@ -76,11 +77,11 @@ mod tests {
     }
 
     #[test]
-    fn only_a_gang_is_warned_that_its_checkpoints_can_diverge() {
-        for (policy, expected) in [("gang", true), ("basic", false)] {
-            let json = r#"{"spec":{"parallelism":2,"scheduling":{"schedulingPolicy":{"POLICY":{}}},
+    fn only_a_gang_that_restarts_in_part_is_warned_that_its_checkpoints_can_diverge() {
+        for (policy, completions, expected) in [("gang", "4", true), ("gang", "2", false), ("basic", "4", false)] {
+            let json = r#"{"spec":{"parallelism":2,"completions":COUNT,"completionMode":"Indexed","scheduling":{"schedulingPolicy":{"POLICY":{}}},
                 "template":{"spec":{"volumes":[{"name":"work","files":{"checkpoint":{"path":"state"}}}]}}}}"#;
-            let warnings = job(&job_of(&json.replace("POLICY", policy)), None);
+            let warnings = job(&job_of(&json.replace("POLICY", policy).replace("COUNT", completions)), None);
             assert_eq!(warnings.iter().any(|it| it.contains("older step")), expected, "{warnings:?}");
         }
     }

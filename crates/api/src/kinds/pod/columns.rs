@@ -88,7 +88,7 @@ fn view(pod: &Pod, status: &PodStatus) -> View {
         view.reason.clone_from(&status.reason);
     }
     let finished = Phase::of(&status.phase).has_ended();
-    if finished && crate::checkpoint::Outcome::of(status) == Some(crate::checkpoint::Outcome::Continued) {
+    if finished && crate::checkpoint::is_continued(pod.meta(), status) {
         crate::checkpoint::CONTINUED.clone_into(&mut view.reason);
     }
     if pod.is_deleting() && !finished {

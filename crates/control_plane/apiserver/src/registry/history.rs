@@ -13,7 +13,7 @@ use apiserver_core::storage::job_record::write::{Attachment, attach};
 use apiserver_core::storage::job_record::{BATCH, SINCE};
 use apiserver_core::storage::version;
 use apiserver_webhooks::webhook_event;
-use proto::batch_v1::{CronJob, Job};
+use proto::batch_v1::{CronJob, Job, JobCheckpoints};
 use proto::core_v1::Pod;
 
 use super::Registry;
@@ -141,8 +141,8 @@ fn pod_creator(pod: &AnyObject) -> &str {
     pod.downcast_ref::<Pod>().and_then(|pod| pod.status.as_ref()).map_or("", |status| &status.created_by)
 }
 
-/// No update changes `status.createdBy`, `status.changes`, `status.resultsId` or `status.checkpoints`, or removes the mark of a
-/// reused name.
+/// No update changes `status.createdBy`, `status.changes`, `status.resultsId` or the ID and rewinds of `status.checkpoints`, or
+/// removes the mark of a reused name.
 pub(super) fn keep_origin(new: &mut AnyObject, old: &AnyObject) {
     if pod_creator(new) != pod_creator(old)
         && let Some(pod) = new.downcast_mut::<Pod>()
@@ -164,6 +164,8 @@ pub(super) fn keep_origin(new: &mut AnyObject, old: &AnyObject) {
     }
     let checkpoints = old.status.as_ref().and_then(|status| status.checkpoints.clone());
     if new.status.is_some() || checkpoints.is_some() {
-        new.status.get_or_insert_default().checkpoints = checkpoints;
+        let own = &mut new.status.get_or_insert_default().checkpoints;
+        let attempt = own.as_ref().map(|series| series.attempt);
+        *own = checkpoints.map(|series| JobCheckpoints { attempt: attempt.unwrap_or(series.attempt), ..series });
     }
 }

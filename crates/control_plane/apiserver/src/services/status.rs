@@ -82,7 +82,8 @@ pub(crate) async fn node_usage(registry: &Registry) -> Result<NodeUsages, Status
             }
             let usage = all.nodes.entry(node.to_owned()).or_default();
             usage.pods += 1;
-            if with_gpus.contains(node)
+            if pod.holds_resources
+                && with_gpus.contains(node)
                 && let Some(spec) = pod.decode().downcast::<Pod>().and_then(|pod| pod.spec)
             {
                 usage.gpus = usage.gpus.saturating_add(api::devices::gpus(&api::resources::pod_requests(&spec)));

@@ -19,11 +19,16 @@ struct Attempt {
     stored: BTreeSet<u32>,
     has_progress: bool,
     has_empty_rank: bool,
+    rewinds: u32,
 }
 
 /// The attempts whose checkpoints a gang does not restart from.
 #[derive(Default)]
-pub(super) struct Unmatched(BTreeSet<i64>);
+pub(super) struct Unmatched {
+    attempts: BTreeSet<i64>,
+    /// The rewinds that any rank has applied. They hold for all, also for one that has stored nothing since.
+    rewinds: u32,
+}
 
 pub(super) fn attempt_of(record: &Record<Bundle>) -> Option<Gang> {
     record.value.checkpoint.as_ref()?.gang
@@ -48,8 +53,10 @@ impl Unmatched {
             attempt.stored.insert(rank);
             attempt.has_progress |= gang.progress;
             attempt.has_empty_rank |= gang.empty;
-            resumed.insert(gang.resumed);
+            attempt.rewinds = record.value.checkpoint.as_ref().map_or(0, |checkpoint| checkpoint.rewinds);
+            resumed.insert((gang.resumed, attempt.rewinds));
         }
+        let rewinds = attempts.values().map(|attempt| attempt.rewinds).max().unwrap_or_default();
         // Such a program has nothing to lose on a rank that has never had any files.
         let saves_on_some_ranks = attempts.values().any(|attempt| attempt.has_progress && attempt.has_empty_rank);
         let is_whole = |attempt: &Attempt| {
@@ -57,12 +64,24 @@ impl Unmatched {
                 || (saves_on_some_ranks && attempt.stored.is_superset(&with_files))
         };
         // Once a rank has resumed from an attempt, it counts although older checkpoints are deleted.
-        attempts.retain(|id, attempt| !(resumed.contains(id) || (attempt.has_progress && is_whole(attempt))));
-        Unmatched(attempts.into_keys().collect())
+        let counts = |id: i64, attempt: &Attempt| {
+            resumed.contains(&(id, rewinds))
+                || (attempt.rewinds == rewinds && attempt.has_progress && is_whole(attempt))
+        };
+        attempts.retain(|id, attempt| !counts(*id, attempt));
+        Unmatched { attempts: attempts.into_keys().collect(), rewinds }
     }
 
-    pub fn contains(&self, record: &Record<Bundle>) -> bool {
-        attempt_of(record).is_some_and(|gang| self.0.contains(&gang.id))
+    /// How many links the gang skips at the start of a rank's chain.
+    pub fn ahead(&self, chain: &[&Record<Bundle>]) -> usize {
+        let is_unmatched = |record| attempt_of(record).is_some_and(|gang| self.attempts.contains(&gang.id));
+        chain.iter().take_while(|record| is_unmatched(record)).count()
+    }
+
+    /// The rewinds that have been applied if `record` is the newest link of its chain.
+    pub fn applied_rewinds(&self, record: &Record<Bundle>) -> u32 {
+        let Some(checkpoint) = &record.value.checkpoint else { return 0 };
+        if checkpoint.gang.is_some() { self.rewinds } else { checkpoint.rewinds }
     }
 }
 
@@ -101,7 +120,7 @@ mod tests {
             (&["-se"], &[1]),
             (&["sue", "s-e"], &[2]),
         ] {
-            assert_eq!(Vec::from_iter(Unmatched::among(&records(attempts)).0), unmatched, "{attempts:?}");
+            assert_eq!(Vec::from_iter(Unmatched::among(&records(attempts)).attempts), unmatched, "{attempts:?}");
         }
     }
 
@@ -109,6 +128,22 @@ mod tests {
     fn an_attempt_from_which_the_gang_has_resumed_survives_the_deletion_of_its_parts() {
         let mut records = records(&["-s", "s-"]);
         records[1].value.checkpoint.as_mut().unwrap().gang.as_mut().unwrap().resumed = 1;
-        assert_eq!(Vec::from_iter(Unmatched::among(&records).0), [2]);
+        assert_eq!(Vec::from_iter(Unmatched::among(&records).attempts), [2]);
+    }
+
+    #[test]
+    fn a_rank_that_is_lost_after_a_rewind_goes_back_as_far_as_its_peer() {
+        // A retry went back from attempt 3 to 2. Rank 0 has since replaced its part of 3, or not yet.
+        for third in ["-s", "ss"] {
+            let mut records = records(&["ss", "ss", third, "s-"]);
+            let rewound = records.last_mut().unwrap().value.checkpoint.as_mut().unwrap();
+            (rewound.rewinds, rewound.gang.as_mut().unwrap().resumed) = (1, 2);
+            let unmatched = Unmatched::among(&records);
+            for (rank, ids) in [(0, [4, 2, 1]), (1, [3, 2, 1])] {
+                let link = |id| records.iter().find(|it| it.key.ends_with(&format!("/{rank}/{id}"))).unwrap();
+                let chain = ids.map(link);
+                assert_eq!((unmatched.ahead(&chain), unmatched.applied_rewinds(chain[0])), (1, 1), "{third} {rank}");
+            }
+        }
     }
 }

@@ -7,7 +7,7 @@ use api::meta::{self, Object};
 use api::status::{self, StatusError};
 use api::{checkpoint, files, job_record, retry, time};
 use apiserver_core::job_lookup;
-use apiserver_core::model::bundle::{self, Bundle, Id, State, split_key};
+use apiserver_core::model::bundle::{self, Bundle, Checkpoint, Id, State, split_key};
 use apiserver_core::model::context::RequestContext;
 use apiserver_core::model::resource::resource_of;
 use apiserver_core::storage::handles::Handles;
@@ -37,7 +37,7 @@ fn time_of(bundle: &Bundle) -> Option<Time> {
     chrono::DateTime::from_timestamp_millis(bundle.time).map(time::to_time)
 }
 
-fn task_result(record: &Record<Bundle>, other_attempts: usize, unmatched: &Unmatched) -> TaskResult {
+fn task_result(record: &Record<Bundle>, other_attempts: usize, unmatched: bool, rewinds: u32) -> TaskResult {
     let Record { key, value, .. } = record;
     TaskResult {
         id: split_key(key).1.to_owned(),
@@ -47,8 +47,8 @@ fn task_result(record: &Record<Bundle>, other_attempts: usize, unmatched: &Unmat
         bytes: value.bytes,
         pod: value.pod.clone(),
         time: time_of(value),
-        checkpoint: value.checkpoint.clone().map(Into::into),
-        unmatched: unmatched.contains(record),
+        checkpoint: value.checkpoint.clone().map(|stored| Checkpoint { rewinds, ..stored }.into()),
+        unmatched,
         warning: value.warning.clone(),
         job: value.name.clone(),
         other_attempts: other_attempts as u32,
@@ -170,7 +170,9 @@ impl Files {
                 Some(_) => of_gang.get_or_init(|| Unmatched::among(&self.records(&namespace_uid, &group))),
                 None => &none,
             };
-            Some(Vec::from_iter(listed.iter().map(|record| task_result(record, others, unmatched))))
+            let ahead = unmatched.ahead(listed);
+            let describe = |(at, record)| task_result(record, others, at < ahead, unmatched.applied_rewinds(record));
+            Some(Vec::from_iter(listed.iter().copied().enumerate().map(describe)))
         });
         let size = if lists_all { ATTEMPTS_PAGE } else { PAGE };
         let (results, next_page) = page(results, size, |next| next[0].index.unwrap_or_default().to_string());

@@ -194,7 +194,7 @@ impl Mirror<'_> {
         }
         if !lost {
             Box::pin(self.files.deduplicate(self.objects, record)).await?;
-            self.objects.describe(record).await?;
+            self.objects.describe(record).await;
         }
         self.failed.remove(&record.value.directory);
         self.checked.insert(record.value.directory.clone(), record.revision);

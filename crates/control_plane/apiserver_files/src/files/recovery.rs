@@ -34,8 +34,14 @@ fn is_restored_since(bundle: &Bundle, revision: i64) -> bool {
 }
 
 impl Objects {
-    /// Copies the record of a sealed checkpoint into its directory, once.
-    pub async fn describe(&self, record: &Record<Bundle>) -> Result<(), StatusError> {
+    /// Copies the record of a sealed checkpoint into its directory, once. After a failure, the next scan tries again.
+    pub async fn describe(&self, record: &Record<Bundle>) {
+        if let Err(error) = self.put_description(record).await {
+            tracing::warn!(key = record.key, %error, "cannot prepare a checkpoint for a restore");
+        }
+    }
+
+    async fn put_description(&self, record: &Record<Bundle>) -> Result<(), StatusError> {
         let Record { key, value, .. } = record;
         if value.checkpoint.is_none() || self.get_own(&value.directory, DESCRIPTION).await?.is_some() {
             return Ok(());
@@ -96,8 +102,10 @@ impl Files {
         let value = Bundle { copies: Vec::new(), ..bundle };
         let record = Record { key, value, revision: old.map_or(0, |old| old.revision) };
         // A server that cannot be asked must not hold up the others. It finds its own copy when it starts.
-        if !matches!(self.copy(objects, &record, None, None).await, Ok(Copied::Complete)) {
-            return Ok(None);
+        match self.copy(objects, &record, None, None).await {
+            Ok(Copied::Complete) => {}
+            Err(error) if objects.is_bucket() => return Err(error),
+            _ => return Ok(None),
         }
         let write = Transaction::default().require(&record.key, record.revision).put(&record.key, &record.value);
         self.handles.records().commit(write).await?;

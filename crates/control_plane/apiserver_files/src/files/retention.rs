@@ -1,10 +1,12 @@
 //! Decides which bundles go, with time or to make room. Pure. Records are in key order, and times are Unix milliseconds.
 
-use apiserver_core::model::bundle::{Bundle, Id, State, split_key};
+use api::checkpoint::results_id_of;
+use api::files::result_bundle;
+use apiserver_core::model::bundle::{Bundle, Id, State, key, split_key};
 use apiserver_core::storage::records::Record;
 use serde::{Deserialize, Serialize};
 
-use super::gangs::Unmatched;
+use super::gangs::{Unmatched, attempt_of};
 use super::uses::{Need, Uses};
 
 const MINUTE: i64 = 60_000;
@@ -169,21 +171,34 @@ pub(super) fn expendable<'a>(records: &'a [Stored], uses: &Uses, now: i64) -> Ve
         let unmatched = Unmatched::among(group);
         for task in tasks(group) {
             let kept = kept(task);
-            let ahead = kept.iter().take_while(|record| unmatched.contains(record)).count();
-            found.extend(task.iter().filter_map(|record| Some((rank(record, &kept, ahead, uses, now)?, record))));
+            let start = unmatched.ahead(&kept) + kept.first().map_or(0, |latest| rewound(latest, &unmatched, uses));
+            let rank_of = |record| match rank(record, &kept, start, uses, now)? {
+                Rank::Collected if has_succeeded(record, records) => Some(Rank::Superseded),
+                rank => Some(rank),
+            };
+            found.extend(task.iter().filter_map(|record| Some((rank_of(record)?, record))));
         }
     }
     found
 }
 
 /// How far the next attempt goes back in the chain: one link for each rewind since `latest` was stored.
-fn rewound(latest: &Stored, uses: &Uses) -> usize {
+fn rewound(latest: &Stored, unmatched: &Unmatched, uses: &Uses) -> usize {
     let rewinds = uses.rewinds.get(Id::of_key(&latest.key).group).copied().unwrap_or_default();
-    rewinds.saturating_sub(latest.value.checkpoint.as_ref().map_or(0, |it| it.rewinds)) as usize
+    rewinds.saturating_sub(unmatched.applied_rewinds(latest)) as usize
 }
 
-/// `ahead`: how many of the newest checkpoints its gang would skip.
-fn rank(record: &Stored, kept: &[&Stored], ahead: usize, uses: &Uses, now: i64) -> Option<Rank> {
+/// Whether the task of a checkpoint has a result, and will not run again as a rank does.
+fn has_succeeded(checkpoint: &Stored, records: &[Stored]) -> bool {
+    let (namespace_uid, id) = (split_key(&checkpoint.key).0, Id::of_key(&checkpoint.key));
+    let task = key(namespace_uid, &result_bundle(results_id_of(id.group), id.index, ""));
+    let first = records.partition_point(|record| record.key < task);
+    let mut results = records[first..].iter().take_while(|record| record.key.starts_with(&task));
+    attempt_of(checkpoint).is_none() && results.any(|record| record.value.state == State::Counted)
+}
+
+/// `start`: the place in `kept` of the checkpoint with which the next attempt would start.
+fn rank(record: &Stored, kept: &[&Stored], start: usize, uses: &Uses, now: i64) -> Option<Rank> {
     let Bundle { state, time, bytes, .. } = record.value;
     let need = uses.users.get(Id::of_key(&record.key).group).map(|user| user.need);
     match (Kind::of(record), position(record, kept)) {
@@ -198,8 +213,9 @@ fn rank(record: &Stored, kept: &[&Stored], ahead: usize, uses: &Uses, now: i64) 
             _ => Some(Rank::Fresh),
         },
         (_, None) => Some(Rank::Surplus),
-        (Kind::Checkpoints, Some(at)) => match at.saturating_sub(ahead + rewound(kept[0], uses)) {
-            0 => record.value.is_collected().then_some(Rank::Collected),
+        (Kind::Checkpoints, Some(at)) => match at.saturating_sub(start) {
+            0 if !record.value.is_collected() => None,
+            0 if need.is_some() => Some(Rank::Collected),
             1 if need.is_some() => Some(Rank::Ancestor),
             _ => Some(Rank::Superseded),
         },
@@ -211,7 +227,7 @@ fn rank(record: &Stored, kept: &[&Stored], ahead: usize, uses: &Uses, now: i64) 
 
 #[cfg(test)]
 mod tests {
-    use apiserver_core::model::bundle::{Checkpoint, Gang, key};
+    use apiserver_core::model::bundle::{Checkpoint, Gang};
 
     use super::*;
     use crate::files::uses::User;
@@ -339,6 +355,22 @@ mod tests {
         alone.iter_mut().for_each(|record| record.value.checkpoint.as_mut().unwrap().gang = None);
         assert_eq!(ranks(&alone), [Rank::Ancestor, Rank::Ancestor, Rank::Collected]);
         assert_eq!(due(&alone[1..]), [("needed/0/a.collected", Action::Delete)]);
+    }
+
+    #[test]
+    fn collected_files_give_way_once_no_attempt_needs_them() {
+        let mut records = vec![stored(&result_bundle("job", Some(1), "b"), State::Counted, 0, None)];
+        for (index, suffix) in [(0, ""), (0, ".collected"), (1, ""), (1, ".collected")] {
+            let mut record = stored(&format!("job-checkpoint/{index}/a{suffix}"), State::Sealed, 0, None);
+            record.value.checkpoint = Some(Checkpoint { is_collected: !suffix.is_empty(), ..Checkpoint::default() });
+            records.push(record);
+        }
+        records.sort_by(|a, b| a.key.cmp(&b.key));
+        let user = User { name: String::new(), need: Need::Run };
+        let running = Uses { users: [("job-checkpoint".to_owned(), user)].into(), ..Uses::default() };
+        let ranks = |uses| Vec::from_iter(expendable(&records, uses, NOW).into_iter().map(|found| found.0));
+        assert_eq!(ranks(&running), [Rank::Collected, Rank::Superseded]);
+        assert_eq!(ranks(&Uses::default()), [Rank::Superseded; 2]);
     }
 
     #[test]

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use api::advice::Command;
+use api::checkpoint::results_id_of;
 use api::status::{self, StatusError};
 use api::{files, quantity};
-use apiserver_core::model::bundle::{Bundle, Checkpoint, Id, Usage, split_key};
+use apiserver_core::model::bundle::{Bundle, Id, Usage, split_key};
 use apiserver_core::model::resource::resource_of;
 use apiserver_core::storage::handles::Handles;
 use apiserver_core::storage::records::Record;
@@ -71,11 +72,12 @@ fn necessary(victims: &[Candidate], freed: &[u64], needed: Amount) -> Vec<Candid
 }
 
 /// A checkpoint cannot wait, so it evicts the most. One partial result is worth no more than another.
-fn may_evict(new: &Bundle, rank: Rank, victim: &Record<Bundle>) -> bool {
-    let is_parent = |own: &Checkpoint| !own.is_collected && Id::parse(&own.parent) == Id::of_key(&victim.key);
+fn may_evict(Incoming { id, bundle: new, .. }: &Incoming<'_>, rank: Rank, victim: &Record<Bundle>) -> bool {
+    let (id, victim) = (Id::parse(id), Id::of_key(&victim.key));
+    let is_own_result = !new.partial && (id.group, id.index) == (results_id_of(victim.group), victim.index);
     match rank {
-        // They must not keep the next checkpoint of their own task out.
-        Rank::Collected => new.checkpoint.as_ref().is_some_and(is_parent),
+        // They must keep out neither a checkpoint nor the results that replace them.
+        Rank::Collected => is_own_result || (new.checkpoint.is_some() && !new.is_collected()),
         _ if new.checkpoint.is_some() => true,
         Rank::Fresh => false,
         Rank::Ancestor | Rank::Partial => !new.partial,
@@ -86,6 +88,7 @@ fn may_evict(new: &Bundle, rank: Rank, victim: &Record<Bundle>) -> bool {
 /// A bundle that needs room.
 pub(super) struct Incoming<'a> {
     pub namespace: &'a Namespace,
+    pub id: &'a str,
     pub bundle: &'a Bundle,
     pub index: &'a BundleIndex,
     /// What it replaces.
@@ -198,12 +201,11 @@ impl Files {
         }
         candidates.retain(|(_, record)| new.old.is_none_or(|old| old.directory != record.value.directory));
         candidates.sort_by_key(|(rank, record)| (*rank, record.value.time));
-        candidates.retain(|(rank, record)| *rank != Rank::Collected || may_evict(new.bundle, *rank, record));
+        candidates.retain(|(rank, record)| *rank != Rank::Collected || may_evict(new, *rank, record));
         // Nothing that cost compute goes if uploads are enough, even if the caller has to wait until they are old enough.
         let Some(count) = enough(&self.freed_by(&candidates, new).await?, needed) else { return Ok(false) };
         let needs_results = candidates[count - 1].0 > Rank::Fresh;
-        candidates
-            .retain(|(rank, record)| may_evict(new.bundle, *rank, record) && (needs_results || *rank <= Rank::Fresh));
+        candidates.retain(|(rank, record)| may_evict(new, *rank, record) && (needs_results || *rank <= Rank::Fresh));
         let freed = self.freed_by(&candidates, new).await?;
         let Some(count) = enough(&freed, needed) else { return Ok(false) };
         let fewer = necessary(&candidates[..count], &freed[..count], needed);

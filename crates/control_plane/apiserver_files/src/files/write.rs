@@ -193,7 +193,7 @@ impl Files {
         let (old, mut sharing) = (self.record(&namespace.name, id)?, Sharing::default());
         let (revision, old) = old.map_or((0, None), |old| (old.revision, Some(old.value)));
         if begun(old.clone(), &new)?.directory == new.directory {
-            sharing = self.make_room(&Incoming { namespace, bundle: &new, index, old: old.as_ref() }).await?;
+            sharing = self.make_room(&Incoming { namespace, id, bundle: &new, index, old: old.as_ref() }).await?;
             (new.shared, new.has_links) = (sharing.bytes, !sharing.links.is_empty());
             self.or_elsewhere(self.own_objects()?.require_space(new.charged())).await?;
         }
@@ -302,7 +302,7 @@ impl Files {
         self.handles.records().update(&record.key, seal).await?;
         if let Some(sealed) = self.current(&record.key, &record.value.directory) {
             self.offer(&sealed).await?;
-            objects.describe(&sealed).await?;
+            objects.describe(&sealed).await;
         }
         // A task can store thousands of checkpoints between two sweeps.
         if record.value.checkpoint.is_some() {

@@ -113,6 +113,8 @@ pub struct PodView {
     pub is_storing: bool,
     /// What became of its checkpoint.
     pub checkpoint: Option<checkpoint::Outcome>,
+    /// See [`checkpoint::is_continued`].
+    pub is_continued: bool,
     /// Of an admitted bare Pod. `max_grace_seconds` is set only if it is below the Pod's own grace period.
     pub admission: Option<Box<JobAdmission>>,
     /// The scheduler has chosen a node for it, but not bound it yet.
@@ -196,6 +198,7 @@ impl PodView {
             job_deadline: time::opt(&spec.job_deadline),
             is_storing,
             checkpoint: checkpoint::Outcome::of(&status),
+            is_continued: checkpoint::is_continued(&meta, &status),
             node_failure: is_tracked.then(|| requeue::node_failure(&spec, &status)).flatten().map(Box::new),
             is_requeued: false,
             is_asked_to_move: api::relocation::is_requested(&meta),

@@ -109,7 +109,7 @@ impl Meter {
         let earliest = now.monotonic - (now.unix - watermark).min(RETENTION_DAYS * DAY);
         for pod in pods {
             meter.listed = meter.listed.max(revision(&pod.resource_version));
-            if pod.accounting.is_some() && (!pod.is_terminal() || revision(&pod.resource_version) > recorded) {
+            if pod.accounting.is_some() && (pod.holds_resources() || revision(&pod.resource_version) > recorded) {
                 meter.open(pod, account(pod), earliest, now);
             }
         }
@@ -133,7 +133,7 @@ impl Meter {
             if open.account.namespace_uid.is_empty() {
                 open.account = Arc::new(account(pod));
             }
-            if pod.is_terminal() {
+            if !pod.holds_resources() {
                 self.close(&pod.uid, true, now);
             }
         } else if old.is_none_or(|old| old.uid != pod.uid || old.accounting.is_none()) {
@@ -148,7 +148,7 @@ impl Meter {
         self.accounts.insert(account.clone());
         let charged_until = now.at(usage.bound).max(earliest).min(now.monotonic);
         self.open.insert(pod.uid.clone(), Open { pod: pod.clone(), usage, account, charged_until });
-        if pod.is_terminal() {
+        if !pod.holds_resources() {
             self.close(&pod.uid, false, now);
         }
     }

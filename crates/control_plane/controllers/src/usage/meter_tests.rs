@@ -48,6 +48,18 @@ fn a_fraction_of_a_second_counts_once_however_the_pod_ends() {
 }
 
 #[test]
+fn a_pod_that_only_stores_files_is_not_charged() {
+    let (mut meter, running) = bound_at(0.25);
+    let mut storing = PodView::clone(&running);
+    (storing.is_storing, storing.object.resource_version) = (true, "2".into());
+    let storing = Arc::new(storing);
+    meter.observe(Some(&running), Some(&storing), at(0.75), nobody);
+    meter.confirm(at(600.0), |_| true);
+    meter.observe(Some(&storing), Some(&pod(1, 1, Some(1))), at(601.0), nobody);
+    assert_eq!(taken(&mut meter, at(609.0)), 0.5);
+}
+
+#[test]
 fn midnight_splits_the_confirmed_time() {
     let (mut meter, _) = bound_at(-10.0);
     meter.confirm(at(20.0), |_| true);

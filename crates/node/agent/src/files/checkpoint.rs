@@ -68,21 +68,22 @@ impl Ending {
 }
 
 impl Change {
-    /// Whether the attempt adds a link. `has_collected`: collected files would continue with it, although they are ahead of a
-    /// checkpoint without progress.
-    pub fn is_stored(self, ending: Ending, is_rank: bool, has_collected: bool) -> bool {
+    /// Whether the attempt adds a link. `gang`: as [`choose`] has left it. `has_collected`: collected files would continue with
+    /// the link, although they are ahead of a checkpoint without progress.
+    pub fn is_stored(self, ending: Ending, gang: Option<GangAttempt>, has_collected: bool) -> bool {
+        let is_rank = gang.is_some();
         match self {
             Change::Progress => true,
             Change::Bookkeeping => is_rank || !has_collected,
             Change::StillEmpty => is_rank,
             // A rank that has saved before, and crashes before it saves again, is behind its peers.
-            Change::Unchanged => is_rank && ending != Ending::Crashed,
+            Change::Unchanged => gang.is_some_and(|before| !before.progress || ending != Ending::Crashed),
             Change::Emptied => false,
         }
     }
 }
 
-/// The checkpoint to start with, and the origin of the next.
+/// The checkpoint to start with, and the origin of the next. Its `gang.progress` is still that of the former.
 pub fn choose<'a>(
     chain: &'a [TaskResult],
     own: &FilesCheckpoint,
@@ -102,7 +103,8 @@ pub fn choose<'a>(
     }
     let parent = origin_of(start);
     let resumed = parent.gang.map_or(0, |gang| if gang.id == own.attempt { gang.resumed } else { gang.id });
-    let gang = GangAttempt { id: own.attempt, ranks: own.ranks.cast_unsigned(), resumed, ..GangAttempt::default() };
+    let progress = start.is_some() && parent.gang.is_none_or(|gang| gang.progress);
+    let gang = GangAttempt { id: own.attempt, ranks: own.ranks.cast_unsigned(), resumed, progress, empty: false };
     let origin = CheckpointOrigin {
         sequence: newest.sequence.saturating_add(1),
         parent: start.map(|start| start.id.clone()).unwrap_or_default(),
@@ -212,9 +214,11 @@ mod tests {
         let own = FilesCheckpoint { exit_code: Some(85), ..FilesCheckpoint::default() };
         for (code, unchanged) in [(0, true), (85, true), (143, true), (1, false), (137, false)] {
             let ending = Ending::of([code].into_iter(), &own);
-            let stored = [Change::StillEmpty, Change::Unchanged].map(|change| change.is_stored(ending, true, true));
+            let rank = |progress| Some(GangAttempt { progress, ..GangAttempt::default() });
+            let stored = [Change::StillEmpty, Change::Unchanged].map(|it| it.is_stored(ending, rank(true), true));
             assert_eq!(stored, [true, unchanged], "{code}");
-            assert!(!Change::Unchanged.is_stored(ending, false, true));
+            assert!(Change::Unchanged.is_stored(ending, rank(false), true), "it does not save with its peers");
+            assert!(!Change::Unchanged.is_stored(ending, None, true));
         }
     }
 

@@ -40,6 +40,8 @@ const NO_ROOM_TIMEOUT: Timeout = Timeout { duration: Duration::from_secs(30), in
 pub struct Saved {
     /// The program has saved something new.
     pub is_progress: bool,
+    /// It is a rank that has stored no part of its gang's attempt.
+    pub is_behind: bool,
     /// How often the task had asked to be continued before.
     pub continuations: u32,
     /// Why not all of its collected files continue.
@@ -93,6 +95,7 @@ impl Files {
             let origin = source.checkpoint.get_or_insert_default();
             let saved = Saved {
                 is_progress: link.change == Change::Progress,
+                is_behind: false,
                 continuations: origin.continuations,
                 omission: link.omission.clone(),
             };
@@ -102,7 +105,10 @@ impl Files {
             Ok(Some((archive, source)))
         };
         let sealed = self.seal(&collection, |_| CHECKPOINT_TIMEOUT, status, pack).await?;
-        let Some((sealed, (link, mut saved))) = sealed.zip(hashed.into_inner()) else { return Ok(Saved::default()) };
+        let Some((sealed, (link, mut saved))) = sealed.zip(hashed.into_inner()) else {
+            let is_behind = checkpoint::origin(&volume, false)?.gang.is_some();
+            return Ok(Saved { is_behind, ..Saved::default() });
+        };
         if let Err(error) = self.store_collected(&volume, &collection, sealed, link, status).await {
             saved.omission = Some(error.to_string());
         }
@@ -122,7 +128,7 @@ impl Files {
         let paths = collected::paths(&volume.join(ROOT), collection);
         let mut origin = checkpoint::origin(volume, !paths.is_empty())?;
         let change = checkpoint::change(&packer, volume, path).await?;
-        if !change.is_stored(ending, origin.gang.is_some(), !paths.is_empty()) {
+        if !change.is_stored(ending, origin.gang, !paths.is_empty()) {
             return Ok(None);
         }
         let directory = Vec::from_iter((!checkpoint::is_missing(volume, path)).then(|| path.clone()));

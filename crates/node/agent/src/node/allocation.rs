@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use proto::core_v1::{ContainerStatus, Pod};
 use proto::resource;
 
-use crate::types::{Capacity, container_statuses, is_terminal, spec};
+use crate::types::{Capacity, container_statuses, spec};
 
 /// The reason of the containers of a Pod that waits for room on its node.
 pub const WAITING: &str = api::why::reason::WAITING_FOR_RESOURCES;
@@ -107,7 +107,7 @@ impl Allocation {
 
     /// Records a Pod that gets a worker. One that an earlier agent has admitted stays admitted.
     pub fn add(&self, pod: &Pod) {
-        let Some(status) = pod.status.as_ref().filter(|status| !is_terminal(&status.phase)) else { return };
+        let Some(status) = pod.status.as_ref().filter(|_| api::pod_phase::holds_resources(pod)) else { return };
         let waits = |it: &ContainerStatus| it.state.iter().flat_map(|it| &it.waiting).any(|it| it.reason == WAITING);
         let is_admitted = status.start_time.is_some() && !container_statuses(status).any(waits);
         let stage = match (is_admitted, is_scheduled(pod)) {

@@ -120,7 +120,13 @@ impl Worker {
 /// The outcome, and the message of the Pod's condition.
 fn outcome(checkpoint: &FilesCheckpoint, saved: &Saved, asks_to_continue: bool) -> (Outcome, Diagnosis) {
     let limit = checkpoint.max_continuations.unwrap_or(CONTINUATIONS_DEFAULT).cast_unsigned();
-    if !saved.is_progress {
+    if saved.is_behind {
+        let path = &checkpoint.path;
+        (
+            Outcome::Behind,
+            format!("it saved nothing new in {path}, so its gang restarts from an earlier attempt").into(),
+        )
+    } else if !saved.is_progress {
         let outcome = if asks_to_continue { Outcome::NothingToContinue } else { Outcome::NothingNew };
         (outcome, format!("it saved nothing new in {}", checkpoint.path).into())
     } else if !asks_to_continue {

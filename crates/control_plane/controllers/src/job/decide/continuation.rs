@@ -151,6 +151,16 @@ fn end_slice(turn: &mut Turn<'_>, pods: &mut Pods<'_>, slice: &Slice, is_over: b
     }
 }
 
+/// Whether the Job, rather than the Pod's node, has decided that a Pod's end is a continuation.
+pub(super) fn continues(turn: &Turn<'_>, ended: &Ended<'_>) -> bool {
+    let eviction = turn.status.queue.as_ref().and_then(|queue| queue.eviction.as_ref());
+    let is_at_limit = || {
+        eviction.is_some_and(|it| it.reason == RUN_TIME_LIMIT)
+            || Slice::of(turn).is_some_and(|slice| slice.continues_task(turn, ended.pod))
+    };
+    ended.outcome == Outcome::Void && ended.pod.phase == Phase::Failed && (turn.continues_gang || is_at_limit())
+}
+
 /// Records what a Pod that is being released means for continuing.
 pub(super) fn count(turn: &mut Turn<'_>, ended: &Ended<'_>) {
     let (Some(slice), pod, now) = (Slice::of(turn), ended.pod, turn.snapshot.now) else { return };

@@ -122,6 +122,18 @@ fn ranks_continue_together_if_one_has_saved() {
 }
 
 #[test]
+fn a_rank_that_is_behind_keeps_its_gang_from_continuing() {
+    for (outcome, failed) in [(Outcome::NothingNew, 0), (Outcome::Behind, 1)] {
+        let (mut world, names) = gang(2, |_| ());
+        world.ask_to_continue(&names[0], Outcome::Continued);
+        world.exit(&names[1], 1);
+        world.pods.get_mut(&names[1]).unwrap().checkpoint = Some(outcome);
+        world.settle();
+        assert_eq!(world.status().failed, failed, "{outcome:?}");
+    }
+}
+
+#[test]
 fn a_rank_whose_peers_run_on_continues_alone() {
     let (mut world, names) = gang(2, |_| ());
     let first = world.attempt();

@@ -249,7 +249,7 @@ pub(super) fn prune(turn: &mut Turn<'_>) {
     let Some(keep) = turn.spec.keep_failed_pods else { return };
     let mut failed: Vec<&PodView> = turn.snapshot.failed.iter().map(|pod| &**pod).collect();
     // A continuation must not push out a failure.
-    failed.sort_by_key(|pod| (pod.checkpoint != Some(api::checkpoint::Outcome::Continued), pod.finished, pod.created));
+    failed.sort_by_key(|pod| (!pod.is_continued, pod.finished, pod.created));
     let beyond = failed.len().saturating_sub(usize::try_from(keep).unwrap_or_default());
     for pod in writable(turn, failed.into_iter().take(beyond)) {
         if turn.room() == 0 {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use api::cause::{self, CauseType, Diagnosed, Diagnosis};
+use api::checkpoint::CONTINUED_ANNOTATION;
 use api::job_state::JobState;
 use api::kind::Kind;
 use api::meta::{self, Object};
@@ -169,6 +170,7 @@ impl<'a> Turn<'a> {
         let release = Write::release(Pod::INFO, &ended.pod.seen(), JOB_TRACKING);
         self.write(match self.result_bundle(ended) {
             Some(id) => release.annotated(api::files::RESULT_ANNOTATION, &id),
+            None if continuation::continues(self, ended) => release.annotated(CONTINUED_ANNOTATION, "true"),
             None => release,
         });
         let failed_before = self.counted.failed();

@@ -126,7 +126,7 @@ impl Summary for PodSummary {
 
     fn of(mut pod: Pod, _: Instant) -> PodSummary {
         let (spec, status) = (pod.spec.take().unwrap_or_default(), pod.status.take().unwrap_or_default());
-        let is_continued = checkpoint::Outcome::of(&status) == Some(checkpoint::Outcome::Continued);
+        let is_continued = checkpoint::is_continued(pod.meta(), &status);
         let state = match status.phase.as_str() {
             "Succeeded" => PodState::Succeeded,
             "Failed" if is_continued => PodState::Succeeded,
@@ -157,7 +157,10 @@ impl Summary for PodSummary {
         PodSummary {
             name: pod.name().into(),
             job: owner.map(|owner| (owner.name.as_str().into(), owner.uid.as_str().into())),
-            requests: Resources { pods: 1, ..Resources::of(&api::resources::requests_of_containers(&spec)) },
+            requests: match api::files::has_only_files_left(&status) {
+                true => Resources::default(),
+                false => Resources { pods: 1, ..Resources::of(&api::resources::requests_of_containers(&spec)) },
+            },
             state,
             reason: reason.into(),
             index: pod.annotation(indexes::INDEX).and_then(|index| index.parse().ok()),
