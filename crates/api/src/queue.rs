@@ -46,6 +46,8 @@ pub const REQUIRE_QUEUE: &str = "raftsman.io/require-queue";
 /// The annotation of a queued bare Pod: its [`JobQueueStatus`] as JSON. Only the control plane can write it, or any other
 /// annotation or finalizer of a Job or Pod that starts with it.
 pub const POD_STATUS: &str = "raftsman.io/queue";
+/// The annotation of a Pod whose `activeDeadlineSeconds` is its queue's run time limit. Storing results does not count toward that.
+pub const RUN_LIMIT_ANNOTATION: &str = "raftsman.io/queue-run-limit";
 /// The annotation of a Job whose manifest has `suspend: true` only because Kueue used to require that.
 pub const CREATED_SUSPENDED: &str = "raftsman.io/created-suspended";
 

@@ -1,6 +1,6 @@
 //! Why a Pod waits for its files or has failed because of them, and what to do.
 
-use proto::batch_v1::{Job, JobFailure};
+use proto::batch_v1::{Job, JobFailure, JobStatus, JobWaiting};
 use proto::core_v1::{PodCondition, PodStatus};
 
 use super::failure::MESSAGE_MAX;
@@ -9,8 +9,9 @@ use crate::advice::Command;
 use crate::cause::CauseType::*;
 use crate::cause::{Diagnosed, Diagnosis};
 use crate::files::{KEPT_HOURS, STORED_CONDITION, STORING};
+use crate::job_state::JobState;
 use crate::meta::Object;
-use crate::{checkpoint, condition, text};
+use crate::{checkpoint, condition, text, time};
 
 /// Starts the message of a transfer that has the cause `TransferRetrying`.
 pub const RETRYING: &str = "retrying: ";
@@ -22,9 +23,18 @@ pub fn storing(status: &PodStatus) -> Option<&PodCondition> {
     found.find_map(|kind| condition::find(&status.conditions, kind).filter(|stored| stored.reason == STORING))
 }
 
+/// The wait of a failing Job for its last files, unless that wait had begun before and so may explain the failure.
+pub fn late_wait(status: &JobStatus) -> Option<&JobWaiting> {
+    let failing_since = time::opt(&JobState::Failing.condition(status)?.last_transition_time);
+    status.waiting.as_ref().filter(|waiting| waiting.reason == STORING && time::opt(&waiting.since) >= failing_since)
+}
+
 /// Puts a wait for files before what else is known of a Job that is failing, suspended or evicted.
 pub(super) fn add_storing(job: &Job, found: Finding) -> Finding {
-    let waiting = job.status.as_ref().and_then(|status| status.waiting.as_ref());
+    let waiting = job.status.as_ref().and_then(|status| match JobState::Failing.condition(status) {
+        Some(_) => late_wait(status).filter(|_| !JobState::of(job).is_finished()),
+        None => status.waiting.as_ref(),
+    });
     let Some(waiting) = waiting.filter(|waiting| waiting.reason == STORING && found.reason != STORING) else {
         return found;
     };
@@ -107,7 +117,7 @@ fn with_rescue(job: &Job, why: &Diagnosis, step: String) -> String {
 }
 
 pub(super) fn checkpoint_step(job: &Job, why: &Diagnosis) -> String {
-    let step = "The previous checkpoint stays current.";
+    let step = "The previous checkpoint, if there is one, stays current.";
     with_rescue(
         job,
         why,

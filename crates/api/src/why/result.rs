@@ -167,7 +167,7 @@ fn past_deadline(job: &Job, status: &JobStatus, lead: Option<Finding>) -> Findin
     let seconds = seconds.map(|seconds| format!(" of {seconds}s")).unwrap_or_default();
     let line = format!("exceeded its deadline{seconds} ({setting})");
     let is_array = job.spec.as_ref().and_then(|spec| spec.completions) > Some(1);
-    let (line, step) = match (&status.waiting, lead) {
+    let (line, step) = match (status.waiting.as_ref().filter(|_| super::files::late_wait(status).is_none()), lead) {
         (Some(waiting), lead) => {
             let cause = waiting::reported(job, waiting, lead);
             causes.extend(cause.causes);

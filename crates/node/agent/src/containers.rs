@@ -41,10 +41,12 @@ impl Containers {
     /// Makes of a Pod what is to be carried out here. Of a simulated one nothing is made, so it has neither volumes nor peers.
     pub fn take_in(&self, pod: &mut Pod) {
         implied::remove_unshared_shm(pod);
+        let simulates_storing = self.runtime.is_simulated() && crate::runtime::simulated::storing::is_simulated(pod);
         let Some(spec) = &mut pod.spec else { return };
         if self.runtime.is_simulated() {
             // A Pod that collects files must not succeed without them.
-            spec.volumes = api::files::collected(spec).cloned().into_iter().collect();
+            let kept = if simulates_storing { api::files::stored(spec) } else { api::files::collected(spec) };
+            spec.volumes = kept.cloned().into_iter().collect();
             spec.subdomain.clear();
         } else {
             implied::add(spec, |image| self.images.is_on_node(image));

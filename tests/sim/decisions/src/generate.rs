@@ -8,7 +8,8 @@ use rand::{RngExt, SeedableRng};
 
 use crate::network::Traffic;
 use crate::plan::{
-    Action, Fault, Feature, Job, NAMESPACES, NodeFault, Plan, Policy, Queue, ResourceQuota, Step, USERS, UserRequest,
+    Action, Fault, Feature, Job, NAMESPACES, NodeFault, Plan, Policy, QUEUE_RUN_SECONDS, Queue, ResourceQuota, Step,
+    USERS, UserRequest,
 };
 
 /// Each feature, and the percentage of Jobs that have it.
@@ -263,6 +264,7 @@ impl Generator {
                 job.features.extend([Feature::Checkpoint, Feature::Storing]);
                 let drawn = STORING_FEATURES.into_iter().filter(|(_, percent)| self.chance(*percent));
                 job.features.extend(drawn.map(|(feature, _)| feature));
+                job.features.retain(|feature| *feature != Feature::Slices || job.run_ms <= QUEUE_RUN_SECONDS * 1000);
             }
         }
         self.plan.steps = steps;

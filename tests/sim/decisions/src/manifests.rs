@@ -150,7 +150,12 @@ pub fn job(job: &plan::Job) -> Job {
             Feature::PodDeadline => pod["activeDeadlineSeconds"] = json!(job.limit_seconds),
             Feature::TaskTimeout => pod["runDeadlineSeconds"] = json!(job.limit_seconds),
             Feature::Checkpoint => {
-                let checkpoint = json!({"path": "state", "exitCode": job.has(Feature::Slices).then_some(85)});
+                // A simulated container starts over, so one that outlasts its queue's limit would use every continuation.
+                let checkpoint = json!({
+                    "path": "state",
+                    "exitCode": job.has(Feature::Slices).then_some(85),
+                    "maxContinuations": (job.run_ms > QUEUE_RUN_SECONDS * 1000).then_some(3),
+                });
                 pod["volumes"] = json!([{"name": "work", "files": {"checkpoint": checkpoint}}]);
                 pod["containers"][0]["volumeMounts"] = json!([{"name": "work", "mountPath": "/work"}]);
             }

@@ -127,6 +127,26 @@ fn a_pod_that_only_stores_its_results_holds_no_resource_quota() {
 }
 
 #[test]
+fn storing_results_does_not_count_toward_a_queues_run_time_limit() {
+    let admin = Cluster::shared("storing-limit");
+    let user = User::add(&admin);
+    admin.raftsman(&["queue", "create", "storing-limit", "--cpu", "1", "--default-run-time", "20s"]).ok();
+    admin.create(&quota("one", json!({"raftsman.io/files": "1"})));
+    let jobs = [("one", "--checkpoint state/"), ("array", "--array 2")];
+    for (name, flags) in jobs {
+        let flags = format!("--name {name} --queue storing-limit --cpu 10m --collect out {flags}");
+        user.run(&format!("job run -d {flags} -- echo result > out")).ok();
+        wait_for_text(&["no room"], || user.run(&format!("job why {name}")).stdout);
+    }
+    user.run("job run --name later --queue storing-limit --cpu 10m -- sleep 600").fails(124);
+    admin.delete("resourcequota", "one");
+    for (name, count) in [("one", 1), ("array", 2)] {
+        ends(&admin, name, "Complete");
+        assert_eq!(pods(&admin, name).len(), count);
+    }
+}
+
+#[test]
 fn partial_results_that_wait_on_their_node_are_listed_and_rescued() {
     let admin = Cluster::shared("unsent-partial");
     let user = User::add(&admin);

@@ -114,7 +114,7 @@ fn flags_take_effect_in_the_default_queue(client: &Client) {
     assert_eq!(run(client, "--name gang --array 3 --gang --restart-all --retries 2 --signal USR1"), "");
     let gang = client.get("job", "gang")["spec"].take();
     assert_eq!((&gang["scheduling"]["restart"], &gang["backoffLimit"]), (&json!("All"), &json!(2)));
-    has(&run(client, "--queue long --signal USR1"), "has no effect without a time limit");
+    has(&run(client, "--queue long --signal USR1"), "it is sent only when the Pod is stopped");
     has(&run(client, "--signal USR1@1h"), "only 600 seconds");
     let unqueued = client.new_namespace("unqueued");
     assert_eq!(run(&unqueued, "--array 3"), "");

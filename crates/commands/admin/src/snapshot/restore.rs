@@ -100,7 +100,7 @@ pub async fn run(args: &RestoreArgs) -> Result<(Info, Map<String, Value>), Failu
             "\nThe snapshot lists {count} upload(s) and result(s), but does not contain their data. Unless that is in S3 or\n\
              still in place, copy a server's directory of files back before you start (or to its --files directory):\n  \
              rsync -aH BACKUP/files/ {}/\n\
-             Files that were stored after the snapshot cannot be downloaded, and are deleted after seven days.",
+             Checkpoints that were stored after the snapshot are found again. Other newer files are deleted after seven days.",
             args.data_dir.join("files").display()
         );
     }

@@ -33,12 +33,24 @@ fn is_restored_since(bundle: &Bundle, revision: i64) -> bool {
     revision / 1000 >= bundle.time
 }
 
+/// The order in which a task has stored its bundles. In any other, the expiry could run in between and delete collected files
+/// whose checkpoint is not known yet, or a link that seems to be cut off.
+fn stored_order(bundle: &Bundle) -> Option<(u32, bool)> {
+    bundle.checkpoint.as_ref().map(|checkpoint| (checkpoint.sequence, checkpoint.is_collected))
+}
+
 impl Objects {
     /// Copies the record of a sealed checkpoint into its directory, once. After a failure, the next scan tries again.
     pub async fn describe(&self, record: &Record<Bundle>) {
         if let Err(error) = self.put_description(record).await {
             tracing::warn!(key = record.key, %error, "cannot prepare a checkpoint for a restore");
         }
+    }
+
+    async fn description(&self, directory: &str) -> Result<Option<Description>, StatusError> {
+        let data = self.get_own(directory, DESCRIPTION).await?;
+        let found = data.and_then(|data| serde_json::from_slice::<Description>(&data).ok());
+        Ok(found.filter(|description| description.bundle.directory == directory))
     }
 
     async fn put_description(&self, record: &Record<Bundle>) -> Result<(), StatusError> {
@@ -73,9 +85,13 @@ impl Files {
             let records = threads::in_place(|| records::list::<Bundle>(caches, PREFIX));
             let sealed = records.iter().filter(|record| record.value.state != State::Open);
             let known = BTreeSet::from_iter(sealed.map(|record| &record.value.directory));
-            let mut recovered = Vec::new();
+            let (mut found, mut recovered) = (Vec::new(), Vec::new());
             for directory in directories.iter().filter(|directory| !known.contains(directory)) {
-                recovered.extend(self.recover(objects, directory).await?);
+                found.extend(objects.description(directory).await?);
+            }
+            found.sort_by_key(|description| stored_order(&description.bundle));
+            for description in found {
+                recovered.extend(self.recover(objects, description).await?);
             }
             // Only now, because a checkpoint in a bucket may link the chunks of one that it replaces.
             for key in recovered {
@@ -87,16 +103,13 @@ impl Files {
     }
 
     /// Returns the key of the new record.
-    async fn recover(&self, objects: &Objects, directory: &str) -> Result<Option<String>, StatusError> {
-        let data = objects.get_own(directory, DESCRIPTION).await?;
-        let Some(Description { key, bundle }) = data.and_then(|data| serde_json::from_slice(&data).ok()) else {
-            return Ok(None);
-        };
+    async fn recover(&self, objects: &Objects, description: Description) -> Result<Option<String>, StatusError> {
+        let Description { key, bundle } = description;
         let old = records::get::<Bundle>(&self.handles.caches, &key)?;
         let is_forgotten = is_restored_since(&bundle, self.handles.caches.revision())
             && old.as_ref().is_none_or(|old| old.value.state == State::Open)
             && namespaces(&self.handles).iter().any(|namespace| namespace.uid == split_key(&key).0);
-        if !is_forgotten || bundle.directory != directory || bundle.checkpoint.is_none() || !key.starts_with(PREFIX) {
+        if !is_forgotten || bundle.checkpoint.is_none() || !key.starts_with(PREFIX) {
             return Ok(None);
         }
         let value = Bundle { copies: Vec::new(), ..bundle };
@@ -115,5 +128,31 @@ impl Files {
             "found a checkpoint that a restore had forgotten"
         );
         Ok(Some(record.key))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use apiserver_core::model::bundle::{Checkpoint, key};
+
+    use super::*;
+    use crate::files::retention::expire;
+    use crate::files::uses::Uses;
+
+    #[test]
+    fn the_expiry_deletes_nothing_at_any_moment_of_a_recovery() {
+        let links = [("c.collected", 3, "b"), ("a", 1, ""), ("b.collected", 2, "a"), ("c", 3, "b"), ("b", 2, "a")];
+        let mut found = links.map(|(name, sequence, parent)| {
+            let (parent, is_collected) = (format!("job/0/{parent}"), name.len() > 1);
+            let checkpoint = Some(Checkpoint { sequence, parent, is_collected, ..Checkpoint::default() });
+            let value = Bundle { state: State::Sealed, checkpoint, ..Bundle::default() };
+            Record { key: key("ns", &format!("job/0/{name}")), value, revision: 1 }
+        });
+        let is_safe = |found: &[Record<Bundle>]| {
+            (1..=found.len()).all(|count| expire(&found[..count], &Uses::default(), 1, 0).is_empty())
+        };
+        assert!(!is_safe(&found));
+        found.sort_by_key(|record| stored_order(&record.value));
+        assert!(is_safe(&found));
     }
 }

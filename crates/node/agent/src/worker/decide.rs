@@ -10,6 +10,7 @@
 
 use std::time::Duration;
 
+use api::meta::Object;
 use api::silence::NODE_LOST;
 use api::why::reason::RUN_DEADLINE_EXCEEDED;
 use chrono::{DateTime, TimeDelta, Utc};
@@ -185,11 +186,13 @@ pub fn overdue(pod: &Pod, lives: &[Life], circumstances: Circumstances) -> Optio
 }
 
 /// When a Pod finished, if that was before an `activeDeadlineSeconds` that has passed since, as during an outage. Storing
-/// results counts toward the deadline.
+/// results counts toward the deadline, unless that is its queue's.
 pub fn finished_in_time(pod: &Pod, lives: &[Life], circumstances: Circumstances) -> Option<DateTime<Utc>> {
     let is_late = |now| overdue(pod, lives, Circumstances { now, ..circumstances }) == Some(Overdue::End);
     let has_reason = pod.status.as_ref().is_some_and(|status| !status.reason.is_empty());
-    if !is_late(circumstances.now) || has_reason || api::files::collected(spec(pod)).is_some() {
+    let counts_storing =
+        api::files::collected(spec(pod)).is_some() && pod.annotation(api::queue::RUN_LIMIT_ANNOTATION).is_none();
+    if !is_late(circumstances.now) || has_reason || counts_storing {
         return None;
     }
     let has_failed = members(spec(pod)).any(|it| it.role == Role::Init && failed_for_good(it, &lives[it.index]));

@@ -10,7 +10,7 @@ use images::Image;
 use proto::core_v1::{PodCondition, PodStatus};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::decide::{Plan, overdue};
+use super::decide::{Plan, finished_in_time, overdue};
 use super::life::{Blocked, Life};
 use super::transfers::{Fetch, MESSAGE_MAX, TICK, Throttled, shortened};
 use super::{Worker, status};
@@ -155,7 +155,8 @@ impl Worker {
         let mut storing = Box::pin(shared.containers.sandboxes.files.store(&pod, &status));
         while !self.has_ended() && !self.is_ending() && status::have_containers_succeeded(&self.pod, &self.lives) {
             let circumstances = self.circumstances(shared.renewals.standing());
-            if overdue(&self.pod, &self.lives, circumstances).is_some() {
+            let is_late = finished_in_time(&self.pod, &self.lives, circumstances).is_none();
+            if is_late && overdue(&self.pod, &self.lives, circumstances).is_some() {
                 self.exited_at = Some(circumstances.now);
                 break;
             }

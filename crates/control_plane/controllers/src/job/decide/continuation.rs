@@ -17,7 +17,7 @@ use api::{deadline_signal, job_demand};
 use super::fate::{Ended, Outcome, Pods};
 use super::turn::Turn;
 use super::verdict::REPORTS_WITHIN;
-use super::{admission, gang, gang_restart, interruptions, requeue};
+use super::{admission, gang, gang_restart, interruptions, requeue, storing};
 use crate::cache::pod_view::{Phase, PodView};
 
 /// Allows for rounded times, and for a node whose clock is slightly ahead.
@@ -93,7 +93,10 @@ fn has_saved(pod: &PodView) -> bool {
 /// Stops and evicts the Job at the limit, and excuses its Pods. If this writes Pods, the reconcile must end.
 pub(super) fn advance(turn: &mut Turn<'_>, pods: &mut Pods<'_>) {
     let Some(slice) = Slice::of(turn).filter(|_| requeue::limit(turn.snapshot).is_some()) else { return };
-    let is_running = turn.admission().is_some() && turn.spec.suspend != Some(true) && gang::displaced(turn).is_none();
+    let is_running = turn.admission().is_some()
+        && turn.spec.suspend != Some(true)
+        && gang::displaced(turn).is_none()
+        && !storing::is_job_finishing(turn);
     if let Some(end) = slice.end.filter(|end| is_running && time::later(turn.snapshot.now, slice.lead) >= *end) {
         // If the limit passed during an outage, Pods that seem to run may have finished in time.
         let (overdue, leading_for) = ((turn.snapshot.now - end).to_std().ok(), turn.snapshot.leading_for);

@@ -71,7 +71,7 @@ pub(super) fn reopen_finished_ranks(turn: &mut Turn<'_>, pods: &mut Pods<'_>) {
     let finished = turn.counted.succeeded().saturating_add(count(successes));
     let mut all = turn.counted.clone();
     pods.ended.iter().for_each(|ended| all.add(ended));
-    if finished == 0 || super::verdict::is_fulfilled(turn.spec, &all) {
+    if finished == 0 || super::verdict::is_fulfilled(turn.spec, &all) || super::storing::is_job_finishing(turn) {
         return;
     }
     if turn.counted.succeeded() > 0 {
@@ -82,7 +82,8 @@ pub(super) fn reopen_finished_ranks(turn: &mut Turn<'_>, pods: &mut Pods<'_>) {
         ended.outcome = Outcome::Void;
     }
     turn.counted.forget_successes();
-    turn.status.succeeded = 0;
+    // A Job that waits in its queue does not write its ledger.
+    turn.counted.write(&mut turn.status);
     turn.status.outputs.clear();
     turn.status.outputs_left_out = 0;
 }

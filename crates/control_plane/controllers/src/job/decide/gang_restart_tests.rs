@@ -78,6 +78,20 @@ fn every_stop_of_the_whole_gang_reopens_its_finished_ranks() {
 }
 
 #[test]
+fn a_gang_that_is_evicted_between_pods_asks_for_all_its_ranks() {
+    let (mut world, names) = gang(2, |_| ());
+    world.report(&names[1], Phase::Succeeded);
+    world.exit(&names[0], 1);
+    world.settle();
+    world.direct(Directive::Evict(notice("Preempted")));
+    world.settle();
+    let status = world.status();
+    assert_eq!((status.succeeded, status.completed_indexes.as_str()), (0, ""));
+    world.come_back();
+    assert_eq!((counters(&mut world), world.held()), ((0, 1, 2), Some(2)));
+}
+
+#[test]
 fn a_failed_rank_and_the_mode_single_leave_finished_ranks_alone() {
     let (mut world, names) = gang(2, |_| ());
     let first = world.attempt();

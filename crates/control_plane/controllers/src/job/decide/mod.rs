@@ -346,7 +346,7 @@ fn judge_end(turn: &mut Turn<'_>, gate: &Gate, pods: &Pods<'_>, all: &Ledger) ->
         defers_limits: turn.defers_limits,
         stops_pods: spec.suspend == Some(true) && !turn.is_paused_by_restore(),
         has_lost_workers: job_demand::has_lost_workers(&turn.status),
-        run_limit: job_demand::run_deadline(&turn.status).zip(run_seconds),
+        run_limit: run_deadline(turn).zip(run_seconds),
         execution_deadline: job_demand::execution_deadline(job, &turn.status).filter(|_| is_running),
         gate,
         pods,
@@ -370,6 +370,10 @@ fn work(turn: &Turn<'_>, state: JobState, all: &Ledger) -> Work {
     Work::of(turn.spec, &dependency::of(&turn.snapshot.job), &turn.status, all.succeeded(), &all.settled())
 }
 
+fn run_deadline(turn: &Turn<'_>) -> Option<time::Instant> {
+    job_demand::run_deadline(&turn.status).filter(|_| !storing::is_job_finishing(turn))
+}
+
 fn watch_deadlines(turn: &mut Turn<'_>, state: JobState) {
     if !matches!(state, JobState::Running | JobState::Waiting) {
         return;
@@ -378,7 +382,7 @@ fn watch_deadlines(turn: &mut Turn<'_>, state: JobState) {
     let started = time::opt(&turn.status.start_time).map(|at| counted_from(&turn.status, at));
     let active = started.and_then(|started| verdict::time_left(turn.spec, started, now));
     let execution = job_demand::execution_deadline(&turn.snapshot.job, &turn.status);
-    let execution = execution.into_iter().chain(job_demand::run_deadline(&turn.status)).min();
+    let execution = execution.into_iter().chain(run_deadline(turn)).min();
     let execution = execution.filter(|_| state == JobState::Running).map(|at| (at - now).to_std().unwrap_or_default());
     if let Some(left) = active.into_iter().chain(execution).min().filter(|left| !(left.is_zero() && turn.defers_limits))
     {
@@ -415,10 +419,15 @@ fn slots<'a>(
         JobState::Suspended if turn.is_paused_by_restore() && !lacks_quota => {
             return (slots::judge(spec, pods, all, &gate.shut, 0), None);
         }
-        JobState::Suspended | JobState::Succeeding => return (stop_all(), None),
+        JobState::Succeeding => return (stop_all(), None),
+        JobState::Suspended => {
+            let mut slots = stop_all();
+            storing::spare(turn, &mut slots.surplus, storing::is_finishing);
+            return (slots, None);
+        }
         JobState::Waiting if is_queued => {
             let mut slots = stop_all();
-            slots.surplus.retain(|pod| !pod.is_storing || gang_restart::applies(turn));
+            storing::spare(turn, &mut slots.surplus, |pod| pod.is_storing);
             return (slots, None);
         }
         _ => return (Slots::default(), None),

@@ -30,6 +30,10 @@ pub(super) fn stamp(turn: &Turn<'_>, pod: &mut Pod, together: i32) {
     meta.finalizers.retain(|key| !key.starts_with(queue::POD_STATUS));
     let (Some(admission), Some(status)) = (turn.admission(), &turn.status.queue) else { return };
     let run_seconds = admission.run_seconds.filter(|_| admission.min_count > 0);
+    let is_queues_limit = run_seconds.is_some_and(|limit| spec.active_deadline_seconds.is_none_or(|own| own > limit));
+    if is_queues_limit && api::files::collected(spec).is_some() {
+        meta.annotations.insert(queue::RUN_LIMIT_ANNOTATION.to_owned(), "true".to_owned());
+    }
     spec.active_deadline_seconds = spec.active_deadline_seconds.into_iter().chain(run_seconds).min();
     spec.termination_grace_period_seconds = capped_grace(spec, admission).or(spec.termination_grace_period_seconds);
     spec.node_selector.extend(admission.node_selector.clone());

@@ -5,14 +5,15 @@
 use api::cause::CauseType;
 use api::job_demand::Work;
 use api::job_gang;
+use api::job_state::JobState;
 use api::proto::batch_v1::JobWaiting;
-use api::time::to_time;
+use api::time::{self, to_time};
 
 use super::fate::Pods;
 use super::slots::Slots;
 use super::turn::{Turn, count};
-use super::{continuation, waiting};
-use crate::cache::pod_view::PodView;
+use super::{continuation, gang_restart, waiting};
+use crate::cache::pod_view::{Phase, PodView};
 
 /// The cluster version from which `status.queue.admission.storing` is stored. Until then these Pods stay charged.
 const SINCE: u32 = 5;
@@ -24,6 +25,23 @@ fn all<'a>(turn: &Turn<'a>) -> impl Iterator<Item = &'a PodView> + use<'a> {
 /// Whether the Pod succeeds once its files are stored.
 pub(super) fn is_finishing(pod: &PodView) -> bool {
     pod.only_stores() && !pod.interrupted && pod.exits.is_empty() && pod.failure.is_none()
+}
+
+/// Whether the Job has run to its end, and completes once its files are stored. Its queue's run time limit no longer applies.
+pub(super) fn is_job_finishing(turn: &Turn<'_>) -> bool {
+    let tracked = || turn.snapshot.pods.iter().filter(|pod| pod.is_tracked());
+    let has_succeeded = |pod: &PodView| pod.phase == Phase::Succeeded && !pod.interrupted;
+    tracked().any(|pod| is_finishing(pod))
+        && tracked().all(|pod| is_finishing(pod) || has_succeeded(pod))
+        && turn.counted.succeeded().saturating_add(count(tracked().count())) >= turn.spec.completions.unwrap_or(1)
+}
+
+/// Removes the Pods that only store files from those that a suspension or an eviction would stop, unless they run again with their
+/// gang. Stopping them would free nothing, and lose their results.
+pub(super) fn spare(turn: &Turn<'_>, surplus: &mut Vec<&PodView>, is_spared: impl Fn(&PodView) -> bool) {
+    if !gang_restart::applies(turn) || is_job_finishing(turn) {
+        surplus.retain(|pod| !is_spared(pod));
+    }
 }
 
 fn has_cause(pod: &PodView, cause: CauseType) -> bool {
@@ -76,7 +94,9 @@ pub(super) fn note_wait(turn: &mut Turn<'_>, pods: &Pods<'_>) {
     let found = all(turn).filter(|pod| is_stalled(pod) || (is_blocked && pod.deletion.is_some()));
     let Some(pod) = found.max_by_key(|pod| is_stalled(pod)) else { return };
     if let Some(wait) = pod.wait.as_deref().filter(|_| turn.status.waiting.is_none() && turn.records_causes()) {
-        let since = Some(to_time(pod.waits_since.unwrap_or(turn.snapshot.now)));
+        let failing_since =
+            JobState::Failing.condition(&turn.status).and_then(|it| time::opt(&it.last_transition_time));
+        let since = pod.waits_since.or(Some(turn.snapshot.now)).max(failing_since).map(to_time);
         let pods = count(pods.active.iter().filter(|pod| pod.only_stores()).count());
         turn.status.waiting = Some(JobWaiting { since, pods, ..waiting::of(wait.clone()) });
     }

@@ -69,6 +69,45 @@ fn results_are_stored_without_quota() {
 }
 
 #[test]
+fn a_job_that_has_run_to_its_end_stores_its_results_past_the_run_limit_and_a_suspension() {
+    for (scheduling, suspends) in [json!({}), gang(""), gang("All")].iter().flat_map(|it| [(it, false), (it, true)]) {
+        for has_checkpoint in [false, true] {
+            let (mut world, names) = job(2, 2, scheduling);
+            let admission = world.job.status.as_mut().unwrap().queue.as_mut().unwrap().admission.as_mut();
+            admission.unwrap().run_seconds = Some(60);
+            if !has_checkpoint {
+                world.change(|spec| spec.template.as_mut().unwrap().spec.as_mut().unwrap().volumes.clear());
+            }
+            world.store(&names[0], 0, true);
+            let mut unfinished = world.clone();
+            world.store(&names[1], 0, true);
+            names.iter().for_each(|name| world.pods.get_mut(name).unwrap().finished = Some(world.now));
+            world.change(|spec| spec.suspend = Some(suspends));
+            world.wait(600);
+            assert!(world.alive().iter().all(|pod| pod.deletion.is_none() && pod.is_tracked()), "{scheduling}");
+            names.iter().for_each(|name| world.pods.get_mut(name).unwrap().phase = Phase::Succeeded);
+            world.settle();
+            assert_eq!((JobState::of(&world.job), world.created.len()), (JobState::Complete, 2), "{scheduling}");
+            unfinished.wait(600);
+            assert!(unfinished.pods.get(&names[1]).is_none_or(|pod| pod.deletion.is_some()), "{scheduling}");
+        }
+    }
+}
+
+#[test]
+fn a_deadline_is_not_blamed_on_the_checkpoint_that_follows_it() {
+    let (mut world, names) = job(1, 1, &json!({}));
+    world.change(|spec| spec.active_deadline_seconds = Some(60));
+    world.wait(61);
+    world.store(&names[0], 143, false);
+    let why = world.why();
+    assert!(why.contains("waits for its files") && !why.contains("at that time"), "{why}");
+    world.report_all(Phase::Failed);
+    world.settle();
+    assert_eq!((JobState::of(&world.job), world.status().waiting), (JobState::Failed, None));
+}
+
+#[test]
 fn the_next_attempt_keeps_the_quota_unless_the_transfer_stalls() {
     let (mut world, names) = job(1, 1, &json!({}));
     world.store(&names[0], 1, false);

@@ -97,6 +97,8 @@ pub(super) fn stop(turn: &mut Turn<'_>, active: &[&PodView], is_new_state: bool)
         turn.status.waiting = None;
     } else if is_new_state && turn.records_causes() {
         freeze(turn, active);
+    } else if api::why::files::late_wait(&turn.status).is_some() {
+        turn.status.waiting = None;
     }
 }
 

@@ -117,7 +117,8 @@ impl<'a> Subject<'a> {
         let own_limit = self.job.map_or_else(|| OwnLimit::of_pod(self.meta, self.pod), OwnLimit::of_job);
         let of_queue = self.policy(request, effects).and_then(|policy| policy.run_seconds_for(own_limit));
         effects.warnings.push(match own.into_iter().chain(of_queue).min() {
-            None => format!("{field}: has no effect without a time limit; set activeDeadlineSeconds (--timeout)"),
+            None if api::checkpoint::of_pod(self.pod).is_some() => return,
+            None => format!("{field}: without a time limit (--timeout), it is sent only when the Pod is stopped"),
             Some(limit) if limit > signal.seconds_before => return,
             Some(limit) => {
                 format!("{field}: the time limit is only {limit} seconds, so the signal comes after half of it")
