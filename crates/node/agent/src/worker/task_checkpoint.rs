@@ -92,7 +92,8 @@ impl Worker {
         let (shared, pod, mut progress) = (self.shared.clone(), self.pod.clone(), Throttled::default());
         let status = progress.status.clone();
         let mut storing = if shared.containers.runtime.is_simulated() {
-            storing::store_checkpoint(&pod, &status).map(Ok).boxed()
+            let saved = |is_progress| Ok(Saved { is_progress, ..Saved::default() });
+            storing::store_checkpoint(&pod, |why| status.set(why)).map(saved).boxed()
         } else {
             shared.containers.sandboxes.files.store_checkpoint(&pod, ending, &status).boxed()
         };

@@ -8,23 +8,23 @@ use api::why::files::RETRYING;
 use proto::core_v1::Pod;
 
 use super::annotation::Simulation;
-use crate::files::{Saved, Status};
 
 /// Whether the Pod's annotation asks for it.
 pub fn is_simulated(pod: &Pod) -> bool {
     Simulation::of(pod, "", 0).store.is_some()
 }
 
-pub async fn store_checkpoint(pod: &Pod, status: &Status) -> Saved {
+/// Reports how the transfer goes, and returns whether the program has saved something new.
+pub async fn store_checkpoint(pod: &Pod, report: impl Fn(Diagnosis)) -> bool {
     let simulation = Simulation::of(pod, "", 0);
     if simulation.stall {
         let why = Diagnosis::new(format!("{RETRYING}the simulated quota is full"), CauseType::FilesFull);
-        status.set(why.with(CauseType::TransferRetrying));
+        report(why.with(CauseType::TransferRetrying));
     } else {
-        status.set("simulated");
+        report("simulated".into());
     }
     tokio::time::sleep(simulation.store.unwrap_or_default()).await;
     let mut hasher = DefaultHasher::new();
     pod.name().hash(&mut hasher);
-    Saved { is_progress: hasher.finish() % 100 >= simulation.unsaved, ..Saved::default() }
+    hasher.finish() % 100 >= simulation.unsaved
 }
