@@ -49,7 +49,7 @@ pub(super) fn add_storing(job: &Job, found: Finding) -> Finding {
 }
 
 pub(super) fn storing_line(message: &str) -> String {
-    format!("waits for its files to be stored: {message}")
+    format!("waits for its results to be stored: {message}")
 }
 
 /// What became of the Pod's checkpoint, if its Job should show that.

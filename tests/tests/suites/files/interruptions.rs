@@ -120,7 +120,7 @@ fn a_pod_that_only_stores_its_results_holds_no_resource_quota() {
     let user = User::add(&admin);
     admin.create(&quota("one", json!({"raftsman.io/files": "1", "pods": "1"})));
     user.run("job run -d --name first --collect out -- echo result > out").ok();
-    wait_for_text(&["waits for its files to be stored", "no room"], || user.run("job why first").stdout);
+    wait_for_text(&["waits for its results to be stored", "no room"], || user.run("job why first").stdout);
     user.run("job run --name second -- true").ok();
     admin.delete("resourcequota", "one");
     ends(&admin, "first", "Complete");

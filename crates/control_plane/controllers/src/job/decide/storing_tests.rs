@@ -101,7 +101,7 @@ fn a_deadline_is_not_blamed_on_the_checkpoint_that_follows_it() {
     world.wait(61);
     world.store(&names[0], 143, false);
     let why = world.why();
-    assert!(why.contains("waits for its files") && !why.contains("at that time"), "{why}");
+    assert!(why.contains("waits for its results") && !why.contains("at that time"), "{why}");
     world.report_all(Phase::Failed);
     world.settle();
     assert_eq!((JobState::of(&world.job), world.status().waiting), (JobState::Failed, None));
@@ -135,7 +135,7 @@ fn a_stopped_job_returns_its_quota_when_its_containers_have_exited_and_says_what
             assert_eq!(world.held(), Some(parallelism));
             names.iter().for_each(|name| world.store(name, 143, true));
             assert_eq!((world.charge(), world.alive().len()), ((0, 0), names.len()));
-            assert!(world.why().contains("waits for its files to be stored: retrying: no room"), "{}", world.why());
+            assert!(world.why().contains("waits for its results to be stored: retrying: no room"), "{}", world.why());
         }
     }
 }
