@@ -57,6 +57,7 @@ pub mod requeue;
 pub mod resources;
 pub mod restore;
 pub mod retirement;
+pub mod runs;
 pub mod schedule;
 pub mod selector;
 pub mod silence;
