@@ -193,6 +193,14 @@ export type CronsWindow = {
   counts: { [key in CronState]?: number },
 };
 
+/**
+ * A success of this Job or of another of its attempts, and the latest rerun, which has not succeeded.
+ */
+export type EarlierSuccess = {
+  success: JobRow,
+  rerun: JobRow,
+};
+
 export type Estimate = {
   time: number,
   /**
@@ -354,6 +362,7 @@ export type JobPage = {
    * The original Job, its retries and other Jobs of the same name, oldest first, including this one. At most 20.
    */
   attempts: Array<JobRow>,
+  earlierSuccess?: EarlierSuccess,
   /**
    * With `graph=true`, which needs the permission to list Jobs.
    */

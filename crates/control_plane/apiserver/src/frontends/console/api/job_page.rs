@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use api::meta::{Object, key_of};
+use api::runs::{self, Run};
 use api::status::StatusError;
 use api::{dependency, files, indexes, job_changes, job_record, retry, time, verdict};
 use apiserver_files::log_archive::Runs;
@@ -60,6 +61,7 @@ responses!(
         cut: Vec<String>,
         /// The original Job, its retries and other Jobs of the same name, oldest first, including this one. At most 20.
         attempts: Vec<JobRow>,
+        earlier_success: Option<EarlierSuccess>,
         /// With `graph=true`, which needs the permission to list Jobs.
         graph: Option<Graph>,
         /// The latest 20 of the Job, and 30 of its Pods with warnings preferred, newest first. Absent if the caller may not
@@ -71,6 +73,12 @@ responses!(
         notice: Option<String>,
         /// Absent if there are no Pods.
         strip: Option<Strip>,
+    }
+
+    /// A success of this Job or of another of its attempts, and the latest rerun, which has not succeeded.
+    struct EarlierSuccess {
+        success: JobRow,
+        rerun: JobRow,
     }
 
     struct JobEvent {
@@ -148,8 +156,10 @@ pub(super) async fn compute(
     let is_awaited = || call.may_list::<Job>(namespace) && has_dependents(call, job_table, &job);
     let live_row = || jobs::placed_row(call, &job, &mut Places::new(call.registry(), &call.ctx));
     let outdated = lineage::outdated(call.registry(), &call.ctx, &job).filter(|outdated| outdated.job == job.name());
+    let related = runs::group(namesakes(call, &job).await?);
     let mut page = JobPage {
-        attempts: attempts(call, &job).await?,
+        attempts: attempts(call, &job, &related),
+        earlier_success: earlier_success(call, &job, &related),
         graph: if call.params.graph { Some(graph::compute(call, &job, job_table, deleted_jobs).await?) } else { None },
         job: if is_deleted { jobs::row(call, &job, true) } else { live_row() },
         next_step: verdict::explain(&job, call.ctx.now).next_step,
@@ -210,31 +220,46 @@ fn containers(job: &Job) -> Vec<String> {
     all.take(CONTAINERS_MAX).map(|container| container.name.clone()).collect()
 }
 
-/// The Jobs that have had this Job's original name, and their retries.
-async fn attempts(call: &Call, job: &Job) -> Result<Vec<JobRow>, StatusError> {
-    let (namespace, first) = (job.namespace(), retry::known_as(job));
-    let mut others = jobs::live_retries(call, namespace, first);
-    others.extend(call.live_job(namespace, first, ""));
+/// The Jobs that have had this Job's original name, and their retries, including this Job.
+async fn namesakes(call: &Call, job: &Job) -> Result<Vec<Job>, StatusError> {
+    let namespace = job.namespace();
+    let first = retry::known_as(job);
+    let mut live = jobs::live_retries(call, namespace, first);
+    live.extend(call.live_job(namespace, first, ""));
+    live.retain(|other| other.uid() != job.uid());
+    live.push(job.clone());
     let request = HistoryListRequest {
         namespace: namespace.to_owned(),
         name: first.to_owned(),
         limit: ATTEMPTS_MAX as u32,
         ..HistoryListRequest::default()
     };
-    match history::list(call.registry(), &call.ctx, &request).await {
-        Ok(page) => others.extend(page.records.into_iter().filter_map(|record| record.job)),
-        Err(error) if error.code() == 403 => {}
+    let records = match history::list(call.registry(), &call.ctx, &request).await {
+        Ok(page) => page.records,
+        Err(error) if error.code() == 403 => Vec::new(),
         Err(error) => return Err(error),
-    }
-    let mut seen = HashSet::from([job.uid().to_owned()]);
-    others.retain(|other| seen.insert(other.uid().to_owned()) && call.may::<Job>("get", "", namespace, other.name()));
-    others.sort_by_key(|other| (other.created_at(), retry::order(other)));
-    let mut all: Vec<&Job> = others.iter().rev().take(ATTEMPTS_MAX - 1).chain([job]).collect();
-    all.sort_by_key(|attempt| {
-        let end = api::job_state::ended_at(attempt).ok_or(());
-        (attempt.created_at(), retry::order(attempt), end, attempt.uid().to_owned())
+    };
+    let mut all = runs::merge(live, records.into_iter().filter_map(|record| record.job));
+    all.retain(|other| other.uid() == job.uid() || call.may::<Job>("get", "", namespace, other.name()));
+    Ok(all)
+}
+
+/// The rows of `job` and of the newest other attempts, run by run.
+fn attempts(call: &Call, job: &Job, all: &[Run]) -> Vec<JobRow> {
+    let mut attempts: Vec<&Job> = all.iter().flat_map(Run::attempts).collect();
+    let mut excess = attempts.len().saturating_sub(ATTEMPTS_MAX);
+    attempts.retain(|attempt| {
+        let is_dropped = excess > 0 && attempt.uid() != job.uid();
+        excess -= usize::from(is_dropped);
+        !is_dropped
     });
-    Ok(all.into_iter().map(|attempt| jobs::recorded_row(call, attempt)).collect())
+    attempts.into_iter().map(|attempt| jobs::recorded_row(call, attempt)).collect()
+}
+
+fn earlier_success(call: &Call, job: &Job, all: &[Run]) -> Option<EarlierSuccess> {
+    let run = all.iter().find(|run| run.attempt(job.uid()).is_some())?;
+    let success = jobs::recorded_row(call, run.earlier_success()?);
+    Some(EarlierSuccess { success, rerun: jobs::recorded_row(call, run.latest()) })
 }
 
 /// The latest Events of the Job, and of these `pods`, whose keys begin with `prefix`.

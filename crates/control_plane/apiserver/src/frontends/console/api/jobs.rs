@@ -161,15 +161,14 @@ fn latest_retry(call: &Call, job: &Job) -> Option<Job> {
     if !JobState::of(job).is_finished() {
         return None;
     }
-    let (namespace, first) = (job.namespace(), retry::known_as(job));
-    let mut retries = live_retries(call, namespace, first);
-    retries.retain(|other| retry::order(other) > retry::order(job) && !retry::are_unrelated(other, job));
-    retries
-        .retain(|other| retry::is_name_reused(other) || !retry::is_name_reused(job) || retry::are_related(other, job));
-    let latest = retries.into_iter().max_by_key(retry::order)?;
-    // It may belong to a later Job of the same name.
-    let holder = call.live_job(namespace, first, "");
-    holder.is_none_or(|holder| holder.created_at() <= job.created_at()).then_some(latest)
+    let first = retry::known_as(job);
+    let mut live = live_retries(call, job.namespace(), first);
+    if live.is_empty() {
+        return None;
+    }
+    live.extend(call.live_job(job.namespace(), first, ""));
+    let run = api::runs::containing(api::runs::merge(&live, [job]), job.uid())?;
+    Some(run.latest()).filter(|latest| latest.uid() != job.uid()).cloned()
 }
 
 /// The row of a Job that the caller may see.

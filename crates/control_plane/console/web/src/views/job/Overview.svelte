@@ -3,6 +3,7 @@
   import OutdatedNotice from '../../components/OutdatedNotice.svelte';
   import type { Range } from '../../lib/window.ts';
   import { explain } from '../../state/explanation.svelte.ts';
+  import EarlierSuccess from './EarlierSuccess.svelte';
   import Facts from './Facts.svelte';
   import Pods from './Pods.svelte';
   import Results from './Results.svelte';
@@ -15,6 +16,7 @@
 </script>
 
 {#if page.outdated}<OutdatedNotice outdated={page.outdated} />{/if}
+{#if page.earlierSuccess}<EarlierSuccess {...page.earlierSuccess} />{/if}
 <Why {page} {explained} />
 {#if page.job.deleted}<p class="muted">This Job was deleted. This page shows its record.</p>{/if}
 <Facts {page} />
