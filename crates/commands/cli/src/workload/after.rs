@@ -64,8 +64,16 @@ impl Dependency {
         let (kind, other, error) = match self.kind.unwrap_or(bare) {
             BareName::Job => {
                 let error = client.get::<Job>(namespace, name).await.err().filter(client::Error::is_not_found)?;
-                let is_retired = client.job_record(namespace, name, "").await.is_ok_and(|record| record.retired);
-                ("Job", "CronJob, write cronjob", (!is_retired).then_some(error)?)
+                match client.job_record(namespace, name, "").await {
+                    Ok(record) if record.retired => return None,
+                    Ok(record) => {
+                        return Some(format!(
+                            "--after: Job {name} was deleted ({}), and its record does not count; waiting for a new Job of that name",
+                            record.result
+                        ));
+                    }
+                    Err(_) => ("Job", "CronJob, write cronjob", error),
+                }
             }
             BareName::CronJob => ("CronJob", "Job, write job", client.get::<CronJob>(namespace, name).await.err()?),
         };
