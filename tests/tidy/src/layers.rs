@@ -127,7 +127,7 @@ const RAFTSMAN: Layers = &[
 const CLI: Layers = &[
     &["connection", "dispatch", "failures", "interrupt", "name", "pod_stream", "print"],
     &["access", "select"],
-    &["listing", "report"],
+    &["listing", "report", "runs"],
     &["restored", "workload"],
     &["files"],
     &["job", "recovery_key"],

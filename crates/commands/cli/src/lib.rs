@@ -30,6 +30,7 @@ mod recovery_key;
 mod report;
 mod restored;
 mod retirement;
+mod runs;
 mod select;
 mod storage_class;
 pub mod token;

@@ -4,6 +4,8 @@ use api::kind::KindInfo;
 use client::Resource;
 use proto::batch_v1::{CronJob, Job};
 
+const CRON_JOB_PREFIX: &str = "cronjob/";
+
 #[derive(Debug, thiserror::Error)]
 pub enum InvalidName {
     #[error("the name is empty")]
@@ -21,6 +23,16 @@ pub fn job(text: &str) -> Result<String, InvalidName> {
 /// The name of a CronJob.
 pub fn cron_job(text: &str) -> Result<String, InvalidName> {
     parse::<CronJob>(text)
+}
+
+/// The name of a Job, or `cronjob/NAME` for a run of that CronJob. See [`cron_job_in`].
+pub fn job_or_run(text: &str) -> Result<String, InvalidName> {
+    job(text).or_else(|error| cron_job(text).map(|name| format!("{CRON_JOB_PREFIX}{name}")).map_err(|_| error))
+}
+
+/// The CronJob that a result of [`job_or_run`] names, if it names one.
+pub fn cron_job_in(name: &str) -> Option<&str> {
+    name.strip_prefix(CRON_JOB_PREFIX)
 }
 
 /// Accepts `NAME` and `KIND[[.VERSION].GROUP]/NAME`, where the kind is singular, plural or a short name.

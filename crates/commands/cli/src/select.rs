@@ -132,6 +132,10 @@ impl<K: Resource> Target<K> {
     }
 }
 
+fn is_valid_name(word: &str) -> bool {
+    api::names::dns_subdomain(name::cron_job_in(word).unwrap_or(word)).is_empty()
+}
+
 /// For a command whose success would be misleading if nothing matches.
 pub fn required<K: Resource>(targets: Vec<Target<K>>) -> Result<Vec<Target<K>>, Failure> {
     if targets.is_empty() { Err(Failure::Failed(format!("no matching {}s found", K::INFO.kind))) } else { Ok(targets) }
@@ -170,7 +174,7 @@ impl<K: Resource> Selection<K> {
             (false, None) if filter.spans_namespaces() => {
                 "names cannot be combined with --all-namespaces; use --namespace, or select with -l or --all".to_owned()
             }
-            (false, None) => match filter.names.iter().find(|name| !api::names::dns_subdomain(name).is_empty()) {
+            (false, None) => match filter.names.iter().find(|word| !is_valid_name(word)) {
                 Some(word) if filter.names.len() > 1 => {
                     format!("{word:?} is not a valid {kind} name, so nothing was done; is a flag missing or misplaced?")
                 }

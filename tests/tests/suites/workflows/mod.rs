@@ -4,6 +4,7 @@
 mod cron_runs;
 mod jobs;
 mod outdated;
+mod run_names;
 
 use serde_json::{Value, json};
 use tests::cluster::job;

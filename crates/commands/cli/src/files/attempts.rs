@@ -3,6 +3,8 @@
 use std::collections::HashSet;
 
 use api::indexes::Indexes;
+use api::meta::Object;
+use api::runs::Run;
 use chrono::Utc;
 use exit_code::Failure;
 use proto::meta_v1::Time;
@@ -11,9 +13,10 @@ use transfer::Transfer;
 
 use super::item::{Item, Kind};
 use super::progress::{count, size};
-use super::{from_node, remote};
+use super::{from_node, parameters, remote};
 use crate::connection::Session;
 use crate::print::Table;
+use crate::runs;
 use crate::workload::delivery::report;
 
 const SINCE: u32 = 4;
@@ -69,6 +72,12 @@ pub async fn has_unsent(session: &Session, request: &ListResultsRequest, selecte
     unsent.any(|directory| is_selected(selected, directory.source.as_ref().and_then(|source| source.index)))
 }
 
+/// The run of this Job. It only adds hints, so errors are ignored.
+pub async fn run_of(session: &Session, name: &str, uid: &str) -> Option<Run> {
+    let job = parameters::find_job(session, name, uid).await.ok()?;
+    runs::of_job(session, &job).await.ok()
+}
+
 pub async fn list(
     session: &Session,
     transfer: &Transfer,
@@ -83,18 +92,31 @@ pub async fn list(
         let kind = Vec::from_iter([item.kind.name()].into_iter().chain(note)).join(",");
         rows.push((item.index, [index, kind, item.pod, job.to_owned(), size, age]));
     };
-    for checkpoints in [false, true] {
-        let listed =
-            match transfer.results(ListResultsRequest { attempts: !checkpoints, checkpoints, ..request.clone() }).await
+    let run = run_of(session, &request.job, &request.uid).await;
+    let of_kind = |checkpoints: bool| ListResultsRequest { attempts: !checkpoints, checkpoints, ..request.clone() };
+    let mut requests = vec![of_kind(false), of_kind(true)];
+    if let Some(success) = run.as_ref().and_then(Run::earlier_success) {
+        requests.push(ListResultsRequest {
+            job: success.name().to_owned(),
+            uid: success.uid().to_owned(),
+            ..of_kind(false)
+        });
+    }
+    let mut listed_ids = HashSet::new();
+    for request in requests {
+        let checkpoints = request.checkpoints;
+        let listed = match transfer.results(request).await {
+            // The Job does not store this kind.
+            Err(transfer::Error::Api(error))
+                if error.reason() == "BadRequest" || checkpoints && error.is_not_found() =>
             {
-                // The Job does not store this kind.
-                Err(transfer::Error::Api(error))
-                    if error.reason() == "BadRequest" || checkpoints && error.is_not_found() =>
-                {
-                    continue;
-                }
-                listed => listed.map_err(remote::failure)?,
-            };
+                continue;
+            }
+            listed => listed.map_err(remote::failure)?,
+        };
+        if !listed_ids.insert((checkpoints, listed.results_id)) {
+            continue;
+        }
         listed.warnings.into_iter().filter(|it| warnings.insert(it.clone())).for_each(|it| report("Warning", &it));
         for result in &listed.results {
             let note = result.unmatched.then_some("unmatched");
@@ -110,6 +132,9 @@ pub async fn list(
             let note = directory.unsent.then_some("unsent");
             add(from_node::item(directory, &[], true), note, &source.job, "-".to_owned(), &directory.time);
         }
+    }
+    if let Some(note) = run.as_ref().and_then(runs::earlier_success_note) {
+        report("raftsman", &note);
     }
     if rows.is_empty() {
         eprintln!("Job {} has no files.", request.job);

@@ -1,36 +1,33 @@
 //! `raftsman job download`.
 
+mod extract;
+mod shortfall;
+
 use std::collections::{BTreeMap, HashSet};
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use api::advice::Command;
 use api::indexes::Indexes;
+use api::meta::Object;
+use api::runs::Wanted;
 use api::text::printable;
 use exit_code::Failure;
-use file_tree::{Limits, Modes, Options, Overwrite};
 use futures::{StreamExt, stream};
 use proto::batch_v1::Job;
-use proto::raftsman_v1::{
-    BundleRef, HistoryListRequest, ListResultsRequest, ListResultsResponse, PodDirectory, TaskResult,
-};
+use proto::raftsman_v1::{ListResultsRequest, ListResultsResponse, PodDirectory, TaskResult};
 use transfer::Transfer;
 
-use super::destination::{self, Destination, Run};
+use super::destination::{Destination, Run};
 use super::item::Item;
 use super::parameters::{self, Table};
 use super::progress::{Meter, count};
 use super::{attempts, from_node, paths, remote, task_list};
 use crate::connection::{Connection, Session};
 use crate::name;
+use crate::runs::{self, CronRuns};
 use crate::workload::delivery::report;
-
-/// A larger result resumes in its middle, at the price of being written twice.
-const RESUMABLE_BYTES: u64 = 16 << 20;
-/// Up to this size, round trips matter more than memory.
-const SMALL_BYTES: u64 = 2 << 20;
-/// On a file system that ignores case, two files of a result may have one name.
-const EXTRACTION: Options = Options { modes: Modes::Umask, overwrite: Overwrite::Never, limits: Limits::BUNDLE };
+use extract::stage_all;
+use shortfall::{check_selection, shortfall};
 
 const WARNINGS_MAX: usize = 5;
 
@@ -52,9 +49,9 @@ Examples:
 #[command(group = clap::ArgGroup::new("kind").args(["partial", "checkpoint", "live", "rescue", "list"]))]
 #[command(group = clap::ArgGroup::new("on_node").args(["live", "rescue"]))]
 pub struct DownloadArgs {
-    /// The Job, which may have been deleted, or cronjob/NAME for the run that finished last
-    #[arg(value_parser = source)]
-    name: Source,
+    /// The Job, which may have been deleted, or cronjob/NAME for the latest run that has finished
+    #[arg(value_parser = name::job_or_run)]
+    name: String,
     /// The directory for the files [default: the Job's name]
     #[arg(value_name = "DIR")]
     directory: Option<PathBuf>,
@@ -95,29 +92,13 @@ pub struct DownloadArgs {
     connection: Connection,
 }
 
-#[derive(Clone, Debug)]
-enum Source {
-    Job(String),
-    CronJob(String),
-}
-
-fn source(text: &str) -> Result<Source, name::InvalidName> {
-    name::job(text).map(Source::Job).or_else(|error| name::cron_job(text).map(Source::CronJob).map_err(|_| error))
-}
-
-async fn job_name(session: &Session, source: &Source) -> Result<String, Failure> {
-    let cron_job = match source {
-        Source::Job(name) => return Ok(name.clone()),
-        Source::CronJob(name) => name,
-    };
-    let request = HistoryListRequest {
-        namespace: session.namespace.clone(),
-        cron_job: cron_job.clone(),
-        limit: 1,
-        ..Default::default()
-    };
-    let run = session.client.job_history(request).await?.records.pop().and_then(|record| record.job?.metadata);
-    run.map(|run| run.name).ok_or_else(|| Failure::Failed(format!("the history has no run of a CronJob {cron_job}")))
+/// The name and the UID of the Job that the arguments mean. The server resolves a Job's name if the UID is empty.
+async fn meant(session: &Session, args: &DownloadArgs) -> Result<(String, String), Failure> {
+    let uid = args.uid.clone().unwrap_or_default();
+    let Some(cron_job) = name::cron_job_in(&args.name) else { return Ok((args.name.clone(), uid)) };
+    let wanted = if args.live { Wanted::Unfinished } else { Wanted::Finished };
+    let job = CronRuns::read(session, cron_job, false).await?.select(&uid, wanted).await?;
+    Ok((job.name().to_owned(), job.uid().to_owned()))
 }
 
 fn indexes(text: &str) -> Result<Indexes, &'static str> {
@@ -131,11 +112,12 @@ pub async fn run(args: DownloadArgs) -> Result<(), Failure> {
     let session = args.connection.open()?;
     let transfer = remote::connect(&session).await?;
     let selected = args.index.iter().fold(Indexes::default(), |all, more| all.union(more));
+    let (job, uid) = meant(&session, &args).await?;
     let request = ListResultsRequest {
         namespace: session.namespace.clone(),
-        job: job_name(&session, &args.name).await?,
+        job,
         indexes: selected.to_string(),
-        uid: args.uid.clone().unwrap_or_default(),
+        uid,
         attempts: args.attempt.is_some() && !args.checkpoint,
         checkpoints: args.checkpoint,
         ..Default::default()
@@ -174,7 +156,7 @@ impl Download {
     }
 
     fn open<'a>(&'a self, results_id: &'a str, merge: bool) -> Result<Destination<'a>, Failure> {
-        let (Source::Job(job) | Source::CronJob(job)) = &self.args.name;
+        let job = name::cron_job_in(&self.args.name).unwrap_or(&self.args.name);
         Destination::open(&self.directory, Run { job, results_id, merge, force: self.args.force })
             .map_err(Failure::failed)
     }
@@ -203,6 +185,13 @@ impl Download {
         } else if self.needs_rescue(&listed.job).await {
             text += "; --rescue downloads what could not be collected, while its node keeps it";
         }
+        // Scripts poll the download of an unfinished Job, so that looks up nothing more.
+        if !["", "Complete"].contains(&listed.job_result.as_str())
+            && let Some(run) = attempts::run_of(&self.session, &listed.job, uid).await
+            && let Some(note) = runs::earlier_success_note(&run)
+        {
+            report("raftsman", &note);
+        }
         Err(Failure::Failed(text))
     }
 
@@ -219,7 +208,7 @@ impl Download {
             )));
         }
         // `--uid` may name an earlier attempt, whose status lacks what its retries have completed.
-        if !self.request.uid.is_empty() && api::files::results_id(&job).is_some() {
+        if self.args.uid.is_some() && api::files::results_id(&job).is_some() {
             let all = ListResultsRequest {
                 indexes: String::new(),
                 attempts: false,
@@ -368,69 +357,6 @@ pub fn warn<'a>(warnings: impl Iterator<Item = (&'a str, &'a str)>) {
     }
 }
 
-fn completions(listed: &ListResultsResponse) -> i32 {
-    listed.completions.map_or(1, u32::cast_signed)
-}
-
-fn check_selection(listed: &ListResultsResponse, selected: &Indexes) -> Result<(), Failure> {
-    let (job, all) = (&listed.job, Indexes::between(0, completions(listed)));
-    if !selected.is_empty() && listed.completions.is_none() {
-        return Err(Failure::Failed(format!("--index requires an Indexed Job, but Job {job} is not indexed")));
-    }
-    if selected.common(&all) != *selected {
-        return Err(Failure::Failed(format!("--index {selected}: Job {job} has only the indexes {all}")));
-    }
-    Ok(())
-}
-
-/// Extracts each result to its path, and returns the IDs of those that are lost.
-async fn stage_all(
-    transfer: &Transfer,
-    namespace: &str,
-    results: impl Iterator<Item = (&TaskResult, PathBuf)>,
-) -> Result<HashSet<String>, Failure> {
-    let absent = results.filter(|(_, staged)| !staged.exists());
-    let (small, large): (Vec<_>, Vec<_>) = absent.partition(|(result, _)| result.bytes <= SMALL_BYTES);
-    let meter = Meter::new("Downloading", Some(small.iter().chain(&large).map(|(result, _)| result.bytes).sum()));
-    let mut lost = Vec::new();
-    for (results, parallel) in [(small, 8), (large, 2)] {
-        let stages = stream::iter(results).map(async |(result, staged)| {
-            let transfer = transfer.with_progress(meter.follow(false));
-            (result.id.clone(), stage(&transfer, namespace, result, &staged).await)
-        });
-        let mut stages = stages.buffer_unordered(parallel);
-        while let Some((id, staged)) = stages.next().await {
-            match staged {
-                Err(error) if error.is_not_found() || matches!(error, transfer::Error::Corrupt(_)) => {
-                    lost.push((id, error))
-                }
-                staged => staged.map_err(remote::failure).inspect_err(|_| meter.finish())?,
-            }
-        }
-    }
-    meter.finish();
-    lost.iter().take(3).for_each(|(_, error)| report("Warning", &error.to_string()));
-    Ok(lost.into_iter().map(|(id, _)| id).collect())
-}
-
-async fn stage(
-    transfer: &Transfer,
-    namespace: &str,
-    result: &TaskResult,
-    staged: &Path,
-) -> Result<(), transfer::Error> {
-    let (unfinished, spool) = (destination::begin_staging(staged)?, staged.with_extension("tar"));
-    let bundle = BundleRef { namespace: namespace.to_owned(), id: result.id.clone(), pod: String::new() };
-    let download = transfer.download(bundle, &result.digest).await?;
-    if download.bytes() > RESUMABLE_BYTES {
-        download.extract_resumably(&spool, &unfinished, EXTRACTION).await?;
-        fs::remove_file(&spool).map_err(file_tree::Error::writing(&spool))?;
-    } else {
-        download.extract(&unfinished, EXTRACTION).await?;
-    }
-    Ok(fs::rename(&unfinished, staged).map_err(file_tree::Error::writing(staged))?)
-}
-
 fn summarize<'a>(job: &str, directory: &Path, items: impl Iterator<Item = &'a Item>, unchanged: usize) {
     let mut groups = BTreeMap::new();
     items.for_each(|item| *groups.entry((item.kind, item.area())).or_default() += 1);
@@ -442,63 +368,5 @@ fn summarize<'a>(job: &str, directory: &Path, items: impl Iterator<Item = &'a It
     let known = if unchanged > 0 { format!(" ({unchanged} already there)") } else { String::new() };
     if !parts.is_empty() {
         println!("Job {job}: downloaded {}{known}", printable(&parts.join(", and ")));
-    }
-}
-
-/// What is missing and why; `None` if the download is complete.
-fn shortfall(listed: &ListResultsResponse, selected: &Indexes, has_partial: bool) -> Option<String> {
-    let complete = listed.results.iter().filter(|result| !result.partial);
-    let complete: Indexes = complete.map(|result| result.index.unwrap_or(0).cast_signed()).collect();
-    let missing = complete.missing(completions(listed));
-    let missing = if selected.is_empty() { missing } else { missing.common(selected) };
-    let (job, is_any_gone) = (&listed.job, selected.is_empty() && complete.len() < i64::from(listed.succeeded));
-    let cause = match listed.job_result.as_str() {
-        "Unknown" => return Some(format!("the history no longer has Job {job}, so the download may be incomplete")),
-        _ if missing.is_empty() => return None,
-        // A success policy completes a Job without its other indexes.
-        "Complete" if selected.is_empty() && !is_any_gone && !complete.is_empty() => return None,
-        "" => format!(
-            "it has not finished; wait with {}, and download again",
-            Command::new("raftsman job watch").arg(job)
-        ),
-        "Complete" => "the files have expired, were deleted or are lost".to_owned(),
-        _ if is_any_gone => "it did not complete, and some files have expired, were deleted or are lost".to_owned(),
-        "Failed" => format!("it has failed; see {}", Command::new("raftsman job why").arg(job)),
-        _ => "it was cancelled".to_owned(),
-    };
-    let text = missing.to_string();
-    let scope = match (listed.completions, missing.len()) {
-        (None, _) => String::new(),
-        (_, 1) => format!(" for index {text}"),
-        (_, number) if text.len() > 200 => format!(" for {number} indexes"),
-        _ => format!(" for indexes {text}"),
-    };
-    let offers_partial = !has_partial && listed.results.iter().any(|result| result.partial);
-    let hint = if offers_partial { "; --partial downloads what unsuccessful tasks have left" } else { "" };
-    Some(format!("Job {job} has no complete result{scope}: {cause}{hint}"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_download_is_complete_only_with_every_expected_result() {
-        let result = |index, partial| TaskResult { index: Some(index), partial, ..Default::default() };
-        for (job_result, succeeded, selected, expected) in [
-            ("", 1, "", Some("indexes 1,2: it has not finished")),
-            ("", 1, "0", None),
-            ("Failed", 1, "0-1", Some("index 1: it has failed; see `raftsman job why a`; --partial")),
-            ("Failed", 2, "", Some("expired")),
-            ("Complete", 3, "", Some("expired")),
-            ("Complete", 1, "", None),
-            ("Complete", 1, "2", Some("index 2")),
-        ] {
-            let (job, job_result, results) = ("a".into(), job_result.into(), vec![result(0, false), result(1, true)]);
-            let listed =
-                ListResultsResponse { job, job_result, succeeded, results, completions: Some(3), ..Default::default() };
-            let text = shortfall(&listed, &Indexes::known(selected, 3), false);
-            assert_eq!(text.as_ref().map(|text| text.contains(expected.unwrap())), expected.map(|_| true), "{text:?}");
-        }
     }
 }

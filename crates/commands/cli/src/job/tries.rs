@@ -1,17 +1,18 @@
 //! A Job and its retries. Commands take the name of the first try to mean the latest, as dependencies do.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 
-use api::job_state::JobState;
 use api::meta::Object;
+use api::runs::{self, Run};
 use api::{job_record, retry};
-use client::{Client, ListOptions};
+use client::Client;
 use exit_code::Failure;
 use proto::batch_v1::Job;
-use proto::raftsman_v1::{HistoryListRequest, JobRecord};
+use proto::raftsman_v1::JobRecord;
 
 use crate::connection::Session;
 use crate::failures::Failures;
+pub use crate::runs::{if_recorded, records};
 use crate::select::Target;
 
 /// The Job of this name and its retries, the latest last. For the name of a retry, only that one.
@@ -25,14 +26,11 @@ pub async fn all(session: &Session, name: &str) -> Result<Vec<Job>, client::Erro
         Err(error) if !error.is_not_found() => return Err(error),
         first => first,
     };
-    // Retries from before the first try belong to an earlier Job of that name.
-    let created = first.as_ref().ok().and_then(Object::created_at);
-    let mut retries = retries(session, name).await?;
-    retries.retain(|job| job.created_at() >= created && !retry::is_name_reused(job));
-    retries.sort_by_key(retry::order);
-    match first {
-        Err(not_found) if retries.is_empty() => Err(not_found),
-        first => Ok(first.into_iter().chain(retries).collect()),
+    let retries = crate::runs::retries(session, name).await?;
+    let run = runs::named(first.as_ref().ok().cloned().into_iter().chain(retries), name);
+    match run {
+        Some(run) => Ok(run.into_attempts()),
+        None => first.map(|job| vec![job]),
     }
 }
 
@@ -55,28 +53,14 @@ pub async fn latest_of(target: &Target<Job>) -> Result<Job, client::Error> {
 
 /// The record of the latest attempt that this name means. Says so on stderr if that is a retry.
 pub async fn latest_record(session: &Session, name: &str) -> Result<JobRecord, client::Error> {
-    let mut attempts = records(session, name).await?.into_iter().filter_map(|record| record.job);
-    let newest = attempts.find(|job| job.name() == name || !retry::is_name_reused(job));
-    let (attempt, uid) = newest.as_ref().map_or((name, ""), |job| (job.name(), job.uid()));
+    let recorded = records(session, name).await?.into_iter().filter_map(|record| record.job);
+    let run = runs::named(runs::merge([], recorded), name);
+    let (attempt, uid) = run.as_ref().map(Run::latest).map_or((name, ""), |job| (job.name(), job.uid()));
     let record = session.client.job_record(&session.namespace, attempt, uid).await?;
     if attempt != name {
         eprintln!("raftsman: using {attempt}, the latest retry of Job {name}");
     }
     Ok(record)
-}
-
-/// One page of the newest records of the Jobs of this name and their retries, without templates.
-pub async fn records(session: &Session, name: &str) -> Result<Vec<JobRecord>, client::Error> {
-    let (namespace, name) = (session.namespace.clone(), name.to_owned());
-    Ok(session.client.job_history(HistoryListRequest { namespace, name, ..Default::default() }).await?.records)
-}
-
-/// `None` if there is no such record, no history, or no permission to read it.
-pub fn if_recorded<T>(result: Result<T, client::Error>) -> Result<Option<T>, client::Error> {
-    match result {
-        Err(error) if error.is_not_found() || error.is_unimplemented() || error.is_unauthorized() => Ok(None),
-        result => result.map(Some),
-    }
 }
 
 /// The final state of a Job that no longer exists. `None` if it was cancelled, or has no record.
@@ -110,28 +94,11 @@ pub async fn latest_of_each(mut targets: Vec<Target<Job>>, failures: &mut Failur
 
 /// Removes the listed Jobs that have finished and whose retry is listed too.
 pub fn drop_superseded(targets: &mut Vec<Target<Job>>) {
-    let mut latest = HashMap::new();
-    for job in targets.iter().filter_map(|target| target.listed.as_ref()) {
-        let order = latest.entry(identity(job)).or_insert(retry::order(job));
-        *order = retry::order(job).max(*order);
-    }
-    let is_superseded = |job: &Job| JobState::of(job).is_finished() && retry::order(job) < latest[&identity(job)];
-    targets.retain(|target| !target.listed.as_ref().is_some_and(is_superseded));
+    let superseded = runs::superseded(targets.iter().filter_map(|target| target.listed.as_ref()));
+    targets.retain(|target| target.listed.as_ref().is_none_or(|job| !superseded.contains(job.uid())));
 }
 
 /// What a Job and its retries share: the namespace and the name of the first try.
 pub fn identity(job: &Job) -> (String, String) {
     (job.namespace().to_owned(), retry::known_as(job).to_owned())
-}
-
-async fn retries(session: &Session, name: &str) -> Result<Vec<Job>, client::Error> {
-    let all = ListOptions::namespace(&session.namespace);
-    let selected = ListOptions { field_selector: format!("status.retryOf={name}"), ..all.clone() };
-    let mut jobs = match session.client.list::<Job>(selected).await {
-        // Release 0.1 cannot select by this field.
-        Err(error) if error.reason() == "BadRequest" => session.client.list::<Job>(all).await?.items,
-        listed => listed?.items,
-    };
-    jobs.retain(|job| job.name() != name && retry::known_as(job) == name);
-    Ok(jobs)
 }

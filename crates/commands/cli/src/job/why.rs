@@ -6,22 +6,22 @@ use api::advice::Command;
 use api::job_state::JobState;
 use api::meta::Object;
 use api::quantity::Quantity;
+use api::runs::{Run, Wanted};
 use api::text::printable;
+use api::time;
 use api::verdict::Verdict;
 use api::why::usage::mebibytes;
 use api::why::{commands, explanation, queue_text};
-use api::{retry, time};
 use chrono::{TimeDelta, Utc};
 use exit_code::Failure;
 use proto::batch_v1::{CronJob, Job, JobUsage};
-use proto::raftsman_v1::{
-    FailureGroup, HistoryListRequest, JobExplanation, LiveContainer, LiveUsage, QueueEntry, QueuePlace,
-};
+use proto::raftsman_v1::{FailureGroup, JobExplanation, LiveContainer, LiveUsage, QueueEntry, QueuePlace};
 
-use super::{command, tries};
+use super::command;
 use crate::connection::{Connection, Session};
 use crate::files::parameters::find_job;
 use crate::print::{self, Format};
+use crate::runs::{self, CronRuns};
 use tasks::Tasks;
 
 const AFTER_HELP: &str = "\
@@ -44,8 +44,8 @@ enum WhyFormat {
 #[derive(Debug, clap::Args)]
 #[command(after_help = AFTER_HELP)]
 pub struct WhyArgs {
-    /// The Job's name, as NAME or job/NAME
-    #[arg(value_parser = crate::name::job)]
+    /// The Job's name, as NAME or job/NAME, or cronjob/NAME for the latest unfinished run, or else the latest run
+    #[arg(value_parser = crate::name::job_or_run)]
     name: String,
     /// Select one of the Jobs that have had this name [default: the existing Job, else the latest deleted one]
     #[arg(long)]
@@ -61,34 +61,34 @@ pub async fn run(args: WhyArgs) -> Result<(), Failure> {
     if args.uid.as_deref() == Some("") {
         return Err(Failure::Usage("--uid is empty; give a UID from `raftsman job history`, or omit it".to_owned()));
     }
-    let (session, uid) = (args.connection.open()?, args.uid.unwrap_or_default());
-    let mut explained = match session.client.explain_job(&session.namespace, &args.name, &uid).await {
-        Err(error) if error.is_unimplemented() => from_job_alone(&session, &args.name, &uid).await?,
-        Err(error) if error.is_not_found() => return Err(not_found(&session, &args.name, &uid, error).await),
+    let session = args.connection.open()?;
+    let mut name = args.name;
+    let mut uid = args.uid.unwrap_or_default();
+    if let Some(cron_job) = crate::name::cron_job_in(&name) {
+        let job = CronRuns::read(&session, cron_job, false).await?.select(&uid, Wanted::Unfinished).await?;
+        name = job.name().to_owned();
+        uid = job.uid().to_owned();
+    }
+    let mut explained = match session.client.explain_job(&session.namespace, &name, &uid).await {
+        Err(error) if error.is_unimplemented() => from_job_alone(&session, &name, &uid).await?,
+        Err(error) if error.is_not_found() => return Err(not_found(&session, &name, &uid, error).await),
         explained => explained?,
     };
-    let retry = later_retry(&session, &explained).await;
-    if let Some(retry) = &retry {
-        let name = retry.name();
-        explained.next_step = match JobState::of(retry) {
-            JobState::Complete => match &explained.outdated {
-                Some(outdated) => api::lineage::next_step(outdated),
-                None => format!("None: its retry {name} has succeeded."),
-            },
-            JobState::Failed if Verdict::ended(retry) == Some(Verdict::Cancelled) && explained.outdated.is_some() => {
-                explained.next_step.clone()
-            }
-            _ => format!("See its retry: {}.", commands::for_job("why", &session.namespace, (name, retry.uid()), "")),
-        };
+    // The explanation is useful without the template and the other attempts.
+    let job = find_job(&session, &explained.name, &explained.uid).await.unwrap_or_default();
+    let run = if JobState::of(&job).is_finished() { runs::of_job(&session, &job).await.ok() } else { None };
+    let retry = run.as_ref().map(Run::latest).filter(|latest| latest.uid() != job.uid());
+    if let Some(step) = retry.and_then(|retry| step_after_retry(&explained, retry)) {
+        explained.next_step = step;
     }
+    let success = run.as_ref().and_then(runs::earlier_success_note);
+    explained.notes.extend(success.map(|note| exit_code::output::advice(&note).into_owned()));
     // The message of a failure may quote the program's output, which must stay as it is.
     let message = explained.failures.is_empty().then_some(&mut explained.message);
     let steps = explained.failures.iter_mut().map(|group| &mut group.next_step);
     for text in steps.chain([&mut explained.next_step, &mut explained.log_notice]).chain(message) {
         *text = exit_code::output::advice(text).into_owned();
     }
-    // The explanation is useful without the template.
-    let job = find_job(&session, &explained.name, &explained.uid).await.unwrap_or_default();
     let limit = if args.output.is_some() { tasks::JSON_MAX } else { tasks::TEXT_MAX };
     let tasks = Tasks::read(&session, &job, &explained, limit).await;
     let mut json = explanation::to_json(&explained);
@@ -98,7 +98,7 @@ pub async fn run(args: WhyArgs) -> Result<(), Failure> {
         Some(WhyFormat::Json) => print::value(&json, Format::Json),
         Some(WhyFormat::Yaml) => print::value(&json, Format::Yaml),
         None => {
-            print!("{}", text(&explained, &job, retry.as_ref(), tasks.as_ref()));
+            print!("{}", text(&explained, &job, retry, tasks.as_ref()));
             Ok(())
         }
     }
@@ -129,24 +129,15 @@ async fn not_found(session: &Session, name: &str, uid: &str, error: client::Erro
     }
 }
 
-/// The latest retry, live or recorded, from before the Job's name was reused. This is only a hint, so errors are ignored.
-async fn later_retry(session: &Session, explained: &JobExplanation) -> Option<Job> {
-    if explained.condition_reason.is_empty() && explained.outdated.is_none() {
-        return None;
+/// The next step for a Job that has a later attempt. `None`: its own next step holds.
+fn step_after_retry(explained: &JobExplanation, retry: &Job) -> Option<String> {
+    let name = retry.name();
+    match (JobState::of(retry), &explained.outdated) {
+        (JobState::Complete, Some(outdated)) => Some(api::lineage::next_step(outdated)),
+        (JobState::Complete, None) => Some(format!("None: its retry {name} has succeeded.")),
+        (JobState::Failed, Some(_)) if Verdict::ended(retry) == Some(Verdict::Cancelled) => None,
+        _ => Some(format!("See its retry: {}.", commands::for_job("why", retry.namespace(), (name, retry.uid()), ""))),
     }
-    let JobExplanation { namespace, name, uid, .. } = explained;
-    let request = HistoryListRequest { namespace: namespace.clone(), name: name.clone(), ..Default::default() };
-    let records = session.client.job_history(request).await.unwrap_or_default().records;
-    let live = tries::all(session, name).await.unwrap_or_default();
-    let all = records.into_iter().filter_map(|record| record.job).chain(live);
-    let (namesakes, retries): (Vec<Job>, Vec<Job>) = all.partition(|job| job.name() == name);
-    let first = namesakes.iter().find(|job| job.uid() == uid)?;
-    let created = first.created_at();
-    let reused = namesakes.iter().map(|job| job.created_at()).filter(|at| *at > created).min();
-    let follows = |job: &Job| {
-        job.created_at() >= created && reused.map_or(!retry::is_name_reused(job), |reused| job.created_at() < reused)
-    };
-    retries.into_iter().filter(|job| follows(job) && !retry::are_unrelated(job, first)).max_by_key(retry::order)
 }
 
 fn text(explained: &JobExplanation, job: &Job, retry: Option<&Job>, tasks: Option<&Tasks>) -> String {

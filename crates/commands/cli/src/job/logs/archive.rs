@@ -24,10 +24,7 @@ const PAGE_RUNS: u32 = 2000;
 pub async fn find_job(target: &Target<Job>, is_exact: bool, uid: Option<&str>) -> Result<Job, client::Error> {
     let live = if is_exact || uid.is_some() { target.get().await } else { tries::latest_of(target).await };
     let not_found = match live {
-        Ok(job) if job.spec.as_ref().is_some_and(|spec| spec.template.is_none()) => {
-            return recorded_job(&target.session, job.name(), true, Some(job.uid())).await;
-        }
-        Ok(job) if uid.is_none_or(|uid| uid == job.uid()) => return Ok(job),
+        Ok(job) if uid.is_none_or(|uid| uid == job.uid()) => return with_template(&target.session, job).await,
         Ok(_) => None,
         Err(error) if error.is_not_found() => Some(error),
         Err(error) => return Err(error),
@@ -38,6 +35,14 @@ pub async fn find_job(target: &Target<Job>, is_exact: bool, uid: Option<&str>) -
         }
         (found, _) => found,
     }
+}
+
+/// A list of records leaves out the templates.
+pub async fn with_template(session: &Session, job: Job) -> Result<Job, client::Error> {
+    if job.spec.as_ref().is_some_and(|spec| spec.template.is_none()) {
+        return recorded_job(session, job.name(), true, Some(job.uid())).await;
+    }
+    Ok(job)
 }
 
 async fn recorded_job(session: &Session, name: &str, is_exact: bool, uid: Option<&str>) -> Result<Job, client::Error> {

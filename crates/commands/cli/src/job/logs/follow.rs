@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use super::console::Console;
 use super::read::{Outage, Outcome, RETRY_AFTER, read};
 use super::schedule::Schedule;
-use super::{Labels, Options, Tally, archive, list_pods, select};
+use super::{Labels, Options, Tally, archive, earlier, list_pods, print_parts, select};
 use crate::connection::Session;
 use crate::job::{obstacles, tries};
 use crate::workload::delivery::report;
@@ -30,6 +30,8 @@ pub async fn follow(session: &Session, args: &Options, job: Job, console: &Conso
     let has_several_pods = at_once > Some(1) && args.index.is_none();
     let known = inventory(session, &job, args).await?;
     let mut tally = Tally::new(args, &known);
+    let kept = earlier::kept_tasks(session, args, &job, &known).await?;
+    print_parts(session, args, &kept, has_several_pods, console, &mut tally).await?;
     let (mut schedule, notes) = Schedule::new(args.filter(), !has_several_pods, known, args.tail());
     notes.iter().for_each(|note| report("raftsman", note));
     let (sender, mut changes) = mpsc::unbounded_channel();

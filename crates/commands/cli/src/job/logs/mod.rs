@@ -2,6 +2,7 @@
 
 mod archive;
 mod console;
+mod earlier;
 mod follow;
 mod labels;
 pub(super) mod read;
@@ -14,6 +15,7 @@ use std::time::Duration;
 use api::advice::Command;
 use api::job_state::JobState;
 use api::meta::Object;
+use api::runs::Wanted;
 use api::time::{self, Instant};
 use clap::Args;
 use client::ListOptions;
@@ -28,6 +30,7 @@ use super::tries;
 use crate::connection::Session;
 use crate::failures::Failures;
 use crate::select::Selection;
+use crate::{name, runs};
 use archive::Inventory;
 use console::Console;
 use labels::Labels;
@@ -37,13 +40,16 @@ use select::{Filter, Selected};
 /// Each followed Job needs a watch and a stream for each of its running containers.
 const FOLLOWED_JOBS_MAX: usize = 50;
 
+const NAMES_HELP: &str = "Job names, each as NAME or job/NAME, or cronjob/NAME for the latest run that has started";
+
 #[derive(Debug, Args)]
+#[command(mut_arg("names", |names| names.value_parser(name::job_or_run).help(NAMES_HELP)))]
 pub struct LogsArgs {
     #[command(flatten)]
     selection: Selection<Job>,
     #[command(flatten)]
     options: Options,
-    /// Read the named Job itself instead of its latest retry
+    /// Read the named Job itself instead of its latest retry, and without the tasks of earlier attempts
     #[arg(long)]
     exact: bool,
     /// Read the Job with this UID, such as an earlier Job of the same name; `job history -o wide` shows UIDs
@@ -92,6 +98,9 @@ pub struct Options {
     /// The caller says why the Job waits.
     #[arg(skip)]
     omits_obstacles: bool,
+    /// Also read the tasks that a retry has kept from earlier attempts.
+    #[arg(skip)]
+    spans_attempts: bool,
 }
 
 fn parse_time(text: &str) -> Result<Instant, &'static str> {
@@ -99,6 +108,11 @@ fn parse_time(text: &str) -> Result<Instant, &'static str> {
 }
 
 impl Options {
+    /// Which run of a CronJob to read. A waiting run has no logs yet, but can be followed.
+    pub fn wanted_run(&self) -> Wanted {
+        if self.follow { Wanted::Unfinished } else { Wanted::Started }
+    }
+
     fn filter(&self) -> Filter<'_> {
         Filter { container: &self.container, all_containers: self.all_containers, index: self.index }
     }
@@ -137,10 +151,12 @@ impl Options {
 }
 
 pub async fn run(LogsArgs { selection, options: mut args, exact, uid }: LogsArgs) -> Result<(), Failure> {
-    if uid.is_some() && !selection.is_single_name() {
+    let names_cron_job = selection.filter.names.iter().any(|word| name::cron_job_in(word).is_some());
+    if uid.is_some() && (!selection.is_single_name() || names_cron_job) {
         return Err(Failure::Usage("--uid requires exactly one Job name".to_owned()));
     }
     let mut targets = crate::select::required(super::retired::targets(&selection).await?)?;
+    runs::resolve_cron_jobs(&mut targets, args.wanted_run()).await?;
     let mut failures = Failures::default();
     let session = targets[0].session.clone();
     if !exact {
@@ -151,6 +167,7 @@ pub async fn run(LogsArgs { selection, options: mut args, exact, uid }: LogsArgs
         let job = failures.check(archive::find_job(target, exact, uid.as_deref()).await)?;
         jobs.extend(job.filter(|job| seen.insert(job.uid().to_owned())));
     }
+    args.spans_attempts = !exact && uid.is_none();
     args.prefix |= !selection.is_single_name();
     args.shows_namespace = selection.filter.spans_namespaces();
     args.fix_since(&session);
@@ -180,9 +197,11 @@ pub async fn follow_job(
     (follow::follow(session, &options, job.clone(), &console).await, console.printed.take())
 }
 
-/// Like `job logs` for exactly this Job, which is in the session's namespace.
+/// Like `job logs` for this attempt, which is in the session's namespace and may come from a list of records.
 pub async fn print_job(session: Session, mut options: Options, job: Job) -> Result<(), Failure> {
     options.fix_since(&session);
+    options.spans_attempts = true;
+    let job = archive::with_template(&session, job).await?;
     print(session, &options, job, &Console::default()).await
 }
 
@@ -214,17 +233,47 @@ fn require_container(job: &Job, name: &str) -> Result<(), Failure> {
 
 async fn print_all(session: &Session, args: &Options, job: &Job, console: &Console) -> Result<(), Failure> {
     let known = archive::inventory(session, job, args.index).await?;
-    let (mut tally, mut pods) = (Tally::new(args, &known), known.pods);
-    pods.retain(|pod| args.filter().admits(pod));
-    let mut labels = Labels::new(session, job);
-    for pod in &pods {
-        for container in args.filter().containers(pod) {
-            let source = args.source(pods.len() > 1, &container.request());
-            let writer = console.writer(labels.prefix(source, select::index(pod)).await);
-            tally.add(print_container(session, args, container, writer).await?);
+    let mut tally = Tally::new(args, &known);
+    let mut parts = earlier::kept_tasks(session, args, job, &known).await?;
+    parts.push(Part::new(job.clone(), known, |pod| args.filter().admits(pod)));
+    let has_several_pods = parts.iter().map(|part| part.pods.len()).sum::<usize>() > 1;
+    print_parts(session, args, &parts, has_several_pods, console, &mut tally).await?;
+    tally.conclude(job)
+}
+
+/// The Pods of one attempt that are printed.
+struct Part {
+    job: Job,
+    pods: Vec<Pod>,
+    is_doubtful: bool,
+}
+
+impl Part {
+    fn new(job: Job, known: Inventory, is_wanted: impl Fn(&Pod) -> bool) -> Part {
+        Part { job, pods: known.pods.into_iter().filter(is_wanted).collect(), is_doubtful: known.is_doubtful }
+    }
+}
+
+async fn print_parts(
+    session: &Session,
+    args: &Options,
+    parts: &[Part],
+    has_several_pods: bool,
+    console: &Console,
+    tally: &mut Tally,
+) -> Result<(), Failure> {
+    for part in parts {
+        tally.is_doubtful |= part.is_doubtful;
+        let mut labels = Labels::new(session, &part.job);
+        for pod in &part.pods {
+            for container in args.filter().containers(pod) {
+                let source = args.source(has_several_pods, &container.request());
+                let writer = console.writer(labels.prefix(source, select::index(pod)).await);
+                tally.add(print_container(session, args, container, writer).await?);
+            }
         }
     }
-    tally.conclude(job)
+    Ok(())
 }
 
 async fn print_container(
@@ -298,6 +347,13 @@ impl Tally {
                  logs were not archived or have expired"
             );
         }
+        let first = api::retry::known_as(job);
+        let advice = if first == name {
+            String::new()
+        } else {
+            let exact = Command::new("raftsman job logs").arg(first).words("--exact");
+            format!("; it is a retry, so try {exact} or another attempt")
+        };
         let problem = match self {
             Tally { incomplete: count @ 1.., .. } => {
                 format!("the logs of {count} container(s) of Job {name} are incomplete")
@@ -305,13 +361,9 @@ impl Tally {
             Tally { is_doubtful: true, .. } => format!("some logs of Job {name} could not be listed; try again later"),
             Tally { complete: 1.., .. } => return Ok(()),
             Tally { pods: 0, is_one_index: false, .. } => {
-                format!("Job {name} has no Pods; its status is {}", JobState::of(job).word())
+                format!("Job {name} has no Pods; its status is {}{advice}", JobState::of(job).word())
             }
-            Tally { .. } if api::retry::known_as(job) != name => format!(
-                "Job {name} has no such logs; it is a retry, so try {} or another attempt",
-                Command::new("raftsman job logs").arg(api::retry::known_as(job)).words("--exact")
-            ),
-            Tally { .. } => format!("Job {name} has no such logs"),
+            Tally { .. } => format!("Job {name} has no such logs{advice}"),
         };
         Err(Failure::Failed(problem))
     }

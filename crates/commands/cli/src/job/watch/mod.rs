@@ -10,6 +10,7 @@ use std::time::Duration;
 use api::cron_run;
 use api::job_state::JobState;
 use api::meta::Object;
+use api::runs::Wanted;
 use api::verdict::Verdict;
 use client::Client;
 use client::watch::{Event, WatchOptions};
@@ -39,7 +40,11 @@ const TIMED_OUT: u8 = 124;
 /// Nothing has failed, but a Job lacked an upstream run. `job run` has the same code.
 const BLOCKED: u8 = 123;
 
+const NAMES_HELP: &str =
+    "Job names, each as NAME or job/NAME, or cronjob/NAME for the latest unfinished run, or else the latest run";
+
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("names", |names| names.value_parser(crate::name::job_or_run).help(NAMES_HELP)))]
 pub struct WatchArgs {
     #[command(flatten)]
     selection: Selection<Job>,
@@ -133,7 +138,8 @@ async fn until<T>(deadline: Option<Instant>, future: impl Future<Output = T>) ->
 }
 
 async fn resolve(selection: &Selection<Job>, failures: &mut Failures) -> Result<(Client, Vec<Job>), Failure> {
-    let targets = crate::select::required(super::retired::targets(selection).await?)?;
+    let mut targets = crate::select::required(super::retired::targets(selection).await?)?;
+    crate::runs::resolve_cron_jobs(&mut targets, Wanted::Unfinished).await?;
     let client = targets[0].session.client.clone();
     Ok((client, tries::latest_of_each(targets, failures).await?))
 }

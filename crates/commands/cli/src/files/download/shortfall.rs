@@ -1,0 +1,81 @@
+//! Compares the stored results of a Job with those that it should have.
+
+use api::advice::Command;
+use api::indexes::Indexes;
+use exit_code::Failure;
+use proto::raftsman_v1::ListResultsResponse;
+
+fn completions(listed: &ListResultsResponse) -> i32 {
+    listed.completions.map_or(1, u32::cast_signed)
+}
+
+pub fn check_selection(listed: &ListResultsResponse, selected: &Indexes) -> Result<(), Failure> {
+    let (job, all) = (&listed.job, Indexes::between(0, completions(listed)));
+    if !selected.is_empty() && listed.completions.is_none() {
+        return Err(Failure::Failed(format!("--index requires an Indexed Job, but Job {job} is not indexed")));
+    }
+    if selected.common(&all) != *selected {
+        return Err(Failure::Failed(format!("--index {selected}: Job {job} has only the indexes {all}")));
+    }
+    Ok(())
+}
+
+/// What is missing and why; `None` if the download is complete.
+pub fn shortfall(listed: &ListResultsResponse, selected: &Indexes, has_partial: bool) -> Option<String> {
+    let complete = listed.results.iter().filter(|result| !result.partial);
+    let complete: Indexes = complete.map(|result| result.index.unwrap_or(0).cast_signed()).collect();
+    let missing = complete.missing(completions(listed));
+    let missing = if selected.is_empty() { missing } else { missing.common(selected) };
+    let (job, is_any_gone) = (&listed.job, selected.is_empty() && complete.len() < i64::from(listed.succeeded));
+    let cause = match listed.job_result.as_str() {
+        "Unknown" => return Some(format!("the history no longer has Job {job}, so the download may be incomplete")),
+        _ if missing.is_empty() => return None,
+        // A success policy completes a Job without its other indexes.
+        "Complete" if selected.is_empty() && !is_any_gone && !complete.is_empty() => return None,
+        "" => format!(
+            "it has not finished; wait with {}, and download again",
+            Command::new("raftsman job watch").arg(job)
+        ),
+        "Complete" => "the files have expired, were deleted or are lost".to_owned(),
+        _ if is_any_gone => "it did not complete, and some files have expired, were deleted or are lost".to_owned(),
+        "Failed" => format!("it has failed; see {}", Command::new("raftsman job why").arg(job)),
+        _ => "it was cancelled".to_owned(),
+    };
+    let text = missing.to_string();
+    let scope = match (listed.completions, missing.len()) {
+        (None, _) => String::new(),
+        (_, 1) => format!(" for index {text}"),
+        (_, number) if text.len() > 200 => format!(" for {number} indexes"),
+        _ => format!(" for indexes {text}"),
+    };
+    let offers_partial = !has_partial && listed.results.iter().any(|result| result.partial);
+    let hint = if offers_partial { "; --partial downloads what unsuccessful tasks have left" } else { "" };
+    Some(format!("Job {job} has no complete result{scope}: {cause}{hint}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::raftsman_v1::TaskResult;
+
+    use super::*;
+
+    #[test]
+    fn a_download_is_complete_only_with_every_expected_result() {
+        let result = |index, partial| TaskResult { index: Some(index), partial, ..Default::default() };
+        for (job_result, succeeded, selected, expected) in [
+            ("", 1, "", Some("indexes 1,2: it has not finished")),
+            ("", 1, "0", None),
+            ("Failed", 1, "0-1", Some("index 1: it has failed; see `raftsman job why a`; --partial")),
+            ("Failed", 2, "", Some("expired")),
+            ("Complete", 3, "", Some("expired")),
+            ("Complete", 1, "", None),
+            ("Complete", 1, "2", Some("index 2")),
+        ] {
+            let (job, job_result, results) = ("a".into(), job_result.into(), vec![result(0, false), result(1, true)]);
+            let listed =
+                ListResultsResponse { job, job_result, succeeded, results, completions: Some(3), ..Default::default() };
+            let text = shortfall(&listed, &Indexes::known(selected, 3), false);
+            assert_eq!(text.as_ref().map(|text| text.contains(expected.unwrap())), expected.map(|_| true), "{text:?}");
+        }
+    }
+}
