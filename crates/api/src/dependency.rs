@@ -135,6 +135,11 @@ pub fn needs_success(on: &JobDependency) -> bool {
     [COMPLETE, INDEX_COMPLETE].contains(&on.condition.as_str())
 }
 
+/// Whether the dependent Job runs also, or only, after a failure of the other.
+pub fn is_handler(on: &JobDependency) -> bool {
+    [FAILED, FINISHED].contains(&on.condition.as_str())
+}
+
 /// The name under which Pods get the outputs of a dependency. Each run of a CronJob has another name, so the CronJob's counts.
 pub fn output_name(on: &JobDependency) -> &str {
     if on.cron_job.is_empty() { &on.name } else { &on.cron_job }
@@ -143,6 +148,20 @@ pub fn output_name(on: &JobDependency) -> &str {
 /// The environment variable that holds the outputs of a dependency.
 pub fn output_variable(on: &JobDependency) -> String {
     format!("OUTPUT_{}", output_name(on).to_ascii_uppercase().replace(['-', '.'], "_"))
+}
+
+/// The prefix of the Pod annotations that hold the outputs of dependencies.
+pub const OUTPUT_ANNOTATION: &str = "output.raftsman.io/";
+
+/// Whether the Pod template names the variable or the annotation that holds the outputs of a dependency.
+pub fn uses_outputs(spec: &JobSpec, on: &JobDependency) -> bool {
+    let Some(template) = &spec.template else { return false };
+    let text = proto::json::to_string(template);
+    let mentions = |name: &str, goes_on: fn(char) -> bool| {
+        text.match_indices(name).any(|(at, _)| !text[at + name.len()..].starts_with(goes_on))
+    };
+    mentions(&output_variable(on), |next| next.is_ascii_alphanumeric() || next == '_')
+        || mentions(&format!("{OUTPUT_ANNOTATION}{}'", output_name(on)), |_| false)
 }
 
 /// Fills in what a dependency leaves out: condition `Complete`, whenFailed `Fail`.
@@ -322,7 +341,7 @@ pub fn judge(condition: &str, other: Option<&Job>) -> Verdict {
     let ended = other.map(JobState::of).filter(|state| state.is_finished());
     let Some(ended) = ended else { return Verdict::Waiting };
     let holds = match condition {
-        FINISHED => true,
+        FINISHED => !other.is_some_and(crate::rerun::is_withdrawn),
         FAILED => other.is_some_and(crate::verdict::has_failed),
         _ => ended == JobState::Complete,
     };

@@ -12,6 +12,7 @@ use proto::batch_v1::{CronJob, Job, JobVerdict};
 use proto::raftsman_v1::{Pipeline, PipelineColumn, PipelineRun, PipelineStep};
 
 use crate::meta::Object;
+use crate::repair::code;
 use crate::schedule::Schedule;
 use crate::time::{self, Instant};
 use crate::verdict::{self, Verdict};
@@ -44,6 +45,7 @@ impl Run {
             changes: job.status.as_ref().map(|status| status.changes.clone()).unwrap_or_default(),
             start_time: job.status.as_ref().and_then(|status| status.start_time),
             end_time: job_state::ended_at(job).map(time::to_time),
+            code: code::version(job),
             ..PipelineRun::default()
         };
         Some(Run { at: verdict::scheduled_time(job)?, name: retry::known_as(job).to_owned(), cell })
@@ -51,6 +53,26 @@ impl Run {
 
     fn bare(at: Instant, name: String, verdict: JobVerdict, root_cause: Option<JobVerdict>) -> Run {
         Run { at, name, cell: PipelineRun { verdict: Some(verdict), root_cause, ..PipelineRun::default() } }
+    }
+
+    /// The run after this attempt, given what its `earlier` attempts have come to.
+    fn after(mut self, earlier: Option<Run>) -> Run {
+        let count = earlier.as_ref().map_or(0, |earlier| earlier.cell.attempts) + 1;
+        self.cell.attempts = count;
+        self.cell.attempt = count;
+        let Some(mut earlier) = earlier else { return self };
+        if !self.verdict().supersedes(earlier.verdict()) {
+            earlier.cell.attempts = count;
+            earlier.cell.cancelled_attempt = self.cell.verdict;
+            return earlier;
+        }
+        if !self.verdict().is_success() {
+            self.cell.earlier_success = match earlier.verdict() {
+                Verdict::Succeeded => earlier.cell.verdict,
+                _ => earlier.cell.earlier_success,
+            };
+        }
+        self
     }
 
     pub fn verdict(&self) -> Verdict {
@@ -67,15 +89,10 @@ impl Run {
 /// run in their order. Its status adds what is older than those, and the times without a Job.
 pub fn runs(cron_job: &CronJob, attempts: Vec<Run>, until: Instant, limit: usize) -> Vec<Run> {
     let mut runs: BTreeMap<(Instant, String), Run> = BTreeMap::new();
-    for mut attempt in attempts.into_iter().filter(|attempt| attempt.at <= until) {
+    for attempt in attempts.into_iter().filter(|attempt| attempt.at <= until) {
         let key = (attempt.at, attempt.name.clone());
         let earlier = runs.remove(&key);
-        let count = earlier.as_ref().map_or(0, |earlier| earlier.cell.attempts) + 1;
-        if let Some(earlier) = earlier.filter(|earlier| !attempt.verdict().supersedes(earlier.verdict())) {
-            attempt = earlier;
-        }
-        attempt.cell.attempts = count;
-        runs.insert(key, attempt);
+        runs.insert(key, attempt.after(earlier));
     }
     for record in cron_job.status.iter().flat_map(|status| &status.runs) {
         let Some(at) = cron_records::time_of(record).filter(|at| *at <= until) else { continue };
@@ -88,9 +105,9 @@ pub fn runs(cron_job: &CronJob, attempts: Vec<Run>, until: Instant, limit: usize
         let known = runs.get(&key);
         if known.is_none_or(|run| is_earlier(run) && cron_records::kind(record).supersedes(run.verdict())) {
             let verdict = JobVerdict { uid: String::new(), ..cron_records::verdict(cron_job, record) };
-            let mut run = Run::bare(at, record.name.clone(), verdict, record.root_cause.clone());
-            run.cell.attempts = known.map_or(0, |run| run.cell.attempts) + 1;
-            runs.insert(key, run);
+            let run = Run::bare(at, record.name.clone(), verdict, record.root_cause.clone());
+            let earlier = runs.remove(&key);
+            runs.insert(key, run.after(earlier));
         }
     }
     if let Ok(schedule) = Schedule::of(cron_job) {
@@ -239,6 +256,15 @@ pub fn grid_with_empty_columns(
     pipeline
 }
 
+/// Whether a run is known to have run something else than the step's current template.
+pub fn has_other_code(step: &PipelineStep, run: &PipelineRun) -> bool {
+    let has_run = run.verdict.as_ref().is_some_and(|verdict| {
+        matches!(Verdict::stored(verdict), Verdict::Succeeded | Verdict::Failed)
+            && verdict.reason != crate::why::reason::ACCEPTED
+    });
+    has_run && ((!run.code.is_empty() && run.code != step.code) || code::has_own_code(&run.changes))
+}
+
 fn step(cron_job: &CronJob) -> PipelineStep {
     let spec = cron_job.spec.as_ref();
     PipelineStep {
@@ -250,6 +276,7 @@ fn step(cron_job: &CronJob) -> PipelineStep {
         depends_on: dependency::cron_jobs(cron_job),
         health: cron_health::of(cron_job),
         runs: Vec::new(),
+        code: code::current_version(cron_job),
     }
 }
 

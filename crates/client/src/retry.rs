@@ -3,7 +3,9 @@
 use http::uri::PathAndQuery;
 use proto::batch_v1::{Job, JobList};
 use proto::raftsman_v1::{
+    BackfillCancelRequest, BackfillCancelResponse, BackfillList, BackfillListRequest, BackfillProgress,
     BackfillRequest, BackfillResponse, CronJobRunRequest, JobCancelRequest, JobRetryRequest, JobRetryWithRequest,
+    RetryPlan,
 };
 
 use crate::client::{Client, encode};
@@ -51,6 +53,38 @@ impl Client {
         Ok((created.items, warnings(&metadata)))
     }
 
+    /// Returns what [`Client::retry_job_with`] would do. Servers before release 0.5 do not implement this.
+    pub async fn plan_retry(&self, request: JobRetryWithRequest) -> Result<RetryPlan, Error> {
+        self.call(PathAndQuery::from_static("/raftsman.v1.JobService/PlanRetry"), request).await
+    }
+
+    /// Returns the latest backfills and reruns: all, the one of this name, or those of the CronJob of this name. Servers before
+    /// release 0.5 do not implement this.
+    pub async fn backfills(&self, namespace: &str, name: &str) -> Result<Vec<BackfillProgress>, Error> {
+        let request = BackfillListRequest { namespace: namespace.to_owned(), name: name.to_owned() };
+        let list: BackfillList =
+            self.call(PathAndQuery::from_static("/raftsman.v1.CronJobService/ListBackfills"), request).await?;
+        Ok(list.items)
+    }
+
+    /// Cancels the unfinished Jobs of a backfill or rerun. Servers before release 0.5 do not implement this.
+    pub async fn cancel_backfill(&self, request: BackfillCancelRequest) -> Result<BackfillCancelResponse, Error> {
+        // This request finds a server that responds.
+        self.cluster_version().await?;
+        self.call_patiently(PathAndQuery::from_static("/raftsman.v1.CronJobService/CancelBackfill"), request).await
+    }
+
+    /// For a request that can write thousands of Jobs, and stops if the client gives up.
+    async fn call_patiently<R: prost::Message + Default>(
+        &self,
+        path: PathAndQuery,
+        request: impl prost::Message,
+    ) -> Result<R, Error> {
+        let mut server = self.server();
+        server.call_timeout = std::time::Duration::from_secs(30 * 60);
+        self.call_on(&server, path, request).await
+    }
+
     /// Starts a manual run of a CronJob, and returns its Job and warnings. Servers before release 0.3 do not implement this.
     pub async fn run_cron_job(&self, request: CronJobRunRequest) -> Result<(Job, Vec<String>), Error> {
         let (path, mut created) = (PathAndQuery::from_static("/raftsman.v1.CronJobService/Run"), Job::default());
@@ -61,16 +95,12 @@ impl Client {
     /// Creates the Jobs of past scheduled times. Servers before release 0.3 do not implement this.
     pub async fn backfill(&self, request: BackfillRequest) -> Result<BackfillResponse, Error> {
         let path = PathAndQuery::from_static("/raftsman.v1.CronJobService/Backfill");
-        if !request.rerun {
-            return self.call(path, request).await;
-        }
         // This request also finds a server that responds.
-        let supported = api::cron_backfill::rerun::require_version(self.cluster_version().await?);
-        supported.map_err(|error| Error::Limit(error.to_string()))?;
-        // It can create thousands of Jobs, and stops if the client gives up.
-        let mut server = self.server();
-        server.call_timeout = std::time::Duration::from_secs(30 * 60);
-        self.call_on(&server, path, request).await
+        let version = self.cluster_version().await?;
+        if request.rerun {
+            api::cron_backfill::rerun::require_version(version).map_err(|error| Error::Limit(error.to_string()))?;
+        }
+        self.call_patiently(path, request).await
     }
 
     /// Makes this very Job fail, unless its result is already decided. Servers of release 0.1 return MethodNotAllowed.

@@ -121,6 +121,7 @@ const NEWER: &[&str] = &[
     "JobSpec.keepFailedPods",
     "JobSpec.requeueLimit",
     "JobStatus.restarts",
+    "JobStatus.skippedIndexes",
     "PodStatus.observedPing",
     "JobSpec.scheduling",
     "JobSpec.deadlineSignal",

@@ -76,6 +76,7 @@ const SERVICES: Layers = &[
     &["lineage"],
     &[
         "advertiser",
+        "backfills",
         "certificates",
         "cron_runs",
         "encryption",

@@ -178,6 +178,8 @@ types! {
     AncestorRunning { counts_nodes: false },
     /// The Job was deleted before it had finished.
     Deleted { counts_nodes: false },
+    /// An attempt of a rerun was cancelled before it started.
+    Withdrawn { counts_nodes: false },
     /// Counts the Pods that have lost data.
     AffectedPods { counts_nodes: false },
 

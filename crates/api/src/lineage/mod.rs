@@ -95,6 +95,14 @@ pub fn kept(job: &Job) -> Option<JobLineage> {
     Some(JobLineage { origin, inputs, ..JobLineage::default() })
 }
 
+/// Adjusts the lineage of a retry that repeats some indexes. Its results are a new version for those who read them by index.
+/// The tasks that it keeps have read nothing that changes in the dependencies that `renewed` returns, which repeat the same indexes.
+pub(crate) fn forget_repeated<'a>(retry: &mut Job, renewed: impl Fn(&str) -> Option<&'a Job>) {
+    let Some(kept) = retry.status.as_mut().and_then(|status| status.lineage.as_mut()) else { return };
+    kept.origin.clear();
+    kept.inputs.retain(|input| !renewed(&input.name).is_some_and(|parent| is_from(input, &identity(parent))));
+}
+
 /// Sets `known.version` when Pods first get something from `parent`, unless `known.uid` says the same. `before` is the previous
 /// value of `known`.
 pub fn record(

@@ -43,10 +43,10 @@ impl Attempt {
         }
     }
 
-    fn renewal(&self, namespace: &str) -> Command {
+    fn renewal(&self, namespace: &str, latest: bool) -> Command {
         let Some(cron_job) = &self.recorded_by else {
             let retry = Command::on("raftsman job retry", &self.job, namespace);
-            return retry.flag("--uid", &self.lineage.uid).words("--rerun");
+            return retry.flag("--uid", &self.lineage.uid).words("--rerun").words(if latest { "--latest" } else { "" });
         };
         match cron_run::time_in(&self.job).map(time::rfc3339) {
             Some(at) => Command::backfill(cron_job, namespace, &at, &at).words("--rerun"),
@@ -69,10 +69,14 @@ pub fn add_record(attempts: &mut Vec<Attempt>, cron_job: &str, run: &CronJobRun)
 /// Returns the finished attempts of a name, given also its CronJob or "". Those that ended in the same second are in order.
 type Source<'a> = Box<dyn FnMut(&str, &str) -> Vec<Attempt> + 'a>;
 
+/// Whether an attempt of this CronJob is renewed with the current template.
+type TakesTemplate<'a> = Box<dyn Fn(&Attempt, &str) -> bool + 'a>;
+
 /// Judges the results of one namespace, each at most once.
 pub struct Resolver<'a> {
     namespace: &'a str,
     source: Source<'a>,
+    takes_template: TakesTemplate<'a>,
     /// The [`standing`] attempts of each name.
     attempts: HashMap<String, Vec<Attempt>>,
     /// The names whose latest success is outdated.
@@ -81,14 +85,26 @@ pub struct Resolver<'a> {
 
 impl<'a> Resolver<'a> {
     pub fn new(namespace: &'a str, source: impl FnMut(&str, &str) -> Vec<Attempt> + 'a) -> Resolver<'a> {
-        Resolver { namespace, source: Box::new(source), attempts: HashMap::new(), outdated: HashMap::new() }
+        Resolver {
+            namespace,
+            source: Box::new(source),
+            takes_template: Box::new(|_, _| true),
+            attempts: HashMap::new(),
+            outdated: HashMap::new(),
+        }
+    }
+
+    /// Decides which runs of CronJobs are renewed with `--latest`. By default, all are.
+    #[must_use]
+    pub fn renewing_with(self, takes_template: impl Fn(&Attempt, &str) -> bool + 'a) -> Resolver<'a> {
+        Resolver { takes_template: Box::new(takes_template), ..self }
     }
 
     /// Why the latest success of the Job `name` and its retries is outdated, if it is. `cron_job` owns it, or is empty.
     pub fn outdated(&mut self, name: &str, cron_job: &str) -> Option<Outdated> {
         enum Step {
             Load(String, String),
-            Judge(String),
+            Judge(String, String),
         }
         // Depth first without recursion, because a chain can be long. Reused names can form a cycle.
         let mut stack = vec![Step::Load(name.to_owned(), cron_job.to_owned())];
@@ -97,19 +113,21 @@ impl<'a> Resolver<'a> {
                 Step::Load(name, _) if self.attempts.contains_key(&name) => {}
                 Step::Load(name, cron_job) => {
                     let attempts = standing((self.source)(&name, &cron_job));
-                    stack.push(Step::Judge(name.clone()));
+                    stack.push(Step::Judge(name.clone(), cron_job));
                     let inputs = attempts.first().into_iter().flat_map(|success| &success.lineage.inputs);
                     stack.extend(inputs.map(|input| Step::Load(input.name.clone(), input.cron_job.clone())));
                     self.attempts.insert(name, attempts);
                 }
-                Step::Judge(name) => self.outdated.extend(self.judge(&name).map(|outdated| (name, outdated))),
+                Step::Judge(name, cron_job) => {
+                    self.outdated.extend(self.judge(&name, &cron_job).map(|outdated| (name, outdated)));
+                }
             }
         }
         self.outdated.get(name).cloned()
     }
 
     /// Its inputs have been judged.
-    fn judge(&self, name: &str) -> Option<Outdated> {
+    fn judge(&self, name: &str, cron_job: &str) -> Option<Outdated> {
         let success = self.attempts[name].first()?;
         let (job, inputs) = (&success.job, &success.lineage.inputs);
         let describe = |input: &JobInput, reason: &str, verb: &str, state: &str, renewal: Outdated| {
@@ -129,8 +147,11 @@ impl<'a> Resolver<'a> {
             let current = &self.attempts[&input.name];
             !current.is_empty() && !current.iter().any(|attempt| attempt.has_provided(input))
         })?;
+        let latest =
+            success.recorded_by.is_some() || (!cron_job.is_empty() && (self.takes_template)(success, cron_job));
         let renewal = Outdated {
-            command: success.renewal(self.namespace).line().to_owned(),
+            latest,
+            command: success.renewal(self.namespace, latest).line().to_owned(),
             rerun_job: job.clone(),
             rerun_uid: if success.recorded_by.is_none() { success.lineage.uid.clone() } else { String::new() },
             ..Outdated::default()
@@ -192,6 +213,6 @@ pub fn next_step(outdated: &Outdated) -> String {
 pub fn to_json(it: &Outdated) -> Value {
     json!({
         "job": it.job, "input": it.input, "reason": it.reason, "message": it.message, "command": it.command,
-        "rerunJob": it.rerun_job, "rerunUid": it.rerun_uid,
+        "rerunJob": it.rerun_job, "rerunUid": it.rerun_uid, "latest": it.latest,
     })
 }

@@ -48,9 +48,10 @@ impl<J: Borrow<Job>> Run<J> {
         self.attempts
     }
 
-    /// The attempt that was created last.
+    /// The attempt that was created last. A withdrawn one counts only if there is no other.
     pub fn latest(&self) -> &Job {
-        self.attempts().next_back().expect("a run has an attempt")
+        let counted = self.attempts().rfind(|job| !crate::rerun::is_withdrawn(job));
+        counted.or(self.attempts().next_back()).expect("a run has an attempt")
     }
 
     /// The attempt whose verdict is that of the run: the latest one, unless it was cancelled and leaves an earlier result in place.
@@ -119,6 +120,7 @@ fn has_started(job: &Job) -> bool {
 /// Whether the `later` attempt takes the place of the `earlier` one.
 fn supersedes(later: &Job, earlier: &Job) -> bool {
     match (Verdict::ended(later), Verdict::ended(earlier)) {
+        _ if crate::rerun::is_withdrawn(later) => false,
         (Some(later), Some(earlier)) => later.supersedes(earlier),
         _ => true,
     }
@@ -193,7 +195,9 @@ fn continued<J: Borrow<Job>>(runs: &[Run<J>], namesakes: &[usize], job: &Job) ->
 pub fn named<J: Borrow<Job>>(jobs: impl IntoIterator<Item = J>, name: &str) -> Option<Run<J>> {
     let has_name = |job: &J| retry::known_as(job.borrow()) == name && !retry::is_name_reused(job.borrow());
     let runs = group(jobs.into_iter().filter(has_name));
-    runs.into_iter().max_by_key(|run| (run.latest().created_at(), run.has_first_attempt()))
+    runs.into_iter().max_by_key(|run| {
+        (!crate::rerun::is_withdrawn(run.latest()), run.latest().created_at(), run.has_first_attempt())
+    })
 }
 
 /// The run of the Job with this UID, whichever Job has its name now.
@@ -221,7 +225,7 @@ pub fn superseded<'a>(selected: impl IntoIterator<Item = &'a Job>) -> HashSet<St
 pub fn of_cron_job<J: Borrow<Job>>(runs: &[Run<J>], wanted: Wanted) -> Option<&Job> {
     let newest_first = || runs.iter().rev();
     match wanted {
-        Wanted::Finished => newest_first().find(|run| run.attempts().any(is_finished)).map(Run::standing),
+        Wanted::Finished => newest_first().find_map(|run| standing(run.attempts().filter(|job| is_finished(job)))),
         Wanted::Started => newest_first()
             .find_map(|run| standing(run.attempts().filter(|job| has_started(job))))
             .or_else(|| runs.last().map(Run::latest)),

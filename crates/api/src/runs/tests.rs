@@ -119,6 +119,8 @@ fn runs_are_ordered_by_scheduled_time_and_manual_ones_by_creation() {
     jobs = vec![of_cron(job("c-10", 600, "Complete")), of_cron(job("c-1", 610, "Error"))];
     jobs.push(of_cron(job("c-1-r1", 620, "Complete")));
     assert_eq!(meant(&jobs), "c-10 c-10 c-10");
+    let with_rerun = [jobs.clone(), vec![of_cron(job("c-10-r1", 625, "Waiting"))]].concat();
+    assert_eq!(meant(&with_rerun), "c-10 c-10 c-10-r1");
     jobs.push(annotated(of_cron(job("try-2", 630, "Complete")), cron_run::INSTANTIATE, "manual"));
     assert_eq!(meant(&jobs), "try-2 try-2 try-2");
     jobs.push(of_cron(job("c-12", 720, "Waiting")));

@@ -108,7 +108,7 @@ pub fn with_causes(job: &Job, now: Instant) -> (Why, Vec<Cause>) {
 /// `lead`: the most relevant failure of the Job's Pods.
 fn with_lead(job: &Job, now: Instant, lead: Option<Finding>) -> (Why, Vec<Cause>) {
     let found = match JobState::of(job) {
-        JobState::Complete | JobState::Succeeding => Finding::default(),
+        state @ (JobState::Complete | JobState::Succeeding) => result::succeeded(job, state),
         state @ (JobState::Failed | JobState::Failing) => result::failed(job, state, lead),
         JobState::Terminating => result::terminating(job),
         JobState::Suspended => waiting::suspended(job),

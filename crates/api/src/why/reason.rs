@@ -159,7 +159,13 @@ reasons! {
     POD_FAILURE_POLICY = "PodFailurePolicy" { passes: false, node: true, turn: false },
     DEPENDENCY_FAILED = "DependencyFailed" { passes: false, node: false, turn: false },
     CANCELLED = "Cancelled" { passes: false, node: false, turn: false },
+    /// An attempt of a rerun; the Job's condition says Cancelled.
+    CANCELLED_BEFORE_START = "CancelledBeforeStart" { passes: false, node: false, turn: false },
     REPLACED = "Replaced" { passes: false, node: false, turn: false },
+    /// The Job has succeeded without a Pod, because a person has done its work.
+    ACCEPTED = "Accepted" { passes: false, node: false, turn: false },
+    /// The Job has succeeded without some of its indexes.
+    INDEXES_SKIPPED = "IndexesSkipped" { passes: false, node: false, turn: false },
 }
 
 // Of `failedCheck` in a container's status.

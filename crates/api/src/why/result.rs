@@ -6,6 +6,7 @@ use super::commands::{self, logs, retry};
 use super::{Finding, failure, pod_spec, reason, upstream, usage, waiting};
 use crate::advice::Command;
 use crate::cause::{CauseType, Diagnosed};
+use crate::cron_backfill::progress;
 use crate::job_state::{self, JobState};
 use crate::meta::Object;
 use crate::quantity::Quantity;
@@ -15,6 +16,19 @@ use crate::{job_demand, queue, text};
 const INDEXES_MAX: usize = 60;
 /// Further causes that a line names.
 const ALSO_MAX: usize = 2;
+
+/// Empty unless a person has waived some of the work. `state`: Succeeding or Complete.
+pub(super) fn succeeded(job: &Job, state: JobState) -> Finding {
+    let Some(status) = &job.status else { return Finding::default() };
+    if let Some(accepted) = state.condition(status).filter(|end| end.reason == reason::ACCEPTED) {
+        return Finding::new(reason::ACCEPTED, &accepted.message, "");
+    }
+    if status.skipped_indexes.is_empty() {
+        return Finding::default();
+    }
+    let line = format!("completed without the skipped indexes {}", text::line(&status.skipped_indexes, INDEXES_MAX));
+    Finding::new(reason::INDEXES_SKIPPED, line, "")
+}
 
 /// `state`: Failing or Failed. `lead`: the most relevant failure of its Pods.
 pub(super) fn failed(job: &Job, state: JobState, lead: Option<Finding>) -> Finding {
@@ -26,6 +40,17 @@ pub(super) fn failed(job: &Job, state: JobState, lead: Option<Finding>) -> Findi
     let (indexes, typed) = (failed_indexes(status), condition.diagnosis());
     let also = further_causes(job, status, lead.is_some());
     let mut cause = match (why, lead) {
+        ("Cancelled", _) if typed.has(CauseType::Withdrawn) => {
+            let step = "The earlier result stands. To run it after all, repeat the command that created it.";
+            return Finding::new(reason::CANCELLED_BEFORE_START, message, step).because(&typed);
+        }
+        ("Cancelled", _) if job.annotation(crate::rerun::ANNOTATION).is_some() && progress::name_of(job).is_some() => {
+            let step = format!(
+                "To resume its rerun, with the steps that follow it, repeat that command. To run only this Job, use {}.",
+                retry(job)
+            );
+            return Finding::new(why, message, step).because(&typed);
+        }
         ("Cancelled", _) => {
             return Finding::new(why, message, format!("Run it again with {}.", retry(job))).because(&typed);
         }
@@ -47,6 +72,7 @@ pub(super) fn failed(job: &Job, state: JobState, lead: Option<Finding>) -> Findi
                 lead = lead.because(&typed);
             }
             lead.next_step += &repair(job, &lead.reason, &also);
+            lead.next_step += &correct_rows(job, &lead.reason);
             lead
         }
         // With IndexComplete, indexes fail without a Pod.
@@ -83,6 +109,17 @@ fn further_causes<'a>(job: &'a Job, status: &'a JobStatus, has_lead: bool) -> Ve
     all
 }
 
+/// A sentence, with a leading space, for a sweep whose task may have failed because of its row.
+fn correct_rows(job: &Job, lead: &str) -> String {
+    let is_invalid = failure::causes(job).take(1).any(|group| group.diagnosis().has(CauseType::InvalidParameters));
+    if crate::repair::rows::table(job).is_none() || !(is_invalid || lead == reason::ERROR) {
+        return String::new();
+    }
+    " If a row is wrong, give the retry the corrected table with the sweep's --each flags, or give up its task with \
+     --skip-index."
+        .to_owned()
+}
+
 /// The sentence that follows the remedy for the leading cause.
 fn repair(job: &Job, lead: &str, also: &[&JobFailure]) -> String {
     let more_memory = |group: &JobFailure| {
@@ -108,7 +145,7 @@ fn repair(job: &Job, lead: &str, also: &[&JobFailure]) -> String {
         (_, None) if commands::takes_template(job) => {
             format!(" Then run {}, which uses the CronJob's current template.", retry(job).words(&fix))
         }
-        // A retry keeps the table.
+        // `correct_rows` has the advice.
         _ if failure::causes(job).take(1).any(|it| it.diagnosis().has(CauseType::InvalidParameters)) => String::new(),
         // A retry cannot change the command or the Pod's own deadline.
         _ if (lead == reason::START_ERROR || is_setup) && !fix.is_empty() => {

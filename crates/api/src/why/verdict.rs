@@ -121,7 +121,7 @@ impl Verdict {
     /// Whether this verdict of a later attempt takes the place of `earlier`. Cancelling one neither repairs a failure
     /// nor undoes a success.
     pub fn supersedes(self, earlier: Verdict) -> bool {
-        self != Verdict::Cancelled || !(earlier.is_failure() || earlier == Verdict::Succeeded)
+        self != Verdict::Cancelled || !(earlier.is_failure() || earlier.is_success())
     }
 }
 
@@ -194,11 +194,12 @@ pub fn is_paused_or_unknown(run: &JobVerdict) -> bool {
         && [cron_gaps::SUSPENDED, cron_records::NOT_FOUND].contains(&run.reason.as_str())
 }
 
-/// Whether the Job's failure handlers run. They do not if it was skipped, or if its root cause is paused or unknown.
+/// Whether the Job's failure handlers run. They do not if it was skipped or withdrawn, or if its root cause is paused or unknown.
 pub fn has_failed(job: &Job) -> bool {
     JobState::of(job) == JobState::Failed
         && Verdict::ended(job) != Some(Verdict::Skipped)
         && !root_cause(job).is_some_and(is_paused_or_unknown)
+        && !crate::rerun::is_withdrawn(job)
 }
 
 /// The root cause of a Job whose dependency `on` is not met by `parent`, which is `None` if nothing is known of it.

@@ -45,8 +45,8 @@ fn requests(method: &MethodDescriptor, namespace: &str, name: &str) -> Expected 
         ]),
         (_, "Get" | "Delete") if is_kind => Denied(vec![named]),
         ("CronJobService", "Backfill") => Denied(vec![json!({"namespace": namespace, "cron_jobs": [name]})]),
-        ("JobService", "Retry" | "RetryWith" | "Cancel" | "Follow")
-        | ("CronJobService", "Run")
+        ("JobService", "Retry" | "RetryWith" | "PlanRetry" | "Cancel" | "Follow")
+        | ("CronJobService", "Run" | "ListBackfills" | "CancelBackfill")
         | ("ExplainService", "Explain")
         | ("PodService", "Peers")
         | ("ServiceAccountService", "CreateToken") => Denied(vec![named]),

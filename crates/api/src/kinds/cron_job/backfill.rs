@@ -3,7 +3,9 @@
 //! All Jobs are created at once, and the CronJob controller lets them start in order.
 
 mod executor;
+pub mod progress;
 pub mod rerun;
+pub mod resume;
 mod successes;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -13,6 +15,8 @@ use proto::batch_v1::{CronJob, CronJobRun, Job, JobDependency};
 use proto::raftsman_v1::BackfillRequest;
 
 pub use self::executor::{Cluster, Executor, Outcome};
+use self::progress::Attempts;
+use self::resume::{Namespace, Planner, Renewed};
 use super::{run, slot};
 use crate::advice::Command;
 use crate::job_state::JobState;
@@ -150,13 +154,35 @@ pub fn plan(
     version: u32,
     total_max: usize,
 ) -> Result<Vec<Step>, Error> {
-    let (existing, mut repeated, mut steps) = (retry::by_name(jobs), HashSet::new(), Vec::new());
+    let namespace = Namespace {
+        cron_jobs: &BTreeMap::new(),
+        jobs,
+        attempts: &Attempts::default(),
+        outdated: &HashSet::new(),
+        cluster_version: version,
+    };
+    plan_with(&Planner::new(&namespace, ""), cron_jobs, request, now, total_max)
+}
+
+fn plan_with(
+    planner: &Planner<'_>,
+    cron_jobs: Vec<CronJob>,
+    request: &BackfillRequest,
+    now: Instant,
+    total_max: usize,
+) -> Result<Vec<Step>, Error> {
+    let existing = &planner.existing;
+    let mut repeated = Renewed::new();
+    let mut steps = Vec::new();
     let parallelism = usize::try_from(request.parallelism.max(1)).unwrap_or(usize::MAX);
     for cron_job in order::upstream_first(cron_jobs) {
         let schedule = schedule_of(&cron_job)?;
         let (from, to) = range(request, &schedule, now)?;
         let succeeded = successes::of(&cron_job, &schedule);
         let decide = |job: Job| {
+            if let Some(run) = planner.continue_backfill(&job, &repeated, request.skip_succeeded) {
+                return run;
+            }
             let success =
                 succeeded.get(job.name()).filter(|it| **it == job.name() || !existing.contains_key(job.name()));
             if let Some(name) = success.filter(|_| request.skip_succeeded) {
@@ -165,7 +191,7 @@ pub fn plan(
             let has_succeeded = success.is_some();
             let (action, job) = match existing.get(job.name()).copied() {
                 None => (Action::Create, job),
-                Some(old) if retry::blockers(old).iter().any(|name| repeated.contains(name)) => {
+                Some(old) if retry::blockers(old).iter().any(|name| repeated.contains_key(name)) => {
                     (Action::Retry, old.clone())
                 }
                 Some(old) if needs_retry(old) => (Action::Failed, old.clone()),
@@ -176,9 +202,9 @@ pub fn plan(
         let new = new_jobs(&cron_job, &schedule, (from, to.min(now)), parallelism)?;
         let mut runs: Vec<Run> = new.into_iter().map(decide).collect();
         let again = runs.iter().filter(|run| matches!(run.action, Action::Create | Action::Retry));
-        repeated.extend(again.map(|run| retry::known_as(&run.job).to_owned()));
+        repeated.extend(again.map(|run| (retry::known_as(&run.job).to_owned(), None)));
         pin_dependencies(&mut runs, &cron_job, &steps);
-        if version < slot::SINCE {
+        if planner.namespace.cluster_version < slot::SINCE {
             chain(&mut runs, parallelism);
         }
         steps.push(Step { cron_job, range: (from, to), runs });
@@ -223,11 +249,12 @@ fn pin_dependencies(runs: &mut [Run], cron_job: &CronJob, steps: &[Step]) {
 }
 
 /// Adds the successes that only the Job history knows to `status.runs`, which may hold only 20. `history` has the name of
-/// each recorded attempt's run and whether it succeeded, oldest first.
+/// each recorded attempt's run and whether it succeeded, oldest first and without the cancelled ones.
 pub fn add_successes(cron_job: &mut CronJob, history: Vec<(String, bool)>) {
     let mut latest: BTreeMap<String, bool> = BTreeMap::new();
     latest.extend(history);
     let runs = &mut cron_job.status.get_or_insert_default().runs;
+    runs.retain(|run| !super::records::is_withdrawn(run));
     for run in &*runs {
         latest.remove(&run.name);
     }

@@ -73,7 +73,8 @@ pub fn remember(runs: &mut Vec<CronJobRun>, job: &Job, version: u32) {
     };
     if is_later {
         let mut new = CronJobRun { changed: known.changed, ..record() };
-        if kind(known) == Verdict::Succeeded && !kind(&new).supersedes(Verdict::Succeeded) {
+        let keeps_success = kind(known) == Verdict::Succeeded && !kind(&new).supersedes(Verdict::Succeeded);
+        if keeps_success || crate::rerun::is_withdrawn(job) {
             // The time tells `has_seen` that the cancelled attempt may be deleted.
             new = CronJobRun { finish_time: new.finish_time, ..known.clone() };
         } else if known.verdict.is_some() && !kind(&new).supersedes(kind(known)) {
@@ -211,13 +212,18 @@ pub fn recall(cron_job: &CronJob, name: &str) -> Option<Job> {
 
 /// Whether the CronJob's status has a record of this run.
 pub fn has_record(cron_job: &CronJob, name: &str) -> bool {
-    cron_job.status.iter().flat_map(|status| &status.runs).any(|run| run.name == name)
+    cron_job.status.iter().flat_map(|status| &status.runs).any(|run| run.name == name && !is_withdrawn(run))
+}
+
+/// Whether the record is of a withdrawn attempt. It says nothing about the earlier attempts, whose record had been dropped.
+pub(super) fn is_withdrawn(run: &CronJobRun) -> bool {
+    run.verdict.as_ref().is_some_and(|verdict| verdict.reason == crate::why::reason::CANCELLED_BEFORE_START)
 }
 
 /// Whether the record of this Job's run is that of another attempt, which finished later, or is a success that
 /// outlasts this Job's cancellation before the time `asked`.
 pub fn outranks(cron_job: &CronJob, job: &Job, asked: Option<Instant>) -> bool {
-    let mut runs = cron_job.status.iter().flat_map(|status| &status.runs);
+    let mut runs = cron_job.status.iter().flat_map(|status| &status.runs).filter(|run| !is_withdrawn(run));
     runs.find(|run| run.name == retry::known_as(job)).is_some_and(|run| {
         let stands = kind(run) == Verdict::Succeeded && Verdict::ended(job) == Some(Verdict::Cancelled);
         run.lineage.as_ref().is_some_and(|it| it.uid != job.uid())

@@ -135,10 +135,12 @@ pub fn time_in(name: &str) -> Option<Instant> {
 
 fn job(cron_job: &CronJob, name: String, (annotation, value): (&str, String)) -> Job {
     let template = cron_job.spec.as_ref().and_then(|spec| spec.job_template.clone()).unwrap_or_default();
-    let ObjectMeta { labels, mut annotations, .. } = template.metadata.unwrap_or_default();
+    let ObjectMeta { mut labels, mut annotations, .. } = template.metadata.unwrap_or_default();
     annotations.insert(annotation.to_owned(), value);
     // A template that was copied from a retry has this one. It would relate the reruns of a backfill to that retry's Job.
     annotations.remove(crate::retry::FIRST_ATTEMPT);
+    annotations.remove(crate::rerun::ANNOTATION);
+    super::backfill::progress::remove_from(&mut labels);
     let metadata = ObjectMeta {
         name,
         namespace: cron_job.namespace().to_owned(),

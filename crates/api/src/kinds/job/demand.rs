@@ -59,7 +59,10 @@ impl Work {
         let parallelism = spec.parallelism.unwrap_or(1);
         let both = |count: i32| (count, count);
         let (runnable, possible) = match spec.completions {
-            Some(completions) if is_indexed(spec) => open(completions, dependencies, &status.dependencies, settled),
+            Some(completions) if is_indexed(spec) => {
+                let settled = settled.union(&Indexes::known(&status.skipped_indexes, completions));
+                open(completions, dependencies, &status.dependencies, &settled)
+            }
             Some(completions) => both(completions.saturating_sub(succeeded)),
             // After its first success, a work queue gets new Pods only to finish what was interrupted.
             None if succeeded > 0 && has_lost_workers(status) => both(parallelism.saturating_sub(succeeded).max(1)),

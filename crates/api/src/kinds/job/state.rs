@@ -10,7 +10,7 @@ use crate::cause::{CauseType, Diagnosis};
 use crate::dependency::{self, STATE_WAITING};
 use crate::meta::Object;
 use crate::time::{self, Instant};
-use crate::{condition, cron_slot};
+use crate::{condition, cron_slot, rerun};
 
 /// The finalizer that holds a Pod until its Job has counted it.
 pub const JOB_TRACKING: &str = "batch.kubernetes.io/job-tracking";
@@ -139,12 +139,16 @@ pub fn stopping_propagation(job: &Job) -> &'static str {
 
 /// Makes the Job fail, unless its result is already decided. Returns whether that changed it.
 pub fn cancel(job: &mut Job, now: Instant) -> bool {
+    let withdrawal = rerun::can_withdraw(job).then(|| rerun::diagnosis("The Job was cancelled before it started"));
     let status = job.status.get_or_insert_default();
     let ends = [JobState::Succeeding, JobState::Failing, JobState::Complete, JobState::Failed];
     if ends.iter().any(|end| end.condition(status).is_some()) {
         return false;
     }
-    let cancelled = condition::job(JobState::Failing.word(), true, "Cancelled", "The Job was cancelled", now);
+    let cancelled = match withdrawal {
+        None => condition::job(JobState::Failing.word(), true, "Cancelled", "The Job was cancelled", now),
+        Some(why) => condition::diagnosed(JobState::Failing.word(), true, "Cancelled", &why, now),
+    };
     condition::set(&mut status.conditions, cancelled, now)
 }
 
@@ -166,6 +170,10 @@ pub fn end_by_deletion(job: &Job, now: Instant) -> JobCondition {
     let failed = JobState::Failed.word();
     match replacement(job) {
         Some(replaced) => condition::job(failed, true, REPLACED, &replaced.message, now),
+        None if rerun::is_withdrawn(job) || rerun::can_withdraw(job) => {
+            let why = rerun::diagnosis("The Job was deleted before it started").with(CauseType::Deleted);
+            condition::diagnosed(failed, true, "Cancelled", &why, now)
+        }
         None => {
             let why = Diagnosis::new("The Job was deleted before it finished", CauseType::Deleted);
             condition::diagnosed(failed, true, "Cancelled", &why, now)

@@ -19,6 +19,7 @@ pub fn of(job: &Job) -> JobSummary {
         outputs: status.outputs.clone(),
         outputs_left_out: status.outputs_left_out,
         results_id: if status.succeeded > 0 { status.results_id.clone() } else { String::new() },
+        skipped_indexes: status.skipped_indexes.clone(),
     }
 }
 
@@ -30,7 +31,7 @@ pub fn drop_outputs(summary: &mut JobSummary) {
 
 /// A Job that stands in for a deleted one. `result` is Complete or Failed.
 pub fn stand_in(name: &str, result: &str, reason: &str, summary: JobSummary) -> Job {
-    let JobSummary { completions, completed_indexes, outputs, outputs_left_out, results_id } = summary;
+    let JobSummary { completions, completed_indexes, outputs, outputs_left_out, results_id, skipped_indexes } = summary;
     let conditions = vec![condition::job(result, true, reason, "", Instant::default())];
     let indexed = |_| JobSpec { completions, completion_mode: Some(INDEXED.to_owned()), ..Default::default() };
     Job {
@@ -42,6 +43,7 @@ pub fn stand_in(name: &str, result: &str, reason: &str, summary: JobSummary) -> 
             outputs,
             outputs_left_out,
             results_id,
+            skipped_indexes,
             ..Default::default()
         }),
     }

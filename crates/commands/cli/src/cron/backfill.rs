@@ -1,11 +1,12 @@
 //! `raftsman cron backfill`: the Jobs of times that have passed.
 //!
 //! The command creates the Jobs itself. So it works with servers of any release, and can fill a queue in several portions.
-//! A rerun is left to the server, because only it can create new attempts.
+//! A rerun, and a backfill that is resumed, are left to the server, because only it can create new attempts.
 
 use std::collections::BTreeMap;
 
-use api::cron_backfill::{self, Action, Cluster, Executor, Outcome, Run, Step};
+use api::advice::Command;
+use api::cron_backfill::{self, Action, Cluster, Executor, Outcome, Run, Step, progress, resume};
 use api::meta::Object;
 use api::schedule::Schedule;
 use api::time::Instant;
@@ -16,7 +17,9 @@ use client::{Client, ListOptions};
 use exit_code::Failure;
 use proto::batch_v1::{CronJob, Job};
 use proto::meta_v1::ObjectMeta;
-use proto::raftsman_v1::{BackfillRequest, BackfillRun, BackfillStep, HistoryListRequest, JobRetryWithRequest};
+use proto::raftsman_v1::{
+    BackfillRequest, BackfillResponse, BackfillRun, BackfillStep, HistoryListRequest, JobRetryWithRequest,
+};
 
 use super::chain;
 use crate::connection::print_warning;
@@ -42,6 +45,9 @@ pub struct BackfillArgs {
     /// Run the range again with the current templates, even if its Jobs exist, along with all CronJobs that depend on it
     #[arg(long)]
     rerun: bool,
+    /// Start over, instead of resuming an unfinished backfill of the same CronJobs and range
+    #[arg(long)]
+    restart: bool,
 }
 
 impl BackfillArgs {
@@ -52,6 +58,7 @@ impl BackfillArgs {
             parallelism: self.parallel.into(),
             skip_succeeded: self.skip_succeeded,
             rerun: self.rerun,
+            restart: self.restart,
             ..BackfillRequest::default()
         }
     }
@@ -61,17 +68,82 @@ pub async fn run(args: BackfillArgs) -> Result<(), Failure> {
     let (targets, report) = args.action.start::<Job>().await?;
     let mut report = report.always_list();
     let Some(session) = targets.first().map(|target| &target.session) else { return report.finish(Ok(())) };
-    let executor = Executor::new(Remote { client: &session.client, args: &args, is_dry_run: report.is_dry_run });
-    let mut cron_jobs = chain::read_all(&targets).await?;
-    if args.rerun {
-        let end = rerun(&session.client, cron_jobs, &args, &mut report).await;
-        return report.finish(end);
-    }
-    executor.read_history(&mut cron_jobs).await?;
-    let steps = plan(&session.client, cron_jobs, &args).await?;
-    let mut backfill = Backfill { executor, report: &mut report, has_created: false };
-    let end = backfill.all(steps, args.parallel.into()).await;
+    let cron_jobs = chain::read_all(&targets).await?;
+    let end = backfill(&session.client, cron_jobs, &args, &mut report).await;
     report.finish(end)
+}
+
+async fn backfill(
+    client: &Client,
+    cron_jobs: Vec<CronJob>,
+    args: &BackfillArgs,
+    report: &mut Report<Job>,
+) -> Result<(), Failure> {
+    let mut own = Vec::new();
+    let mut previews = BTreeMap::new();
+    let mut for_server = Vec::new();
+    for (namespace, cron_jobs) in by_namespace(cron_jobs) {
+        let names = cron_jobs.iter().map(|cron_job| cron_job.name().to_owned()).collect();
+        let request = BackfillRequest { namespace: namespace.clone(), cron_jobs: names, ..args.request() };
+        let preview = if args.rerun { None } else { Some(preview(client, &request).await?) };
+        match preview.filter(|preview| !preview.resumed) {
+            Some(preview) => {
+                own.extend(cron_jobs);
+                previews.insert(namespace, preview);
+            }
+            None => for_server.push(request),
+        }
+    }
+    let executor = Executor::new(Remote { client, args, is_dry_run: report.is_dry_run });
+    executor.read_history(&mut own).await?;
+    let mut steps = plan(client, own, args).await?;
+    for (namespace, preview) in previews.iter().filter(|(_, preview)| !preview.name.is_empty()) {
+        let runs = steps.iter_mut().flat_map(|step| &mut step.runs);
+        let mut new =
+            Vec::from_iter(runs.filter(|run| run.action == Action::Create && run.job.namespace() == namespace));
+        new.iter_mut().for_each(|run| progress::add_to(&mut run.job, &preview.name));
+        progress::mark_last(new.into_iter().map(|run| &mut run.job), &preview.name);
+    }
+    for request in for_server {
+        on_server(client, request, report).await?;
+    }
+    let mut backfill = Backfill { executor, report, has_created: false };
+    backfill.all(steps, args.parallel.into()).await?;
+    for (namespace, preview) in previews.iter().filter(|(_, preview)| !preview.plan.is_empty()) {
+        conclude(preview, namespace, backfill.report.is_dry_run);
+    }
+    Ok(())
+}
+
+/// The server's name and plan for a backfill that this command carries out. The server also rejects
+/// what the command can still do in portions, or with fewer permissions.
+async fn preview(client: &Client, request: &BackfillRequest) -> Result<BackfillResponse, Failure> {
+    if client.cluster_version().await? < api::repair::SINCE {
+        return Ok(BackfillResponse::default());
+    }
+    match client.backfill(BackfillRequest { dry_run: vec!["All".to_owned()], ..request.clone() }).await {
+        Ok(response) => Ok(response),
+        Err(error) if matches!(error.reason(), "Forbidden" | "BadRequest" | "Invalid" | "TooManyRequests") => {
+            Ok(BackfillResponse { name: progress::first_name(request), ..BackfillResponse::default() })
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Prints the plan of a dry run, or else how to follow the backfill, and the server's warnings.
+fn conclude(response: &BackfillResponse, namespace: &str, is_dry_run: bool) {
+    if is_dry_run {
+        crate::workload::plan::print(&response.plan);
+    } else if !response.name.is_empty() && !response.plan.is_empty() {
+        let command = |words| Command::on(words, &response.name, namespace);
+        let follow = format!(
+            "{} shows the progress, and {} stops it.",
+            command("raftsman cron backfills"),
+            command("raftsman cron cancel")
+        );
+        eprintln!("{}", exit_code::output::advice(&follow));
+    }
+    delivery::warn(&response.warnings);
 }
 
 fn by_namespace(cron_jobs: Vec<CronJob>) -> BTreeMap<String, Vec<CronJob>> {
@@ -82,45 +154,45 @@ fn by_namespace(cron_jobs: Vec<CronJob>) -> BTreeMap<String, Vec<CronJob>> {
     namespaces
 }
 
-async fn rerun(
-    client: &Client,
-    cron_jobs: Vec<CronJob>,
-    args: &BackfillArgs,
-    report: &mut Report<Job>,
-) -> Result<(), Failure> {
-    for (namespace, cron_jobs) in by_namespace(cron_jobs) {
-        let cron_jobs = cron_jobs.iter().map(|cron_job| cron_job.name().to_owned()).collect();
-        let dry_run = Vec::from_iter(report.is_dry_run.then(|| "All".to_owned()));
-        let request = BackfillRequest { namespace: namespace.clone(), cron_jobs, dry_run, ..args.request() };
-        let response = client.backfill(request).await.map_err(|error| match error.reason() {
+async fn on_server(client: &Client, request: BackfillRequest, report: &mut Report<Job>) -> Result<(), Failure> {
+    let namespace = request.namespace.clone();
+    let dry_run = Vec::from_iter(report.is_dry_run.then(|| "All".to_owned()));
+    let response =
+        client.backfill(BackfillRequest { dry_run, ..request }).await.map_err(|error| match error.reason() {
             "BadRequest" => Failure::Usage(error.to_string()),
             _ => error.into(),
         })?;
-        // The response has only names, which suffice for a preview and for a Job that is already deleted.
-        let jobs = client.list::<Job>(ListOptions::namespace(&namespace)).await.map(|list| list.items);
-        let mut jobs: BTreeMap<String, Job> =
-            jobs.into_iter().flatten().map(|job| (job.uid().to_owned(), job)).collect();
-        for BackfillStep { cron_job, runs } in response.steps {
-            let times = Vec::from_iter(runs.iter().filter_map(|run| time::opt(&run.scheduled_time)).map(time::rfc3339));
-            let none = || "no scheduled times in the range; a date alone means 00:00, also in --to".to_owned();
-            eprintln!("CronJob {cron_job} has {}.", list_times(&times).unwrap_or_else(none));
-            for BackfillRun { job: name, uid, state, message, .. } in runs {
-                let metadata = Some(ObjectMeta { name, namespace: namespace.clone(), ..ObjectMeta::default() });
-                let job = jobs.remove(&uid).unwrap_or(Job { metadata, ..Job::default() });
-                if state == Action::Succeeded.word() {
-                    eprintln!("{}", report.describe(&job, "has already succeeded"));
-                } else if state == Action::Exists.word() {
-                    eprintln!("{}", report.describe(&job, "is already waiting to run"));
-                } else {
-                    report_created(report, job);
-                }
-                if !message.is_empty() {
-                    print_warning(&message);
-                }
+    if response.resumed {
+        eprintln!("Resuming {}, which has not succeeded yet; --restart starts over.", response.name);
+    }
+    // The response has only names, which suffice for a preview and for a Job that is already deleted.
+    let jobs = client.list::<Job>(ListOptions::namespace(&namespace)).await.map(|list| list.items);
+    let mut jobs: BTreeMap<String, Job> = jobs.into_iter().flatten().map(|job| (job.uid().to_owned(), job)).collect();
+    for BackfillStep { cron_job, runs } in &response.steps {
+        let times = Vec::from_iter(runs.iter().filter_map(|run| time::opt(&run.scheduled_time)).map(time::rfc3339));
+        let none = || "no scheduled times in the range; a date alone means 00:00, also in --to".to_owned();
+        eprintln!("CronJob {cron_job} has {}.", list_times(&times).unwrap_or_else(none));
+        for BackfillRun { job: name, uid, state, message, .. } in runs {
+            let metadata =
+                Some(ObjectMeta { name: name.clone(), namespace: namespace.clone(), ..ObjectMeta::default() });
+            let job = jobs.remove(uid).unwrap_or(Job { metadata, ..Job::default() });
+            if state == Action::Succeeded.word() {
+                eprintln!("{}", report.describe(&job, "has already succeeded"));
+            } else if state == Action::Exists.word() || state == Action::Failed.word() {
+                let is_waiting = !job.uid().is_empty() && resume::is_waiting(&job);
+                eprintln!(
+                    "{}",
+                    report.describe(&job, if is_waiting { "is already waiting to run" } else { "already exists" })
+                );
+            } else {
+                report_created(report, job);
+            }
+            if !message.is_empty() {
+                print_warning(&exit_code::output::advice(message));
             }
         }
-        delivery::warn(&response.warnings);
     }
+    conclude(&response, &namespace, report.is_dry_run);
     Ok(())
 }
 
@@ -195,7 +267,7 @@ impl Cluster for Remote<'_> {
                 }
                 page => page?,
             };
-            for record in page.records {
+            for record in page.records.into_iter().filter(|record| record.result != job_record::CANCELLED) {
                 let job = record.job.unwrap_or_default();
                 attempts.push((retry::known_as(&job).to_owned(), record.result == job_record::COMPLETE));
             }

@@ -6,6 +6,7 @@ use api::advice::Command;
 use api::schedule::{self, Zone};
 use api::time::{self, Instant};
 use api::verdict::Verdict;
+use api::why::reason;
 use api::{duration, text};
 use chrono::TimeDelta;
 use clap::{Args, ValueEnum};
@@ -49,7 +50,7 @@ pub struct HistoryArgs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum GridFormat {
     Table,
-    /// A table with durations, attempts and changes
+    /// A table with durations, attempts, versions of the code, and changes
     Wide,
     Json,
     Yaml,
@@ -87,6 +88,12 @@ pub async fn run(args: HistoryArgs) -> Result<(), Failure> {
             print!("{}", table(&pipeline, &zone, format == GridFormat::Wide).render());
             print!("{}", causes(&pipeline, &session.namespace, &zone));
             print!("{}", renewals(&pipeline, &zone));
+            print!("{}", acceptances(&pipeline, &zone));
+            let has_other_code =
+                |step: &PipelineStep| step.runs.iter().any(|run| api::pipeline::has_other_code(step, run));
+            if format == GridFormat::Table && pipeline.steps.iter().any(has_other_code) {
+                eprintln!("Some runs had other code than their CronJob has now; -o wide shows which.");
+            }
         }
     }
     if pipeline.has_older {
@@ -111,14 +118,15 @@ fn json(pipeline: &Pipeline) -> Value {
         json!({
             "column": run.column, "verdict": run.verdict.as_ref().map(verdict), "rootCause": run.root_cause.as_ref().map(verdict),
             "durationSeconds": run.duration_seconds, "attempts": run.attempts, "changes": run.changes,
-            "outdated": run.outdated.as_ref().map(api::lineage::to_json),
+            "outdated": run.outdated.as_ref().map(api::lineage::to_json), "code": run.code, "attempt": run.attempt,
+            "cancelledAttempt": run.cancelled_attempt.as_ref().map(verdict), "earlierSuccess": run.earlier_success.as_ref().map(verdict),
         })
     };
     let step = |step: &PipelineStep| {
         json!({
             "name": step.name, "uid": step.uid, "schedule": step.schedule, "timeZone": step.time_zone,
             "suspended": step.suspended, "dependsOn": step.depends_on, "health": step.health.as_ref().map(verdict),
-            "runs": step.runs.iter().map(run).collect::<Vec<_>>(),
+            "runs": step.runs.iter().map(run).collect::<Vec<_>>(), "code": step.code,
         })
     };
     let columns = pipeline.columns.iter();
@@ -145,19 +153,56 @@ fn table(pipeline: &Pipeline, zone: &Zone, wide: bool) -> Table {
     let mut table = Table::new(&header);
     for (position, column) in (0..).zip(&pipeline.columns) {
         let time = local(time::opt(&column.time), zone) + if column.manual { " manual" } else { "" };
-        let runs = pipeline.steps.iter().map(|step| step.runs.iter().find(|run| run.column == position));
-        table.row([time].into_iter().chain(runs.map(|run| run.map_or_else(|| "-".to_owned(), |run| cell(run, wide)))));
+        let cells = pipeline.steps.iter().map(|step| {
+            let run = step.runs.iter().find(|run| run.column == position);
+            run.map_or_else(|| "-".to_owned(), |run| cell(step, run, wide))
+        });
+        table.row([time].into_iter().chain(cells));
     }
     table
 }
 
-fn cell(run: &PipelineRun, wide: bool) -> String {
-    let word = run.verdict.as_ref().map(|verdict| verdict.verdict.clone()).unwrap_or_default();
-    let time = run.duration_seconds.and_then(TimeDelta::try_seconds).map(duration::human);
-    let attempts = (run.attempts > 1).then(|| format!("attempt {}", run.attempts));
-    let details = time.into_iter().chain(attempts).chain(run.changes.iter().cloned()).filter(|_| wide);
-    let details: Vec<String> = run.outdated.iter().map(|_| "outdated".to_owned()).chain(details).collect();
-    if details.is_empty() { word } else { format!("{word} ({})", details.join(", ")) }
+fn cell(step: &PipelineStep, run: &PipelineRun, wide: bool) -> String {
+    let verdict = run.verdict.clone().unwrap_or_default();
+    let mut details = Vec::new();
+    details.extend(run.outdated.as_ref().map(|_| "outdated".to_owned()));
+    details.extend((verdict.reason == reason::ACCEPTED).then(|| "accepted".to_owned()));
+    details.extend((verdict.reason == reason::INDEXES_SKIPPED).then(|| "tasks skipped".to_owned()));
+    details.extend(
+        run.earlier_success
+            .as_ref()
+            .filter(|_| Verdict::stored(&verdict).is_final())
+            .map(|_| "succeeded earlier".to_owned()),
+    );
+    details.extend(run.cancelled_attempt.as_ref().map(|cancelled| match cancelled.reason.as_str() {
+        reason::CANCELLED_BEFORE_START => "not repeated".to_owned(),
+        _ => "later attempt cancelled".to_owned(),
+    }));
+    if wide {
+        details.extend(run.duration_seconds.and_then(TimeDelta::try_seconds).map(duration::human));
+        details.extend((run.attempts > 1).then(|| match run.attempt {
+            standing if (1..run.attempts).contains(&standing) => format!("attempt {standing} of {}", run.attempts),
+            _ => format!("attempt {}", run.attempts),
+        }));
+        details.extend(run.changes.iter().cloned());
+        let has_code = !run.code.is_empty() && verdict.reason != reason::ACCEPTED;
+        details
+            .extend(has_code.then(|| format!("{}code {}", if run.code == step.code { "" } else { "old " }, run.code)));
+    }
+    if details.is_empty() { verdict.verdict } else { format!("{} ({})", verdict.verdict, details.join(", ")) }
+}
+
+/// Who has accepted the latest runs that were accepted, and why.
+fn acceptances(pipeline: &Pipeline, zone: &Zone) -> String {
+    let runs = pipeline.steps.iter().flat_map(|step| &step.runs).filter_map(|run| run.verdict.as_ref());
+    let mut accepted: Vec<&JobVerdict> = runs.filter(|verdict| verdict.reason == reason::ACCEPTED).collect();
+    accepted.sort_by_key(|verdict| std::cmp::Reverse(time::opt(&verdict.scheduled_time)));
+    let line = |verdict: &&JobVerdict| {
+        let line =
+            format!("{} {}: {}", verdict.cron_job, local(time::opt(&verdict.scheduled_time), zone), verdict.message);
+        format!("\n{}\n", text::printable(&line))
+    };
+    accepted.iter().take(CAUSES_MAX).map(line).collect()
 }
 
 /// The commands that renew the latest outdated runs, each once.

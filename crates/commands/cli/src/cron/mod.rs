@@ -9,6 +9,7 @@ use super::report::ActionArgs;
 use super::restored::ResumeArgs;
 
 pub mod backfill;
+mod backfills;
 mod chain;
 mod create;
 mod delete;
@@ -64,11 +65,22 @@ pub enum CronCommand {
     #[command(
         after_help = "Without --rerun, times whose Job exists are skipped, but a Job that was blocked by one of the new runs is retried. \
         A Job that ran and was deleted, for example by the history \
-        limit, runs again unless --skip-succeeded applies. One command creates at most 1000 Jobs for each CronJob.\n\n\
+        limit, runs again unless --skip-succeeded applies. Repeating the command resumes a backfill that has not succeeded, \
+        and gives the current templates to what has not started. --dry-run prints each Job's code and inputs. One command creates at most 1000 Jobs for each CronJob.\n\n\
         Examples:\n  raftsman cron backfill report --from 2026-12-01 --to 2026-12-08 --parallel 3\n  \
         raftsman cron backfill extract --from 2026-12-01 --rerun --dry-run"
     )]
     Backfill(backfill::BackfillArgs),
+    /// Show the progress of backfills and reruns
+    #[command(after_help = "DONE counts the runs that have succeeded, and the handlers that were not needed.\n\n\
+        Examples:\n  raftsman cron backfills\n  raftsman cron backfills -o json")]
+    Backfills(backfills::ListArgs),
+    /// Cancel a backfill or rerun
+    #[command(
+        after_help = "Running Jobs are stopped, and their failure handlers run. The results of a rerun's other times \
+        stay as they were.\n\nExample:\n  raftsman cron cancel extract-rerun-20261201-x7k2p"
+    )]
+    Cancel(backfills::CancelArgs),
     /// Stop scheduling new Jobs until the CronJobs are resumed
     #[command(visible_alias = "suspend")]
     #[command(after_help = "Example:\n  raftsman cron pause hello --note 'until the disk is replaced'")]
@@ -93,6 +105,8 @@ pub async fn run(command: CronCommand) -> Result<(), Failure> {
         CronCommand::Run(args) => run::run(*args).await,
         CronCommand::Logs(args) => logs::run(args).await,
         CronCommand::Backfill(args) => backfill::run(args).await,
+        CronCommand::Backfills(args) => backfills::list(args).await,
+        CronCommand::Cancel(args) => backfills::cancel(args).await,
         CronCommand::Pause(args) => pause::pause(args).await,
         CronCommand::Resume(args) => pause::resume(args).await,
         CronCommand::Delete(args) => delete::run(args).await,

@@ -49,6 +49,9 @@ async fn set(args: &ActionArgs<CronJob>, paused: bool, note: Option<String>) -> 
             (cron_job, true) => report.done(cron_job, if paused { "paused" } else { "resumed" }),
             (cron_job, false) => report.unchanged(cron_job, if paused { "is already paused" } else { "is not paused" }),
         }
+        if paused {
+            super::backfills::warn_of_running(&target.session, &target.name).await;
+        }
         Ok(())
     };
     let (targets, report) = args.start().await?;

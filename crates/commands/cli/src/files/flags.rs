@@ -92,6 +92,7 @@ impl FileArgs {
             let session = connection.open()?;
             let transfer = remote::connect(&session).await?;
             self.check(&draft, may_exist, &session).await?;
+            super::rows::check_chain(&session, &draft.manifest, sweep).await?;
             remote = (dry_run == DryRun::None).then_some((transfer, session.namespace));
         }
         let target = remote.as_ref().map(|(transfer, namespace)| Target { transfer, namespace });
@@ -214,7 +215,7 @@ impl FileArgs {
 }
 
 /// Returns the digest of a sweep's table.
-async fn upload_table(files: Vec<(String, Vec<u8>)>, target: Option<Target<'_>>) -> Result<String, Failure> {
+pub(super) async fn upload_table(files: Vec<(String, Vec<u8>)>, target: Option<Target<'_>>) -> Result<String, Failure> {
     let pack = || -> std::io::Result<std::fs::File> {
         let (directory, archive) = (tempfile::tempdir()?, tempfile::tempfile()?);
         files.into_iter().try_for_each(|(name, contents)| std::fs::write(directory.path().join(name), contents))?;

@@ -15,6 +15,7 @@ pub mod progress;
 mod receipt;
 mod remote;
 pub mod replace;
+pub mod rows;
 mod rules;
 mod scan;
 mod stored;

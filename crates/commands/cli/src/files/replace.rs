@@ -134,7 +134,7 @@ fn report_what_stays(session: &Session, job: &Job) {
             "a retry keeps the arguments and the functions that the script defines; to change them, run the script again",
         );
     } else if Table::of(session, job).is_some() {
-        report("raftsman", "a retry keeps the sweep's parameters; to use an edited table, submit a new sweep");
+        report("raftsman", "--upload keeps the sweep's parameters; the --each flags correct them");
     }
 }
 

@@ -102,11 +102,13 @@ pub fn make_way(directory: &Path, is_needed: impl Fn(&Path) -> bool) -> Result<(
 async fn read(table: &mut Table, job: &Job, indexes: &Indexes) -> Result<Sheet, Error> {
     let status = job.status.clone().unwrap_or_default();
     let (succeeded, failed) = (Indexes::known(&status.completed_indexes, i32::MAX), failed_indexes(job));
+    let skipped = Indexes::known(&status.skipped_indexes, i32::MAX);
     let mut sheet = Sheet::default();
     for index in indexes.iter() {
         let state = match () {
             () if succeeded.contains(index) => "succeeded",
             () if failed.contains(index) => "failed",
+            () if skipped.contains(index) => "skipped",
             // A record can lose the end of its lists.
             () if succeeded.len() < status.succeeded.into() => "unknown",
             () => "unfinished",

@@ -95,6 +95,9 @@ async fn fail_and_delete(session: &Session, job: &Job) -> Result<(), client::Err
             cancelled => cancelled,
         };
         match cancelled {
+            Ok(cancelled) if api::rerun::is_withdrawn(&cancelled) => {
+                eprintln!("job.batch/{name} had not started, so the earlier result stands and no handler runs.")
+            }
             Ok(_) if is_awaited(job) => {
                 eprintln!("Jobs that depend on job.batch/{name} will treat it as failed.")
             }

@@ -186,7 +186,7 @@ fn table(rows: &[Row<'_>], args: &HistoryArgs, now: Instant) -> Table {
     let columns: [(&str, Cell); 5] = [
         ("EVICTIONS", |row, _| (row.evictions() > 0).then(|| row.evictions().to_string())),
         ("SCHEDULED", |row, _| api::cron_local_time::text(row.job)),
-        ("CAUSE", |row, now| Verdict::of(row.job, now).is_failure().then(|| api::why::of(row.job, now).reason)),
+        ("CAUSE", |row, now| cause(row.job, now)),
         ("CODE", |row, _| Some(command::code(row.job)).filter(|code| !code.is_empty())),
         ("CHANGES", |row, _| Some(row.changes().join(",")).filter(|changes| !changes.is_empty())),
     ];
@@ -319,6 +319,16 @@ fn cpu(milliseconds: i64) -> String {
         ..1000 => format!("{milliseconds}ms"),
         1000..60_000 => format!("{:.1}s", milliseconds as f64 / 1000.0),
         _ => api::duration::human(TimeDelta::milliseconds(milliseconds)),
+    }
+}
+
+/// Why the Job has failed, or has succeeded without doing all of its work.
+fn cause(job: &Job, now: api::time::Instant) -> Option<String> {
+    let why = api::why::of(job, now);
+    match why.reason.as_str() {
+        api::why::reason::ACCEPTED => Some(why.line),
+        api::why::reason::INDEXES_SKIPPED => Some(why.reason),
+        _ => Verdict::of(job, now).is_failure().then_some(why.reason),
     }
 }
 

@@ -3,21 +3,25 @@
 use std::collections::HashSet;
 
 use api::advice::Command;
+use api::indexes::Indexes;
 use api::meta::Object;
+use api::repair::{accept, tasks};
 use api::{job_changes, job_record, retry};
 use clap::Args;
 use exit_code::Failure;
 use proto::batch_v1::Job;
-use proto::raftsman_v1::{JobChanges, JobRetryWithRequest};
+use proto::raftsman_v1::{JobChanges, JobRetryWithRequest, RetryPlan};
 
 use super::{history, tries};
 use crate::connection::Session;
 use crate::failures::Failures;
 use crate::files::replace::ReplaceArgs;
+use crate::files::rows;
 use crate::report::{ActionArgs, Report};
 use crate::select::{self, Target};
 use crate::workload::changes::{self, ChangesArgs};
-use crate::workload::{delivery, python};
+use crate::workload::sweep::CorrectionArgs;
+use crate::workload::{delivery, plan, python};
 
 /// The API's limit for `also_change`.
 const NAMES_MAX: usize = 1000;
@@ -44,15 +48,47 @@ pub struct RetryArgs {
     /// Submit the retry to this queue [default: the Job's]
     #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     queue: Option<String>,
+    /// Count the failed Job as succeeded without running it, because you have done its work by hand, and run its dependents.
+    /// The history shows your name and REASON
+    #[arg(long, value_name = "REASON", value_parser = reason)]
+    accept: Option<String>,
+    /// Run these tasks again even if they have succeeded, such as 3 or 0-9,20, and what follows them
+    #[arg(long, value_name = "INDEXES", value_delimiter = ',', value_parser = indexes, help_heading = "Single tasks")]
+    index: Vec<Indexes>,
+    /// Give up these tasks. The Job, and sweeps that are chained to it by index, complete without them
+    #[arg(long, value_name = "INDEXES", value_delimiter = ',', value_parser = indexes, help_heading = "Single tasks")]
+    skip_index: Vec<Indexes>,
+    #[command(flatten)]
+    rows: CorrectionArgs,
     #[command(flatten)]
     files: ReplaceArgs,
     #[command(flatten)]
     changes: ChangesArgs,
 }
 
+fn reason(text: &str) -> Result<String, accept::InvalidReason> {
+    accept::validate(text).map(|()| text.to_owned())
+}
+
+fn indexes(text: &str) -> Result<Indexes, &'static str> {
+    tasks::parse(text.trim()).ok().filter(|indexes| !indexes.is_empty()).ok_or("expected indexes such as 3 or 0-9,20")
+}
+
+fn listed(parts: &[Indexes]) -> String {
+    parts.iter().fold(Indexes::default(), |all, more| all.union(more)).to_string()
+}
+
 /// Creates the Jobs that continue where others have failed.
 pub async fn run(args: RetryArgs) -> Result<(), Failure> {
-    for (is_given, flag) in [(args.uid.is_some(), "--uid"), (args.rerun, "--rerun")] {
+    let for_one_job = [
+        (args.uid.is_some(), "--uid"),
+        (args.rerun, "--rerun"),
+        (args.accept.is_some(), "--accept"),
+        (!args.index.is_empty(), "--index"),
+        (!args.skip_index.is_empty(), "--skip-index"),
+        (!args.rows.is_empty(), "a corrected table"),
+    ];
+    for (is_given, flag) in for_one_job {
         if is_given && !args.action.selection.is_single_name() {
             return Err(Failure::Usage(format!("{flag} needs exactly one Job name")));
         }
@@ -68,15 +104,29 @@ pub async fn run(args: RetryArgs) -> Result<(), Failure> {
     let mut report = args.action.change.report(&args.action.selection).always_list();
     let changes =
         JobChanges { avoid_nodes: args.avoid_node, queue: args.queue.unwrap_or_default(), ..args.changes.changes() };
-    let request = JobRetryWithRequest {
+    let mut request = JobRetryWithRequest {
         dry_run: Vec::from_iter(report.is_dry_run.then(|| "All".to_owned())),
         uid: args.uid.unwrap_or_default(),
         changes: Some(changes).filter(|changes| !job_changes::is_empty(changes)),
         rerun: args.rerun,
         latest: args.latest,
         from_checkpoint: args.from_checkpoint.unwrap_or_default(),
+        indexes: listed(&args.index),
+        skip_indexes: listed(&args.skip_index),
+        accept_reason: args.accept.unwrap_or_default(),
         ..JobRetryWithRequest::default()
     };
+    if let Some(Target { session, name, .. }) = targets.first().filter(|_| !args.rows.is_empty()) {
+        let latest = latest_attempt(session, name, &request.uid).await?;
+        let correction = rows::correction(session, &latest, &args.rows, report.is_dry_run).await?;
+        // Correcting a row that was given up runs its task after all.
+        let skipped = Indexes::known(latest.status.as_ref().map_or("", |status| &status.skipped_indexes), i32::MAX);
+        if !request.rerun {
+            let revived = Indexes::known(&correction.indexes, i32::MAX).common(&skipped);
+            request.indexes = listed(&[&args.index[..], &[revived]].concat());
+        }
+        request.table = Some(correction);
+    }
     let end = retry_all(&targets, &request, &args.files, &mut report).await;
     report.finish(end)
 }
@@ -122,8 +172,7 @@ async fn retry_all(
         let also_change = later.take(NAMES_MAX).map(|(_, job)| retry::known_as(job).to_owned()).collect();
         let own = JobRetryWithRequest { namespace, name, also_change, ..request.clone() };
         let Some(own) = report.failures.check(with_uploads(session, failed, files, own).await)? else { continue };
-        let result = session.client.retry_job_with(own).await;
-        let (created, warnings) = match result {
+        let RetryPlan { runs, jobs: created, warnings } = match send(session, own).await {
             Err(error) if error.is_conflict() => {
                 rejected.push((identity, error));
                 continue;
@@ -131,9 +180,12 @@ async fn retry_all(
             result => report.failures.check(result.map_err(changes::failure))?.unwrap_or_default(),
         };
         let is_uploaded = |job: &&Job| job_record::cron_job(job).is_none() && !job_changes::uploads(job).is_empty();
-        if let Some(job) = created.first().filter(is_uploaded).filter(|_| files.is_empty()) {
+        if let Some(job) =
+            created.first().filter(is_uploaded).filter(|_| files.is_empty() && request.accept_reason.is_empty())
+        {
             eprintln!("raftsman: {} runs the old uploaded files; local edits need --upload", job.name());
         }
+        plan::print(&runs);
         for job in created {
             if retried.insert(tries::identity(&job)) {
                 report.done(job, "created");
@@ -152,6 +204,29 @@ async fn retry_all(
         eprintln!("Warning: {name} was retried as a dependent, without the changes");
     }
     Ok(())
+}
+
+/// Only a dry run returns the planned runs, and only from cluster version 5.
+async fn send(session: &Session, mut request: JobRetryWithRequest) -> Result<RetryPlan, client::Error> {
+    if !request.dry_run.is_empty() {
+        if session.client.cluster_version().await? >= api::repair::SINCE {
+            return session.client.plan_retry(request).await;
+        }
+        // A dry run has stored no files, and these servers accept only those that they have.
+        request.changes.iter_mut().for_each(|changes| changes.uploads.clear());
+    }
+    let (jobs, warnings) = session.client.retry_job_with(request).await?;
+    Ok(RetryPlan { runs: Vec::new(), jobs, warnings })
+}
+
+/// The attempt from which the retry continues, with its template.
+async fn latest_attempt(session: &Session, name: &str, uid: &str) -> Result<Job, Failure> {
+    let found = find(session, name, uid).await?;
+    let first = retry::known_as(&found);
+    match tries::latest(session, first).await {
+        Err(error) if error.is_not_found() => Ok(tries::latest_record(session, first).await?.job.unwrap_or(found)),
+        latest => Ok(latest?),
+    }
 }
 
 async fn find_all<'a>(targets: &'a [Target<Job>], uid: &str) -> Result<Vec<(&'a Session, Job)>, Failure> {
@@ -191,7 +266,7 @@ async fn find(session: &Session, name: &str, uid: &str) -> Result<Job, Failure> 
     Ok(record.job.unwrap_or_default())
 }
 
-/// The request with the uploads for this Job. A dry run stores none, so its request has none.
+/// The request with the uploads for this Job. A dry run computes their digests, and stores nothing.
 async fn with_uploads(
     session: &Session,
     found: &Job,
@@ -205,8 +280,8 @@ async fn with_uploads(
         .map_err(|error| client::Error::Api { status: Box::new(error.into_status()) })?;
     // The preview has the spec of the latest attempt or template, and fails before a long upload.
     let preview = JobRetryWithRequest { dry_run: vec!["All".to_owned()], ..request.clone() };
-    let job = match session.client.retry_job_with(preview).await {
-        Ok((jobs, _)) => jobs.into_iter().next().unwrap_or_default(),
+    let job = match send(session, preview).await {
+        Ok(plan) => plan.jobs.into_iter().next().unwrap_or_default(),
         // The old upload may have expired.
         Err(error) if error.is_unauthorized() => {
             let live = tries::all(session, retry::known_as(found)).await.ok().and_then(|mut all| all.pop());
@@ -216,8 +291,6 @@ async fn with_uploads(
     };
     let first = find(session, retry::known_as(found), "").await.ok();
     let uploads = files.send(session, &job, first.as_ref().unwrap_or(found), !request.dry_run.is_empty()).await?;
-    if request.dry_run.is_empty() {
-        request.changes.get_or_insert_default().uploads = uploads;
-    }
+    request.changes.get_or_insert_default().uploads = uploads;
     Ok(request)
 }

@@ -36,7 +36,9 @@ pub async fn all(session: &Session, name: &str) -> Result<Vec<Job>, client::Erro
 
 /// The Job that this name means. Says so on stderr if that is a retry.
 pub async fn latest(session: &Session, name: &str) -> Result<Job, client::Error> {
-    let job = all(session, name).await?.pop().expect("there is at least one try");
+    let attempts = all(session, name).await?;
+    let job =
+        runs::named(&attempts, name).map_or_else(|| attempts[attempts.len() - 1].clone(), |run| run.latest().clone());
     if job.name() != name {
         eprintln!("raftsman: using {}, the latest retry of Job {name}", job.name());
     }

@@ -9,6 +9,7 @@ pub mod delivery;
 mod env_file;
 pub mod heading;
 pub mod mistakes;
+pub mod plan;
 pub mod python;
 mod secret;
 mod spelling;

@@ -1,20 +1,21 @@
 //! Manual runs and backfills of CronJobs. Both need only `get` on the CronJobs and `create` on Jobs, like a client that does
 //! the same by itself.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use api::cron_backfill::{self, Action, Cluster, Executor, Outcome, Run, rerun};
+use api::cron_backfill::progress::{self, Attempts};
+use api::cron_backfill::{Action, Cluster, Executor, Outcome, Run, rerun, resume};
 use api::kind::Kind;
 use api::meta::Object;
 use api::verdict::Verdict;
-use api::{cron_run, job_changes, status, time};
+use api::{cron_run, job_changes, repair, status, time};
 use apiserver_core::model::context::RequestContext;
 use apiserver_core::model::resource::{Target, resource_of};
 use apiserver_core::storage::version;
 use proto::batch_v1::{CronJob, Job};
 use proto::raftsman_v1::{BackfillRequest, BackfillResponse, BackfillRun, BackfillStep, CronJobRunRequest};
 
-use super::history;
+use super::{history, lineage};
 use crate::registry::runs::all;
 use crate::registry::{Registry, StatusError, WriteOptions};
 
@@ -74,31 +75,27 @@ pub(crate) async fn run(
 /// Creates the Jobs of past times, after admission has accepted all of them. Any `dry_run` makes it a preview.
 ///
 /// # Errors
-/// 400 for an invalid or too long range, 403, 404, 409 if a run that is to be rerun has not started, and those of admission.
+/// 400 for an invalid or too long range, 403, 404, 409 if an input is gone or a waiting run cannot be replaced, and those of admission.
 pub(crate) async fn backfill(
     registry: &Registry,
     ctx: &RequestContext,
     request: &BackfillRequest,
 ) -> Result<BackfillResponse, StatusError> {
     let (namespace, options) = (&request.namespace, WriteOptions::default());
-    let mut executor = Executor::new(Caller { registry, ctx });
-    let rerun::Plan { mut steps, warnings } = plan(registry, ctx, request, &executor).await?;
+    let Planned { plan, reviewed, replaced } = plan(registry, ctx, request).await?;
+    let rerun::Plan { mut steps, mut warnings, name, is_resumed } = plan;
+    warnings.extend(reviewed.warnings);
+    let mut executor = Executor::new(Caller { registry, ctx, replaced });
     let new = steps.iter().flat_map(|step| &step.runs).filter(|run| run.action == Action::Create);
     let asks: Result<Vec<_>, _> =
         new.map(|run| registry.job_creation(ctx, namespace, run.job.clone(), &options)).collect();
     threads::in_place(|| registry.admit_all(ctx, &asks?))?;
-    let mut response = BackfillResponse { steps: Vec::new(), warnings };
+    let mut response = BackfillResponse { steps: Vec::new(), warnings, name, resumed: is_resumed, plan: reviewed.runs };
     if request.dry_run.is_empty() {
-        let mut runs = Vec::new();
-        for step in &mut steps {
-            runs.extend(step.runs.iter_mut().map(|run| (run, step.range.1)));
-        }
-        if request.rerun {
-            // An interruption then leaves whole nights. Equal times stay upstream first.
-            runs.sort_by_cached_key(|(run, _)| cron_run::scheduled_time(&run.job));
-        }
-        for (run, to) in runs {
-            let outcome = executor.perform(run).await.map_err(|error| interrupted(&error, run, to, request))?;
+        let to = steps.iter().map(|step| step.range.1).max().unwrap_or(ctx.now);
+        for run in resume::in_order(&mut steps, request) {
+            let outcome =
+                executor.perform(run).await.map_err(|error| interrupted(&error, run, to, request, &response.name))?;
             response.warnings.extend(outcome.warnings);
         }
     }
@@ -119,12 +116,63 @@ pub(crate) async fn backfill(
     Ok(response)
 }
 
-async fn plan(
+/// A backfill that has passed its review.
+struct Planned {
+    plan: rerun::Plan,
+    reviewed: repair::Plan,
+    /// The attempts that have not started and give way to new ones, by the names of those.
+    replaced: HashMap<String, Job>,
+}
+
+async fn plan(registry: &Registry, ctx: &RequestContext, request: &BackfillRequest) -> Result<Planned, StatusError> {
+    let namespace = &request.namespace;
+    let cron_jobs = read_cron_jobs(registry, ctx, request).await?;
+    let first = &request.cron_jobs[0];
+    let jobs: Vec<Job> = threads::in_place(|| all(&registry.caches, namespace).collect());
+    history::catch_up(registry).await?;
+    let attempts = threads::in_place(|| history::attempts(registry, ctx, namespace, &jobs));
+    let outdated = threads::in_place(|| outdated_runs(registry, &attempts, request));
+    let cluster_version = version::current(&registry.caches);
+    let state = resume::Namespace {
+        cron_jobs: &cron_jobs,
+        jobs: &jobs,
+        attempts: &attempts,
+        outdated: &outdated,
+        cluster_version,
+    };
+    let mut plan =
+        threads::in_place(|| resume::plan(&state, request, ctx.now, RUNS_MAX)).map_err(|error| match error {
+            rerun::Error::Waiting(..) => status::conflict(CronJob::INFO, first, &error.to_string()),
+            _ => status::bad_request(error.to_string()),
+        })?;
+    for run in plan.steps.iter_mut().flat_map(|step| &mut step.runs) {
+        let is_attempt = run.action == Action::Create && api::retry::known_as(&run.job) != run.job.name();
+        if is_attempt {
+            registry.permit(ctx, "create", target::<Job>(namespace, ""), "retry")?;
+        }
+        let job = target::<Job>(namespace, run.job.name());
+        if run.action == Action::Retry && registry.authorizer.permit(&ctx.identity, "create", job, "retry").is_err() {
+            run.action = Action::Failed;
+        }
+    }
+    let drafts = resume::drafts(&plan, &state);
+    let mut replaced = HashMap::new();
+    for draft in &drafts {
+        if let Some(waiting) = draft.previous.filter(|previous| resume::is_waiting(previous)) {
+            registry.permit(ctx, "create", target::<Job>(namespace, waiting.name()), "cancel")?;
+            replaced.insert(draft.job.name().to_owned(), waiting.clone());
+        }
+    }
+    let reviewed = registry.review_backfill(ctx, namespace, first, &drafts, &jobs).await?;
+    Ok(Planned { plan, reviewed, replaced })
+}
+
+/// The requested CronJobs with the successes in their history, and for a rerun all others.
+async fn read_cron_jobs(
     registry: &Registry,
     ctx: &RequestContext,
     request: &BackfillRequest,
-    executor: &Executor<Caller<'_>>,
-) -> Result<rerun::Plan, StatusError> {
+) -> Result<BTreeMap<String, CronJob>, StatusError> {
     let namespace = &request.namespace;
     registry.permit(ctx, "list", target::<Job>(namespace, ""), "")?;
     let names = Vec::from_iter(request.cron_jobs.iter().map(String::as_str).collect::<BTreeSet<_>>());
@@ -132,49 +180,34 @@ async fn plan(
         return Err(status::bad_request(format!("a backfill takes 1 to {STEPS_MAX} CronJobs, got {}", names.len())));
     }
     let mut cron_jobs = cron_jobs(registry, ctx, namespace, &names).await?;
-    executor.read_history(&mut cron_jobs).await?;
+    Executor::new(Caller { registry, ctx, replaced: HashMap::new() }).read_history(&mut cron_jobs).await?;
     if request.rerun {
-        return threads::in_place(|| plan_rerun(registry, ctx, request, cron_jobs));
+        registry.permit(ctx, "list", target::<CronJob>(namespace, ""), "")?;
+        registry.permit(ctx, "create", target::<Job>(namespace, ""), "retry")?;
+        rerun::require_version(version::current(&registry.caches))
+            .map_err(|error| status::forbidden(CronJob::INFO, &request.cron_jobs[0], &error.to_string()))?;
+        cron_jobs.extend(all::<CronJob>(&registry.caches, namespace).filter(|other| !names.contains(&other.name())));
     }
-    let planned = threads::in_place(|| {
-        let jobs: Vec<Job> = all(&registry.caches, namespace).collect();
-        cron_backfill::plan(cron_jobs, &jobs, request, ctx.now, version::current(&registry.caches), RUNS_MAX)
-    });
-    let mut steps = planned.map_err(|error| status::bad_request(error.to_string()))?;
-    for run in steps.iter_mut().flat_map(|step| &mut step.runs).filter(|run| run.action == Action::Retry) {
-        let job = target::<Job>(namespace, run.job.name());
-        if registry.authorizer.permit(&ctx.identity, "create", job, "retry").is_err() {
-            run.action = Action::Failed;
-        }
-    }
-    Ok(rerun::Plan { steps, warnings: Vec::new() })
+    Ok(cron_jobs.into_iter().map(|cron_job| (cron_job.name().to_owned(), cron_job)).collect())
 }
 
-/// `cron_jobs` are the named ones.
-fn plan_rerun(
-    registry: &Registry,
-    ctx: &RequestContext,
-    request: &BackfillRequest,
-    mut cron_jobs: Vec<CronJob>,
-) -> Result<rerun::Plan, StatusError> {
-    let (namespace, first) = (&request.namespace, &request.cron_jobs[0]);
-    registry.permit(ctx, "list", target::<CronJob>(namespace, ""), "")?;
-    registry.permit(ctx, "create", target::<Job>(namespace, ""), "retry")?;
-    rerun::require_version(version::current(&registry.caches))
-        .map_err(|error| status::forbidden(CronJob::INFO, first, &error.to_string()))?;
-    let others = all::<CronJob>(&registry.caches, namespace);
-    cron_jobs.extend(others.filter(|other| request.cron_jobs.iter().all(|name| name != other.name())));
-    let jobs: Vec<Job> = all(&registry.caches, namespace).collect();
-    rerun::plan(cron_jobs, &jobs, request, ctx.now, RUNS_MAX).map_err(|error| match error {
-        rerun::Error::Waiting(..) => status::conflict(CronJob::INFO, first, &error.to_string()),
-        _ => status::bad_request(error.to_string()),
-    })
+/// Of the runs that earlier backfills for this request have done, those whose inputs have been replaced since.
+fn outdated_runs(registry: &Registry, attempts: &Attempts, request: &BackfillRequest) -> HashSet<String> {
+    let mut resolver = lineage::resolver(registry, &request.namespace);
+    let name = progress::first_name(request);
+    let done =
+        attempts.all().filter(|attempt| attempt.verdict == Verdict::Succeeded && attempt.backfill.starts_with(&name));
+    done.filter(|attempt| resolver.outdated(&attempt.run, &attempt.cron_job).is_some())
+        .map(|attempt| attempt.run.clone())
+        .collect()
 }
 
 /// The registry, with the permissions of the request's user.
 struct Caller<'a> {
     registry: &'a Registry,
     ctx: &'a RequestContext,
+    /// See [`Planned::replaced`].
+    replaced: HashMap<String, Job>,
 }
 
 impl Cluster for Caller<'_> {
@@ -186,7 +219,7 @@ impl Cluster for Caller<'_> {
 
     async fn history(&self, cron_job: &CronJob) -> Result<Vec<(String, bool)>, StatusError> {
         let entries = history::records_of(self.registry, self.ctx, cron_job.namespace(), cron_job.name());
-        let attempts = entries.iter().map(|entry| {
+        let attempts = entries.iter().filter(|entry| entry.verdict != Verdict::Cancelled).map(|entry| {
             let name = if entry.retry_of.is_empty() { &entry.name } else { &entry.retry_of };
             (name.to_string(), entry.verdict == Verdict::Succeeded)
         });
@@ -202,6 +235,11 @@ impl Cluster for Caller<'_> {
             .filter(|at| !api::clock::is_future(*at, self.ctx.now))
             .map_or(self.ctx.now, |at| at.max(self.ctx.now));
         let ctx = &RequestContext { now, ..self.ctx.clone() };
+        if let Some(waiting) = self.replaced.get(job.name())
+            && let Some(created) = self.registry.replace_waiting(ctx, waiting, &job).await?
+        {
+            return Ok(created);
+        }
         let creation = self.registry.job_creation(ctx, &namespace, job, &options)?;
         Ok(self.registry.one(ctx, creation, false).await?.object.downcast().expect("a Job was created"))
     }
@@ -216,9 +254,16 @@ impl Cluster for Caller<'_> {
 }
 
 /// The error of a backfill that may have created some Jobs.
-fn interrupted(error: &StatusError, run: &Run, to: time::Instant, request: &BackfillRequest) -> StatusError {
+fn interrupted(
+    error: &StatusError,
+    run: &Run,
+    to: time::Instant,
+    request: &BackfillRequest,
+    backfill: &str,
+) -> StatusError {
     let (cause, name, to) = (error.message(), run.job.name(), time::rfc3339(to));
     let rest = match cron_run::scheduled_time(&run.job).filter(|_| request.rerun) {
+        _ if !backfill.is_empty() => format!("repeat it, without --restart, which resumes {backfill}"),
         Some(at) => format!("repeat it from the night of {} when its Jobs have finished", time::rfc3339(at)),
         None => format!("repeat it up to {to} and skip the succeeded times"),
     };

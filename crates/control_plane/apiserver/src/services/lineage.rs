@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use api::lineage::{self, Attempt, Resolver};
 use api::meta::Object;
+use api::repair::code;
 use api::{job_record, retry};
 use apiserver_core::job_lookup;
 use apiserver_core::model::context::RequestContext;
@@ -28,7 +29,7 @@ pub(crate) fn outdated(registry: &Registry, ctx: &RequestContext, job: &Job) -> 
 pub(super) fn resolver<'a>(registry: &'a Registry, namespace: &'a str) -> Resolver<'a> {
     let namespace_uid = registry.namespace_uid(namespace).unwrap_or_default();
     let mut records = HashMap::new();
-    Resolver::new(namespace, move |name, cron_job| {
+    let resolver = Resolver::new(namespace, move |name, cron_job| {
         // The cache comes first: a Job that is deleted in between is then in both, instead of in neither.
         let mut live = job_lookup::live_retries(&registry.caches, namespace, name);
         live.extend(registry.cached(job_lookup::jobs(namespace, name)).and_then(|job| job.decode().downcast::<Job>()));
@@ -46,7 +47,28 @@ pub(super) fn resolver<'a>(registry: &'a Registry, namespace: &'a str) -> Resolv
             lineage::add_record(&mut attempts, cron_job, run);
         }
         attempts
+    });
+    resolver.renewing_with(move |attempt, cron_job| {
+        takes_template(registry, namespace, attempt, cron_job).unwrap_or_default()
     })
+}
+
+/// Whether an outdated attempt is renewed with `--latest`. `None` if it or its CronJob is not known.
+fn takes_template(registry: &Registry, namespace: &str, attempt: &Attempt, cron_job: &str) -> Option<bool> {
+    let cached = registry.cached(Target { resource: resource_of::<CronJob>(), namespace, name: cron_job })?;
+    let cron_job = cached.decode().downcast::<CronJob>()?;
+    let uid = attempt.lineage.uid.as_str();
+    if let Some(live) = registry.cached(job_lookup::jobs(namespace, &attempt.job)).filter(|live| live.uid() == uid) {
+        let job = live.decode().downcast::<Job>()?;
+        return Some(code::renews_with_template(
+            &cron_job,
+            retry::known_as(&job),
+            &code::version(&job),
+            code::changes(&job),
+        ));
+    }
+    let entry = registry.history.index().namespace(&registry.namespace_uid(namespace)?)?.records.get(uid)?.clone();
+    Some(code::renews_with_template(&cron_job, entry.known_as(), &entry.code, &entry.changes))
 }
 
 fn recorded(registry: &Registry, namespace_uid: &str, name: &str) -> Vec<Attempt> {

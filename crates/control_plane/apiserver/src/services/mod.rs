@@ -1,6 +1,7 @@
 //! What the API server does beyond reading and writing objects: management operations, derived views and background reconcilers.
 
 pub(crate) mod advertiser;
+pub(crate) mod backfills;
 pub(crate) mod bootstrap;
 pub mod certificates;
 pub mod credentials;

@@ -151,6 +151,7 @@ fn attempt(entry: &Entry) -> Option<Run> {
         changes: entry.changes.to_vec(),
         start_time: entry.start.map(time::to_time),
         end_time: Some(time::to_time(entry.end)),
+        code: entry.code.to_string(),
         ..PipelineRun::default()
     };
     let name = if entry.retry_of.is_empty() { &entry.name } else { &entry.retry_of };

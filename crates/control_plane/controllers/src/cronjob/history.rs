@@ -9,7 +9,7 @@ use std::sync::Arc;
 use api::job_state::JobState;
 use api::meta::Object;
 use api::proto::batch_v1::{CronJob, CronJobStatus, Job};
-use api::{clock, cron_records, cron_run, cron_slot, retry, time};
+use api::{clock, cron_records, cron_run, cron_slot, rerun, retry, time};
 
 /// Advances `lastSuccessfulTime`. A trial or a run for an earlier time shows nothing about the CronJob's current work.
 pub fn note_success(status: &mut CronJobStatus, cron_job: &CronJob, job: &Job, now: time::Instant) {
@@ -25,14 +25,16 @@ pub fn note_success(status: &mut CronJobStatus, cron_job: &CronJob, job: &Job, n
 }
 
 /// The finished Jobs beyond the limits, oldest start first. No limit: all are kept. Failed runs of backfills have a limit of
-/// their own, so that each can be inspected and retried.
+/// their own, so that each can be inspected and retried. Withdrawn attempts are not kept, so that their names mean the earlier ones.
 pub fn expired(
     jobs: &[Arc<Job>],
     successful_limit: Option<i32>,
     failed_limit: Option<i32>,
     now: time::Instant,
 ) -> Vec<&Job> {
-    let jobs = || jobs.iter().map(|job| &**job);
+    let is_withdrawn = |job: &&Job| rerun::is_withdrawn(job) && JobState::of(job).is_finished();
+    let all = || jobs.iter().map(|job| &**job);
+    let jobs = || all().filter(|job| !is_withdrawn(job));
     let limit = |limit: Option<i32>| limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX);
     let (mut complete, mut failed, mut failed_backfills) = (Vec::new(), Vec::new(), Vec::new());
     let mut latest = retry::by_name(jobs());
@@ -60,7 +62,7 @@ pub fn expired(
         let earlier = earlier.remove(retry::known_as(latest)).unwrap_or_default();
         earlier.into_iter().filter(|job| job.name() != latest.name()).chain([latest])
     });
-    tries.collect()
+    all().filter(|job| is_withdrawn(job) && !job.is_deleting()).chain(tries).collect()
 }
 
 fn beyond(mut jobs: Vec<&Job>, limit: usize, now: time::Instant) -> impl Iterator<Item = &Job> {

@@ -11,7 +11,7 @@ use api::kind::Kind;
 use api::meta::{self, Object};
 use api::proto::batch_v1::{Job, JobDependency};
 use api::proto::core_v1::Pod;
-use api::{cron_gaps, cron_records, cron_run, cron_slot, retry, verdict};
+use api::{cron_gaps, cron_records, cron_run, cron_slot, rerun, retry, verdict};
 use client::informer::Delta;
 use client::{Informer, WorkQueue};
 
@@ -62,7 +62,12 @@ pub(super) fn parents(sources: Sources<'_>, dependent: &Job) -> BTreeMap<String,
         is_met && on.condition != dependency::INDEX_COMPLETE && is_encoded() && jobs.by_index(RETRIES, &key).is_empty()
     };
     let open = dependency::of(dependent).into_iter().enumerate().filter(|(at, on)| !is_final(*at, on));
-    open.filter_map(|(_, on)| parent(sources, dependent, &on).map(|parent| (on.name, parent))).collect()
+    let found: BTreeMap<String, Arc<Job>> =
+        open.filter_map(|(_, on)| parent(sources, dependent, &on).map(|parent| (on.name, parent))).collect();
+    match rerun::as_spared_handler(dependent, |name| found.get(name).map(|parent| &**parent)) {
+        Some(handler) => parents(sources, &handler),
+        None => found,
+    }
 }
 
 /// The Job that `dependent` depends on, or what is known of it where it is gone.
@@ -74,6 +79,9 @@ fn parent(sources: Sources<'_>, dependent: &Job, on: &JobDependency) -> Option<A
     };
     let is_stale = |job: &Job| {
         let cron_job = || informers.cron_jobs.get(dependent.namespace(), &on.cron_job);
+        if rerun::is_withdrawn(job) {
+            return !on.cron_job.is_empty() && !rerun::withdraws(job, dependent);
+        }
         JobState::of(job).is_finished()
             && needs_record(dependent, on)
             && cron_job().is_some_and(|cron_job| cron_records::outranks(&cron_job.read(), job, dependent.created_at()))
@@ -95,6 +103,7 @@ fn deleted_run(sources: Sources<'_>, dependent: &Job, on: &JobDependency) -> Opt
         return Some(Arc::new(recalled));
     }
     let retry = retry::latest(None, retries(&informers.jobs, &meta::key_of(namespace, &on.name)), None);
+    let retry = retry.filter(|retry| !rerun::is_withdrawn(retry));
     if let Some(unrecorded) = retry.filter(|retry| !cron_records::has_seen(&cron_job, retry, true)) {
         return Some(unrecorded);
     }
@@ -146,7 +155,7 @@ pub(super) fn misses_run(jobs: &Informer<JobView>, dependent: &Job) -> bool {
 /// The Job that `dependent` means by this name.
 fn meant(jobs: &Informer<JobView>, dependent: &Job, name: &str) -> Option<Arc<Job>> {
     let key = meta::key_of(dependent.namespace(), name);
-    retry::latest(jobs.get_key(&key).map(|first| first.read()), retries(jobs, &key), dependent.created_at())
+    retry::meant_by(dependent, jobs.get_key(&key).map(|first| first.read()), retries(jobs, &key))
 }
 
 fn retries(jobs: &Informer<JobView>, key: &str) -> Vec<Arc<Job>> {

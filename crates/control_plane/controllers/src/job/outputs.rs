@@ -23,7 +23,7 @@ const BYTES_MAX: usize = 64 << 10;
 const BESIDE: usize = 16;
 
 /// The annotations begin with this.
-const ANNOTATION: &str = "output.raftsman.io/";
+const ANNOTATION: &str = dependency::OUTPUT_ANNOTATION;
 
 /// Whether the Job keeps the outputs of its Pods: only if each has an index, or there is but one. Others could not be told apart.
 pub(super) fn keeps(spec: &JobSpec) -> bool {
@@ -105,17 +105,6 @@ pub(super) fn take_indexes(
         return Err(Missing::NotKept);
     }
     result
-}
-
-/// Whether the Pod template names the variable or the annotation that holds the outputs of a dependency.
-pub(super) fn is_used(spec: &JobSpec, on: &JobDependency) -> bool {
-    let Some(template) = &spec.template else { return false };
-    let text = api::proto::json::to_string(template);
-    let mentions = |name: &str, goes_on: fn(char) -> bool| {
-        text.match_indices(name).any(|(at, _)| !text[at + name.len()..].starts_with(goes_on))
-    };
-    mentions(&dependency::output_variable(on), |next| next.is_ascii_alphanumeric() || next == '_')
-        || mentions(&format!("{ANNOTATION}{}'", dependency::output_name(on)), |_| false)
 }
 
 /// Gives a new Pod the outputs of the Jobs for which its own has waited.

@@ -9,24 +9,24 @@
 //! The dependents come from the templates, because neither Jobs nor records need to remain. The Job controller holds a new
 //! attempt while an earlier one runs.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, HashSet};
 
 use chrono::TimeDelta;
-use proto::batch_v1::{CronJob, Job, JobStatus};
+use proto::batch_v1::{CronJob, Job};
 use proto::raftsman_v1::BackfillRequest;
 
+use super::progress::Attempts;
+use super::resume::{Namespace, Planner, Renewed, is_waiting};
 use super::{Action, Run, Step, new_jobs, pin_dependencies, range, run, schedule_of, successes};
 use crate::advice::Command;
-use crate::job_state::{JobState, has_started};
+use crate::job_state::JobState;
 use crate::meta::Object;
 use crate::schedule::Schedule;
 use crate::time::Instant;
-use crate::{dependency, order, retry};
+use crate::{checkpoint, dependency, order, repair, retry};
 
 /// The cluster version from which all servers know `BackfillRequest.rerun`.
 pub const SINCE: u32 = 4;
-/// Further warnings are only counted.
-const WARNINGS_MAX: usize = 20;
 
 /// Why there is no plan.
 #[derive(Debug, thiserror::Error)]
@@ -58,28 +58,34 @@ pub struct Plan {
     pub steps: Vec<Step>,
     /// What it does not stop or repeat.
     pub warnings: Vec<String>,
+    /// The name of the backfill. Empty below cluster version 5.
+    pub name: String,
+    /// It continues an earlier request.
+    pub is_resumed: bool,
 }
 
-/// The times of one CronJob that get a new result.
-struct Renewed {
+/// The times of one CronJob that the rerun covers.
+struct Covered {
     schedule: Schedule,
-    times: BTreeSet<Instant>,
+    /// Each with whether it gets a new result.
+    times: BTreeMap<Instant, bool>,
 }
 
-impl Renewed {
-    /// Whether a dependent's run for `at` depends on one of them.
-    fn feeds(&self, at: Instant) -> bool {
-        self.schedule.latest(at).is_some_and(|own| self.times.contains(&own))
+impl Covered {
+    /// `None` unless a dependent's run for `at` depends on one of them, and otherwise whether that gets a new result.
+    fn feeds(&self, at: Instant) -> Option<bool> {
+        self.times.get(&self.schedule.latest(at)?).copied()
     }
 
     /// A range that includes all times that they feed.
     fn span(&self, now: Instant) -> Option<(Instant, Instant)> {
-        let next = self.schedule.next_after(*self.times.last()?);
-        Some((*self.times.first()?, next.map_or(now, |next| next - TimeDelta::seconds(1))))
+        let next = self.schedule.next_after(*self.times.last_key_value()?.0);
+        Some((*self.times.first_key_value()?.0, next.map_or(now, |next| next - TimeDelta::seconds(1))))
     }
 }
 
-/// `cron_jobs` and `jobs` are all those of the namespace. `total_max` limits the times of all steps together.
+/// A rerun as cluster version 4 plans it; see [`super::resume::plan`]. `cron_jobs` and `jobs` are all those of the namespace.
+/// `total_max` limits the times of all steps together.
 ///
 /// # Errors
 /// If the range is invalid or too long for any step, or a run in it has not started.
@@ -90,12 +96,31 @@ pub fn plan(
     now: Instant,
     total_max: usize,
 ) -> Result<Plan, Error> {
-    let (existing, mut steps) = (retry::by_name(jobs), Vec::<Step>::new());
-    let (mut renewed, mut repeated) = (BTreeMap::<String, Renewed>::new(), HashSet::new());
-    let mut suspended = Vec::new();
+    let namespace = Namespace {
+        cron_jobs: &BTreeMap::new(),
+        jobs,
+        attempts: &Attempts::default(),
+        outdated: &HashSet::new(),
+        cluster_version: SINCE,
+    };
+    plan_with(&Planner::new(&namespace, ""), cron_jobs, request, now, total_max)
+}
+
+pub(super) fn plan_with(
+    planner: &Planner<'_>,
+    cron_jobs: Vec<CronJob>,
+    request: &BackfillRequest,
+    now: Instant,
+    total_max: usize,
+) -> Result<Plan, Error> {
+    let mut steps = Vec::<Step>::new();
+    let mut covered = BTreeMap::<String, Covered>::new();
+    let mut renewed = Renewed::new();
+    let mut warnings = Vec::new();
     let parallelism = usize::try_from(request.parallelism.max(1)).unwrap_or(usize::MAX);
     for cron_job in order::upstream_first(cron_jobs) {
-        let inputs: Vec<&Renewed> = dependency::cron_jobs(&cron_job).iter().filter_map(|it| renewed.get(it)).collect();
+        let inputs: Vec<&Covered> =
+            dependency::cron_jobs(&cron_job).iter().filter_map(|name| covered.get(name)).collect();
         let is_named = request.cron_jobs.iter().any(|name| name == cron_job.name());
         let asked = if is_named { Some(range(request, &schedule_of(&cron_job)?, now)?) } else { None };
         let spans = inputs.iter().filter_map(|input| input.span(now)).chain(asked);
@@ -103,76 +128,91 @@ pub fn plan(
         let schedule = schedule_of(&cron_job)?;
         let succeeded = successes::of(&cron_job, &schedule);
         let stop = cron_job.spec.as_ref().and_then(|spec| crate::time::opt(&spec.stop_after));
-        let (mut runs, mut times) = (Vec::new(), BTreeSet::new());
+        let mut runs = Vec::new();
+        let mut times = BTreeMap::new();
         for job in new_jobs(&cron_job, &schedule, (from, to.min(now)), parallelism)? {
             let Some(at) = run::scheduled_time(&job) else { continue };
-            let is_fed = stop.is_none_or(|stop| at <= stop) && inputs.iter().any(|input| input.feeds(at));
-            if !is_fed && !asked.is_some_and(|(from, to)| (from..=to).contains(&at)) {
+            let fed =
+                inputs.iter().filter_map(|input| input.feeds(at)).max().filter(|_| stop.is_none_or(|stop| at <= stop));
+            let is_asked = asked.is_some_and(|(from, to)| (from..=to).contains(&at));
+            if fed.is_none() && !is_asked {
                 continue;
             }
-            if let Some(name) = succeeded.get(job.name()).filter(|_| request.skip_succeeded && !is_fed) {
-                runs.push(Run::succeeded(job, name));
+            let name = job.name().to_owned();
+            times.insert(at, false);
+            if fed != Some(true) && planner.has_done(&job) {
+                runs.push(Run::succeeded(job, &name));
                 continue;
             }
-            times.insert(at);
-            repeated.insert(job.name().to_owned());
-            runs.push(again(existing.get(job.name()).copied(), job, &cron_job, &repeated)?);
+            if fed != Some(true) && request.skip_succeeded && planner.own_attempt(&name).is_none() {
+                let has_failed = planner.namespace.attempts.standing(&name).is_some_and(|run| run.verdict.is_failure());
+                if !is_asked && !has_failed {
+                    continue;
+                }
+                if let Some(success) = succeeded.get(&name) {
+                    runs.push(Run::succeeded(job, success));
+                    continue;
+                }
+            }
+            times.insert(at, true);
+            let run = again(planner, job, &renewed)?;
+            renewed.insert(name, (run.action == Action::Exists).then(|| run.job.uid().to_owned()));
+            runs.push(run);
         }
         if !is_named && !runs.is_empty() && cron_job.spec.as_ref().is_some_and(|spec| spec.suspend == Some(true)) {
-            suspended.push(format!("the dependent CronJob {} is suspended, but is part of the rerun", cron_job.name()));
+            warnings.push(format!("the dependent CronJob {} is suspended, but is part of the rerun", cron_job.name()));
         }
         pin_dependencies(&mut runs, &cron_job, &steps);
-        renewed.insert(cron_job.name().to_owned(), Renewed { schedule, times });
-        steps.push(Step { cron_job, range: (from, to), runs });
+        covered.insert(cron_job.name().to_owned(), Covered { schedule, times });
+        if is_named || !runs.is_empty() {
+            steps.push(Step { cron_job, range: (from, to), runs });
+        }
         if steps.iter().map(|step| step.runs.len()).sum::<usize>() > total_max {
             return Err(super::Error::Total(total_max).into());
         }
     }
-    let mut all = suspended.into_iter().chain(existing.values().filter_map(|job| warning(job, &repeated)));
-    let mut warnings: Vec<String> = all.by_ref().take(WARNINGS_MAX).collect();
-    warnings.extend(
-        Some(all.count()).filter(|more| *more > 0).map(|more| format!("{more} more such warnings are not shown")),
-    );
-    Ok(Plan { steps, warnings })
+    warnings.extend(planner.existing.values().filter_map(|job| warning(job, &renewed)));
+    Ok(Plan { steps, warnings: repair::bounded(warnings), ..Plan::default() })
 }
 
-fn is_waiting(job: &Job) -> bool {
-    !JobState::of(job).is_finished() && !job.is_deleting() && !job.status.as_ref().is_some_and(has_started)
-}
-
-/// The run for the time of `new`, whose latest attempt is `old`.
-fn again(old: Option<&Job>, mut new: Job, cron_job: &CronJob, repeated: &HashSet<String>) -> Result<Run, Error> {
-    if let Some(old) = old.filter(|old| is_waiting(old)) {
-        // It will read the new results anyway, unless it has already recorded an old one.
-        let awaited = dependency::awaited(old);
-        let inputs = Vec::from_iter(dependency::of(old).into_iter().filter(|on| repeated.contains(&on.name)));
-        let follows = !inputs.is_empty() && inputs.iter().all(|on| awaited.contains(&on.name));
-        if follows && !retry::template::has_changed(old, cron_job) {
-            return Ok(Run { job: old.clone(), action: Action::Exists, has_succeeded: false });
+/// The run that gives a new result for the time of `new`.
+fn again(planner: &Planner<'_>, new: Job, renewed: &Renewed) -> Result<Run, Error> {
+    match planner.existing.get(new.name()).copied() {
+        Some(old) if planner.will_do(old, &new, renewed) => {
+            Ok(Run { job: old.clone(), action: Action::Exists, has_succeeded: false })
         }
-        let cancel = Command::on("raftsman job cancel", old.name(), old.namespace());
-        return Err(Error::Waiting(old.name().to_owned(), cancel.to_string()));
+        Some(old) if is_waiting(old) && !planner.can_replace() => {
+            let cancel = Command::on("raftsman job cancel", old.name(), old.namespace());
+            Err(Error::Waiting(old.name().to_owned(), cancel.to_string()))
+        }
+        _ => Ok(planner.attempt(new)),
     }
-    if let Some(old) = old {
-        let attempt = retry::plan(old, &[], true).retries.remove(0);
-        new.status = Some(JobStatus { retry_of: new.name().to_owned(), ..JobStatus::default() });
-        attempt.name().clone_into(&mut new.metadata.get_or_insert_default().name);
-    }
-    Ok(Run { job: new, action: Action::Create, has_succeeded: false })
 }
 
-fn warning(job: &Job, repeated: &HashSet<String>) -> Option<String> {
+fn warning(job: &Job, renewed: &Renewed) -> Option<String> {
     let name = job.name();
-    if is_waiting(job) {
+    if is_waiting(job) || crate::rerun::is_withdrawn(job) {
         return None;
     }
-    if repeated.contains(retry::known_as(job)) {
-        return (!JobState::of(job).is_finished())
-            .then(|| format!("{name} is not stopped; its new attempt starts when it has ended"));
+    match (renewed.get(retry::known_as(job)), JobState::of(job)) {
+        (Some(None), JobState::Failed)
+            if checkpoint::id(job).is_some() && crate::verdict::root_cause(job).is_none() =>
+        {
+            let retry = Command::on("raftsman job retry", name, job.namespace()).words("--latest");
+            Some(format!("the rerun starts without the checkpoints of {name}; {retry} would continue from them"))
+        }
+        (Some(None), JobState::Running | JobState::Waiting | JobState::Suspended) => {
+            Some(format!("{name} is not stopped; its new attempt starts when it has ended"))
+        }
+        (Some(_), _) => None,
+        (None, _) => {
+            let input = retry::upstream_names(job).into_iter().find(|input| renewed.contains_key(input))?;
+            let rerun = Command::on("raftsman job retry", name, job.namespace()).words("--rerun");
+            Some(format!(
+                "{name} depends on {input}, but belongs to no current schedule; to repeat it too, run {rerun}"
+            ))
+        }
     }
-    let input = retry::upstream_names(job).into_iter().find(|input| repeated.contains(input))?;
-    let rerun = Command::on("raftsman job retry", name, job.namespace()).words("--rerun");
-    Some(format!("{name} depends on {input}, but belongs to no current schedule; to repeat it too, run {rerun}"))
 }
 
 #[cfg(test)]

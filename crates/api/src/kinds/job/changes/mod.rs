@@ -85,7 +85,10 @@ pub fn is_empty(changes: &JobChanges) -> bool {
 pub fn version_for(request: &JobRetryWithRequest) -> u32 {
     let changes = request.changes.as_ref().filter(|changes| !is_empty(changes));
     let is_newer = |it: &JobChanges| !it.uploads.is_empty() || !it.avoid_nodes.is_empty() || !it.queue.is_empty();
-    if request.latest || !request.from_checkpoint.is_empty() || changes.is_some_and(is_newer) {
+    let has_indexes = !request.indexes.is_empty() || !request.skip_indexes.is_empty();
+    if has_indexes || request.table.is_some() || !request.accept_reason.is_empty() {
+        crate::repair::SINCE
+    } else if request.latest || !request.from_checkpoint.is_empty() || changes.is_some_and(is_newer) {
         CODE_SINCE
     } else if request.rerun || changes.is_some() {
         SINCE
@@ -102,10 +105,10 @@ pub fn require_version(since: u32, current: u32, name: &str) -> Result<(), Statu
     if current >= since {
         return Ok(());
     }
-    let what = if since == SINCE {
-        "changes and reruns"
-    } else {
-        "--avoid-node, --queue, --latest, --upload and --from-checkpoint"
+    let what = match since {
+        SINCE => "changes and reruns",
+        crate::repair::SINCE => "--accept, --index, --skip-index and a corrected table",
+        _ => "--avoid-node, --queue, --latest, --upload and --from-checkpoint",
     };
     let cause = format!(
         "{what} require cluster version {since}, but the cluster is at version {current}; upgrade every server"
@@ -123,6 +126,9 @@ pub fn apply(job: &mut Job, changes: &JobChanges, failures: &[JobFailure]) -> Re
     }
     validate(changes)?;
     crate::retry::template::remember(job);
+    if !changes.uploads.is_empty() {
+        crate::repair::code::remember_uploads(job);
+    }
     let mut entries = placement::apply(job, changes);
     let spec = job.spec.get_or_insert_default();
     if let Some(seconds) = changes.timeout_seconds {
@@ -253,7 +259,7 @@ fn change_template(
     }
     if let Some(column) = columns.iter().find(|column| changes.env.contains_key(*column)) {
         let expected = "one that is not a parameter of the sweep, because every task would get the same value; \
-                        to run other values, submit a new sweep";
+                        to correct a row, give the retry the edited table with the --each flags";
         return Err(Error::Value { field: "--env variable", value: meta::cut(column, 64).to_owned(), expected });
     }
     let size = container.env.iter().map(|it| &it.name).find(|name| *name == defaults::COMPLETIONS);

@@ -15,6 +15,7 @@ use proto::raftsman_v1::JobRecord;
 use super::generated::{self, CONTROLLER_UID, JOB_NAME, LEGACY_CONTROLLER_UID, LEGACY_JOB_NAME};
 use super::retry::LAST_APPLIED;
 use super::state::{JobState, REPLACED, end_by_deletion, ended_at};
+use crate::cron_backfill::progress;
 use crate::indexes::Indexes;
 use crate::meta::{self, Object};
 use crate::time::{self, Instant};
@@ -114,6 +115,7 @@ pub fn split(job: &Job, now: Instant, template_max: usize) -> (JobRecord, Option
         started_by: started_by(job),
         verdict: None,
         retired: false,
+        code: crate::repair::code::version(job),
     };
     add_lineage(&mut record, lineage::of(job));
     (record, fits.then(|| template.encode_to_vec()))
@@ -199,9 +201,9 @@ fn split_metadata(job: &Job, rest: &mut ObjectMeta, cut: &mut Vec<&'static str>)
     for (all, omitted, small, large) in maps {
         let mut room = SMALL;
         let mut entries: Vec<_> = all.iter().filter(|(key, _)| !omitted.contains(&key.as_str())).collect();
-        // Lookups by name need these, and do not read the template.
-        entries
-            .sort_by_key(|(key, _)| ![crate::retry::NAME_REUSED, crate::retry::FIRST_ATTEMPT].contains(&key.as_str()));
+        // Lookups need these, and do not read the template.
+        let indexed = [crate::retry::NAME_REUSED, crate::retry::FIRST_ATTEMPT, progress::LABEL, progress::LAST_LABEL];
+        entries.sort_by_key(|(key, _)| !indexed.contains(&key.as_str()));
         for (key, value) in entries {
             match room.checked_sub(key.len() + value.len() + 8) {
                 Some(left) => {
@@ -251,8 +253,9 @@ fn reduce_status(status: &JobStatus, deleted: &JobCondition, cut: &mut Vec<&'sta
         completion_time: status.completion_time,
         succeeded: status.succeeded,
         failed: status.failed,
-        completed_indexes: indexes(&status.completed_indexes, CUT_COMPLETED, cut),
-        failed_indexes: status.failed_indexes.as_ref().map(|text| indexes(text, CUT_FAILED, cut)),
+        completed_indexes: indexes(&status.completed_indexes, LARGE, CUT_COMPLETED, cut),
+        failed_indexes: status.failed_indexes.as_ref().map(|text| indexes(text, LARGE, CUT_FAILED, cut)),
+        skipped_indexes: indexes(&status.skipped_indexes, SMALL / 2, "status.skippedIndexes", cut),
         dependencies: prefix(&status.dependencies, LARGE, CUT_DEPENDENCIES, cut),
         retry_of: meta::cut(&status.retry_of, NAME_MAX).to_owned(),
         outputs: prefix(&status.outputs, LARGE, CUT_OUTPUTS, cut),
@@ -300,12 +303,12 @@ fn reduce_condition(condition: &JobCondition, cut: &mut Vec<&'static str>) -> Jo
 }
 
 /// The first intervals of a list such as `1,3-5`.
-fn indexes(text: &str, path: &'static str, cut: &mut Vec<&'static str>) -> String {
-    if text.len() <= LARGE {
+fn indexes(text: &str, room: usize, path: &'static str, cut: &mut Vec<&'static str>) -> String {
+    if text.len() <= room {
         return text.to_owned();
     }
     cut.push(path);
-    meta::cut(text, LARGE).rsplit_once(',').map_or("", |(whole, _)| whole).to_owned()
+    meta::cut(text, room).rsplit_once(',').map_or("", |(whole, _)| whole).to_owned()
 }
 
 /// The first entries that fit into `room` bytes.

@@ -6,7 +6,7 @@ use proto::batch_v1::{Job, JobDependency, JobDependencyStatus};
 
 use super::{Scope, known_as};
 use crate::cron_run;
-use crate::dependency::{self, FAILED, FINISHED, INDEX_COMPLETE, STATE_FAILED, STATE_MET, STATE_WAITING};
+use crate::dependency::{self, FINISHED, INDEX_COMPLETE, STATE_FAILED, STATE_MET, STATE_WAITING};
 use crate::indexes::Indexes;
 use crate::job_state::{JobState, has_started};
 use crate::meta::Object;
@@ -50,13 +50,13 @@ impl Link<'_> {
 
     /// Whether the Job waits for the other to fail or to finish.
     pub fn is_handler(&self) -> bool {
-        [FAILED, FINISHED].contains(&&*self.on.condition)
+        dependency::is_handler(&self.on)
     }
 }
 
 fn ends_blocked(job: &Job, state: JobState) -> bool {
     let end = job.status.as_ref().and_then(|status| state.condition(status));
-    end.is_some_and(|end| BLOCKED.contains(&end.reason.as_str()))
+    end.is_some_and(|end| BLOCKED.contains(&end.reason.as_str()) || crate::rerun::is_withdrawn(job))
 }
 
 pub(super) fn links(job: &Job) -> Vec<Link<'_>> {
@@ -73,9 +73,10 @@ pub(super) fn links(job: &Job) -> Vec<Link<'_>> {
     }
     let by_name: BTreeMap<&str, _> = recorded.iter().map(|known| (known.name.as_str(), known)).collect();
     let completions = job.spec.as_ref().and_then(|spec| spec.completions).unwrap_or_default();
+    let skipped = Indexes::known(job.status.as_ref().map_or("", |status| &status.skipped_indexes), completions);
     let link = |on: JobDependency| {
         let known = by_name.get(on.name.as_str()).copied();
-        let all_open = |indexes: &str| Indexes::known(indexes, completions).len() >= i64::from(completions);
+        let all_open = |indexes: &str| Indexes::known(indexes, completions).union(&skipped).len() >= completions.into();
         let is_met =
             known.is_some_and(|it| it.state == STATE_MET && (on.condition != INDEX_COMPLETE || all_open(&it.indexes)));
         let is_decided = known.is_none_or(|known| known.state != STATE_WAITING || !known.uid.is_empty());
@@ -100,48 +101,68 @@ pub fn blockers(job: &Job) -> Vec<String> {
     links(job).into_iter().filter(Link::has_blocked).map(|link| link.on.name).collect()
 }
 
-/// The Jobs to run again with `start`, which comes first, and the uids of those whose results so far are outdated.
-///
-/// A Job that failed because of one of them resumes. A handler, which ran because one of them had Failed or Finished, starts
-/// over, and so does whatever was decided by a Job that starts over.
-pub(super) fn affected<'a>(
-    start: &'a Job,
-    jobs: impl Iterator<Item = &'a Job>,
-    scope: &'a Scope,
-) -> (Vec<&'a Job>, BTreeSet<&'a str>) {
+/// The Jobs to run again with one that is retried.
+pub(super) struct Affected<'a> {
+    /// That Job comes first.
+    pub jobs: Vec<&'a Job>,
+    /// The UIDs of those whose results so far are outdated.
+    pub start_over: BTreeSet<&'a str>,
+    /// The UIDs of those that repeat [`Scope::indexes`], unless they start over.
+    pub repeat_indexes: BTreeSet<&'a str>,
+}
+
+/// A Job that failed because of one that runs again resumes. A handler, which ran because one of them had Failed or Finished,
+/// starts over, and so does whatever was decided by a Job that starts over. Repeated indexes pass along `IndexComplete`.
+pub(super) fn affected<'a>(start: &'a Job, jobs: impl Iterator<Item = &'a Job>, scope: &'a Scope) -> Affected<'a> {
     let mut followers: BTreeMap<String, Vec<Link<'a>>> = BTreeMap::new();
     // A Job that has not started follows the retry by itself.
     let (unstarted, started): (Vec<&Job>, Vec<&Job>) = jobs.partition(|job| is_unstarted(job));
     for link in started.into_iter().flat_map(links) {
         followers.entry(link.on.name.clone()).or_default().push(link);
     }
-    let (mut chosen, mut seen) = (vec![start], BTreeSet::from([start.uid()]));
+    let mut chosen = vec![start];
+    let mut seen = BTreeSet::from([start.uid()]);
     chosen.extend(scope.others.iter().filter(|job| seen.insert(job.uid())));
-    let (mut start_over, mut next) =
-        (BTreeSet::from_iter(scope.rerun.then(|| start.uid())), VecDeque::from(chosen.clone()));
+    let mut start_over = BTreeSet::from_iter(scope.rerun.then(|| start.uid()));
+    let mut repeat_indexes = BTreeSet::from_iter((!scope.indexes.is_empty()).then(|| start.uid()));
+    let mut next = VecDeque::from(chosen.clone());
     while let Some(cause) = next.pop_front() {
         start_over.extend(scope.reshapes(cause).then(|| cause.uid()));
         for link in followers.get(known_as(cause)).into_iter().flatten().filter(|link| link.is_on(cause)) {
             let job = link.job;
-            let is_outdated = (start_over.contains(cause.uid()) || replaces_results(cause) || link.is_handler())
-                && !is_backfill_chain(job, cause);
-            if !is_outdated && !link.has_blocked() {
+            let has_new_indexes = repeat_indexes.contains(cause.uid());
+            let is_replaced = start_over.contains(cause.uid())
+                || replaces_results(cause)
+                || (has_new_indexes && !follows_by_index(link, cause));
+            let is_outdated = (is_replaced || link.is_handler()) && !is_backfill_chain(job, cause);
+            if !is_outdated && !has_new_indexes && !link.has_blocked() {
                 continue;
             }
             let is_new = seen.insert(job.uid());
             chosen.extend(is_new.then_some(job));
-            if (is_outdated && start_over.insert(job.uid())) || is_new {
+            let repeats_now = has_new_indexes && repeat_indexes.insert(job.uid());
+            if (is_outdated && start_over.insert(job.uid())) || repeats_now || is_new {
                 next.push_back(job);
             }
         }
     }
-    if !scope.renewed.is_empty() {
-        for job in waiting_for(&chosen, unstarted).into_iter().filter(|job| scope.renews(job)) {
+    if !scope.renewed.is_empty() || !scope.fix.is_empty() {
+        for job in waiting_for(&chosen, unstarted).into_iter().filter(|job| scope.changes_code(job)) {
             chosen.push(job);
             start_over.extend(scope.reshapes(job).then(|| job.uid()));
         }
     }
-    (chosen, start_over)
+    repeat_indexes.retain(|uid| !start_over.contains(uid));
+    Affected { jobs: chosen, start_over, repeat_indexes }
+}
+
+/// Whether the dependent has finished, and each of its tasks has read only the same index of `cause`.
+fn follows_by_index(link: &Link<'_>, cause: &Job) -> bool {
+    let completions = |job: &Job| job.spec.as_ref().and_then(|spec| spec.completions);
+    link.on.condition == INDEX_COMPLETE
+        && JobState::of(link.job).is_finished()
+        && !runs_as_one(link.job)
+        && completions(link.job) <= completions(cause)
 }
 
 /// Those of the `unstarted` Jobs that wait for one of `chosen`, however indirectly.
@@ -159,7 +180,7 @@ fn waiting_for<'a>(chosen: &[&'a Job], unstarted: Vec<&'a Job>) -> Vec<&'a Job> 
 }
 
 /// Whether all Pods of the Job form one gang. Those that failed cannot run again without their peers.
-pub(super) fn runs_as_one(job: &Job) -> bool {
+pub(crate) fn runs_as_one(job: &Job) -> bool {
     job.spec.as_ref().is_some_and(crate::job_gang::spans_all_completions)
 }
 

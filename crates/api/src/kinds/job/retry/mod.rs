@@ -12,30 +12,33 @@
 
 mod followers;
 mod inputs;
+mod names;
 pub mod roots;
 mod scope;
 pub mod template;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::collections::BTreeMap;
 use std::ops::Deref;
 
 use proto::batch_v1::{Job, JobDependencyStatus, JobFailure, JobStatus};
 use proto::meta_v1::ObjectMeta;
 
-use followers::{affected, links, runs_as_one};
+pub(crate) use followers::runs_as_one;
+use followers::{Affected, affected, links};
 pub use followers::{blockers, unstarted_followers, upstream_names};
 use inputs::Upstream;
+pub(crate) use names::Names;
+use names::number;
+pub use names::{earlier_names, number_in};
 pub use scope::{Current, Scope};
 
 use super::generated;
 use super::state::{JobState, ended_at, other_manager};
 use crate::advice::Command;
-use crate::indexes::is_indexed;
-use crate::meta::{self, Object};
-use crate::names::LABEL_MAX;
+use crate::meta::Object;
+use crate::repair::tasks;
 use crate::time::Instant;
-use crate::{checkpoint, cron_slot, dependency, lineage};
+use crate::{checkpoint, cron_backfill, cron_slot, dependency, lineage, rerun};
 
 /// What kubectl has applied to the Job before, which says nothing of its retry.
 pub(crate) const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
@@ -131,7 +134,7 @@ pub fn name_taken_back(name: &str) -> String {
 }
 
 /// The Job that a name means: the latest retry of `first`, which has that name, or `first` itself. `asked`: when the Job was made that
-/// depends on it.
+/// depends on it. A withdrawn attempt counts only if there is no other.
 pub fn latest<J: Deref<Target = Job>>(first: Option<J>, retries: Vec<J>, asked: Option<Instant>) -> Option<J> {
     let made = first.as_deref().map(|first| first.created_at());
     let counts = |retry: &J| match made {
@@ -141,8 +144,18 @@ pub fn latest<J: Deref<Target = Job>>(first: Option<J>, retries: Vec<J>, asked: 
         // What had ended by then belongs to an earlier run. The Job that is meant is still to come.
         None => ended_at(retry).is_none_or(|ended| Some(ended) >= asked),
     };
-    let newest = retries.into_iter().filter(counts).max_by_key(|retry| order(retry));
-    newest.or(first)
+    let newest = retries.into_iter().filter(counts).max_by_key(|retry| (!rerun::is_withdrawn(retry), order(retry)));
+    let first_stands = first.as_deref().is_some_and(|first| !rerun::is_withdrawn(first));
+    newest.filter(|newest| !first_stands || !rerun::is_withdrawn(newest)).or(first)
+}
+
+/// The Job that `dependent` means by a name: the [`latest`], or a later attempt that withdraws it.
+pub fn meant_by<J: Deref<Target = Job> + Clone>(dependent: &Job, first: Option<J>, retries: Vec<J>) -> Option<J> {
+    let newest = first.iter().chain(&retries).max_by_key(|attempt| order(attempt));
+    match newest.filter(|newest| rerun::withdraws(newest, dependent)) {
+        Some(withdrawn) => Some(withdrawn.clone()),
+        None => latest(first, retries, dependent.created_at()),
+    }
 }
 
 /// Sorts the retries of one Job, the earliest first. Those of an earlier Job of the name come before all others.
@@ -208,7 +221,7 @@ pub fn deleted_followers<'a>(start: &'a Job, jobs: &'a [Job], deleted: &'a [Job]
 
 /// The attempts among `jobs` and `deleted` that run again with `start`, in the order of [`Plan::retries`].
 pub fn repeated<'a>(start: &'a Job, jobs: &'a [Job], deleted: &'a [Job], scope: &'a Scope) -> Vec<&'a Job> {
-    affected(start, by_name(jobs).into_values().chain(deleted), scope).0
+    affected(start, by_name(jobs).into_values().chain(deleted), scope).jobs
 }
 
 /// Whether the attempt has not finished and runs nothing. A retry cancels such an attempt, and waits for any other.
@@ -224,12 +237,8 @@ pub fn plan(start: &Job, jobs: &[Job], rerun: bool) -> Plan {
 /// [`plan`] with current templates, further root causes and upstream results from the history.
 pub fn plan_in(start: &Job, jobs: &[Job], scope: &Scope) -> Plan {
     let meant = by_name(jobs);
-    let (chosen, start_over) = affected(start, meant.values().copied(), scope);
-    let names: BTreeSet<&str> = jobs.iter().map(|job| job.name()).collect();
-    let free = |job: &Job| {
-        let mut names_of_it = (number(job) + 1..).map(|number| name(job, number));
-        names_of_it.find(|name| !names.contains(name.as_str())).expect("there are fewer Jobs than numbers")
-    };
+    let Affected { jobs: chosen, start_over, repeat_indexes } = affected(start, meant.values().copied(), scope);
+    let names = Names::new(jobs);
     let repeated: BTreeMap<&str, &Job> = chosen.iter().map(|job| (known_as(job), *job)).collect();
     let has_lineage = scope.cluster_version >= lineage::SINCE;
     let upstream = Upstream { current: &scope.upstream, meant: &meant, repeated: &repeated, has_lineage };
@@ -239,13 +248,27 @@ pub fn plan_in(start: &Job, jobs: &[Job], scope: &Scope) -> Plan {
     }
     let mut retries = Vec::new();
     for &job in &chosen {
-        let mut next = retry(job, free(job), upstream.inherited(job), start_over.contains(job.uid()));
+        let mut next = retry(job, names.next(job), upstream.inherited(job), start_over.contains(job.uid()));
         if let Some(cron_job) = scope.template_for(job) {
             template::renew(&mut next, cron_job);
-            warnings.extend(template::losses(job, &next, cron_job));
+            warnings.extend(template::lost_progress(job, &next, cron_job));
+        }
+        if repeat_indexes.contains(job.uid()) {
+            tasks::repeat(&mut next, &scope.indexes);
+        }
+        if scope.replaces_result() && rerun::takes_over(job) {
+            // It is a rerun of its own now.
+            cron_backfill::progress::remove_from(&mut next.metadata.get_or_insert_default().labels);
+            if scope.cluster_version >= rerun::SINCE {
+                rerun::mark(&mut next, &format!("{}/{}", start.uid(), names.next(start)));
+            }
         }
         let keeps_checkpoint = scope.keeps_checkpoint && job.uid() == start.uid();
         warnings.extend(keep_work(job, &mut next, &upstream, keeps_checkpoint));
+        if repeat_indexes.contains(job.uid()) {
+            let renewed = |name: &str| repeated.get(name).copied().filter(|job| repeat_indexes.contains(job.uid()));
+            lineage::forget_repeated(&mut next, renewed);
+        }
         retries.push(next);
     }
     Plan { retries, failures: decisive_failures(start), warnings }
@@ -352,6 +375,10 @@ fn retry(job: &Job, name: String, dependencies: Vec<JobDependencyStatus>, start_
     let mut annotations = meta.annotations.clone();
     annotations.remove(LAST_APPLIED);
     annotations.remove(NAME_REUSED);
+    annotations.remove(rerun::ANNOTATION);
+    if start_over {
+        annotations.remove(tasks::SKIP_ANNOTATION);
+    }
     annotations.extend(first_attempt_uid(job).map(|uid| (FIRST_ATTEMPT.to_owned(), uid.to_owned())));
     let metadata = ObjectMeta {
         name,
@@ -392,39 +419,6 @@ fn retry(job: &Job, name: String, dependencies: Vec<JobDependencyStatus>, start_
     }
     cron_slot::require(&mut retry);
     retry
-}
-
-/// Which retry it is; 0 for a Job that is none.
-fn number(job: &Job) -> u64 {
-    number_in(job.name()).filter(|_| known_as(job) != job.name()).unwrap_or_default().into()
-}
-
-/// The names that the attempts just before this one can have had. Deleting an attempt frees its name.
-pub fn earlier_names(job: &Job) -> impl Iterator<Item = String> {
-    const NEARBY: u64 = 8;
-    let numbers = number(job).saturating_sub(NEARBY).max(1)..=number(job) + NEARBY;
-    numbers.map(|number| name(job, number)).chain([known_as(job).to_owned()])
-}
-
-/// The number in a name that has the form of a retry's.
-pub fn number_in(name: &str) -> Option<u32> {
-    name.rsplit_once("-r")?.1.parse().ok()
-}
-
-/// `extract-r1`. A name that gets too long is cut, and a hash of the whole one follows.
-fn name(job: &Job, number: u64) -> String {
-    let (first, end) = (known_as(job), format!("-r{number}"));
-    // The names of an Indexed Job's Pods end with the index, and have the same limit.
-    let completions = job.spec.as_ref().filter(|spec| is_indexed(spec)).and_then(|spec| spec.completions);
-    let index = completions.map_or(0, |completions| format!("-{}", completions.saturating_sub(1)).len());
-    let room = LABEL_MAX - index - end.len();
-    if first.len() <= room {
-        return format!("{first}{end}");
-    }
-    let mut hasher = DefaultHasher::new();
-    first.hash(&mut hasher);
-    let cut = meta::cut(first, room - 6).trim_end_matches(['-', '.']);
-    format!("{}{end}", meta::generate_name(&format!("{cut}-"), hasher.finish()))
 }
 
 #[cfg(test)]

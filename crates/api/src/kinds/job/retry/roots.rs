@@ -72,7 +72,7 @@ pub fn of<'a>(job: &'a Job, current: &'a Current) -> Ancestry<'a> {
 
 /// The latest of a name's attempts. A success stands if all later attempts were cancelled.
 pub fn current(mut attempts: Vec<Job>) -> Option<Job> {
-    attempts.sort_by_key(super::order);
+    attempts.sort_by_key(|job| (!crate::rerun::is_withdrawn(job), super::order(job)));
     let decisive = attempts.iter().rposition(|job| Verdict::ended(job) != Some(Verdict::Cancelled));
     match decisive.filter(|at| Verdict::ended(&attempts[*at]) == Some(Verdict::Succeeded)) {
         Some(at) => Some(attempts.swap_remove(at)),

@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 use proto::batch_v1::{CronJob, Job};
 
 use super::template;
+use crate::indexes::Indexes;
 use crate::job_record;
 use crate::meta::Object;
+use crate::repair::code::Fix;
 
 /// The attempt that each name means now. It may come from the history.
 pub type Current = BTreeMap<String, Job>;
@@ -26,6 +28,10 @@ pub struct Scope {
     pub upstream: Current,
     /// Status fields above this version are not set.
     pub cluster_version: u32,
+    /// The indexes of the named Job that run again even if they have succeeded.
+    pub indexes: Indexes,
+    /// What the request replaces in the named Job, and in the followers that have the same.
+    pub fix: Fix,
 }
 
 impl Scope {
@@ -38,6 +44,16 @@ impl Scope {
     /// Whether that is another template than `job` has.
     pub fn renews(&self, job: &Job) -> bool {
         self.template_for(job).is_some_and(|cron_job| template::has_changed(job, cron_job))
+    }
+
+    /// Whether the retry of `job` runs other code or rows than `job`.
+    pub(super) fn changes_code(&self, job: &Job) -> bool {
+        self.renews(job) || self.fix.gives_uploads(job) || self.fix.gives_table(job)
+    }
+
+    /// Whether the named Job may have succeeded, and gets a new result.
+    pub fn replaces_result(&self) -> bool {
+        self.rerun || !self.indexes.is_empty()
     }
 
     /// Whether the retry of `job` has other tasks or results, so that it must start over.

@@ -7,6 +7,7 @@ use crate::indexes::is_indexed;
 use crate::kind::Kind;
 use crate::kinds::job::generated;
 use crate::meta::Object;
+use crate::repair::{code, rows};
 use crate::{cron_run, dependency, files, job_record};
 
 /// The annotation of a run with changes: the fingerprint of its spec before them.
@@ -14,7 +15,7 @@ const FINGERPRINT: &str = "raftsman.io/template-fingerprint";
 /// The prefix of the labels that select a queue, a priority and a time limit.
 const QUEUE_LABELS: &str = "kueue.x-k8s.io/";
 
-/// A hash of the spec, without what differs from run to run. It is stored, so it is FNV-1a and not the standard hasher.
+/// A hash of the spec, without what differs from run to run. It is stored.
 fn fingerprint(job: &Job) -> String {
     let mut depends_on = dependency::of(job);
     depends_on.iter_mut().filter(|on| !on.cron_job.is_empty()).for_each(|on| on.name.clear());
@@ -23,8 +24,13 @@ fn fingerprint(job: &Job) -> String {
     generated::clear(&mut job);
     // `job cancel` sets the TTL.
     let spec = JobSpec { suspend: None, ttl_seconds_after_finished: None, depends_on, ..job.spec.unwrap_or_default() };
+    format!("{:016x}", hash(spec.encode_to_vec()))
+}
+
+/// FNV-1a, which is the same in every release.
+pub(crate) fn hash(bytes: Vec<u8>) -> u64 {
     let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-    format!("{:016x}", spec.encode_to_vec().into_iter().fold(0xcbf2_9ce4_8422_2325, step))
+    bytes.into_iter().fold(0xcbf2_9ce4_8422_2325, step)
 }
 
 /// Call this before a run gets changes, so that they are not taken for an edit of its CronJob.
@@ -37,8 +43,12 @@ pub(crate) fn remember(job: &mut Job) {
 
 /// Whether the template of `cron_job` differs from the one that its run `job` was made from.
 pub fn has_changed(job: &Job, cron_job: &CronJob) -> bool {
-    let own = job.annotation(FINGERPRINT).map_or_else(|| fingerprint(job), str::to_owned);
-    own != fingerprint(&cron_run::unnamed(cron_job))
+    original_fingerprint(job) != fingerprint(&cron_run::unnamed(cron_job))
+}
+
+/// The fingerprint of a run before its changes.
+pub(crate) fn original_fingerprint(job: &Job) -> String {
+    job.annotation(FINGERPRINT).map_or_else(|| fingerprint(job), str::to_owned)
 }
 
 /// Whether the tasks that have succeeded in `job` are still tasks of the current template, with the same parameters and
@@ -71,7 +81,8 @@ pub fn renew(attempt: &mut Job, cron_job: &CronJob) {
     let (template, own) = (template.unwrap_or_default(), attempt.metadata.get_or_insert_default());
     own.labels.retain(|key, _| !key.starts_with(QUEUE_LABELS));
     own.labels.extend(template.labels);
-    own.annotations.retain(|key, _| key != FINGERPRINT && key != dependency::ANNOTATION);
+    let of_old_spec = [FINGERPRINT, dependency::ANNOTATION, code::FIRST_UPLOADS, rows::FIRST_TABLE];
+    own.annotations.retain(|key, _| !of_old_spec.contains(&key.as_str()));
     let is_per_run = |key: &str| [cron_run::SCHEDULED_TIMESTAMP, super::FIRST_ATTEMPT].contains(&key);
     own.annotations.extend(template.annotations.into_iter().filter(|(key, _)| !is_per_run(key)));
     attempt.spec = current.spec;
@@ -108,20 +119,10 @@ fn changes(job: &Job) -> &[String] {
     job.status.as_ref().map_or(&[], |status| &status.changes)
 }
 
-/// Warnings about what `next` does not take over from `job`, because it has the current template.
-pub(super) fn losses(job: &Job, next: &Job, cron_job: &CronJob) -> Vec<String> {
-    let (name, mut warnings) = (next.name(), Vec::new());
-    if !changes(job).is_empty() {
-        warnings.push(format!(
-            "{name} has the current template, and does not inherit these changes: {}",
-            changes(job).join(", ")
-        ));
-    }
-    if job.status.as_ref().is_some_and(|it| it.succeeded > 0 || it.checkpoints.is_some())
-        && !keeps_progress(job, cron_job)
-    {
-        warnings
-            .push(format!("{name} starts over, because the current template has other tasks or collects other paths"));
-    }
-    warnings
+/// The warning for a retry of `job` that loses its progress to the current template.
+pub(super) fn lost_progress(job: &Job, next: &Job, cron_job: &CronJob) -> Option<String> {
+    let has_progress = job.status.as_ref().is_some_and(|status| status.succeeded > 0 || status.checkpoints.is_some());
+    (has_progress && !keeps_progress(job, cron_job)).then(|| {
+        format!("{} starts over, because the current template has other tasks or collects other paths", next.name())
+    })
 }

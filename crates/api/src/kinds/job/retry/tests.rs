@@ -2,9 +2,11 @@
 
 use proto::batch_v1::{JobDependency, JobDependencyStatus, JobSpec};
 
+use super::names::name;
 use super::*;
 use crate::condition;
 use crate::dependency::{FAILED, FINISHED, INDEX_COMPLETE};
+use crate::meta;
 use crate::time::to_time;
 
 fn at(seconds: i64) -> Instant {

@@ -45,6 +45,46 @@ impl Source {
 #[derive(Debug)]
 pub struct SweepArgs(pub(super) Vec<(Source, String)>);
 
+/// The same flags in `job retry`, where they give a corrected table.
+#[derive(Debug)]
+pub struct CorrectionArgs(pub SweepArgs);
+
+impl CorrectionArgs {
+    pub fn is_empty(&self) -> bool {
+        self.0.0.is_empty()
+    }
+}
+
+impl clap::Args for CorrectionArgs {
+    fn augment_args(command: Command) -> Command {
+        command.args(Source::ALL.map(|source| {
+            let arg = Arg::new(source.flag()).long(source.flag()).action(ArgAction::Append).help_heading("Single tasks");
+            match source {
+                Source::List => arg.value_name("NAME=VALUES").help(
+                    "Correct rows of a sweep: repeat all its --each flags, with the wrong values replaced. Tasks keep their \
+                     indexes",
+                ),
+                Source::Lines => arg.value_name("NAME=FILE").help("Like --each, with the lines of a file"),
+                Source::Table => arg.value_name("FILE").help("Like --each, with the rows of a CSV or TSV file"),
+            }
+        }))
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+impl clap::FromArgMatches for CorrectionArgs {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        SweepArgs::from_arg_matches(matches).map(CorrectionArgs)
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        self.0.update_from_arg_matches(matches)
+    }
+}
+
 impl clap::Args for SweepArgs {
     fn augment_args(command: Command) -> Command {
         command.group(clap::ArgGroup::new(TASKS).multiple(true)).args(Source::ALL.map(Source::arg))

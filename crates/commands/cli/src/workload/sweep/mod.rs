@@ -21,7 +21,7 @@ use proto::batch_v1::JobSpec;
 
 use super::delivery::{DryRun, report};
 use flags::Source;
-pub use flags::{SweepArgs, TASKS};
+pub use flags::{CorrectionArgs, SweepArgs, TASKS};
 use problem::{Problem, excerpt};
 
 /// Variables that a container needs, or that a shell overwrites.
@@ -126,7 +126,7 @@ impl Sweep {
         found.into_iter().flat_map(|(axis, at)| axis.rows.iter().map(move |row| row[at].as_str()))
     }
 
-    fn rows(&self) -> impl Iterator<Item = Row> {
+    pub fn rows(&self) -> impl Iterator<Item = Row> {
         let size = self.size().unwrap_or(0);
         (0..size).map(move |index| {
             let (mut row, mut stride) = (Row::new(), size);

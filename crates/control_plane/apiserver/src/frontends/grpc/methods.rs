@@ -121,6 +121,8 @@ pub(crate) fn asked(path: &str) -> Attributes<'_> {
         }
         ("History", _) | ("Usage", "Get") => of_kind("Job", "Get"),
         ("Queue", _) => of_kind("LocalQueue", method),
+        ("CronJob", "ListBackfills") => of_kind("Job", "List"),
+        ("CronJob", "CancelBackfill") => of_kind("Job", "Cancel"),
         ("Explain", _) => of_kind("Job", "Get"),
         ("Manifest", _) | ("CronJob", "Run" | "Backfill") => of_kind("Job", "Create"),
         ("Output", _) | ("LogArchive", "ListRuns" | "ReadRun") => {
@@ -165,7 +167,7 @@ fn of_kind(kind: &str, method: &str) -> Option<Deed<'static>> {
         (_, "Watch") | ("Job", "Follow") => ("watch", ""),
         (_, "Delete") => ("delete", ""),
         ("Job", "Cancel") => ("create", "cancel"),
-        ("Job", "Retry" | "RetryWith") => ("create", "retry"),
+        ("Job", "Retry" | "RetryWith" | "PlanRetry") => ("create", "retry"),
         ("Pod", "Bind") => ("create", "binding"),
         ("Pod", "UpdateEphemeralContainers") => ("update", "ephemeralcontainers"),
         ("Pod", "Peers") => ("get", "peers"),

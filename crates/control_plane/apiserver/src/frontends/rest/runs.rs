@@ -23,7 +23,10 @@ use crate::services::cron_runs;
 /// Bytes of a body: the largest changes, and their JSON syntax.
 pub(crate) const BODY_MAX: usize = 256 << 10;
 /// What a caller who means `jobs/retrywith` may send to `jobs/retry`.
-const CHANGE_KEYS: [&str; 12] = [
+const CHANGE_KEYS: [&str; 15] = [
+    "indexes",
+    "skipIndexes",
+    "acceptReason",
     "changes",
     "rerun",
     "latest",
@@ -112,6 +115,9 @@ struct RetryBody {
     latest: bool,
     from_checkpoint: String,
     also_change: Vec<String>,
+    indexes: String,
+    skip_indexes: String,
+    accept_reason: String,
 }
 
 #[derive(Default, Deserialize)]
@@ -130,6 +136,7 @@ struct BackfillBody {
     parallelism: u32,
     skip_succeeded: bool,
     rerun: bool,
+    restart: bool,
 }
 
 /// Unknown fields and parameters are errors, because a misspelled change would start an unchanged Job.
@@ -157,19 +164,31 @@ pub(super) async fn serve(mut call: Call, target: Target<'_>, subresource: &str)
         return Ok(answer::with_warnings(review::created(&job), &warnings));
     }
     if subresource == "backfill" {
-        let BackfillBody { mut cron_jobs, from, to, parallelism, skip_succeeded, rerun } = sent(&mut call).await?;
+        let BackfillBody { mut cron_jobs, from, to, parallelism, skip_succeeded, rerun, restart } =
+            sent(&mut call).await?;
         cron_jobs.push(name);
         let dry_run = call.query.all("dryRun");
-        let request = BackfillRequest { namespace, cron_jobs, from, to, parallelism, skip_succeeded, dry_run, rerun };
+        let request =
+            BackfillRequest { namespace, cron_jobs, from, to, parallelism, skip_succeeded, dry_run, rerun, restart };
         let response = cron_runs::backfill(&call.face.registry, &call.ctx, &request).await?;
         return Ok(answer::with_warnings(answer::json(201, &backfill_json(&response)), &response.warnings));
     }
     let permit = call.permit(target, "retry")?;
-    let RetryBody { changes, rerun, latest, from_checkpoint, also_change } =
+    let RetryBody { changes, rerun, latest, from_checkpoint, also_change, indexes, skip_indexes, accept_reason } =
         if subresource == "retry" { unchanged(&mut call).await? } else { sent(&mut call).await? };
     let changes = Some(changes.into());
-    let request =
-        JobRetryWithRequest { uid, changes, rerun, latest, from_checkpoint, also_change, ..Default::default() };
+    let request = JobRetryWithRequest {
+        uid,
+        changes,
+        rerun,
+        latest,
+        from_checkpoint,
+        also_change,
+        indexes,
+        skip_indexes,
+        accept_reason,
+        ..Default::default()
+    };
     let retried = call.face.registry.retry_as(&call.ctx, permit, &request, &options).await?;
     Ok(answer::with_warnings(review::created(&retried.jobs), &retried.warnings))
 }
@@ -193,5 +212,8 @@ fn backfill_json(response: &BackfillResponse) -> Value {
     let steps = response.steps.iter();
     let steps =
         steps.map(|step| json!({"cronJob": step.cron_job, "runs": step.runs.iter().map(run).collect::<Value>()}));
-    json!({"apiVersion": "batch/v1", "kind": "Backfill", "steps": steps.collect::<Value>()})
+    json!({
+        "apiVersion": "batch/v1", "kind": "Backfill", "name": response.name, "resumed": response.resumed,
+        "steps": steps.collect::<Value>(), "plan": response.plan.iter().map(api::repair::text::to_json).collect::<Value>(),
+    })
 }

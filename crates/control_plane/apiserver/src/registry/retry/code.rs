@@ -5,6 +5,7 @@ use api::checkpoint::{self, Start};
 use api::job_changes::{self, short_digest};
 use api::kind::Kind;
 use api::meta::Object;
+use api::repair::code::Fix;
 use api::retry::{self, Scope, template};
 use api::{job_record, status};
 use apiserver_core::model::bundle::{self, Bundle, State};
@@ -14,6 +15,7 @@ use apiserver_core::storage::records;
 use proto::batch_v1::{CronJob, Job};
 use proto::raftsman_v1::{JobChanges, JobRetryWithRequest};
 
+use super::Mode;
 use crate::registry::{Registry, StatusError};
 
 /// The Jobs that a warning names.
@@ -28,6 +30,13 @@ pub(super) fn checkpoint_start(request: &JobRetryWithRequest) -> Result<Option<S
         "none" => Ok(Some(Start::None)),
         _ => Err(status::bad_request("invalid checkpoint: expected latest, previous or none".to_owned())),
     }
+}
+
+/// The files of `start` that the request replaces.
+pub(super) fn fix(request: &JobRetryWithRequest, start: &Job) -> Fix {
+    let has_uploads = request.changes.as_ref().is_some_and(|changes| !changes.uploads.is_empty());
+    let fix = if has_uploads { Fix::default().with_uploads(start) } else { Fix::default() };
+    if request.table.is_some() { fix.with_table(start) } else { fix }
 }
 
 fn listed(names: &[String]) -> String {
@@ -101,17 +110,15 @@ impl Registry {
         request: &JobRetryWithRequest,
         repeated: &[&Job],
         retries: &mut [Job],
+        scope: &Scope,
+        mode: Mode<'_>,
     ) -> Result<Vec<String>, StatusError> {
         let (changes, start) = (request.changes.clone().unwrap_or_default(), checkpoint_start(request)?);
         let (mut warnings, mut unchanged) = (Vec::new(), Vec::new());
-        let before = Vec::from_iter(job_changes::uploads(&retries[0]).into_iter().map(str::to_owned));
         for (position, (old, new)) in repeated.iter().zip(retries).enumerate() {
             let is_named =
                 !retry::roots::is_blocked(old) && request.also_change.iter().any(|name| name == retry::known_as(old));
-            // Jobs that were submitted from the same files share the fix.
-            let gets_code = !changes.uploads.is_empty()
-                && (position == 0 || (!before.is_empty() && job_changes::uploads(new) == before));
-            let uploads = if gets_code { changes.uploads.clone() } else { Vec::new() };
+            let uploads = if scope.fix.gives_uploads(old) { changes.uploads.clone() } else { Vec::new() };
             let (changes, start) = match position == 0 || is_named {
                 true if uploads != changes.uploads => {
                     let cause =
@@ -121,14 +128,23 @@ impl Registry {
                 true => (changes.clone(), start),
                 false => (JobChanges { uploads, ..JobChanges::default() }, None),
             };
-            warnings.extend(self.change_job(ctx, new, &changes, &retry::decisive_failures(old))?);
+            let failures = retry::decisive_failures(old);
+            if let Mode::PlanOnly = mode {
+                let without_files = JobChanges { uploads: Vec::new(), ..changes.clone() };
+                warnings.extend(self.change_job(ctx, new, &without_files, &failures)?);
+                let files = JobChanges { uploads: changes.uploads.clone(), ..JobChanges::default() };
+                job_changes::apply(new, &files, &failures).map_err(|error| status::bad_request(error.to_string()))?;
+            } else {
+                warnings.extend(self.change_job(ctx, new, &changes, &failures)?);
+            }
             if let Some(start) = start {
                 checkpoint::start_from(new, start).map_err(|error| status::bad_request(error.to_string()))?;
             }
             if start == Some(Start::Previous) && new.spec.as_ref().is_some_and(|spec| spec.completions > Some(1)) {
                 warnings.push(format!("every unfinished index of {} goes back by one checkpoint", new.name()));
             }
-            unchanged.extend(changes.uploads.is_empty().then_some(&*new));
+            let is_accepted = position == 0 && !request.accept_reason.is_empty();
+            unchanged.extend((changes.uploads.is_empty() && !is_accepted).then_some(&*new));
         }
         warnings.extend(self.upload_warning(ctx, &unchanged));
         Ok(warnings)

@@ -3,12 +3,15 @@
 mod code;
 mod deleted;
 mod related;
+mod review;
+mod tasks;
 mod upstream;
 
 use std::collections::HashSet;
 use std::time::Duration;
 
 use api::checkpoint::Start;
+use api::cron_backfill::resume;
 use api::job_state::{self, JobState};
 use api::meta::Object;
 use api::retry::{self, Scope, template};
@@ -17,11 +20,11 @@ use api::{clock, job_changes, status};
 use apiserver_core::auth::Permit;
 use apiserver_core::model::context::RequestContext;
 use apiserver_core::model::object::AnyObject;
-use apiserver_core::model::resource::{Part, Target};
+use apiserver_core::model::resource::{Part, Target, resource_of};
 use apiserver_core::storage::version;
 use proto::batch_v1::{Job, JobList};
 use proto::meta_v1::{ListMeta, ObjectMeta};
-use proto::raftsman_v1::JobRetryWithRequest;
+use proto::raftsman_v1::{JobRetryWithRequest, PlannedRun};
 
 use super::ask::Check;
 use super::{Ask, GroupAsk, Registry, StatusError, WriteOptions};
@@ -51,6 +54,16 @@ pub struct Retried {
     pub jobs: JobList,
     /// What the retry does not repair, and what admission says about the changes.
     pub warnings: Vec<String>,
+    /// The code and the inputs of each new Job.
+    pub plan: Vec<PlannedRun>,
+}
+
+/// What becomes of a plan.
+#[derive(Clone, Copy)]
+enum Mode<'a> {
+    Write(&'a WriteOptions),
+    /// The request names files that may not be stored yet, so admission would reject its Jobs.
+    PlanOnly,
 }
 
 /// Attempts are ordered by their creation times, so a retry is not dated before the earlier ones. Dates far in the future are
@@ -89,11 +102,37 @@ impl Registry {
         request: &JobRetryWithRequest,
         options: &WriteOptions,
     ) -> Result<Retried, StatusError> {
+        self.repair(ctx, permit, request, Mode::Write(options)).await
+    }
+
+    /// What [`Registry::retry_as`] would do. New uploads and tables need not be stored.
+    ///
+    /// # Errors
+    /// The same.
+    pub async fn plan_retry(
+        &self,
+        ctx: &RequestContext,
+        permit: Permit<'_>,
+        request: &JobRetryWithRequest,
+    ) -> Result<Retried, StatusError> {
+        let has_files = request.table.is_some() || request.changes.iter().any(|changes| !changes.uploads.is_empty());
+        let dry_run = WriteOptions { dry_run: true, ..WriteOptions::default() };
+        self.repair(ctx, permit, request, if has_files { Mode::PlanOnly } else { Mode::Write(&dry_run) }).await
+    }
+
+    async fn repair(
+        &self,
+        ctx: &RequestContext,
+        permit: Permit<'_>,
+        request: &JobRetryWithRequest,
+        mode: Mode<'_>,
+    ) -> Result<Retried, StatusError> {
         let target = permit.target();
         self.permit(ctx, "create", Target { name: "", ..target }, "")?;
         if request.also_change.len() > NAMES_MAX {
             return Err(status::bad_request(format!("at most {NAMES_MAX} other Jobs can be changed")));
         }
+        tasks::validate(request)?;
         for _ in 0..ATTEMPTS_MAX {
             self.caches.consistent().await?;
             job_changes::require_version(
@@ -108,15 +147,30 @@ impl Registry {
             if request.latest {
                 self.require_templates(ctx, &repeated, &scope)?;
             }
-            plan.retries.iter().try_for_each(|retry| self.require_results(retry))?;
+            let accepted = usize::from(!request.accept_reason.is_empty());
+            plan.retries[accepted..].iter().try_for_each(|retry| self.require_results(retry))?;
             let ctx = &RequestContext { now: creation_time(&plan.retries, &jobs, ctx.now), ..ctx.clone() };
             let waiting = retry::unstarted_followers(&plan.retries, &jobs, true);
-            let stale = repeated.iter().chain(&waiting).filter(|job| !request.latest && self.has_newer_template(job));
+            let stale = repeated[accepted..].iter().chain(&waiting);
+            let stale = stale.filter(|job| !request.latest && self.has_newer_template(job));
             let newer_code: Vec<String> = stale.map(|job| retry::known_as(job).to_owned()).collect();
             warnings.splice(..0, code::template_warning(&start, &newer_code, scope.rerun));
             warnings.append(&mut plan.warnings);
-            warnings.extend(self.change_retries(ctx, request, &repeated, &mut plan.retries)?);
-            let waiting = retry::unstarted_followers(&plan.retries, &jobs, scope.rerun);
+            warnings.extend(self.change_retries(ctx, request, &repeated, &mut plan.retries, &scope, mode)?);
+            warnings.extend(self.change_tasks(request, &repeated, &mut plan.retries, &scope)?);
+            if accepted > 0 {
+                self.accept(ctx, &request.accept_reason, &mut plan.retries, &waiting)?;
+            }
+            let reviewed = self.review_retries(ctx, request, &repeated, &plan.retries, &jobs, &scope).await?;
+            warnings.extend(reviewed.warnings);
+            let Mode::Write(options) = mode else {
+                return Ok(Retried {
+                    jobs: JobList { metadata: None, items: plan.retries },
+                    warnings,
+                    plan: reviewed.runs,
+                });
+            };
+            let waiting = retry::unstarted_followers(&plan.retries, &jobs, scope.replaces_result());
             let mut cancellations = Vec::new();
             for idle in repeated.iter().filter(|job| retry::is_idle(job)) {
                 match self.cancellation(ctx, target, idle) {
@@ -126,7 +180,7 @@ impl Registry {
             }
             if let Some(jobs) = self.create_retries(ctx, target, plan.retries, cancellations, &waiting, options).await?
             {
-                return Ok(Retried { jobs, warnings });
+                return Ok(Retried { jobs, warnings, plan: reviewed.runs });
             }
         }
         let cause = "its dependent Jobs were modified concurrently; try again";
@@ -149,6 +203,7 @@ impl Registry {
                 Vec::new()
             },
             cluster_version: version::current(&self.caches),
+            indexes: tasks::parse(&request.indexes)?,
             ..Scope::default()
         };
         // A Job that is missing from this view has its record by the revision that is read next.
@@ -167,9 +222,14 @@ impl Registry {
             let attempts = jobs.iter_mut().filter(|job| retry::known_as(job) == retry::known_as(&named));
             attempts.for_each(|job| template::drop_removed_dependencies(job, cron_job));
             let latest = retry::start(&named, &jobs, true);
-            scope.rerun |= latest.is_ok_and(|job| JobState::of(job) == JobState::Complete && scope.renews(job));
+            let is_whole = scope.indexes.is_empty() && request.accept_reason.is_empty();
+            scope.rerun |=
+                is_whole && latest.is_ok_and(|job| JobState::of(job) == JobState::Complete && scope.renews(job));
         }
-        let start = threads::in_place(|| retry::start(&named, &jobs, scope.rerun).cloned()).map_err(conflict)?;
+        let start =
+            threads::in_place(|| retry::start(&named, &jobs, scope.replaces_result()).cloned()).map_err(conflict)?;
+        api::repair::tasks::require(&start, &scope.indexes).map_err(|error| tasks::invalid(&start, &error))?;
+        scope.fix = code::fix(request, &start);
         if let Some(root) = self.deleted_root_cause(&start, &live, ctx.now) {
             return Err(conflict(retry::Error::Blocked(root)));
         }
@@ -194,6 +254,35 @@ impl Registry {
             lookup.load(job, retry::upstream_names(job), &mut upstream).await?;
         }
         Ok(Observed { start, jobs, scope: Scope { upstream, ..scope }, warnings })
+    }
+
+    /// Creates the attempt `new`, and cancels the `waiting` one before it in the same transaction, so that dependents never see
+    /// the cancellation alone. `None`, and nothing is written, if that one has started or is gone.
+    ///
+    /// # Errors
+    /// Those of the creation.
+    pub(crate) async fn replace_waiting(
+        &self,
+        ctx: &RequestContext,
+        waiting: &Job,
+        new: &Job,
+    ) -> Result<Option<Job>, StatusError> {
+        let target = Target { resource: resource_of::<Job>(), namespace: waiting.namespace(), name: waiting.name() };
+        for _ in 0..ATTEMPTS_MAX {
+            let current = self.cached(target).and_then(|cached| cached.decode().downcast::<Job>());
+            let current = current.filter(|job| job.uid() == waiting.uid() && resume::is_waiting(job));
+            let Some(cancellation) = current.as_ref().and_then(|job| self.cancellation(ctx, target, job)) else {
+                break;
+            };
+            let options = WriteOptions::default();
+            if let Some(mut created) =
+                self.create_retries(ctx, target, vec![new.clone()], vec![cancellation], &[], &options).await?
+            {
+                return Ok(created.items.pop());
+            }
+            self.caches.consistent().await?;
+        }
+        Ok(None)
     }
 
     /// Cancels an attempt unless it has changed since it was seen. `None` without the permission.

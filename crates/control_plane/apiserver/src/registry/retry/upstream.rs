@@ -62,7 +62,20 @@ impl<'a> Lookup<'a> {
         Ok(())
     }
 
-    async fn attempt(&self, dependent: &Job, name: &str) -> Result<Option<Job>, StatusError> {
+    /// One attempt of a name, live or recorded.
+    pub async fn by_uid(&self, name: &str, uid: &str) -> Result<Option<Job>, StatusError> {
+        if let Some(live) = self.live.get(name).into_iter().flatten().find(|job| job.uid() == uid) {
+            return Ok(live.decode().downcast::<Job>().filter(|job| self.may("get", job.name(), "")));
+        }
+        let namespace_uid = self.registry.namespace_uid(self.namespace).unwrap_or_default();
+        let entry =
+            self.registry.history.index().namespace(&namespace_uid).and_then(|all| all.records.get(uid).cloned());
+        let Some(entry) = entry.filter(|entry| self.may("get", &entry.name, "")) else { return Ok(None) };
+        Ok(self.registry.history.read_whole(&namespace_uid, &entry).await?.and_then(|record| record.job))
+    }
+
+    /// The attempt that a dependency of `dependent` on `name` means now.
+    pub async fn attempt(&self, dependent: &Job, name: &str) -> Result<Option<Job>, StatusError> {
         let live = self.live.get(name).into_iter().flatten().filter(|job| self.may("get", job.name(), ""));
         let mut live: Vec<Job> = live.filter_map(|job| job.decode().downcast::<Job>()).collect();
         live.retain(|job| !retry::is_name_reused(job));

@@ -1,5 +1,6 @@
 //! The history of Jobs as callers see it: lookups and lists, under RBAC. `job_record` stores it.
 
+mod attempts;
 mod filter;
 mod list;
 mod pruner;
@@ -18,6 +19,7 @@ use proto::raftsman_v1::JobRecord;
 pub(crate) use pruner::prune;
 pub(crate) use sizes::earlier_runs;
 
+pub(crate) use self::attempts::attempts;
 use crate::registry::Registry;
 
 /// The live Job, or else the newest record of that name. A `uid` that is not empty selects one attempt.

@@ -54,6 +54,9 @@ pub struct Entry {
     pub labels: Box<[(String, String)]>,
     pub usage: Option<JobUsage>,
     pub changes: Box<[String]>,
+    /// See [`api::repair::code::version`].
+    pub code: Box<str>,
+    pub created: Option<Instant>,
     /// `None` if it has neither inputs nor an origin.
     pub lineage: Option<Box<JobLineage>>,
 }
@@ -62,6 +65,11 @@ impl Entry {
     /// See [`api::retry::known_as`].
     pub fn known_as(&self) -> &str {
         if self.retry_of.is_empty() { &self.name } else { &self.retry_of }
+    }
+
+    /// See [`api::rerun::is_withdrawn`].
+    fn is_withdrawn(&self) -> bool {
+        &*self.reason == api::why::reason::CANCELLED_BEFORE_START
     }
 
     /// See [`api::retry::first_attempt_uid`].
@@ -207,10 +215,10 @@ impl Index {
 }
 
 impl Namespace {
-    /// The Job of this name with this UID or, if `uid` is empty, the newest one.
+    /// The Job of this name with this UID or, if `uid` is empty, the newest one. A withdrawn one counts only if there is no other.
     pub fn find(&self, name: &str, uid: &str) -> Option<&Arc<Entry>> {
         if uid.is_empty() {
-            return self.named(name).next_back();
+            return self.named(name).rfind(|entry| !entry.is_withdrawn()).or_else(|| self.named(name).next_back());
         }
         self.records.get(uid).filter(|entry| *entry.name == *name)
     }
@@ -232,7 +240,8 @@ impl Namespace {
             return entry;
         }
         let first = entry.known_as();
-        let later = || self.attempts(first).filter(|other| *other > entry && !other.is_name_reused);
+        let later =
+            || self.attempts(first).filter(|other| *other > entry && !other.is_name_reused && !other.is_withdrawn());
         let reused = later().filter(|other| *other.name == *first).min();
         later()
             .filter(|other| *other.retry_of == *first && reused.is_none_or(|reused| *other < reused))
@@ -245,7 +254,8 @@ impl Namespace {
         let by_name = self.latest_attempt(entry);
         let Some(uid) = entry.first_attempt_uid() else { return by_name };
         let first = entry.known_as();
-        let related = self.attempts(first).filter(|other| *other > entry && other.retry_of_uid.as_deref() == Some(uid));
+        let later = self.attempts(first).filter(|other| *other > entry && !other.is_withdrawn());
+        let related = later.filter(|other| other.retry_of_uid.as_deref() == Some(uid));
         // Only its name can relate a retry that records no UID.
         let unrecorded = Some(by_name).filter(|other| other.first_attempt_uid().is_none());
         related.chain(unrecorded).max().unwrap_or(entry)
@@ -285,6 +295,8 @@ impl Namespace {
             usage: status.and_then(|status| status.usage),
             changes: status.map(|status| status.changes.clone()).unwrap_or_default().into(),
             lineage: (!lineage.inputs.is_empty() || !lineage.origin.is_empty()).then(|| Box::new(lineage)),
+            code: record.code.into(),
+            created: job.created_at(),
             revision: kv.create_revision,
             uid: uid.into(),
             name: job.name().into(),

@@ -8,7 +8,7 @@ use api::indexes::{Indexes, is_indexed};
 use api::job_state::{JobState, has_started};
 use api::meta::{self, Object};
 use api::proto::batch_v1::{Job, JobDependency, JobDependencyStatus};
-use api::{job_summary, retry};
+use api::{job_summary, rerun, retry};
 
 use super::gate::Gate;
 use super::turn::Turn;
@@ -48,9 +48,11 @@ pub(super) fn judge(
     let is_over = is_gone || verdict == Verdict::Met || (verdict == Verdict::Failed && on.when_failed != "Wait");
     let was_open = Indexes::known(&status.indexes, completions);
     let open = was_open.union(&completed(parent, verdict, completions));
+    // An attempt of a rerun must not count as started while only the indexes that it keeps are open.
+    let is_idle = rerun::can_withdraw(&turn.snapshot.job) && open.common(&turn.counted.settled()) == open;
     let state = match () {
         () if is_over || open.len() >= i64::from(completions) => STATE_MET,
-        () if open.is_empty() => STATE_WAITING,
+        () if open.is_empty() || is_idle => STATE_WAITING,
         () => STATE_PARTIAL,
     };
     (status.state, status.indexes) = (state.to_owned(), open.to_string());
@@ -64,7 +66,10 @@ pub(super) fn judge(
     }
 
     let shut = open.missing(completions);
-    let lost = if is_over { shut.clone() } else { failed(on, parent).common(&shut) };
+    let skipped = skipped_by(turn, parent).common(&shut);
+    let needed = skipped.missing(completions).common(&shut);
+    let lost = if is_over { needed } else { failed(on, parent).common(&needed) };
+    gate.skipped = gate.skipped.union(&skipped);
     if let Some(live) = live.filter(|_| !lost.is_empty()) {
         // No index may have opened yet. A retry finds the Jobs that failed because of it by this.
         live.uid().clone_into(&mut status.uid);
@@ -88,6 +93,16 @@ fn completed(parent: Option<&Job>, verdict: Verdict, completions: i32) -> Indexe
     let completed = parent.and_then(|parent| parent.status.as_ref()).map(|status| &*status.completed_indexes);
     let beyond = if verdict == Verdict::Met { Indexes::between(common, completions) } else { Indexes::default() };
     Indexes::known(completed.unwrap_or_default(), common).union(&beyond)
+}
+
+/// The indexes that this Job or the parent skips. A gang cannot run without some of its ranks.
+fn skipped_by(turn: &Turn<'_>, parent: Option<&Job>) -> Indexes {
+    if api::job_gang::spans_all_completions(turn.spec) {
+        return Indexes::default();
+    }
+    let listed = parent.and_then(|parent| parent.status.as_ref()).map_or("", |status| &status.skipped_indexes);
+    let own = api::repair::tasks::given_up(&turn.snapshot.job);
+    Indexes::known(listed, i32::MAX).union(&own).union(&super::skipped::so_far(turn))
 }
 
 /// How many indexes the parent shares with a Job of so many completions.

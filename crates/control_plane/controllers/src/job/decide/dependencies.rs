@@ -14,7 +14,7 @@ use api::job_state::{JobState, ended_at, has_started, other_manager};
 use api::meta::Object;
 use api::proto::batch_v1::{Job, JobDependency, JobDependencyStatus, JobSpec};
 use api::why::reason::WAITING_FOR_DEPENDENCIES;
-use api::{condition, cron_records, cron_run, job_summary, lineage, retry, time};
+use api::{condition, cron_records, cron_run, job_summary, lineage, rerun, retry, time};
 
 use super::gate::Gate;
 use super::turn::Turn;
@@ -43,6 +43,9 @@ pub struct Upstream {
 /// Judges each dependency, and records what is known in the status, a condition and an event.
 pub(super) fn judge(turn: &mut Turn<'_>) -> Gate {
     let dependencies = dependency::of(&turn.snapshot.job);
+    if let Some(gate) = withdraw(turn, &dependencies) {
+        return gate;
+    }
     let mut known = std::mem::take(&mut turn.status.dependencies);
     known.retain(|known| !is_reopened(turn, known));
     let mut room = outputs::room(known.iter());
@@ -80,12 +83,21 @@ pub(super) fn judge(turn: &mut Turn<'_>) -> Gate {
     gate
 }
 
+/// Ends an attempt of a rerun that waits for a withdrawn attempt of the same rerun.
+fn withdraw(turn: &Turn<'_>, dependencies: &[JobDependency]) -> Option<Gate> {
+    let mut parents = dependencies.iter().filter_map(|on| turn.parent(&on.name));
+    let parent = parents.find(|parent| rerun::withdraws(parent, &turn.snapshot.job))?;
+    let why =
+        rerun::diagnosis(format!("The Job {} that this one depends on was cancelled before it started", parent.name()));
+    Some(Gate { withdrawn: Some(why), ..Gate::default() })
+}
+
 /// The Job that met this dependency is being retried or backfilled again, and this one has not started on the old result.
 fn is_reopened(turn: &Turn<'_>, known: &JobDependencyStatus) -> bool {
     let replaces = |parent: &Job| {
         let is_attempt = retry::known_as(parent) != parent.name() || api::cron_slot::backfill(parent).is_some();
         let is_new = ended_at(parent).is_none_or(|ended| Some(ended) >= turn.snapshot.job.created_at());
-        is_attempt && is_new && parent.uid() != known.uid
+        is_attempt && is_new && parent.uid() != known.uid && !rerun::is_withdrawn(parent)
     };
     known.state == STATE_MET && !has_started(&turn.status) && turn.parent(&known.name).is_some_and(replaces)
 }
@@ -106,7 +118,7 @@ fn lacks_outputs(
     gate: &mut Gate,
 ) {
     let (name, variable) = (&on.name, dependency::output_variable(on));
-    if outputs::is_used(turn.spec, on) {
+    if dependency::uses_outputs(turn.spec, on) {
         STATE_FAILED.clone_into(&mut status.state);
         let why = format!("This Job uses {variable}, but outputs of the Job {name} are missing: {missing}");
         gate.failed.get_or_insert(why.into());

@@ -63,6 +63,7 @@ mod room;
 mod root_cause;
 mod scale;
 mod shared;
+mod skipped;
 mod slots;
 mod storing;
 mod turn;
@@ -97,6 +98,8 @@ mod property_tests;
 mod queue_tests;
 #[cfg(test)]
 mod relocation_tests;
+#[cfg(test)]
+mod repair_tests;
 #[cfg(test)]
 mod requeue_tests;
 #[cfg(test)]
@@ -243,8 +246,9 @@ pub fn decide(snapshot: &Snapshot, is_taken: &dyn Fn(&str) -> bool) -> Decision 
 fn run(mut turn: Turn<'_>, mut pods: Pods<'_>, is_taken: &dyn Fn(&str) -> bool) -> Decision {
     let (snapshot, spec) = (turn.snapshot, turn.spec);
     failures::add_stopped(&mut turn);
-    let gate = dependencies::judge(&mut turn);
+    let mut gate = dependencies::judge(&mut turn);
     turn.counted.lose(&gate.lost);
+    skipped::apply(&mut turn, &mut gate);
     gang::excuse_peers(&mut turn, &mut pods);
     gang_restart::reopen_finished_ranks(&mut turn, &mut pods);
     pods.is_broken = attempt::judge(&mut turn, &mut pods);

@@ -55,7 +55,8 @@ pub(super) struct End {
 
 type Rule = fn(&Facts<'_>) -> Option<End>;
 
-const RULES: [Rule; 11] = [
+const RULES: [Rule; 12] = [
+    withdrawn,
     dependency_failed,
     pod_fails_job,
     past_backoff_limit,
@@ -79,6 +80,10 @@ fn fails(reason: &'static str, why: impl Into<Diagnosis>) -> Option<End> {
 
 fn succeeds(reason: &'static str, message: impl Into<String>) -> Option<End> {
     Some(End { state: JobState::Succeeding, reason, why: message.into().into() })
+}
+
+fn withdrawn(facts: &Facts<'_>) -> Option<End> {
+    fails(reason::CANCELLED, facts.gate.withdrawn.clone()?)
 }
 
 fn dependency_failed(facts: &Facts<'_>) -> Option<End> {
@@ -157,7 +162,7 @@ fn too_many_failed_indexes(facts: &Facts<'_>) -> Option<End> {
 
 /// No index is left to be tried, and some have failed.
 fn failed_indexes(facts: &Facts<'_>) -> Option<End> {
-    let is_last = facts.all.settled().len() >= i64::from(facts.spec.completions?);
+    let is_last = facts.all.settled().union(&facts.gate.skipped).len() >= i64::from(facts.spec.completions?);
     let some_failed = facts.all.lost().is_some_and(|lost| !lost.is_empty());
     fails("FailedIndexes", "Job has failed indexes").filter(|_| is_last && some_failed)
 }
@@ -177,14 +182,18 @@ fn success_policy(facts: &Facts<'_>) -> Option<End> {
 /// All indexes that could run have done so, and the others never will.
 fn only_stranded_indexes(facts: &Facts<'_>) -> Option<End> {
     let (stranded, why) = facts.gate.stranded.as_ref()?;
-    let open = facts.all.settled().missing(facts.spec.completions?);
+    let open = facts.all.settled().union(&facts.gate.skipped).missing(facts.spec.completions?);
     fails(reason::DEPENDENCY_FAILED, why.as_str()).filter(|_| !open.is_empty() && open.common(stranded) == open)
 }
 
 /// With completions: so many succeeded, and none is active. Without (a work queue): one succeeded, and none is active. The active
 /// Pods of a suspended Job are ended in any case, so it doesn't wait for them.
 fn completions_reached(facts: &Facts<'_>) -> Option<End> {
-    let is_reached = facts.all.succeeded() >= facts.spec.completions.unwrap_or(1);
+    let done = match facts.all.done().filter(|_| !facts.gate.skipped.is_empty()) {
+        Some(done) => done.union(&facts.gate.skipped).len(),
+        None => facts.all.succeeded().into(),
+    };
+    let is_reached = done >= facts.spec.completions.unwrap_or(1).into();
     let is_busy = !facts.pods.active.is_empty() && !facts.stops_pods;
     // The workers that were stopped may have held unfinished items.
     let was_cut_short = facts.has_lost_workers && facts.spec.completions.is_none();

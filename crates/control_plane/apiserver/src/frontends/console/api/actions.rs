@@ -24,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use super::call::{Call, options, target};
 use super::contract::{responses, words};
 use super::params::Params;
+use super::plan::PlanRow;
 use super::{live, nodes, runs};
 
 /// The evictions of a drain that are in flight together.
@@ -32,7 +33,8 @@ const EVICTIONS_AT_ONCE: usize = 32;
 words!(
     /// `POST /ui/api/actions/ACTION?ns=&name=&uid=` returns an `ActionResult`. Nodes and queues have no `ns`.
     /// `retry`, `rerun` and `run` take `Changes` as an optional body, because the values of variables must stay out of URLs.
-    /// That of `retry` and `rerun` may also have the booleans `latest` and `dryRun`.
+    /// That of `retry` and `rerun` may also have the booleans `latest` and `dryRun`, and that of `retry` the strings
+    /// `indexes`, `skipIndexes` and `acceptReason`. `cancelBackfill` takes the name of a backfill.
     /// `cancel` makes the Job fail as cancelled, and does not delete it. `retry` also works on a deleted Job.
     /// `cordon` takes an optional body with the string `reason`.
     /// `drain` cordons the node and evicts its Pods, without waiting for them.
@@ -75,6 +77,8 @@ responses!(
         pub warnings: Option<Vec<String>>,
         /// The original names of all Jobs that were retried, including dependents.
         pub retried: Option<Vec<String>>,
+        /// Their new attempts.
+        pub plan: Option<Vec<PlanRow>>,
     }
 
     pub(super) struct JobRef {
@@ -91,6 +95,8 @@ fn message(message: String) -> ActionResult {
 pub(super) async fn perform(call: &Call, action: &str, body: Body) -> Result<Response, StatusError> {
     let response = if action == "backfill" {
         live::single(runs::backfill(call, body).await?)
+    } else if action == "cancelBackfill" {
+        live::single(runs::cancel_backfill(call).await?)
     } else {
         let action = serde_json::from_value(action.into()).map_err(|_| status::no_such_resource())?;
         live::single(dispatch(call, action, body).await?)

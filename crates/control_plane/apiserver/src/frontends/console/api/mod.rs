@@ -30,6 +30,7 @@ mod outdated;
 mod parameters;
 mod params;
 mod pipeline;
+mod plan;
 mod pods;
 mod queues;
 mod results;

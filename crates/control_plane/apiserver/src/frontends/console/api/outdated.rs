@@ -14,6 +14,8 @@ responses!(
         command: String,
         /// The Job whose rerun renews it. Absent if only `command` can.
         renew: Option<JobRow>,
+        /// That rerun takes the current templates.
+        latest: bool,
     }
 );
 
@@ -21,5 +23,5 @@ pub(super) async fn of(call: &Call, outdated: Option<wire::Outdated>) -> Result<
     let Some(outdated) = outdated else { return Ok(None) };
     let renew = call.attempt(&outdated.rerun_job, &outdated.rerun_uid).await?;
     let renew = renew.map(|job| jobs::recorded_row(call, &job));
-    Ok(Some(Outdated { why: outdated.message, command: outdated.command, renew }))
+    Ok(Some(Outdated { why: outdated.message, command: outdated.command, renew, latest: outdated.latest }))
 }

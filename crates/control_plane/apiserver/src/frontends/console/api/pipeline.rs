@@ -4,6 +4,7 @@ use api::meta::key_of;
 use api::schedule::Schedule;
 use api::status::StatusError;
 use api::time;
+use api::why::reason;
 use proto::batch_v1::{CronJob, Job};
 use proto::core_v1::Pod;
 use proto::raftsman_v1::{PipelineRequest, PipelineRun, PipelineStep};
@@ -14,9 +15,12 @@ use super::contract::{Time, responses};
 use super::crons::{self, Upstream};
 use super::jobs::{self, JobRow};
 use super::outdated::{self, Outdated};
+use super::plan::{self, BackfillRow};
 use super::verdicts::{self, RunState, RunVerdict};
-use crate::services::pipeline;
+use crate::services::{backfills, pipeline};
 
+/// The backfills above the grid.
+const BACKFILLS_MAX: usize = 5;
 /// The columns of a request for details, which reads a record for each.
 const DETAILS_MAX: u32 = 10;
 /// The states of cells, in the order of their letters.
@@ -47,6 +51,9 @@ responses!(
         states: Vec<RunState>,
         has_older: bool,
         omitted_steps: u32,
+        /// The latest backfills of these steps. Empty with `detail=true`, and if the caller may not list Jobs.
+        backfills: Vec<BackfillRow>,
+        may_cancel: bool,
     }
 
     struct Step {
@@ -62,6 +69,11 @@ responses!(
         cells: String,
         /// The duration in each column, or -1.
         seconds: Vec<i64>,
+        /// The version of the current template.
+        code: String,
+        /// What sets the result in each column apart, if anything: `o` other code than the current template's, `a` accepted,
+        /// `c` a later attempt was cancelled. Otherwise a space.
+        marks: String,
         /// With `detail=true`, for the step that `name` selects.
         runs: Option<Vec<StepRun>>,
         actions: Actions,
@@ -72,7 +84,15 @@ responses!(
         verdict: RunVerdict,
         root_cause: Option<RunVerdict>,
         attempts: u32,
+        /// The one of them whose result stands.
+        attempt: u32,
+        /// The version of its template.
+        code: Option<String>,
         changes: Vec<String>,
+        /// A later attempt that was cancelled.
+        cancelled_attempt: Option<RunVerdict>,
+        /// An attempt that had succeeded before this one failed.
+        earlier_success: Option<RunVerdict>,
         /// Absent if neither the Job nor its record exists.
         job: Option<JobRow>,
         outdated: Option<Outdated>,
@@ -94,6 +114,12 @@ pub(super) async fn compute(call: &Call) -> Result<Pipeline, StatusError> {
     };
     let mut grid = pipeline::get(call.registry(), &call.ctx, &request).await?;
     grid.steps.retain(|step| !params.detail || step.name == params.name);
+    let names: Vec<&str> = grid.steps.iter().map(|step| step.name.as_str()).collect();
+    let mut listed = match params.detail || !call.may::<Job>("list", "", &params.namespace, "") {
+        true => Vec::new(),
+        false => backfills::list(call.registry(), &call.ctx, &params.namespace, &names).await?,
+    };
+    listed.sort_by_key(|backfill| backfill.running + backfill.waiting == 0);
     let mut steps = Vec::new();
     for step in grid.steps {
         let (cells, seconds) = compact(&step, grid.columns.len());
@@ -103,6 +129,8 @@ pub(super) async fn compute(call: &Call) -> Result<Pipeline, StatusError> {
         steps.push(Step {
             runs: if params.detail { Some(details(call, &step.runs).await?) } else { None },
             actions: crons::actions(call, &params.namespace, &step.name, step.suspended),
+            marks: marks(&step, grid.columns.len()),
+            code: step.code,
             name: step.name,
             uid: step.uid,
             schedule: step.schedule,
@@ -125,6 +153,8 @@ pub(super) async fn compute(call: &Call) -> Result<Pipeline, StatusError> {
         states: STATES.into(),
         has_older: grid.has_older,
         omitted_steps: grid.omitted_steps,
+        backfills: listed.iter().take(BACKFILLS_MAX).map(plan::backfill).collect(),
+        may_cancel: call.may::<Job>("create", "cancel", &params.namespace, ""),
     })
 }
 
@@ -139,6 +169,23 @@ fn compact(step: &PipelineStep, columns: usize) -> (String, Vec<i64>) {
         seconds[run.column as usize] = run.duration_seconds.unwrap_or(-1);
     }
     (cells.into_iter().collect(), seconds)
+}
+
+/// `Step.marks`.
+fn marks(step: &PipelineStep, columns: usize) -> String {
+    let mut marks = vec![' '; columns];
+    for run in step.runs.iter().filter(|run| (run.column as usize) < columns) {
+        marks[run.column as usize] = if run.verdict.as_ref().is_some_and(|verdict| verdict.reason == reason::ACCEPTED) {
+            'a'
+        } else if run.cancelled_attempt.is_some() {
+            'c'
+        } else if api::pipeline::has_other_code(step, run) {
+            'o'
+        } else {
+            ' '
+        };
+    }
+    marks.into_iter().collect()
 }
 
 async fn details(call: &Call, runs: &[PipelineRun]) -> Result<Vec<StepRun>, StatusError> {
@@ -156,7 +203,11 @@ async fn details(call: &Call, runs: &[PipelineRun]) -> Result<Vec<StepRun>, Stat
             verdict: RunVerdict::of(verdict).with_state(state),
             root_cause: run.root_cause.as_ref().map(RunVerdict::of),
             attempts: run.attempts,
+            attempt: run.attempt,
+            code: non_empty(&run.code),
             changes: run.changes.clone(),
+            cancelled_attempt: run.cancelled_attempt.as_ref().map(RunVerdict::of),
+            earlier_success: run.earlier_success.as_ref().map(RunVerdict::of),
             job: job.map(|job| jobs::recorded_row(call, &job)),
             outdated: outdated::of(call, run.outdated.clone()).await?,
             failed_pod,

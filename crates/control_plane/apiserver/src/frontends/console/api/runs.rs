@@ -13,12 +13,13 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use super::actions::{ActionResult, JobRef};
-use super::call::{Call, millis, options, target};
+use super::call::{Call, millis, non_empty, options, target};
 use super::contract::{Time, responses};
 use super::params::Params;
+use super::plan::{self, PlanRow};
 use crate::frontends::rest::{CHANGES_BODY_MAX, Changes, read_body};
 use crate::registry::WriteOptions;
-use crate::services::cron_runs;
+use crate::services::{backfills, cron_runs};
 
 /// The notes about single runs that a backfill shows.
 const NOTES_MAX: usize = 3;
@@ -45,6 +46,9 @@ fn invalid_body(error: impl std::fmt::Display) -> StatusError {
 struct RetryBody {
     latest: bool,
     dry_run: bool,
+    indexes: String,
+    skip_indexes: String,
+    accept_reason: String,
     /// Flattening `Changes` itself would let unknown fields pass.
     #[serde(flatten)]
     changes: Map<String, Value>,
@@ -52,7 +56,7 @@ struct RetryBody {
 
 fn created(job: &Job, message: String, warnings: Vec<String>) -> ActionResult {
     let job = JobRef { ns: job.namespace().into(), name: job.name().into(), uid: job.uid().into() };
-    ActionResult { message, job: Some(job), warnings: Some(warnings), retried: None }
+    ActionResult { message, job: Some(job), warnings: Some(warnings), ..ActionResult::default() }
 }
 
 fn authorize_creation(call: &Call) -> Result<(), StatusError> {
@@ -62,12 +66,21 @@ fn authorize_creation(call: &Call) -> Result<(), StatusError> {
 
 pub(super) async fn retry(call: &Call, body: Body, rerun: bool) -> Result<ActionResult, StatusError> {
     let (Params { name, uid, .. }, permit) = (&call.params, call.permit::<Job>("create", "retry")?);
-    let RetryBody { latest, dry_run, changes } = read(body).await?;
+    let RetryBody { latest, dry_run, indexes, skip_indexes, accept_reason, changes } = read(body).await?;
     if dry_run {
         audit::dry_run();
     }
     let changes = Some(serde_json::from_value::<Changes>(changes.into()).map_err(invalid_body)?.into());
-    let request = JobRetryWithRequest { uid: uid.clone(), changes, rerun, latest, ..JobRetryWithRequest::default() };
+    let request = JobRetryWithRequest {
+        uid: uid.clone(),
+        changes,
+        rerun,
+        latest,
+        indexes,
+        skip_indexes,
+        accept_reason,
+        ..JobRetryWithRequest::default()
+    };
     let retried = call.registry().retry_as(&call.ctx, permit, &request, &WriteOptions { dry_run, ..options() }).await?;
     let jobs = retried.jobs.items;
     let job = jobs.first().ok_or_else(|| status::internal_error("the retry created no Job"))?;
@@ -76,9 +89,27 @@ pub(super) async fn retry(call: &Call, body: Body, rerun: bool) -> Result<Action
         1 => ", with 1 Job that depends on it".to_owned(),
         count => format!(", with {count} Jobs that depend on it"),
     };
-    let verb = if rerun { "runs again" } else { "is retried" };
+    let verb = if !request.accept_reason.is_empty() {
+        "is accepted"
+    } else if rerun {
+        "runs again"
+    } else {
+        "is retried"
+    };
     let result = created(job, format!("Job {name} {verb} as {}{dependents}.", job.name()), retried.warnings);
-    Ok(ActionResult { retried: Some(jobs.iter().map(|job| retry::known_as(job).to_owned()).collect()), ..result })
+    let names = jobs.iter().map(|job| retry::known_as(job).to_owned()).collect();
+    Ok(ActionResult { retried: Some(names), plan: Some(plan::rows(&retried.plan)), ..result })
+}
+
+pub(super) async fn cancel_backfill(call: &Call) -> Result<ActionResult, StatusError> {
+    call.params.require_object(true)?;
+    let Params { namespace, name, .. } = &call.params;
+    let response = backfills::cancel(call.registry(), &call.ctx, namespace, name, &options()).await?;
+    let spared =
+        response.spared.iter().take(NOTES_MAX).map(|job| format!("{job} still runs, because it handles a failure"));
+    let count = response.cancelled.len();
+    let message = format!("Backfill {name}: {count} {} cancelled.", if count == 1 { "Job was" } else { "Jobs were" });
+    Ok(ActionResult { message, warnings: Some(spared.collect()), ..ActionResult::default() })
 }
 
 pub(super) async fn run(call: &Call, body: Body) -> Result<ActionResult, StatusError> {
@@ -103,6 +134,8 @@ pub(super) struct Backfill {
     skip_succeeded: bool,
     #[serde(default)]
     rerun: bool,
+    #[serde(default)]
+    restart: bool,
     dry_run: bool,
 }
 
@@ -112,6 +145,11 @@ responses!(
         /// The first 200 Jobs that are new attempts of existing ones.
         repeated: Vec<String>,
         warnings: Vec<String>,
+        /// Absent below cluster version 5.
+        name: Option<String>,
+        /// It continues an earlier backfill of that name.
+        resumed: bool,
+        plan: Vec<PlanRow>,
     }
 
     /// The number of a CronJob's scheduled times, by what happens to them.
@@ -128,7 +166,7 @@ responses!(
 
 pub(super) async fn backfill(call: &Call, body: Body) -> Result<BackfillResult, StatusError> {
     authorize_creation(call)?;
-    let Backfill { cron_jobs, from, to, parallel, skip_succeeded, rerun, dry_run } = read(body).await?;
+    let Backfill { cron_jobs, from, to, parallel, skip_succeeded, rerun, restart, dry_run } = read(body).await?;
     if dry_run {
         audit::dry_run();
     }
@@ -141,6 +179,7 @@ pub(super) async fn backfill(call: &Call, body: Body) -> Result<BackfillResult, 
         parallelism: parallel,
         skip_succeeded,
         rerun,
+        restart,
         dry_run: Vec::from_iter(dry_run.then(|| "All".to_owned())),
     };
     let response = cron_runs::backfill(call.registry(), &call.ctx, &request).await?;
@@ -152,7 +191,14 @@ pub(super) async fn backfill(call: &Call, body: Body) -> Result<BackfillResult, 
     warnings.extend(
         Some(notes.count()).filter(|more| *more > 0).map(|more| format!("{more} more such notes are not shown")),
     );
-    Ok(BackfillResult { steps: response.steps.iter().map(summary).collect(), repeated, warnings })
+    Ok(BackfillResult {
+        steps: response.steps.iter().map(summary).collect(),
+        repeated,
+        warnings,
+        name: non_empty(&response.name),
+        resumed: response.resumed,
+        plan: plan::rows(&response.plan),
+    })
 }
 
 fn summary(step: &BackfillStep) -> BackfillCounts {

@@ -103,7 +103,11 @@ fn latest_reaches_waiting_followers_and_starts_a_reshaped_array_over() {
         ends(&stage.cli, &format!("{EXTRACT}-r1"), "Failed");
         assert!(why(stage, &format!("{EXTRACT}-r1"))["nextStep"].as_str().unwrap().contains("--latest --memory 1Gi`"));
         let preview = || run(stage, &format!("job retry {EXTRACT} --dry-run")).stderr;
-        assert_eq!(preview(), "", "a change is no edit of the template");
+        let plan = preview();
+        assert!(
+            plan.contains("current template") && !plan.contains("Warning"),
+            "a change is no edit of the template: {plan}"
+        );
         deploy(stage, "load", "fixed");
         assert!(preview().contains(&format!("old code of {LOAD}")));
 

@@ -47,8 +47,7 @@ fn a_range_runs_again_with_its_dependents_whether_its_jobs_are_pruned_finished_o
         let new = backfill(&stage, rerun);
         let expected = old.iter().zip(["", "", "-r1", "", "-r1", "-r1"]).map(|(name, end)| format!("{name}{end}"));
         assert_eq!((&new, &preview), (&Vec::from_iter(expected), &new));
-        let twice = Vec::from_iter(["cron", "backfill"].into_iter().chain(rerun.split(' ')));
-        assert!(cli.raftsman(&twice).fails(1).contains("is still waiting to run"));
+        assert_eq!(backfill(&stage, rerun), [""; 0], "repeating the command resumes the rerun, which lacks nothing");
         for (position, job) in new.iter().enumerate() {
             if position == 5 {
                 std::thread::sleep(SOON);

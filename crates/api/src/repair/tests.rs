@@ -1,0 +1,390 @@
+use std::collections::{BTreeMap, HashMap};
+
+use proto::batch_v1::Job;
+use proto::raftsman_v1::{BackfillRequest, TableCorrection};
+use serde_json::{Value, json};
+
+use super::code::{Fix, Source};
+use super::model::{Model, decode, request, run_name};
+use super::{Draft, Facts, accept, review, rows, tasks};
+use crate::cron_backfill::Action;
+use crate::cron_backfill::rerun::Plan;
+use crate::dependency::{COMPLETE, FAILED};
+use crate::indexes::Indexes;
+use crate::meta::Object;
+use crate::parameters::Row;
+use crate::retry::{self, Scope};
+use crate::verdict::Verdict;
+
+/// Three good nights of extract, load and rollback.
+fn pipeline() -> Model {
+    let mut model = Model::default();
+    model.deploy("extract", "v1", &[]);
+    model.deploy("load", "v1", &[("extract".to_owned(), COMPLETE)]);
+    model.deploy("rollback", "v1", &[("load".to_owned(), FAILED)]);
+    model.backfill(&request(&["extract", "load", "rollback"], 2, 4, false)).unwrap();
+    model.settle();
+    model
+}
+
+fn created(plan: &Plan) -> String {
+    let runs = plan.steps.iter().flat_map(|step| &step.runs).filter(|run| run.action == Action::Create);
+    Vec::from_iter(runs.map(|run| run.job.name())).join(" ")
+}
+
+/// Starts or ends these Jobs, in this order.
+fn advance(model: &mut Model, names: &[&str]) {
+    for name in names {
+        let at = model.jobs.iter().position(|job| job.name() == *name).unwrap();
+        assert!(model.advance(at), "{name}");
+    }
+}
+
+#[test]
+fn newer_code_replaces_what_has_not_started_and_runs_no_handler() {
+    let mut model = pipeline();
+    let rerun = request(&["extract"], 2, 3, true);
+    model.deploy("extract", "v2", &[]);
+    let first = model.backfill(&rerun).unwrap();
+    advance(&mut model, &["extract-1440-r1"]);
+    assert_eq!(created(&model.backfill(&rerun).unwrap()), "");
+    model.deploy("extract", "v3", &[]);
+    let second = model.backfill(&rerun).unwrap();
+    assert_eq!((second.name.as_str(), second.is_resumed), (first.name.as_str(), true));
+    assert_eq!(created(&second), "extract-1440-r2 extract-2880-r2");
+    assert_eq!(model.stated["extract-1440-r2"].replaces, "");
+    assert_eq!(model.stated["extract-2880-r2"].replaces, "extract-2880-r1");
+    model.settle();
+    assert_eq!(model.handled, []);
+    assert_eq!(model.standing("load-2880").status.as_ref().unwrap().dependencies[0].uid, "extract-2880-r2");
+}
+
+#[test]
+fn a_cancelled_rerun_is_resumed_and_a_successful_one_starts_again() {
+    let mut model = pipeline();
+    let rerun = request(&["load"], 2, 4, true);
+    let name = model.backfill(&rerun).unwrap().name;
+    advance(&mut model, &["load-1440-r1", "load-1440-r1", "rollback-1440-r1", "load-2880-r1"]);
+    model.cancel_backfill(&name);
+    model.settle();
+    assert_eq!(
+        model.handled,
+        [("rollback-2880-r1".to_owned(), "load-2880-r1".to_owned())],
+        "only the night that was killed"
+    );
+    assert_eq!([model.verdict("load-4320"), model.verdict("rollback-4320")], [Verdict::Succeeded, Verdict::Skipped]);
+    let progress = model.attempts().backfills().remove(0);
+    assert_eq!((progress.state.as_str(), progress.done, progress.cancelled), ("Cancelled", 3, 3));
+
+    let resumed = model.backfill(&BackfillRequest { skip_succeeded: true, ..rerun.clone() }).unwrap();
+    assert_eq!(created(&resumed), "load-2880-r2 load-4320-r2 rollback-2880-r2 rollback-4320-r2");
+    model.settle();
+    let again = model.backfill(&rerun).unwrap();
+    assert_eq!((again.name.clone(), created(&again).split(' ').count()), (format!("{name}-2"), 6));
+    assert_eq!(model.backfill(&BackfillRequest { restart: true, ..rerun }).unwrap().name, format!("{name}-3"));
+}
+
+#[test]
+fn a_rerun_whose_creation_was_interrupted_is_resumed() {
+    let mut model = pipeline();
+    let rerun = request(&["load"], 2, 3, true);
+    model.backfill(&rerun).unwrap();
+    model.jobs.retain(|job| !job.name().ends_with("2880-r1"));
+    model.settle();
+    assert_eq!(created(&model.backfill(&rerun).unwrap()), "load-2880-r1 rollback-2880-r1");
+}
+
+#[test]
+fn a_withdrawn_attempt_withdraws_only_its_own_rerun() {
+    let mut model = pipeline();
+    model.backfill(&request(&["extract"], 2, 2, true)).unwrap();
+    model.backfill(&request(&["load"], 2, 3, true)).unwrap();
+    model.backfill(&request(&["extract"], 4, 4, true)).unwrap();
+    model.cancel("extract-1440-r1");
+    model.cancel("extract-4320-r1");
+    model.settle();
+    assert_eq!([model.standing("load-1440").name(), model.standing("load-4320").name()], ["load-1440-r2", "load-4320"]);
+    assert_eq!(model.handled, []);
+}
+
+#[test]
+fn the_handler_of_a_stopped_job_runs_although_its_other_dependency_is_withdrawn() {
+    let mut model = pipeline();
+    model.deploy("cleanup", "v1", &["extract", "load"].map(|step| (step.to_owned(), "Finished")));
+    let rerun = model.backfill(&request(&["extract"], 2, 3, true)).unwrap();
+    advance(&mut model, &["extract-1440-r1"]);
+    model.cancel_backfill(&rerun.name);
+    model.settle();
+    assert_eq!(
+        [model.verdict("cleanup-1440"), model.verdict("cleanup-2880")],
+        [Verdict::Succeeded, Verdict::Cancelled]
+    );
+}
+
+#[test]
+fn a_second_rerun_takes_over_the_waiting_attempts_of_the_first() {
+    let mut model = pipeline();
+    model.backfill(&request(&["extract"], 2, 2, true)).unwrap();
+    let second = model.backfill(&request(&["extract"], 2, 3, true)).unwrap();
+    model.cancel_backfill(&second.name);
+    model.settle();
+    assert_eq!(model.standing("load-1440").name(), "load-1440");
+}
+
+#[test]
+fn cancelling_a_rerun_does_not_lose_the_waiting_run_that_it_has_replaced() {
+    let mut model = pipeline();
+    model.backfill(&request(&["extract", "load", "rollback"], 5, 5, false)).unwrap();
+    model.deploy("load", "v2", &[("extract".to_owned(), COMPLETE)]);
+    let rerun = model.backfill(&request(&["load"], 4, 5, true)).unwrap();
+    model.cancel_backfill(&rerun.name);
+    model.settle();
+    assert_eq!((model.verdict("load-5760"), model.standing("load-5760").name()), (Verdict::Succeeded, "load-5760-r1"));
+    assert_eq!(model.handled, []);
+}
+
+#[test]
+fn a_rerun_that_has_skipped_successes_is_not_taken_for_an_interrupted_one() {
+    let mut model = pipeline();
+    let runs = [3, 4].map(|night| json!({"name": run_name("extract", night), "result": "Complete"}));
+    model.cron_jobs.get_mut("extract").unwrap().status = Some(decode(&json!({"runs": runs})));
+    let rerun = request(&["extract"], 2, 4, true);
+    model.backfill(&BackfillRequest { skip_succeeded: true, ..rerun.clone() }).unwrap();
+    model.settle();
+    assert!(!model.backfill(&rerun).unwrap().is_resumed);
+}
+
+#[test]
+fn cancelling_a_first_attempt_or_a_plain_retry_still_runs_the_handler() {
+    let mut model = pipeline();
+    model.backfill(&request(&["extract", "load", "rollback"], 5, 5, false)).unwrap();
+    model.cancel(&run_name("load", 5));
+    model.settle();
+    model.retry(&run_name("load", 5), false, false).unwrap();
+    model.cancel("load-5760-r1");
+    model.settle();
+    assert_eq!(model.handled.len(), 2);
+}
+
+#[test]
+fn a_backfill_is_resumed_with_the_current_code() {
+    let mut model = pipeline();
+    let backfill = request(&["extract", "load"], 5, 7, false);
+    let name = model.backfill(&backfill).unwrap().name;
+    advance(&mut model, &["extract-5760", "extract-5760"]);
+    model.cancel("extract-7200");
+    model.deploy("extract", "v2", &[]);
+    let resumed = model.backfill(&backfill).unwrap();
+    assert_eq!((created(&resumed).as_str(), resumed.name), ("extract-7200-r1 extract-8640-r1", name));
+}
+
+#[test]
+fn skipping_successes_still_repeats_a_failed_later_step() {
+    let mut model = pipeline();
+    model.deploy("load", "bug", &[("extract".to_owned(), COMPLETE)]);
+    model.retry("load-2880", true, true).unwrap();
+    model.settle();
+    let runs = [2, 3, 4].map(|night| json!({"name": run_name("extract", night), "result": "Complete"}));
+    model.cron_jobs.get_mut("extract").unwrap().status = Some(decode(&json!({"runs": runs})));
+    let plan = model.backfill(&BackfillRequest { skip_succeeded: true, ..request(&["extract"], 2, 4, true) }).unwrap();
+    assert_eq!(created(&plan), "load-2880-r2 rollback-2880-r2");
+}
+
+fn digest(digit: char) -> String {
+    format!("sha256:{}", digit.to_string().repeat(64))
+}
+
+/// A sweep of three tasks whose table has the digest of this digit.
+fn sweep(name: &str, table: char, after: &Value, status: &Value) -> Job {
+    let pod = json!({
+        "containers": [{"name": "main", "envUpload": digest(table)}],
+        "volumes": [{"name": "work", "files": {"uploads": [digest('0')], "collect": ["out"]}}],
+    });
+    let spec = json!({"completionMode": "Indexed", "completions": 3, "dependsOn": after, "template": {"spec": pod}});
+    decode(&json!({"metadata": {"name": name, "uid": name, "namespace": "etl"}, "spec": spec, "status": status}))
+}
+
+fn ended(result: &str, completed: &str, dependencies: &Value) -> Value {
+    json!({
+        "conditions": [{"type": result, "status": "True"}], "startTime": "1970-01-01T00:00:00Z", "resultsId": "id",
+        "completedIndexes": completed, "succeeded": Indexes::known(completed, 3).len(), "dependencies": dependencies,
+    })
+}
+
+fn refusal(job: &Job, previous: &Job, parent: &Job, stored: &str) -> String {
+    let draft = Draft {
+        job,
+        source: Source::Previous,
+        previous: Some(previous),
+        previous_changes: &[],
+        replaces_success: false,
+    };
+    let upstream = BTreeMap::from([(retry::known_as(parent).to_owned(), parent.clone())]);
+    let stored = |_: &str| Indexes::known(stored, 3);
+    let facts =
+        Facts { cron_jobs: &BTreeMap::new(), jobs: &[], upstream: &upstream, read: &HashMap::new(), stored: &stored };
+    review(&[draft], &facts).err().map(|refusal| refusal.to_string()).unwrap_or_default()
+}
+
+#[test]
+fn only_the_files_that_a_new_attempt_reads_must_exist() {
+    let up = sweep("up", '1', &json!([]), &ended("Complete", "0-2", &json!([])));
+    let down = |on: Value| sweep("down", '1', &json!([on]), &json!({"completedIndexes": "0"}));
+    let whole = down(json!({"name": "up"}));
+    assert_eq!(refusal(&whole, &whole, &up, "0-2"), "");
+    assert!(refusal(&whole, &whole, &up, "1-2").contains("run `raftsman job retry up -n etl --rerun`"));
+    let by_index = down(json!({"name": "up", "condition": "IndexComplete"}));
+    assert_eq!(refusal(&by_index, &by_index, &up, "1-2"), "");
+    assert!(refusal(&by_index, &by_index, &up, "0-1").contains("needs the files of up"));
+    let without_files = down(json!({"name": "up", "files": false}));
+    assert_eq!(refusal(&without_files, &without_files, &up, ""), "");
+}
+
+#[test]
+fn chained_sweeps_keep_their_pairs_of_rows() {
+    let up = sweep("up", '1', &json!([]), &ended("Complete", "0-2", &json!([])));
+    let down = |table| sweep("down", table, &json!([{"name": "up", "condition": "IndexComplete"}]), &json!({}));
+    let corrected = |table| {
+        let mut job = down(table);
+        let correction =
+            TableCorrection { digest: digest('9'), previous_digest: digest(table), indexes: "1".to_owned() };
+        rows::correct(&mut job, &correction).unwrap();
+        job
+    };
+    assert_eq!(refusal(&down('2'), &down('2'), &up, "0-2"), "", "as they were paired before");
+    assert_eq!(refusal(&corrected('2'), &down('2'), &up, "0-2"), "");
+    assert!(refusal(&down('3'), &down('2'), &up, "0-2").contains("different rows"));
+    assert!(refusal(&corrected('1'), &down('1'), &up, "0-2").contains("give both the same corrected table"));
+}
+
+#[test]
+fn a_waiting_sweep_outside_the_repair_keeps_its_pairs_too() {
+    let up = |table| sweep("up", table, &json!([]), &json!({}));
+    let jobs = [sweep("down", '1', &json!([{"name": "up", "condition": "IndexComplete"}]), &json!({}))];
+    let is_allowed = |job: Job| {
+        let previous = up('1');
+        let draft = Draft {
+            job: &job,
+            source: Source::Template,
+            previous: Some(&previous),
+            previous_changes: &[],
+            replaces_success: false,
+        };
+        let stored = |_: &str| Indexes::default();
+        let facts = Facts {
+            cron_jobs: &BTreeMap::new(),
+            jobs: &jobs,
+            upstream: &BTreeMap::new(),
+            read: &HashMap::new(),
+            stored: &stored,
+        };
+        review(&[draft], &facts).is_ok()
+    };
+    assert_eq!([is_allowed(up('1')), is_allowed(up('2'))], [true, false]);
+}
+
+fn table(values: &str) -> Vec<Row> {
+    values.split(' ').map(|value| vec![("REGION".to_owned(), value.to_owned())]).collect()
+}
+
+#[test]
+fn a_table_can_be_corrected_but_not_rearranged() {
+    let compare = |new| rows::compare(&table("eu uss asia"), &table(new)).map(|indexes| indexes.to_string());
+    assert_eq!(compare("eu us asia"), Ok("1".to_owned()));
+    assert_eq!(compare("eu asia"), Err(rows::Error::Size { old: 3, new: 2 }));
+    assert_eq!(compare("eu asia us"), Err(rows::Error::Moved(1)));
+    assert!(matches!(
+        rows::compare(&table("eu"), &[vec![("ZONE".to_owned(), "eu".to_owned())]]),
+        Err(rows::Error::Columns { .. })
+    ));
+
+    let pairs = |rows: [(&str, &str); 2]| {
+        rows.map(|(sample, file)| vec![("S".to_owned(), sample.to_owned()), ("F".to_owned(), file.to_owned())])
+    };
+    let old = pairs([("b", "1"), ("c", "2")]);
+    assert_eq!(rows::compare(&old, &pairs([("c", "3"), ("b", "4")])), Err(rows::Error::Moved(0)));
+    assert_eq!(rows::compare(&old, &pairs([("b", "2"), ("c", "1")])), Ok(Indexes::between(0, 2)));
+
+    let mismatch = |own| rows::first_mismatch(&table("eu us"), &table(own));
+    assert_eq!([mismatch("eu us asia"), mismatch("eu.csv us.csv"), mismatch("asia eu us")], [None, None, Some(1)]);
+
+    let mut attempt = sweep("up", '1', &json!([]), &json!({"completedIndexes": "0"}));
+    let correction = TableCorrection { digest: digest('9'), previous_digest: digest('1'), indexes: "0-1".to_owned() };
+    assert_eq!(rows::correct(&mut attempt, &correction), Err(rows::Error::Succeeded(0)));
+}
+
+#[test]
+fn a_repeated_task_passes_along_index_complete_and_restarts_other_dependents() {
+    let read = |name: &str| json!([{"name": name, "uid": name, "state": "Met", "indexes": "0-2", "version": name}]);
+    let jobs = [
+        sweep("up", '1', &json!([]), &ended("Complete", "0-2", &json!([]))),
+        sweep(
+            "each",
+            '1',
+            &json!([{"name": "up", "condition": "IndexComplete"}]),
+            &ended("Complete", "0-2", &read("up")),
+        ),
+        sweep("merge", '1', &json!([{"name": "each"}]), &ended("Complete", "0-2", &read("each"))),
+    ];
+    let scope = Scope { indexes: Indexes::between(1, 2), cluster_version: super::SINCE, ..Scope::default() };
+    let retries = retry::plan_in(&jobs[0], &jobs, &scope).retries;
+    assert_eq!(Vec::from_iter(retries.iter().map(|job| tasks::completed(job).to_string())), ["0,2", "0,2", ""]);
+    assert!(retries.iter().all(crate::rerun::can_withdraw));
+    let lineage = retries[1].status.as_ref().unwrap().lineage.as_ref().unwrap();
+    assert_eq!((lineage.origin.as_str(), lineage.inputs.len()), ("", 0), "what it keeps is not outdated");
+}
+
+#[test]
+fn a_job_that_has_not_started_gets_the_fix_of_its_upload() {
+    let jobs = [
+        sweep("first", '1', &json!([]), &ended("Complete", "0-2", &json!([]))),
+        sweep("waits", '1', &json!([{"name": "first"}]), &json!({})),
+    ];
+    let names = |fix| {
+        let retries = retry::plan_in(&jobs[0], &jobs, &Scope { rerun: true, fix, ..Scope::default() }).retries;
+        Vec::from_iter(retries.iter().map(|job| job.name().to_owned()))
+    };
+    assert_eq!(names(Fix::default()), ["first-r1"]);
+    assert_eq!(names(Fix::default().with_uploads(&jobs[0])), ["first-r1", "waits-r1"]);
+}
+
+#[test]
+fn a_restarted_task_costs_no_other_task_its_checkpoint() {
+    let attempt = sweep("up", '1', &json!([]), &json!({"completedIndexes": "0", "checkpoints": {"id": "series"}}));
+    let keeps = |stored: &str| {
+        let mut attempt = attempt.clone();
+        let dropped = tasks::drop_checkpoints(&mut attempt, &Indexes::between(1, 2), &|_| Indexes::known(stored, 3));
+        dropped.ok().map(|()| crate::checkpoint::id(&attempt).is_some())
+    };
+    assert_eq!([keeps("0,2"), keeps("0-1"), keeps("1-2")], [Some(true), Some(false), None]);
+}
+
+#[test]
+fn skipping_needs_an_unfinished_task_and_leaves_one() {
+    let skip = |completed: &str, skipped: &str| {
+        let mut attempt = sweep("up", '1', &json!([]), &json!({"completedIndexes": completed}));
+        tasks::skip(&mut attempt, &tasks::parse(skipped)?, &Indexes::default())
+            .map(|()| tasks::given_up(&attempt).to_string())
+    };
+    assert_eq!(skip("0", "1-2"), Ok("1,2".to_owned()));
+    assert_eq!(skip("0", "0"), Err(tasks::Error::Succeeded(0)));
+    assert_eq!(skip("", "0-2"), Err(tasks::Error::NoneLeft));
+    assert_eq!(skip("", "3"), Err(tasks::Error::OutOfRange("0-2".to_owned())));
+    assert_eq!(skip("", "x"), Err(tasks::Error::Syntax));
+}
+
+#[test]
+fn a_job_is_accepted_only_if_no_dependent_needs_its_missing_files() {
+    let attempt = sweep("up", '1', &json!([]), &json!({"completedIndexes": "0", "resultsId": "id"}));
+    let is_allowed = |on: Value, stored: &str| {
+        accept::check(&attempt, [&sweep("down", '1', &json!([on]), &json!({}))], &|_| Indexes::known(stored, 3)).is_ok()
+    };
+    assert!(!is_allowed(json!({"name": "up"}), "0"));
+    assert!(is_allowed(json!({"name": "up"}), "0-2"));
+    assert!(is_allowed(json!({"name": "up", "files": false}), "0"));
+    assert!(is_allowed(json!({"name": "up", "condition": "Failed"}), "0"));
+    assert_eq!(
+        [" ", "a\nb", &"x".repeat(301), "by hand"].map(|text| accept::validate(text).is_ok()),
+        [false, false, false, true]
+    );
+}
