@@ -24,10 +24,19 @@ const iso = (time = 0) => new Date(time).toISOString();
 const dialog = () => page.getByRole('dialog');
 const selected = () => page.getByRole('region', { name: 'Selected run' });
 const button = (name: string) => page.getByRole('button', { name, exact: true });
+/** Ignores the number of results of other code, which every edit of a template changes. */
 const legend = (text: RegExp) =>
-  eventually(`the legend ${text}`, async () =>
-    text.test((await page.getByRole('list', { name: 'Legend' }).innerText()).replace(/\s+/g, ' ').trim()),
-  );
+  eventually(`the legend ${text}`, async () => {
+    const shown = await page.getByRole('list', { name: 'Legend' }).innerText();
+    return text.test(
+      shown
+        .replace(/\s+/g, ' ')
+        .replace(/ Other code \d+/, '')
+        .trim(),
+    );
+  });
+const plan = () => dialog().getByRole('region', { name: 'Plan' });
+const plannedJobs = () => plan().locator('td:first-child').allInnerTexts();
 const requireAccessible = async () => assert.deepEqual(await violations(page), []);
 
 /** Indexes 7 and 31 need 3 GiB, and have 2. */
@@ -231,8 +240,8 @@ test('a rerun of several nights lists its Jobs, warns of old code first, and can
     .getByText(/--latest/)
     .first();
   await warning.waitFor();
-  const names = NIGHTS.slice(-2).flatMap((at) => STEPS.slice(1).map((step) => `default/${step}-${at / 60_000}`));
-  assert.deepEqual(await dialog().getByLabel('Jobs that run again').getByRole('listitem').allInnerTexts(), names);
+  const names = NIGHTS.slice(-2).flatMap((at) => STEPS.slice(1).map((step) => `${step}-${at / 60_000}-r1`));
+  assert.deepEqual(await plannedJobs(), names);
   await dialog().getByLabel('current template').check();
   await dialog().getByText('4 Jobs will run again').waitFor();
   assert.equal(await warning.count(), 0);
@@ -281,4 +290,51 @@ test('a bulk retry of blocked Jobs retries their root cause once, and reports al
   await dialog().getByText('4 Jobs will run again').waitFor();
   await page.keyboard.press('Enter');
   await page.getByText('Job a is retried as a-r1, with 3 Jobs that depend on it.').waitFor();
+});
+
+test('a failed step is accepted after its plan is shown, and a cancelled rerun leaves the result standing', async () => {
+  await cluster.createNamespace('repair');
+  const cronJobs = '/apis/batch/v1/namespaces/repair/cronjobs';
+  const schedule = `0 ${new Date(LAST).getUTCHours()} * * *`;
+  const failing = jobSpec('true');
+  const metadata = { annotations: { 'raftsman.io/simulate': 'exit=1' } };
+  const specs = {
+    fetch: { ...failing, template: { ...failing.template, metadata } },
+    report: { ...jobSpec('true'), dependsOn: [{ cronJob: 'fetch' }] },
+  };
+  for (const [name, spec] of Object.entries(specs)) {
+    await cluster.api('POST', cronJobs, {
+      metadata: { name },
+      spec: { schedule, timeZone: 'UTC', jobTemplate: { spec } },
+    });
+  }
+  const night = ['--namespace=repair', `--from=${iso(LAST)}`, `--to=${iso(LAST)}`];
+  cluster.raftsman('cron', 'backfill', 'fetch', 'report', ...night);
+  await page.goto(`${origin}/ui/cronjobs/repair/fetch?at=${LAST}`);
+  await legend(/^Failed 1 Blocked 1/);
+
+  await button('Accept…').click();
+  await plan().getByText('none (accepted)').waitFor();
+  assert.deepEqual(await plannedJobs(), [`fetch-${LAST / 60_000}-r1`, `report-${LAST / 60_000}-r1`]);
+  await dialog().getByLabel('Reason').fill('loaded <b>by hand</b>');
+  await requireAccessible();
+  await button('Accept').click();
+  await legend(/^Succeeded 2 .*Accepted 1$/);
+  await page.getByRole('gridcell', { name: /^fetch, .*, accepted/ }).waitFor();
+  await selected()
+    .getByText(/Accepted by .*: loaded <b>by hand<\/b>/)
+    .waitFor();
+
+  // No node matches, so the rerun is still running when it is cancelled.
+  const template = { spec: { nodeSelector: { pool: 'none' } } };
+  await cluster.api('PATCH', `${cronJobs}/report`, { spec: { jobTemplate: { spec: { template } } } });
+  await page.getByRole('list', { name: 'Legend' }).getByText('Other code').waitFor();
+  cluster.raftsman('cron', 'backfill', 'report', '--rerun', ...night);
+  const running = page.getByRole('list', { name: 'Running backfills' });
+  await running.getByText('0 of 1 done').waitFor();
+  await requireAccessible();
+  await running.getByRole('button', { name: /^Cancel report-rerun-/ }).click();
+  await button('Cancel backfill').click();
+  await legend(/^Succeeded 2 .*Later attempt cancelled 1$/);
+  await running.waitFor({ state: 'hidden' });
 });

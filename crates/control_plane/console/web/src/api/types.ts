@@ -16,7 +16,8 @@ import type { Workload } from './kubernetes.ts';
 /**
  * `POST /ui/api/actions/ACTION?ns=&name=&uid=` returns an `ActionResult`. Nodes and queues have no `ns`.
  * `retry`, `rerun` and `run` take `Changes` as an optional body, because the values of variables must stay out of URLs.
- * That of `retry` and `rerun` may also have the booleans `latest` and `dryRun`.
+ * That of `retry` and `rerun` may also have the booleans `latest` and `dryRun`, and that of `retry` the strings
+ * `indexes`, `skipIndexes` and `acceptReason`. `cancelBackfill` takes the name of a backfill.
  * `cancel` makes the Job fail as cancelled, and does not delete it. `retry` also works on a deleted Job.
  * `cordon` takes an optional body with the string `reason`.
  * `drain` cordons the node and evicts its Pods, without waiting for them.
@@ -37,6 +38,10 @@ export type ActionResult = {
    * The original names of all Jobs that were retried, including dependents.
    */
   retried?: Array<string>,
+  /**
+   * Their new attempts.
+   */
+  plan?: Array<PlanRow>,
 };
 
 /**
@@ -57,6 +62,7 @@ export type Backfill = {
   parallel: number,
   skipSucceeded: boolean,
   rerun: boolean,
+  restart: boolean,
   dryRun: boolean,
 };
 
@@ -82,6 +88,30 @@ export type BackfillResult = {
    */
   repeated: Array<string>,
   warnings: Array<string>,
+  /**
+   * Absent below cluster version 5.
+   */
+  name?: string,
+  /**
+   * It continues an earlier backfill of that name.
+   */
+  resumed: boolean,
+  plan: Array<PlanRow>,
+};
+
+export type BackfillRow = {
+  name: string,
+  /**
+   * Running, Succeeded, Failed, Cancelled or Interrupted.
+   */
+  state: string,
+  from?: number,
+  to?: number,
+  total: number,
+  done: number,
+  running: number,
+  failed: number,
+  cancelled: number,
 };
 
 /**
@@ -729,6 +759,10 @@ export type Outdated = {
    * The Job whose rerun renews it. Absent if only `command` can.
    */
   renew?: JobRow,
+  /**
+   * That rerun takes the current templates.
+   */
+  latest: boolean,
 };
 
 /**
@@ -763,11 +797,31 @@ export type Pipeline = {
   states: Array<RunState>,
   hasOlder: boolean,
   omittedSteps: number,
+  /**
+   * The latest backfills of these steps. Empty with `detail=true`, and if the caller may not list Jobs.
+   */
+  backfills: Array<BackfillRow>,
+  mayCancel: boolean,
 };
 
 export type PipelinePlace = {
   position: number,
   steps: number,
+};
+
+/**
+ * A new attempt, in words.
+ */
+export type PlanRow = {
+  job: string,
+  scheduled?: number,
+  code: string,
+  inputs: string,
+  kept: string,
+  /**
+   * The waiting attempt that is cancelled in its favour.
+   */
+  replaces?: string,
 };
 
 /**
@@ -1053,6 +1107,15 @@ export type Step = {
    */
   seconds: Array<number>,
   /**
+   * The version of the current template.
+   */
+  code: string,
+  /**
+   * What sets the result in each column apart, if anything: `o` other code than the current template's, `a` accepted,
+   * `c` a later attempt was cancelled. Otherwise a space.
+   */
+  marks: string,
+  /**
    * With `detail=true`, for the step that `name` selects.
    */
   runs?: Array<StepRun>,
@@ -1064,7 +1127,23 @@ export type StepRun = {
   verdict: RunVerdict,
   rootCause?: RunVerdict,
   attempts: number,
+  /**
+   * The one of them whose result stands.
+   */
+  attempt: number,
+  /**
+   * The version of its template.
+   */
+  code?: string,
   changes: Array<string>,
+  /**
+   * A later attempt that was cancelled.
+   */
+  cancelledAttempt?: RunVerdict,
+  /**
+   * An attempt that had succeeded before this one failed.
+   */
+  earlierSuccess?: RunVerdict,
   /**
    * Absent if neither the Job nor its record exists.
    */

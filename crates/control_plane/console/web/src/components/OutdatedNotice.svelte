@@ -7,14 +7,14 @@
 
   const { outdated }: { outdated: Outdated } = $props();
 
-  const { why, command, renew } = $derived(outdated);
+  const { why, command, renew, latest } = $derived(outdated);
 </script>
 
 <div class="callout stack" data-tone="warn">
   <div class="cluster spread">
     <p><strong>Outdated:</strong> {sentence(printable(why))}</p>
     {#if renew?.actions.rerun}
-      <button class="button primary" onclick={() => (overlay.proposal = { action: 'rerun', targets: [renew] })}>
+      <button class="button primary" onclick={() => (overlay.proposal = { action: 'rerun', targets: [renew], latest })}>
         Renew…
       </button>
     {/if}

@@ -31,7 +31,7 @@ test('a bulk retry has each root cause once, and no Job that it blocks', () => {
 
 test('a name is one word in a command', () => {
   assert.equal(commands('cordon', { name: "a'; b", uid: '', actions: {} })[1], `kubectl cordon 'a'\\''; b'`);
-  assert.deepEqual(commands('cordon', { name: 'n1', uid: '', actions: {} }, {}, false, 'bad disk'), [
+  assert.deepEqual(commands('cordon', { name: 'n1', uid: '', actions: {} }, {}, { reason: 'bad disk' }), [
     `raftsman node cordon n1 --reason='bad disk'`,
   ]);
 });

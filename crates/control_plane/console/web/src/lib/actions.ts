@@ -1,6 +1,7 @@
 // What each action is called, what it does, and the commands that do the same.
 import type { Action, Actions, Changes, JobRow } from '../api/types.ts';
 import { flags } from './changes.ts';
+import { actionFor, repairFlags, type Repair } from './repair.ts';
 import { shellWord } from './text.ts';
 
 export interface Target extends Partial<
@@ -73,8 +74,15 @@ export function actionsOf(target: Target): Action[] {
   return (Object.keys(ACTIONS) as Action[]).filter((action) => action in target.actions);
 }
 
+interface Options extends Repair {
+  latest?: boolean;
+  /** Of a cordon. */
+  reason?: string;
+}
+
 /** The `raftsman` and `kubectl` commands that have the same effect, where they exist. */
-export function commands(action: Action, target: Target, changes: Changes = {}, latest = false, reason = ''): string[] {
+export function commands(action: Action, target: Target, changes: Changes = {}, options: Options = {}): string[] {
+  const { latest, reason } = options;
   const name = shellWord(target.name);
   const object = target.ns ? `${name} -n ${shellWord(target.ns)}` : name;
   const url = `/apis/batch/v1/namespaces/${target.ns}/jobs/${target.name}/${action}`;
@@ -87,7 +95,7 @@ export function commands(action: Action, target: Target, changes: Changes = {}, 
     case 'retry':
     case 'rerun':
       return [
-        `raftsman job retry ${object} --uid ${shellWord(target.uid)}${action === 'rerun' ? ' --rerun' : ''}${latest ? ' --latest' : ''}${flags(changes)}`,
+        `raftsman job retry ${object} --uid ${shellWord(target.uid)}${actionFor(action, options) === 'rerun' ? ' --rerun' : ''}${latest ? ' --latest' : ''}${repairFlags(options)}${flags(changes)}`,
       ];
     case 'cancel':
       return [post];
@@ -134,5 +142,7 @@ export function rootsOf(jobs: Target[]): Target[] {
 
 /** One command a line, for an action on several objects. */
 export function bulkCommand(action: Action, targets: Target[], latest = false): string {
-  return targets.map((target) => commands(action, target, {}, latest && Boolean(target.cron))[0]).join('\n');
+  return targets
+    .map((target) => commands(action, target, {}, { latest: latest && Boolean(target.cron) })[0])
+    .join('\n');
 }

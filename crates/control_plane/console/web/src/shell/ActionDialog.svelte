@@ -6,10 +6,12 @@
   import Command from '../components/Command.svelte';
   import Dialog from '../components/Dialog.svelte';
   import NameList from '../components/NameList.svelte';
+  import PlanTable from '../components/PlanTable.svelte';
   import { ACTIONS, bulkCommand, commands, rootOf, type Target } from '../lib/actions.ts';
   import { splitAttempts } from '../lib/attempts.ts';
   import { hasChanges, NO_FIELDS, readFields } from '../lib/changes.ts';
   import { count, dateTime, plural } from '../lib/format.ts';
+  import { actionFor, readReason, readTasks, REASON_BYTES_MAX } from '../lib/repair.ts';
   import { jobHref, withParams } from '../lib/routes.ts';
   import { printable, sentence } from '../lib/text.ts';
   import { overlay, type Proposal } from '../state/overlay.svelte.ts';
@@ -17,19 +19,31 @@
   import Advice from '../views/job/Advice.svelte';
   import ChangeFields from './ChangeFields.svelte';
   import { latestFor, previewRetry, type Preview } from './retryPreview.ts';
+  import TaskFields from './TaskFields.svelte';
 
   const { proposal }: { proposal: Proposal } = $props();
 
-  const { action, targets: proposed, isChain, note, affected } = untrack(() => proposal);
-  const { label, noun, effect: consequence, danger } = ACTIONS[action];
+  const ACCEPT = {
+    label: 'Accept',
+    effect:
+      'Counts the Job as succeeded without running it, because you have done its work by hand. The Jobs that it blocked run after it. The history shows your name and the reason.',
+  };
+  /** The pause in typing after which the preview follows. */
+  const TYPING_PAUSE = 300;
+
+  const { action, targets: proposed, isChain, note, affected, accepts } = untrack(() => proposal);
+  const { label, noun, effect: consequence, danger } = { ...ACTIONS[action], ...(accepts && ACCEPT) };
   const chosen = proposed.length === 1 ? proposed[0] : undefined;
   const repeats = action === 'retry' || action === 'rerun';
-  const takesChanges = repeats || action === 'run';
+  const takesChanges = (repeats && !accepts) || action === 'run';
   const fullName = (target: Target) => (target.ns ? `${target.ns}/${target.name}` : target.name);
 
   let single = $state.raw(chosen && action === 'retry' ? rootOf(chosen) : chosen);
   let fields = $state({ ...NO_FIELDS });
-  let latest = $state(false);
+  let latest = $state(untrack(() => proposal.latest ?? false));
+  let repeatTasks = $state('');
+  let skipTasks = $state('');
+  let acceptReason = $state('');
   let reason = $state('');
   let preview = $state.raw<Preview>();
   let running = $state(false);
@@ -37,11 +51,19 @@
   let failures = $state<{ target?: Target; text: string }[]>([]);
   let closed = false;
 
-  const { changes, problem } = $derived(readFields(fields));
+  const { changes, problem: changesProblem } = $derived(readFields(fields));
+  const { repair, problem: repairProblem } = $derived(
+    accepts ? readReason(acceptReason) : readTasks(repeatTasks, skipTasks),
+  );
+  const problem = $derived(repairProblem ?? changesProblem);
+  // The plan does not depend on the reason, so it is shown before one is entered.
+  const shownRepair = $derived(accepts ? { acceptReason: repair.acceptReason ?? 'REASON' } : repair);
   const subject = $derived(single ? `${noun} ${single.name}` : plural(proposed.length, noun));
   const targets = $derived(single ? [single] : proposed);
   const lines = $derived(
-    single ? commands(action, single, changes, latest, reason) : [bulkCommand(action, proposed, latest)],
+    single
+      ? commands(action, single, changes, { ...shownRepair, latest, reason })
+      : [bulkCommand(action, proposed, latest)],
   );
 
   /** Finds the latest attempt of the root cause. If that has succeeded, only the blocked Job is left to retry. */
@@ -55,30 +77,46 @@
   const rootFound = findRoot(untrack(() => single));
 
   let previews = 0;
-  async function loadPreview(): Promise<void> {
+  async function loadPreview(delay = 0): Promise<void> {
     const own = ++previews;
     preview = undefined;
     await rootFound;
+    if (delay > 0) await new Promise((resolve) => setTimeout(resolve, delay));
     const isStale = () => closed || own !== previews;
-    const result = repeats ? await previewRetry(action, targets, latest, isStale) : undefined;
+    if (!repeats || isStale()) return;
+    const result =
+      repairProblem && !accepts
+        ? { jobs: [], plan: [], warnings: [], refusals: [repairProblem] }
+        : await previewRetry(action, targets, latest, shownRepair, isStale);
     if (!isStale()) preview = result;
   }
   let previewed = loadPreview();
+  const notices = $derived([...(preview?.warnings ?? []), ...(preview?.refusals ?? [])]);
+  const outlook = $derived.by(() => {
+    if (!preview) return 'Checking what will run…';
+    const number = preview.jobs.length;
+    if (number === 0) return 'Nothing would run';
+    return accepts
+      ? `1 Job will be accepted, and ${count(number - 1)} will run again`
+      : `${plural(number, 'Job')} will run again`;
+  });
 
   async function confirm(close: () => void) {
     if (running) return;
     [done, failures] = [0, problem ? [{ text: problem }] : []];
     if (problem) return;
     running = true;
-    const seen = preview?.warnings ?? [];
+    const seen = notices;
     await previewed;
     // A confirmation does not count for warnings that arrived after it.
-    if (preview?.warnings.some((warning) => !seen.includes(warning))) {
+    if (notices.some((notice) => !seen.includes(notice))) {
       running = false;
       return;
     }
     // The dialog may be closed meanwhile, which ends a bulk action after its current request.
-    const [all, body] = [targets, reason ? { reason } : changes];
+    const all = targets;
+    const body = reason ? { reason } : { ...changes, ...repair };
+    const path = `/ui/api/actions/${actionFor(action, repair)}`;
     // A retry includes dependents, which may be in the list too.
     const [retried, warnings]: [string[], string[]] = [[], []];
     const isRetried = (job?: Target) => job && retried.includes(`${job.ns}/${job.retryOf ?? job.name}`);
@@ -88,7 +126,7 @@
       const { ns, name, uid } = target;
       try {
         if (!isRetried(target)) {
-          result = await post<ActionResult>(withParams(`/ui/api/actions/${action}`, { ns, name, uid }), {
+          result = await post<ActionResult>(withParams(path, { ns, name, uid }), {
             ...body,
             ...latestFor(target, latest),
           });
@@ -142,8 +180,10 @@
     <p class="callout" data-tone="warn"><strong>Last result:</strong> {printable(single.why)}</p>
   {/if}
   <p>
-    {consequence}
-    {#if action === 'retry' && single?.succeeded && single.completions}
+    {action === 'rerun' && repair.indexes
+      ? 'Creates a new Job that repeats the given tasks. What depends on them runs again after it.'
+      : consequence}
+    {#if action === 'retry' && !accepts && !repeatTasks && !skipTasks && single?.succeeded && single.completions}
       <strong>
         It runs {count(single.completions - single.succeeded)} of {count(single.completions)} again, and keeps the {count(
           single.succeeded,
@@ -152,6 +192,27 @@
     {/if}
     {note}
   </p>
+  {#if accepts}
+    <label class="stack">
+      Reason<input
+        class="field"
+        required
+        maxlength={REASON_BYTES_MAX}
+        autocomplete="off"
+        data-default
+        bind:value={acceptReason}
+      />
+    </label>
+  {:else if single && repeats}
+    <TaskFields
+      target={single}
+      isRerun={action === 'rerun'}
+      disabled={running}
+      bind:repeat={repeatTasks}
+      bind:skip={skipTasks}
+      onedit={() => (previewed = loadPreview(TYPING_PAUSE))}
+    />
+  {/if}
   {#if targets.some((target) => target.cron) && repeats}
     <label class="cluster">
       <input type="checkbox" disabled={running} bind:checked={latest} onchange={() => (previewed = loadPreview())} />Use
@@ -160,6 +221,16 @@
   {/if}
   {#if repeats}
     <div class="stack" role="status">
+      {#if preview && preview.refusals.length > 2}
+        <div class="callout stack" data-tone="bad">
+          <strong>{plural(preview.refusals.length, 'Job')} cannot run again</strong>
+          <NameList label="Refusals" names={preview.refusals} />
+        </div>
+      {:else}
+        {#each preview?.refusals ?? [] as text, index (index)}<p class="callout" data-tone="bad">
+            <Advice text={sentence(text)} />
+          </p>{/each}
+      {/if}
       {#if preview && preview.warnings.length > 2}
         <div class="callout stack" data-tone="warn">
           <strong>{plural(preview.warnings.length, 'warning')}</strong><NameList
@@ -173,11 +244,12 @@
           </p>{/each}
       {/if}
       <p class="caption">
-        {preview ? `${plural(preview.jobs.length, 'Job')} will run again` : 'Checking what will run…'}
+        {outlook}{preview?.plan.length && hasChanges(changes) ? '. Your changes below apply on top of this plan.' : ''}
       </p>
     </div>
   {/if}
-  {#if preview?.jobs.length}<NameList label="Jobs that run again" names={preview.jobs} />
+  {#if preview?.plan.length}<PlanTable plan={preview.plan} />
+  {:else if preview?.jobs.length}<NameList label="Jobs that run again" names={preview.jobs} />
   {:else if !single}<NameList label="Affected {noun}s" names={proposed.map(fullName)} />{/if}
   {#if action === 'cordon'}
     <label class="stack">Reason (optional)<input class="field" maxlength="256" bind:value={reason} /></label>

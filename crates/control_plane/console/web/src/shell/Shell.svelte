@@ -11,7 +11,6 @@
   import HistoryView from '../views/jobs/HistoryView.svelte';
   import JobsView from '../views/jobs/JobsView.svelte';
   import NodesView from '../views/nodes/NodesView.svelte';
-  import PipelineView from '../views/pipeline/PipelineView.svelte';
   import QueuesView from '../views/queues/QueuesView.svelte';
   import QueueView from '../views/queues/QueueView.svelte';
   import UsageView from '../views/usage/UsageView.svelte';
@@ -24,6 +23,18 @@
   const route = $derived(router.route);
   const uid = $derived(router.param('uid'));
 
+  // The pipeline view is fetched when it is first shown, which keeps the first load small.
+  let pipelineModule = $state.raw<typeof import('../views/pipeline/PipelineView.svelte') | 'failed'>();
+  const awaitsView = $derived(route.view === 'pipeline' && !pipelineModule);
+  const busy = $derived(connection.busy || awaitsView);
+  $effect(() => {
+    if (!awaitsView) return;
+    import('../views/pipeline/PipelineView.svelte').then(
+      (module) => (pipelineModule = module),
+      () => (pipelineModule = 'failed'),
+    );
+  });
+
   // A new view starts at its top, and the keyboard starts in it.
   $effect(() => {
     void [router.pathname, uid];
@@ -32,7 +43,7 @@
   });
   $effect(() => {
     void router.search;
-    if (connection.busy) return;
+    if (busy) return;
     if (router.savedScroll) scrollTo(0, router.savedScroll);
     router.savedScroll = 0;
     // The log view draws its rows after it has measured itself.
@@ -45,7 +56,7 @@
 <svelte:window onkeydown={(event) => keys.handle(event)} />
 
 <TopBar onskip={() => main.focus()} />
-<main bind:this={main} class={['page', { stale: connection.lost }]} tabindex="-1" aria-busy={connection.busy}>
+<main bind:this={main} class={['page', { stale: connection.lost }]} tabindex="-1" aria-busy={busy}>
   {#if route.view === 'job'}
     {#key `${route.ns}/${route.name}/${uid}`}
       <JobView ns={route.ns} name={route.name} {uid} tab={route.tab} />
@@ -57,7 +68,13 @@
   {:else if route.view === 'crons'}
     <CronsView />
   {:else if route.view === 'pipeline'}
-    {#key `${route.ns}/${route.name}`}<PipelineView ns={route.ns} name={route.name} />{/key}
+    {#if pipelineModule === 'failed'}
+      <Notice title="This page could not be loaded">
+        <button class="button" onclick={() => location.reload()}>Reload</button>
+      </Notice>
+    {:else if pipelineModule}
+      {#key `${route.ns}/${route.name}`}<pipelineModule.default ns={route.ns} name={route.name} />{/key}
+    {/if}
   {:else if route.view === 'nodes'}
     <NodesView />
   {:else if route.view === 'queues'}

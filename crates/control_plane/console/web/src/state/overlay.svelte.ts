@@ -9,6 +9,10 @@ export interface Proposal {
   /** Each target needs those before it, so the first failure ends the action. */
   isChain?: boolean;
   note?: string;
+  /** The retry accepts the failed Job instead of running it. */
+  accepts?: boolean;
+  /** The dialog opens with the current templates selected. */
+  latest?: boolean;
   /** Other objects that the action affects, such as the Pods of a drained node. */
   affected?: string[];
 }

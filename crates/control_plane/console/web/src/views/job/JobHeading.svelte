@@ -1,5 +1,6 @@
 <script lang="ts">
   import type { JobPage } from '../../api/types.ts';
+  import AcceptButton from '../../components/AcceptButton.svelte';
   import ActionButton from '../../components/ActionButton.svelte';
   import StateLabel from '../../components/StateLabel.svelte';
   import { actionsOf } from '../../lib/actions.ts';
@@ -35,6 +36,7 @@
     </div>
     {#if job}
       <div class="cluster">
+        <AcceptButton {job} />
         {#each actionsOf(job) as action (action)}
           {const leads = $derived(action === 'resume' || (action === 'retry' && job.state !== 'skipped'))}
           <ActionButton {action} target={job} look={leads ? 'primary' : action === 'cancel' ? 'danger' : ''} />

@@ -6,6 +6,7 @@
   import Command from '../../components/Command.svelte';
   import Dialog from '../../components/Dialog.svelte';
   import NameList from '../../components/NameList.svelte';
+  import PlanTable from '../../components/PlanTable.svelte';
   import { count, inputTime, parseTime, plural, scheduledTime, zone } from '../../lib/format.ts';
   import { withParams } from '../../lib/routes.ts';
   import type { Span } from '../../lib/scale.ts';
@@ -28,6 +29,7 @@
   let parallel = $state(1);
   let skipSucceeded = $state(true);
   let rerun = $state(false);
+  let restart = $state(false);
   let running = $state(false);
   let error = $state('');
   let previewed = $state.raw<{ request: unknown; result: BackfillResult }>();
@@ -46,6 +48,7 @@
       parallel,
       skipSucceeded: skipSucceeded && !rerun,
       rerun,
+      restart,
     };
   });
   const preview = $derived(previewed?.request === request ? previewed?.result : undefined);
@@ -66,7 +69,10 @@
           .filter((text) => !preview?.warnings.includes(text))
           .map((text) => `Warning: ${text}`);
         overlay.toast = {
-          text: [`Created ${plural(total(result), 'Job')}.`, ...warnings].join(' '),
+          text: [
+            `Created ${plural(total(result), 'Job')}${result.name ? ` for ${result.name}` : ''}.`,
+            ...warnings,
+          ].join(' '),
           warns: warnings.length > 0,
         };
         close();
@@ -106,8 +112,14 @@
   {#if !rerun}<label class="cluster">
       <input type="checkbox" bind:checked={skipSucceeded} />Skip the times that have succeeded
     </label>{/if}
+  {#if preview?.resumed || restart}<label class="cluster">
+      <input type="checkbox" bind:checked={restart} />Start over, instead of resuming
+    </label>{/if}
   <div class="stack" role="status">
     {#if preview}
+      {#if preview.resumed}<p class="callout" data-tone="busy">
+          This resumes <strong>{printable(preview.name ?? '')}</strong>, which has not succeeded yet.
+        </p>{/if}
       <table class="card">
         <caption class="hidden">Preview</caption>
         <thead><tr><th>Step</th><th>Will run</th><th>Left alone</th></tr></thead>
@@ -133,7 +145,8 @@
           {/each}
         </tbody>
       </table>
-      {#if preview.repeated.length > 0}<p class="caption">
+      {#if preview.plan.length > 0}<PlanTable plan={preview.plan} {tz} />
+      {:else if preview.repeated.length > 0}<p class="caption">
           New attempts{preview.repeated.length >= 200 ? ' (the first 200)' : ''}
         </p>
         <NameList label="New attempts" names={preview.repeated} />{/if}
@@ -149,7 +162,9 @@
       <Command
         text="raftsman cron backfill {request.cronJobs.join(' ')} -n {ns} --from {rfc3339(request.from)} --to {rfc3339(
           request.to,
-        )} --parallel {parallel}{rerun ? ' --rerun' : skipSucceeded ? ' --skip-succeeded' : ''}"
+        )} --parallel {parallel}{rerun ? ' --rerun' : skipSucceeded ? ' --skip-succeeded' : ''}{restart
+          ? ' --restart'
+          : ''}"
       />
     </div>
   {/if}

@@ -6,12 +6,14 @@
   import type { Pipeline, Step } from '../../api/types.ts';
   import { day, duration, longTime, timeOfDay, year, zone } from '../../lib/format.ts';
   import { areas, summarize, type Cell, type Extend, type Rows } from '../../lib/grid.ts';
+  import { ALL_MARKS, countMarks, MARKS, marksOf } from '../../lib/marks.ts';
   import { listHref } from '../../lib/routes.ts';
   import { STATES } from '../../lib/states.ts';
   import { conditions } from '../../lib/steps.ts';
   import { printable } from '../../lib/text.ts';
   import { narrow } from '../../state/screen.ts';
   import Durations from './Durations.svelte';
+  import MarkShape from './MarkShape.svelte';
   import Tile from './Tile.svelte';
 
   interface Props {
@@ -56,7 +58,8 @@
       : undefined,
   );
   const stretches = $derived([...pipeline.emptyTimes.entries()].filter(([, number]) => number > 1));
-  const marks = (step: Step) =>
+  const marks = $derived(steps.map(marksOf));
+  const corners = (step: Step) =>
     [...step.cells.matchAll(/[A-Z]/g)]
       .map(({ index }) => `M${(index + 0.93) * size} ${size * 0.07}v${size * 0.42}l${size * -0.42} ${size * -0.42}z`)
       .join('');
@@ -66,7 +69,14 @@
   function describe({ row, column }: Cell): string {
     const [state, seconds = -1] = [rows[row]?.[column], steps[row]?.seconds[column]];
     const parts = [steps[row]?.name, longTime(times[column] ?? 0, tz), state ? STATES[state].word : 'no run'];
+    const mark = marks[row]?.[column];
+    if (mark) parts.push(MARKS[mark].toLowerCase());
     return [...parts, ...(seconds < 0 ? [] : [duration(seconds * 1000)])].join(', ');
+  }
+
+  function describeRow(step: Step, row: number): string {
+    const marked = countMarks([step]).map(([mark, number]) => `${MARKS[mark].toLowerCase()}: ${number}`);
+    return [summarize(rows[row] ?? []), ...marked].join('; ');
   }
 
   function columnOf(event: MouseEvent): number {
@@ -117,6 +127,11 @@
   {#each [...pipeline.states, 'missing' as const] as state (state)}
     <pattern id="tile-{state}" viewBox="0 0 16 16" width={size} height={size} patternUnits="userSpaceOnUse">
       <Tile {state} />
+    </pattern>
+  {/each}
+  {#each ALL_MARKS as mark (mark)}
+    <pattern id="mark-{mark}" viewBox="0 0 16 16" width={size} height={size} patternUnits="userSpaceOnUse">
+      <MarkShape {mark} />
     </pattern>
   {/each}
 </svg>
@@ -173,7 +188,7 @@
           role="gridcell"
           id={isSelected ? `run-${place}` : undefined}
           aria-selected={isSelected}
-          aria-label={cell && isSelected ? describe(cell) : summarize(rows[row] ?? [])}
+          aria-label={cell && isSelected ? describe(cell) : describeRow(step, row)}
           onclick={(event) => onclick(event, row)}
           onmousemove={(event) => (event.currentTarget.title = describe({ row, column: columnOf(event) }))}
         >
@@ -182,12 +197,13 @@
                 {d}
                 fill="url(#tile-{state})"
               />{/each}
+            {#each areas(marks[row] ?? [], size) as [mark, d] (mark)}<path {d} fill="url(#mark-{mark})" />{/each}
             {#each stretches as [column, number] (column)}
               <text x={(column + 0.5) * size} y={size / 2} font-size={size * 0.34}>
                 {number > 99 ? '99+' : `×${number}`}
               </text>
             {/each}
-            <path class="retried" d={marks(step)} /><path class="unselected" d={unselected} />
+            <path class="retried" d={corners(step)} /><path class="unselected" d={unselected} />
           </svg>
           {#if cell && isSelected}<span class="cursor" style:left="{cell.column * size}px"></span>{/if}
         </div>

@@ -17,6 +17,7 @@
     type Cell,
     type Extend,
   } from '../../lib/grid.ts';
+  import { countMarks, MARKS } from '../../lib/marks.ts';
   import { listHref } from '../../lib/routes.ts';
   import type { Span } from '../../lib/scale.ts';
   import { STATES } from '../../lib/states.ts';
@@ -24,8 +25,10 @@
   import { Live } from '../../state/feed.svelte.ts';
   import { router } from '../../state/router.svelte.ts';
   import BackfillDialog from './BackfillDialog.svelte';
+  import Backfills from './Backfills.svelte';
   import Grid from './Grid.svelte';
   import Heading from './Heading.svelte';
+  import MarkShape from './MarkShape.svelte';
   import Selection from './Selection.svelte';
   import Tile from './Tile.svelte';
   import Times from './Times.svelte';
@@ -118,6 +121,7 @@
 <svelte:head><title>{printable(name)} pipeline · Raftsman</title></svelte:head>
 
 <Heading {ns} {name} {pipeline} onbackfill={() => (backfill = {})} />
+{#if pipeline}<Backfills {ns} {pipeline} {tz} />{/if}
 <div class="cluster spread">
   <ul class="cluster" aria-label="Legend">
     {#each counts(rows.flat()) as [state, number] (state)}
@@ -134,6 +138,12 @@
         <svg viewBox="0 0 16 16" aria-hidden="true"><path d="M15 1v12L3 1z" /></svg>Retried
       </li>
     {/if}
+    {#each countMarks(pipeline?.steps ?? []) as [mark, number] (mark)}
+      <li>
+        <svg viewBox="8 8 9 9" aria-hidden="true"><MarkShape {mark} /></svg>{MARKS[mark]}
+        <strong class="number">{count(number)}</strong>
+      </li>
+    {/each}
   </ul>
   <div class="cluster">
     {#if pipeline && found.length > 0}

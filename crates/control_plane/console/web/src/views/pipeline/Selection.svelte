@@ -1,6 +1,7 @@
 <!-- The selected run of a pipeline: its cause, its last log lines, and what can be done about it. -->
 <script lang="ts">
-  import type { Pipeline } from '../../api/types.ts';
+  import type { Pipeline, RunVerdict } from '../../api/types.ts';
+  import AcceptButton from '../../components/AcceptButton.svelte';
   import ActionButton from '../../components/ActionButton.svelte';
   import OutdatedNotice from '../../components/OutdatedNotice.svelte';
   import RootCause from '../../components/RootCause.svelte';
@@ -8,6 +9,7 @@
   import { actionsOf } from '../../lib/actions.ts';
   import { count, duration, inputTime, longTime } from '../../lib/format.ts';
   import { detailOf, detailParams, wholeColumns, type Cell } from '../../lib/grid.ts';
+  import { describeCode } from '../../lib/marks.ts';
   import { jobHref } from '../../lib/routes.ts';
   import type { Span } from '../../lib/scale.ts';
   import { neverRan, STATES } from '../../lib/states.ts';
@@ -35,9 +37,17 @@
   const span = $derived(wholeColumns(pipeline, Math.min(time, run?.rootCause?.scheduled ?? time), own));
   const job = $derived(run?.job);
   const state = $derived(run?.verdict.state);
-  const logged = $derived(state === 'blocked' ? run?.rootCause : job && !neverRan(job) ? job : undefined);
+  const isSuccess = $derived(state === 'succeeded' || state === 'outdated');
+  const isAccepted = $derived(job?.reason === 'Accepted' || step?.marks[cell.column] === 'a');
+  const logged = $derived(
+    state === 'blocked' ? run?.rootCause : job && !neverRan(job) && !isAccepted ? job : undefined,
+  );
   const lacksJob = $derived(detail && !isManual && (!run || !(run.rootCause ?? run.verdict).uid));
 </script>
+
+{#snippet attempt({ name, uid }: RunVerdict)}
+  {#if uid}<a href={jobHref({ ns, name, uid })}>{name}</a>{:else}{name}{/if}
+{/snippet}
 
 <section class="card stack" data-tone={state ? STATES[state].tone : 'plain'} aria-label="Selected run">
   <div class="cluster spread">
@@ -56,6 +66,7 @@
           >
             Logs of the root cause
           </a>{:else}<a class="button" href={jobHref(job, 'logs')} aria-keyshortcuts="o">Logs</a>{/if}
+        <AcceptButton {job} />
         {#each actionsOf(job) as action (action)}
           <ActionButton
             {action}
@@ -72,15 +83,28 @@
   {#if run}
     {#if run.outdated}<OutdatedNotice outdated={run.outdated} />{/if}
     {#if run.rootCause}<RootCause {ns} root={run.rootCause} />{:else if run.verdict.why}<p>
-        <strong>Cause:</strong>
+        {#if !isSuccess}<strong>Cause:</strong>{/if}
         {sentence(printable(run.verdict.why))}
+      </p>{/if}
+    {#if run.cancelledAttempt}<p class="callout" data-tone="warn">
+        <strong>Cancelled later attempt:</strong>
+        {@render attempt(run.cancelledAttempt)}. This result stands.
+      </p>{/if}
+    {#if run.earlierSuccess}<p class="callout" data-tone="warn">
+        <strong>Last success:</strong>
+        {@render attempt(run.earlierSuccess)}, before this attempt.
       </p>{/if}
     <p class="muted">
       {[
         run.verdict.uid ? `Job ${run.verdict.name}` : 'No Job or record exists',
-        job && neverRan(job) ? 'never started' : seconds >= 0 && `ran for ${duration(seconds * 1000)}`,
-        job?.completions && job.completions > 1 && `${job.succeeded} of ${job.completions} succeeded`,
-        run.attempts > 1 && `attempt ${run.attempts}`,
+        isAccepted
+          ? 'ran no code'
+          : job && neverRan(job)
+            ? 'never started'
+            : seconds >= 0 && `ran for ${duration(seconds * 1000)}`,
+        !isAccepted && job?.completions && job.completions > 1 && `${job.succeeded} of ${job.completions} succeeded`,
+        run.attempts > 1 && `attempt ${run.attempt} of ${run.attempts}`,
+        !isAccepted && describeCode(run, step?.code ?? ''),
         run.changes.length > 0 && `with ${printable(run.changes.join(', '))}`,
         total >= 0 && pipeline.steps.length > 1 && `all steps took ${duration(total * 1000)}`,
         inputTime(own) !== inputTime(own, step?.timeZone) && `your time: ${longTime(own)}`,
