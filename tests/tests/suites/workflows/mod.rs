@@ -4,7 +4,9 @@
 mod cron_runs;
 mod jobs;
 mod outdated;
+mod repairs;
 mod run_names;
+mod user;
 
 use serde_json::{Value, json};
 use tests::cluster::job;

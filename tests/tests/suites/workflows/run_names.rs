@@ -1,33 +1,12 @@
 //! Every command takes a name or `cronjob/NAME` to mean the same runs, whether they exist or are only in the history.
 
-use std::process::Command;
 use std::time::Duration;
 
-use tempfile::TempDir;
-use tests::cluster::{Client, Cluster};
-use tests::process::{Ran, assert_has, binary};
+use tests::process::assert_has;
 
-/// A user's working directory and namespace.
-struct User {
-    client: Client,
-    directory: TempDir,
-}
+use super::user::User;
 
 impl User {
-    fn new(name: &str) -> User {
-        User { client: Cluster::shared(name), directory: tempfile::tempdir().unwrap() }
-    }
-
-    /// Runs a Bash script, in which `r` is raftsman.
-    fn sh(&self, script: &str) -> Ran {
-        let function = r#"r() { "$EXE" "$1" "$2" -n "$NS" "${@:3}"; }"#;
-        let mut command = Command::new("bash");
-        command.args(["-ec", &format!("{function}\n{script}")]).current_dir(self.directory.path());
-        command.env("EXE", binary("raftsman")).env("NS", &self.client.namespace);
-        command.env("KUBECONFIG", self.client.kubeconfig());
-        Ran::run(command.env("RAFTSMAN_KUBECONFIG", self.client.kubeconfig()))
-    }
-
     /// Leaves only the record of a finished Job.
     fn delete(&self, job: &str) {
         self.client.delete("job", job);
