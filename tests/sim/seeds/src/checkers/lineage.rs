@@ -48,11 +48,13 @@ impl<'a> Truth<'a> {
     /// How the result of this run fails to follow from current outputs, if it does.
     fn flaw(&self, name: &str, revision: i64) -> Option<String> {
         let Some(job) = self.current(name, revision) else { return Some(format!("{name} has not succeeded")) };
+        // A failure handler has nothing to renew once the failure is repaired.
+        let inputs = || job.list("spec.dependsOn").iter().filter(|on| on["condition"] != "Failed");
         for index in 0..job.number("spec.completions").max(1) {
             let Some(pod) = self.writers.get(&*outputs(job, Some(index))) else {
                 return Some(format!("no Pod has written output {index} of {}", job.name()));
             };
-            for on in job.list("spec.dependsOn") {
+            for on in inputs() {
                 let only = (on["condition"] == "IndexComplete").then_some(index);
                 let current = self.current(on.text("name"), revision).map(|upstream| outputs(upstream, only));
                 let got = pod.annotation(&format!("output.raftsman.io/{}", on.text("cronJob"))).text("");
@@ -61,7 +63,7 @@ impl<'a> Truth<'a> {
                 }
             }
         }
-        job.list("spec.dependsOn").iter().find_map(|on| self.flaw(on.text("name"), revision))
+        inputs().find_map(|on| self.flaw(on.text("name"), revision))
     }
 }
 
@@ -162,6 +164,24 @@ mod tests {
         night(true, "").expect(check_current, &["Pod b1 got \"a1\""; 2]);
         night(true, "b").expect(check_current, &["shown as up to date"]);
         night(false, "c").expect(check_current, &["shown as outdated"]);
+    }
+
+    #[test]
+    fn only_a_failure_handler_stays_current_when_its_dependency_succeeds_later() {
+        for (condition, expected) in [("Failed", &[][..]), ("Finished", &["shown as up to date"])] {
+            let mut script = Script::new();
+            let on = json!([{"cronJob": "a", "name": "a-0", "condition": condition}]);
+            let status = json!({"retryOf": "b-0", "outputs": [{"text": "b1"}]});
+            script.run("job-b1", "", json!({"spec": {"dependsOn": on}, "status": status}), "Complete");
+            let status =
+                json!({"phase": "Succeeded", "containerStatuses": [{"state": {"terminated": {"message": "b1"}}}]});
+            script.write(object("Pod", "b1", "job-b1", json!({"status": status})));
+            succeed(&mut script, "a", "a1", ("", ""));
+            let grid = json!({"steps": [{"name": "b", "runs": [{"verdict": {"verdict": "Succeeded"}}]}]});
+            let revision = script.0.branches[0].last_revision();
+            script.note(Event::Grid { revisions: revision..=revision, grid });
+            script.expect(check_current, expected);
+        }
     }
 
     #[test]

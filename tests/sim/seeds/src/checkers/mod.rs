@@ -32,6 +32,7 @@ mod test_records;
 mod usage;
 mod views;
 mod watches;
+mod withdrawn;
 
 pub use deserved::{REPORTED_WITHIN, is_about, never_starts};
 pub use lineage::is_green;
@@ -71,6 +72,7 @@ const CHECKERS: &[(&str, Checker)] = &[
     ("views", views::check),
     ("current", lineage::check_current),
     ("exclusive", lineage::check_exclusive),
+    ("withdrawn", withdrawn::check),
     ("progress", progress::check),
     ("quiescence", quiescence::check),
 ];
@@ -78,7 +80,7 @@ const CHECKERS: &[(&str, Checker)] = &[
 /// Queue seeds have no workload for these.
 const NOT_IN_QUEUE_SEEDS: [&str; 5] = ["dependencies", "schedules", "alerts", "deserved", "progress"];
 /// Only pipeline seeds have a workload for these.
-pub const OF_PIPELINE_SEEDS: [&str; 2] = ["current", "exclusive"];
+pub const OF_PIPELINE_SEEDS: [&str; 3] = ["current", "exclusive", "withdrawn"];
 
 /// The checkers that a long campaign of this kind of seeds must give cases to.
 pub fn applicable(family: Family) -> Vec<&'static str> {

@@ -1,16 +1,20 @@
 //! The result of a Job or Pod is final, and a Job's result follows from its counters, its deadline or a cancellation.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::Value;
 
 use super::replay::{Step, Write, clock_errors, replay};
+use super::withdrawn::withdraws;
 use crate::object::{Object, unix_time};
 use crate::record::{Event, Findings, Record};
 
 pub fn check(record: &Record, findings: &mut Findings) {
     for branch in &record.branches {
+        let mut withdrawn = BTreeSet::new();
         replay(branch, |step| {
+            withdrawn.extend(step.writes("Job").filter_map(|job| Some((withdraws(job)?, job.new.original_name()))));
             for pod in step.writes("Pod").filter(|pod| !pod.old.is_live() && !pod.new.is_null()) {
                 let [old, new] = [pod.old, pod.new].map(|pod| pod.text("status.phase"));
                 findings.require(old == new, step.at, pod.key, || format!("its phase went from {old} to {new}"));
@@ -26,6 +30,7 @@ pub fn check(record: &Record, findings: &mut Findings) {
                         (None, None) => continue,
                         (None, Some(new)) if end == "FailureTarget" && is_exempt(job.new, new, findings) => continue,
                         (None, Some(new)) if is_superseded(step, job, new, findings) => continue,
+                        (None, Some(_)) if end == "FailureTarget" && follows_withdrawal(job, &withdrawn) => (true, ""),
                         (None, Some(new)) => {
                             (is_justified(record, step.at, job.new, end, new.text("reason")), "has no cause")
                         }
@@ -56,6 +61,12 @@ fn is_superseded(step: &Step, job: Write, failure: &Value, findings: &mut Findin
     findings.exempts(failure["reason"] == "Cancelled" && is_idle && is_retried, "cancelled by its retry")
 }
 
+/// Whether an attempt is cancelled before its start because a dependency of the same rerun was. `withdrawn` has reruns and names.
+fn follows_withdrawal(job: Write, withdrawn: &BTreeSet<(&str, &str)>) -> bool {
+    let Some(rerun) = withdraws(job) else { return false };
+    job.new.list("spec.dependsOn").iter().any(|on| withdrawn.contains(&(rerun, on.text("name"))))
+}
+
 fn is_justified(record: &Record, at: Duration, job: &Value, condition: &str, reason: &str) -> bool {
     let (succeeded, failed) = (job.number("status.succeeded"), job.number("status.failed"));
     let (completed, lost) = (job.indexes("status.completedIndexes"), job.indexes("status.failedIndexes").len() as i64);
@@ -80,15 +91,18 @@ fn is_justified(record: &Record, at: Duration, job: &Value, condition: &str, rea
             let limits = [job.time("status.startTime").zip(limit), admission.time("time").zip(of_queue)];
             limits.into_iter().flatten().any(|(start, limit)| start + limit <= latest)
         }
-        (_, "Cancelled") => record.journal.iter().any(|entry| cancels(&entry.event, job.name(), at)),
+        (_, "Cancelled") => record.journal.iter().any(|entry| cancels(&entry.event, job, at)),
         _ => false,
     }
 }
 
-fn cancels(event: &Event, job: &str, by: Duration) -> bool {
+fn cancels(event: &Event, job: &Value, by: Duration) -> bool {
     let Event::Action { verb, object, started, .. } = event else { return false };
     let name = object.trim_start_matches("Job ");
-    verb == "cancel" && *started <= by && name.strip_suffix('*').map_or(name == job, |prefix| job.starts_with(prefix))
+    let is_named = name.strip_suffix('*').map_or(name == job.name(), |prefix| job.name().starts_with(prefix));
+    let is_in_rerun =
+        job["metadata"]["labels"]["raftsman.io/backfill"].as_str().is_some_and(|name| name.contains("-rerun-"));
+    *started <= by && ((verb == "cancel" && is_named) || (verb == "stop" && is_in_rerun))
 }
 
 #[cfg(test)]
@@ -122,6 +136,25 @@ mod tests {
             record.branches[0]
                 .push(Duration::ZERO, [object("Job", "j", "", json!({"status": {"startTime": started}}))]);
             record.branches[0].push(Duration::ZERO, [job, retry]);
+            let mut findings = Findings::default();
+            super::check(&record, &mut findings);
+            assert_eq!(findings.violations.len(), violations, "{findings:?}");
+        }
+    }
+
+    #[test]
+    fn a_withdrawal_passes_only_to_a_dependent_of_the_same_rerun() {
+        let cancelled = |name: &str, rerun: &str, after: &str| {
+            let conditions = json!([{"type": "FailureTarget", "status": "True", "reason": "Cancelled"}]);
+            let metadata = json!({"annotations": {"raftsman.io/rerun": rerun}});
+            let spec = json!({"dependsOn": [{"name": after}]});
+            object("Job", name, "", json!({"metadata": metadata, "spec": spec, "status": {"conditions": conditions}}))
+        };
+        // Nobody has cancelled the first Job, which is one violation.
+        for (rerun, after, violations) in [("one", "a", 1), ("other", "a", 2), ("one", "c", 2)] {
+            let mut record = Record { branches: vec![Branch::default()], ..Record::default() };
+            record.branches[0].push(Duration::ZERO, [cancelled("a", "one", "z")]);
+            record.branches[0].push(Duration::ZERO, [cancelled("b", rerun, after)]);
             let mut findings = Findings::default();
             super::check(&record, &mut findings);
             assert_eq!(findings.violations.len(), violations, "{findings:?}");

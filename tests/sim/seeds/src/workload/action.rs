@@ -36,6 +36,8 @@ pub enum Action {
     ReadGrid,
     /// Also runs the first command that it advises for an outdated run.
     Renew,
+    /// Cancels the newest rerun that is running.
+    StopRerun,
 }
 
 impl Action {
@@ -54,6 +56,7 @@ impl Action {
             | Action::Post(..)
             | Action::ReadGrid
             | Action::Renew
+            | Action::StopRerun
             | Action::Respond(_) => return None,
         };
         matches!(&*target.kind, "Job" | "CronJob" | "Pod").then(|| target.name.trim_end_matches("-*").to_owned())
@@ -119,6 +122,7 @@ impl fmt::Display for Action {
             Action::AddWebhook(name, flags) => write!(f, "add webhook {name} {flags}"),
             Action::Post(target, subresource, body) => write!(f, "{subresource} {target} {body}"),
             Action::ReadGrid => write!(f, "read the grid"),
+            Action::StopRerun => write!(f, "stop a rerun"),
             Action::Renew => write!(f, "renew an outdated run"),
             Action::Retire(flags) => write!(f, "enable retirement {flags}"),
             Action::Respond(status) => write!(f, "respond to webhooks with {status}"),

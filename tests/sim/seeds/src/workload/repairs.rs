@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  extract --+-- clean ---+-- load --Finished-- report
-//!            +-- enrich --+
+//!            +-- enrich --+     +--Failed---- rollback
 //! ```
 
 use std::collections::BTreeSet;
@@ -19,7 +19,7 @@ use crate::checkers::is_green;
 use crate::object::Object;
 use crate::record::Event;
 
-pub const STEPS: [&str; 5] = ["extract", "clean", "enrich", "load", "report"];
+pub const STEPS: [&str; 6] = ["extract", "clean", "enrich", "load", "report", "rollback"];
 /// Before the simulation's clock starts. It never reaches the next one.
 const NIGHTS: [&str; 2] = ["2029-12-30T02:00:00Z", "2029-12-31T02:00:00Z"];
 
@@ -50,7 +50,8 @@ fn cron_job(generator: &mut Generator, step: &str) -> Value {
         "clean" => json!([{"cronJob": "extract", "condition": generator.pick(["Complete", "IndexComplete"])}]),
         "enrich" => json!([{"cronJob": "extract"}]),
         "load" => json!([{"cronJob": "clean"}, {"cronJob": "enrich"}]),
-        _ => json!([{"cronJob": "load", "condition": "Finished"}]),
+        "report" => json!([{"cronJob": "load", "condition": "Finished"}]),
+        _ => json!([{"cronJob": "load", "condition": "Failed"}]),
     };
     let mut job = match step {
         "extract" | "clean" => {
@@ -83,7 +84,14 @@ fn repair(generator: &mut Generator, night: &str) -> Vec<Action> {
     let delete = Action::Delete(newest.clone(), generator.pick(["Background", "Foreground"]).to_owned());
     let edit = json!({"jobTemplate": {"spec": {"template": code(generator)}}});
     let edit = Action::Patch(Target::new("CronJob", "default", step), edit);
-    match generator.rng.roll(14) {
+    let range = json!({"from": NIGHTS[0], "to": NIGHTS[1], "rerun": true});
+    let rerun_both = Action::Post(Target::new("CronJob", "default", step), "backfill".to_owned(), range);
+    let last_night = format!("{step}-{}*", json!(NIGHTS[1]).time("").expect("it is a time") / 60);
+    match generator.rng.roll(19) {
+        14 | 15 => vec![rerun_both.clone(), edit, rerun_both],
+        16 => vec![rerun_both, Action::StopRerun],
+        17 => vec![rerun_both.clone(), Action::StopRerun, rerun_both],
+        18 => vec![rerun_both, Action::Cancel(Target::new("Job", "default", &last_night))],
         0 | 1 => vec![retry(json!({}))],
         2 | 3 => vec![edit, retry(json!({"latest": true}))],
         4 | 5 => vec![retry(json!({"rerun": true}))],
@@ -94,6 +102,14 @@ fn repair(generator: &mut Generator, night: &str) -> Vec<Action> {
         12 => vec![delete],
         _ => vec![Action::Renew],
     }
+}
+
+pub fn stop_rerun(user: &User) -> Result<(), Failure> {
+    let table = user.command("cron backfills")?;
+    let running = table.lines().find(|line| line.contains("-rerun-") && line.contains(" Running "));
+    running
+        .and_then(|line| line.split(' ').next())
+        .map_or(Ok(()), |name| user.command(&format!("cron cancel {name}")).map(drop))
 }
 
 /// Records the grid, and returns the commands that it advises for outdated runs. A failure upstream needs a repair first.

@@ -80,6 +80,7 @@ impl User {
             Action::Post(target, subresource, body) => {
                 self.send(Request::write("POST", &format!("{}/{subresource}", self.path(target)?), body)).map(drop)
             }
+            Action::StopRerun => repairs::stop_rerun(self),
             Action::ReadGrid => repairs::read_grid(self).map(drop),
             Action::Renew => repairs::read_grid(self)?.first().map_or(Ok(()), |line| self.command(line).map(drop)),
             Action::Respond(status) => {
