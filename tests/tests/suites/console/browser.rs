@@ -22,5 +22,5 @@ fn the_console_works_in_chromium() {
 
 #[test]
 fn a_failed_night_is_found_and_repaired_in_chromium() {
-    run("pipeline.test.ts", 9);
+    run("pipeline.test.ts", 10);
 }
