@@ -10,6 +10,8 @@ use super::withdrawn::withdraws;
 use crate::object::{Object, unix_time};
 use crate::record::{Event, Findings, Record};
 
+const BACKFILL_LABEL: &str = "raftsman.io/backfill";
+
 pub fn check(record: &Record, findings: &mut Findings) {
     for branch in &record.branches {
         let mut withdrawn = BTreeSet::new();
@@ -100,8 +102,7 @@ fn cancels(event: &Event, job: &Value, by: Duration) -> bool {
     let Event::Action { verb, object, started, .. } = event else { return false };
     let name = object.trim_start_matches("Job ");
     let is_named = name.strip_suffix('*').map_or(name == job.name(), |prefix| job.name().starts_with(prefix));
-    let is_in_rerun =
-        job["metadata"]["labels"]["raftsman.io/backfill"].as_str().is_some_and(|name| name.contains("-rerun-"));
+    let is_in_rerun = job.at("metadata.labels")[BACKFILL_LABEL].as_str().is_some_and(|name| name.contains("-rerun-"));
     *started <= by && ((verb == "cancel" && is_named) || (verb == "stop" && is_in_rerun))
 }
 
