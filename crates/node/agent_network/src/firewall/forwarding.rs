@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use api::network::POD_LINK_PREFIX;
 use serde::{Deserialize, Serialize};
 
 use super::ruleset::Ruleset;
@@ -50,9 +51,10 @@ pub(super) fn add(ruleset: &mut Ruleset, baseline: Option<&Baseline>) {
     ruleset.chain(CHAIN, rules.iter().map(String::as_str).chain(fixed));
 }
 
-/// Leaves out the names that `nft` cannot express.
+/// Leaves out the names that `nft` cannot express, and the agent's own links, which may have existed before the baseline.
 fn quoted(links: &BTreeSet<String>) -> impl Iterator<Item = String> {
-    links.iter().filter(|name| !name.contains(['"', '*', '\\'])).map(|name| format!("\"{name}\""))
+    let of_host = links.iter().filter(|name| !name.starts_with(POD_LINK_PREFIX));
+    of_host.filter(|name| !name.contains(['"', '*', '\\'])).map(|name| format!("\"{name}\""))
 }
 
 #[cfg(test)]
@@ -63,6 +65,12 @@ mod tests {
     fn bridges_of_docker_and_libvirt_are_known_by_name() {
         assert_eq!(["docker0", "virbr1", "br-0123456789ab"].map(is_guest_bridge), [true; 3]);
         assert_eq!(["br0", "br-lan", "vmbr0"].map(is_guest_bridge), [false; 3]);
+    }
+
+    #[test]
+    fn the_probe_link_is_not_taken_for_one_of_the_host() {
+        let links = ["eth0", "rmpodprobe"].map(String::from).into();
+        assert_eq!(quoted(&links).collect::<Vec<_>>(), ["\"eth0\""]);
     }
 
     #[test]
