@@ -113,7 +113,7 @@ mod tests {
     use serde_json::json;
 
     use crate::checkers::replay::fixtures::*;
-    use crate::record::{Branch, Findings, Record};
+    use crate::record::{Branch, Event, Findings, Record};
 
     #[test]
     fn a_job_must_not_fail_before_its_deadline_or_without_a_cancellation() {
@@ -159,6 +159,15 @@ mod tests {
             let mut findings = Findings::default();
             super::check(&record, &mut findings);
             assert_eq!(findings.violations.len(), violations, "{findings:?}");
+        }
+    }
+
+    #[test]
+    fn stopping_a_rerun_explains_only_the_cancellation_of_a_job_in_a_rerun() {
+        let stop = Event::Action { verb: "stop".into(), object: String::new(), started: Duration::ZERO, error: None };
+        for (backfill, is_explained) in [("load-rerun-1", true), ("load-backfill-1", false), ("", false)] {
+            let job = json!({"metadata": {"name": "j", "labels": {super::BACKFILL_LABEL: backfill}}});
+            assert_eq!(super::cancels(&stop, &job, Duration::ZERO), is_explained, "{backfill}");
         }
     }
 
