@@ -200,6 +200,7 @@
         maxlength={REASON_BYTES_MAX}
         autocomplete="off"
         data-default
+        readonly={running}
         bind:value={acceptReason}
       />
     </label>
