@@ -172,6 +172,8 @@ types! {
     DependencyFailed { counts_nodes: false },
     /// The other Job succeeded, and this one handles its failure.
     DependencySucceeded { counts_nodes: false },
+    /// Names the sweep that this one follows by index, and whose table has other rows.
+    DifferentRows { counts_nodes: false },
     /// Names the suspended CronJob whose run is awaited.
     DependencySuspended { counts_nodes: false },
     /// Names the unfinished Job, upstream of a dependency, that a handler waits for.

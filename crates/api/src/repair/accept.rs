@@ -32,7 +32,7 @@ pub fn validate(reason: &str) -> Result<(), InvalidReason> {
 /// `stored` returns the indexes that have files under an ID.
 ///
 /// # Errors
-/// If one mounts its files, or names its outputs.
+/// If one mounts its files or names its outputs, or if a repeated task still has its earlier files.
 pub fn check<'a>(
     attempt: &Job,
     dependents: impl IntoIterator<Item = &'a Job>,
@@ -40,7 +40,16 @@ pub fn check<'a>(
 ) -> Result<(), Refusal> {
     let name = retry::known_as(attempt);
     let expected = tasks::given_up(attempt).missing(tasks::count(attempt).unwrap_or(1));
-    let has_files = files::results_id(attempt).is_some_and(|id| stored(id).common(&expected) == expected);
+    let with_files = files::results_id(attempt).map(stored).unwrap_or_default();
+    if let Some(index) = with_files.common(&expected).common(&tasks::without_result(attempt)).iter().next() {
+        return Err(Refusal::new(
+            format!(
+                "index {index} of {name} was repeated, and the files of its earlier attempt would count as its result"
+            ),
+            "fix and retry it, or give up the task with --skip-index",
+        ));
+    }
+    let has_files = with_files.common(&expected) == expected;
     let lacks_files = attempt.spec.as_ref().is_some_and(files::collects) && !has_files;
     let lacks_outputs = !tasks::unfinished(attempt).is_empty();
     let reads_it = |on: &JobDependency| {
@@ -69,6 +78,17 @@ pub fn check<'a>(
         }
     }
     Ok(())
+}
+
+/// Checks that the dependents of an accepted `attempt` would not overtake the Jobs that it depends on.
+pub(super) fn check_upstream(attempt: &Job, upstream: &retry::Current) -> Result<(), Refusal> {
+    let dependencies = dependency::of(attempt);
+    let mut parents = dependencies.iter().filter_map(|on| upstream.get(&on.name));
+    let Some(parent) = parents.find(|parent| !JobState::of(parent).is_finished()) else { return Ok(()) };
+    Err(Refusal::new(
+        format!("{} depends on {}, which has not finished", retry::known_as(attempt), parent.name()),
+        "accept it when that Job has finished",
+    ))
 }
 
 /// Decides that a new attempt succeeds. All its tasks count as done, so a later dependent that mounts missing files fails.

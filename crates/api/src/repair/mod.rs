@@ -115,13 +115,29 @@ pub fn review(drafts: &[Draft<'_>], facts: &Facts<'_>) -> Result<Plan, Refusal> 
     let planned: HashMap<&str, &Draft<'_>> = drafts.iter().map(|draft| (retry::known_as(draft.job), draft)).collect();
     let mut plan = Plan::default();
     let mut gone = Vec::new();
+    let mut skipped_by_run: HashMap<&str, Indexes> = HashMap::new();
     for draft in drafts {
+        if draft.source == Source::None {
+            accept::check_upstream(draft.job, facts.upstream)?;
+        }
         let mut run = describe(draft, facts);
+        let mut skipped = tasks::given_up(draft.job);
         for on in dependencies(draft.job, facts.cron_jobs).into_iter().filter(|_| draft.source != Source::None) {
             let repeated = planned.get(on.name.as_str()).copied();
             let parent = repeated.map(|parent| parent.job).or_else(|| facts.upstream.get(&on.name));
             if let Some(parent) = parent {
                 rows::check_pair(draft, &on, parent, repeated.and_then(|parent| parent.previous), facts)?;
+            }
+            if let Some(parent) = parent.filter(|_| on.condition == dependency::INDEX_COMPLETE) {
+                let upstream = skipped_by_run.get(on.name.as_str()).cloned().unwrap_or_else(|| tasks::skipped(parent));
+                let passed_on = tasks::passed_on(draft.job, &upstream);
+                if !retry::runs_as_one(draft.job) {
+                    skipped = skipped.union(&passed_on);
+                } else if !passed_on.is_empty() {
+                    let name = draft.job.name();
+                    plan.warnings
+                        .push(format!("{name} will fail, because a gang needs the indexes that {} skips", on.name));
+                }
             }
             if repeated.is_none() {
                 gone.extend(inputs::find_gone(draft, &on, parent, facts));
@@ -131,6 +147,8 @@ pub fn review(drafts: &[Draft<'_>], facts: &Facts<'_>) -> Result<Plan, Refusal> 
                 pending: repeated.is_some() || parent.is_some_and(|parent| !JobState::of(parent).is_finished()),
             });
         }
+        run.skipped_indexes = skipped.to_string();
+        skipped_by_run.insert(retry::known_as(draft.job), skipped);
         plan.runs.push(run);
         plan.warnings.extend(code::dropped_fix(draft));
         plan.warnings.extend(facts.cron_job_of(draft.job).and_then(|cron_job| code::passing_fix(draft, cron_job)));
@@ -181,7 +199,7 @@ fn describe(draft: &Draft<'_>, facts: &Facts<'_>) -> PlannedRun {
         inputs: Vec::new(),
         kept_tasks: status.filter(|_| runs_code).map_or(0, |status| status.succeeded),
         keeps_checkpoints: runs_code && status.is_some_and(|status| status.checkpoints.is_some()),
-        skipped_indexes: tasks::given_up(job).to_string(),
+        skipped_indexes: String::new(),
         replaces: draft.previous.filter(|job| retry::is_idle(job)).map_or("", Object::name).to_owned(),
     }
 }

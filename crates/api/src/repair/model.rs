@@ -176,9 +176,8 @@ impl Model {
     }
 
     pub fn cancel_backfill(&mut self, name: &str) {
-        let own = self.jobs.iter().filter(|job| job.meta().labels.get(progress::LABEL).is_some_and(|own| own == name));
-        let own: Vec<Job> = own.cloned().collect();
-        for job in progress::cancellation(&own).cancelled {
+        let jobs = self.jobs.clone();
+        for job in progress::cancellation(&jobs, name).cancelled {
             self.cancel(job.name());
         }
     }
@@ -186,6 +185,7 @@ impl Model {
     pub fn cancel(&mut self, name: &str) {
         let at = self.jobs.iter().position(|job| job.name() == name).unwrap();
         let has_started = self.jobs[at].status.as_ref().is_some_and(job_state::has_started);
+        self.seconds += 1;
         let now = self.now();
         if job_state::cancel(&mut self.jobs[at], now) {
             self.real_failures.extend((has_started || !self.of_reruns.contains(name)).then(|| name.to_owned()));

@@ -19,6 +19,9 @@ use crate::{cron_run, files, text, upstream};
 
 /// The annotation of a sweep whose rows were corrected: the digest of the table with which it was submitted.
 pub(crate) const FIRST_TABLE: &str = "raftsman.io/first-table";
+/// The annotation of a sweep with the digests of the tables that have one of its rows at another index, separated by commas.
+/// Chained CronJobs are updated one after the other, and this keeps a run in between from pairing them.
+pub const CONFLICTING_TABLES: &str = "raftsman.io/conflicting-tables";
 /// Bytes of a list of columns in a message.
 const COLUMNS_BYTES: usize = 200;
 
@@ -58,6 +61,15 @@ pub fn table(job: &Job) -> Option<&str> {
 /// Identifies the tasks of a sweep. A correction does not change it.
 fn identity(job: &Job) -> Option<&str> {
     table(job).map(|table| job.annotation(FIRST_TABLE).unwrap_or(table))
+}
+
+/// Whether one of two sweeps lists the table of the other in [`CONFLICTING_TABLES`].
+pub fn are_in_conflict(one: &Job, other: &Job) -> bool {
+    let lists = |job: &Job, listed: &Job| {
+        let mut digests = job.annotation(CONFLICTING_TABLES).into_iter().flat_map(|list| list.split(','));
+        digests.any(|digest| Some(digest) == table(listed))
+    };
+    table(one) != table(other) && (lists(one, other) || lists(other, one))
 }
 
 fn by_column(row: &Row) -> BTreeMap<&str, &str> {
@@ -129,7 +141,9 @@ pub fn correct(attempt: &mut Job, correction: &TableCorrection) -> Result<Indexe
     }
     template::remember(attempt);
     tasks::repeat(attempt, &indexes);
-    attempt.metadata.get_or_insert_default().annotations.insert(FIRST_TABLE.to_owned(), first);
+    let annotations = &mut attempt.metadata.get_or_insert_default().annotations;
+    annotations.insert(FIRST_TABLE.to_owned(), first);
+    annotations.remove(CONFLICTING_TABLES);
     let pod = attempt.spec.get_or_insert_default().template.get_or_insert_default().spec.get_or_insert_default();
     let containers = pod.containers.iter_mut().chain(&mut pod.init_containers);
     for container in containers.filter(|container| container.env_upload == correction.previous_digest) {
@@ -172,7 +186,7 @@ pub(super) fn check_pair(
         before == identity(job).zip(identity(parent)) || (has_current_rows(job) && has_current_rows(parent));
     // New columns in both templates make tables differ that were the same.
     let are_both_new = before.is_some_and(|(own, other)| identity(job) != Some(own) && identity(parent) != Some(other));
-    if is_known_pair && (!were_same || are_both_new) {
+    if is_known_pair && (!were_same || are_both_new) && !are_in_conflict(job, parent) {
         return Ok(());
     }
     let namespace = job.namespace();

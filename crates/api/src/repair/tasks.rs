@@ -1,6 +1,7 @@
 //! Repeats or gives up single tasks of an Indexed Job.
 
 use proto::batch_v1::Job;
+use proto::raftsman_v1::PlannedRun;
 
 use super::Refusal;
 use crate::indexes::{Indexes, is_indexed};
@@ -27,6 +28,8 @@ pub enum Error {
     Succeeded(i32),
     #[error("index {0} cannot be skipped, because this retry repeats it or corrects its row")]
     Both(i32),
+    #[error("index {0} is skipped by the sweep that it follows; use --index {0} on that one, which repeats both")]
+    SkippedUpstream(i32),
     #[error("no task would remain; to count the whole Job as done, use --accept")]
     NoneLeft,
 }
@@ -72,9 +75,36 @@ pub fn completed(job: &Job) -> Indexes {
     Indexes::known(job.status.as_ref().map_or("", |status| &status.completed_indexes), i32::MAX)
 }
 
+/// The tasks whose files from earlier attempts are no result of this one, because it has not completed them. Empty if a record has
+/// lost the list.
+pub fn without_result(job: &Job) -> Indexes {
+    let completed = completed(job);
+    let is_listed = job.status.as_ref().is_some_and(|status| i64::from(status.succeeded) == completed.len());
+    count(job).filter(|_| is_listed).map(|count| completed.missing(count)).unwrap_or_default()
+}
+
 /// The indexes that the annotation lists.
 pub fn given_up(job: &Job) -> Indexes {
     Indexes::known(job.annotation(SKIP_ANNOTATION).unwrap_or_default(), count(job).unwrap_or_default())
+}
+
+/// The indexes that the Job skips, by itself or with a sweep that it follows.
+pub(super) fn skipped(job: &Job) -> Indexes {
+    Indexes::known(job.status.as_ref().map_or("", |status| &status.skipped_indexes), i32::MAX).union(&given_up(job))
+}
+
+/// Of the indexes that the sweep `upstream` of a new attempt skips, those that the attempt cannot run.
+pub(super) fn passed_on(attempt: &Job, upstream: &Indexes) -> Indexes {
+    completed(attempt).missing(count(attempt).unwrap_or_default()).common(upstream)
+}
+
+/// Checks that a planned attempt runs the indexes that it is meant to repeat.
+///
+/// # Errors
+/// If a dependency makes it skip one.
+pub fn require_repeated(planned: &PlannedRun, repeated: &Indexes) -> Result<(), Error> {
+    let skipped = Indexes::known(&planned.skipped_indexes, i32::MAX).common(repeated);
+    skipped.iter().next().map_or(Ok(()), |index| Err(Error::SkippedUpstream(index)))
 }
 
 /// The indexes that a new attempt will run.

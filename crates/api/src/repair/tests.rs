@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use super::code::{Fix, Source};
 use super::model::{Model, decode, request, run_name};
 use super::{Draft, Facts, accept, review, rows, tasks};
-use crate::cron_backfill::Action;
 use crate::cron_backfill::rerun::Plan;
+use crate::cron_backfill::{Action, progress, resume};
 use crate::dependency::{COMPLETE, FAILED};
 use crate::indexes::Indexes;
 use crate::meta::Object;
@@ -375,16 +375,222 @@ fn skipping_needs_an_unfinished_task_and_leaves_one() {
 
 #[test]
 fn a_job_is_accepted_only_if_no_dependent_needs_its_missing_files() {
-    let attempt = sweep("up", '1', &json!([]), &json!({"completedIndexes": "0", "resultsId": "id"}));
+    let attempt = sweep("up", '1', &json!([]), &json!({"completedIndexes": "0", "succeeded": 1, "resultsId": "id"}));
     let is_allowed = |on: Value, stored: &str| {
         accept::check(&attempt, [&sweep("down", '1', &json!([on]), &json!({}))], &|_| Indexes::known(stored, 3)).is_ok()
     };
     assert!(!is_allowed(json!({"name": "up"}), "0"));
-    assert!(is_allowed(json!({"name": "up"}), "0-2"));
+    assert!(!is_allowed(json!({"name": "up", "files": false}), "0-2"), "those of 1 and 2 are from an earlier attempt");
+    let whole = sweep("up", '1', &json!([]), &json!({"completedIndexes": "0-2", "succeeded": 3, "resultsId": "id"}));
+    let down = sweep("down", '1', &json!([{"name": "up"}]), &json!({}));
+    assert_eq!(accept::check(&whole, [&down], &|_| Indexes::between(0, 3)), Ok(()));
+    assert!(accept::check_upstream(&down, &BTreeMap::from([("up".to_owned(), whole)])).is_err());
     assert!(is_allowed(json!({"name": "up", "files": false}), "0"));
     assert!(is_allowed(json!({"name": "up", "condition": "Failed"}), "0"));
     assert_eq!(
         [" ", "a\nb", &"x".repeat(301), "by hand"].map(|text| accept::validate(text).is_ok()),
         [false, false, false, true]
     );
+}
+
+#[test]
+fn retrying_a_stopped_attempt_of_a_rerun_repeats_the_steps_that_were_withdrawn() {
+    let mut model = pipeline();
+    let rerun = model.backfill(&request(&["extract"], 2, 2, true)).unwrap();
+    advance(&mut model, &["extract-1440-r1"]);
+    model.cancel_backfill(&rerun.name);
+    model.settle();
+    model.retry("extract-1440", false, false).unwrap();
+    model.cancel("load-1440-r2");
+    model.cancel("extract-1440-r2");
+    model.settle();
+    assert_eq!(model.handled, [], "it can be withdrawn like the rerun");
+    model.retry("extract-1440", false, false).unwrap();
+    model.settle();
+    assert_eq!(model.standing("load-1440").status.as_ref().unwrap().dependencies[0].uid, "extract-1440-r3");
+}
+
+#[test]
+fn a_dependent_that_a_rerun_has_not_reached_follows_only_its_own_upstream() {
+    let up = sweep("up", '1', &json!([]), &ended("Complete", "0-2", &json!([])));
+    let scope = Scope { rerun: true, cluster_version: super::SINCE, ..Scope::default() };
+    let mut stopped = retry::plan_in(&up, std::slice::from_ref(&up), &scope).retries.remove(0);
+    stopped.metadata.as_mut().unwrap().uid = "up-r1".to_owned();
+    stopped.status.as_mut().unwrap().conditions = vec![decode(&json!({"type": "Failed", "status": "True"}))];
+    let reader = |name: &str, uid: &str| {
+        let read = json!([{"name": "up", "uid": uid, "state": "Met"}]);
+        sweep(name, '1', &json!([{"name": "up"}]), &ended("Complete", "0-2", &read))
+    };
+    let jobs = [stopped, up, reader("down", "up"), reader("older", "an earlier Job of that name")];
+    let retries = retry::plan(&jobs[0], &jobs, false).retries;
+    assert_eq!(Vec::from_iter(retries.iter().map(Object::name)), ["up-r2", "down-r1"]);
+    assert!(tasks::completed(&retries[1]).is_empty());
+}
+
+#[test]
+fn a_kept_job_that_starts_before_its_input_is_renewed_has_an_attempt_on_standby() {
+    let mut model = pipeline();
+    model.backfill(&request(&["extract", "load"], 5, 5, false)).unwrap();
+    advance(&mut model, &["extract-5760", "extract-5760"]);
+    let mut early = Model::default();
+    early.jobs.clone_from(&model.jobs);
+    advance(&mut early, &["load-5760"]);
+
+    let plan = model.backfill(&request(&["extract"], 5, 5, true)).unwrap();
+    let kept = &plan.steps[1].runs[0];
+    let standby = kept.standby.as_ref().unwrap();
+    assert_eq!((kept.job.name(), standby.name()), ("load-5760", "load-5760-r1"));
+    assert!(crate::rerun::can_withdraw(standby));
+    let created = HashMap::from([("extract-5760".to_owned(), "extract-5760-r1".to_owned())]);
+    assert!(resume::has_read_old_input(early.job("load-5760"), &created));
+    assert!(!resume::has_read_old_input(model.job("load-5760"), &created));
+    model.settle();
+    assert!(!resume::has_read_old_input(model.job("load-5760"), &created));
+}
+
+#[test]
+fn ranges_with_the_same_scheduled_times_mean_the_same_backfill() {
+    let model = pipeline();
+    let name = |from: &str, to: &str| {
+        let request = BackfillRequest { from: from.to_owned(), to: to.to_owned(), ..request(&["load"], 1, 1, true) };
+        progress::first_name(&request, model.cron_jobs.values())
+    };
+    let plain = name("1970-01-02", "1970-01-03");
+    assert!(plain.starts_with("load-rerun-19700102-"), "{plain}");
+    assert_eq!(name("1970-01-01T09:30", "1970-01-03T17:45:10Z"), plain);
+    for (from, to) in [("1970-01-01", "1970-01-03"), ("1970-01-02", "1970-01-04"), ("1970-01-02", "")] {
+        assert_ne!(name(from, to), plain);
+    }
+}
+
+#[test]
+fn a_plan_follows_skipped_indexes_along_a_chain() {
+    let mut up = sweep("up", '1', &json!([]), &ended("Complete", "0", &json!([])));
+    up.status.as_mut().unwrap().skipped_indexes = "1,2".to_owned();
+    let after = |name: &str| json!([{"name": name, "condition": "IndexComplete"}]);
+    let jobs = [
+        sweep("second", '1', &after("up"), &json!({})),
+        sweep("third", '1', &after("second"), &json!({"completedIndexes": "2"})),
+    ];
+    let drafts = jobs.each_ref().map(|job| Draft {
+        job,
+        source: Source::Previous,
+        previous: Some(job),
+        previous_changes: &[],
+        replaces_success: false,
+    });
+    let upstream = BTreeMap::from([("up".to_owned(), up)]);
+    let stored = |_: &str| Indexes::between(0, 1);
+    let facts =
+        Facts { cron_jobs: &BTreeMap::new(), jobs: &[], upstream: &upstream, read: &HashMap::new(), stored: &stored };
+    let runs = review(&drafts, &facts).unwrap().runs;
+    assert_eq!([&runs[0].skipped_indexes, &runs[1].skipped_indexes], ["1,2", "1"]);
+    assert_eq!(tasks::require_repeated(&runs[0], &Indexes::between(0, 2)), Err(tasks::Error::SkippedUpstream(1)));
+    assert_eq!(tasks::require_repeated(&runs[0], &Indexes::between(0, 1)), Ok(()));
+}
+
+#[test]
+fn a_repair_does_not_pair_tables_that_are_known_to_differ() {
+    let up = sweep("up", '1', &json!([]), &ended("Complete", "0-2", &json!([])));
+    let mut down = sweep("down", '2', &json!([{"name": "up", "condition": "IndexComplete"}]), &json!({}));
+    down.metadata.as_mut().unwrap().annotations.insert(rows::CONFLICTING_TABLES.to_owned(), digest('1'));
+    assert!(refusal(&down, &down, &up, "0-2").contains("different rows"));
+}
+
+#[test]
+fn withdrawing_a_second_fix_keeps_the_handler_of_the_attempt_that_is_running() {
+    for is_new_rerun in [false, true] {
+        for cancels_all in [false, true] {
+            let mut model = pipeline();
+            let rerun = request(&["load"], 2, 2, true);
+            model.deploy("load", "bug", &[("extract".to_owned(), COMPLETE)]);
+            model.backfill(&rerun).unwrap();
+            advance(&mut model, &["load-1440-r1"]);
+            model.deploy("load", "v3", &[("extract".to_owned(), COMPLETE)]);
+            let second = model.backfill(&BackfillRequest { restart: is_new_rerun, ..rerun }).unwrap();
+            if cancels_all {
+                model.cancel_backfill(&second.name);
+            } else {
+                model.cancel("load-1440-r2");
+            }
+            model.settle();
+            let handled = Vec::from_iter(model.handled.iter().map(|(_, job)| job.as_str()));
+            assert_eq!(handled, ["load-1440-r1"], "{is_new_rerun} {cancels_all}");
+        }
+    }
+}
+
+#[test]
+fn a_cancelled_rerun_still_cleans_up_after_a_step_that_has_succeeded() {
+    let mut model = pipeline();
+    model.deploy("cleanup", "v1", &[("load".to_owned(), "Finished")]);
+    let rerun = model.backfill(&request(&["load"], 2, 3, true)).unwrap();
+    advance(&mut model, &["load-1440-r1", "load-1440-r1"]);
+    model.cancel_backfill(&rerun.name);
+    model.settle();
+    assert_eq!(
+        [model.verdict("cleanup-1440"), model.verdict("cleanup-2880")],
+        [Verdict::Succeeded, Verdict::Cancelled]
+    );
+}
+
+#[test]
+fn an_attempt_whose_pods_were_all_rejected_can_be_withdrawn() {
+    let can_withdraw = |reason: &str, failed: i32| {
+        let status = json!({"startTime": "1970-01-01T00:00:00Z", "waiting": {"reason": reason}, "failed": failed});
+        let mut attempt = sweep("up", '1', &json!([]), &status);
+        crate::rerun::mark(&mut attempt, "one");
+        crate::rerun::can_withdraw(&attempt)
+    };
+    assert!(can_withdraw("FailedCreate", 0));
+    let status = json!({"startTime": "1970-01-01T00:00:00Z", "waiting": {"reason": "FailedCreate"}, "succeeded": 2});
+    let repeat = sweep("up", '1', &json!([]), &status);
+    assert!(retry::is_idle(&repeat) && resume::is_waiting(&repeat), "a repair replaces it");
+    assert!(!can_withdraw("FailedCreate", 1) && !can_withdraw("BackOff", 0));
+}
+
+#[test]
+fn a_rerun_that_only_replaces_waiting_jobs_has_the_name_of_their_backfill() {
+    let mut model = pipeline();
+    let backfill = model.backfill(&request(&["rollback"], 5, 5, false)).unwrap();
+    model.deploy("rollback", "v2", &[]);
+    assert_eq!(model.backfill(&request(&["rollback"], 5, 5, true)).unwrap().name, backfill.name);
+}
+
+#[test]
+fn a_template_that_was_copied_from_a_retry_skips_no_tasks() {
+    let mut cron_job = pipeline().cron_jobs.remove("load").unwrap();
+    let template = cron_job.spec.as_mut().unwrap().job_template.as_mut().unwrap();
+    template.metadata = Some(decode(&json!({"annotations": {tasks::SKIP_ANNOTATION: "0", "team": "etl"}})));
+    let mut renewed = Job::default();
+    retry::template::renew(&mut renewed, &cron_job);
+    for run in [renewed, crate::cron_run::unnamed(&cron_job)] {
+        assert_eq!([run.annotation(tasks::SKIP_ANNOTATION), run.annotation("team")], [None, Some("etl")]);
+    }
+}
+
+#[test]
+fn resuming_a_rerun_lets_the_retry_of_its_attempt_end() {
+    let mut model = pipeline();
+    let rerun = request(&["extract"], 2, 2, true);
+    model.deploy("extract", "bug", &[]);
+    model.backfill(&rerun).unwrap();
+    model.settle();
+    model.retry("extract-1440", false, false).unwrap();
+    advance(&mut model, &["extract-1440-r2"]);
+    assert_eq!(created(&model.backfill(&rerun).unwrap()), "");
+}
+
+#[test]
+fn a_handler_that_replaces_a_waiting_one_still_handles_its_failure() {
+    let mut model = pipeline();
+    let rerun = request(&["load"], 2, 2, true);
+    model.deploy("load", "bug", &[("extract".to_owned(), COMPLETE)]);
+    let name = model.backfill(&rerun).unwrap().name;
+    advance(&mut model, &["load-1440-r1", "load-1440-r1"]);
+    model.deploy("rollback", "v2", &[("load".to_owned(), FAILED)]);
+    model.backfill(&rerun).unwrap();
+    model.cancel_backfill(&name);
+    model.settle();
+    assert_eq!(model.handled, [("rollback-1440-r2".to_owned(), "load-1440-r1".to_owned())]);
 }

@@ -17,7 +17,7 @@ use crate::job_state::{self, JobState};
 use crate::meta::Object;
 use crate::time::Instant;
 use crate::verdict::{self, Verdict};
-use crate::{cron_run, retry};
+use crate::{cron_run, job_record, retry};
 
 /// The known attempts of one Job.
 #[derive(Clone, Debug)]
@@ -52,6 +52,12 @@ impl<J: Borrow<Job>> Run<J> {
     pub fn latest(&self) -> &Job {
         let counted = self.attempts().rfind(|job| !crate::rerun::is_withdrawn(job));
         counted.or(self.attempts().next_back()).expect("a run has an attempt")
+    }
+
+    /// The [`Run::latest`] attempt, if it was created after `job`. That of a withdrawn attempt is an earlier one.
+    pub fn latest_after(&self, job: &Job) -> Option<&Job> {
+        let latest = self.latest();
+        self.attempts().skip_while(|other| other.uid() != job.uid()).skip(1).find(|other| other.uid() == latest.uid())
     }
 
     /// The attempt whose verdict is that of the run: the latest one, unless it was cancelled and leaves an earlier result in place.
@@ -117,13 +123,15 @@ fn has_started(job: &Job) -> bool {
     is_finished(job) || job.status.as_ref().is_some_and(job_state::has_started)
 }
 
-/// Whether the `later` attempt takes the place of the `earlier` one.
+/// Whether an attempt with the verdict `later` takes the place of an earlier one. A cancelled attempt leaves a result in place, and
+/// also an attempt that is still to give one.
+pub(crate) fn takes_place_of(later: Verdict, earlier: Verdict) -> bool {
+    later.supersedes(earlier) && (later != Verdict::Cancelled || earlier.is_final())
+}
+
 fn supersedes(later: &Job, earlier: &Job) -> bool {
-    match (Verdict::ended(later), Verdict::ended(earlier)) {
-        _ if crate::rerun::is_withdrawn(later) => false,
-        (Some(later), Some(earlier)) => later.supersedes(earlier),
-        _ => true,
-    }
+    let verdict = |job| Verdict::ended(job).unwrap_or(Verdict::Running);
+    !crate::rerun::is_withdrawn(later) && takes_place_of(verdict(later), verdict(earlier))
 }
 
 fn standing<'a>(attempts: impl Iterator<Item = &'a Job>) -> Option<&'a Job> {
@@ -174,16 +182,22 @@ pub fn group<J: Borrow<Job>>(jobs: impl IntoIterator<Item = J>) -> Vec<Run<J>> {
             }
         }
     }
+    for run in &mut runs {
+        // A time that was run again under its first name may have had retries before.
+        run.attempts[1..].sort_by_key(|job| job.borrow().created_at());
+    }
     runs.sort_by_cached_key(|run| (run.time(), run.first().created_at()));
     runs
 }
 
 /// The position of the run that `job` continues. `namesakes` are the positions of the runs that are known by its name.
 fn continued<J: Borrow<Job>>(runs: &[Run<J>], namesakes: &[usize], job: &Job) -> Option<usize> {
-    if !is_retry(job) {
-        return None;
-    }
     let positions = || namesakes.iter().copied();
+    if !is_retry(job) {
+        // All Jobs of a CronJob for one scheduled time are the same run.
+        let time = scheduled_time(job).filter(|_| job_record::cron_job(job).is_some())?;
+        return positions().find(|&position| scheduled_time(runs[position].first()) == Some(time));
+    }
     let related = positions().find(|&position| runs[position].attempts().any(|other| retry::are_related(other, job)));
     related.or_else(|| {
         let earlier = positions().filter(|&position| runs[position].may_precede(job));

@@ -128,3 +128,11 @@ fn runs_are_ordered_by_scheduled_time_and_manual_ones_by_creation() {
     jobs.push(of_cron(job("c-11", 660, "Running")));
     assert_eq!(meant(&jobs), "try-2 c-11 c-11");
 }
+
+#[test]
+fn a_time_that_is_run_again_under_its_first_name_is_the_same_run() {
+    let jobs = [job("c-60", 10, "Error"), job("c-60-r1", 20, "Complete"), job("c-60", 30, "Cancelled")].map(of_cron);
+    let runs = group(&jobs);
+    assert_eq!(Vec::from_iter(runs.iter().map(uids)), ["c-60@10 c-60-r1@20 c-60@30"]);
+    assert_eq!(of_cron_job(&runs, Wanted::Finished).unwrap().uid(), "c-60-r1@20");
+}

@@ -132,7 +132,8 @@ pub(super) fn collect_step(job: &Job, why: &Diagnosis) -> String {
 fn collect_remedy(job: &Job, why: &Diagnosis) -> String {
     let partial = Command::on("raftsman job download", job.name(), job.namespace()).words("--partial");
     if why.has(CollectPath) {
-        "Make the program write that path inside the volume, or correct --collect.".to_owned()
+        "Make the program write that path inside the volume; only a new Job or template can correct --collect."
+            .to_owned()
     } else if why.has(FilesLost) {
         "The task has to run again.".to_owned()
     } else if why.has(SimulatedNode) {

@@ -46,7 +46,7 @@ pub(super) fn failed(job: &Job, state: JobState, lead: Option<Finding>) -> Findi
         }
         ("Cancelled", _) if job.annotation(crate::rerun::ANNOTATION).is_some() && progress::name_of(job).is_some() => {
             let step = format!(
-                "To resume its rerun, with the steps that follow it, repeat that command. To run only this Job, use {}.",
+                "To resume the whole rerun, repeat its command. To run only this Job and the steps after it, use {}.",
                 retry(job)
             );
             return Finding::new(why, message, step).because(&typed);
@@ -142,6 +142,8 @@ fn repair(job: &Job, lead: &str, also: &[&JobFailure]) -> String {
         {
             format!(" Then run {}, which also takes --task-timeout.", retry(job))
         }
+        // The remedy names its own retry.
+        _ if failure::causes(job).take(1).any(|it| it.diagnosis().has(CauseType::CheckpointMissing)) => String::new(),
         (_, None) if commands::takes_template(job) => {
             format!(" Then run {}, which uses the CronJob's current template.", retry(job).words(&fix))
         }

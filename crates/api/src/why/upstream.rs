@@ -9,6 +9,7 @@ use crate::advice::Command;
 use crate::cause::{CauseType, Diagnosed};
 use crate::dependency::{self, STATE_FAILED};
 use crate::job_changes::uploads;
+use crate::job_state::JobState;
 use crate::meta::Object;
 use crate::quantity::Quantity;
 use crate::text;
@@ -166,6 +167,10 @@ fn direct(job: &Job, status: &JobStatus) -> Option<String> {
 
 /// Without a root cause.
 fn direct_step(job: &Job, status: &JobStatus) -> String {
+    if JobState::Failed.condition(status).is_some_and(|failed| failed.diagnosis().has(CauseType::DifferentRows)) {
+        let retry = commands::retry(job).words("--latest");
+        return format!("Give both CronJobs the same rows in the same order. Then run {retry}.");
+    }
     let Some(name) = direct(job, status) else { return String::new() };
     let command = |verb| commands::command(verb, job.namespace(), (&name, ""));
     // The dependency has succeeded, but without outputs or indexes that this Job needs. A plain retry would be rejected.

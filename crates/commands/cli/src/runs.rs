@@ -22,8 +22,9 @@ const PAGE: u32 = 1000;
 
 /// One page of the newest records of the Jobs of this name and their retries, without templates.
 pub async fn records(session: &Session, name: &str) -> Result<Vec<JobRecord>, client::Error> {
-    let (namespace, name) = (session.namespace.clone(), name.to_owned());
-    Ok(session.client.job_history(HistoryListRequest { namespace, name, ..Default::default() }).await?.records)
+    let request =
+        HistoryListRequest { namespace: session.namespace.clone(), name: name.to_owned(), ..Default::default() };
+    Ok(session.client.job_history(request).await?.records)
 }
 
 /// `None` if there is no such record, no history, or no permission to read it.

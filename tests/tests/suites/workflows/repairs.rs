@@ -79,6 +79,7 @@ fn a_rerun_is_replaced_cancelled_and_resumed_without_rolling_back_good_nights() 
     user.client.wait_until_gone("job", &format!("load-{third}-r1"), std::time::Duration::from_secs(60));
     assert_has(&user.sh(&format!("r job retry load-{third}")).fails(1), &["it is Complete"]);
     user.says(&format!("r job watch load-{third}"));
+    assert!(!user.says(&format!("r job why load-{third}-r1")).contains("its retry"));
 
     user.step("load", "--after extract", "echo second fix");
     user.step("extract", "--keep-successful 9", "true");
@@ -176,6 +177,32 @@ fn chained_sweeps_never_pair_different_rows() {
 }
 
 #[test]
+fn a_run_between_the_updates_of_two_chained_sweeps_fails_instead_of_pairing_them() {
+    let user = User::new("repairs-half-updated");
+    let deploy_load = |regions: &str| {
+        let flags = format!("--each REGION={regions} --after extract=IndexComplete");
+        user.step("load", &flags, "test $(cat /inputs/extract/*/data) = $REGION")
+    };
+    user.step("extract", "--each REGION=eu,us --collect data", "echo $REGION > data");
+    user.says(&format!("r cron backfill extract {LAST}"));
+    user.backfill_ends("Succeeded");
+    assert_has(&deploy_load("us,eu"), &["the runs of the later step fail"]);
+    assert_has(&user.sh(&format!("r cron backfill load {LAST}")).fails(1), &["different rows"]);
+    let run = |name: &str| {
+        user.says(&format!("r cron run load --name {name}"));
+        ends(&user.client, name, "Failed");
+        assert_has(&user.says(&format!("r job why {name}")), &["has different rows", "--latest"]);
+    };
+    run("one-updated");
+    // Its last run still has the old rows.
+    user.step("extract", "--each REGION=us,eu --collect data", "echo $REGION > data");
+    assert!(!deploy_load("us,eu").contains("Warning"));
+    run("both-updated");
+    user.follow(&user.sh("r job retry both-updated --latest").fails(1), "cron backfill");
+    ends(&user.client, &format!("load-{}", NIGHTS[2]), "Complete");
+}
+
+#[test]
 fn rows_of_a_sweep_are_corrected_skipped_and_repeated() {
     let user = User::new("repairs-rows");
     let sweep = "r job run -d --image busybox --retries 0 --each-row samples.csv --collect out";
@@ -199,6 +226,7 @@ fn rows_of_a_sweep_are_corrected_skipped_and_repeated() {
     assert_eq!(user.sh("r job logs merge").ok().trim(), "a.txt b.txt");
     assert_has(&user.says("r job why count-r1"), &["without the skipped indexes 2"]);
 
+    assert_has(&user.sh("r job retry count --index 2").fails(1), &["is skipped by the sweep that it follows"]);
     assert_has(&user.says("r job retry align --index 1 -e FIX=fixed --dry-run"), &["1 task, skips index 2"]);
     user.says("r job retry align --index 1 -e FIX=fixed");
     ends(&user.client, "merge-r2", "Complete");
@@ -228,4 +256,66 @@ fn an_accepted_step_lets_its_dependents_run_unless_they_need_its_files() {
     ends(&user.client, &format!("report-{night}-r1"), "Complete");
     assert_has(&user.says("r cron history load"), &["Succeeded (accepted)", "accepted by ", ": loaded by hand"]);
     assert_has(&user.says("r job history --cron load"), &["loaded by hand"]);
+}
+
+#[test]
+fn the_earlier_files_of_a_repeated_task_are_not_its_result() {
+    let user = User::new("repairs-repeat");
+    let script = "test -z \"$FAIL\" && echo $X > out";
+    user.says(&format!(
+        "r job run --name sweep --image busybox --retries 0 --each X=a,b --collect out -- sh -c '{script}'"
+    ));
+    user.says("r job retry sweep --index 1 -e FAIL=1");
+    ends(&user.client, "sweep-r1", "Failed");
+    assert_has(&user.sh("r job download sweep failed").fails(1), &["no complete result for index 1"]);
+    assert_has(&user.sh("r job retry sweep --accept fine").fails(1), &["index 1 of sweep was repeated"]);
+    user.says("r job retry sweep --skip-index 1");
+    ends(&user.client, "sweep-r2", "Complete");
+    assert_eq!(user.sh("r job download sweep result > /dev/null; cat result/*/out").ok().trim(), "a");
+    assert_has(&user.sh("r job download sweep skipped --index 1").fails(1), &["without the skipped indexes 1"]);
+}
+
+#[test]
+fn withdrawing_the_rerun_of_a_deleted_job_fails_no_dependent() {
+    let user = User::new("repairs-deleted");
+    let submit = "r job run --image busybox";
+    user.says(&format!("{submit} --name up -- true; {submit} -d --name down --after up --after gate -- true"));
+    let state = || user.client.get("job", "down")["status"]["dependencies"][0]["state"].to_string();
+    wait_for_text(&["Met"], state);
+    user.client.delete("job", "up");
+    user.says("r queue create $NS --jobs 1; r queue hold $NS; r job retry up --rerun --queue $NS");
+    wait_for_text(&["Waiting"], state);
+    assert!(!user.says("r job cancel up-r1").contains("will be deleted"));
+    user.says(&format!("{submit} --name gate -- true"));
+    wait_for_text(&["The dependency up was deleted"], || user.says("r job why down"));
+    user.follow(&user.says("r job why down"), "job retry");
+    ends(&user.client, "down", "Complete");
+}
+
+#[test]
+fn a_backfill_that_is_longer_than_its_queue_is_resumed_in_portions() {
+    let user = User::new("repairs-portions");
+    user.says("r queue create $NS --jobs 1 --max-length 1");
+    user.step("load", "--queue $NS --keep-successful 0", "true");
+    let backfill = || user.sh("exec 2>&1; r cron backfill load --from 2000-02-01 --to 2024-03-01 || true").ok();
+    user.says("r queue hold $NS");
+    assert_has(&backfill(), &["load-15863160 created", "is full"]);
+    user.says("r queue resume $NS");
+    user.backfill_ends("Interrupted");
+    user.client.wait_until_gone("job", "load-15863160", std::time::Duration::from_secs(60));
+    assert_has(&backfill(), &["is resumed only for", "load-15863160 has already succeeded"]);
+}
+
+#[test]
+fn a_withdrawn_attempt_is_never_reported_as_a_success() {
+    let user = User::new("repairs-withdrawn");
+    user.says("r queue create $NS --jobs 1; r job run --name up --queue $NS --image busybox -- true");
+    user.sh("r job run --name down --after up --image busybox --retries 0 -- sh -c 'echo broken; false'").fails(1);
+    user.client.delete("job", "down");
+    user.says("r queue hold $NS; r job retry up --rerun; r job cancel up");
+    ends(&user.client, "down-r1", "Failed");
+    user.says("r job watch up");
+    assert_has(&user.sh("r job watch down-r1").fails(1), &["cancelled before it started"]);
+    assert_has(&user.sh("r job watch down").fails(1), &["not found"]);
+    assert_has(&user.says("r job logs down"), &["broken"]);
 }

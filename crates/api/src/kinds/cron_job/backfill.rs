@@ -91,9 +91,15 @@ pub struct Run {
     pub action: Action,
     /// The CronJob has recorded a success for this time.
     pub has_succeeded: bool,
+    /// For a Job that is kept because it waits for new inputs: the attempt to create if it starts on the old ones first.
+    pub standby: Option<Job>,
 }
 
 impl Run {
+    fn new(job: Job, action: Action) -> Run {
+        Run { job, action, has_succeeded: false, standby: None }
+    }
+
     /// Its `BackfillRun.state`. A rerun creates new attempts itself.
     pub fn state(&self) -> &'static str {
         let is_new_attempt = self.action == Action::Create && retry::known_as(&self.job) != self.job.name();
@@ -103,7 +109,7 @@ impl Run {
     /// A time that is skipped, because the run `name` has succeeded.
     fn succeeded(mut job: Job, name: &str) -> Run {
         name.clone_into(&mut job.metadata.get_or_insert_default().name);
-        Run { job, action: Action::Succeeded, has_succeeded: true }
+        Run { has_succeeded: true, ..Run::new(job, Action::Succeeded) }
     }
 
     /// What the user should know beyond the action.
@@ -197,7 +203,7 @@ fn plan_with(
                 Some(old) if needs_retry(old) => (Action::Failed, old.clone()),
                 Some(old) => (Action::Exists, old.clone()),
             };
-            Run { job, action, has_succeeded }
+            Run { has_succeeded, ..Run::new(job, action) }
         };
         let new = new_jobs(&cron_job, &schedule, (from, to.min(now)), parallelism)?;
         let mut runs: Vec<Run> = new.into_iter().map(decide).collect();
@@ -236,7 +242,9 @@ fn pin_dependencies(runs: &mut [Run], cron_job: &CronJob, steps: &[Step]) {
         let Some(Ok(schedule)) = schedule else { continue };
         let planned: HashMap<_, _> =
             planned.iter().map(|it| (run::scheduled_time(&it.job), retry::known_as(&it.job))).collect();
-        for Run { job, .. } in runs.iter_mut().filter(|run| run.action == Action::Create) {
+        for run in &mut *runs {
+            let new = if run.action == Action::Create { Some(&mut run.job) } else { run.standby.as_mut() };
+            let Some(job) = new else { continue };
             let Some(at) = run::scheduled_time(job) else { continue };
             let name = planned.get(&schedule.latest(at)).copied();
             if let Some(name) = name.filter(|name| *name != run::latest(upstream.name(), Some(upstream), at)) {

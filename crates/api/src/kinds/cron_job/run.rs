@@ -9,6 +9,7 @@ use crate::kinds::job::retry;
 use crate::meta::{Object, controller_reference};
 use crate::schedule::{self, Schedule, Zone};
 use crate::time::{self, Instant};
+use crate::{repair, rerun};
 
 /// The annotation that says for which time a Job was started.
 pub const SCHEDULED_TIMESTAMP: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
@@ -133,14 +134,21 @@ pub fn time_in(name: &str) -> Option<Instant> {
     Instant::from_timestamp(if number < FIRST_SECOND { number.checked_mul(60)? } else { number }, 0)
 }
 
+/// The labels and annotations that runs get. A template that was copied from a retry has some that concern only that Job.
+pub(crate) fn template_metadata(cron_job: &CronJob) -> ObjectMeta {
+    let template = cron_job.spec.as_ref().and_then(|spec| spec.job_template.as_ref());
+    let mut metadata = template.and_then(|template| template.metadata.clone()).unwrap_or_default();
+    for key in [retry::FIRST_ATTEMPT, rerun::ANNOTATION, rerun::WAITING_SINCE, repair::tasks::SKIP_ANNOTATION] {
+        metadata.annotations.remove(key);
+    }
+    super::backfill::progress::remove_from(&mut metadata.labels);
+    metadata
+}
+
 fn job(cron_job: &CronJob, name: String, (annotation, value): (&str, String)) -> Job {
-    let template = cron_job.spec.as_ref().and_then(|spec| spec.job_template.clone()).unwrap_or_default();
-    let ObjectMeta { mut labels, mut annotations, .. } = template.metadata.unwrap_or_default();
+    let spec = cron_job.spec.as_ref().and_then(|spec| spec.job_template.as_ref()?.spec.clone());
+    let ObjectMeta { labels, mut annotations, .. } = template_metadata(cron_job);
     annotations.insert(annotation.to_owned(), value);
-    // A template that was copied from a retry has this one. It would relate the reruns of a backfill to that retry's Job.
-    annotations.remove(crate::retry::FIRST_ATTEMPT);
-    annotations.remove(crate::rerun::ANNOTATION);
-    super::backfill::progress::remove_from(&mut labels);
     let metadata = ObjectMeta {
         name,
         namespace: cron_job.namespace().to_owned(),
@@ -149,7 +157,7 @@ fn job(cron_job: &CronJob, name: String, (annotation, value): (&str, String)) ->
         owner_references: vec![controller_reference(cron_job)],
         ..Default::default()
     };
-    Job { metadata: Some(metadata), spec: template.spec, status: None }
+    Job { metadata: Some(metadata), spec, status: None }
 }
 
 #[cfg(test)]

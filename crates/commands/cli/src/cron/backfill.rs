@@ -85,8 +85,8 @@ async fn backfill(
     for (namespace, cron_jobs) in by_namespace(cron_jobs) {
         let names = cron_jobs.iter().map(|cron_job| cron_job.name().to_owned()).collect();
         let request = BackfillRequest { namespace: namespace.clone(), cron_jobs: names, ..args.request() };
-        let preview = if args.rerun { None } else { Some(preview(client, &request).await?) };
-        match preview.filter(|preview| !preview.resumed) {
+        let preview = if args.rerun { None } else { Some(preview(client, &request, &cron_jobs).await?) };
+        match preview.filter(|preview| !preview.resumed || preview.steps.is_empty()) {
             Some(preview) => {
                 own.extend(cron_jobs);
                 previews.insert(namespace, preview);
@@ -96,7 +96,7 @@ async fn backfill(
     }
     let executor = Executor::new(Remote { client, args, is_dry_run: report.is_dry_run });
     executor.read_history(&mut own).await?;
-    let mut steps = plan(client, own, args).await?;
+    let mut steps = plan(client, own, args, &previews).await?;
     for (namespace, preview) in previews.iter().filter(|(_, preview)| !preview.name.is_empty()) {
         let runs = steps.iter_mut().flat_map(|step| &mut step.runs);
         let mut new =
@@ -116,15 +116,29 @@ async fn backfill(
 }
 
 /// The server's name and plan for a backfill that this command carries out. The server also rejects
-/// what the command can still do in portions, or with fewer permissions.
-async fn preview(client: &Client, request: &BackfillRequest) -> Result<BackfillResponse, Failure> {
+/// what the command can still do in portions, or with fewer permissions; the response then has no steps.
+async fn preview(
+    client: &Client,
+    request: &BackfillRequest,
+    cron_jobs: &[CronJob],
+) -> Result<BackfillResponse, Failure> {
     if client.cluster_version().await? < api::repair::SINCE {
         return Ok(BackfillResponse::default());
     }
     match client.backfill(BackfillRequest { dry_run: vec!["All".to_owned()], ..request.clone() }).await {
         Ok(response) => Ok(response),
         Err(error) if matches!(error.reason(), "Forbidden" | "BadRequest" | "Invalid" | "TooManyRequests") => {
-            Ok(BackfillResponse { name: progress::first_name(request), ..BackfillResponse::default() })
+            let backfills = client.backfills(&request.namespace, &request.cron_jobs[0]).await;
+            let backfills = crate::runs::if_recorded(backfills)?.unwrap_or_default();
+            let chosen = progress::choose(request, progress::first_name(request, cron_jobs), backfills);
+            if chosen.is_resumed {
+                print_warning(&format!(
+                    "{} is resumed only for the times that have neither a Job nor a success, because the server rejects \
+                     the whole: {error}",
+                    chosen.name
+                ));
+            }
+            Ok(BackfillResponse { name: chosen.name, resumed: chosen.is_resumed, ..BackfillResponse::default() })
         }
         Err(error) => Err(error.into()),
     }
@@ -160,6 +174,9 @@ async fn on_server(client: &Client, request: BackfillRequest, report: &mut Repor
     let response =
         client.backfill(BackfillRequest { dry_run, ..request }).await.map_err(|error| match error.reason() {
             "BadRequest" => Failure::Usage(error.to_string()),
+            _ if error.is_unreachable() && !report.is_dry_run => Failure::from(error).and(
+                "some Jobs may exist; `raftsman cron backfills` shows that, and repeating the command resumes them",
+            ),
             _ => error.into(),
         })?;
     if response.resumed {
@@ -202,9 +219,13 @@ fn report_created(report: &mut Report<Job>, job: Job) {
 }
 
 /// Plans all steps, and has the server validate a Job of each, before anything is created.
-async fn plan(client: &Client, cron_jobs: Vec<CronJob>, args: &BackfillArgs) -> Result<Vec<Step>, Failure> {
+async fn plan(
+    client: &Client,
+    cron_jobs: Vec<CronJob>,
+    args: &BackfillArgs,
+    previews: &BTreeMap<String, BackfillResponse>,
+) -> Result<Vec<Step>, Failure> {
     let mut steps = Vec::new();
-    let request = args.request();
     let (version, now) = (client.cluster_version().await?, Utc::now());
     for (namespace, cron_jobs) in by_namespace(cron_jobs) {
         let jobs = match client.list::<Job>(ListOptions::namespace(&namespace)).await {
@@ -212,6 +233,8 @@ async fn plan(client: &Client, cron_jobs: Vec<CronJob>, args: &BackfillArgs) -> 
             Err(error) if error.is_unauthorized() => Vec::new(),
             listed => listed?.items,
         };
+        let mut request = args.request();
+        request.skip_succeeded |= previews.get(&namespace).is_some_and(|preview| preview.resumed);
         let planned = cron_backfill::plan(cron_jobs, &jobs, &request, now, version, usize::MAX);
         steps.extend(planned.map_err(|error| match error {
             cron_backfill::Error::Schedule(..) => Failure::failed(error),

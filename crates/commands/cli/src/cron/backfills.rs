@@ -105,7 +105,7 @@ pub async fn cancel(args: CancelArgs) -> Result<(), Failure> {
         println!("job.batch/{job} cancelled{}", if args.dry_run { " (dry run)" } else { "" });
     }
     for job in &response.spared {
-        eprintln!("job.batch/{job} is not cancelled, because it handles a Job that has failed or was stopped");
+        eprintln!("job.batch/{job} is not cancelled, because it handles a Job that has already run");
     }
     if response.cancelled.is_empty() {
         eprintln!("{} has nothing left to cancel.", printable(&args.name));

@@ -81,21 +81,25 @@ struct Run {
 
 /// By the uid of the CronJob.
 fn latest(jobs: &[Job]) -> HashMap<String, Run> {
-    let (mut latest, now) = (HashMap::<String, Run>::new(), Utc::now());
-    for job in jobs {
-        let (Some(scheduled), Some(owner)) = (cron_run::scheduled_time(job), job.controller()) else { continue };
-        if cron_run::is_trial(job) {
-            continue;
-        }
-        let created = job.created_at();
-        if latest.get(&owner.uid).is_none_or(|run| (run.scheduled, run.created) < (scheduled, created)) {
-            let is_by_user = cron_run::is_by_user(job);
-            let (verdict, why) = (Verdict::of(job, now), verdict::explain(job, now).line);
-            let run = Run { scheduled, created, is_by_user, verdict, why };
-            latest.insert(owner.uid.clone(), run);
-        }
-    }
-    latest
+    let now = Utc::now();
+    let runs = api::runs::group(jobs.iter().filter(|job| !cron_run::is_trial(job) && job.controller().is_some()));
+    // Of a CronJob's runs, the last one remains.
+    let latest: HashMap<&str, &Job> = runs
+        .iter()
+        .map(api::runs::Run::latest)
+        .filter(|job| cron_run::scheduled_time(job).is_some())
+        .filter_map(|job| Some((job.controller()?.uid.as_str(), job)))
+        .collect();
+    let describe = |job: &Job| {
+        Some(Run {
+            scheduled: cron_run::scheduled_time(job)?,
+            created: job.created_at(),
+            is_by_user: cron_run::is_by_user(job),
+            verdict: Verdict::of(job, now),
+            why: verdict::explain(job, now).line,
+        })
+    };
+    latest.into_iter().filter_map(|(uid, job)| Some((uid.to_owned(), describe(job)?))).collect()
 }
 
 /// The verdict to show, and its cause: the CronJob's health, or that of a newer run whose Job exists. A failure is shown until

@@ -11,6 +11,7 @@ use api::indexes::Indexes;
 use api::meta::Object;
 use api::runs::Wanted;
 use api::text::printable;
+use api::why::reason;
 use exit_code::Failure;
 use futures::{StreamExt, stream};
 use proto::batch_v1::Job;
@@ -171,13 +172,15 @@ impl Download {
             report("raftsman", "other attempts have files too; --list shows them, and --attempt downloads them");
         }
         let ListResultsRequest { namespace, uid, .. } = &self.request;
+        let mut waiver = None;
         if listed.job_result == "Complete"
             && let Ok(explained) = self.session.client.explain_job(namespace, &listed.job, uid).await
-            && let Some(outdated) = &explained.outdated
         {
-            report("Warning", &api::lineage::warning(outdated));
+            explained.outdated.iter().for_each(|outdated| report("Warning", &api::lineage::warning(outdated)));
+            let is_waived = [reason::ACCEPTED, reason::INDEXES_SKIPPED].contains(&explained.reason.as_str());
+            waiver = is_waived.then_some(explained.message);
         }
-        let Some(mut text) = shortfall(&listed, &self.selected, self.args.partial) else { return Ok(()) };
+        let Some(mut text) = shortfall(&listed, &self.selected, self.args.partial, waiver) else { return Ok(()) };
         if self.args.partial && attempts::has_unsent(&self.session, &self.request, &self.selected).await {
             text += "; some partial results could not be stored so far, and --rescue downloads them from their nodes";
         } else if listed.job_result.is_empty() {

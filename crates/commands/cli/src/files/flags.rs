@@ -81,7 +81,7 @@ impl FileArgs {
         upload::python::locate(&selection, pod)?;
         let roots = Vec::from_iter(selection.uploads.iter().map(|upload| &*upload.root));
         delivery::warn(&mistakes::in_scripts(pod, &roots));
-        let draft = Draft::<K>::new(manifest, connection)?;
+        let mut draft = Draft::<K>::new(manifest, connection)?;
         let table = sweep.encode()?;
         sweep.preview(dry_run);
         if !self.has_volume() && !with_stdin && table.is_empty() {
@@ -92,7 +92,7 @@ impl FileArgs {
             let session = connection.open()?;
             let transfer = remote::connect(&session).await?;
             self.check(&draft, may_exist, &session).await?;
-            super::rows::check_chain(&session, &draft.manifest, sweep).await?;
+            super::rows::check_chain(&session, &mut draft.manifest, sweep).await?;
             remote = (dry_run == DryRun::None).then_some((transfer, session.namespace));
         }
         let target = remote.as_ref().map(|(transfer, namespace)| Target { transfer, namespace });

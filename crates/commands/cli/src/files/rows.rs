@@ -1,14 +1,18 @@
 //! Compares the tables of sweeps, which the server knows only by their digests.
 
+use std::collections::BTreeSet;
+
 use api::dependency::{self, INDEX_COMPLETE};
 use api::meta::Object;
 use api::parameters::{self, Row};
 use api::repair::{rows, tasks};
-use api::{cron_run, retry};
+use api::runs::{self, Run};
+use api::{cron_run, job_record, retry};
 use client::ListOptions;
 use exit_code::Failure;
 use proto::batch_v1::{CronJob, Job};
 use proto::raftsman_v1::TableCorrection;
+use serde_json::Value;
 
 use super::parameters::{Error, Table, find_job, task};
 use super::upload::Target;
@@ -68,51 +72,78 @@ pub async fn correction(
 }
 
 /// Checks that a new Job or CronJob, given as its manifest, has its rows at the same indexes as the sweeps that `IndexComplete`
-/// chains it to. A CronJob only gets a warning, because those of a pipeline are updated one after the other.
-pub(super) async fn check_chain(session: &Session, manifest: &serde_json::Value, sweep: &Sweep) -> Result<(), Failure> {
+/// chains it to. The CronJobs of a pipeline are updated one after the other, so a CronJob is accepted, and its template lists the
+/// tables that it must not be paired with.
+pub(super) async fn check_chain(session: &Session, manifest: &mut Value, sweep: &Sweep) -> Result<(), Failure> {
     if sweep.size().is_none() {
         return Ok(());
     }
     let text = manifest.to_string();
-    let is_cron_job = manifest["kind"] == "CronJob";
-    let own_name = manifest["metadata"]["name"].as_str().unwrap_or_default();
-    let dependencies = match is_cron_job {
-        true => proto::json::decode::<CronJob>(text.as_bytes()).map(|decoded| dependency::of_template(&decoded.value)),
-        false => proto::json::decode::<Job>(text.as_bytes()).map(|decoded| dependency::of(&decoded.value)),
-    };
-    let mut chained = Vec::new();
+    if let Some(cron_job) =
+        proto::json::decode::<CronJob>(text.as_bytes()).ok().filter(|_| manifest["kind"] == "CronJob")
+    {
+        let conflicts = conflicting_tables(session, &cron_job.value, sweep).await;
+        if !conflicts.is_empty() {
+            let annotations = &mut manifest["spec"]["jobTemplate"]["metadata"]["annotations"];
+            annotations[rows::CONFLICTING_TABLES] = Vec::from_iter(conflicts).join(",").into();
+        }
+        return Ok(());
+    }
+    let dependencies = proto::json::decode::<Job>(text.as_bytes()).map(|decoded| dependency::of(&decoded.value));
     for on in dependencies.unwrap_or_default().iter().filter(|on| on.condition == INDEX_COMPLETE) {
         let upstream = match on.cron_job.as_str() {
             "" => latest_attempt(session, &on.name).await,
-            name => {
-                session.client.get(&session.namespace, name).await.ok().map(|cron_job| cron_run::unnamed(&cron_job))
-            }
+            name => session.client.get(&session.namespace, name).await.ok().as_ref().map(cron_run::unnamed),
         };
-        chained.extend(upstream.map(|job| (dependency::output_name(on).to_owned(), job)));
-    }
-    if is_cron_job {
-        let all = session.client.list::<CronJob>(ListOptions::namespace(&session.namespace)).await;
-        let follows = |other: &CronJob| {
-            dependency::of_template(other).iter().any(|on| on.cron_job == own_name && on.condition == INDEX_COMPLETE)
-        };
-        let dependents = all.into_iter().flat_map(|list| list.items).filter(follows);
-        chained.extend(dependents.map(|other| (other.name().to_owned(), cron_run::unnamed(&other))));
-    }
-    for (name, job) in chained {
-        let others = match read(session, &job).await {
-            Ok(others) => others,
-            Err(error) => {
-                report("Warning", &format!("cannot check that {name} has the same rows: {error}"));
-                continue;
-            }
-        };
-        let Some(problem) = mismatch(&Vec::from_iter(sweep.rows()), &others, &name) else { continue };
-        if !is_cron_job {
+        if let Some(upstream) = upstream
+            && let Some(problem) = compare(session, sweep, &upstream, dependency::output_name(on)).await
+        {
             return Err(Failure::Usage(problem));
         }
-        report("Warning", &format!("{problem} before their next run"));
     }
     Ok(())
+}
+
+/// The digests of the tables that have other rows than `sweep`, among those that the next runs of `own` can be paired with.
+async fn conflicting_tables(session: &Session, own: &CronJob, sweep: &Sweep) -> BTreeSet<String> {
+    let follows = |dependent: &CronJob, upstream: &CronJob| {
+        let dependencies = dependency::of_template(dependent);
+        dependencies.iter().any(|on| on.cron_job == upstream.name() && on.condition == INDEX_COMPLETE)
+    };
+    let all = ListOptions::namespace(&session.namespace);
+    let cron_jobs = session.client.list::<CronJob>(all.clone()).await.map(|list| list.items).unwrap_or_default();
+    let mut conflicts = BTreeSet::new();
+    for other in cron_jobs.iter().filter(|other| follows(own, other) || follows(other, own)) {
+        let next_run = cron_run::unnamed(other);
+        if let Some(problem) = compare(session, sweep, &next_run, other.name()).await {
+            report("Warning", &format!("{problem}. Until then, the runs of the later step fail"));
+            conflicts.extend(rows::table(&next_run).map(str::to_owned));
+        }
+        if !follows(own, other) {
+            continue;
+        }
+        // The next run may read one that is older than the other CronJob's template.
+        let jobs = session.client.list::<Job>(all.clone()).await.map(|list| list.items).unwrap_or_default();
+        let runs = runs::group(jobs.iter().filter(|job| job_record::cron_job(job) == Some(other.name())));
+        let latest = runs.iter().map(Run::latest).rfind(|job| cron_run::time_in(retry::known_as(job)).is_some());
+        if let Some(latest) = latest.filter(|latest| rows::table(latest) != rows::table(&next_run))
+            && compare(session, sweep, latest, other.name()).await.is_some()
+        {
+            conflicts.extend(rows::table(latest).map(str::to_owned));
+        }
+    }
+    conflicts
+}
+
+/// Describes the first pair of different rows in `sweep` and the Job `other`, which the user knows as `name`.
+async fn compare(session: &Session, sweep: &Sweep, other: &Job, name: &str) -> Option<String> {
+    match read(session, other).await {
+        Ok(others) => mismatch(&Vec::from_iter(sweep.rows()), &others, name),
+        Err(error) => {
+            report("Warning", &format!("cannot check that {name} has the same rows: {error}"));
+            None
+        }
+    }
 }
 
 /// Describes the first pair of different rows. `others` are those of the sweep `name`.
@@ -138,11 +169,9 @@ async fn chained_to(session: &Session, job: &Job) -> Result<Vec<Job>, client::Er
 
 /// `None` also if it cannot be read. The dependency may not exist yet.
 async fn latest_attempt(session: &Session, name: &str) -> Option<Job> {
-    let options =
-        ListOptions { field_selector: format!("status.retryOf={name}"), ..ListOptions::namespace(&session.namespace) };
-    let retries = session.client.list::<Job>(options).await.ok()?.items;
-    let first = session.client.get::<Job>(&session.namespace, name).await.ok();
-    let latest = retry::latest(first.as_ref(), retries.iter().collect(), None).cloned();
+    let mut live = crate::runs::retries(session, name).await.ok()?;
+    live.extend(session.client.get::<Job>(&session.namespace, name).await.ok());
+    let latest = runs::named(live, name).map(|run| run.latest().clone());
     match latest {
         None if session.client.job_record(&session.namespace, name, "").await.ok()?.retired => {
             find_job(session, name, "").await.ok()

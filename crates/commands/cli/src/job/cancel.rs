@@ -28,7 +28,11 @@ pub async fn run(args: ActionArgs<Job>) -> Result<(), Failure> {
             Some(job) => vec![job.clone()],
             None => report.failures.check(tries::all(&target.session, &target.name).await)?.unwrap_or_default(),
         };
-        let new = found.into_iter().filter(|job| seen.insert(job.uid().to_owned()));
+        // Withdrawing a rerun leaves the earlier results in place.
+        let is_withdrawal =
+            found.last().is_some_and(|job| !JobState::of(job).is_finished() && api::rerun::can_withdraw(job));
+        let meant = found.into_iter().filter(|job| !is_withdrawal || !JobState::of(job).is_finished());
+        let new = meant.filter(|job| seen.insert(job.uid().to_owned()));
         jobs.extend(new.map(|job| (&target.session, job)));
     }
     let targets: Vec<_> = waiting_first(jobs).into_iter().map(|(session, job)| Target::listed(session, job)).collect();

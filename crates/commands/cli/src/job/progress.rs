@@ -33,7 +33,9 @@ impl Progress {
         let none = JobStatus::default();
         let status = job.status.as_ref().unwrap_or(&none);
         let Why { state, line, running, .. } = why::of(job, Utc::now());
-        let not_run = Verdict::ended(job).filter(|_| state == JobState::Failed && !verdict::has_failed(job));
+        // Whoever waits for a withdrawn attempt has not got its result.
+        let is_harmless = !verdict::has_failed(job) && !api::rerun::is_withdrawn(job);
+        let not_run = Verdict::ended(job).filter(|_| state == JobState::Failed && is_harmless);
         // Scripts look for the condition's reason, such as BackoffLimitExceeded.
         let message = match state.condition(status).filter(|_| !line.is_empty() && not_run.is_none()) {
             Some(condition) => format!("{}: {line}", printable(&condition.reason)),

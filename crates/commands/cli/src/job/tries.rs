@@ -2,9 +2,10 @@
 
 use std::collections::HashSet;
 
+use api::kind::Kind;
 use api::meta::Object;
 use api::runs::{self, Run};
-use api::{job_record, retry};
+use api::{job_record, rerun, retry, status};
 use client::Client;
 use exit_code::Failure;
 use proto::batch_v1::Job;
@@ -35,10 +36,16 @@ pub async fn all(session: &Session, name: &str) -> Result<Vec<Job>, client::Erro
 }
 
 /// The Job that this name means. Says so on stderr if that is a retry.
+///
+/// # Errors
+/// NotFound also if only withdrawn retries exist, because the name then means an attempt in the history.
 pub async fn latest(session: &Session, name: &str) -> Result<Job, client::Error> {
     let attempts = all(session, name).await?;
     let job =
         runs::named(&attempts, name).map_or_else(|| attempts[attempts.len() - 1].clone(), |run| run.latest().clone());
+    if job.name() != name && rerun::is_withdrawn(&job) {
+        return Err(client::Error::Api { status: Box::new(status::not_found(Job::INFO, name).into_status()) });
+    }
     if job.name() != name {
         eprintln!("raftsman: using {}, the latest retry of Job {name}", job.name());
     }

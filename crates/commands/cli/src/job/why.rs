@@ -6,7 +6,7 @@ use api::advice::Command;
 use api::job_state::JobState;
 use api::meta::Object;
 use api::quantity::Quantity;
-use api::runs::{Run, Wanted};
+use api::runs::Wanted;
 use api::text::printable;
 use api::time;
 use api::verdict::Verdict;
@@ -77,7 +77,7 @@ pub async fn run(args: WhyArgs) -> Result<(), Failure> {
     // The explanation is useful without the template and the other attempts.
     let job = find_job(&session, &explained.name, &explained.uid).await.unwrap_or_default();
     let run = if JobState::of(&job).is_finished() { runs::of_job(&session, &job).await.ok() } else { None };
-    let retry = run.as_ref().map(Run::latest).filter(|latest| latest.uid() != job.uid());
+    let retry = run.as_ref().and_then(|run| run.latest_after(&job));
     if let Some(step) = retry.and_then(|retry| step_after_retry(&explained, retry)) {
         explained.next_step = step;
     }

@@ -6,7 +6,7 @@
 use api::advice::Command;
 use api::job_record::COMPLETE;
 use api::meta::Object;
-use api::{dependency, retry, time};
+use api::{dependency, rerun, retry, time};
 use apiserver_core::job_lookup;
 use apiserver_core::model::context::RequestContext;
 use proto::batch_v1::Job;
@@ -36,7 +36,9 @@ impl Registry {
         let latest = self.latest_entry(&self.namespace_uid(namespace)?, name, "", ctx.now)?;
         self.authorizer.permit(&ctx.identity, "get", job_lookup::jobs(namespace, &latest.name), "").ok()?;
         let retries = job_lookup::live_retries(&self.caches, namespace, name);
-        if retry::latest(None, retries.iter().collect(), dependent.created_at()).is_some() {
+        if retry::latest(None, retries.iter().collect(), dependent.created_at())
+            .is_some_and(|job| !rerun::is_withdrawn(job))
+        {
             return None;
         }
         let flag = if latest.result == COMPLETE { "--rerun" } else { "" };

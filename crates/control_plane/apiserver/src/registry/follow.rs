@@ -87,7 +87,9 @@ impl Registry {
             return named;
         }
         let retries = job_lookup::live_retries(&self.caches, target.namespace, first);
-        retry::latest(named.as_ref(), retries.iter().collect(), None).cloned()
+        // After a withdrawn retry, the name means an attempt in the history.
+        let is_meant = |job: &&Job| job.name() == target.name || !api::rerun::is_withdrawn(job);
+        retry::latest(named.as_ref(), retries.iter().collect(), None).filter(is_meant).cloned()
     }
 }
 

@@ -1,5 +1,7 @@
 //! Shows and cancels a backfill or rerun as a whole. [`super::cron_runs`] creates its Jobs.
 
+use std::collections::HashSet;
+
 use api::cron_backfill::progress;
 use api::meta::Object;
 use api::status::{self, StatusError};
@@ -62,20 +64,15 @@ pub(crate) async fn cancel(
     name: &str,
     options: &WriteOptions,
 ) -> Result<BackfillCancelResponse, StatusError> {
-    let own_jobs = async || -> Result<Vec<Job>, StatusError> {
-        let mut jobs = runs(registry, ctx, namespace).await?;
-        jobs.retain(|job| progress::name_of(job) == Some(name));
-        Ok(jobs)
-    };
-    let jobs = own_jobs().await?;
+    let jobs = runs(registry, ctx, namespace).await?;
     let is_recorded =
         || history::attempts(registry, ctx, namespace, &[]).backfills().iter().any(|known| known.name == name);
-    if jobs.is_empty() && !threads::in_place(is_recorded) {
+    if jobs.iter().all(|job| progress::name_of(job) != Some(name)) && !threads::in_place(is_recorded) {
         let list = api::advice::Command::within("raftsman cron backfills", namespace);
         let message = format!("backfill {:?} not found; {list} lists their names", api::meta::cut(name, 100));
         return Err(status::failure(404, "NotFound", message));
     }
-    let planned = threads::in_place(|| progress::cancellation(&jobs));
+    let planned = threads::in_place(|| progress::cancellation(&jobs, name));
     for unfinished in &planned.cancelled {
         registry.permit(ctx, "create", job(namespace, unfinished.name()), "cancel")?;
     }
@@ -88,13 +85,14 @@ pub(crate) async fn cancel(
     let is_step = |job: &&Job| rerun::can_withdraw(job) && !dependency::of(job).iter().any(dependency::is_handler);
     let mut decided =
         cancel_each(registry, ctx, planned.cancelled.into_iter().filter(is_step).collect(), options).await?;
-    let jobs = own_jobs().await?;
-    let rest = threads::in_place(|| progress::cancellation(&jobs));
+    let jobs = runs(registry, ctx, namespace).await?;
+    let rest = threads::in_place(|| progress::cancellation(&jobs, name));
     let spared = names(&rest.spared);
     decided.extend(cancel_each(registry, ctx, rest.cancelled, options).await?);
     let ended = jobs.iter().filter(|job| Verdict::ended(job).is_some_and(|verdict| verdict != Verdict::Cancelled));
     decided.extend(ended.map(|job| job.name().to_owned()));
-    cancelled.retain(|name| !spared.contains(name) && !decided.contains(name));
+    let kept: HashSet<&String> = spared.iter().chain(&decided).collect();
+    cancelled.retain(|name| !kept.contains(name));
     Ok(BackfillCancelResponse { cancelled, spared })
 }
 

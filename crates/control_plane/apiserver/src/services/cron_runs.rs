@@ -93,9 +93,16 @@ pub(crate) async fn backfill(
     let mut response = BackfillResponse { steps: Vec::new(), warnings, name, resumed: is_resumed, plan: reviewed.runs };
     if request.dry_run.is_empty() {
         let to = steps.iter().map(|step| step.range.1).max().unwrap_or(ctx.now);
+        let mut created = HashMap::new();
         for run in resume::in_order(&mut steps, request) {
-            let outcome =
-                executor.perform(run).await.map_err(|error| interrupted(&error, run, to, request, &response.name))?;
+            let performed = async {
+                use_standby_if_needed(registry, run, &created).await?;
+                executor.perform(run).await
+            };
+            let outcome = performed.await.map_err(|error| interrupted(&error, run, to, request, &response.name))?;
+            if matches!(run.action, Action::Create | Action::Retry) {
+                created.insert(api::retry::known_as(&run.job).to_owned(), run.job.uid().to_owned());
+            }
             response.warnings.extend(outcome.warnings);
         }
     }
@@ -116,6 +123,23 @@ pub(crate) async fn backfill(
     Ok(response)
 }
 
+/// Gives a kept Job a new attempt after all, if it has started before its inputs got theirs. Those are `created` by now.
+async fn use_standby_if_needed(
+    registry: &Registry,
+    run: &mut Run,
+    created: &HashMap<String, String>,
+) -> Result<(), StatusError> {
+    let Some(standby) = run.standby.take() else { return Ok(()) };
+    registry.caches.consistent().await?;
+    let kept = registry.cached(target::<Job>(run.job.namespace(), run.job.name()));
+    let kept = kept.and_then(|kept| kept.decode().downcast::<Job>());
+    if kept.is_some_and(|kept| resume::has_read_old_input(&kept, created)) {
+        run.job = standby;
+        run.action = Action::Create;
+    }
+    Ok(())
+}
+
 /// A backfill that has passed its review.
 struct Planned {
     plan: rerun::Plan,
@@ -131,7 +155,8 @@ async fn plan(registry: &Registry, ctx: &RequestContext, request: &BackfillReque
     let jobs: Vec<Job> = threads::in_place(|| all(&registry.caches, namespace).collect());
     history::catch_up(registry).await?;
     let attempts = threads::in_place(|| history::attempts(registry, ctx, namespace, &jobs));
-    let outdated = threads::in_place(|| outdated_runs(registry, &attempts, request));
+    let first_name = progress::first_name(request, cron_jobs.values());
+    let outdated = threads::in_place(|| outdated_runs(registry, namespace, &attempts, &first_name));
     let cluster_version = version::current(&registry.caches);
     let state = resume::Namespace {
         cron_jobs: &cron_jobs,
@@ -191,12 +216,11 @@ async fn read_cron_jobs(
     Ok(cron_jobs.into_iter().map(|cron_job| (cron_job.name().to_owned(), cron_job)).collect())
 }
 
-/// Of the runs that earlier backfills for this request have done, those whose inputs have been replaced since.
-fn outdated_runs(registry: &Registry, attempts: &Attempts, request: &BackfillRequest) -> HashSet<String> {
-    let mut resolver = lineage::resolver(registry, &request.namespace);
-    let name = progress::first_name(request);
+/// Of the runs that the backfills with this [`progress::first_name`] have done, those whose inputs have been replaced since.
+fn outdated_runs(registry: &Registry, namespace: &str, attempts: &Attempts, name: &str) -> HashSet<String> {
+    let mut resolver = lineage::resolver(registry, namespace);
     let done =
-        attempts.all().filter(|attempt| attempt.verdict == Verdict::Succeeded && attempt.backfill.starts_with(&name));
+        attempts.all().filter(|attempt| attempt.verdict == Verdict::Succeeded && attempt.backfill.starts_with(name));
     done.filter(|attempt| resolver.outdated(&attempt.run, &attempt.cron_job).is_some())
         .map(|attempt| attempt.run.clone())
         .collect()

@@ -4,8 +4,9 @@ use std::cell::OnceCell;
 
 use api::indexes::{Indexes, is_indexed};
 use api::meta::{self, Object};
+use api::repair::tasks;
 use api::status::{self, StatusError};
-use api::{checkpoint, files, job_record, retry, time};
+use api::{checkpoint, files, job_record, retry, runs, time};
 use apiserver_core::job_lookup;
 use apiserver_core::model::bundle::{self, Bundle, Checkpoint, Id, State, split_key};
 use apiserver_core::model::context::RequestContext;
@@ -132,10 +133,11 @@ impl Files {
             self.require_recovered().await?;
         }
         // The Job is read before the records, so each success that it has counted has its result by then.
+        let mut meant = None;
         let response = match results_id.as_str() {
             "" => match self.meant(ctx, request).await {
                 Err(error) if error.is_not_found() => self.without_record(request).ok_or(error)?,
-                job => describe(&job?, request.checkpoints)?,
+                job => describe(meant.insert(job?), request.checkpoints)?,
             },
             id => ListResultsResponse { results_id: id.to_owned(), ..Default::default() },
         };
@@ -160,9 +162,16 @@ impl Files {
         let tasks = entries.chunk_by(|a, b| Id::of_key(&a.0).index == Id::of_key(&b.0).index);
         let of_gang = OnceCell::new();
         let none = Unmatched::default();
+        // A task that is repeated keeps its earlier files until it succeeds again, but they are not its result.
+        let without_result = meant.as_ref().filter(|_| !lists_all).map(tasks::without_result).unwrap_or_default();
+        let is_replaced = |record: &Record<Bundle>| {
+            record.value.state == State::Counted
+                && Id::of_key(&record.key).index.is_some_and(|index| without_result.contains(index.cast_signed()))
+                && meant.as_ref().is_some_and(|job| retry::is_earlier_name(&record.value.name, job))
+        };
         let results = tasks.filter(|task| is_wanted(Id::of_key(&task[0].0).index)).filter_map(|task| {
             let records = task.iter().filter_map(|(key, _)| records::get(&self.handles.caches, key).ok()?);
-            let records = Vec::from_iter(records);
+            let records = Vec::from_iter(records.filter(|record| !is_replaced(record)));
             let kept = kept(&records);
             let others = kept.len().checked_sub(1)?;
             let listed = if lists_all { &kept[..] } else { &kept[..1] };
@@ -206,14 +215,14 @@ impl Files {
         let prefix = format!("{namespace}/{}", meta::cut(name, RETRY_PREFIX));
         let live = handles.caches.kind(resource_of::<Job>()).prefixed(&prefix);
         let live = live.iter().filter(|job| job.name().contains("-r")).filter_map(|job| job.decode().downcast::<Job>());
-        let mut retries: Vec<Job> = live.collect();
+        let mut live: Vec<Job> = live.filter(|job| job.uid() != found.job.uid()).collect();
+        live.push(found.job.clone());
         job_lookup::catch_up(handles).await?;
         let recorded = handles.history.index().namespace(&found.namespace_uid).and_then(|all| {
             Some((found.namespace_uid.as_str().into(), all.latest_attempt(all.records.get(found.job.uid())?).clone()))
         });
-        retries.extend(handles.history.read(recorded.as_slice()).await?.into_iter().filter_map(|record| record.job));
-        let retries = retries.iter().filter(|job| retry::known_as(job) == name && job.name() != name).collect();
-        Ok(retry::latest(Some(&found.job), retries, None).unwrap_or(&found.job).clone())
+        let recorded = handles.history.read(recorded.as_slice()).await?.into_iter().filter_map(|record| record.job);
+        Ok(runs::named(runs::merge(live, recorded), name).map_or(found.job, |run| run.latest().clone()))
     }
 }
 

@@ -80,7 +80,7 @@ fn parent(sources: Sources<'_>, dependent: &Job, on: &JobDependency) -> Option<A
     let is_stale = |job: &Job| {
         let cron_job = || informers.cron_jobs.get(dependent.namespace(), &on.cron_job);
         if rerun::is_withdrawn(job) {
-            return !on.cron_job.is_empty() && !rerun::withdraws(job, dependent);
+            return !rerun::withdraws(job, dependent);
         }
         JobState::of(job).is_finished()
             && needs_record(dependent, on)
@@ -167,7 +167,10 @@ pub(super) fn is_waited_for(informers: &Informers, job: &Job) -> bool {
     let (jobs, version) = (&informers.jobs, informers.cluster_version.get());
     let name = retry::known_as(job);
     let waits = |other: &Job| {
-        awaits(other, name, job, version) && meant(jobs, other, name).is_some_and(|meant| meant.uid() == job.uid())
+        let matters = !rerun::is_withdrawn(job) || rerun::withdraws(job, other);
+        matters
+            && awaits(other, name, job, version)
+            && meant(jobs, other, name).is_some_and(|meant| meant.uid() == job.uid())
     };
     jobs.by_index(JOBS_BY_PARENT, &known_key(job)).iter().filter_map(|other| other.decoded()).any(waits)
 }

@@ -109,7 +109,8 @@ async fn read(client: &Client, jobs: &Informer<JobView>, key: &str) -> Result<Op
 /// the result that it replaced does not count again.
 fn latest_retired<'a>(records: &'a [JobRecord], name: &str) -> Option<&'a Job> {
     let first = records.iter().find(|record| record.job.as_ref().is_some_and(|job| job.name() == name))?;
-    let latest = records.iter().find(|record| !record.job.as_ref().is_some_and(api::retry::is_name_reused))?;
+    let is_ignored = |job: &Job| api::retry::is_name_reused(job) || api::rerun::is_withdrawn(job);
+    let latest = records.iter().find(|record| !record.job.as_ref().is_some_and(is_ignored))?;
     latest.job.as_ref().filter(|_| first.retired && latest.retired)
 }
 
@@ -127,6 +128,19 @@ mod tests {
         });
         assert_eq!(latest_retired(&records, "x").unwrap().name(), "x-r1");
         api::retry::mark_name_reused(records[0].job.as_mut().unwrap());
+        assert_eq!(latest_retired(&records, "x").unwrap().name(), "x");
+    }
+
+    #[test]
+    fn a_retired_job_stands_although_its_withdrawn_rerun_was_deleted() {
+        let mut records = ["x-r1", "x"].map(|name| {
+            let metadata = Some(ObjectMeta { name: name.into(), uid: name.into(), ..ObjectMeta::default() });
+            JobRecord { job: Some(Job { metadata, ..Job::default() }), retired: name == "x", ..JobRecord::default() }
+        });
+        assert!(latest_retired(&records, "x").is_none());
+        let rerun = records[0].job.as_mut().unwrap();
+        api::rerun::mark(rerun, "one");
+        api::job_state::cancel(rerun, Default::default());
         assert_eq!(latest_retired(&records, "x").unwrap().name(), "x");
     }
 }

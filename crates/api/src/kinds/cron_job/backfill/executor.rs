@@ -152,7 +152,7 @@ mod tests {
     }
 
     fn run(action: Action, namespace: &str, name: &str) -> Run {
-        Run { job: decode(&json!({"metadata": {"name": name, "namespace": namespace}})), action, has_succeeded: false }
+        Run::new(decode(&json!({"metadata": {"name": name, "namespace": namespace}})), action)
     }
 
     #[test]

@@ -1,16 +1,18 @@
 //! A backfill or rerun as one thing. It is stored nowhere but in a label on its Jobs, and so in their records.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
-use proto::batch_v1::Job;
+use chrono::TimeDelta;
+use proto::batch_v1::{CronJob, Job, JobDependency};
 use proto::raftsman_v1::{BackfillProgress, BackfillRequest};
 
 use crate::job_state::{JobState, ended_at};
 use crate::meta::{self, Object};
 use crate::repair::code;
+use crate::schedule::Schedule;
 use crate::time::{self, Instant};
 use crate::verdict::{self, Verdict};
-use crate::{dependency, job_record, order, rerun, retry};
+use crate::{dependency, job_record, order, rerun, retry, runs};
 
 /// The label whose value is the name of a Job's backfill.
 pub const LABEL: &str = "raftsman.io/backfill";
@@ -22,14 +24,29 @@ const INTERRUPTED: &str = "Interrupted";
 const CRON_JOB_BYTES: usize = 30;
 
 /// The name of the first backfill for a request, such as `load-rerun-20261201-x7k2p`. Later ones add `-2`, `-3` and so on.
-pub fn first_name(request: &BackfillRequest) -> String {
-    let cron_jobs = BTreeSet::from_iter(request.cron_jobs.iter().map(String::as_str));
-    let parts = cron_jobs.iter().copied().chain([request.from.as_str(), request.to.as_str()]);
-    let hash = retry::template::hash(Vec::from_iter(parts).join(" ").into_bytes());
-    let first = meta::cut(cron_jobs.first().unwrap_or(&""), CRON_JOB_BYTES).trim_end_matches(['-', '.']);
-    let date: String = request.from.chars().filter(char::is_ascii_digit).take(8).collect();
+/// Ranges with the same scheduled times get the same name. `cron_jobs` include the requested ones.
+pub fn first_name<'a>(request: &BackfillRequest, cron_jobs: impl IntoIterator<Item = &'a CronJob>) -> String {
+    let requested =
+        cron_jobs.into_iter().filter(|cron_job| request.cron_jobs.iter().any(|name| name == cron_job.name()));
+    let ranges: BTreeMap<&str, String> =
+        requested.map(|cron_job| (cron_job.name(), scheduled_range(request, cron_job).unwrap_or_default())).collect();
+    let described = Vec::from_iter(ranges.iter().map(|(name, range)| format!("{name} {range}")));
+    let hash = retry::template::hash(described.join(" ").into_bytes());
+    let first = meta::cut(ranges.keys().next().unwrap_or(&""), CRON_JOB_BYTES).trim_end_matches(['-', '.']);
+    let range = ranges.values().next().map_or("", String::as_str);
+    let date: String = range.chars().filter(char::is_ascii_digit).take(8).collect();
     let kind = if request.rerun { "rerun" } else { "backfill" };
     meta::generate_name(&format!("{first}-{kind}-{date}-"), hash)
+}
+
+/// The CronJob's first and last time in the requested range, in its time zone. A range that ends now has no last time.
+fn scheduled_range(request: &BackfillRequest, cron_job: &CronJob) -> Option<String> {
+    let schedule = Schedule::of(cron_job).ok()?;
+    let read = |text: &str| super::read(text, schedule.zone()).ok();
+    let first = schedule.next_after(read(&request.from)? - TimeDelta::nanoseconds(1));
+    let last = read(&request.to).and_then(|to| schedule.latest(to));
+    let ends = first.into_iter().chain(last).map(|at| schedule.zone().local(at).to_rfc3339());
+    Some(Vec::from_iter(ends).join("/"))
 }
 
 /// Makes a new Job part of a backfill.
@@ -112,14 +129,6 @@ pub struct Attempts {
     by_run: HashMap<String, Vec<Attempt>>,
 }
 
-/// The latest backfill for a request.
-#[derive(Debug)]
-pub(super) struct Latest {
-    pub progress: BackfillProgress,
-    /// The name for a new one.
-    pub next_name: String,
-}
-
 impl Attempts {
     /// Attempts of one run that were created in the same second must be in the order of their ends, or else of their creation.
     pub fn new(attempts: impl IntoIterator<Item = Attempt>) -> Attempts {
@@ -144,10 +153,11 @@ impl Attempts {
 
     /// The attempt whose result stands, or is being computed.
     pub fn standing(&self, run: &str) -> Option<&Attempt> {
-        self.of(run).iter().reduce(|earlier, later| {
-            let leaves_it_running = later.verdict == Verdict::Cancelled && !earlier.verdict.is_final();
-            if later.verdict.supersedes(earlier.verdict) && !leaves_it_running { later } else { earlier }
-        })
+        self.of(run).iter().reduce(
+            |earlier, later| {
+                if runs::takes_place_of(later.verdict, earlier.verdict) { later } else { earlier }
+            },
+        )
     }
 
     /// The latest attempt of a run that belongs to this backfill.
@@ -187,16 +197,29 @@ impl Attempts {
         let later = self.standing(&own.run).filter(|standing| standing.created > own.created);
         later.map(|later| later.verdict).filter(|verdict| verdict.is_success()).unwrap_or(own.verdict)
     }
+}
 
-    /// `first_name` is that of [`first_name`].
-    pub(super) fn latest_backfill(&self, first_name: &str) -> Option<Latest> {
-        let number = |progress: &BackfillProgress| match progress.name.strip_prefix(first_name)? {
-            "" => Some(1),
-            suffix => suffix.strip_prefix('-')?.parse::<u16>().ok().map(u32::from),
-        };
-        let numbered = self.backfills().into_iter().filter_map(|progress| Some((number(&progress)?, progress)));
-        let (number, progress) = numbered.max_by_key(|(number, _)| *number)?;
-        Some(Latest { progress, next_name: format!("{first_name}-{}", number + 1) })
+/// The backfill that a request means.
+#[derive(Debug, Default)]
+pub struct Chosen {
+    pub name: String,
+    /// It exists, and has not succeeded.
+    pub is_resumed: bool,
+}
+
+/// `first_name` is the request's [`first_name`], and `backfills` are those of the namespace.
+pub fn choose(request: &BackfillRequest, first_name: String, backfills: Vec<BackfillProgress>) -> Chosen {
+    let number = |progress: &BackfillProgress| match progress.name.strip_prefix(&first_name)? {
+        "" => Some(1),
+        suffix => suffix.strip_prefix('-')?.parse::<u16>().ok().map(u32::from),
+    };
+    let numbered = backfills.into_iter().filter_map(|progress| Some((number(&progress)?, progress)));
+    match numbered.max_by_key(|(number, _)| *number) {
+        None => Chosen { name: first_name, is_resumed: false },
+        Some((_, latest)) if !request.restart && latest.state != Verdict::Succeeded.word() => {
+            Chosen { name: latest.name, is_resumed: true }
+        }
+        Some((number, _)) => Chosen { name: format!("{first_name}-{}", number + 1), is_resumed: false },
     }
 }
 
@@ -238,23 +261,32 @@ pub fn total(progress: &BackfillProgress) -> u32 {
 pub struct Cancellation<'a> {
     /// In an order in which the end of one starts no other.
     pub cancelled: Vec<&'a Job>,
-    /// The handlers of work that has failed or is stopped now, and what follows them.
+    /// The handlers that are still needed, and what follows them; see [`rerun::needs_handler`].
     pub spared: Vec<&'a Job>,
 }
 
-/// `jobs` are those of one backfill.
-pub fn cancellation(jobs: &[Job]) -> Cancellation<'_> {
-    let latest = retry::by_name(jobs);
-    let needs_handler = |name: &str| latest.get(name).is_some_and(|job| rerun::needs_handlers(job));
-    let unfinished = jobs.iter().filter(|job| !JobState::of(job).is_finished() && !job.is_deleting()).collect();
+/// `jobs` are the runs of all CronJobs in the namespace.
+pub fn cancellation<'a>(jobs: &'a [Job], backfill: &str) -> Cancellation<'a> {
+    let is_own = |job: &Job| name_of(job) == Some(backfill);
+    let mut by_run: HashMap<&str, Vec<&Job>> = HashMap::new();
+    for job in jobs {
+        by_run.entry(retry::known_as(job)).or_default().push(job);
+    }
+    let is_needed = |handler: &Job, on: &JobDependency| {
+        let attempts = by_run.get(on.name.as_str()).into_iter().flatten().copied();
+        let newest = attempts.clone().max_by_key(|job| retry::order(job)).filter(|job| is_own(job));
+        let mut handled = attempts.filter(|job| rerun::has_run_since(job, handler)).chain(newest);
+        handled.any(|job| rerun::needs_handler(job, on))
+    };
+    let unfinished =
+        jobs.iter().filter(|job| is_own(job) && !JobState::of(job).is_finished() && !job.is_deleting()).collect();
     let awaited = |job: &&Job| dependency::of(job).into_iter().map(|on| on.name).collect();
     let ordered = order::dependents_first(unfinished, |job: &&Job| retry::known_as(job).to_owned(), awaited);
     let mut result = Cancellation::default();
     let mut spared_names = HashSet::new();
     for job in ordered.into_iter().rev() {
-        let is_spared = dependency::of(job).iter().any(|on| {
-            spared_names.contains(on.name.as_str()) || (dependency::is_handler(on) && needs_handler(&on.name))
-        });
+        let is_spared =
+            dependency::of(job).iter().any(|on| spared_names.contains(on.name.as_str()) || is_needed(job, on));
         if is_spared {
             spared_names.insert(retry::known_as(job));
             result.spared.push(job);

@@ -179,7 +179,9 @@ pub(super) fn plan_with(
 fn again(planner: &Planner<'_>, new: Job, renewed: &Renewed) -> Result<Run, Error> {
     match planner.existing.get(new.name()).copied() {
         Some(old) if planner.will_do(old, &new, renewed) => {
-            Ok(Run { job: old.clone(), action: Action::Exists, has_succeeded: false })
+            let has_new_inputs = dependency::of(old).iter().any(|on| renewed.contains_key(&on.name));
+            let standby = (has_new_inputs && is_waiting(old)).then(|| planner.attempt(new).job);
+            Ok(Run { standby, ..Run::new(old.clone(), Action::Exists) })
         }
         Some(old) if is_waiting(old) && !planner.can_replace() => {
             let cancel = Command::on("raftsman job cancel", old.name(), old.namespace());

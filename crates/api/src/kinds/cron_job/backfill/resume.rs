@@ -4,10 +4,10 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use proto::batch_v1::{CronJob, Job, JobStatus};
+use proto::batch_v1::{CronJob, Job, JobDependencyStatus, JobStatus};
 use proto::raftsman_v1::BackfillRequest;
 
-use super::progress::{self, Attempt, Attempts, Latest};
+use super::progress::{self, Attempt, Attempts, Chosen};
 use super::rerun::{self, Error, Plan};
 use super::{Action, Run, Step};
 use crate::job_state::JobState;
@@ -40,15 +40,12 @@ pub fn plan(
     now: Instant,
     total_max: usize,
 ) -> Result<Plan, Error> {
-    let mut name = String::new();
-    let mut is_resumed = false;
-    if namespace.cluster_version >= repair::SINCE {
-        name = progress::first_name(request);
-        if let Some(Latest { progress, next_name }) = namespace.attempts.latest_backfill(&name) {
-            is_resumed = !request.restart && progress.state != Verdict::Succeeded.word();
-            name = if is_resumed { progress.name } else { next_name };
-        }
-    }
+    let Chosen { mut name, is_resumed } = if namespace.cluster_version >= repair::SINCE {
+        let first_name = progress::first_name(request, namespace.cron_jobs.values());
+        progress::choose(request, first_name, namespace.attempts.backfills())
+    } else {
+        Chosen::default()
+    };
     let planner = Planner::new(namespace, &name);
     let cron_jobs = namespace.cron_jobs.values();
     let mut plan = if request.rerun {
@@ -62,9 +59,18 @@ pub fn plan(
     };
     if !name.is_empty() {
         let mut new = in_order(&mut plan.steps, request);
+        for standby in new.iter_mut().filter_map(|run| run.standby.as_mut()) {
+            progress::add_to(standby, &name);
+            crate::rerun::mark(standby, &name);
+        }
         new.retain(|run| run.action == Action::Create);
         new.iter_mut().for_each(|run| planner.label(&mut run.job, request.rerun));
-        progress::mark_last(new.into_iter().map(|run| &mut run.job), &name);
+        progress::mark_last(new.iter_mut().map(|run| &mut run.job), &name);
+        // Jobs that replace waiting ones stay in the backfill of those, if there is one.
+        let mut names = new.iter().map(|run| progress::name_of(&run.job));
+        if !is_resumed && !new.is_empty() && names.clone().all(|own| own != Some(&name)) {
+            name = names.find_map(|own| own).unwrap_or_default().to_owned();
+        }
     }
     Ok(Plan { name, is_resumed, ..plan })
 }
@@ -121,14 +127,15 @@ impl<'a> Planner<'a> {
     }
 
     fn label(&self, new: &mut Job, is_rerun: bool) {
-        let replaced = self.existing.get(retry::known_as(new)).filter(|old| !crate::rerun::takes_over(old));
-        if let Some(replaced) = replaced {
+        let previous = self.existing.get(retry::known_as(new));
+        if let Some(replaced) = previous.filter(|old| !crate::rerun::takes_over(old)) {
             progress::name_of(replaced).into_iter().for_each(|backfill| progress::add_to(new, backfill));
             return;
         }
         progress::add_to(new, self.name);
         if is_rerun {
             crate::rerun::mark(new, self.name);
+            previous.into_iter().for_each(|previous| crate::rerun::inherit_wait(new, previous));
         }
     }
 
@@ -153,7 +160,7 @@ impl<'a> Planner<'a> {
     pub fn will_do(&self, old: &Job, new: &Job, renewed: &Renewed) -> bool {
         let is_ending = !matches!(JobState::of(old), JobState::Waiting | JobState::Running | JobState::Suspended);
         // It would be cancelled with that rerun, and not with this one.
-        let is_of_other_rerun = old.annotation(crate::rerun::ANNOTATION).is_some_and(|rerun| rerun != self.name);
+        let is_of_other_rerun = crate::rerun::is_attempt(old) && progress::name_of(old) != Some(self.name);
         if is_ending || is_of_other_rerun || code::version(old) != code::version(new) {
             return false;
         }
@@ -177,7 +184,7 @@ impl<'a> Planner<'a> {
             new.status = Some(JobStatus { retry_of: new.name().to_owned(), ..JobStatus::default() });
             new.metadata.get_or_insert_default().name = self.names.next(old);
         }
-        Run { job: new, action: Action::Create, has_succeeded: false }
+        Run::new(new, Action::Create)
     }
 
     /// What a backfill without `rerun` does about one of its own runs. `None` if that is the same as for any other run: a
@@ -205,5 +212,15 @@ impl<'a> Planner<'a> {
 /// Whether the Job is still to start.
 pub fn is_waiting(job: &Job) -> bool {
     matches!(JobState::of(job), JobState::Waiting | JobState::Running | JobState::Suspended)
-        && !job.status.as_ref().is_some_and(crate::job_state::has_started)
+        && (!job.status.as_ref().is_some_and(crate::job_state::has_started) || crate::rerun::is_rejected(job))
+}
+
+/// Whether a Job that a rerun has kept no longer waits, and has read another attempt than the one that the rerun created.
+/// `created` has the UIDs of the new attempts, by the names of their runs.
+pub fn has_read_old_input(kept: &Job, created: &HashMap<String, String>) -> bool {
+    let mut known = kept.status.iter().flat_map(|status| &status.dependencies);
+    let is_old = |known: &JobDependencyStatus| {
+        known.state != dependency::STATE_WAITING && created.get(&known.name).is_some_and(|uid| *uid != known.uid)
+    };
+    !is_waiting(kept) && !progress::is_cancelled(kept) && known.any(is_old)
 }

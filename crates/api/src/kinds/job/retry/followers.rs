@@ -1,16 +1,15 @@
 //! Which Jobs run again together with the one that is retried.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
 use proto::batch_v1::{Job, JobDependency, JobDependencyStatus};
 
-use super::{Scope, known_as};
-use crate::cron_run;
+use super::{Scope, are_related, by_name, first_attempt_uid, known_as};
 use crate::dependency::{self, FINISHED, INDEX_COMPLETE, STATE_FAILED, STATE_MET, STATE_WAITING};
 use crate::indexes::Indexes;
 use crate::job_state::{JobState, has_started};
 use crate::meta::Object;
-use crate::upstream;
+use crate::{cron_run, rerun, upstream};
 
 /// The reasons with which a Job can fail because of a dependency.
 const BLOCKED: [&str; 3] = ["DependencyFailed", "FailedIndexes", "MaxFailedIndexesExceeded"];
@@ -31,9 +30,24 @@ impl Link<'_> {
     /// Whether the result of `other` stands behind this link. The UID is not recorded if the other Job was deleted or never
     /// existed, and all Jobs for one scheduled time are the same run.
     pub fn is_on(&self, other: &Job) -> bool {
-        let is_scheduled = !self.on.cron_job.is_empty() && cron_run::time_in(&self.on.name).is_some();
-        let is_same = is_scheduled || upstream::can_refer_to(self.job, self.known, other);
+        let is_same = self.is_scheduled() || upstream::can_refer_to(self.job, self.known, other);
         self.is_decided && is_same && self.on.name == known_as(other)
+    }
+
+    fn is_scheduled(&self) -> bool {
+        !self.on.cron_job.is_empty() && cron_run::time_in(&self.on.name).is_some()
+    }
+
+    /// Whether `attempt` is part of a rerun that has not reached this Job, which still has what an earlier attempt gave it.
+    /// `all` are the live Jobs by UID.
+    fn is_behind(&self, attempt: &Job, all: &HashMap<&str, &Job>) -> bool {
+        let Some(known) = self.known.filter(|_| self.is_decided) else { return false };
+        // A result that was recalled from a record has only a version.
+        let read = if known.uid.is_empty() { known.version.as_str() } else { known.uid.as_str() };
+        let is_same_run = self.is_scheduled()
+            || first_attempt_uid(attempt) == Some(read)
+            || all.get(read).is_some_and(|earlier| are_related(earlier, attempt));
+        rerun::is_attempt(attempt) && read != attempt.uid() && is_same_run && !self.has_blocked()
     }
 
     /// Whether the Job has failed because of this dependency.
@@ -56,7 +70,7 @@ impl Link<'_> {
 
 fn ends_blocked(job: &Job, state: JobState) -> bool {
     let end = job.status.as_ref().and_then(|status| state.condition(status));
-    end.is_some_and(|end| BLOCKED.contains(&end.reason.as_str()) || crate::rerun::is_withdrawn(job))
+    end.is_some_and(|end| BLOCKED.contains(&end.reason.as_str()) || rerun::is_withdrawn(job))
 }
 
 pub(super) fn links(job: &Job) -> Vec<Link<'_>> {
@@ -113,7 +127,9 @@ pub(super) struct Affected<'a> {
 
 /// A Job that failed because of one that runs again resumes. A handler, which ran because one of them had Failed or Finished,
 /// starts over, and so does whatever was decided by a Job that starts over. Repeated indexes pass along `IndexComplete`.
-pub(super) fn affected<'a>(start: &'a Job, jobs: impl Iterator<Item = &'a Job>, scope: &'a Scope) -> Affected<'a> {
+pub(super) fn affected<'a>(start: &'a Job, live: &'a [Job], deleted: &'a [Job], scope: &'a Scope) -> Affected<'a> {
+    let by_uid: HashMap<&str, &Job> = live.iter().map(|job| (job.uid(), job)).collect();
+    let jobs = by_name(live).into_values().chain(deleted);
     let mut followers: BTreeMap<String, Vec<Link<'a>>> = BTreeMap::new();
     // A Job that has not started follows the retry by itself.
     let (unstarted, started): (Vec<&Job>, Vec<&Job>) = jobs.partition(|job| is_unstarted(job));
@@ -128,10 +144,15 @@ pub(super) fn affected<'a>(start: &'a Job, jobs: impl Iterator<Item = &'a Job>, 
     let mut next = VecDeque::from(chosen.clone());
     while let Some(cause) = next.pop_front() {
         start_over.extend(scope.reshapes(cause).then(|| cause.uid()));
-        for link in followers.get(known_as(cause)).into_iter().flatten().filter(|link| link.is_on(cause)) {
+        for link in followers.get(known_as(cause)).into_iter().flatten() {
+            let is_behind = link.is_behind(cause, &by_uid);
+            if !is_behind && !link.is_on(cause) {
+                continue;
+            }
             let job = link.job;
             let has_new_indexes = repeat_indexes.contains(cause.uid());
             let is_replaced = start_over.contains(cause.uid())
+                || is_behind
                 || replaces_results(cause)
                 || (has_new_indexes && !follows_by_index(link, cause));
             let is_outdated = (is_replaced || link.is_handler()) && !is_backfill_chain(job, cause);

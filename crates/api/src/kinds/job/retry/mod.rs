@@ -29,16 +29,17 @@ pub use followers::{blockers, unstarted_followers, upstream_names};
 use inputs::Upstream;
 pub(crate) use names::Names;
 use names::number;
-pub use names::{earlier_names, number_in};
+pub use names::{earlier_names, is_earlier_name, number_in};
 pub use scope::{Current, Scope};
 
 use super::generated;
 use super::state::{JobState, ended_at, other_manager};
 use crate::advice::Command;
+use crate::cron_backfill::progress;
 use crate::meta::Object;
 use crate::repair::tasks;
 use crate::time::Instant;
-use crate::{checkpoint, cron_backfill, cron_slot, dependency, lineage, rerun};
+use crate::{checkpoint, cron_slot, dependency, lineage, rerun};
 
 /// What kubectl has applied to the Job before, which says nothing of its retry.
 pub(crate) const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
@@ -152,7 +153,8 @@ pub fn latest<J: Deref<Target = Job>>(first: Option<J>, retries: Vec<J>, asked: 
 /// The Job that `dependent` means by a name: the [`latest`], or a later attempt that withdraws it.
 pub fn meant_by<J: Deref<Target = Job> + Clone>(dependent: &Job, first: Option<J>, retries: Vec<J>) -> Option<J> {
     let newest = first.iter().chain(&retries).max_by_key(|attempt| order(attempt));
-    match newest.filter(|newest| rerun::withdraws(newest, dependent)) {
+    let has_work = || first.iter().chain(&retries).any(|attempt| rerun::has_run_since(attempt, dependent));
+    match newest.filter(|newest| rerun::withdraws(newest, dependent) && !has_work()) {
         Some(withdrawn) => Some(withdrawn.clone()),
         None => latest(first, retries, dependent.created_at()),
     }
@@ -221,12 +223,13 @@ pub fn deleted_followers<'a>(start: &'a Job, jobs: &'a [Job], deleted: &'a [Job]
 
 /// The attempts among `jobs` and `deleted` that run again with `start`, in the order of [`Plan::retries`].
 pub fn repeated<'a>(start: &'a Job, jobs: &'a [Job], deleted: &'a [Job], scope: &'a Scope) -> Vec<&'a Job> {
-    affected(start, by_name(jobs).into_values().chain(deleted), scope).jobs
+    affected(start, jobs, deleted, scope).jobs
 }
 
 /// Whether the attempt has not finished and runs nothing. A retry cancels such an attempt, and waits for any other.
 pub fn is_idle(job: &Job) -> bool {
-    !JobState::of(job).is_finished() && job.status.as_ref().is_none_or(|status| status.start_time.is_none())
+    let has_start_time = job.status.as_ref().is_some_and(|status| status.start_time.is_some());
+    !JobState::of(job).is_finished() && (!has_start_time || rerun::is_rejected(job))
 }
 
 /// Runs `start` again, with those of `jobs` that failed or ran because of it. In a `rerun`, all of them start over.
@@ -237,7 +240,7 @@ pub fn plan(start: &Job, jobs: &[Job], rerun: bool) -> Plan {
 /// [`plan`] with current templates, further root causes and upstream results from the history.
 pub fn plan_in(start: &Job, jobs: &[Job], scope: &Scope) -> Plan {
     let meant = by_name(jobs);
-    let Affected { jobs: chosen, start_over, repeat_indexes } = affected(start, meant.values().copied(), scope);
+    let Affected { jobs: chosen, start_over, repeat_indexes } = affected(start, jobs, &[], scope);
     let names = Names::new(jobs);
     let repeated: BTreeMap<&str, &Job> = chosen.iter().map(|job| (known_as(job), *job)).collect();
     let has_lineage = scope.cluster_version >= lineage::SINCE;
@@ -256,11 +259,14 @@ pub fn plan_in(start: &Job, jobs: &[Job], scope: &Scope) -> Plan {
         if repeat_indexes.contains(job.uid()) {
             tasks::repeat(&mut next, &scope.indexes);
         }
-        if scope.replaces_result() && rerun::takes_over(job) {
-            // It is a rerun of its own now.
-            cron_backfill::progress::remove_from(&mut next.metadata.get_or_insert_default().labels);
+        // The retry of a rerun's attempt continues that work, so cancelling it discredits no earlier result either.
+        if (scope.replaces_result() || rerun::is_attempt(start)) && rerun::takes_over(job) {
+            if scope.replaces_result() || progress::name_of(job) != progress::name_of(start) {
+                progress::remove_from(&mut next.metadata.get_or_insert_default().labels);
+            }
             if scope.cluster_version >= rerun::SINCE {
                 rerun::mark(&mut next, &format!("{}/{}", start.uid(), names.next(start)));
+                rerun::inherit_wait(&mut next, job);
             }
         }
         let keeps_checkpoint = scope.keeps_checkpoint && job.uid() == start.uid();
@@ -288,6 +294,10 @@ fn keep_work(job: &Job, next: &mut Job, upstream: &Upstream<'_>, keeps_checkpoin
         && status.checkpoints.take().is_some()
     {
         warnings.push(format!("{name} starts without the checkpoint of {}, because {why}", job.name()));
+    }
+    let success = job.status.as_ref().and_then(|status| JobState::Complete.condition(status));
+    if status.succeeded > 0 && success.is_some_and(|success| success.reason == crate::why::reason::ACCEPTED) {
+        warnings.push(format!("{name} counts the other tasks as succeeded, because {} was accepted", job.name()));
     }
     if status.succeeded > 0 || status.checkpoints.is_some() {
         status.lineage = lineage::kept(job).filter(|_| upstream.has_lineage);
@@ -376,6 +386,7 @@ fn retry(job: &Job, name: String, dependencies: Vec<JobDependencyStatus>, start_
     annotations.remove(LAST_APPLIED);
     annotations.remove(NAME_REUSED);
     annotations.remove(rerun::ANNOTATION);
+    annotations.remove(rerun::WAITING_SINCE);
     if start_over {
         annotations.remove(tasks::SKIP_ANNOTATION);
     }

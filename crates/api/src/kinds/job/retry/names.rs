@@ -40,6 +40,12 @@ pub(super) fn number(job: &Job) -> u64 {
     number_in(job.name()).filter(|_| known_as(job) != job.name()).unwrap_or_default().into()
 }
 
+/// Whether `name` is that of an attempt before this one, given that both continue the same Job.
+pub fn is_earlier_name(name: &str, job: &Job) -> bool {
+    let other = number_in(name).filter(|_| name != known_as(job)).unwrap_or_default();
+    u64::from(other) < number(job)
+}
+
 /// The names that the attempts just before this one can have had. Deleting an attempt frees its name.
 pub fn earlier_names(job: &Job) -> impl Iterator<Item = String> {
     const NEARBY: u64 = 8;
@@ -54,7 +60,8 @@ pub fn number_in(name: &str) -> Option<u32> {
 
 /// `extract-r1`. A name that gets too long is cut, and a hash of the whole one follows.
 pub(super) fn name(job: &Job, number: u64) -> String {
-    let (first, end) = (known_as(job), format!("-r{number}"));
+    let first = known_as(job);
+    let end = format!("-r{number}");
     // The names of an Indexed Job's Pods end with the index, and have the same limit.
     let completions = job.spec.as_ref().filter(|spec| is_indexed(spec)).and_then(|spec| spec.completions);
     let index = completions.map_or(0, |completions| format!("-{}", completions.saturating_sub(1)).len());

@@ -77,14 +77,14 @@ pub fn renew(attempt: &mut Job, cron_job: &CronJob) {
     let status = attempt.status.get_or_insert_default();
     status.changes.clear();
     status.dependencies.retain(|known| after.iter().any(|on| on.name == known.name && before.contains(on)));
-    let template = cron_job.spec.as_ref().and_then(|spec| spec.job_template.as_ref()?.metadata.clone());
-    let (template, own) = (template.unwrap_or_default(), attempt.metadata.get_or_insert_default());
+    let template = cron_run::template_metadata(cron_job);
+    let own = attempt.metadata.get_or_insert_default();
     own.labels.retain(|key, _| !key.starts_with(QUEUE_LABELS));
     own.labels.extend(template.labels);
-    let of_old_spec = [FINGERPRINT, dependency::ANNOTATION, code::FIRST_UPLOADS, rows::FIRST_TABLE];
+    let of_old_spec =
+        [FINGERPRINT, dependency::ANNOTATION, code::FIRST_UPLOADS, rows::FIRST_TABLE, rows::CONFLICTING_TABLES];
     own.annotations.retain(|key, _| !of_old_spec.contains(&key.as_str()));
-    let is_per_run = |key: &str| [cron_run::SCHEDULED_TIMESTAMP, super::FIRST_ATTEMPT].contains(&key);
-    own.annotations.extend(template.annotations.into_iter().filter(|(key, _)| !is_per_run(key)));
+    own.annotations.extend(template.annotations.into_iter().filter(|(key, _)| key != cron_run::SCHEDULED_TIMESTAMP));
     attempt.spec = current.spec;
 }
 

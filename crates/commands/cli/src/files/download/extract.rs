@@ -57,7 +57,8 @@ async fn stage(
     result: &TaskResult,
     staged: &Path,
 ) -> Result<(), transfer::Error> {
-    let (unfinished, spool) = (destination::begin_staging(staged)?, staged.with_extension("tar"));
+    let unfinished = destination::begin_staging(staged)?;
+    let spool = staged.with_extension("tar");
     let bundle = BundleRef { namespace: namespace.to_owned(), id: result.id.clone(), pod: String::new() };
     let download = transfer.download(bundle, &result.digest).await?;
     if download.bytes() > RESUMABLE_BYTES {

@@ -10,7 +10,8 @@ fn completions(listed: &ListResultsResponse) -> i32 {
 }
 
 pub fn check_selection(listed: &ListResultsResponse, selected: &Indexes) -> Result<(), Failure> {
-    let (job, all) = (&listed.job, Indexes::between(0, completions(listed)));
+    let job = &listed.job;
+    let all = Indexes::between(0, completions(listed));
     if !selected.is_empty() && listed.completions.is_none() {
         return Err(Failure::Failed(format!("--index requires an Indexed Job, but Job {job} is not indexed")));
     }
@@ -20,13 +21,19 @@ pub fn check_selection(listed: &ListResultsResponse, selected: &Indexes) -> Resu
     Ok(())
 }
 
-/// What is missing and why; `None` if the download is complete.
-pub fn shortfall(listed: &ListResultsResponse, selected: &Indexes, has_partial: bool) -> Option<String> {
+/// What is missing and why; `None` if the download is complete. `waiver` says that the Job was accepted, or has skipped tasks.
+pub fn shortfall(
+    listed: &ListResultsResponse,
+    selected: &Indexes,
+    has_partial: bool,
+    waiver: Option<String>,
+) -> Option<String> {
     let complete = listed.results.iter().filter(|result| !result.partial);
     let complete: Indexes = complete.map(|result| result.index.unwrap_or(0).cast_signed()).collect();
     let missing = complete.missing(completions(listed));
     let missing = if selected.is_empty() { missing } else { missing.common(selected) };
-    let (job, is_any_gone) = (&listed.job, selected.is_empty() && complete.len() < i64::from(listed.succeeded));
+    let job = &listed.job;
+    let is_any_gone = selected.is_empty() && complete.len() < i64::from(listed.succeeded);
     let cause = match listed.job_result.as_str() {
         "Unknown" => return Some(format!("the history no longer has Job {job}, so the download may be incomplete")),
         _ if missing.is_empty() => return None,
@@ -36,7 +43,7 @@ pub fn shortfall(listed: &ListResultsResponse, selected: &Indexes, has_partial: 
             "it has not finished; wait with {}, and download again",
             Command::new("raftsman job watch").arg(job)
         ),
-        "Complete" => "the files have expired, were deleted or are lost".to_owned(),
+        "Complete" => waiver.unwrap_or_else(|| "the files have expired, were deleted or are lost".to_owned()),
         _ if is_any_gone => "it did not complete, and some files have expired, were deleted or are lost".to_owned(),
         "Failed" => format!("it has failed; see {}", Command::new("raftsman job why").arg(job)),
         _ => "it was cancelled".to_owned(),
@@ -71,10 +78,15 @@ mod tests {
             ("Complete", 1, "", None),
             ("Complete", 1, "2", Some("index 2")),
         ] {
-            let (job, job_result, results) = ("a".into(), job_result.into(), vec![result(0, false), result(1, true)]);
-            let listed =
-                ListResultsResponse { job, job_result, succeeded, results, completions: Some(3), ..Default::default() };
-            let text = shortfall(&listed, &Indexes::known(selected, 3), false);
+            let listed = ListResultsResponse {
+                job: "a".into(),
+                job_result: job_result.into(),
+                succeeded,
+                results: vec![result(0, false), result(1, true)],
+                completions: Some(3),
+                ..Default::default()
+            };
+            let text = shortfall(&listed, &Indexes::known(selected, 3), false, None);
             assert_eq!(text.as_ref().map(|text| text.contains(expected.unwrap())), expected.map(|_| true), "{text:?}");
         }
     }

@@ -162,6 +162,8 @@ impl Registry {
                 self.accept(ctx, &request.accept_reason, &mut plan.retries, &waiting)?;
             }
             let reviewed = self.review_retries(ctx, request, &repeated, &plan.retries, &jobs, &scope).await?;
+            api::repair::tasks::require_repeated(&reviewed.runs[0], &scope.indexes)
+                .map_err(|error| tasks::invalid(&start, &error))?;
             warnings.extend(reviewed.warnings);
             let Mode::Write(options) = mode else {
                 return Ok(Retried {

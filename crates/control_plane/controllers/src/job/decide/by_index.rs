@@ -3,11 +3,13 @@
 //! An index that has opened stays open, and indexes that the other Job lacks wait for its completion. The dependency is judged
 //! again in every reconcile, also when it is Met, because this Job can be scaled up.
 
+use api::cause::{CauseType, Diagnosis};
 use api::dependency::{self, STATE_FAILED, STATE_MET, STATE_PARTIAL, STATE_WAITING, Verdict};
 use api::indexes::{Indexes, is_indexed};
 use api::job_state::{JobState, has_started};
 use api::meta::{self, Object};
 use api::proto::batch_v1::{Job, JobDependency, JobDependencyStatus};
+use api::repair::rows;
 use api::{job_summary, rerun, retry};
 
 use super::gate::Gate;
@@ -29,6 +31,11 @@ pub(super) fn judge(
     let completions = turn.spec.completions.unwrap_or_default();
     let mut status = JobDependencyStatus { name: on.name.clone(), ..before.cloned().unwrap_or_default() };
     let live = turn.parent(&on.name).filter(|live| is_same(&status, live));
+    if let Some(live) = live.filter(|live| rows::are_in_conflict(&turn.snapshot.job, live)) {
+        let why = format!("The Job {} that this one follows index by index has different rows", live.name());
+        gate.failed.get_or_insert(Diagnosis::new(why, CauseType::DifferentRows.named(&on.name)));
+        return (JobDependencyStatus { uid: live.uid().to_owned(), state: STATE_FAILED.to_owned(), ..status }, Ok(()));
+    }
     if live.is_some_and(|live| inputs::are_replaced(&status, on, live)) {
         if has_started(&turn.status) {
             let name = &on.name;
@@ -66,7 +73,14 @@ pub(super) fn judge(
     }
 
     let shut = open.missing(completions);
-    let skipped = skipped_by(turn, parent).common(&shut);
+    let mut skipped = skipped_by(turn, parent).common(&shut);
+    if api::job_gang::spans_all_completions(turn.spec)
+        && let Some(index) = std::mem::take(&mut skipped).iter().next()
+    {
+        let why = format!("The Job {} skips index {index}, and this gang cannot run without that rank", on.name);
+        gate.failed.get_or_insert(why.into());
+        status.uid = parent.map_or("", Object::uid).to_owned();
+    }
     let needed = skipped.missing(completions).common(&shut);
     let lost = if is_over { needed } else { failed(on, parent).common(&needed) };
     gate.skipped = gate.skipped.union(&skipped);
@@ -95,11 +109,8 @@ fn completed(parent: Option<&Job>, verdict: Verdict, completions: i32) -> Indexe
     Indexes::known(completed.unwrap_or_default(), common).union(&beyond)
 }
 
-/// The indexes that this Job or the parent skips. A gang cannot run without some of its ranks.
+/// The indexes that this Job or the parent skips.
 fn skipped_by(turn: &Turn<'_>, parent: Option<&Job>) -> Indexes {
-    if api::job_gang::spans_all_completions(turn.spec) {
-        return Indexes::default();
-    }
     let listed = parent.and_then(|parent| parent.status.as_ref()).map_or("", |status| &status.skipped_indexes);
     let own = api::repair::tasks::given_up(&turn.snapshot.job);
     Indexes::known(listed, i32::MAX).union(&own).union(&super::skipped::so_far(turn))

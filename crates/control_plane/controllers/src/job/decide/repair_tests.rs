@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use api::job_state::{self, JobState};
-use api::repair::{accept, tasks};
+use api::proto::batch_v1::Job;
+use api::proto::core_v1::Container;
+use api::repair::{accept, rows, tasks};
 use api::rerun;
 use serde_json::{Value, json};
 
@@ -99,4 +101,36 @@ fn a_rerun_waits_untouched_until_an_index_that_it_repeats_is_open() {
     world.parent("up", "Complete", Some(("0-2", "", 3)));
     world.settle();
     assert_eq!(world.created.len(), 1);
+}
+
+#[test]
+fn a_sweep_does_not_start_after_one_whose_rows_are_known_to_differ() {
+    let with_table = |job: &mut Job, table: &str, conflicts: &str| {
+        job.metadata.as_mut().unwrap().annotations.insert(rows::CONFLICTING_TABLES.to_owned(), conflicts.to_owned());
+        let pod = job.spec.as_mut().unwrap().template.get_or_insert_default().spec.get_or_insert_default();
+        pod.containers =
+            vec![Container { name: "main".to_owned(), env_upload: table.to_owned(), ..Default::default() }];
+    };
+    for (listed_by_up, listed_by_down, pods) in [("x,down", "", 0), ("", "up", 0), ("older", "older", 3)] {
+        let mut world = array(&json!({"dependsOn": [{"name": "up", "condition": "IndexComplete"}]}));
+        with_table(&mut world.job, "down", listed_by_down);
+        world.parent("up", "Complete", Some(("0-2", "", 3)));
+        with_table(Arc::make_mut(world.parents.get_mut("up").unwrap()), "up", listed_by_up);
+        world.settle();
+        assert_eq!(world.created.len(), pods);
+        assert_eq!(api::why::of(&world.job, world.now).next_step.contains("the same rows"), pods == 0);
+    }
+}
+
+#[test]
+fn a_gang_does_not_start_without_a_rank_that_its_dependency_skips() {
+    for state in ["Running", "Complete"] {
+        let on = json!([{"name": "up", "condition": "IndexComplete"}]);
+        let mut world = array(&json!({"dependsOn": on, "scheduling": {"schedulingPolicy": {"gang": {}}}}));
+        world.parent("up", state, Some(("0,2", "", 3)));
+        Arc::make_mut(world.parents.get_mut("up").unwrap()).status.as_mut().unwrap().skipped_indexes = "1".to_owned();
+        world.settle();
+        assert_eq!((JobState::of(&world.job), world.created.len()), (JobState::Failed, 0));
+        assert!(api::why::of(&world.job, world.now).line.contains("skips index 1"));
+    }
 }

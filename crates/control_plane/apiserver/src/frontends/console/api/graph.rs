@@ -155,8 +155,8 @@ pub(super) async fn compute(
     links.retain(|(_, to)| names.contains(to));
 
     // Without a UID, the name of the page stands for its latest retry.
-    let current = retry::by_name(&attempts.live(root)).remove(root).filter(|_| call.params.uid.is_empty()).cloned();
-    let start = current.unwrap_or_else(|| subject.clone());
+    let run = api::runs::named(attempts.live(root), root).filter(|_| call.params.uid.is_empty());
+    let start = run.as_ref().map_or(subject, api::runs::Run::latest).clone();
     let mut nodes = BTreeMap::from([(root.to_owned(), Some(start.clone()))]);
     // Upstream Jobs go first, so that a name has the attempt that decided this Job's result.
     let mut pending = VecDeque::from([(start, true)]);

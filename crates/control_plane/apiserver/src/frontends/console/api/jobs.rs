@@ -168,12 +168,7 @@ fn latest_retry(call: &Call, job: &Job) -> Option<Job> {
     }
     live.extend(call.live_job(job.namespace(), first, ""));
     let run = api::runs::containing(api::runs::merge(&live, [job]), job.uid())?;
-    // A withdrawn attempt is newer than the one that counts.
-    Some(run.latest())
-        .filter(|latest| {
-            latest.uid() != job.uid() && (!api::rerun::is_withdrawn(job) || retry::order(latest) > retry::order(job))
-        })
-        .cloned()
+    run.latest_after(job).cloned()
 }
 
 /// The row of a Job that the caller may see.

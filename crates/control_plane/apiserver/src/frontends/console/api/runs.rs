@@ -105,8 +105,11 @@ pub(super) async fn cancel_backfill(call: &Call) -> Result<ActionResult, StatusE
     call.params.require_object(true)?;
     let Params { namespace, name, .. } = &call.params;
     let response = backfills::cancel(call.registry(), &call.ctx, namespace, name, &options()).await?;
-    let spared =
-        response.spared.iter().take(NOTES_MAX).map(|job| format!("{job} still runs, because it handles a failure"));
+    let spared = response
+        .spared
+        .iter()
+        .take(NOTES_MAX)
+        .map(|job| format!("{job} still runs, because it handles a Job that has already run"));
     let count = response.cancelled.len();
     let message = format!("Backfill {name}: {count} {} cancelled.", if count == 1 { "Job was" } else { "Jobs were" });
     Ok(ActionResult { message, warnings: Some(spared.collect()), ..ActionResult::default() })

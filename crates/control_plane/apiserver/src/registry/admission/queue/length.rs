@@ -34,7 +34,7 @@ pub(super) fn reserve(request: &Request<'_>, from: &str, to: &str, effects: &mut
     let (jobs, pods) = (cache::<Job>(request), cache::<Pod>(request));
     let length: usize = members.map(|local| jobs.waiting(local.key()) + pods.waiting(local.key())).sum();
     let cause = format!(
-        "ClusterQueue {name} is full: its maximum length is {max} ({MAX_LENGTH}); Jobs that are waiting or not ready count, so try again when some have started or are deleted"
+        "ClusterQueue {name} is full: its maximum length is {max} ({MAX_LENGTH}); Jobs that are waiting or not ready count, so try again when some have started or are deleted. A retry or rerun needs room for all its Jobs at once"
     );
     let target = request.target;
     let (own_key, kind) = (key_of(target.namespace, target.name), target.resource.info);
