@@ -319,3 +319,17 @@ fn a_withdrawn_attempt_is_never_reported_as_a_success() {
     assert_has(&user.sh("r job watch down").fails(1), &["not found"]);
     assert_has(&user.says("r job logs down"), &["broken"]);
 }
+
+#[test]
+fn a_backfill_does_not_take_the_name_from_a_retry_that_it_has_not_seen() {
+    let user = User::new("repairs-race");
+    let run = format!("load-{}", NIGHTS[2]);
+    user.step("load", "--keep-successful 0", "true");
+    user.says(&format!("r cron backfill load {LAST}"));
+    user.backfill_ends("Succeeded");
+    user.client.wait_until_gone("job", &run, std::time::Duration::from_secs(60));
+    user.says(&format!("r cron backfill load {LAST} --dry-run -o json > planned.json"));
+    user.step("load", "--keep-successful 0", BLOCK);
+    user.says(&format!("r job retry {run} --rerun --latest"));
+    assert_has(&user.sh("r job submit -f planned.json").fails(1), &[&format!("\"{run}-r1\" already exists")]);
+}

@@ -183,7 +183,7 @@ impl Registry {
         let mut prepared = Prepared { retry: generated, ..Prepared::admitted(object, own, effects) };
         self.with_dependencies(named, None, &mut prepared)?;
         if !generated {
-            self.mark_earlier_retries(named, &mut prepared);
+            self.mark_earlier_retries(named, &mut prepared)?;
         }
         // A retry is created together with the Jobs that it waits for, and has warnings of its own.
         if !begun && let Some(job) = prepared.object.downcast_ref() {

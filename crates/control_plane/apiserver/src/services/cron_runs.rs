@@ -264,8 +264,15 @@ impl Cluster for Caller<'_> {
         {
             return Ok(created);
         }
+        let rerun_attempt = api::rerun::is_attempt(&job).then(|| job.name().to_owned());
         let creation = self.registry.job_creation(ctx, &namespace, job, &options)?;
-        Ok(self.registry.one(ctx, creation, false).await?.object.downcast().expect("a Job was created"))
+        match (self.registry.one(ctx, creation, false).await, rerun_attempt) {
+            // A Job that has appeared since the plan may have the old template or inputs, so a rerun cannot count it.
+            (Err(error), Some(name)) if error.reason() == "AlreadyExists" => {
+                Err(status::conflict(Job::INFO, &name, "another attempt of that run was created meanwhile"))
+            }
+            (created, _) => Ok(created?.object.downcast().expect("a Job was created")),
+        }
     }
 
     async fn retry(&self, namespace: &str, name: &str) -> Result<Outcome, StatusError> {
