@@ -106,7 +106,7 @@ pub fn order(history: &History) -> Finding {
 }
 
 /// Later Jobs do not keep the first Job of a queue from its nominal quota, its ResourceQuota or the nodes for ever.
-/// Unqueued Pods that fill its ResourceQuota are outside that order.
+/// Unqueued Pods that fill its ResourceQuota are outside that order, and an earlier Job of another queue goes on filling it.
 pub fn starvation(history: &History) -> Finding {
     let plan = &history.plan;
     if plan.steps.iter().any(|step| matches!(&step.action, Action::Submit(job) if job.run_ms >= SHORT_RUN_MS)) {
@@ -120,8 +120,14 @@ pub fn starvation(history: &History) -> Finding {
             let first = waiting_in(plan, state, &queue.name).into_iter().next();
             let is_entitled = |(job, pods): &(&Job, i64)| {
                 let mut room = Room::empty(plan, state);
-                let unqueued = state.all_jobs().filter(|other| other.queue.is_none());
-                unqueued.for_each(|other| room.charge(other, state.charged(other)));
+                let is_served_first = |other: &Job| {
+                    other.queue != job.queue
+                        && other.namespace == job.namespace
+                        && other.wants.is_some()
+                        && other.is_ahead_of(job)
+                };
+                let others = state.all_jobs().filter(|other| other.queue.is_none() || is_served_first(other));
+                others.for_each(|other| room.charge(other, state.charged(other)));
                 room.fits_nominal_quota(job, *pods) && room.fits_resource_quota(job, *pods)
             };
             let known = heads.remove(&*queue.name);

@@ -200,6 +200,22 @@ fn the_first_job_must_not_be_passed_for_ever() {
 }
 
 #[test]
+fn only_an_earlier_array_of_another_queue_may_keep_filling_the_resource_quota_of_the_first_job() {
+    for (sequence, fails) in [(-1, false), (100, true)] {
+        let mut story = Story::new();
+        story.run("array", in_small_namespace(job("blue", 1)));
+        story.edit("array", |array| {
+            array.wants = Some(1);
+            array.sequence = sequence;
+        });
+        story.submit("first", in_small_namespace(job("red", 2)));
+        story.wait(200);
+        story.run("later", job("red", 1));
+        assert_eq!(story.fails("starvation"), fails);
+    }
+}
+
+#[test]
 fn the_first_job_may_be_passed_for_as_long_as_unqueued_pods_fill_its_resource_quota() {
     for (queue, fails) in [(None, false), (Some("blue".to_owned()), true)] {
         let mut story = Story::new();
