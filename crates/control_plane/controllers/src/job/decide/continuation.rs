@@ -86,6 +86,13 @@ pub(super) fn is_near_limit(turn: &Turn<'_>) -> bool {
     Slice::of(turn).is_some_and(|slice| slice.end.is_some_and(|end| time::later(turn.snapshot.now, slice.lead) >= end))
 }
 
+/// Whether the Job is past that limit, but its Pods have all succeeded. They are counted before it continues, because stopping
+/// them would free nothing and repeat their work.
+pub(super) fn awaits_successes(turn: &Turn<'_>) -> bool {
+    Slice::of(turn).is_some_and(|slice| slice.end.is_some_and(|end| turn.snapshot.now >= end))
+        && storing::have_all_succeeded(turn)
+}
+
 fn has_saved(pod: &PodView) -> bool {
     checkpoint::made_progress(pod.checkpoint, false)
 }
@@ -96,7 +103,8 @@ pub(super) fn advance(turn: &mut Turn<'_>, pods: &mut Pods<'_>) {
     let is_running = turn.admission().is_some()
         && turn.spec.suspend != Some(true)
         && gang::displaced(turn).is_none()
-        && !storing::is_job_finishing(turn);
+        && !storing::is_job_finishing(turn)
+        && !awaits_successes(turn);
     if let Some(end) = slice.end.filter(|end| is_running && time::later(turn.snapshot.now, slice.lead) >= *end) {
         // If the limit passed during an outage, Pods that seem to run may have finished in time.
         let (overdue, leading_for) = ((turn.snapshot.now - end).to_std().ok(), turn.snapshot.leading_for);
@@ -178,7 +186,7 @@ pub(super) fn count(turn: &mut Turn<'_>, ended: &Ended<'_>) {
             false => format!("it had no continuation left (--max-continuations {})", slice.max_continuations),
         };
         requeue::report(turn, pod, NOT_CONTINUED, &format!("at its queue's run time limit, {why}"));
-    } else if slice.end.is_some() && has_saved(pod) && turn.admission().is_some() {
+    } else if slice.end.is_some() && (has_saved(pod) || awaits_successes(turn)) && turn.admission().is_some() {
         turn.status.restarts.get_or_insert_default().new_checkpoint = true;
     }
 }

@@ -375,7 +375,8 @@ fn work(turn: &Turn<'_>, state: JobState, all: &Ledger) -> Work {
 }
 
 fn run_deadline(turn: &Turn<'_>) -> Option<time::Instant> {
-    job_demand::run_deadline(&turn.status).filter(|_| !storing::is_job_finishing(turn))
+    job_demand::run_deadline(&turn.status)
+        .filter(|_| !storing::is_job_finishing(turn) && !continuation::awaits_successes(turn))
 }
 
 fn watch_deadlines(turn: &mut Turn<'_>, state: JobState) {

@@ -27,12 +27,18 @@ pub(super) fn is_finishing(pod: &PodView) -> bool {
     pod.only_stores() && !pod.interrupted && pod.exits.is_empty() && pod.failure.is_none()
 }
 
+/// Whether the Job has uncounted Pods, and each has succeeded or does so once its files are stored.
+pub(super) fn have_all_succeeded(turn: &Turn<'_>) -> bool {
+    let mut tracked = turn.snapshot.pods.iter().filter(|pod| pod.is_tracked()).peekable();
+    tracked.peek().is_some()
+        && tracked.all(|pod| is_finishing(pod) || (pod.phase == Phase::Succeeded && !pod.interrupted))
+}
+
 /// Whether the Job has run to its end, and completes once its files are stored. Its queue's run time limit no longer applies.
 pub(super) fn is_job_finishing(turn: &Turn<'_>) -> bool {
     let tracked = || turn.snapshot.pods.iter().filter(|pod| pod.is_tracked());
-    let has_succeeded = |pod: &PodView| pod.phase == Phase::Succeeded && !pod.interrupted;
     tracked().any(|pod| is_finishing(pod))
-        && tracked().all(|pod| is_finishing(pod) || has_succeeded(pod))
+        && have_all_succeeded(turn)
         && turn.counted.succeeded().saturating_add(count(tracked().count())) >= turn.spec.completions.unwrap_or(1)
 }
 
@@ -82,7 +88,8 @@ pub(super) fn hold_back(turn: &Turn<'_>, slots: &mut Slots<'_>) {
     // A new rank reads what its peers have stored. And while the results of one task find no room, those of further tasks would
     // only fill the disks of their nodes.
     let is_gang = job_gang::is_preempted_whole(turn.spec);
-    if all(turn).any(|pod| is_gang || (is_finishing(pod) && has_cause(pod, CauseType::FilesFull))) {
+    let is_storing = all(turn).any(|pod| is_gang || (is_finishing(pod) && has_cause(pod, CauseType::FilesFull)));
+    if is_storing || continuation::awaits_successes(turn) {
         slots.missing.clear();
     }
 }

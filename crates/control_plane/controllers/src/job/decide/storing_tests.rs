@@ -164,3 +164,23 @@ fn storing_pods_stay_charged_until_all_servers_are_upgraded() {
     world.store(&names[0], 0, true);
     assert_eq!(world.charge(), (1, 0));
 }
+
+#[test]
+fn tasks_that_only_store_their_results_at_the_limit_are_kept_although_others_remain() {
+    let (mut world, names) = job(2, 4, &gang(""));
+    let admission = world.job.status.as_mut().unwrap().queue.as_mut().unwrap().admission.as_mut();
+    admission.unwrap().run_seconds = Some(60);
+    names.iter().for_each(|name| world.store(name, 0, true));
+    world.wait(600);
+    assert!(world.alive().iter().all(|pod| pod.deletion.is_none()));
+    for name in &names {
+        world.pods.get_mut(name).unwrap().phase = Phase::Succeeded;
+        world.settle();
+    }
+    assert_eq!((world.status().succeeded, world.created.len()), (2, 2));
+    assert_eq!(world.status().queue.unwrap().admission, None, "it needs a new admission for the others");
+    world.grant_with(JobAdmission { run_seconds: Some(60), ..Default::default() });
+    world.report_all(Phase::Succeeded);
+    world.settle();
+    assert_eq!((JobState::of(&world.job), world.created.len()), (JobState::Complete, 4));
+}
