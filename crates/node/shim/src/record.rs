@@ -3,6 +3,7 @@
 use std::io;
 use std::path::Path;
 use std::str::FromStr;
+use std::time::Duration;
 
 use atomic_file::{DEFAULT_MODE, Durability, write_atomic};
 
@@ -68,6 +69,18 @@ pub struct Progress {
     pub memory_bytes: u64,
     pub peak_memory_bytes: u64,
     pub cpu_milliseconds: u64,
+    /// `None`: an older shim runs the container.
+    pub output: Option<OutputActivity>,
+}
+
+/// How recently a container had written to stdout or stderr, as of a sample.
+///
+/// It is a duration and not a point in time, so a shim that cannot publish samples does not make its container look silent.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct OutputActivity {
+    /// Since the last byte, or since the start if there was none. Measured on the boot clock.
+    pub silent_for: Duration,
+    pub has_printed: bool,
 }
 
 impl Progress {
@@ -75,9 +88,12 @@ impl Progress {
     const FILE: &str = "run/usage";
 
     pub fn write(&self, dir: &Path) -> io::Result<()> {
-        let Progress { memory_bytes, peak_memory_bytes, cpu_milliseconds } = self;
-        let text =
+        let Progress { memory_bytes, peak_memory_bytes, cpu_milliseconds, output } = self;
+        let mut text =
             format!("memory_bytes={memory_bytes}\npeak_memory_bytes={peak_memory_bytes}\ncpu_ms={cpu_milliseconds}\n");
+        if let Some(OutputActivity { silent_for, has_printed }) = output {
+            text += &format!("silent_s={}\nprinted={has_printed}\n", silent_for.as_secs());
+        }
         write_atomic(&dir.join(Self::FILE), &text, DEFAULT_MODE, Durability::Unsynced)
     }
 
@@ -88,6 +104,10 @@ impl Progress {
                 memory_bytes: record.number("memory_bytes")?,
                 peak_memory_bytes: record.number("peak_memory_bytes")?,
                 cpu_milliseconds: record.number("cpu_ms")?,
+                output: record.number("silent_s").map(|seconds| OutputActivity {
+                    silent_for: Duration::from_secs(seconds),
+                    has_printed: record.value("printed") == Some("true"),
+                }),
             })
         })
     }

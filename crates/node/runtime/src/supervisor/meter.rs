@@ -4,9 +4,10 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use shim::peak::{Counters, Peak, Sample};
-use shim::record::{Progress, Usage};
+use shim::record::{OutputActivity, Progress, Usage};
 use shim::spec::Spec;
 use shim::{clock, disk};
 
@@ -58,13 +59,16 @@ pub struct Meter<'a> {
     /// Without a cgroup: the highest sum over the processes, which includes those that nobody waits for.
     sampled_cpu_ns: u64,
     interval_ns: u64,
+    /// The time of the last output, or of the start, on the boot clock.
+    silent_since_ns: u64,
+    has_printed: bool,
     /// The time of the next sample, on the boot clock.
     pub due_ns: u64,
 }
 
 impl<'a> Meter<'a> {
     pub fn new(dir: &'a Path, spec: &'a Spec, first_pid: i32) -> Meter<'a> {
-        let due_ns = clock::boot_ns() + FIRST_INTERVAL_NS;
+        let now_ns = clock::boot_ns();
         Meter {
             dir,
             spec,
@@ -73,8 +77,15 @@ impl<'a> Meter<'a> {
             peak: Peak::default(),
             sampled_cpu_ns: 0,
             interval_ns: FIRST_INTERVAL_NS,
-            due_ns,
+            silent_since_ns: now_ns,
+            has_printed: false,
+            due_ns: now_ns + FIRST_INTERVAL_NS,
         }
+    }
+
+    pub fn note_output(&mut self, now_ns: u64) {
+        self.silent_since_ns = now_ns;
+        self.has_printed = true;
     }
 
     /// Takes a sample if one is due. The first process must not have been reaped.
@@ -93,6 +104,10 @@ impl<'a> Meter<'a> {
             memory_bytes: sample.used,
             peak_memory_bytes: self.peak.bytes(0).unwrap_or(0),
             cpu_milliseconds: cpu_ns.div_ceil(1_000_000),
+            output: Some(OutputActivity {
+                silent_for: Duration::from_secs(now_ns.saturating_sub(self.silent_since_ns) / 1_000_000_000),
+                has_printed: self.has_printed,
+            }),
         };
         // A write that fails is repeated after the next sample.
         if progress != self.published && progress.write(self.dir).is_ok() {

@@ -126,8 +126,11 @@ pub fn supervise(sources: Sources, rules: Rules, files: &mut Files, meter: &mut 
     };
     let mut commands = Vec::new();
     loop {
-        state.read_streams(READS_A_ROUND);
         state.flush_streams(clock::boot_ns());
+        // Last of the steps that write logs, so that a container which waits for a slow disk does not count as silent.
+        if state.read_streams(READS_A_ROUND) {
+            meter.note_output(clock::boot_ns());
+        }
         drain_signals(&signals);
         control::read_orders(&mut control, &mut commands, |order| match order {
             Order::Stop(grace_ms) => state.stop(grace_ms),
@@ -148,8 +151,10 @@ pub fn supervise(sources: Sources, rules: Rules, files: &mut Files, meter: &mut 
 }
 
 impl Loop<'_> {
-    /// Stores what the streams hold now, up to a bound: what is left makes the next wait return at once.
-    fn read_streams(&mut self, reads: usize) {
+    /// Stores what the streams hold now, up to a bound: what is left makes the next wait return at once. Returns whether they held
+    /// anything, even if the disk has refused it.
+    fn read_streams(&mut self, reads: usize) -> bool {
+        let mut has_read = false;
         let mut bytes = [0; READ_BYTES];
         let mut lines = Vec::new();
         for Pipe { file, stream, flush_at } in &mut self.streams {
@@ -160,6 +165,7 @@ impl Loop<'_> {
                     Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                     Err(_) => break,
                 };
+                has_read |= length > 0;
                 self.times.advance_to(clock::wall_ns());
                 stream.feed(&bytes[..length], &mut self.times, &mut lines);
                 if length == 0 {
@@ -178,6 +184,7 @@ impl Loop<'_> {
                 }
             }
         }
+        has_read
     }
 
     /// Stores the unfinished lines that are due.
