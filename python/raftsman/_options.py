@@ -13,7 +13,7 @@ from ._import_path import place
 
 PYTHON = f"{sys.version_info.major}.{sys.version_info.minor}"
 CONNECTION = ("kubeconfig", "context", "namespace")
-DURATIONS = ("timeout", "task_timeout", "start_timeout", "grace_period")
+DURATIONS = ("timeout", "task_timeout", "stall_timeout", "start_timeout", "grace_period")
 # The executor must know these values, so they cannot hide in `flags`.
 KEYWORD_ONLY = ("-n", *(f"--{name}" for name in (*CONNECTION, "image", "python", "requirements", "upload")))
 RESERVED = ("--array", "--each", "--checkpoint", "--max-continuations", "--dry-run", "--restart-all", "--name")
@@ -41,12 +41,14 @@ class Options(TypedDict, total=False):
     workdir: str | None
     cpu: float | str | None
     memory: str | None
+    max_memory: str | None
     gpus: int | None
     parallel: int | None
     retries: int | None
     requeue: bool | int
     timeout: float | str | None
     task_timeout: float | str | None
+    stall_timeout: float | str | None
     start_timeout: float | str | None
     grace_period: float | str | None
     queue: str | None

@@ -93,7 +93,7 @@ class Results:
         if kind == journal.CRASHED:
             return "Error", f"its process {data.decode()}; see `raftsman job logs {self.job.name} --index {task}`"
         if kind == journal.KILLED:
-            advice = "; raise memory=" if self._was_out_of_memory else ""
+            advice = "; raise memory= or max_memory=" if self._was_out_of_memory else ""
             return "OOMKilled" if advice else "Killed", f"its container was killed{advice}{self._explain('Killed', None)}"
         cause = self.failures.get(task, status)
         reason = cause["reason"] or status["end"] or "Unknown"

@@ -5,9 +5,9 @@ from collections.abc import Callable
 from functools import partial
 
 from cluster import CORE, JOBS, Cluster, Failure, require, wait
-from program import EXIT, EXIT_CODE, STEPS, USR1
+from program import EXIT, EXIT_CODE, PERIODIC, STEPS, USR1
 from shapes import JOB, Task
-from volume import CHECKPOINT_EXIT, FAIL, PROCEED, Entry, Volume
+from volume import CHECKPOINT_EXIT, EXHAUST_MEMORY, FAIL, PROCEED, Entry, Volume
 
 # The time limits leave a Pod several seconds to start, and a slow save several seconds to finish.
 LIMIT = "14s"
@@ -193,6 +193,25 @@ def failure(run: Run) -> None:
     run.release_others(held, run.affected(held, -1))
 
 
+def stall(run: Run) -> None:
+    # A program prints nothing while it waits at a gate.
+    run.submit([4], f"--stall-timeout={LIMIT}", *run.retry_flags())
+    run.wait_until_stopped(run.reach(4))
+
+
+def out_of_memory(run: Run) -> None:
+    run.submit([4, 8], "--memory=128Mi", "--max-memory=256Mi")
+    run.store_checkpoint(4)
+    held = run.reach(8)
+    affected = run.affected(held, -1)
+    run.volume.order([held[-1]], EXHAUST_MEMORY)
+    run.wait_until_stopped(affected)
+    if run.way != PERIODIC:
+        # The killed attempt has saved nothing.
+        run.allow_repeats(affected, stored_step=4)
+    run.release_others(held, affected)
+
+
 def full_quota(run: Run) -> None:
     cluster = run.cluster
     cluster.create_queues()
@@ -251,6 +270,8 @@ INTERRUPTIONS = {
     "crash": partial(crash, task=0),
     "crash-of-rank-1": partial(crash, task=1),
     "failure": failure,
+    "stall": stall,
+    "out-of-memory": out_of_memory,
     "full-quota": full_quota,
     "restore": restore,
     "restore-after-success": restore_after_success,

@@ -13,7 +13,7 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from volume import CHECKPOINT_EXIT, FAIL, MOUNT, Attempt, write_atomically
+from volume import CHECKPOINT_EXIT, EXHAUST_MEMORY, FAIL, MOUNT, Attempt, write_atomically
 
 STEPS = 12
 BEST_STEP = 1
@@ -110,12 +110,16 @@ class Training:
         if self.step == BEST_STEP:
             (self.results / "best").write_bytes(bytes.fromhex(self.checksum) * 4096)
         self.attempt.log("step", self.step)
+        print(f"step {self.step}")
 
     def pass_gate(self) -> int | None:
         order = self.attempt.wait_at_gate(self.step, lambda: self.is_signalled)
         if order == FAIL:
             self.attempt.log("fail", self.step)
             raise RuntimeError("the planned failure")
+        if order == EXHAUST_MEMORY:
+            ballast = b"x" * (int(os.environ["JOB_MEMORY_MIB"]) << 21)
+            raise RuntimeError(f"{len(ballast)} bytes are within the limit")
         if order == CHECKPOINT_EXIT:
             if self.settings.way != PERIODIC:
                 self.save()

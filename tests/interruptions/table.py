@@ -40,6 +40,8 @@ checkpoint-exit        exit      periodic  periodic  exit        refused   exit
 crash                  periodic  exit      sigterm   exit        sigterm   usr1
 crash-of-rank-1        -         -         exit      periodic    -         -
 failure                exit      periodic  periodic  periodic    periodic  exit
+stall                  sigterm   periodic  sigterm   periodic    periodic  sigterm
+out-of-memory          exit      periodic  sigterm   periodic    periodic  periodic
 full-quota             sigterm   usr1      exit      sigterm     periodic  periodic
 restore                exit      sigterm   exit      periodic    sigterm   usr1
 restore-after-success  -         -         -         -           -         exit

@@ -18,6 +18,7 @@ MOUNT = "/mnt"
 # The orders.
 PROCEED = "proceed"
 FAIL = "fail"
+EXHAUST_MEMORY = "exhaust-memory"
 CHECKPOINT_EXIT = "checkpoint-exit"
 
 

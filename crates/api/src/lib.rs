@@ -64,6 +64,7 @@ pub mod schedule;
 pub mod selector;
 pub mod silence;
 pub mod snapshot_status;
+pub mod stall;
 pub mod status;
 pub mod stop_scope;
 pub mod storage;
@@ -103,6 +104,8 @@ pub use kinds::job::changes as job_changes;
 pub use kinds::job::demand as job_demand;
 /// The gang of a Job.
 pub use kinds::job::gang as job_gang;
+/// The memory that tasks get after OOM kills.
+pub use kinds::job::memory as job_memory;
 /// What the history keeps of a Job.
 pub use kinds::job::record as job_record;
 /// How a failed Job is run again.

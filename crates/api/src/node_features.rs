@@ -26,6 +26,9 @@ pub const OUTPUT_STREAMS: &str = "OutputStreams";
 /// The agent enforces `spec.runDeadlineSeconds`.
 pub const RUN_DEADLINE: &str = "RunDeadline";
 
+/// The agent enforces `spec.stallDeadlineSeconds`.
+pub const STALL_DEADLINE: &str = "StallDeadline";
+
 /// The agent sends `spec.deadlineSignal`.
 pub const DEADLINE_SIGNAL: &str = "DeadlineSignal";
 
@@ -55,6 +58,7 @@ pub const DECLARED: &[&str] = &[
     OUTPUT_STREAMS,
     PERSISTENT_VOLUMES,
     RUN_DEADLINE,
+    STALL_DEADLINE,
 ];
 
 /// The features that a Pod can require: those of every agent, and those that depend on the node's settings.
@@ -71,6 +75,7 @@ pub const KNOWN: &[&str] = &[
     PERSISTENT_VOLUMES,
     crate::network::POD_NETWORK,
     RUN_DEADLINE,
+    STALL_DEADLINE,
 ];
 
 /// The entry of a Node's `status.images` for `--image-root NAME=/`, with which containers run on the node's own files.
@@ -95,6 +100,7 @@ pub fn needed(spec: &PodSpec) -> Vec<String> {
         crate::checkpoint::of_pod(spec).map(|_| CHECKPOINTS),
         crate::checkpoint::of_pod(spec).filter(|checkpoint| checkpoint.attempt != 0).map(|_| CHECKPOINT_SETS),
         spec.run_deadline_seconds.map(|_| RUN_DEADLINE),
+        spec.stall_deadline_seconds.map(|_| STALL_DEADLINE),
         spec.deadline_signal.as_ref().map(|_| DEADLINE_SIGNAL),
         crate::parameters::upload(spec).map(|_| ENV_UPLOAD),
         spec.volumes.iter().any(crate::files::is_node_cache).then_some(NODE_CACHE),

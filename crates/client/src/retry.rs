@@ -87,6 +87,11 @@ impl Client {
 
     /// Starts a manual run of a CronJob, and returns its Job and warnings. Servers before release 0.3 do not implement this.
     pub async fn run_cron_job(&self, request: CronJobRunRequest) -> Result<(Job, Vec<String>), Error> {
+        if request.changes.as_ref().is_some_and(api::job_changes::adds_recovery) {
+            // Release 0.4 has the RPC, and would ignore these fields.
+            api::job_changes::require_version(api::job_memory::SINCE, self.cluster_version().await?, &request.name)
+                .map_err(|error| Error::Api { status: Box::new(error.into_status()) })?;
+        }
         let (path, mut created) = (PathAndQuery::from_static("/raftsman.v1.CronJobService/Run"), Job::default());
         let metadata = self.call_while(path, encode(request), &mut created, Error::is_unprocessed).await?;
         Ok((created, warnings(&metadata)))

@@ -130,22 +130,24 @@ class Task:
         """Only SIGKILL leaves the marker behind. The host name tells a continuation from a `job retry`.
 
         The first kill may be an eviction, or due to the memory of earlier calls, so only a second one fails the call.
+        A kill after which the task has got more memory does not count.
         """
         host, suspect, fields = os.uname().nodename, None, []
         if os.path.exists(self.marker):
             with open(self.marker) as file:
                 fields = file.read().split()
-        if fields[2:] == [host]:
+        memory = os.environ.get("JOB_MEMORY_MIB", "-")
+        if fields[2:3] == [host]:
             self.since = int(fields[0])
             if (suspect := self.unfinished()) is not None:
-                if str(suspect) == fields[1]:
+                if str(suspect) == fields[1] and fields[3:] == [memory]:
                     self.progress.mark()
                     journal.append(self.output, suspect, journal.KILLED)
                 else:
                     journal.append(self.output, suspect, journal.INTERRUPTED)
                 self.refresh()
         with open(self.marker, "w") as file:
-            file.write(f"{self.since} {suspect} {host}")
+            file.write(f"{self.since} {suspect} {host} {memory}")
 
     def end_pass(self) -> None:
         was_stopping, self.is_stopping = self.is_stopping, True

@@ -104,3 +104,15 @@ def test_revoked_credentials_end_the_future(cluster, caplog, monkeypatch):
     subprocess.run([cluster.executable, "user", "revoke", "tenant"], check=True)
     with pytest.raises(ClusterError, match="attach"):
         future.result()
+
+
+@pytest.mark.parametrize("chunksize", [1, 3])
+def test_a_call_gets_more_memory_however_often_it_is_killed_on_the_way(cluster, chunksize):
+    pool = cluster.executor(memory="64Mi", max_memory="512Mi")
+    sizes = [1, 300 << 20, 2]
+    assert list(pool.map(lambda size: len(b"x" * size), sizes, chunksize=chunksize)) == sizes
+
+
+def test_a_silent_call_fails_as_stalled(cluster):
+    error = cluster.executor(stall_timeout=3).submit(time.sleep, 600).exception()
+    assert error.reason == "Stalled" and "printed nothing for 3s" in str(error)

@@ -203,6 +203,13 @@ types! {
 
     /// The namespace or the servers have no room for more files.
     FilesFull { counts_nodes: false },
+
+    /// Counts the seconds of `stallDeadlineSeconds`.
+    StallDeadline { counts_nodes: false },
+    /// Beside `StallDeadline`: the Pod has printed nothing since its start.
+    NoOutput { counts_nodes: false },
+    /// Counts the bytes of the next size of `memoryRetry`, which no node or quota allows.
+    MemoryUnavailable { counts_nodes: false },
 }
 
 impl CauseType {

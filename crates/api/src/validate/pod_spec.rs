@@ -70,6 +70,7 @@ pub(crate) fn pod_spec(spec: &PodSpec, at: &Path<'_>, owner_says_restart: bool, 
     deadline(spec.active_deadline_seconds, &at.child("activeDeadlineSeconds"), errors);
     deadline(spec.start_deadline_seconds, &at.child("startDeadlineSeconds"), errors);
     deadline(spec.run_deadline_seconds, &at.child("runDeadlineSeconds"), errors);
+    deadline(spec.stall_deadline_seconds, &at.child("stallDeadlineSeconds"), errors);
     deadline_signal(spec.deadline_signal.as_ref(), &at.child("deadlineSignal"), errors);
     required_features(&spec.required_node_features, &at.child("requiredNodeFeatures"), errors);
     if let Some(gang) = &spec.gang {

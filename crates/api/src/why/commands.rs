@@ -9,6 +9,9 @@ use crate::job_state::{CONTROLLER_UID, JobState};
 use crate::meta::Object;
 use crate::time;
 
+/// The changes of a retry that raise a limit. Each has a flag of the same name.
+const LIMIT_FLAGS: [&str; 7] = ["memory", "max-memory", "cpu", "gpus", "timeout", "task-timeout", "stall-timeout"];
+
 /// A `raftsman job` command. `flags` is empty or starts with a space. An empty `uid` selects the Job by its name.
 pub fn for_job(verb: &str, namespace: &str, (name, uid): (&str, &str), flags: &str) -> String {
     command(verb, namespace, (name, uid)).words(flags.trim_start()).to_string()
@@ -35,8 +38,7 @@ pub(super) fn fix_flags(job: &Job) -> String {
     }
     // The run has needed these, and `--latest` would drop them.
     let changes = job.status.iter().flat_map(|status| &status.changes).filter_map(|entry| entry.split_once('='));
-    let limits = changes
-        .filter(|(key, value)| ["memory", "cpu", "gpus", "timeout", "task-timeout"].contains(key) && *value != "none");
+    let limits = changes.filter(|(key, value)| LIMIT_FLAGS.contains(key) && *value != "none");
     limits.fold("--latest".to_owned(), |flags, (key, value)| format!("{flags} --{key} {}", crate::advice::quote(value)))
 }
 

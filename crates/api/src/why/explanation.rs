@@ -64,8 +64,8 @@ pub fn of(job: &Job, now: Instant, mut evidence: Vec<Evidence>) -> JobExplanatio
         why.line = "waits for the Job controller, which has not seen it yet".to_owned();
         why.next_step = "Check that the controllers run: `raftsman status`.".to_owned();
     }
-    let others =
-        super::avoidance::notes(job).into_iter().chain(queue::notes(job)).map(|note| text::line(&note, TEXT_MAX));
+    let others = super::memory::notes(job).chain(super::avoidance::notes(job)).chain(queue::notes(job));
+    let others = others.map(|note| text::line(&note, TEXT_MAX));
     let condition = failure::failing_condition(job);
     JobExplanation {
         namespace: job.namespace().to_owned(),

@@ -156,6 +156,7 @@ fn without_container(failure: &JobFailure) -> String {
         reason::STOPPED => ("stopped because the Job failed".to_owned(), ": "),
         reason::OTHER => ("other causes".to_owned(), ": "),
         reason::RUN_DEADLINE_EXCEEDED => return "exceeded the task timeout (runDeadlineSeconds)".to_owned(),
+        reason::STALLED => ("stalled".to_owned(), ": "),
         reason::DEADLINE_EXCEEDED if is_at_job_deadline(failure) => return "stopped at the Job's deadline".to_owned(),
         reason::DEADLINE_EXCEEDED => return "exceeded the Pod's deadline (activeDeadlineSeconds)".to_owned(),
         reason::UNHEALTHY if failure.diagnosis().has(CauseType::FailedCheck) => {
@@ -269,6 +270,12 @@ pub(super) fn next_step(job: &Job, group: &JobFailure) -> String {
         reason::OOM_KILLED if !why.has(CauseType::MemoryLimit) => {
             "Set resources.requests.memory to what the program needs, so that the node reserves it.".to_owned()
         }
+        reason::OOM_KILLED if why.has(CauseType::MemoryUnavailable) => {
+            "Have an administrator add a larger node or raise the quota, or make the task use less memory.".to_owned()
+        }
+        reason::OOM_KILLED if super::memory::covers(job, group) => {
+            "Raise memoryRetry.max, or make the task use less memory.".to_owned()
+        }
         reason::OOM_KILLED => {
             format!("Raise resources.limits.memory of container {}, or make it use less memory.", group.container)
         }
@@ -285,6 +292,10 @@ pub(super) fn next_step(job: &Job, group: &JobFailure) -> String {
             format!("Raise activeDeadlineSeconds in the Pod template, or see where it hung: {logs}.")
         }
         reason::RUN_DEADLINE_EXCEEDED => format!("See how far it got: {logs}."),
+        reason::STALLED if why.has(CauseType::NoOutput) => format!(
+            "It printed nothing at all, so it may only buffer its output. Make it flush, for example with stdbuf -oL. Logs: {logs}."
+        ),
+        reason::STALLED => format!("See where it hung: {logs}."),
         crate::deadline_signal::SIGNALED => format!("Give it more time, or let a retry resume its work: {logs}."),
         short if short.starts_with("OutOf") => {
             format!("Use nodeSelector, not nodeName, to wait for room. See {node}.")

@@ -18,6 +18,7 @@ pub mod failure;
 pub mod files;
 mod log_tail;
 pub(crate) mod lost_pod;
+mod memory;
 pub mod node;
 pub mod obstacle;
 pub mod pod;

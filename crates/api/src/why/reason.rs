@@ -122,6 +122,8 @@ reasons! {
     DEADLINE_EXCEEDED = "DeadlineExceeded" { passes: false, node: false, turn: false },
     /// A main container ran longer than `runDeadlineSeconds`.
     RUN_DEADLINE_EXCEEDED = "RunDeadlineExceeded" { passes: false, node: false, turn: false },
+    /// The Pod printed nothing for `stallDeadlineSeconds`. A hung mount can cause that.
+    STALLED = "Stalled" { passes: false, node: true, turn: false },
     DEADLINE_SIGNALED = "DeadlineSignaled" { passes: false, node: false, turn: false },
     CONTINUED = "Continued" { passes: true, node: false, turn: false },
     NOT_CONTINUED = "NotContinued" { passes: false, node: false, turn: false },

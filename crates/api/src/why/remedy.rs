@@ -192,7 +192,7 @@ fn device_step(why: &Diagnosis) -> Option<String> {
 }
 
 fn resource_step(job: &Job, resource: &str, never_fits: bool) -> String {
-    let requested = pod_spec(job).and_then(|spec| {
+    let requested = crate::job_demand::pod_spec(job).and_then(|spec| {
         // A request defaults to the limit in the Pod, but not yet in its template.
         let amounts = spec.containers.iter().filter_map(|container| {
             let resources = container.resources.as_ref()?;

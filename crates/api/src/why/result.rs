@@ -3,7 +3,7 @@
 use proto::batch_v1::{Job, JobFailure, JobStatus};
 
 use super::commands::{self, logs, retry};
-use super::{Finding, failure, pod_spec, reason, upstream, usage, waiting};
+use super::{Finding, failure, memory, pod_spec, reason, upstream, usage, waiting};
 use crate::advice::Command;
 use crate::cause::{CauseType, Diagnosed};
 use crate::cron_backfill::progress;
@@ -122,6 +122,9 @@ fn correct_rows(job: &Job, lead: &str) -> String {
 
 /// The sentence that follows the remedy for the leading cause.
 fn repair(job: &Job, lead: &str, also: &[&JobFailure]) -> String {
+    if let Some(step) = failure::causes(job).take(1).find_map(|group| memory::repair(job, group)) {
+        return step;
+    }
     let more_memory = |group: &JobFailure| {
         let memory = Quantity::bytes(usage::more_memory(job, group)?);
         Some(retry(job).flag("--memory", memory).option("--container", commands::container(job, group)))
@@ -131,7 +134,14 @@ fn repair(job: &Job, lead: &str, also: &[&JobFailure]) -> String {
     // Wrappers such as that of `--python` exit with 125 if they cannot start the command.
     let is_setup = lead == reason::ERROR && failure::causes(job).take(1).any(|it| it.exit_code == Some(125));
     match (lead, oom_kill) {
-        (reason::OOM_KILLED, Some(retry)) => format!(" To repeat the failed work with more memory, run {retry}."),
+        (reason::OOM_KILLED, Some(retry)) => format!(
+            " With --max-memory, tasks get more by themselves. To repeat the failed work with more memory, run {retry}."
+        ),
+        (reason::STALLED, _) => {
+            let seconds = failure::causes(job).next().and_then(|lead| lead.diagnosis().count(CauseType::StallDeadline));
+            let longer = seconds.map_or("DURATION".to_owned(), commands::doubled);
+            format!(" If it is only quiet for longer, run {}.", retry(job).flag("--stall-timeout", longer))
+        }
         (reason::RUN_DEADLINE_EXCEEDED, _) => {
             let seconds = pod_spec(job).and_then(|pod| pod.run_deadline_seconds);
             let longer = seconds.map_or("DURATION".to_owned(), commands::doubled);

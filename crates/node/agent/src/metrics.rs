@@ -24,7 +24,7 @@ pub const EMPTY_DIR_LIMIT: &str = "emptydirfs.limit";
 
 const START_FAILED: &str = "RunContainerError";
 /// Any other reason counts as `Other`.
-const REASONS: [&str; 10] = [
+const REASONS: [&str; 11] = [
     "Completed",
     "Error",
     "OOMKilled",
@@ -34,6 +34,7 @@ const REASONS: [&str; 10] = [
     "Evicted",
     "NodeShutdown",
     "NodeUnreachable",
+    "Stalled",
     "Unhealthy",
 ];
 /// Seconds, from a container whose image is present to the pull of a very large one.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::node_name;
-use crate::generate::FEATURES;
+use crate::generate::{FEATURES, RECOVERY_FEATURES};
 use crate::history::History;
 use crate::plan::{Action, Fault, Feature, NodeFault, Step, UserRequest};
 use crate::state::{Job, State};
@@ -93,6 +93,9 @@ pub fn met(history: &History) -> BTreeSet<Pair> {
 }
 
 pub fn never_met(met: &BTreeSet<Pair>) -> Vec<Pair> {
-    let all = FEATURES.iter().flat_map(|(feature, _)| DISTURBANCES.map(|disturbance| (*feature, disturbance)));
+    let all = FEATURES
+        .iter()
+        .chain(&RECOVERY_FEATURES)
+        .flat_map(|(feature, _)| DISTURBANCES.map(|disturbance| (*feature, disturbance)));
     all.filter(|pair| !met.contains(pair)).collect()
 }

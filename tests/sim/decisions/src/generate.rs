@@ -39,6 +39,9 @@ pub const FEATURES: [(Feature, u32); 19] = [
 const STORING_FEATURES: [(Feature, u32); 3] =
     [(Feature::FullFileQuota, 35), (Feature::Slices, 50), (Feature::Unsaved, 25)];
 
+/// The same in the plans whose tasks recover by themselves.
+pub const RECOVERY_FEATURES: [(Feature, u32); 2] = [(Feature::Stalls, 20), (Feature::Growth, 40)];
+
 /// Each policy, and the percentage of queues that have it in a plan with policies.
 const POLICIES: [(Policy, u32); 6] = [
     (Policy::FairUsers, 50),
@@ -74,6 +77,9 @@ pub fn plan(seed: u64) -> Plan {
     }
     if generator.chance(50) {
         generator.checkpoints();
+    }
+    if generator.chance(50) {
+        generator.recoveries();
     }
     generator.plan.steps.sort_by_key(|step| step.at_ms);
     generator.plan
@@ -265,6 +271,20 @@ impl Generator {
                 let drawn = STORING_FEATURES.into_iter().filter(|(_, percent)| self.chance(*percent));
                 job.features.extend(drawn.map(|(feature, _)| feature));
                 job.features.retain(|feature| *feature != Feature::Slices || job.run_ms <= QUEUE_RUN_SECONDS * 1000);
+            }
+        }
+        self.plan.steps = steps;
+    }
+
+    /// Lets some Jobs hang, or run out of memory.
+    fn recoveries(&mut self) {
+        let mut steps = std::mem::take(&mut self.plan.steps);
+        for step in &mut steps {
+            if let Action::Submit(job) = &mut step.action
+                && job.completions < STREAM_TASKS
+            {
+                let drawn = RECOVERY_FEATURES.into_iter().filter(|(_, percent)| self.chance(*percent));
+                job.features.extend(drawn.map(|(feature, _)| feature));
             }
         }
         self.plan.steps = steps;

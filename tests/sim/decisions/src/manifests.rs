@@ -106,6 +106,16 @@ fn storing(job: &plan::Job) -> String {
     format!(",store={store},unsaved={}", if job.has(Feature::Unsaved) { 50 } else { 0 })
 }
 
+/// The settings of simulated containers that hang or run out of memory. They affect the same Pods as `exit`.
+fn troubles(job: &plan::Job) -> &'static str {
+    match (job.has(Feature::Stalls), job.has(Feature::Growth)) {
+        (true, true) => ",hang=true,needs=200Mi,percent=30",
+        (true, false) => ",hang=true,percent=30",
+        (false, true) => ",needs=200Mi,indexes=0+2",
+        (false, false) => "",
+    }
+}
+
 /// A feature that refines another, such as `RestartAll`, has no effect without it.
 pub fn job(job: &plan::Job) -> Job {
     let stop_seconds = if job.has(Feature::SlowStop) { GRACE_SECONDS - 2 } else { 1 };
@@ -114,7 +124,7 @@ pub fn job(job: &plan::Job) -> Job {
         false if job.has(Feature::Failures) => "1,percent=40",
         false => "0",
     };
-    let behaviour = format!("run={}ms,stop={stop_seconds}s,exit={exit}{}", job.run_ms, storing(job));
+    let behaviour = format!("run={}ms,stop={stop_seconds}s,exit={exit}{}{}", job.run_ms, storing(job), troubles(job));
     let priority = PRIORITIES[usize::from(job.has_top_priority)].0;
     let is_parallel = job.has(Feature::Array) || job.has(Feature::Gang);
     let parallelism = if is_parallel { job.parallelism } else { 1 };
@@ -158,6 +168,11 @@ pub fn job(job: &plan::Job) -> Job {
                 });
                 pod["volumes"] = json!([{"name": "work", "files": {"checkpoint": checkpoint}}]);
                 pod["containers"][0]["volumeMounts"] = json!([{"name": "work", "mountPath": "/work"}]);
+            }
+            Feature::Stalls => pod["stallDeadlineSeconds"] = json!(job.limit_seconds),
+            Feature::Growth => {
+                pod["containers"][0]["resources"]["limits"] = json!({"memory": "64Mi"});
+                spec["memoryRetry"] = json!({"max": "256Mi"});
             }
             Feature::Requeue => spec["requeueLimit"] = json!(3),
             Feature::WorkloadPriority => metadata["labels"][api::queue::PRIORITY_LABEL] = json!(priority),

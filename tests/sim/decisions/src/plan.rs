@@ -104,6 +104,10 @@ pub enum Feature {
     Slices,
     /// Some of its Pods save nothing new.
     Unsaved,
+    /// It has a stall timeout, and some of its Pods hang.
+    Stalls,
+    /// It has `memoryRetry`, and some of its tasks need two more steps.
+    Growth,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -49,6 +49,8 @@ pub struct Job {
     pub wants: Option<i64>,
     /// The Pods for which it holds quota; `None` without an admission.
     pub admitted: Option<i64>,
+    /// The bytes of memory that its admission charges for each Pod.
+    pub charged_memory: i64,
     /// The flavor of its admission, or empty.
     pub flavor: String,
     /// The fewest Pods for which an admitted array stays charged.
@@ -92,6 +94,8 @@ pub struct Pod {
     pub name: String,
     pub job: Uid,
     pub node: Option<String>,
+    /// The bytes that it requests.
+    pub memory: i64,
     pub priority: i32,
     /// The end of its grace period, once it is being deleted.
     pub deadline: Option<Duration>,
@@ -132,6 +136,10 @@ pub struct State {
 
 fn whole(amount: Option<&proto::resource::Quantity>) -> Option<i64> {
     amount?.string.parse().ok()
+}
+
+fn bytes(amount: Option<&proto::resource::Quantity>) -> i64 {
+    amount.and_then(|amount| api::quantity::value(amount).ok()).unwrap_or_default()
 }
 
 /// What the Job would ask for if a rejection of its Pods had not parked it.
@@ -178,6 +186,7 @@ impl Job {
                 None => demand(job).map(|demand| demand.min_count.into()),
             },
             admitted: admission.map(|admission| admission.count.into()),
+            charged_memory: bytes(admission.and_then(|admission| admission.requests.get("memory"))),
             flavor: admission.and_then(|admission| admission.flavors.get("cpu")).cloned().unwrap_or_default(),
             min_count: admission.map_or(0, |admission| admission.min_count.into()),
             granted: admission.map_or(0, |admission| admission.granted),
@@ -233,6 +242,7 @@ impl Pod {
             name: pod.name().to_owned(),
             job: pod.meta().labels.get(api::job_state::CONTROLLER_UID)?.as_str().into(),
             node: Some(spec.node_name.clone()).filter(|name| !name.is_empty()),
+            memory: bytes(spec.containers.first()?.resources.as_ref()?.requests.get("memory")),
             priority: spec.priority.unwrap_or_default(),
             deadline: deletion.map(|time| Duration::from_secs(time.timestamp().unsigned_abs()) - host::EPOCH),
             success: ["Succeeded", "Failed"].contains(&phase).then_some(phase == "Succeeded"),

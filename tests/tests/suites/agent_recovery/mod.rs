@@ -10,6 +10,7 @@ mod outage;
 mod read_only;
 mod releases;
 mod restore;
+mod stalls;
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -178,7 +178,7 @@ fn table_of_tasks_and_calls() {
 
 #[test]
 fn table_of_gangs() {
-    table(&["gang/crash", "gang/drain-finished-rank", "gang-rank0/checkpoint-exit"]);
+    table(&["gang/crash", "gang/drain-finished-rank", "gang-rank0/checkpoint-exit", "gang/out-of-memory"]);
 }
 
 #[test]

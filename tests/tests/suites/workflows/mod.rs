@@ -4,6 +4,7 @@
 mod cron_runs;
 mod jobs;
 mod outdated;
+mod recovery;
 mod repairs;
 mod run_names;
 mod user;

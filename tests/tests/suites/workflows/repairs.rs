@@ -19,11 +19,6 @@ impl User {
         self.says(&format!("{create} {flags} -- sh -c '{script}'"))
     }
 
-    /// Both streams of a script that succeeds.
-    fn says(&self, script: &str) -> String {
-        self.sh(&format!("exec 2>&1; {script}")).ok()
-    }
-
     /// Runs the first advised command that starts with these words.
     fn follow(&self, text: &str, words: &str) {
         let rest = text.split_once(&format!("raftsman {words}")).unwrap_or_else(|| panic!("{text}")).1;

@@ -17,6 +17,11 @@ impl User {
         User { client: Cluster::shared(name), directory: tempfile::tempdir().unwrap() }
     }
 
+    /// Both streams of a script that succeeds.
+    pub fn says(&self, script: &str) -> String {
+        self.sh(&format!("exec 2>&1; {script}")).ok()
+    }
+
     /// Runs a Bash script, in which `r` is raftsman.
     pub fn sh(&self, script: &str) -> Ran {
         let function = r#"r() { "$EXE" "$1" "$2" -n "$NS" "${@:3}"; }"#;

@@ -3,13 +3,15 @@
 //!
 //! A Job asks only for what it could use at once. So it never holds quota that a Job it depends on needs.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use proto::batch_v1::{Job, JobAdmission, JobCondition, JobDependency, JobDependencyStatus, JobSpec, JobStatus};
-use proto::core_v1::LimitRange;
+use proto::core_v1::{LimitRange, PodSpec};
 
 use super::gang;
+use super::memory::{Group, Policy};
 use super::state::{JobState, other_manager};
 use crate::dependency::{self, INDEX_COMPLETE, STATE_MET, STATE_PARTIAL};
 use crate::indexes::{Indexes, is_indexed};
@@ -60,8 +62,11 @@ impl Work {
         let both = |count: i32| (count, count);
         let (runnable, possible) = match spec.completions {
             Some(completions) if is_indexed(spec) => {
-                let settled = settled.union(&Indexes::known(&status.skipped_indexes, completions));
-                open(completions, dependencies, &status.dependencies, &settled)
+                let Open { runnable, possible } = Open::of(completions, dependencies, status, settled);
+                // An admission charges all its Pods the same.
+                let of_one_size = status.queue.as_ref().and_then(|_| smallest(spec, status, &runnable));
+                let count = |indexes: Indexes| i32::try_from(indexes.len()).unwrap_or(i32::MAX);
+                (count(of_one_size.map_or(runnable, |group| group.indexes)), count(possible))
             }
             Some(completions) => both(completions.saturating_sub(succeeded)),
             // After its first success, a work queue gets new Pods only to finish what was interrupted.
@@ -79,18 +84,62 @@ impl Work {
     }
 }
 
-/// How many unsettled indexes can run now, and how many can run now or later.
-fn open(completions: i32, on: &[JobDependency], known: &[JobDependencyStatus], settled: &Indexes) -> (i32, i32) {
-    let (mut runnable, mut possible) = (settled.missing(completions), settled.missing(completions));
-    for (_, known) in on.iter().zip(known).filter(|(on, _)| on.condition == INDEX_COMPLETE) {
-        let open = Indexes::known(&known.indexes, completions);
-        runnable = runnable.common(&open);
-        if known.state == STATE_MET {
-            possible = possible.common(&open);
+/// The unsettled indexes.
+struct Open {
+    /// Those that can run now.
+    runnable: Indexes,
+    /// Those that can run now or later.
+    possible: Indexes,
+}
+
+impl Open {
+    fn of(completions: i32, on: &[JobDependency], status: &JobStatus, settled: &Indexes) -> Open {
+        let mut possible = settled.union(&Indexes::known(&status.skipped_indexes, completions)).missing(completions);
+        let mut runnable = possible.clone();
+        for (_, known) in on.iter().zip(&status.dependencies).filter(|(on, _)| on.condition == INDEX_COMPLETE) {
+            let open = Indexes::known(&known.indexes, completions);
+            runnable = runnable.common(&open);
+            if known.state == STATE_MET {
+                possible = possible.common(&open);
+            }
         }
+        Open { runnable, possible }
     }
-    let count = |indexes: Indexes| i32::try_from(indexes.len()).unwrap_or(i32::MAX);
-    (count(runnable), count(possible))
+}
+
+fn smallest(spec: &JobSpec, status: &JobStatus, runnable: &Indexes) -> Option<Group> {
+    let policy = Policy::of(spec).filter(|_| !status.memory_sizes.is_empty())?;
+    policy.groups(status, runnable).into_iter().next()
+}
+
+/// The tasks with the least memory among those that can run. A queued Job runs only these. `None` while no task has grown.
+/// `status` and `settled` replace those of the stored Job.
+pub fn current_size(job: &Job, status: &JobStatus, settled: &Indexes) -> Option<Group> {
+    let spec = job.spec.as_ref().filter(|_| !status.memory_sizes.is_empty())?;
+    let runnable = match spec.completions.filter(|_| is_indexed(spec)) {
+        Some(completions) => Open::of(completions, &dependency::of(job), status, settled).runnable,
+        None => Indexes::between(0, 1),
+    };
+    smallest(spec, status, &runnable)
+}
+
+/// The indexes that have succeeded, or failed for good.
+pub fn settled(spec: &JobSpec, status: &JobStatus) -> Indexes {
+    let known = |text: &str| Indexes::known(text, spec.completions.unwrap_or_default());
+    known(&status.completed_indexes).union(&known(status.failed_indexes()))
+}
+
+/// The spec of the Job's next Pods: its template, at the [`current_size`].
+pub fn pod_spec(job: &Job) -> Option<Cow<'_, PodSpec>> {
+    let spec = job.spec.as_ref()?;
+    let mut pod = Cow::Borrowed(spec.template.as_ref()?.spec.as_ref()?);
+    if let Some(status) = job.status.as_ref().filter(|status| !status.memory_sizes.is_empty())
+        && let Some(policy) = Policy::of(spec)
+        && let Some(size) = current_size(job, status, &settled(spec, status))
+    {
+        policy.resize(pod.to_mut(), size.memory);
+    }
+    Some(pod)
 }
 
 /// Whether the Job has been evicted and not admitted again.
@@ -136,9 +185,7 @@ pub fn of(job: &Job) -> Option<Demand> {
     if dependencies.len() != status.dependencies.len() || !dependencies.iter().zip(&status.dependencies).all(is_open) {
         return None;
     }
-    let known = |text: &str| Indexes::known(text, spec.completions.unwrap_or_default());
-    let settled = known(&status.completed_indexes).union(&known(status.failed_indexes.as_deref().unwrap_or_default()));
-    let work = Work::of(spec, &dependencies, status, status.succeeded, &settled);
+    let work = Work::of(spec, &dependencies, status, status.succeeded, &settled(spec, status));
     let least = queue::min_parallelism(job.meta()).or(array_minimum(job)).unwrap_or(work.runnable);
     work.can_start().then(|| Demand { count: work.runnable, min_count: least.clamp(work.together, work.runnable) })
 }
@@ -159,14 +206,10 @@ pub fn has_own_limit(job: &Job) -> bool {
 
 /// What each Pod of the Job will request, with the defaults of its namespace's LimitRanges.
 pub fn pod_requests(job: &Job, limit_ranges: &[Arc<LimitRange>]) -> BTreeMap<String, Quantity> {
-    let Some(spec) = job.spec.as_ref().and_then(|spec| spec.template.as_ref()?.spec.as_ref()) else {
-        return BTreeMap::new();
-    };
-    if limit_ranges.is_empty() {
-        return resources::pod_requests(spec);
+    let Some(mut spec) = pod_spec(job) else { return BTreeMap::new() };
+    if !limit_ranges.is_empty() {
+        limit_range::apply(limit_ranges, spec.to_mut());
     }
-    let mut spec = spec.clone();
-    limit_range::apply(limit_ranges, &mut spec);
     resources::pod_requests(&spec)
 }
 

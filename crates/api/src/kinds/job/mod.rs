@@ -5,6 +5,7 @@ mod columns;
 pub mod demand;
 pub mod gang;
 pub mod generated;
+pub mod memory;
 mod policy;
 pub mod record;
 pub mod retry;

@@ -34,6 +34,7 @@ pub(super) fn status(new: &Job, old: &Job, errors: &mut Errors) {
     never_back(new, &after, &before, errors);
     causes(&after, errors);
     crate::avoidance::validate_status(&after, errors);
+    super::memory::validate_status(&after, errors);
     queue(&after, errors);
 }
 

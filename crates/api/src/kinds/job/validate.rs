@@ -4,7 +4,7 @@ use proto::batch_v1::{Job, JobSpec};
 use proto::core_v1::{Affinity, PodTemplateSpec};
 
 use super::generated::{CONTROLLER_UID, JOB_NAME, LEGACY_CONTROLLER_UID, LEGACY_JOB_NAME};
-use super::{gang, policy};
+use super::{gang, memory, policy};
 use crate::field::{Error, Errors, Omitted, Path};
 use crate::indexes::{INDEXED, is_indexed};
 use crate::meta::{Object, same_content};
@@ -111,6 +111,7 @@ pub(crate) fn job_spec(spec: &JobSpec, at: &Path<'_>, errors: &mut Errors) {
         errors.push(Error::invalid(&at.child("requeueLimit"), limit, &detail));
     }
     files::job_spec(spec, at, errors);
+    memory::validate(spec, at, errors);
     pod_spec::deadline(spec.start_deadline_seconds, &at.child("startDeadlineSeconds"), errors);
     if spec.max_failed_indexes.is_some() {
         non_negative(spec.max_failed_indexes.map(i64::from), &at.child("maxFailedIndexes"), errors);

@@ -13,6 +13,9 @@ pub struct ChangesArgs {
     /// Memory to reserve and be limited to, such as 512Mi or 4Gi
     #[arg(long, value_name = "QUANTITY", value_parser = values::memory)]
     memory: Option<String>,
+    /// After an OOM kill, run the task again with twice the memory, up to this much
+    #[arg(long, value_name = "QUANTITY", value_parser = values::memory)]
+    max_memory: Option<String>,
     /// CPUs to reserve and be limited to, such as 2 or 500m
     #[arg(long, visible_alias = "cpus", value_name = "QUANTITY", value_parser = values::cpu)]
     cpu: Option<String>,
@@ -34,6 +37,9 @@ pub struct ChangesArgs {
     /// Fail a task whose command has run this long
     #[arg(long, value_name = "DURATION", value_parser = values::seconds_with_unit)]
     task_timeout: Option<u32>,
+    /// Fail a task that has printed nothing for this long
+    #[arg(long, value_name = "DURATION", value_parser = values::seconds_with_unit)]
+    stall_timeout: Option<u32>,
     /// The container to change [default: the one that failed, or else the default container]
     #[arg(short, long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     container: Option<String>,
@@ -51,6 +57,8 @@ impl ChangesArgs {
             env: self.env.iter().cloned().collect(),
             timeout_seconds: self.timeout.map(i64::from),
             task_timeout_seconds: self.task_timeout.map(i64::from),
+            stall_timeout_seconds: self.stall_timeout.map(i64::from),
+            max_memory: self.max_memory.clone().unwrap_or_default(),
             ..JobChanges::default()
         }
     }

@@ -38,7 +38,11 @@ pub fn in_command(command: &[String]) -> Vec<String> {
     // What follows `-c`, or has spaces, may be a script.
     let plain =
         command.iter().take_while(|word| !is_script_flag(word)).filter(|word| !word.contains(char::is_whitespace));
-    for name in EXPANDED.iter().chain(&[COMPLETIONS]).filter(|name| plain.clone().any(|word| uses(word, name))) {
+    for name in EXPANDED
+        .iter()
+        .chain(&[COMPLETIONS, api::job_memory::VARIABLE])
+        .filter(|name| plain.clone().any(|word| uses(word, name)))
+    {
         warnings.push(format!("only a shell expands ${name}; as an argument, write '$({name})'"));
     }
     warnings

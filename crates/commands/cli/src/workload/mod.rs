@@ -20,6 +20,7 @@ pub mod user;
 pub mod values;
 
 use api::indexes::INDEXED;
+use api::quantity::Quantity;
 use exit_code::Failure;
 use proto::batch_v1::JobSpec;
 use serde_json::{Value, json};
@@ -65,6 +66,11 @@ pub struct WorkloadArgs {
     #[arg(value_parser = clap::value_parser!(i32).range(0..=i64::from(api::requeue::LIMIT_MAX)))]
     #[arg(help_heading = heading::LIMITS)]
     requeue: Option<i32>,
+    /// After an OOM kill, run the task again with twice the memory, up to this much. That uses no retry. The current limit is in
+    /// JOB_MEMORY_MIB
+    #[arg(long, value_name = "QUANTITY", requires = "memory", value_parser = values::memory)]
+    #[arg(help_heading = heading::RESOURCES)]
+    max_memory: Option<String>,
     /// Wait for another Job (in `cron create`: a CronJob), and get its output as $OUTPUT_<NAME>. CONDITION is Complete
     /// (default), Failed, Finished or IndexComplete. Repeatable
     #[arg(long, value_name = "NAME[=CONDITION]", value_delimiter = ',', value_parser = after::parse)]
@@ -96,6 +102,7 @@ impl WorkloadArgs {
             image: self.python.image(),
             expanded: sweep.columns(),
             completions: self.array_size(sweep),
+            has_memory_variable: self.max_memory.is_some(),
             ..Process::default()
         };
         let mut spec = self.template.job_spec(&process);
@@ -121,6 +128,7 @@ impl WorkloadArgs {
             spec["maxFailedIndexes"] = json!(0);
         }
         spec["requeueLimit"] = json!(self.requeue);
+        spec["memoryRetry"] = json!({"max": self.max_memory});
         spec["dependsOn"] = self.after.iter().map(|dependency| dependency.manifest(bare)).collect();
         if sweep.size().is_some() {
             spec["template"]["metadata"]["annotations"][api::parameters::ANNOTATION] = json!(sweep.columns().join(","));
@@ -151,16 +159,41 @@ impl WorkloadArgs {
         spec.map_or(Ok(()), |spec| sweep.check(&self.command, spec))?;
         delivery::warn(&mistakes::in_command(&self.command));
         delivery::warn(mistakes::signal_to_shell(&self.template, &self.command).as_slice());
-        // These arrived together. Older servers would drop `requeueLimit` silently.
-        let since = api::requeue::SINCE;
-        let gated = self.requeue.map(|_| "--requeue").or(sweep.size().map(|_| "a sweep"));
-        if let Some(what) = gated.or(self.python.needs_node_cache())
+        self.check_max_memory()?;
+        if let Some((what, since)) = self.newest_feature(sweep)
             && dry_run != DryRun::Client
             && connection.open()?.client.cluster_version().await? < since
         {
             return Err(Failure::Failed(format!("{what} needs cluster version {since}; upgrade every server")));
         }
         Ok(())
+    }
+
+    fn check_max_memory(&self) -> Result<(), Failure> {
+        let variable = api::job_memory::VARIABLE;
+        if self.max_memory.is_none() && self.command.iter().any(|word| word.contains(variable)) {
+            delivery::warn(&[format!("the command uses {variable}, which is set only with --max-memory")]);
+        }
+        let parse = |flag: &Option<String>| Quantity::parse(flag.as_ref()?).ok();
+        match parse(&self.template.memory).zip(parse(&self.max_memory)) {
+            Some((memory, max)) if max < memory => Err(Failure::Usage(format!(
+                "--max-memory {max} is below --memory {memory}; tasks start with --memory and grow up to --max-memory"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// The flag that needs the highest cluster version, and that version. Older servers would drop some fields silently.
+    fn newest_feature(&self, sweep: &Sweep) -> Option<(&str, u32)> {
+        let features = [
+            self.max_memory.as_ref().map(|_| ("--max-memory", api::job_memory::SINCE)),
+            self.template.stall_timeout.map(|_| ("--stall-timeout", api::stall::SINCE)),
+            // These arrived together.
+            self.requeue.map(|_| ("--requeue", api::requeue::SINCE)),
+            sweep.size().map(|_| ("a sweep", api::requeue::SINCE)),
+            self.python.needs_node_cache().map(|flag| (flag, api::requeue::SINCE)),
+        ];
+        features.into_iter().flatten().next()
     }
 
     /// Warns of what is valid, but probably not meant. An attached command hears of missing host paths from the node.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use api::job_changes::defaults::{self, COMPLETIONS, COMPLETIONS_ANNOTATION, SHM_PATH, SHM_VOLUME, THREADS};
 use api::job_changes::{DEFAULT_GPU, escape_except};
-use api::node_features::{DEADLINE_SIGNAL, RUN_DEADLINE};
+use api::node_features::{DEADLINE_SIGNAL, RUN_DEADLINE, STALL_DEADLINE};
 use api::stop_scope;
 use proto::core_v1::PodSpec;
 use serde_json::{Value, json};
@@ -45,7 +45,7 @@ pub struct TemplateArgs {
     cpu: Option<String>,
     /// Memory to reserve and be limited to, such as 512Mi or 4Gi. /dev/shm can use all of it
     #[arg(long, value_name = "QUANTITY", value_parser = values::memory, help_heading = heading::RESOURCES)]
-    memory: Option<String>,
+    pub(super) memory: Option<String>,
     /// Number of GPUs
     #[arg(long, alias = "gpu", value_name = "N", value_parser = values::gpus, help_heading = heading::RESOURCES)]
     gpus: Option<u16>,
@@ -66,6 +66,9 @@ pub struct TemplateArgs {
     /// Fail an attempt whose command has run this long (each task of an array separately). No waiting counts
     #[arg(long, value_name = "DURATION", value_parser = values::seconds_with_unit, help_heading = heading::LIMITS)]
     task_timeout: Option<u32>,
+    /// Fail an attempt that has printed nothing for this long, such as 20m. In a gang, all ranks must be silent
+    #[arg(long, value_name = "DURATION", value_parser = values::seconds_with_unit, help_heading = heading::LIMITS)]
+    pub(super) stall_timeout: Option<u32>,
     /// Send the command a signal this long (default: 60s) before its time limit or that of its queue, such as USR1@5m, and
     /// first at any other planned stop. The attempt then fails even if it exits with 0
     #[arg(long, value_name = "SIGNAL[@TIME]", value_parser = values::signal, help_heading = heading::LIMITS)]
@@ -110,6 +113,8 @@ pub struct Process {
     pub expanded: Vec<String>,
     /// The size of its array.
     pub completions: Option<i32>,
+    /// Whether arguments and values can use the current memory limit as `$(NAME)`.
+    pub has_memory_variable: bool,
     /// Empty: the image's command.
     pub argv: Vec<String>,
     pub keep_entrypoint: bool,
@@ -122,6 +127,7 @@ pub struct Process {
 impl Process {
     fn escape(&self, text: &str) -> String {
         let names = self.expanded.iter().map(String::as_str).chain(self.completions.map(|_| COMPLETIONS));
+        let names = names.chain(self.has_memory_variable.then_some(api::job_memory::VARIABLE));
         escape_except(text, &Vec::from_iter(names))
     }
 }
@@ -157,7 +163,11 @@ impl TemplateArgs {
             defaults::ANNOTATION: "true",
             COMPLETIONS_ANNOTATION: process.completions.map(|size| size.to_string()),
         });
-        let features = [self.task_timeout.map(|_| RUN_DEADLINE), self.signal.map(|_| DEADLINE_SIGNAL)];
+        let features = [
+            self.task_timeout.map(|_| RUN_DEADLINE),
+            self.stall_timeout.map(|_| STALL_DEADLINE),
+            self.signal.map(|_| DEADLINE_SIGNAL),
+        ];
         let mut spec = json!({
             "backoffLimit": self.retries,
             "activeDeadlineSeconds": self.timeout,
@@ -174,6 +184,7 @@ impl TemplateArgs {
                     "tolerations": self.tolerate,
                     "terminationGracePeriodSeconds": self.grace_period,
                     "runDeadlineSeconds": self.task_timeout,
+                    "stallDeadlineSeconds": self.stall_timeout,
                     // An older server then rejects the Job, instead of dropping the field.
                     "requiredNodeFeatures": features.iter().flatten().collect::<Vec<_>>(),
                     // Otherwise the command is PID 1, which ignores every signal that it has no handler for.

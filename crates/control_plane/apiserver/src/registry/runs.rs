@@ -160,7 +160,7 @@ impl Registry {
     }
 
     /// Why the Job's queue would not admit it, even if nothing else held quota.
-    fn queue_obstacle(&self, mut job: Job) -> Option<String> {
+    pub(super) fn queue_obstacle(&self, mut job: Job) -> Option<String> {
         let name = &queue::of_job(&job)?.name;
         let local = self.cached(Target { resource: resource_of::<LocalQueue>(), namespace: job.namespace(), name })?;
         let local: LocalQueue = local.decode().downcast()?;

@@ -97,6 +97,10 @@ pub struct PodView {
     pub node_failure: Option<Box<PodCondition>>,
     /// Its Job excuses that failure. Set only in the Job controller's copy.
     pub is_requeued: bool,
+    /// It was OOM-killed, and its task runs again with more memory. Set only in the Job controller's copy.
+    pub is_outgrown: bool,
+    /// It has the annotation [`api::stall::STOP_REQUEST`].
+    pub is_stopped_as_stalled: bool,
     /// It has the annotation [`api::relocation::REQUEST`].
     pub is_asked_to_move: bool,
     /// One of its containers of any kind has started.
@@ -201,6 +205,8 @@ impl PodView {
             is_continued: checkpoint::is_continued(&meta, &status),
             node_failure: is_tracked.then(|| requeue::node_failure(&spec, &status)).flatten().map(Box::new),
             is_requeued: false,
+            is_outgrown: false,
+            is_stopped_as_stalled: api::stall::is_stop_requested(&meta),
             is_asked_to_move: api::relocation::is_requested(&meta),
             has_run: containers()
                 .chain(&status.ephemeral_container_statuses)
@@ -289,6 +295,11 @@ impl PodView {
     /// When its stall began. `measured` is the reading of its stall clock.
     pub fn stalled_since(&self, measured: Option<Duration>, now: Instant) -> Instant {
         measured.map(|stalled| now - stalled).or(self.waits_since).or(self.created).unwrap_or(now)
+    }
+
+    /// It is a rank of a gang, and has printed nothing for its `stallDeadlineSeconds`.
+    pub fn is_silent(&self) -> bool {
+        self.conditions.iter().any(|(kind, status)| kind == api::stall::CONDITION && status == "True")
     }
 
     /// Its agent attributes a failure to an unhealthy node.

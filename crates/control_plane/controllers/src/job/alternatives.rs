@@ -79,7 +79,7 @@ impl Alternatives {
 
 /// The spec of the Job's Pods, unless something other than the built-in scheduler places them.
 fn unpinned_spec(job: &Job) -> Option<PodSpec> {
-    let mut spec = job.spec.as_ref()?.template.as_ref()?.spec.clone()?;
+    let mut spec = job_demand::pod_spec(job)?.into_owned();
     if let Some(admission) = job.status.as_ref().and_then(|status| status.queue.as_ref()?.admission.as_ref()) {
         spec.node_selector.extend(admission.node_selector.clone());
         spec.tolerations.extend_from_slice(&admission.tolerations);

@@ -54,6 +54,10 @@ pub fn sample_pod(job: &Job) -> api::proto::core_v1::Pod {
     let index = job.spec.as_ref().is_some_and(api::indexes::is_indexed).then_some(0);
     let mut pod = template::pod(job, String::new(), index, None);
     let spec = pod.spec.get_or_insert_default();
+    if let Some(Cow::Owned(resized)) = job_demand::pod_spec(job) {
+        spec.containers = resized.containers;
+        spec.resources = resized.resources;
+    }
     if let Some(status) = &job.status {
         inputs::mount(spec, &api::dependency::of(job), &status.dependencies, None);
         spec.avoided_nodes = api::avoidance::next_nodes(job, status);
@@ -170,6 +174,7 @@ impl JobController {
         decide::Limits {
             defaulted,
             violation,
+            ranges: policies.limit_ranges(namespace),
             quotas,
             with_kept_room,
             is_other_assembling,

@@ -47,6 +47,9 @@ pub(super) fn pod(job: &Job, name: String, index: Option<i32>, failures: Option<
     if let Some(signal) = spec.and_then(|spec| spec.deadline_signal.clone()) {
         pod.deadline_signal = Some(signal);
     }
+    if let Some(policy) = spec.and_then(api::job_memory::Policy::of) {
+        policy.add_variable(&mut pod);
+    }
     if let Some(size) = metadata.annotations.get_mut(api::job_changes::defaults::COMPLETIONS_ANNOTATION) {
         *size = spec.and_then(|spec| spec.completions).unwrap_or(1).to_string();
     }

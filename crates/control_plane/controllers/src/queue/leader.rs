@@ -274,8 +274,8 @@ impl<'a> Leader<'a> {
         let mut workload = Workload::of_job(job, &limit_ranges)?;
         let quotas = policies.quotas(namespace);
         if !quotas.is_empty() {
-            let template = job.spec.as_ref()?.template.as_ref()?.spec.as_ref()?;
-            workload.count_against(&quotas, job, &policies.admitted_spec(namespace, template));
+            let template = api::job_demand::pod_spec(job)?;
+            workload.count_against(&quotas, job, &policies.admitted_spec(namespace, &template));
         }
         // A new leader needs the shapes of all admitted Jobs, to keep room for their missing Pods.
         let is_new = self.ledger.version(job.uid()).is_none();

@@ -61,6 +61,10 @@ pub fn variables(container: &Container, sources: &Sources, facts: &Facts) -> Res
     if let Some(threads) = api::job_changes::defaults::threads_before_env_from(facts.pod, container) {
         variables.set(api::job_changes::defaults::THREADS, threads.to_string())?;
     }
+    if facts.pod.spec.as_ref().is_some_and(|spec| spec.stall_deadline_seconds.is_some()) {
+        let (name, value) = api::stall::UNBUFFERED;
+        variables.set(name, value.to_owned())?;
+    }
     for source in &container.env_from {
         if let Some(from) = &source.config_map_ref {
             let name = reference(from.local_object_reference.as_ref());

@@ -44,8 +44,9 @@ impl Entry {
         let Some(mut exit) = record::Exit::read(dir)? else { return Ok(None) };
         if let Some(interruption) = Interruption::read(dir)? {
             exit = exit.interrupted(&interruption.reason);
-            // A Pod's status keeps Kubernetes' reason here, and has the cause in `failedCheck`.
-            if interruption.reason == UNHEALTHY && exit.reason == "Error" {
+            // A Pod's status keeps Kubernetes' reason here, and has the cause in `failedCheck` or its own reason.
+            if [UNHEALTHY, api::why::reason::STALLED].contains(&interruption.reason.as_str()) && exit.reason == "Error"
+            {
                 exit.reason = interruption.reason;
             }
         }

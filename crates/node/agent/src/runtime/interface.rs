@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use proto::core_v1::Pod;
-use shim::record::Interruption;
+use shim::record::{Interruption, OutputActivity};
 
 use super::cgroup::Usage;
 use super::enforcement::Unenforced;
@@ -107,6 +107,9 @@ pub trait Runtime: Send + Sync + 'static {
     fn interruption(&self, _id: &StartId) -> Option<Interruption> {
         None
     }
+
+    /// How recently a running start has printed. `None` until that has been measured.
+    fn output_activity(&self, id: &StartId) -> Option<OutputActivity>;
 
     /// The [`Launch::sidecar_index`] of a running start.
     fn sidecar_index(&self, _id: &StartId) -> Option<usize> {

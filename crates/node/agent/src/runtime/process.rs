@@ -358,6 +358,10 @@ impl Runtime for ProcessRuntime {
         record::Interruption::read(&self.start_dir(id).ok()?).ok()?
     }
 
+    fn output_activity(&self, id: &StartId) -> Option<record::OutputActivity> {
+        record::Progress::read(&self.start_dir(id).ok()?).ok()??.output
+    }
+
     fn sidecar_index(&self, id: &StartId) -> Option<usize> {
         fs::read_to_string(self.start_dir(id).ok()?.join(SIDECAR)).ok()?.parse().ok()
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use api::cause::{Cause, CauseType};
 use api::deadline_signal::SIGNALED;
 use api::silence::NODE_UNREACHABLE;
+use api::why::reason::STALLED;
 use chrono::{DateTime, Utc};
 use proto::core_v1::ContainerStateTerminated;
 use shim::record::{SHUTDOWN, Usage};
@@ -91,8 +92,8 @@ impl Exit {
 
     /// Whether the program finished its work: it exited with 0, and not because the node had told it to stop.
     pub fn is_success(&self) -> bool {
-        let was_stopped =
-            [NODE_UNREACHABLE, SHUTDOWN, UNHEALTHY, EVICTED, DEADLINE_EXCEEDED, SIGNALED].contains(&&*self.reason);
+        let was_stopped = [NODE_UNREACHABLE, SHUTDOWN, UNHEALTHY, EVICTED, DEADLINE_EXCEEDED, SIGNALED, STALLED]
+            .contains(&&*self.reason);
         self.code == 0 && !was_stopped
     }
 

@@ -4,7 +4,7 @@
 //!  init 1 ──0──▶ init 2 ──0──▶ ... ──▶ all main containers ──▶ all ended for good ──▶ sidecars stop ──▶ over
 //!     │ code ≠ 0: again after its back-off (restartPolicy Never: the Pod has failed)
 //!
-//!  deleted, fenced, past its deadline, or made terminal by the control plane: nothing starts any more; main containers
+//!  deleted, fenced, stalled, past its deadline, or made terminal by the control plane: nothing starts any more; main containers
 //!  are stopped, then sidecars one by one in reverse order, then it is over.
 //! ```
 
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use api::meta::Object;
 use api::silence::NODE_LOST;
-use api::why::reason::RUN_DEADLINE_EXCEEDED;
+use api::why::reason::{RUN_DEADLINE_EXCEEDED, STALLED};
 use chrono::{DateTime, TimeDelta, Utc};
 use proto::core_v1::Pod;
 
@@ -160,6 +160,9 @@ fn ending(pod: &Pod, lives: &[Life], circumstances: Circumstances) -> Option<Tim
     }
     if pod.status.as_ref().is_some_and(|status| status.reason == EVICTED) {
         return Some(EVICTION_GRACE);
+    }
+    if pod.status.as_ref().is_some_and(|status| status.reason == STALLED) {
+        return Some(grace_of(pod));
     }
     if lives.iter().any(Life::is_fenced) {
         // The Lease may have been renewed before the other containers' shims got to their deadline.
@@ -372,7 +375,7 @@ pub fn after_reboot(pod: &Pod, lives: &mut [Life], is_older: impl Fn(usize) -> b
 }
 
 impl Plan {
-    fn wake_before(&mut self, at: DateTime<Utc>) {
+    pub fn wake_before(&mut self, at: DateTime<Utc>) {
         self.wake_at = Some(self.wake_at.map_or(at, |already| already.min(at)));
     }
 }

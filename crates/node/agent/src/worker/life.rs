@@ -167,7 +167,8 @@ pub const TURNED_OUT: &str = "TerminationByKubelet";
 pub const DISRUPTION: &str = "DisruptionTarget";
 
 /// The conditions that a node answers for.
-const OWN_CONDITIONS: [&str; 8] = [
+const OWN_CONDITIONS: [&str; 9] = [
+    api::stall::CONDITION,
     api::relocation::NODE_UNHEALTHY,
     "PodReadyToStartContainers",
     "Initialized",

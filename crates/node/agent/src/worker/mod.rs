@@ -27,6 +27,7 @@ mod ping;
 mod provisional;
 mod recovery;
 mod relocation;
+mod stall;
 mod start;
 pub mod status;
 mod stop;
@@ -200,7 +201,9 @@ impl Worker {
             let standing = self.catch_up().await;
             self.leave_if_asked(false).await;
             self.node_check.begin(&self.pod, &self.shared.fitness, self.awaits_verdict());
-            let plan = decide(&self.pod, &self.lives, self.circumstances(standing));
+            let next_check = self.check_output();
+            let mut plan = decide(&self.pod, &self.lives, self.circumstances(standing));
+            next_check.into_iter().for_each(|at| plan.wake_before(at));
             for step in &plan.steps {
                 if !self.carry_out(step, &plan, standing.tenure()).await {
                     break;

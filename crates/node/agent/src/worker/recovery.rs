@@ -45,6 +45,7 @@ impl Worker {
             return self.conclude(outcome);
         }
         self.resume_eviction();
+        self.resume_stall();
         if is_inherited && !has_records {
             let why = "the Pod ran under an agent that stopped renewing the node's Lease and was replaced";
             self.disrupt(why);

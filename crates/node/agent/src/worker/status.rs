@@ -6,7 +6,7 @@ use api::meta::Object;
 use api::requeue::{PING, PING_MAX};
 use api::silence::NODE_UNREACHABLE;
 use api::time::to_time;
-use api::why::reason::{RUN_DEADLINE_EXCEEDED, START_DEADLINE_EXCEEDED};
+use api::why::reason::{RUN_DEADLINE_EXCEEDED, STALLED, START_DEADLINE_EXCEEDED};
 use chrono::{DateTime, Utc};
 use proto::core_v1::{
     Container, ContainerState, ContainerStateRunning, ContainerStateTerminated, ContainerStateWaiting, ContainerStatus,
@@ -114,8 +114,8 @@ pub fn have_containers_succeeded(pod: &Pod, lives: &[Life]) -> bool {
         (Role::Main, life) => life.exit().is_some_and(|exit| member.is_complete(exit)),
         (Role::Sidecar | Role::Ephemeral, _) => true,
     };
-    let is_evicted = pod.status.as_ref().is_some_and(|status| status.reason == EVICTED);
-    !is_evicted && unsynced(pod, lives).is_none() && members(spec(pod)).all(is_good)
+    let was_stopped = pod.status.as_ref().is_some_and(|status| [EVICTED, STALLED].contains(&status.reason.as_str()));
+    !was_stopped && unsynced(pod, lives).is_none() && members(spec(pod)).all(is_good)
 }
 
 /// The Pod collects files, and they are not sealed.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use api::deadline_signal::SIGNALED;
+use api::why::reason::STALLED;
 use shim::clock::boot_ns;
 use shim::record::Interruption;
 
@@ -98,7 +99,9 @@ impl Worker {
             let is_disruption = conditions.any(|known| known.r#type == DISRUPTION && known.reason == TURNED_OUT);
             return Some(Interruption { reason: EVICTED.to_owned(), message: status.message.clone(), is_disruption });
         }
-        let reason = if self.is_past_limit() {
+        let reason = if self.is_stalled() {
+            STALLED
+        } else if self.is_past_limit() {
             DEADLINE_EXCEEDED
         } else {
             self.lives[index].health.condemned.map(|_| UNHEALTHY)?
@@ -106,17 +109,21 @@ impl Worker {
         Some(Interruption { reason: reason.to_owned(), message: String::new(), is_disruption: false })
     }
 
+    /// The record with this reason of any container's latest start.
+    pub(super) fn recorded_interruption(&self, reason: &str) -> Option<Interruption> {
+        let recorded = |index: usize| {
+            let id = self.start_id(index, self.lives[index].starts.checked_sub(1)?);
+            self.shared.containers.runtime.interruption(&id)
+        };
+        (0..self.lives.len()).filter_map(recorded).find(|interruption| interruption.reason == reason)
+    }
+
     /// Goes on with an eviction that the previous agent began but did not report.
     pub(super) fn resume_eviction(&mut self) {
         if self.pod.status.as_ref().is_some_and(|status| status.reason == EVICTED) {
             return;
         }
-        let recorded = |index: usize| {
-            let id = self.start_id(index, self.lives[index].starts.checked_sub(1)?);
-            self.shared.containers.runtime.interruption(&id)
-        };
-        let eviction = (0..self.lives.len()).filter_map(recorded).find(|interruption| interruption.reason == EVICTED);
-        if let Some(Interruption { message, is_disruption, .. }) = eviction {
+        if let Some(Interruption { message, is_disruption, .. }) = self.recorded_interruption(EVICTED) {
             self.leave(Notice { why: message, for_the_node: is_disruption });
         }
     }

@@ -30,7 +30,8 @@ impl Worker {
                     let message = format!("not all collected files continue with the checkpoint: {omission}");
                     self.shared.teller.of_pod(&self.pod, "CollectWarning", &api::text::line(&message, MESSAGE_MAX));
                 }
-                outcome(&checkpoint, &saved, ending == Ending::AsksToContinue)
+                // A stall uses a retry, whatever the program answers to its stop signal.
+                outcome(&checkpoint, &saved, ending == Ending::AsksToContinue && !self.is_stalled())
             }
             Err(error) => {
                 self.keep_files(&error);

@@ -22,6 +22,18 @@ pub fn quota(history: &History) -> Finding {
     })
 }
 
+/// No Pod of a queued Job is created with more memory than its admission charges.
+pub fn sizes(history: &History) -> Finding {
+    history.changes().find_map(|(before, state)| {
+        let mut created = state.pods.iter().filter(|(key, _)| !before.pods.contains_key(*key)).map(|(_, pod)| pod);
+        let pod = created.find(|pod| {
+            let job = &state.jobs[&*pod.job];
+            job.queue.is_some() && pod.memory > job.charged_memory
+        })?;
+        Some((state.at, format!("{} requests more memory than its queue charges", pod.name)))
+    })
+}
+
 /// No node has more Pods than it has CPUs for.
 pub fn nodes(history: &History) -> Finding {
     history.states.iter().find_map(|state| {

@@ -41,8 +41,9 @@ impl fmt::Display for Violation {
 type Finding = Option<(Duration, String)>;
 type Checker = fn(&History) -> Finding;
 
-const FOR_ALL_PLANS: [(&str, Checker); 12] = [
+const FOR_ALL_PLANS: [(&str, Checker); 13] = [
     ("quota", limits::quota),
+    ("sizes", limits::sizes),
     ("nodes", limits::nodes),
     ("gangs", limits::gangs),
     ("recorded", preemption::recorded),

@@ -8,7 +8,8 @@ use crate::plan::{Action, Fault, Feature};
 use crate::state::{Job, Outcome};
 
 /// These may fail a Job.
-const RISKS: [Feature; 7] = [
+const RISKS: [Feature; 8] = [
+    Feature::Stalls,
     Feature::Failures,
     Feature::Unsaved,
     Feature::Dependency,
@@ -25,7 +26,7 @@ pub fn finished(history: &History) -> Finding {
     Some((history.end, format!("{} has not finished, or still has Pods: {job:?}", job.name)))
 }
 
-/// Whether nothing in the plan can fail the Job. Preemption and continuations must not.
+/// Whether nothing in the plan can fail the Job. Preemption, continuations and OOM kills below the maximum must not.
 fn is_safe(history: &History, job: &Job) -> bool {
     let plan = &history.plan;
     let breaks_node = |action: &Action| matches!(action, Action::Fault { fault: Fault::Node { .. }, .. });

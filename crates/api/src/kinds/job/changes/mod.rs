@@ -8,7 +8,7 @@ mod placement;
 use std::collections::BTreeSet;
 
 use prost::Message;
-use proto::batch_v1::{Job, JobFailure};
+use proto::batch_v1::{Job, JobFailure, JobMemoryRetry, JobSpec};
 use proto::core_v1::{Container, EnvVar, PodSpec, PodTemplateSpec};
 use proto::raftsman_v1::{JobChanges, JobRetryWithRequest};
 
@@ -20,7 +20,7 @@ use crate::kind::Kind;
 use crate::log_run::DEFAULT_CONTAINER;
 use crate::quantity::Quantity;
 use crate::status::{self, StatusError};
-use crate::{meta, names, parameters, resources};
+use crate::{job_memory, meta, names, parameters, resources};
 
 /// The cluster version from which changes and reruns are accepted.
 pub const SINCE: u32 = 3;
@@ -81,12 +81,18 @@ pub fn is_empty(changes: &JobChanges) -> bool {
     *changes == JobChanges::default()
 }
 
+/// Whether they set a maximum of memory or a stall timeout, which need [`job_memory::SINCE`].
+pub fn adds_recovery(changes: &JobChanges) -> bool {
+    !changes.max_memory.is_empty() || changes.stall_timeout_seconds.is_some()
+}
+
 /// The cluster version that a retry needs. An older server would ignore a part of the request.
 pub fn version_for(request: &JobRetryWithRequest) -> u32 {
     let changes = request.changes.as_ref().filter(|changes| !is_empty(changes));
     let is_newer = |it: &JobChanges| !it.uploads.is_empty() || !it.avoid_nodes.is_empty() || !it.queue.is_empty();
     let has_indexes = !request.indexes.is_empty() || !request.skip_indexes.is_empty();
-    if has_indexes || request.table.is_some() || !request.accept_reason.is_empty() {
+    if has_indexes || request.table.is_some() || !request.accept_reason.is_empty() || changes.is_some_and(adds_recovery)
+    {
         crate::repair::SINCE
     } else if request.latest || !request.from_checkpoint.is_empty() || changes.is_some_and(is_newer) {
         CODE_SINCE
@@ -107,7 +113,7 @@ pub fn require_version(since: u32, current: u32, name: &str) -> Result<(), Statu
     }
     let what = match since {
         SINCE => "changes and reruns",
-        crate::repair::SINCE => "--accept, --index, --skip-index and a corrected table",
+        crate::repair::SINCE => "--max-memory, --stall-timeout, --accept, --index, --skip-index and a corrected table",
         _ => "--avoid-node, --queue, --latest, --upload and --from-checkpoint",
     };
     let cause = format!(
@@ -140,12 +146,23 @@ pub fn apply(job: &mut Job, changes: &JobChanges, failures: &[JobFailure]) -> Re
         pod.run_deadline_seconds = (seconds > 0).then_some(seconds);
         entries.push(format!("task-timeout={}", duration(seconds)));
     }
+    if let Some(seconds) = changes.stall_timeout_seconds {
+        let pod = spec.template.get_or_insert_default().spec.get_or_insert_default();
+        pod.stall_deadline_seconds = (seconds > 0).then_some(seconds);
+        entries.push(format!("stall-timeout={}", duration(seconds)));
+    }
     if !changes.uploads.is_empty() {
         entries
             .push(code::replace(spec.template.get_or_insert_default().spec.get_or_insert_default(), &changes.uploads)?);
     }
     if changes_container(changes) {
-        entries.extend(change_template(spec.template.get_or_insert_default(), changes, failures)?);
+        let has_sizes = spec.memory_retry.is_some() || !changes.max_memory.is_empty();
+        entries.extend(change_template(spec.template.get_or_insert_default(), changes, failures, has_sizes)?);
+    }
+    entries.extend(change_max_memory(spec, changes, failures)?);
+    // In another queue, tasks that had sizes of their own may have to run together.
+    if !changes.memory.is_empty() || !changes.queue.is_empty() {
+        job.status.get_or_insert_default().memory_sizes.clear();
     }
     let listed = &mut job.status.get_or_insert_default().changes;
     for entry in entries.iter().map(|entry| meta::cut(entry, ENTRY_MAX)) {
@@ -159,11 +176,36 @@ pub fn apply(job: &mut Job, changes: &JobChanges, failures: &[JobFailure]) -> Re
     if listed.len() > ENTRIES_MAX { Err(Error::TooLarge) } else { Ok(()) }
 }
 
+/// Sets `memoryRetry.max`, or raises it to a new memory limit above it. Returns the entry for `status.changes`.
+fn change_max_memory(
+    spec: &mut JobSpec,
+    changes: &JobChanges,
+    failures: &[JobFailure],
+) -> Result<Option<String>, Error> {
+    let Ok(max) = Quantity::parse(&changes.max_memory) else {
+        let Some(max) = job_memory::Policy::of(spec).map(|policy| policy.max) else { return Ok(None) };
+        let stated = &mut spec.memory_retry.get_or_insert_default().max;
+        if stated.as_ref().is_some_and(|stated| Quantity::try_from(stated).is_ok_and(|stated| stated == max)) {
+            return Ok(None);
+        }
+        *stated = Some(max.into());
+        return Ok(Some(format!("max-memory={max}")));
+    };
+    let container = match spec.memory_retry.take().filter(|_| changes.container.is_empty()) {
+        Some(earlier) => earlier.container,
+        None => select(spec.template.get_or_insert_default(), changes, failures)?,
+    };
+    spec.memory_retry = Some(JobMemoryRetry { max: Some(max.into()), container });
+    Ok(Some(format!("max-memory={max}")))
+}
+
 fn changes_container(changes: &JobChanges) -> bool {
     !is_empty(&JobChanges {
         container: String::new(),
         timeout_seconds: None,
         task_timeout_seconds: None,
+        stall_timeout_seconds: None,
+        max_memory: String::new(),
         uploads: Vec::new(),
         avoid_nodes: Vec::new(),
         queue: String::new(),
@@ -179,14 +221,20 @@ fn validate(changes: &JobChanges) -> Result<(), Error> {
         is_valid.then_some(()).ok_or_else(|| Error::Value { field, value: meta::cut(value, 64).to_owned(), expected })
     };
     let is = |text: &str, test: fn(Quantity) -> bool| text.is_empty() || Quantity::parse(text).is_ok_and(test);
-    let JobChanges { memory, cpu, .. } = changes;
-    require(is(memory, |it| it.value() >= MEMORY_MIN), "memory", memory, "at least 1M, with a unit such as 4Gi")?;
+    let JobChanges { memory, max_memory, cpu, .. } = changes;
+    for (field, value) in [("memory", memory), ("maximum of memory", max_memory)] {
+        require(is(value, |bytes| bytes.value() >= MEMORY_MIN), field, value, "at least 1M, with a unit such as 4Gi")?;
+    }
     require(is(cpu, |it| it.signum() > 0), "cpu", cpu, "a positive number of CPUs, such as 2 or 500m")?;
     let (gpus, seconds) = (changes.gpus.unwrap_or_default(), changes.timeout_seconds.unwrap_or_default());
     require(u16::try_from(gpus).is_ok(), "gpus", &gpus.to_string(), "0 to 65535")?;
     require(u32::try_from(seconds).is_ok(), "timeout", &seconds.to_string(), "0 to 4294967295 seconds")?;
-    let seconds = changes.task_timeout_seconds.unwrap_or_default();
-    require((0..=i32::MAX.into()).contains(&seconds), "task timeout", &seconds.to_string(), "0 to 2147483647 seconds")?;
+    for (field, seconds) in
+        [("task timeout", changes.task_timeout_seconds), ("stall timeout", changes.stall_timeout_seconds)]
+    {
+        let seconds = seconds.unwrap_or_default();
+        require((0..=i32::MAX.into()).contains(&seconds), field, &seconds.to_string(), "0 to 2147483647 seconds")?;
+    }
     let resource = &changes.gpu_resource;
     require(resource.is_empty() || resource.contains('/'), "GPU resource", resource, "a name such as amd.com/gpu")?;
     require(names::label_value(&changes.queue).is_empty(), "queue", &changes.queue, "the name of a LocalQueue")?;
@@ -201,7 +249,7 @@ fn validate(changes: &JobChanges) -> Result<(), Error> {
     if !resource.is_empty() && changes.gpus.is_none() {
         return Err(Error::Unused("the GPU resource", "a number of GPUs"));
     }
-    if !changes.container.is_empty() && !changes_container(changes) {
+    if !changes.container.is_empty() && !changes_container(changes) && max_memory.is_empty() {
         return Err(Error::Unused("the container", "a change to it"));
     }
     Ok(())
@@ -218,7 +266,8 @@ fn select(template: &PodTemplateSpec, changes: &JobChanges, failures: &[JobFailu
         let counted = failures.iter().filter(|it| !it.ignored && reason.is_none_or(|reason| it.reason == reason));
         counted.map(|it| it.container.as_str()).filter(|name| all.contains(name)).collect::<BTreeSet<&str>>()
     };
-    let out_of_memory = Some(failed(Some("OOMKilled"))).filter(|names| !names.is_empty() && !changes.memory.is_empty());
+    let adds_memory = !changes.memory.is_empty() || !changes.max_memory.is_empty();
+    let out_of_memory = Some(failed(Some("OOMKilled"))).filter(|names| !names.is_empty() && adds_memory);
     let failed = Vec::from_iter(out_of_memory.unwrap_or_else(|| failed(None)));
     let annotated = template.metadata.as_ref().and_then(|meta| meta.annotations.get(DEFAULT_CONTAINER));
     let default = annotated.map(String::as_str).filter(|name| all.contains(name)).or(all.first().copied());
@@ -241,11 +290,12 @@ fn amounts(changes: &JobChanges) -> impl Iterator<Item = (&'static str, Quantity
     stated.into_iter().filter_map(|(name, text)| Some((name, Quantity::parse(text).ok()?)))
 }
 
-/// Changes one container, and what depends on it. Returns the entries for `status.changes`.
+/// Changes one container, and what depends on it. Returns the entries for `status.changes`. `has_sizes`: the Job has `memoryRetry`.
 fn change_template(
     template: &mut PodTemplateSpec,
     changes: &JobChanges,
     failures: &[JobFailure],
+    has_sizes: bool,
 ) -> Result<Vec<String>, Error> {
     let name = select(template, changes, failures)?;
     let (has_defaults, mut columns) =
@@ -263,7 +313,8 @@ fn change_template(
         return Err(Error::Value { field: "--env variable", value: meta::cut(column, 64).to_owned(), expected });
     }
     let size = container.env.iter().map(|it| &it.name).find(|name| *name == defaults::COMPLETIONS);
-    let expanded = Vec::from_iter(columns.iter().chain(size).cloned());
+    let mut expanded = Vec::from_iter(columns.iter().chain(size).cloned());
+    expanded.extend(has_sizes.then(|| job_memory::VARIABLE.to_owned()));
     let entries = change_container(container, changes, &expanded)?;
     if has_defaults && !changes.cpu.is_empty() {
         defaults::add_threads(container, &columns);
@@ -271,7 +322,7 @@ fn change_template(
     if has_defaults && (!changes.memory.is_empty() || changes.gpus.is_some()) {
         defaults::update_shm(pod);
     }
-    change_pod_resources(pod, changes);
+    change_pod_resources(pod, amounts(changes));
     Ok(entries.into_iter().map(|entry| format!("{prefix}{entry}")).collect())
 }
 
@@ -283,9 +334,7 @@ fn change_container(
 ) -> Result<Vec<String>, Error> {
     let mut entries = Vec::new();
     for (name, amount) in amounts(changes) {
-        let own = container.resources.get_or_insert_default();
-        own.requests.insert(name.to_owned(), amount.into());
-        own.limits.insert(name.to_owned(), amount.into());
+        set_amount(container, name, amount);
         entries.push(format!("{name}={amount}"));
     }
     if let Some(count) = changes.gpus {
@@ -324,11 +373,25 @@ fn change_container(
     Ok(entries)
 }
 
+/// Sets the memory request and limit of a main container, as `job retry --memory` does.
+pub(super) fn set_memory(pod: &mut PodSpec, name: &str, memory: Quantity) {
+    for container in pod.containers.iter_mut().filter(|container| container.name == name) {
+        set_amount(container, "memory", memory);
+    }
+    change_pod_resources(pod, [("memory", memory)].into_iter());
+}
+
+fn set_amount(container: &mut Container, resource: &str, amount: Quantity) {
+    let own = container.resources.get_or_insert_default();
+    own.requests.insert(resource.to_owned(), amount.into());
+    own.limits.insert(resource.to_owned(), amount.into());
+}
+
 /// Pod-level amounts, where stated, follow those of a single container. With several, they grow as far as needed.
-fn change_pod_resources(pod: &mut PodSpec, changes: &JobChanges) {
+fn change_pod_resources(pod: &mut PodSpec, amounts: impl Iterator<Item = (&'static str, Quantity)>) {
     let Some(mut whole) = pod.resources.take() else { return };
     let (requested, is_single) = (resources::pod_requests(pod), containers(pod).count() == 1);
-    for (name, amount) in amounts(changes) {
+    for (name, amount) in amounts {
         let needed = requested.get(name).copied().filter(|_| !is_single).unwrap_or(amount);
         for stated in [&mut whole.requests, &mut whole.limits].into_iter().filter_map(|list| list.get_mut(name)) {
             if is_single || Quantity::try_from(&*stated).is_ok_and(|stated| stated < needed) {
@@ -340,7 +403,7 @@ fn change_pod_resources(pod: &mut PodSpec, changes: &JobChanges) {
 }
 
 /// As `--timeout` takes it.
-fn duration(seconds: i64) -> String {
+pub(crate) fn duration(seconds: i64) -> String {
     let parts = [(seconds / 3_600, 'h'), (seconds / 60 % 60, 'm'), (seconds % 60, 's')];
     let parts: Vec<String> = parts.iter().filter(|(n, _)| *n > 0).map(|(n, unit)| format!("{n}{unit}")).collect();
     if parts.is_empty() { "none".to_owned() } else { parts.concat() }

@@ -54,6 +54,8 @@ const LARGE: usize = 4 << 10;
 /// Bytes of `status.waiting`, `status.failures` and `status.incidents` together. The first two always fit.
 const CAUSES: usize = 8 << 10;
 const NAME_MAX: usize = 253;
+/// Bytes of the indexes of one memory size. Without them, a retry from the record starts these tasks small.
+const SIZE_INDEXES_MAX: usize = 64;
 
 /// `None` while the Job has not finished.
 pub fn result(job: &Job) -> Option<&'static str> {
@@ -245,7 +247,10 @@ fn reduce_status(status: &JobStatus, deleted: &JobCondition, cut: &mut Vec<&'sta
     let waiting =
         prefix(if is_late { status.waiting.as_slice() } else { &[] }, SMALL + cause::BYTES_MAX, "status.waiting", cut)
             .pop();
-    let room = CAUSES - waiting.as_ref().map_or(0, entry_len);
+    let mut memory_sizes = status.memory_sizes.clone();
+    memory_sizes.iter_mut().filter(|size| size.indexes.len() > SIZE_INDEXES_MAX).for_each(|size| size.indexes.clear());
+    let memory_sizes = prefix(&memory_sizes, SMALL, "status.memorySizes", cut);
+    let room = CAUSES - waiting.as_ref().map_or(0, entry_len) - memory_sizes.iter().map(entry_len).sum::<usize>();
     let failures = prefix(&status.failures, room, "status.failures", cut);
     JobStatus {
         conditions: conditions.map(|condition| reduce_condition(condition, cut)).collect(),
@@ -277,6 +282,7 @@ fn reduce_status(status: &JobStatus, deleted: &JobCondition, cut: &mut Vec<&'sta
             ..JobQueueStatus::default()
         }),
         waiting,
+        memory_sizes,
         usage: status.usage,
         root_cause: prefix(status.root_cause.as_slice(), SMALL + 256 + verdict::CAUSES_MAX, "status.rootCause", cut)
             .pop(),

@@ -411,6 +411,7 @@ fn retry(job: &Job, name: String, dependencies: Vec<JobDependencyStatus>, start_
         outputs_left_out: if counts { before.outputs_left_out } else { 0 },
         dependencies,
         checkpoints: job.status.as_ref().filter(|_| !start_over).and_then(|status| status.checkpoints.clone()),
+        memory_sizes: job.status.as_ref().filter(|_| !start_over).map(super::memory::inherited).unwrap_or_default(),
         changes: job.status.as_ref().map(|status| status.changes.clone()).unwrap_or_default(),
         conditions: before
             .conditions

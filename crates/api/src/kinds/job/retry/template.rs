@@ -76,6 +76,7 @@ pub fn renew(attempt: &mut Job, cron_job: &CronJob) {
     let (before, after) = (dependency::of(attempt), dependency::of(&current));
     let status = attempt.status.get_or_insert_default();
     status.changes.clear();
+    status.memory_sizes.clear();
     status.dependencies.retain(|known| after.iter().any(|on| on.name == known.name && before.contains(on)));
     let template = cron_run::template_metadata(cron_job);
     let own = attempt.metadata.get_or_insert_default();

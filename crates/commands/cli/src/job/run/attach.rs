@@ -17,6 +17,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::node_warnings::NodeWarnings;
 use super::outcome::{self, Code};
+use super::recoveries::Recoveries;
 use super::streams::Streams;
 use super::{deleted_pod, repeats, terminal, waiting};
 use crate::connection::{Connection, Session};
@@ -48,6 +49,7 @@ pub async fn attach(session: &Session, connection: &Connection, job: &Job, how: 
     }
     show_progress(job);
     let mut warnings = NodeWarnings::new(&session.client, job);
+    let mut recoveries = Recoveries::new(session, job);
     let logs = tokio::select! {
         logs = logs::follow_job(session, job, how.streams == Streams::Separate), if !is_terminal => logs,
         shown = terminal::interact(session, connection, job), if is_terminal => match shown {
@@ -55,12 +57,14 @@ pub async fn attach(session: &Session, connection: &Connection, job: &Job, how: 
             Err(failure) => return give_up(session, job, failure).await,
         },
         never = warnings.follow(), if !is_terminal => match never {},
+        never = recoveries.follow(), if !is_terminal => match never {},
         // The node would retry forever, and run the command at a time when nobody expects it.
         obstacle = waiting::explain(session, job) => {
             let failure = Code::CannotStart.failure(format!("Job {name} cannot start: {obstacle}"));
             return give_up(session, job, failure).await;
         }
     };
+    recoveries.print().await;
     warnings.finish().await;
     conclude(session, job, logs, &detached, how).await.inspect_err(|_| status_line::clear())
 }

@@ -64,7 +64,7 @@ fn cause(job: &Job, run: Option<LogRun>) -> Option<JobFailure> {
 fn rebuild(job: &Job, cause: JobFailure) -> Pod {
     let JobFailure { reason, message, causes, exit_code, last_pod, .. } = cause;
     let status = match exit_code {
-        None => PodStatus { reason, message, ..PodStatus::default() },
+        None => PodStatus { reason, message, causes, ..PodStatus::default() },
         Some(exit_code) => {
             let reason = if reason == reason::UNHEALTHY { reason::ERROR.to_owned() } else { reason };
             let ended = ContainerStateTerminated { exit_code, reason, message, causes, ..Default::default() };

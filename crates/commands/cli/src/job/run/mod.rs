@@ -4,6 +4,7 @@ mod attach;
 mod deleted_pod;
 mod node_warnings;
 mod outcome;
+mod recoveries;
 mod repeats;
 mod results;
 mod streams;

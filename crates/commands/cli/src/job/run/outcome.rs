@@ -17,6 +17,9 @@ use crate::job::command::pod_spec;
 use crate::job::progress::Progress;
 use crate::workload::delivery::warn;
 
+/// As after SIGKILL.
+const OUT_OF_MEMORY: u8 = 137;
+
 /// The exit codes that are not the command's own. 124 to 127 mean the same as for timeout(1) and `docker run`.
 #[derive(Clone, Copy, Debug)]
 pub enum Code {
@@ -62,16 +65,14 @@ pub fn of_failed(job: &Job, pods: &[Pod], row: Option<&Row>) -> Failure {
     }
     let failed_indexes = status.failed_indexes.unwrap_or_default();
     let (index, attempts) = (deciding_index(job), attempts(job, pods));
-    let lead = api::why::failure::causes(job).next().filter(|it| it.reason == api::requeue::LIMIT_EXCEEDED);
-    let by_nodes = lead.map(api::why::describe).unwrap_or_default();
-    let (code, cause) = match attempts.iter().max_by_key(|pod| pod.created_at()) {
-        _ if !by_nodes.is_empty() => (Code::Other as u8, by_nodes),
-        Some(pod) => of_pod(pod),
+    let (code, cause) = match (without_pod(job), attempts.iter().max_by_key(|pod| pod.created_at())) {
+        (Some(outcome), _) => outcome,
+        (None, Some(pod)) => of_pod(pod, spec.memory_retry.is_some()),
         // With IndexComplete, an index fails without a Pod when it has failed in the dependency.
-        None if !status.dependencies.is_empty() && status.failed == 0 => {
+        (None, None) if !status.dependencies.is_empty() && status.failed == 0 => {
             (Code::DependencyFailed as u8, "it failed in a dependency".to_owned())
         }
-        None => {
+        (None, None) => {
             let recorded = status.failures.iter().max_by_key(|failure| api::time::opt(&failure.last_time));
             // With this policy the controller deletes the Pod after its last restart.
             let restarts = pod_spec(job).is_some_and(|pod| pod.restart_policy == "OnFailure");
@@ -89,6 +90,15 @@ pub fn of_failed(job: &Job, pods: &[Pod], row: Option<&Row>) -> Failure {
     let unexplained = pod_spec(job).filter(|_| api::why::failure::rootless_hints(job).next().is_none());
     let hint = unexplained.and_then(|pod| command_hint(pod, code)).map(|hint| format!("; {hint}")).unwrap_or_default();
     Failure::Exit(code, format!("Job {name} failed: {scope}{cause}{tries}{hint}"))
+}
+
+/// The code and cause of a failure that the Job's last Pod does not show.
+fn without_pod(job: &Job) -> Option<(u8, String)> {
+    let lead = api::why::failure::causes(job).next()?;
+    if lead.reason == api::requeue::LIMIT_EXCEEDED {
+        return Some((Code::Other as u8, api::why::describe(lead)));
+    }
+    lead.diagnosis().has(CauseType::MemoryUnavailable).then(|| (OUT_OF_MEMORY, api::why::describe(lead)))
 }
 
 /// The lowest failed index.
@@ -139,8 +149,8 @@ pub fn container_state(pod: &Pod) -> Option<&ContainerState> {
     pod.status.as_ref()?.container_statuses.first()?.state.as_ref()
 }
 
-/// Why a Pod failed. The code is never 0.
-fn of_pod(pod: &Pod) -> (u8, String) {
+/// Why a Pod failed. The code is never 0. `can_grow`: its Job has `memoryRetry`.
+fn of_pod(pod: &Pod, can_grow: bool) -> (u8, String) {
     let status = pod.status.clone().unwrap_or_default();
     // The Pods of a CronJob can have several containers.
     let containers = status.container_statuses.iter().chain(status.init_container_statuses.iter().rev());
@@ -148,6 +158,11 @@ fn of_pod(pod: &Pod) -> (u8, String) {
     if status.reason == api::why::reason::RUN_DEADLINE_EXCEEDED {
         let seconds = pod.spec.as_ref().and_then(|spec| spec.run_deadline_seconds).unwrap_or_default();
         return (Code::Timeout as u8, format!("the command timed out after {seconds}s (--task-timeout)"));
+    }
+    if status.reason == api::why::reason::STALLED {
+        let is_buffered = status.diagnosis().has(CauseType::NoOutput);
+        let hint = if is_buffered { "; if it buffers its output, make it flush" } else { "" };
+        return (Code::Timeout as u8, format!("the command {} (--stall-timeout){hint}", status.message));
     }
     // The node has rejected or evicted the Pod, so an exit code is not the command's own result.
     if !status.reason.is_empty() {
@@ -163,7 +178,10 @@ fn of_pod(pod: &Pod) -> (u8, String) {
     };
     match ended.reason.as_str() {
         "StartError" => (start_error(&ended.diagnosis()) as u8, ended.message.clone()),
-        "OOMKilled" => (137, "the command ran out of memory (OOMKilled); raise --memory".to_owned()),
+        "OOMKilled" => {
+            let advice = if can_grow { "raise --max-memory" } else { "raise --memory, or add --max-memory" };
+            (OUT_OF_MEMORY, format!("the command ran out of memory (OOMKilled); {advice}"))
+        }
         "Error" if (129..=192).contains(&code) => {
             let name = api::why::signal_name(code.into()).map(|name| format!(" ({name})")).unwrap_or_default();
             (code, format!("the command exited with code {code}, which usually means signal {}{name}", code - 128))
@@ -201,7 +219,7 @@ mod tests {
             let container = json!({"state": {"terminated": {"reason": reason, "exitCode": exit_code}}});
             let pod = json!({"status": {"reason": pod_reason, "containerStatuses": [container]}});
             let pod = proto::json::decode::<Pod>(pod.to_string().as_bytes()).unwrap().value;
-            assert_eq!(of_pod(&pod).0, expected, "{pod_reason} {reason} {exit_code}");
+            assert_eq!(of_pod(&pod, false).0, expected, "{pod_reason} {reason} {exit_code}");
         }
     }
 }

@@ -22,7 +22,7 @@ pub struct StreamArgs {
     #[arg(short = 'i', long, alias = "interactive", help_heading = heading::STREAMS)]
     stdin: bool,
     /// With -i: connect the command to your terminal, as for a shell
-    #[arg(short, long, requires = "stdin", conflicts_with_all = ["retries", "requeue", "detach", "separate_streams"])]
+    #[arg(short, long, requires = "stdin", conflicts_with_all = ["retries", "requeue", "max_memory", "detach", "separate_streams"])]
     #[arg(conflicts_with_all = ["array", "each", "each-line", "each-row"], help_heading = heading::STREAMS)]
     tty: bool,
     /// Print the command's stderr on stderr, and its stdout unchanged [default: both on stdout, line by line]

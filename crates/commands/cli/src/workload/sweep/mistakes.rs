@@ -25,6 +25,11 @@ pub fn references(text: &str) -> impl Iterator<Item = (&str, Syntax)> {
     all.filter(|(name, _)| is_name(name))
 }
 
+/// Whether Raftsman can set this variable.
+fn is_provided(name: &str) -> bool {
+    is_built_in(name) || name == api::job_memory::VARIABLE
+}
+
 /// A variable that the command reads, although neither it nor the Job seems to set it.
 pub fn undefined<'a>(command: &'a [String], defined: &[String]) -> Option<&'a str> {
     let names = || command.iter().flat_map(|word| references(word));
@@ -37,7 +42,7 @@ pub fn undefined<'a>(command: &'a [String], defined: &[String]) -> Option<&'a st
     };
     // In a script, `$(date)` is a command.
     let variables = names().filter(|(_, syntax)| matches!(syntax, Syntax::Shell) || script.is_empty());
-    let is_set = |name: &str| defined.iter().any(|it| it == name) || RESERVED.contains(&name) || is_built_in(name);
+    let is_set = |name: &str| defined.iter().any(|it| it == name) || RESERVED.contains(&name) || is_provided(name);
     variables.map(|(name, _)| name).find(|name| !is_set(name) && !is_local(name))
 }
 
@@ -47,7 +52,7 @@ pub fn find(sweep: &Sweep, command: &[String], variables: &[&str]) -> BTreeSet<S
     let (columns, mut warnings) = (sweep.columns(), BTreeSet::new());
     for word in command.iter().map(String::as_str).chain(variables.iter().copied()) {
         let is_script = Some(word) == script;
-        for (name, syntax) in references(word).filter(|(name, _)| !is_built_in(name)) {
+        for (name, syntax) in references(word).filter(|(name, _)| !is_provided(name)) {
             let is_column = columns.iter().any(|column| column == name);
             let is_miscased = !is_column && columns.iter().any(|column| column.eq_ignore_ascii_case(name));
             // Such as `$(date)`.

@@ -70,6 +70,10 @@ pub(crate) struct Changes {
     avoid_nodes: Vec<String>,
     #[cfg_attr(test, ts(skip))]
     queue: String,
+    #[cfg_attr(test, ts(skip))]
+    max_memory: String,
+    #[cfg_attr(test, ts(skip))]
+    stall_timeout_seconds: Option<i64>,
 }
 
 impl From<Changes> for JobChanges {
@@ -88,6 +92,8 @@ impl From<Changes> for JobChanges {
             uploads,
             avoid_nodes,
             queue,
+            max_memory,
+            stall_timeout_seconds,
         } = changes;
         JobChanges {
             container,
@@ -103,6 +109,8 @@ impl From<Changes> for JobChanges {
             uploads,
             avoid_nodes,
             queue,
+            max_memory,
+            stall_timeout_seconds,
         }
     }
 }

@@ -70,7 +70,7 @@ fn in_namespace<K: Kind>(request: &Request<'_>, resource: &Resource) -> Vec<K> {
 }
 
 /// How many Pods of a Job, or of a CronJob's runs, must start together.
-fn pods_together(object: &dyn Object) -> usize {
+pub(super) fn pods_together(object: &dyn Object) -> usize {
     let of_runs = || object.downcast_ref::<CronJob>()?.spec.as_ref()?.job_template.as_ref()?.spec.as_ref();
     let spec = object.downcast_ref::<Job>().map_or_else(of_runs, |job| job.spec.as_ref());
     let size = spec.and_then(|spec| Some(job_gang::min_count(spec)?.min(spec.completions.unwrap_or(i32::MAX))));
@@ -78,7 +78,7 @@ fn pods_together(object: &dyn Object) -> usize {
 }
 
 /// Why so many Pods of this template would be rejected even in an empty namespace.
-fn never_fits(request: &Request<'_>, template: &PodSpec, pods: usize) -> Option<String> {
+pub(super) fn never_fits(request: &Request<'_>, template: &PodSpec, pods: usize) -> Option<String> {
     let (ranges, quotas) =
         (in_namespace::<LimitRange>(request, &RANGES), in_namespace::<ResourceQuota>(request, &QUOTAS));
     if ranges.is_empty() && quotas.is_empty() {

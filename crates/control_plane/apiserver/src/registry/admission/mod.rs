@@ -18,6 +18,7 @@ mod escalation;
 mod files;
 mod limit_ranger;
 mod loopback_endpoints;
+mod memory_retry;
 mod namespace_lifecycle;
 mod network_policy;
 mod node_restriction;
@@ -59,6 +60,7 @@ const CHAIN: &[&dyn Plugin] = &[
     &cluster_ip::ClusterIp,
     &loopback_endpoints::LoopbackEndpoints,
     &queue::Queue,
+    &memory_retry::MemoryRetry,
     &requirements::Requirements,
     &capacity::Capacity,
 ];

@@ -1,5 +1,6 @@
 //! The LimitRanges and ResourceQuotas of a namespace, as far as a forecast needs them.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use api::limit_range;
@@ -29,8 +30,7 @@ impl Policies {
 
     /// The workload of `job`, with what its Pods use of the ResourceQuotas.
     pub fn counted(&self, mut workload: Workload, job: &Job) -> Workload {
-        let template = job.spec.as_ref().and_then(|spec| spec.template.as_ref()?.spec.as_ref());
-        if let Some(mut pod) = template.filter(|_| !self.quotas.is_empty()).cloned() {
+        if let Some(mut pod) = api::job_demand::pod_spec(job).filter(|_| !self.quotas.is_empty()).map(Cow::into_owned) {
             limit_range::apply(&self.limit_ranges, &mut pod);
             let classes = Classes {
                 named: self.priority_classes.iter().find(|class| class.name() == pod.priority_class_name),

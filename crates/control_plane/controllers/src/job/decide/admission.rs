@@ -243,6 +243,10 @@ fn grow(turn: &mut Turn<'_>, pods: &Pods<'_>, work: &mut Work) {
     let wanted = if admission.min_count > 0 { work.runnable } else { work.runnable.min(granted) };
     if wanted <= count(pods.active.len()) || !has_outgrown(turn, admission) {
         queue(turn).admission.iter_mut().for_each(|admission| admission.count = granted);
+    } else if let Some(resized) = turn.resized.as_ref().filter(|_| admission.min_count == 0) {
+        // Its Pods may wait for each other, so they restart together.
+        let why = format!("A Pod ran out of memory, and the Job asks again with {} for each", resized.memory);
+        evict(turn, REQUESTS_CHANGED, &why.into());
     } else if job_gang::min_count(turn.spec).is_some() {
         evict(turn, REQUESTS_CHANGED, &"New Pods would request more than the Job was admitted with".into());
     } else {

@@ -27,7 +27,13 @@ use crate::cache::pod_view::{Phase, PodView};
 const PEER_SECONDS: i64 = 60;
 
 pub(super) fn record(turn: &mut Turn<'_>, pods: &Pods<'_>) {
-    for ended in pods.ended.iter().filter(|ended| ended.failure().is_some() && may_be_nodes_fault(ended.pod)) {
+    // All ranks of a gang stall together, which says nothing about any of their nodes.
+    let is_gang = job_gang::min_count(turn.spec).is_some();
+    let is_telling = |pod: &PodView| {
+        let is_stalled = pod.failure.as_ref().is_some_and(|failure| failure.cause.reason == reason::STALLED);
+        may_be_nodes_fault(pod) && !(is_gang && (is_stalled || pod.is_stopped_as_stalled))
+    };
+    for ended in pods.ended.iter().filter(|ended| ended.failure().is_some() && is_telling(ended.pod)) {
         if let Some(at) = ended.at().filter(|at| !follows_peer(turn, ended.pod, *at)) {
             record_failure(turn, ended.pod, at);
         }

@@ -216,6 +216,7 @@ pub(super) fn is_displaced(pod: &PodView, spec: &JobSpec, is_queued: bool) -> bo
     // A Pod that its node rejects would be replaced in a loop, without a back-off.
     let resumes = outlives_disruptions(spec) && (pod.started.is_some() || pod.deletion.is_some());
     pod.is_requeued
+        || pod.is_outgrown
         || is_turned_away(pod)
         || (pod.disruption.is_some() && (is_queued || resumes))
         || (pod.preempted && (resumes || job_gang::min_count(spec).is_some()))

@@ -9,6 +9,7 @@
 //! A node that has failed gives neither, and its Pod is eventually requeued.
 //!
 //! A rank may also have failed because its peer hangs on a broken device. So after a failure, the ping asks for a health check too.
+//! And its peer may have been OOM-killed, which the answer shows. So a gang with `memoryRetry` pings even if it does not requeue.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
@@ -70,11 +71,13 @@ pub(super) fn revision(resource_version: &str) -> u64 {
 /// Defers what a node's failure may have caused. If this writes Pods, the reconcile must end.
 pub(super) fn await_nodes(turn: &mut Turn<'_>, pods: &mut Pods<'_>) {
     let (snapshot, spec) = (turn.snapshot, turn.spec);
-    if requeue::limit(snapshot).is_none() {
+    let is_gang = job_gang::is_preempted_whole(spec);
+    let requeues = requeue::limit(snapshot).is_some();
+    let grows = is_gang && spec.memory_retry.is_some() && super::decided_end(&snapshot.job).is_none();
+    if !requeues && !grows {
         return;
     }
-    let is_gang = job_gang::is_preempted_whole(spec);
-    let deadline = job_demand::deadline_with(&snapshot.job, &turn.status).filter(|at| *at <= snapshot.now);
+    let deadline = job_demand::deadline_with(&snapshot.job, &turn.status).filter(|at| requeues && *at <= snapshot.now);
     // A silent node may never be given up. A gang is stopped below, but other Pods must not run without a limit.
     if !is_gang
         && deadline.is_some_and(|at| snapshot.now - at >= requeue::LOSS_WITHIN)
@@ -96,7 +99,9 @@ pub(super) fn await_nodes(turn: &mut Turn<'_>, pods: &mut Pods<'_>) {
         }
         return;
     }
-    requeue::excuse_wait(turn, pods);
+    if requeues {
+        requeue::excuse_wait(turn, pods);
+    }
     if !is_gang && job_demand::deadline_with(&snapshot.job, &turn.status).is_some() {
         // Their nodes may have failed already, which must restart the time limits.
         pods.defer_disrupted();

@@ -55,6 +55,8 @@ mod index_failures;
 mod interruptions;
 mod ledger;
 mod liveness;
+mod memory;
+mod memory_bounds;
 mod placement;
 mod policy;
 mod relocation;
@@ -63,6 +65,7 @@ mod room;
 mod root_cause;
 mod scale;
 mod shared;
+mod silent_gang;
 mod skipped;
 mod slots;
 mod storing;
@@ -93,6 +96,8 @@ mod interruption_tests;
 #[cfg(test)]
 mod late_report_tests;
 #[cfg(test)]
+mod memory_tests;
+#[cfg(test)]
 mod property_tests;
 #[cfg(test)]
 mod queue_tests;
@@ -104,6 +109,8 @@ mod repair_tests;
 mod requeue_tests;
 #[cfg(test)]
 mod result_tests;
+#[cfg(test)]
+mod silent_gang_tests;
 #[cfg(test)]
 mod storing_tests;
 #[cfg(test)]
@@ -208,6 +215,7 @@ pub fn decide(snapshot: &Snapshot, is_taken: &dyn Fn(&str) -> bool) -> Decision 
     let no_spec = JobSpec::default();
     let spec = job.spec.as_ref().unwrap_or(&no_spec);
     let snapshot = &*requeue::attribute(snapshot, spec);
+    let snapshot = &*memory::attribute(snapshot, spec);
     let mut turn = Turn::new(snapshot, spec);
     if let Some(manager) = other_manager(spec) {
         // Our own finalizer is ours to take off, whoever runs the Job.
@@ -232,7 +240,14 @@ pub fn decide(snapshot: &Snapshot, is_taken: &dyn Fn(&str) -> bool) -> Decision 
     if belong::settle(&mut turn) {
         return turn.plan("adopting or releasing Pods");
     }
-    for step in [liveness::await_nodes, continuation::advance, gang_restart::continue_together, relocation::request] {
+    memory::record(&mut turn);
+    for step in [
+        silent_gang::stop,
+        liveness::await_nodes,
+        continuation::advance,
+        gang_restart::continue_together,
+        relocation::request,
+    ] {
         step(&mut turn, &mut pods);
         if turn.has_writes() {
             turn.more();
@@ -256,6 +271,10 @@ fn run(mut turn: Turn<'_>, mut pods: Pods<'_>, is_taken: &dyn Fn(&str) -> bool) 
     let mut all = turn.counted.clone();
     pods.ended.iter().for_each(|ended| all.add(ended));
     let decided = decided_end(&snapshot.job);
+    if decided.is_none() {
+        memory_bounds::give_up(&mut turn, &mut all);
+    }
+    memory::await_turn(&mut turn, &mut gate, &all);
     let end = decided.or_else(|| judge_end(&mut turn, &gate, &pods, &all));
     let mut state = match end {
         Some(end) => end,
@@ -352,6 +371,7 @@ fn judge_end(turn: &mut Turn<'_>, gate: &Gate, pods: &Pods<'_>, all: &Ledger) ->
         has_lost_workers: job_demand::has_lost_workers(&turn.status),
         run_limit: run_deadline(turn).zip(run_seconds),
         execution_deadline: job_demand::execution_deadline(job, &turn.status).filter(|_| is_running),
+        lacks_memory: turn.lacks_memory.as_ref(),
         gate,
         pods,
         all,

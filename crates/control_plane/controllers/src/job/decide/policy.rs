@@ -22,6 +22,11 @@ pub(super) fn failure(spec: &JobSpec, pod: &PodView) -> Failure {
     }
 }
 
+/// Whether any rule matches this failed Pod.
+pub(super) fn covers(spec: &JobSpec, pod: &PodView) -> bool {
+    spec.pod_failure_policy.iter().flat_map(|policy| &policy.rules).any(|rule| matches(rule, pod).is_some())
+}
+
 /// Whether a rule on the condition `DisruptionTarget` matches the Pod.
 pub(super) fn covers_disruption(spec: &JobSpec, pod: &PodView) -> bool {
     let rules = spec.pod_failure_policy.iter().flat_map(|policy| &policy.rules);

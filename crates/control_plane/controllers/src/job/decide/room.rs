@@ -8,7 +8,7 @@ use std::time::Duration;
 use api::cause::{CauseType, Diagnosis};
 use api::job_demand;
 use api::kind::Kind;
-use api::proto::core_v1::{Pod, PodSpec, ResourceQuota};
+use api::proto::core_v1::{LimitRange, Pod, PodSpec, ResourceQuota};
 use api::quantity::Quantity;
 use api::quota::{self, Shortage};
 use api::why::reason::FAILED_CREATE;
@@ -26,6 +26,7 @@ pub struct Limits {
     pub defaulted: Option<PodSpec>,
     /// Why a LimitRange rejects that spec.
     pub violation: Option<String>,
+    pub ranges: Vec<Arc<LimitRange>>,
     pub quotas: Vec<Arc<ResourceQuota>>,
     /// The names of those whose usage here includes room that is kept for queued Jobs.
     pub with_kept_room: Vec<String>,
@@ -55,8 +56,13 @@ impl Obstacle {
     }
 }
 
-/// The spec of the Job's Pods, as far as their resources are concerned.
-pub(super) fn pod_spec<'a>(turn: &Turn<'a>) -> Option<&'a PodSpec> {
+/// The spec of the Job's next Pods, as far as their resources are concerned.
+pub(super) fn pod_spec<'t>(turn: &'t Turn<'_>) -> Option<&'t PodSpec> {
+    turn.resized.as_ref().map(|resized| &resized.spec).or_else(|| template_spec(turn))
+}
+
+/// The same at the size that the template states.
+pub(super) fn template_spec<'a>(turn: &Turn<'a>) -> Option<&'a PodSpec> {
     let (snapshot, spec) = (turn.snapshot, turn.spec);
     snapshot.limits.defaulted.as_ref().or_else(|| spec.template.as_ref()?.spec.as_ref())
 }

@@ -12,7 +12,7 @@ use api::{dependency, meta};
 use super::fate::{Ended, Pods};
 use super::ledger::Ledger;
 use super::turn::Turn;
-use super::{avoid, backoff, failures, gang_restart, interruptions, placement, room, waiting};
+use super::{avoid, backoff, failures, gang_restart, interruptions, memory, placement, room, waiting};
 use crate::cache::pod_view::{Failures, PodView};
 use crate::job::{inputs, outputs, template};
 use crate::runtime::plan::Write;
@@ -108,6 +108,7 @@ pub(super) fn create(
     }
     let mut due: Vec<Option<i32>> = due.into_iter().map(|(index, _)| index).collect();
     due.retain(|index| index.and_then(|it| predecessors.get(&it)).is_none_or(|before| turn.may_write(before.pod)));
+    memory::keep_one_size(turn, &mut due);
     let allowed = turn.array.map_or(usize::MAX, |budget| budget.allowed);
     if let Some(shortage) = room::shortage(turn, due.len()) {
         due.truncate(shortage.fit);
@@ -146,6 +147,7 @@ fn create_due(
         let base = template::name_base(job, *index);
         let name = free_name(base, &mut random, |name| names.contains(name) || is_taken(name));
         let mut pod = template::pod(job, name.clone(), *index, failures);
+        memory::stamp(turn, pod.spec.get_or_insert_default());
         outputs::give(&mut pod, &dependencies, &turn.status.dependencies, *index);
         inputs::mount(pod.spec.get_or_insert_default(), &dependencies, &turn.status.dependencies, *index);
         api::checkpoint::stamp(pod.spec.get_or_insert_default(), turn.status.checkpoints.as_ref());

@@ -21,6 +21,7 @@ use super::array::Budget;
 use super::fate::{Ended, Outcome, Pods};
 use super::index_failures::{self, IndexFailures};
 use super::ledger::Ledger;
+use super::memory::Resized;
 use super::{Decision, Needs, Snapshot, continuation, failures, gang, interruptions, requeue};
 use crate::cache::pod_view::{JOB_TRACKING, Phase, PodView};
 use crate::job::outputs;
@@ -48,6 +49,10 @@ pub(super) struct Turn<'a> {
     pub array: Option<Budget>,
     /// Why the Pods that this turn releases uncounted were interrupted, if not by an eviction or their own disruption.
     pub occasion: Option<JobInterruption>,
+    /// Set if new Pods get more memory than the template states.
+    pub resized: Option<Resized>,
+    /// Why the Job fails because a task cannot get its size.
+    pub lacks_memory: Option<Diagnosis>,
     /// Pods that run were released; the next look deletes them.
     strays: bool,
     finalizers: Vec<String>,
@@ -71,6 +76,8 @@ impl<'a> Turn<'a> {
             continues_gang: false,
             array: None,
             occasion: None,
+            resized: None,
+            lacks_memory: None,
             strays: false,
             finalizers: snapshot.job.meta().finalizers.clone(),
             plan: Plan::default(),

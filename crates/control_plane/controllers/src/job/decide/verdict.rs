@@ -38,6 +38,8 @@ pub(super) struct Facts<'a> {
     pub execution_deadline: Option<Instant>,
     /// Deadlines and container restarts do not fail it yet.
     pub defers_limits: bool,
+    /// A task needs a size that is not available, and cannot fail alone.
+    pub lacks_memory: Option<&'a Diagnosis>,
     pub gate: &'a Gate,
     pub pods: &'a Pods<'a>,
     /// With all Pods that have ended.
@@ -55,7 +57,7 @@ pub(super) struct End {
 
 type Rule = fn(&Facts<'_>) -> Option<End>;
 
-const RULES: [Rule; 12] = [
+const RULES: [Rule; 13] = [
     withdrawn,
     dependency_failed,
     pod_fails_job,
@@ -68,6 +70,7 @@ const RULES: [Rule; 12] = [
     success_policy,
     only_stranded_indexes,
     completions_reached,
+    lacks_memory,
 ];
 
 pub(super) fn judge(facts: &Facts<'_>) -> Option<End> {
@@ -88,6 +91,10 @@ fn withdrawn(facts: &Facts<'_>) -> Option<End> {
 
 fn dependency_failed(facts: &Facts<'_>) -> Option<End> {
     fails(reason::DEPENDENCY_FAILED, facts.gate.failed.clone()?)
+}
+
+fn lacks_memory(facts: &Facts<'_>) -> Option<End> {
+    fails(reason::OOM_KILLED, facts.lacks_memory?.clone())
 }
 
 fn pod_fails_job(facts: &Facts<'_>) -> Option<End> {

@@ -274,6 +274,7 @@ impl World {
                 pod.object.owners.retain(|owner| !write.remove_owner_uids.contains(&owner.uid));
                 pod.object.owners.extend(write.add_owners);
                 pod.is_asked_to_move |= write.annotations.contains_key(api::relocation::REQUEST);
+                pod.is_stopped_as_stalled |= write.annotations.contains_key(api::stall::STOP_REQUEST);
                 pod.ping = write.annotations.get(api::requeue::PING).map_or(pod.ping, |ping| ping.parse().unwrap());
                 pod.object.resource_version = version;
                 self.sweep(&write.name);

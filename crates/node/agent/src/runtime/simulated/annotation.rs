@@ -13,6 +13,8 @@ use crate::runtime::listing::is_plain;
 
 const ANNOTATION: &str = "raftsman.io/simulate";
 const INDEX_ANNOTATION: &str = "batch.kubernetes.io/job-completion-index";
+/// The run time of a container that hangs.
+const HANG: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// Whether simulated containers depend on this annotation.
 pub fn is_used(key: &str) -> bool {
@@ -43,9 +45,12 @@ pub struct Simulation {
     /// The share of Pods that save nothing new.
     #[serde(default)]
     pub unsaved: u64,
+    /// It prints nothing, and runs until it is stopped.
+    #[serde(default)]
+    pub hang: bool,
     /// With a lower memory limit, the container is OOM-killed.
     needs: Option<u64>,
-    /// `exit`, `reason` and `needs` apply only to these completion indexes.
+    /// `exit`, `reason`, `hang` and `needs` apply only to these completion indexes.
     indexes: Option<Vec<u32>>,
     /// They apply only to this share of runs.
     percent: Option<u64>,
@@ -62,6 +67,10 @@ impl Simulation {
             || simulation.percent.is_some_and(|percent| hash % 100 >= percent)
         {
             (simulation.exit, simulation.reason, simulation.needs) = (0, None, None);
+            simulation.hang = false;
+        }
+        if simulation.hang {
+            simulation.run = HANG;
         }
         simulation.memory = simulation.needs.or(simulation.memory);
         if let Some(limit) = memory_limit(pod, container).filter(|limit| Some(*limit) < simulation.needs) {
@@ -78,6 +87,7 @@ impl Simulation {
                 ("stop", value) => simulation.stop = parse_with_unit(value, "s").ok()?,
                 ("store", value) => simulation.store = Some(parse_with_unit(value, "s").ok()?),
                 ("stall", value) => simulation.stall = value.parse().ok()?,
+                ("hang", value) => simulation.hang = value.parse().ok()?,
                 ("unsaved", value) => simulation.unsaved = value.parse().ok().filter(|share| *share <= 100)?,
                 ("trap", value) => simulation.trap = Some(value.parse().ok()?),
                 ("exit", value) => simulation.exit = value.parse().ok()?,

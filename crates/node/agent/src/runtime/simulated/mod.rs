@@ -23,6 +23,7 @@ use container::Container;
 use faults::Faults;
 use parking_lot::Mutex;
 use proto::core_v1::Pod;
+use shim::record::OutputActivity;
 use shim::renewal::Renewal;
 use tokio::sync::Notify;
 
@@ -240,6 +241,14 @@ impl Runtime for SimulatedRuntime {
         if let Some(supervisor) = self.find(id) {
             supervisor.advance(&self.lease, Some(grace));
         }
+    }
+
+    fn output_activity(&self, id: &StartId) -> Option<OutputActivity> {
+        let supervisor = self.find(id)?;
+        let container = supervisor.container.lock();
+        let silent_for =
+            if container.simulation.hang { now().saturating_sub(container.started) } else { Duration::ZERO };
+        Some(OutputActivity { silent_for, has_printed: true })
     }
 
     /// Only for recorded runs. It is on disk, so it omits what may hold credentials.

@@ -61,3 +61,14 @@ fn a_continuation_needs_a_new_checkpoint() {
         assert_eq!(story.fails("continued"), !has_saved);
     }
 }
+
+#[test]
+fn a_new_pod_must_not_be_larger_than_its_charge() {
+    for (memory, fails) in [(64, false), (128, true)] {
+        let mut story = Story::new();
+        story.submit("a", Job { charged_memory: 64, ..job("red", 1) });
+        let pod = Pod { job: "a".to_owned(), memory, ..Pod::default() };
+        story.change(|state| drop(state.pods.insert("a-1".into(), Arc::new(pod))));
+        assert_eq!(story.fails("sizes"), fails);
+    }
+}
