@@ -61,7 +61,7 @@ fn a_maximum_that_can_never_be_reached_creates_nothing() {
     let quota = json!({"hard": {"requests.memory": "512Mi"}});
     user.client.create(&json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "q"}, "spec": quota}));
     for (command, expected) in [
-        ("job run --memory 1Gi --max-memory 512Mi", "--max-memory 512Mi is below --memory 1Gi"),
+        ("job run --memory 1Gi --max-memory 512Mi", "must be at least the memory limit of container main (1Gi)"),
         ("job run --max-memory 1Gi", "--memory <QUANTITY>"),
         ("job run -it --memory 64Mi --max-memory 128Mi", "cannot be used with"),
         ("job run --memory 64Mi --max-memory 2Gi", "maximum memory usage per Container is 1Gi"),

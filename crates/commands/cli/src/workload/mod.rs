@@ -20,7 +20,6 @@ pub mod user;
 pub mod values;
 
 use api::indexes::INDEXED;
-use api::quantity::Quantity;
 use exit_code::Failure;
 use proto::batch_v1::JobSpec;
 use serde_json::{Value, json};
@@ -159,7 +158,10 @@ impl WorkloadArgs {
         spec.map_or(Ok(()), |spec| sweep.check(&self.command, spec))?;
         delivery::warn(&mistakes::in_command(&self.command));
         delivery::warn(mistakes::signal_to_shell(&self.template, &self.command).as_slice());
-        self.check_max_memory()?;
+        let variable = api::job_memory::VARIABLE;
+        if self.max_memory.is_none() && self.command.iter().any(|word| word.contains(variable)) {
+            delivery::warn(&[format!("the command uses {variable}, which is set only with --max-memory")]);
+        }
         if let Some((what, since)) = self.newest_feature(sweep)
             && dry_run != DryRun::Client
             && connection.open()?.client.cluster_version().await? < since
@@ -167,20 +169,6 @@ impl WorkloadArgs {
             return Err(Failure::Failed(format!("{what} needs cluster version {since}; upgrade every server")));
         }
         Ok(())
-    }
-
-    fn check_max_memory(&self) -> Result<(), Failure> {
-        let variable = api::job_memory::VARIABLE;
-        if self.max_memory.is_none() && self.command.iter().any(|word| word.contains(variable)) {
-            delivery::warn(&[format!("the command uses {variable}, which is set only with --max-memory")]);
-        }
-        let parse = |flag: &Option<String>| Quantity::parse(flag.as_ref()?).ok();
-        match parse(&self.template.memory).zip(parse(&self.max_memory)) {
-            Some((memory, max)) if max < memory => Err(Failure::Usage(format!(
-                "--max-memory {max} is below --memory {memory}; tasks start with --memory and grow up to --max-memory"
-            ))),
-            _ => Ok(()),
-        }
     }
 
     /// The flag that needs the highest cluster version, and that version. Older servers would drop some fields silently.

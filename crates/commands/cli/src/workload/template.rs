@@ -45,7 +45,7 @@ pub struct TemplateArgs {
     cpu: Option<String>,
     /// Memory to reserve and be limited to, such as 512Mi or 4Gi. /dev/shm can use all of it
     #[arg(long, value_name = "QUANTITY", value_parser = values::memory, help_heading = heading::RESOURCES)]
-    pub(super) memory: Option<String>,
+    memory: Option<String>,
     /// Number of GPUs
     #[arg(long, alias = "gpu", value_name = "N", value_parser = values::gpus, help_heading = heading::RESOURCES)]
     gpus: Option<u16>,
