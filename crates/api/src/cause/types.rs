@@ -210,6 +210,8 @@ types! {
     NoOutput { counts_nodes: false },
     /// Counts the bytes of the next size of `memoryRetry`, which no node or quota allows.
     MemoryUnavailable { counts_nodes: false },
+    /// Names a resource of which the workload requests more than its queue could ever get.
+    QueueQuotaTooSmall { counts_nodes: false },
 }
 
 impl CauseType {

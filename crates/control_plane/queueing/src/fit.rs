@@ -1,8 +1,9 @@
 //! Which flavors of a queue a shape can use, and what it needs of them. This changes only with the configuration.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use api::cause::{CauseType, Diagnosis};
 use api::proto::core_v1::{NodeSelectorTerm, PodSpec};
 use api::proto::kueue_v1beta2::ResourceFlavorSpec;
 use api::queue::QUOTA_CHECK;
@@ -77,6 +78,7 @@ impl Fit {
         let mut least = Vec::new();
         for request in &mut requests {
             let (mut possible, mut excesses) = (Vec::new(), Vec::new());
+            let mut exceeded = BTreeSet::new();
             for flavor in &request.flavors {
                 match request.amounts(*flavor, shape.min_count).find(|(index, amount)| *amount > maximum(*index)) {
                     None => possible.push(*flavor),
@@ -84,13 +86,16 @@ impl Fit {
                         let slot = &layout.quotas[index].0;
                         let (resource, flavor) = (&slot.resource, &slot.flavor);
                         let (amount, maximum) = (quantity(resource, amount), quantity(resource, maximum(index)));
+                        exceeded.insert(resource.to_string());
                         excesses.push(format!("{amount} {resource} requested, at most {maximum} in flavor {flavor}"));
                     }
                 }
             }
             let Some(first) = possible.first() else {
                 let message = format!("the request exceeds the quota of ClusterQueue {queue}: {}", excesses.join("; "));
-                return Err(Notice::new(reason::EXCEEDS_MAX_QUOTA, message));
+                let causes =
+                    exceeded.into_iter().map(|resource| CauseType::QueueQuotaTooSmall.named(resource)).collect();
+                return Err(Notice::new(reason::EXCEEDS_MAX_QUOTA, Diagnosis { message, causes }));
             };
             let amounts = request.amounts(*first, shape.min_count);
             least.extend(amounts.map(|(index, amount)| (layout.quotas[index].0.resource.clone(), amount)));

@@ -32,7 +32,7 @@ use queueing::{REQUEUED, STUCK_AFTER_SECONDS, keeps_room_until, shrinks_from};
 use super::fate::Pods;
 use super::room::{self, Obstacle};
 use super::turn::{Turn, count, exactly};
-use super::{array, failures, interruptions, shared, storing, unstarted, waiting};
+use super::{array, failures, interruptions, memory, shared, storing, unstarted, waiting};
 use crate::directives::Directive;
 
 /// Each retry of a parked Job takes a turn in its queue, so retries are rare.
@@ -241,7 +241,10 @@ fn grow(turn: &mut Turn<'_>, pods: &Pods<'_>, work: &mut Work) {
         _ => admission.count,
     };
     let wanted = if admission.min_count > 0 { work.runnable } else { work.runnable.min(granted) };
-    if wanted <= count(pods.active.len()) || !has_outgrown(turn, admission) {
+    if wanted > 0 && memory::is_overcharged(turn, admission) {
+        // Its larger Pods finish, and then it asks again for the smaller ones.
+        work.runnable = 0;
+    } else if wanted <= count(pods.active.len()) || !has_outgrown(turn, admission) {
         queue(turn).admission.iter_mut().for_each(|admission| admission.count = granted);
     } else if let Some(resized) = turn.resized.as_ref().filter(|_| admission.min_count == 0) {
         // Its Pods may wait for each other, so they restart together.

@@ -131,7 +131,7 @@ pub(super) fn await_nodes(turn: &mut Turn<'_>, pods: &mut Pods<'_>) {
         || symptoms.restarts.is_some()
         || pods.ended.iter().any(|it| is_suspect(it) && it.failure().is_some());
     pods.defer(is_suspect);
-    turn.defers_limits = true;
+    turn.defers_limits |= requeues;
     turn.look_again(LEASE_POLL);
     for pod in &unproven {
         if turn.room() == 0 || !turn.may_write(pod) {

@@ -14,13 +14,14 @@ use std::sync::Arc;
 
 use api::cause::{CauseType, Diagnosed};
 use api::indexes::{Indexes, is_indexed};
-use api::job_memory::{self, Policy};
-use api::proto::batch_v1::JobSpec;
+use api::job_memory::{self, Group, Policy};
+use api::proto::batch_v1::{JobAdmission, JobSpec};
 use api::proto::core_v1::PodSpec;
 use api::quantity::Quantity;
-use api::why::reason::{CONTINUED, OOM_KILLED};
-use api::{job_demand, job_gang};
+use api::why::reason::{CONTINUED, OOM_KILLED, STALLED};
+use api::{job_demand, job_gang, quota, resources};
 
+use super::fate::Pods;
 use super::gate::Gate;
 use super::ledger::Ledger;
 use super::turn::Turn;
@@ -46,8 +47,8 @@ impl Resized {
 
 /// The size with which the Pod's task runs again, if its container was OOM-killed below the maximum.
 fn next_size(policy: Policy<'_>, pod: &PodView) -> Option<Quantity> {
-    // The exit code of the kill may also have asked to continue from a checkpoint.
-    pod.failure.as_ref().filter(|failure| [OOM_KILLED, CONTINUED].contains(&failure.cause.reason.as_str()))?;
+    // The exit code of the kill may also have asked to continue from a checkpoint, and other containers may have hung without this one.
+    pod.failure.as_ref().filter(|failure| [OOM_KILLED, CONTINUED, STALLED].contains(&failure.cause.reason.as_str()))?;
     let mut kills = pod.incidents.iter().filter(|incident| incident.reason == OOM_KILLED);
     let kill = kills.find(|kill| kill.container == policy.container)?;
     policy.after(kill.diagnosis().count(CauseType::MemoryLimit)?)
@@ -94,16 +95,46 @@ fn grows_whole(turn: &Turn<'_>) -> bool {
     !is_indexed(turn.spec) || job_gang::min_count(turn.spec).is_some() || (turn.status.queue.is_some() && !is_array)
 }
 
-/// Sets the size that the Job asks for. In a queue, keeps the tasks of other sizes from starting.
-pub(super) fn await_turn(turn: &mut Turn<'_>, gate: &mut Gate, all: &Ledger) {
+/// Sets the size that the Job asks for. Keeps larger tasks from starting in a queue, and while a ResourceQuota is short.
+pub(super) fn await_turn(turn: &mut Turn<'_>, gate: &mut Gate, pods: &Pods<'_>, all: &Ledger) {
     if turn.status.memory_sizes.is_empty() {
         return;
     }
     let Some(current) = job_demand::current_size(&turn.snapshot.job, &turn.status, &all.settled()) else { return };
     turn.resized = Resized::to(turn, current.memory);
-    if turn.status.queue.is_some() && turn.status.memory_sizes.iter().any(|size| !size.all) {
-        gate.shut = gate.shut.union(&current.indexes.missing(turn.spec.completions.unwrap_or_default()));
+    if turn.status.memory_sizes.iter().all(|size| size.all) {
+        return;
     }
+    let completions = turn.spec.completions.unwrap_or_default();
+    let held_back = if turn.status.queue.is_some() {
+        current.indexes.missing(completions)
+    } else {
+        let running = Indexes::from_iter(pods.active.iter().filter_map(|pod| pod.index));
+        beyond_quota(turn, &all.settled().union(&running).union(&gate.shut).missing(completions))
+    };
+    gate.shut = gate.shut.union(&held_back);
+}
+
+/// Those of the `waiting` indexes for which a ResourceQuota has no room now. They must not take the slots of smaller tasks. The
+/// smallest are not included, so that the Job reports the shortage, and learns of its end.
+fn beyond_quota(turn: &Turn<'_>, waiting: &Indexes) -> Indexes {
+    let quotas = &turn.snapshot.limits.quotas;
+    let Some(policy) = Policy::of(turn.spec).filter(|_| !quotas.is_empty()) else { return Indexes::default() };
+    let has_no_room = |group: &Group| {
+        Resized::to(turn, group.memory).is_some_and(|resized| quota::check_pods(quotas, &resized.spec, 1).is_err())
+    };
+    let larger = policy.groups(&turn.status, waiting).into_iter().skip(1);
+    larger.filter(has_no_room).fold(Indexes::default(), |all, group| all.union(&group.indexes))
+}
+
+/// Whether an array's admission is for larger Pods than it would start now, as when a dependency has opened further tasks.
+pub(super) fn is_overcharged(turn: &Turn<'_>, admission: &JobAdmission) -> bool {
+    let Some(spec) = room::pod_spec(turn).filter(|_| admission.min_count > 0 && !turn.status.memory_sizes.is_empty())
+    else {
+        return false;
+    };
+    let charged = admission.requests.get("memory").and_then(|charged| Quantity::try_from(charged).ok());
+    charged > resources::pod_requests(spec).get("memory").copied()
 }
 
 /// Keeps the `due` Pods that have the size of the first, because a group is checked against the quotas as so many equal Pods. The

@@ -7,7 +7,8 @@ use api::cause::{CauseType, Diagnosed, Diagnosis};
 use api::condition::{self, QUOTA_RESERVED};
 use api::indexes::{Indexes, is_indexed};
 use api::job_memory::{Group, Policy};
-use api::proto::batch_v1::JobFailure;
+use api::proto::batch_v1::{JobCondition, JobFailure};
+use api::proto::core_v1::PodSpec;
 use api::time::{self, to_time};
 use api::why::{failure, reason};
 use api::{job_demand, job_gang, limit_range, quota, text};
@@ -16,7 +17,7 @@ use chrono::TimeDelta;
 use super::ledger::Ledger;
 use super::memory::Resized;
 use super::turn::Turn;
-use super::verdict;
+use super::{room, verdict};
 use crate::cache::pod_view::PodView;
 
 const WAIT: TimeDelta = TimeDelta::minutes(5);
@@ -71,12 +72,30 @@ fn unplaced(turn: &Turn<'_>, all: &Ledger) -> Indexes {
     }
 }
 
-/// Why the API server would reject such Pods even in an empty namespace.
+/// Why the API server would reject such Pods even in an empty namespace. `None` if it would also reject them at the template's
+/// size, as under a quota of zero Pods. They then wait like those of any Job.
 fn rejection(turn: &Turn<'_>, resized: &Resized, group: &Group) -> Option<String> {
     let limits = &turn.snapshot.limits;
-    let together = i64::from(job_gang::min_count(turn.spec).unwrap_or(1)).min(group.indexes.len());
-    let violation = limit_range::check_pod(&limits.ranges, &resized.spec).err().map(|violation| violation.to_string());
-    violation.or_else(|| quota::never_fit(&limits.quotas, &resized.spec, usize::try_from(together).unwrap_or(1)))
+    let gang = job_gang::min_count(turn.spec).map(i64::from);
+    let queued = job_demand::of(&turn.snapshot.job).map(|demand| i64::from(demand.min_count));
+    let tasks = if is_indexed(turn.spec) { group.indexes.len() } else { i64::MAX };
+    let together =
+        usize::try_from(gang.or(queued.filter(|_| is_refused_by_quota(turn))).unwrap_or(1).min(tasks)).unwrap_or(1);
+    let check = |spec: &PodSpec| {
+        let violation = limit_range::check_pod(&limits.ranges, spec).err().map(|violation| violation.to_string());
+        violation.or_else(|| quota::never_fit(&limits.quotas, spec, together))
+    };
+    check(&resized.spec).filter(|_| room::template_spec(turn).and_then(check).is_none())
+}
+
+/// Why the Job's queue does not admit it.
+fn refusal<'t>(turn: &'t Turn<'_>) -> Option<&'t JobCondition> {
+    condition::find(&turn.status.conditions, QUOTA_RESERVED).filter(|reserved| reserved.status == "False")
+}
+
+/// Whether a ResourceQuota is too small for the Pods that the Job's queue would admit together.
+fn is_refused_by_quota(turn: &Turn<'_>) -> bool {
+    refusal(turn).is_some_and(|refusal| refusal.diagnosis().has(CauseType::QuotaTooSmall))
 }
 
 /// Why the scheduler or the queue has no place for such Pods, however long they wait.
@@ -88,19 +107,21 @@ fn lack_of_room(turn: &Turn<'_>, all: &Ledger, group: &Group) -> Option<String> 
     if pending.any(|pod| pod.wait.as_ref().is_some_and(|wait| is_too_large(&wait.why))) {
         return Some(NO_NODE.to_owned());
     }
-    let refusal =
-        condition::find(&turn.status.conditions, QUOTA_RESERVED).filter(|reserved| reserved.status == "False")?;
+    let refusal = refusal(turn)?.diagnosis();
     job_demand::current_size(&turn.snapshot.job, &turn.status, &all.settled())
         .filter(|asked| asked.memory == group.memory)?;
-    if refusal.reason == reason::EXCEEDS_MAX_QUOTA {
-        return Some(refusal.message.clone());
+    if names_memory(&refusal, CauseType::QueueQuotaTooSmall) {
+        return Some(refusal.message);
     }
-    is_too_large(&refusal.diagnosis()).then(|| NO_NODE.to_owned())
+    is_too_large(&refusal).then(|| NO_NODE.to_owned())
 }
 
 fn is_too_large(why: &Diagnosis) -> bool {
-    let mut lacking = why.causes.iter().filter(|cause| cause.r#type == CauseType::Insufficient.word());
-    why.has(CauseType::NeverFits) && lacking.any(|resource| resource.name == "memory")
+    why.has(CauseType::NeverFits) && names_memory(why, CauseType::Insufficient)
+}
+
+fn names_memory(why: &Diagnosis, kind: CauseType) -> bool {
+    why.causes.iter().any(|cause| cause.r#type == kind.word() && cause.name == "memory")
 }
 
 /// Fails the group's indexes, or else the Job. A retry at the smaller size would only be killed again.

@@ -8,10 +8,11 @@ use api::job_state::JobState;
 use api::proto::batch_v1::{JobAdmission, JobFailure};
 use api::quantity::Quantity;
 use api::why::pod::{Failure, Pending};
+use queueing::Notice;
 use serde_json::{Value, json};
 
 use super::interruption_tests::counters;
-use super::queue_tests::{notice, queued};
+use super::queue_tests::queued;
 use super::world::World;
 use crate::cache::pod_view::Phase;
 use crate::directives::Directive;
@@ -265,7 +266,14 @@ fn a_size_above_the_queues_quota_fails_the_job_after_five_minutes() {
     world.run_out_of_memory(1, "1Gi");
     world.report_all(Phase::Succeeded);
     world.settle();
-    world.direct(Directive::Wait(notice("ExceedsMaxQuota")));
+    let exceeds = |resource| {
+        let why = Diagnosis::new("a test", CauseType::QueueQuotaTooSmall.named(resource));
+        Directive::Wait(Arc::new(Notice { reason: "ExceedsMaxQuota", why, hold: None }))
+    };
+    world.direct(exceeds("cpu"));
+    world.settle();
+    world.wait(3600);
+    world.direct(exceeds("memory"));
     world.settle();
     world.wait(299);
     assert_eq!(JobState::of(&world.job), JobState::Waiting);
@@ -290,4 +298,83 @@ fn a_lowered_limit_range_fails_the_task_at_once_and_spares_those_that_run() {
         let expected = if per_index.is_null() { (JobState::Failed, "") } else { (JobState::Running, "1") };
         assert_eq!((JobState::of(&world.job), world.status().failed_indexes()), expected);
     }
+}
+
+#[test]
+fn a_work_queue_replaces_its_killed_worker_even_after_a_success() {
+    let work_queue = spec(|spec| {
+        spec["completionMode"] = json!("NonIndexed");
+        spec["completions"] = Value::Null;
+        spec["parallelism"] = json!(2);
+        spec["backoffLimitPerIndex"] = Value::Null;
+    });
+    for world in [World::of(&work_queue), queued(&work_queue)] {
+        let mut world = started(world);
+        let names = world.created.clone();
+        world.report(&names[0], Phase::Succeeded);
+        world.settle();
+        world.kill_container(&names[1], "main", "1Gi");
+        world.report(&names[1], Phase::Failed);
+        world.admit();
+        assert_eq!((counters(&mut world), world.last_memory()), ((1, 0, 1), "2Gi".to_owned()));
+        world.report_all(Phase::Succeeded);
+        world.settle();
+        assert_eq!(JobState::of(&world.job), JobState::Complete);
+    }
+}
+
+#[test]
+fn a_quota_that_stops_every_pod_only_delays_a_grown_task() {
+    let mut world = started(World::of(&spec(|_| {})));
+    world.pod_quota(0, 0);
+    world.run_out_of_memory(1, "1Gi");
+    world.settle();
+    world.wait(3600);
+    world.limits.quotas.clear();
+    assert_eq!((counters(&mut world), world.last_memory()), ((0, 0, 3), "2Gi".to_owned()));
+}
+
+#[test]
+fn a_grown_task_that_waits_for_a_resource_quota_lets_smaller_ones_pass() {
+    let mut world = started(World::of(&spec(|spec| spec["parallelism"] = json!(1))));
+    let hard = json!({"requests.memory": "4Gi"});
+    let status = json!({"hard": hard, "used": {"requests.memory": "3Gi"}});
+    let quota = json!({"metadata": {"name": "q"}, "spec": {"hard": hard}, "status": status});
+    world.limits.quotas = vec![Arc::new(api::proto::json::decode(quota.to_string().as_bytes()).unwrap().value)];
+    world.run_out_of_memory(0, "1Gi");
+    for index in [1, 2] {
+        world.settle();
+        world.report(&world.pod_of(index), Phase::Succeeded);
+    }
+    assert_eq!((counters(&mut world), world.status().waiting.unwrap().reason), ((2, 0, 0), "FailedCreate".to_owned()));
+    world.limits.quotas.clear();
+    assert_eq!((counters(&mut world), world.last_memory()), ((2, 0, 1), "2Gi".to_owned()));
+}
+
+#[test]
+fn a_queued_array_is_not_charged_the_large_size_for_small_tasks_that_open_later() {
+    let mut world = queued(&spec(|spec| spec["dependsOn"] = json!([{"name": "up", "condition": "IndexComplete"}])));
+    world.job.metadata.as_mut().unwrap().annotations.insert(api::queue::MIN_PARALLELISM.into(), "1".into());
+    world.parent("up", "Running", Some(("0", "", 3)));
+    let mut world = started(world);
+    world.run_out_of_memory(0, "1Gi");
+    world.admit();
+    world.parent("up", "Running", Some(("0-2", "", 3)));
+    world.admit();
+    world.report(&world.pod_of(0), Phase::Succeeded);
+    world.admit();
+    let charged = job_demand::held(&world.job).unwrap().requests["memory"].string.clone();
+    assert_eq!((counters(&mut world), charged), ((1, 0, 2), "1Gi".to_owned()));
+}
+
+#[test]
+fn a_gang_that_waits_for_an_answer_from_a_peer_keeps_its_deadline() {
+    let mut world = started(World::of(&spec(|spec| {
+        as_gang(spec);
+        spec["activeDeadlineSeconds"] = json!(60);
+    })));
+    world.nodes.reasons.insert("n1".into(), "NodeUnreachable");
+    world.report(&world.pod_of(0), Phase::Succeeded);
+    world.wait(60);
+    assert_eq!(JobState::of(&world.job), JobState::Failing);
 }

@@ -274,7 +274,7 @@ fn run(mut turn: Turn<'_>, mut pods: Pods<'_>, is_taken: &dyn Fn(&str) -> bool) 
     if decided.is_none() {
         memory_bounds::give_up(&mut turn, &mut all);
     }
-    memory::await_turn(&mut turn, &mut gate, &all);
+    memory::await_turn(&mut turn, &mut gate, &pods, &all);
     let end = decided.or_else(|| judge_end(&mut turn, &gate, &pods, &all));
     let mut state = match end {
         Some(end) => end,
