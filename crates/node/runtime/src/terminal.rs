@@ -13,14 +13,14 @@
 use std::error::Error;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Write};
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd, RawFd};
 use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use pathrs::Root;
 use pathrs::flags::OpenFlags;
@@ -30,6 +30,10 @@ use crate::create::whole;
 /// How often we look whether the output has stopped, and after how many quiet looks it has.
 const LOOK_AFTER: Duration = Duration::from_millis(10);
 const STILL: u32 = 20;
+/// After the end of its input, a container's terminal hangs up when it has been quiet for this many milliseconds.
+const QUIET_MS: libc::c_int = 200;
+/// How long it may go on printing instead.
+const HANG_UP_MAX: Duration = Duration::from_secs(2);
 
 /// The side of the terminal on which a person sits.
 pub struct Terminal(File);
@@ -91,8 +95,47 @@ impl Terminal {
         unsafe { libc::ioctl(self.0.as_raw_fd(), libc::TIOCSWINSZ, &raw const size) };
     }
 
+    /// Blocks further writes of the programs, so that all that they have written can be read.
+    fn stop_output(&self) {
+        let flags = libc::O_RDWR | libc::O_NOCTTY | libc::O_CLOEXEC;
+        // SAFETY: no pointers, and the new descriptor is closed at once. If it is -1, both calls only fail.
+        unsafe {
+            let program = libc::ioctl(self.0.as_raw_fd(), libc::TIOCGPTPEER, flags);
+            libc::tcflow(program, libc::TCOOFF);
+            libc::close(program);
+        }
+    }
+
     /// Copies stdin to the terminal, and what it shows to stdout.
     pub fn show(&self) -> Shown {
+        self.show_while(|| true)
+    }
+
+    /// The same, but it ends soon after the last writer of stdin has gone, which only `stdinOnce` causes. Closing the
+    /// terminal then hangs it up.
+    fn show_until_input_ends(&self) -> Shown {
+        let terminal = Terminal(self.0.try_clone().expect("a process may open some files"));
+        // Not descriptor 0 itself, which is closed at the end of any input.
+        let input = io::stdin().as_fd().try_clone_to_owned().expect("a process may open some files");
+        let mut input_ended: Option<Instant> = None;
+        self.show_while(move || {
+            let screen = libc::pollfd { fd: terminal.0.as_raw_fd(), events: libc::POLLIN, revents: 0 };
+            if input_ended.is_none() {
+                // Only POLLHUP, which a pipe reports even if it has unread data, and /dev/null never.
+                let mut both = [screen, libc::pollfd { fd: input.as_raw_fd(), events: 0, revents: 0 }];
+                poll(&mut both, -1);
+                input_ended = (both[1].revents != 0).then(Instant::now);
+            }
+            let Some(since) = input_ended else { return true };
+            if since.elapsed() > HANG_UP_MAX {
+                terminal.stop_output();
+            }
+            poll(&mut [screen], QUIET_MS)
+        })
+    }
+
+    /// `has_more` is called before each read of the terminal.
+    fn show_while(&self, mut has_more: impl FnMut() -> bool + Send + 'static) -> Shown {
         let side = || self.0.try_clone().expect("a process may open some files");
         let (mut keys, mut screen) = (side(), side());
         // SAFETY: nothing else in this program uses stdin and stdout.
@@ -103,7 +146,9 @@ impl Terminal {
         let copying = thread::spawn(move || {
             let mut bytes = [0; 16 << 10];
             // An error is the end: no program has the terminal open any more.
-            while let Ok(length @ 1..) = screen.read(&mut bytes) {
+            while has_more()
+                && let Ok(length @ 1..) = screen.read(&mut bytes)
+            {
                 writing.store(true, Ordering::Relaxed);
                 if stdout.write_all(&bytes[..length]).is_err() {
                     break;
@@ -112,6 +157,17 @@ impl Terminal {
             }
         });
         Shown { copying, is_writing }
+    }
+}
+
+/// Whether any of the descriptors has become ready in time.
+fn poll(descriptors: &mut [libc::pollfd], timeout_ms: libc::c_int) -> bool {
+    loop {
+        // SAFETY: the pointer and the length are those of the slice.
+        let ready = unsafe { libc::poll(descriptors.as_mut_ptr(), descriptors.len() as libc::nfds_t, timeout_ms) };
+        if ready >= 0 || io::Error::last_os_error().kind() != io::ErrorKind::Interrupted {
+            return ready > 0;
+        }
     }
 }
 
@@ -154,11 +210,11 @@ pub fn attend(dir: &Path, pid: i32, user: u32, mut socket: UnixStream, others: &
             // The shim reads them to their end.
             // SAFETY: nothing in this process uses them any more.
             others.iter().for_each(|descriptor| drop(unsafe { OwnedFd::from_raw_fd(*descriptor) }));
-            let shown = terminal.show();
+            let shown = terminal.show_until_input_ends();
             if let Ok(sizes) = sizes {
                 thread::spawn(move || terminal.follow(sizes));
             }
-            // What can't be shown is over.
+            // The exit closes the terminal, which hangs it up.
             let _ = shown.copying.join();
             std::process::exit(0)
         }
