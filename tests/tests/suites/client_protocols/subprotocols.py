@@ -76,7 +76,7 @@ while True:
 
     def test_port_forward(self):
         port = api.PORT.to_bytes(2, "little")
-        for subprotocol in [None, api.V4, V4_BASE64]:
+        for subprotocol in [None, api.V5, api.V4, V4_BASE64]:
             with self.subTest(subprotocol):
                 channels = Channels(f"{self.pod.path}/portforward?ports={api.PORT}", subprotocol)
                 channels.send(b"hello")

@@ -98,6 +98,14 @@ impl Registry {
         Ok(Ports { pod: permit.target().name.to_string(), uid: uid(&pod).to_string(), node })
     }
 
+    /// Checks that this server has a connection to the Pod's node.
+    ///
+    /// # Errors
+    /// 503 if it has none.
+    pub fn require_agent(&self, ports: &Ports) -> Result<(), StatusError> {
+        self.agents.require(&ports.node)
+    }
+
     /// A connection to one of the ports.
     ///
     /// # Errors

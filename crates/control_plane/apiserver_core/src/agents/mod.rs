@@ -112,6 +112,8 @@ impl Agents {
             // One that has ended at once has begun too, if its agent had room for input.
             Ok(is_open) if is_open || session.input.room.available_permits() > 0 => Ok(session),
             Ok(_) => Err(match session.answer.next().await {
+                // The agent was lost and may have started the command. After a 503, a client would send it again.
+                Some(Err(error)) if error.code() == 503 => status::timeout(error.message().to_owned(), 0),
                 Some(Err(error)) => error,
                 _ => status::internal_error(format!(
                     "the agent of node {node} closed the session before it was established"
@@ -127,6 +129,14 @@ impl Agents {
         let mut answer = self.ask(node, server_message::Message::Usage(request)).await.ok()?.answer;
         let piece = tokio::time::timeout(USAGE_MAX, answer.next()).await.ok()??.ok()?;
         NodeUsage::decode(piece.data).ok()
+    }
+
+    /// Checks that a session could begin.
+    ///
+    /// # Errors
+    /// 503 when no agent of that node is connected here.
+    pub fn require(&self, node: &str) -> Result<(), StatusError> {
+        self.agent(node).map(drop)
     }
 
     fn agent(&self, node: &str) -> Result<Arc<Agent>, StatusError> {
@@ -306,6 +316,23 @@ mod tests {
         assert_eq!(got.len(), WINDOW as usize + 1);
         let error = got.last().expect("an end").as_ref().expect_err("it is cut, and says so");
         assert_eq!(error.status().code, 500);
+    }
+
+    #[tokio::test]
+    async fn only_a_command_that_was_not_sent_gets_a_503() {
+        let agents = Agents::default();
+        let (to_agent, mut outbox) = mpsc::channel(64);
+        let agent = agents.connect(&["n".to_owned()], to_agent);
+        let begin = async || {
+            let begun = agents.begin("n", server_message::Message::Exec(ExecRequest::default())).await;
+            begun.err().map(|error| error.code())
+        };
+        let lose_agent = async {
+            asked(&mut outbox).await;
+            drop(agent);
+        };
+        assert_eq!(tokio::join!(begin(), lose_agent).0, Some(504));
+        assert_eq!(begin().await, Some(503));
     }
 
     #[tokio::test]

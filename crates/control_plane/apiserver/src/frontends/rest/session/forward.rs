@@ -2,6 +2,7 @@
 //!
 //! kubectl opens two streams of SPDY for each connection, one for the data and one for an error. Other clients name the ports
 //! in the request and get two numbered channels for each (see `streams.rs`), over which one connection can be made.
+//! Since v5 they can end their half of it, as they end stdin.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -21,15 +22,17 @@ use super::super::Call;
 use super::super::query::Query;
 use super::abandoned::GRACE;
 use super::spdy::{self, Decoder, Frame, Replies};
+use super::streams::{self, Sent};
 use super::upgrade::{NO_PROTOCOL, Protocols, Upgrade};
 use super::wire::{Incoming, Wire};
 use crate::registry::{Ports, Registry};
 
 const TUNNELED_SPDY: &str = "SPDY/3.1+portforward.k8s.io";
 const SPDY: &str = "portforward.k8s.io";
+const V5: &str = "v5.channel.k8s.io";
 /// All but the two with SPDY use channels.
 const PROTOCOLS: Protocols = Protocols::Only {
-    websocket: &[TUNNELED_SPDY, SPDY, "v4.channel.k8s.io", "v4.base64.channel.k8s.io", NO_PROTOCOL],
+    websocket: &[TUNNELED_SPDY, SPDY, V5, "v4.channel.k8s.io", "v4.base64.channel.k8s.io", NO_PROTOCOL],
     spdy: &[TUNNELED_SPDY, SPDY],
 };
 /// How long the Pod has to read what a client has sent before it disconnected.
@@ -42,6 +45,11 @@ const CONNECTIONS_MAX: usize = 1000;
 pub async fn forward(mut call: Call, permit: Permit<'_>) -> Result<Response, StatusError> {
     let upgrade = Upgrade::session(&mut call, PROTOCOLS)?;
     let ports = call.registry().ports(&call.ctx, permit).await?;
+    let is_v5 = upgrade.protocol() == V5;
+    if is_v5 {
+        // An error in a channel is only text. After a 503, the client tries another server.
+        call.registry().require_agent(&ports)?;
+    }
     let pod = Arc::new(Pod { registry: call.face.registry.clone(), ports });
     let has_channels = ![TUNNELED_SPDY, SPDY].contains(&upgrade.protocol());
     let channel_ports = has_channels.then(|| named(&call.query)).transpose()?;
@@ -53,13 +61,13 @@ pub async fn forward(mut call: Call, permit: Permit<'_>) -> Result<Response, Sta
             tokio::time::sleep(DELIVER_MAX).await;
         };
         tokio::select! {
-            () = serve(pod, channel_ports, wire) => {}
+            () = serve(pod, channel_ports, is_v5, wire) => {}
             () = overdue => tracing::warn!("the client disconnected before the Pod read all port-forwarded data"),
         }
     }))
 }
 
-async fn serve(pod: Arc<Pod>, channel_ports: Option<Vec<u16>>, mut wire: Wire) {
+async fn serve(pod: Arc<Pod>, channel_ports: Option<Vec<u16>>, is_v5: bool, mut wire: Wire) {
     let (mut connections, out) = (JoinSet::new(), wire.out.clone());
     let open = match channel_ports {
         Some(ports) => channels(&pod, &ports, &mut wire.incoming, out, &mut connections).await,
@@ -72,6 +80,10 @@ async fn serve(pod: Arc<Pod>, channel_ports: Option<Vec<u16>>, mut wire: Wire) {
     };
     // Otherwise the data may be cut short, and the Pod's connections are reset.
     let is_complete = wire.incoming.end().is_orderly();
+    if is_v5 && !is_complete && wire.disconnected().is_cancelled() {
+        // This client could have ended its input, so it has given up. An aborted download must not run on.
+        return;
+    }
     for connection in open.into_iter().filter(|_| is_complete) {
         connections.spawn(async move { connection.send(Bytes::new()).await.unwrap_or_default() });
     }
@@ -283,10 +295,11 @@ async fn channels(
         connections.spawn(carry(pod.clone(), connection, out.clone()));
     }
     let listen = async {
-        while let Some(mut message) = incoming.next().await {
-            let Some(number) = message.first().copied().filter(|number| number % 2 == 0) else { continue };
-            let data = message.split_off(1);
-            if let Some(connection) = open.get(usize::from(number / 2)).filter(|_| !data.is_empty()) {
+        while let Some(message) = incoming.next().await {
+            let Some(Sent { stream, data, end }) = streams::message(message) else { continue };
+            // An empty piece ends the connection's input.
+            let is_piece = stream % 2 == 0 && (end.is_some() || !data.is_empty());
+            if let Some(connection) = open.get(usize::from(stream / 2)).filter(|_| is_piece) {
                 connection.send(data).await.ok();
             }
         }

@@ -130,7 +130,7 @@ impl Reader {
 }
 
 /// Takes a message apart; `None` for an empty one.
-fn message(mut message: Bytes) -> Option<Sent> {
+pub fn message(mut message: Bytes) -> Option<Sent> {
     let stream = *message.first()?;
     let data = message.split_off(1);
     match (stream, data.first()) {
