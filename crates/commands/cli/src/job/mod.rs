@@ -14,6 +14,7 @@ mod command;
 pub mod graph;
 mod history;
 mod history_filter;
+mod interactive;
 pub mod list;
 mod log_cursor;
 pub mod logs;
@@ -69,6 +70,12 @@ pub enum JobCommand {
     #[command(after_help = "Examples:\n  raftsman job logs report --follow\n  \
         raftsman job logs -l team=data --since 10m --tail 20")]
     Logs(logs::LogsArgs),
+    /// Run a command in a running task of a Job
+    Exec(interactive::exec::ExecArgs),
+    /// Connect your terminal to a Job that was started with -it or -dit
+    Attach(interactive::attach::AttachArgs),
+    /// Forward local ports to a task of a Job
+    Forward(interactive::forward::ForwardArgs),
     /// Download the files that a Job has collected
     Download(crate::files::download::DownloadArgs),
     /// Stop and delete Jobs, including their retries and Pods
@@ -129,6 +136,9 @@ pub async fn run(command: JobCommand) -> Result<(), Failure> {
         JobCommand::Watch(args) => watch::run(args).await,
         JobCommand::Why(args) => why::run(args).await,
         JobCommand::Logs(args) => logs::run(args).await,
+        JobCommand::Exec(args) => interactive::exec::run(args).await,
+        JobCommand::Attach(args) => interactive::attach::run(args).await,
+        JobCommand::Forward(args) => interactive::forward::run(args).await,
         JobCommand::Download(args) => crate::files::download::run(args).await,
         JobCommand::Cancel(args) => cancel::run(args).await,
         JobCommand::Prune(args) => prune::run(args).await,

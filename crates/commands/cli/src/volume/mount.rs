@@ -47,7 +47,7 @@ impl Mounted {
         let mut query = vec![("stdout", "true"), ("stderr", "true"), ("command", TOOL)];
         query.extend(arguments.iter().map(|argument| ("command", *argument)));
         query.extend(has_stdin.then_some(("stdin", "true")));
-        pod_stream::open(&self.session.client, &self.config, &self.pod, "exec", &query).await
+        pod_stream::open(&self.session.client, &self.config, &self.pod, pod_stream::EXEC, &query).await
     }
 }
 

@@ -218,7 +218,7 @@ async fn print(session: Session, args: &Options, job: Job, console: &Console) ->
 }
 
 /// A name that no container has would print nothing, as a container does that is silent.
-fn require_container(job: &Job, name: &str) -> Result<(), Failure> {
+pub(super) fn require_container(job: &Job, name: &str) -> Result<(), Failure> {
     let pod = job.spec.iter().filter_map(|spec| spec.template.as_ref()?.spec.as_ref());
     let names: Vec<&str> = pod.flat_map(select::containers).map(|container| container.name.as_str()).collect();
     // A record may lack the template.

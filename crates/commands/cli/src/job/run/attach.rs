@@ -19,8 +19,10 @@ use super::node_warnings::NodeWarnings;
 use super::outcome::{self, Code};
 use super::recoveries::Recoveries;
 use super::streams::Streams;
+use super::terminal::Interaction;
 use super::{deleted_pod, repeats, terminal, waiting};
 use crate::connection::{Connection, Session};
+use crate::job::interactive::shell;
 use crate::job::progress::Progress;
 use crate::job::{bar, cancel, logs, tries};
 use crate::workload::delivery::report;
@@ -40,10 +42,14 @@ pub async fn attach(session: &Session, connection: &Connection, job: &Job, how: 
     let name = job.name();
     let [logs, watch, cancel] =
         ["raftsman job logs -f", "raftsman job watch", "raftsman job cancel"].map(|it| Command::new(it).arg(name));
-    let detached = format!(
-        "Job {name} was not stopped: follow it with {logs}, wait for its result with {watch}, or stop it with {cancel}"
-    );
     let is_terminal = how.streams == Streams::Terminal;
+    let detached = if is_terminal {
+        shell::how_to_return(job, None)
+    } else {
+        format!(
+            "Job {name} was not stopped: follow it with {logs}, wait for its result with {watch}, or stop it with {cancel}"
+        )
+    };
     if !is_terminal {
         exit_on_signal(detached.clone()).map_err(Failure::failed)?;
     }
@@ -53,7 +59,11 @@ pub async fn attach(session: &Session, connection: &Connection, job: &Job, how: 
     let logs = tokio::select! {
         logs = logs::follow_job(session, job, how.streams == Streams::Separate), if !is_terminal => logs,
         shown = terminal::interact(session, connection, job), if is_terminal => match shown {
-            Ok(shown) => (shown, BTreeSet::new()),
+            Ok(Interaction::Shown(shown)) => (shown, BTreeSet::new()),
+            Ok(Interaction::Detached) => {
+                report("raftsman", &format!("detached; {detached}"));
+                return Ok(());
+            }
             Err(failure) => return give_up(session, job, failure).await,
         },
         never = warnings.follow(), if !is_terminal => match never {},

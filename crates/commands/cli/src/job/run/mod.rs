@@ -3,7 +3,7 @@
 mod attach;
 mod deleted_pod;
 mod node_warnings;
-mod outcome;
+pub(super) mod outcome;
 mod recoveries;
 mod repeats;
 mod results;
@@ -18,11 +18,13 @@ use serde_json::json;
 
 use crate::connection::{Connection, Session};
 use crate::files::flags::{Extra, FileArgs};
+use crate::job::interactive::ports::{Listeners, Ports};
+use crate::job::interactive::{forward, time_limit};
 use crate::workload::delivery::{self, DeliveryArgs, Draft, DryRun, Format};
 use crate::workload::template::without_unset;
-use crate::workload::{BareName, WorkloadArgs, slug};
+use crate::workload::{BareName, WorkloadArgs, heading, slug};
 pub use attach::{Attachment, attach};
-use streams::StreamArgs;
+use streams::{StreamArgs, Streams};
 
 /// Leaves room for the random suffix and an array index in a hostname of 63 bytes.
 const NAME_STEM_MAX: usize = 40;
@@ -38,7 +40,8 @@ Exits with the command's exit code (128+N after signal N, 137 if out of memory),
   122  it was cancelled or deleted         126  the command is not executable
   123  a dependency failed                 127  the command was not found
 A failure handler that is not needed exits with 0.
-Ctrl-C detaches and leaves the Job running; with -it, it goes to the command.
+Ctrl-C detaches and leaves the Job running; with -it, it goes to the command,
+and Ctrl-P Ctrl-Q detaches.
 
 Examples:
   echo 'date > results/date' > stamp.sh
@@ -69,6 +72,10 @@ pub struct RunArgs {
     files: FileArgs,
     #[command(flatten)]
     streams: StreamArgs,
+    /// Forward a port of 127.0.0.1 to the Job while attached, like `job forward`. Repeatable
+    #[arg(long, value_name = "[LOCAL:]PORT", help_heading = heading::STREAMS)]
+    #[arg(conflicts_with_all = ["detach", "array", "each", "each-line", "each-row"])]
+    forward: Vec<Ports>,
     /// Print the Job's name and exit without waiting
     #[arg(short, long)]
     detach: bool,
@@ -110,7 +117,8 @@ pub async fn run(args: RunArgs) -> Result<(), Failure> {
         return with_files.await?.dry_run(*delivery, connection).await;
     }
     let session = connection.open()?;
-    args.streams.check(&session).await?;
+    let listeners = Listeners::bind(&args.forward).await?;
+    args.streams.check(&session, args.detach).await?;
     let draft = with_files.await?;
     let job = match args.name {
         Some(_) => draft.create(&session, false).await?,
@@ -121,7 +129,11 @@ pub async fn run(args: RunArgs) -> Result<(), Failure> {
     }
     workload.warn_of_mistakes(&session, !args.detach).await;
     if !args.detach {
-        return attach(&session, connection, &job, Attachment { remove: args.rm, streams: args.streams.mode() }).await;
+        let attached = attach(&session, connection, &job, Attachment { remove: args.rm, streams: args.streams.mode() });
+        return forward::during(attached, listeners, &session, connection, &job).await;
+    }
+    if args.streams.mode() == Streams::Terminal {
+        time_limit::warn_if_missing(&session, &job).await;
     }
     workload.warn_of_missing_dependencies(&session, BareName::Job).await;
     delivery::print(&[delivery::to_value(&job)], delivery.output.unwrap_or(Format::Name))

@@ -150,7 +150,7 @@ pub fn container_state(pod: &Pod) -> Option<&ContainerState> {
 }
 
 /// Why a Pod failed. The code is never 0. `can_grow`: its Job has `memoryRetry`.
-fn of_pod(pod: &Pod, can_grow: bool) -> (u8, String) {
+pub fn of_pod(pod: &Pod, can_grow: bool) -> (u8, String) {
     let status = pod.status.clone().unwrap_or_default();
     // The Pods of a CronJob can have several containers.
     let containers = status.container_statuses.iter().chain(status.init_container_statuses.iter().rev());

@@ -10,6 +10,7 @@ use nix::sys::stat::{SFlag, fstat};
 use serde_json::{Value, json};
 
 use crate::connection::Session;
+use crate::job::interactive::tty;
 use crate::workload::delivery::report;
 use crate::workload::{heading, require_feature};
 
@@ -21,8 +22,8 @@ pub struct StreamArgs {
     /// Pass piped input to the command, and separate its stdout and stderr
     #[arg(short = 'i', long, alias = "interactive", help_heading = heading::STREAMS)]
     stdin: bool,
-    /// With -i: connect the command to your terminal, as for a shell
-    #[arg(short, long, requires = "stdin", conflicts_with_all = ["retries", "requeue", "max_memory", "detach", "separate_streams"])]
+    /// With -i: connect the command to your terminal, as for a shell. With --detach, `job attach` connects it later
+    #[arg(short, long, requires = "stdin", conflicts_with_all = ["retries", "requeue", "max_memory", "separate_streams"])]
     #[arg(conflicts_with_all = ["array", "each", "each-line", "each-row"], help_heading = heading::STREAMS)]
     tty: bool,
     /// Print the command's stderr on stderr, and its stdout unchanged [default: both on stdout, line by line]
@@ -58,7 +59,8 @@ impl StreamArgs {
             require_feature(&mut spec, OUTPUT_STREAMS);
         }
         if self.tty {
-            for field in ["stdin", "stdinOnce", "tty"] {
+            // Without `stdinOnce`, so that the shell outlives a connection.
+            for field in ["stdin", "tty"] {
                 spec["template"]["spec"]["containers"][0][field] = json!(true);
             }
         }
@@ -66,9 +68,9 @@ impl StreamArgs {
     }
 
     /// Refuses what could only fail after the command has started.
-    pub async fn check(self, session: &Session) -> Result<(), Failure> {
-        if self.tty && !stdin().is_terminal() {
-            return Err(Failure::Usage("-t needs a terminal on stdin; for piped input, use -i alone".to_owned()));
+    pub async fn check(self, session: &Session, is_detached: bool) -> Result<(), Failure> {
+        if self.tty && !is_detached {
+            tty::require()?;
         }
         if self.uploads_stdin() && stdin().is_terminal() {
             return Err(Failure::Usage("-i reads a pipe or a file; to type into the command, use -it".to_owned()));

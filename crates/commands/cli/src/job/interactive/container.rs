@@ -1,0 +1,201 @@
+//! One run of one container, and what has become of it. A restart or a replacement Pod is another run.
+
+use std::time::Duration;
+
+use api::job_state::JobState;
+use api::meta::Object;
+use api::why::reason::OOM_KILLED;
+use api::{condition, queue};
+use exit_code::Failure;
+use proto::batch_v1::Job;
+use proto::core_v1::{ContainerState, ContainerStatus, Pod};
+
+use super::task::{self, End, Task};
+use crate::connection::Session;
+use crate::job::logs::read::Outage;
+use crate::job::run::outcome::{self, Code};
+
+const POLL_EVERY: Duration = Duration::from_millis(200);
+
+/// Why a container no longer runs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Fate {
+    Exited(u8),
+    OutOfMemory,
+    /// Its node has ended the Pod, as at a time limit.
+    Failed {
+        code: u8,
+        cause: String,
+    },
+    /// The Pod is being removed or is gone, so its exit code says nothing. The cause is known if the Pod still has it.
+    Removed(Option<String>),
+}
+
+#[derive(Clone)]
+pub struct Container {
+    pod: Pod,
+    name: String,
+    restarts: i32,
+}
+
+impl Container {
+    /// `None` unless it runs, and its Pod is not being removed.
+    pub fn running(pod: Pod, name: &str) -> Option<Container> {
+        let status = status_of(&pod, name)?;
+        status.state.as_ref()?.running.as_ref()?;
+        let container = Container { name: name.to_owned(), restarts: status.restart_count, pod };
+        container.fate_in(Some(&container.pod)).is_none().then_some(container)
+    }
+
+    pub fn pod(&self) -> &Pod {
+        &self.pod
+    }
+
+    pub fn restarts(&self) -> i32 {
+        self.restarts
+    }
+
+    /// `None`: it still runs.
+    pub async fn fate(&self, session: &Session) -> Result<Option<Fate>, client::Error> {
+        match session.client.get::<Pod>(self.pod.namespace(), self.pod.name()).await {
+            Err(error) if !error.is_not_found() => Err(error),
+            pod => Ok(self.fate_in(pod.ok().as_ref())),
+        }
+    }
+
+    fn fate_in(&self, pod: Option<&Pod>) -> Option<Fate> {
+        let Some(pod) = pod.filter(|pod| pod.uid() == self.pod.uid()) else { return Some(Fate::Removed(None)) };
+        let pod_status = pod.status.as_ref()?;
+        let disruption = condition::find(&pod_status.conditions, "DisruptionTarget");
+        let disruption = disruption.filter(|condition| condition.status == "True");
+        let disruption = disruption.map(|condition| format!("{}: {}", condition.reason, condition.message));
+        if pod.is_deleting() {
+            return Some(Fate::Removed(disruption));
+        }
+        if !pod_status.reason.is_empty() && pod_status.phase == "Failed" {
+            let (code, cause) = outcome::of_pod(pod, false);
+            return Some(Fate::Failed { code, cause });
+        }
+        let status = status_of(pod, &self.name)?;
+        let current = status.state.as_ref().filter(|_| status.restart_count == self.restarts);
+        if current.is_some_and(|state| state.running.is_some()) {
+            return None;
+        }
+        let terminated = |state: &ContainerState| state.terminated.clone();
+        Some(match current.and_then(terminated).or_else(|| status.last_state.as_ref().and_then(terminated)) {
+            Some(ended) if ended.reason == OOM_KILLED => Fate::OutOfMemory,
+            Some(ended) if disruption.is_none() => {
+                u8::try_from(ended.exit_code).map_or(Fate::Removed(None), Fate::Exited)
+            }
+            _ => Fate::Removed(disruption),
+        })
+    }
+
+    /// Waits until the node has reported its end.
+    pub async fn await_fate(&self, session: &Session) -> Result<Fate, client::Error> {
+        let mut outage = Outage::default();
+        loop {
+            match self.fate(session).await {
+                Ok(Some(fate)) => return Ok(fate),
+                Ok(None) => outage.end(),
+                Err(error) if outage.tolerates(&error) => {}
+                Err(error) => return Err(error),
+            }
+            tokio::time::sleep(POLL_EVERY).await;
+        }
+    }
+
+    /// Waits for its end, and returns that as the result of a command.
+    pub async fn ending(&self, task: &Task) -> Result<(), Failure> {
+        let fate = self.await_fate(&task.session).await?;
+        self.conclude(fate, task).await
+    }
+
+    pub async fn conclude(&self, fate: Fate, task: &Task) -> Result<(), Failure> {
+        let label = task.label();
+        match fate {
+            Fate::Exited(0) => Ok(()),
+            Fate::Exited(code) => Err(Failure::Exit(code, format!("{label} exited with code {code}"))),
+            Fate::OutOfMemory => Err(Failure::Exit(
+                137,
+                format!("{label} ran out of memory (OOMKilled), so its whole container was killed; raise --memory"),
+            )),
+            Fate::Failed { code, cause } => Err(Failure::Exit(code, format!("{label} was stopped: {cause}"))),
+            Fate::Removed(cause) => self.conclude_removal(cause, task).await,
+        }
+    }
+
+    /// Only the Job knows why a Pod was deleted.
+    async fn conclude_removal(&self, cause: Option<String>, task: &Task) -> Result<(), Failure> {
+        let cause = match task.current_job().await {
+            Ok(job) => cause.or_else(|| cause_in(&job, &self.pod)),
+            Err(task::Error::Ended { end: End::Succeeded, .. }) if cause.is_none() => return Ok(()),
+            Err(task::Error::Ended { end: End::Failed, job: Some(job), .. }) if cause.is_none() => {
+                return Err(outcome::of_failed(&job, &[], None));
+            }
+            Err(task::Error::Ended { .. }) if cause.is_some() => cause,
+            Err(error) => return Err(error.into()),
+        };
+        let cause = cause.unwrap_or_else(|| "it was deleted".to_owned());
+        Err(Code::Other.failure(format!(
+            "Pod {} of {} was stopped ({cause}); a replacement starts with new processes and files",
+            self.pod.name(),
+            task.label()
+        )))
+    }
+}
+
+fn status_of<'a>(pod: &'a Pod, name: &str) -> Option<&'a ContainerStatus> {
+    let status = pod.status.as_ref()?;
+    status.container_statuses.iter().chain(&status.init_container_statuses).find(|container| container.name == name)
+}
+
+/// Why an unfinished Job has lost this Pod.
+fn cause_in(job: &Job, pod: &Pod) -> Option<String> {
+    let status = job.status.as_ref()?;
+    if let Some(eviction) = queue::of_job(job).and_then(|place| place.eviction.as_ref()) {
+        return Some(format!("{}: {}", eviction.reason, eviction.message));
+    }
+    match JobState::of(job) {
+        _ if job.spec.as_ref()?.suspend == Some(true) => Some("the Job was suspended".to_owned()),
+        JobState::Failing => JobState::Failing.condition(status).map(|condition| condition.message.clone()),
+        _ => status.failures.iter().find(|failure| failure.last_pod == pod.name()).map(api::why::describe),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn pod(metadata: &Value, mut container: Value, conditions: &Value) -> Pod {
+        container["name"] = json!("main");
+        let pod = json!({"metadata": metadata, "status": {"containerStatuses": [container], "conditions": conditions}});
+        proto::json::decode::<Pod>(pod.to_string().as_bytes()).unwrap().value
+    }
+
+    #[test]
+    fn only_the_same_run_counts_as_running_and_only_its_own_exit_as_a_result() {
+        let same = json!({"uid": "a"});
+        let deleting = json!({"uid": "a", "deletionTimestamp": "2026-01-01T00:00:00Z"});
+        let running = json!({"state": {"running": {}}});
+        let exited = json!({"state": {"terminated": {"exitCode": 0}}});
+        let killed = json!({"terminated": {"exitCode": 137, "reason": "OOMKilled"}});
+        let restarted = json!({"state": {"running": {}}, "restartCount": 1, "lastState": killed});
+        let calm = json!([]);
+        let drained = json!([{"type": "DisruptionTarget", "status": "True", "reason": "Evicted", "message": "drain"}]);
+        let container = Container::running(pod(&same, running.clone(), &calm), "main").unwrap();
+        for (now, fate) in [
+            (pod(&same, running.clone(), &calm), None),
+            (pod(&json!({"uid": "b"}), running.clone(), &calm), Some(Fate::Removed(None))),
+            (pod(&same, exited.clone(), &calm), Some(Fate::Exited(0))),
+            (pod(&deleting, exited.clone(), &calm), Some(Fate::Removed(None))),
+            (pod(&same, exited, &drained), Some(Fate::Removed(Some("Evicted: drain".to_owned())))),
+            (pod(&same, restarted, &calm), Some(Fate::OutOfMemory)),
+        ] {
+            assert_eq!(container.fate_in(Some(&now)), fate);
+        }
+        assert!(Container::running(pod(&deleting, running, &calm), "main").is_none());
+    }
+}

@@ -1,0 +1,107 @@
+//! Carries one connection to a port of a task. Each has a WebSocket, and so backpressure, of its own.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use exit_code::Failure;
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+use super::stdin::Stdin;
+use super::task::{self, Opened, Task};
+use crate::pod_stream::{self, PORT_FORWARD};
+
+const PIECE_BYTES: usize = 64 << 10;
+/// Without v5, the end of the input also ends the output. So it is passed on only after this long without output.
+const QUIET_BEFORE_CLOSE: Duration = Duration::from_secs(5);
+/// How long a local client has to close its side. Closing ours with unread input would discard unsent output.
+const LINGER: Duration = Duration::from_secs(5);
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(transparent)]
+    Task(#[from] task::Error),
+    #[error("{0}")]
+    Read(Failure),
+    #[error(transparent)]
+    Write(std::io::Error),
+    #[error("the output may be incomplete, because this server cannot end only the input; upgrade it")]
+    NoHalfClose,
+}
+
+impl From<pod_stream::Error> for Error {
+    fn from(error: pod_stream::Error) -> Error {
+        Error::Task(error.into())
+    }
+}
+
+/// Unless all output has arrived, the connection is reset, so that its client does not take a part for the whole.
+pub async fn of_socket(task: &Task, port: u16, mut socket: TcpStream) -> Result<(), Error> {
+    socket.set_nodelay(true).and_then(|()| socket.set_zero_linger()).map_err(Error::Write)?;
+    let (mut reader, mut writer) = socket.split();
+    let read = async || {
+        let mut piece = Vec::with_capacity(PIECE_BYTES);
+        let length = reader.read_buf(&mut piece).await.map_err(Failure::failed)?;
+        Ok((length > 0).then_some(piece))
+    };
+    carry(task, port, read, &mut writer).await?;
+    #[expect(deprecated, reason = "only a linger time above zero blocks the thread")]
+    socket.set_linger(None).map_err(Error::Write)?;
+    socket.shutdown().await.map_err(Error::Write)?;
+    tokio::time::timeout(LINGER, tokio::io::copy(&mut socket, &mut tokio::io::sink())).await.ok();
+    Ok(())
+}
+
+pub async fn of_stdio(task: &Task, port: u16) -> Result<(), Failure> {
+    let mut stdin = Stdin::start()?;
+    carry(task, port, async || stdin.next().await, &mut tokio::io::stdout()).await.map_err(|error| match error {
+        Error::Task(error) => error.into(),
+        Error::Read(failure) => failure,
+        Error::Write(error) => Failure::stdout(error),
+        Error::NoHalfClose => Failure::failed(error),
+    })
+}
+
+/// Returns when the task has closed the connection.
+async fn carry(
+    task: &Task,
+    port: u16,
+    mut read: impl AsyncFnMut() -> Result<Option<Vec<u8>>, Failure>,
+    writer: &mut (impl AsyncWrite + Unpin),
+) -> Result<(), Error> {
+    let Opened { mut input, mut output, .. } = task.open(PORT_FORWARD, &[("ports", &port.to_string())]).await?;
+    output.skip_port_numbers().await?;
+    let is_writing = Cell::new(false);
+    let has_written = Cell::new(false);
+    let has_left = Cell::new(false);
+    let send = async {
+        while let Some(piece) = read().await.map_err(Error::Read)? {
+            input.write(&piece).await;
+        }
+        if input.can_close() {
+            input.close().await;
+        } else {
+            has_written.set(true);
+            while has_written.take() || is_writing.get() {
+                tokio::time::sleep(QUIET_BEFORE_CLOSE).await;
+            }
+            has_left.set(true);
+            input.leave().await;
+        }
+        std::future::pending().await
+    };
+    let receive = async {
+        while let Some(bytes) = output.next_from_port().await? {
+            is_writing.set(true);
+            writer.write_all(&bytes).await.map_err(Error::Write)?;
+            writer.flush().await.map_err(Error::Write)?;
+            is_writing.set(false);
+            has_written.set(true);
+        }
+        if has_left.get() { Err(Error::NoHalfClose) } else { Ok(()) }
+    };
+    tokio::select! {
+        ended = receive => ended,
+        failed = send => failed,
+    }
+}
