@@ -35,6 +35,7 @@
 #
 # Test with other products:
 #   make test-ecosystem     test Spark, Airflow, Helm and other tools
+#   make test-interactive   test Jupyter, sshd and rsync through job forward while a server is killed; needs root
 #   make test-keycloak      test sign-in, refresh and revocation against Keycloak
 #   make test-alerts        test the alerting rules with Prometheus, on a cluster with faults; needs root
 #   make test-s3            test the log archive against SeaweedFS
@@ -92,7 +93,7 @@ LAST_RELEASE := 589df17d
 # Releases link our own build of RocksDB, which runs on older systems than conda-forge's.
 RELEASE := ROCKSDB_LIB_DIR="$(RAFTSMAN_CACHE)/rocksdb"
 
-.PHONY: help console screenshots test-console demo demo-cluster build dist test test-failover test-quick sim sim-decisions sim-planted durations python bench-python test-clients test-install test-upgrade test-interruptions test-training test-chaos test-queues test-files test-full test-network test-cgroup2 test-nfs test-dns-outage test-ecosystem test-keycloak test-rbac test-pod-security test-certificates test-s3 test-alerts docs verify verify-rust verify-others audit fix bench bench-failover bench-queues bench-week bench-age bench-nodes bench-kubernetes peers images rocksdb invalidate needs test-fresh test-compose
+.PHONY: help console screenshots test-console demo demo-cluster build dist test test-failover test-quick sim sim-decisions sim-planted durations python bench-python test-clients test-install test-upgrade test-interruptions test-training test-chaos test-queues test-files test-full test-network test-cgroup2 test-nfs test-dns-outage test-ecosystem test-interactive test-keycloak test-rbac test-pod-security test-certificates test-s3 test-alerts docs verify verify-rust verify-others audit fix bench bench-failover bench-queues bench-week bench-age bench-nodes bench-kubernetes peers images rocksdb invalidate needs test-fresh test-compose
 
 help:
 	@sed '/^$$/Q' Makefile | cut -c3-
@@ -262,6 +263,11 @@ test-dns-outage: rocksdb peers
 test-ecosystem: rocksdb peers
 	cargo build --locked --workspace --bins
 	tests/ecosystem/run.sh "$(TARGET)/debug"
+
+test-interactive: rocksdb peers
+	@scripts/needs.sh interactive
+	cargo build --locked --workspace --bins
+	JUPYTER_PREFIX="$$(tests/ecosystem/install.sh jupyter)" $(CARGO_TEST) --workspace --test suites -- --ignored interactive::real_tools
 
 test-keycloak: rocksdb peers
 	cargo build --locked --workspace --bins

@@ -40,6 +40,7 @@ needs_of() { # TASK
     failover) echo ip nft curl ;;
     clients) echo rsync system-python system-venv ;;
     ecosystem) echo venv ip nft curl javac mvn npm ;;
+    interactive) echo root venv ip nft rsync ssh sshd ;;
     images) echo docker debootstrap ;;
     *) echo "needs.sh: no task is named $1; see needs_of in this script" >&2 && return 2 ;;
   esac
@@ -83,6 +84,9 @@ describe() { # NEED
     script) echo bsdutils /usr/bin/script ;;
     shellcheck) echo shellcheck ShellCheck ;;
     snappy) echo libsnappy-dev - ;;
+    ssh) echo openssh-client openssh-clients ;;
+    # Installing its package would start a service.
+    sshd) echo - - ;;
     system-python) echo python3 python3 ;;
     venv | system-venv) echo python3-venv python3 ;;
     *) echo - - ;;
@@ -120,6 +124,7 @@ is_met() { # NEED
     python3) python3 -c 'import json, unittest' ;;
     # Optional: only rocksdb_prebuilt.sh needs it.
     snappy) ! can_install || ! has micromamba || has_library libsnappy.a ;;
+    sshd) [ -x /usr/sbin/sshd ] ;;
     system-python) [ -x /usr/bin/python3 ] ;;
     system-venv) /usr/bin/python3 -c 'import ensurepip' ;;
     tzdata) [ -f /usr/share/zoneinfo/UTC ] ;;

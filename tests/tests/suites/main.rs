@@ -48,6 +48,7 @@ mod images;
 mod input;
 mod inquiry;
 mod install;
+mod interactive;
 mod job_history;
 mod job_policies;
 mod job_run;
