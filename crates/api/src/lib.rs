@@ -70,6 +70,7 @@ pub mod stop_scope;
 pub mod storage;
 pub mod suspension;
 pub mod taint;
+pub mod tasks;
 pub mod text;
 pub mod time;
 pub mod unsupported_kinds;

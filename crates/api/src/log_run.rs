@@ -60,6 +60,8 @@ pub fn of(pod: &Pod, container: &str, run: u32) -> Option<LogRun> {
     let spec = pod.spec.as_ref()?;
     let mut names = spec.containers.iter().chain(&spec.init_containers).map(|known| known.name.as_str());
     let annotated = names.clone().find(|name| Some(*name) == pod.annotation(DEFAULT_CONTAINER));
+    let own = spec.containers.iter().chain(&spec.init_containers).find(|known| known.name == container);
+    let size = own.map(crate::why::usage::sized).unwrap_or_default();
     Some(LogRun {
         namespace: pod.namespace().to_owned(),
         job: owner.name.clone(),
@@ -73,6 +75,8 @@ pub fn of(pod: &Pod, container: &str, run: u32) -> Option<LogRun> {
         default_container: annotated.or(names.next()) == Some(container),
         run,
         pod_created_at: pod.created_at().map(crate::time::to_time),
+        cpu_request_millicores: Some(size.cpu_request_millicores).filter(|amount| *amount > 0),
+        memory_request_bytes: Some(size.memory_request_bytes).filter(|amount| *amount > 0),
         ..LogRun::default()
     })
 }

@@ -41,6 +41,7 @@ mod retry;
 mod scan;
 pub mod server_cache;
 pub mod servers;
+mod tasks;
 mod token;
 mod usage;
 mod users;

@@ -92,6 +92,7 @@ const SERVICES: Layers = &[
         "result_notes",
         "role_aggregation",
         "system_services",
+        "tasks",
         "token_controller",
         "usage",
         "users",

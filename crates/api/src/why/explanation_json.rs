@@ -35,6 +35,7 @@ pub fn to_json(explanation: &JobExplanation) -> Value {
         "runSeconds": explanation.run_seconds,
         "usage": explanation.usage.map(usage_to_json),
         "live": explanation.live.as_ref().map(live_to_json),
+        "pace": explanation.pace.as_ref().map(crate::tasks::pace::to_json),
         "suggestion": explanation.suggestion.as_ref().map(suggestion_to_json),
         "logNotice": explanation.log_notice,
         "queue": explanation.queue.as_ref().map(queue_text::place_json),

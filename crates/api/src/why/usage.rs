@@ -99,7 +99,7 @@ pub fn live(pods: &[Pod], measured: &[ContainerUsage], now: Instant) -> Option<L
 }
 
 /// An entry with the container's requests and limits, and no usage.
-fn sized(container: &Container) -> LiveContainer {
+pub(crate) fn sized(container: &Container) -> LiveContainer {
     let resources = container.resources.clone().unwrap_or_default();
     let limits = crate::resources::parse_amounts(&resources.limits);
     let requests = crate::resources::parse_amounts(&resources.requests);

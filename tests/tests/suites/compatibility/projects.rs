@@ -85,6 +85,10 @@ fn the_retired_job_is_usable(client: &Client) {
     assert_eq!(client.find("job", "retired"), None);
     assert_has(&client.raftsman(&["job", "logs", "retired"]).ok(), &["farewell"]);
     assert_eq!(download(client, "retired", ["out"]), ["farewell\n"]);
+    // Its archive has no usage.
+    let table = client.raftsman(&["job", "tasks", "retired"]).ok();
+    let row = Vec::from_iter(table.lines().nth(1).unwrap().split_whitespace());
+    assert!(row[..3] == ["0", "succeeded", "1"] && row[4].ends_with('s') && row[5..8] == ["-"; 3], "{table}");
     // It would wait for a Job that was deleted instead of retired.
     client.create_from(&job("heir", "true", r#""dependsOn": [{"name": "retired"}]"#));
     client.wait_for_job("heir", "Complete", seconds(120));

@@ -55,7 +55,9 @@ fn requests(method: &MethodDescriptor, namespace: &str, name: &str) -> Expected 
         ("QueueService", "List") | ("UsageService", "Get") => Denied(vec![json!({"namespace": namespace})]),
         ("QueueService", "Get") => Denied(vec![named]),
         ("NetworkViewService", "Watch") => Denied(vec![json!({"node": name})]),
-        ("LogArchiveService", "ListRuns") => Denied(vec![json!({"namespace": namespace, "job": name})]),
+        ("LogArchiveService", "ListRuns") | ("TaskService", "List" | "GetPace") => {
+            Denied(vec![json!({"namespace": namespace, "job": name})])
+        }
         ("LogArchiveService", "ReadRun") => Denied(vec![json!({"run": {"namespace": namespace, "pod": name}})]),
         ("LogArchiveService", "Upload") | ("LogPeerService", "List" | "Fetch" | "Check" | "ConfirmPods" | "Copy") => {
             Denied(vec![json!({})])

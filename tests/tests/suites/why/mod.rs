@@ -5,6 +5,7 @@
 mod advice;
 mod clients;
 mod failures;
+mod tasks;
 mod usage;
 mod waiting;
 

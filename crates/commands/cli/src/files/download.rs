@@ -102,7 +102,7 @@ async fn meant(session: &Session, args: &DownloadArgs) -> Result<(String, String
     Ok((job.name().to_owned(), job.uid().to_owned()))
 }
 
-fn indexes(text: &str) -> Result<Indexes, &'static str> {
+pub(crate) fn indexes(text: &str) -> Result<Indexes, &'static str> {
     Indexes::parse(text.trim(), i32::MAX)
         .ok()
         .filter(|indexes| !indexes.is_empty())

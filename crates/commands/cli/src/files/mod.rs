@@ -19,7 +19,7 @@ pub mod rows;
 mod rules;
 mod scan;
 mod stored;
-mod task_list;
+pub(crate) mod task_list;
 mod upload;
 
 use std::ffi::OsString;

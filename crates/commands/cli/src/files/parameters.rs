@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use api::indexes::Indexes;
 use api::meta::Object;
 use api::parameters::{self, ROW_BYTES_MAX, ROWS_PER_FILE, Row};
+pub use api::tasks::states::failed_indexes;
 use proto::batch_v1::Job;
 use proto::raftsman_v1::BundleRef;
 use transfer::{Download, Lines, Transfer};
@@ -73,11 +73,4 @@ pub async fn find_job(session: &Session, name: &str, uid: &str) -> Result<Job, c
 /// Such as `index 7 (LR=0.01 SEED=3)`.
 pub fn task(index: i32, row: Option<&Row>) -> String {
     row.map_or_else(|| format!("index {index}"), |row| format!("index {index} ({})", parameters::describe(row)))
-}
-
-/// The indexes that have failed for good. Without a limit for each index, that is the one that has failed the Job.
-pub fn failed_indexes(job: &Job) -> Indexes {
-    let Some(status) = &job.status else { return Default::default() };
-    let decisive = status.failures.iter().filter(|it| it.decisive_pods > 0).filter_map(|it| it.last_index);
-    Indexes::known(status.failed_indexes(), i32::MAX).union(&decisive.collect())
 }

@@ -9,12 +9,13 @@ use std::path::{Path, PathBuf};
 use api::indexes::Indexes;
 use api::meta::Object;
 use api::parameters::{self, COLUMNS_MAX, ROWS_MAX, Row};
+use api::tasks::states::{State, States};
 use exit_code::Failure;
 use file_tree::Error as Io;
 use proto::batch_v1::Job;
 
 use super::item::file_name;
-use super::parameters::{Error, Table, failed_indexes};
+use super::parameters::{Error, Table};
 use super::receipt::{Receipt, stamp};
 use super::remote;
 use crate::workload::delivery::report;
@@ -100,18 +101,12 @@ pub fn make_way(directory: &Path, is_needed: impl Fn(&Path) -> bool) -> Result<(
 }
 
 async fn read(table: &mut Table, job: &Job, indexes: &Indexes) -> Result<Sheet, Error> {
-    let status = job.status.clone().unwrap_or_default();
-    let (succeeded, failed) = (Indexes::known(&status.completed_indexes, i32::MAX), failed_indexes(job));
-    let skipped = Indexes::known(&status.skipped_indexes, i32::MAX);
+    let states = States::of(job, &Indexes::default());
     let mut sheet = Sheet::default();
     for index in indexes.iter() {
-        let state = match () {
-            () if succeeded.contains(index) => "succeeded",
-            () if failed.contains(index) => "failed",
-            () if skipped.contains(index) => "skipped",
-            // A record can lose the end of its lists.
-            () if succeeded.len() < status.succeeded.into() => "unknown",
-            () => "unfinished",
+        let state = match states.get(index.cast_unsigned()) {
+            State::Waiting => State::Unfinished.word(),
+            state => state.word(),
         };
         match table.read(index).await {
             // The Job may have been scaled beyond its table.
@@ -164,7 +159,7 @@ impl Sheet {
 }
 
 /// A number with a sign is not a formula.
-fn cell(value: &str) -> Cow<'_, str> {
+pub(crate) fn cell(value: &str) -> Cow<'_, str> {
     if value.parse::<f64>().is_ok() { value.into() } else { api::text::csv_cell(value).into() }
 }
 

@@ -28,6 +28,7 @@ mod retry;
 mod run;
 pub mod steer;
 pub mod submit;
+mod tasks;
 mod tries;
 pub mod watch;
 mod why;
@@ -66,6 +67,8 @@ pub enum JobCommand {
     Watch(watch::WatchArgs),
     /// Explain what a Job waits for or why it failed, and what to do next
     Why(why::WhyArgs),
+    /// List the tasks of a Job with their parameters, states, usage and outputs
+    Tasks(tasks::TasksArgs),
     /// Print the logs of the Pods of Jobs
     #[command(after_help = "Examples:\n  raftsman job logs report --follow\n  \
         raftsman job logs -l team=data --since 10m --tail 20")]
@@ -135,6 +138,7 @@ pub async fn run(command: JobCommand) -> Result<(), Failure> {
         JobCommand::Get(args) => list::run(args.for_get()).await,
         JobCommand::Watch(args) => watch::run(args).await,
         JobCommand::Why(args) => why::run(args).await,
+        JobCommand::Tasks(args) => tasks::run(args).await,
         JobCommand::Logs(args) => logs::run(args).await,
         JobCommand::Exec(args) => interactive::exec::run(args).await,
         JobCommand::Attach(args) => interactive::attach::run(args).await,

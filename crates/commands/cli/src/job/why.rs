@@ -29,6 +29,7 @@ Also explains a Job that has been deleted, from its record. Log lines are shown 
 a queue, it shows the flavor, the nodes, earlier preemptions, the position, what is ahead, who holds the quota, \
 and an expected start if deadlines or earlier runs allow one. It also shows \
 what the Job uses, and a size that earlier runs suggest. For a sweep, it lists the failed tasks with their parameters. \
+While tasks run, it names stragglers and estimates the time left. \
 Exits with 0 if the Job could be explained, whatever its state.
 
 Examples:
@@ -175,6 +176,7 @@ fn text(explained: &JobExplanation, job: &Job, retry: Option<&Job>, tasks: Optio
     ];
     fields.extend(explained.notes.iter().map(|note| ("Also:", note.clone())));
     fields.push(("Duration:", run_time.unwrap_or_default()));
+    fields.extend(explained.pace.as_ref().and_then(api::tasks::pace::time_left).map(|left| ("Time left:", left)));
     fields.push(("Used:", explained.usage.map(usage).unwrap_or_default()));
     fields.extend(explained.live.iter().flat_map(live_lines).map(|line| ("Using:", line)));
     fields.extend(explained.suggestion.iter().map(|size| ("Suggested:", size.message.clone())));

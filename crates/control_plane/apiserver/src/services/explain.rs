@@ -25,6 +25,7 @@ use tracing::Instrument;
 
 use crate::registry::{Registry, StatusError};
 use crate::services::queues::{self, Places};
+use crate::services::tasks::Tasks;
 use crate::services::{history, lineage};
 
 /// Logs that one request reads. Each group gets at least one.
@@ -49,11 +50,12 @@ const NOTICE_MAX: usize = 300;
 pub struct Explainer {
     registry: Arc<Registry>,
     archive: Arc<LogArchive>,
+    tasks: Tasks,
 }
 
 impl Explainer {
-    pub fn new(registry: Arc<Registry>, archive: Arc<LogArchive>) -> Explainer {
-        Explainer { registry, archive }
+    pub fn new(registry: Arc<Registry>, archive: Arc<LogArchive>, tasks: Tasks) -> Explainer {
+        Explainer { registry, archive, tasks }
     }
 
     /// Authorizes `get jobs`, and `get pods/log` for the log lines. An empty `uid` means the existing Job or else the newest
@@ -105,7 +107,12 @@ impl Explainer {
             api::why::node::add_network_problem(&mut explained, self.nodes_of(&job, &pods));
             explanation::add_node_faults(&mut explained, &pods, self.nodes_of(&job, &pods));
             self.add_maintenance(&mut explained, &job, &pods);
-            explained.live = self.live_usage(ctx, &job, &pods).await;
+            let (live, pace) = tokio::join!(self.live_usage(ctx, &job, &pods), self.tasks.pace(ctx, &job));
+            if let Some(pace) = &pace {
+                explained.notes.extend(self.tasks.straggler_notes(ctx, &job, pace).await);
+            }
+            explained.live = live;
+            explained.pace = pace;
         }
         if explained.deleted || api::queue::of_job(&job).is_none() || JobState::of(&job).is_finished() {
             return Ok(explained);

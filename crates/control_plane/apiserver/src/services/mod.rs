@@ -26,6 +26,7 @@ pub(crate) mod retirement;
 pub(crate) mod role_aggregation;
 pub mod status;
 pub(crate) mod system_services;
+pub(crate) mod tasks;
 pub(crate) mod token_controller;
 pub(crate) mod usage;
 pub(crate) mod users;

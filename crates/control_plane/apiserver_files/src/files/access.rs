@@ -61,6 +61,11 @@ impl Files {
         })
     }
 
+    /// Whether the caller has `get files` for this upload or these results.
+    pub fn may_get(&self, ctx: &RequestContext, namespace: &str, name: &str) -> bool {
+        self.authorize(ctx, "get", namespace, name).is_ok()
+    }
+
     /// The ID of the bundle in which the caller may store this Pod's results.
     ///
     /// The Pod of a partial result may be gone. As for logs, the Job's UID then vouches for it, which only its nodes know.

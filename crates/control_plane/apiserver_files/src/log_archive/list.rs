@@ -47,13 +47,12 @@ impl LogArchive {
         }
         self.handles.caches.consistent().await?;
         let request = PeerLogListRequest {
-            namespace_uid: self.handles.namespace_uid(job.namespace()).ok_or_else(|| {
-                status::not_found(apiserver_core::model::strategy::namespaces().info, job.namespace())
-            })?,
+            namespace_uid: self.namespace_uid_of(job)?,
             job_uid: job.uid().to_owned(),
             filter: Some(filter.clone()),
             limit: if limit == 0 { LIMIT_DEFAULT } else { limit.min(LIMIT_MAX) },
             after: page,
+            indexes: String::new(),
         };
         let mut page = Page::new(&request);
         let pods = self.pods_of(job, &filter.pod);
@@ -74,6 +73,11 @@ impl LogArchive {
             response.pods_without_logs = missing.try_into().unwrap_or(u32::MAX);
         }
         Ok(response)
+    }
+
+    pub(super) fn namespace_uid_of(&self, job: &Job) -> Result<String, StatusError> {
+        let missing = || status::not_found(apiserver_core::model::strategy::namespaces().info, job.namespace());
+        self.handles.namespace_uid(job.namespace()).ok_or_else(missing)
     }
 
     /// The Job's Pods; only the one of this name unless that is empty.
@@ -103,18 +107,25 @@ impl LogArchive {
         live.is_none_or(|live| live.uid() != job.uid()) || live_pods < pods_started(job)
     }
 
-    /// Adds the runs of deleted Pods that are not uploaded yet, and a warning if a node did not list them.
-    async fn add_pending(&self, job: &Job, pods: &[Pod], page: &mut Page<'_>) {
+    /// The runs that nodes have yet to upload, and the nodes that did not respond. `None` if no node can have any.
+    pub(super) async fn pending(&self, job: &Job) -> Option<(Vec<LogRun>, Vec<String>)> {
         let nodes = self.handles.caches.kind(resource_of::<Node>()).view("", 0).objects;
         let lagging =
             nodes.iter().filter(|node| !node.decode().downcast_ref::<Node>().is_some_and(log_run::keeps_logs));
         let only: Option<Vec<&str>> =
             coverage::is_settled(job, self.handles.now()).then(|| lagging.map(|node| node.name()).collect());
         if only.as_ref().is_some_and(Vec::is_empty) {
-            return;
+            return None;
         }
-        let (runs, silent) = self.agents.pending_logs(only.as_deref(), job.namespace(), job.uid()).await;
-        page.add(runs.into_iter().filter(|run| name::validate(run).is_ok()));
+        let (mut runs, silent) = self.agents.pending_logs(only.as_deref(), job.namespace(), job.uid()).await;
+        runs.retain(|run| name::validate(run).is_ok());
+        Some((runs, silent))
+    }
+
+    /// Adds the runs of deleted Pods that are not uploaded yet, and a warning if a node did not list them.
+    async fn add_pending(&self, job: &Job, pods: &[Pod], page: &mut Page<'_>) {
+        let Some((runs, silent)) = self.pending(job).await else { return };
+        page.add(runs);
         // A run may have moved from its node to the archive in between. A source that has failed is not awaited twice.
         if page.warnings.is_empty() {
             self.add_stored(page).await;
@@ -135,7 +146,7 @@ fn pods_started(job: &Job) -> usize {
 }
 
 /// The runs that a Pod's node keeps: the last two of each container that has started.
-pub(super) fn runs_of(pod: &Pod) -> Vec<LogRun> {
+pub fn runs_of(pod: &Pod) -> Vec<LogRun> {
     let statuses = pod.status.iter().flat_map(|all| all.init_container_statuses.iter().chain(&all.container_statuses));
     let mut runs = Vec::new();
     for status in statuses.filter(|status| !status.container_id.is_empty()) {
@@ -147,6 +158,8 @@ pub(super) fn runs_of(pod: &Pod) -> Vec<LogRun> {
             if let Some(end) = ends.find(|end| log_request::run_of(end) == Some(number)) {
                 (run.started_at, run.finished_at) = (end.started_at, end.finished_at);
                 (run.exit_code, run.reason) = (Some(end.exit_code), end.reason.clone());
+                run.peak_memory_bytes = end.peak_memory_bytes;
+                run.cpu_milliseconds = end.cpu_milliseconds;
             } else if number == latest {
                 run.started_at = states().find_map(|state| state.running.as_ref()?.started_at);
             }

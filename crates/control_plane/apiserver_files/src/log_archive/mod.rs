@@ -8,6 +8,7 @@
 //!                    nodes (logs of existing Pods, and runs that are not uploaded yet)
 //! ```
 
+pub mod by_index;
 mod confirm;
 mod coverage;
 mod directory;

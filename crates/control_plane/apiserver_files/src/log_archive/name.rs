@@ -95,6 +95,39 @@ pub fn validate(run: &LogRun) -> Result<(), Invalid> {
 mod tests {
     use super::*;
 
+    #[test]
+    fn the_largest_valid_run_fits_the_header_that_released_servers_read() {
+        let label = "a".repeat(63);
+        let name = [&*label, &label, &label, &label[..61]].join(".");
+        let time = Some(api::time::to_time(api::time::later(Default::default(), i64::MAX)));
+        let largest = LogRun {
+            namespace: label.clone(),
+            job_uid: label.clone(),
+            pod: name.clone(),
+            pod_uid: label.clone(),
+            index: Some(u32::MAX),
+            node: name.clone(),
+            container: label,
+            init: true,
+            default_container: true,
+            run: u32::MAX,
+            pod_created_at: time,
+            started_at: time,
+            finished_at: time,
+            exit_code: Some(-1),
+            reason: "a".repeat(REASON_BYTES_MAX),
+            pod_exists: true,
+            archived: true,
+            job: name,
+            peak_memory_bytes: Some(-1),
+            cpu_milliseconds: Some(-1),
+            cpu_request_millicores: Some(-1),
+            memory_request_bytes: Some(-1),
+        };
+        assert_eq!(validate(&largest), Ok(()));
+        assert!(prost::Message::encode_length_delimited_to_vec(&largest).len() <= 2048);
+    }
+
     fn run() -> LogRun {
         let (namespace, job, job_uid, pod, pod_uid) = ("ns".into(), "j".into(), "1".into(), "j-a".into(), "2".into());
         let (node, container) = ("n1".into(), "main".into());

@@ -1,10 +1,12 @@
 //! The directory or bucket of one server. An object is a length-delimited `LogRun` followed by a `PackedLog`.
 
+use std::future::ready;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::SystemTime;
 
+use api::indexes::Indexes;
 use bytes::Bytes;
 use container_log::packed::UPLOAD_BYTES_MAX;
 use futures::stream::BoxStream;
@@ -47,6 +49,26 @@ impl Deref for Store {
 
     fn deref(&self) -> &Blobs {
         &self.blobs
+    }
+}
+
+/// The completion indexes to list, and the last of them. `None` selects every object.
+#[derive(Clone)]
+struct Selection(Option<(Indexes, u32)>);
+
+impl Selection {
+    fn of(indexes: &str) -> Selection {
+        let last = indexes.rsplit([',', '-']).next().and_then(|last| last.parse().ok());
+        Selection(last.map(|last| (Indexes::known(indexes, i32::MAX), last)))
+    }
+
+    fn contains(&self, object: &str) -> bool {
+        let has = |indexes: &Indexes| name::index_in(object).is_some_and(|index| indexes.contains(index.cast_signed()));
+        self.0.as_ref().is_none_or(|(indexes, _)| has(indexes))
+    }
+
+    fn ends_before(&self, object: &str) -> bool {
+        self.0.as_ref().is_some_and(|(_, last)| name::index_in(object) > Some(*last))
     }
 }
 
@@ -111,7 +133,7 @@ impl Store {
     /// All logs under a prefix, in any order.
     pub async fn logs(&self, prefix: &Key) -> Result<BoxStream<'static, object_store::Result<ObjectMeta>>, Error> {
         let objects = self.client().await?.list(Some(prefix));
-        Ok(Box::pin(objects.try_filter(|object| std::future::ready(name::of_log(&object.location).is_some()))))
+        Ok(Box::pin(objects.try_filter(|object| ready(name::of_log(&object.location).is_some()))))
     }
 
     /// The object of a run, if it is here.
@@ -139,7 +161,8 @@ impl Store {
         let (client, filter) = (self.client().await?, request.filter.clone().unwrap_or_default());
         let limit = request.limit.max(1) as usize;
         let index = filter.index.map(|index| name::index(Some(index))).unwrap_or_default();
-        let mut objects = self.objects_after(job, index.as_str().max(request.after.as_str())).await?;
+        let start = index.as_str().max(request.after.as_str());
+        let mut objects = self.objects_after(job, start, Selection::of(&request.indexes)).await?;
         let mut first = std::collections::BTreeMap::new();
         while let Some(location) = objects.next().await {
             // A filter may skip very many names, all of which are ready.
@@ -177,11 +200,12 @@ impl Store {
         Ok(response)
     }
 
-    /// The Job's objects whose names sort after `start`, in order.
+    /// The Job's selected objects whose names sort after `start`, in order.
     async fn objects_after(
         &self,
         job: &Key,
         start: &str,
+        selection: Selection,
     ) -> Result<BoxStream<'static, object_store::Result<Key>>, Error> {
         let Some(dir) = self.directory().map(|dir| dir.join(job.as_ref())) else {
             let client = self.client().await?;
@@ -189,11 +213,18 @@ impl Store {
                 "" => client.list(Some(job)),
                 start => client.list_with_offset(Some(job), &job.clone().join(start)),
             };
-            return Ok(objects.map(|object| object.map(|object| object.location)).boxed());
+            let bound = selection.clone();
+            let keys = objects
+                .map_ok(|object| object.location)
+                .try_take_while(move |key| ready(Ok(!bound.ends_before(key.filename().unwrap_or_default()))))
+                .try_filter(move |key| ready(selection.contains(key.filename().unwrap_or_default())));
+            return Ok(keys.boxed());
         };
         let (cache, job) = (self.names.clone(), job.clone());
         let names = self.bounded(blocking(move || cache.names(&dir, SystemTime::now()))).await??;
-        let positions = names.partition_point(|name| name.as_str() <= start)..names.len();
+        let after_start = names.iter().enumerate().skip(names.partition_point(|name| name.as_str() <= start));
+        let within = after_start.take_while(|(_, name)| !selection.ends_before(name));
+        let positions = Vec::from_iter(within.filter(|(_, name)| selection.contains(name)).map(|(at, _)| at));
         let keys = futures::stream::iter(positions).map(move |at| Ok(job.clone().join(names[at].as_str())));
         Ok(keys.boxed())
     }

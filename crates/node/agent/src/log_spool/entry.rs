@@ -5,6 +5,7 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
+use api::deadline_signal::SIGNALED;
 use api::time::to_time;
 use container_log::packed;
 use images::tree::Size;
@@ -14,7 +15,7 @@ use shim::output;
 use shim::record::{self, Interruption};
 
 use crate::runtime::{LOG_RUN, LOG_RUN_DONE};
-use crate::types::{Exit, StartId, UNHEALTHY};
+use crate::types::{Exit, StartId};
 
 /// A run counts as at least this much, so that the spool's size also bounds its number of entries, and so the agent's memory.
 const BYTES_MIN: u64 = 32 << 10;
@@ -44,9 +45,9 @@ impl Entry {
         let Some(mut exit) = record::Exit::read(dir)? else { return Ok(None) };
         if let Some(interruption) = Interruption::read(dir)? {
             exit = exit.interrupted(&interruption.reason);
-            // A Pod's status keeps Kubernetes' reason here, and has the cause in `failedCheck` or its own reason.
-            if [UNHEALTHY, api::why::reason::STALLED].contains(&interruption.reason.as_str()) && exit.reason == "Error"
-            {
+            // A Pod's status keeps Kubernetes' reason here, and has the cause in other fields, which the archive lacks. A
+            // deadline signal stops nothing, so a later error is the program's own.
+            if interruption.reason != SIGNALED && exit.reason == "Error" {
                 exit.reason = interruption.reason;
             }
         }
@@ -70,6 +71,8 @@ impl Entry {
             finished_at: Some(to_time(exit.finished_at)),
             exit_code: Some(exit.code),
             reason: exit.reason,
+            peak_memory_bytes: exit.usage.peak_memory_bytes.and_then(|bytes| bytes.try_into().ok()),
+            cpu_milliseconds: exit.usage.cpu_milliseconds.and_then(|time| time.try_into().ok()),
             ..run
         };
         Ok(Entry { run, dir: dir.to_owned(), size, finished_ns, is_success, has_exit_record: true, attempts: 0 })
@@ -131,6 +134,7 @@ pub fn write(dir: &Path, run: &LogRun, exit: &Exit, log: &[u8]) -> io::Result<()
         started_ns: exit.started_at.timestamp_nanos_opt().unwrap_or_default(),
         finished_ns: exit.finished_at.timestamp_nanos_opt().unwrap_or_default(),
         reason: exit.reason.clone(),
+        usage: exit.usage,
         ..record::Exit::default()
     };
     create(dir)?;

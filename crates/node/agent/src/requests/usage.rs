@@ -44,6 +44,7 @@ fn sampled(containers: Vec<ContainerUsage>, runtime: &dyn Runtime) -> NodeUsage 
             memory_bytes: progress.memory_bytes,
             peak_memory_bytes: Some(progress.peak_memory_bytes),
             cpu_milliseconds: Some(progress.cpu_milliseconds),
+            silent_seconds: progress.output.map(|output| output.silent_for.as_secs()),
             ..asked
         })
     };

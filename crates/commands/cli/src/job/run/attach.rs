@@ -53,7 +53,7 @@ pub async fn attach(session: &Session, connection: &Connection, job: &Job, how: 
     if !is_terminal {
         exit_on_signal(detached.clone()).map_err(Failure::failed)?;
     }
-    show_progress(job);
+    show_progress(session, job);
     let mut warnings = NodeWarnings::new(&session.client, job);
     let mut recoveries = Recoveries::new(session, job);
     let logs = tokio::select! {
@@ -80,7 +80,7 @@ pub async fn attach(session: &Session, connection: &Connection, job: &Job, how: 
 }
 
 /// A bar for an array, unless a program such as `tee` may print over it.
-fn show_progress(job: &Job) {
+fn show_progress(session: &Session, job: &Job) {
     let is_piped =
         fstat(std::io::stdout()).is_ok_and(|stat| stat.st_mode & SFlag::S_IFMT.bits() == SFlag::S_IFIFO.bits());
     let progress = Progress::of(job);
@@ -88,6 +88,7 @@ fn show_progress(job: &Job) {
         let shown = bar::new(job.name().to_owned(), &progress);
         shown.set_draw_target(ProgressDrawTarget::stderr());
         bar::start(&shown);
+        bar::show_time_left(&shown, &session.client, job);
         status_line::install(shown);
     }
 }

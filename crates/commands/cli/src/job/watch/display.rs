@@ -2,7 +2,10 @@
 
 use std::io::IsTerminal;
 
+use api::job_state::JobState;
+use client::Client;
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget};
+use proto::batch_v1::Job;
 
 use crate::job::bar;
 use crate::job::progress::Progress;
@@ -47,6 +50,13 @@ impl Display {
             None => println!("{line}"),
         }
         row.line = line;
+    }
+
+    /// `jobs` are those of the rows.
+    pub fn show_time_left<'a>(&self, client: &Client, jobs: impl Iterator<Item = &'a Job>) {
+        for (row, job) in self.0.iter().zip(jobs).filter(|(_, job)| !JobState::of(job).is_finished()) {
+            row.bar.iter().for_each(|shown| bar::show_time_left(shown, client, job));
+        }
     }
 
     /// Leaves the bars as they are.

@@ -93,6 +93,7 @@ pub async fn run(args: WatchArgs) -> Result<(), Failure> {
     };
     let (client, jobs) = found?;
     let mut watcher = Watcher::new(jobs, args.selection.filter.spans_namespaces(), args.output.is_none());
+    watcher.display.show_time_left(&client, watcher.jobs.iter().map(|watched| &watched.job));
     let refusals = refusal::report_all(&client, watcher.stalled.subscribe());
     let end = tokio::select! {
         end = until(deadline, watcher.follow(&client)) => end,

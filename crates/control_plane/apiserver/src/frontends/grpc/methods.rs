@@ -123,7 +123,7 @@ pub(crate) fn asked(path: &str) -> Attributes<'_> {
         ("Queue", _) => of_kind("LocalQueue", method),
         ("CronJob", "ListBackfills") => of_kind("Job", "List"),
         ("CronJob", "CancelBackfill") => of_kind("Job", "Cancel"),
-        ("Explain", _) => of_kind("Job", "Get"),
+        ("Explain" | "Task", _) => of_kind("Job", "Get"),
         ("Manifest", _) | ("CronJob", "Run" | "Backfill") => of_kind("Job", "Create"),
         ("Output", _) | ("LogArchive", "ListRuns" | "ReadRun") => {
             Some(Deed { verb: "get", resource: "pods", subresource: "log", ..Deed::default() })

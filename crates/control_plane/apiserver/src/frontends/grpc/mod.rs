@@ -29,6 +29,7 @@ pub(crate) mod progress;
 mod queue;
 mod review;
 mod runs;
+mod tasks;
 mod unknown;
 mod usage;
 mod user;
@@ -72,6 +73,7 @@ use crate::services::certificates::{self, Manager};
 use crate::services::credentials::Credentials;
 use crate::services::explain::Explainer;
 use crate::services::join::Joins;
+use crate::services::tasks::Tasks;
 
 /// Bytes of a question about the services. Everybody may ask, and the answer repeats it.
 const QUESTION: usize = 4096;
@@ -120,6 +122,7 @@ pub(crate) fn router(backends: &Backends) -> Result<Router, tonic_reflection::se
         .add_service(OutputServiceServer::new(output::Service(registry.clone())))
         .add_service(AgentServiceServer::new(agent::Service(registry.clone())).max_decoding_message_size(MESSAGE_MAX));
     let routes = add_management(routes, backends);
+    let task_tables = Tasks::new(registry.clone(), archive.clone(), backends.files.clone());
     let router = routes
         .into_axum_router()
         .reset_fallback()
@@ -127,7 +130,8 @@ pub(crate) fn router(backends: &Backends) -> Result<Router, tonic_reflection::se
         .merge(network_view::router(backends))
         .merge(log_archive::router(archive))
         .merge(files::router(&backends.files))
-        .merge(explain::router(Explainer::new(registry.clone(), archive.clone())));
+        .merge(tasks::router(task_tables.clone()))
+        .merge(explain::router(Explainer::new(registry.clone(), archive.clone(), task_tables)));
     Ok(router.layer(axum::middleware::from_fn_with_state(registry.clone(), enter)))
 }
 
@@ -207,6 +211,7 @@ fn services(registry: &Registry) -> Vec<String> {
         "Output",
         "PodFile",
         "Queue",
+        "Task",
         "Usage",
         "Watch",
     ]

@@ -65,6 +65,7 @@ use tracing::Instrument;
 
 use crate::frontends::backends::Backends;
 use crate::services::explain::Explainer;
+use crate::services::tasks::Tasks;
 
 /// The routes that return a stream of changes, each with its name in metrics.
 const WATCHES: [(&str, &str); 10] = [
@@ -110,7 +111,8 @@ struct Summaries {
 /// Requests must carry an authenticated [`RequestContext`] in their extensions.
 pub(crate) fn router(backends: &Backends, requests: Requests) -> Router {
     let (registry, archive) = (backends.registry.clone(), backends.log_archive.clone());
-    let explainer = Explainer::new(registry.clone(), archive.clone());
+    let tasks = Tasks::new(registry.clone(), archive.clone(), backends.files.clone());
+    let explainer = Explainer::new(registry.clone(), archive.clone(), tasks);
     let (files, version) = (backends.files.clone(), backends.version.clone());
     let server = Server {
         sources: Arc::new(Sources {

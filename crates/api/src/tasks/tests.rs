@@ -1,0 +1,218 @@
+use proto::batch_v1::Job;
+use proto::raftsman_v1::{ContainerUsage, LogRun, Straggler, Task, TaskValue};
+use serde_json::{Value, json};
+
+use super::attempts::{self, PodRuns};
+use super::columns::{self, Column, Filter};
+use super::outputs::Outputs;
+use super::pace;
+use super::states::{State, States};
+use crate::indexes::Indexes;
+use crate::time::{Instant, to_time};
+
+fn job(completions: i32, status: Value) -> Job {
+    let spec = json!({"completions": completions, "completionMode": "Indexed"});
+    let job = json!({"metadata": {"name": "train", "uid": "u"}, "spec": spec, "status": status});
+    proto::json::decode::<Job>(job.to_string().as_bytes()).unwrap().value
+}
+
+fn at(seconds: i64) -> Instant {
+    Instant::from_timestamp(1_000_000 + seconds, 0).unwrap()
+}
+
+/// A run of ten seconds, as a released agent archives it.
+fn run(pod: &str, start: i64, exit_code: i32, reason: &str) -> LogRun {
+    LogRun {
+        job_uid: "u".into(),
+        pod: pod.into(),
+        container: "main".into(),
+        pod_created_at: Some(to_time(at(start))),
+        started_at: Some(to_time(at(start))),
+        finished_at: Some(to_time(at(start + 10))),
+        exit_code: Some(exit_code),
+        reason: reason.into(),
+        ..LogRun::default()
+    }
+}
+
+fn task(state: State, runs: &[LogRun]) -> Task {
+    let pods = Vec::from_iter(runs.iter().map(|run| PodRuns::new(vec![run.clone()], false)));
+    attempts::task(&[job(1, json!({}))], 0, state, &Vec::from_iter(&pods), None, at(100))
+}
+
+#[test]
+fn each_index_has_one_state() {
+    let mut status = json!({"succeeded": 2, "completedIndexes": "0,1", "failedIndexes": "2", "skippedIndexes": "3"});
+    let words = |status: &Value| {
+        let states = States::of(&job(6, status.clone()), &Indexes::known("1,4", 6));
+        Vec::from_iter((0..6).map(|index| states.get(index).word())).join(" ")
+    };
+    assert_eq!(words(&status), "succeeded succeeded failed skipped running waiting");
+    status["conditions"] = json!([{"type": "Failed", "status": "True"}]);
+    assert_eq!(words(&status), "succeeded succeeded failed skipped unfinished unfinished");
+    status["succeeded"] = json!(3);
+    assert_eq!(words(&status), "succeeded succeeded failed skipped unknown unknown");
+    assert_eq!(States::of(&job(i32::MAX, json!({})), &Indexes::default()).select(&[]).len(), i64::from(i32::MAX));
+}
+
+#[test]
+fn a_released_archive_has_no_figures_instead_of_zeros() {
+    let task = task(State::Succeeded, &[run("a", 0, 0, "Completed")]);
+    let attempt = attempts::current(&task).unwrap();
+    assert_eq!(attempt.duration_seconds, Some(10));
+    assert_eq!([attempt.cpu_percent, attempt.peak_memory_bytes, attempt.memory_request_bytes], [None; 3]);
+}
+
+#[test]
+fn cpu_is_a_share_of_the_request_and_sidecars_do_not_count() {
+    let main = LogRun { cpu_milliseconds: Some(2500), peak_memory_bytes: Some(7), ..run("a", 0, 0, "Completed") };
+    let sidecar =
+        LogRun { container: "proxy".into(), init: true, peak_memory_bytes: Some(9), ..run("a", 0, 143, "Error") };
+    for (request, percent) in [(None, 25), (Some(500), 50)] {
+        let runs = vec![LogRun { cpu_request_millicores: request, ..main.clone() }, sidecar.clone()];
+        let attempt = PodRuns::new(runs, false).attempt(at(100)).unwrap();
+        assert_eq!(
+            (&*attempt.state, attempt.cpu_percent, attempt.peak_memory_bytes),
+            ("succeeded", Some(percent), Some(7))
+        );
+    }
+}
+
+#[test]
+fn a_running_attempt_has_the_figures_of_its_sample() {
+    let mut pod = PodRuns::new(vec![LogRun { exit_code: None, finished_at: None, ..run("a", 0, 0, "") }], true);
+    assert_eq!(pod.attempt(at(100)).unwrap().silent_seconds, None);
+    let container = "main".to_owned();
+    pod.add_sample(&ContainerUsage {
+        container,
+        cpu_milliseconds: Some(1000),
+        silent_seconds: Some(90),
+        ..Default::default()
+    });
+    let attempt = pod.attempt(at(100)).unwrap();
+    assert_eq!([attempt.duration_seconds, attempt.cpu_percent, attempt.silent_seconds], [100, 1, 90].map(Some));
+}
+
+#[test]
+fn only_the_counted_attempt_is_a_success() {
+    let runs = [run("c", 40, 0, "Completed"), run("a", 0, 137, "OOMKilled"), run("b", 20, 0, "Completed")];
+    let states = |task: Task| Vec::from_iter(attempts::split(task).into_iter().map(|row| row.state)).join(" ");
+    assert_eq!(states(task(State::Succeeded, &runs)), "failed unfinished succeeded");
+    assert_eq!(states(task(State::Waiting, &runs)), "failed unfinished unfinished");
+    assert_eq!(task(State::Failed, &runs[1..2]).cause, "out of memory (OOMKilled)");
+
+    let without_its_success = task(State::Succeeded, &runs[1..2]);
+    assert!(attempts::lacks_figures(&without_its_success));
+    assert_eq!(states(without_its_success), "failed succeeded");
+}
+
+#[test]
+fn flat_json_outputs_become_columns_and_others_stay_text() {
+    let texts = [
+        r#"{"loss": 1e-3, "note": "a \" NaN", "none": null}"#,
+        r#"{"ok": true, "loss": NaN}"#,
+        "done",
+        r#"{"a": [1]}"#,
+    ];
+    let outputs = Vec::from_iter(texts.iter().enumerate().map(|(index, text)| json!({"index": index, "text": text})));
+    let outputs = Outputs::of(&job(9, json!({"outputs": outputs, "outputsLeftOut": 5})));
+    let row =
+        |index| Vec::from_iter(outputs.get(index).iter().map(|cell| format!("{}={}", cell.name, cell.value))).join("|");
+    assert_eq!(outputs.names(), ["loss", "note", "ok", "output"]);
+    assert_eq!(
+        [0, 1, 2, 3, 4].map(row),
+        ["loss=1e-3|note=a \" NaN", "ok=true|loss=NaN", "output=done", r#"output={"a": [1]}"#, ""]
+    );
+    let [not_json, left_out] = outputs.warnings() else { panic!("{:?}", outputs.warnings()) };
+    assert!(not_json.starts_with("the output of 2 task(s), such as index 2, is not a flat JSON object"), "{not_json}");
+    assert!(left_out.starts_with("5 task(s) lack their output"), "{left_out}");
+}
+
+fn with_loss(values: &[&str]) -> Vec<Task> {
+    let task = |(index, value): (u32, &&str)| {
+        let outputs = vec![TaskValue { name: "loss".into(), value: (*value).into() }];
+        Task { index, outputs, ..Task::default() }
+    };
+    (0..).zip(values).map(task).collect()
+}
+
+#[test]
+fn numbers_sort_numerically_and_missing_values_come_last_in_both_directions() {
+    let tasks = with_loss(&["NaN", "10", "", "9", "text", "-1e-3"]);
+    let order = |is_descending| {
+        let sorted = columns::sort(tasks.clone(), &Column::Output("loss".into()), is_descending);
+        Vec::from_iter(sorted.iter().map(|task| task.index))
+    };
+    assert_eq!([order(false), order(true)], [[5, 3, 1, 4, 0, 2], [1, 3, 5, 4, 0, 2]]);
+}
+
+#[test]
+fn a_name_that_two_columns_have_can_be_qualified() {
+    let names = ["memory".to_owned(), "CPU".to_owned()];
+    let find = |name| Column::find(name, &names, &names[..1]);
+    assert_eq!(find("memory").unwrap(), Column::Memory);
+    assert_eq!(find("output.memory").unwrap(), Column::Output("memory".into()));
+    assert_eq!([find("CPU").unwrap(), find("NODE").unwrap()], [Column::Parameter("CPU".into()), Column::Node]);
+    assert!(
+        find("los").unwrap_err().to_string().starts_with("there is no column \"los\"; choose one of: index, state")
+    );
+}
+
+#[test]
+fn a_filter_with_a_name_matches_the_whole_value() {
+    let tasks = with_loss(&["0.1", "0.15", "1e-1"]);
+    let matching = |word: &str| {
+        let filter = Filter::new(&[word.to_owned()]);
+        Vec::from_iter(tasks.iter().filter(|task| filter.matches(task)).map(|task| task.index))
+    };
+    assert_eq!([matching("LOSS=0.1"), matching("0.1"), matching("lr=0.1")], [vec![0, 2], vec![0, 1], vec![]]);
+}
+
+fn running(index: u32, run_seconds: i64, silent_seconds: i64) -> Straggler {
+    Straggler { index: Some(index), pod: String::new(), run_seconds, silent_seconds: Some(silent_seconds) }
+}
+
+fn five_of(completions: i32) -> Job {
+    job(completions, json!({"succeeded": 5, "completedIndexes": "0-4", "startTime": "2027-01-01T00:00:00Z"}))
+}
+
+#[test]
+fn stragglers_are_slow_or_silent() {
+    let named = |job: &Job, successes: &[i64], tasks: &[Straggler]| {
+        let pace = pace::of(job, successes.to_vec(), tasks, tasks.len());
+        Vec::from_iter(pace.stragglers.iter().map(Straggler::index))
+    };
+    let mut job = five_of(9);
+    assert_eq!(named(&job, &[1], &[running(5, 60, 0), running(6, 61, 0)]), [6]);
+    assert_eq!(named(&job, &[100], &[running(5, 500, 0), running(6, 501, 0)]), [6]);
+    let ranks = [running(5, 9000, 3599), running(6, 9000, 3600)];
+    assert_eq!(named(&job, &[], &ranks), [6]);
+
+    let gang = json!({"spec": {"scheduling": {"schedulingPolicy": {"gang": {"minCount": 2}}}}}).to_string();
+    let gang = proto::json::decode::<Job>(gang.as_bytes()).unwrap().value;
+    job.spec.as_mut().unwrap().scheduling = gang.spec.unwrap().scheduling;
+    assert_eq!([named(&job, &[1], &ranks), named(&job, &[1], &ranks[1..])], [vec![], vec![6]]);
+}
+
+#[test]
+fn at_most_five_stragglers_are_named() {
+    let tasks = Vec::from_iter((2..9).map(|index| running(index, 11_102 - i64::from(index), 10_860)));
+    let pace = pace::of(&five_of(20), vec![242, 250], &tasks, tasks.len());
+    let notes = pace::notes(&pace, &[Some(vec![("LR".into(), "1".into())])]);
+    assert_eq!(notes[0], "index 2 (LR=1) has run for 3h5m, and printed nothing for 3h1m. The median task took 4m6s.");
+    assert_eq!(notes[5..], ["2 more task(s) are as slow or silent."]);
+}
+
+#[test]
+fn the_time_left_needs_five_successes_and_a_task_that_is_not_a_straggler() {
+    let left = |job: &Job, successes, tasks: &[Straggler]| {
+        pace::of(job, vec![100; successes], tasks, tasks.len()).seconds_left
+    };
+    let tasks = [running(5, 9000, 0), running(6, 70, 0), running(7, 10, 0)];
+    assert_eq!([8, 9, 10, 11].map(|all| left(&five_of(all), 5, &tasks)), [90, 130, 190, 230].map(Some));
+    assert_eq!([left(&five_of(9), 4, &tasks), left(&five_of(9), 5, &tasks[..1]), left(&five_of(9), 5, &[])], [None; 3]);
+    let mut suspended = five_of(9);
+    suspended.spec.as_mut().unwrap().suspend = Some(true);
+    suspended.status = job(9, json!({"conditions": [{"type": "Suspended", "status": "True"}]})).status;
+    assert_eq!(left(&suspended, 5, &tasks), None);
+}

@@ -1,0 +1,169 @@
+//! `raftsman job tasks`: a row for each task of a Job. The server builds the rows.
+
+mod format;
+
+use api::advice::Command;
+use api::indexes::Indexes;
+use api::meta::Object;
+use api::runs::Wanted;
+use api::tasks::attempts;
+use api::tasks::columns::{self, Column};
+use api::tasks::states::State;
+use api::text::printable;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use exit_code::Failure;
+use format::Sheet;
+use proto::raftsman_v1::{ListTasksRequest, ListTasksResponse};
+
+use crate::connection::{Connection, Session};
+use crate::runs::CronRuns;
+
+/// The first page is small, so that it appears at once.
+const FIRST_PAGE: u32 = 200;
+const PAGE: u32 = 2000;
+
+const AFTER_HELP: &str = "\
+Prints one row for each index, across the Job's retries, also after the Job has been deleted. The figures are those of the \
+task's last attempt, and `-` means that one is not known. CPU is the share of the request, or of one CPU without a request. \
+MEMORY is the peak. SILENT is the time since a running task last printed anything. Each parameter is a column, and so is each \
+key of a flat JSON object that a successful task has written to /dev/termination-log. Warnings on stderr say what is missing. \
+Exits with 0 if the tasks could be listed, whatever their states.
+
+Examples:
+  raftsman job tasks train --sort-by loss --limit 10
+  raftsman job tasks train --state failed,running --attempts
+  raftsman job tasks train -o csv > tasks.csv";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum TasksFormat {
+    Table,
+    Csv,
+    Json,
+}
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = AFTER_HELP)]
+pub struct TasksArgs {
+    /// The Job's name, as NAME or job/NAME, or cronjob/NAME for the latest run that has started
+    #[arg(value_parser = crate::name::job_or_run)]
+    name: String,
+    /// Select one of the Jobs that have had this name, without its later retries
+    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    uid: Option<String>,
+    /// Only tasks in these states
+    #[arg(long, value_name = "STATES", value_delimiter = ',', ignore_case = true,
+        value_parser = PossibleValuesParser::new(State::ALL.map(State::word)).try_map(|word| word.parse::<State>()))]
+    state: Vec<State>,
+    /// Only these indexes, such as 3 or 0-9,20
+    #[arg(long, value_name = "INDEXES", value_delimiter = ',', value_parser = crate::files::download::indexes)]
+    index: Vec<Indexes>,
+    /// Print a row for each attempt of the selected tasks
+    #[arg(long)]
+    attempts: bool,
+    /// Sort by a column, such as duration, a parameter or an output. Missing values and NaN come last. Write parameter.NAME
+    /// or output.NAME if two columns have one name [default: index]
+    #[arg(long, value_name = "COLUMN")]
+    sort_by: Option<String>,
+    /// Sort in descending order
+    #[arg(long)]
+    reverse: bool,
+    /// Print at most this many rows
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
+    limit: Option<u32>,
+    /// Output format
+    #[arg(short, long, value_enum, value_name = "FORMAT", default_value = "table")]
+    output: TasksFormat,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+pub async fn run(args: TasksArgs) -> Result<(), Failure> {
+    let session = args.connection.open()?;
+    let mut request = first_request(&session, &args).await?;
+    let is_sorted = args.sort_by.is_some() || args.reverse;
+    let is_streamed = !is_sorted && args.output == TasksFormat::Table;
+    let mut room = args.limit.map_or(usize::MAX, |limit| limit as usize);
+    let mut sheet = Sheet::new(args.attempts);
+    let mut warnings: Vec<String> = Vec::new();
+    let mut without_figures = 0;
+    loop {
+        let page = list(&session, &request).await?;
+        without_figures += u64::from(page.tasks_without_figures);
+        for warning in &page.warnings {
+            warnings.extend((!warnings.contains(warning)).then(|| warning.clone()));
+        }
+        request.job.clone_from(&page.job);
+        request.uid.clone_from(&page.uid);
+        request.page.clone_from(&page.next_page);
+        request.limit = PAGE;
+        sheet.add(page);
+        // A wrong column is reported before the other pages are read.
+        sort_column(&args, &sheet).inspect_err(|_| warn(&warnings))?;
+        if is_streamed {
+            sheet.rows.truncate(room);
+            room -= sheet.rows.len();
+            print!("{}", sheet.take_table());
+            exit_code::output::check()?;
+        }
+        if request.page.is_empty() || (!is_sorted && sheet.rows.len() >= room) {
+            break;
+        }
+    }
+    if is_sorted {
+        let column = sort_column(&args, &sheet)?;
+        sheet.rows = columns::sort(std::mem::take(&mut sheet.rows), &column, args.reverse);
+    }
+    sheet.rows.truncate(room);
+    match args.output {
+        TasksFormat::Table => print!("{}", sheet.take_table()),
+        TasksFormat::Csv => print!("{}", sheet.csv()),
+        TasksFormat::Json => crate::print::value(&sheet.json(), crate::print::Format::Json)?,
+    }
+    if args.output == TasksFormat::Table && !sheet.has_printed() {
+        eprintln!("No tasks of Job {} match.", request.job);
+    }
+    warnings.extend(attempts::missing_figures_warning(without_figures));
+    warn(&warnings);
+    Ok(())
+}
+
+async fn first_request(session: &Session, args: &TasksArgs) -> Result<ListTasksRequest, Failure> {
+    let mut request = ListTasksRequest {
+        namespace: session.namespace.clone(),
+        job: args.name.clone(),
+        uid: args.uid.clone().unwrap_or_default(),
+        indexes: args.index.iter().fold(Indexes::default(), |all, more| all.union(more)).to_string(),
+        states: args.state.iter().map(|state| state.word().to_owned()).collect(),
+        limit: args.limit.filter(|_| args.sort_by.is_none() && !args.reverse).unwrap_or(FIRST_PAGE).min(FIRST_PAGE),
+        page: String::new(),
+    };
+    if let Some(cron_job) = crate::name::cron_job_in(&args.name) {
+        let job = CronRuns::read(session, cron_job, false).await?.select(&request.uid, Wanted::Started).await?;
+        request.job = job.name().to_owned();
+        request.uid = job.uid().to_owned();
+    }
+    Ok(request)
+}
+
+async fn list(session: &Session, request: &ListTasksRequest) -> Result<ListTasksResponse, Failure> {
+    match session.client.list_tasks(request.clone()).await {
+        Err(error) if error.is_unimplemented() => {
+            let why = Command::on("raftsman job why", &request.job, &session.namespace);
+            Err(Failure::Failed(format!("this server is too old to list tasks; upgrade it, or see {why}")))
+        }
+        listed => Ok(listed?),
+    }
+}
+
+fn sort_column(args: &TasksArgs, sheet: &Sheet) -> Result<Column, Failure> {
+    match &args.sort_by {
+        // The names of parameters come with the rows.
+        Some(name) if !sheet.rows.is_empty() => Column::find(name, &sheet.parameters, &sheet.outputs)
+            .map_err(|error| Failure::Usage(format!("invalid --sort-by: {error}"))),
+        _ => Ok(Column::Index),
+    }
+}
+
+fn warn(warnings: &[String]) {
+    warnings.iter().for_each(|warning| eprintln!("Warning: {}", printable(warning)));
+}
