@@ -10,7 +10,7 @@ use proto::raftsman_v1::BundleIndex;
 
 use crate::chunk::CHUNK_BYTES_MAX;
 
-const BLOCK: u64 = 512;
+pub(crate) const BLOCK: u64 = 512;
 const CACHED_CHUNKS: usize = 4;
 /// The number of headers that one search follows.
 const ENTRIES_MAX: usize = 1000;
@@ -94,12 +94,22 @@ impl<C: Chunks> Lines<C> {
         Ok(self.entries.get(&offset).cloned())
     }
 
+    /// The size of the archive.
+    pub(crate) fn size(&self) -> u64 {
+        self.starts[self.starts.len() - 1]
+    }
+
+    /// The position of the chunk that has this offset.
+    pub(crate) fn chunk_at(&self, offset: u64) -> usize {
+        self.starts.partition_point(|start| *start <= offset) - 1
+    }
+
     /// Stops early after the byte `until`, or at the end of the archive.
-    async fn read(&mut self, mut range: Range<u64>, until: Option<u8>) -> Result<Vec<u8>, C::Error> {
+    pub(crate) async fn read(&mut self, mut range: Range<u64>, until: Option<u8>) -> Result<Vec<u8>, C::Error> {
         let mut bytes = Vec::new();
-        range.end = range.end.min(self.starts[self.starts.len() - 1]);
+        range.end = range.end.min(self.size());
         while !range.is_empty() && bytes.last().is_none_or(|last| Some(*last) != until) {
-            let position = self.starts.partition_point(|start| *start <= range.start) - 1;
+            let position = self.chunk_at(range.start);
             let cached = self.cached.iter().position(|(known, _)| *known == position);
             let data = match cached.and_then(|at| self.cached.remove(at)) {
                 Some((_, data)) => data,
@@ -117,7 +127,7 @@ impl<C: Chunks> Lines<C> {
 }
 
 /// The name and the size of an entry. Text is never mistaken for a header, because it has no NUL.
-fn parse_header(block: &[u8]) -> Option<(Vec<u8>, u64)> {
+pub(crate) fn parse_header(block: &[u8]) -> Option<(Vec<u8>, u64)> {
     let field = |range: Range<usize>| block.get(range)?.split(|byte| *byte == 0).next();
     let (name, size) = (field(0..100)?, u64::from_str_radix(str::from_utf8(field(124..136)?).ok()?.trim(), 8).ok()?);
     block.contains(&0).then(|| (name.strip_prefix(b"./").unwrap_or(name).to_vec(), size))

@@ -24,3 +24,8 @@ fn the_console_works_in_chromium() {
 fn a_failed_night_is_found_and_repaired_in_chromium() {
     run("pipeline.test.ts", 10);
 }
+
+#[test]
+fn the_tasks_of_a_sweep_are_sorted_plotted_and_previewed_in_chromium() {
+    run("tasks.test.ts", 4);
+}

@@ -324,6 +324,8 @@ test('a sweep shows the parameters of its tasks as text, to those who may read f
   const path = jobHref({ ns: 'sweeps', name: 'sweep' });
   page = await openPage(browser, problems);
   await signIn(page, origin + path, cluster.adminToken);
+  await page.getByRole('table', { name: 'Tasks' }).getByText(MARKUP).waitFor();
+  await link('Show Pods').click();
   for (const name of ['Why', 'Results', 'Pods']) {
     await page.getByRole('region', { name }).getByText(`SEED=007 X=`).filter({ hasText: MARKUP }).waitFor();
   }
@@ -332,7 +334,7 @@ test('a sweep shows the parameters of its tasks as text, to those who may read f
   await page.getByRole('log').getByText('SEED=007 X=-1').waitFor();
 
   const viewer = await openPage(browser, problems);
-  await signIn(viewer, origin + path, cluster.addUser('vera', '--namespace=sweeps', '--role=view'));
+  await signIn(viewer, `${origin}${path}?view=pods`, cluster.addUser('vera', '--namespace=sweeps', '--role=view'));
   await viewer.getByText(/Cannot read the parameters.*forbidden/).waitFor();
   await viewer.getByRole('link', { name: /^sweep-0-/ }).waitFor();
   assert.equal(await viewer.getByText('SEED=').count(), 0);
@@ -340,7 +342,7 @@ test('a sweep shows the parameters of its tasks as text, to those who may read f
   await cluster.api('DELETE', `${jobPath('sweeps', 'sweep')}?propagationPolicy=Background`);
   await visit(path);
   await text('This Job was deleted').waitFor();
-  await text('SEED=007 X=-1').waitFor();
+  await page.getByRole('row', { name: /Succeeded 007 -1 node-1/ }).waitFor();
   const tooMany = cluster.api('GET', '/ui/api/parameters?ns=sweeps&name=sweep&indexes=0-40');
   await assert.rejects(tooMany, /at most 40 indexes/);
 });

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::Walk;
 use crate::tenancy::victim::{Address, NAME, anonymized};
 
-const OBJECTS: [&str; 11] = [
+const OBJECTS: [&str; 15] = [
     "rows/pipeline?",
     "rows/pipeline?detail=true&",
     "api/spec?",
@@ -18,6 +18,10 @@ const OBJECTS: [&str; 11] = [
     "api/download?",
     "rows/results?",
     "api/result?",
+    "rows/tasks?",
+    "api/task?indexes=0&",
+    "api/files?",
+    "api/preview?",
     "api/parameters?indexes=0&",
 ];
 const LISTS: [&str; 4] = ["rows/jobs?", "rows/history?", "rows/crons?", "rows/queues?"];

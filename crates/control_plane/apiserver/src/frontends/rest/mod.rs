@@ -291,7 +291,9 @@ fn describe_console(method: &Method, path: &str) -> Option<RequestInfo> {
         ("GET", "/ui/api/download") => {
             Attributes::Resource(Deed { verb: "get", resource: "pods", subresource: "log", ..Deed::default() })
         }
-        ("GET", "/ui/api/result" | "/ui/api/parameters") => own("get", api::files::RESOURCE),
+        ("GET", "/ui/api/result" | "/ui/api/parameters" | "/ui/api/files" | "/ui/api/preview") => {
+            own("get", api::files::RESOURCE)
+        }
         ("GET", _) if path == "/ui/api/logs" || path.starts_with("/ui/rows/") => {
             Attributes::Path { verb: "watch", path }
         }

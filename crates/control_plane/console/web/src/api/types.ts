@@ -259,6 +259,10 @@ export type Explanation = {
    */
   notice?: string,
   failures: Array<Failure>,
+  /**
+   * The estimated time until the last task ends.
+   */
+  secondsLeft?: number,
   memory: Usage,
   cpu: Usage,
   cpuMilliseconds?: number,
@@ -349,7 +353,7 @@ export type JobEvent = {
 };
 
 /**
- * `GET /ui/rows/job?ns=&name=&uid=&graph=&state=&q=&from=&rows=`: the live Job, else its newest record; `uid` selects
+ * `GET /ui/rows/job?ns=&name=&uid=&graph=&view=&state=&q=&from=&rows=`: the live Job, else its newest record; `uid` selects
  * one attempt. The parameters from `state` on select Pods. Use `rows=0` for the logs and graph views.
  */
 export type JobPage = {
@@ -379,6 +383,11 @@ export type JobPage = {
    */
   sweep?: boolean,
   /**
+   * The overview has the task table instead of `pods`, and `state` and `q` are ignored: with `view=tasks`, and for a
+   * sweep unless `view=pods`.
+   */
+  showsTasks: boolean,
+  /**
    * The digests of the uploads that this attempt ran. `GET /ui/api/result` takes them too.
    */
   uploads: Array<string>,
@@ -403,7 +412,7 @@ export type JobPage = {
    */
   events?: Array<JobEvent>,
   /**
-   * Absent if the caller may not list Pods.
+   * Absent if the caller may not list Pods, and with `showsTasks`.
    */
   pods?: PodsWindow,
   /**
@@ -630,6 +639,11 @@ export type Me = {
    * Whether the caller may list LocalQueues in some namespace.
    */
   queues: boolean,
+};
+
+export type NamedValue = {
+  name: string,
+  value: string,
 };
 
 /**
@@ -1012,6 +1026,26 @@ export type Resources = {
   pods: number,
 };
 
+export type ResultFile = {
+  path: string,
+  bytes: number,
+};
+
+/**
+ * `GET /ui/api/files?ns=&name=&uid=&result=`. `GET /ui/api/preview` with the same parameters and `from=POSITION` returns
+ * one of these files as `text/plain`, `image/png` or `image/jpeg`, or the status 422 with the reason why not.
+ */
+export type ResultFiles = {
+  /**
+   * The regular files, at most 200.
+   */
+  files: Array<ResultFile>,
+  /**
+   * The result may have more.
+   */
+  truncated: boolean,
+};
+
 /**
  * The files of one task. `GET /ui/api/result?ns=&name=&uid=&result=ID` returns them as a tar archive.
  */
@@ -1173,6 +1207,42 @@ export type Strip = {
   failed: Array<number>,
 };
 
+export type TaskAttemptRow = {
+  /**
+   * The Job or retry that ran it.
+   */
+  job: string,
+  uid: string,
+  pod: string,
+  node?: string,
+  state: TaskState,
+  cause: string,
+  seconds?: number,
+  cpuPercent?: number,
+  peakMemoryBytes?: number,
+  memoryRequestBytes?: number,
+  silentSeconds?: number,
+};
+
+/**
+ * `GET /ui/api/task?ns=&name=&uid=&indexes=INDEX`
+ */
+export type TaskDetails = {
+  state: TaskState,
+  cause: string,
+  /**
+   * The last 100, oldest first.
+   */
+  attempts: Array<TaskAttemptRow>,
+  parameters: Array<NamedValue>,
+  outputs: Array<NamedValue>,
+  result?: ResultRow,
+  /**
+   * The task has succeeded, and the caller could read its result, but that has expired or was deleted.
+   */
+  expired: boolean,
+};
+
 /**
  * `GET /ui/api/parameters?ns=&name=&uid=&indexes=` returns a list of these, for at most 40 increasing indexes.
  */
@@ -1186,6 +1256,87 @@ export type TaskParameters = {
    * Each `NAME=VALUE` in full.
    */
   values: Array<string>,
+};
+
+/**
+ * The tasks that match the filters and have a value for `x` and a finite number for `y`.
+ */
+export type TaskPlot = {
+  /**
+   * At most 2,000.
+   */
+  points: Array<TaskPoint>,
+  /**
+   * The number of such tasks. If it is higher, the points are an even sample.
+   */
+  total: number,
+  /**
+   * Present if `x` is not numeric: the labels of its positions 0, 1, and so on.
+   */
+  categories?: Array<string>,
+};
+
+export type TaskPoint = {
+  index: number,
+  x: number,
+  y: number,
+};
+
+export type TaskRow = {
+  index: number,
+  state: TaskState,
+  cause: string,
+  /**
+   * Absent if no attempt is known.
+   */
+  attempts?: number,
+  /**
+   * The attempt whose figures the row shows.
+   */
+  current?: TaskAttemptRow,
+  /**
+   * A value for each name in the window's `parameters`, shortened to 100 bytes. A missing one is empty.
+   */
+  parameters: Array<string>,
+  outputs: Array<string>,
+  result?: ResultRow,
+};
+
+export type TaskState = "failed" | "unfinished" | "running" | "waiting" | "succeeded" | "skipped" | "unknown";
+
+/**
+ * `GET /ui/rows/tasks?ns=&name=&uid=&state=&q=&sort=&x=&y=&from=&rows=`. A column is a built-in name, `parameter.NAME` or
+ * `output.NAME`. `sort` is a column, after `-` for descending order. `x` and `y` are the columns to plot.
+ */
+export type TasksWindow = {
+  /**
+   * The number of tasks that match all filters.
+   */
+  total: number,
+  from: number,
+  rows: Array<TaskRow>,
+  /**
+   * The number of tasks in each state, with `q` applied. A missing state has none.
+   */
+  counts: { [key in TaskState]?: number },
+  /**
+   * The names of the first 32 parameters.
+   */
+  parameters: Array<string>,
+  outputs: Array<string>,
+  /**
+   * What is missing, and why.
+   */
+  warnings: Array<string>,
+  /**
+   * Whether rows can have a result: the Job collects files, and the caller may read them.
+   */
+  hasResults: boolean,
+  /**
+   * Present until all tasks have been read for `sort`, `q` or the plot: how many have been. There are no rows yet.
+   */
+  scanned?: number,
+  plot?: TaskPlot,
 };
 
 /**

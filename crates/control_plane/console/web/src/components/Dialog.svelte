@@ -4,13 +4,14 @@
 
   interface Props {
     title: string;
+    wide?: boolean;
     onclose: () => void;
     /** Enter in a field, or the footer's submit button. */
     onsubmit?: (close: () => void) => void;
     children: Snippet;
     footer: Snippet<[close: () => void]>;
   }
-  const { title, onclose, onsubmit, children, footer }: Props = $props();
+  const { title, wide, onclose, onsubmit, children, footer }: Props = $props();
 
   let dialog: HTMLDialogElement;
 
@@ -25,7 +26,7 @@
   });
 </script>
 
-<dialog bind:this={dialog} class="card" aria-labelledby="dialog-title" {onclose}>
+<dialog bind:this={dialog} class={['card', { wide }]} aria-labelledby="dialog-title" {onclose}>
   <form onsubmit={submit}>
     <h2 id="dialog-title">{title}</h2>
     {@render children()}
@@ -42,6 +43,9 @@
     box-shadow: 0 16px 48px var(--shadow);
     color: inherit;
     overflow-wrap: anywhere;
+  }
+  .wide {
+    width: min(56rem, 100% - 2 * var(--gutter));
   }
   form {
     display: grid;

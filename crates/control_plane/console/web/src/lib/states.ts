@@ -1,8 +1,8 @@
 // How each state looks. A state always has a word and a shape as well as a colour.
-import type { CronState, JobRow, NodeState, PodState, QueueState, RunState } from '../api/types.ts';
+import type { CronState, JobRow, NodeState, PodState, QueueState, RunState, TaskState } from '../api/types.ts';
 import { TURNS } from '../api/types.ts';
 
-export type State = RunState | PodState | CronState | NodeState | QueueState | 'missing';
+export type State = RunState | PodState | TaskState | CronState | NodeState | QueueState | 'missing';
 export type Tone = 'bad' | 'warn' | 'good' | 'busy' | 'plain';
 export type Shape = keyof typeof SHAPES;
 
@@ -42,6 +42,7 @@ export const STATES: Record<State, { word: string; tone: Tone; shape: Shape }> =
   missed: { word: 'Missed', tone: 'bad', shape: 'ring' },
   rejected: { word: 'Rejected', tone: 'bad', shape: 'bang' },
   unknown: { word: 'Unknown', tone: 'plain', shape: 'dashed' },
+  unfinished: { word: 'Unfinished', tone: 'plain', shape: 'slash' },
   repaired: { word: 'Repaired', tone: 'plain', shape: 'check' },
   outdated: { word: 'Outdated', tone: 'warn', shape: 'again' },
   stuck: { word: 'Stuck', tone: 'bad', shape: 'bang' },

@@ -20,6 +20,7 @@ use crate::registry::{Registry, WriteOptions};
 use crate::services::explain::Explainer;
 use crate::services::history;
 use crate::services::status::monitor::Findings;
+use crate::services::tasks::Tasks;
 
 /// The names of a Job's Pods and retries begin with at least this many bytes of its own name.
 const NAME_STEM: usize = 36;
@@ -30,6 +31,7 @@ pub(super) struct Sources {
     pub archive: Arc<LogArchive>,
     pub files: Arc<Files>,
     pub explainer: Explainer,
+    pub tasks: Tasks,
     pub findings: Findings,
     pub version: String,
 }

@@ -24,6 +24,8 @@ responses!(
         /// Why log lines are missing, if they are.
         notice: Option<String>,
         failures: Vec<Failure>,
+        /// The estimated time until the last task ends.
+        seconds_left: Option<i64>,
         #[serde(flatten)]
         usage: JobResources,
     }
@@ -99,6 +101,7 @@ pub(super) async fn get(call: &Call) -> Result<Explanation, StatusError> {
     };
     Ok(Explanation {
         usage: usage(&job, &explanation),
+        seconds_left: explanation.pace.as_ref().and_then(|pace| pace.seconds_left),
         why: explanation.message,
         causes: explanation
             .causes

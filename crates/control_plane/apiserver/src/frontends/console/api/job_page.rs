@@ -18,6 +18,7 @@ use super::contract::{Time, responses};
 use super::graph::{self, Graph};
 use super::jobs::{self, JobRow, JobSummary};
 use super::outdated::{self, Outdated};
+use super::params::invalid;
 use super::pods::{self, PodSummary, PodsWindow, Strip};
 use super::summaries::Table;
 use crate::services::queues::Places;
@@ -35,7 +36,7 @@ const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(5);
 const ARCHIVE_REFRESH: Duration = Duration::from_secs(10);
 
 responses!(
-    /// `GET /ui/rows/job?ns=&name=&uid=&graph=&state=&q=&from=&rows=`: the live Job, else its newest record; `uid` selects
+    /// `GET /ui/rows/job?ns=&name=&uid=&graph=&view=&state=&q=&from=&rows=`: the live Job, else its newest record; `uid` selects
     /// one attempt. The parameters from `state` on select Pods. Use `rows=0` for the logs and graph views.
     pub(super) struct JobPage {
         job: JobRow,
@@ -53,6 +54,9 @@ responses!(
         collects: bool,
         /// Present if its tasks have parameters.
         sweep: Option<bool>,
+        /// The overview has the task table instead of `pods`, and `state` and `q` are ignored: with `view=tasks`, and for a
+        /// sweep unless `view=pods`.
+        shows_tasks: bool,
         /// The digests of the uploads that this attempt ran. `GET /ui/api/result` takes them too.
         uploads: Vec<String>,
         outdated: Option<Outdated>,
@@ -67,7 +71,7 @@ responses!(
         /// The latest 20 of the Job, and 30 of its Pods with warnings preferred, newest first. Absent if the caller may not
         /// list Events.
         events: Option<Vec<JobEvent>>,
-        /// Absent if the caller may not list Pods.
+        /// Absent if the caller may not list Pods, and with `showsTasks`.
         pods: Option<PodsWindow>,
         /// Why deleted Pods may be missing from `pods`.
         notice: Option<String>,
@@ -149,8 +153,17 @@ pub(super) async fn compute(
     pod_table: &Table<PodSummary>,
     Memory { archived, deleted_jobs }: &mut Memory,
 ) -> Result<JobPage, StatusError> {
-    call.params.require_states(&pods::STATES)?;
     let Subject { job, cut } = call.subject().await?;
+    let is_sweep = super::parameters::upload(&job).is_some();
+    let shows_tasks = match call.params.view.as_str() {
+        "" => is_sweep,
+        "tasks" => true,
+        "pods" => false,
+        other => return Err(invalid("view", other, "tasks or pods")),
+    };
+    if !shows_tasks {
+        call.params.require_states(&pods::STATES)?;
+    }
     let (namespace, spec, is_deleted) = (job.namespace(), job.spec.as_ref(), cut.is_some());
     let may_read_logs = call.may::<Pod>("get", "log", namespace, "");
     let is_awaited = || call.may_list::<Job>(namespace) && has_dependents(call, job_table, &job);
@@ -170,7 +183,8 @@ pub(super) async fn compute(
         containers: containers(&job),
         has_graph: !dependency::of(&job).is_empty() || is_awaited(),
         collects: files::results_id(&job).is_some(),
-        sweep: super::parameters::upload(&job).map(|_| true),
+        sweep: is_sweep.then_some(true),
+        shows_tasks,
         uploads: job_changes::uploads(&job).into_iter().map(str::to_owned).collect(),
         outdated: outdated::of(call, outdated).await?,
         may_read_logs,
@@ -191,15 +205,21 @@ pub(super) async fn compute(
     let mut all: Vec<&PodSummary> = snapshot.prefixed(&prefix).iter().map(|entry| entry.summary(call)).collect();
     all.retain(|pod| pod.job.as_ref().is_some_and(|(_, uid)| &**uid == job.uid()));
     let counted = job.status.as_ref().map_or(0, |status| status.succeeded.saturating_add(status.failed));
-    if may_read_logs && (is_deleted || usize::try_from(counted).is_ok_and(|counted| counted > all.len())) {
+    // The table reads the archive itself, and only for its rows.
+    if may_read_logs
+        && !shows_tasks
+        && (is_deleted || usize::try_from(counted).is_ok_and(|counted| counted > all.len()))
+    {
         archived.refresh(call, &job).await;
         let live: HashSet<&str> = all.iter().copied().map(|pod| &*pod.name).collect();
         all.extend(archived.pods.iter().filter(|pod| !live.contains(&*pod.name)));
         page.notice = non_empty(&archived.notice);
     }
     page.events = events(call, &job, &prefix, &all);
-    page.strip = pods::strip(&all, call.ctx.now.timestamp_millis());
-    page.pods = Some(pods::window(all, &call.params));
+    if !shows_tasks {
+        page.strip = pods::strip(&all, call.ctx.now.timestamp_millis());
+        page.pods = Some(pods::window(all, &call.params));
+    }
     Ok(page)
 }
 

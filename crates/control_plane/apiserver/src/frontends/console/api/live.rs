@@ -29,6 +29,11 @@ const SNAPSHOT_AGE_MAX: Duration = Duration::from_millis(250);
 pub(super) trait View: Send + 'static {
     /// Returns a [`line`].
     fn compute(&mut self, call: &Call) -> impl Future<Output = Result<Bytes, StatusError>> + Send;
+
+    /// Whether the last line waits for work in the background, so that the next is computed at once.
+    fn is_incomplete(&self) -> bool {
+        false
+    }
 }
 
 struct Live<V> {
@@ -60,9 +65,10 @@ impl<V: View> Live<V> {
     async fn next(&mut self) -> Option<Bytes> {
         loop {
             let before = self.call.registry().caches.revision();
-            tokio::time::sleep(self.pause).await;
+            let is_incomplete = self.view.is_incomplete();
+            tokio::time::sleep(if is_incomplete { PAUSE_MIN } else { self.pause }).await;
             let is_due = self.last_sent.elapsed() >= HEARTBEAT;
-            if !is_due && self.call.registry().caches.revision() == self.seen {
+            if !is_due && !is_incomplete && self.call.registry().caches.revision() == self.seen {
                 continue;
             }
             let begun = Instant::now();

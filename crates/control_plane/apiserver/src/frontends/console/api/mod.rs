@@ -4,7 +4,8 @@
 //!  watch cache --> summaries.rs --> jobs, job_page, crons, nodes, queues -> live.rs --> GET  /ui/rows/KIND
 //!  history -> pipeline.rs -------/
 //!  log archive --> logs.rs, download.rs, explanation.rs ------------------------------> GET  /ui/api/...
-//!  files -------> results.rs, parameters.rs ------------------------------------------> both of these
+//!  files -------> results.rs, parameters.rs, preview.rs ------------------------------> both of these
+//!  all of these -> tasks.rs, task_scan.rs --------------------------------------------/
 //!  registry   <--  actions.rs, runs.rs <----------------------------------------------- POST /ui/api/actions/...
 //! ```
 //!
@@ -32,10 +33,13 @@ mod params;
 mod pipeline;
 mod plan;
 mod pods;
+mod preview;
 mod queues;
 mod results;
 mod runs;
 mod summaries;
+mod task_scan;
+mod tasks;
 mod usage;
 mod verdicts;
 mod window;
@@ -68,11 +72,12 @@ use crate::services::explain::Explainer;
 use crate::services::tasks::Tasks;
 
 /// The routes that return a stream of changes, each with its name in metrics.
-const WATCHES: [(&str, &str); 10] = [
+const WATCHES: [(&str, &str); 11] = [
     ("/ui/rows/jobs", "jobs"),
     ("/ui/rows/history", "history"),
     ("/ui/rows/job", "job"),
     ("/ui/rows/results", "results"),
+    ("/ui/rows/tasks", "tasks"),
     ("/ui/rows/crons", "crons"),
     ("/ui/rows/pipeline", "pipeline"),
     ("/ui/rows/nodes", "nodes"),
@@ -80,7 +85,7 @@ const WATCHES: [(&str, &str); 10] = [
     ("/ui/rows/queue", "queue"),
     ("/ui/api/logs", "logs"),
 ];
-const GETS: [(&str, &str); 7] = [
+const GETS: [(&str, &str); 10] = [
     ("/ui/api/me", "me"),
     ("/ui/api/explain", "explain"),
     ("/ui/api/spec", "spec"),
@@ -88,6 +93,9 @@ const GETS: [(&str, &str); 7] = [
     ("/ui/api/download", "download"),
     ("/ui/api/result", "result"),
     ("/ui/api/parameters", "parameters"),
+    ("/ui/api/task", "task"),
+    ("/ui/api/files", "files"),
+    ("/ui/api/preview", "preview"),
 ];
 const ACTIONS: &str = "/ui/api/actions/";
 
@@ -106,13 +114,14 @@ struct Summaries {
     pods: summaries::Table<pods::PodSummary>,
     crons: summaries::Table<crons::CronSummary>,
     nodes: summaries::Table<nodes::NodeSummary>,
+    task_scans: task_scan::Scans,
 }
 
 /// Requests must carry an authenticated [`RequestContext`] in their extensions.
 pub(crate) fn router(backends: &Backends, requests: Requests) -> Router {
     let (registry, archive) = (backends.registry.clone(), backends.log_archive.clone());
     let tasks = Tasks::new(registry.clone(), archive.clone(), backends.files.clone());
-    let explainer = Explainer::new(registry.clone(), archive.clone(), tasks);
+    let explainer = Explainer::new(registry.clone(), archive.clone(), tasks.clone());
     let (files, version) = (backends.files.clone(), backends.version.clone());
     let server = Server {
         sources: Arc::new(Sources {
@@ -120,6 +129,7 @@ pub(crate) fn router(backends: &Backends, requests: Requests) -> Router {
             archive,
             files,
             explainer,
+            tasks,
             findings: backends.findings.clone(),
             version,
         }),
@@ -180,11 +190,15 @@ async fn serve(
         "download" => return download::serve(call).await,
         "result" => return results::download(call, &server.downloads).await,
         "parameters" => return parameters::get(call, &server.downloads).await.map(live::single),
+        "task" => return tasks::details(&call).await.map(live::single),
+        "files" => return preview::list(call, &server.downloads).await.map(live::single),
+        "preview" => return preview::serve(call, &server.downloads).await,
         "actions" => return actions::perform(&call, uri.path().trim_start_matches(ACTIONS), body).await,
         "jobs" => Page::Jobs,
         "history" => Page::History,
         "job" => Page::Job(job_page::Memory::default()),
         "results" => Page::Results,
+        "tasks" => Page::Tasks { is_scanning: false },
         "crons" => Page::Crons,
         "pipeline" => Page::Pipeline,
         "queues" => Page::Queues,
@@ -200,6 +214,7 @@ enum Page {
     History,
     Job(job_page::Memory),
     Results,
+    Tasks { is_scanning: bool },
     Crons,
     Pipeline,
     Nodes,
@@ -215,12 +230,21 @@ impl View for (Arc<Summaries>, Page) {
             Page::History => line(jobs::history(call).await?),
             Page::Job(memory) => line(job_page::compute(call, &tables.jobs, &tables.pods, memory).await?),
             Page::Results => line(results::window(call).await?),
+            Page::Tasks { is_scanning } => {
+                let window = tasks::window(call, &tables.task_scans).await?;
+                *is_scanning = window.scanned.is_some();
+                line(window)
+            }
             Page::Crons => line(crons::window(call, &tables.crons, &tables.jobs)?),
             Page::Pipeline => line(pipeline::compute(call).await?),
             Page::Nodes => line(nodes::window(call, &tables.nodes, &tables.pods)?),
             Page::Queues => line(queues::window(call)?),
             Page::Queue => line(queues::page(call)?),
         })
+    }
+
+    fn is_incomplete(&self) -> bool {
+        matches!(self.1, Page::Tasks { is_scanning: true })
     }
 }
 
@@ -268,10 +292,13 @@ pub(super) fn visit_types(types: &mut impl ts_rs::TypeVisitor) {
     types.visit::<nodes::NodesWindow>();
     types.visit::<parameters::TaskParameters>();
     types.visit::<pipeline::Pipeline>();
+    types.visit::<preview::ResultFiles>();
     types.visit::<queues::QueuePage>();
     types.visit::<queues::QueuesWindow>();
     types.visit::<results::Results>();
     types.visit::<runs::Backfill>();
     types.visit::<runs::BackfillResult>();
+    types.visit::<tasks::TaskDetails>();
+    types.visit::<tasks::TasksWindow>();
     types.visit::<usage::UsageFiles>();
 }

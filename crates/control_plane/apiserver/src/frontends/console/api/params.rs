@@ -32,7 +32,11 @@ pub(super) struct Params {
     pub container: String,
     pub result: String,
     pub indexes: String,
+    pub view: String,
     pub sort: String,
+    /// The columns of a plot.
+    pub x: String,
+    pub y: String,
     pub states: Vec<String>,
     /// The words of `q`, in lower case.
     pub words: Vec<String>,
@@ -81,7 +85,10 @@ impl Params {
             container: text("container"),
             result: text("result"),
             indexes: text("indexes"),
+            view: text("view"),
             sort: text("sort"),
+            x: text("x"),
+            y: text("y"),
             states: list("state"),
             words: text("q").split_whitespace().map(str::to_lowercase).collect(),
             label: text("label"),

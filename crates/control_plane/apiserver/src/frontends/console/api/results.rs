@@ -1,6 +1,7 @@
 //! `GET /ui/rows/results` lists the files that a Job has collected. `GET /ui/api/result` returns those of one task,
 //! or an upload that the Job ran.
 
+use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
 use api::files;
@@ -47,7 +48,7 @@ responses!(
     }
 
     /// The files of one task. `GET /ui/api/result?ns=&name=&uid=&result=ID` returns them as a tar archive.
-    struct ResultRow {
+    pub(super) struct ResultRow {
         id: String,
         /// Absent unless the Job is Indexed.
         index: Option<u32>,
@@ -99,16 +100,8 @@ pub(super) async fn window(call: &Call) -> Result<Results, StatusError> {
         None => Indexes::between(0, status.succeeded),
     }));
     let (counted, others): (Vec<_>, Vec<_>) = results.iter().partition(|result| succeeded.contains(index(result)));
-    let row = |result: &TaskResult| ResultRow {
-        id: result.id.clone(),
-        index: result.index,
-        partial: result.partial,
-        bytes: result.bytes,
-        time: millis(&result.time),
-        file: file_name(&job, result),
-    };
     Ok(Results::Page(ResultsPage {
-        rows: results.iter().map(row).collect(),
+        rows: results.iter().map(|result| row(&job, result)).collect(),
         from,
         next,
         expired: succeeded.len() - counted.iter().filter(|result| !result.partial).count() as i64,
@@ -116,14 +109,51 @@ pub(super) async fn window(call: &Call) -> Result<Results, StatusError> {
     }))
 }
 
+fn row(job: &Job, result: &TaskResult) -> ResultRow {
+    ResultRow {
+        id: result.id.clone(),
+        index: result.index,
+        partial: result.partial,
+        bytes: result.bytes,
+        time: millis(&result.time),
+        file: file_name(job, result),
+    }
+}
+
+/// The results of a window of tasks, by index. `None` if the Job collects no files, or the caller may not get them.
+pub(super) async fn of_tasks(
+    call: &Call,
+    job: &Job,
+    indexes: &[u32],
+) -> Result<Option<HashMap<u32, ResultRow>>, StatusError> {
+    if !files::results_id(job).is_some_and(|id| call.sources.files.may_get(&call.ctx, job.namespace(), id)) {
+        return Ok(None);
+    }
+    let wanted: Indexes = indexes.iter().map(|index| index.cast_signed()).collect();
+    let selection = job.spec.as_ref().is_some_and(is_indexed).then(|| wanted.to_string());
+    let results = if wanted.is_empty() { Vec::new() } else { list(call, job, selection).await? };
+    Ok(Some(results.iter().map(|result| (result.index.unwrap_or(0), row(job, result))).collect()))
+}
+
+/// A read of the bundle that a request names. It counts as a download until it is dropped.
+pub(super) struct Download {
+    file: String,
+    running: Arc<str>,
+}
+
+/// Checks that the bundle belongs to a Job that the caller may get, and audits the read.
+pub(super) async fn begin(call: &Call, downloads: &Downloads) -> Result<Download, StatusError> {
+    audit::namespace(&call.params.namespace);
+    let job = call.subject().await?.job;
+    let file = download_name(call, &job, &call.params.result).await?;
+    audit::annotate(files::RESULT_ANNOTATION, &call.params.result);
+    Ok(Download { file, running: downloads.begin(&call.ctx.identity.name)? })
+}
+
 /// Reads and authorizes chunk by chunk, as the client takes them. An error aborts the response short of its length.
 pub(super) async fn download(call: Call, downloads: &Downloads) -> Result<Response, StatusError> {
     let (namespace, id) = (call.params.namespace.clone(), call.params.result.clone());
-    audit::namespace(&namespace);
-    let job = call.subject().await?.job;
-    let file = download_name(&call, &job, &id).await?;
-    audit::annotate(files::RESULT_ANNOTATION, &id);
-    let running = downloads.begin(&call.ctx.identity.name)?;
+    let Download { file, running } = begin(&call, downloads).await?;
     let at = BundleRef { namespace, id, ..BundleRef::default() };
     let index = call.sources.files.get_index(&call.ctx, &at).await?;
     let shared = Arc::new((call, at, running));

@@ -22,6 +22,6 @@
   }
 </script>
 
-<button class="button small quiet" onclick={save}>
+<button type="button" class="button small quiet" onclick={save}>
   {saving ? 'Downloading…' : 'Download'} <span class="hidden">{file}</span>
 </button>

@@ -18,9 +18,11 @@
   const { ns, name, uid, tab }: { ns: string; name: string; uid: string; tab: JobTab } = $props();
 
   let range = $state.raw(FIRST_RANGE);
+  // The server ignores the filters and the range of Pods while the page shows tasks.
+  const view = $derived(router.param('view'));
   const live = new Live<JobPage>(
     'job',
-    () => ({ ns, name, uid, ...(tab === 'overview' ? router.params('state', 'q') : {}) }),
+    () => ({ ns, name, uid, ...(tab === 'overview' ? { view, ...router.params('state', 'q') } : {}) }),
     () => (tab === 'overview' ? { ...range } : { rows: 0, graph: tab === 'graph' || undefined }),
   );
   const page = $derived(live.value);
@@ -41,7 +43,10 @@
     {/if}
   </Unavailable>
 {:else}
-  {#if parameters.error}<p class="muted">Cannot read the parameters of tasks: {printable(parameters.error)}</p>{/if}
+  <!-- The task table has its own warning. -->
+  {#if parameters.error && !(tab === 'overview' && page.showsTasks)}<p class="muted">
+      Cannot read the parameters of tasks: {printable(parameters.error)}
+    </p>{/if}
   {#key page.job.uid}
     {#if tab === 'logs'}
       <LogsView {page} />

@@ -38,6 +38,9 @@
 <section class={['stack', { sweep: page.sweep }]} aria-labelledby="pods">
   <div class="cluster">
     <h2 id="pods">Pods</h2>
+    <span class="tasks">
+      {#if page.indexed}<a href={jobHref(job, 'overview', { view: 'tasks' })}>Show tasks</a>{/if}
+    </span>
     {#if pods?.total && !(strip && many)}<Legend />{/if}
     {#if many}
       <StateFilter
@@ -125,8 +128,8 @@
     --timeline: 24%;
     --parameters: minmax(0, 9fr);
   }
-  h2 {
-    margin-right: auto;
+  .tasks {
+    margin: 0 auto 0 var(--s2);
   }
   .end {
     white-space: nowrap;
