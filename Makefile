@@ -267,7 +267,8 @@ test-ecosystem: rocksdb peers
 test-interactive: rocksdb peers
 	@scripts/needs.sh interactive
 	cargo build --locked --workspace --bins
-	JUPYTER_PREFIX="$$(tests/ecosystem/install.sh jupyter)" $(CARGO_TEST) --workspace --test suites -- --ignored interactive::real_tools
+	JUPYTER_PREFIX="$$(tests/ecosystem/install.sh jupyter)" \
+		$(CARGO_TEST) --workspace --features tests/real-tools --test suites -- interactive::real_tools
 
 test-keycloak: rocksdb peers
 	cargo build --locked --workspace --bins
@@ -319,7 +320,7 @@ verify-rust: export MAKEFLAGS =
 verify-rust: export MFLAGS =
 verify-rust:
 	time cargo clippy --locked --workspace --all-targets -- -D warnings
-	time cargo clippy --locked --workspace --test suites --test scenarios -- -D warnings
+	time cargo clippy --locked --workspace --features tests/real-tools --test suites --test scenarios -- -D warnings
 	time tests/clients/alone.sh
 	time cargo test --locked --package tidy --lib
 

@@ -154,10 +154,6 @@ class Report:
                 running.add(event["name"])
             elif event["type"] == "test" and event["event"] == "timeout" and binary.name != SUITES:
                 echo(f"still running: {binary.name} {event['name']}\n")
-            elif event["type"] == "test" and event["event"] == "ignored":
-                # It has a make target of its own.
-                running.discard(event["name"])
-                outcomes["ignored"] += 1
             elif event["type"] == "test" and event["event"] in ("ok", "failed"):
                 running.discard(event["name"])
                 outcome = self.finish_test(binary.name, event)

@@ -52,9 +52,6 @@ class Runner(unittest.TestCase):
             [(_, output)] = run(crashes=event("cut_short", "started") + end).failures
             self.assertIn("cut_short", output)
 
-    def test_an_ignored_test_is_not_missed(self):
-        self.assertEqual(run(partly=event("a", "ok") + event("b", "ignored") + summary(1, 0)).failures, [])
-
     def test_a_crash_after_the_last_test_fails(self):
         self.assertEqual(len(run(late=event("a", "ok") + summary(1, 0) + "exit 1").failures), 1)
 

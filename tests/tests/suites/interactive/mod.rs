@@ -3,6 +3,7 @@
 mod exec;
 mod failover;
 mod forward;
+#[cfg(feature = "real-tools")]
 mod real_tools;
 mod shell;
 

@@ -6,7 +6,6 @@ use tests::process::top;
 use super::{Running, failover};
 
 #[test]
-#[ignore = "needs Jupyter, sshd and rsync; run `make test-interactive`"]
 fn jupyter_keeps_its_kernel_and_rsync_works_while_a_server_is_killed() {
     let prefix = std::env::var("JUPYTER_PREFIX").expect("make test-interactive sets it");
     let (mut cluster, tenant) = failover::start();
