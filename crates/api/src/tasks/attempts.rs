@@ -99,7 +99,7 @@ impl PodRuns {
         });
         let state = match culprit {
             _ if self.is_active => State::Running,
-            Some(run) if crate::log_run::has_failed(run) => State::Failed,
+            Some(run) if crate::log_run::has_failed(run) || run.reason == reason::STALLED => State::Failed,
             None if !first.init => State::Succeeded,
             _ => State::Unfinished,
         };
@@ -172,15 +172,24 @@ pub fn task(jobs: &[Job], index: u32, state: State, pods: &[&PodRuns], wait: Opt
     });
     let mut attempts: Vec<TaskAttempt> = dated.into_iter().map(|(_, attempt)| attempt).collect();
     mark_uncounted(jobs, index, state, &mut attempts);
-    let recorded = || Some(why::describe(states::recorded_failure(jobs.last()?, index)?));
+    let recorded = jobs.last().and_then(|job| states::recorded_failure(job, index));
     let cause = match state {
         State::Failed | State::Unfinished | State::Waiting => {
-            let last = attempts.last().map(|last| last.cause.clone());
-            wait.filter(|_| state == State::Waiting).map(str::to_owned).or(last).or_else(recorded)
+            wait.filter(|_| state == State::Waiting).map(str::to_owned).or_else(|| last_cause(&attempts, recorded))
         }
         _ => None,
     };
     Task { index, state: state.word().to_owned(), cause: cause.unwrap_or_default(), attempts, ..Task::default() }
+}
+
+/// Only the Job knows why a Pod has failed that started no container, or whose containers all succeeded.
+fn last_cause(attempts: &[TaskAttempt], recorded: Option<&JobFailure>) -> Option<String> {
+    let knows_better = |failure: &&JobFailure| match attempts.last() {
+        Some(last) if last.pod == failure.last_pod => last.state == State::Unfinished.word(),
+        Some(last) => time::opt(&last.finished_at).is_some_and(|end| time::opt(&failure.last_time) > Some(end)),
+        None => true,
+    };
+    recorded.filter(knows_better).map(why::describe).or_else(|| Some(attempts.last()?.cause.clone()))
 }
 
 /// A program that exits with 0 on SIGTERM looks like a success. Each Job counts one Pod of an index at most: its last.

@@ -35,7 +35,7 @@ impl Outputs {
             let index = output.index().cast_unsigned();
             let mut values = members(&output.text).unwrap_or_else(|| {
                 texts.push(index);
-                vec![TaskValue { name: TEXT_COLUMN.to_owned(), value: output.text.clone() }]
+                vec![TaskValue { name: TEXT_COLUMN.to_owned(), value: output.text.clone(), is_literal: false }]
             });
             for value in &values {
                 if !all.names.contains(&value.name) {
@@ -98,7 +98,7 @@ fn members(text: &str) -> Option<Vec<TaskValue>> {
             b'"' => serde_json::from_str(raw.get()).ok()?,
             _ => raw.get().to_owned(),
         };
-        values.push(TaskValue { name, value });
+        values.push(TaskValue { name, value, is_literal: !raw.get().starts_with('"') });
     }
     Some(values)
 }

@@ -107,6 +107,20 @@ fn only_the_counted_attempt_is_a_success() {
 }
 
 #[test]
+fn a_cause_that_no_container_shows_comes_from_the_job() {
+    let cause = |reason: &str, pod: &str, seconds: i64, run: LogRun| {
+        let failure = json!({"reason": reason, "lastPod": pod, "lastTime": crate::time::rfc3339(at(seconds))});
+        let jobs = [job(1, json!({"failures": [failure]}))];
+        attempts::task(&jobs, 0, State::Failed, &[&PodRuns::new(vec![run], false)], None, at(100)).cause
+    };
+    let killed = || run("a", 20, 137, "OOMKilled");
+    assert!(cause("CollectFailed", "a", 10, run("a", 0, 0, "Completed")).contains("could not store its results"));
+    assert!(cause("CollectFailed", "later", 40, killed()).contains("could not store its results"));
+    assert_eq!(cause("CollectFailed", "earlier", 10, killed()), "out of memory (OOMKilled)");
+    assert_eq!(task(State::Failed, &[run("a", 0, 0, "Stalled")]).attempts[0].state, "failed");
+}
+
+#[test]
 fn flat_json_outputs_become_columns_and_others_stay_text() {
     let texts = [
         r#"{"loss": 1e-3, "note": "a \" NaN", "none": null}"#,
@@ -123,6 +137,7 @@ fn flat_json_outputs_become_columns_and_others_stay_text() {
         [0, 1, 2, 3, 4].map(row),
         ["loss=1e-3|note=a \" NaN", "ok=true|loss=NaN", "output=done", r#"output={"a": [1]}"#, ""]
     );
+    assert_eq!(Vec::from_iter(outputs.get(0).iter().map(|cell| cell.is_literal)), [true, false]);
     let [not_json, left_out] = outputs.warnings() else { panic!("{:?}", outputs.warnings()) };
     assert!(not_json.starts_with("the output of 2 task(s), such as index 2, is not a flat JSON object"), "{not_json}");
     assert!(left_out.starts_with("5 task(s) lack their output"), "{left_out}");
@@ -130,7 +145,7 @@ fn flat_json_outputs_become_columns_and_others_stay_text() {
 
 fn with_loss(values: &[&str]) -> Vec<Task> {
     let task = |(index, value): (u32, &&str)| {
-        let outputs = vec![TaskValue { name: "loss".into(), value: (*value).into() }];
+        let outputs = vec![TaskValue { name: "loss".into(), value: (*value).into(), is_literal: true }];
         Task { index, outputs, ..Task::default() }
     };
     (0..).zip(values).map(task).collect()

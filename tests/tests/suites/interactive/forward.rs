@@ -63,6 +63,9 @@ fn a_reset_or_a_refusal_affects_only_its_connection() {
     killed.kill();
     run.expect("aborted: [Errno 104]");
 
+    let upload = format!("(printf 'GET /half HTTP/1.0\\r\\n\\r\\n'; yes) | raftsman job forward web {port} --stdio");
+    assert_ne!(tenant.run(&upload).code, Some(0), "the input was cut off");
+
     let mut forward = tenant.start(&format!("job forward web 0:{port}"));
     get(forward.local_port(), "/exit").ok();
     forward.assert_exit(0, "Job web has succeeded");

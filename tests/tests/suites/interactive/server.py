@@ -35,6 +35,9 @@ class Handler(socketserver.StreamRequestHandler):
         elif path.startswith(b"/upload/"):
             for _ in range(int(path.split(b"/")[2])):
                 self.rfile.read(1 << 20)
+        elif path == b"/half":
+            self.connection.shutdown(socket.SHUT_WR)
+            self.rfile.read()
         elif path == b"/reset":
             self.connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
             os.close(self.connection.detach())

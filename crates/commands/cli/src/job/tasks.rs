@@ -2,6 +2,8 @@
 
 mod format;
 
+use std::io::{IsTerminal, stdout};
+
 use api::advice::Command;
 use api::indexes::Indexes;
 use api::meta::Object;
@@ -116,6 +118,9 @@ pub async fn run(args: TasksArgs) -> Result<(), Failure> {
     sheet.rows.truncate(room);
     match args.output {
         TasksFormat::Table => print!("{}", sheet.take_table()),
+        TasksFormat::Csv if stdout().is_terminal() => {
+            sheet.csv().lines().for_each(|line| println!("{}", printable(line)))
+        }
         TasksFormat::Csv => print!("{}", sheet.csv()),
         TasksFormat::Json => crate::print::value(&sheet.json(), crate::print::Format::Json)?,
     }

@@ -45,6 +45,7 @@ pub const TEMPLATE_MAX: usize = 128 << 10;
 
 const CUT_COMPLETED: &str = "status.completedIndexes";
 const CUT_FAILED: &str = "status.failedIndexes";
+const CUT_SKIPPED: &str = "status.skippedIndexes";
 const CUT_DEPENDENCIES: &str = "status.dependencies";
 const CUT_OUTPUTS: &str = "status.outputs";
 /// Bytes of each of labels, annotations, owners, dependsOn and a condition's message.
@@ -260,7 +261,7 @@ fn reduce_status(status: &JobStatus, deleted: &JobCondition, cut: &mut Vec<&'sta
         failed: status.failed,
         completed_indexes: indexes(&status.completed_indexes, LARGE, CUT_COMPLETED, cut),
         failed_indexes: status.failed_indexes.as_ref().map(|text| indexes(text, LARGE, CUT_FAILED, cut)),
-        skipped_indexes: indexes(&status.skipped_indexes, SMALL / 2, "status.skippedIndexes", cut),
+        skipped_indexes: indexes(&status.skipped_indexes, SMALL / 2, CUT_SKIPPED, cut),
         dependencies: prefix(&status.dependencies, LARGE, CUT_DEPENDENCIES, cut),
         retry_of: meta::cut(&status.retry_of, NAME_MAX).to_owned(),
         outputs: prefix(&status.outputs, LARGE, CUT_OUTPUTS, cut),

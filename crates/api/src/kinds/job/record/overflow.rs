@@ -7,7 +7,7 @@ use prost::Message;
 use proto::batch_v1::{Job, JobStatus};
 use proto::raftsman_v1::JobRecord;
 
-use super::{CUT_COMPLETED, CUT_DEPENDENCIES, CUT_FAILED, CUT_OUTPUTS};
+use super::{CUT_COMPLETED, CUT_DEPENDENCIES, CUT_FAILED, CUT_OUTPUTS, CUT_SKIPPED};
 
 /// Holds any result of 100,000 indexes with their outputs, and fits into one transaction with a template and a record.
 pub const BYTES_MAX: usize = 768 << 10;
@@ -15,13 +15,16 @@ const SEPARATOR: char = '-';
 
 /// Appends what was cut from `record` to its encoded `template`, if that takes at most `bytes_max`, and extends `template_hash`.
 pub fn append(job: &Job, record: &mut JobRecord, template: &mut Vec<u8>, bytes_max: usize, hash: fn(&[u8]) -> String) {
-    let is_list = |path: &String| [CUT_COMPLETED, CUT_OUTPUTS, CUT_FAILED, CUT_DEPENDENCIES].contains(&path.as_str());
+    let is_list = |path: &String| {
+        [CUT_COMPLETED, CUT_OUTPUTS, CUT_FAILED, CUT_SKIPPED, CUT_DEPENDENCIES].contains(&path.as_str())
+    };
     let Some(status) = job.status.as_ref().filter(|_| record.cut.iter().any(is_list)) else { return };
     let (completed_indexes, outputs) = (status.completed_indexes.clone(), status.outputs.clone());
     let successes = JobStatus { completed_indexes, outputs, ..JobStatus::default() };
     let results = JobStatus { failed_indexes: status.failed_indexes.clone(), ..successes.clone() };
-    let all = JobStatus { dependencies: status.dependencies.clone(), ..results.clone() };
-    if let Some(kept) = [all, results, successes].into_iter().find(|kept| kept.encoded_len() <= bytes_max) {
+    let ends = JobStatus { skipped_indexes: status.skipped_indexes.clone(), ..results.clone() };
+    let all = JobStatus { dependencies: status.dependencies.clone(), ..ends.clone() };
+    if let Some(kept) = [all, ends, results, successes].into_iter().find(|kept| kept.encoded_len() <= bytes_max) {
         let encoded = Job { status: Some(kept), ..Job::default() }.encode_to_vec();
         record.template_hash = format!("{}{SEPARATOR}{}", record.template_hash, hash(&encoded));
         template.extend(encoded);
@@ -36,6 +39,10 @@ pub fn restore(record: &mut JobRecord, kept: JobStatus) {
     if kept.failed_indexes.is_some() {
         status.failed_indexes = kept.failed_indexes;
         restored.push(CUT_FAILED);
+    }
+    if !kept.skipped_indexes.is_empty() {
+        status.skipped_indexes = kept.skipped_indexes;
+        restored.push(CUT_SKIPPED);
     }
     if !kept.dependencies.is_empty() {
         status.dependencies = kept.dependencies;

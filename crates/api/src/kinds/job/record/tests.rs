@@ -162,3 +162,16 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn scattered_skipped_indexes_return_from_the_overflow() {
+    let mut job = ended(job("sweep", ""), "Complete", "IndexesSkipped");
+    let skipped = Vec::from_iter((0..1000).map(|index| (2 * index).to_string())).join(",");
+    job.status.as_mut().unwrap().skipped_indexes.clone_from(&skipped);
+    let mut record = split(&job, at(200), TEMPLATE_MAX).0;
+    let mut template = Vec::new();
+    overflow::append(&job, &mut record, &mut template, overflow::BYTES_MAX, |_| "hash".to_owned());
+    overflow::restore(&mut record, Job::decode(&template[..]).unwrap().status.unwrap());
+    assert_eq!(record.cut, [""; 0]);
+    assert_eq!(record.job.unwrap().status.unwrap().skipped_indexes, skipped);
+}

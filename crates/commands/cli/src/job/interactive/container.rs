@@ -72,15 +72,15 @@ impl Container {
         if pod.is_deleting() {
             return Some(Fate::Removed(disruption));
         }
-        if !pod_status.reason.is_empty() && pod_status.phase == "Failed" {
+        let status = status_of(pod, &self.name);
+        let current = status.filter(|status| status.restart_count == self.restarts).and_then(|it| it.state.as_ref());
+        let is_running = current.is_some_and(|state| state.running.is_some());
+        // The phase is still Running while the node stores a checkpoint or stops sidecars.
+        if !pod_status.reason.is_empty() && (pod_status.phase == "Failed" || !is_running) {
             let (code, cause) = outcome::of_pod(pod, false);
             return Some(Fate::Failed { code, cause });
         }
-        let status = status_of(pod, &self.name)?;
-        let current = status.state.as_ref().filter(|_| status.restart_count == self.restarts);
-        if current.is_some_and(|state| state.running.is_some()) {
-            return None;
-        }
+        let status = status.filter(|_| !is_running)?;
         let terminated = |state: &ContainerState| state.terminated.clone();
         Some(match current.and_then(terminated).or_else(|| status.last_state.as_ref().and_then(terminated)) {
             Some(ended) if ended.reason == OOM_KILLED => Fate::OutOfMemory,
@@ -196,6 +196,9 @@ mod tests {
         ] {
             assert_eq!(container.fate_in(Some(&now)), fate);
         }
+        let mut stalled = pod(&same, json!({"state": {"terminated": {"exitCode": 0}}}), &calm);
+        stalled.status.as_mut().unwrap().reason = "Stalled".to_owned();
+        assert!(matches!(container.fate_in(Some(&stalled)), Some(Fate::Failed { code: 124, .. })));
         assert!(Container::running(pod(&deleting, running, &calm), "main").is_none());
     }
 }

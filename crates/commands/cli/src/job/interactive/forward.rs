@@ -124,6 +124,7 @@ async fn carry(task: &Task, Accepted { socket, remote }: Accepted) -> Result<(),
     match tunnel::of_socket(task, remote, socket).await {
         Err(tunnel::Error::Task(task::Error::Ended { .. })) => Ok(()),
         Err(tunnel::Error::Task(error)) => Err(error.into()),
+        Err(unsent @ tunnel::Error::Unsent) => Err(Failure::failed(unsent)),
         _ => Ok(()),
     }
 }
@@ -152,7 +153,9 @@ async fn follow(task: &Task) -> Result<(), Failure> {
                 notice(&ended.to_string());
                 return Ok(());
             }
-            Err(ended @ task::Error::Ended { end: End::Failed, .. }) => return Err(Failure::failed(ended)),
+            Err(ended @ task::Error::Ended { end: End::Failed | End::Skipped, .. }) => {
+                return Err(Failure::failed(ended));
+            }
             Err(deleted @ task::Error::Ended { .. }) => return Err(deleted.into()),
             Err(error) => match Failure::from(error) {
                 denied @ Failure::Denied(_) => return Err(denied),

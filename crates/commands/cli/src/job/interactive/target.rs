@@ -47,7 +47,7 @@ pub fn index(job: &Job, asked: Option<i32>) -> Result<Option<i32>, IndexError> {
         };
     }
     let completions = spec.completions.unwrap_or(1);
-    let unfinished = succeeded(job).union(&failed(job)).missing(completions);
+    let unfinished = succeeded(job).union(&failed(job)).union(&skipped(job)).missing(completions);
     match asked {
         Some(index) if index >= completions => Err(IndexError::OutOfRange(index, completions - 1)),
         None if unfinished.len() > 1 => {
@@ -64,6 +64,10 @@ pub fn succeeded(job: &Job) -> Indexes {
 
 pub fn failed(job: &Job) -> Indexes {
     known(job, job.status.as_ref().map_or("", |status| status.failed_indexes()))
+}
+
+pub fn skipped(job: &Job) -> Indexes {
+    known(job, job.status.as_ref().map_or("", |status| &status.skipped_indexes))
 }
 
 fn known(job: &Job, text: &str) -> Indexes {
@@ -99,7 +103,7 @@ mod tests {
         assert_eq!(index(&several, None), Err(IndexError::Missing { count: 2, examples: "1, 3".to_owned() }));
         assert_eq!(index(&several, Some(3)), Ok(Some(3)));
         assert_eq!(index(&several, Some(4)), Err(IndexError::OutOfRange(4, 3)));
-        let one = job(&spec, &json!({"completedIndexes": "0,2", "failedIndexes": "1"}));
+        let one = job(&spec, &json!({"completedIndexes": "0", "failedIndexes": "1", "skippedIndexes": "2"}));
         assert_eq!(index(&one, None), Ok(Some(3)));
     }
 

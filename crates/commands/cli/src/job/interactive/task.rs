@@ -37,6 +37,8 @@ pub enum End {
     Succeeded,
     #[error("has failed")]
     Failed,
+    #[error("was skipped")]
+    Skipped,
     #[error("was deleted")]
     Deleted,
 }
@@ -264,6 +266,7 @@ fn end_of(job: &Job, index: Option<i32>) -> Option<End> {
     match JobState::of(job) {
         _ if index.is_some_and(|index| target::succeeded(job).contains(index)) => Some(End::Succeeded),
         _ if index.is_some_and(|index| target::failed(job).contains(index)) => Some(End::Failed),
+        _ if index.is_some_and(|index| target::skipped(job).contains(index)) => Some(End::Skipped),
         JobState::Complete => Some(End::Succeeded),
         JobState::Failed => Some(End::Failed),
         JobState::Terminating => Some(End::Deleted),

@@ -16,6 +16,8 @@ const PIECE_BYTES: usize = 64 << 10;
 const QUIET_BEFORE_CLOSE: Duration = Duration::from_secs(5);
 /// How long a local client has to close its side. Closing ours with unread input would discard unsent output.
 const LINGER: Duration = Duration::from_secs(5);
+/// How long an open stdin is watched for input that the task will not get.
+const STDIN_LINGER: Duration = Duration::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -27,6 +29,8 @@ pub enum Error {
     Write(std::io::Error),
     #[error("the output may be incomplete, because this server cannot end only the input; upgrade it")]
     NoHalfClose,
+    #[error("the task closed the connection before all input was sent")]
+    Unsent,
 }
 
 impl From<pod_stream::Error> for Error {
@@ -35,7 +39,7 @@ impl From<pod_stream::Error> for Error {
     }
 }
 
-/// Unless all output has arrived, the connection is reset, so that its client does not take a part for the whole.
+/// Unless all output has arrived and all input was sent, the connection is reset, so that its client does not take a part for the whole.
 pub async fn of_socket(task: &Task, port: u16, mut socket: TcpStream) -> Result<(), Error> {
     socket.set_nodelay(true).and_then(|()| socket.set_zero_linger()).map_err(Error::Write)?;
     let (mut reader, mut writer) = socket.split();
@@ -44,22 +48,40 @@ pub async fn of_socket(task: &Task, port: u16, mut socket: TcpStream) -> Result<
         let length = reader.read_buf(&mut piece).await.map_err(Failure::failed)?;
         Ok((length > 0).then_some(piece))
     };
-    carry(task, port, read, &mut writer).await?;
+    let input = carry(task, port, read, &mut writer).await?;
     #[expect(deprecated, reason = "only a linger time above zero blocks the thread")]
     socket.set_linger(None).map_err(Error::Write)?;
     socket.shutdown().await.map_err(Error::Write)?;
-    tokio::time::timeout(LINGER, tokio::io::copy(&mut socket, &mut tokio::io::sink())).await.ok();
+    let mut unsent = (&mut socket).take(u64::MAX);
+    tokio::time::timeout(LINGER, tokio::io::copy(&mut unsent, &mut tokio::io::sink())).await.ok();
+    if input == Input::Unsent || unsent.limit() < u64::MAX {
+        socket.set_zero_linger().map_err(Error::Write)?;
+        return Err(Error::Unsent);
+    }
     Ok(())
 }
 
 pub async fn of_stdio(task: &Task, port: u16) -> Result<(), Failure> {
     let mut stdin = Stdin::start()?;
-    carry(task, port, async || stdin.next().await, &mut tokio::io::stdout()).await.map_err(|error| match error {
-        Error::Task(error) => error.into(),
-        Error::Read(failure) => failure,
-        Error::Write(error) => Failure::stdout(error),
-        Error::NoHalfClose => Failure::failed(error),
-    })
+    match carry(task, port, async || stdin.next().await, &mut tokio::io::stdout()).await {
+        Ok(Input::Sent) if !has_more(&mut stdin).await => Ok(()),
+        Ok(_) => Err(Failure::failed(Error::Unsent)),
+        Err(Error::Task(error)) => Err(error.into()),
+        Err(Error::Read(failure)) => Err(failure),
+        Err(Error::Write(error)) => Err(Failure::stdout(error)),
+        Err(error) => Err(Failure::failed(error)),
+    }
+}
+
+async fn has_more(stdin: &mut Stdin) -> bool {
+    matches!(tokio::time::timeout(STDIN_LINGER, stdin.next()).await, Ok(Ok(Some(_))))
+}
+
+/// Whether input was waiting when the task closed the connection.
+#[derive(PartialEq, Eq)]
+enum Input {
+    Sent,
+    Unsent,
 }
 
 /// Returns when the task has closed the connection.
@@ -68,15 +90,18 @@ async fn carry(
     port: u16,
     mut read: impl AsyncFnMut() -> Result<Option<Vec<u8>>, Failure>,
     writer: &mut (impl AsyncWrite + Unpin),
-) -> Result<(), Error> {
+) -> Result<Input, Error> {
     let Opened { mut input, mut output, .. } = task.open(PORT_FORWARD, &[("ports", &port.to_string())]).await?;
     output.skip_port_numbers().await?;
+    let is_sending = Cell::new(false);
     let is_writing = Cell::new(false);
     let has_written = Cell::new(false);
     let has_left = Cell::new(false);
     let send = async {
         while let Some(piece) = read().await.map_err(Error::Read)? {
+            is_sending.set(true);
             input.write(&piece).await;
+            is_sending.set(false);
         }
         if input.can_close() {
             input.close().await;
@@ -101,7 +126,8 @@ async fn carry(
         if has_left.get() { Err(Error::NoHalfClose) } else { Ok(()) }
     };
     tokio::select! {
-        ended = receive => ended,
-        failed = send => failed,
+        ended = receive => ended?,
+        failed = send => return failed,
     }
+    Ok(if is_sending.get() { Input::Unsent } else { Input::Sent })
 }

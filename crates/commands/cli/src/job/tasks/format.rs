@@ -149,14 +149,13 @@ impl Sheet {
 
     /// An array of objects in which every key is present.
     pub fn json(&self) -> Value {
-        let object = |values: &[TaskValue], typed: fn(&str) -> Value| {
-            values.iter().map(|value| (value.name.clone(), typed(&value.value))).collect::<Value>()
-        };
+        let object =
+            |values: &[TaskValue]| values.iter().map(|value| (value.name.clone(), scalar(value))).collect::<Value>();
         let row = |task: &Task| {
             let mut row: Map<String, Value> =
                 FIELDS.iter().map(|(_, key)| (*key).to_owned()).zip(fields(task)).collect();
-            row.insert("parameters".to_owned(), object(&task.parameters, |text| json!(text)));
-            row.insert("outputs".to_owned(), object(&task.outputs, scalar));
+            row.insert("parameters".to_owned(), object(&task.parameters));
+            row.insert("outputs".to_owned(), object(&task.outputs));
             Value::Object(row)
         };
         self.rows.iter().map(row).collect()
@@ -189,12 +188,12 @@ fn fields(task: &Task) -> [Value; 18] {
     ]
 }
 
-/// A number or a boolean if it is spelled like one, and otherwise a string. An integer beyond 64 bits would lose digits.
-fn scalar(text: &str) -> Value {
+/// The value as the task wrote it. An integer beyond 64 bits becomes a string, because it would lose digits.
+fn scalar(TaskValue { value: text, is_literal, .. }: &TaskValue) -> Value {
     let is_exact = |value: &Value| {
         value.is_boolean() || (value.is_number() && (!value.is_f64() || text.contains(['.', 'e', 'E'])))
     };
-    serde_json::from_str(text).ok().filter(is_exact).unwrap_or_else(|| json!(text))
+    serde_json::from_str(text).ok().filter(|value| *is_literal && is_exact(value)).unwrap_or_else(|| json!(text))
 }
 
 fn shown(value: &str) -> String {
@@ -214,7 +213,7 @@ mod tests {
     use super::*;
 
     fn sheet() -> Sheet {
-        let value = |name: &str, value: &str| TaskValue { name: name.into(), value: value.into() };
+        let value = |name: &str, value: &str| TaskValue { name: name.into(), value: value.into(), is_literal: true };
         let attempt = TaskAttempt { state: "succeeded".into(), duration_seconds: Some(250), ..TaskAttempt::default() };
         let task = Task {
             state: "succeeded".into(),
@@ -259,6 +258,7 @@ mod tests {
     fn json_has_numbers_only_where_they_are_exact() {
         let row = sheet().json()[0].take();
         assert_eq!(row["outputs"], json!({"x": -0.5, "id": "123456789012345678901234"}));
+        assert_eq!(scalar(&TaskValue { value: "1.10".into(), ..TaskValue::default() }), "1.10");
         assert_eq!([&row["durationSeconds"], &row["peakMemoryBytes"]], [&json!(250), &Value::Null]);
     }
 }

@@ -188,13 +188,15 @@ impl Table {
         for &index in indexes {
             let mut values = Vec::new();
             match reader.row(index).await? {
-                Ok(row) => values.extend(row.into_iter().map(|(name, value)| TaskValue { name, value })),
+                Ok(row) => {
+                    values.extend(row.into_iter().map(|(name, value)| TaskValue { name, value, is_literal: false }))
+                }
                 Err(error) if self.warnings.len() < 10 => {
                     self.warnings.insert(format!("cannot read the parameters of some tasks: {error}"));
                 }
                 Err(_) => {}
             }
-            for TaskValue { name, value } in &values {
+            for TaskValue { name, value, .. } in &values {
                 bytes += name.len() + value.len();
                 if self.parameter_names.len() < COLUMNS_MAX && !self.parameter_names.contains(name) {
                     self.parameter_names.push(name.clone());

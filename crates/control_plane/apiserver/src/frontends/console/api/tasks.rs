@@ -304,7 +304,7 @@ pub(super) async fn details(call: &Call) -> Result<TaskDetails, StatusError> {
     let task = table.read(&[index], Detail::ALL).await.pop().unwrap_or_default();
     let results = results::of_tasks(call, table.job(), &[index]).await?;
     let values = |values: Vec<TaskValue>| {
-        values.into_iter().map(|TaskValue { name, value }| NamedValue { name, value }).collect()
+        values.into_iter().map(|TaskValue { name, value, .. }| NamedValue { name, value }).collect()
     };
     let earlier = task.attempts.len().saturating_sub(ATTEMPTS_MAX);
     Ok(TaskDetails {
