@@ -266,8 +266,8 @@ fn a_size_above_the_queues_quota_fails_the_job_after_five_minutes() {
     world.run_out_of_memory(1, "1Gi");
     world.report_all(Phase::Succeeded);
     world.settle();
-    let exceeds = |resource| {
-        let why = Diagnosis::new("a test", CauseType::QueueQuotaTooSmall.named(resource));
+    let exceeds = |resource: &str| {
+        let why = Diagnosis::new(format!("too much {resource}"), CauseType::QueueQuotaTooSmall.named(resource));
         Directive::Wait(Arc::new(Notice { reason: "ExceedsMaxQuota", why, hold: None }))
     };
     world.direct(exceeds("cpu"));
@@ -279,7 +279,7 @@ fn a_size_above_the_queues_quota_fails_the_job_after_five_minutes() {
     assert_eq!(JobState::of(&world.job), JobState::Waiting);
     world.wait(1);
     assert_eq!(JobState::of(&world.job), JobState::Failed);
-    assert_given_up(&world, "a test");
+    assert_given_up(&world, "too much memory");
 }
 
 #[test]
