@@ -285,6 +285,9 @@ pub const CREDENTIAL_REVOKED: &str = "CredentialRevoked";
 /// The reason of the cause in a 401 for a blocked user. No credential works until an administrator lifts the block.
 pub const USER_BLOCKED: &str = "UserBlocked";
 
+/// A cause in the final status of an exec: another process still held the command's stdout or stderr when the session ended.
+pub const OUTPUT_STILL_OPEN: &str = "OutputStillOpen";
+
 /// 403; `name` may be empty.
 pub fn forbidden<'a>(subject: impl Into<Subject<'a>>, name: &str, cause: &str) -> StatusError {
     let subject = subject.into();

@@ -168,7 +168,9 @@ pub fn task(jobs: &[Job], index: u32, state: State, pods: &[&PodRuns], wait: Opt
     let mut dated: Vec<_> = pods.iter().filter_map(|pod| Some((pod.created_at(), pod.attempt(now)?))).collect();
     dated.sort_by_cached_key(|(created, attempt)| {
         let is_last = [State::Succeeded, State::Running].map(State::word).contains(&attempt.state.as_str());
-        (position(attempt), *created, time::opt(&attempt.started_at), is_last, attempt.pod.clone())
+        // Times have whole seconds. Memory only grows.
+        let tie = (is_last, attempt.memory_request_bytes, attempt.pod.clone());
+        (position(attempt), *created, time::opt(&attempt.started_at), tie)
     });
     let mut attempts: Vec<TaskAttempt> = dated.into_iter().map(|(_, attempt)| attempt).collect();
     mark_uncounted(jobs, index, state, &mut attempts);

@@ -107,6 +107,12 @@ fn only_the_counted_attempt_is_a_success() {
 }
 
 #[test]
+fn of_two_attempts_in_one_second_the_larger_is_the_later() {
+    let sized = |pod, bytes| LogRun { memory_request_bytes: Some(bytes), ..run(pod, 0, 137, "OOMKilled") };
+    assert_eq!(task(State::Failed, &[sized("a", 200), sized("b", 100)]).attempts[1].pod, "a");
+}
+
+#[test]
 fn a_cause_that_no_container_shows_comes_from_the_job() {
     let cause = |reason: &str, pod: &str, seconds: i64, run: LogRun| {
         let failure = json!({"reason": reason, "lastPod": pod, "lastTime": crate::time::rfc3339(at(seconds))});

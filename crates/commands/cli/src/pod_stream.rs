@@ -134,6 +134,10 @@ impl Status {
         self.details.causes.iter().find(|cause| cause.reason == "ExitCode")?.message.parse().ok()
     }
 
+    pub fn is_output_still_open(&self) -> bool {
+        self.details.causes.iter().any(|cause| cause.reason == api::status::OUTPUT_STILL_OPEN)
+    }
+
     pub fn into_error(self) -> Error {
         match StatusCode::from_u16(self.code) {
             Ok(code) => Error::Refused(code, self.message),

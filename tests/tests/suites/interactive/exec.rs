@@ -18,6 +18,11 @@ fn bytes_the_end_of_input_and_exit_codes_pass_unchanged() {
     assert_eq!(tenant.run("raftsman job exec dev -- printf '[%s]' '' 'a &=%+' -n é").ok(), "[][a &=%+][-n][é]");
     assert_eq!(tenant.run("echo kept | { raftsman job exec dev -- cat; cat; }").ok(), "kept\n");
     assert_eq!(tenant.run("{ raftsman job exec dev -- yes; echo $? > code; } | head -n 1; cat code").ok(), "y\n141\n");
+    for code in [0, 3] {
+        let ran = tenant.run(&format!("raftsman job exec dev -- sh -c 'sleep 600 & exit {code}'"));
+        assert!(ran.code == Some(code) && ran.stderr.contains("a background process still holds"), "{ran}");
+    }
+    admin.kubectl(&["exec", "job/dev", "--", "sh", "-c", "sleep 600 &"]).ok();
     tenant.run("raftsman job exec dev -- no-such-command").fails(127);
     // A directory cannot be read, which must not look like an empty input.
     assert_has(&tenant.run("raftsman job exec dev -i -- cat < .").fails(1), &["cannot read stdin"]);

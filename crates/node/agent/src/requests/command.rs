@@ -30,13 +30,13 @@ pub async fn exec(request: ExecRequest, runtime: &dyn Runtime, outlet: &Outlet, 
     let process = process.ok_or_else(|| not_found(&container))?;
     inlet.begin().await;
     match carry(process, outlet, inlet).await {
-        Ok(0) => Ok(()),
-        Ok(code) => Err(ended_with(code)),
+        Ok(Exit { code: 0, is_output_open: false }) => Ok(()),
+        Ok(exit) => Err(exit.status()),
         Err(error) => Err(internal(format!("error executing command in container: {error}"))),
     }
 }
 
-async fn carry(process: Process, outlet: &Outlet, mut inlet: Inlet) -> std::io::Result<i32> {
+async fn carry(process: Process, outlet: &Outlet, mut inlet: Inlet) -> std::io::Result<Exit> {
     let Process { stdin, stdout, stderr, mut handle } = process;
     let exited = CancellationToken::new();
     let mut sizes = inlet.sizes.clone();
@@ -63,25 +63,26 @@ async fn carry(process: Process, outlet: &Outlet, mut inlet: Inlet) -> std::io::
         code
     };
     let outputs = async {
-        let (code, (), ()) = tokio::join!(
+        let (code, is_stdout_open, is_stderr_open) = tokio::join!(
             ended,
             copy(stdout, Answer::Output, outlet, &exited),
             copy(stderr, Answer::Errors, outlet, &exited),
         );
-        code
+        Ok(Exit { code: code?, is_output_open: is_stdout_open || is_stderr_open })
     };
     tokio::select! {
-        code = outputs => code,
+        exit = outputs => exit,
         never = input => never,
     }
 }
 
+/// Returns whether the stream was given up while it was still open.
 async fn copy(
     mut from: impl AsyncRead + Unpin,
     piece: fn(Vec<u8>) -> Answer,
     outlet: &Outlet,
     exited: &CancellationToken,
-) {
+) -> bool {
     loop {
         let mut bytes = Vec::with_capacity(PIECE_BYTES);
         let late = async {
@@ -92,10 +93,10 @@ async fn copy(
             // Both are ready if this process was stalled, and the output must win.
             biased;
             read = from.read_buf(&mut bytes) => read,
-            () = late => return,
+            () = late => return true,
         };
         if !matches!(read, Ok(1..)) || !outlet.send(piece(bytes)).await {
-            return;
+            return false;
         }
     }
 }
@@ -182,12 +183,26 @@ fn not_found(container: &str) -> Status {
     internal(format!("container not found ({container:?})"))
 }
 
-/// kubectl ends with this code.
-fn ended_with(code: i32) -> Status {
-    let cause = StatusCause { reason: "ExitCode".to_owned(), message: code.to_string(), ..StatusCause::default() };
-    let details = StatusDetails { causes: vec![cause], ..StatusDetails::default() };
-    let message = format!("command terminated with non-zero exit code: exit status {code}");
-    Status { details: Some(details), ..failure(0, "NonZeroExitCode", message) }
+struct Exit {
+    code: i32,
+    is_output_open: bool,
+}
+
+impl Exit {
+    /// kubectl ends with this code. Clients expect it as the first cause, and ignore the others.
+    fn status(self) -> Status {
+        let Exit { code, is_output_open } = self;
+        let cause =
+            |reason: &str, message| StatusCause { reason: reason.to_owned(), message, ..StatusCause::default() };
+        let mut causes = Vec::from_iter((code != 0).then(|| cause("ExitCode", code.to_string())));
+        causes.extend(is_output_open.then(|| cause(api::status::OUTPUT_STILL_OPEN, String::new())));
+        let details = Some(StatusDetails { causes, ..StatusDetails::default() });
+        if code == 0 {
+            return Status { status: "Success".to_owned(), details, ..Status::default() };
+        }
+        let message = format!("command terminated with non-zero exit code: exit status {code}");
+        Status { details, ..failure(0, "NonZeroExitCode", message) }
+    }
 }
 
 #[cfg(test)]

@@ -118,7 +118,9 @@ impl Container {
             Fate::Exited(code) => Err(Failure::Exit(code, format!("{label} exited with code {code}"))),
             Fate::OutOfMemory => Err(Failure::Exit(
                 137,
-                format!("{label} ran out of memory (OOMKilled), so its whole container was killed; raise --memory"),
+                format!(
+                    "{label} ran out of memory (OOMKilled), so its whole container was killed; raise --memory, unless --max-memory lets it grow"
+                ),
             )),
             Fate::Failed { code, cause } => Err(Failure::Exit(code, format!("{label} was stopped: {cause}"))),
             Fate::Removed(cause) => self.conclude_removal(cause, task).await,

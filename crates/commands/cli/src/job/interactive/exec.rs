@@ -16,6 +16,9 @@ use crate::interrupt;
 use crate::job::run::outcome::Code;
 use crate::pod_stream::{self, EXEC, Event, Input, Output};
 
+/// It ends with CRLF, because the terminal may be in raw mode.
+const OUTPUT_STILL_OPEN: &str = "raftsman: warning: a background process still holds the command's output, and what it prints \
+    from now on is lost; `wait` for it, or redirect its output\r\n";
 /// The command is sent in the URL, where each byte can take three.
 const COMMAND_BYTES_MAX: usize = 16 << 10;
 const ARGUMENTS_MAX: usize = 1000;
@@ -127,7 +130,12 @@ async fn relay(
                 Ok(Event::Stdout(bytes)) => write(&mut stdout, &bytes).await.map_err(Failure::stdout)?,
                 // A closed stderr stops nothing.
                 Ok(Event::Stderr(bytes)) => write(&mut stderr, &bytes).await.unwrap_or_default(),
-                Ok(Event::Ended(status)) => return Ok(status.exit_code().ok_or_else(|| status.into_error())),
+                Ok(Event::Ended(status)) => {
+                    if status.is_output_still_open() {
+                        write(&mut stderr, OUTPUT_STILL_OPEN.as_bytes()).await.unwrap_or_default();
+                    }
+                    return Ok(status.exit_code().ok_or_else(|| status.into_error()));
+                }
                 Err(lost) => return Ok(Err(lost)),
             }
         }

@@ -63,9 +63,9 @@ pub(super) fn note_lost_worker(turn: &mut Turn<'_>) {
     let is_suspended = turn.spec.suspend == Some(true) && !turn.is_paused_by_restore();
     let is_lost = |pod: &PodView| pod.interrupted || pod.disruption.is_some() || (is_suspended && !pod.is_terminal());
     let requeues = api::requeue::limit(&turn.snapshot.job).is_some();
-    let restarts_all = api::job_gang::is_preempted_whole(turn.spec);
+    let stops_early = api::job_gang::is_preempted_whole(turn.spec) || super::memory::has_other_containers(turn.spec);
     let is_replaced =
-        |pod: &PodView| (requeues && is_lost(pod)) || (pod.is_outgrown && (pod.is_terminal() || restarts_all));
+        |pod: &PodView| (requeues && is_lost(pod)) || (pod.is_outgrown && (pod.is_terminal() || stops_early));
     if turn.spec.completions.is_none() && turn.snapshot.pods.iter().any(|pod| pod.is_tracked() && is_replaced(pod)) {
         turn.set_condition(WORKER_INTERRUPTED, true, "PodInterrupted", "A worker was stopped, and must run again");
     }

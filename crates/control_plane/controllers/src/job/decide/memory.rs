@@ -87,6 +87,18 @@ pub(super) fn record(turn: &mut Turn<'_>) {
     }
 }
 
+/// Whether the killed container has peers in its Pod. They may wait for it for ever, and their work is repeated anyway.
+pub(super) fn has_other_containers(spec: &JobSpec) -> bool {
+    spec.template.as_ref().and_then(|template| template.spec.as_ref()).is_some_and(|pod| pod.containers.len() > 1)
+}
+
+/// The Pods that must be stopped, so that their tasks can grow.
+pub(super) fn to_stop<'a>(spec: &JobSpec, pods: &Pods<'a>) -> Vec<&'a PodView> {
+    let must_stop =
+        |pod: &&PodView| pod.is_outgrown && !pod.is_terminal() && !pod.is_storing && has_other_containers(spec);
+    pods.active.iter().copied().filter(must_stop).collect()
+}
+
 fn grows_whole(turn: &Turn<'_>) -> bool {
     let is_array = match turn.admission() {
         Some(admission) => admission.min_count > 0,

@@ -378,3 +378,24 @@ fn a_gang_that_waits_for_an_answer_from_a_peer_keeps_its_deadline() {
     world.wait(60);
     assert_eq!(JobState::of(&world.job), JobState::Failing);
 }
+
+#[test]
+fn the_other_containers_of_a_killed_one_are_stopped() {
+    let with_peer = |spec: &mut Value| {
+        spec["template"]["spec"]["containers"].as_array_mut().unwrap().push(json!({"name": "peer"}));
+        spec["memoryRetry"]["container"] = json!("main");
+    };
+    let gang = spec(|spec| {
+        with_peer(spec);
+        as_gang(spec);
+    });
+    for spec in [spec(with_peer), gang] {
+        let mut world = started(World::of(&spec));
+        let name = world.pod_of(1);
+        world.kill_container(&name, "main", "1Gi");
+        world.end_stopping_pods();
+        world.end_stopping_pods();
+        assert_ne!(world.pod_of(1), name);
+        assert_eq!((counters(&mut world), world.last_memory().as_str()), ((0, 0, 3), "2Gi"));
+    }
+}

@@ -58,6 +58,7 @@ mod liveness;
 mod memory;
 mod memory_bounds;
 mod placement;
+mod pod_changes;
 mod policy;
 mod relocation;
 mod requeue;
@@ -74,6 +75,7 @@ mod unhealthy;
 mod unstarted;
 mod verdict;
 mod waiting;
+mod waiting_change;
 
 #[cfg(test)]
 mod array_tests;
@@ -307,7 +309,7 @@ fn run(mut turn: Turn<'_>, mut pods: Pods<'_>, is_taken: &dyn Fn(&str) -> bool) 
     attempt::withhold_successes(&turn, &mut pods, end.is_some());
     let predecessors = if end.is_none() { scale::hold_predecessors(&mut pods, &all) } else { Predecessors::new() };
     scale::delete_strays(&mut turn, &pods);
-    let (slots, mut unmade) = slots(&mut turn, state, &mut pods, &all, &gate, work);
+    let (slots, mut unmade) = pod_changes::choose(&mut turn, state, &mut pods, &all, &gate, work);
     // Where both counting and creating have much to do, each gets half of the group.
     let new = slots.missing.len().min(turn.array.map_or(usize::MAX, |budget| budget.allowed));
     let reserved = (slots.surplus.len() + new).min(turn.room() / 2);
@@ -423,58 +425,6 @@ fn is_idle_in_queue(turn: &Turn<'_>, gate: &Gate) -> bool {
     status.queue.as_ref().is_some_and(|queue| queue.admission.is_none())
         && (snapshot.pods.is_empty() && snapshot.failed.is_empty() && gate.lost.is_empty())
         && (status.active == 0 && status.terminating.unwrap_or_default() == 0)
-}
-
-/// Which Pods to stop and to create, and why the missing Pods of a gang are not created.
-fn slots<'a>(
-    turn: &mut Turn<'_>,
-    state: JobState,
-    pods: &mut Pods<'a>,
-    all: &Ledger,
-    gate: &Gate,
-    work: Work,
-) -> (Slots<'a>, Option<JobWaiting>) {
-    let (spec, is_queued) = (turn.spec, turn.status.queue.is_some());
-    let lacks_quota = is_queued && turn.admission().is_none();
-    let stop_all = || Slots { surplus: slots::in_order(&pods.active), ..Slots::default() };
-    let mut slots = match state {
-        JobState::Running if !pods.overdue.is_empty() => Slots { surplus: pods.overdue.clone(), ..Slots::default() },
-        JobState::Running if turn.array.is_some() => slots::judge(spec, pods, all, &gate.shut, array::PENDING_MAX),
-        JobState::Running => slots::judge(spec, pods, all, &gate.shut, turn.room()),
-        JobState::Suspended if turn.is_paused_by_restore() && !lacks_quota => {
-            return (slots::judge(spec, pods, all, &gate.shut, 0), None);
-        }
-        JobState::Succeeding => return (stop_all(), None),
-        JobState::Suspended => {
-            let mut slots = stop_all();
-            storing::spare(turn, &mut slots.surplus, storing::is_finishing);
-            return (slots, None);
-        }
-        JobState::Waiting if is_queued => {
-            let mut slots = stop_all();
-            storing::spare(turn, &mut slots.surplus, |pod| pod.is_storing);
-            return (slots, None);
-        }
-        _ => return (Slots::default(), None),
-    };
-    if let Some(admission) = turn.admission() {
-        // Terminating Pods still use quota.
-        let charged = pods.alive().saturating_sub(storing::uncharged(turn));
-        let free = |count: i32| usize::try_from(count).unwrap_or_default().saturating_sub(charged);
-        let has_lost_workers = turn.is_newly_admitted || job_demand::has_lost_workers(&turn.status);
-        if has_lost_workers && spec.completions.is_none() {
-            // Also after a success.
-            slots.missing = vec![None; free(work.runnable).min(turn.room())];
-        }
-        let most = if turn.array.is_some() { array::PENDING_MAX } else { free(admission.count) };
-        slots.limit(pods, admission.count, if work.runnable > 0 { most } else { 0 });
-    } else if job_demand::has_lost_workers(&turn.status) && slots.missing.is_empty() && pods.lingering() == 0 {
-        slots.missing.extend((turn::count(pods.alive()) < spec.parallelism.unwrap_or(1)).then_some(None));
-    }
-    storing::hold_back(turn, &mut slots);
-    avoid::adapt(turn, pods, &mut slots);
-    let unmade = job_gang::min_count(spec).and_then(|_| gang::adapt(turn, pods, work, &mut slots));
-    (slots, unmade)
 }
 
 /// A finished Job: its Pods are held by nobody.

@@ -2,15 +2,13 @@
 
 use std::time::Duration;
 
-use api::cause::{self, CauseType, Diagnosed, Diagnosis};
+use api::cause::{self, Diagnosis};
 use api::checkpoint::CONTINUED_ANNOTATION;
 use api::job_state::JobState;
 use api::kind::Kind;
 use api::meta::{self, Object};
 use api::proto::batch_v1::JobCondition;
-use api::proto::batch_v1::{
-    Job, JobAdmission, JobInterruption, JobSpec, JobStatus, JobWaiting, UncountedTerminatedPods,
-};
+use api::proto::batch_v1::{Job, JobAdmission, JobInterruption, JobSpec, JobStatus, UncountedTerminatedPods};
 use api::proto::core_v1::Pod;
 use api::proto::meta_v1::Time;
 use api::time::{self, Instant, to_time};
@@ -22,6 +20,7 @@ use super::fate::{Ended, Outcome, Pods};
 use super::index_failures::{self, IndexFailures};
 use super::ledger::Ledger;
 use super::memory::Resized;
+use super::waiting_change::is_news;
 use super::{Decision, Needs, Snapshot, continuation, failures, gang, interruptions, requeue};
 use crate::cache::pod_view::{JOB_TRACKING, Phase, PodView};
 use crate::job::outputs;
@@ -484,18 +483,4 @@ pub(super) fn count(pods: usize) -> i32 {
 /// The moment with its fraction of a second, unlike other times of a status: activeDeadlineSeconds are counted from it.
 pub(super) fn exactly(at: Instant) -> Time {
     Time { nanos: i32::try_from(at.timestamp_subsec_nanos()).ok(), ..to_time(at) }
-}
-
-/// Whether a change of `status.waiting` is worth a write of its own. The scheduler's counts of nodes are not.
-fn is_news(old: Option<&JobWaiting>, new: Option<&JobWaiting>) -> bool {
-    let (Some(old), Some(new)) = (old, new) else { return old != new };
-    let (before, after) = (old.diagnosis(), new.diagnosis());
-    // The causes do not have all that these messages say, such as the size of the largest node.
-    let has_details = after.has(CauseType::NeverFits) || after.has(CauseType::NodeUnhealthy);
-    let says_more = after.has(CauseType::Other) || (has_details && before.causes == after.causes);
-    let only_counts_differ = || !says_more && !after.causes.is_empty() && before.outline() == after.outline();
-    let has_other_causes = !old.causes.is_empty() && before.outline() != after.outline();
-    let is_same = (old.message == new.message && !has_other_causes)
-        || (new.reason == reason::UNSCHEDULABLE && only_counts_differ());
-    (&old.reason, old.pods, time::opt(&old.until)) != (&new.reason, new.pods, time::opt(&new.until)) || !is_same
 }
