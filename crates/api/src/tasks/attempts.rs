@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use proto::batch_v1::{Job, JobFailure};
+use proto::batch_v1::{Job, JobFailure, JobStatus};
 use proto::raftsman_v1::{ContainerUsage, LogRun, Task, TaskAttempt};
 
 use super::states::{self, State, States};
@@ -167,9 +167,8 @@ pub fn task(jobs: &[Job], index: u32, state: State, pods: &[&PodRuns], wait: Opt
     let position = |attempt: &TaskAttempt| jobs.iter().position(|job| job.uid() == attempt.job_uid);
     let mut dated: Vec<_> = pods.iter().filter_map(|pod| Some((pod.created_at(), pod.attempt(now)?))).collect();
     dated.sort_by_cached_key(|(created, attempt)| {
-        let is_last = [State::Succeeded, State::Running].map(State::word).contains(&attempt.state.as_str());
         // Times have whole seconds. Memory only grows.
-        let tie = (is_last, attempt.memory_request_bytes, attempt.pod.clone());
+        let tie = (is_positive(&attempt.state), attempt.memory_request_bytes, attempt.pod.clone());
         (position(attempt), *created, time::opt(&attempt.started_at), tie)
     });
     let mut attempts: Vec<TaskAttempt> = dated.into_iter().map(|(_, attempt)| attempt).collect();
@@ -216,9 +215,12 @@ fn mark_uncounted(jobs: &[Job], index: u32, state: State, attempts: &mut [TaskAt
 
 /// The attempt whose figures a task's row shows: the last one, unless the attempt that succeeded or runs is missing.
 pub fn current(task: &Task) -> Option<&TaskAttempt> {
-    let is = |state: &str, states: &[State]| states.iter().any(|known| known.word() == state);
-    let positive = [State::Succeeded, State::Running];
-    task.attempts.last().filter(|last| !is(&task.state, &positive) || is(&last.state, &positive))
+    task.attempts.last().filter(|last| !is_positive(&task.state) || is_positive(&last.state))
+}
+
+/// Whether a task or an attempt in this state runs or has succeeded.
+fn is_positive(state: &str) -> bool {
+    [State::Succeeded, State::Running].map(State::word).contains(&state)
 }
 
 /// Whether the task has a result, but the attempt that decided it is not known.
@@ -230,6 +232,32 @@ pub fn lacks_figures(task: &Task) -> bool {
 pub fn missing_figures_warning(tasks: u64) -> Option<String> {
     (tasks > 0).then(|| {
         format!("{tasks} finished task(s) have no figures: their logs have expired or are not archived, or no container started")
+    })
+}
+
+/// The Pods that these Jobs have seen fail, whether or not they used a retry.
+pub fn failed_pods(jobs: &[Job]) -> u64 {
+    let of_status = |status: &JobStatus| {
+        let by_cause: i64 = status.failures.iter().map(|failure| i64::from(failure.pods)).sum();
+        by_cause.max(status.failed.into()).max(0).cast_unsigned()
+    };
+    jobs.iter().filter_map(|job| job.status.as_ref()).map(of_status).sum()
+}
+
+/// The attempts of these tasks that can be among the [`failed_pods`].
+pub fn unsuccessful<'a>(tasks: impl IntoIterator<Item = &'a Task>) -> u64 {
+    let attempts = tasks.into_iter().flat_map(|task| &task.attempts);
+    attempts.filter(|attempt| !is_positive(&attempt.state)).count() as u64
+}
+
+/// The warning that attempts are missing, given the [`failed_pods`] and the [`unsuccessful`] attempts of all tasks.
+pub fn missing_attempts_warning(failed_pods: u64, unsuccessful: u64) -> Option<String> {
+    let missing = failed_pods.saturating_sub(unsuccessful);
+    (missing > 0).then(|| {
+        format!(
+            "{missing} failed Pod(s) are not among the attempts: they started no container, or their logs have expired or \
+             are not archived, as after a node crash"
+        )
     })
 }
 

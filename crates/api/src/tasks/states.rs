@@ -83,6 +83,14 @@ pub fn recorded_failure(job: &Job, index: u32) -> Option<&JobFailure> {
     own.max_by_key(|failure| crate::time::opt(&failure.last_time))
 }
 
+/// The warning that the states or outputs of a deleted Job are incomplete. `cut` is that of its record.
+pub fn cut_record_warning(cut: &[String]) -> Option<String> {
+    let lists = crate::job_record::cut_results(cut);
+    (!lists.is_empty()).then(|| {
+        format!("some states or outputs are missing: the history has kept only a part of {}", lists.join(" and "))
+    })
+}
+
 /// Assigns each index of a Job to one state. Its size does not depend on the number of tasks.
 #[derive(Clone, Debug)]
 pub struct States(Vec<(State, Indexes)>);

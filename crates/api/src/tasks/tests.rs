@@ -127,6 +127,28 @@ fn a_cause_that_no_container_shows_comes_from_the_job() {
 }
 
 #[test]
+fn failed_pods_that_are_not_among_the_attempts_are_reported() {
+    let lost = json!({"reason": "NodeLost", "pods": 2, "ignored": true});
+    let jobs = [job(1, json!({"failed": 1})), job(1, json!({"failures": [lost]}))];
+    let listed = task(State::Succeeded, &[run("a", 0, 1, "Error"), run("b", 20, 0, "Completed")]);
+    let warning =
+        |jobs| attempts::missing_attempts_warning(attempts::failed_pods(jobs), attempts::unsuccessful([&listed]));
+    assert!(warning(&jobs).unwrap().starts_with("2 failed Pod(s) are not among the attempts"));
+    assert_eq!(warning(&jobs[..1]), None);
+}
+
+#[test]
+fn a_record_that_has_lost_outputs_is_reported() {
+    let warning = |count: u32| {
+        let outputs = Vec::from_iter((0..count).map(|index| json!({"index": index, "text": "x".repeat(100)})));
+        let (record, _) = crate::job_record::split(&job(100, json!({"outputs": outputs})), at(0), 0);
+        super::states::cut_record_warning(&record.cut)
+    };
+    assert!(warning(100).unwrap().ends_with("only a part of status.outputs"));
+    assert_eq!(warning(10), None);
+}
+
+#[test]
 fn flat_json_outputs_become_columns_and_others_stay_text() {
     let texts = [
         r#"{"loss": 1e-3, "note": "a \" NaN", "none": null}"#,

@@ -38,7 +38,9 @@ fn the_table_spans_retries_and_is_the_same_after_the_jobs_are_gone() {
     assert_eq!(column(&client, &attempts, "/memoryRequestBytes"), json!([64 << 20, 128 << 20]));
     let cpu_times = column(&client, &["train"], "/cpuMilliseconds");
     assert!(cpu_times.as_array().unwrap().iter().all(Value::is_i64), "{cpu_times}");
-    assert_has(&tasks(&client, &["train"]).stderr, &["such as index 3, is not a flat JSON object"]);
+    let warnings = tasks(&client, &["train"]).stderr;
+    assert_has(&warnings, &["such as index 3, is not a flat JSON object"]);
+    assert_eq!(warnings.lines().count(), 1, "{warnings}");
     assert_has(&tasks(&client, &["train", "--sort-by=los"]).fails(2), &["no column \"los\"", "LOSS, loss, output"]);
 
     let options: [&[&str]; 3] = [&["train"], &["train", "-o=csv"], &["train", "--attempts", "-o=json"]];
@@ -86,7 +88,21 @@ fn a_running_task_has_live_figures_and_the_job_an_estimate() {
         rows if rows[0]["index"] == 5 && rows[0]["silentSeconds"].as_i64() > Some(0) => Ok(()),
         rows => Err(rows.to_string()),
     });
+    let unsorted = tasks(&client, &["slow", "--sort-by=loss"]);
+    assert_has(&unsorted.stderr, &["sorted by index, because no task has an output yet"]);
+    assert_eq!(unsorted.ok().lines().count(), 7);
     client.delete("job", "slow");
+}
+
+#[test]
+fn a_failed_pod_without_an_archived_log_is_reported() {
+    let client = Cluster::shared("tasks-lost");
+    let spec = json!({"completionMode": "Indexed", "completions": 2, "managedBy": "example.com/test"});
+    client.create(&Job::new("lost", "true").spec(spec).0);
+    let status = json!({"status": {"failed": 1}}).to_string();
+    client.kubectl(&["patch", "job", "lost", "--subresource=status", "--type=merge", "-p", &status]).ok();
+    assert_has(&tasks(&client, &["lost"]).stderr, &["1 failed Pod(s) are not among the attempts"]);
+    assert_eq!(tasks(&client, &["lost", "--index=1"]).stderr, "");
 }
 
 #[test]

@@ -9,13 +9,13 @@ use api::indexes::Indexes;
 use api::meta::Object;
 use api::runs::Wanted;
 use api::tasks::attempts;
-use api::tasks::columns::{self, Column};
+use api::tasks::columns::{self, Column, UnknownColumn};
 use api::tasks::states::State;
 use api::text::printable;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use exit_code::Failure;
 use format::Sheet;
-use proto::raftsman_v1::{ListTasksRequest, ListTasksResponse};
+use proto::raftsman_v1::{ListTasksRequest, ListTasksResponse, Task};
 
 use crate::connection::{Connection, Session};
 use crate::runs::CronRuns;
@@ -86,21 +86,22 @@ pub async fn run(args: TasksArgs) -> Result<(), Failure> {
     let is_streamed = !is_sorted && args.output == TasksFormat::Table;
     let mut room = args.limit.map_or(usize::MAX, |limit| limit as usize);
     let mut sheet = Sheet::new(args.attempts);
-    let mut warnings: Vec<String> = Vec::new();
-    let mut without_figures = 0;
+    let mut gaps = Gaps::default();
     loop {
         let page = list(&session, &request).await?;
-        without_figures += u64::from(page.tasks_without_figures);
-        for warning in &page.warnings {
-            warnings.extend((!warnings.contains(warning)).then(|| warning.clone()));
-        }
+        gaps.add(&page);
         request.job.clone_from(&page.job);
         request.uid.clone_from(&page.uid);
         request.page.clone_from(&page.next_page);
         request.limit = PAGE;
         sheet.add(page);
         // A wrong column is reported before the other pages are read.
-        sort_column(&args, &sheet).inspect_err(|_| warn(&warnings))?;
+        if let Err(unknown) = sort_column(&args, &sheet)
+            && !awaits_outputs(&sheet)
+        {
+            gaps.warn(false);
+            return Err(Failure::Usage(format!("invalid --sort-by: {unknown}")));
+        }
         if is_streamed {
             sheet.rows.truncate(room);
             room -= sheet.rows.len();
@@ -112,7 +113,10 @@ pub async fn run(args: TasksArgs) -> Result<(), Failure> {
         }
     }
     if is_sorted {
-        let column = sort_column(&args, &sheet)?;
+        let column = sort_column(&args, &sheet).unwrap_or_else(|unknown| {
+            gaps.warnings.push(format!("sorted by index, because no task has an output yet and {unknown}"));
+            Column::Index
+        });
         sheet.rows = columns::sort(std::mem::take(&mut sheet.rows), &column, args.reverse);
     }
     sheet.rows.truncate(room);
@@ -127,8 +131,7 @@ pub async fn run(args: TasksArgs) -> Result<(), Failure> {
     if args.output == TasksFormat::Table && !sheet.has_printed() {
         eprintln!("No tasks of Job {} match.", request.job);
     }
-    warnings.extend(attempts::missing_figures_warning(without_figures));
-    warn(&warnings);
+    gaps.warn(request.page.is_empty() && args.state.is_empty() && args.index.is_empty());
     Ok(())
 }
 
@@ -160,15 +163,49 @@ async fn list(session: &Session, request: &ListTasksRequest) -> Result<ListTasks
     }
 }
 
-fn sort_column(args: &TasksArgs, sheet: &Sheet) -> Result<Column, Failure> {
+fn sort_column(args: &TasksArgs, sheet: &Sheet) -> Result<Column, UnknownColumn> {
     match &args.sort_by {
         // The names of parameters come with the rows.
-        Some(name) if !sheet.rows.is_empty() => Column::find(name, &sheet.parameters, &sheet.outputs)
-            .map_err(|error| Failure::Usage(format!("invalid --sort-by: {error}"))),
+        Some(name) if !sheet.rows.is_empty() => Column::find(name, &sheet.parameters, &sheet.outputs),
         _ => Ok(Column::Index),
     }
 }
 
-fn warn(warnings: &[String]) {
-    warnings.iter().for_each(|warning| eprintln!("Warning: {}", printable(warning)));
+/// Whether a column that is not known may still appear, as the output of the first task that succeeds.
+fn awaits_outputs(sheet: &Sheet) -> bool {
+    let is_active = |task: &Task| [State::Waiting, State::Running].map(State::word).contains(&task.state.as_str());
+    sheet.outputs.is_empty() && sheet.rows.iter().any(is_active)
+}
+
+/// What the pages that have been read lack.
+#[derive(Default)]
+struct Gaps {
+    warnings: Vec<String>,
+    without_figures: u64,
+    /// As of the first page, because a later failure may be that of a task that was already listed.
+    failed_pods: Option<u64>,
+    unsuccessful_attempts: u64,
+}
+
+impl Gaps {
+    fn add(&mut self, page: &ListTasksResponse) {
+        for warning in &page.warnings {
+            if !self.warnings.contains(warning) {
+                self.warnings.push(warning.clone());
+            }
+        }
+        self.without_figures += u64::from(page.tasks_without_figures);
+        self.failed_pods.get_or_insert(page.failed_pods);
+        self.unsuccessful_attempts += attempts::unsuccessful(&page.tasks);
+    }
+
+    fn warn(&self, has_all_tasks: bool) {
+        let figures = attempts::missing_figures_warning(self.without_figures);
+        let failed_pods = self.failed_pods.filter(|_| has_all_tasks);
+        let attempts =
+            failed_pods.and_then(|pods| attempts::missing_attempts_warning(pods, self.unsuccessful_attempts));
+        for warning in self.warnings.iter().chain(&figures).chain(&attempts) {
+            eprintln!("Warning: {}", printable(warning));
+        }
+    }
 }

@@ -158,6 +158,12 @@ pub fn loses_progress(record: &JobRecord) -> bool {
     record.cut.iter().any(|path| path == CUT_COMPLETED || path == CUT_OUTPUTS) && !overflow::exists(record)
 }
 
+/// The lists with results of tasks that are incomplete in a record with this `cut`, after its [`overflow`] was restored.
+pub fn cut_results(cut: &[String]) -> Vec<&'static str> {
+    let lists = [CUT_COMPLETED, CUT_FAILED, CUT_SKIPPED, CUT_OUTPUTS];
+    lists.into_iter().filter(|list| cut.iter().any(|path| path == list)).collect()
+}
+
 /// The Job from which a retry continues. `record` has been joined with its template and its [`overflow`].
 ///
 /// # Errors

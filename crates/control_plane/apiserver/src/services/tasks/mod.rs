@@ -15,7 +15,7 @@ use api::indexes::Indexes;
 use api::meta::Object;
 use api::status::{self, StatusError};
 use api::tasks::attempts;
-use api::tasks::states::State;
+use api::tasks::states::{State, cut_record_warning};
 use api::{rerun, retry, runs};
 use apiserver_core::job_lookup;
 use apiserver_core::model::context::RequestContext;
@@ -28,7 +28,7 @@ use proto::raftsman_v1::{HistoryListRequest, ListTasksRequest, ListTasksResponse
 pub(crate) use table::{Detail, Table};
 
 use crate::registry::Registry;
-use crate::services::history;
+use crate::services::history::{self, Found};
 
 const LIMIT_DEFAULT: u32 = 500;
 pub(crate) const LIMIT_MAX: u32 = 2000;
@@ -55,7 +55,7 @@ impl Tasks {
         namespace: &str,
         request: &ListTasksRequest,
     ) -> Result<ListTasksResponse, StatusError> {
-        let job = self.meant(ctx, namespace, &request.job, &request.uid).await?;
+        let Found { job, record, .. } = self.meant(ctx, namespace, &request.job, &request.uid).await?;
         let states: Result<Vec<State>, _> = request.states.iter().map(|word| word.parse::<State>()).collect();
         let states = states.map_err(|error| status::bad_request(error.to_string()))?;
         let first = Some(&request.page).filter(|page| !page.is_empty()).map_or(Ok(0), |page| page.parse::<i32>());
@@ -72,14 +72,17 @@ impl Tasks {
             let indexes = Vec::from_iter(selected.iter().map(i32::cast_unsigned).take(limit + 1));
             let tasks = table.read(&indexes[..limit.min(indexes.len())], Detail::ALL).await;
             let lacking = tasks.iter().filter(|task| table.reads_archive() && attempts::lacks_figures(task)).count();
+            let mut warnings = table.warnings();
+            warnings.extend(record.and_then(|record| cut_record_warning(&record.cut)));
             Ok(ListTasksResponse {
                 job: table.job().name().to_owned(),
                 uid: table.job().uid().to_owned(),
                 next_page: indexes.get(tasks.len()).map(u32::to_string).unwrap_or_default(),
                 parameter_names: table.parameter_names().to_vec(),
                 output_names: table.output_names().to_vec(),
-                warnings: table.warnings(),
+                warnings,
                 tasks_without_figures: lacking as u32,
+                failed_pods: table.failed_pods(),
                 tasks,
             })
         };
@@ -99,15 +102,15 @@ impl Tasks {
     }
 
     /// Without a UID, the name of a first attempt means its latest retry or rerun.
-    async fn meant(&self, ctx: &RequestContext, namespace: &str, name: &str, uid: &str) -> Result<Job, StatusError> {
-        let job = history::find(&self.registry, ctx, namespace, name, uid).await?.job;
-        if !uid.is_empty() || retry::known_as(&job) != name {
-            return Ok(job);
+    async fn meant(&self, ctx: &RequestContext, namespace: &str, name: &str, uid: &str) -> Result<Found, StatusError> {
+        let found = history::find(&self.registry, ctx, namespace, name, uid).await?;
+        if !uid.is_empty() || retry::known_as(&found.job) != name {
+            return Ok(found);
         }
         history::catch_up(&self.registry).await?;
-        match self.attempts_of(ctx, &job).await?.latest_after(&job) {
-            Some(latest) => Ok(history::find(&self.registry, ctx, namespace, latest.name(), latest.uid()).await?.job),
-            None => Ok(job),
+        match self.attempts_of(ctx, &found.job).await?.latest_after(&found.job) {
+            Some(latest) => history::find(&self.registry, ctx, namespace, latest.name(), latest.uid()).await,
+            None => Ok(found),
         }
     }
 

@@ -134,6 +134,11 @@ impl Table {
         self.may_read_logs
     }
 
+    /// The Pods that should be among the attempts of all tasks as failed or unfinished, if the caller may see all attempts.
+    pub fn failed_pods(&self) -> u64 {
+        if self.reads_archive() { attempts::failed_pods(&self.jobs) } else { 0 }
+    }
+
     /// What the rows that have been read lack.
     pub fn warnings(&self) -> Vec<String> {
         self.warnings.iter().cloned().collect()

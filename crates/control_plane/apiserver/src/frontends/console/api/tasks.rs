@@ -9,10 +9,10 @@ use api::meta::Object;
 use api::status::{self, StatusError};
 use api::tasks::attempts;
 use api::tasks::columns::{Column, Filter, named};
-use api::tasks::states::State;
+use api::tasks::states::{self, State};
 use proto::raftsman_v1::{Task, TaskAttempt, TaskValue};
 
-use super::call::{Call, non_empty};
+use super::call::{Call, Subject, non_empty};
 use super::contract::{responses, words};
 use super::params::invalid;
 use super::results::{self, ResultRow};
@@ -150,7 +150,7 @@ fn column(parameter: &str, name: &str) -> Result<Option<Column>, StatusError> {
 
 pub(super) async fn window(call: &Call, scans: &Scans) -> Result<TasksWindow, StatusError> {
     let params = &call.params;
-    let job = call.subject().await?.job;
+    let Subject { job, cut } = call.subject().await?;
     params.require_states(&State::ALL.map(TaskState::from))?;
     let states: Vec<State> = params.states.iter().filter_map(|word| word.parse().ok()).collect();
     let is_descending = params.sort.starts_with('-');
@@ -177,6 +177,11 @@ pub(super) async fn window(call: &Call, scans: &Scans) -> Result<TasksWindow, St
     warnings.extend(selection.warnings.into_iter().filter(|warning| !table.warnings().contains(warning)));
     let lacking = tasks.values().filter(|task| table.reads_archive() && attempts::lacks_figures(task)).count();
     warnings.extend(attempts::missing_figures_warning(lacking as u64).map(|text| format!("of the rows shown, {text}")));
+    warnings.extend(cut.and_then(|cut| states::cut_record_warning(&cut)));
+    if tasks.len() == states::count(table.job()) as usize {
+        warnings
+            .extend(attempts::missing_attempts_warning(table.failed_pods(), attempts::unsuccessful(tasks.values())));
+    }
     let mut results = results::of_tasks(call, table.job(), &selection.indexes).await.unwrap_or_else(|error| {
         warnings.push(format!("cannot list the results of tasks: {}", error.message()));
         None
@@ -297,7 +302,7 @@ fn attempt_row(attempt: &TaskAttempt) -> TaskAttemptRow {
 pub(super) async fn details(call: &Call) -> Result<TaskDetails, StatusError> {
     let job = call.subject().await?.job;
     let index: u32 = call.params.indexes.parse().map_err(|_| invalid("indexes", &call.params.indexes, "one index"))?;
-    if !Indexes::between(0, api::tasks::states::count(&job)).contains(index.cast_signed()) {
+    if !Indexes::between(0, states::count(&job)).contains(index.cast_signed()) {
         return Err(status::failure(404, "NotFound", format!("Job {} has no index {index}", job.name())));
     }
     let mut table = call.sources.tasks.open(&call.ctx, job).await?;
