@@ -63,6 +63,11 @@ fn a_reset_or_a_refusal_affects_only_its_connection() {
     killed.kill();
     run.expect("aborted: [Errno 104]");
 
+    let mut cut_off = request(local, "/half").unwrap();
+    let written = (0..200).try_for_each(|_| cut_off.write_all(&sent));
+    assert!(written.is_err(), "200 MiB that the task did not get were accepted");
+    run.expect("a connection was reset: the task closed the connection before all input was sent");
+
     let upload = format!("(printf 'GET /half HTTP/1.0\\r\\n\\r\\n'; yes) | raftsman job forward web {port} --stdio");
     assert_ne!(tenant.run(&upload).code, Some(0), "the input was cut off");
 

@@ -116,12 +116,13 @@ impl Container {
         match fate {
             Fate::Exited(0) => Ok(()),
             Fate::Exited(code) => Err(Failure::Exit(code, format!("{label} exited with code {code}"))),
-            Fate::OutOfMemory => Err(Failure::Exit(
-                137,
-                format!(
-                    "{label} ran out of memory (OOMKilled), so its whole container was killed; raise --memory, unless --max-memory lets it grow"
-                ),
-            )),
+            Fate::OutOfMemory => {
+                let grows = task.job.spec.as_ref().is_some_and(|spec| spec.memory_retry.is_some());
+                let advice = if grows { "it runs again with more memory, up to its maximum" } else { "raise --memory" };
+                let text =
+                    format!("{label} ran out of memory (OOMKilled), so its whole container was killed; {advice}");
+                Err(Failure::Exit(137, text))
+            }
             Fate::Failed { code, cause } => Err(Failure::Exit(code, format!("{label} was stopped: {cause}"))),
             Fate::Removed(cause) => self.conclude_removal(cause, task).await,
         }

@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use exit_code::Failure;
+use futures::FutureExt;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -16,6 +17,8 @@ const PIECE_BYTES: usize = 64 << 10;
 const QUIET_BEFORE_CLOSE: Duration = Duration::from_secs(5);
 /// How long a local client has to close its side. Closing ours with unread input would discard unsent output.
 const LINGER: Duration = Duration::from_secs(5);
+/// What a client may send after the task has closed, such as the `close_notify` of TLS or the reply to a WebSocket's close.
+const TRAILER_BYTES_MAX: u64 = 256;
 /// How long an open stdin is watched for input that the task will not get.
 const STDIN_LINGER: Duration = Duration::from_secs(1);
 
@@ -49,16 +52,23 @@ pub async fn of_socket(task: &Task, port: u16, mut socket: TcpStream) -> Result<
         Ok((length > 0).then_some(piece))
     };
     let input = carry(task, port, read, &mut writer).await?;
-    #[expect(deprecated, reason = "only a linger time above zero blocks the thread")]
-    socket.set_linger(None).map_err(Error::Write)?;
-    socket.shutdown().await.map_err(Error::Write)?;
-    let mut unsent = (&mut socket).take(u64::MAX);
-    tokio::time::timeout(LINGER, tokio::io::copy(&mut unsent, &mut tokio::io::sink())).await.ok();
-    if input == Input::Unsent || unsent.limit() < u64::MAX {
-        socket.set_zero_linger().map_err(Error::Write)?;
+    // The client would take a FIN for success, so what it has already sent is checked first.
+    if input == Input::Unsent || exceeds_trailer(&mut socket).now_or_never() == Some(true) {
         return Err(Error::Unsent);
     }
-    Ok(())
+    socket.shutdown().await.map_err(Error::Write)?;
+    if tokio::time::timeout(LINGER, exceeds_trailer(&mut socket)).await == Ok(true) {
+        return Err(Error::Unsent);
+    }
+    #[expect(deprecated, reason = "only a linger time above zero blocks the thread")]
+    socket.set_linger(None).map_err(Error::Write)
+}
+
+/// Discards the input. Returns whether there is more of it than a protocol needs to close a connection.
+async fn exceeds_trailer(socket: &mut TcpStream) -> bool {
+    let mut input = socket.take(TRAILER_BYTES_MAX + 1);
+    tokio::io::copy(&mut input, &mut tokio::io::sink()).await.ok();
+    input.limit() == 0
 }
 
 pub async fn of_stdio(task: &Task, port: u16) -> Result<(), Failure> {
