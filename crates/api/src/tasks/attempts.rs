@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use proto::batch_v1::{Job, JobFailure, JobStatus};
+use proto::batch_v1::{Job, JobFailure};
 use proto::raftsman_v1::{ContainerUsage, LogRun, Task, TaskAttempt};
 
 use super::states::{self, State, States};
@@ -196,7 +196,8 @@ fn last_cause(attempts: &[TaskAttempt], recorded: Option<&JobFailure>) -> Option
 /// A program that exits with 0 on SIGTERM looks like a success. Each Job counts one Pod of an index at most: its last.
 fn mark_uncounted(jobs: &[Job], index: u32, state: State, attempts: &mut [TaskAttempt]) {
     let Some((latest, earlier)) = jobs.split_last() else { return };
-    if !latest.spec.as_ref().is_some_and(is_indexed) {
+    // The one task of another Job that is not Indexed has several successes.
+    if !latest.spec.as_ref().is_some_and(|spec| is_indexed(spec) || spec.completions == Some(1)) {
         return;
     }
     for of_job in attempts.chunk_by_mut(|one, next| one.job_uid == next.job_uid) {
@@ -235,30 +236,28 @@ pub fn missing_figures_warning(tasks: u64) -> Option<String> {
     })
 }
 
-/// The Pods that these Jobs have seen fail, whether or not they used a retry.
-pub fn failed_pods(jobs: &[Job]) -> u64 {
-    let of_status = |status: &JobStatus| {
-        let by_cause: i64 = status.failures.iter().map(|failure| i64::from(failure.pods)).sum();
-        by_cause.max(status.failed.into()).max(0).cast_unsigned()
+/// The failures of this task whose Pod is not among its attempts. A Job names only the latest Pod of each cause.
+pub fn unlisted_failures<'a>(jobs: &'a [Job], task: &'a Task) -> impl Iterator<Item = &'a JobFailure> {
+    let own = jobs.iter().flat_map(move |job| {
+        let groups = job.status.iter().flat_map(|status| status.failures.iter().chain(&status.incidents));
+        groups.filter(move |failure| states::last_index(job, failure) == Some(task.index))
+    });
+    // The Pods that a failing Job stops have often not started.
+    own.filter(|failure| !failure.last_pod.is_empty() && !why::failure::is_consequence(failure))
+        .filter(|failure| !task.attempts.iter().any(|attempt| attempt.pod == failure.last_pod))
+}
+
+/// The warning about one of the [`unlisted_failures`] of a task.
+pub fn unlisted_warning(index: u32, failure: &JobFailure) -> String {
+    let others = match failure.pods {
+        ..=1 => String::new(),
+        pods => format!("; {} other Pod(s) ended in the same way, and may be missing too", pods - 1),
     };
-    jobs.iter().filter_map(|job| job.status.as_ref()).map(of_status).sum()
-}
-
-/// The attempts of these tasks that can be among the [`failed_pods`].
-pub fn unsuccessful<'a>(tasks: impl IntoIterator<Item = &'a Task>) -> u64 {
-    let attempts = tasks.into_iter().flat_map(|task| &task.attempts);
-    attempts.filter(|attempt| !is_positive(&attempt.state)).count() as u64
-}
-
-/// The warning that attempts are missing, given the [`failed_pods`] and the [`unsuccessful`] attempts of all tasks.
-pub fn missing_attempts_warning(failed_pods: u64, unsuccessful: u64) -> Option<String> {
-    let missing = failed_pods.saturating_sub(unsuccessful);
-    (missing > 0).then(|| {
-        format!(
-            "{missing} failed Pod(s) are not among the attempts: they started no container, or their logs have expired or \
-             are not archived, as after a node crash"
-        )
-    })
+    format!(
+        "Pod {} is not among the attempts of index {index}, because it started no container or its log is not archived ({}){others}",
+        failure.last_pod,
+        why::describe(failure)
+    )
 }
 
 /// A row for each attempt instead of one for the task. A task without attempts keeps its row, and only the attempt that has

@@ -76,10 +76,15 @@ pub fn failed_indexes(job: &Job) -> Indexes {
     Indexes::known(status.failed_indexes(), i32::MAX).union(&decisive.filter_map(|last| last.last_index).collect())
 }
 
+/// The task of the latest Pod with this failure, if that is known.
+pub fn last_index(job: &Job, failure: &JobFailure) -> Option<u32> {
+    if job.spec.as_ref().is_some_and(is_indexed) { failure.last_index.map(i32::cast_unsigned) } else { Some(0) }
+}
+
 /// The failure that the Job's status has for this task. It has one only for the latest Pod of each cause.
 pub fn recorded_failure(job: &Job, index: u32) -> Option<&JobFailure> {
     let failures = job.status.iter().flat_map(|status| &status.failures);
-    let own = failures.filter(|failure| failure.last_index.unwrap_or(0).cast_unsigned() == index);
+    let own = failures.filter(|failure| last_index(job, failure) == Some(index));
     own.max_by_key(|failure| crate::time::opt(&failure.last_time))
 }
 

@@ -115,7 +115,8 @@ fn of_two_attempts_in_one_second_the_larger_is_the_later() {
 #[test]
 fn a_cause_that_no_container_shows_comes_from_the_job() {
     let cause = |reason: &str, pod: &str, seconds: i64, run: LogRun| {
-        let failure = json!({"reason": reason, "lastPod": pod, "lastTime": crate::time::rfc3339(at(seconds))});
+        let last_time = crate::time::rfc3339(at(seconds));
+        let failure = json!({"reason": reason, "lastPod": pod, "lastIndex": 0, "lastTime": last_time});
         let jobs = [job(1, json!({"failures": [failure]}))];
         attempts::task(&jobs, 0, State::Failed, &[&PodRuns::new(vec![run], false)], None, at(100)).cause
     };
@@ -127,14 +128,33 @@ fn a_cause_that_no_container_shows_comes_from_the_job() {
 }
 
 #[test]
-fn failed_pods_that_are_not_among_the_attempts_are_reported() {
-    let lost = json!({"reason": "NodeLost", "pods": 2, "ignored": true});
-    let jobs = [job(1, json!({"failed": 1})), job(1, json!({"failures": [lost]}))];
-    let listed = task(State::Succeeded, &[run("a", 0, 1, "Error"), run("b", 20, 0, "Completed")]);
-    let warning =
-        |jobs| attempts::missing_attempts_warning(attempts::failed_pods(jobs), attempts::unsuccessful([&listed]));
-    assert!(warning(&jobs).unwrap().starts_with("2 failed Pod(s) are not among the attempts"));
-    assert_eq!(warning(&jobs[..1]), None);
+fn a_failed_or_requeued_pod_that_is_not_among_the_attempts_is_reported() {
+    let group = |reason: &str, pod: &str, index: Option<u32>| json!({"reason": reason, "pods": 3, "lastPod": pod, "lastIndex": index});
+    let failures = [
+        group("Error", "listed", Some(0)),
+        group("Evicted", "evicted", Some(0)),
+        group("Stopped", "pending", Some(0)),
+        group("OOMKilled", "of-another-task", Some(1)),
+        group("Other", "of-an-unknown-task", None),
+    ];
+    let jobs =
+        [job(2, json!({"failures": failures})), job(2, json!({"incidents": [group("NodeFailure", "lost", Some(0))]}))];
+    let task = task(State::Succeeded, &[run("listed", 0, 1, "Error"), run("last", 20, 0, "Completed")]);
+    let unlisted = Vec::from_iter(attempts::unlisted_failures(&jobs, &task));
+    assert_eq!(Vec::from_iter(unlisted.iter().map(|failure| &failure.last_pod)), ["evicted", "lost"]);
+    let warning = attempts::unlisted_warning(0, unlisted[0]);
+    assert!(warning.ends_with("(evicted); 2 other Pod(s) ended in the same way, and may be missing too"), "{warning}");
+}
+
+#[test]
+fn a_clean_exit_of_a_single_pod_is_no_success_if_its_job_has_failed() {
+    let failure = json!({"reason": "CollectFailed", "lastPod": "a"});
+    let mut single = job(1, json!({"failures": [failure]}));
+    single.spec.as_mut().unwrap().completion_mode = None;
+    let pod = PodRuns::new(vec![run("a", 0, 0, "Completed")], false);
+    let task = attempts::task(&[single], 0, State::Failed, &[&pod], None, at(100));
+    assert_eq!(task.attempts[0].state, "unfinished");
+    assert!(task.cause.contains("could not store its results"), "{}", task.cause);
 }
 
 #[test]

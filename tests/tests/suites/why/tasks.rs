@@ -88,20 +88,21 @@ fn a_running_task_has_live_figures_and_the_job_an_estimate() {
         rows if rows[0]["index"] == 5 && rows[0]["silentSeconds"].as_i64() > Some(0) => Ok(()),
         rows => Err(rows.to_string()),
     });
-    let unsorted = tasks(&client, &["slow", "--sort-by=loss"]);
+    let unsorted = tasks(&client, &["slow", "--state=succeeded", "--sort-by=loss"]);
     assert_has(&unsorted.stderr, &["sorted by index, because no task has an output yet"]);
-    assert_eq!(unsorted.ok().lines().count(), 7);
+    assert_eq!(unsorted.ok().lines().count(), 6);
     client.delete("job", "slow");
 }
 
 #[test]
-fn a_failed_pod_without_an_archived_log_is_reported() {
+fn a_requeued_pod_without_an_archived_log_is_reported() {
     let client = Cluster::shared("tasks-lost");
     let spec = json!({"completionMode": "Indexed", "completions": 2, "managedBy": "example.com/test"});
     client.create(&Job::new("lost", "true").spec(spec).0);
-    let status = json!({"status": {"failed": 1}}).to_string();
+    let incident = json!({"reason": "NodeFailure", "pods": 1, "lastPod": "lost-0-abcde", "lastIndex": 0});
+    let status = json!({"status": {"incidents": [incident]}}).to_string();
     client.kubectl(&["patch", "job", "lost", "--subresource=status", "--type=merge", "-p", &status]).ok();
-    assert_has(&tasks(&client, &["lost"]).stderr, &["1 failed Pod(s) are not among the attempts"]);
+    assert_has(&tasks(&client, &["lost"]).stderr, &["Pod lost-0-abcde is not among the attempts of index 0"]);
     assert_eq!(tasks(&client, &["lost", "--index=1"]).stderr, "");
 }
 

@@ -15,7 +15,7 @@ use api::text::printable;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use exit_code::Failure;
 use format::Sheet;
-use proto::raftsman_v1::{ListTasksRequest, ListTasksResponse, Task};
+use proto::raftsman_v1::{ListTasksRequest, ListTasksResponse};
 
 use crate::connection::{Connection, Session};
 use crate::runs::CronRuns;
@@ -94,12 +94,14 @@ pub async fn run(args: TasksArgs) -> Result<(), Failure> {
         request.uid.clone_from(&page.uid);
         request.page.clone_from(&page.next_page);
         request.limit = PAGE;
+        // The first task that succeeds may still bring the column to sort by.
+        let awaits_outputs = !page.is_finished && page.output_names.is_empty();
         sheet.add(page);
         // A wrong column is reported before the other pages are read.
         if let Err(unknown) = sort_column(&args, &sheet)
-            && !awaits_outputs(&sheet)
+            && !awaits_outputs
         {
-            gaps.warn(false);
+            gaps.warn();
             return Err(Failure::Usage(format!("invalid --sort-by: {unknown}")));
         }
         if is_streamed {
@@ -131,7 +133,7 @@ pub async fn run(args: TasksArgs) -> Result<(), Failure> {
     if args.output == TasksFormat::Table && !sheet.has_printed() {
         eprintln!("No tasks of Job {} match.", request.job);
     }
-    gaps.warn(request.page.is_empty() && args.state.is_empty() && args.index.is_empty());
+    gaps.warn();
     Ok(())
 }
 
@@ -171,20 +173,11 @@ fn sort_column(args: &TasksArgs, sheet: &Sheet) -> Result<Column, UnknownColumn>
     }
 }
 
-/// Whether a column that is not known may still appear, as the output of the first task that succeeds.
-fn awaits_outputs(sheet: &Sheet) -> bool {
-    let is_active = |task: &Task| [State::Waiting, State::Running].map(State::word).contains(&task.state.as_str());
-    sheet.outputs.is_empty() && sheet.rows.iter().any(is_active)
-}
-
 /// What the pages that have been read lack.
 #[derive(Default)]
 struct Gaps {
     warnings: Vec<String>,
     without_figures: u64,
-    /// As of the first page, because a later failure may be that of a task that was already listed.
-    failed_pods: Option<u64>,
-    unsuccessful_attempts: u64,
 }
 
 impl Gaps {
@@ -195,16 +188,11 @@ impl Gaps {
             }
         }
         self.without_figures += u64::from(page.tasks_without_figures);
-        self.failed_pods.get_or_insert(page.failed_pods);
-        self.unsuccessful_attempts += attempts::unsuccessful(&page.tasks);
     }
 
-    fn warn(&self, has_all_tasks: bool) {
+    fn warn(&self) {
         let figures = attempts::missing_figures_warning(self.without_figures);
-        let failed_pods = self.failed_pods.filter(|_| has_all_tasks);
-        let attempts =
-            failed_pods.and_then(|pods| attempts::missing_attempts_warning(pods, self.unsuccessful_attempts));
-        for warning in self.warnings.iter().chain(&figures).chain(&attempts) {
+        for warning in self.warnings.iter().chain(&figures) {
             eprintln!("Warning: {}", printable(warning));
         }
     }

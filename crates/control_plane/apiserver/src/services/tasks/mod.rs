@@ -12,6 +12,7 @@ use std::future::poll_fn;
 use std::sync::Arc;
 
 use api::indexes::Indexes;
+use api::job_state::JobState;
 use api::meta::Object;
 use api::status::{self, StatusError};
 use api::tasks::attempts;
@@ -82,7 +83,7 @@ impl Tasks {
                 output_names: table.output_names().to_vec(),
                 warnings,
                 tasks_without_figures: lacking as u32,
-                failed_pods: table.failed_pods(),
+                is_finished: JobState::of(table.job()).is_finished(),
                 tasks,
             })
         };

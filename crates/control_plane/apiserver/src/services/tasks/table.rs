@@ -1,6 +1,6 @@
 //! The task table of one Job for one caller. A source that cannot be read yields a warning, and never costs a row.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::time::Duration;
 
 use api::indexes::{Indexes, is_indexed};
@@ -25,6 +25,8 @@ use super::{JOBS_MAX, Tasks};
 const PARAMETER_BYTES_MAX: usize = 1 << 20;
 /// For the parameters of one page, and again for its runs. Together they are below the timeout of clients.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Beyond this many, no warning about a single task is added.
+const WARNINGS_MAX: usize = 10;
 
 /// Which of the costly parts of a task to read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -134,11 +136,6 @@ impl Table {
         self.may_read_logs
     }
 
-    /// The Pods that should be among the attempts of all tasks as failed or unfinished, if the caller may see all attempts.
-    pub fn failed_pods(&self) -> u64 {
-        if self.reads_archive() { attempts::failed_pods(&self.jobs) } else { 0 }
-    }
-
     /// What the rows that have been read lack.
     pub fn warnings(&self) -> Vec<String> {
         self.warnings.iter().cloned().collect()
@@ -162,6 +159,11 @@ impl Table {
             self.read_attempts(indexes, &mut known).await;
         }
         let mut tasks = self.assemble(indexes, &known);
+        if detail.attempts && self.may_read_logs {
+            let room = WARNINGS_MAX.saturating_sub(self.warnings.len());
+            let unlisted = Vec::from_iter(self.unlisted_pods(&tasks, &known).take(room));
+            self.warnings.extend(unlisted);
+        }
         for (task, row) in tasks.iter_mut().zip(parameters) {
             task.parameters = row;
         }
@@ -182,6 +184,15 @@ impl Table {
         indexes.iter().map(task).collect()
     }
 
+    /// A warning for each deleted Pod that a Job names, and that is not among the attempts. A task without figures has its own.
+    fn unlisted_pods<'a>(&'a self, tasks: &'a [Task], known: &'a Known) -> impl Iterator<Item = String> {
+        tasks.iter().filter(|task| !attempts::lacks_figures(task)).flat_map(move |task| {
+            let unlisted = attempts::unlisted_failures(&self.jobs, task);
+            let deleted = unlisted.filter(|failure| !known.existing.contains(&failure.last_pod));
+            deleted.map(|failure| attempts::unlisted_warning(task.index, failure))
+        })
+    }
+
     /// Returns how many of the indexes fit on a page.
     async fn read_parameters(&mut self, indexes: &[u32], rows: &mut Vec<Vec<TaskValue>>) -> Result<usize, StatusError> {
         if self.reader.is_none() {
@@ -196,7 +207,7 @@ impl Table {
                 Ok(row) => {
                     values.extend(row.into_iter().map(|(name, value)| TaskValue { name, value, is_literal: false }))
                 }
-                Err(error) if self.warnings.len() < 10 => {
+                Err(error) if self.warnings.len() < WARNINGS_MAX => {
                     self.warnings.insert(format!("cannot read the parameters of some tasks: {error}"));
                 }
                 Err(_) => {}
@@ -219,6 +230,7 @@ impl Table {
         for &index in indexes {
             for pod in self.pods.get(index).iter().filter_map(pods::Cached::decode) {
                 known.waits.extend(wait(&pod).map(|reason| (index, reason)));
+                known.existing.insert(pod.name().to_owned());
                 known.pods.insert(pod.uid().to_owned(), pods::runs(&pod));
             }
         }
@@ -246,7 +258,10 @@ impl Table {
             problems.extend(found.warnings);
         }
         // Asking every node is costly, so it needs a sign that a run is missing.
-        if !problems.is_empty() || !self.assemble(indexes, known).iter().any(attempts::lacks_figures) {
+        let tasks = self.assemble(indexes, known);
+        let lacks_runs =
+            tasks.iter().any(attempts::lacks_figures) || self.unlisted_pods(&tasks, known).next().is_some();
+        if !problems.is_empty() || !lacks_runs {
             return Ok(problems);
         }
         for job in &self.jobs {
@@ -263,6 +278,8 @@ impl Table {
 #[derive(Default)]
 struct Known {
     pods: ByUid,
+    /// The names of those that have not been deleted.
+    existing: HashSet<String>,
     /// By index, why its Pod does not run.
     waits: HashMap<u32, String>,
 }

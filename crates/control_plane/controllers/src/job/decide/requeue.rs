@@ -233,6 +233,7 @@ pub(super) fn report(turn: &mut Turn<'_>, pod: &PodView, reason: &str, message: 
         message: api::text::line(message, failure::MESSAGE_MAX),
         pods: 1,
         last_pod: pod.name.clone(),
+        last_index: pod.index,
         last_node: pod.node.clone(),
         last_time: Some(to_time(turn.snapshot.now)),
         ..JobFailure::default()

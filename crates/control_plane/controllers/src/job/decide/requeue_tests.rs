@@ -97,6 +97,8 @@ fn each_task_has_its_own_limit() {
     world.alive().iter().for_each(|pod| reboot(&mut world, &pod.name, Phase::Failed));
     assert_runs(&world, 60);
     assert_eq!(world.status().restarts.unwrap().node_failures[0].indexes, "0-29");
+    let incident = &world.status().incidents[0];
+    assert!(incident.last_pod.contains(&format!("-{}-", incident.last_index.unwrap())), "{incident:?}");
 }
 
 #[test]

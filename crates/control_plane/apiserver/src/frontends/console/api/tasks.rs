@@ -178,10 +178,6 @@ pub(super) async fn window(call: &Call, scans: &Scans) -> Result<TasksWindow, St
     let lacking = tasks.values().filter(|task| table.reads_archive() && attempts::lacks_figures(task)).count();
     warnings.extend(attempts::missing_figures_warning(lacking as u64).map(|text| format!("of the rows shown, {text}")));
     warnings.extend(cut.and_then(|cut| states::cut_record_warning(&cut)));
-    if tasks.len() == states::count(table.job()) as usize {
-        warnings
-            .extend(attempts::missing_attempts_warning(table.failed_pods(), attempts::unsuccessful(tasks.values())));
-    }
     let mut results = results::of_tasks(call, table.job(), &selection.indexes).await.unwrap_or_else(|error| {
         warnings.push(format!("cannot list the results of tasks: {}", error.message()));
         None
