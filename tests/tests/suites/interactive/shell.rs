@@ -75,7 +75,10 @@ fn attach_exits_with_the_cause_when_the_pod_is_replaced() {
     let mut shell = tenant.start_on_terminal("job attach dev");
     shell.expect("ready");
     evict(&admin, "dev");
-    shell.assert_exit(120, "was stopped (EvictionByEvictionAPI");
+    shell.assert_exit(120, "was stopped (");
+    // The Pod gives the cause, or the Job if the Pod is already gone.
+    let cause = shell.expect("); a replacement");
+    assert!(cause.starts_with("EvictionByEvictionAPI") || cause.starts_with("evicted: node "), "{cause}");
     tenant.run("raftsman job cancel dev").ok();
 
     let mut shell = tenant.start_on_terminal(&format!("job run -it --name own --image busybox -- sh -c '{script}'"));

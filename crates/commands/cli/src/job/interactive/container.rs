@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use api::job_state::JobState;
 use api::meta::Object;
-use api::why::reason::OOM_KILLED;
-use api::{condition, queue};
+use api::why::reason::{EVICTED, NODE_FAILURE, OOM_KILLED, PREEMPTED};
+use api::{condition, queue, time};
 use exit_code::Failure;
-use proto::batch_v1::Job;
+use proto::batch_v1::{Job, JobStatus};
 use proto::core_v1::{ContainerState, ContainerStatus, Pod};
 
 use super::task::{self, End, Task};
@@ -162,8 +162,30 @@ fn cause_in(job: &Job, pod: &Pod) -> Option<String> {
     match JobState::of(job) {
         _ if job.spec.as_ref()?.suspend == Some(true) => Some("the Job was suspended".to_owned()),
         JobState::Failing => JobState::Failing.condition(status).map(|condition| condition.message.clone()),
-        _ => status.failures.iter().find(|failure| failure.last_pod == pod.name()).map(api::why::describe),
+        _ => match status.failures.iter().find(|failure| failure.last_pod == pod.name()) {
+            Some(failure) => Some(api::why::describe(failure)),
+            None => interruption_in(status, pod),
+        },
     }
+}
+
+/// The latest interruption on the Pod's node since it was created. These use no retry, so they are not among the failures.
+fn interruption_in(status: &JobStatus, pod: &Pod) -> Option<String> {
+    let node = &pod.spec.as_ref()?.node_name;
+    let created = time::opt(&pod.meta().creation_timestamp);
+    let of_queue = status.queue.iter().flat_map(|queue| &queue.interruptions);
+    let of_queue = of_queue.filter(|interruption| interruption.nodes.contains(node)).map(|interruption| {
+        (time::opt(&interruption.time), format!("{}: {}", interruption.reason, interruption.message))
+    });
+    let of_job = status
+        .incidents
+        .iter()
+        .filter(|incident| [EVICTED, NODE_FAILURE, PREEMPTED].contains(&incident.reason.as_str()))
+        // The preemption of a whole Job names no node.
+        .filter(|incident| incident.last_node.is_empty() || incident.last_node == *node)
+        .map(|incident| (time::opt(&incident.last_time), api::why::describe(incident)));
+    let (_, cause) = of_job.chain(of_queue).filter(|(at, _)| *at >= created).max_by_key(|(at, _)| *at)?;
+    Some(cause)
 }
 
 #[cfg(test)]
@@ -176,6 +198,26 @@ mod tests {
         container["name"] = json!("main");
         let pod = json!({"metadata": metadata, "status": {"containerStatuses": [container], "conditions": conditions}});
         proto::json::decode::<Pod>(pod.to_string().as_bytes()).unwrap().value
+    }
+
+    #[test]
+    fn the_job_says_why_a_pod_that_is_already_gone_was_interrupted() {
+        let pod =
+            json!({"metadata": {"name": "a", "creationTimestamp": "2026-01-02T00:00:00Z"}, "spec": {"nodeName": "n1"}});
+        let pod = proto::json::decode::<Pod>(pod.to_string().as_bytes()).unwrap().value;
+        let cause = |status: Value| {
+            let job = json!({"spec": {}, "status": status}).to_string();
+            cause_in(&proto::json::decode::<Job>(job.as_bytes()).unwrap().value, &pod)
+        };
+        let incident = |reason: &str, node: &str, time: &str| json!({"incidents": [{"reason": reason, "message": "drained", "lastPod": "b", "lastNode": node, "lastTime": time}]});
+        let before = "2026-01-01T00:00:00Z";
+        let after = "2026-01-03T00:00:00Z";
+        assert_eq!(cause(incident("Evicted", "n1", after)).unwrap(), "evicted: drained");
+        assert_eq!(cause(incident("Evicted", "n1", before)), None);
+        assert_eq!(cause(incident("Evicted", "n2", after)), None);
+        assert_eq!(cause(incident("OOMKilled", "n1", after)), None);
+        let drain = json!({"reason": "EvictionByEvictionAPI", "message": "drained", "time": after, "nodes": ["n1"]});
+        assert_eq!(cause(json!({"queue": {"interruptions": [drain]}})).unwrap(), "EvictionByEvictionAPI: drained");
     }
 
     #[test]
