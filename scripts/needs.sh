@@ -142,6 +142,7 @@ advise() { # NEED
     containers) container_problems ;;
     namespaces) echo "needed: permission to create namespaces; $(namespace_advice)" ;;
     chromium) echo "needed: Chromium or Chrome, not from a snap; set CHROMIUM to its path" ;;
+    sshd) echo "needed: sshd; install openssh-server yourself, because that package starts a service" ;;
     *) echo "needed: $1; install it yourself, because no suitable package is known for this system" ;;
   esac
 }
