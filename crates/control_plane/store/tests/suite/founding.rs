@@ -57,7 +57,7 @@ async fn a_member_without_its_data_is_refused_until_it_is_added_anew() {
     let initial = group.plan();
     let old = group[2].id().await;
     group[2].stop().await;
-    group[2].wipe().await;
+    group[2].wipe();
     let reason = group[2].refused(&initial, Join::New).await;
     assert!(reason.contains(&format!("c is member {old:x}")), "{reason}");
     // Nor does its URL give it the id that the lost data had.
@@ -125,11 +125,10 @@ async fn a_log_of_another_member_is_refused() {
     copy(&b, &c);
     let reason = group[2].refused(&initial, Join::New).await;
     assert!(reason.contains("log") && reason.contains("belongs to member"), "{reason}");
-    // A member that was refused may hold it open for a moment more.
-    eventually(async || std::fs::remove_dir_all(&c)).await;
+    std::fs::remove_dir_all(&c).unwrap();
     let reason = group[2].refused(&initial, Join::New).await;
     assert!(reason.contains("log") && reason.contains("is missing"), "{reason}");
-    eventually(async || std::fs::remove_dir_all(&c)).await;
+    std::fs::remove_dir_all(&c).unwrap();
     std::fs::rename(group[2].dir.path().join("kept"), &c).unwrap();
     group[1].launch(&initial, Join::New).await.await.unwrap();
     group[2].start(&initial, Join::New).await;

@@ -4,7 +4,7 @@ use store::Join;
 use tonic::Code;
 
 use crate::harness::eventually;
-use crate::harness::group::{Group, Member, address, is_held, plan};
+use crate::harness::group::{Group, Member, address, plan};
 
 /// A refusal's code and words.
 fn said<T>(answer: Result<T, tonic::Status>) -> (Code, String) {
@@ -47,7 +47,7 @@ async fn a_learner_is_added_catches_up_is_promoted_removed_and_added_again() {
     let reason = d.refused(&initial, Join::Existing).await;
     assert!(reason.contains("was removed from its cluster"), "{reason}");
 
-    d.wipe().await;
+    d.wipe();
     let again = eventually(async || group[0].add(&d.url(), false).await).await;
     assert!(again.id != added.id && !again.is_learner);
     let ready = d.start(&initial, Join::Existing).await;
@@ -127,12 +127,8 @@ async fn a_group_founded_without_a_peer_port_can_grow_later() {
     b.start(&plan(&[&a, &b]), Join::Existing).await;
     assert_eq!(b.get("k").await.unwrap().as_deref(), Some("1"));
     a.stop().await;
-    let reason = eventually(async || {
-        assert!(a.launch_alone().await.await.is_err());
-        let reason = a.refusal().await;
-        if is_held(&reason) { Err(reason) } else { Ok(reason) }
-    })
-    .await;
+    assert!(a.launch_alone().await.await.is_err());
+    let reason = a.refusal().await;
     assert!(reason.contains("has other members") && reason.contains(&b.url()), "{reason}");
     b.stop().await;
 }

@@ -42,11 +42,6 @@ pub struct Member {
     running: Option<Process>,
 }
 
-/// Whether a member could not start because tasks of the one before hold its directory for a moment more.
-pub fn is_held(reason: &str) -> bool {
-    reason.contains("in use by another process")
-}
-
 /// Draws an address that nobody listens at.
 pub fn address() -> SocketAddr {
     ([127, 0, 0, 1], free_port()).into()
@@ -104,26 +99,18 @@ impl Member {
 
     /// Runs and serves.
     pub async fn start(&mut self, initial: &[(String, String)], join: Join) -> store::Ready {
-        eventually(async || {
-            let ready = self.launch(initial, join).await;
-            if let Ok(ready) = tokio::time::timeout(PATIENCE, ready).await.expect("ready in time") {
-                return Ok(ready);
-            }
-            let reason = self.refusal().await;
-            assert!(is_held(&reason), "{} ended: {reason}", self.name);
-            Err(reason)
-        })
-        .await
+        let ready = self.launch(initial, join).await;
+        if let Ok(ready) = tokio::time::timeout(PATIENCE, ready).await.expect("ready in time") {
+            return ready;
+        }
+        let reason = self.refusal().await;
+        panic!("{} ended: {reason}", self.name);
     }
 
     /// Must end by itself; why.
     pub async fn refused(&mut self, initial: &[(String, String)], join: Join) -> String {
-        eventually(async || {
-            let _ready = self.launch(initial, join).await;
-            let reason = self.refusal().await;
-            if is_held(&reason) { Err(reason) } else { Ok(reason) }
-        })
-        .await
+        let _ready = self.launch(initial, join).await;
+        self.refusal().await
     }
 
     /// Why it ended by itself.
@@ -138,9 +125,9 @@ impl Member {
         }
     }
 
-    /// Everything is gone, as after a new disk. A member that was refused may hold its log open for a moment more.
-    pub async fn wipe(&self) {
-        eventually(async || std::fs::remove_dir_all(self.data())).await;
+    /// Everything is gone, as after a new disk.
+    pub fn wipe(&self) {
+        std::fs::remove_dir_all(self.data()).unwrap();
     }
 
     pub fn kv(&self) -> KvClient<Channel> {

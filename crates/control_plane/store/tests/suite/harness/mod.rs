@@ -4,7 +4,7 @@ pub mod certificates;
 pub mod group;
 
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use proto::etcdserverpb::kv_client::KvClient;
@@ -42,6 +42,7 @@ pub async fn eventually<T, E: std::fmt::Debug>(mut attempt: impl AsyncFnMut() ->
 pub struct Process {
     stop: oneshot::Sender<()>,
     task: JoinHandle<Result<(), store::Error>>,
+    data_dir: PathBuf,
 }
 
 impl Process {
@@ -49,23 +50,43 @@ impl Process {
     pub fn start(config: store::Config, client: TcpListener) -> (Self, oneshot::Receiver<store::Ready>) {
         let (said, ready) = oneshot::channel();
         let (stop, stopped) = oneshot::channel::<()>();
+        let data_dir = config.data_dir.clone();
         let config = store::Config { ready: Some(said), ..config };
         let task = tokio::spawn(store::run(config, client, async {
             let _gone = stopped.await.is_err();
         }));
-        (Self { stop, task }, ready)
+        (Self { stop, task, data_dir }, ready)
     }
 
     /// Stops it as SIGTERM does.
     pub async fn stop(self) -> Result<(), store::Error> {
         let _ended = self.stop.send(()).is_err();
-        tokio::time::timeout(PATIENCE, self.task).await.expect("an end in time").expect("no panic")
+        exited(self.task, &self.data_dir).await
     }
 
     /// Waits until it ends by itself.
     pub async fn end(self) -> Result<(), store::Error> {
-        tokio::time::timeout(PATIENCE, self.task).await.expect("an end in time").expect("no panic")
+        exited(self.task, &self.data_dir).await
     }
+}
+
+/// Also waits for the store's databases to close. Its detached tasks hold them for a moment after `store::run` returns,
+/// and here no process exit ends those.
+async fn exited(task: JoinHandle<Result<(), store::Error>>, data_dir: &Path) -> Result<(), store::Error> {
+    let outcome = tokio::time::timeout(PATIENCE, task).await.expect("an end in time").expect("no panic");
+    // In that case, the locks are those of another store.
+    if !matches!(outcome, Err(store::Error::InUse { .. })) {
+        eventually(async || held_lock(data_dir).map_or(Ok(()), Err)).await;
+    }
+    outcome
+}
+
+/// A RocksDB lock file under `data_dir` that this process has open.
+fn held_lock(data_dir: &Path) -> Option<PathBuf> {
+    let data_dir = data_dir.canonicalize().ok()?;
+    let descriptors = std::fs::read_dir("/proc/self/fd").expect("the open files").flatten();
+    let mut paths = descriptors.filter_map(|descriptor| std::fs::read_link(descriptor.path()).ok());
+    paths.find(|path| path.starts_with(&data_dir) && path.ends_with("LOCK"))
 }
 
 /// A store that serves; `stop` ends it.
@@ -82,22 +103,13 @@ pub async fn start(dir: &Path) -> Running {
 
 /// Starts a store named `a` with so many entries between two snapshots.
 pub async fn start_with(dir: &Path, snapshot_entries: u64) -> Running {
-    let config = || store::Config { name: "a".into(), data_dir: dir.into(), snapshot_entries, ..Default::default() };
-    run_once_free(config).await.expect("the store starts")
+    let config = store::Config { name: "a".into(), data_dir: dir.into(), snapshot_entries, ..Default::default() };
+    run(config).await.expect("the store starts")
 }
 
 /// Starts a store, or answers why it does not.
 pub async fn try_start(dir: &Path, name: &str) -> Result<Running, store::Error> {
-    run_once_free(|| store::Config { name: name.into(), data_dir: dir.into(), ..Default::default() }).await
-}
-
-/// Tasks of a store that was stopped may hold its directory for a moment more.
-async fn run_once_free(config: impl Fn() -> store::Config) -> Result<Running, store::Error> {
-    eventually(async || match run(config()).await {
-        Err(held @ store::Error::InUse { .. }) => Err(held),
-        tried => Ok(tried),
-    })
-    .await
+    run(store::Config { name: name.into(), data_dir: dir.into(), ..Default::default() }).await
 }
 
 /// Starts a store, or answers why it does not.
