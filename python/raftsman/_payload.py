@@ -1,6 +1,7 @@
 """Writes what a Job's tasks need: a script, a zip of bytecode, and the calls."""
 
 import functools
+import hashlib
 import importlib.util
 import io
 import marshal
@@ -12,11 +13,12 @@ from dataclasses import dataclass
 from importlib.machinery import SourceFileLoader
 from pathlib import Path
 from types import CodeType
+from typing import cast
 
 import cloudpickle  # type: ignore[import-untyped]
 
 from ._options import PYTHON
-from ._pickling import dumps
+from ._pickling import check_function, loads, pack
 from ._task.calls import OFFSET
 from ._task.pickling import HELPER_GLOBALS
 
@@ -29,8 +31,10 @@ BYTES_MAX = 4 << 30
 
 Call = tuple[tuple[object, ...], Mapping[str, object]]
 
-# Every Python 3 can run this, which the bytecode cannot promise.
-SCRIPT = f"""\
+
+def script_for(module: str) -> str:
+    """The script that runs `_raftsman_task.MODULE.main`. Every Python 3 can run it, unlike the bytecode."""
+    return f"""\
 import faulthandler, sys
 if sys.implementation.cache_tag != {sys.implementation.cache_tag!r}:
     sys.exit("the image has Python %d.%d (%s), but the function comes from Python {PYTHON} ({sys.implementation.name}); "
@@ -38,9 +42,12 @@ if sys.implementation.cache_tag != {sys.implementation.cache_tag!r}:
 faulthandler.enable()
 sys.path.insert(0, __file__[:-2] + "zip")
 sys.path.append(sys.path[0] + "/fallback")
-from _raftsman_task import worker
-worker.main(__file__[:-2] + "calls", globals())
+from _raftsman_task import {module}
+{module}.main(__file__.rpartition("/")[0], globals())
 """
+
+
+SCRIPT = script_for("worker")
 
 
 @dataclass(frozen=True)
@@ -64,30 +71,60 @@ class Shape:
 
 
 def write(directory: Path, function: object, calls: Iterable[Call], chunksize: int | None, path: list[str]) -> Shape:
-    if not callable(function):
-        raise TypeError(f"{type(function).__name__!r} object is not callable")
+    """Writes both parts as one upload."""
+    for name in ("code", "calls"):
+        (directory / name).mkdir(exist_ok=True)
+    write_code(directory / "code", function, None, (), path, SCRIPT)
+    (directory / f"{STEM}.py").write_text(f"__file__ = __file__.rpartition('/')[0] + '/code/{STEM}.py'\n{SCRIPT}")
+    return write_calls(directory / "calls", calls, chunksize)
+
+
+def write_code(
+    directory: Path, function: object, initializer: object, initargs: Iterable[object], path: list[str], script: str = SCRIPT
+) -> str:
+    """Writes everything but the arguments, and returns a digest of the function and the initializer."""
+    if function is not None:
+        check_function(function)
+    packed = pack(function, "the function").data, pack((initializer, tuple(initargs)), "the initializer").data
+    (directory / f"{STEM}.code").write_bytes(marshal.dumps((path, helpers(), *packed)))
+    (directory / f"{STEM}.py").write_text(script)
+    (directory / f"{STEM}.zip").write_bytes(library())
+    return hashlib.sha256(b"".join(packed)).hexdigest()
+
+
+def write_calls(directory: Path, calls: Iterable[Call], chunksize: int | None) -> Shape:
     if chunksize is not None and chunksize < 1:
         raise ValueError(f"chunksize must be at least 1, not {chunksize}")
     offsets: list[int] = []
+    size = 0
     with open(directory / f"{STEM}.calls", "wb") as file:
-        size = file.write(dumps(function, "the function"))
         for call in calls:
             offsets.append(size)
-            size += file.write(dumps(call, f"the arguments of call {len(offsets) - 1}"))
+            size += file.write(pack(call, f"the arguments of call {len(offsets) - 1}").data)
             if len(offsets) > CALLS_MAX:
                 raise ValueError(f"a Job takes at most {CALLS_MAX:,} calls; split the work")
             if size > BYTES_MAX:
-                raise ValueError(
-                    f"a Job takes at most {BYTES_MAX >> 30} GiB, but the function with the data that it refers to has "
-                    f"{offsets[0]:,} bytes, and the arguments up to call {len(offsets) - 1} have {size - offsets[0]:,}; "
-                    "read large data from a volume= inside the function, or send shared arguments once with functools.partial"
-                )
+                raise ValueError(f"a Job takes at most {BYTES_MAX >> 30} GiB; read large data from a volume=")
         shape = Shape.of(len(offsets), chunksize and operator.index(chunksize))
-        settings = size + file.write(b"".join(map(OFFSET.pack, offsets)))
-        file.write(marshal.dumps((shape.calls, shape.chunksize, size, path, helpers())) + OFFSET.pack(settings))
-    (directory / f"{STEM}.py").write_text(SCRIPT)
-    (directory / f"{STEM}.zip").write_bytes(library())
+        settings = size + file.write(b"".join(map(OFFSET.pack, [*offsets, size])))
+        file.write(marshal.dumps((shape.calls, shape.chunksize, size)) + OFFSET.pack(settings))
     return shape
+
+
+def read_calls(directory: Path) -> list[Call]:
+    data = (directory / f"{STEM}.calls").read_bytes()
+    count, _, table, *_ = marshal.loads(data[OFFSET.unpack(data[-OFFSET.size :])[0] :])
+    starts = [OFFSET.unpack_from(data, table + call * OFFSET.size)[0] for call in range(count)]
+    return [cast(Call, loads(data[start:end])) for start, end in zip(starts, [*starts[1:], table])]
+
+
+def calls_digest(directory: Path) -> str:
+    return hashlib.sha256((directory / f"{STEM}.calls").read_bytes()).hexdigest()
+
+
+def same_calls(one: Path, other: Path) -> bool:
+    """Whether the calls in two directories have the same arguments."""
+    return repr(read_calls(one)) == repr(read_calls(other))
 
 
 @functools.cache

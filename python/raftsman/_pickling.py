@@ -1,13 +1,15 @@
 """Dumps calls, and loads what they returned or raised."""
 
+import inspect
 import io
 import linecache
 import marshal
 import pickle
 import re
 import weakref
+from collections.abc import Mapping
 from types import CodeType
-from typing import Any
+from typing import Any, NamedTuple
 
 import cloudpickle  # type: ignore[import-untyped]
 
@@ -18,6 +20,13 @@ FRAME_WITHOUT_SOURCE = re.compile(r'^  File "(.+)", line (\d+), in .*\n(?!    )'
 Outcome = tuple[object, BaseException | None]
 
 sent_classes: weakref.WeakValueDictionary[int, type] = weakref.WeakValueDictionary()
+
+
+class Packed(NamedTuple):
+    """A pickled value. `data` refers to its large parts by their hex digests, which are the keys of `blobs`."""
+
+    data: bytes
+    blobs: Mapping[str, bytes]
 
 
 class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
@@ -48,6 +57,17 @@ def dumps(value: object, what: str) -> bytes:
     except Exception as error:
         advice = "create files, locks and connections inside the function"
         raise pickle.PicklingError(f"cannot pickle {what}: {error}; {advice}") from error
+
+
+def pack(value: object, what: str) -> Packed:
+    return Packed(dumps(value, what), {})
+
+
+def check_function(function: object) -> None:
+    if not callable(function):
+        raise TypeError(f"{type(function).__name__!r} object is not callable")
+    if inspect.iscoroutinefunction(function):
+        raise TypeError("an `async def` function cannot be submitted; submit a function that calls `asyncio.run`")
 
 
 def load_result(data: bytes, place: str) -> Outcome:

@@ -17,31 +17,28 @@ if TYPE_CHECKING:
     from typing import Any
 
     from .progress import Progress
+    from .session import Session
     from .snapshot import Snapshot
 
 OFFSET = Struct("<Q")
 # Tells the processes that multiprocessing spawns whose arguments to load.
 CURRENT_CALL = "RAFTSMAN_CALL"
-MISSING_MODULE = "; add it to the executor's upload= if it is your code, or else to requirements= or the image"
 
 
 class Calls:
-    def __init__(self, path: str, main: dict[str, object]) -> None:
-        self.file, self.main = open(path, "rb"), main
+    def __init__(self, directory: str, session: "Session") -> None:
+        path = f"{directory}/raftsman-task.calls"
+        self.file, self.session = open(path, "rb"), session
         self.file.seek(self.offset_at(os.path.getsize(path) - OFFSET.size))
-        self.count, self.chunksize, self.table, self.import_path, self.helpers = marshal.loads(self.file.read())
+        self.count, self.chunksize, self.table = marshal.loads(self.file.read())
         self.snapshot: Snapshot | None = None
 
     def offset_at(self, position: int) -> int:
         return int(OFFSET.unpack(os.pread(self.file.fileno(), OFFSET.size, position))[0])
 
-    def load(self, call: int | None = None) -> "Any":
-        """The arguments of a call, or else the function."""
-        self.file.seek(0 if call is None else self.offset_at(self.table + call * OFFSET.size))
-        try:
-            return pickling.Unpickler(self.file, self.helpers, self.main).load()
-        except ModuleNotFoundError as error:
-            raise ModuleNotFoundError(f"{error} on the node{MISSING_MODULE}", name=error.name) from error
+    def load(self, call: int) -> "Any":
+        start, end = (self.offset_at(self.table + index * OFFSET.size) for index in (call, call + 1))
+        return self.session.load(os.pread(self.file.fileno(), end - start, start))
 
 
 class Runner:
@@ -62,7 +59,8 @@ class Runner:
         self.calls.file = open(self.calls.file.name, "rb")
         self.progress.select(remaining[0])
         try:
-            function = self.calls.load()
+            self.calls.session.prepare()
+            function = self.calls.session.load(self.calls.session.function)
         except BaseException as error:
             data = pickling.report(error)
             if self.begin_recording():

@@ -15,7 +15,7 @@ HELPER_GLOBALS = {"sys": sys, "types": types, "__builtins__": __builtins__}
 
 
 class Unpickler(_pickle.Unpickler):
-    def __init__(self, file: io.BufferedReader, helpers: dict[str, types.CodeType], main: dict[str, object]) -> None:
+    def __init__(self, file: io.BytesIO, helpers: dict[str, types.CodeType], main: dict[str, object]) -> None:
         super().__init__(file)
         self.helpers, self.main = helpers, main
 

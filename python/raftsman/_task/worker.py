@@ -13,6 +13,7 @@ import sys
 from . import flags, journal, shutdown
 from .calls import CURRENT_CALL, Calls, Runner
 from .progress import Progress
+from .session import Session
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -38,17 +39,18 @@ DEATHS = {journal.CRASHED: "ended its process", journal.KILLED: "was killed twic
 EXIT_AFTER_KILL = 247
 
 
-def main(path: str, namespace: dict[str, object]) -> None:
-    calls = Calls(path, namespace)
+def main(directory: str, namespace: dict[str, object]) -> None:
+    calls_directory = f"{os.path.dirname(directory)}/calls"
+    session = Session(directory, namespace, [calls_directory])
+    calls = Calls(calls_directory, session)
     if namespace["__name__"] != "__main__":
         # multiprocessing has spawned this process, and expects the caller's definitions in the main module.
-        calls.load()
+        session.adopt_spawned()
         calls.load(int(os.environ.get(CURRENT_CALL, 0)))
         return
-    sys.path[1:1] = calls.import_path
     first = int(os.environ["JOB_COMPLETION_INDEX"]) * calls.chunksize
     own = range(first, min(first + calls.chunksize, calls.count))
-    root = os.path.dirname(os.path.dirname(path))
+    root = os.path.dirname(os.path.dirname(directory))
     task = Task(root, own)
     if calls.chunksize > 1:
         task.begin_pass()
