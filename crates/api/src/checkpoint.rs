@@ -160,10 +160,15 @@ pub fn results_id_of(id: &str) -> &str {
     id.strip_suffix(ID_SUFFIX).unwrap_or(id)
 }
 
+/// The ID of the checkpoints of the Job that has started the results `results_id`.
+pub fn id_beside(results_id: &str) -> String {
+    format!("{results_id}{ID_SUFFIX}")
+}
+
 /// Starts a series of checkpoints for a new Job, unless it is a retry that continues one.
 pub fn set_id(job: &mut Job) {
     if job.spec.as_ref().and_then(of_job).is_some() && id(job).is_none() {
-        let id = format!("{}{ID_SUFFIX}", job.uid());
+        let id = id_beside(job.uid());
         job.status.get_or_insert_default().checkpoints = Some(JobCheckpoints { id, ..JobCheckpoints::default() });
     }
 }

@@ -10,7 +10,7 @@ use prost::Message;
 use proto::raftsman_v1::{
     BeginBundleRequest, BundleIndex, BundleProgress, BundleRef, ChunkData, DeleteFilesRequest, DeleteFilesResponse,
     ListFilesRequest, ListFilesResponse, ListResultsRequest, ListResultsResponse, PutChunkRequest, PutChunkResponse,
-    ReadChunkRequest,
+    ReadChunkRequest, ReleaseResultsRequest, ReleaseResultsResponse,
 };
 use tokio::time::timeout;
 
@@ -42,6 +42,11 @@ impl Client {
     /// One page of a Job's results.
     pub async fn list_results(&self, request: ListResultsRequest) -> Result<ListResultsResponse, Error> {
         self.read(PathAndQuery::from_static("/raftsman.v1.FileService/ListResults"), request).await
+    }
+
+    /// Lets the servers evict results that the caller has received. It is idempotent, so it is tried on every server.
+    pub async fn release_results(&self, request: ReleaseResultsRequest) -> Result<ReleaseResultsResponse, Error> {
+        self.read(PathAndQuery::from_static("/raftsman.v1.FileService/Release"), request).await
     }
 
     /// One page of a namespace's uploads and results.

@@ -65,7 +65,7 @@ fn requests(method: &MethodDescriptor, namespace: &str, name: &str) -> Expected 
         ("FileService", "Begin") => {
             Denied(vec![json!({"namespace": namespace}), json!({"namespace": namespace, "result": {"node": name}})])
         }
-        ("FileService", "List") => Denied(vec![json!({"namespace": namespace})]),
+        ("FileService", "List" | "Release") => Denied(vec![json!({"namespace": namespace})]),
         ("FileService", "ListResults") => Denied(vec![json!({"namespace": namespace, "job": name, "pod": name})]),
         ("FileService", "Seal" | "GetIndex" | "Delete") => Denied(bundles.into()),
         ("FileService", "Put" | "Read") => Denied(bundles.map(|bundle| json!({"bundle": bundle})).into()),

@@ -1,6 +1,7 @@
 //! Ties the results that nodes store to their Jobs.
 
 use api::files::{self, RESULT_ANNOTATION};
+use api::indexes::Indexes;
 use api::kind::Kind;
 use api::meta::Object as _;
 use apiserver_core::model::bundle::{self, Bundle, Id, State};
@@ -23,14 +24,17 @@ pub(super) fn set_id(new: &mut AnyObject) {
 }
 
 impl Registry {
-    /// Checks that a retry can rely on the successes that it inherits.
+    /// Checks that a retry can rely on the successes that it inherits. A result that was delivered need not be stored.
     pub(super) fn require_results(&self, retry: &Job) -> Result<(), StatusError> {
         let (Some(id), Some(status)) = (files::results_id(retry), &retry.status) else { return Ok(()) };
-        let prefix = bundle::key(&self.namespace_uid(retry.namespace()).unwrap_or_default(), &format!("{id}/"));
+        let namespace_uid = self.namespace_uid(retry.namespace()).unwrap_or_default();
+        let prefix = bundle::key(&namespace_uid, &format!("{id}/"));
         let mut kept = threads::in_place(|| records::list::<Bundle>(&self.caches, &prefix));
         kept.retain(|record| record.value.state == State::Counted && !record.value.lost);
-        kept.dedup_by_key(|record| Id::of_key(&record.key).index);
-        if usize::try_from(status.succeeded).is_ok_and(|succeeded| kept.len() < succeeded) {
+        let stored: Indexes =
+            kept.iter().map(|record| Id::of_key(&record.key).index.unwrap_or_default().cast_signed()).collect();
+        let evicted = apiserver_files::files::evicted_indexes(&self.caches, &namespace_uid, id);
+        if stored.union(&evicted).len() < i64::from(status.succeeded) {
             let cause =
                 "the results of tasks that had succeeded were deleted or are lost; use --rerun to repeat all tasks";
             return Err(api::status::conflict(Job::INFO, &status.retry_of, cause));

@@ -2,7 +2,7 @@
 
 use api::job_state::{JOB_TRACKING, JobState};
 use api::pod_phase::Phase;
-use api::{cron_run, files, job_record, meta};
+use api::{cron_run, dependency, files, job_record, meta};
 use proto::batch_v1::{CronJob, Job, JobSpec};
 use proto::core_v1::{Pod, PodSpec, PodTemplate};
 use proto::meta_v1::ObjectMeta;
@@ -48,12 +48,17 @@ impl<'a> Workload<'a> {
 pub struct Finished {
     /// See [`needed_files`].
     pub needed_files: Box<[Box<str>]>,
+    /// It is a Job with dependencies that has not succeeded, so its retry may read their results.
+    pub may_read_results: bool,
 }
 
 impl Finished {
     pub fn of(object: &dyn Object) -> Option<Self> {
-        (is_finished(object) && !meta::has_finalizer(object.metadata(), JOB_TRACKING))
-            .then(|| Finished { needed_files: needed_files(object, true).map(Box::from).collect() })
+        let may_read_results = |job: &Job| JobState::of(job) != JobState::Complete && !dependency::of(job).is_empty();
+        (is_finished(object) && !meta::has_finalizer(object.metadata(), JOB_TRACKING)).then(|| Finished {
+            needed_files: needed_files(object, true).map(Box::from).collect(),
+            may_read_results: object.downcast_ref().is_some_and(may_read_results),
+        })
     }
 }
 

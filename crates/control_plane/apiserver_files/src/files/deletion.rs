@@ -26,7 +26,7 @@ const INTERVAL_MIN: Duration = Duration::from_secs(1);
 const INTERVAL_MAX: Duration = Duration::from_secs(3600);
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 /// How often a request tries again because a record has changed.
-const ATTEMPTS: usize = 3;
+pub(super) const ATTEMPTS: usize = 3;
 
 pub(super) async fn run(files: &Files) {
     let interval = (files.config.max_age / 10).clamp(INTERVAL_MIN, INTERVAL_MAX);

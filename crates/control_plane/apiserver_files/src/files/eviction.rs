@@ -4,8 +4,10 @@
 //!  /registry/raftsman.io/file-evictions/NAMESPACE_UID/GROUP     written in the transaction that deletes the bundles
 //! ```
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::indexes::Indexes;
 use api::status::StatusError;
 use api::time;
 use apiserver_core::model::bundle::{Bundle, Id, State, split_key};
@@ -19,28 +21,78 @@ use serde::{Deserialize, Serialize};
 use super::deletion::deletion_of;
 use super::retention::Kind;
 use super::service::{Files, Namespace, namespaces};
+use super::uses::Uses;
 
 const PREFIX: &str = "/registry/raftsman.io/file-evictions/";
-/// The notices that a namespace keeps. Those of uploads go first.
+/// The notices that a namespace keeps. Those of uploads go first, and then those that only list released results.
 const NOTICES_MAX: usize = 1000;
 const NOTICES_LISTED: usize = 10;
+/// Of the list of indexes in a notice. Further results count as deleted.
+const INDEXES_BYTES_MAX: usize = 64 << 10;
+/// A message has no longer list.
+const INDEXES_BYTES_SHOWN: usize = 100;
 
 /// What an upload or a Job has lost.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Notice {
     kind: Kind,
     name: String,
+    /// Without the released results.
     bundles: u64,
     /// Of the latest eviction, in Unix milliseconds.
     time: i64,
+    /// The indexes of the released results, such as "1,3-5". Set from cluster version 5.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    released: String,
+    /// The Job had not succeeded at an eviction, so a retry may need `released`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    may_be_retried: bool,
 }
 
 impl Notice {
+    fn new(victim: &Record<Bundle>) -> Notice {
+        let name = victim.value.name.clone();
+        Notice { kind: Kind::of(victim), name, bundles: 0, time: 0, released: String::new(), may_be_retried: false }
+    }
+
+    fn add(&mut self, victim: &Record<Bundle>) {
+        if !victim.value.released || victim.value.state != State::Counted {
+            self.bundles += 1;
+            return;
+        }
+        let mut indexes = self.indexes();
+        indexes.insert(Id::of_key(&victim.key).index.unwrap_or_default().cast_signed());
+        let text = indexes.to_string();
+        if text.len() <= INDEXES_BYTES_MAX {
+            self.released = text;
+        }
+    }
+
+    fn indexes(&self) -> Indexes {
+        Indexes::known(&self.released, i32::MAX)
+    }
+
+    /// Only what a client has received is gone.
+    fn is_harmless(&self) -> bool {
+        self.bundles == 0
+    }
+
     fn message(&self, key: &str) -> String {
-        let Notice { kind, name, bundles, time } = self;
+        let Notice { kind, name, bundles, time, released, .. } = self;
         let at = chrono::DateTime::from_timestamp_millis(*time).map(time::rfc3339).unwrap_or_default();
         let what = match kind {
             Kind::Upload => format!("upload {name:?} ({}) was", split(key).1),
+            Kind::Results if !released.is_empty() => {
+                let count = self.indexes().len();
+                let list =
+                    if released.len() > INDEXES_BYTES_SHOWN { String::new() } else { format!(" (index {released})") };
+                let partial = if *bundles == 0 {
+                    String::new()
+                } else {
+                    format!(", like the partial results of {bundles} attempt(s),")
+                };
+                format!("the results of {count} task(s) of Job {name}{list} were delivered and then{partial}")
+            }
             Kind::Results => format!("the partial results of {bundles} attempt(s) of Job {name} were"),
             Kind::Checkpoints => format!("{bundles} unused checkpoint(s) of Job {name} were"),
         };
@@ -61,10 +113,17 @@ pub fn eviction_notice(caches: &Caches, namespace_uid: &str, group: &str) -> Opt
     records::get::<Notice>(caches, &key(namespace_uid, group)).ok()?.map(|notice| notice.value.message(&notice.key))
 }
 
+/// The indexes of a Job whose results were released and then evicted. A Job that is not Indexed has the index 0.
+pub fn evicted_indexes(caches: &Caches, namespace_uid: &str, results_id: &str) -> Indexes {
+    let notice = records::get::<Notice>(caches, &key(namespace_uid, results_id)).ok().flatten();
+    notice.map(|notice| notice.value.indexes()).unwrap_or_default()
+}
+
 fn event(namespace: &str, key: &str, notice: &Notice, now: time::Instant) -> Event {
     let (namespace, component) = (namespace.to_owned(), "apiserver".to_owned());
     let (api_version, kind, name, r#type) = match notice.kind {
         Kind::Upload => ("", "Upload", split(key).1, "Normal"),
+        Kind::Results if notice.is_harmless() => ("batch/v1", "Job", notice.name.as_str(), "Normal"),
         Kind::Results | Kind::Checkpoints => ("batch/v1", "Job", notice.name.as_str(), "Warning"),
     };
     let [api_version, kind, name, r#type] = [api_version, kind, name, r#type].map(str::to_owned);
@@ -92,15 +151,26 @@ impl Files {
         namespace: &Namespace,
         victims: &[Record<Bundle>],
     ) -> Result<(), StatusError> {
+        let has_released = victims.iter().any(|victim| victim.value.released);
+        let uses = if has_released { Uses::find(&self.handles, namespace).await? } else { Uses::default() };
         for batch in victims.chunks(BATCH / 2) {
             let (mut write, mut notices) = (deletion_of(batch), BTreeMap::new());
             let sealed = Vec::from_iter(batch.iter().filter(|victim| victim.value.state != State::Open));
             for victim in &sealed {
-                let key = key(split_key(&victim.key).0, Id::of_key(&victim.key).group);
-                let bundles = records::get::<Notice>(&self.handles.caches, &key)?.map_or(0, |old| old.value.bundles);
-                let notice =
-                    Notice { kind: Kind::of(victim), name: victim.value.name.clone(), bundles, time: self.now() };
-                notices.entry(key).or_insert(notice).bundles += 1;
+                let group = Id::of_key(&victim.key).group;
+                let notice = match notices.entry(key(split_key(&victim.key).0, group)) {
+                    Entry::Occupied(known) => known.into_mut(),
+                    Entry::Vacant(new) => {
+                        // Another server may be adding to it.
+                        let old = records::get::<Notice>(&self.handles.caches, new.key())?;
+                        write = write.require(new.key(), old.as_ref().map_or(0, |old| old.revision));
+                        new.insert(old.map_or_else(|| Notice::new(victim), |old| old.value))
+                    }
+                };
+                notice.add(victim);
+                notice.name.clone_from(&victim.value.name);
+                notice.time = self.now();
+                notice.may_be_retried |= victim.value.released && uses.users.contains_key(group);
             }
             for (key, notice) in &notices {
                 write = write.put(key, notice);
@@ -123,7 +193,9 @@ impl Files {
     fn notices(&self, namespace_uid: Option<&str>) -> Vec<Record<Notice>> {
         let prefix = namespace_uid.map_or_else(|| PREFIX.to_owned(), |uid| key(uid, ""));
         let mut notices = records::list::<Notice>(&self.handles.caches, &prefix);
-        notices.sort_by_key(|notice| (notice.value.kind == Kind::Upload, std::cmp::Reverse(notice.value.time)));
+        notices.sort_by_key(|Record { value, .. }| {
+            (value.kind == Kind::Upload, value.is_harmless() && !value.may_be_retried, std::cmp::Reverse(value.time))
+        });
         notices
     }
 
@@ -142,5 +214,41 @@ impl Files {
             *count > NOTICES_MAX || !live.contains(uid) || self.now() - notice.value.time > self.retention()
         });
         self.erase(&due).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use apiserver_core::model::bundle;
+
+    use super::*;
+
+    fn victim(index: u32, state: State) -> Record<Bundle> {
+        let value = Bundle { state, name: "map".into(), released: true, ..Bundle::default() };
+        Record { key: bundle::key("ns", &format!("id/{index}/pod")), value, revision: 1 }
+    }
+
+    #[test]
+    fn a_notice_of_an_earlier_release_is_continued_with_the_delivered_indexes() {
+        let stored = r#"{"kind":"Results","name":"map","bundles":1,"time":0}"#;
+        let mut notice: Notice = serde_json::from_str(stored).unwrap();
+        assert_eq!(serde_json::to_string(&notice).unwrap(), stored);
+        for (index, state) in [(3, State::Counted), (0, State::Counted), (1, State::Counted), (7, State::Sealed)] {
+            notice.add(&victim(index, state));
+        }
+        assert_eq!(
+            notice.message(""),
+            "the results of 3 task(s) of Job map (index 0,1,3) were delivered and then, like the partial results of 2 \
+             attempt(s), evicted at 1970-01-01T00:00:00Z to make room for other files"
+        );
+    }
+
+    #[test]
+    fn the_list_of_indexes_is_bounded() {
+        let full: Indexes = (0..9362).map(|number| 100_000 + 2 * number).collect();
+        let mut notice = Notice { released: full.to_string(), ..Notice::new(&victim(0, State::Counted)) };
+        notice.add(&victim(900_000, State::Counted));
+        assert_eq!(notice.indexes(), full);
+        assert!(notice.message("").starts_with("the results of 9362 task(s) of Job map were delivered"));
     }
 }

@@ -20,7 +20,7 @@ use proto::raftsman_v1::{
     ListFilesRequest, ListFilesResponse, ListResultsRequest, ListResultsResponse, StoredFiles, TaskResult,
 };
 
-use super::eviction::eviction_notice;
+use super::eviction::{evicted_indexes, eviction_notice};
 use super::gangs::{self, Unmatched};
 use super::retention::{Kind, groups, kept};
 use super::service::{EXTENDED_SINCE, Files, namespaces};
@@ -78,6 +78,7 @@ fn stored_files(group: &[Record<Bundle>], uses: &Uses) -> StoredFiles {
         time: time_of(value),
         used_by: uses.users.get(id.group).map(|user| user.name.clone()).unwrap_or_default(),
         lost: group.iter().any(|record| record.value.lost),
+        released_bytes: group.iter().filter(|record| record.value.released).map(|record| record.value.bytes).sum(),
     }
 }
 
@@ -186,7 +187,9 @@ impl Files {
         let size = if lists_all { ATTEMPTS_PAGE } else { PAGE };
         let (results, next_page) = page(results, size, |next| next[0].index.unwrap_or_default().to_string());
         let warnings = Vec::from_iter(eviction_notice(&self.handles.caches, &namespace_uid, &response.results_id));
-        Ok(ListResultsResponse { results: results.concat(), next_page, warnings, ..response })
+        let evicted = evicted_indexes(&self.handles.caches, &namespace_uid, &response.results_id);
+        let evicted_indexes = evicted.common(&without_result.missing(i32::MAX)).to_string();
+        Ok(ListResultsResponse { results: results.concat(), next_page, warnings, evicted_indexes, ..response })
     }
 
     /// The latest results that a Job of this name has stored. They can outlive its record.

@@ -9,6 +9,7 @@
 mod access;
 mod copies;
 mod deletion;
+mod dependents;
 mod eviction;
 mod gangs;
 mod ledger;
@@ -19,6 +20,7 @@ mod mirror;
 mod objects;
 mod read;
 mod recovery;
+mod release;
 mod replica;
 mod retention;
 mod room;
@@ -31,7 +33,7 @@ use std::sync::Arc;
 
 use apiserver_core::model::keys::FILE_STORES;
 pub use copies::{Copies, require_other_copies};
-pub use eviction::eviction_notice;
+pub use eviction::{evicted_indexes, eviction_notice};
 pub use list::lost;
 pub use objects::free_space_floor;
 pub use room::fullest_record_limit;

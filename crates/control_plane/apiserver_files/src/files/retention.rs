@@ -61,6 +61,8 @@ pub(super) enum Rank {
     OldCode,
     /// An attempt beyond those that are kept.
     Surplus,
+    /// A bundle of a task whose result a client has received. It comes before `Fresh`, for which requests would wait.
+    Released,
     /// An upload whose Job may be about to be created.
     Fresh,
     /// A partial result of an index that has succeeded, or a checkpoint that a retry is unlikely to choose.
@@ -169,17 +171,37 @@ pub(super) fn expendable<'a>(records: &'a [Stored], uses: &Uses, now: i64) -> Ve
     let mut found = Vec::new();
     for group in groups(records) {
         let unmatched = Unmatched::among(group);
+        let is_input = uses.dependents.need(group);
         for task in tasks(group) {
             let kept = kept(task);
             let start = unmatched.ahead(&kept) + kept.first().map_or(0, |latest| rewound(latest, &unmatched, uses));
-            let rank_of = |record| match rank(record, &kept, start, uses, now)? {
-                Rank::Collected if has_succeeded(record, records) => Some(Rank::Superseded),
-                rank => Some(rank),
+            let rank_of = |record| match rank(record, &kept, start, uses, now) {
+                Some(Rank::Surplus) => Some(Rank::Surplus),
+                _ if gives_way(record, task, &kept, is_input, uses) => Some(Rank::Released),
+                Some(Rank::Collected) if has_succeeded(record, records) => Some(Rank::Superseded),
+                rank => rank,
             };
             found.extend(task.iter().filter_map(|record| Some((rank_of(record)?, record))));
         }
     }
     found
+}
+
+/// Whether a bundle is released, and nothing needs it. Its own Job does not, because a retry only inherits the success.
+///
+/// `is_input`: a dependent needs the results of that Job.
+fn gives_way(record: &Stored, task: &[Stored], kept: &[&Stored], is_input: bool, uses: &Uses) -> bool {
+    if !record.value.released {
+        return false;
+    }
+    if record.value.state == State::Counted && position(record, kept) == Some(0) {
+        // The result of an earlier attempt would take its place.
+        let results = task.iter().filter(|other| other.value.state == State::Counted).count();
+        return !is_input && results == 1;
+    }
+    // A rank that has succeeded runs again with its gang.
+    let may_resume = attempt_of(record).is_some() && uses.users.contains_key(Id::of_key(&record.key).group);
+    !may_resume && !may_be_counted(record, uses)
 }
 
 /// How far the next attempt goes back in the chain: one link for each rewind since `latest` was stored.

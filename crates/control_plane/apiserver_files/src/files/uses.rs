@@ -17,6 +17,7 @@ use apiserver_core::storage::job_record::index::Entry;
 use proto::batch_v1::{CronJob, Job};
 use proto::core_v1::{Pod, PodTemplate};
 
+use super::dependents::Dependents;
 use super::service::Namespace;
 
 /// An object that needs an upload or a Job's results.
@@ -46,6 +47,7 @@ pub(super) struct Uses {
     pub uncounted: BTreeSet<String>,
     /// By ID of checkpoints, how often retries have chosen an earlier one.
     pub rewinds: BTreeMap<String, u32>,
+    pub dependents: Dependents,
 }
 
 fn need_of(entry: &Entry) -> Need {
@@ -66,11 +68,14 @@ impl Uses {
         }
         handles.history.reached(handles.caches.revision()).await?;
         uses.add_history(handles, namespace.uid.as_str().into()).await?;
+        threads::in_place(|| uses.dependents.resolve(handles, &namespace.name));
         Ok(uses)
     }
 
     fn add_cached(&mut self, object: &CachedObject) {
-        let finished = object.finished().filter(|it| !it.needed_files.iter().any(|id| checkpoint::is_id(id)));
+        let finished = object.finished().filter(|finished| {
+            !finished.may_read_results && !finished.needed_files.iter().any(|id| checkpoint::is_id(id))
+        });
         let Some(finished) = finished else { return self.add_live(&*object.decode()) };
         for id in &finished.needed_files {
             let name = format!("{} {}", object.resource().info.kind, object.name());
@@ -84,6 +89,7 @@ impl Uses {
         let need = if is_finished { Need::Retry } else { Need::Run };
         let user = User { name: format!("{} {}", object.kind().kind, metadata.name), need };
         self.add_needed(object, &user);
+        self.dependents.add(object);
         if let Some(job) = object.downcast_ref() {
             self.add_rewinds(job);
         }
@@ -95,6 +101,7 @@ impl Uses {
             .max_by_key(|run| cron_records::time_of(run));
         if let Some(summary) = latest.and_then(|run| run.summary.as_ref()) {
             self.add(&summary.results_id, &User { need: Need::Retry, ..user });
+            self.dependents.add_input(&summary.results_id);
         }
         if phase.is_some_and(|phase| phase != "Failed") && meta::has_finalizer(metadata, JOB_TRACKING) {
             self.uncounted.insert(metadata.uid.clone());
@@ -127,6 +134,7 @@ impl Uses {
             for job in handles.history.read(batch).await?.into_iter().filter_map(|record| record.job) {
                 let user = user(&Object::metadata(&job).name, Need::Retry);
                 self.add_rewinds(&job);
+                self.dependents.add_job(&job);
                 workload::needed_results(&job).for_each(|id| self.add(id, &user));
             }
         }

@@ -11,7 +11,8 @@ use proto::raftsman_v1::file_service_server::{FileService, FileServiceServer};
 use proto::raftsman_v1::{
     BeginBundleRequest, BundleIndex, BundleProgress, BundleRef, ChunkData, DeleteFilesRequest, DeleteFilesResponse,
     ListFilesRequest, ListFilesResponse, ListResultsRequest, ListResultsResponse, PeerFileFetchRequest,
-    PeerReplicateRequest, PutChunkRequest, PutChunkResponse, ReadChunkRequest,
+    PeerReplicateRequest, PutChunkRequest, PutChunkResponse, ReadChunkRequest, ReleaseResultsRequest,
+    ReleaseResultsResponse,
 };
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
@@ -75,6 +76,11 @@ impl FileService for Service {
     async fn list_results(&self, request: Request<ListResultsRequest>) -> Reply<ListResultsResponse> {
         let (ctx, request) = split(request, |it| &mut it.namespace);
         reply(self.0.list_results(&ctx, &request).await)
+    }
+
+    async fn release(&self, request: Request<ReleaseResultsRequest>) -> Reply<ReleaseResultsResponse> {
+        let (ctx, request) = split(request, |request| &mut request.namespace);
+        reply(self.0.release(&ctx, &request).await.map(|()| ReleaseResultsResponse {}))
     }
 
     async fn list(&self, request: Request<ListFilesRequest>) -> Reply<ListFilesResponse> {

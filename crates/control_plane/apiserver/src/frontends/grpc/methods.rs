@@ -35,6 +35,7 @@ const OWN: &[(&str, &str, &str, &str)] = &[
     ("File", "ListResults", "get", "files"),
     ("File", "Put", "create", "files"),
     ("File", "Read", "get", "files"),
+    ("File", "Release", "delete", "files"),
     ("File", "Seal", "create", "files"),
     ("FilePeer", "Fetch", "get", "filestores"),
     ("FilePeer", "Replicate", "update", "filestores"),
