@@ -4,6 +4,7 @@ mod checkpoints;
 mod cli;
 mod interruptions;
 mod node;
+mod release;
 mod rescue;
 mod retry;
 mod servers;

@@ -1,6 +1,7 @@
 //! `raftsman job download`.
 
 mod extract;
+mod release;
 mod shortfall;
 
 use std::collections::{BTreeMap, HashSet};
@@ -28,6 +29,7 @@ use crate::name;
 use crate::runs::{self, CronRuns};
 use crate::workload::delivery::report;
 use extract::stage_all;
+use release::release;
 use shortfall::{check_selection, shortfall};
 
 const WARNINGS_MAX: usize = 5;
@@ -89,6 +91,9 @@ pub struct DownloadArgs {
     /// Overwrite local files that differ, and delete the unedited files that were downloaded to DIR from another run of this name
     #[arg(long)]
     force: bool,
+    /// Let the servers evict the downloaded results when a quota is full. It has no effect with --checkpoint
+    #[arg(long, conflicts_with_all = ["live", "rescue", "attempt", "list"])]
+    release: bool,
     #[command(flatten)]
     connection: Connection,
 }
@@ -168,6 +173,9 @@ impl Download {
         let lost = self.fetch(&listed, wanted.collect()).await?;
         self.list_tasks(&listed.job, &self.request.uid, Some(&listed.results_id)).await?;
         listed.results.retain(|result| !lost.contains(&result.id));
+        if self.args.release {
+            release(&self.session, &listed).await;
+        }
         if self.args.partial && listed.results.iter().any(|result| result.other_attempts > 0) {
             report("raftsman", "other attempts have files too; --list shows them, and --attempt downloads them");
         }

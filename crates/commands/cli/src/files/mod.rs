@@ -48,7 +48,8 @@ pub enum FilesCommand {
     #[command(
         alias = "rm",
         after_help = "What a CronJob or an unfinished Job uses cannot be deleted.\n\n\
-        Examples:\n  raftsman files delete job/train\n  raftsman files delete sha256:9f86d081884c --force"
+        Examples:\n  raftsman files delete job/train\n  raftsman files delete sha256:9f86d081884c --force\n  \
+        raftsman files delete --older-than 7d -l team=data --dry-run"
     )]
     Delete(stored::DeleteArgs),
 }

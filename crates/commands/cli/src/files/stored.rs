@@ -1,13 +1,19 @@
 //! `raftsman files list`, `files download` and `files delete`.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
+use api::selector::LabelSelector;
 use chrono::Utc;
+use client::ListOptions;
 use exit_code::Failure;
 use file_tree::{Limits, Modes, Options, Overwrite};
+use proto::batch_v1::Job;
 use proto::raftsman_v1::{
-    BundleRef, DeleteFilesRequest, ListFilesRequest, ListFilesResponse, ListResultsRequest, StoredFiles,
+    BundleRef, DeleteFilesRequest, HistoryListRequest, ListFilesRequest, ListFilesResponse, ListResultsRequest,
+    StoredFiles,
 };
 use serde_json::json;
 
@@ -20,6 +26,7 @@ use crate::workload::delivery::report;
 
 /// `sha256:` and twelve digits. The table shows this much of a digest, and `delete` accepts it.
 const SHORT_DIGEST: usize = 19;
+const HISTORY_PAGE: u32 = 1000;
 
 #[derive(Debug, clap::Args)]
 pub struct ListArgs {
@@ -32,13 +39,29 @@ pub struct ListArgs {
 #[derive(Debug, clap::Args)]
 pub struct DeleteArgs {
     /// IDs from `files list`, or job/NAME for the results and checkpoints of that Job's latest run
-    #[arg(required = true, value_name = "ID")]
+    #[arg(required_unless_present_any = ["selector", "older_than"], value_name = "ID")]
+    #[arg(conflicts_with_all = ["selector", "older_than"])]
     ids: Vec<String>,
+    /// Select the results and checkpoints of the Jobs with these labels, such as `team=data`, also of deleted ones
+    #[arg(short = 'l', long, value_parser = parse_selector)]
+    selector: Option<LabelSelector>,
+    /// Select what was last stored at least this long ago, such as 12h or 7d
+    #[arg(long, value_name = "DURATION", value_parser = pacing::duration::parse)]
+    older_than: Option<Duration>,
+    /// List the selection without deleting it
+    #[arg(long, conflicts_with = "ids")]
+    dry_run: bool,
     /// Also delete what only the retry of a finished Job would need
     #[arg(long)]
     force: bool,
     #[command(flatten)]
     connection: Connection,
+}
+
+/// An unset shell variable must not select everything.
+fn parse_selector(text: &str) -> Result<LabelSelector, String> {
+    let selector = LabelSelector::parse(text)?;
+    if selector.is_empty() { Err("it is empty; give a label, such as team=data".to_owned()) } else { Ok(selector) }
 }
 
 #[derive(Debug, clap::Args)]
@@ -78,7 +101,7 @@ pub async fn list(args: ListArgs) -> Result<(), Failure> {
                 json!({
                     "id": item.id, "type": item.r#type, "name": item.name, "bytes": item.bytes, "lost": item.lost,
                     "time": api::time::opt(&item.time).map(api::time::rfc3339),
-                    "createdBy": item.created_by, "usedBy": item.used_by,
+                    "createdBy": item.created_by, "usedBy": item.used_by, "releasedBytes": item.released_bytes,
                 })
             };
             let items: Vec<_> = items.iter().map(value).collect();
@@ -99,7 +122,8 @@ fn table(items: &[StoredFiles], is_wide: bool) -> Table {
     let mut table = Table::new(&["ID", "TYPE", "NAME", "SIZE", "AGE", "USED BY"]);
     for item in items {
         let id = if !is_wide && api::files::is_digest(&item.id) { &item.id[..SHORT_DIGEST] } else { &item.id };
-        let kind = format!("{}{}", item.r#type, if item.lost { ",Lost" } else { "" });
+        let released = if item.released_bytes > 0 { ",Released" } else { "" };
+        let kind = format!("{}{released}{}", item.r#type, if item.lost { ",Lost" } else { "" });
         let age = api::time::opt(&item.time).map(|time| api::duration::human(Utc::now() - time)).unwrap_or_default();
         table.row([id, &kind, &item.name, &size(item.bytes), &age, &item.used_by].map(or_none));
     }
@@ -162,6 +186,14 @@ pub async fn delete(args: DeleteArgs) -> Result<(), Failure> {
     for argument in &args.ids {
         ids.extend(resolve(&session, &stored, argument).await.map_err(|failure| failure.and("nothing was deleted"))?);
     }
+    if args.ids.is_empty() {
+        let selected = select(&session, &stored, &args).await?;
+        if args.dry_run {
+            print!("{}", table(&selected, false).render());
+            return Ok(());
+        }
+        ids.extend(selected.into_iter().map(|item| item.id));
+    }
     for id in ids {
         let request = DeleteFilesRequest { namespace: session.namespace.clone(), id: id.clone(), force: args.force };
         if let Some(deleted) = failures.check(session.client.delete_files(request).await)? {
@@ -169,6 +201,50 @@ pub async fn delete(args: DeleteArgs) -> Result<(), Failure> {
         }
     }
     failures.finish()
+}
+
+/// What matches `--selector` and `--older-than`. Without `--force`, that leaves out what is in use.
+async fn select(session: &Session, stored: &[StoredFiles], args: &DeleteArgs) -> Result<Vec<StoredFiles>, Failure> {
+    let mut selected = stored.to_vec();
+    if let Some(selector) = &args.selector {
+        let ids = ids_of_jobs(session, selector).await?;
+        selected.retain(|item| ids.contains(&item.id));
+    }
+    if let Some(limit) = args.older_than {
+        let age = |item: &StoredFiles| (Utc::now() - api::time::opt(&item.time)?).to_std().ok();
+        selected.retain(|item| age(item).unwrap_or_default() >= limit);
+    }
+    let matches = selected.len();
+    selected.retain(|item| args.force || item.used_by.is_empty());
+    if matches == 0 {
+        report("raftsman", &format!("no files in namespace {} match", session.namespace));
+    } else if selected.len() < matches {
+        let skipped = count(matches - selected.len(), "item");
+        report("raftsman", &format!("skipped {skipped} in use; --force also deletes what only a retry would need"));
+    }
+    Ok(selected)
+}
+
+/// The IDs of the results and checkpoints of the matching Jobs, live or in the history.
+async fn ids_of_jobs(session: &Session, selector: &LabelSelector) -> Result<BTreeSet<String>, Failure> {
+    let options = ListOptions { label_selector: selector.to_string(), ..ListOptions::namespace(&session.namespace) };
+    let mut jobs = session.client.list::<Job>(options).await?.items;
+    let mut request = HistoryListRequest {
+        namespace: session.namespace.clone(),
+        label_selector: selector.to_string(),
+        limit: HISTORY_PAGE,
+        ..Default::default()
+    };
+    loop {
+        let page = session.client.job_history(request.clone()).await?;
+        jobs.extend(page.records.into_iter().filter_map(|record| record.job));
+        if page.r#continue.is_empty() {
+            break;
+        }
+        request.r#continue = page.r#continue;
+    }
+    let ids = jobs.iter().flat_map(|job| [api::files::results_id(job), api::checkpoint::id(job)]);
+    Ok(ids.flatten().map(str::to_owned).collect())
 }
 
 async fn resolve(session: &Session, stored: &[StoredFiles], argument: &str) -> Result<Vec<String>, Failure> {

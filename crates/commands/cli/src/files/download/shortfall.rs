@@ -32,13 +32,21 @@ pub fn shortfall(
     let complete: Indexes = complete.map(|result| result.index.unwrap_or(0).cast_signed()).collect();
     let missing = complete.missing(completions(listed));
     let missing = if selected.is_empty() { missing } else { missing.common(selected) };
+    let evicted = Indexes::known(&listed.evicted_indexes, completions(listed)).common(&missing);
     let job = &listed.job;
-    let is_any_gone = selected.is_empty() && complete.len() < i64::from(listed.succeeded);
+    let is_any_gone = selected.is_empty() && complete.len() + evicted.len() < i64::from(listed.succeeded);
+    let eviction = (!evicted.is_empty()).then(|| {
+        format!(
+            "Job {job} no longer has its result{}: it was delivered, and then evicted to make room for other files",
+            scope(listed, &evicted)
+        )
+    });
+    let missing = missing.common(&evicted.missing(completions(listed)));
     let cause = match listed.job_result.as_str() {
         "Unknown" => return Some(format!("the history no longer has Job {job}, so the download may be incomplete")),
-        _ if missing.is_empty() => return None,
+        _ if missing.is_empty() => return eviction,
         // A success policy completes a Job without its other indexes.
-        "Complete" if selected.is_empty() && !is_any_gone && !complete.is_empty() => return None,
+        "Complete" if selected.is_empty() && !is_any_gone && complete.len() + evicted.len() > 0 => return eviction,
         "" => format!(
             "it has not finished; wait with {}, and download again",
             Command::new("raftsman job watch").arg(job)
@@ -48,16 +56,20 @@ pub fn shortfall(
         "Failed" => format!("it has failed; see {}", Command::new("raftsman job why").arg(job)),
         _ => "it was cancelled".to_owned(),
     };
-    let text = missing.to_string();
-    let scope = match (listed.completions, missing.len()) {
+    let offers_partial = !has_partial && listed.results.iter().any(|result| result.partial);
+    let hint = if offers_partial { "; --partial downloads what unsuccessful tasks have left" } else { "" };
+    let eviction = eviction.map(|text| format!("{text}. ")).unwrap_or_default();
+    Some(format!("{eviction}Job {job} has no complete result{}: {cause}{hint}", scope(listed, &missing)))
+}
+
+fn scope(listed: &ListResultsResponse, indexes: &Indexes) -> String {
+    let text = indexes.to_string();
+    match (listed.completions, indexes.len()) {
         (None, _) => String::new(),
         (_, 1) => format!(" for index {text}"),
         (_, number) if text.len() > 200 => format!(" for {number} indexes"),
         _ => format!(" for indexes {text}"),
-    };
-    let offers_partial = !has_partial && listed.results.iter().any(|result| result.partial);
-    let hint = if offers_partial { "; --partial downloads what unsuccessful tasks have left" } else { "" };
-    Some(format!("Job {job} has no complete result{scope}: {cause}{hint}"))
+    }
 }
 
 #[cfg(test)]
@@ -88,6 +100,30 @@ mod tests {
             };
             let text = shortfall(&listed, &Indexes::known(selected, 3), false, None);
             assert_eq!(text.as_ref().map(|text| text.contains(expected.unwrap())), expected.map(|_| true), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn an_evicted_result_is_reported_beside_what_else_is_missing() {
+        let evicted = "Job a no longer has its result for index 1: it was delivered, and then evicted to make room for other files";
+        let expired = "Job a has no complete result for index 2: the files have expired, were deleted or are lost";
+        for (job_result, succeeded, selected, expected) in [
+            ("", 2, "0", None),
+            ("", 2, "0-1", Some(evicted.to_owned())),
+            ("Complete", 2, "", Some(evicted.to_owned())),
+            ("Complete", 3, "", Some(format!("{evicted}. {expired}"))),
+        ] {
+            let listed = ListResultsResponse {
+                job: "a".into(),
+                job_result: job_result.into(),
+                succeeded,
+                // Index 0 has run again since its eviction.
+                results: vec![TaskResult { index: Some(0), ..Default::default() }],
+                evicted_indexes: "0-1".into(),
+                completions: Some(3),
+                ..Default::default()
+            };
+            assert_eq!(shortfall(&listed, &Indexes::known(selected, 3), false, None), expected);
         }
     }
 }
