@@ -79,6 +79,9 @@ pub enum JobCommand {
     Attach(interactive::attach::AttachArgs),
     /// Forward local ports to a task of a Job
     Forward(interactive::forward::ForwardArgs),
+    /// Connect a program to all running tasks of a Job
+    #[command(hide = true)]
+    Relay(interactive::relay::RelayArgs),
     /// Download the files that a Job has collected
     Download(crate::files::download::DownloadArgs),
     /// Stop and delete Jobs, including their retries and Pods
@@ -143,6 +146,7 @@ pub async fn run(command: JobCommand) -> Result<(), Failure> {
         JobCommand::Exec(args) => interactive::exec::run(args).await,
         JobCommand::Attach(args) => interactive::attach::run(args).await,
         JobCommand::Forward(args) => interactive::forward::run(args).await,
+        JobCommand::Relay(args) => interactive::relay::run(args).await,
         JobCommand::Download(args) => crate::files::download::run(args).await,
         JobCommand::Cancel(args) => cancel::run(args).await,
         JobCommand::Prune(args) => prune::run(args).await,

@@ -14,6 +14,7 @@ mod detach_keys;
 pub mod exec;
 pub mod forward;
 pub mod ports;
+pub mod relay;
 pub mod shell;
 mod stdin;
 mod target;

@@ -29,6 +29,7 @@ pub fn state(request: &str, (name, uid): (&str, &str), job: Option<&Job>, now: I
         "state": why.map_or(NOT_FOUND, |why| why.state.word()),
         "end": job.map_or(Some(NOT_FOUND), job_record::result),
         "completions": job.and_then(|job| job.spec.as_ref()?.completions),
+        "uploads": job.map(api::job_changes::uploads).unwrap_or_default(),
         "running": why.map_or(0, |why| why.running),
         "completedIndexes": status.map_or("", |status| &status.completed_indexes),
         "failedIndexes": status.map_or("", |status| status.failed_indexes()),

@@ -2,7 +2,7 @@
 
 mod display;
 mod line;
-mod stream;
+pub(super) mod stream;
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;

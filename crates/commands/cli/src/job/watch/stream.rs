@@ -72,7 +72,7 @@ pub async fn run(session: Session) -> Result<(), Failure> {
 }
 
 /// Stdin stays open if a fork of the parent has inherited the pipe.
-async fn parent_exit() {
+pub async fn parent_exit() {
     let parent = parent_id();
     while parent_id() == parent {
         tokio::time::sleep(RETRY_PAUSE).await;
@@ -198,7 +198,7 @@ impl Request {
     }
 }
 
-fn is_outage(error: &Error) -> bool {
+pub fn is_outage(error: &Error) -> bool {
     error.is_no_quorum() || error.is_unreachable() || error.is_servers_fault() || error.reason() == "TooManyRequests"
 }
 
