@@ -2,17 +2,19 @@
 
 import pkgutil
 
-from ._batch import Future
 from ._checkpoint import checkpoint_dir
 from ._errors import ClusterError, JobNotFound, RemoteError, TaskFailed
 from ._executable import find_executable
 from ._executor import Executor
+from ._future import Future
+from ._handle import Futures
 from ._options import Options
 
 __all__ = [
     "ClusterError",
     "Executor",
     "Future",
+    "Futures",
     "JobNotFound",
     "Options",
     "RemoteError",

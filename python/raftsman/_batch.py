@@ -1,17 +1,18 @@
 """The futures of one Job. While it has finished tasks, a thread fetches their outcomes and runs the callbacks."""
 
-import concurrent.futures
+import contextlib
 import threading
 import time
-import traceback
-from collections.abc import Callable, Sequence
-from typing import Any, TypeVar, cast
+from collections.abc import Iterator, Sequence
+from typing import Any, Protocol, TypeVar
 
 from ._cli import Cli, notify
 from ._errors import ClusterError
+from ._future import Future
 from ._job import Job
 from ._pickling import Outcome
 from ._results import Results, indexes
+from ._tally import Tally
 from ._watch import Event
 
 T = TypeVar("T")
@@ -21,46 +22,41 @@ TASKS_PER_DOWNLOAD = 2_000
 COLLECTING_TASKS_PER_DOWNLOAD = 2
 
 
-class Future(concurrent.futures.Future[T]):
-    """One call. `job` is the name of its Job, and `index` the index of its task."""
-
+class JobFuture(Future[T]):
     def __init__(self, batch: "Batch", index: int) -> None:
-        super().__init__()
-        self._batch, self.job, self.index = batch, batch.job.name, index
+        super().__init__(batch.job.name, index)
+        self._batch = batch
 
-    def cancel(self) -> bool:
-        """Cancels the Job, even if it is running, unless it has other calls."""
+    def _cancel(self) -> bool:
         if not self.done() and self._batch.job.shape.calls == 1:
             self._batch.try_cancel()
         return self.cancelled()
 
-    def running(self) -> bool:
-        """Whether this call is unfinished, and its Job has a running task."""
+    def _is_running(self) -> bool:
         return not self.done() and bool(self._batch.status.get("running"))
 
-    def _settle(self, outcome: Outcome | None) -> None:
-        try:
-            if outcome is None:
-                super().cancel()
-            elif outcome[1] is None:
-                self.set_result(cast(T, outcome[0]))
-            else:
-                self.set_exception(outcome[1])
-        except BaseException:
-            # A callback has let the call's SystemExit through, which must not strand the other futures.
-            traceback.print_exc()
-        if outcome is None:
-            # Only this wakes `wait` and `as_completed`.
-            self.set_running_or_notify_cancel()
+    def result(self, timeout: float | None = None) -> T:
+        with self._batch.naming_on_interrupt(self):
+            return super().result(timeout)
+
+    def exception(self, timeout: float | None = None) -> BaseException | None:
+        with self._batch.naming_on_interrupt(self):
+            return super().exception(timeout)
+
+
+class Observer(Protocol):
+    def report(self, batch: "Batch") -> None:
+        """Its state has changed."""
+
+    def name_unfinished(self) -> None:
+        """The user has stopped waiting."""
 
 
 class Batch:
-    """`report` gets the batch, and how many more of its calls have ended and failed, before their futures do."""
-
-    def __init__(self, cli: Cli, job: Job, report: Callable[["Batch", int, int], None]) -> None:
-        self.cli, self.job, self._report, self._results = cli, job, report, Results(cli, job)
+    def __init__(self, cli: Cli, job: Job, tally: Tally, observer: Observer) -> None:
+        self.cli, self.job, self._tally, self._observer, self._results = cli, job, tally, observer, Results(cli, job)
         self.pending: dict[int, Future[Any]] = {
-            call: Future(self, call // job.shape.chunksize) for call in range(job.shape.calls)
+            call: JobFuture(self, call // job.shape.chunksize) for call in range(job.shape.calls)
         }
         self.status: Event = {}
         self.waiting, self._lost = "", ""
@@ -70,11 +66,21 @@ class Batch:
         # Held during a cancellation, so that the watch cannot report it as a failure first.
         self._pending_lock = threading.Lock()
 
+    @contextlib.contextmanager
+    def naming_on_interrupt(self, future: Future[Any]) -> Iterator[None]:
+        """A notebook's kernel catches the interrupt, and runs no exit handler."""
+        try:
+            yield
+        except KeyboardInterrupt:
+            if not future.done():
+                self._observer.name_unfinished()
+            raise
+
     def on_event(self, event: Event) -> None:
         collects_here = False
         with self._changed:
             if event["type"] == "job":
-                self._results.failures.update((failure["index"], failure) for failure in event["failures"])
+                self._results.causes.record(event)
                 self.status = event
             elif event["type"] == "lost":
                 self._lost = event["message"]
@@ -92,7 +98,8 @@ class Batch:
             self._changed.notify_all()
         if collects_here:
             self._collect()
-        self._report(self, 0, 0)
+        self._tally.describe(self.job.name, self.waiting if self.pending else None)
+        self._observer.report(self)
 
     def wait(self) -> None:
         """Waits for all futures and their callbacks."""
@@ -105,7 +112,7 @@ class Batch:
             if self.pending and (ran := self.cli.run("cancel", "-l", self.job.selector)).returncode != 0:
                 raise ClusterError(f"cannot cancel Job {self.job.name}: {ran.stderr}")
             futures, self.pending = self.pending, {}
-        self._settle([(future, None) for future in futures.values()])
+        self._settle([(call, future, None) for call, future in futures.items()])
 
     def try_cancel(self) -> None:
         try:
@@ -130,7 +137,7 @@ class Batch:
             began = time.monotonic()
             outcomes = self._fetch(tasks, status)
             with self._pending_lock:
-                settled = [(self.pending.pop(call), it) for call, it in outcomes.items() if call in self.pending]
+                settled = [(call, self.pending.pop(call), it) for call, it in outcomes.items() if call in self.pending]
             self._settle(settled)
             # Each download starts a process, so let tasks accumulate.
             pause = min(5 * (time.monotonic() - began), 2) if len(tasks) < limit else 0
@@ -147,9 +154,17 @@ class Batch:
         message = f"stopped following Job {self.job.name}: {problem}\n{self.cli.attach_code(self.job.name)} resumes."
         return {call: (None, ClusterError(message)) for call in list(self.pending)}
 
-    def _settle(self, settled: Sequence[tuple[Future[Any], Outcome | None]]) -> None:
-        self._report(self, len(settled), sum(outcome is None or outcome[1] is not None for _, outcome in settled))
-        for future, outcome in settled:
+    def _settle(self, settled: Sequence[tuple[int, Future[Any], Outcome | None]]) -> None:
+        """The display comes first, so that it is complete when the caller goes on."""
+        errors = [(call, outcome[1]) for call, _, outcome in settled if outcome and outcome[1] is not None]
+        if not self.pending:
+            self._tally.describe(self.job.name, None)
+        self._tally.end(len(settled), len(errors) + sum(outcome is None for _, _, outcome in settled))
+        for call, error in errors[:1]:
+            advice = f"the other calls go on; stop the Job with `{self.cli.command('cancel', self.job.name)}`"
+            self._tally.show_failure(f"call {call} of Job {self.job.name}", error, advice if self.pending else "")
+        self._observer.report(self)
+        for _, future, outcome in settled:
             future._settle(outcome)
         with self._changed:
             self._changed.notify_all()

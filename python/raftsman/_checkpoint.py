@@ -8,7 +8,7 @@ import tempfile
 import threading
 from pathlib import Path
 
-from ._task import progress
+from ._task import frames, progress
 
 LOCAL_LOCK = threading.Lock()
 
@@ -18,6 +18,8 @@ def checkpoint_dir() -> Path:
 
     Outside a task, it is a temporary directory that lasts as long as this process.
     """
+    if frames.LIMITS in os.environ:
+        raise RuntimeError("warm workers store no checkpoints; give the map a name=, or leave out max_workers=")
     if checkpoint := os.environ.get(progress.CHECKPOINT):
         directory = Path(progress.running_call_directory(checkpoint))
     else:

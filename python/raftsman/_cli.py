@@ -1,7 +1,9 @@
 """Runs the executable, with the working directory and environment in which the executor was created."""
 
+import contextlib
 import json
 import os
+import shlex
 import subprocess
 import sys
 import threading
@@ -20,7 +22,9 @@ Completed = subprocess.CompletedProcess[str]
 
 
 def notify(message: str) -> None:
-    print(f"raftsman: {message}", file=sys.stderr)
+    # A closed stderr must not end the thread that delivers the results.
+    with contextlib.suppress(OSError, ValueError):
+        print(f"raftsman: {message}", file=sys.stderr, flush=True)
 
 
 class Cli:
@@ -39,14 +43,20 @@ class Cli:
         keywords = ", ".join(f"{keyword}={value!r}" for keyword, value in pairs)
         return f"Executor({keywords}).attach({name!r})"
 
-    def start(self, verb: str, *args: str, stderr: int | IO[str] = subprocess.PIPE) -> subprocess.Popen[str]:
+    def command(self, verb: str, *args: str) -> str:
+        """A command for the user to run."""
+        return shlex.join(["raftsman", "job", verb, *self.connection, *args])
+
+    def start(
+        self, verb: str, *args: str, stderr: int | IO[str] = subprocess.PIPE, noun: str = "job"
+    ) -> subprocess.Popen[str]:
         return subprocess.Popen(
-            [self.executable, "job", verb, *self.connection, *args],
+            [self.executable, noun, verb, *self.connection, *args],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=stderr,
             # Results must still arrive after the directory has been removed.
-            cwd=self.cwd if verb == "run" or self.cwd.exists() else "/",
+            cwd=self.cwd if verb in ("run", "retry") or self.cwd.exists() else "/",
             env=self.env,
             encoding="utf-8",
             errors="replace",
@@ -54,11 +64,11 @@ class Cli:
             start_new_session=True,
         )
 
-    def run(self, verb: str, *args: str) -> Completed:
+    def run(self, verb: str, *args: str, noun: str = "job") -> Completed:
         """Repeats the command while the cluster is unreachable, so it must be idempotent."""
         failed_at, pause = None, 0.1
         while True:
-            with self.start(verb, *args) as process:
+            with self.start(verb, *args, noun=noun) as process:
                 try:
                     stdout, stderr = process.communicate()
                 finally:
@@ -66,11 +76,14 @@ class Cli:
             code, failed_at = process.returncode, failed_at or time.monotonic()
             self.has_connected |= code == 0
             if code != UNREACHABLE or time.monotonic() - failed_at >= self.outage_limit:
-                return Completed(args, code, stdout, stderr.strip() or f"`raftsman job {verb}` ended with {code}")
+                return Completed(args, code, stdout, stderr.strip() or f"`raftsman {noun} {verb}` ended with {code}")
             time.sleep(pause := min(2 * pause, 5))
 
-    def json(self, verb: str, *args: str) -> Any:
-        ran = self.run(verb, "--output=json", *args)
+    def text(self, verb: str, *args: str, noun: str = "job") -> str:
+        ran = self.run(verb, *args, noun=noun)
         if ran.returncode != 0:
             raise ClusterError(ran.stderr)
-        return json.loads(ran.stdout)
+        return ran.stdout
+
+    def json(self, verb: str, *args: str) -> Any:
+        return json.loads(self.text(verb, "--output=json", *args))

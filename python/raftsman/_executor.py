@@ -1,26 +1,23 @@
-"""The public interface.
-
-    submit -> _payload (pickles) -> _job (`job run`) -> _task, on the nodes
-    Future <- _batch <- _results (`job download`) <- _watch (`job watch`)
-"""
+"""The public interface. It passes calls to `_jobs`, or with `max_workers` to `_warm`."""
 
 import concurrent.futures
-import contextlib
-import queue
-import re
-import sys
-import tempfile
+import itertools
+import operator
 import time
+import traceback
+import weakref
 from collections.abc import Callable, Iterable, Iterator
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
-from . import _import_path, _job, _options, _payload
-from ._batch import Future
-from ._cli import Cli
-from ._errors import ClusterError, JobNotFound
-from ._tracker import Tracker
-from ._watch import Event, Watch
+from . import _options
+from ._cli import Cli, notify
+from ._context import Context
+from ._errors import ClusterError
+from ._future import Future
+from ._handle import Futures
+from ._jobs import Jobs
+from ._pickling import Packed, check_function, pack
+from ._warm import WarmControl, WarmWorkers
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -30,32 +27,75 @@ T = TypeVar("T")
 
 
 class Executor(concurrent.futures.Executor):
-    """Runs functions as Jobs. Most keywords are flags of `raftsman job run`; see `Options`.
+    """Runs functions as Jobs, or with `max_workers` on warm workers. Most keywords are flags of `job run`; see `Options`.
 
-    Futures fail once the cluster has been unreachable for `reconnect_timeout` seconds.
+    Jobs outlive this process, but calls on warm workers end with it. Futures fail once the cluster has been
+    unreachable for `reconnect_timeout` seconds.
     """
 
     def __init__(
-        self, *, progress: bool = True, reconnect_timeout: float = 300, **options: "Unpack[_options.Options]"
+        self,
+        max_workers: int | None = None,
+        *,
+        initializer: Callable[..., object] | None = None,
+        initargs: Iterable[object] = (),
+        idle_timeout: float = 300,
+        output: bool = False,
+        progress: bool = True,
+        reconnect_timeout: float = 300,
+        **options: "Unpack[_options.Options]",
     ) -> None:
         if not reconnect_timeout >= 0:
             raise ValueError(f"reconnect_timeout must be at least 0, not {reconnect_timeout}")
-        self._flags = _options.parse(options)
-        self._cli = Cli(self._flags.connection, reconnect_timeout)
-        self._tracker = Tracker(self._cli, progress)
-        self._warned: set[str] = set()
+        if isinstance(parallel := options.get("parallel"), int) and parallel < 1:
+            raise ValueError(f"parallel must be greater than 0, not {parallel}")
+        if initializer is not None:
+            check_function(initializer)
+        if max_workers is not None:
+            max_workers = operator.index(max_workers)
+            options["parallel"] = parallel or max_workers
+        flags = _options.parse(options)
+        cli = Cli(flags.connection, reconnect_timeout)
+        self._context = Context(cli, flags, initializer, initargs, progress=progress, output=output)
+        self._jobs = Jobs(self._context, flags)
+        self._warm = None if max_workers is None else WarmWorkers(self._context, options, max_workers, idle_timeout)
+        if self._warm:
+            # A notebook's cell that runs again drops its executor, whose workers would keep the room of the new ones.
+            weakref.finalize(self, self._warm.close)
         # Dask keeps this many calls submitted.
-        self._max_workers = options.get("parallel") or 100
+        self._max_workers = max_workers or parallel or 100
 
     def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
-        """Runs one call as a Job, which exists when this returns."""
-        return self._submit(fn, [(args, kwargs)], None, None)[0]
+        """Queues one call for a warm worker. Without those, runs it as a Job, which exists when this returns."""
+        check_function(fn)
+        if not self._warm:
+            return self._jobs.submit(fn, [(args, kwargs)], None, None, False)[0]
+        with self._context.tracker.submission():
+            return self._warm.submit(pack(fn, "the function"), pack((args, kwargs), "the arguments"))
 
     def submit_many(
-        self, fn: Callable[..., T], *iterables: Iterable[Any], chunksize: int | None = None, name: str | None = None
-    ) -> list[Future[T]]:
-        """Runs the calls of `map(fn, *iterables)` as one Job, by default of at most 1,000 tasks."""
-        return self._submit(fn, ((args, {}) for args in zip(*iterables)), chunksize, name)
+        self,
+        fn: Callable[..., T],
+        *iterables: Iterable[Any],
+        chunksize: int | None = None,
+        name: str | None = None,
+        resume: bool = False,
+    ) -> Futures[T]:
+        """Returns a future for each call of `map(fn, *iterables)`.
+
+        With `name`, or without warm workers, the calls are one Job, by default of at most 1,000 tasks. With `resume`,
+        an earlier Job of that name is continued: only its calls without a result run, and with today's function.
+        """
+        check_map(fn, chunksize, name, resume)
+        if name or not self._warm:
+            return self._jobs.submit(fn, ((args, {}) for args in zip(*iterables)), chunksize, name, resume)
+        with self._context.tracker.submission():
+            function = pack(fn, "the function")
+            arguments = list(zip(*iterables))
+            # No call starts unless all can.
+            packed = [pack((args, {}), f"the arguments of call {call}") for call, args in enumerate(arguments)]
+            futures: list[Future[T]] = [self._warm.submit(function, call) for call in packed]
+            return Futures(futures, WarmControl(self._warm, futures, arguments))
 
     def map(
         self,
@@ -64,71 +104,121 @@ class Executor(concurrent.futures.Executor):
         timeout: float | None = None,
         chunksize: int | None = None,
         name: str | None = None,
+        resume: bool = False,
         buffersize: None = None,
     ) -> Iterator[T]:
-        """Like `submit_many`, but yields the results in order. A timeout cancels the Job."""
+        """Like `submit_many`, but yields the results in order. A timeout cancels the unfinished calls."""
         if buffersize is not None:
-            raise ValueError("buffersize is not supported, because all calls form one Job; use Executor(parallel=N)")
+            raise ValueError("buffersize is not supported; use Executor(parallel=N) or Executor(max_workers=N)")
         deadline = None if timeout is None else time.monotonic() + timeout
-        return in_order(self.submit_many(fn, *iterables, chunksize=chunksize, name=name), deadline)
+        check_map(fn, chunksize, name, resume)
+        is_warm = bool(self._warm) and not name
+        # A retry must not repeat the other calls of a chunk.
+        if self._warm and is_warm and chunksize and chunksize > 1 and not self._warm.retries:
+            chunks = self._submit_chunks(self._warm, fn, zip(*iterables), chunksize)
+            return flatten(in_order(chunks, deadline, is_warm))
+        return in_order(self.submit_many(fn, *iterables, chunksize=chunksize, name=name, resume=resume), deadline, is_warm)
 
-    def attach(self, name: str) -> list[Future[Any]]:
+    def attach(self, name: str) -> Futures[Any]:
         """Returns a future for each call of an earlier Job, or of its latest retry."""
-        if not re.fullmatch(r"[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?", name):
-            raise ValueError(f"invalid Job name: {name!r}")
-        with self._tracker.submission():
-            events: queue.SimpleQueue[Event] = queue.SimpleQueue()
-            with contextlib.closing(Watch(self._cli)) as watch:
-                watch.follow(name, events.put)
-                while (event := events.get())["type"] not in ("job", "lost"):
-                    pass
-            if event["type"] == "lost":
-                raise ClusterError(event["message"])
-            if event["end"] == "NotFound":
-                raise JobNotFound(f"Job {name} is neither in the namespace nor in `raftsman job history`")
-            self._cli.has_connected = True
-            return self._tracker.follow(_job.from_labels(event["name"], event["uid"], event["labels"]))
+        return self._jobs.attach(name)
+
+    def joblib_backend(self) -> Any:
+        """Returns a backend for `joblib.parallel_config`, which runs `Parallel` and `n_jobs` on the warm workers."""
+        if not self._warm:
+            raise ValueError("the joblib backend needs warm workers; create the executor with max_workers=N")
+        from ._joblib import Backend
+
+        return Backend(self, self._max_workers, self._warm.stop)
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
-        """`cancel_futures` cancels the unfinished Jobs, including their running tasks."""
-        batches = self._tracker.close()
+        """`cancel_futures` cancels the unfinished Jobs, including their running tasks, and the calls that wait for a worker."""
+        batches = self._context.tracker.close()
         try:
+            if self._warm:
+                for future in self._warm.unfinished() if cancel_futures else ():
+                    future.cancel()
+                self._warm.close()
             for batch in batches if cancel_futures else ():
                 batch.cancel()
             for batch in batches if wait else ():
                 batch.wait()
+            if wait and self._warm:
+                self._warm.wait()
+            if wait and self._context.output:
+                self._context.output.wait()
         except KeyboardInterrupt:
-            self._tracker.name_unfinished()
+            self._leave()
             raise
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
-        self.shutdown(wait=not isinstance(error, (KeyboardInterrupt, SystemExit)))
-        self._tracker.name_unfinished()
+        if isinstance(error, (KeyboardInterrupt, SystemExit)):
+            self.shutdown(wait=False)
+            return self._leave()
+        if error is not None:
+            self._explain_wait(error)
+        self.shutdown()
 
-    def _submit(
-        self, function: Callable[..., T], calls: Iterable[_payload.Call], chunksize: int | None, name: str | None
-    ) -> list[Future[T]]:
-        with self._tracker.submission(), tempfile.TemporaryDirectory(prefix="raftsman-") as directory:
-            path = _import_path.remote_entries(_import_path.local_entries(), self._flags.uploads, self._cli.cwd)
-            shape = _payload.write(Path(directory), function, calls, chunksize, path)
-            if not shape.calls:
-                return []
-            # It connects while the Job is being created.
-            self._tracker.watch()
-            naming = [f"--name={name}"] if name else [f"--name={_job.generate_name(function)}", "--generated-name"]
-            job, warnings = _job.create(self._cli, self._flags, Path(directory), shape, naming)
-            sys.stderr.writelines(f"{line}\n" for line in warnings if line not in self._warned)
-            self._warned.update(warnings)
-            return self._tracker.follow(job)
+    def _leave(self) -> None:
+        self._context.tracker.name_unfinished()
+        if self._warm:
+            self._warm.abort()
+
+    def _explain_wait(self, error: BaseException) -> None:
+        """The exception would otherwise appear only when all Jobs have ended."""
+        if names := self._context.tracker.unfinished_jobs():
+            text = "".join(traceback.format_exception(error)).rstrip()
+            cancel = self._context.cli.command("cancel", *names)
+            notify(f"this exception is raised once the Jobs have ended; interrupt the wait, or run `{cancel}`\n{text}")
+
+    def _submit_chunks(
+        self, workers: WarmWorkers, function: Callable[..., T], calls: Iterator[tuple[Any, ...]], size: int
+    ) -> Futures[list[T]]:
+        with self._context.tracker.submission():
+            packed_function = pack(function, "the function")
+            packed: list[tuple[Packed, int]] = []
+            while chunk := list(itertools.islice(calls, size)):
+                packed.append((pack(chunk, f"the arguments of the chunk from call {len(packed) * size}"), len(chunk)))
+            futures: list[Future[list[T]]] = [workers.submit(packed_function, *chunk) for chunk in packed]
+            return Futures(futures, WarmControl(workers, futures, []))
 
 
-def in_order(futures: list[Future[T]], deadline: float | None) -> Iterator[T]:
+def check_map(function: object, chunksize: int | None, name: str | None, resume: bool) -> None:
+    check_function(function)
+    if chunksize is not None and operator.index(chunksize) < 1:
+        raise ValueError(f"chunksize must be at least 1, not {chunksize}")
+    if resume and not name:
+        raise ValueError("resume=True needs name=, by which it finds the earlier Job")
+
+
+def in_order(futures: Futures[T], deadline: float | None, is_warm: bool) -> Iterator[T]:
+    """As in a process pool, calls that wait for a warm worker are cancelled once nobody can get their results."""
     # Popping frees each result once the caller is done with it.
     futures.reverse()
-    while futures:
-        try:
-            futures[-1].exception(None if deadline is None else deadline - time.monotonic())
-        except concurrent.futures.TimeoutError:
-            futures[-1]._batch.try_cancel()
-            raise
-        yield futures.pop().result()
+    try:
+        while futures:
+            try:
+                futures[-1].exception(None if deadline is None else deadline - time.monotonic())
+            except concurrent.futures.TimeoutError:
+                try_cancel(futures)
+                raise
+            yield futures.pop().result()
+    except KeyboardInterrupt:
+        if is_warm:
+            futures.cancel()
+        raise
+    finally:
+        for future in futures if is_warm else ():
+            future.cancel()
+
+
+def try_cancel(futures: Futures[T]) -> None:
+    try:
+        futures.cancel()
+    except ClusterError as error:
+        notify(str(error))
+
+
+def flatten(chunks: Iterator[list[T]]) -> Iterator[T]:
+    for chunk in chunks:
+        yield from chunk

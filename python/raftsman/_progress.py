@@ -11,32 +11,49 @@ from typing import Any
 _unused: dict[int, Any] = {}
 
 
+def current_cell() -> int | None:
+    """The number of the notebook's running cell."""
+    with suppress(Exception):
+        shell = sys.modules["IPython"].get_ipython() if "IPython" in sys.modules else None
+        if shell is not None and hasattr(shell, "kernel"):
+            return int(shell.execution_count)
+    return None
+
+
 class Progress:
     """Create it on the user's thread. Any thread may update or close it, and a broken display never raises."""
 
     def __init__(self, delay: float = 2.0, interval: float = 0.25) -> None:
-        self._state = (0, 0, 0, "")
+        self._state = (0, 0, 0, "", "", "")
         self._shown = ""
         self._closed = threading.Event()
         self._lock = threading.RLock()
         self._pid = os.getpid()
         self._terminal = sys.stderr
         self._output: Any = None
+        self.is_visible = False
         with suppress(Exception):
-            shell = sys.modules["IPython"].get_ipython() if "IPython" in sys.modules else None
-            if shell is not None and hasattr(shell, "kernel"):
+            if (cell := current_cell()) is not None:
                 # An output that a thread creates later would appear under whichever cell runs then.
                 display = sys.modules["IPython.display"].display
-                self._cell = shell.execution_count
+                self._cell = cell
                 self._output = _unused.pop(self._cell, None) or display({}, raw=True, display_id=True)
             elif not self._terminal.isatty() or os.environ.get("TERM") == "dumb":
                 return
             threading.Thread(target=self._run, args=(delay, interval), name="raftsman-progress", daemon=True).start()
             atexit.register(self.close)
+            self.is_visible = True
 
-    def update(self, done: int, failed: int, total: int, waiting: str = "") -> None:
-        """Counts calls. `done` includes `failed`."""
-        self._state = (done, failed, total, waiting)
+    def update(self, done: int, failed: int, total: int, waiting: str = "", jobs: str = "", error: str = "") -> None:
+        """Counts calls. `done` includes `failed`, and `error` is the first exception."""
+        self._state = (done, failed, total, waiting, jobs, error)
+
+    def clear(self) -> None:
+        """Makes room for a message in a terminal. The line returns below it."""
+        with self._lock, suppress(Exception):
+            if self._shown and self._output is None and not self._closed.is_set():
+                self._shown = ""
+                print("\r\x1b[K", end="", file=self._terminal, flush=True)
 
     def close(self) -> None:
         """Leaves the last state on the screen, if any was shown."""
@@ -71,7 +88,10 @@ class Progress:
                 print(f"\r{text[: width - 1]}\x1b[K", end=end, file=self._terminal, flush=True)
 
 
-def _describe(done: int, failed: int, total: int, waiting: str) -> str:
-    text = f"{done:,}/{total:,} calls done" + (f", {failed:,} failed" if failed else "")
-    reason = "".join(character if character.isprintable() else " " for character in waiting)
-    return f"{text}; {reason}" if reason and done < total else text
+def _describe(done: int, failed: int, total: int, waiting: str, jobs: str, error: str) -> str:
+    text = f"{jobs}: " if jobs else ""
+    text += f"{done:,}/{total:,} calls done"
+    text += f", {failed:,} failed" if failed else ""
+    text += f" ({error})" if error else ""
+    text += f"; {waiting}" if waiting and done < total else ""
+    return "".join(character if character.isprintable() else " " for character in text)

@@ -1,13 +1,13 @@
 """Downloads the journals of finished tasks, and turns them into results and exceptions."""
 
 import contextlib
-import functools
 import re
 import tempfile
 import threading
 import time
 from pathlib import Path
 
+from ._causes import Causes
 from ._cli import DENIED, UNREACHABLE, Cli, notify
 from ._errors import ClusterError, TaskFailed
 from ._job import Job
@@ -28,10 +28,8 @@ def indexes(text: str) -> set[int]:
 class Results:
     def __init__(self, cli: Cli, job: Job) -> None:
         self.cli, self.job = cli, job
-        # The cause of each failed task, from the watch.
-        self.failures: dict[int, Event] = {}
+        self.causes = Causes(cli, job.name, job.uid, job.selector)
         self._resumed_without_files: set[int] = set()
-        self._explanations: dict[tuple[str, int | None], str] = {}
 
     def fetch(self, tasks: set[int], status: Event) -> dict[int, Outcome]:
         """The outcome of each call of these tasks, none of which will run again."""
@@ -61,7 +59,7 @@ class Results:
                 text = f"{place} failed after its calls had returned: {text}"
                 if self.job.collects:
                     outcomes.update((call, (None, TaskFailed(text, reason, self.job.name, task))) for call in calls)
-                else:
+                elif status["end"] != "Cancelled":
                     notify(text)
         return outcomes
 
@@ -74,7 +72,11 @@ class Results:
             time.sleep(pause)
             with DOWNLOADS, tempfile.TemporaryDirectory(prefix="raftsman-") as directory:
                 flags = [f"--uid={self.job.uid}", f"--index={','.join(map(str, sorted(missing)))}"]
-                ran = self.cli.run("download", self.job.name, directory, *flags, *([f"--{area}"] if area else []))
+                if area:
+                    flags.append(f"--{area}")
+                elif self.job.is_disposable:
+                    flags.append("--release")
+                ran = self.cli.run("download", self.job.name, directory, *flags)
                 problem = ran.stderr
                 if ran.returncode in (UNREACHABLE, DENIED):
                     raise ClusterError(problem)
@@ -91,31 +93,8 @@ class Results:
 
     def _cause(self, task: int, kind: int | None, data: bytes, status: Event) -> tuple[str, str]:
         if kind == journal.CRASHED:
-            return "Error", f"its process {data.decode()}; see `raftsman job logs {self.job.name} --index {task}`"
+            return "Error", f"its process {data.decode()}; see `{self.cli.command('logs', self.job.name, f'--index={task}')}`"
         if kind == journal.KILLED:
-            advice = "; raise memory= or max_memory=" if self._was_out_of_memory else ""
-            return "OOMKilled" if advice else "Killed", f"its container was killed{advice}{self._explain('Killed', None)}"
-        cause = self.failures.get(task, status)
-        reason = cause["reason"] or status["end"] or "Unknown"
-        text = f"{reason}: {cause['message'] or 'the Job was cancelled or deleted'}\n{cause['nextStep']}".strip()
+            return self.causes.of_kill()
         # A task that fails before its first call, as when requirements do not resolve, says why only in its log.
-        return reason, text + (self._explain(reason, cause["exitCode"]) if kind is None and cause.get("exitCode") else "")
-
-    @functools.cached_property
-    def _was_out_of_memory(self) -> bool:
-        """Whether that explains every SIGKILL in the Job."""
-        jobs = self.cli.json("list", "-l", self.job.selector)["items"]
-        incidents = [incident for job in jobs for incident in job.get("status", {}).get("incidents", ())]
-        return {incident["reason"] for incident in incidents if incident.get("exitCode") == 137} == {"OOMKilled"}
-
-    def _explain(self, reason: str, code: int | None) -> str:
-        """The log lines that `job why` has for this failure, or else its notes on earlier attempts."""
-        if (reason, code) not in self._explanations:
-            try:
-                why = self.cli.json("why", self.job.name, f"--uid={self.job.uid}")
-                groups = [it for it in why["failures"] if (it["reason"], it["exitCode"]) == (reason, code)]
-                lines = groups[0]["logLines"] if groups else why["notes"]
-            except ClusterError as error:
-                lines = [str(error)]
-            self._explanations[reason, code] = "".join(f"\n  {line}" for line in lines)
-        return self._explanations[reason, code]
+        return self.causes.of_task(task, status, with_log=kind is None)

@@ -1,23 +1,22 @@
-"""An executor's unfinished Jobs. They share one watch and one progress display, which end when it is idle."""
+"""An executor's unfinished Jobs, which share one watch, and what the user is told about them."""
 
 import atexit
 import contextlib
 import itertools
 import logging
 import os
-import shlex
 import threading
 import weakref
-from collections.abc import Iterator
-from typing import Any
+from collections.abc import Callable, Iterator
 
-from ._batch import Batch, Future
+from ._batch import Batch
 from ._cli import Cli, notify
 from ._job import Job
-from ._progress import Progress
+from ._progress import current_cell
+from ._tally import Tally
 from ._watch import Watch
 
-# Most waits are shorter than this, and not worth a line in a log.
+# Most waits and Jobs are shorter than this, and not worth a line in a log.
 WAIT_LOG_SECONDS = 5.0
 
 
@@ -26,10 +25,16 @@ class Tracker:
         self._cli, self._shows_progress = cli, shows_progress
         self._changed = threading.Condition()
         self._batches: weakref.WeakSet[Batch] = weakref.WeakSet()
-        self._waiting: dict[Batch, str] = {}
+        self._unfinished: set[Batch] = set()
+        # Why Jobs wait, by name.
+        self._waiting: dict[str, str] = {}
         self._watch: Watch | None = None
-        self._progress: Progress | None = None
-        self._submissions = self._done = self._failed = self._total = 0
+        self._tally: Tally | None = None
+        # The tally whose Jobs will be named if they last, and the Jobs that were last named as left running.
+        self._announced: Tally | None = None
+        self._announcement: threading.Timer | None = None
+        self._named: list[str] = []
+        self._submissions = 0
         self._is_closed = False
         self._wait_timer: threading.Timer | None = None
         self._logged_waits: set[str] = set()
@@ -56,16 +61,29 @@ class Tracker:
                 self._watch = Watch(self._cli)
             return self._watch
 
-    def follow(self, job: Job) -> list[Future[Any]]:
-        batch = Batch(self._cli, job, self._report)
-        futures = list(batch.pending.values())
+    def count(self, calls: int) -> Tally:
+        """Each cell of a notebook has a progress line of its own."""
+        with self._changed:
+            if not (self._tally and self._tally.cell == current_cell() and self._tally.add(calls)):
+                self._tally = Tally(self._shows_progress)
+                self._tally.add(calls)
+            return self._tally
+
+    def follow(self, job: Job) -> Batch:
+        """Events arrive only after `start`, so until then the batch has all its futures."""
+        tally = self.count(job.shape.calls)
+        tally.describe(job.name, "")
+        batch = Batch(self._cli, job, tally, self)
         with self._changed:
             self._batches.add(batch)
-            self._total += len(futures)
-            if self._shows_progress and not self._progress:
-                self._progress = Progress()
-        self.watch().follow(f"{job.name} {job.uid}", batch.on_event)
-        return futures
+            self._unfinished.add(batch)
+            if not tally.is_visible and tally is not self._announced:
+                self._announced = tally
+                self._announcement = later(lambda: self._announce(tally))
+        return batch
+
+    def start(self, batch: Batch) -> None:
+        self.watch().follow(f"{batch.job.name} {batch.job.uid}", batch.on_event)
 
     def close(self) -> list[Batch]:
         """Rejects new submissions, and waits for those of other threads."""
@@ -74,57 +92,76 @@ class Tracker:
             self._changed.wait_for(lambda: not self._submissions)
             return list(self._batches)
 
-    def name_unfinished(self) -> None:
-        atexit.unregister(self.name_unfinished)
+    def unfinished_jobs(self) -> list[str]:
         with self._changed:
-            names = sorted({batch.job.name for batch in self._batches if batch.pending})
-            self._close_progress()
-        if names:
-            cancel = shlex.join(["raftsman", "job", "cancel", *self._cli.connection, *names])
+            return sorted({batch.job.name for batch in self._unfinished if batch.pending})
+
+    def name_unfinished(self) -> None:
+        names = self.unfinished_jobs()
+        with self._changed:
+            if self._tally:
+                self._tally.hide()
+            self._tally = None
+            is_new = bool(names) and names != self._named
+            self._named = names
+        if is_new:
+            cancel = self._cli.command("cancel", *names)
             notify(f"Jobs are left running. Get results with {self._cli.attach_code(names[0])}, or stop them with `{cancel}`")
 
-    def _report(self, batch: Batch, done: int, failed: int) -> None:
+    def report(self, batch: Batch) -> None:
         with self._changed:
-            self._done, self._failed = self._done + done, self._failed + failed
-            if batch.pending and batch.waiting:
-                self._waiting[batch] = batch.waiting
-            else:
-                self._waiting.pop(batch, None)
-            if self._progress:
-                self._progress.update(self._done, self._failed, self._total, next(iter(self._waiting.values()), ""))
-            self._time_wait()
+            if not batch.pending:
+                self._unfinished.discard(batch)
+            self.report_wait(batch.job.name, batch.waiting if batch.pending else "")
         self._stop_if_idle()
+
+    def report_wait(self, job: str, reason: str) -> None:
+        with self._changed:
+            if reason:
+                self._waiting[job] = reason
+            else:
+                self._waiting.pop(job, None)
+            self._time_wait()
+
+    def _announce(self, tally: Tally) -> None:
+        """Without a progress line, nothing else would name the Jobs of a process that is killed."""
+        unfinished = set(self.unfinished_jobs())
+        if names := [name for name in tally.unfinished_jobs() if name in unfinished]:
+            more = f" and {len(names) - 1:,} more" if len(names) > 1 else ""
+            notify(f"waiting for Job {names[0]}{more}; {self._cli.attach_code(names[0])} finds it again")
 
     def _time_wait(self) -> None:
         """Without a terminal there is no progress line to show why a Job waits."""
-        if self._wait_timer or (self._progress and os.isatty(2)):
+        if self._wait_timer or (self._shows_progress and os.isatty(2)):
             return
-        for batch, reason in itertools.islice(self._waiting.items(), 1):
+        for job, reason in itertools.islice(self._waiting.items(), 1):
             if reason not in self._logged_waits:
-                self._wait_timer = threading.Timer(WAIT_LOG_SECONDS, self._log_wait, [batch])
-                self._wait_timer.daemon = True
-                with contextlib.suppress(RuntimeError):
-                    self._wait_timer.start()
+                self._wait_timer = later(lambda: self._log_wait(job))
 
-    def _log_wait(self, batch: Batch) -> None:
+    def _log_wait(self, job: str) -> None:
         with self._changed:
-            if (reason := self._waiting.get(batch)) and reason not in self._logged_waits:
+            if (reason := self._waiting.get(job)) and reason not in self._logged_waits:
                 self._logged_waits.add(reason)
-                logging.getLogger("raftsman").warning("Job %s: %s", batch.job.name, reason)
+                logging.getLogger("raftsman").warning("Job %s: %s", job, reason)
             self._wait_timer = None
             self._time_wait()
 
-    def _close_progress(self) -> None:
-        if self._progress:
-            self._progress.close()
-            self._progress = None
-
     def _stop_if_idle(self) -> None:
         with self._changed:
-            if self._submissions or self._done < self._total or not self._watch:
+            if self._submissions or self._unfinished or not self._watch:
                 return
-            self._close_progress()
             atexit.unregister(self.name_unfinished)
             watch, self._watch = self._watch, None
-            self._done = self._failed = self._total = 0
+            if self._announcement:
+                self._announcement.cancel()
+            self._announced = None
         watch.close()
+
+
+def later(action: Callable[[], None]) -> threading.Timer:
+    timer = threading.Timer(WAIT_LOG_SECONDS, action)
+    timer.daemon = True
+    # Python 3.12 starts no thread while it exits.
+    with contextlib.suppress(RuntimeError):
+        timer.start()
+    return timer

@@ -35,6 +35,29 @@ fn every_future_gets_its_own_outcome() {
 }
 
 #[test]
+fn python_has_warm_workers_and_a_handle_on_its_jobs() {
+    run_cases(
+        &Cluster::start(&[]),
+        &[("warm", |client| pytest(client, "warm", &[])), ("handle", |client| pytest(client, "handle", &[]))],
+    );
+}
+
+#[test]
+fn a_program_gives_the_result_of_a_process_pool() {
+    run_cases(&Cluster::start(&[]), &[("differential", |client| pytest(client, "differential", &[]))]);
+}
+
+#[test]
+fn warm_workers_survive_a_killed_server_and_a_drain() {
+    let mut team = Team::start();
+    team.join_server("b", &[]);
+    team.join_server("c", &[]);
+    team.join_agent("n1", &[]);
+    team.join_agent("n2", &[]);
+    pytest(&team.admin_at("a"), "warm_failover", &[("TEST_SERVER_PID", team.daemon("a").pid().to_string())]);
+}
+
+#[test]
 fn calls_survive_a_killed_server() {
     let mut team = Team::start();
     team.join_server("b", &[]);

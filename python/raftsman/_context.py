@@ -1,0 +1,51 @@
+"""What an executor's Jobs and warm workers share."""
+
+import sys
+from collections.abc import Callable, Iterable
+
+from . import _import_path, _payload
+from ._cli import Cli, notify
+from ._job import Payload
+from ._options import Flags
+from ._output import Output
+from ._sources import Sources
+from ._tracker import Tracker
+
+
+class Context:
+    def __init__(
+        self,
+        cli: Cli,
+        flags: Flags,
+        initializer: Callable[..., object] | None,
+        initargs: Iterable[object],
+        *,
+        progress: bool,
+        output: bool,
+    ) -> None:
+        self.cli = cli
+        self.tracker = Tracker(cli, progress)
+        self.sources = Sources(flags.uploads, cli.cwd)
+        self.output = Output(cli) if output else None
+        self._uploads = flags.uploads
+        self._initializer = initializer
+        self._initargs = tuple(initargs)
+        self._warned: set[str] = set()
+
+    def write_code(self, payload: Payload, function: object, script: str) -> str:
+        """Returns the digest of the function and the initializer."""
+        path = _import_path.remote_entries(_import_path.local_entries(), self._uploads, self.cli.cwd)
+        payload.code.mkdir()
+        return _payload.write_code(payload.code, function, self._initializer, self._initargs, path, script)
+
+    def warn(self, lines: list[str]) -> None:
+        sys.stderr.writelines(f"{line}\n" for line in lines if line not in self._warned)
+        self._warned.update(lines)
+
+    def report_edits(self, consequence: str) -> None:
+        for path in self.sources.newly_edited():
+            notify(f"warning: {path} has changed since this executor was created; {consequence}")
+
+    def follow_output(self, name: str, uid: str) -> None:
+        if self.output:
+            self.output.follow(name, uid)
