@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures trivial Python calls on Raftsman's executor, Dask distributed, Ray, HyperQueue and ProcessPoolExecutor.
+"""Measures trivial Python calls on Raftsman's Jobs and warm workers, Dask distributed, Ray, HyperQueue and ProcessPoolExecutor.
 
 Each run has a new process and a new, warmed-up cluster. It is timed from the submission until the caller has the results, and
 every result is checked.
@@ -25,7 +25,7 @@ from typing import Any, Protocol
 from bench_processes import TIMEOUT, Setup, positive, wait_until
 
 CORES = len(os.sched_getaffinity(0))
-SINGLE_CALLS = 5
+SINGLE_CALLS = 50
 PATH = f"{sys.prefix}/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 # Results by argument.
 Results = dict[int, int]
@@ -84,11 +84,36 @@ class Standard:
         return results
 
 
-def executor(**options: str) -> futures.Executor:
+def executor(**options: object) -> futures.Executor:
     """The host's root filesystem stands in for uv's image, and a directory of wheels for the package index."""
     env = [f"PATH={PATH}", "UV_OFFLINE=1", f"UV_FIND_LINKS={sys.prefix}/wheels"]
     pool: futures.Executor = import_module("raftsman").Executor(flags=[f"--env={pair}" for pair in env], **options)
     return pool
+
+
+class WarmWorkers(Standard):
+    """Without a chunksize, each call is a `submit` of its own."""
+
+    def __init__(self) -> None:
+        super().__init__(executor(max_workers=CORES))
+        wait_until("all workers", self.uses_all_workers)
+
+    def uses_all_workers(self) -> bool:
+        calls: list[Any] = [self.pool.submit(time.sleep, 0.1) for _ in range(CORES)]
+        for call in calls:
+            call.result(TIMEOUT)
+        return len({(call.job, call.index) for call in calls}) == CORES
+
+    def map(self, calls: int, chunksize: int | None, clock: Clock) -> Results:
+        if chunksize:
+            return super().map(calls, chunksize, clock)
+        tasks = [self.pool.submit(increment, number) for number in range(calls) if clock.left()]
+        if len(tasks) == calls:
+            with suppress(futures.TimeoutError):
+                return {number: task.result(clock.left()) for number, task in enumerate(tasks)}
+        clock.cut()
+        ready = [number for number, task in enumerate(tasks) if task.done()]
+        return {number: tasks[number].result() for number in ready}
 
 
 class Dask:
@@ -175,13 +200,15 @@ class HyperQueue:
 
 
 SYSTEMS: dict[str, tuple[str, Callable[[], System]]] = {
-    "raftsman": ("Raftsman", lambda: Standard(executor())),
+    "raftsman": ("Raftsman, Jobs", lambda: Standard(executor())),
+    "warm": ("Raftsman, warm workers", WarmWorkers),
     "dask": ("Dask distributed", Dask),
     "ray": ("Ray", Ray),
     "hyperqueue": ("HyperQueue", HyperQueue),
     "pool": ("`ProcessPoolExecutor`", lambda: Standard(futures.ProcessPoolExecutor(CORES))),
 }
 MODES = ["defaults", "batched", "scikit-learn"]
+CASES = [(name, mode) for mode in MODES for name in SYSTEMS if mode != "scikit-learn" or name == "raftsman"]
 
 
 def measure_calls(system: System, calls: int, chunksize: int | None, limit: float) -> Figures:
@@ -245,7 +272,7 @@ def run(options: argparse.Namespace, name: str, mode: str) -> Figures:
         env = {"PATH": PATH, "HOME": directory, "TMPDIR": directory, "TQDM_DISABLE": "1", "RAY_USAGE_STATS_ENABLED": "0"}
         # This keeps Ray on loopback.
         env["RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER"] = "0"
-        if name == "raftsman":
+        if name in ("raftsman", "warm"):
             env = start_raftsman(Setup(options, Path(directory), stack), env)
         # The shell is PID 1, because a worker whose parent has that PID may take itself for an orphan.
         command = ["unshare", "--pid", "--kill-child", "--mount-proc", "sh", "-c", '"$@"; exit $?', "sh"]
@@ -271,16 +298,27 @@ def report(options: argparse.Namespace, runs: dict[tuple[str, str], list[Figures
         mark = f", {cut} of {options.rounds} runs cut short at {options.limit} s" if cut else ""
         return spread([figures["rate"] for figures in runs[name, mode]], "/s") + mark
 
+    def compare(name: str, peer: str, mode: str, figure: str) -> str | None:
+        """The ratio of two systems' figures in each round. None unless both have that figure."""
+        pairs = [(ours[figure], theirs[figure]) for ours, theirs in zip(runs[name, mode], runs[peer, mode])]
+        if not pairs or not all(theirs for _, theirs in pairs):
+            return None
+        return spread([ours / theirs for ours, theirs in pairs], "")
+
     print(f"| System | {options.calls:,} calls, defaults | In batches of {options.chunksize:,} | One call |\n|---|---|---|---|")
     for name in options.systems:
         single = spread([figures["single"] for figures in runs[name, "defaults"] or runs[name, "batched"]], " ms")
         print(f"| {SYSTEMS[name][0]} | {rate(name, 'defaults')} | {rate(name, 'batched')} | {single} |")
     print()
     for name in options.systems:
-        pairs = list(zip(runs["raftsman", "defaults"], runs[name, "defaults"]))
-        if name != "raftsman" and pairs and all(theirs["rate"] for _, theirs in pairs):
-            ratio = spread([ours["rate"] / theirs["rate"] for ours, theirs in pairs], "")
-            print(f"With defaults, Raftsman has {ratio} times the rate of {SYSTEMS[name][0]}.")
+        if name != "raftsman" and (ratio := compare("raftsman", name, "defaults", "rate")):
+            print(f"With defaults, Jobs have {ratio} times the rate of {SYSTEMS[name][0]}.")
+    if ratio := compare("warm", "dask", "defaults", "single") or compare("warm", "dask", "batched", "single"):
+        print(f"One call on warm workers takes {ratio} times as long as on Dask. The target is at most 0.5.")
+    if ratio := compare("warm", "ray", "defaults", "rate"):
+        print(f"Separate `submit` calls on warm workers have {ratio} times the rate of Ray. The target is at least 2.")
+    if ratio := compare("warm", "ray", "batched", "rate"):
+        print(f"Batches on warm workers have {ratio} times the rate of Ray. The target is at least 1.")
     if starts := runs["raftsman", "scikit-learn"]:
         started, imported = (spread([figures[key] for figures in starts], " s") for key in ("started", "imported"))
         print(f"With a warm cache, a function that needs scikit-learn starts after {started}, and has imported it after {imported}.")
@@ -290,7 +328,9 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("raftsman", help="the executable")
     parser.add_argument("--systems", nargs="+", choices=SYSTEMS, default=list(SYSTEMS))
-    parser.add_argument("--modes", nargs="+", choices=MODES, default=MODES, help="only Raftsman runs scikit-learn")
+    parser.add_argument("--modes", nargs="+", choices=MODES, default=MODES, help="only Raftsman's Jobs run scikit-learn")
+    skippable = [":".join(case) for case in CASES]
+    parser.add_argument("--skip", nargs="+", choices=skippable, default=[], metavar="SYSTEM:MODE", help="runs to leave out")
     parser.add_argument("--calls", type=positive, default=100_000, help="calls in a run (default: 100000)")
     parser.add_argument("--chunksize", type=positive, default=10_000, help="calls in a batch (default: 10000)")
     parser.add_argument("--limit", type=positive, default=180, help="seconds after which a run is cut short (default: 180)")
@@ -302,7 +342,8 @@ def main() -> None:
     if options.run:
         return measure(options, *options.run)
     runs: dict[tuple[str, str], list[Figures]] = defaultdict(list)
-    cases = [(name, mode) for mode in options.modes for name in options.systems if mode != "scikit-learn" or name == "raftsman"]
+    selected = [(name, mode) for mode in options.modes for name in options.systems]
+    cases = [case for case in selected if case in CASES and ":".join(case) not in options.skip]
     for case in cases * options.rounds:
         runs[case].append(run(options, *case))
         print(*case, {key: round(value, 2) for key, value in runs[case][-1].items()}, file=sys.stderr)
