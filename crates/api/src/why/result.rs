@@ -174,6 +174,11 @@ fn repair(job: &Job, lead: &str, also: &[&JobFailure]) -> String {
             " Then submit the Job again.".to_owned()
         }
         (_, Some(retry)) => format!(" If the OOM kill caused it, retry with more memory: {retry}."),
+        // The functions of a script are not among its uploaded files.
+        (reason::ERROR, None) if job.label(failure::EXECUTOR_LABEL).is_some() => {
+            " Then run the Python code again. With name= and resume=True, only the calls without a result run."
+                .to_owned()
+        }
         (reason::ERROR | crate::files::COLLECT_FAILED | crate::files::UNAVAILABLE, None) if !fix.is_empty() => {
             format!(
                 " Then run {} in the project's directory. Without --upload, it runs the old files.",

@@ -94,6 +94,11 @@ fn a_retry_with_new_files_says_what_it_keeps() {
             run --name ${flag%%=*} --$flag --upload . -- sh -c 'echo No. > /dev/termination-log; false' || true
             r job why ${flag%%=*}; r job retry ${flag%%=*} --upload . 2>&1
         done"#;
-    let expected = ["No; failed indexes", "keeps the sweep's parameters", "functions that the script defines"];
+    let expected = [
+        "No; failed indexes",
+        "keeps the sweep's parameters",
+        "run the Python code again",
+        "functions that the script defines",
+    ];
     assert_has(&sh(Some(&client), script).ok(), &expected);
 }

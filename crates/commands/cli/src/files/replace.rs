@@ -131,7 +131,7 @@ fn report_what_stays(session: &Session, job: &Job) {
     if job.meta().labels.contains_key(EXECUTOR_LABEL) {
         report(
             "raftsman",
-            "a retry keeps the arguments and the functions that the script defines; to change them, run the script again",
+            "a retry keeps the arguments and the functions that the script defines; to change a function, use resume=True",
         );
     } else if Table::of(session, job).is_some() {
         report("raftsman", "--upload keeps the sweep's parameters; the --each flags correct them");
