@@ -32,6 +32,15 @@ def remote_entries(entries: Iterable[str], uploads: Iterable[str], cwd: Path) ->
     return list(dict.fromkeys(map(str, [*found, WORK])))
 
 
+def is_provided(path: Path, uploads: Iterable[str], cwd: Path) -> bool:
+    """Whether an upload has a file at this path, which may be relative to /work."""
+    remote = WORK / path
+    for source, destination in (place(upload, cwd) for upload in uploads):
+        if remote.is_relative_to(destination) and (source / remote.relative_to(destination)).exists():
+            return True
+    return False
+
+
 def place(upload: str, cwd: Path) -> tuple[Path, Path]:
     """The source and destination of `PATH[:DEST]`, by the rules of `--upload`."""
     path, destination = upload.rsplit(":", 1) if ":" in upload and not (cwd / upload).exists() else (upload, "")

@@ -9,13 +9,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TypedDict
 
-from ._import_path import place
+from ._import_path import is_provided, place
 
 PYTHON = f"{sys.version_info.major}.{sys.version_info.minor}"
 CONNECTION = ("kubeconfig", "context", "namespace")
 DURATIONS = ("timeout", "task_timeout", "stall_timeout", "start_timeout", "grace_period")
 # The executor must know these values, so they cannot hide in `flags`.
-KEYWORD_ONLY = ("-n", *(f"--{name}" for name in (*CONNECTION, "image", "python", "requirements", "upload")))
+KEYWORD_ONLY = ("-n", *(f"--{name}" for name in (*CONNECTION, "image", "python", "requirements", "extra", "group", "upload")))
 RESERVED = ("--array", "--each", "--checkpoint", "--max-continuations", "--dry-run", "--restart-all", "--name")
 
 StrPath = str | os.PathLike[str]
@@ -27,6 +27,8 @@ class Options(TypedDict, total=False):
     image: str | None
     python: str | None
     requirements: StrPath | Sequence[StrPath] | None
+    extra: str | Sequence[str] | None
+    group: str | Sequence[str] | None
     cache: bool
     upload: StrPath | Sequence[StrPath] | None
     exclude: str | Sequence[str]
@@ -82,7 +84,7 @@ def parse(options: Options) -> Flags:
         raise TypeError(f"unexpected keyword {unknown[0]!r}; Executor takes {', '.join(Options.__annotations__)}")
     if (python := options.get("python")) and str(python) != PYTHON:
         raise ValueError(f"python={python!r} must be {PYTHON!r}, because functions load only in the version that pickled them")
-    if not python and (options.get("requirements") or not options.get("image")):
+    if not python and (any(map(options.get, ("requirements", "extra", "group"))) or not options.get("image")):
         given["python"] = PYTHON
     other = texts("flags", given.pop("flags", None))
     for name in (text.split("=")[0] if text.startswith("--") else text[:2] for text in other):
@@ -92,13 +94,20 @@ def parse(options: Options) -> Flags:
             raise ValueError(f"flags cannot contain {name}, because the executor defines the Job's tasks")
     uploads = given["upload"] = texts("upload", given.get("upload"))
     for file in map(Path, texts("requirements", given.get("requirements"))):
-        if not file.exists() and set(file.name) & set("<=>"):
+        if is_package(file, uploads):
             raise ValueError(f"requirements takes the paths of files, such as requirements.txt; write {file} into one")
         if file.exists() and not any(file.resolve().is_relative_to(place(it, Path.cwd())[0]) for it in uploads):
             uploads.append(str(file))
     connection = [text for name in CONNECTION for text in flag(name, given.pop(name, None))]
     run = [text for name, value in given.items() for text in flag(name, value)]
     return Flags(connection, run + other, uploads, "python" if given.get("python") else "python3")
+
+
+def is_package(file: Path, uploads: Iterable[str]) -> bool:
+    """Whether an entry of `requirements` is a requirement such as `numpy` or `numpy>=2`, and not a file."""
+    if file.exists() or is_provided(file, uploads, Path.cwd()):
+        return False
+    return bool(set(file.name) & set("<=>[")) or (len(file.parts) == 1 and file.suffix not in (".txt", ".in", ".toml", ".lock"))
 
 
 def flag(keyword: str, value: object) -> list[str]:

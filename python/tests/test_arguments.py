@@ -55,6 +55,7 @@ def test_an_empty_map_needs_no_job(pool):
         ({"memroy": "1Gi"}, "memroy.*memory"),
         ({"cpu": object()}, "cpu must be"),
         ({"requirements": ["six==1.17.0"]}, "paths of files"),
+        ({"requirements": ["numpy"]}, "paths of files.*write numpy into one"),
         ({"python": "3.9"}, f"3.9.*{PYTHON}"),
         ({"flags": ["-nteam"]}, "as a keyword"),
         ({"flags": ["--each-line", "a"]}, "defines the Job's tasks"),

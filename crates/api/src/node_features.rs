@@ -38,6 +38,9 @@ pub const ENV_UPLOAD: &str = "EnvUpload";
 /// The agent mounts `nodeCache` volumes.
 pub const NODE_CACHE: &str = "NodeCache";
 
+/// The agent gives the script of `--python` to a container whose command runs it.
+pub const PYTHON_LAUNCHER: &str = "PythonLauncher";
+
 /// The agent reports when deleting a finished Pod could lose its log; see [`crate::log_run::keeps_logs`]. No Pod can require it.
 pub const LOG_RETENTION: &str = "LogRetention";
 
@@ -57,6 +60,7 @@ pub const DECLARED: &[&str] = &[
     NODE_CACHE,
     OUTPUT_STREAMS,
     PERSISTENT_VOLUMES,
+    PYTHON_LAUNCHER,
     RUN_DEADLINE,
     STALL_DEADLINE,
 ];
@@ -74,6 +78,7 @@ pub const KNOWN: &[&str] = &[
     OUTPUT_STREAMS,
     PERSISTENT_VOLUMES,
     crate::network::POD_NETWORK,
+    PYTHON_LAUNCHER,
     RUN_DEADLINE,
     STALL_DEADLINE,
 ];

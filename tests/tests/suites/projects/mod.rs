@@ -6,5 +6,8 @@ mod executor;
 mod installed;
 mod node_fields;
 mod packages;
+mod packages_indexes;
+mod packages_launcher;
+mod packages_projects;
 mod parameters;
 mod sweeps;

@@ -4,11 +4,25 @@ use std::process::Command;
 
 use tempfile::TempDir;
 use tests::cluster::{Client, Cluster};
-use tests::process::{Ran, assert_has, binary};
+use tests::peers::python;
+use tests::process::{Ran, assert_has, binary, top};
 use tests::uv::Uv;
 
 /// `script` and `project` print metadata with one dependency. `package` makes the directory a project that can be built.
+///
+/// After `serve`, uv is online, and `$I/NAME` is an index with the wheels in `$WWW/NAME`, which `publish` writes. `executor` prints
+/// the value of an expression in a task, given the executor's keywords.
 const FUNCTIONS: &str = r#"
+WWW=$TOOLS/www
+publish() { mkdir -p $WWW/$1; python3 "$TOOLS/make_wheel.py" $WWW/$1 "${@:2}"; }
+serve() {
+    coproc { exec python3 -uB "$TOP/tests/fixtures/python/serve_index.py" $WWW "$@"; }; trap "kill $!" EXIT
+    read -r I <&$COPROC; unset UV_CONFIG_FILE; ENV_FLAGS=--env=PATH=$PATH; FLAGS="--python=$UV_PYTHON $ENV_FLAGS"
+}
+executor() {
+    PYTHONPATH=$TOP/python RAFTSMAN_EXECUTABLE=$EXE "$CLIENT_PYTHON" -Bc "import raftsman
+with raftsman.Executor(namespace='$NS', flags='$ENV_FLAGS'.split(), $1) as pool: print(pool.submit(lambda: $2).result())"
+}
 r() { "$EXE" "$1" "$2" -n "$NS" "${@:3}"; }
 py() { r job run $FLAGS "$@"; }
 run() { py --upload . "$@"; }
@@ -20,29 +34,34 @@ package() {
 }
 "#;
 
-struct Project {
-    client: Client,
-    directory: TempDir,
-    uv: Uv,
+pub struct Project {
+    pub client: Client,
+    pub directory: TempDir,
+    pub uv: Uv,
 }
 
 impl Project {
-    fn new(name: &str) -> Project {
-        Project { client: Cluster::shared(name), directory: tempfile::tempdir().unwrap(), uv: Uv::install() }
+    pub fn new(name: &str) -> Project {
+        Project::on(Cluster::shared(name))
     }
 
-    fn sh(&self, script: &str) -> Ran {
+    pub fn on(client: Client) -> Project {
+        Project { client, directory: tempfile::tempdir().unwrap(), uv: Uv::install() }
+    }
+
+    pub fn sh(&self, script: &str) -> Ran {
         let mut command = Command::new("bash");
         command.args(["-ec", &format!("{FUNCTIONS}{script}")]).current_dir(&self.directory);
         command.env("EXE", binary("raftsman")).env("NS", &self.client.namespace).env("TOOLS", self.uv.path());
         command.envs(self.uv.variables()).env("UV_NO_CACHE", "1").env("UV_PYTHON", &self.uv.version);
+        command.env("TOP", top()).env("CLIENT_PYTHON", python());
         command.env("FLAGS", self.uv.flags()).env("ENV_FLAGS", self.uv.env_flags());
         Ran::run(command.env("RAFTSMAN_KUBECONFIG", self.client.kubeconfig()))
     }
 
     /// Runs the scripts in order, and compares their output.
     #[track_caller]
-    fn prints(&self, cases: &[(&str, &str)]) {
+    pub fn prints(&self, cases: &[(&str, &str)]) {
         for (script, expected) in cases {
             let ran = self.sh(script);
             assert!(ran.code == Some(0) && ran.stdout.trim_end() == *expected, "{script}\n{ran}");
@@ -322,5 +341,5 @@ fn missing_files_are_found_before_anything_is_sent() {
     }
     project.prints(&[("r job list; r files list", "")]);
     let manifest = project.sh("run --upload hidden.txt --requirements r.txt --dry-run -- a.py").ok();
-    assert_has(&manifest, &["astral/uv:python3.", "nodeCache: {}", "- NodeCache"]);
+    assert_has(&manifest, &["astral/uv:0.14.0-python3.", "nodeCache: {}", "- NodeCache"]);
 }

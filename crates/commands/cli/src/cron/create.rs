@@ -72,6 +72,7 @@ pub async fn run(args: CreateArgs) -> Result<(), Failure> {
     let draft = Draft::<CronJob>::new(without_unset(manifest), connection)?;
     let spec = draft.object.spec.as_ref().and_then(|spec| spec.job_template.as_ref()?.spec.as_ref());
     workload.check(sweep, spec, delivery.dry_run, connection).await?;
+    let draft = workload.python.adapt(draft, workload.template.image.is_some(), delivery.dry_run, connection).await?;
     let draft = args
         .files
         .attach(draft, sweep, Extra { with_stdin: false, may_exist: args.replace }, delivery.dry_run, connection)

@@ -13,7 +13,7 @@ use super::paths::{self, WORK};
 use super::remote;
 use super::upload::{self, Target};
 use crate::connection::{Connection, Session};
-use crate::workload::delivery::{self, Draft, DryRun, report};
+use crate::workload::delivery::{self, Draft, DryRun, job_spec, report};
 use crate::workload::python::{self, push};
 use crate::workload::sweep::Sweep;
 use crate::workload::{heading, mistakes};
@@ -231,10 +231,6 @@ pub(super) async fn upload_table(files: Vec<(String, Vec<u8>)>, target: Option<T
         target.send(&source, "parameters").await.map_err(remote::failure)?;
     }
     Ok(source.digest())
-}
-
-fn job_spec(manifest: &mut Value) -> &mut Value {
-    if manifest["kind"] == "CronJob" { &mut manifest["spec"]["jobTemplate"]["spec"] } else { &mut manifest["spec"] }
 }
 
 fn files_source(pod: &mut Value) -> Option<&mut Value> {

@@ -3,9 +3,8 @@
 use api::advice::quote;
 use proto::batch_v1::Job;
 use proto::core_v1::{Container, PodSpec};
+use python_launcher::COMMAND as LAUNCHER;
 use serde_json::{Value, json};
-
-use crate::workload::python::LAUNCHER;
 
 /// A command can hold a whole script. JSON and YAML have all of it.
 pub const LINE_BYTES_MAX: usize = 1_000;

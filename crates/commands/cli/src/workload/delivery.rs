@@ -101,6 +101,11 @@ pub fn validate<K: Kind>(object: &K) -> Result<(), api::status::StatusError> {
     if errors.is_empty() { Ok(()) } else { Err(api::status::invalid(K::INFO, object.name(), &errors)) }
 }
 
+/// The Job's `spec` in the manifest of a Job or a CronJob.
+pub fn job_spec(manifest: &mut Value) -> &mut Value {
+    if manifest["kind"] == "CronJob" { &mut manifest["spec"]["jobTemplate"]["spec"] } else { &mut manifest["spec"] }
+}
+
 /// `job.batch/NAME`, as kubectl prints it.
 pub fn reference(object: &Value) -> String {
     let text = |pointer| object.pointer(pointer).and_then(Value::as_str);

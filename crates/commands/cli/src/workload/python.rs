@@ -1,28 +1,26 @@
-//! `--python`, `--requirements` and `--cache`.
+//! `--python`, `--requirements`, `--extra`, `--group` and `--cache`.
 //!
-//! `python.sh` prepares each task and is then replaced by the command. It inspects the files on the node, so a retry with
-//! other uploads needs no other template.
+//! The script of `python_launcher` prepares each task. It inspects the files on the node, so a retry with other uploads needs
+//! no other template.
+
+mod cluster;
 
 use std::path::{Path, PathBuf};
 
 use api::job_changes::escape;
-use api::node_features::NODE_CACHE;
+use api::node_features::{NODE_CACHE, PYTHON_LAUNCHER};
 use exit_code::Failure;
 use proto::batch_v1::JobSpec;
+use python_launcher::{self as launcher, COMMAND as LAUNCHER, RESERVED, SETTINGS_NAME, UV_VERSION};
 use serde_json::{Value, json};
 
 use super::sweep::is_name;
 use super::{heading, require_feature};
 
-/// The container's `command` with `--python`. The user's command is in `args`.
-pub const LAUNCHER: [&str; 4] = ["sh", "-c", r#"eval "$RAFTSMAN_PYTHON_SETUP" && exec "$@""#, "sh"];
-/// The variable with the requirements files, one per line.
-pub const REQUIREMENTS: &str = "RAFTSMAN_REQUIREMENTS";
-pub const IMAGE_PREFIX: &str = "astral/uv:python";
+/// The repository of the default image.
+pub const IMAGE_PREFIX: &str = "astral/uv:";
 
-/// The variables that `python.sh` or its shell overwrites or unsets.
-const RESERVED: &str = "VIRTUAL_ENV UV_PROJECT_ENVIRONMENT RAFTSMAN_PYTHON_SETUP RAFTSMAN_REQUIREMENTS \
-    RAFTSMAN_SCRIPT_ARGUMENT RAFTSMAN_WORK_VOLUMES _own _uv IFS OPTIND PPID PWD";
+const SELECTION_NAME_BYTES_MAX: usize = 100;
 
 /// uv and Poetry key the environments in their caches by path, and all Jobs use /work. So those stay private.
 const CACHE_VARIABLES: [(&str, &str); 3] =
@@ -35,13 +33,21 @@ const PYTHON_VARIABLES: [(&str, &str); 3] =
 #[command(mut_args(optional_image))]
 pub struct PythonArgs {
     /// Run the command in a virtual environment of this Python version, such as 3.13, with the dependencies of the script
-    /// (PEP 723) or of pyproject.toml. Implies --cache, and uv's image unless --image is given
+    /// (PEP 723) or of pyproject.toml. Implies --cache. Without --image, it uses the namespace's default image, or else uv's
     #[arg(long, value_name = "VERSION", value_parser = version, requires = "command", conflicts_with = "keep_entrypoint")]
     #[arg(help_heading = heading::CONTAINER)]
     python: Option<String>,
     /// Also install the packages in this requirements file, which must be part of an --upload. Repeatable
     #[arg(long, value_name = "FILE", value_parser = file, requires = "python", help_heading = heading::CONTAINER)]
     requirements: Vec<String>,
+    /// Also install this extra of the project in pyproject.toml. Repeatable
+    #[arg(long = "extra", value_name = "NAME", value_delimiter = ',', value_parser = selection_name, requires = "python")]
+    #[arg(help_heading = heading::CONTAINER)]
+    extras: Vec<String>,
+    /// Also install this dependency group of the project in pyproject.toml. Repeatable
+    #[arg(long = "group", value_name = "NAME", value_delimiter = ',', value_parser = selection_name, requires = "python")]
+    #[arg(help_heading = heading::CONTAINER)]
+    groups: Vec<String>,
     /// Mount /cache as $XDG_CACHE_HOME. On each node, the namespace's tasks with the same image and user share it. It may be
     /// empty at any start
     #[arg(long, help_heading = heading::FILES)]
@@ -63,10 +69,22 @@ fn file(text: &str) -> Result<String, &'static str> {
     is_path.then(|| text.to_owned()).ok_or("expected the path of a file, such as requirements.txt")
 }
 
+/// The name of an extra or a dependency group.
+fn selection_name(text: &str) -> Result<String, String> {
+    let is_alphanumeric = |character: char| character.is_ascii_alphanumeric();
+    let is_valid = text.len() <= SELECTION_NAME_BYTES_MAX
+        && text.starts_with(is_alphanumeric)
+        && text.ends_with(is_alphanumeric)
+        && text.chars().all(|character| is_alphanumeric(character) || "-_.".contains(character));
+    is_valid.then(|| text.to_owned()).ok_or_else(|| {
+        format!("expected a name from pyproject.toml: up to {SELECTION_NAME_BYTES_MAX} letters and digits, with -, _ or . between them")
+    })
+}
+
 impl PythonArgs {
     /// The default image. Unlike the slim variant, it has Git and a compiler for packages without wheels.
     pub fn image(&self) -> Option<String> {
-        self.python.as_ref().map(|version| format!("{IMAGE_PREFIX}{version}-trixie"))
+        self.python.as_ref().map(|version| format!("{IMAGE_PREFIX}{UV_VERSION}-python{version}-trixie"))
     }
 
     /// The flag that needs a `nodeCache` volume.
@@ -81,9 +99,9 @@ impl PythonArgs {
         }
         require_feature(spec, NODE_CACHE);
         let pod = &mut spec["template"]["spec"];
-        mount(pod, "cache", "nodeCache", "/cache");
+        mount(pod, json!({"name": "cache", "nodeCache": {}}), "/cache");
         // Not /work, which may be collected, and not /tmp, which tasks on the host's root share.
-        mount(pod, "task", "emptyDir", "/.task");
+        mount(pod, json!({"name": "task", "emptyDir": {}}), "/.task");
         set_defaults(&mut pod["containers"][0], &CACHE_VARIABLES);
         let Some(version) = &self.python else { return };
 
@@ -93,18 +111,32 @@ impl PythonArgs {
             command.insert(0, "python".to_owned());
         }
         let script = script_position(&command).map(|at| at.to_string()).unwrap_or_default();
-        let lines = include_str!("python.sh").lines().map(str::trim);
-        let setup = Vec::from_iter(lines.filter(|line| !line.is_empty() && !line.starts_with('#'))).join("\n");
-        set_defaults(container, &PYTHON_VARIABLES);
         let volumes = work_volumes(container);
-        set_defaults(container, &[("RAFTSMAN_WORK_VOLUMES", &volumes)]);
-        set_defaults(container, &[("UV_PYTHON", version), (REQUIREMENTS, &self.requirements.join("\n"))]);
-        set_defaults(container, &[("RAFTSMAN_SCRIPT_ARGUMENT", &script), ("RAFTSMAN_PYTHON_SETUP", &setup)]);
-        (container["command"], container["args"]) = (json!(LAUNCHER), json!(command));
+        set_defaults(container, &PYTHON_VARIABLES);
+        set_defaults(
+            container,
+            &[
+                ("UV_PYTHON", version),
+                (launcher::WORK_VOLUMES, &volumes),
+                (launcher::REQUIREMENTS, &self.requirements.join("\n")),
+                (launcher::EXTRAS, &self.extras.join(" ")),
+                (launcher::GROUPS, &self.groups.join(" ")),
+                (launcher::SCRIPT_ARGUMENT, &script),
+            ],
+        );
+        container["command"] = json!(LAUNCHER);
+        container["args"] = json!(command);
+
+        // The node reads these when a Pod starts, so a CronJob follows their changes, and no password is stored in a Job.
+        let config_map = json!({"name": "python-configmap", "configMap": {"name": SETTINGS_NAME, "optional": true}});
+        mount(pod, config_map, launcher::CONFIG_MAP_PATH);
+        let secret = json!({"name": "python-secret", "secret": {"secretName": SETTINGS_NAME, "optional": true}});
+        mount(pod, secret, launcher::SECRET_PATH);
+        require_feature(spec, PYTHON_LAUNCHER);
     }
 }
 
-/// The user's volumes in /work, one per line. The search for uploaded packages leaves them out.
+/// The user's volumes in /work, one per line.
 fn work_volumes(container: &Value) -> String {
     let paths = container["volumeMounts"].as_array().into_iter().flatten().filter_map(|it| it["mountPath"].as_str());
     let paths = paths.map(|path| PathBuf::from_iter(Path::new(path))).filter(|path| path.starts_with("/work"));
@@ -119,7 +151,7 @@ pub fn check_variables(job: Option<&JobSpec>, names: impl IntoIterator<Item: AsR
     }
     for name in names {
         let name = name.as_ref();
-        let problem = if RESERVED.split(' ').any(|reserved| reserved == name) {
+        let problem = if RESERVED.contains(&name) {
             "sets it itself"
         } else if !is_name(name) {
             "starts the command from a shell, which drops such a name"
@@ -164,12 +196,13 @@ pub fn script_position(command: &[String]) -> Option<usize> {
     Some(at)
 }
 
-fn mount(pod: &mut Value, name: &str, source: &str, path: &str) {
-    push(&mut pod["volumes"], json!({"name": name, source: {}}));
-    push(&mut pod["containers"][0]["volumeMounts"], json!({"name": name, "mountPath": path}));
+fn mount(pod: &mut Value, volume: Value, path: &str) {
+    push(&mut pod["containers"][0]["volumeMounts"], json!({"name": volume["name"], "mountPath": path}));
+    push(&mut pod["volumes"], volume);
 }
 
-fn set_defaults(container: &mut Value, variables: &[(&str, &str)]) {
+/// Sets those variables that have a value, and that the container does not set yet.
+pub fn set_defaults(container: &mut Value, variables: &[(&str, &str)]) {
     for (name, value) in variables.iter().filter(|(_, value)| !value.is_empty()) {
         if container["env"].as_array().into_iter().flatten().all(|variable| variable["name"] != *name) {
             push(&mut container["env"], json!({"name": name, "value": escape(value)}));
@@ -184,6 +217,12 @@ pub fn push(list: &mut Value, item: Value) {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn the_default_image_has_the_uv_that_the_tests_use() {
+        let pins = include_str!("../../../../../scripts/python.sh");
+        assert!(pins.contains(&format!(" uv=={} ", super::UV_VERSION)));
+    }
+
     #[test]
     fn the_script_follows_the_options_of_python() {
         for (command, expected) in [

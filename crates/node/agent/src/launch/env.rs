@@ -65,6 +65,9 @@ pub fn variables(container: &Container, sources: &Sources, facts: &Facts) -> Res
         let (name, value) = api::stall::UNBUFFERED;
         variables.set(name, value.to_owned())?;
     }
+    if container.command == python_launcher::COMMAND {
+        variables.set(python_launcher::SCRIPT_VARIABLE, python_launcher::script().to_owned())?;
+    }
     for source in &container.env_from {
         if let Some(from) = &source.config_map_ref {
             let name = reference(from.local_object_reference.as_ref());

@@ -7,17 +7,23 @@ use api::advice::quote;
 use api::job_changes::escape;
 use exit_code::Failure;
 use file_tree::{Entry, Kind};
+use python_launcher::{PROJECT, REQUIREMENTS};
 use serde_json::Value;
 
 use crate::files::paths::WORK;
 use crate::files::scan::Selection;
 use crate::workload::delivery::report;
-use crate::workload::python::{self, IMAGE_PREFIX, REQUIREMENTS};
+use crate::workload::python::{self, IMAGE_PREFIX};
 
 /// What a larger requirements file includes is checked only on the node.
 const READ_BYTES_MAX: u64 = 1 << 20;
 
-/// Replaces the local paths of `--requirements` in a Pod's spec with those in the container.
+const PYPROJECT: &str = "pyproject.toml";
+/// The Python executor's own uploads.
+const EXECUTOR_DIRECTORY: &str = "/work/.raftsman";
+
+/// Replaces the local paths of `--requirements` in a Pod's spec with those in the container, and names a project that
+/// contains the local working directory.
 pub fn locate(selection: &Selection, pod: &mut Value) -> Result<(), Failure> {
     let container = &mut pod["containers"][0];
     if !python::has_launcher(container) {
@@ -36,8 +42,18 @@ pub fn locate(selection: &Selection, pod: &mut Value) -> Result<(), Failure> {
         let found: Result<Vec<_>, _> = typed.lines().map(|path| files.requirements(Path::new(path))).collect();
         variable["value"] = escape(&found?.join("\n")).into();
     }
+    if let Some(project) = files.enclosing_project() {
+        python::set_defaults(container, &[(PROJECT, &project.to_string_lossy())]);
+    } else if !sets_any(container, &[REQUIREMENTS, "UV_PROJECT", "UV_NO_PROJECT"]) {
+        files.warn_of_unused_project(script.map(Path::new));
+    }
     files.warn_of_skipped_locks();
     Ok(())
+}
+
+fn sets_any(container: &Value, names: &[&str]) -> bool {
+    let mut variables = container["env"].as_array().into_iter().flatten();
+    variables.any(|variable| names.iter().any(|name| variable["name"] == *name))
 }
 
 /// The container's files, as far as they are known here.
@@ -107,9 +123,10 @@ impl<'a> Files<'a> {
         };
         let (mut pending, mut seen) = (vec![first.clone()], BTreeSet::new());
         while let Some(path) = pending.pop() {
-            let entry = self.uploaded.get(&path).filter(|it| it.kind == Kind::File && it.size <= READ_BYTES_MAX);
-            let entry = entry.filter(|_| seen.insert(path.clone()));
-            let text = entry.and_then(|it| std::fs::read_to_string(it.source()).ok()).unwrap_or_default();
+            if !seen.insert(path.clone()) {
+                continue;
+            }
+            let text = self.text(&path);
             if let Some(at) = text.lines().position(is_unnamed_client).filter(|_| !self.installs_client) {
                 return Err(Failure::Usage(format!(
                     "line {} of {} would make every node compile raftsman; remove it, or write `raftsman @ URL`, which nodes skip",
@@ -124,9 +141,42 @@ impl<'a> Files<'a> {
         Ok(first.display().to_string())
     }
 
+    /// The place of the nearest project above the local working directory, as with `--upload ..` from `notebooks/`.
+    fn enclosing_project(&self) -> Option<&Path> {
+        let mut above = self.selection.cwd.ancestors().skip(1);
+        above.find_map(|directory| self.place_of(&directory.join(PYPROJECT)))?.parent()
+    }
+
+    /// Warns if the task would install nothing, although an upload is a project.
+    fn warn_of_unused_project(&self, script: Option<&Path>) {
+        let is_project = |directory: &Path| self.uploaded.contains_key(&directory.join(PYPROJECT));
+        let script_path = script.map(|script| normalize(&self.workdir.join(script)));
+        let starts = script_path.iter().filter(|_| script.is_some_and(Path::is_relative)).chain([&self.workdir]);
+        let has_metadata = script_path.as_ref().is_some_and(|path| self.text(path).contains("# /// script"));
+        if has_metadata || starts.flat_map(|start| start.ancestors()).any(is_project) {
+            return;
+        }
+        let mut roots = self.selection.uploads.iter().map(|upload| Path::new(WORK).join(&upload.root.name));
+        if let Some(root) = roots.find(|root| is_project(root) && !root.starts_with(EXECUTOR_DIRECTORY)) {
+            let root = root.to_string_lossy();
+            let variable = format!("UV_PROJECT={root}");
+            let warning = format!(
+                "{root}/{PYPROJECT} is not installed, because the command runs outside that project; add -e {}",
+                quote(&variable)
+            );
+            report("Warning", &warning);
+        }
+    }
+
+    /// The contents of an uploaded file, or nothing if it is large or is not text.
+    fn text(&self, path: &Path) -> String {
+        let entry = self.uploaded.get(path).filter(|entry| entry.kind == Kind::File && entry.size <= READ_BYTES_MAX);
+        entry.and_then(|entry| std::fs::read_to_string(entry.source()).ok()).unwrap_or_default()
+    }
+
     fn warn_of_skipped_locks(&self) {
         let locks = self.uploaded.keys().filter_map(|path| match path.file_name()?.to_str()? {
-            "pyproject.toml" => Some(path.with_file_name("uv.lock")),
+            PYPROJECT => Some(path.with_file_name("uv.lock")),
             name => python::is_python_file(name).then(|| path.with_extension("py.lock")),
         });
         for remedy in locks.filter_map(|lock| self.remedy_for_skipped(&lock)) {

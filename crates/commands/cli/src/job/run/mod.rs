@@ -111,6 +111,7 @@ pub async fn run(args: RunArgs) -> Result<(), Failure> {
     });
     let draft = Draft::<Job>::new(without_unset(manifest), connection)?;
     workload.check(sweep, draft.object.spec.as_ref(), delivery.dry_run, connection).await?;
+    let draft = workload.python.adapt(draft, workload.template.image.is_some(), delivery.dry_run, connection).await?;
     let extra = Extra { with_stdin: args.streams.uploads_stdin(), may_exist: args.name.is_none() };
     let with_files = args.files.attach(draft, sweep, extra, delivery.dry_run, connection);
     if delivery.dry_run != DryRun::None {

@@ -158,9 +158,7 @@ impl Sweep {
         {
             report("Warning", &format!("--each-row: the command uses ${name}, but {warning}"));
         }
-        // The script of `--python` has variables of its own, such as `$file`.
-        let typed = env().filter(|variable| variable.name != "RAFTSMAN_PYTHON_SETUP");
-        let values = Vec::from_iter(typed.map(|variable| variable.value.as_str()));
+        let values = Vec::from_iter(env().map(|variable| variable.value.as_str()));
         mistakes::find(self, command, &values).iter().for_each(|warning| report("Warning", warning));
         Ok(())
     }
