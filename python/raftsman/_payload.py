@@ -1,26 +1,39 @@
-"""Writes what a Job's tasks need: a script, a zip of bytecode, and the calls."""
+"""Writes what a Job's tasks need, as two directories.
+
+    code     raftsman-task.py, the zip of bytecode that it runs, and raftsman-task.code with the function
+    calls    raftsman-task.calls, which `_task/calls.py` describes
+
+Each also has its blobs, as raftsman-task.DIGEST.
+"""
 
 import functools
-import hashlib
 import importlib.util
 import io
+import logging
 import marshal
 import operator
+import os
 import sys
 import zipfile
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from dataclasses import dataclass
 from importlib.machinery import SourceFileLoader
 from pathlib import Path
-from types import CodeType
-from typing import cast
 
 import cloudpickle  # type: ignore[import-untyped]
 
+from ._code import main_namespace
+from ._definitions import Definitions
+from ._fingerprint import fingerprint
 from ._options import PYTHON
-from ._pickling import check_function, loads, pack
-from ._task.calls import OFFSET
-from ._task.pickling import HELPER_GLOBALS
+from ._pickling import Packed, Packer, check_function, check_initializer
+from ._stored_calls import Call, calls_digest, read_calls, same_calls
+from ._task.blobs import PREFIX
+from ._task.calls import CALLS_FILE, OFFSET
+from ._task.script import MARSHAL_VERSION, Name
+from ._task.session import CODE_FILE
+
+__all__ = ["Call", "Shape", "calls_digest", "read_calls", "same_calls", "script_for", "write_calls", "write_code"]
 
 DIRECTORY = "/work/.raftsman"
 STEM = "raftsman-task"
@@ -28,8 +41,8 @@ DEFAULT_TASKS_MAX = 1_000
 TASKS_MAX = 100_000
 CALLS_MAX = 5_000_000
 BYTES_MAX = 4 << 30
-
-Call = tuple[tuple[object, ...], Mapping[str, object]]
+# The cluster stores a file of this size in chunks of its own, which Jobs share whatever else they upload.
+OWN_CHUNK_BYTES = 1 << 20
 
 
 def script_for(module: str) -> str:
@@ -70,74 +83,105 @@ class Shape:
         return shape
 
 
-def write(directory: Path, function: object, calls: Iterable[Call], chunksize: int | None, path: list[str]) -> Shape:
-    """Writes both parts as one upload."""
-    for name in ("code", "calls"):
-        (directory / name).mkdir(exist_ok=True)
-    write_code(directory / "code", function, None, (), path, SCRIPT)
-    (directory / f"{STEM}.py").write_text(f"__file__ = __file__.rpartition('/')[0] + '/code/{STEM}.py'\n{SCRIPT}")
-    return write_calls(directory / "calls", calls, chunksize)
-
-
 def write_code(
-    directory: Path, function: object, initializer: object, initargs: Iterable[object], path: list[str], script: str = SCRIPT
+    directory: Path,
+    function: object,
+    initializer: object,
+    initargs: Iterable[object],
+    path: list[str],
+    script: str | None = None,
 ) -> str:
-    """Writes everything but the arguments, and returns a digest of the function and the initializer."""
+    """Writes everything but the arguments. The script is SCRIPT by default, and the function may be None.
+
+    Returns a digest of the code and data of the function and the initializer, which is the same in another process.
+    """
     if function is not None:
         check_function(function)
-    packed = pack(function, "the function").data, pack((initializer, tuple(initargs)), "the initializer").data
-    (directory / f"{STEM}.code").write_bytes(marshal.dumps((path, helpers(), *packed)))
-    (directory / f"{STEM}.py").write_text(script)
+    if initializer is not None:
+        check_initializer(initializer)
+    setup = None if initializer is None else (initializer, tuple(initargs))
+    packer = Packer()
+    files = BlobFiles(directory)
+    packed_function = files.write(packer.pack(function, "the function"))
+    packed_setup = setup and files.write(packer.pack(setup, "the initializer"))
+    if files.size > BYTES_MAX:
+        raise ValueError(
+            f"a Job takes at most {BYTES_MAX >> 30} GiB, but the function with the data that it refers to has "
+            f"{files.size:,} bytes; read large data from a volume= inside the function or the initializer"
+        )
+    definitions = fingerprints(packer.definitions)
+    digest = fingerprint([fingerprint(function), fingerprint(setup), definitions]).hex()
+    client_script = main_namespace().get("__file__")
+    settings = {
+        "function": packed_function,
+        "initializer": packed_setup,
+        "digest": digest,
+        "definitions": list(definitions),
+        "import_path": path,
+        "log_levels": log_levels(),
+        "directory": os.getcwd(),
+        "script": client_script and os.path.abspath(client_script),
+    }
+    (directory / CODE_FILE).write_bytes(marshal.dumps(settings, MARSHAL_VERSION))
+    (directory / f"{STEM}.py").write_text(script or SCRIPT)
     (directory / f"{STEM}.zip").write_bytes(library())
-    return hashlib.sha256(b"".join(packed)).hexdigest()
+    return digest
 
 
 def write_calls(directory: Path, calls: Iterable[Call], chunksize: int | None) -> Shape:
+    """Writes the arguments. Without `chunksize`, the calls of a task do not share the function's data."""
     if chunksize is not None and chunksize < 1:
         raise ValueError(f"chunksize must be at least 1, not {chunksize}")
-    offsets: list[int] = []
-    size = 0
-    with open(directory / f"{STEM}.calls", "wb") as file:
-        for call in calls:
-            offsets.append(size)
-            size += file.write(pack(call, f"the arguments of call {len(offsets) - 1}").data)
-            if len(offsets) > CALLS_MAX:
+    packer = Packer(shares_bundles=True)
+    files = BlobFiles(directory)
+    offsets = [0]
+    with open(directory / CALLS_FILE, "wb") as file:
+        for number, call in enumerate(calls):
+            if number == CALLS_MAX:
                 raise ValueError(f"a Job takes at most {CALLS_MAX:,} calls; split the work")
-            if size > BYTES_MAX:
-                raise ValueError(f"a Job takes at most {BYTES_MAX >> 30} GiB; read large data from a volume=")
-        shape = Shape.of(len(offsets), chunksize and operator.index(chunksize))
-        settings = size + file.write(b"".join(map(OFFSET.pack, [*offsets, size])))
-        file.write(marshal.dumps((shape.calls, shape.chunksize, size)) + OFFSET.pack(settings))
+            data = files.write(packer.pack(call, f"the arguments of call {number}"))
+            offsets.append(offsets[-1] + file.write(data))
+            if files.size > BYTES_MAX:
+                raise ValueError(
+                    f"a Job takes at most {BYTES_MAX >> 30} GiB, but the arguments up to call {number} have "
+                    f"{files.size:,} bytes; read large data from a volume= inside the function"
+                )
+        shape = Shape.of(len(offsets) - 1, chunksize and operator.index(chunksize))
+        table = offsets[-1]
+        position = table + file.write(b"".join(map(OFFSET.pack, offsets)))
+        settings = (shape.calls, shape.chunksize, table, chunksize is not None, fingerprints(packer.definitions))
+        file.write(marshal.dumps(settings, MARSHAL_VERSION) + OFFSET.pack(position))
     return shape
 
 
-def read_calls(directory: Path) -> list[Call]:
-    data = (directory / f"{STEM}.calls").read_bytes()
-    count, _, table, *_ = marshal.loads(data[OFFSET.unpack(data[-OFFSET.size :])[0] :])
-    starts = [OFFSET.unpack_from(data, table + call * OFFSET.size)[0] for call in range(count)]
-    return [cast(Call, loads(data[start:end])) for start, end in zip(starts, [*starts[1:], table])]
+class BlobFiles:
+    """Writes each distinct blob once. `size` counts those, and the data."""
+
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        self.written: set[str] = set()
+        self.size = 0
+
+    def write(self, packed: Packed) -> bytes:
+        for digest, content in packed.blobs.items():
+            if digest not in self.written:
+                self.size += (self.directory / f"{PREFIX}{digest}").write_bytes(content)
+                self.written.add(digest)
+        self.size += len(packed.data)
+        return packed.data
 
 
-def calls_digest(directory: Path) -> str:
-    return hashlib.sha256((directory / f"{STEM}.calls").read_bytes()).hexdigest()
+def fingerprints(definitions: Definitions) -> dict[Name, bytes]:
+    return {name: fingerprint(definitions.entries[name].source, is_definition=True) for name in sorted(definitions.entries)}
 
 
-def same_calls(one: Path, other: Path) -> bool:
-    """Whether the calls in two directories have the same arguments."""
-    return repr(read_calls(one)) == repr(read_calls(other))
-
-
-@functools.cache
-def helpers() -> dict[str, CodeType]:
-    """The code with which cloudpickle rebuilds a function, as far as this version's can run without its module."""
-    module, found = vars(cloudpickle.cloudpickle), {}
-    for name in ("_make_function", "_function_setstate", "subimport"):
-        if (helper := module.get(name)) and not (helper.__defaults__ or helper.__kwdefaults__ or helper.__closure__):
-            code = helper.__code__
-            is_flat = not any(isinstance(constant, CodeType) for constant in code.co_consts)
-            if is_flat and module.keys() & code.co_names <= HELPER_GLOBALS.keys():
-                found[name] = code
-    return found
+def log_levels() -> dict[str, int]:
+    """The levels that loggers have been given, by name. Empty unless the script has set one, as libraries do too."""
+    loggers = logging.root.manager.loggerDict.copy()
+    levels = {name: logger.level for name, logger in loggers.items() if isinstance(logger, logging.Logger) and logger.level}
+    if logging.root.level == logging.WARNING and "__main__" not in levels:
+        return {}
+    return {"": logging.root.level, **levels}
 
 
 @functools.cache
@@ -152,4 +196,5 @@ def library() -> bytes:
                 code = SourceFileLoader(package, str(source)).get_code(package)
                 bytecode = importlib.util.MAGIC_NUMBER + bytes(12) + marshal.dumps(code)
                 archive.writestr(zipfile.ZipInfo(f"{package}/{source.name}c"), bytecode)
+        archive.writestr(zipfile.ZipInfo("padding"), bytes(max(0, OWN_CHUNK_BYTES - buffer.tell())))
     return buffer.getvalue()

@@ -1,25 +1,30 @@
-"""Dumps calls, and loads what they returned or raised."""
+"""Packs functions and arguments for the nodes. `_task/script.py` has the format."""
 
+import functools
 import inspect
 import io
-import linecache
 import marshal
 import pickle
-import re
-import weakref
+import types
 from collections.abc import Mapping
-from types import CodeType
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
-import cloudpickle  # type: ignore[import-untyped]
+from . import _blobs, _code, _function_cache, _large_parts
+from ._definitions import DefinitionError, Definitions
+from ._pickler import FutureError, Needs, Pickler, is_library_wrapper, is_script_function
+from ._task.pickling import PlainPickler
+from ._task.script import MARSHAL_VERSION
+from ._unpickling import Outcome, load_exception, load_result
 
-from ._errors import RemoteError, RemoteTraceback
+__all__ = ["Outcome", "Packed", "Packer", "check_function", "check_initializer", "load_exception", "load_result", "pack"]
 
-FRAME_WITHOUT_SOURCE = re.compile(r'^  File "(.+)", line (\d+), in .*\n(?!    )', re.MULTILINE)
-
-Outcome = tuple[object, BaseException | None]
-
-sent_classes: weakref.WeakValueDictionary[int, type] = weakref.WeakValueDictionary()
+NO_BLOBS: Mapping[str, bytes] = types.MappingProxyType({})
+EMPTY_BUNDLE = Definitions().bundle(Needs(), {})
+UNSUPPORTED_FUNCTIONS = {
+    inspect.CO_COROUTINE: "is an `async def` function; use a plain function that calls `asyncio.run` on it",
+    inspect.CO_ASYNC_GENERATOR: "is an asynchronous generator; use a plain function that returns a list",
+    inspect.CO_GENERATOR: "is a generator, which cannot be sent back; use a function that returns a list",
+}
 
 
 class Packed(NamedTuple):
@@ -29,76 +34,110 @@ class Packed(NamedTuple):
     blobs: Mapping[str, bytes]
 
 
-class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
-    def reducer_override(self, value: object) -> object:
-        if isinstance(value, type):
-            sent_classes[id(value)] = value
-        # cloudpickle drops the file's name, which tracebacks need.
-        return (marshal.loads, (marshal.dumps(value),)) if type(value) is CodeType else super().reducer_override(value)
-
-
-class Unpickler(pickle.Unpickler):
-    def find_class(self, module: str, name: str) -> Any:
-        found = super().find_class(module, name)
-        if module.startswith("cloudpickle.") and name == "_class_setstate":
-            # cloudpickle would replace the methods of the caller's class with copies that no longer see its globals.
-            return lambda kind, state: id(kind) in sent_classes or found(kind, state)
-        return found
-
-
-def loads(data: bytes) -> object:
-    return Unpickler(io.BytesIO(data)).load()
-
-
-def dumps(value: object, what: str) -> bytes:
-    try:
-        Pickler(buffer := io.BytesIO()).dump(value)
-        return buffer.getvalue()
-    except Exception as error:
-        advice = "create files, locks and connections inside the function"
-        raise pickle.PicklingError(f"cannot pickle {what}: {error}; {advice}") from error
+packed_functions: _function_cache.FunctionCache[Packed] = _function_cache.FunctionCache()
 
 
 def pack(value: object, what: str) -> Packed:
-    return Packed(dumps(value, what), {})
+    """A snapshot of a value, and of what it needs from the script. Errors call it `what`."""
+    if type(value) is not types.FunctionType:
+        return pack_plain(value) or Packer().pack_object(value, what)
+    if (parts := _function_cache.parts_of(value)) is None:
+        return Packer().pack_object(value, what)
+    if (packed := packed_functions.get(value, parts)) is None:
+        packed = Packer().pack_object(value, what)
+        packed_functions.put(value, parts, packed)
+    return packed
 
 
-def check_function(function: object) -> None:
+def pack_plain(value: object) -> Packed | None:
+    """The fast path, for small values of the built-in types."""
+    try:
+        PlainPickler(buffer := io.BytesIO(), 5).dump(value)
+    except Exception:
+        return None
+    return Packed(buffer.getvalue(), NO_BLOBS) if buffer.tell() < _blobs.BYTES_MIN else None
+
+
+class Packer:
+    """Packs values with one snapshot of the script. For many values, `shares_bundles` puts the definitions in blobs.
+
+    Only the first value that needs such a blob then has it.
+    """
+
+    def __init__(self, shares_bundles: bool = False) -> None:
+        self.definitions = Definitions()
+        self._shares_bundles = shares_bundles
+        self._bundles: dict[object, str] = {}
+
+    def pack(self, value: object, what: str) -> Packed:
+        return pack_plain(value) or self.pack_object(value, what)
+
+    def pack_object(self, value: object, what: str) -> Packed:
+        blobs: dict[str, bytes] = {}
+        try:
+            pickler = Pickler(is_definition=False)
+            pickler.dump(value)
+            if pickler.output.tell() >= _blobs.BYTES_MIN:
+                pickler = _large_parts.dump(value, blobs)
+            pickled = pickler.finish(blobs)
+            return Packed(marshal.dumps((self._bundle(pickler.needs, blobs), pickled), MARSHAL_VERSION), blobs)
+        except Warning:
+            raise
+        except Exception as error:
+            raise pickle.PicklingError(explain(error, what)) from error
+
+    def _bundle(self, needs: Needs, blobs: dict[str, bytes]) -> bytes | str:
+        if not (needs.globals or needs.classes or needs.codes):
+            return EMPTY_BUNDLE
+        if not self._shares_bundles:
+            return _blobs.add_if_large(blobs, self.definitions.bundle(needs, blobs))
+        key = (frozenset(needs.globals), frozenset(needs.classes), frozenset(needs.submodules), frozenset(needs.codes))
+        if key not in self._bundles:
+            self._bundles[key] = _blobs.add(blobs, self.definitions.bundle(needs, blobs))
+        return self._bundles[key]
+
+
+def explain(error: BaseException, what: str) -> str:
+    advice = "create files, locks and connections inside the function"
+    if isinstance(error, DefinitionError) and error.__cause__:
+        what = f"{error}, which is needed for {what}"
+        advice = "create files and connections inside the function, or in the executor's initializer="
+        error = error.__cause__
+    if isinstance(error, FutureError):
+        return f"cannot pickle {what}: a future cannot be sent to a call; pass its `result()` instead"
+    return f"cannot pickle {what}: {error}; {advice}"
+
+
+def underlying_function(function: object) -> object:
+    """The function that runs when this object is called."""
+    while not isinstance(function, types.FunctionType):
+        if isinstance(function, functools.partial):
+            function = function.func
+        elif isinstance(function, types.MethodType):
+            function = function.__func__
+        else:
+            return type(function).__call__
+    return function
+
+
+def check_function(function: object, what: str = "the function") -> None:
+    """Raises TypeError for what cannot work as a call."""
     if not callable(function):
-        raise TypeError(f"{type(function).__name__!r} object is not callable")
-    if inspect.iscoroutinefunction(function):
-        raise TypeError("an `async def` function cannot be submitted; submit a function that calls `asyncio.run`")
+        raise TypeError(f"{what} is invalid: {type(function).__name__!r} object is not callable")
+    if isinstance(underlying := underlying_function(function), types.FunctionType):
+        for flag, problem in UNSUPPORTED_FUNCTIONS.items():
+            if underlying.__code__.co_flags & flag:
+                raise TypeError(f"{what} `{underlying.__qualname__}` {problem}")
 
 
-def load_result(data: bytes, place: str) -> Outcome:
-    try:
-        return loads(data), None
-    except BaseException as cause:
-        error = RemoteError(f"a result of {place} cannot be unpickled here: {cause!r}")
-        error.__cause__ = cause
-        return None, error
-
-
-def load_exception(data: bytes, place: str) -> BaseException:
-    summary, text, pickled = marshal.loads(data)
-    try:
-        loaded = loads(pickled) if pickled else None
-        if isinstance(loaded, tuple):
-            kind, args, attributes = loaded
-            loaded = kind.__new__(kind)
-            BaseException.__init__(loaded, *args)
-            vars(loaded).update(attributes)
-        # A future takes an exception that is false for a success.
-        error = loaded if isinstance(loaded, BaseException) and loaded else RemoteError(summary)
-    except BaseException as cause:
-        error = RemoteError(f"{summary} (this exception cannot be unpickled here: {cause!r})")
-    remote = RemoteTraceback(f"in {place}\n{FRAME_WITHOUT_SOURCE.sub(with_source, text).rstrip()}")
-    # The exception may be a frozen dataclass.
-    BaseException.__setattr__(error, "__cause__", remote)
-    return error
-
-
-def with_source(frame: re.Match[str]) -> str:
-    """Only this process has the source of its script or notebook."""
-    line = linecache.getline(frame[1], int(frame[2])).strip()
-    return frame[0] + (line and f"    {line}\n")
+def check_initializer(initializer: object) -> None:
+    check_function(initializer, "the initializer")
+    function = underlying_function(initializer)
+    if not isinstance(function, types.FunctionType) or _code.is_sent_by_name(function):
+        return
+    assigned = _code.describe(function.__code__).assigned_globals
+    if assigned and not is_script_function(function) and not is_library_wrapper(function):
+        raise TypeError(
+            f"the initializer `{function.__qualname__}` assigns the global `{min(assigned)}`, but it gets a copy of its "
+            "module's globals, which no call would see; define it at the top level of a script or an uploaded module"
+        )

@@ -14,17 +14,21 @@ from raftsman._task import journal
 
 class Task:
     def __init__(self, directory):
-        self.directory, self.payload = directory, directory / "payload"
+        self.directory = directory
+        self.code = directory / "payload/code"
+        self.calls = directory / "payload/calls"
         self.env = {"JOB_COMPLETION_INDEX": "0"}
-        self.payload.mkdir()
+        self.code.mkdir(parents=True)
+        self.calls.mkdir()
         (directory / journal.DIRECTORY).mkdir()
 
     def map(self, function, values):
-        _payload.write(self.payload, function, [((value,), {}) for value in values], len(values), [])
+        _payload.write_code(self.code, function, None, (), [])
+        _payload.write_calls(self.calls, [((value,), {}) for value in values], len(values))
         return self.attempt()
 
     def start(self):
-        command = [sys.executable, "-S", self.payload / "raftsman-task.py"]
+        command = [sys.executable, "-S", self.code / "raftsman-task.py"]
         options = {"cwd": self.directory, "env": self.env, "start_new_session": True}
         self.ran = subprocess.run(command, capture_output=True, text=True, **options)
 
@@ -159,7 +163,7 @@ def test_a_missing_module_names_the_remedy(task):
 
 def test_another_python_names_both_versions(task):
     task.map(str, [1])
-    (task.payload / "raftsman-task.py").write_text(
+    (task.code / "raftsman-task.py").write_text(
         "import sys; sys.version_info = (3, 8); sys.implementation.cache_tag = 'cpython-38'\n" + _payload.SCRIPT
     )
     task.start()

@@ -1,4 +1,4 @@
-"""Loads calls and dumps outcomes. It imports cloudpickle only for values that need it."""
+"""Dumps outcomes. It imports cloudpickle only for values that need it."""
 
 import _pickle
 import io
@@ -6,37 +6,38 @@ import marshal
 import sys
 import types
 
+from . import rebuild
+from .script import GLOBAL, SKELETON, Name, Script
+
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
-# All that a function of cloudpickle may refer to, if it is to run without its module.
-HELPER_GLOBALS = {"sys": sys, "types": types, "__builtins__": __builtins__}
+
+class References:
+    """Pickles the script's classes and functions as references, so that the caller gets its own."""
+
+    def __init__(self) -> None:
+        self.script: Script | None = None
+        # If it is set, each reference has a copy of the definition. The client shares the copies of one origin.
+        self.origin = ""
+        self.bundles: dict[Name, bytes] = {}
+
+    def reduce(self, value: object) -> "Any":
+        if self.script is None:
+            return NotImplemented
+        if isinstance(value, type) and value in self.script.keys:
+            name = (self.script.keys[value], SKELETON)
+        elif type(value) is types.FunctionType and self.script.sent_globals.get(value.__qualname__) is value:
+            name = (GLOBAL, value.__qualname__)
+        else:
+            return NotImplemented
+        if self.origin and name not in self.bundles:
+            self.bundles[name] = self.script.bundle_of(name)
+        return Script.get_returned, (name, self.origin, self.bundles.get(name, b""))
 
 
-class Unpickler(_pickle.Unpickler):
-    def __init__(self, file: io.BytesIO, helpers: dict[str, types.CodeType], main: dict[str, object]) -> None:
-        super().__init__(file)
-        self.helpers, self.main = helpers, main
-
-    def find_class(self, module: str, name: str) -> "Any":
-        if not module.startswith("cloudpickle."):
-            return super().find_class(module, name)
-        if name in ("_make_cell", "_make_empty_cell"):
-            return types.CellType
-        code, main = self.helpers.get(name), self.main
-        helper = types.FunctionType(code, HELPER_GLOBALS) if code else super().find_class(module, name)
-
-        def set_state_and_publish(definition: type, state: object) -> None:
-            """multiprocessing and pickle look up the caller's functions and classes in `__main__`."""
-            # The arguments may bring a second copy of a class, whose methods would not share the function's globals.
-            if isinstance(definition, type) and main.get(definition.__qualname__) is definition:
-                return
-            helper(definition, state)
-            if definition.__module__ == "__main__":
-                main[definition.__qualname__] = definition
-
-        return set_state_and_publish if name in ("_function_setstate", "_class_setstate") else helper
+references = References()
 
 
 class PlainPickler(_pickle.Pickler):
@@ -52,10 +53,25 @@ def dumps(value: object) -> bytes:
         buffer = io.BytesIO()
     else:
         return buffer.getvalue()
-    import cloudpickle  # type: ignore[import-untyped]
+    from .result_pickler import ResultPickler
 
-    cloudpickle.dump(value, buffer)
+    ResultPickler(buffer).dump(value)
     return buffer.getvalue()
+
+
+def publish_sources() -> None:
+    """Has tracebacks show the source of the functions that were sent, and not what a file of that name has now."""
+    import linecache
+
+    files: dict[str, list[str]] = {}
+    for (filename, first), source in rebuild.SOURCES.items():
+        lines = files.setdefault(filename, [])
+        own = [f"{line}\n" for line in source.split("\n")]
+        end = first - 1 + len(own)
+        lines += ["\n"] * (end - len(lines))
+        lines[first - 1 : end] = own
+    for filename, lines in files.items():
+        linecache.cache[filename] = (0, None, lines, filename)
 
 
 def log(error: BaseException) -> str:
@@ -63,6 +79,7 @@ def log(error: BaseException) -> str:
     import contextlib
     import traceback
 
+    publish_sources()
     frames = error.__traceback__ and error.__traceback__.tb_next
     text = "".join(traceback.format_exception(type(error), error, frames))
     with contextlib.suppress(OSError, ValueError):

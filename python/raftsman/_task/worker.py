@@ -48,6 +48,7 @@ def main(directory: str, namespace: dict[str, object]) -> None:
         session.adopt_spawned()
         calls.load(int(os.environ.get(CURRENT_CALL, 0)))
         return
+    session.make_results_portable()
     first = int(os.environ["JOB_COMPLETION_INDEX"]) * calls.chunksize
     own = range(first, min(first + calls.chunksize, calls.count))
     root = os.path.dirname(os.path.dirname(directory))

@@ -1,0 +1,47 @@
+"""Makes the caller's absolute paths lead to the uploaded files.
+
+A script computes paths such as `Path(__file__).parent / "data"` on the client. A symbolic link from the client's
+directory to its upload makes them valid without changing any value.
+"""
+
+import os
+
+
+def adopt(client_directory: str, client_script: str | None, import_path: list[str]) -> str | None:
+    """Creates the links that it can, and returns the script's `__file__`."""
+    places = with_parents(client_directory, os.getcwd())
+    uploaded = None
+    if client_script:
+        directory, name = os.path.split(client_script)
+        copies = (f"{entry}/{name}" for entry in import_path)
+        if uploaded := next(filter(os.path.isfile, copies), None):
+            places += with_parents(directory, os.path.dirname(uploaded))
+    for client, node in sorted(places):
+        link(client, node)
+    return uploaded if uploaded and client_script and not os.path.exists(client_script) else client_script
+
+
+def with_parents(client: str, node: str) -> list[tuple[str, str]]:
+    """If `/home/me/project/src` is `/work/src`, then `/home/me/project` is `/work`."""
+    client_parent, client_name = os.path.split(client)
+    node_parent, node_name = os.path.split(node)
+    if client_name != node_name or "/" in (client_parent, node_parent):
+        return [(client, node)]
+    return [(client, node), *with_parents(client_parent, node_parent)]
+
+
+def link(client: str, node: str) -> None:
+    """Replaces nothing, and leaves nothing in a volume."""
+    if os.path.lexists(client) or all(name.startswith(".") for name in os.listdir(node)):
+        return
+    ancestor = os.path.dirname(client)
+    while not os.path.exists(ancestor):
+        ancestor = os.path.dirname(ancestor)
+    if os.stat(ancestor).st_dev != os.stat("/").st_dev:
+        return
+    try:
+        os.makedirs(os.path.dirname(client), exist_ok=True)
+        os.symlink(node, client)
+    except OSError:
+        # The container's user cannot write there. A call that needs such a path raises FileNotFoundError.
+        pass

@@ -1,0 +1,199 @@
+"""What a process that runs many calls keeps between them. Its Session runs in this process, with a namespace of its own."""
+
+import functools
+import pickle
+import sys
+
+import numpy
+import pytest
+from raftsman import _payload
+from raftsman._pickling import load_result, pack
+from raftsman._task import blobs, pickling
+from raftsman._task.session import Session
+
+pytest_plugins = ["cells"]
+
+
+class Worker:
+    def __init__(self, directory, initializer=None, *initargs):
+        self.directory = directory
+        _payload.write_code(directory, None, initializer, initargs, [])
+        self.session = Session(str(directory), {"__name__": "__main__"}, [])
+        self.session.prepare()
+
+    def load(self, value):
+        return self.session.load(_payload.BlobFiles(self.directory).write(pack(value, "it")))
+
+    def call(self, function, *args):
+        result, error = load_result(pickling.dumps(self.load(function)(*self.load(args))), "a worker")
+        assert error is None
+        return result
+
+
+@pytest.fixture
+def start(tmp_path, monkeypatch):
+    monkeypatch.setattr(pickling.references, "script", None)
+    monkeypatch.setattr(_payload, "log_levels", dict)
+    monkeypatch.setattr(sys, "path", list(sys.path))
+    return functools.partial(Worker, tmp_path)
+
+
+def test_an_unchanged_global_keeps_what_a_call_has_assigned(notebook, start):
+    main = notebook.run("""
+        count = 0
+        def increment():
+            global count
+            count += 1
+            return count
+        def read(): return count
+    """)
+    worker = start()
+    assert [worker.call(main.increment), worker.call(main.increment), worker.call(main.read)] == [1, 2, 2]
+    main.count = 10
+    assert worker.call(main.increment) == 11
+    del main.count
+    with pytest.raises(NameError, match="count"):
+        worker.call(main.read)
+
+
+@pytest.mark.parametrize("assignment", ["global model; model = name", "globals().update(model=name)"])
+def test_the_initializer_wins_over_the_script_until_that_changes(notebook, start, assignment):
+    main = notebook.run(f"model = None\ndef load(name): {assignment}\ndef read(): return model")
+    worker = start(main.load, "loaded")
+    assert [worker.call(main.read), worker.call(main.read)] == ["loaded", "loaded"]
+    main.model = "newer"
+    assert worker.call(main.read) == "newer"
+
+
+def test_a_redefined_function_arrives_and_leaves_caches_alone(notebook, start):
+    main = notebook.run("""
+        import functools
+        @functools.cache
+        def load(): return 2
+        def helper(): return load()
+        def run(): return helper(), load.cache_info().hits
+    """)
+    worker = start()
+    assert [worker.call(main.run), worker.call(main.run)] == [(2, 0), (2, 1)]
+    notebook.run("def helper(): return -load()")
+    assert worker.call(main.run) == (-2, 2)
+
+
+def test_a_redefined_class_keeps_its_instances_and_their_state(notebook, start):
+    main = notebook.run("""
+        class Model:
+            loaded = None
+            factor = 1
+            def old(self): pass
+            def predict(self): return self.factor
+        def load(): Model.loaded = Model()
+        def run(given): return Model.loaded.predict(), type(given) is type(Model.loaded), hasattr(Model, "old")
+    """)
+    worker = start(main.load)
+    assert worker.call(main.run, main.Model()) == (1, True, True)
+    main.Model.factor = 2
+    assert worker.call(main.run, stale := main.Model()) == (2, True, True)
+    notebook.run("""
+        class Model:
+            loaded = None
+            def predict(self): return "new"
+    """)
+    assert worker.call(main.run, main.Model()) == ("new", True, False)
+    assert worker.call(lambda model: model.predict(), stale) == 2
+
+
+def test_an_enum_with_other_members_is_another_class(notebook, start):
+    main = notebook.run("import enum\nLevel = enum.Enum('Level', 'LOW')\ndef last(): return list(Level)[-1]")
+    worker = start()
+    assert worker.call(main.last) is main.Level.LOW
+    notebook.run("Level = enum.Enum('Level', 'HIGH')")
+    assert worker.call(main.last) is main.Level.HIGH
+
+
+def test_a_large_global_is_loaded_once_and_bound_data_each_time(notebook, start):
+    main = notebook.run("""
+        table = list(range(100_000))
+        def grow(bound):
+            table.append(0)
+            bound.append(0)
+            return len(table), len(bound)
+    """)
+    worker = start()
+    function = functools.partial(main.grow, list(range(100_000)))
+    assert [worker.call(function), worker.call(function)] == [(100_001, 100_001), (100_002, 100_001)]
+
+
+def test_a_later_function_shares_the_object_that_the_initializer_has_filled(notebook, start):
+    main = notebook.run("state = {}\ndef fill(): state['a'] = 1\ndef read(own=state): return own, own is state")
+    assert start(main.fill).call(main.read) == ({"a": 1}, True)
+
+
+def test_globals_that_share_an_object_still_do_if_one_was_sent_earlier(notebook, start):
+    main = notebook.run("first = {'a': []}\nsecond = [first['a']]\ndef shares(): return second[0] is first['a']")
+    notebook.run("def read(): return first")
+    worker = start()
+    assert (worker.call(main.read), worker.call(main.shares)) == ({"a": []}, True)
+
+
+def test_a_result_does_not_take_along_the_globals_of_its_class(notebook, start):
+    main = notebook.run("""
+        class Result:
+            def owner(self): return connection
+        def connect():
+            global connection
+            connection = (number for number in ())
+    """)
+    assert type(start(main.connect).call(main.Result)) is main.Result
+
+
+@pytest.mark.parametrize("mapped_from", [1, 1 << 30], ids=["mapped", "read"])
+def test_each_load_of_an_array_is_a_writable_copy(start, monkeypatch, mapped_from):
+    monkeypatch.setattr(blobs, "MAPPED_BYTES_MIN", mapped_from)
+    worker = start()
+    first, second = worker.load([numpy.zeros(10_000), numpy.zeros(10_000)])
+    first += 1
+    assert (first.sum(), second.sum(), worker.load(numpy.zeros(10_000)).sum()) == (10_000, 0, 0)
+
+
+def test_a_wrapper_that_needs_nothing_from_its_module_runs_without_it(notebook, start, monkeypatch):
+    helpers = type(sys)("helpers_on_the_client")
+    source = "import functools\nFACTOR = 2\ndef doubled(function): return functools.wraps(function)(lambda: FACTOR * function())"
+    exec(source, vars(helpers))
+    worker = start()
+    with monkeypatch.context() as client:
+        client.setitem(sys.modules, helpers.__name__, helpers)
+        main = notebook.run("from helpers_on_the_client import doubled\n@doubled\ndef four(): return 2")
+        packed = pack(main.four, "it")
+    assert worker.session.load(packed.data)() == 4
+
+
+def test_a_cell_that_cannot_be_loaded_leaves_the_session_usable(notebook, start):
+    main = notebook.run("""
+        class Unloadable:
+            def __reduce__(self): return int, ("x",)
+        value = Unloadable()
+        def read(): return value
+    """)
+    worker = start()
+    for _ in range(2):
+        with pytest.raises(ValueError):
+            worker.call(main.read)
+    main.value = pickle.HIGHEST_PROTOCOL
+    assert worker.call(main.read) == pickle.HIGHEST_PROTOCOL
+
+
+@pytest.mark.parametrize(
+    "change",
+    ["FACTOR = 2.0", "def helper(extra=1): return 5", "helper.__defaults__ = (2,)", "sum = len", "FACTOR = [2]", "run.bonus = 1"],
+)
+def test_each_change_to_a_simple_function_arrives(notebook, start, change):
+    main = notebook.run("""
+        FACTOR = 2
+        def helper(extra=1): return FACTOR * extra
+        def run(): return repr((helper(), sum([7]), vars(run)))
+    """)
+    worker = start()
+    before = worker.call(main.run)
+    assert pack(main.run, "it") is pack(main.run, "it")
+    notebook.run(change)
+    assert worker.call(main.run) == main.run() != before
