@@ -36,6 +36,7 @@
 # Test with other products:
 #   make test-ecosystem     test Spark, Airflow, Helm and other tools
 #   make test-interactive   test Jupyter, sshd and rsync through job forward while a server is killed; needs root
+#   make test-notebook      run scikit-learn, Optuna and a language model from a Jupyter kernel; WHEEL=FILE tests that wheel
 #   make test-keycloak      test sign-in, refresh and revocation against Keycloak
 #   make test-alerts        test the alerting rules with Prometheus, on a cluster with faults; needs root
 #   make test-s3            test the log archive against SeaweedFS
@@ -62,7 +63,7 @@
 #   make bench-age          run 5,000,000 tasks and 500,000 Jobs on one server, and delete nothing; FLAGS sets other sizes
 #   make bench-nodes        measure the cost of 2,000 nodes, and kill servers under them; FLAGS sets other sizes
 #   make bench-kubernetes   measure Jobs against tuned Kubernetes; needs micromamba
-#   make bench-python       measure the Python executor against Dask, Ray, HyperQueue and a process pool
+#   make bench-python       measure the Python executor's Jobs and warm workers against Dask, Ray, HyperQueue and a process pool; takes FLAGS
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
@@ -93,7 +94,7 @@ LAST_RELEASE := 589df17d
 # Releases link our own build of RocksDB, which runs on older systems than conda-forge's.
 RELEASE := ROCKSDB_LIB_DIR="$(RAFTSMAN_CACHE)/rocksdb"
 
-.PHONY: help console screenshots test-console demo demo-cluster build dist test test-failover test-quick sim sim-decisions sim-planted durations python bench-python test-clients test-install test-upgrade test-interruptions test-training test-chaos test-queues test-files test-full test-network test-cgroup2 test-nfs test-dns-outage test-ecosystem test-interactive test-keycloak test-rbac test-pod-security test-certificates test-s3 test-alerts docs verify verify-rust verify-others audit fix bench bench-failover bench-queues bench-week bench-age bench-nodes bench-kubernetes peers images rocksdb invalidate needs test-fresh test-compose
+.PHONY: help console screenshots test-console demo demo-cluster build dist test test-failover test-quick sim sim-decisions sim-planted durations python bench-python test-clients test-install test-upgrade test-interruptions test-training test-chaos test-queues test-files test-full test-network test-cgroup2 test-nfs test-dns-outage test-ecosystem test-interactive test-notebook test-keycloak test-rbac test-pod-security test-certificates test-s3 test-alerts docs verify verify-rust verify-others audit fix bench bench-failover bench-queues bench-week bench-age bench-nodes bench-kubernetes peers images rocksdb invalidate needs test-fresh test-compose
 
 help:
 	@sed '/^$$/Q' Makefile | cut -c3-
@@ -270,6 +271,11 @@ test-interactive: rocksdb peers
 	JUPYTER_PREFIX="$$(tests/ecosystem/install.sh jupyter)" \
 		$(CARGO_TEST) --workspace --features tests/real-tools --test suites -- interactive::real_tools
 
+test-notebook: $(if $(RAFTSMAN_BIN),,rocksdb)
+	@scripts/needs.sh programs system-python system-venv unshare containers
+	$(if $(RAFTSMAN_BIN),,cargo build --locked --workspace --bins)
+	tests/notebook/run.sh "$(or $(RAFTSMAN_BIN),$(TARGET)/debug)/raftsman" $(FLAGS)
+
 test-keycloak: rocksdb peers
 	cargo build --locked --workspace --bins
 	tests/keycloak/run.sh "$(TARGET)/debug"
@@ -345,7 +351,7 @@ bench-age bench-nodes: bench-%: build
 	"$(TARGET)/release/raftsman" bench $* --agent-dir /dev/shm $(FLAGS)
 
 bench-python: build
-	scripts/bench_python.sh "$(TARGET)/release/raftsman"
+	scripts/bench_python.sh "$(TARGET)/release/raftsman" $(FLAGS)
 
 bench-kubernetes: build
 	scripts/bench_kubernetes.sh "$(TARGET)/release/raftsman"
