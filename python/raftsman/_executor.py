@@ -16,7 +16,7 @@ from ._errors import ClusterError
 from ._future import Future
 from ._handle import Futures
 from ._jobs import Jobs
-from ._pickling import Packed, check_function, pack
+from ._pickling import Packed, check_function, check_initializer, pack
 from ._warm import WarmControl, WarmWorkers
 
 if TYPE_CHECKING:
@@ -50,7 +50,7 @@ class Executor(concurrent.futures.Executor):
         if isinstance(parallel := options.get("parallel"), int) and parallel < 1:
             raise ValueError(f"parallel must be greater than 0, not {parallel}")
         if initializer is not None:
-            check_function(initializer)
+            check_initializer(initializer)
         if max_workers is not None:
             max_workers = operator.index(max_workers)
             options["parallel"] = parallel or max_workers

@@ -1,10 +1,11 @@
 # shellcheck shell=sh disable=SC2034,SC2086,SC2154 # The parts share variables, and the paths in /.task have no spaces.
 # Creates the virtual environment.
 
-require_uv_version() {
+# An older uv installs many projects correctly, so it is blamed only if the setup fails.
+check_uv_version() {
   found=$(uv --version | cut -d' ' -f2)
   [ "$(printf '%s\n' 0.12.21 "$found" | sort -t. -k1,1n -k2,2n -k3,3n | head -n 1)" = 0.12.21 ] ||
-    fail "--python needs uv 0.12.21 or later, but the image has uv $found; update it, or use the default image"
+    echo "--python needs uv 0.12.21 or later, but the image has uv $found; update it, or use the default image." >$_own/old-uv
 }
 
 create() {

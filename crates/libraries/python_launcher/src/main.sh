@@ -13,6 +13,7 @@ if [ -d "${HOME-}" ] && [ ! -x "$HOME" ]; then export UV_PYTHON_INSTALL_DIR="${U
 
 # `job why` shows the last line of the termination message.
 fail() {
+  if [ -f $_own/old-uv ]; then set -- "$(cat $_own/old-uv) With that version: $1" "${2-}"; fi
   printf '%s\n' "$1" >&2
   set -f
   # shellcheck disable=SC2086 # Splitting joins the lines.

@@ -109,7 +109,7 @@ install_all() {
   # One task downloads or builds a package while the others wait for its lock, and they all share the node's link.
   export UV_LOCK_TIMEOUT="${UV_LOCK_TIMEOUT-86400}" UV_HTTP_TIMEOUT="${UV_HTTP_TIMEOUT-600}"
   export UV_HTTP_CONNECT_TIMEOUT="${UV_HTTP_CONNECT_TIMEOUT-30}"
-  require_uv_version
+  check_uv_version
   hash_uploads
   create
   if ! has_known_layout || ! isolate_builds; then

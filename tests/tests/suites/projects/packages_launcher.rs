@@ -52,12 +52,13 @@ fn a_job_carries_the_script_below_cluster_version_5() {
 }
 
 #[test]
-fn an_old_uv_and_an_unknown_cache_layout_are_rejected() {
+fn an_old_uv_is_blamed_for_a_failure_and_an_unknown_cache_layout_is_not_shared() {
     let project = Project::new("uv-versions");
     let old = r#"mkdir $TOOLS/old; script alpha > a.py
         printf '#!/bin/sh\n[ "$1" = --version ] && exec echo uv 0.9.30\nexec %s "$@"\n' $TOOLS/uv > $TOOLS/old/uv
-        chmod +x $TOOLS/old/uv; run -e PATH=$TOOLS/old:$PATH -- a.py >&2"#;
-    assert_has(&project.sh(old).fails(125), &["needs uv 0.12.21 or later, but the image has uv 0.9.30"]);
+        chmod +x $TOOLS/old/uv; run -e PATH=$TOOLS/old:$PATH -- a.py >&2
+        sed s/alpha/absent/ a.py > b.py; run -e PATH=$TOOLS/old:$PATH -- b.py >&2"#;
+    assert_has(&project.sh(old).fails(125), &["alpha 2.0", "needs uv 0.12.21 or later, but the image has uv 0.9.30"]);
     let later = "py -- mkdir -p /cache/raftsman/uv/wheels-v99
         echo 'print(__import__(\"os\").readlink(alpha.__file__))' >> a.py; run -- a.py";
     assert_has(&project.sh(later).ok(), &["has an unknown layout", "alpha 2.0\n/.task/uv/"]);
