@@ -1,9 +1,8 @@
 """The futures of one Job. While it has finished tasks, a thread fetches their outcomes and runs the callbacks."""
 
-import contextlib
 import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import Any, Protocol, TypeVar
 
 from ._cli import Cli, notify
@@ -35,13 +34,8 @@ class JobFuture(Future[T]):
     def _is_running(self) -> bool:
         return not self.done() and bool(self._batch.status.get("running"))
 
-    def result(self, timeout: float | None = None) -> T:
-        with self._batch.naming_on_interrupt(self):
-            return super().result(timeout)
-
-    def exception(self, timeout: float | None = None) -> BaseException | None:
-        with self._batch.naming_on_interrupt(self):
-            return super().exception(timeout)
+    def _on_interrupt(self) -> None:
+        self._batch.observer.name_unfinished()
 
 
 class Observer(Protocol):
@@ -54,7 +48,7 @@ class Observer(Protocol):
 
 class Batch:
     def __init__(self, cli: Cli, job: Job, tally: Tally, observer: Observer) -> None:
-        self.cli, self.job, self._tally, self._observer, self._results = cli, job, tally, observer, Results(cli, job)
+        self.cli, self.job, self._tally, self.observer, self._results = cli, job, tally, observer, Results(cli, job)
         self.pending: dict[int, Future[Any]] = {
             call: JobFuture(self, call // job.shape.chunksize) for call in range(job.shape.calls)
         }
@@ -65,16 +59,6 @@ class Batch:
         self._changed = threading.Condition()
         # Held during a cancellation, so that the watch cannot report it as a failure first.
         self._pending_lock = threading.Lock()
-
-    @contextlib.contextmanager
-    def naming_on_interrupt(self, future: Future[Any]) -> Iterator[None]:
-        """A notebook's kernel catches the interrupt, and runs no exit handler."""
-        try:
-            yield
-        except KeyboardInterrupt:
-            if not future.done():
-                self._observer.name_unfinished()
-            raise
 
     def on_event(self, event: Event) -> None:
         collects_here = False
@@ -99,7 +83,7 @@ class Batch:
         if collects_here:
             self._collect()
         self._tally.describe(self.job.name, self.waiting if self.pending else None)
-        self._observer.report(self)
+        self.observer.report(self)
 
     def wait(self) -> None:
         """Waits for all futures and their callbacks."""
@@ -159,11 +143,11 @@ class Batch:
         errors = [(call, outcome[1]) for call, _, outcome in settled if outcome and outcome[1] is not None]
         if not self.pending:
             self._tally.describe(self.job.name, None)
-        self._tally.end(len(settled), len(errors) + sum(outcome is None for _, _, outcome in settled))
+        self._tally.end(len(settled), failed=len(errors), cancelled=sum(outcome is None for _, _, outcome in settled))
         for call, error in errors[:1]:
             advice = f"the other calls go on; stop the Job with `{self.cli.command('cancel', self.job.name)}`"
             self._tally.show_failure(f"call {call} of Job {self.job.name}", error, advice if self.pending else "")
-        self._observer.report(self)
+        self.observer.report(self)
         for _, future, outcome in settled:
             future._settle(outcome)
         with self._changed:

@@ -12,7 +12,8 @@ ADVICE = {"OOMKilled": MORE_MEMORY, "RunDeadlineExceeded": "raise task_timeout="
 
 
 class Causes:
-    def __init__(self, cli: Cli, name: str, uid: str, selector: str) -> None:
+    def __init__(self, cli: Cli, name: str, uid: str, selector: str, *, can_retry: bool = True) -> None:
+        self._can_retry = can_retry
         self._cli = cli
         self._name = name
         self._uid = uid
@@ -31,7 +32,7 @@ class Causes:
         """The reason and a text. `status` is the Job's, for a task that has no cause of its own."""
         cause = self._failures.get(task, status)
         reason = cause["reason"] or status["end"] or "Unknown"
-        advice = ADVICE.get(reason, cause["nextStep"])
+        advice = ADVICE.get(reason, cause["nextStep"] if self._can_retry else "")
         text = f"{reason}: {cause['message'] or 'the Job was cancelled or deleted'}\n{advice}".strip()
         return reason, text + (self._explain(reason, cause["exitCode"]) if with_log and cause.get("exitCode") else "")
 

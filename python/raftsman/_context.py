@@ -1,5 +1,6 @@
 """What an executor's Jobs and warm workers share."""
 
+import contextlib
 import sys
 from collections.abc import Callable, Iterable
 
@@ -39,7 +40,8 @@ class Context:
         return _payload.write_code(payload.code, function, self._initializer, self._initargs, path, script)
 
     def warn(self, lines: list[str]) -> None:
-        sys.stderr.writelines(f"{line}\n" for line in lines if line not in self._warned)
+        with contextlib.suppress(OSError, ValueError):
+            print(*(f"{line}\n" for line in lines if line not in self._warned), sep="", end="", file=sys.stderr)
         self._warned.update(lines)
 
     def report_edits(self, consequence: str) -> None:

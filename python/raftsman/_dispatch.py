@@ -53,6 +53,9 @@ class Ticket(Protocol):
     def begin(self, job: str, index: int) -> bool:
         """Precedes each attempt. Returns False if the call was cancelled."""
 
+    def requeue(self) -> None:
+        """It waits for a worker again."""
+
 
 @dataclasses.dataclass(eq=False, slots=True)
 class Call:
@@ -291,3 +294,5 @@ class Dispatcher:
 
     def _requeue(self, calls: list[Call]) -> None:
         self.queue.extendleft(reversed(calls))
+        for call in calls:
+            call.ticket.requeue()

@@ -17,7 +17,7 @@ from ._future import Future
 from ._handle import Futures
 from ._jobs import Jobs
 from ._pickling import Packed, check_function, check_initializer, pack
-from ._warm import WarmControl, WarmWorkers
+from ._warm import WarmControl, WarmWorkers, withdraw
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -70,8 +70,7 @@ class Executor(concurrent.futures.Executor):
         check_function(fn)
         if not self._warm:
             return self._jobs.submit(fn, [(args, kwargs)], None, None, False)[0]
-        with self._context.tracker.submission():
-            return self._warm.submit(pack(fn, "the function"), pack((args, kwargs), "the arguments"))
+        return self._warm.submit(pack(fn, "the function"), pack((args, kwargs), "the arguments"))
 
     def submit_many(
         self,
@@ -89,13 +88,12 @@ class Executor(concurrent.futures.Executor):
         check_map(fn, chunksize, name, resume)
         if name or not self._warm:
             return self._jobs.submit(fn, ((args, {}) for args in zip(*iterables)), chunksize, name, resume)
-        with self._context.tracker.submission():
-            function = pack(fn, "the function")
-            arguments = list(zip(*iterables))
-            # No call starts unless all can.
-            packed = [pack((args, {}), f"the arguments of call {call}") for call, args in enumerate(arguments)]
-            futures: list[Future[T]] = [self._warm.submit(function, call) for call in packed]
-            return Futures(futures, WarmControl(self._warm, futures, arguments))
+        function = pack(fn, "the function")
+        arguments = list(zip(*iterables))
+        # No call starts unless all can.
+        packed = [(pack((args, {}), f"the arguments of call {call}"), None) for call, args in enumerate(arguments)]
+        futures = self._warm.submit_all(function, packed)
+        return Futures(futures, WarmControl(self._warm, futures, arguments))
 
     def map(
         self,
@@ -115,7 +113,7 @@ class Executor(concurrent.futures.Executor):
         is_warm = bool(self._warm) and not name
         # A retry must not repeat the other calls of a chunk.
         if self._warm and is_warm and chunksize and chunksize > 1 and not self._warm.retries:
-            chunks = self._submit_chunks(self._warm, fn, zip(*iterables), chunksize)
+            chunks = submit_chunks(self._warm, fn, zip(*iterables), chunksize)
             return flatten(in_order(chunks, deadline, is_warm))
         return in_order(self.submit_many(fn, *iterables, chunksize=chunksize, name=name, resume=resume), deadline, is_warm)
 
@@ -136,8 +134,8 @@ class Executor(concurrent.futures.Executor):
         batches = self._context.tracker.close()
         try:
             if self._warm:
-                for future in self._warm.unfinished() if cancel_futures else ():
-                    future.cancel()
+                self._warm.reject_calls()
+                withdraw(self._warm.unfinished() if cancel_futures else ())
                 self._warm.close()
             for batch in batches if cancel_futures else ():
                 batch.cancel()
@@ -165,22 +163,22 @@ class Executor(concurrent.futures.Executor):
             self._warm.abort()
 
     def _explain_wait(self, error: BaseException) -> None:
-        """The exception would otherwise appear only when all Jobs have ended."""
+        """The exception would otherwise appear only when all calls have ended."""
+        text = "".join(traceback.format_exception(error)).rstrip()
         if names := self._context.tracker.unfinished_jobs():
-            text = "".join(traceback.format_exception(error)).rstrip()
             cancel = self._context.cli.command("cancel", *names)
             notify(f"this exception is raised once the Jobs have ended; interrupt the wait, or run `{cancel}`\n{text}")
+        elif self._warm and self._warm.unfinished():
+            notify(f"this exception is raised once the other calls have ended; an interrupt stops them\n{text}")
 
-    def _submit_chunks(
-        self, workers: WarmWorkers, function: Callable[..., T], calls: Iterator[tuple[Any, ...]], size: int
-    ) -> Futures[list[T]]:
-        with self._context.tracker.submission():
-            packed_function = pack(function, "the function")
-            packed: list[tuple[Packed, int]] = []
-            while chunk := list(itertools.islice(calls, size)):
-                packed.append((pack(chunk, f"the arguments of the chunk from call {len(packed) * size}"), len(chunk)))
-            futures: list[Future[list[T]]] = [workers.submit(packed_function, *chunk) for chunk in packed]
-            return Futures(futures, WarmControl(workers, futures, []))
+
+def submit_chunks(workers: WarmWorkers, function: Callable[..., T], calls: Iterator[tuple[Any, ...]], size: int) -> Futures[list[T]]:
+    packed_function = pack(function, "the function")
+    packed: list[tuple[Packed, int]] = []
+    while chunk := list(itertools.islice(calls, size)):
+        packed.append((pack(chunk, f"the arguments of the chunk from call {len(packed) * size}"), len(chunk)))
+    futures = workers.submit_all(packed_function, packed)
+    return Futures(futures, WarmControl(workers, futures, []))
 
 
 def check_map(function: object, chunksize: int | None, name: str | None, resume: bool) -> None:
@@ -197,8 +195,10 @@ def in_order(futures: Futures[T], deadline: float | None, is_warm: bool) -> Iter
     futures.reverse()
     try:
         while futures:
+            # An interrupt stops calls on warm workers, so it needs no notice that they go on.
+            wait = concurrent.futures.Future.exception if is_warm else Future.exception
             try:
-                futures[-1].exception(None if deadline is None else deadline - time.monotonic())
+                wait(futures[-1], None if deadline is None else deadline - time.monotonic())
             except concurrent.futures.TimeoutError:
                 try_cancel(futures)
                 raise
@@ -208,8 +208,7 @@ def in_order(futures: Futures[T], deadline: float | None, is_warm: bool) -> Iter
             futures.cancel()
         raise
     finally:
-        for future in futures if is_warm else ():
-            future.cancel()
+        withdraw(futures)
 
 
 def try_cancel(futures: Futures[T]) -> None:

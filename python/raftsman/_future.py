@@ -18,18 +18,37 @@ class Future(concurrent.futures.Future[T]):
         self.index = index
 
     def cancel(self) -> bool:
-        """Cancels a Job of one call, even if it is running, or a call that no warm worker has yet."""
+        """Cancels a Job of one call, even if it is running, or a call that no warm worker has."""
         return self._cancel()
 
     def running(self) -> bool:
         """Whether this call is unfinished, and its Job has a running task or a warm worker has got it."""
         return self._is_running()
 
+    def result(self, timeout: float | None = None) -> T:
+        self.exception(timeout)
+        try:
+            return super().result()
+        finally:
+            # The exception's traceback would otherwise keep this future in a cycle.
+            del self
+
+    def exception(self, timeout: float | None = None) -> BaseException | None:
+        try:
+            return super().exception(timeout)
+        except KeyboardInterrupt:
+            # A notebook's kernel catches it, and runs no exit handler that could say what goes on.
+            self._on_interrupt()
+            raise
+
     def _cancel(self) -> bool:
         return super().cancel()
 
     def _is_running(self) -> bool:
         return super().running()
+
+    def _on_interrupt(self) -> None:
+        """The user has stopped waiting for it."""
 
     def _settle(self, outcome: Outcome | None) -> None:
         try:

@@ -26,9 +26,8 @@ class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
         self._workers = workers
         self._stop = stop
         self._lock = threading.Lock()
-        # Each unfinished batch, and the `Parallel` that has submitted it. Threads may share the backend.
+        # Each unfinished batch, and the `Parallel` that has submitted it. Several may share the backend.
         self._owners: dict[Any, object] = {}
-        self._current = threading.local()
 
     def effective_n_jobs(self, n_jobs: int | None) -> int:
         if n_jobs == 0:
@@ -39,7 +38,7 @@ class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
         return max(self._workers + 1 + (n_jobs or -1), 2)
 
     def configure(self, n_jobs: int | None = 1, parallel: object = None, **_: object) -> int:
-        self.parallel = self._current.parallel = parallel
+        self.parallel = parallel
         self.reset_batch_stats()
         return self.effective_n_jobs(n_jobs)
 
@@ -64,9 +63,9 @@ class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
         return future.result()
 
     def abort_everything(self, ensure_ready: bool = True) -> None:
-        parallel = getattr(self._current, "parallel", None)
+        """joblib does not say which `Parallel` it means, but has marked it."""
         with self._lock:
-            futures = [future for future, owner in self._owners.items() if owner is parallel]
+            futures = [future for future, owner in self._owners.items() if getattr(owner, "_aborting", True)]
         self._stop(futures)
 
     def _forget(self, future: concurrent.futures.Future[Any]) -> None:

@@ -54,7 +54,7 @@ class Jobs:
         self, payload: Payload, shape: _payload.Shape, name: str, digest: str, resume: bool
     ) -> tuple[Job, list[str]]:
         cli = self._context.cli
-        version = _resume.Version(digest, self._context.sources.digests(), _resume.split_flags(self._flags)[1])
+        version = _resume.Version.of(digest, self._context.sources.digests(), self._flags, cli.cwd)
         version.write(payload.code)
         if resume:
             _job.check_name(name)

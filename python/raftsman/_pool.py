@@ -8,6 +8,7 @@ A task of an array cannot run again once it has ended, so workers that are missi
 """
 
 import collections
+import contextlib
 import dataclasses
 import os
 import queue
@@ -52,6 +53,7 @@ class WorkerJob:
     # Those whose tasks have not ended, by index.
     workers: dict[int, Worker]
     waiting: str = ""
+    has_served: bool = False
     # Once it is being ended: the workers that were told to exit, and until when they may.
     exiting: set[int] = dataclasses.field(default_factory=set)
     exit_deadline: float | None = None
@@ -86,12 +88,12 @@ class Pool:
         self._is_starting = False
         self._is_closed = False
         self._pause = PAUSE_FIRST_SECONDS
-        self._paused_until = 0.0
+        self._paused_until: float | None = None
         self._busy_at = time.monotonic()
         # Python 3.12 starts no thread while it exits, when calls may still be waiting.
         self._watch = Watch(context.cli)
-        self._starts: queue.SimpleQueue[int] = queue.SimpleQueue()
-        threading.Thread(target=self._start_jobs, name="raftsman-start", daemon=True).start()
+        self._commands: queue.SimpleQueue[Callable[[], object] | None] = queue.SimpleQueue()
+        threading.Thread(target=self._run_commands, name="raftsman-commands", daemon=True).start()
         self._thread = threading.Thread(target=self._run, name="raftsman-workers", daemon=True)
         self._thread.start()
 
@@ -123,22 +125,33 @@ class Pool:
         if not self.is_own_thread():
             self._thread.join()
 
-    # The thread that creates Jobs.
+    # The thread that runs commands.
 
-    def _start_jobs(self) -> None:
-        while size := self._starts.get():
-            self._start_job(size)
+    def _run_commands(self) -> None:
+        while command := self._commands.get():
+            command()
 
     def _start_job(self, size: int) -> None:
+        cli = self._context.cli
         flags = [f"--name={_job.with_suffix('workers')}", "--generated-name", f"--array={size}", f"--label={_job.WORKERS}=true"]
+        created = None
         try:
-            created = _job.run(self._context.cli, self._settings.flags, self._payload, flags)
+            created = _job.run(cli, self._settings.flags, self._payload, flags)
             self._context.warn(created.warnings)
             self._context.follow_output(created.name, created.uid)
-            self.post(lambda: self._add_job(created, size))
+            relay = Relay(cli, created.name, created.uid, self._settings.flags.interpreter)
         except Exception as error:
             failure = Failure("", str(error), error)
             self.post(lambda: self._fail_to_create(failure))
+            if created:
+                self._cancel(created.name)
+        else:
+            self.post(lambda: self._add_job(created, relay, size))
+
+    def _cancel(self, name: str) -> None:
+        """For a Job without a relay. If this fails, its workers end by themselves."""
+        with contextlib.suppress(OSError):
+            self._context.cli.run("cancel", name)
 
     # The pool's thread.
 
@@ -150,7 +163,7 @@ class Pool:
         except BaseException as caught:
             error = caught
         finally:
-            self._starts.put(0)
+            self._commands.put(None)
             self._watch.close()
             for job in self._jobs:
                 job.relay.end()
@@ -188,7 +201,9 @@ class Pool:
     def _read(self, job: WorkerJob) -> None:
         problem = job.relay.problem
         if job.relay.read(self._dispatcher, job.workers):
-            if job.relay.problem != problem:
+            is_first = not job.has_served and any(worker.has_served for worker in job.workers.values())
+            job.has_served |= is_first
+            if is_first or job.relay.problem != problem:
                 self._describe(job)
             return
         self._jobs.remove(job)
@@ -196,7 +211,7 @@ class Pool:
         message = job.relay.close()
         if job.exit_deadline is None:
             self._give_up(job, unreachable(job, message or "its relay has ended"))
-            self._context.cli.run("cancel", job.name)
+            self._commands.put(lambda: self._cancel(job.name))
         elif message:
             notify(f"the workers of Job {job.name} may run until they end by themselves: {message}")
 
@@ -214,18 +229,24 @@ class Pool:
             if job.exit_deadline is not None and now >= job.exit_deadline:
                 job.relay.end()
         workers = self._dispatcher.workers
-        may_start = not self._is_starting and (not workers or now >= self._paused_until)
-        if self._dispatcher.queue and len(workers) < self._settings.size and may_start:
+        missing = self._settings.size - len(workers)
+        if self._dispatcher.queue and missing and not self._is_starting and self._may_start(now):
             self._is_starting = True
-            self._starts.put(self._settings.size - len(workers))
+            self._commands.put(lambda: self._start_job(missing))
 
-    def _add_job(self, created: Created, size: int) -> None:
+    def _may_start(self, now: float) -> bool:
+        """After a failed start, the other workers first show whether any can start. If none does, the calls fail."""
+        workers = self._dispatcher.workers
+        if not workers or self._paused_until is None:
+            return True
+        return now >= self._paused_until and any(worker.has_served for worker in workers)
+
+    def _add_job(self, created: Created, relay: Relay, size: int) -> None:
         cli = self._context.cli
         self._is_starting = False
         self.created.append(created)
         workers = {index: Worker(created.name, index) for index in range(size)}
-        relay = Relay(cli, created.name, created.uid, self._settings.flags.interpreter)
-        job = WorkerJob(created.name, relay, Causes(cli, created.name, created.uid, created.selector), workers)
+        job = WorkerJob(created.name, relay, Causes(cli, created.name, created.uid, created.selector, can_retry=False), workers)
         self._jobs.append(job)
         self._dispatcher.workers += workers.values()
         self._describe(job)
@@ -295,6 +316,7 @@ class Pool:
         self._dispatcher.remove(worker, Failure(reason, text.partition("\n")[0]))
         if worker.has_served:
             self._pause = PAUSE_FIRST_SECONDS
+            self._paused_until = None
         elif self._listener.has_calls():
             # The log is read only if no worker can be delayed by that.
             reason, text = job.causes.of_task(worker.index, event, with_log=not self._dispatcher.workers)
@@ -307,14 +329,16 @@ class Pool:
 
     def _fail_to_start(self, failure: Failure) -> None:
         if not self._dispatcher.workers:
+            self._paused_until = None
             self._dispatcher.fail((), failure)
-        elif time.monotonic() >= self._paused_until:
+        elif self._paused_until is None or time.monotonic() >= self._paused_until:
             notify(f"warning: {failure.message}")
             self._paused_until = time.monotonic() + self._pause
             self._pause = min(2 * self._pause, PAUSE_MAX_SECONDS)
 
     def _describe(self, job: WorkerJob) -> None:
-        self._listener.describe(job.name, (job.relay.problem or job.waiting) if job.exit_deadline is None else None)
+        starting = "" if job.has_served else "starting workers, which install their packages and run the initializer"
+        self._listener.describe(job.name, (job.relay.problem or job.waiting or starting) if job.exit_deadline is None else None)
 
 
 def unreachable(job: WorkerJob, problem: str) -> Failure:

@@ -24,7 +24,7 @@ class Progress:
     """Create it on the user's thread. Any thread may update or close it, and a broken display never raises."""
 
     def __init__(self, delay: float = 2.0, interval: float = 0.25) -> None:
-        self._state = (0, 0, 0, "", "", "")
+        self._state = (0, 0, 0, "", "", "", 0)
         self._shown = ""
         self._closed = threading.Event()
         self._lock = threading.RLock()
@@ -44,9 +44,11 @@ class Progress:
             atexit.register(self.close)
             self.is_visible = True
 
-    def update(self, done: int, failed: int, total: int, waiting: str = "", jobs: str = "", error: str = "") -> None:
-        """Counts calls. `done` includes `failed`, and `error` is the first exception."""
-        self._state = (done, failed, total, waiting, jobs, error)
+    def update(
+        self, done: int, failed: int, total: int, waiting: str = "", *, jobs: str = "", error: str = "", cancelled: int = 0
+    ) -> None:
+        """Counts calls. `done` includes `failed` and `cancelled`, and `error` is the first exception."""
+        self._state = (done, failed, total, waiting, jobs, error, cancelled)
 
     def clear(self) -> None:
         """Makes room for a message in a terminal. The line returns below it."""
@@ -88,10 +90,11 @@ class Progress:
                 print(f"\r{text[: width - 1]}\x1b[K", end=end, file=self._terminal, flush=True)
 
 
-def _describe(done: int, failed: int, total: int, waiting: str, jobs: str, error: str) -> str:
+def _describe(done: int, failed: int, total: int, waiting: str, jobs: str, error: str, cancelled: int) -> str:
     text = f"{jobs}: " if jobs else ""
     text += f"{done:,}/{total:,} calls done"
     text += f", {failed:,} failed" if failed else ""
     text += f" ({error})" if error else ""
+    text += f", {cancelled:,} cancelled" if cancelled else ""
     text += f"; {waiting}" if waiting and done < total else ""
     return "".join(character if character.isprintable() else " " for character in text)

@@ -1,6 +1,8 @@
 """`resume=True`: a second submission under a name continues the first."""
 
+import contextlib
 import dataclasses
+import hashlib
 import json
 import tempfile
 from pathlib import Path
@@ -15,22 +17,38 @@ from ._uploads import Uploads
 from ._watch import Event
 
 VERSION_FILE = f"{_payload.STEM}.version"
-# The flags of `job run` that `job retry` has too.
-CHANGEABLE = {
-    *("--upload", "--exclude", "--follow-links", "--image", "--env", "--queue"),
-    *("--cpu", "--memory", "--max-memory", "--gpus", "--timeout", "--task-timeout", "--stall-timeout"),
-}
+# The flags of `job run` that `job retry` has too. The first change no result.
+RESOURCES = {"--cpu", "--memory", "--max-memory", "--gpus", "--timeout", "--task-timeout", "--stall-timeout", "--queue"}
+CHANGEABLE = {*RESOURCES, "--upload", "--exclude", "--follow-links", "--image", "--env"}
+# These change no result either, but a retry keeps them.
+SCHEDULING = {"--parallel", "--retries", "--requeue", "--priority-class", "--label"}
 
 
 @dataclasses.dataclass(frozen=True)
 class Version:
-    """What a named Job was submitted with. It is stored with the Job's code."""
+    """What a named Job runs with, as digests. It is stored with the Job's code."""
 
-    # The digest of the function and the initializer, and of each uploaded module that the client had imported.
+    # Of the function and the initializer.
     function: str
-    modules: dict[str, str]
-    # The flags that a retry cannot change.
-    fixed: list[str]
+    # The uploaded modules that the client had imported, and the requirements files.
+    files: dict[str, str]
+    # By flag, and for `--env` by variable.
+    settings: dict[str, str]
+    # What has changed between the Job's attempts, whose results it has kept.
+    mixed: list[str] = dataclasses.field(default_factory=list)
+
+    @staticmethod
+    def of(function: str, modules: dict[str, str], flags: Flags, cwd: Path) -> "Version":
+        files = {f"the module {name}": value for name, value in modules.items()}
+        for path in flags.values("--requirements"):
+            with contextlib.suppress(OSError):
+                files[path] = hashlib.sha256((cwd / path).read_bytes()).hexdigest()
+        settings: dict[str, str] = {}
+        for word in words_of(flags):
+            flag, _, value = word.partition("=")
+            key = f"{flag} {value.partition('=')[0]}" if flag == "--env" else flag
+            settings[key] = hashlib.sha256(f"{settings.get(key)} {value}".encode(errors="replace")).hexdigest()
+        return Version(function, files, settings)
 
     def write(self, directory: Path) -> None:
         (directory / VERSION_FILE).write_text(json.dumps(dataclasses.asdict(self)))
@@ -42,24 +60,33 @@ class Version:
             stored = json.loads((directory / VERSION_FILE).read_text())
         except FileNotFoundError:
             return None
-        return Version(stored["function"], stored["modules"], stored["fixed"])
+        return Version(stored["function"], stored["files"], stored["settings"], stored["mixed"])
 
-    def changed_code(self, old: "Version") -> list[str]:
+    def changes_since(self, old: "Version") -> list[str]:
+        """What can change a result."""
         changed = [] if self.function == old.function else ["the function"]
-        both = sorted(self.modules.keys() & old.modules.keys())
-        return changed + [f"the module {name}" for name in both if self.modules[name] != old.modules[name]]
+        changed += sorted(name for name in self.files.keys() & old.files.keys() if self.files[name] != old.files[name])
+        return changed + [key for key in self.other_settings(old) if key not in RESOURCES | SCHEDULING]
+
+    def other_settings(self, other: "Version") -> list[str]:
+        return sorted({key for key, _ in self.settings.items() ^ other.settings.items()})
+
+    def as_retry_of(self, old: "Version") -> "Version":
+        """A retry can replace some settings, but remove none."""
+        replaced = {key: value for key, value in self.settings.items() if key.partition(" ")[0] in CHANGEABLE}
+        retry = dataclasses.replace(self, settings=old.settings | replaced)
+        return dataclasses.replace(retry, mixed=list(dict.fromkeys([*old.mixed, *retry.changes_since(old)])))
 
 
-def split_flags(flags: Flags) -> tuple[list[str], list[str]]:
-    """Those that a retry can change, and the others. Each becomes one word."""
+def words_of(flags: Flags) -> list[str]:
+    """Each flag with its value as one word."""
     words: list[str] = []
     for word in flags.run:
         if words and not word.startswith("-") and "=" not in words[-1]:
             words[-1] += f"={word}"
         else:
-            words.append(word)
-    changeable = [word for word in words if word.partition("=")[0] in CHANGEABLE]
-    return changeable, [word for word in words if word not in changeable]
+            words.append("--env" if word == "-e" else word)
+    return words
 
 
 def has_unfinished_tasks(job: Event) -> bool:
@@ -97,9 +124,10 @@ def describe_attachment(cli: Cli, name: str, job: Event, uploads: Uploads, versi
         old = Version.read(uploads.code().directory)
     except ClusterError:
         old = None
-    if old and not version.changed_code(old):
-        return f"Job {job['name']} {state}"
-    difference = f"{' and '.join(version.changed_code(old))} changed since" if old else "its code may differ from yours"
+    if old and not version.changes_since(old):
+        older = f"; some may be from before {' and '.join(old.mixed)} changed" if old.mixed else ""
+        return f"Job {job['name']} {state}{older}"
+    difference = f"{' and '.join(version.changes_since(old))} changed since" if old else "its code may differ from yours"
     remedy = "choose another name=" if job["end"] else f"run `{cli.command('cancel', name)}` and then resume again"
     return f"warning: Job {job['name']} {state}, but {difference}; to run the new code, {remedy}"
 
@@ -114,8 +142,9 @@ def retry(
             f"run `{cli.command('retry', name)}`, or choose another name="
         )
     old = Version.read(code.directory) or version
-    dataclasses.replace(version, fixed=old.fixed).write(payload.code)
-    changes, _ = split_flags(flags)
+    new = version.as_retry_of(old)
+    new.write(payload.code)
+    changes = [word for word in words_of(flags) if word.partition("=")[0] in CHANGEABLE]
     ran = cli.run("retry", name, *changes, payload.code_flag, f"--upload={uploads.calls().digest}", *_job.keep_payload(flags))
     if ran.returncode == USAGE:
         raise _job.usage_error(ran.stderr)
@@ -123,10 +152,10 @@ def retry(
     latest = _job.find(cli, name)
     if latest["uid"] == job["uid"]:
         raise ClusterError(ran.stderr)
-    changed = " and ".join(version.changed_code(old))
+    changed = " and ".join(new.changes_since(old))
     kept = f"; {changed} changed, and the results of the old code stay" if changed else ""
     notify(f"Job {latest['name']} runs the calls of {job['name']} that have no result{kept}")
     warnings = [line for line in _job.warnings_in(ran.stderr) if "the same as those" not in line]
-    if ignored := sorted({word.partition("=")[0] for word in set(old.fixed) ^ set(version.fixed)}):
-        warnings.append(f"raftsman: warning: a resumed Job keeps its {', '.join(ignored)}; to change that, choose another name=")
+    if ignored := new.other_settings(version):
+        warnings.append(f"raftsman: warning: a resumed Job keeps its {', '.join(ignored)}; to change or remove that, choose another name=")
     return _job.from_event(latest), warnings

@@ -1,5 +1,6 @@
 """Counts the calls that share a progress line, and shows their first exception."""
 
+import textwrap
 import threading
 import traceback
 
@@ -18,7 +19,7 @@ class Tally:
         self.cell = current_cell()
         self._progress = Progress() if shows_progress else None
         self._lock = threading.RLock()
-        self._done = self._failed = self._total = 0
+        self._done = self._failed = self._cancelled = self._total = 0
         # Why each unfinished Job waits.
         self._jobs: dict[str, str] = {}
         self._label = self._waiting = self._error = ""
@@ -54,10 +55,11 @@ class Tally:
             self._waiting = next(filter(None, self._jobs.values()), "")
             self._update()
 
-    def end(self, calls: int, failed: int) -> None:
+    def end(self, calls: int, *, failed: int, cancelled: int) -> None:
         with self._lock:
             self._done += calls
             self._failed += failed
+            self._cancelled += cancelled
             self._update()
             if self._done == self._total:
                 self._has_ended = True
@@ -70,7 +72,7 @@ class Tally:
                 return
             self._has_shown_failure = True
             text = "".join(traceback.format_exception_only(error)).strip()
-            self._error = text.partition("\n")[0][:SHORT_CHARACTERS]
+            self._error = textwrap.shorten(text.partition("\n")[0][:LONG_CHARACTERS], SHORT_CHARACTERS)
             self._update()
             self.notify(f"{place} has failed: {text[:LONG_CHARACTERS]}" + (f"\nraftsman: {advice}" if advice else ""))
 
@@ -85,4 +87,6 @@ class Tally:
 
     def _update(self) -> None:
         if self._progress:
-            self._progress.update(self._done, self._failed, self._total, self._waiting, self._label, self._error)
+            self._progress.update(
+                self._done, self._failed, self._total, self._waiting, jobs=self._label, error=self._error, cancelled=self._cancelled
+            )

@@ -23,7 +23,9 @@ WAIT_LOG_SECONDS = 5.0
 class Tracker:
     def __init__(self, cli: Cli, shows_progress: bool) -> None:
         self._cli, self._shows_progress = cli, shows_progress
-        self._changed = threading.Condition()
+        # Ctrl-C can interrupt a Condition's `__enter__` after it has taken the lock, but not the lock's own.
+        self._lock = threading.RLock()
+        self._changed = threading.Condition(self._lock)
         self._batches: weakref.WeakSet[Batch] = weakref.WeakSet()
         self._unfinished: set[Batch] = set()
         # Why Jobs wait, by name.
@@ -41,20 +43,20 @@ class Tracker:
 
     @contextlib.contextmanager
     def submission(self) -> Iterator[None]:
-        with self._changed:
+        with self._lock:
             if self._is_closed:
                 raise RuntimeError("cannot schedule new futures after shutdown")
             self._submissions += 1
         try:
             yield
         finally:
-            with self._changed:
+            with self._lock:
                 self._submissions -= 1
                 self._changed.notify_all()
             self._stop_if_idle()
 
     def watch(self) -> Watch:
-        with self._changed:
+        with self._lock:
             if not self._watch:
                 atexit.register(self.name_unfinished)
             if not self._watch or self._watch.lost:
@@ -63,7 +65,7 @@ class Tracker:
 
     def count(self, calls: int) -> Tally:
         """Each cell of a notebook has a progress line of its own."""
-        with self._changed:
+        with self._lock:
             if not (self._tally and self._tally.cell == current_cell() and self._tally.add(calls)):
                 self._tally = Tally(self._shows_progress)
                 self._tally.add(calls)
@@ -74,7 +76,7 @@ class Tracker:
         tally = self.count(job.shape.calls)
         tally.describe(job.name, "")
         batch = Batch(self._cli, job, tally, self)
-        with self._changed:
+        with self._lock:
             self._batches.add(batch)
             self._unfinished.add(batch)
             if not tally.is_visible and tally is not self._announced:
@@ -87,21 +89,26 @@ class Tracker:
 
     def close(self) -> list[Batch]:
         """Rejects new submissions, and waits for those of other threads."""
-        with self._changed:
+        with self._lock:
             self._is_closed = True
             self._changed.wait_for(lambda: not self._submissions)
             return list(self._batches)
 
     def unfinished_jobs(self) -> list[str]:
-        with self._changed:
+        with self._lock:
             return sorted({batch.job.name for batch in self._unfinished if batch.pending})
 
-    def name_unfinished(self) -> None:
-        names = self.unfinished_jobs()
-        with self._changed:
+    def end_progress(self) -> None:
+        """Later calls are counted on a new line."""
+        with self._lock:
             if self._tally:
                 self._tally.hide()
             self._tally = None
+
+    def name_unfinished(self) -> None:
+        names = self.unfinished_jobs()
+        self.end_progress()
+        with self._lock:
             is_new = bool(names) and names != self._named
             self._named = names
         if is_new:
@@ -109,14 +116,14 @@ class Tracker:
             notify(f"Jobs are left running. Get results with {self._cli.attach_code(names[0])}, or stop them with `{cancel}`")
 
     def report(self, batch: Batch) -> None:
-        with self._changed:
+        with self._lock:
             if not batch.pending:
                 self._unfinished.discard(batch)
             self.report_wait(batch.job.name, batch.waiting if batch.pending else "")
         self._stop_if_idle()
 
     def report_wait(self, job: str, reason: str) -> None:
-        with self._changed:
+        with self._lock:
             if reason:
                 self._waiting[job] = reason
             else:
@@ -139,7 +146,7 @@ class Tracker:
                 self._wait_timer = later(lambda: self._log_wait(job))
 
     def _log_wait(self, job: str) -> None:
-        with self._changed:
+        with self._lock:
             if (reason := self._waiting.get(job)) and reason not in self._logged_waits:
                 self._logged_waits.add(reason)
                 logging.getLogger("raftsman").warning("Job %s: %s", job, reason)
@@ -147,7 +154,7 @@ class Tracker:
             self._time_wait()
 
     def _stop_if_idle(self) -> None:
-        with self._changed:
+        with self._lock:
             if self._submissions or self._unfinished or not self._watch:
                 return
             atexit.unregister(self.name_unfinished)

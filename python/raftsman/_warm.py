@@ -1,8 +1,9 @@
 """Runs calls on warm workers: their futures, from the submission to the end of this process."""
 
 import atexit
-import concurrent.futures
+import contextlib
 import copy
+import multiprocessing
 import os
 import re
 import shutil
@@ -16,6 +17,7 @@ from typing import Any, TypeVar, cast
 
 from . import _options, _payload
 from ._causes import ADVICE
+from ._cli import notify
 from ._context import Context
 from ._dispatch import Blob, Call, Failure, Worker
 from ._errors import ClusterError, TaskFailed
@@ -44,27 +46,38 @@ UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3_600, "d": 86_400}
 
 
 class WarmFuture(Future[T]):
-    """`job` and `index` are empty and -1 until a worker has got the call."""
+    """`job` and `index` are empty and -1 until a worker has got the call.
+
+    For the base class it stays pending, because a call that a worker hands back can be cancelled again.
+    """
 
     def __init__(self, workers: "WarmWorkers", tally: Tally, calls: int) -> None:
         super().__init__("", -1)
         self._workers = workers
         self._tally = tally
         self._calls = calls
+        self._lock = threading.Lock()
+        self._has_worker = False
         self._is_claimed = False
+        self._is_unwanted = False
 
     def begin(self, job: str, index: int) -> bool:
-        with self._condition:
-            if self._is_claimed:
-                return False
-            self.job = job
-            self.index = index
-            return self.running() or self.set_running_or_notify_cancel()
+        with self._lock:
+            if not self._is_claimed:
+                self.job = job
+                self.index = index
+                self._has_worker = True
+            return not self._is_claimed
+
+    def requeue(self) -> None:
+        self._has_worker = False
+        if self._is_unwanted:
+            self.cancel()
 
     def _claim(self, *, if_running: bool) -> bool:
         """Whoever claims a future first settles it."""
-        with self._condition:
-            if self._is_claimed or (self.running() and not if_running):
+        with self._lock:
+            if self._is_claimed or (self._has_worker and not if_running):
                 return False
             self._is_claimed = True
             return True
@@ -73,6 +86,20 @@ class WarmFuture(Future[T]):
         if self._claim(if_running=False):
             self._workers.finish(self, None)
         return self.cancelled()
+
+    def _is_running(self) -> bool:
+        return self._has_worker and not self.done()
+
+    def _on_interrupt(self) -> None:
+        self._workers.name_unfinished()
+
+
+def withdraw(futures: Iterable[Future[Any]]) -> None:
+    """Cancels the calls on warm workers that wait, and those that a worker will hand back."""
+    for future in futures:
+        if isinstance(future, WarmFuture):
+            future._is_unwanted = True
+            future.cancel()
 
 
 class WarmWorkers:
@@ -94,7 +121,8 @@ class WarmWorkers:
         self._settings = Settings(size, idle_timeout, flags)
         self._lock = threading.RLock()
         self._pool: Pool | None = None
-        self._error: BaseException | None = None
+        # What `submit` raises.
+        self._refusal: Exception | None = None
         self._process = os.getpid()
         self._unfinished: set[WarmFuture[Any]] = set()
         self._blobs: weakref.WeakValueDictionary[str, Blob] = weakref.WeakValueDictionary()
@@ -110,36 +138,57 @@ class WarmWorkers:
 
     def submit(self, function: Packed, arguments: Packed, calls: int | None = None) -> WarmFuture[Any]:
         """With `calls`, the arguments are a list of so many tuples, and the result is a list."""
+        if self._pool and os.getpid() != self._process:
+            raise RuntimeError("warm workers belong to the process that started them; create an executor in this one")
         self.context.report_edits("workers that already run keep the old code, so create a new executor")
         with self._lock:
+            if self._refusal:
+                raise copy.copy(self._refusal)
             pool = self._pool or self._start()
-            if self._error:
-                raise broken(self._error)
-            tally = self.context.tracker.count(calls or 1)
-            if tally is not self._tally:
-                self._tally = tally
-                for job, waiting in self._jobs.items():
-                    self._describe(job, waiting)
-            future: WarmFuture[Any] = WarmFuture(self, tally, calls or 1)
-            self._unfinished.add(future)
             # Queued calls share their equal parts.
             if function.data != self._function:
                 self._function = function.data
             contents = (*function.blobs.items(), *arguments.blobs.items())
             blobs = tuple(self._blobs.setdefault(digest, Blob(digest, content)) for digest, content in contents)
-            pool.post(Call(future, frames.CHUNK if calls else frames.CALL, self._function, arguments.data, blobs, self.retries))
-        return future
+            future: WarmFuture[Any] | None = None
+            try:
+                future = WarmFuture(self, self._count(calls or 1), calls or 1)
+                self._unfinished.add(future)
+                pool.post(Call(future, frames.CHUNK if calls else frames.CALL, self._function, arguments.data, blobs, self.retries))
+                return future
+            except BaseException:
+                # After Ctrl-C, the call may be counted but not queued.
+                self.stop([future] if future else [])
+                self.context.tracker.end_progress()
+                raise
+
+    def submit_all(self, function: Packed, calls: Iterable[tuple[Packed, int | None]]) -> list[Future[Any]]:
+        """Submits all or none, because the caller could not stop a part."""
+        futures: list[Future[Any]] = []
+        try:
+            for arguments, count in calls:
+                futures.append(self.submit(function, arguments, count))
+        except BaseException:
+            self.stop(futures)
+            raise
+        return futures
 
     def stop(self, futures: Iterable[Future[Any]]) -> None:
-        """Cancels these calls. Those that run are killed, and raise CancelledError."""
-        running = [future for future in futures if isinstance(future, WarmFuture) and not future.cancel()]
-        claimed = [future for future in running if future._claim(if_running=True)]
+        """Cancels these calls, and kills those that run."""
+        claimed = [future for future in futures if isinstance(future, WarmFuture) and future._claim(if_running=True)]
         if self._pool and claimed:
             self._pool.abandon(set(claimed))
         for future in claimed:
-            self.finish(future, (None, concurrent.futures.CancelledError()))
+            self.finish(future, None)
+
+    def reject_calls(self) -> None:
+        # A fork may have inherited the lock while it was held.
+        with self._lock if os.getpid() == self._process else contextlib.nullcontext():
+            self._refusal = RuntimeError("cannot schedule new futures after shutdown")
 
     def unfinished(self) -> list[WarmFuture[Any]]:
+        if os.getpid() != self._process:
+            return []
         with self._lock:
             return list(self._unfinished)
 
@@ -152,6 +201,13 @@ class WarmWorkers:
         if self._pool and os.getpid() == self._process:
             self._pool.wait()
 
+    def name_unfinished(self) -> None:
+        self.context.tracker.end_progress()
+        with self._lock:
+            cancel = self.context.cli.command("cancel", *self._jobs)
+            if self._unfinished and self._jobs:
+                notify(f"{len(self._unfinished):,} calls on warm workers are unfinished; `{cancel}` stops them")
+
     def abort(self) -> None:
         if futures := self.unfinished():
             self.stop(futures)
@@ -161,9 +217,10 @@ class WarmWorkers:
     def finish(self, future: WarmFuture[Any], outcome: Outcome | None) -> None:
         """For whoever has claimed the future."""
         error = outcome[1] if outcome else None
-        future._tally.end(future._calls, future._calls if outcome is None or error is not None else 0)
-        if error is not None and not isinstance(error, concurrent.futures.CancelledError):
-            future._tally.show_failure("a call", error)
+        calls = future._calls
+        future._tally.end(calls, failed=0 if error is None else calls, cancelled=calls if outcome is None else 0)
+        if error is not None:
+            future._tally.show_failure(f"a call on worker {future.index} of Job {future.job}" if future.job else "a call", error)
         # A callback may submit more, so the pool must not find itself without calls in between.
         future._settle(outcome)
         with self._lock:
@@ -189,15 +246,30 @@ class WarmWorkers:
             shutil.rmtree(payload.root, ignore_errors=True)
             atexit.unregister(self._at_exit)
             with self._lock:
-                self._error = error
-            for future in self.unfinished() if error else ():
-                if error and future._claim(if_running=True):
-                    self.finish(future, (None, broken(error)))
+                refusal = broken(error) if error else RuntimeError("cannot schedule new futures after interpreter shutdown")
+                self._refusal = self._refusal or refusal
+            for future in self.unfinished():
+                if future._claim(if_running=True):
+                    self.finish(future, (None, copy.copy(refusal)))
 
         listener = Listener(self._settle, lambda: bool(self._unfinished), self._describe, finish)
+        self._process = os.getpid()
         self._pool = Pool(self.context, self._settings, payload, listener)
         atexit.register(self._at_exit)
+        if multiprocessing.parent_process():
+            # Such a process runs no `atexit` handlers.
+            from multiprocessing.util import Finalize
+
+            Finalize(None, self._at_exit, exitpriority=100)
         return self._pool
+
+    def _count(self, calls: int) -> Tally:
+        tally = self.context.tracker.count(calls)
+        if tally is not self._tally:
+            self._tally = tally
+            for job, waiting in self._jobs.items():
+                self._describe(job, waiting)
+        return tally
 
     def _at_exit(self) -> None:
         """Like the standard pools, it waits for the calls, except after Ctrl-C."""
@@ -269,9 +341,7 @@ def exception_for(failure: Failure, place: str, future: Future[Any]) -> BaseExce
 
 
 def broken(cause: BaseException) -> ClusterError:
-    error = ClusterError(f"the warm workers have failed in this process: {cause!r}; create a new executor")
-    error.__cause__ = cause
-    return error
+    return ClusterError(f"the warm workers have failed in this process: {cause!r}; create a new executor")
 
 
 def seconds(duration: float | str) -> float:

@@ -19,6 +19,9 @@ class Ticket:
     def begin(self, job, index):
         return not self.is_cancelled
 
+    def requeue(self):
+        pass
+
 
 class Node:
     """A worker as the protocol defines it. Bytes in transit are lost with the session."""

@@ -1,5 +1,6 @@
 """The process of a warm worker that runs the calls, one at a time, and the supervisor's handle on it."""
 
+import contextlib
 import io
 import os
 import signal
@@ -24,6 +25,9 @@ class Child:
         self.shared = flags.create()
         mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
         self.pid = os.fork()
+        # A call that is killed takes its subprocesses along. Either process may come first.
+        with contextlib.suppress(OSError):
+            os.setpgid(self.pid, self.pid)
         if not self.pid:
             detach()
             os.close(to_child)
@@ -60,6 +64,9 @@ class Child:
                 return received
 
     def close(self) -> None:
+        """Follows its exit."""
+        with contextlib.suppress(OSError):
+            os.killpg(self.pid, signal.SIGKILL)
         os.close(self.output)
         os.close(self.outbox.descriptor)
 

@@ -55,7 +55,7 @@ def test_a_long_job_is_named_and_so_is_an_interrupted_one(cluster, pool, capsys,
     monkeypatch.setattr(_tracker, "WAIT_LOG_SECONDS", 0.1)
     future = pool.submit(time.sleep, 3600)
     cluster.until(lambda: f"attach('{future.job}')" in capsys.readouterr().err)
-    monkeypatch.setattr("concurrent.futures.Future.result", interrupt)
+    monkeypatch.setattr("concurrent.futures.Future.exception", interrupt)
     pytest.raises(KeyboardInterrupt, future.result)
     assert f"job cancel --kubeconfig={os.environ['KUBECONFIG']}" in capsys.readouterr().err
 
@@ -71,15 +71,17 @@ def test_running_the_cell_again_is_the_repair(cluster, count, tmp_path, capsys):
         return [type(future.exception()).__name__ if future.exception() else future.result() for future in futures]
 
     (tmp_path / "data").write_text("old")
-    assert cell(1) == ["ZeroDivisionError", 2, "TaskFailed"]
+    assert cell(1, task_timeout=600) == ["ZeroDivisionError", 2, "TaskFailed"]
     with pytest.raises(ValueError, match="other arguments.*attach"):
         cell(0, (1, 2, 3.0))
     assert cell(0) == [1, 2, "TaskFailed"]
-    assert "the function changed, and the results of the old code stay" in capsys.readouterr().err
+    notices = capsys.readouterr().err
+    assert "the function changed, and the results of the old code stay" in notices and "keeps its --task-timeout" in notices
     (tmp_path / "data").write_text("new")
     assert cell(0, memory="256Mi", workdir="/tmp") == [1, 2, 3]
-    assert "keeps its --workdir" in capsys.readouterr().err
-    assert cell(0) == [1, 2, 3] and "warning" not in capsys.readouterr().err
+    assert "keeps its --task-timeout, --workdir" in capsys.readouterr().err
+    assert cell(0) == [1, 2, 3] and "results; some may be from before the function changed" in capsys.readouterr().err
+    assert cell(0, env={**cluster.options["env"], "RATE": "2"}) == [1, 2, 3] and "but --env RATE changed" in capsys.readouterr().err
     assert cell(5) == [1, 2, 3] and "is complete, so these are its stored results, but the function" in capsys.readouterr().err
     assert [len((tmp_path / f"count-{value}").read_text()) for value in (1, 2, 3)] == [2, 1, 3]
 

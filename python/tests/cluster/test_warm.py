@@ -14,7 +14,7 @@ from pathlib import Path
 import joblib
 import pytest
 import raftsman
-from raftsman import ClusterError, TaskFailed
+from raftsman import ClusterError, TaskFailed, _pool
 
 
 @pytest.fixture
@@ -64,6 +64,54 @@ def test_a_long_call_holds_up_no_short_one(cluster, gate, tmp_path):
     assert [future.result() for future in futures[201:]] == list(range(201, 400))
     (tmp_path / "go").touch()
     assert futures[200].result() == 200
+
+
+def test_calls_that_a_worker_hands_back_can_be_cancelled(cluster, gate, tmp_path):
+    def call(key):
+        return gate(key) if key >= 300 else key
+
+    pool = cluster.executor(max_workers=1)
+    futures = pool.submit_many(call, range(600))
+    futures[299].result()
+    pool.shutdown(wait=False, cancel_futures=True)
+    assert not wait(futures[301:]).not_done and all(future.cancelled() for future in futures[301:])
+    (tmp_path / "go").touch()
+
+
+def test_an_interrupted_submission_leaves_no_call_behind(cluster, gate, monkeypatch):
+    def post(self, item, original=_pool.Pool.post, turns=iter([0, 0, 1])):
+        if isinstance(item, _pool.Call) and next(turns, 0):
+            raise KeyboardInterrupt
+        original(self, item)
+
+    monkeypatch.setattr(_pool.Pool, "post", post)
+    with cluster.executor(max_workers=1) as pool:
+        pytest.raises(KeyboardInterrupt, pool.map, gate, "abcd")
+        assert pool.submit(abs, -1).result() == 1
+    pytest.raises(RuntimeError, pool.submit, int)
+
+
+def test_a_stopped_call_takes_its_subprocesses_along(cluster, tmp_path):
+    def others():
+        return [path.read_text() for path in Path("/proc").glob("[0-9]*/comm")]
+
+    pool = cluster.executor(max_workers=1)
+    futures = pool.submit_many(os.system, [f"sleep 3600 & touch {tmp_path}/started; wait"])
+    cluster.until((tmp_path / "started").exists)
+    futures.cancel()
+    cluster.until(lambda: {"sh\n", "sleep\n"}.isdisjoint(pool.submit(others).result()))
+
+
+def test_workers_that_fail_one_after_the_other_are_not_replaced(cluster, monkeypatch, tmp_path):
+    def fail():
+        time.sleep(3 * int(os.environ["JOB_COMPLETION_INDEX"]))
+        os._exit(7)
+
+    monkeypatch.setattr(_pool, "PAUSE_FIRST_SECONDS", 0.01)
+    pool = cluster.executor(max_workers=2, initializer=fail, label={"test": tmp_path.name})
+    with pytest.raises(TaskFailed, match="(?s)could not start.*initializer's process exited with code 7"):
+        pool.submit(int).result()
+    assert len(cluster.run("job", "list", "-l", f"test={tmp_path.name}", "-o", "name").split()) == 1
 
 
 def test_each_call_has_its_own_cause_and_the_worker_goes_on(cluster, count):
@@ -167,8 +215,6 @@ def test_an_ordinary_exit_waits_for_the_calls(cluster):
 def test_workers_that_cannot_start_fail_the_calls_with_the_cause(cluster):
     with pytest.raises(ValueError, match="--memory"):
         cluster.executor(max_workers=1, memory="much").submit(int).result()
-    with pytest.raises(TaskFailed, match="(?s)could not start.*initializer's process exited with code 7"):
-        cluster.executor(max_workers=2, initializer=os._exit, initargs=[7]).submit(int).result()
     with pytest.raises(ZeroDivisionError):
         cluster.executor(max_workers=1, initializer=lambda: 1 / 0).submit(int).result()
     with pytest.raises(ValueError, match="collect="):
@@ -203,7 +249,11 @@ def test_joblib(cluster, gate, tmp_path):
             joblib.Parallel()(joblib.delayed(fail_while_the_other_runs)(key) for key in ("held", "bad"))
         with pytest.raises(Exception, match="cannot pickle"):
             joblib.Parallel(batch_size=1)(joblib.delayed(str)(it) for it in [*range(20), threading.Lock()])
-        results = joblib.Parallel(n_jobs=-1)(joblib.delayed(lambda it: (it, os.getcwd()))(it) for it in range(200))
+        closed = joblib.Parallel(return_as="generator")(joblib.delayed(gate)(key) for key in "c")
+        kept = joblib.Parallel(return_as="generator")(joblib.delayed(lambda it: (it, os.getcwd()))(it) for it in range(200))
+        with pytest.warns(UserWarning, match="cancelled"):
+            closed.close()
+        results = list(kept)
     assert results == [(number, "/work") for number in range(200)]
     # This would wait for the held call, had the error not stopped it.
     pool.shutdown()
