@@ -105,7 +105,10 @@ def stable_repr(value: object, depth: int = 8) -> str:
         return stable_repr(list(value.items()), depth)
     if depth and type(value).__repr__ is object.__repr__ and hasattr(value, "__dict__"):
         return type(value).__qualname__ + stable_repr(vars(value), depth // 2)
-    return ADDRESS.sub("", repr(value))
+    try:
+        return ADDRESS.sub("", repr(value))
+    except Exception:
+        return type(value).__qualname__
 
 
 def members_of(cls: type) -> dict[str, Any]:

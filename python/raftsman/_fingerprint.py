@@ -101,4 +101,4 @@ def array_content(numpy: Any, array: Any) -> object:
     if array.dtype.kind == "f" and (is_nan := numpy.isnan(array)).any():
         # A NaN has a sign and a payload.
         array = numpy.where(is_nan, array.dtype.type("nan"), array)
-    return array.tobytes()
+    return hashlib.sha256(numpy.ascontiguousarray(array).reshape(-1).view("u1")).hexdigest() if array.nbytes else ""

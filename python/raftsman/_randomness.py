@@ -28,7 +28,7 @@ DRAWING = frozenset(
 
 @dataclass
 class TopLevel:
-    """What the statements do that a spawned worker would run."""
+    """What the statements outside functions do."""
 
     # For each assigned name, the unseeded constructors that were called for it. None stands for any other value.
     constructors: dict[str, set[str | None]] = field(default_factory=dict)

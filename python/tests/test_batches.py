@@ -81,12 +81,18 @@ def test_an_initializer_that_raises_fails_each_call(notebook, run, task):
 
 
 def test_a_resumed_task_prefers_the_new_code_to_that_in_the_arguments(notebook, run, task):
-    cell = "class Step:\n    def run(self): return 1 / 0\ndef call(step): return isinstance(step, Step) and step.run()"
+    cell = """
+        class Step:
+            removed = 1
+            def run(self): return 1 / 0
+        def call(step): return step.run(), isinstance(step, Step), hasattr(step, "removed")
+    """
     main = notebook.run(cell)
     assert isinstance(run(main.call, [main.Step()])[0], ZeroDivisionError)
     notebook.restart()
-    _payload.write_code(task.code, notebook.run(cell.replace("1 / 0", "7")).call, None, (), [])
-    assert task.attempt() == [7]
+    main = notebook.run(cell.replace("1 / 0", "7").replace("removed = 1", "added = 1"))
+    _payload.write_code(task.code, main.call, None, (), [])
+    assert task.attempt() == [(7, True, False)]
 
 
 RESULTS = """

@@ -6,6 +6,8 @@ directory to its upload makes them valid without changing any value.
 
 import os
 
+MOUNTS = "/proc/self/mounts"
+
 
 def adopt(client_directory: str, client_script: str | None, import_path: list[str]) -> str | None:
     """Creates the links that it can, and returns the script's `__file__`."""
@@ -30,14 +32,19 @@ def with_parents(client: str, node: str) -> list[tuple[str, str]]:
     return [(client, node), *with_parents(client_parent, node_parent)]
 
 
+def is_temporary(path: str) -> bool:
+    """Whether a file here ends with the container. In a volume it would stay, and in the host's root of `--image-root`."""
+    with open(MOUNTS, errors="replace") as file:
+        kinds = {fields[1]: fields[2] for fields in map(str.split, file)}
+    path = os.path.realpath(path)
+    while path not in kinds and path != "/":
+        path = os.path.dirname(path)
+    return kinds.get(path) == "tmpfs" or (path == "/" and kinds.get(path) == "overlay")
+
+
 def link(client: str, node: str) -> None:
-    """Replaces nothing, and leaves nothing in a volume."""
-    if os.path.lexists(client) or all(name.startswith(".") for name in os.listdir(node)):
-        return
-    ancestor = os.path.dirname(client)
-    while not os.path.exists(ancestor):
-        ancestor = os.path.dirname(ancestor)
-    if os.stat(ancestor).st_dev != os.stat("/").st_dev:
+    """Replaces nothing, and links only to a directory that has uploads."""
+    if os.path.lexists(client) or all(name.startswith(".") for name in os.listdir(node)) or not is_temporary(client):
         return
     try:
         os.makedirs(os.path.dirname(client), exist_ok=True)

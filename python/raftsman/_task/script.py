@@ -154,6 +154,9 @@ class Script:
     def is_due(self, name: Name, definition: Definition, replace: bool) -> bool:
         if name in self.loaded:
             return replace and name[1] != SKELETON and self.loaded[name][0] != definition[0]
+        if not replace and (name[0], METHODS) in self.loaded:
+            # The version of the class that stays does not have this attribute.
+            return False
         if name in self.pinned:
             # The initializer has assigned this global, which in a process pool happens after the script has.
             self.loaded[name] = definition

@@ -1,13 +1,16 @@
 """Each script in `differential` prints the same with an Executor as with a spawned ProcessPoolExecutor.
 
-The cluster's image is this host's root, so the client gets a mount namespace, with its files in a tmpfs.
+The cluster's image is this host's root, so the client's files are in /dev/shm, of which each Pod has its own.
 """
 
+import concurrent.futures
 import functools
 import json
 import os
+import shutil
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 import pytest
@@ -15,8 +18,6 @@ import pytest
 SOURCES = Path(__file__).parents[1] / "differential"
 SCRIPTS = sorted(path.name for path in SOURCES.glob("*.py") if path.name != "pools.py")
 MODES = {"jobs": {}, "workers": {"max_workers": 2}}
-# The arguments are a directory to cover, the sources, and a command.
-IN_PRIVATE_COPY = 'mount -t tmpfs tmpfs "$1" && cp -r "$2" "$1/project" && cd "$1/project" && shift 2 && exec "$@"'
 SEES_ONLY_UPLOADS = """
 import os, pools
 open("secret", "w").close()
@@ -26,7 +27,7 @@ with pools.make_pool() as pool:
 """
 
 
-def output_of(command, pool, directory=None):
+def output_of(command, pool, directory):
     environment = {**os.environ, "TEST_POOL": json.dumps(pool), "PYTHONWARNINGS": "error::RuntimeWarning"}
     ran = subprocess.run(command, env=environment, cwd=directory, capture_output=True, text=True)
     assert ran.returncode == 0 and ran.stdout, ran.stderr
@@ -46,8 +47,9 @@ def run_client(request, cluster):
     del options["volume"]
 
     def run_client(*arguments, **more_options):
-        private = ["unshare", "--map-root-user", "--mount", "sh", "-c", IN_PRIVATE_COPY, "sh", cluster.directory, SOURCES]
-        return output_of([*private, sys.executable, "-B", *arguments], options | more_options)
+        with tempfile.TemporaryDirectory(dir="/dev/shm") as directory:
+            project = shutil.copytree(SOURCES, f"{directory}/project")
+            return output_of([sys.executable, *arguments], options | more_options, project)
 
     return run_client
 
@@ -56,11 +58,17 @@ def test_tasks_see_only_the_files_that_were_uploaded(run_client):
     assert run_client("-c", SEES_ONLY_UPLOADS, exclude="secret") == "[False, True]\n"
 
 
-@pytest.mark.parametrize("script", SCRIPTS)
-def test_as_a_script(run_client, script):
-    assert run_client(script) == expected(script)
+@pytest.mark.parametrize("runner", [(), ("pools.py",)], ids=["script", "notebook"])
+def test_scripts_print_what_they_do_with_a_process_pool(run_client, runner):
+    def difference(script):
+        try:
+            printed = run_client(*runner, script)
+        except AssertionError as failure:
+            printed = str(failure)
+        return printed != expected(script) and f"{script} printed\n{printed}\ninstead of\n{expected(script)}"
 
-
-@pytest.mark.parametrize("script", SCRIPTS)
-def test_as_a_notebook(run_client, script):
-    assert run_client("pools.py", script) == expected(script)
+    assert len(SCRIPTS) >= 20
+    # A client spends most of its time waiting for the cluster.
+    with concurrent.futures.ThreadPoolExecutor(4) as threads:
+        differences = list(filter(None, threads.map(difference, SCRIPTS)))
+    assert not differences, "\n".join(differences)
