@@ -77,6 +77,14 @@ def main_namespace() -> Namespace:
     return vars(sys.modules["__main__"])
 
 
+def script_sources() -> list[str]:
+    """The script, or each cell. A notebook's cells are in linecache, without a modification time."""
+    if script := main_namespace().get("__file__"):
+        return ["".join(linecache.getlines(script))]
+    entries: list[Any] = list(linecache.cache.values())
+    return ["".join(entry[2]) for entry in entries if len(entry) == 4 and entry[1] is None]
+
+
 def lookup(namespace: Namespace, qualname: str) -> object:
     first, *attributes = qualname.split(".")
     found = namespace.get(first)

@@ -36,10 +36,11 @@ class Jobs:
                 return Futures()
             # It connects while the Job is being created.
             context.tracker.watch()
+            # A resume compares the modules with those of the earlier Job.
+            context.report_differences(None if resume else "later Jobs run the new code, even if this process has not reloaded it")
             if name:
                 job, warnings = self._submit_named(payload, shape, name, digest, resume)
             else:
-                context.report_edits("later Jobs run the new code, even if this process has not reloaded it")
                 naming = [f"--name={_job.generate_name(function)}", "--generated-name"]
                 job, warnings = _job.create(context.cli, self._flags, payload, shape, naming)
             context.warn(warnings)

@@ -6,14 +6,13 @@ evidence of whether a generator was seeded.
 
 import ast
 import functools
-import linecache
 import sys
 import warnings
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-from ._code import Code, main_namespace
+from ._code import Code, main_namespace, script_sources
 
 # The module and the name of each class of generator.
 GENERATORS = (("random", "Random"), ("numpy.random", "Generator"), ("numpy.random", "RandomState"), ("torch", "Generator"))
@@ -88,11 +87,7 @@ def check_seeding(codes: frozenset[Code]) -> None:
 
 
 def top_level() -> list[TopLevel]:
-    """One for the script, or one for each cell. A notebook's cells are in linecache, without a modification time."""
-    if script := main_namespace().get("__file__"):
-        return [analyze("".join(linecache.getlines(script)))]
-    entries: list[Any] = list(linecache.cache.values())
-    return [analyze("".join(entry[2])) for entry in entries if len(entry) == 4 and entry[1] is None]
+    return [analyze(source) for source in script_sources()]
 
 
 @functools.lru_cache(maxsize=4096)

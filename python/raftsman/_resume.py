@@ -111,7 +111,7 @@ def resume(cli: Cli, flags: Flags, name: str, payload: Payload, version: Version
 def check_arguments(cli: Cli, name: str, job: Event, uploads: Uploads, payload: Payload) -> None:
     if job["labels"].get(_job.ARGUMENTS) == _payload.calls_digest(payload.calls)[: _job.DIGEST_CHARACTERS]:
         return
-    if not _payload.same_calls(uploads.calls().directory, payload.calls):
+    if not _payload.same_calls(uploads.calls().directory, payload.calls, payload.code):
         raise ValueError(
             f"Job {name} has other arguments, so it cannot be resumed with these; choose another name=, "
             f"or get its results and arguments from {cli.attach_code(name)}"

@@ -11,14 +11,11 @@ from types import ModuleType
 
 from ._import_path import place
 
-CHECK_SECONDS = 1.0
-
 
 class Sources:
     def __init__(self, uploads: Iterable[str], cwd: Path) -> None:
         self._roots = tuple(f"{place(upload, cwd)[0]}/" for upload in uploads)
         self._since = time.time()
-        self._checked_at = -CHECK_SECONDS
         self._reported: set[str] = set()
 
     def digests(self) -> dict[str, str]:
@@ -30,10 +27,7 @@ class Sources:
         return found
 
     def newly_edited(self) -> list[str]:
-        """The files that have changed since this was created, each once. It looks at most once a second."""
-        if not self._roots or time.monotonic() - self._checked_at < CHECK_SECONDS:
-            return []
-        self._checked_at = time.monotonic()
+        """The files that have changed since this was created, each once."""
         edited = []
         for path in set(self._files().values()) - self._reported:
             with contextlib.suppress(OSError):
@@ -44,7 +38,7 @@ class Sources:
 
     def _files(self) -> dict[str, str]:
         found = {}
-        for name, module in sys.modules.copy().items():
+        for name, module in sys.modules.copy().items() if self._roots else ():
             # Reading an attribute of a lazy module would load it.
             path = vars(module).get("__file__") if type(module) is ModuleType else None
             is_script = module is sys.modules.get("__main__")

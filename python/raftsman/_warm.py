@@ -140,7 +140,7 @@ class WarmWorkers:
         """With `calls`, the arguments are a list of so many tuples, and the result is a list."""
         if self._pool and os.getpid() != self._process:
             raise RuntimeError("warm workers belong to the process that started them; create an executor in this one")
-        self.context.report_edits("workers that already run keep the old code, so create a new executor")
+        self.context.report_differences("workers that already run keep the old code, so create a new executor")
         with self._lock:
             if self._refusal:
                 raise copy.copy(self._refusal)

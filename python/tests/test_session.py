@@ -197,3 +197,16 @@ def test_each_change_to_a_simple_function_arrives(notebook, start, change):
     assert pack(main.run, "it") is pack(main.run, "it")
     notebook.run(change)
     assert worker.call(main.run) == main.run() != before
+
+
+def test_a_warning_filter_may_name_a_module_that_the_node_lacks(notebook, start, monkeypatch):
+    module = type(sys)("only_here")
+    module.LocalWarning = type("LocalWarning", (Warning,), {"__module__": "only_here"})
+    module.Model = type("Model", (), {"__module__": "only_here"})
+    monkeypatch.setitem(sys.modules, "only_here", module)
+    filters, model = (pack(value, "it").data for value in ([("ignore", module.LocalWarning)], module.Model))
+    monkeypatch.delitem(sys.modules, "only_here")
+    session = start().session
+    assert issubclass(session.load(filters)[0][1], Warning)
+    with pytest.raises(ModuleNotFoundError, match="only_here.*on the node"):
+        session.load(model)

@@ -51,7 +51,13 @@ class Unpickler(_pickle.Unpickler):
     def find_class(self, module: str, name: str) -> "Any":
         package, _, basename = module.rpartition(".")
         if package not in PACKAGES:
-            return super().find_class(module, name)
+            try:
+                return super().find_class(module, name)
+            except ModuleNotFoundError:
+                # scikit-learn sends the caller's warning filters, whose categories may be from any of its packages.
+                if name.endswith("Warning"):
+                    return type(name, (Warning,), {"__module__": module})
+                raise
         # A method of Script stands for that method of the script that is loading.
         return getattr(self.script if basename == "script" else rebuild, name.rpartition(".")[2])
 
