@@ -11,6 +11,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from . import _classes, _code, _randomness
+from ._bindings import bindings
 from ._code import Namespace
 from ._pickler import CachedFunction, Call, Needs, Pickler, SubstitutingPickler
 from ._task import rebuild
@@ -124,7 +125,9 @@ class Definitions:
         name = (GLOBAL, attribute)
         value = namespace[attribute]
         if name not in self.entries:
-            self._add(name, value, source_of_global(attribute, value))
+            entry = self._add(name, value, source_of_global(attribute, value))
+            if entry.mutable and not isinstance(value, CODE_TYPES):
+                entry.version += b"%d" % bindings.generation(attribute, value)
             self._namespaces[attribute] = namespace
         elif self._namespaces[attribute] is not namespace and self.entries[name].value is not value:
             raise DefinitionError(describe(name)) from ValueError("two scripts have different values for it")

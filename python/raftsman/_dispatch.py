@@ -258,7 +258,7 @@ class Dispatcher:
         if kind == frames.RELEASED:
             return True
         if kind == frames.STOPPED:
-            return self._count_loss(worker, call, "it was told to stop")
+            return self._count_loss(worker, call, "it was told to stop, as by a drain, a preemption or a queue's run time limit")
         if kind == frames.RETURNED:
             self._settle(call, worker, (kind, body))
             return False

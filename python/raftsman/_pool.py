@@ -90,6 +90,8 @@ class Pool:
         self._pause = PAUSE_FIRST_SECONDS
         self._paused_until: float | None = None
         self._busy_at = time.monotonic()
+        self._first_uploads: list[str] = []
+        self._has_other_uploads = False
         # Python 3.12 starts no thread while it exits, when calls may still be waiting.
         self._watch = Watch(context.cli)
         self._commands: queue.SimpleQueue[Callable[[], object] | None] = queue.SimpleQueue()
@@ -280,6 +282,7 @@ class Pool:
             return
         if event["type"] == "job":
             job.causes.record(event)
+            self._compare_uploads(job, event["uploads"])
             job.waiting = event["obstacle"] or event["waiting"]
             self._on_state(job, event)
         elif event["type"] == "lost" and job.exit_deadline is None:
@@ -287,6 +290,15 @@ class Pool:
         else:
             job.waiting = f"reconnecting to the cluster: {event['message']}" if event["type"] == "disconnected" else ""
         self._describe(job)
+
+    def _compare_uploads(self, job: WorkerJob, uploads: list[str]) -> None:
+        self._first_uploads = self._first_uploads or uploads
+        if uploads and uploads != self._first_uploads and not self._has_other_uploads:
+            self._has_other_uploads = True
+            notify(
+                f"warning: the uploaded files have changed since the first workers started, and those of Job {job.name} "
+                "have the new ones; to keep files out of that, use exclude="
+            )
 
     def _on_state(self, job: WorkerJob, event: Event) -> None:
         ended = set(job.workers) if event["end"] else indexes(f"{event['completedIndexes']},{event['failedIndexes']}")

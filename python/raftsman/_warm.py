@@ -40,7 +40,6 @@ OWN_KEYWORDS = ("parallel", "retries", "task_timeout")
 UNSUPPORTED = {
     "--collect": "collect= has no effect on warm workers, which store no files; write to a volume=",
     "--stall-timeout": "stall_timeout= would end warm workers that are idle; use task_timeout=",
-    "--task-timeout": "flags= would apply --task-timeout to whole workers; use task_timeout=",
 }
 UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3_600, "d": 86_400}
 

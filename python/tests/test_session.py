@@ -25,7 +25,9 @@ class Worker:
         return self.session.load(_payload.BlobFiles(self.directory).write(pack(value, "it")))
 
     def call(self, function, *args):
-        result, error = load_result(pickling.dumps(self.load(function)(*self.load(args))), "a worker")
+        function, args = self.load(function), self.load(args)
+        self.session.repeat_initializer_if_undone()
+        result, error = load_result(pickling.dumps(function(*args)), "a worker")
         assert error is None
         return result
 
@@ -210,3 +212,24 @@ def test_a_warning_filter_may_name_a_module_that_the_node_lacks(notebook, start,
     assert issubclass(session.load(filters)[0][1], Warning)
     with pytest.raises(ModuleNotFoundError, match="only_here.*on the node"):
         session.load(model)
+
+
+@pytest.mark.parametrize("fresh", ["[]", "Steps()"])
+def test_a_global_that_is_bound_to_an_equal_object_starts_over(notebook, start, fresh):
+    main = notebook.run("class Steps(list): pass\ndef train(): return steps.append(1) or len(steps)")
+    worker = start()
+    for _ in range(3):
+        notebook.run(f"steps = {fresh}")
+        assert [worker.call(main.train), worker.call(main.train)] == [1, 2]
+
+
+def test_the_initializer_runs_again_if_a_changed_global_has_undone_it(notebook, start):
+    main = notebook.run("""
+        state, runs = {"scale": 1, "epoch": 0}, []
+        def initialize(): runs.append(state.update(scale=1000))
+        def read(): return state["scale"], state["epoch"], len(runs)
+    """)
+    worker = start(main.initialize)
+    assert worker.call(main.read) == worker.call(main.read) == (1000, 0, 1)
+    main.state["epoch"] = 1
+    assert worker.call(main.read) == worker.call(main.read) == (1000, 1, 2)

@@ -84,6 +84,8 @@ class Script:
         self.sent_globals: dict[str, object] = {}
         # What the initializer refers to or has assigned.
         self.pinned: set[Name] = set()
+        # Whether some of that has since been loaded again, which has undone the initializer's work.
+        self.has_replaced_pinned = False
         self._pending: dict[Name, Definition] = {}
         self._groups: dict[Name, Group] = {}
         self._parsed: dict[bytes | str, Bundle] = {}
@@ -154,6 +156,7 @@ class Script:
         self._groups = {}
         for group in groups:
             self._plan_group(group, definitions, replace)
+        self.has_replaced_pinned |= not self.pinned.isdisjoint(self._pending)
         for name in list(self._pending):
             self._define(name)
 

@@ -23,6 +23,8 @@ from .worker import FORWARDED, describe
 HEARTBEAT_SECONDS = 3.0
 # Calls that wait behind one that has run this long go back to the client, which may have an idle worker.
 RELEASE_SECONDS = 0.1
+# An idle worker without a connection has nothing to lose. Its client may have been killed together with the relay.
+DESERTED_SECONDS = 30.0
 # For the last frames to reach the client, and for a bridge to introduce itself.
 FLUSH_SECONDS = 5.0
 # What a spawned process sends to get the running call.
@@ -156,9 +158,15 @@ class Supervisor:
         if now - self.connected_at >= self.orphan_limit:
             shutdown.log(f"the worker ends, because it has had no connection to its client for {self.orphan_limit:g} s")
             self.leave(1, signal.SIGKILL)
-        # A client that is suspended keeps its connection, but acknowledges nothing.
-        elif now - self.active_at >= max(self.idle_limit, self.orphan_limit if self.outcomes else 0):
+        elif now - self.active_at >= self.allowed_idle_seconds(now):
             self.leave(0, signal.SIGKILL)
+
+    def allowed_idle_seconds(self, now: float) -> float:
+        if self.outcomes:
+            # A client that is suspended keeps its connection, but acknowledges nothing.
+            return max(self.idle_limit, self.orphan_limit)
+        is_deserted = now - self.connected_at >= DESERTED_SECONDS
+        return min(self.idle_limit, DESERTED_SECONDS) if is_deserted else self.idle_limit
 
     def leave(self, code: int, number: int) -> None:
         """`number` is the signal for a call that still runs."""

@@ -109,6 +109,7 @@ def call(session: Session, function_data: bytes, data: bytes, is_chunk: bool, pr
     try:
         function = session.load(function_data)
         arguments = session.load(data)
+        session.repeat_initializer_if_undone()
         result: Any = [function(*args) for args in arguments] if is_chunk else function(*arguments[0], **arguments[1])
     except BaseException as error:
         if os.getpid() != process:

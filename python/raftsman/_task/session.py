@@ -41,6 +41,14 @@ class Session:
             initializer(*initargs)
             self.script.pin(before)
 
+    def repeat_initializer_if_undone(self) -> None:
+        """For a process that gets calls from different times. Follows the loads of a call, and precedes it."""
+        if self.script.has_replaced_pinned:
+            print("raftsman: running the initializer again, because a global that it uses has changed", file=sys.stderr)
+            initializer, initargs = self.load(self.settings["initializer"], replace=False)
+            initializer(*initargs)
+            self.script.has_replaced_pinned = False
+
     def load(self, data: bytes, replace: bool = True) -> "Any":
         """Loads a `Packed.data`. With `replace`, it updates the script's definitions that the caller has changed."""
         try:

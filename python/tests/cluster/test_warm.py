@@ -150,13 +150,16 @@ def test_a_stopped_call_has_no_result_and_uses_no_retry(cluster, count, tmp_path
     assert future.result() == "whole"
 
 
-def test_idle_workers_end_and_return(cluster):
-    pool = cluster.executor(max_workers=1, idle_timeout=1)
+def test_idle_workers_end_and_return(cluster, tmp_path, capsys):
+    (tmp_path / "data").write_text("old")
+    pool = cluster.executor(max_workers=1, idle_timeout=1, upload="data")
     first = pool.submit(abs, -1)
     assert first.result() == 1
     cluster.until(lambda: state(cluster, first.job) == "Complete")
-    second = pool.submit(abs, -2)
-    assert second.result() == 2 and second.job != first.job
+    (tmp_path / "data").write_text("new")
+    second = pool.submit(lambda: Path("data").read_text())
+    assert second.result() == "new" and second.job != first.job
+    cluster.until(lambda: "the uploaded files have changed" in capsys.readouterr().err)
 
 
 def test_an_idle_worker_ends_by_itself_while_another_works(cluster, gate, tmp_path):

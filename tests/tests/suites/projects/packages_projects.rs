@@ -45,6 +45,9 @@ fn a_project_above_the_notebook_is_installed() {
         (&format!(r#"cd lab/notebooks; executor 'upload=".."' '{values}'"#), "('2.0', 7)"),
         (&format!("cd lab/notebooks; py --upload ${{PWD%/*}} -- python -c 'print(*{values})'"), "2.0 7"),
     ]);
+    let inner =
+        "mkdir lab/inner; cd lab/inner; project alpha==1.0 > pyproject.toml; py --upload .. -- alpha 2>/dev/null";
+    project.prints(&[(inner, "alpha 1.0")]);
     let elsewhere = project.sh("py --upload lab --dry-run -- alpha");
     assert_has(&elsewhere.stderr, &["/work/lab/pyproject.toml is not installed", "UV_PROJECT=/work/lab"]);
     project.prints(&[("py --upload lab -e UV_PROJECT=/work/lab -- alpha 2>&1 | grep -v uploaded", "alpha 2.0")]);

@@ -141,10 +141,12 @@ impl<'a> Files<'a> {
         Ok(first.display().to_string())
     }
 
-    /// The place of the nearest project above the local working directory, as with `--upload ..` from `notebooks/`.
+    /// The place of the nearest project in or above the local working directory, as with `--upload ..` from `notebooks/`.
+    /// `None` also if the task finds it from its own working directory.
     fn enclosing_project(&self) -> Option<&Path> {
-        let mut above = self.selection.cwd.ancestors().skip(1);
-        above.find_map(|directory| self.place_of(&directory.join(PYPROJECT)))?.parent()
+        let mut upwards = self.selection.cwd.ancestors();
+        let project = upwards.find_map(|directory| self.place_of(&directory.join(PYPROJECT)))?.parent()?;
+        (!self.workdir.starts_with(project)).then_some(project)
     }
 
     /// Warns if the task would install nothing, although an upload is a project.
