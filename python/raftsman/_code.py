@@ -4,6 +4,7 @@ import dis
 import functools
 import linecache
 import marshal
+import re
 import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -21,6 +22,9 @@ MAIN_MODULES = ("__main__", "__mp_main__")
 MODULE_ATTRIBUTES = frozenset({"__name__", "__file__", "__package__", "__path__", "__spec__", "__loader__", "__builtins__"})
 GLOBAL_WRITES = frozenset({"STORE_GLOBAL", "DELETE_GLOBAL"})
 GLOBAL_READS = frozenset({"LOAD_GLOBAL", "LOAD_NAME", "LOAD_FROM_DICT_OR_GLOBALS"})
+IDENTIFIER = re.compile(r"[^\W\d]\w*")
+# As in `frame.query("size > @limit")`.
+PANDAS_VARIABLE = re.compile(r"@([^\W\d]\w*)")
 
 
 @dataclass(frozen=True, eq=False)
@@ -48,14 +52,17 @@ def describe_once(code: CodeType, _identity: int) -> Code:
     last_line = code.co_firstlineno
     for part in with_nested(code):
         instructions = list(dis.get_instructions(part))
-        class_attributes = {step.argval for step in instructions if step.opname == "STORE_NAME"}
-        used |= {step.argval for step in instructions if step.opname in GLOBAL_READS} - class_attributes
+        class_attributes: set[str] = set()
+        for step in instructions:
+            if step.opname == "STORE_NAME":
+                class_attributes.add(step.argval)
+            elif step.opname in GLOBAL_READS and step.argval not in class_attributes:
+                used.add(step.argval)
         assigned |= {step.argval for step in instructions if step.opname in GLOBAL_WRITES}
         names.update(part.co_names)
-        strings.update(constant for constant in part.co_consts if isinstance(constant, str) and constant.isidentifier())
+        strings.update(constant for constant in part.co_consts if isinstance(constant, str))
         last_line = max([last_line, *(line for _, _, line in part.co_lines() if line)])
-    if "globals" in used:
-        used |= strings
+    used |= named_in_strings(strings, used, names)
     lines = linecache.getlines(code.co_filename)[code.co_firstlineno - 1 : last_line]
     return Code(
         bytecode=marshal.dumps(code, MARSHAL_VERSION),
@@ -64,6 +71,18 @@ def describe_once(code: CodeType, _identity: int) -> Code:
         assigned_globals=frozenset(assigned),
         names=frozenset(names),
     )
+
+
+def named_in_strings(strings: set[str], used: set[str], names: set[str]) -> set[str]:
+    """The globals that code may look up by name. `used` has its globals, and `names` also its attributes."""
+    found: set[str] = set()
+    if "globals" in used:
+        found.update(filter(str.isidentifier, strings))
+    if "eval" in used:
+        found.update(*map(IDENTIFIER.findall, strings))
+    if "query" in names or "eval" in names:
+        found.update(*map(PANDAS_VARIABLE.findall, strings))
+    return found
 
 
 def with_nested(code: CodeType) -> Iterator[CodeType]:

@@ -83,7 +83,8 @@ class Definitions:
             sharing = {name: entries[name] for name in names}
             linked = link(sharing)
             for name, pickler in linked.items():
-                definitions[name] = (entries[name].version, pickler.finish(blobs), entries[name].needed_names, False)
+                targets = tuple((GLOBAL, str(target)) for target in pickler.substitutes.values())
+                definitions[name] = (entries[name].version, pickler.finish(blobs), entries[name].needed_names + targets, False)
             relinked.update(linked)
             left = {name: linked[name].mutable_objects() if name in linked else sharing[name].mutable for name in names}
             if sharing_components(left):
@@ -93,6 +94,11 @@ class Definitions:
         undefined = sorted(name for name in needs.globals if (GLOBAL, name) not in entries)
         bundle: Bundle = (definitions, groups, sorted(needs.submodules), undefined)
         return marshal.dumps(bundle, MARSHAL_VERSION)
+
+    def share_objects_with(self, pickler: Pickler) -> bool:
+        """Whether a pickled value and the definitions that it needs have a mutable object in common."""
+        own = pickler.mutable_objects().keys()
+        return any(not own.isdisjoint(entry.mutable) for entry in self._reach(pickler.needs).values())
 
     def _reach(self, needs: Needs) -> dict[Name, Entry]:
         reached: dict[Name, Entry] = {}
@@ -189,9 +195,10 @@ def load_order(entries: dict[Name, Entry]) -> Iterable[Name]:
         entry = entries[name]
         if owner != GLOBAL:
             return 3, 0
-        if not entry.needs.classes:
+        is_code = isinstance(entry.value, CODE_TYPES)
+        if not entry.needs.classes and (is_code or not entry.needs.codes):
             return 0, 0
-        return 1 if isinstance(entry.value, CODE_TYPES) else 2, positions.get(attribute, 0)
+        return 1 if is_code else 2, positions.get(attribute, 0)
 
     return sorted(entries, key=rank)
 
@@ -209,9 +216,9 @@ def sharing_components(objects: dict[Name, dict[int, object]]) -> list[list[Name
     return [[name for name in objects if name in component] for component in distinct.values()]
 
 
-def link(entries: dict[Name, Entry]) -> dict[Name, Pickler]:
+def link(entries: dict[Name, Entry]) -> dict[Name, SubstitutingPickler]:
     """Pickles those again that contain one of the globals, with a reference to it. References never form a cycle."""
-    linked: dict[Name, Pickler] = {}
+    linked: dict[Name, SubstitutingPickler] = {}
     for name, entry in entries.items():
         substitutes: dict[int, object] = {}
         for other_name, other in entries.items():

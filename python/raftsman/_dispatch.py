@@ -83,6 +83,8 @@ class Worker:
     kill: Failure | None = None
     memory: int = 0
     has_served: bool = False
+    # It has said that it exits with 0.
+    is_completing: bool = False
     # The rest belongs to the session.
     is_ready: bool = False
     output: list[bytes | memoryview] = dataclasses.field(default_factory=list)
@@ -141,6 +143,7 @@ class Dispatcher:
                 self._greet(worker, body)
             elif kind == frames.LEAVING:
                 worker.is_ready = False
+                worker.is_completing = number == 0
             elif kind != frames.HEARTBEAT:
                 worker.output.append(frames.header(frames.ACKNOWLEDGE, number))
                 # An outcome comes twice if its acknowledgement was lost.

@@ -1,5 +1,6 @@
 """Pickles the large parts of a value separately, so that their blobs do not depend on the rest of it."""
 
+import copyreg
 import functools
 from collections import Counter
 from collections.abc import Iterable, Iterator
@@ -64,5 +65,6 @@ def children_of(value: object) -> list[object] | None:
         return [*value.args, *value.keywords.values()]
     kind = type(value)
     has_hook = any(getattr(kind, hook, None) is not getattr(object, hook, None) for hook in PICKLING_HOOKS)
+    has_hook = has_hook or kind in copyreg.dispatch_table
     is_plain = kind.__new__ is object.__new__ and not has_hook and hasattr(value, "__dict__")
     return list(vars(value).values()) if is_plain else None

@@ -121,6 +121,7 @@ def write_code(
         "log_levels": log_levels(),
         "directory": os.getcwd(),
         "script": client_script and os.path.abspath(client_script),
+        "package": main_namespace().get("__package__") or "",
     }
     (directory / CODE_FILE).write_bytes(marshal.dumps(settings, MARSHAL_VERSION))
     (directory / f"{STEM}.py").write_text(script or SCRIPT)

@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import dataclasses
+import enum
 import functools
 import io
 import logging
@@ -227,7 +228,10 @@ SCRIPT_NAMESPACE = Call(Script.get_namespace)
 @functools.lru_cache(maxsize=1024)
 def has_identity(kind: Any) -> bool:
     is_referenced = issubclass(kind, (type, types.ModuleType, logging.Logger)) or kind.__module__ == "typing"
-    is_value = kind.__hash__ not in (None, object.__hash__) or kind in (Call, types.MappingProxyType)
+    # A hash alone does not show that an object is immutable: a tensor of PyTorch has one.
+    has_attributes = kind.__dictoffset__ or (kind.__module__ in MAIN_MODULES and getattr(kind, "__slots__", ()))
+    is_frozen = kind.__hash__ not in (None, object.__hash__) and not has_attributes
+    is_value = is_frozen or issubclass(kind, enum.Enum) or kind in (Call, types.MappingProxyType)
     is_function = kind in (types.FunctionType, CachedFunction) or kind.__name__.endswith(("_descriptor", "ufunc"))
     return not (is_referenced or is_value or is_function)
 
@@ -241,6 +245,9 @@ def is_script_function(function: types.FunctionType) -> bool:
     main = _code.main_namespace()
     if namespace is main:
         return True
+    if function.__code__.co_filename.startswith("<") and "__loader__" in namespace:
+        # Generators of code, such as attrs, run it in a copy of the main module, to which they add names of their own.
+        return False
     names = _code.describe(function.__code__).globals
     contradicts = any(name in main and main[name] is not namespace.get(name) for name in names)
     return namespace.get("__name__") in MAIN_MODULES and not contradicts

@@ -11,15 +11,17 @@ from typing import NamedTuple
 
 from . import _blobs, _code, _function_cache, _large_parts
 from ._definitions import DefinitionError, Definitions
-from ._pickler import FutureError, Needs, Pickler, is_library_wrapper, is_script_function
+from ._pickler import Call, FutureError, Needs, Pickler, is_library_wrapper, is_script_function
 from ._task.pickling import PlainPickler
-from ._task.script import MARSHAL_VERSION
+from ._task.script import MARSHAL_VERSION, Script
 from ._unpickling import Outcome, load_exception, load_result
 
 __all__ = ["Outcome", "Packed", "Packer", "check_function", "check_initializer", "load_exception", "load_result", "pack"]
 
 NO_BLOBS: Mapping[str, bytes] = types.MappingProxyType({})
 EMPTY_BUNDLE = Definitions().bundle(Needs(), {})
+# The name of the global that stands for a function without one.
+UNNAMED_FUNCTION = "<function>"
 UNSUPPORTED_FUNCTIONS = {
     inspect.CO_COROUTINE: "is an `async def` function; use a plain function that calls `asyncio.run` on it",
     inspect.CO_ASYNC_GENERATOR: "is an asynchronous generator; use a plain function that returns a list",
@@ -77,7 +79,9 @@ class Packer:
         try:
             pickler = Pickler(is_definition=False)
             pickler.dump(value)
-            if pickler.output.tell() >= _blobs.BYTES_MIN:
+            if id(value) in pickler.functions_by_value and self.definitions.share_objects_with(pickler):
+                pickler = dump_as_definition(value)
+            elif pickler.output.tell() >= _blobs.BYTES_MIN:
                 pickler = _large_parts.dump(value, blobs)
             pickled = pickler.finish(blobs)
             return Packed(marshal.dumps((self._bundle(pickler.needs, blobs), pickled), MARSHAL_VERSION), blobs)
@@ -95,6 +99,14 @@ class Packer:
         if key not in self._bundles:
             self._bundles[key] = _blobs.add(blobs, self.definitions.bundle(needs, blobs))
         return self._bundles[key]
+
+
+def dump_as_definition(function: object) -> Pickler:
+    """Only definitions share objects with each other, such as a variable that a closure and a local class both use."""
+    pickler = Pickler(is_definition=False)
+    pickler.dump(Call(Script.get_global, (UNNAMED_FUNCTION,)))
+    pickler.needs.globals[UNNAMED_FUNCTION] = {UNNAMED_FUNCTION: function}
+    return pickler
 
 
 def explain(error: BaseException, what: str) -> str:

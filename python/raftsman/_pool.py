@@ -263,7 +263,7 @@ class Pool:
         job.exit_deadline = now + EXIT_SECONDS
         for worker in job.workers.values():
             self._dispatcher.workers.remove(worker)
-            if worker.is_ready:
+            if worker.is_ready or worker.is_completing:
                 job.exiting.add(worker.index)
                 worker.output.append(frames.header(frames.EXIT))
         if not job.exiting:

@@ -176,3 +176,44 @@ def test_logs_have_the_callers_level_and_name_the_call(notebook, run, task, capl
 def test_scipy_draws_from_the_tasks_own_generator(notebook, run):
     main = notebook.run("from scipy.stats import norm\ndef draw(_): return float(norm.rvs())")
     assert len(set(run(main.draw, "abc", path=sys.path))) == 3
+
+
+SHARING_CLOSURES = {
+    "local class": """
+        def main():
+            seen = []
+            class Callback:
+                def notify(self): seen.append(0)
+            return lambda _: Callback().notify() or seen == [0]
+        work = main()
+    """,
+    "sentinel": """
+        MISSING = object()
+        work = lambda _, limit=MISSING: limit is MISSING
+    """,
+    "decorator": """
+        seen = []
+        def recorded(log):
+            return lambda function: lambda value: log.append(value) or function(value)
+        @recorded(seen)
+        def work(value): return seen == [value]
+    """,
+}
+
+
+@pytest.mark.parametrize("case", SHARING_CLOSURES)
+def test_a_closure_shares_objects_with_globals_and_classes(notebook, run, case):
+    assert run(notebook.run(SHARING_CLOSURES[case]).work, "ab") == [True, True]
+
+
+def test_a_module_that_runs_as_the_script_has_relative_imports(notebook, run, task, tmp_path):
+    (tmp_path / "project").mkdir()
+    (tmp_path / "project/settings.py").write_text("RATE = 3")
+    main = notebook.run("""
+        __package__ = "project"
+        def work(number):
+            from .settings import RATE
+            return RATE * number
+    """)
+    task.env["PYTHONWARNINGS"] = "error::ImportWarning,error::DeprecationWarning"
+    assert run(main.work, [2], path=[str(tmp_path)]) == [6]

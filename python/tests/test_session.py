@@ -59,12 +59,12 @@ def test_an_unchanged_global_keeps_what_a_call_has_assigned(notebook, start):
 
 
 @pytest.mark.parametrize("assignment", ["global model; model = name", "globals().update(model=name)"])
-def test_the_initializer_wins_over_the_script_until_that_changes(notebook, start, assignment):
+def test_the_initializer_wins_over_the_script_as_in_a_job(notebook, start, assignment):
     main = notebook.run(f"model = None\ndef load(name): {assignment}\ndef read(): return model")
     worker = start(main.load, "loaded")
     assert [worker.call(main.read), worker.call(main.read)] == ["loaded", "loaded"]
     main.model = "newer"
-    assert worker.call(main.read) == "newer"
+    assert worker.call(main.read) == "loaded"
 
 
 def test_a_redefined_function_arrives_and_leaves_caches_alone(notebook, start):
@@ -167,6 +167,100 @@ def test_a_wrapper_that_needs_nothing_from_its_module_runs_without_it(notebook, 
         main = notebook.run("from helpers_on_the_client import doubled\n@doubled\ndef four(): return 2")
         packed = pack(main.four, "it")
     assert worker.session.load(packed.data)() == 4
+
+
+@pytest.mark.parametrize("slots", ["", "__slots__ = ['data']"], ids=["dict", "slots"])
+def test_a_model_and_its_optimizer_share_their_tensors(notebook, start, slots):
+    main = notebook.run(f"""
+        class Tensor:
+            {slots}
+            def __init__(self, data): self.data = data
+            def __hash__(self): return id(self)
+            def __reduce__(self): return Tensor, (self.data,)
+        model = [Tensor(bytes(100_000))] * 100
+        optimizer = model.copy()
+        def shares(model, optimizer): return model[0] is optimizer[0]
+        def globals_share(): return shares(model, optimizer)
+    """)
+    worker = start()
+    assert worker.call(main.shares, main.model, main.optimizer)
+    assert worker.call(main.globals_share)
+
+
+@pytest.mark.parametrize(("second", "shared"), [("options", "second"), ("[options]", "second[0]")], ids=["contained", "common"])
+def test_globals_that_arrived_with_separate_calls_share_their_object(notebook, start, second, shared):
+    main = notebook.run(f"""
+        options = []
+        first, second = [options], {second}
+        def read_first(): return first
+        def read_second(): return second
+        def count():
+            first[0].append(0)
+            return len({shared})
+    """)
+    worker = start()
+    worker.call(main.read_first)
+    worker.call(main.read_second)
+    assert [worker.call(main.count), worker.call(main.count)] == [1, 2]
+
+
+def test_generated_functions_keep_their_own_globals(notebook, start):
+    main = notebook.run("""
+        def generate(factory):
+            namespace = {**globals(), "_factory": factory}
+            exec("def create(): return _factory()", namespace)
+            return namespace["create"]
+        creators = [generate(list), generate(dict)]
+        def run(): return [create() for create in creators]
+    """)
+    assert start().call(main.run) == [[], {}]
+
+
+@pytest.mark.parametrize("expression", ["len(frame.query('size <= @limit'))", "eval('limit + 0')"])
+def test_a_global_that_only_an_expression_names_is_up_to_date(notebook, start, expression):
+    main = notebook.run(f"""
+        import pandas
+        frame = pandas.DataFrame(dict(size=[1, 2, 3]))
+        limit = 1
+        def read(): return limit
+        def count(): return {expression}
+    """)
+    worker = start()
+    worker.call(main.read)
+    main.limit = 2
+    assert worker.call(main.count) == 2
+
+
+def test_a_global_is_loaded_after_what_its_factory_uses(notebook, start):
+    main = notebook.run("""
+        def restore(size): return Box(size)
+        class Box:
+            def __init__(self, size): self.size = size
+            def __reduce__(self): return restore, (self.size,)
+        box = Box(2)
+        def run(): return box.size
+    """)
+    assert start().call(main.run) == 2
+
+
+def test_a_large_argument_is_pickled_with_its_registered_function(notebook, start):
+    main = notebook.run("""
+        import copyreg, threading
+        class Store:
+            def __init__(self, data): self.data, self.lock = data, threading.Lock()
+        copyreg.pickle(Store, lambda store: (Store, (store.data,)))
+    """)
+    assert start().call(lambda store: len(store.data), main.Store(bytes(100_000))) == 100_000
+
+
+def test_a_class_body_reads_the_global_that_its_attribute_is_named_after(notebook, start):
+    main = notebook.run("""
+        rate = 3
+        def run():
+            class Options: rate = rate
+            return Options.rate
+    """)
+    assert start().call(main.run) == 3
 
 
 def test_a_cell_that_cannot_be_loaded_leaves_the_session_usable(notebook, start):

@@ -26,7 +26,7 @@ EXIT = 8
 # From the worker.
 HELLO = 16  # With the marshalled numbers of its calls, digests of its blobs, and MiB of memory.
 HEARTBEAT = 17
-LEAVING = 18  # It takes no more calls.
+LEAVING = 18  # It takes no more calls. The number is its exit code.
 # These end a call's attempt.
 RETURNED = 19  # With the pickled result.
 RAISED = 20  # With the data of `pickling.report`.

@@ -9,7 +9,7 @@
     group       the Names of definitions that share an object, and a Pickled with their pickles in one memo
     Pickled     a pickle or the digest of its blob, and the digests of its out-of-band buffers
 
-A definition is loaded again only if its version has changed.
+A definition is loaded again only if its version has changed, or to share an object with another one.
 """
 
 import _pickle
@@ -88,6 +88,7 @@ class Script:
         self.has_replaced_pinned = False
         self._pending: dict[Name, Definition] = {}
         self._groups: dict[Name, Group] = {}
+        self._loaded_with: dict[Name, tuple[Name, ...]] = {}
         self._parsed: dict[bytes | str, Bundle] = {}
         self._own_globals = {*namespace, "__file__", "__spec__", "__loader__"}
         self._skeleton_attributes: dict[str, set[str]] = {}
@@ -162,7 +163,10 @@ class Script:
 
     def is_due(self, name: Name, definition: Definition, replace: bool) -> bool:
         if name in self.loaded:
-            return replace and name[1] != SKELETON and self.loaded[name][0] != definition[0]
+            version, _, needed, _ = self.loaded[name]
+            # It was loaded with its own copy of a global to which it now refers.
+            lacks_link = needed != definition[2] and name not in self.pinned and not set(needed).issuperset(definition[2])
+            return replace and name[1] != SKELETON and (version != definition[0] or lacks_link)
         if not replace and (name[0], METHODS) in self.loaded:
             # The version of the class that stays does not have this attribute.
             return False
@@ -209,7 +213,8 @@ class Script:
         """Only definitions that are loaded together share their objects, so one that is due takes the others along."""
         names = group[0]
         kept = [name for name in names if name not in self._pending]
-        if len(kept) == len(names) or (kept and not replace) or not self.pinned.isdisjoint(kept):
+        is_intact = len(kept) == len(names) and len({self._loaded_with.get(name) for name in names}) == 1
+        if is_intact or (kept and not replace) or not self.pinned.isdisjoint(kept):
             return
         for name in names:
             self._pending[name] = definitions[name]
@@ -227,6 +232,7 @@ class Script:
         for member, definition in zip(names, definitions):
             self._assign(member, unpickler.load())
             self.loaded[member] = definition
+            self._loaded_with[member] = names
         # The data attributes of a class follow its methods, because they may be its instances.
         for key, attribute in names:
             if attribute == METHODS:

@@ -172,7 +172,7 @@ class Supervisor:
         """`number` is the signal for a call that still runs."""
         if self.code is None:
             self.code = code
-            self.send(frames.encode(frames.LEAVING))
+            self.send(frames.encode(frames.LEAVING, self.code))
         self.release_waiting()
         self.stop_running(frames.STOPPED, number)
 
@@ -195,7 +195,7 @@ class Supervisor:
         memory = int(os.environ.get("JOB_MEMORY_MIB", 0))
         self.send(frames.encode(frames.HELLO, 0, marshal.dumps((held, self.blobs.digests, memory))))
         if self.code is not None:
-            self.send(frames.encode(frames.LEAVING))
+            self.send(frames.encode(frames.LEAVING, self.code))
         for outcome in self.outcomes.values():
             self.send(*outcome)
 

@@ -75,5 +75,12 @@ class Session:
         if script:
             self.main["__file__"] = script
         # Without these, multiprocessing would run the caller's script, and linecache would take ours for it.
-        self.main["__spec__"] = type(sys.__spec__)(PREFIX.rstrip("."), None)
+        self.main["__spec__"] = main_spec(self.settings["package"])
         self.main["__loader__"] = None
+        self.main["__package__"] = self.settings["package"]
+
+
+def main_spec(package: str) -> object:
+    """After `python -m PACKAGE.MODULE`, relative imports start from the spec's parent, which otherwise follows from its name."""
+    spec_type = type("MainSpec", (type(sys.__spec__),), {"parent": package})
+    return spec_type(PREFIX.rstrip("."), None)

@@ -54,7 +54,7 @@ def test_a_long_job_is_named_and_so_is_an_interrupted_one(cluster, pool, capsys,
 
     monkeypatch.setattr(_tracker, "WAIT_LOG_SECONDS", 0.1)
     future = pool.submit(time.sleep, 3600)
-    cluster.until(lambda: f"attach('{future.job}')" in capsys.readouterr().err)
+    cluster.until(lambda: f"attach('{future.job}')" in sys.stderr.getvalue())
     monkeypatch.setattr("concurrent.futures.Future.exception", interrupt)
     pytest.raises(KeyboardInterrupt, future.result)
     assert f"job cancel --kubeconfig={os.environ['KUBECONFIG']}" in capsys.readouterr().err

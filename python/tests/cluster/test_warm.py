@@ -119,15 +119,20 @@ def test_each_call_has_its_own_cause_and_the_worker_goes_on(cluster, count):
         count("hungry")
         return len(b"x" * 10**9)
 
-    pool = cluster.executor(max_workers=1, memory="128Mi", task_timeout="3s")
-    calls = [lambda: {}["key"], lambda: ctypes.string_at(0), threading.Lock, lambda: time.sleep(3600), hungry]
+    pool = cluster.executor(max_workers=1, memory="128Mi")
+    calls = [lambda: {}["key"], lambda: ctypes.string_at(0), threading.Lock, hungry]
     futures = pool.submit_many(lambda call: call(), [*calls, raftsman.checkpoint_dir, int])
-    raised, crash, unpicklable, slow, memory, checkpoint, fine = (future.exception() for future in futures)
+    raised, crash, unpicklable, memory, checkpoint, fine = (future.exception() for future in futures)
     assert isinstance(raised, KeyError) and '{}["key"]' in str(raised.__cause__)
     assert "SIGSEGV" in str(crash) and isinstance(unpicklable, raftsman.RemoteError)
-    assert slow.reason == "RunDeadlineExceeded"
     assert memory.reason == "OOMKilled" and "memory=" in str(memory) and count("hungry") == 3
     assert "name=" in str(checkpoint) and fine is None
+
+
+def test_task_timeout_limits_each_call(cluster):
+    futures = cluster.executor(max_workers=1, task_timeout="500ms").submit_many(time.sleep, [3600, 3600])
+    assert [future.exception().reason for future in futures] == ["RunDeadlineExceeded"] * 2
+    assert futures[0].job == futures[1].job
 
 
 def test_retries_and_more_memory(cluster, count):
@@ -159,14 +164,14 @@ def test_idle_workers_end_and_return(cluster, tmp_path, capsys):
     (tmp_path / "data").write_text("new")
     second = pool.submit(lambda: Path("data").read_text())
     assert second.result() == "new" and second.job != first.job
-    cluster.until(lambda: "the uploaded files have changed" in capsys.readouterr().err)
+    cluster.until(lambda: "the uploaded files have changed" in sys.stderr.getvalue())
 
 
 def test_an_idle_worker_ends_by_itself_while_another_works(cluster, gate, tmp_path):
-    pool = cluster.executor(max_workers=2, idle_timeout=1)
+    pool = cluster.executor(max_workers=2, idle_timeout=2, label={"test": "idle"})
     held = pool.submit(gate, "a")
     cluster.until(held.running)
-    cluster.until(lambda: "1/2" in cluster.run("job", "list", held.job))
+    cluster.until(lambda: "1/2" in cluster.run("job", "list", "-l", "test=idle"))
     assert pool.submit(abs, -1).result() == 1 and not held.done()
     (tmp_path / "go").touch()
     assert held.result() == "a"
