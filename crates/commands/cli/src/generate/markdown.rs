@@ -3,7 +3,7 @@
 use clap::{Arg, ArgAction, Command};
 
 use super::text::{self, Block, sentence};
-use super::{EXIT_CODES, EXIT_CODES_NOTE, full_name, tree, usage};
+use super::{EXIT_CODES, EXIT_CODES_NOTE, full_name, tree, usage, visible_subcommands};
 use crate::connection::Connection;
 
 pub fn page(root: &Command) -> String {
@@ -23,7 +23,7 @@ pub fn page(root: &Command) -> String {
     let codes: String = EXIT_CODES.iter().map(|(code, meaning)| format!("\n| {code} | {meaning} |")).collect();
     parts.extend(["## Exit codes".to_owned(), format!("| Code | Meaning |\n|---|---|{codes}")]);
     parts.push(EXIT_CODES_NOTE.to_owned());
-    parts.extend(root.get_subcommands().flat_map(tree).flat_map(section));
+    parts.extend(visible_subcommands(root).flat_map(tree).flat_map(section));
     parts.join("\n\n") + "\n"
 }
 
@@ -80,7 +80,7 @@ fn subcommands(command: &Command) -> String {
         let (name, about) = (full_name(sub), sub.get_about().map(ToString::to_string).unwrap_or_default());
         format!("\n| [`{name}`](#{}) | {} |", name.replace(' ', "-"), escape(&about).replace('|', "\\|"))
     };
-    format!("| Command | Description |\n|---|---|{}", command.get_subcommands().map(row).collect::<String>())
+    format!("| Command | Description |\n|---|---|{}", visible_subcommands(command).map(row).collect::<String>())
 }
 
 fn arguments<'a>(args: impl Iterator<Item = &'a Arg>) -> String {

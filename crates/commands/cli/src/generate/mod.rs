@@ -48,7 +48,11 @@ pub fn run(command: GenerateCommand, root: Command) -> Result<(), Failure> {
 
 /// `command` and all commands below it, in the order of `--help`.
 fn tree(command: &Command) -> Vec<&Command> {
-    std::iter::once(command).chain(command.get_subcommands().flat_map(tree)).collect()
+    std::iter::once(command).chain(visible_subcommands(command).flat_map(tree)).collect()
+}
+
+fn visible_subcommands(command: &Command) -> impl Iterator<Item = &Command> {
+    command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set())
 }
 
 /// Such as `raftsman job run`.
