@@ -18,6 +18,8 @@ import pytest
 SOURCES = Path(__file__).parents[1] / "differential"
 SCRIPTS = sorted(path.name for path in SOURCES.glob("*.py") if path.name != "pools.py")
 MODES = {"jobs": {}, "workers": {"max_workers": 2}}
+# On a busy machine, one test of all scripts could be taken for a hang.
+PARTS = 3
 SEES_ONLY_UPLOADS = """
 import os, pools
 open("secret", "w").close()
@@ -58,8 +60,9 @@ def test_tasks_see_only_the_files_that_were_uploaded(run_client):
     assert run_client("-c", SEES_ONLY_UPLOADS, exclude="secret") == "[False, True]\n"
 
 
+@pytest.mark.parametrize("part", range(PARTS))
 @pytest.mark.parametrize("runner", [(), ("pools.py",)], ids=["script", "notebook"])
-def test_scripts_print_what_they_do_with_a_process_pool(run_client, runner):
+def test_scripts_print_what_they_do_with_a_process_pool(run_client, runner, part):
     def difference(script):
         try:
             printed = run_client(*runner, script)
@@ -70,5 +73,5 @@ def test_scripts_print_what_they_do_with_a_process_pool(run_client, runner):
     assert len(SCRIPTS) >= 20
     # A client spends most of its time waiting for the cluster.
     with concurrent.futures.ThreadPoolExecutor(4) as threads:
-        differences = list(filter(None, threads.map(difference, SCRIPTS)))
+        differences = list(filter(None, threads.map(difference, SCRIPTS[part::PARTS])))
     assert not differences, "\n".join(differences)
