@@ -60,6 +60,7 @@
 #   make bench-queues       measure backlogs, reservations, and real processes against Slurm and HyperQueue; part of make bench
 #   make bench-failover     measure the pause in task starts when the leader fails; part of make bench
 #   make bench-week         simulate a week of a shared GPU cluster; part of make bench
+#   make bench-release      compare this build's CPU time per task and memory with the last release's; RELEASED=COMMIT names another
 #   make bench-age          run 5,000,000 tasks and 500,000 Jobs on one server, and delete nothing; FLAGS sets other sizes
 #   make bench-nodes        measure the cost of 2,000 nodes, and kill servers under them; FLAGS sets other sizes
 #   make bench-kubernetes   measure Jobs against tuned Kubernetes; needs micromamba
@@ -94,7 +95,7 @@ LAST_RELEASE := 589df17d
 # Releases link our own build of RocksDB, which runs on older systems than conda-forge's.
 RELEASE := ROCKSDB_LIB_DIR="$(RAFTSMAN_CACHE)/rocksdb"
 
-.PHONY: help console screenshots test-console demo demo-cluster build dist test test-failover test-quick sim sim-decisions sim-planted durations python bench-python test-clients test-install test-upgrade test-interruptions test-training test-chaos test-queues test-files test-full test-network test-cgroup2 test-nfs test-dns-outage test-ecosystem test-interactive test-notebook test-keycloak test-rbac test-pod-security test-certificates test-s3 test-alerts docs verify verify-rust verify-others audit fix bench bench-failover bench-queues bench-week bench-age bench-nodes bench-kubernetes peers images rocksdb invalidate needs test-fresh test-compose
+.PHONY: help console screenshots test-console demo demo-cluster build dist test test-failover test-quick sim sim-decisions sim-planted durations python bench-python test-clients test-install test-upgrade test-interruptions test-training test-chaos test-queues test-files test-full test-network test-cgroup2 test-nfs test-dns-outage test-ecosystem test-interactive test-notebook test-keycloak test-rbac test-pod-security test-certificates test-s3 test-alerts docs verify verify-rust verify-others audit fix bench bench-failover bench-queues bench-week bench-age bench-nodes bench-release bench-kubernetes peers images rocksdb invalidate needs test-fresh test-compose
 
 help:
 	@sed '/^$$/Q' Makefile | cut -c3-
@@ -349,6 +350,9 @@ bench-week: rocksdb
 
 bench-age bench-nodes: bench-%: build
 	"$(TARGET)/release/raftsman" bench $* --agent-dir /dev/shm $(FLAGS)
+
+bench-release: build
+	$(RELEASE) scripts/bench_release.sh "$(TARGET)/release/raftsman" $(or $(RELEASED),$(LAST_RELEASE)) $(FLAGS)
 
 bench-python: build
 	scripts/bench_python.sh "$(TARGET)/release/raftsman" $(FLAGS)
