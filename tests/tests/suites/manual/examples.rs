@@ -150,7 +150,8 @@ fn shell(home: &Path, listen_api: &str, is_isolated: bool) -> Command {
 /// A tutorial that needs several machines has no `sh` block.
 fn is_tested(page: &Page) -> bool {
     let has_script = page.scripts().next().is_some();
-    page.path.starts_with("docs/guides/")
+    page.path == "docs/concepts.md"
+        || page.path.starts_with("docs/guides/")
         || (page.path.starts_with("docs/tutorials/") && has_script && page.path != FAILOVER_TUTORIAL)
 }
 

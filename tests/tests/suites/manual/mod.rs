@@ -1,6 +1,6 @@
 //! The manual: its examples run, its links resolve, and the commands that it names exist.
 //!
-//! | Code block | In the quickstart, the tutorials and the guides |
+//! | Code block | In the quickstart, the concepts, the tutorials and the guides |
 //! |---|---|
 //! | `sh` | Runs. All blocks of a page form one `bash -euo pipefail` script: see [`examples`] |
 //! | `text` | Output of the `sh` block above it: see [`output`] |

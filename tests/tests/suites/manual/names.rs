@@ -79,7 +79,7 @@ fn collisions(pages: &[Page]) -> Vec<String> {
 
 #[test]
 fn no_two_pages_create_the_same_name() {
-    let prefixes = ["README.md", "docs/quickstart.md", "docs/guides/", "docs/tutorials/"];
+    let prefixes = ["README.md", "docs/quickstart.md", "docs/concepts.md", "docs/guides/", "docs/tutorials/"];
     let mut pages = Page::all();
     pages.retain(|page| page.path != FAILOVER_TUTORIAL && prefixes.iter().any(|prefix| page.path.starts_with(*prefix)));
     pages.push(help_examples());
