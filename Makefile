@@ -3,13 +3,14 @@
 #   make demo-cluster       kill the leader of three servers under a Job and a CronJob; KEEP=1 keeps them, DOCKER=0 avoids Docker
 #   make build              build the release executable
 #   make dist               build the tarball, the .deb and SHA256SUMS into dist/
+#   make site               build the manual as a website with search, into dist/site
 #   make images             build the image of deploy/docker-compose.yml
 #
 # Develop:
 #   make test               run all tests that this user can run; ONLY="WORDS" selects by name, RESUME=1 skips those that have passed
 #   make test-quick         run the unit and component tests that need no root, Go, Docker or browser
 #   make test-failover      run only the tests of leader changes, partitions and outages
-#   make verify             check formatting, lints and structure; changes nothing
+#   make verify             check formatting, lints, structure and the manual's links; changes nothing
 #   make fix                fix what the formatter and the linter can
 #   make audit              check the licences, sources and advisories of the dependencies
 #   make docs               regenerate the CLI, metrics and gRPC references
@@ -95,14 +96,14 @@ LAST_RELEASE := 589df17d
 # Releases link our own build of RocksDB, which runs on older systems than conda-forge's.
 RELEASE := ROCKSDB_LIB_DIR="$(RAFTSMAN_CACHE)/rocksdb"
 
-.PHONY: help console screenshots test-console demo demo-cluster build dist test test-failover test-quick sim sim-decisions sim-planted durations python bench-python test-clients test-install test-upgrade test-interruptions test-training test-chaos test-queues test-files test-full test-network test-cgroup2 test-nfs test-dns-outage test-ecosystem test-interactive test-notebook test-keycloak test-rbac test-pod-security test-certificates test-s3 test-alerts docs verify verify-rust verify-others audit fix bench bench-failover bench-queues bench-week bench-age bench-nodes bench-release bench-kubernetes peers images rocksdb invalidate needs test-fresh test-compose
+.PHONY: help site console screenshots test-console demo demo-cluster build dist test test-failover test-quick sim sim-decisions sim-planted durations python bench-python test-clients test-install test-upgrade test-interruptions test-training test-chaos test-queues test-files test-full test-network test-cgroup2 test-nfs test-dns-outage test-ecosystem test-interactive test-notebook test-keycloak test-rbac test-pod-security test-certificates test-s3 test-alerts docs verify verify-rust verify-others audit fix bench bench-failover bench-queues bench-week bench-age bench-nodes bench-release bench-kubernetes peers images rocksdb invalidate needs test-fresh test-compose
 
 help:
 	@sed '/^$$/Q' Makefile | cut -c3-
 
 # One check for all goals, before anything is compiled. It is a target of its own because JEMALLOC_OVERRIDE is computed once for a recipe.
 needs:
-	@scripts/needs.sh build $(filter demo demo-cluster verify images test-quick,$(MAKECMDGOALS)) $(if $(filter test test-failover durations,$(MAKECMDGOALS)),runner)
+	@scripts/needs.sh build $(filter demo demo-cluster dist verify images test-quick,$(MAKECMDGOALS)) $(if $(filter test test-failover durations,$(MAKECMDGOALS)),runner)
 
 # Checkouts share the default target directory, and Cargo compares only modification times. It would run another's build.
 invalidate: needs
@@ -124,9 +125,15 @@ build: invalidate
 # All other tests may have run on conda-forge's RocksDB. Those in peer:: need etcd.
 dist: needs
 	@scripts/dist.sh --check dist
+	@scripts/site.sh check
 	@$(MAKE) --no-print-directory build
 	$(RELEASE) CARGO_TARGET_DIR="$(TARGET)/dist" cargo test --locked --package store -- --skip peer::
 	scripts/dist.sh "$(TARGET)/release/raftsman" dist
+
+site:
+	@scripts/needs.sh site
+	@scripts/site.sh build dist/site
+	@echo "open file://$(CURDIR)/dist/site/index.html"
 
 # --workspace gives it the features of the tests' build, which scripts/run_tests.py checks.
 demo: rocksdb
@@ -319,6 +326,7 @@ verify: rocksdb
 # At a low priority, these use the core that is idle while clippy checks one large crate.
 verify-others:
 	time nice scripts/lint.sh
+	time nice scripts/site.sh check
 	time nice scripts/console.sh verify
 	time nice cargo fmt --all --check
 

@@ -31,7 +31,11 @@ checked() { find .github crates deploy python scripts tests -name node_modules -
 checked sh | xargs shellcheck --external-sources deploy/debian/*
 cc -Wall -Wextra -Werror -fsyntax-only scripts/*.c
 checked py | xargs "$venv/bin/ruff" check --no-cache --quiet
-checked py | grep -vE '^python/|(^|/)tests/' | xargs "$venv/bin/mypy" --strict --no-error-summary --cache-dir=/dev/null
+checked py | grep -vE '^python/|^scripts/manual/|(^|/)tests/' | xargs "$venv/bin/mypy" --strict --no-error-summary --cache-dir=/dev/null
+# The hooks import MkDocs, and Pygments, which has no types.
+scripts/site.sh install
+"$venv/bin/mypy" --strict --no-error-summary --cache-dir=/dev/null --python-executable="$RAFTSMAN_CACHE/site/bin/python" \
+  --disable-error-code=import-untyped scripts/manual/*.py
 # The package, for the oldest Python that it supports, and the types that its callers see.
 "$venv/bin/mypy" --strict --no-error-summary --cache-dir=/dev/null --python-version=3.10 python/raftsman python/tests/typed_usage.py
 # The ecosystem checks are typed too. The tools that they import are not installed here.

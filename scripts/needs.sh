@@ -36,6 +36,7 @@ needs_of() { # TASK
       ;;
     browser) echo chromium venv ;;
     python) echo venv ;;
+    site | dist) echo venv flock ;;
     verify) echo rustfmt clippy shellcheck git venv ;;
     failover) echo ip nft curl ;;
     clients) echo rsync system-python system-venv ;;

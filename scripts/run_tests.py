@@ -29,6 +29,7 @@ TOOLS = {
     "python.sh": {"venv"},
     "promtool.sh": {"promtool"},
     "console.sh install": {"venv"},
+    "site.sh install": {"venv"},
     "compose.sh version": {"root", "compose"},
     "peers.sh": {"go"},
 }
@@ -124,6 +125,7 @@ def run_all(report: Report) -> None:
         if units := compiled.result():
             run_units(report, units)
         report.check("the console's unit tests", [ROOT / "scripts/console.sh", "unit"])
+        report.check("the manual in a browser", [ROOT / "scripts/site.sh", "test"])
         report.check("the tests of the scripts", [sys.executable, "-B", "-m", "unittest", "discover", "-q", "-s", "scripts/tests"])
         python = Path(os.environ["RAFTSMAN_CACHE"], "python/bin/python")
         report.check("the Python package's unit tests", [python, "-m", "pytest", "python/tests"])

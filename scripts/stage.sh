@@ -26,3 +26,4 @@ completion fish fish/vendor_completions.d/raftsman.fish
 mkdir -p "$out/share/doc/raftsman"
 cp -r --parents --no-preserve=mode ./*.md LICENSE NOTICE docs proto deploy/{apparmor,examples,host,systemd,grafana.json,prometheus.yml,alerts.yml,mixin-rules.yml,docker-compose*.yml} \
   "$out/share/doc/raftsman"
+scripts/site.sh build "$out/share/doc/raftsman/html"

@@ -8,6 +8,12 @@ import unittest
 from pathlib import Path
 
 TOP = Path(__file__).resolve().parents[2]
+CACHE = os.environ.get("RAFTSMAN_CACHE", str(Path.home() / ".cache/raftsman"))
+
+
+def setUpModule() -> None:
+    # The tests' own environment lacks the settings of pip.
+    subprocess.run([TOP / "scripts/site.sh", "install"], check=True)
 
 
 class Packaging(unittest.TestCase):
@@ -30,7 +36,7 @@ class Packaging(unittest.TestCase):
 
     def shell(self, script: str, code: int = 0) -> str:
         path = f"{self.root}/bin:{TOP}/scripts:{os.environ['PATH']}"
-        env = {"PATH": path, "HOME": str(self.root), "SOURCE_DATE_EPOCH": "1700000000"}
+        env = {"PATH": path, "HOME": str(self.root), "SOURCE_DATE_EPOCH": "1700000000", "RAFTSMAN_CACHE": CACHE}
         ran = subprocess.run(["sh", "-ec", script], cwd=self.root, env=env, capture_output=True, text=True, check=False)
         self.assertEqual(ran.returncode, code, ran.stderr)
         return ran.stdout + ran.stderr
@@ -45,6 +51,8 @@ class Packaging(unittest.TestCase):
         self.assertTrue(deb == tar)
         self.shell("grep -x '  userns,' deb/usr/share/raftsman/apparmor/raftsman; test ! -e deb/etc/apparmor.d")
         self.shell("grep -x LimitMEMLOCK=infinity deb/lib/systemd/system/raftsman-agent.service")
+        self.shell("cd deb/usr/share/doc/raftsman/html; test -s index.html; test -s assets/search-index.js")
+        self.shell("grep 'Oliver Nightingale' deb/usr/share/doc/raftsman/html/assets/licenses.txt")
 
     def test_a_release_keeps_the_oldest_glibc(self) -> None:
         self.assertIn("make dist MAX_GLIBC=2.34", (TOP / ".github/workflows/release.yml").read_text())

@@ -16,7 +16,11 @@ fn the_staged_tree_has_the_man_pages_and_the_manual() {
     let stage = tempfile::tempdir().unwrap();
     Ran::run(Command::new(top().join("scripts/stage.sh")).arg(binary("raftsman")).arg(stage.path())).ok();
 
-    for file in ["share/man/man1/raftsman-job-run.1.gz", "share/doc/raftsman/docs/operations/install.md"] {
+    for file in [
+        "share/man/man1/raftsman-job-run.1.gz",
+        "share/doc/raftsman/docs/operations/install.md",
+        "share/doc/raftsman/html/index.html",
+    ] {
         assert!(stage.path().join(file).is_file(), "{file} is missing");
     }
 }

@@ -1,0 +1,282 @@
+// Ranks the manual's pages for a query. hooks.py writes the input, with the settings of mkdocs.yml.
+//
+// A query becomes clauses: one for each word with its synonyms, and one for each pair of neighbouring words. A page's score is
+// the BM25 score of the whole page plus that of its best section, plus bonuses for its title and its line in the contents.
+// Lunr supplies only the stemmer: its own index has no phrases, and takes seconds to build for this much text.
+/* global lunr */
+/* exported Search */
+'use strict';
+
+const MAX_RESULTS = 12;
+const EXCERPT_LENGTH = 200;
+/** A flag, or a word. */
+const WORD = /(?<![\w-])--[a-z][a-z\d-]*|[\p{L}\d_]+/giu;
+/** The boundaries in `--max-memory`, `JOB_NAME`, `backoffLimit` and `OOMKilled`, but not in `GPUs`. */
+const BOUNDARY = /[-_]+|(?<=[a-z]{2})(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z]{2})/;
+/** Where the stemmer joins different words, or separates the forms of one. */
+const STEMS = new Map([
+  ['added', 'add'],
+  ['adding', 'add'],
+  ['limitations', 'limitation'],
+  ['ran', 'run'],
+  ['terminal', 'terminal'],
+  ['terminals', 'terminal'],
+]);
+/** What a match is worth, relative to one of the typed word. */
+const WEIGHT = { inflection: 0.65, synonym: 0.75, guess: 0.7, pair: 0.6 };
+/** What a match outside the text adds. A match in the text adds less than 1 for the page, and as much for the section. */
+const BONUS = { title: 1.1, description: 0.7, heading: 0.6, key: 0.2 };
+/** What an occurrence counts, if not 1. Examples name much that they are not about, and a table's keys are also in its text. */
+const COUNT = { code: 0.3, key: 0 };
+/** Without a limit, an incidental word such as `specific` would decide the result. */
+const MAX_RARITY = 2.3;
+
+/** BM25's term frequency, between 0 and 1. */
+function saturate(count, relativeLength) {
+  return count / (count + 1.2 * (0.6 + 0.4 * relativeLength));
+}
+
+function stem(word) {
+  const lower = word.toLowerCase();
+  return STEMS.get(lower) ?? lunr.stemmer(new lunr.Token(lower)).toString();
+}
+
+/** Unlike its stem, this tells `containers` from `contains`. */
+function singular(word) {
+  return word.toLowerCase().replace(/s$/, '');
+}
+
+/** Whether one inserted, deleted, replaced or swapped letter turns one word into the other. */
+function isTypo(typed, word) {
+  if (Math.abs(typed.length - word.length) > 1) return false;
+  let same = 0;
+  while (same < typed.length && typed[same] === word[same]) same++;
+  const left = typed.slice(same);
+  const right = word.slice(same);
+  const isSwap = left[0] === right[1] && left[1] === right[0] && left.slice(2) === right.slice(2);
+  return isSwap || left.slice(1) === right.slice(1) || left.slice(1) === right || left === right.slice(1);
+}
+
+class Search {
+  #stopWords;
+  #synonyms = [];
+  #sections = [];
+  #pageLengths = new Map();
+  /** Caches `#analyze`. Its keys are also the vocabulary for completions and typos. */
+  #words = new Map();
+  /** All text is one sequence of terms. These are each term's positions, and the field and the word at each position. */
+  #positions = new Map();
+  #fields = [];
+  #forms = [];
+
+  constructor({ pages, stopWords, synonyms }) {
+    this.#stopWords = new Set(stopWords);
+    for (const page of pages) {
+      const start = this.#fields.length;
+      for (const source of page.sections) {
+        const section = { ...source, page, length: 0 };
+        this.#sections.push(section);
+        if (source === page.sections[0]) {
+          this.#add(section, 'title', page.title);
+          this.#add(section, 'title', source.heading);
+          this.#add(section, 'description', page.description);
+          this.#add(section, 'description', page.group);
+        } else {
+          this.#add(section, 'heading', source.heading);
+        }
+        for (const block of source.blocks) this.#add(section, 'text', block);
+        for (const block of source.code) this.#add(section, 'code', block);
+        for (const key of source.keys) this.#add(section, 'key', key);
+      }
+      this.#pageLengths.set(page, this.#fields.length - start);
+    }
+    const phrases = (list) => list.split(',').map((phrase) => this.#terms(phrase));
+    for (const [typed, meant] of Object.entries(synonyms)) {
+      for (const phrase of phrases(typed)) this.#synonyms.push({ phrase, meanings: phrases(meant) });
+    }
+  }
+
+  /** A word's own term, and the terms of its parts. A stop word has no parts. */
+  #analyze(word) {
+    if (!this.#words.has(word)) {
+      const parts = word.split(BOUNDARY).filter((part) => part && !this.#stopWords.has(part.toLowerCase()));
+      this.#words.set(word, {
+        term: stem(word),
+        parts: parts.map(stem),
+        form: singular(word),
+        isFlag: word.startsWith('--'),
+      });
+    }
+    return this.#words.get(word);
+  }
+
+  #add(section, kind, text) {
+    const field = { section, kind, length: 0 };
+    const post = (term) => {
+      if (!this.#positions.has(term)) this.#positions.set(term, new Set());
+      this.#positions.get(term).add(this.#fields.length);
+    };
+    for (const word of text.match(WORD) ?? []) {
+      const { term, parts, form, isFlag } = this.#analyze(word);
+      if (parts.length || isFlag) post(term);
+      for (const part of parts) {
+        post(part);
+        this.#fields.push(field);
+        this.#forms.push(form);
+        field.length++;
+      }
+    }
+    // The gap ends every phrase.
+    this.#fields.push(field);
+    this.#forms.push('');
+    section.length += field.length;
+  }
+
+  #terms(text) {
+    return (text.match(WORD) ?? []).flatMap((word) => {
+      const { term, parts, isFlag } = this.#analyze(word);
+      const isWhole = isFlag ? this.#positions.has(term) : parts.length > 1 && this.#isKnown(term);
+      return isWhole ? [term] : parts;
+    });
+  }
+
+  #isKnown(term) {
+    return this.#positions.has(term) || this.#synonyms.some(({ phrase }) => phrase.includes(term));
+  }
+
+  /** The terms of the words that an unknown word begins, or else of those that it misspells. */
+  #guesses(typed) {
+    const known = [...this.#words].filter(([, { term }]) => this.#positions.has(term));
+    let close = known.filter(([word]) => word.toLowerCase().startsWith(typed));
+    if (!close.length && typed.length > 3) close = known.filter(([word]) => isTypo(typed, word.toLowerCase()));
+    return [...new Set(close.map(([, { term }]) => term))];
+  }
+
+  /** A clause matches any of its phrases. */
+  #clauses(query) {
+    const terms = this.#terms(query);
+    const words = query.match(WORD) ?? [];
+    const forms = new Set(words.map(singular));
+    const clauses = terms.map((term) => ({
+      isPair: false,
+      phrases: [
+        { terms: [term], weight: 1, forms },
+        { terms: [term], weight: WEIGHT.inflection },
+      ],
+    }));
+    for (const word of words) {
+      const { term } = this.#analyze(word);
+      if (this.#isKnown(term) || /^\d+$/.test(word)) continue;
+      const guesses = this.#guesses(word.toLowerCase()).map((guess) => ({ terms: [guess], weight: WEIGHT.guess }));
+      clauses[terms.indexOf(term)]?.phrases.push(...guesses);
+    }
+    const pairs = terms.slice(1).map((second, index) => ({
+      isPair: true,
+      phrases: [
+        { terms: [terms[index], second], weight: 1 },
+        { terms: [second, terms[index]], weight: WEIGHT.guess },
+      ],
+    }));
+    for (const start of terms.keys()) {
+      for (const { phrase, meanings } of this.#synonyms) {
+        if (!phrase.length || !phrase.every((term, offset) => terms[start + offset] === term)) continue;
+        const phrases = meanings.map((meaning) => ({ terms: meaning, weight: WEIGHT.synonym }));
+        const end = start + phrase.length;
+        for (const clause of [...clauses.slice(start, end), ...pairs.slice(start, end - 1)])
+          clause.phrases.push(...phrases);
+      }
+    }
+    return [...clauses, ...pairs];
+  }
+
+  /** The best of the clause's phrases at each position where one starts. */
+  #occurrences(clause) {
+    const found = new Map();
+    for (const phrase of clause.phrases.toSorted((first, second) => first.weight - second.weight)) {
+      for (const start of this.#positions.get(phrase.terms[0]) ?? []) {
+        if (phrase.forms && !phrase.forms.has(this.#forms[start])) continue;
+        if (phrase.terms.every((term, offset) => this.#positions.get(term)?.has(start + offset)))
+          found.set(start, phrase);
+      }
+    }
+    return found;
+  }
+
+  /** How well the clause matches each page and section. */
+  #match(clause) {
+    const counts = new Map();
+    const bonuses = new Map();
+    const pages = new Set();
+    for (const [start, { terms, weight }] of this.#occurrences(clause)) {
+      const { section, kind, length } = this.#fields[start];
+      pages.add(section.page);
+      const count = weight * (COUNT[kind] ?? 1);
+      for (const unit of [section.page, section]) counts.set(unit, (counts.get(unit) ?? 0) + count);
+      if (!BONUS[kind]) continue;
+      // A title that says nothing else is the better match.
+      const share = kind === 'description' ? 1 : 0.5 + (0.5 * terms.length) / Math.max(length, terms.length);
+      const unit = kind === 'title' || kind === 'description' ? section.page : section;
+      bonuses.set(unit, Math.max(bonuses.get(unit) ?? 0, BONUS[kind] * weight * share));
+    }
+    const rarity = Math.min(MAX_RARITY, Math.log(0.9 + this.#pageLengths.size / (pages.size + 1)));
+    const value = (unit, relativeLength) => saturate(counts.get(unit) ?? 0, relativeLength) + (bonuses.get(unit) ?? 0);
+    return { isPair: clause.isPair, importance: rarity * (clause.isPair ? WEIGHT.pair : 1), pages, counts, value };
+  }
+
+  find(query) {
+    const clauses = this.#clauses(query.replace(/\bcan['’]?t\b/gi, 'cannot').replace(/\w+n['’]t\b/gi, 'not'));
+    const matches = clauses.map((clause) => this.#match(clause)).filter((match) => match.pages.size);
+    const sum = (value) => matches.reduce((total, match) => total + match.importance * value(match), 0);
+    const coverage = (unit) => sum((match) => !match.isPair && match.counts.has(unit)) / sum((match) => !match.isPair);
+    const score = (unit, relativeLength) => sum((match) => match.value(unit, relativeLength)) * coverage(unit);
+
+    const best = new Map();
+    for (const section of this.#sections) {
+      const sectionScore = score(section, (section.length * this.#sections.length) / this.#fields.length);
+      if (sectionScore > (best.get(section.page)?.sectionScore ?? 0)) best.set(section.page, { section, sectionScore });
+    }
+    const ranked = [...best].map(([page, { section, sectionScore }]) => {
+      const pageScore = score(page, (this.#pageLengths.get(page) * this.#pageLengths.size) / this.#fields.length);
+      return { section, total: (pageScore + sectionScore) * page.weight };
+    });
+    ranked.sort((first, second) => second.total - first.total);
+
+    const terms = new Set(clauses.flatMap((clause) => clause.phrases.flatMap((phrase) => phrase.terms)));
+    return ranked.slice(0, MAX_RESULTS).map(({ section }) => this.#result(section, terms));
+  }
+
+  #result(section, terms) {
+    const { page } = section;
+    const [{ heading, anchor }] = page.sections;
+    const isTop = section.anchor === anchor;
+    return {
+      url: isTop ? page.url : `${page.url}#${section.anchor}`,
+      group: page.group,
+      title: isTop ? heading : `${heading} › ${section.heading}`,
+      excerpt: this.#excerpt([...section.blocks, ...section.code], terms),
+    };
+  }
+
+  /** The part of a section around the most matches, as pieces that match or do not. */
+  #excerpt(blocks, terms) {
+    const candidates = blocks.map((text) => {
+      const words = [...text.matchAll(WORD)].filter(([word]) => {
+        const { term, parts } = this.#analyze(word);
+        return terms.has(term) || parts.some((part) => terms.has(part));
+      });
+      return { text, words, distinct: new Set(words.map(([word]) => this.#analyze(word).term)).size };
+    });
+    if (!candidates.length) return [];
+    const { text, words } = candidates.reduce((best, next) => (next.distinct > best.distinct ? next : best));
+    const start = text.lastIndexOf(' ', (words[0]?.index ?? 0) - EXCERPT_LENGTH / 3) + 1;
+    const end = `${text} `.indexOf(' ', Math.min(start + EXCERPT_LENGTH, text.length));
+
+    const pieces = [{ text: start ? '… ' : '' }];
+    let done = start;
+    for (const word of words.filter(({ index }) => index < end)) {
+      pieces.push({ text: text.slice(done, word.index) }, { text: word[0], isMatch: true });
+      done = word.index + word[0].length;
+    }
+    return [...pieces, { text: text.slice(done, end) + (end < text.length ? ' …' : '') }];
+  }
+}
