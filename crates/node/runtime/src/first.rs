@@ -19,6 +19,7 @@ use libcontainer::validator::Validator;
 
 use crate::create::{AtTheGate, RUN, STATE, annotation, whole};
 use crate::mounts::Mounts;
+use crate::pivot::Pivot;
 use crate::{groups, hooks, process, root, user};
 
 /// The annotation of `config.json` with the folders that the root consists of, the topmost first, one a line.
@@ -36,6 +37,7 @@ pub fn make(dir: &Path, mut spec: Spec, at_the_gate: AtTheGate) -> Result<i32, S
     // Hooks see the root, so it is mounted here then. The first process goes on in a copy of these mounts.
     let root = spec.hooks().as_ref().map(|_| mount_root(dir, &spec)).transpose()?;
     let mounts = Mounts::take(&mut spec);
+    let pivot = Pivot::take(&mut spec);
     hooks::wrap(&mut spec);
     let spec = Rc::new(spec);
     let (mut to_maker, mut from_first) = main_channel().map_err(|error| whole(&error))?;
@@ -49,7 +51,7 @@ pub fn make(dir: &Path, mut spec: Spec, at_the_gate: AtTheGate) -> Result<i32, S
             groups::join(&spec)?;
             let (dev, _mount_points) = mounts.mount(dir, &root)?;
             at_the_gate.dev.set(dev);
-            become_container(&spec, &root, container.clone(), at_the_gate, line)
+            become_container(&spec, &root, pivot, container.clone(), at_the_gate, line)
         });
         // After the container has been reported as ready, only its log is left to say why it does not start.
         if let Err(why) = became
@@ -109,13 +111,15 @@ fn prepare(spec: &Spec) -> Result<(), String> {
 /// Mounts the root of the container.
 fn mount_root(dir: &Path, spec: &Spec) -> Result<PathBuf, String> {
     let layers: Vec<PathBuf> = annotation(spec, LAYERS).into_iter().flat_map(str::lines).map(PathBuf::from).collect();
-    root::mount(dir, &layers, annotation(spec, VOLATILE) == Some("true"))
+    let root = spec.root().as_ref().ok_or("the container has no root")?;
+    root::mount(dir, root.path(), &layers, annotation(spec, VOLATILE) == Some("true"))
 }
 
 /// Returns only if it fails, and says why.
 fn become_container(
     spec: &Rc<Spec>,
     root: &Path,
+    pivot: Option<Pivot>,
     container: Container,
     at_the_gate: AtTheGate,
     (to_maker, from_maker): (&mut MainSender, &mut InitReceiver),
@@ -128,11 +132,21 @@ fn become_container(
     let socket = container.root.join(NOTIFY_FILE);
     let notify_listener = NotifyListener::new(&socket).map_err(|error| whole(&error))?;
     NotifySocket::new(socket).notify_container_start().map_err(|error| whole(&error))?;
+    let (container_type, rootfs) = match pivot {
+        // For a process that joins a container, libcontainer does everything but the root.
+        Some(pivot) => {
+            pivot.enter(root).map(|()| (ContainerType::TenantContainer { exec_notify_fd: -1 }, "/".into()))?
+        }
+        None => {
+            let root = root.canonicalize().map_err(|error| format!("{}: {error}", root.display()))?;
+            (ContainerType::InitContainer, root)
+        }
+    };
     let container = ContainerArgs {
-        container_type: ContainerType::InitContainer,
+        container_type,
         syscall: SyscallType::default(),
         spec: spec.clone(),
-        rootfs: root.canonicalize().map_err(|error| format!("{}: {error}", root.display()))?,
+        rootfs,
         console_socket: None,
         notify_listener,
         preserve_fds: 0,

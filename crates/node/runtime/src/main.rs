@@ -20,6 +20,7 @@ mod groups;
 mod hooks;
 mod init;
 mod mounts;
+mod pivot;
 mod process;
 mod program;
 mod root;

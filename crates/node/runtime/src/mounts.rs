@@ -132,8 +132,12 @@ impl Mounts {
         let top = file_system(&tmpfs, Path::new("tmpfs"), &["mode=755".to_owned()])?;
         attach(&top, &place(root, mount.destination(), true)?)?;
         for (name, directory) in groups::visible(&self.cgroup) {
-            let place = place(root, &mount.destination().join(name), true)?;
-            attach(&copy(&open(&directory)?.into(), false)?, &place)?;
+            // No other process can reach the new tmpfs, so its names need no checks.
+            mkdirat(&top, name, Mode::from_bits_truncate(0o755))?;
+            let calls = create_syscall();
+            let group =
+                calls.open_tree(libc::AT_FDCWD, directory.to_str(), libc::OPEN_TREE_CLONE | libc::OPEN_TREE_CLOEXEC)?;
+            calls.move_mount(group.as_fd(), None, top.as_fd(), Some(name), linux::MOVE_MOUNT_F_EMPTY_PATH)?;
         }
         let attr_set = attributes(parse_mount(mount)?.flags.bits());
         let attributes = MountAttr { attr_set, attr_clr: 0, propagation: 0, userns_fd: 0 };

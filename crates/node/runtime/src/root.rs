@@ -13,15 +13,17 @@ use nix::sys::statfs::{NFS_SUPER_MAGIC, OVERLAYFS_SUPER_MAGIC, statfs};
 
 use crate::user;
 
-/// Mounts the root of the container in `dir` and gives its path. What the container writes lies in the folder below the mount.
+/// Mounts the root of the container in `dir` at `root`, and returns that path. What the container writes to an overlay is in the
+/// directory below the mount.
 ///
 /// When the container ends, the kernel syncs the whole disk, unless the root is volatile.
-pub fn mount(dir: &Path, layers: &[PathBuf], is_volatile: bool) -> Result<PathBuf, String> {
+pub fn mount(dir: &Path, root: &Path, layers: &[PathBuf], is_volatile: bool) -> Result<PathBuf, String> {
     let during = |what: &'static str| move |error: nix::Error| format!("{what}: {}", error.desc());
     unshare(CloneFlags::CLONE_NEWNS).map_err(during("cannot create a mount namespace"))?;
     let (none, slave) = (None::<&str>, MsFlags::MS_REC | MsFlags::MS_SLAVE);
     mount_now(none, "/", none, slave, none).map_err(during("cannot set the propagation of the node's mounts"))?;
-    let root = folder(dir, "root")?;
+    fs::create_dir_all(root).map_err(|error| format!("{}: {error}", root.display()))?;
+    let root = root.to_owned();
     let is_on_node = layers == [Path::new("/")];
     if is_on_node || layers.is_empty() {
         // The node's own root, as it is: what is written there stays. Or else an empty folder.
@@ -68,7 +70,7 @@ pub fn check(data: &Path) -> Result<(), String> {
     let _ = fs::remove_dir_all(&dir);
     // A full disk says nothing about the file system, and must not keep the agent from starting and freeing space.
     let is_prepared = ["lower", "root", "work"].iter().all(|name| folder(&dir, name).is_ok());
-    let mounted = is_prepared.then(|| mount(&dir, &[dir.join("lower")], true)).transpose();
+    let mounted = is_prepared.then(|| mount(&dir, &dir.join("root"), &[dir.join("lower")], true)).transpose();
     if let Ok(Some(root)) = &mounted {
         let _ = umount2(root, MntFlags::MNT_DETACH);
     }

@@ -96,7 +96,9 @@ pub fn fill(
     if config["hooks"]["poststop"].is_array() {
         File::create(dir.join(RUN).join(POSTSTOP))?;
     }
-    config["root"]["path"] = json!(dir.join("root"));
+    // The host's root needs only a mount point, which is cheaper in memory. Hooks expect a path without a link.
+    let is_in_memory = launch.layers == [Path::new("/")] && config["hooks"].is_null();
+    config["root"]["path"] = json!(if is_in_memory { dir.join(RUN).join("root") } else { dir.join("root") });
     fs::write(dir.join(RUN).join("config.json"), config.to_string())
 }
 

@@ -8,6 +8,7 @@ mod forks;
 mod hostile;
 mod isolation;
 mod power;
+mod roots;
 
 use std::fs;
 use std::path::{Path, PathBuf};

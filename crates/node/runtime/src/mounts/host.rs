@@ -32,7 +32,8 @@ pub struct Root {
     pub held: Vec<File>,
     /// Nothing more may be covered.
     pub is_sealed: bool,
-    is_host: bool,
+    /// Where the root is mounted, if it is the host's own.
+    host_at: Option<PathBuf>,
     covers: Vec<OwnedFd>,
 }
 
@@ -40,12 +41,14 @@ impl Root {
     pub fn open(dir: &Path, path: &Path) -> Result<Root, String> {
         let file = open(path)?;
         let is_host = is_same(&file, &open(Path::new("/"))?);
-        Ok(Root { file, dir: dir.to_owned(), held: Vec::new(), is_sealed: false, is_host, covers: Vec::new() })
+        let host_at = is_host.then(|| fs::read_link(path_of(&file))).transpose();
+        let host_at = host_at.map_err(|error| format!("{}: {error}", path.display()))?;
+        Ok(Root { file, dir: dir.to_owned(), held: Vec::new(), is_sealed: false, host_at, covers: Vec::new() })
     }
 
     /// Where the host has this file of the container. `None` in an image or a volume.
     pub fn host_path(&self, file: &OwnedFd) -> Option<PathBuf> {
-        let root = self.is_host.then(|| fs::read_link(path_of(&self.file)))?.ok()?;
+        let root = self.host_at.as_ref()?;
         let path = Path::new("/").join(fs::read_link(path_of(file)).ok()?.strip_prefix(root).ok()?);
         is_same(&open(&path).ok()?, file).then_some(path)
     }
