@@ -79,6 +79,10 @@ impl Memory {
     }
 
     fn unmount_if_empty(&self) -> io::Result<()> {
+        // Each Pod's directory adds a link. A listing would take longer with every Pod, and hold up their starts.
+        if fs::symlink_metadata(&self.0)?.nlink() > 2 {
+            return Ok(());
+        }
         let _turn = TURN.lock();
         if is_mounted(&self.0)? && fs::read_dir(&self.0)?.next().is_none() {
             umount2(&self.0, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW)?;

@@ -2,6 +2,7 @@
 //! here goes down step by step: the stack of this process, its descriptors and the length of a path would end before the folders do.
 
 use std::collections::HashSet;
+use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::AsRawFd;
@@ -9,6 +10,7 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use nix::fcntl::OFlag;
+use nix::unistd::{UnlinkatFlags, unlinkat};
 use walkdir::WalkDir;
 
 /// Removes a folder with all that is in it. One that does not exist is removed already. Fails at a mount point.
@@ -34,7 +36,7 @@ pub fn remove(folder: &Path) -> io::Result<()> {
             let entry = entry?;
             is_empty = false;
             if !entry.file_type()?.is_dir() {
-                fs::remove_file(entry.path())?;
+                top.remove_file(&entry.file_name())?;
                 continue;
             }
             if remove_if_empty(&entry.path())? {
@@ -50,13 +52,15 @@ pub fn remove(folder: &Path) -> io::Result<()> {
                         Held::open(&inner.path())?;
                         fs::rename(inner.path(), free_name())?;
                     }
-                    false => fs::remove_file(inner.path())?,
+                    false => middle.remove_file(&inner.file_name())?,
                 }
             }
             fs::remove_dir(entry.path())?;
         }
-        if is_empty {
-            return fs::remove_dir(folder);
+        // Usually one pass is enough.
+        let removed = fs::remove_dir(folder);
+        if is_empty || removed.is_ok() {
+            return removed;
         }
     }
 }
@@ -77,7 +81,7 @@ fn remove_if_empty(directory: &Path) -> io::Result<bool> {
 /// An open folder, with a path that means this folder and no other. A process that a container has left behind could put a link to the
 /// node's files in its place.
 struct Held {
-    _folder: File,
+    folder: File,
     path: PathBuf,
 }
 
@@ -92,7 +96,11 @@ impl Held {
         if mode & OWNER != OWNER {
             fs::set_permissions(&path, fs::Permissions::from_mode(mode | OWNER))?;
         }
-        Ok(Held { _folder: folder, path })
+        Ok(Held { folder, path })
+    }
+
+    fn remove_file(&self, name: &OsStr) -> io::Result<()> {
+        Ok(unlinkat(&self.folder, name, UnlinkatFlags::NoRemoveDir)?)
     }
 }
 

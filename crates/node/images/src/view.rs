@@ -50,7 +50,8 @@ fn parts(path: &Path) -> Vec<OsString> {
 
 /// What is seen at a place, in the layer that has it. The links on the way to it have been followed.
 fn find(layers: &[PathBuf], place: &Path) -> Option<PathBuf> {
-    for layer in layers {
+    for (index, layer) in layers.iter().enumerate() {
+        let has_lower = index + 1 < layers.len();
         let (mut path, mut is_folder, mut hides_others) = (layer.clone(), true, false);
         let is_there = place.iter().all(|name| {
             path.push(name);
@@ -58,7 +59,7 @@ fn find(layers: &[PathBuf], place: &Path) -> Option<PathBuf> {
             let about = if is_folder { fs::symlink_metadata(&path).ok() } else { None };
             let Some(about) = about else { return false };
             is_folder = about.is_dir();
-            hides_others |= !is_folder || is_opaque(&path);
+            hides_others |= !is_folder || (has_lower && is_opaque(&path));
             !is_whiteout(&about)
         });
         if is_there || hides_others {

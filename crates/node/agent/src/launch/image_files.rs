@@ -24,7 +24,8 @@ pub fn text(image: &Image, file: &'static str) -> Option<Arc<str>> {
     if let Some(cached) = CACHE.lock().iter().find(|it| it.file == file && it.layers == image.layers) {
         return Some(cached.text.clone());
     }
-    let mut bytes = Vec::new();
+    // Most files then take one read.
+    let mut bytes = Vec::with_capacity(4096);
     image.open(file)?.take(FILE_BYTES_MAX).read_to_end(&mut bytes).ok()?;
     let text = Arc::<str>::from(String::from_utf8_lossy(&bytes));
     // Stored layers are named by their content. A directory from `--image-root` can change.

@@ -19,6 +19,8 @@ use crate::types::{Exit, StartId};
 
 /// A run counts as at least this much, so that the spool's size also bounds its number of entries, and so the agent's memory.
 const BYTES_MIN: u64 = 32 << 10;
+/// A log of this size fits into the archive, although compression can add a little.
+const FITS_ARCHIVE_BYTES: u64 = packed::LOG_BYTES_MAX as u64 / 10 * 9;
 
 #[derive(Clone)]
 pub struct Entry {
@@ -26,6 +28,8 @@ pub struct Entry {
     /// In the spool, or the run's own directory if the disk had no room for links.
     pub dir: PathBuf,
     pub size: Size,
+    /// The numbers of its log files when it ended.
+    outputs: Vec<u64>,
     pub finished_ns: i64,
     pub is_success: bool,
     /// False if the disk has refused it, and probably the last output too.
@@ -61,7 +65,8 @@ impl Entry {
 
     fn ended(dir: &Path, run: LogRun, exit: Exit) -> io::Result<Entry> {
         let mut size = Size { bytes: 0, files: 3 };
-        for number in output::numbers(dir)? {
+        let outputs = output::numbers(dir)?;
+        for &number in &outputs {
             size = Size { bytes: size.bytes + fs::metadata(output::path(dir, number))?.len(), files: size.files + 1 };
         }
         let finished_ns = exit.finished_at.timestamp_nanos_opt().unwrap_or_default();
@@ -75,7 +80,16 @@ impl Entry {
             cpu_milliseconds: exit.usage.cpu_milliseconds.and_then(|time| time.try_into().ok()),
             ..run
         };
-        Ok(Entry { run, dir: dir.to_owned(), size, finished_ns, is_success, has_exit_record: true, attempts: 0 })
+        Ok(Entry {
+            run,
+            dir: dir.to_owned(),
+            size,
+            outputs,
+            finished_ns,
+            is_success,
+            has_exit_record: true,
+            attempts: 0,
+        })
     }
 
     pub fn id(&self) -> StartId {
@@ -85,6 +99,11 @@ impl Entry {
     /// What it counts toward the spool's size.
     pub fn weight(&self) -> u64 {
         self.size.bytes.max(BYTES_MIN)
+    }
+
+    /// Whether the archive takes the whole log, however badly it compresses.
+    pub fn surely_fits_archive(&self) -> bool {
+        self.has_exit_record && self.size.bytes <= FITS_ARCHIVE_BYTES
     }
 
     /// Whether only the spool still has its files, so that dropping it frees space.
@@ -100,7 +119,7 @@ impl Entry {
     pub fn link(&mut self, target: PathBuf) -> io::Result<()> {
         create(&target)?;
         let link = |name: &str| fs::hard_link(self.dir.join(name), target.join(name));
-        for number in output::numbers(&self.dir)? {
+        for &number in &self.outputs {
             fs::hard_link(output::path(&self.dir, number), output::path(&target, number))?;
         }
         if self.dir.join("interruption").exists() {
@@ -166,8 +185,7 @@ pub fn exceeds_archive(run_dir: &Path) -> bool {
 pub fn may_exceed_archive(run_dir: &Path) -> bool {
     let files = output::numbers(run_dir).unwrap_or_default().into_iter();
     let bytes: u64 = files.filter_map(|number| Some(fs::metadata(output::path(run_dir, number)).ok()?.len())).sum();
-    // Compression can add a little.
-    bytes > packed::LOG_BYTES_MAX as u64 / 10 * 9
+    bytes > FITS_ARCHIVE_BYTES
 }
 
 /// Without this mark, the next agent would upload the run again. That is harmless, so errors are ignored.

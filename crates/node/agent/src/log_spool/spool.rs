@@ -75,18 +75,32 @@ impl LogSpool {
         self.dir.join(format!("{}.{}.{}", id.pod_uid, id.container, id.number))
     }
 
-    /// Notes a run that has started, or that an earlier agent started. Blocking.
+    /// Notes a run that this agent has just started, and that therefore has no description yet. Blocking.
+    pub fn track_new(&self, run: LogRun) {
+        let id = entry::id_of(&run);
+        let _files = self.files.lock();
+        self.describe(&id, &run);
+        self.take(&id, run);
+    }
+
+    /// Notes a run that an earlier agent or worker started. Blocking.
     pub fn track(&self, run: LogRun) {
         let (id, _files) = (entry::id_of(&run), self.files.lock());
         let dir = self.run_dir(&id);
         if entry::is_done(&dir) {
             return;
         }
-        // On a full disk, the description in memory serves until the agent restarts.
-        if entry::description(&dir).is_none() && entry::describe(&dir, &run).is_err() {
-            tracing::debug!(pod = run.pod, "cannot write the description of a container's log");
+        if entry::description(&dir).is_none() {
+            self.describe(&id, &run);
         }
         self.take(&id, run);
+    }
+
+    /// On a full disk, the description in memory serves until the agent restarts.
+    fn describe(&self, id: &StartId, run: &LogRun) {
+        if entry::describe(&self.run_dir(id), run).is_err() {
+            tracing::debug!(pod = run.pod, "cannot write the description of a container's log");
+        }
     }
 
     /// Spools a run if it has ended, and if [`LogSpool::track`] was called for it by any agent. Blocking.
@@ -133,6 +147,11 @@ impl LogSpool {
         let mut state = self.state.lock();
         state.running.retain(|id, _| id.pod_uid != pod_uid);
         state.reported_exits.retain(|id, _| id.pod_uid != pod_uid);
+    }
+
+    /// Whether the run waits for upload and is known to fit into the archive. This needs no disk.
+    pub fn surely_fits_archive(&self, id: &StartId) -> bool {
+        self.state.lock().entries.get(id).is_some_and(Entry::surely_fits_archive)
     }
 
     /// Whether the archive takes only the end of one of the Pod's logs. Blocking.

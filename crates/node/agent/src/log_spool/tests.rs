@@ -160,3 +160,22 @@ fn old_or_many_waiting_logs_are_a_backlog() {
     }
     assert!(!spool.has_backlog(at(60)) && spool.is_done_with("kept") && !spool.is_done_with("unknown"));
 }
+
+#[test]
+fn only_a_small_spooled_log_is_known_to_fit_into_the_archive() {
+    let node = Node::new();
+    let spool = node.agent(1000);
+    for (pod, bytes, fits) in [("small", LOG_BYTES, true), ("large", 10 << 20, false)] {
+        let id = id_of(&run(pod));
+        fs::create_dir_all(node.dir(pod)).unwrap();
+        fs::File::create(node.dir(pod).join("output.0")).unwrap().set_len(bytes).unwrap();
+        spool.track_new(run(pod));
+        assert!(!spool.surely_fits_archive(&id), "it is still running");
+        node.end(pod, 0, 1);
+        // Another agent finds the run by its description.
+        let next = node.agent(1000);
+        next.collect(&id);
+        assert!(next.holds(&id));
+        assert_eq!(next.surely_fits_archive(&id), fits, "{pod}");
+    }
+}

@@ -4,6 +4,7 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
@@ -22,7 +23,8 @@ pub fn path(id: &StartId) -> String {
 
 /// Whether all resources are in one tree.
 pub fn is_unified() -> bool {
-    Path::new(TREES).join("cgroup.controllers").exists()
+    static IS_UNIFIED: LazyLock<bool> = LazyLock::new(|| Path::new(TREES).join("cgroup.controllers").exists());
+    *IS_UNIFIED
 }
 
 /// The file in which the kernel counts the processes that it killed in this group for want of memory.

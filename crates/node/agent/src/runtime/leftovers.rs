@@ -28,8 +28,9 @@ pub const LOG_RUN: &str = "log-run";
 /// What [`LOG_RUN`] is renamed to when the run needs no further upload.
 pub const LOG_RUN_DONE: &str = "log-run.done";
 const KEPT: [&str; 9] = ["lock", "start", "interruption", "exit", cdi::GIVEN, RUN, LAST_WORDS, LOG_RUN, LOG_RUN_DONE];
-/// The kernel makes this file for an overlay that is never synced.
-const OVERLAY_MARK: &str = "work/work/incompat/volatile/dirty";
+const OVERLAY_WORK: &str = "work";
+/// In [`OVERLAY_WORK`]: the kernel makes this file for an overlay that is never synced.
+const OVERLAY_MARK: &str = "work/incompat/volatile/dirty";
 
 /// Takes what containers leave.
 #[derive(Clone)]
@@ -148,15 +149,12 @@ pub fn remove_empty(dir: &Path) {
 }
 
 fn clear_files(dir: &Path, id: &StartId, trash: &Trash) -> io::Result<()> {
-    // Nearly always this is all that the overlay leaves. What we can't remove here goes into the trash.
-    let mark = dir.join(OVERLAY_MARK);
-    let _ = fs::remove_file(&mark);
-    for folder in mark.ancestors().skip(1).take_while(|folder| *folder != dir) {
-        let _ = fs::remove_dir(folder);
-    }
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         let name = entry.file_name();
+        if name == OVERLAY_WORK {
+            empty_overlay_work(&entry.path());
+        }
         let is_kept = KEPT.iter().any(|kept| name == *kept) || name.as_encoded_bytes().starts_with(b"output.");
         match entry.file_type()?.is_dir() {
             _ if is_kept => {}
@@ -170,6 +168,15 @@ fn clear_files(dir: &Path, id: &StartId, trash: &Trash) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Nearly always this is all that an overlay leaves. Anything else goes into the trash.
+fn empty_overlay_work(work: &Path) {
+    let mark = work.join(OVERLAY_MARK);
+    let _ = fs::remove_file(&mark);
+    for directory in mark.ancestors().skip(1).take_while(|directory| *directory != work) {
+        let _ = fs::remove_dir(directory);
+    }
 }
 
 /// A container that restarts for days must not fill the disk: of a start before the previous one only the records stay, which

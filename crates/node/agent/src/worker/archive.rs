@@ -14,12 +14,12 @@ impl Worker {
         api::log_run::of(&self.pod, &id.container, id.number)
     }
 
-    /// For a run that has just started, or that an earlier agent started.
-    pub(super) async fn track_log(&mut self, id: &StartId) {
+    /// `track` is [`LogSpool::track_new`] for a run that has just started, and otherwise [`LogSpool::track`].
+    pub(super) async fn track_log(&mut self, id: &StartId, track: fn(&LogSpool, LogRun)) {
         if !self.shared.containers.runtime.is_simulated()
             && let Some(run) = self.log_run(id)
         {
-            self.shared.logs.spool.unblock(move |spool| spool.track(run)).await;
+            self.shared.logs.spool.unblock(move |spool| track(spool, run)).await;
         }
     }
 
@@ -33,6 +33,9 @@ impl Worker {
     /// Adds a condition to the final status if deleting the Pod would lose the beginning of a log.
     pub(super) async fn flag_large_logs(&mut self) {
         if self.shared.containers.runtime.is_simulated() || self.gone || api::log_run::exceeds_archive(&self.pod) {
+            return;
+        }
+        if self.logs_surely_fit() {
             return;
         }
         let Some(run) = api::log_run::of(&self.pod, "", 0) else { return };
@@ -50,6 +53,14 @@ impl Worker {
             }
             api::condition::set(&mut self.pod.status.get_or_insert_default().conditions, condition, chrono::Utc::now());
         }
+    }
+
+    /// A Pod whose runs have just been spooled needs no look at the disk.
+    fn logs_surely_fit(&self) -> bool {
+        let fits =
+            |index: usize, number: u32| self.shared.logs.spool.surely_fits_archive(&self.start_id(index, number));
+        self.has_started()
+            && self.lives.iter().enumerate().all(|(index, life)| (0..life.starts).all(|number| fits(index, number)))
     }
 
     fn add_stored_condition(&self, condition: PodCondition) -> impl Future<Output = Result<(), client::Error>> + use<> {

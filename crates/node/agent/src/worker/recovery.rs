@@ -16,6 +16,7 @@ use proto::core_v1::PodStatus;
 use super::Worker;
 use super::decide::after_reboot;
 use super::life::{self, DISRUPTION};
+use crate::log_spool::LogSpool;
 use crate::runtime::last_words;
 use crate::types::{Exit, Health, Role, Run, StartId, container_statuses, is_terminal, members, spec};
 
@@ -101,7 +102,7 @@ impl Worker {
     async fn adopt(&mut self, found: Vec<(StartId, Run)>) {
         let names: Vec<String> = members(spec(&self.pod)).map(|member| member.container.name.clone()).collect();
         for (id, mut run) in found {
-            Box::pin(self.track_log(&id)).await;
+            Box::pin(self.track_log(&id, LogSpool::track)).await;
             let Some(index) = names.iter().position(|name| *name == id.container) else {
                 // An ephemeral container that a restore has made the API forget. Nothing else would end it with its Pod.
                 if matches!(run, Run::Running { .. }) {

@@ -14,6 +14,7 @@ use super::life::Blocked;
 use super::relocation::stall_cause;
 use crate::launch::Launch;
 use crate::launch::downward::Facts;
+use crate::log_spool::LogSpool;
 use crate::runtime::{Deadline, RuntimeError, Start};
 use crate::sandbox;
 use crate::traffic;
@@ -160,7 +161,7 @@ impl Worker {
         };
         match self.shared.containers.runtime.start(start).await {
             Ok(run) => {
-                self.track_log(&id).await;
+                self.track_log(&id, LogSpool::track_new).await;
                 self.shared.teller.unenforced(&self.pod, self.member(index).container, &unenforced);
                 self.started(index, id, image, run);
             }
