@@ -25,6 +25,7 @@ mod lost_exit;
 pub mod mailbox;
 mod ping;
 mod provisional;
+mod quick_end;
 mod recovery;
 mod relocation;
 mod stall;
@@ -67,9 +68,6 @@ use crate::types::{EVICTED, Exit, Health, Member, NodeFacts, Role, Run, StartId,
 
 /// After the deadline by which the shims end what runs on a silent node, before the agent does so too.
 const AFTER_SHIMS: Duration = Duration::from_secs(2);
-
-/// How long the status of a Pod's only container is held back after its start, in case it ends at once.
-const QUICK_END: Duration = Duration::from_millis(20);
 
 /// The grace period of a Pod that was removed while no agent watched it.
 pub const ORPHAN_GRACE: Duration = Duration::from_secs(10);
@@ -290,9 +288,12 @@ impl Worker {
 
     /// Saves the write of `Running`, which every watcher of the Pod would decode, if the final status follows anyway.
     async fn wait_for_quick_end(&mut self) {
-        if self.lives.len() == 1
-            && let Ok(Some((index, exit))) = tokio::time::timeout(QUICK_END, self.ends.next()).await
-        {
+        if self.lives.len() != 1 || self.ends.is_empty() {
+            return;
+        }
+        let id = self.start_id(0, self.lives[0].starts.saturating_sub(1));
+        let runtime = &self.shared.containers.runtime;
+        if let Some(Some((index, exit))) = quick_end::wait(self.ends.next(), || runtime.has_exited(&id)).await {
             self.ended(index, exit);
         }
     }
