@@ -35,14 +35,14 @@ extra:
 
     # Neither indexed nor searched.
     stop_words: >-
-      a about an and any are as at be been between by can certain could did do does each every for from get has have how i if in into is it
-      its just make me my need of on or our particular please s see should so some specific t that the their them then there these they this
-      to use using want was way we were what when where which who will with would you your
+      a about an and any are as at be been between by can certain could did display do does each every for from get has have how i if in
+      into is it its just make me my need of on or our particular please s see should show so some specific t that the their them then there
+      these they this to use using want was way we were what when where which who will with would you your
 
     # What users type, and what the manual calls it. A search also finds the phrases on the right. Inflections need no entry.
     synonyms:
       # Running Jobs
-      getting started, hello world, first steps, beginner, introduction: quickstart, first script
+      getting started, hello world, first steps, first job, beginner, introduction: quickstart, first script
       terminology, definition, vocabulary, glossary: concepts, terms
       out of memory, oom, oomkilled, oom killed, memory exceeded: out of memory, oom, oomkilled
       ram: memory
@@ -59,16 +59,16 @@ extra:
       segfault, sigsegv, core dump: segmentation fault
       job killed, task killed, process killed: oom kill, signal killed
       job status, progress, state of job: job list, job watch, job why
-      list jobs, show jobs, running jobs, finished jobs: job list, job history
+      list jobs, view jobs, running jobs, finished jobs: job list, job history
       submit job, start job, create job, launch job: job run, job submit
       backofflimit, backoff limit: retries
       rerun, resubmit, restart, try again, run again: retry, rerun
       kill job, stop job, abort, terminate: cancel
       stop cronjob, stop cron, disable cronjob, disable cron: pause
-      timeout, time limit, walltime, wall time, deadline, max runtime, activedeadlineseconds: timeout, time limit
+      timeout, timed out, time limit, walltime, wall time, deadline, max runtime, activedeadlineseconds: timeout, time limit
       env, env var, envvar, environment variable: environment variable, env
       password, api key, secret: secret, password
-      stdout, stderr, print, tail, job output, logging: logs
+      stdout, stderr, print, tail, job output, logging, view logs, check logs: logs
       log level, verbose, debug logging: RUST_LOG, log level
       share data, pass data, shared data: pass files, persistent volume
       working directory, workdir, cwd: working directory, workdir
@@ -76,7 +76,7 @@ extra:
       cpu limit, memory limit, resource limits, resource requests, resources: cpu and memory limits, request cpus
       artifact, output files, copy files, transfer: results, collect, download, upload
       workflow, dag, pipeline: dag, pipeline, dependencies
-      job array, array job, parallel, fan out: array, sweep
+      job array, array job, parallel, fan out, many tasks, many jobs: array, sweep
       hyperparameter, hyperparameter search, grid search, tuning: sweep, grid
       distributed training, multi node: gang, several gpus
       pytorch, torch, ddp, deep learning, machine learning: pytorch, torchrun, train
@@ -111,7 +111,7 @@ extra:
       faq, help, problem, not working, common errors: troubleshooting, debugging
       server not start, agent not start: daemon does not start
       arm, arm64, raspberry pi: aarch64
-      remove raftsman, purge: uninstall
+      remove raftsman, purge, reset cluster, delete cluster, delete everything: uninstall
       update, new version: upgrade
       downgrade, rollback, roll back: roll back, rollback
       release notes, breaking changes: changelog, upgrade notes
@@ -135,6 +135,7 @@ extra:
       unauthorized, 401: unauthorized, troubleshooting
       sso, oidc, oauth, ldap, saml, active directory: single sign on, openid connect, oidc
       permission, authorization, forbidden, 403, access denied, permission denied, access control: rbac, permission
+      read only access, read only user: view role, default roles
       multi tenancy, multitenancy, tenant: tenant, team, namespace
       non root, without root, unprivileged, without sudo, no root: rootless
       config, settings: configuration, settings
