@@ -8,9 +8,11 @@ use client::Client;
 use exit_code::Failure;
 use proto::batch_v1::Job;
 use proto::core_v1::Namespace;
+use serde_json::json;
 
 use super::cluster::{Cluster, ClusterArgs};
 use super::failed_array::FailedArray;
+use super::report::Report;
 use super::workload;
 
 const HEADER: &str =
@@ -30,8 +32,8 @@ pub struct AgeArgs {
     /// Number of one-Pod Jobs in each row of the report
     #[arg(long, value_name = "N", default_value_t = 20_000, value_parser = value_parser!(i32).range(1..))]
     jobs_per_row: i32,
-    /// Comma-separated sizes of the arrays that run first, and in which every seventh index fails
-    #[arg(long, value_name = "N", value_delimiter = ',', default_value = "100,5000", value_parser = value_parser!(i32).range(1..=10_000))]
+    /// Comma-separated sizes of the arrays that run first, and in which every seventh index fails; 0 for none
+    #[arg(long, value_name = "N", value_delimiter = ',', default_value = "100,5000", value_parser = value_parser!(i32).range(0..=10_000))]
     early_arrays: Vec<i32>,
     /// Repeat the arrays and the Jobs until interrupted, and never restart the server
     #[arg(long)]
@@ -47,6 +49,8 @@ pub struct AgeArgs {
     retirement: Option<String>,
     #[command(flatten)]
     cluster: ClusterArgs,
+    #[command(flatten)]
+    report: Report,
 }
 
 pub async fn run(args: AgeArgs) -> Result<(), Failure> {
@@ -84,10 +88,10 @@ struct Run<'a> {
 impl Run<'_> {
     async fn measure(&mut self) -> Result<(), Failure> {
         let args = self.args;
-        for &tasks in &args.early_arrays {
-            self.early.push(FailedArray::run(&self.cluster.client()?, tasks).await?);
+        for &tasks in args.early_arrays.iter().filter(|tasks| **tasks > 0) {
+            self.early.push(FailedArray::run(&self.cluster.client()?, tasks, args.report).await?);
         }
-        println!("{HEADER}");
+        args.report.text(HEADER);
         loop {
             for tasks in batches(args.tasks, args.array_size) {
                 self.row("arrays", workload::array(tasks), 1).await?;
@@ -106,7 +110,7 @@ impl Run<'_> {
             self.restart().await?;
         }
         self.check_early(true).await?;
-        println!("passed: all {} tasks succeeded", self.tasks);
+        args.report.text(&format!("passed: all {} tasks succeeded", self.tasks));
         Ok(())
     }
 
@@ -118,21 +122,31 @@ impl Run<'_> {
         let (usage, metrics) = (self.cluster.usage(0)?, self.cluster.metrics(0).await?);
         let (cpu, seconds) = usage.since(&before);
         self.tasks += i64::from(tasks);
-        println!(
+        let pods = metrics.objects("", "pods")?;
+        self.args.report.text(&format!(
             "{phase:<7} {:7} {:10} {:7.0} {:11.2} {:6} {:7} {:8.0} {:7.0} {:7} {:7} {:7} {:7}",
             self.begun.elapsed().as_secs(),
             self.tasks,
             f64::from(tasks) / seconds,
             1e3 * cpu / f64::from(tasks),
-            usage.resident_mb,
-            usage.peak_mb,
+            usage.resident_mb(),
+            usage.peak_mb(),
             metrics.get("etcd_mvcc_db_total_size_in_bytes")? / 1e6,
             metrics.get("etcd_mvcc_db_total_size_in_use_in_bytes")? / 1e6,
-            metrics.objects("", "pods")?,
+            pods,
             metrics.objects("batch", "jobs")?,
             metrics.objects("", "events")?,
             metrics.get("raftsman_history_records")?,
-        );
+        ));
+        self.args.report.figures(&json!({
+            "phase": phase,
+            "tasks": tasks,
+            "seconds": seconds,
+            "cpuSeconds": cpu,
+            "residentBytes": usage.resident_bytes,
+            "peakBytes": usage.peak_bytes,
+            "storedPods": pods,
+        }));
         self.check_early(false).await
     }
 
@@ -149,8 +163,10 @@ impl Run<'_> {
         self.cluster.start_servers(&[0]).await?;
         let ready = killed.elapsed().as_secs_f64();
         workload::complete(&self.cluster.client()?, &workload::single(), 1).await?;
-        let (finished, resident) = (killed.elapsed().as_secs_f64(), self.cluster.usage(0)?.resident_mb);
-        println!("kill -9: ready after {ready:.1} s, first Job finished after {finished:.1} s, RSS {resident} MB");
+        let (finished, resident) = (killed.elapsed().as_secs_f64(), self.cluster.usage(0)?.resident_mb());
+        self.args.report.text(&format!(
+            "kill -9: ready after {ready:.1} s, first Job finished after {finished:.1} s, RSS {resident} MB"
+        ));
         Ok(())
     }
 }

@@ -2,6 +2,7 @@
 
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use clap::Args;
@@ -52,7 +53,7 @@ async fn run_agents(args: &AgentsArgs) -> Result<(), Failure> {
     for number in args.first..=args.last {
         let (ready, registered) = oneshot::channel();
         let config = config(args, number, ready)?;
-        agents.spawn_local(poll_certificate(config.client.clone()));
+        agents.spawn_local(poll_certificate(config.client.clone(), config.shared_client.clone()));
         agents.spawn_local(Box::pin(agent::run(config, std::future::pending())).map_err(Failure::failed));
         registering.push(registered);
         let is_batch_full = registering.len() == REGISTER_AT_ONCE || number == args.last;
@@ -100,20 +101,23 @@ fn config(args: &AgentsArgs, number: u16, ready: oneshot::Sender<()>) -> Result<
         end_containers: false,
         is_embedded: false,
         lease_failed: Default::default(),
+        shared_client: Default::default(),
         metrics: Default::default(),
         ready: Some(ready),
     })
 }
 
-/// Checks the node's certificate on a separate connection, as `raftsman agent` does.
-async fn poll_certificate(config: client::Config) -> Result<(), Failure> {
+/// Checks the node's certificate as `raftsman agent` does: on a separate connection until the agent has started.
+async fn poll_certificate(config: client::Config, shared_client: Arc<OnceLock<Client>>) -> Result<(), Failure> {
     const RETRY_SECONDS: u64 = 3;
     let Identity::Certificate { certificate, .. } = &config.identity else {
         return Err(Failure::failed("the node's kubeconfig has no certificate"));
     };
-    let (client, certificate) = (Client::connect(&config)?, String::from_utf8_lossy(certificate));
+    let certificate = String::from_utf8_lossy(certificate);
     loop {
+        let client = shared_client.get().cloned().map_or_else(|| Client::connect(&config), Ok)?;
         let response = client.check_certificate(&certificate).await;
+        drop(client);
         let seconds = response.map_or(RETRY_SECONDS, |response| response.poll_seconds.clamp(1, 60) as u64);
         tokio::time::sleep(Duration::from_secs(seconds)).await;
     }

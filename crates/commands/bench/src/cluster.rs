@@ -36,6 +36,9 @@ pub struct ClusterArgs {
     /// Executable of the servers, such as that of another release [default: this one]
     #[arg(long, value_name = "FILE")]
     server_binary: Option<PathBuf>,
+    /// Executable of the agents, such as that of another release [default: this one]
+    #[arg(long, value_name = "FILE")]
+    agent_binary: Option<PathBuf>,
     /// Additional flag for the servers, such as --server-flag=--history-max-size=1Mi (repeatable)
     #[arg(long, value_name = "FLAG", allow_hyphen_values = true)]
     server_flag: Vec<String>,
@@ -136,7 +139,7 @@ impl Cluster {
     pub async fn start_separate_agents(&mut self, nodes: u16) -> Result<(), Failure> {
         for first in (0..nodes).step_by(AGENTS_PER_PROCESS.into()) {
             let last = first.saturating_add(AGENTS_PER_PROCESS).min(nodes) - 1;
-            let mut command = command(&self.program);
+            let mut command = self.agent_command();
             command.args(["bench", "agents", &format!("--first={first}"), &format!("--last={last}")]);
             command.args(["--server", &self.urls().join(","), "--pki-dir"]).arg(self.server_file("pki"));
             // Otherwise each agent loads all of the system's CAs, for image pulls.
@@ -152,12 +155,16 @@ impl Cluster {
     pub async fn start_shared_agent(&mut self, nodes: u16) -> Result<(), Failure> {
         let (files, node) = (MemberFiles::at(&self.server_file("pki")), data_dir::cluster::Node::Simulated);
         let kubeconfig = data_dir::cluster::ensure_node(&files, &node, &self.urls()[0], chrono::Utc::now())?;
-        let mut command = command(&self.program);
+        let mut command = self.agent_command();
         command.args(["agent", "--runtime=simulated", "--node-name=node", "--max-pods=1000"]);
         command.args([&format!("--nodes={nodes}"), "--kubeconfig"]).arg(kubeconfig);
         command.arg("--data-dir").arg(self.dir.join("agent"));
         self.spawn("agent".into(), command)?;
         self.wait_until_ready().await
+    }
+
+    fn agent_command(&self) -> Command {
+        command(self.args.agent_binary.as_ref().unwrap_or(&self.program))
     }
 
     fn spawn(&mut self, name: String, mut command: Command) -> Result<(), Failure> {
@@ -276,10 +283,12 @@ impl Cluster {
     pub fn usage(&self, number: usize) -> Result<Usage, Failure> {
         let name = &self.servers[number].name;
         let usage = self.processes.get(name).and_then(|child| {
-            let clock = nix::time::clock_getcpuclockid(nix::unistd::Pid::from_raw(child.id().cast_signed())).ok()?;
-            let megabytes = |field| Some(memory::of_process(child.id(), field)? / 1_000_000);
-            let cpu = clock.now().ok()?.into();
-            Some(Usage { at: Instant::now(), cpu, resident_mb: megabytes("VmRSS:")?, peak_mb: megabytes("VmHWM:")? })
+            Some(Usage {
+                at: Instant::now(),
+                cpu: memory::cpu_time(child.id())?,
+                resident_bytes: memory::of_process(child.id(), "VmRSS:")?,
+                peak_bytes: memory::of_process(child.id(), "VmHWM:")?,
+            })
         });
         usage.ok_or_else(|| Failure::Failed(format!("{name} is not running")))
     }
@@ -317,11 +326,19 @@ fn command(program: &Path) -> Command {
 pub struct Usage {
     pub at: Instant,
     pub cpu: Duration,
-    pub resident_mb: u64,
-    pub peak_mb: u64,
+    pub resident_bytes: u64,
+    pub peak_bytes: u64,
 }
 
 impl Usage {
+    pub fn resident_mb(&self) -> u64 {
+        self.resident_bytes / 1_000_000
+    }
+
+    pub fn peak_mb(&self) -> u64 {
+        self.peak_bytes / 1_000_000
+    }
+
     /// The CPU time and the elapsed time since `earlier`, in seconds.
     pub fn since(&self, earlier: &Usage) -> (f64, f64) {
         (self.cpu.saturating_sub(earlier.cpu).as_secs_f64(), (self.at - earlier.at).as_secs_f64())

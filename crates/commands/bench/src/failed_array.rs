@@ -10,6 +10,7 @@ use proto::batch_v1::Job;
 use proto::core_v1::Pod;
 
 use super::cluster::Cluster;
+use super::report::Report;
 use super::simulation::next_events;
 use super::workload::{self, NAMESPACE, STALL_TIMEOUT};
 
@@ -29,11 +30,12 @@ pub struct FailedArray {
     failed: Vec<i32>,
     state: State,
     is_retried: bool,
+    report: Report,
 }
 
 impl FailedArray {
     /// Runs an array in which every seventh index fails.
-    pub async fn run(client: &Client, tasks: i32) -> Result<FailedArray, Failure> {
+    pub async fn run(client: &Client, tasks: i32, report: Report) -> Result<FailedArray, Failure> {
         let failed: Vec<i32> = (0..tasks).step_by(7).collect();
         let indexes = failed.iter().map(i32::to_string).collect::<Vec<_>>().join("+");
         let mut job = workload::simulate(workload::array(tasks), &format!("exit={EXIT_CODE},indexes={indexes}"));
@@ -43,7 +45,7 @@ impl FailedArray {
             workload::check(finished, failed.len() as i32)
         })
         .await?;
-        Ok(FailedArray { job, tasks, failed, state: State::Stored, is_retried: false })
+        Ok(FailedArray { job, tasks, failed, state: State::Stored, is_retried: false, report })
     }
 
     /// Runs both commands. Only the first retry starts from this Job, so it is a dry run until the Job is retired or `is_last`.
@@ -121,7 +123,7 @@ impl FailedArray {
     }
 
     fn report(&self, text: &str) {
-        println!("early array of {} tasks: {text}", self.tasks);
+        self.report.text(&format!("early array of {} tasks: {text}", self.tasks));
     }
 }
 

@@ -20,6 +20,7 @@ mod node_history;
 mod nodes;
 mod objects;
 mod queue;
+mod report;
 mod reservations;
 mod rival;
 mod simulation;

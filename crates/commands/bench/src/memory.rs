@@ -1,10 +1,11 @@
-//! The memory of the server that a URL names, where it runs on this machine.
+//! The memory and CPU time of the server that a URL names, where it runs on this machine.
 //!
 //! `/proc` tells which socket listens on the port and which process holds that socket, so the figure is
 //! the right process's, whatever else runs here.
 
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
 /// Peak resident memory (VmHWM) in bytes of the process that listens on the URL's port; None where it is elsewhere.
 pub fn peak_of_server(url: &str) -> Option<u64> {
@@ -17,11 +18,22 @@ pub fn resident_of_server(url: &str) -> Option<u64> {
 }
 
 fn of_server(url: &str, field: &str) -> Option<u64> {
+    of_process(process_of_server(url)?, field)
+}
+
+/// The ID of the process that listens on the URL's port.
+pub fn process_of_server(url: &str) -> Option<u32> {
     let port = url.trim_end_matches('/').rsplit(':').next()?.parse().ok()?;
     let inode = ["/proc/net/tcp", "/proc/net/tcp6"]
         .iter()
         .find_map(|table| listening_inode(&fs::read_to_string(table).ok()?, port))?;
-    of_process(holder_of(inode)?, field)
+    holder_of(inode)
+}
+
+/// The CPU time of all threads of a process, since its start.
+pub fn cpu_time(pid: u32) -> Option<Duration> {
+    let clock = nix::time::clock_getcpuclockid(nix::unistd::Pid::from_raw(pid.cast_signed())).ok()?;
+    clock.now().ok().map(Duration::from)
 }
 
 /// A field of `/proc/PID/status`, such as `VmRSS:`, in bytes.

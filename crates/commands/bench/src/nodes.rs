@@ -11,10 +11,12 @@ use exit_code::Failure;
 use proto::batch_v1::Job;
 use proto::coordination_v1::Lease;
 use proto::core_v1::{Node, Pod};
+use serde_json::json;
 use tokio::time::sleep;
 
 use super::cluster::{Cluster, ClusterArgs};
 use super::node_history::NodeHistory;
+use super::report::Report;
 use super::workload;
 
 const HEADER: &str = "NODES JOIN-S IDLE-CPU-% IDLE-MB TASKS/S CPU-MS/TASK WITHOUT-IDLE RATIO RSS-MB OPEN-FILES  EVENTS";
@@ -42,13 +44,15 @@ pub struct NodesArgs {
     observe_seconds: u64,
     #[command(flatten)]
     cluster: ClusterArgs,
+    #[command(flatten)]
+    report: Report,
 }
 
 pub async fn run(args: NodesArgs) -> Result<(), Failure> {
     let mut baseline = None;
     for &nodes in args.nodes.iter().filter(|nodes| **nodes > 0) {
         if baseline.is_none() {
-            println!("{HEADER}");
+            args.report.text(HEADER);
         }
         Cluster::with(&args.cluster, 1, async |cluster| measure_cost(cluster, &args, nodes, &mut baseline).await)
             .await?;
@@ -78,6 +82,7 @@ async fn measure_cost(
     nodes: u16,
     baseline: &mut Option<f64>,
 ) -> Result<(), Failure> {
+    let empty = cluster.usage(0)?;
     let (joined, idle_time) = (join(cluster, nodes).await?, Duration::from_secs(args.idle_seconds));
     // The last nodes are still opening their streams.
     sleep(idle_time / 4).await;
@@ -101,21 +106,33 @@ async fn measure_cost(
     let end = cluster.usage(0)?;
     let (cpu, seconds) = end.since(&idle);
     let per_task = 1e3 * (cpu - idle_load * seconds) / tasks;
-    println!(
+    args.report.text(&format!(
         "{nodes:5} {joined:6.1} {:10.1} {:7} {rate:7.0} {:11.2} {per_task:12.2} {:5.2} {:6} {:10} {events:7}",
         100.0 * idle_load,
-        idle.resident_mb,
+        idle.resident_mb(),
         1e3 * cpu / tasks,
         per_task / *baseline.get_or_insert(per_task),
-        end.resident_mb,
+        end.resident_mb(),
         cluster.metrics(0).await?.get("process_open_fds")?,
-    );
+    ));
+    args.report.figures(&json!({
+        "nodes": nodes,
+        "joinSeconds": joined,
+        "emptyResidentBytes": empty.resident_bytes,
+        "idleResidentBytes": idle.resident_bytes,
+        "idleSeconds": idle_seconds,
+        "idleCpuSeconds": idle_cpu,
+        "tasks": args.tasks,
+        "seconds": seconds,
+        "cpuSeconds": cpu,
+        "residentBytes": end.resident_bytes,
+    }));
     Ok(())
 }
 
 async fn fail_servers(cluster: &mut Cluster, args: &NodesArgs) -> Result<(), Failure> {
     let (nodes, count) = (args.failover_nodes, i32::from(args.failover_nodes) * args.pods_per_node);
-    println!("3 servers: {nodes} nodes joined in {:.1} s", join(cluster, nodes).await?);
+    args.report.text(&format!("3 servers: {nodes} nodes joined in {:.1} s", join(cluster, nodes).await?));
     let mut job = workload::simulate(workload::array(count), "run=24h");
     job.spec.get_or_insert_default().parallelism = Some(count);
     let job = cluster.client()?.create(job).await?;
@@ -126,7 +143,7 @@ async fn fail_servers(cluster: &mut Cluster, args: &NodesArgs) -> Result<(), Fai
         Ok(observer.pods.len() == count as usize)
     };
     cluster.wait_for("the Pods to run", all_run).await?;
-    println!("{count} Pods are running; {}", memory(cluster));
+    args.report.text(&format!("{count} Pods are running; {}", memory(cluster)));
 
     let (leader, killed) = (leader(cluster).await?, Instant::now());
     cluster.kill_server(leader)?;
@@ -138,7 +155,9 @@ async fn fail_servers(cluster: &mut Cluster, args: &NodesArgs) -> Result<(), Fai
     cluster.start_servers(&SERVERS).await?;
     observer.observe(cluster, "all servers killed and restarted", killed).await?;
     let checked = observer.history.checked;
-    println!("passed: no node was unreachable in {checked} revisions of Nodes, and all {count} Pods still run");
+    args.report.text(&format!(
+        "passed: no node was unreachable in {checked} revisions of Nodes, and all {count} Pods still run"
+    ));
     Ok(())
 }
 
@@ -155,7 +174,7 @@ async fn leader(cluster: &mut Cluster) -> Result<usize, Failure> {
 
 fn memory(cluster: &Cluster) -> String {
     let running = SERVERS.into_iter().filter_map(|server| cluster.usage(server).ok());
-    let each: Vec<_> = running.map(|usage| format!("{} MB (peak {})", usage.resident_mb, usage.peak_mb)).collect();
+    let each: Vec<_> = running.map(|usage| format!("{} MB (peak {})", usage.resident_mb(), usage.peak_mb())).collect();
     format!("RSS {}", each.join(", "))
 }
 
@@ -188,12 +207,14 @@ impl Observer<'_> {
         let client = cluster.client()?;
         let renewed = async |_: &Cluster| Ok(leases_renewed_since(&client, since).await? == usize::from(nodes));
         cluster.wait_for("all nodes to renew their Leases", renewed).await?;
-        println!("{fault}: all Leases renewed after {:.1} s", killed.elapsed().as_secs_f64());
+        self.args.report.text(&format!("{fault}: all Leases renewed after {:.1} s", killed.elapsed().as_secs_f64()));
         self.check_nodes(cluster).await?;
         // New tasks show that the nodes watch their Pods again.
         workload::complete(&client, &workload::array(nodes.into()), 1).await?;
         let seconds = killed.elapsed().as_secs_f64();
-        println!("{fault}: {nodes} new tasks finished after {seconds:.1} s; {}", memory(cluster));
+        self.args
+            .report
+            .text(&format!("{fault}: {nodes} new tasks finished after {seconds:.1} s; {}", memory(cluster)));
         while Instant::now() < end {
             self.check_nodes(cluster).await?;
             sleep(Duration::from_secs(5)).await;

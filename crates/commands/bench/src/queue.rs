@@ -24,9 +24,11 @@ use proto::kueue_v1beta2::{
     ResourceQuota,
 };
 use proto::meta_v1::{LabelSelector, ObjectMeta};
+use serde_json::json;
 
 use super::memory;
 use super::objects::{CALLS_AT_ONCE, RUN_LABEL};
+use super::report::Report;
 use super::simulation::{self, Simulation, next_events};
 
 /// The memory request of the smallest Job. Each further size asks for 1 MiB more.
@@ -35,8 +37,6 @@ const SMALLEST_MIB: i64 = 1024;
 const COHORT_QUEUES: u32 = 100;
 /// The backlog has settled when none of its Jobs and Pods has changed for this long.
 const QUIET_FOR: Duration = Duration::from_millis(1500);
-/// The reasons for waiting are written at a limited rate, which takes minutes for a deep backlog. The drain competes with the rest.
-const SETTLE_MAX: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Args)]
 pub struct QueueArgs {
@@ -57,6 +57,11 @@ pub struct QueueArgs {
     /// Fail if the Jobs have not completed after this many seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 900)]
     limit: u64,
+    /// Longest wait for the Jobs' reasons for waiting, which are written at a limited rate; the drain competes with the rest
+    #[arg(long, value_name = "SECONDS", default_value_t = 20)]
+    settle: u64,
+    #[command(flatten)]
+    report: Report,
 }
 
 pub async fn run(args: QueueArgs) -> Result<(), Failure> {
@@ -78,33 +83,52 @@ struct Backlog {
 
 impl Backlog {
     async fn measure(&self, complete: &mut HashSet<String>) -> Result<(), Failure> {
-        let QueueArgs { jobs, sizes, queues, .. } = self.args;
+        let QueueArgs { jobs, sizes, queues, settle, report, .. } = self.args;
         let client = &self.simulation.session.client;
         let resident = || memory::resident_of_server(&client.server().url);
+        let server = memory::process_of_server(&client.server().url);
+        let cpu_time = || server.and_then(memory::cpu_time);
         self.create_queues().await?;
         // The server filters the events, so this costs one or two of them for each Job.
         let mut succeeded = client.watch::<Job>(self.simulation.watch_options("status.successful=1")).await?;
 
+        let cpu_before = cpu_time();
         let (before, begun) = (resident(), Instant::now());
         self.create_jobs().await?;
         let created = begun.elapsed().as_secs_f64();
-        println!("{jobs} Jobs of {sizes} sizes in {queues} queues: created in {created:.1} s");
-        match tokio::time::timeout(SETTLE_MAX, self.settle()).await {
+        report.text(&format!("{jobs} Jobs of {sizes} sizes in {queues} queues: created in {created:.1} s"));
+        match tokio::time::timeout(Duration::from_secs(settle), self.settle()).await {
             Ok(settled) => settled?,
-            Err(_) => println!("after {} s, the reasons for waiting are still being written", SETTLE_MAX.as_secs()),
+            Err(_) => report.text(&format!("after {settle} s, the reasons for waiting are still being written")),
         }
-        match before.zip(resident()) {
+        let waiting = resident();
+        match before.zip(waiting) {
             Some((before, after)) => {
                 let each = after.saturating_sub(before) as f64 / f64::from(jobs);
-                println!("waiting: {:.1} kB a Job; the server has {:.0} MB", each / 1e3, after as f64 / 1e6);
+                report.text(&format!(
+                    "waiting: {:.1} kB a Job; the server has {:.0} MB",
+                    each / 1e3,
+                    after as f64 / 1e6
+                ));
             }
-            None => println!("waiting: the server's memory is unknown, because it runs on another host"),
+            None => report.text("waiting: the server's memory is unknown, because it runs on another host"),
         }
 
         let begun = Instant::now();
         tokio::try_join!(self.release(), self.drain(&mut succeeded, complete))?;
         let seconds = begun.elapsed().as_secs_f64();
-        println!("drained: {:.0} Jobs/s; all {jobs} completed in {seconds:.1} s", f64::from(jobs) / seconds);
+        let cpu = cpu_before.zip(cpu_time()).map(|(before, after)| after.saturating_sub(before).as_secs_f64());
+        report
+            .text(&format!("drained: {:.0} Jobs/s; all {jobs} completed in {seconds:.1} s", f64::from(jobs) / seconds));
+        // The CPU time includes the creation and the wait. It and the memory are null for a server on another host.
+        report.figures(&json!({
+            "jobs": jobs,
+            "createSeconds": created,
+            "drainSeconds": seconds,
+            "cpuSeconds": cpu,
+            "emptyResidentBytes": before,
+            "waitingResidentBytes": waiting,
+        }));
         Ok(())
     }
 
