@@ -85,7 +85,8 @@ def wait_until(what: str, condition: Callable[[], bool]) -> None:
 class Raftsman:
     """`raftsman dev` with Job manifests. Each task is a container on the host's root filesystem and network."""
 
-    def __init__(self, setup: Setup, node: tuple[str, ...] = ("--pod-network=false", "--image-root=*=/")) -> None:
+    def __init__(self, setup: Setup, node: tuple[str, ...] = ("--pod-network=false", "--image-root=*=/"), daemon: str | None = None) -> None:
+        """`daemon` is the executable of the cluster, if it is not that of the client commands."""
         self.options = setup.options
         self.manifest = setup.directory / "job.json"
         self.jobs = 0
@@ -93,7 +94,7 @@ class Raftsman:
         self.env = {"PATH": os.environ["PATH"], "HOME": str(setup.directory)}
         flags = ["--listen-api=127.0.0.1:0", "--listen-client=127.0.0.1:0", *node]
         flags += [f"--data-dir={data}", f"--max-pods={self.options.parallel + 10}", "--eviction-hard=memory.available<100Mi"]
-        output = setup.start("raftsman", [self.options.raftsman, "dev", *flags], self.env)
+        output = setup.start("raftsman", [daemon or self.options.raftsman, "dev", *flags], self.env)
         wait_until("Raftsman", lambda: any(line.startswith("ready ") for line in output().splitlines()))
         self.env["RAFTSMAN_KUBECONFIG"] = str(data / "admin.kubeconfig")
 

@@ -1,4 +1,5 @@
-# The tests that take too long for each push: new seeds of the simulation, the upgrade from the last release, and other systems.
+# The tests that take too long for each push: new seeds of the simulation, the upgrade from the last release and the
+# comparison with its speed, and other systems.
 name: Weekly
 
 on:
@@ -66,3 +67,23 @@ jobs:
           persist-credentials: false
       - run: .github/prepare.sh
       - run: make ${{ matrix.target }}
+
+  speed:
+    runs-on: ubuntu-24.04
+    # Nearly all of it goes to RocksDB and two release builds.
+    timeout-minutes: 240
+    container:
+      image: rust:1.95-bookworm
+      # The benchmark runs containers, counts their CPU time with perf_event_open, and keeps the data of idle nodes in /dev/shm.
+      options: --privileged --cgroupns=host --init --shm-size=2g
+      volumes: ["/mnt/tmp:/tmp", "/mnt/cache:/cache"]
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # The last release is built from its commit.
+          fetch-depth: 0
+          persist-credentials: false
+      - run: .github/prepare.sh
+      - run: scripts/needs.sh programs python3 ip unshare containers
+      # docs/benchmarks.md explains the threshold. Five pairs make a false alarm rarer.
+      - run: make bench-release FLAGS="--pairs=5 --fail-above=1.25 --summary=$GITHUB_STEP_SUMMARY"

@@ -1,4 +1,4 @@
-//! Tiny forms of the benchmarks of queues, cluster age, nodes and real processes. Each must run to its end; no figure is judged.
+//! Tiny forms of the benchmarks of queues, cluster age, nodes, real processes and releases. Each must run to its end; no figure is judged.
 
 use std::process::Command;
 
@@ -87,4 +87,40 @@ fn real_processes_are_timed() {
     .ok();
     let figures = report.lines().find(|line| line.starts_with("raftsman: "));
     assert!(figures.is_some_and(|line| line.contains("tasks/s") && line.contains("in a chain")), "{report}");
+}
+
+/// Compares the executable with itself in one pair, and checks the part and the name of each figure.
+fn compare_with_itself(flags: &[&str], expected: &[&str]) {
+    let _turn = LIGHT.take();
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let file = dir.path().join("figures.json");
+    let mut command = Command::new(top().join("scripts/bench_release.sh"));
+    command.args([binary("raftsman"), binary("raftsman")]).args(["--pairs=1", "--json", text(&file)]).args(flags);
+    let report = Ran::run(&mut command).ok();
+    let json = std::fs::read(file).expect("the comparison writes its figures");
+    let figures: serde_json::Value = serde_json::from_slice(&json).expect("the figures are JSON");
+    let rows = figures["rows"].as_array().expect("the figures have rows");
+    for name in expected {
+        let (part, figure) = name.split_once(": ").expect("a name has two parts");
+        let row = rows.iter().find(|row| row["part"] == part && row["figure"] == figure);
+        assert!(row.is_some_and(|row| row["ratio"]["median"].is_number()), "{name} has no ratio in:\n{report}");
+    }
+}
+
+#[test]
+fn a_release_is_compared_on_simulated_work() {
+    compare_with_itself(
+        &["--parts=arrays,jobs,backlog", "--tasks=8", "--jobs=4", "--backlog=4"],
+        &["arrays: CPU per task", "arrays: Server memory afterwards", "jobs: CPU per task", "backlog: CPU per task"],
+    );
+}
+
+#[test]
+fn a_release_is_compared_on_idle_nodes() {
+    compare_with_itself(&["--parts=nodes", "--nodes=2", "--idle-seconds=1"], &["nodes: Idle CPU with 2"]);
+}
+
+#[test]
+fn a_release_is_compared_on_real_containers() {
+    compare_with_itself(&["--parts=containers", "--containers=2"], &["containers: CPU per task", "containers: Rate"]);
 }
