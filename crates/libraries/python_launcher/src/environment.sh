@@ -5,14 +5,16 @@
 check_uv_version() {
   found=$(uv --version | cut -d' ' -f2)
   [ "$(printf '%s\n' 0.12.21 "$found" | sort -t. -k1,1n -k2,2n -k3,3n | head -n 1)" = 0.12.21 ] ||
-    echo "--python needs uv 0.12.21 or later, but the image has uv $found; update it, or use the default image." >$_own/old-uv
+    echo "--python needs uv 0.12.21 or later, but the image has uv $found; update it, or use the default image." \
+      "$(on_host 'a newer uv')" >$_own/old-uv
 }
 
 create() {
   if ! shared_uv venv -q --no-project $VIRTUAL_ENV; then
     uv python find --no-cache --no-config --no-project "$UV_PYTHON" >/dev/null 2>&1 &&
       fail 'cannot create the virtual environment' ": $(head -c 1000 $_own/log)"
-    fail "--python asks for Python $UV_PYTHON, but the image has $(python3 -V 2>/dev/null || echo none); change --python or --image"
+    fail "--python asks for Python $UV_PYTHON, but the image has $(python3 -V 2>/dev/null || echo none); change --python or --image. \
+$(on_host "Python $UV_PYTHON")"
   fi
   share_bytecode "$($VIRTUAL_ENV/bin/python -ISc 'import os; print(os.path.dirname(os.__file__))')" "stdlib-$UV_PYTHON"
 }

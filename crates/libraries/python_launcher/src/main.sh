@@ -21,12 +21,18 @@ fail() {
   exit 125
 }
 
+# The script cannot tell whether --image-root has replaced the image, so its advice covers both cases.
+# `job why` cuts a message of more than 200 characters.
+on_host() { echo "If the node uses --image-root '*=/', it needs $1 in /usr/local/bin or /usr/bin."; }
+
 uv_error() { sed -nE '/^error|×/,$p' $_own/log | head -c 1000; }
 
 installation_failed() { fail "cannot install the Python packages$hint" ": $(uv_error)"; }
 
 for _value in uv find grep sed sha256sum tee tr cut sort; do
-  command -v $_value >/dev/null || fail "--python needs $_value, which is not in the PATH of the image; add it, or use the default image"
+  command -v $_value >/dev/null ||
+    fail "--python needs $_value in the PATH of the image; add it, or use the default image. \
+$(on_host "$_value and Python $UV_PYTHON")"
 done
 apply_settings
 

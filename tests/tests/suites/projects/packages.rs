@@ -316,7 +316,11 @@ fn job_why_explains_a_failed_setup() {
         assert_has(&project.sh(&format!("{start} --image own --name {name} -- a.py >&2")).fails(125), &[message]);
         assert_has(&project.sh(&format!("r job why {name}")).stdout, &[message]);
     }
-    assert_has(&project.sh("r job why version").stdout, &["Otherwise submit the Job again"]);
+    let on_host = "If the node uses --image-root '*=/', it needs";
+    let advice = ["Otherwise submit the Job again", &format!("{on_host} Python 3.99 in /usr/local/bin")];
+    assert_has(&project.sh("r job why version").stdout, &advice);
+    let advice = format!("{on_host} uv and Python {} in /usr/local/bin", project.uv.version);
+    assert_has(&project.sh("r job why no-uv").stdout, &[&advice]);
     project.sh("echo beta > r.txt; r job retry unknown --upload .; r job watch unknown").ok();
 }
 
