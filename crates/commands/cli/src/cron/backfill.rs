@@ -11,7 +11,7 @@ use api::meta::Object;
 use api::schedule::Schedule;
 use api::time::Instant;
 use api::{cron_run, cron_slot, job_record, retry, time};
-use chrono::Utc;
+use chrono::{NaiveDate, Utc};
 use clap::Args;
 use client::{Client, ListOptions};
 use exit_code::Failure;
@@ -30,13 +30,15 @@ use crate::workload::delivery;
 pub struct BackfillArgs {
     #[command(flatten)]
     action: ActionArgs<CronJob>,
-    /// Start of the range, inclusive: 2026-12-01, 2026-12-01T09:30 (both in the CronJob's time zone), or 2026-12-01T08:30:00Z
+    /// Start of the range, inclusive, such as 2026-12-01 or 2026-12-01T09:30. These are in the CronJob's time zone, unlike
+    /// 2026-12-01T08:30:00Z
     #[arg(long, value_name = "TIME")]
     from: String,
-    /// End of the range, inclusive; a date alone means 00:00 of that day [default: now]
+    /// End of the range, inclusive; a date alone means 00:00 of that day. In `cron history`, it includes the whole day; to do so
+    /// here, write 2026-12-08T23:59 [default: now]
     #[arg(long, value_name = "TIME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     to: Option<String>,
-    /// Maximum concurrent runs of each CronJob, within the CronJob's own concurrency limit
+    /// Maximum concurrent runs of each CronJob. The CronJob's own concurrency limit also applies
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
     parallel: u16,
     /// Skip the times that are recorded as succeeded, even if their Jobs have been deleted
@@ -69,7 +71,14 @@ pub async fn run(args: BackfillArgs) -> Result<(), Failure> {
     let mut report = report.always_list();
     let Some(session) = targets.first().map(|target| &target.session) else { return report.finish(Ok(())) };
     let cron_jobs = chain::read_all(&targets).await?;
+    let notes = Vec::from_iter(cron_jobs.iter().filter_map(|cron_job| {
+        let omitted = omitted_on_last_day(args.to.as_deref()?, &Schedule::of(cron_job).ok()?, Utc::now())?;
+        Some(format!("Note: for CronJob {}, {omitted}.", cron_job.name()))
+    }));
     let end = backfill(&session.client, cron_jobs, &args, &mut report).await;
+    if end.is_ok() {
+        notes.iter().for_each(|note| eprintln!("{note}"));
+    }
     report.finish(end)
 }
 
@@ -387,6 +396,25 @@ fn describe(step: &Step, now: Instant) -> String {
     }
 }
 
+/// Names the past times that `to` leaves out on its own day, if it is a date. `cron history` includes them for the same `--to`.
+fn omitted_on_last_day(to: &str, schedule: &Schedule, now: Instant) -> Option<String> {
+    let day = NaiveDate::parse_from_str(to, "%Y-%m-%d").ok()?;
+    let zone = schedule.zone();
+    let later = schedule.times_after(cron_backfill::read(to, zone).ok()?);
+    let omitted = Vec::from_iter(later.take_while(|at| *at <= now && zone.local(*at).date_naive() == day));
+    // The short form has no seconds, and cannot name the second of two equal times at a daylight saving transition.
+    let written = |at: &Instant| {
+        let short = zone.local(*at).format("%Y-%m-%dT%H:%M").to_string();
+        if cron_backfill::read(&short, zone).ok() == Some(*at) { short } else { zone.local(*at).to_rfc3339() }
+    };
+    let last = written(omitted.last()?);
+    let runs = match omitted.len() {
+        1 => format!("the run at {last}; to include it"),
+        count => format!("the {count} runs from {} to {last}; to include them", written(&omitted[0])),
+    };
+    Some(format!("--to {to} means 00:00 and omits {runs}, use --to {last}"))
+}
+
 fn list_times(times: &[impl std::fmt::Display]) -> Option<String> {
     match times {
         [] => None,
@@ -398,6 +426,45 @@ fn list_times(times: &[impl std::fmt::Display]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn omitted(schedule: &str, to: &str, now: &str) -> Option<String> {
+        let schedule = Schedule::parse(schedule, Some("Europe/Berlin")).unwrap();
+        omitted_on_last_day(to, &schedule, time::parse_rfc3339(now).unwrap())
+    }
+
+    const LATER: &str = "2026-01-01T00:00:00Z";
+
+    #[test]
+    fn a_date_in_to_names_the_runs_that_it_omits() {
+        assert_eq!(
+            omitted("0 2 * * *", "2025-03-06", LATER).unwrap(),
+            "--to 2025-03-06 means 00:00 and omits the run at 2025-03-06T02:00; to include it, use --to 2025-03-06T02:00"
+        );
+        for (schedule, to, now, runs, value) in [
+            ("0 * * * *", "2025-03-06", LATER, "23 runs from 2025-03-06T01:00", "2025-03-06T23:00"),
+            ("0 * * * *", "2025-03-06", "2025-03-06T02:30:00Z", "3 runs", "2025-03-06T03:00"),
+            // This day has 02:00 twice.
+            ("0 * * * *", "2025-10-26", LATER, "24 runs", "2025-10-26T23:00"),
+            ("0 * * * *", "2025-10-26", "2025-10-26T01:30:00Z", "3 runs", "2025-10-26T02:00:00+01:00"),
+        ] {
+            let note = omitted(schedule, to, now).unwrap();
+            assert!(note.contains(&format!("the {runs} ")) && note.ends_with(&format!("use --to {value}")), "{note}");
+        }
+    }
+
+    #[test]
+    fn no_omitted_run_is_named_for_a_time_or_for_a_day_without_later_runs() {
+        for (schedule, to, now) in [
+            ("0 2 * * *", "2025-03-06T00:00", LATER),
+            ("0 2 * * *", "2025-03-06T00:00:00Z", LATER),
+            ("0 0 * * *", "2025-03-06", LATER),
+            ("0 2 7 * *", "2025-03-06", LATER),
+            ("0 2 * * *", "2025-03-06", "2025-03-06T00:30:00Z"),
+            ("0 2 * * *", "+262142-12-31", LATER),
+        ] {
+            assert_eq!(omitted(schedule, to, now), None, "{schedule} {to}");
+        }
+    }
 
     #[test]
     fn an_empty_range_is_never_shown_reversed() {

@@ -28,10 +28,11 @@ pub struct HistoryArgs {
     /// Any CronJob of the pipeline
     #[arg(value_name = "NAME", value_parser = name::parse::<CronJob>)]
     name: String,
-    /// First scheduled time: 2026-12-01, 2026-12-01T09:30 (both in the CronJob's time zone), or 2026-12-01T08:30:00Z
+    /// First scheduled time, such as 2026-12-01 or 2026-12-01T09:30. These are in the CronJob's time zone, unlike
+    /// 2026-12-01T08:30:00Z
     #[arg(long, value_name = "TIME")]
     from: Option<String>,
-    /// Last scheduled time; a date alone includes that whole day
+    /// Last scheduled time; a date alone includes that whole day. In `cron backfill`, it means 00:00 of that day
     #[arg(long, value_name = "TIME")]
     to: Option<String>,
     /// Show at most this many scheduled times, the latest, up to 1000 [default: 30, or 1000 with --from]

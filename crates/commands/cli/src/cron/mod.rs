@@ -67,7 +67,7 @@ pub enum CronCommand {
         A Job that ran and was deleted, for example by the history \
         limit, runs again unless --skip-succeeded applies. Repeating the command resumes a backfill that has not succeeded, \
         and gives the current templates to what has not started. --dry-run prints each Job's code and inputs. One command creates at most 1000 Jobs for each CronJob.\n\n\
-        Examples:\n  raftsman cron backfill report --from 2026-12-01 --to 2026-12-08 --parallel 3\n  \
+        Examples:\n  raftsman cron backfill report --from 2026-12-01 --to 2026-12-08T23:59 --parallel 3\n  \
         raftsman cron backfill extract --from 2026-12-01 --rerun --dry-run"
     )]
     Backfill(backfill::BackfillArgs),
