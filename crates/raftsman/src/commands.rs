@@ -27,7 +27,6 @@ macro_rules! full {
     };
 }
 
-const HELP_WIDTH: usize = 100;
 #[cfg(not(feature = "full"))]
 const GETTING_STARTED: &str = "\
 Examples:
@@ -50,7 +49,7 @@ Run `raftsman COMMAND --help` for the options and examples of a command.";
 
 /// Run Kubernetes Jobs and CronJobs without Kubernetes
 #[derive(Debug, Parser)]
-#[command(name = "raftsman", version, max_term_width = HELP_WIDTH, after_help = GETTING_STARTED)]
+#[command(name = "raftsman", version, max_term_width = help::WIDTH, after_help = GETTING_STARTED)]
 pub struct Cli {
     #[command(subcommand)]
     pub command: Command,
@@ -60,7 +59,7 @@ pub struct Cli {
     pub warnings: Vec<String>,
 }
 
-// `help::GROUPS` gives the order and the headings of `--help`.
+// `help/groups.rs` gives the order and the headings of `--help`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Start a complete local cluster: control plane and node in one process
@@ -190,8 +189,8 @@ pub fn command() -> clap::Command {
     let add = |noun: clap::Command| {
         if noun.get_subcommands().any(Connection::is_used_by) { noun.args(globals()) } else { noun }
     };
-    let all = Cli::command().mut_subcommands(add).args(globals());
-    let grouped = help::grouped(without_commands(&all).max_term_width(HELP_WIDTH), &all);
+    let all = help::arrange(Cli::command()).mut_subcommands(add).args(globals());
+    let grouped = help::grouped(without_commands(&all).max_term_width(help::WIDTH), &all);
     all.override_help(grouped)
 }
 
@@ -200,7 +199,7 @@ pub fn command_for(args: &[OsString]) -> clap::Command {
     match args {
         [_, noun, verb, ..] if noun == "job" && verb.to_str().is_some_and(cli::JobCommand::has_subcommand) => {
             let job = cli::JobCommand::augment_subcommands(clap::Command::new("job"));
-            clap::Command::new("raftsman").max_term_width(HELP_WIDTH).subcommand(job)
+            help::arrange(clap::Command::new("raftsman").max_term_width(help::WIDTH).subcommand(job))
         }
         _ => command(),
     }
@@ -347,8 +346,8 @@ mod tests {
     }
 
     #[test]
-    fn every_way_to_ask_for_help_shows_the_groups() {
-        for args in [&["raftsman"][..], &["raftsman", "-h"], &["raftsman", "--help"], &["raftsman", "help"]] {
+    fn every_way_to_ask_for_the_full_help_shows_the_groups() {
+        for args in [&["raftsman"][..], &["raftsman", "--help"], &["raftsman", "help"]] {
             let help = command().try_get_matches_from(args).unwrap_err().to_string();
             assert_eq!(help.lines().filter(|line| line.starts_with(" For ")).count(), 5, "{help}");
             for part in ["\n For cluster operators:\n  doctor ", "\n  help ", "\nGlobal options:\n", "\nExamples:\n"] {

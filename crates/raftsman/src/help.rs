@@ -1,54 +1,49 @@
-//! The list of commands in `raftsman --help`, grouped by who uses them. clap has headings only for flags.
+//! What `-h` and `--help` print, beyond the doc comments of the commands and flags.
+
+use std::ffi::OsString;
 
 use clap::Command;
+use clap::error::ErrorKind;
 
-/// Each visible command, in the order of the help, the man page and the CLI reference.
-const GROUPS: [(&str, &[&str]); 5] = [
-    ("For Job authors", &["dev", "job", "cron", "files", "volume", "queue", "usage", "ui", "login", "logout"]),
-    (
-        "For cluster operators",
-        &[
-            "doctor",
-            "server",
-            "agent",
-            "status",
-            "node",
-            "image",
-            "storage-class",
-            "webhook",
-            "member",
-            "snapshot",
-            "retirement",
-        ],
-    ),
-    (
-        "For security administrators",
-        &["user", "token", "credential", "join-token", "certificate", "pki", "key", "recovery-key", "encryption"],
-    ),
-    ("For operators of separate components", &["store", "apiserver", "controllers", "scheduler"]),
-    ("For everyone", &["bench", "completion", "version"]),
-];
+pub use groups::{grouped, listed};
+pub use sections::arrange;
 
-/// The visible commands of `root`, group by group.
-pub fn listed(root: &Command) -> impl Iterator<Item = &Command> {
-    GROUPS.iter().flat_map(|(_, names)| *names).filter_map(|name| root.find_subcommand(name))
-}
+mod examples;
+mod groups;
+mod sections;
+mod summary;
+#[cfg(test)]
+#[cfg(feature = "full")]
+mod tests;
 
-/// clap's help for `top` with the commands of `root`, and a heading above the first command of each group.
-///
-/// A heading is indented by one space and has no blank line above it, so scripts still find every command in one block under
-/// `Commands:`.
-pub fn grouped(top: Command, root: &Command) -> String {
-    let entry = |command: &Command| {
-        let note = if admin::linux_package::is_needed_by(command) { " (Linux package)" } else { "" };
-        Command::new(command.get_name().to_owned())
-            .about(format!("{}{note}", command.get_about().cloned().unwrap_or_default()))
-            .visible_aliases(command.get_visible_aliases().map(str::to_owned))
+/// Help is wrapped at this column, or at the edge of a narrower terminal.
+pub const WIDTH: usize = 100;
+
+/// Replaces the text of clap's response to `-h`, `--help` or `help`. Other errors pass through.
+pub fn respond(error: clap::Error, root: &mut Command, args: &[OsString]) -> clap::Error {
+    if error.kind() != ErrorKind::DisplayHelp {
+        return error;
+    }
+    root.build();
+    let mut command = &*root;
+    let mut path = Vec::new();
+    let mut is_full = args.iter().take_while(|word| *word != "--").any(|word| word == "--help");
+    for word in args.iter().skip(1) {
+        match command.find_subcommand(word) {
+            Some(inner) if inner.get_name() == "help" => is_full = true,
+            Some(inner) => {
+                command = inner;
+                path.push(inner.get_name());
+            }
+            None => break,
+        }
+    }
+    let text = if is_full {
+        let source = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+        examples::unwrapped(&error.render().ansi().to_string(), &source)
+    } else {
+        summary::render(command, &path.join(" "))
     };
-    let (header, literal) = (*top.get_styles().get_header(), *top.get_styles().get_literal());
-    let help = top.subcommands(listed(root).map(entry)).render_help().ansi().to_string();
-    GROUPS.iter().fold(help, |help, (heading, names)| {
-        let first = format!("\n  {literal}{}{literal:#} ", names[0]);
-        help.replacen(&first, &format!("\n {header}{heading}:{header:#}{first}"), 1)
-    })
+    // Only a parse makes an error that is printed as help: on stdout, and in color only on a terminal.
+    Command::new("raftsman").override_help(text).try_get_matches_from(["raftsman", "--help"]).err().unwrap_or(error)
 }

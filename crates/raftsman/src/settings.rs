@@ -23,7 +23,7 @@ use cli::connection::Connection;
 use exit_code::Failure;
 
 use crate::commands::{self, Cli};
-use crate::hints;
+use crate::{help, hints};
 use file::{Error, File, Setting};
 
 mod file;
@@ -48,7 +48,7 @@ pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, Failure> {
     {
         (command, warnings) = with_file(command, daemon, given, path)?;
     }
-    let matches = command.try_get_matches_from_mut(&args);
+    let matches = command.try_get_matches_from_mut(&args).map_err(|error| help::respond(error, &mut command, &args));
     let usage = |error| Failure::Clap(Box::new(hints::add(error, &command, &args)));
     let matches = matches.map_err(usage)?;
     hints::reject_trailing_words(&command, &args, &matches)?;

@@ -41,7 +41,8 @@ pub enum KeyCommand {
     /// Stop accepting the tokens of previous service account keys
     #[command(after_help = "Examples:\n  raftsman key retire\n  raftsman key retire --force")]
     Retire {
-        /// Do not wait until Pods from before the rotation have ended; those that read their token only once lose API access
+        /// Do not wait for Pods from before the rotation, which may lose API access. That affects those that read their token
+        /// only once
         #[arg(long)]
         force: bool,
         #[command(flatten)]

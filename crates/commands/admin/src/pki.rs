@@ -36,7 +36,7 @@ pub struct AdoptArgs {
     /// Lifetime of new certificates, from 20s to 1825d
     #[arg(long, value_name = "DURATION", default_value = "90d", value_parser = lifetime)]
     certificate_lifetime: Duration,
-    /// How long to wait for the servers, which restart one at a time
+    /// How long to wait for the servers; they restart one at a time
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = duration::parse)]
     timeout: Duration,
     #[command(flatten)]
@@ -48,7 +48,7 @@ pub struct CreateArgs {
     /// Output directory; it must not already contain a PKI
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
-    /// Name of a control-plane member, and the host names and IP addresses for its certificates (repeatable)
+    /// Name and hosts of a control-plane member: the host names and IP addresses for its certificates (repeatable)
     #[arg(long, value_name = "NAME=HOST[,HOST]", required = true, value_parser = member)]
     server: Vec<MemberHosts>,
     /// Name of a node to create a kubeconfig for: lowercase letters, digits, '-' and '.' (repeatable)

@@ -45,8 +45,8 @@ pub enum SnapshotCommand {
 pub struct SaveArgs {
     /// Path of the snapshot file to create; it must not exist
     file: PathBuf,
-    /// Save from the data directory of a stopped member, for use when the cluster has lost quorum. The snapshot may
-    /// include writes that the cluster never acknowledged
+    /// Save from the data directory of a stopped member; use this when the cluster has lost quorum. The snapshot may include
+    /// writes that the cluster never acknowledged
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     #[command(flatten)]

@@ -21,7 +21,6 @@ use sha2::{Digest, Sha256};
 const CONFLICTS_MAX: u32 = 20;
 /// Where a managed server with the default data directory keeps it.
 const SERVER_KUBECONFIG: &str = "/var/lib/raftsman/admin.kubeconfig";
-const HEADING: &str = "Global options";
 /// What to do about a kubeconfig that can no longer authenticate.
 pub const AFTER_EXPIRY: &str = "replace the file with admin.kubeconfig from a server's data directory";
 
@@ -31,13 +30,13 @@ pub struct Connection {
     /// Path to the kubeconfig file [default: the files in $KUBECONFIG, else the dev cluster's, else ~/.kube/config, else
     /// /var/lib/raftsman/admin.kubeconfig, else the Pod's ServiceAccount]
     #[arg(long, value_name = "FILE", env = "RAFTSMAN_KUBECONFIG", overrides_with = "kubeconfig")]
-    #[arg(help_heading = HEADING)]
+    #[arg(help_heading = Connection::HEADING)]
     kubeconfig: Option<PathBuf>,
     /// Name of the kubeconfig context to use [default: the current context]
-    #[arg(long, value_name = "NAME", overrides_with = "context", help_heading = HEADING)]
+    #[arg(long, value_name = "NAME", overrides_with = "context", help_heading = Connection::HEADING)]
     context: Option<String>,
     /// Namespace to use [default: the context's namespace, else "default"]
-    #[arg(short, long, value_name = "NAME", overrides_with = "namespace", help_heading = HEADING)]
+    #[arg(short, long, value_name = "NAME", overrides_with = "namespace", help_heading = Connection::HEADING)]
     namespace: Option<String>,
 }
 
@@ -87,6 +86,9 @@ impl Session {
 }
 
 impl Connection {
+    /// The heading of the three flags in `--help`.
+    pub const HEADING: &str = "Global options";
+
     /// The definitions of the three flags.
     pub fn flags() -> Vec<clap::Arg> {
         <Connection as clap::Args>::augment_args(clap::Command::new("flags")).get_arguments().cloned().collect()

@@ -71,7 +71,7 @@ pub struct CreateArgs {
     /// Number of machines that may join with it; 0 means any number [default: 1 for servers and with --node, otherwise 0]
     #[arg(long, value_name = "N")]
     uses: Option<u32>,
-    /// Allow only this node name. The token may then also take over an existing Node of that name
+    /// Allow only this node name, even if it is taken. The token may then take over an existing Node of that name
     #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     node: Option<String>,
     /// Label that the joining nodes receive (repeatable or comma-separated)

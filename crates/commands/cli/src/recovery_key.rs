@@ -44,7 +44,7 @@ pub struct ConfirmArgs {
 pub struct AdminConnection {
     #[command(flatten)]
     connection: Connection,
-    /// A server's data directory, whose admin.kubeconfig is used instead of --kubeconfig
+    /// A server's data directory; its admin.kubeconfig is used instead of --kubeconfig
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
 }

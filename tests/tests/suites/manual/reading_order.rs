@@ -84,4 +84,5 @@ fn the_help_examples_lead_with_upload_and_collect() {
     let examples = help_examples();
     let first = examples.blocks[0].text.lines().find(|line| line.starts_with("raftsman job run ")).unwrap();
     assert!(first.contains(" --upload ") && first.contains(" --collect "), "{first}");
+    assert!(examples.blocks[0].text.contains(" --python "));
 }

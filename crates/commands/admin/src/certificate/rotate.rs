@@ -19,8 +19,8 @@ const TAKE_SNAPSHOT: &str = "Take a snapshot now (`raftsman snapshot save`): an 
 
 #[derive(Debug, Args)]
 pub struct RotateArgs {
-    /// Stop trusting the old CAs as soon as all servers and nodes have renewed; copies of admin.kubeconfig then stop working
-    /// [default: when their last certificate has expired]
+    /// Stop trusting the old CAs, and old copies of admin.kubeconfig. This happens as soon as all servers and nodes have
+    /// renewed [default: when their last certificate has expired]
     #[arg(long)]
     retire_old: bool,
     /// Do not wait for offline servers and nodes, or for Pods that may know only an old CA

@@ -14,8 +14,8 @@ pub struct ResetNetworkArgs {
     /// Also disconnect Pods that still use the network
     #[arg(long)]
     force: bool,
-    /// Also restore the sysctls that the agent has changed since the machine booted. Forwarding stays on if a bridge was added
-    /// since, as by Docker or libvirt
+    /// Also restore the sysctls that the agent has changed since the last boot. Forwarding stays on if a bridge was added since,
+    /// as by Docker or libvirt
     #[arg(long)]
     restore_sysctls: bool,
 }

@@ -19,7 +19,7 @@ const LOCAL_API: &str = "https://127.0.0.1:6443";
 
 #[derive(Debug, clap::Args)]
 pub struct KeyFlags {
-    /// File with the cluster's recovery key, which restores its Secrets and CAs [default: cluster.key in --pki-dir]
+    /// File with the cluster's recovery key; it restores the Secrets and CAs [default: cluster.key in --pki-dir]
     #[arg(long, value_name = "FILE")]
     recovery_key: Option<PathBuf>,
     /// Restore everything except the encrypted Secrets, under a new CA. Nodes must rejoin and users need new kubeconfigs

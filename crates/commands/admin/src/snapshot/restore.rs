@@ -36,13 +36,13 @@ pub struct RestoreArgs {
     /// was created with --init [default: the host name for such a cluster, otherwise `default`]
     #[arg(long, env = "RAFTSMAN_NAME")]
     name: Option<String>,
-    /// Data directory to restore into, as for `raftsman server --data-dir`; it must not already contain a store
+    /// Data directory to restore into: the --data-dir of `raftsman server`; it must not already contain a store
     #[arg(long, value_name = "DIR", env = "RAFTSMAN_DATA_DIR", default_value = "/var/lib/raftsman")]
     data_dir: PathBuf,
     /// Peer URL of the restored member, needed to add other members later; only the entry for --name is used
     #[arg(long, value_name = "NAME=URL", value_delimiter = ',', env = "RAFTSMAN_INITIAL_CLUSTER")]
     initial_cluster: Vec<String>,
-    /// Suspend all CronJobs and unfinished Jobs, so that work that finished after the snapshot does not run again
+    /// Suspend all CronJobs and unfinished Jobs. Otherwise, work that finished after the snapshot runs again
     #[arg(long)]
     paused: bool,
     /// Raise the revision by at least this much. Needed only if this host's clock is behind the clock used for an

@@ -43,10 +43,10 @@ Examples:
 pub struct StatusArgs {
     #[command(flatten)]
     cluster: AdminConnection,
-    /// This server's PKI directory, for its certificates and for access to the store [default: pki in --data-dir]
+    /// This server's PKI directory, for its certificates and store access [default: pki in --data-dir]
     #[arg(long, value_name = "DIR", env = "RAFTSMAN_PKI_DIR")]
     pki_dir: Option<PathBuf>,
-    /// Comma-separated client URLs of store members, used if no API server responds [default: those in --data-dir]
+    /// Comma-separated client URLs of store members; they are used if no API server responds [default: those in --data-dir]
     #[arg(long, value_name = "URL", value_delimiter = ',', env = "RAFTSMAN_STORE_ENDPOINTS")]
     store_endpoints: Vec<String>,
     /// Output format

@@ -22,7 +22,7 @@ pub struct RunArgs {
     /// Name of the Job; requires a single CronJob [default: the CronJob's name with a random suffix]
     #[arg(long = "name", value_name = "JOB", value_parser = name::job)]
     job: Option<String>,
-    /// Stream the logs and exit with the command's exit code, as `job run` does; requires a single CronJob
+    /// Stream the logs and exit with the command's exit code; requires a single CronJob
     #[arg(short, long, conflicts_with_all = ["output", "dry_run"])]
     follow: bool,
     /// Arguments to append to the command; requires a single CronJob

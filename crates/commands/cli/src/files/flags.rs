@@ -22,8 +22,8 @@ const VOLUME: &str = "work";
 
 #[derive(Debug, clap::Args)]
 pub struct FileArgs {
-    /// Copy a local file or directory into /work, which becomes the default working directory. Obeys .raftsmanignore, or
-    /// else Git's ignore rules. Repeatable
+    /// Copy a local file or directory into /work. That becomes the default working directory. Obeys .raftsmanignore, or else
+    /// Git's ignore rules. Repeatable
     #[arg(long, value_name = "PATH[:DEST]", help_heading = heading::FILES)]
     upload: Vec<OsString>,
     /// Do not upload what matches this .gitignore pattern. Repeatable
@@ -33,8 +33,8 @@ pub struct FileArgs {
     /// Upload the targets of symlinks that point outside the uploads
     #[arg(long, requires = "upload", help_heading = heading::FILES)]
     follow_links: bool,
-    /// Keep this path under /work for `job download` and for dependent Jobs. With a trailing slash, it starts as a
-    /// directory. Repeatable
+    /// Keep this path under /work for `job download`. Dependent Jobs get it too. With a trailing slash, it starts as a directory.
+    /// Repeatable
     #[arg(long, value_name = "PATH", value_parser = paths::collected, help_heading = heading::FILES)]
     collect: Vec<String>,
     /// Store this directory under /work when an attempt ends without success, and start the task's next attempt with it,

@@ -21,8 +21,8 @@ use crate::workload::mistakes;
 
 #[derive(Debug, clap::Args)]
 pub struct ReplaceArgs {
-    /// Replace the Job's upload of this name, or add a file or subdirectory on top of its uploads. A digest from
-    /// `job history` selects stored files. Repeatable
+    /// Replace the Job's upload of this name, or add to its uploads. A new file or subdirectory goes on top of them. A digest
+    /// from `job history` selects stored files. Repeatable
     #[arg(long, value_name = "PATH[:DEST]")]
     upload: Vec<OsString>,
     /// Do not upload what matches this .gitignore pattern, in addition to those of `job run`. Repeatable

@@ -18,7 +18,9 @@ pub fn page(root: &Command) -> String {
          separate option and must follow the daemon's name."
             .to_owned(),
         arguments(global.get_arguments()),
-        "`-h` and `--help` work on every command. `raftsman --version` (`-V`) prints the version.".to_owned(),
+        "On every command, `-h` prints a summary that fits one screen, and `--help` prints all options. \
+         `raftsman --version` (`-V`) prints the version."
+            .to_owned(),
     ]);
     let codes: String = EXIT_CODES.iter().map(|(code, meaning)| format!("\n| {code} | {meaning} |")).collect();
     parts.extend(["## Exit codes".to_owned(), format!("| Code | Meaning |\n|---|---|{codes}")]);

@@ -33,10 +33,10 @@ pub struct RetryArgs {
     /// Of several Jobs that had this name, retry the one with this UID (see `job history -o wide`)
     #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
     uid: Option<String>,
-    /// Repeat the Job from the start, even if it has succeeded, and all Jobs that follow it
+    /// Repeat the Job and all Jobs that follow it, even if it has succeeded. It runs from the start
     #[arg(long)]
     rerun: bool,
-    /// Give this run of a CronJob, and the runs that follow it, each CronJob's current template
+    /// Give this run of a CronJob the current template. The runs that follow it get those of their own CronJobs
     #[arg(long)]
     latest: bool,
     /// The checkpoint to continue from [default: latest]

@@ -50,11 +50,11 @@ pub struct LoginArgs {
     /// Port of the redirect URI http://localhost:PORT; 0 picks a free one
     #[arg(long, value_name = "PORT", default_value_t = 8000, conflicts_with = "device")]
     port: u16,
-    /// Client secret, for a provider that requires one even from desktop applications [default: the one that the server
-    /// publishes, or the last one given]
+    /// Client secret; some providers require one even from desktop applications [default: the one that the server publishes, or
+    /// the last one given]
     #[arg(long, value_name = "SECRET", env = "RAFTSMAN_OIDC_CLIENT_SECRET", hide_env_values = true)]
     client_secret: Option<String>,
-    /// Refresh the sign-in in this file if necessary, and print its token as an ExecCredential; the kubeconfig runs this
+    /// Print the token of this sign-in file as an ExecCredential; it is refreshed if necessary; the kubeconfig runs this
     #[arg(long, value_name = "FILE", conflicts_with_all = ["server", "device"])]
     get_token: Option<PathBuf>,
     #[command(flatten)]

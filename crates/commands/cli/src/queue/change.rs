@@ -33,7 +33,7 @@ pub struct Target {
 pub struct UpdateArgs {
     #[command(flatten)]
     settings: Settings,
-    /// Remove the quota of jobs, pods, cpu, memory, gpu or another resource. Repeatable
+    /// Remove the quota of a resource: jobs, pods, cpu, memory, gpu or any other. Repeatable
     #[arg(long, value_name = "RESOURCE", value_delimiter = ',')]
     unlimited: Vec<String>,
     #[command(flatten)]

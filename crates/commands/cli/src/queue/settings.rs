@@ -39,10 +39,10 @@ pub struct Settings {
     /// The quota of another resource, such as amd.com/gpu=4. Repeatable
     #[arg(long, value_name = "NAME=QUANTITY", value_parser = quota)]
     resource: Vec<(String, String)>,
-    /// Lend unused quota to the other queues of this cohort, and borrow theirs. Without quotas, they share the cluster
+    /// Lend and borrow unused quota among the queues of this cohort. Without quotas, they share the cluster
     #[arg(long, value_name = "NAME")]
     cohort: Option<String>,
-    /// The queue's share of what its cohort lends, relative to the other queues [default: 1]
+    /// The queue's relative share of what its cohort lends [default: 1]
     #[arg(long, value_name = "NUMBER", value_parser = amount)]
     weight: Option<String>,
     /// Take lent quota back by preempting the borrowers' Jobs, instead of waiting for them [default: true in a cohort]
@@ -60,7 +60,7 @@ pub struct Settings {
     /// The time limit of Jobs that have none; for an array, of each Pod
     #[arg(long, value_name = "DURATION", value_parser = |text: &str| setting(policy::DEFAULT_RUN_TIME, text))]
     default_run_time: Option<String>,
-    /// Reject Jobs with a longer time limit, and stop the others after this time
+    /// Stop Jobs after this time, and reject those with a longer limit
     #[arg(long, value_name = "DURATION", value_parser = |text: &str| setting(policy::MAX_RUN_TIME, text))]
     max_run_time: Option<String>,
     /// Take the quota back from Pods that have not started after this time, or `never` [default: 5m]

@@ -25,7 +25,7 @@ pub struct SettingsArgs {
     /// Read the URL from this file, or from stdin with -
     #[arg(long, value_name = "FILE")]
     url_file: Option<PathBuf>,
-    /// Read the signing secret (whsec_ and 24 to 64 bytes in base64) from this file, or from stdin with -
+    /// Read the signing secret from this file, or from stdin with -. It is whsec_ and 24 to 64 bytes in base64
     #[arg(long, value_name = "FILE")]
     secret_file: Option<PathBuf>,
     /// Add this header to every request; repeatable. If it contains a token, prefer --header-file

@@ -43,7 +43,7 @@ pub struct WorkloadArgs {
     pub template: TemplateArgs,
     #[command(flatten)]
     pub python: python::PythonArgs,
-    /// Run the command N times, with JOB_COMPLETION_INDEX from 0 to N-1 and JOB_COMPLETIONS set to N. In an argument,
+    /// Run the command N times, with JOB_COMPLETION_INDEX from 0 to N-1. JOB_COMPLETIONS is set to N. In an argument,
     /// '$(JOB_COMPLETION_INDEX)' is replaced with the index
     #[arg(long, value_name = "N", group = TASKS, value_parser = values::array, help_heading = heading::ARRAYS)]
     array: Option<i32>,
@@ -70,8 +70,8 @@ pub struct WorkloadArgs {
     #[arg(long, value_name = "QUANTITY", requires = "memory", value_parser = values::memory)]
     #[arg(help_heading = heading::RESOURCES)]
     max_memory: Option<String>,
-    /// Wait for another Job (in `cron create`: a CronJob), and get its output as $OUTPUT_<NAME>. CONDITION is Complete
-    /// (default), Failed, Finished or IndexComplete. Repeatable
+    /// Wait for another Job, or in `cron create` a CronJob. Get its output as $OUTPUT_<NAME>. CONDITION is Complete (default),
+    /// Failed, Finished or IndexComplete. Repeatable
     #[arg(long, value_name = "NAME[=CONDITION]", value_delimiter = ',', value_parser = after::parse)]
     #[arg(help_heading = heading::PLACEMENT)]
     after: Vec<Dependency>,

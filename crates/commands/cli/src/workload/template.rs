@@ -52,7 +52,7 @@ pub struct TemplateArgs {
     /// The resource that --gpus requests
     #[arg(long, value_name = "NAME", default_value = DEFAULT_GPU, requires = "gpus", help_heading = heading::RESOURCES)]
     gpu_resource: String,
-    /// How often to retry a failed command (each index of an array separately)
+    /// How often to retry a failed command. Each index of an array counts separately
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(i32).range(0..))]
     #[arg(help_heading = heading::LIMITS)]
     retries: i32,
@@ -82,7 +82,7 @@ pub struct TemplateArgs {
     /// Working directory in the container [default: the image's]
     #[arg(short, long, value_name = "DIR", value_parser = values::absolute_path, help_heading = heading::CONTAINER)]
     workdir: Option<String>,
-    /// Mount a path of the node, or with CLAIM:PATH a PersistentVolumeClaim, into the container. Repeatable
+    /// Mount a path of the node into the container. CLAIM:PATH mounts a PersistentVolumeClaim. Repeatable
     #[arg(short, long, value_name = "HOST_PATH[:PATH][:ro]", value_parser = values::volume)]
     #[arg(help_heading = heading::FILES)]
     pub(super) volume: Vec<Volume>,

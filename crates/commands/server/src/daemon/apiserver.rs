@@ -29,13 +29,13 @@ pub struct ApiserverArgs {
     /// Address to serve the REST and gRPC APIs on
     #[arg(long, value_name = "HOST:PORT", env = "RAFTSMAN_LISTEN_API", default_value = "127.0.0.1:6443")]
     listen_api: String,
-    /// Directory with this member's certificates and keys, from `raftsman pki create`
+    /// Directory with this member's certificates and keys; `raftsman pki create` makes one
     #[arg(long, value_name = "DIR", env = "RAFTSMAN_PKI_DIR")]
     pki_dir: Option<PathBuf>,
     /// Disable TLS and authentication, making every client an admin; allowed only on loopback addresses
     #[arg(long, env = "RAFTSMAN_INSECURE", conflicts_with = "pki_dir")]
     insecure: bool,
-    /// Address to serve Prometheus metrics on, at /metrics, without TLS or authentication [default: off]
+    /// Address for unauthenticated Prometheus metrics. They are served at /metrics, without TLS [default: off]
     #[arg(long, value_name = "HOST:PORT", env = "RAFTSMAN_LISTEN_METRICS")]
     listen_metrics: Option<String>,
     #[command(flatten)]

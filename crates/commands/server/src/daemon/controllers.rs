@@ -16,8 +16,8 @@ use super::remote::{self, RemoteFlags};
 /// What the controllers of a member may be told, too.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct ControllerFlags {
-    /// Seconds without a Lease renewal after which a node is marked unreachable, from 20 to 3600. Its Pods are replaced once their
-    /// toleration and a further minute have also passed
+    /// Seconds after which a silent node is marked unreachable. They count from its last Lease renewal, and range from 20 to
+    /// 3600. Its Pods are replaced once their toleration and a further minute have also passed
     #[arg(long, value_name = "SECONDS", env = "RAFTSMAN_NODE_GRACE", default_value_t = controllers::node::GRACE.as_secs(),
         value_parser = clap::value_parser!(u64).range(20..=3600))]
     node_grace: u64,

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 /// Flags of every daemon.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Common {
-    /// Path to a TOML configuration file whose keys are the flag names; flags and RAFTSMAN_* variables override it
+    /// TOML configuration file whose keys are the flag names; flags and RAFTSMAN_* variables override it
     #[arg(long, value_name = "FILE", env = "RAFTSMAN_CONFIG")]
     config: Option<PathBuf>,
     /// Format of the logs on stderr; RUST_LOG sets the levels

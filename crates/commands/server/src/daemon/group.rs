@@ -86,7 +86,7 @@ pub struct GroupFlags {
     /// Interval of progress notifications on idle etcd watches that request them, such as 5s; at least 100ms [default: 10m]
     #[arg(long, value_name = "DURATION", env = "RAFTSMAN_WATCH_PROGRESS_NOTIFY_INTERVAL")]
     watch_progress_notify_interval: Option<String>,
-    /// Directory with this member's certificates and keys, from `raftsman pki create` [default with --init or --join: pki in
+    /// Directory with this member's certificates and keys; `raftsman pki create` makes one [default with --init or --join: pki in
     /// the data directory]
     #[arg(long, value_name = "DIR", env = "RAFTSMAN_PKI_DIR")]
     pub pki_dir: Option<PathBuf>,

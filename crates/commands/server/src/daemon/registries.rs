@@ -11,11 +11,11 @@ pub struct RegistryArgs {
     /// Mirror to try before a registry, such as docker.io=https://mirror.example.com (repeatable)
     #[arg(long, value_name = "HOST=URL", env = "RAFTSMAN_REGISTRY_MIRROR", value_delimiter = ',', value_parser = Mirror::parse)]
     registry_mirror: Vec<Mirror>,
-    /// PEM file with CA certificates to trust for registries, in addition to the system's (repeatable)
+    /// PEM file with more CA certificates to trust for registries; the system's stay trusted (repeatable)
     #[arg(long, value_name = "FILE", env = "RAFTSMAN_REGISTRY_CA", value_delimiter = ',')]
     registry_ca: Vec<PathBuf>,
-    /// File with the node's registry credentials, as written by `docker login` [default: config.json in $DOCKER_CONFIG, or
-    /// else in ~/.docker]
+    /// File from `docker login` with the node's registry credentials [default: config.json in $DOCKER_CONFIG, or else in
+    /// ~/.docker]
     #[arg(long, value_name = "FILE", env = "RAFTSMAN_REGISTRY_CONFIG")]
     registry_config: Option<PathBuf>,
 }

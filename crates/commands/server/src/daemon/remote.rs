@@ -21,7 +21,7 @@ pub struct RemoteFlags {
     /// Path to a member's control-plane.kubeconfig, from `raftsman pki create`
     #[arg(long, value_name = "FILE", env = "RAFTSMAN_KUBECONFIG")]
     kubeconfig: Option<PathBuf>,
-    /// Address to serve Prometheus metrics on, at /metrics, without TLS or authentication [default: off]
+    /// Address for unauthenticated Prometheus metrics. They are served at /metrics, without TLS [default: off]
     #[arg(long, value_name = "HOST:PORT", env = "RAFTSMAN_LISTEN_METRICS")]
     listen_metrics: Option<String>,
 }

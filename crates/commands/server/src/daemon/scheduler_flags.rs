@@ -16,11 +16,11 @@ pub struct SchedulerFlags {
     #[arg(long, value_name = "STRATEGY", env = "RAFTSMAN_SCORING_STRATEGY", value_enum, ignore_case = true,
         default_value_t = ScoringStrategy::LeastAllocated)]
     scoring_strategy: ScoringStrategy,
-    /// How long a Pod or gang waits for capacity before it may reserve nodes. `never` turns reservations off
+    /// How long a Pod or gang waits before it may reserve nodes. `never` turns reservations off
     #[arg(long, value_name = "DURATION", env = "RAFTSMAN_RESERVE_AFTER", default_value = "1m", value_parser = delay)]
     reserve_after: Delay,
-    /// How long a reservation may keep other Pods waiting without progress before it yields. It grows for a Pod that
-    /// waits behind long-running Pods
+    /// How long a reservation without progress may block Pods; it then yields. It grows for a Pod that waits behind long-running
+    /// Pods
     #[arg(long, value_name = "DURATION", env = "RAFTSMAN_RESERVATION_TIMEOUT", default_value = "1m", value_parser = timeout)]
     reservation_timeout: TimeDelta,
 }

@@ -37,7 +37,7 @@ pub struct ServerArgs {
     /// Address to serve the REST and gRPC APIs on [default: 0.0.0.0:6443; 127.0.0.1:6443 with --insecure]
     #[arg(long, value_name = "HOST:PORT", env = "RAFTSMAN_LISTEN_API")]
     listen_api: Option<String>,
-    /// Address to serve Prometheus metrics on, at /metrics, without TLS or authentication [default: off]
+    /// Address for unauthenticated Prometheus metrics. They are served at /metrics, without TLS [default: off]
     #[arg(long, value_name = "HOST:PORT", env = "RAFTSMAN_LISTEN_METRICS")]
     listen_metrics: Option<String>,
     /// API URL that agents and the CLI learn for this server, and that the `ready` line shows [default: from

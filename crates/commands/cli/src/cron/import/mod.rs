@@ -47,11 +47,11 @@ pub struct ImportArgs {
     /// Create or update the CronJobs instead of printing them
     #[arg(long)]
     apply: bool,
-    /// Delete the CronJobs of earlier imports of this file name (or --prefix) whose line was edited or removed; with
-    /// stdin it needs --prefix
+    /// Delete imported CronJobs whose line was edited or removed. This applies to earlier imports of this file name (or
+    /// --prefix); with stdin it needs --prefix
     #[arg(long, requires = "apply")]
     prune: bool,
-    /// With --apply, only say what would be created, changed and pruned
+    /// With --apply, only say what would change: what would be created, updated and pruned
     #[arg(long)]
     dry_run: bool,
     /// The file has a user column [default: true for /etc/crontab and files in cron.d]

@@ -59,7 +59,7 @@ pub struct LogsArgs {
 
 #[derive(Debug, Default, Args)]
 pub struct Options {
-    /// Stream the logs through restarts and replacement Pods until the Jobs finish; at most 50 Jobs at a time
+    /// Stream the logs until the Jobs finish. This continues through restarts and replacement Pods; at most 50 Jobs at a time
     #[arg(short, long)]
     pub follow: bool,
     /// Print only the logs of this container
@@ -87,7 +87,8 @@ pub struct Options {
     /// Prefix each line with its timestamp
     #[arg(long)]
     timestamps: bool,
-    /// Prefix each line with the name of its Pod, and in a sweep its parameters [default: when there is more than one Pod or Job]
+    /// Prefix each line with the name of its Pod. In a sweep, add its parameters [default: when there is more than one Pod or
+    /// Job]
     #[arg(long)]
     prefix: bool,
     /// Print the containers' stderr on stderr, and their stdout unchanged [default: both on stdout, line by line]

@@ -32,7 +32,7 @@ const NAME_STEM_MAX: usize = 40;
 /// How many generated names are tried.
 const NAMES_MAX: usize = 8;
 
-/// The examples fit in 80 columns, because a line that clap has wrapped cannot be pasted.
+/// `-h` shows the examples up to the blank line. `manual::reading_order` runs them all.
 const AFTER_HELP: &str = "\
 Exits with the command's exit code (128+N after signal N, 137 if out of memory), or with:
   120  the Job failed for another reason   124  a timeout expired
@@ -48,6 +48,9 @@ Examples:
   raftsman job run --name stamp --upload stamp.sh --collect results/ \\
     --image busybox -- sh stamp.sh
   raftsman job download stamp
+  echo 'print(6 * 7)' > answer.py
+  raftsman job run --python 3.13 --upload answer.py -- answer.py
+
   raftsman job run --image busybox --after stamp -- ls /inputs/stamp/results
   raftsman job run --image busybox --array 4 --parallel 2 \\
     -- sh -c 'echo $JOB_COMPLETION_INDEX'

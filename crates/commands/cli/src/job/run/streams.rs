@@ -19,7 +19,7 @@ const SINCE: u32 = 3;
 
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub struct StreamArgs {
-    /// Pass piped input to the command, and separate its stdout and stderr
+    /// Pass piped input to the command. This also separates its stdout and stderr
     #[arg(short = 'i', long, alias = "interactive", help_heading = heading::STREAMS)]
     stdin: bool,
     /// With -i: connect the command to your terminal, as for a shell. With --detach, `job attach` connects it later

@@ -23,8 +23,8 @@ pub struct JoinFlags {
     /// stay set after the first start
     #[arg(long = "join", value_name = "URL", value_delimiter = ',', env = "RAFTSMAN_JOIN", value_parser = url)]
     pub urls: Vec<String>,
-    /// Join token, from `raftsman server --init` or `raftsman join-token create`. Other local users can see it; prefer
-    /// --token-file
+    /// Join token (prefer --token-file). It comes from `raftsman server --init` or `raftsman join-token create`. Other local
+    /// users can see this flag
     #[arg(long, value_name = "TOKEN", env = "RAFTSMAN_TOKEN", value_parser = secret)]
     token: Option<Secret>,
     /// File that contains the join token; it is read whenever the token is needed

@@ -21,7 +21,7 @@ const SERVER_USES: u32 = 2;
 
 #[derive(Clone, Debug, Args)]
 pub struct InitFlags {
-    /// Start a new cluster, and print the commands with which other machines join. It may stay set after the first start
+    /// Start a new cluster, and print the commands to join it. It may stay set after the first start
     #[arg(long, env = "RAFTSMAN_INIT")]
     pub init: bool,
     /// File to which --init writes the recovery key [default: recovery.key in the data directory]

@@ -45,8 +45,8 @@ pub struct ManagedFlags {
     init: InitFlags,
     #[command(flatten)]
     join: JoinFlags,
-    /// IP address or DNS name at which other machines reach this server [default: as at the last start; at first, the source
-    /// address toward --join, or else the address of the default route]
+    /// Address at which other machines reach this server: an IP address or a DNS name [default: as at the last start; at first,
+    /// the source address toward --join, or else the address of the default route]
     #[arg(long, value_name = "HOST", env = "RAFTSMAN_ADVERTISE_ADDRESS", value_parser = address::host)]
     advertise_address: Option<String>,
 }

@@ -15,7 +15,8 @@ pub struct CertificateFlags {
     /// Lifetime of new certificates in the whole cluster, from 20s to 1825d [default: unchanged; 90d in a new cluster, 365d for dev]
     #[arg(long, value_name = "DURATION", env = "RAFTSMAN_CERTIFICATE_LIFETIME", value_parser = lifetime)]
     pub certificate_lifetime: Option<Duration>,
-    /// Extra DNS name or IP address for the API certificate of every server, such as that of a load balancer (repeatable)
+    /// Extra DNS name or IP address for the API certificates, such as that of a load balancer; it applies to every server
+    /// (repeatable)
     #[arg(long, value_name = "NAME", env = "RAFTSMAN_TLS_SAN", value_delimiter = ',', value_parser = pki::check_name)]
     pub tls_san: Vec<String>,
 }
