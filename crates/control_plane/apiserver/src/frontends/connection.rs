@@ -174,7 +174,11 @@ impl Port {
             let (port, visitor) = (self.clone(), visitor.clone());
             move |request| {
                 let (port, visitor) = (port.clone(), visitor.clone());
-                async move { Ok::<_, Infallible>(visitor.activity.during(port.answer(request, &visitor)).await) }
+                // Boxed, because a stream's task would otherwise keep the handler's memory until the stream ends.
+                Box::pin(async move {
+                    let answer = std::pin::pin!(port.answer(request, &visitor));
+                    Ok::<_, Infallible>(visitor.activity.during(answer).await)
+                })
             }
         });
         let mut stream = TimeoutStream::new(stream);
@@ -295,8 +299,12 @@ impl Port {
         }
         let uri = head.uri.clone();
         let request = Request::from_parts(head, body);
-        let serving = self.listen.fairness.serve(&identity, visitor.source, request, &self.listen.router);
-        let response = record.observe(lasting::while_permitted(serving)).await;
+        let response = {
+            // Pinned here, because each wrapper that took it by value would double its size.
+            let serving =
+                std::pin::pin!(self.listen.fairness.serve(&identity, visitor.source, request, &self.listen.router));
+            record.observe(lasting::while_permitted(serving)).await
+        };
         match credential.is_shown() {
             true => Standing { authenticator: self.listen.authenticator.clone(), credential, identity }
                 .bound(response, &uri),

@@ -55,7 +55,8 @@ pub struct Agents {
 
 /// One agent's stream.
 pub struct Agent {
-    to_agent: mpsc::Sender<ServerMessage>,
+    /// Boxed, because even an empty channel has room for 32 messages.
+    to_agent: mpsc::Sender<Box<ServerMessage>>,
     asked: Mutex<HashMap<u64, Asked>>,
     next: AtomicU64,
     /// Whether it supports `AgentOutputRequest.chunks`.
@@ -81,7 +82,7 @@ impl Drop for Asked {
 
 impl Agents {
     /// A new stream that speaks for these nodes until the returned agent is dropped.
-    pub fn connect(&self, nodes: &[String], to_agent: mpsc::Sender<ServerMessage>) -> Arc<Agent> {
+    pub fn connect(&self, nodes: &[String], to_agent: mpsc::Sender<Box<ServerMessage>>) -> Arc<Agent> {
         let (next, [output_chunks, pending_logs, pod_files]) = (AtomicU64::new(1), [false; 3].map(AtomicBool::new));
         let agent = Arc::new(Agent { to_agent, asked: Mutex::default(), next, output_chunks, pending_logs, pod_files });
         let mut table = self.nodes.lock();
@@ -220,12 +221,12 @@ impl Agent {
 
     /// Waits until the message is on its way; false: the agent is gone.
     async fn send(&self, id: u64, message: server_message::Message) -> bool {
-        self.to_agent.send(ServerMessage { id, message: Some(message) }).await.is_ok()
+        self.to_agent.send(Box::new(ServerMessage { id, message: Some(message) })).await.is_ok()
     }
 
     /// Sends the agent a word that must not be lost, also when its queue is full.
     fn tell(&self, id: u64, message: server_message::Message) {
-        let message = ServerMessage { id, message: Some(message) };
+        let message = Box::new(ServerMessage { id, message: Some(message) });
         if let Err(TrySendError::Full(message)) = self.to_agent.try_send(message) {
             let to_agent = self.to_agent.clone();
             // An agent that goes away meanwhile needs no word any more.
@@ -261,7 +262,7 @@ mod tests {
         agents.ask("n", server_message::Message::ReadOutput(request)).await.expect("connected").answer
     }
 
-    async fn asked(outbox: &mut mpsc::Receiver<ServerMessage>) -> (u64, server_message::Message) {
+    async fn asked(outbox: &mut mpsc::Receiver<Box<ServerMessage>>) -> (u64, server_message::Message) {
         let message = tokio::time::timeout(BEGIN_MAX, outbox.recv()).await.expect("in time");
         let message = message.expect("the stream is open");
         (message.id, message.message.expect("it says something"))

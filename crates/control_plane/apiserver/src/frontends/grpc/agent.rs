@@ -6,6 +6,7 @@ use apiserver_core::auth::{Attributes, Authorizer, Deed, OWN_GROUP};
 use apiserver_core::model::context::Identity;
 use futures::StreamExt;
 use futures::stream::BoxStream;
+use prost::Message;
 use proto::raftsman_v1::agent_service_server::AgentService;
 use proto::raftsman_v1::{AgentMessage, ServerMessage, agent_message};
 use tokio::sync::mpsc;
@@ -13,6 +14,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::context;
+use super::unbuffered::detach;
 use crate::registry::Registry;
 
 /// Requests on their way to one agent.
@@ -33,7 +35,7 @@ impl AgentService for Service {
         let authorizer = self.0.authorizer.clone();
         let draining = self.0.caches.draining.clone();
         let mut messages = request.into_inner();
-        let (to_agent, outbox) = mpsc::channel(AGENT_QUEUE);
+        let (to_agent, outbox) = mpsc::channel::<Box<ServerMessage>>(AGENT_QUEUE);
         // The answer's headers must not wait for the agent's first message, so the greeting is read in the task.
         threads::spawn(async move {
             let hello = match messages.message().await {
@@ -50,7 +52,8 @@ impl AgentService for Service {
                 agent.receive(message);
             }
         });
-        Ok(Response::new(ReceiverStream::new(outbox).map(Ok).boxed()))
+        let requests = ReceiverStream::new(outbox).map(|request| Ok(request.encode_to_vec().into()));
+        Ok(detach(Response::new(requests.boxed())))
     }
 }
 

@@ -5,11 +5,13 @@ use std::sync::Arc;
 use apiserver_core::storage::api_servers;
 use futures::StreamExt;
 use futures::stream::BoxStream;
+use prost::Message;
 use proto::raftsman_v1::cluster_service_server::ClusterService;
 use proto::raftsman_v1::{ServersRequest, ServersResponse};
 use tokio_stream::wrappers::WatchStream;
 use tonic::{Request, Response, Status};
 
+use super::unbuffered::detach;
 use crate::registry::Registry;
 use crate::services::advertiser::ApiServers;
 
@@ -28,6 +30,7 @@ impl ClusterService for Service {
         let changes = WatchStream::from_changes(self.1.subscribe());
         let lists = futures::stream::iter([api_servers::list(&self.0.caches)]).chain(changes);
         let lists = lists.take_until(self.0.caches.draining.clone().cancelled_owned());
-        Ok(Response::new(lists.map(|servers| Ok(ServersResponse { servers })).boxed()))
+        let messages = lists.map(|servers| Ok(ServersResponse { servers }.encode_to_vec().into()));
+        Ok(detach(Response::new(messages.boxed())))
     }
 }

@@ -14,7 +14,7 @@ use tonic::Status;
 use crate::frontends::grpc_status::{invalid_argument, too_large};
 
 const ENCODING: &str = "grpc-encoding";
-const PREFIX: usize = 5;
+pub(super) const PREFIX: usize = 5;
 
 /// The body without compression. Each message may have `limit` bytes, before and after decompression.
 pub(super) fn decompressed(headers: &mut HeaderMap, body: Body, limit: usize) -> Body {

@@ -16,7 +16,8 @@ use proto::raftsman_v1::{JobFollowRequest, JobProgress};
 use tonic::{Request, Response, Status};
 
 use super::kinds::decoded;
-use super::watch::{Messages, stopping};
+use super::unbuffered::Messages;
+use super::watch::stopping;
 use super::{context, namespace};
 use crate::frontends::grpc_status::{elide, grpc, invalid_argument};
 use crate::registry::{Followed, Registry};

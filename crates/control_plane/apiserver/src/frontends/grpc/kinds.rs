@@ -14,6 +14,7 @@ use axum::extract::Path;
 use axum::response::Response as HttpResponse;
 use axum::routing::post;
 use bytes::Bytes;
+use futures::TryFutureExt;
 use prost::Message;
 use proto::BytesCodec;
 use proto::raftsman_v1 as pb;
@@ -22,6 +23,7 @@ use tonic::{Request, Response, Status};
 
 use super::incoming::{checked, schema_version};
 use super::messages::{self, WriteRequest};
+use super::unbuffered::detach;
 use super::{MESSAGE_MAX, OBJECTS_MAX, context, follow, namespace, runs, unknown, warnings, watch};
 use crate::frontends::grpc_status::{grpc, invalid_argument};
 use crate::registry::{
@@ -55,15 +57,18 @@ async fn serve(
     let mut server = Grpc::new(BytesCodec).max_decoding_message_size(MESSAGE_MAX).max_encoding_message_size(usize::MAX);
     let response = match (resource.info.kind, method.as_str()) {
         (_, "Watch") => {
-            let service = tower::service_fn(move |request| watch::objects(registry.clone(), resource, request));
+            let service =
+                tower::service_fn(move |request| watch::objects(registry.clone(), resource, request).map_ok(detach));
             server.server_streaming(service, request).await
         }
         ("Pod", "Peers") => {
-            let service = tower::service_fn(move |request| watch::peers(registry.clone(), resource, request));
+            let service =
+                tower::service_fn(move |request| watch::peers(registry.clone(), resource, request).map_ok(detach));
             server.server_streaming(service, request).await
         }
         ("Job", "Follow") => {
-            let service = tower::service_fn(move |request| follow::serve(registry.clone(), resource, request));
+            let service =
+                tower::service_fn(move |request| follow::serve(registry.clone(), resource, request).map_ok(detach));
             server.server_streaming(service, request).await
         }
         _ => {

@@ -30,6 +30,7 @@ mod queue;
 mod review;
 mod runs;
 mod tasks;
+mod unbuffered;
 mod unknown;
 mod usage;
 mod user;
@@ -175,7 +176,7 @@ async fn enter(State(registry): State<Arc<Registry>>, request: Request<Body>, ne
             // Health and reflection are open to everybody.
             let limit = if parts.uri.path().starts_with("/grpc.") { QUESTION } else { MESSAGE_MAX };
             let body = compression::decompressed(&mut parts.headers, body, limit);
-            let mut response = next.run(Request::from_parts(parts, body)).await;
+            let mut response = unbuffered::attach(next.run(Request::from_parts(parts, body)).await);
             if let Some(now) = registry.committer.storage().told_time() {
                 response.headers_mut().insert(proto::TIME_HEADER, now.timestamp_micros().into());
             }

@@ -6,14 +6,14 @@ use apiserver_core::auth::{Attributes, Authorizer, Deed, OWN_GROUP};
 use axum::Router;
 use axum::body::Body;
 use bytes::Bytes;
-use futures::StreamExt;
-use futures::stream::BoxStream;
+use futures::{StreamExt, TryFutureExt};
 use proto::BytesCodec;
 use proto::raftsman_v1::NetworkViewRequest;
 use tonic::server::Grpc;
 use tonic::{Request, Response, Status};
 
 use super::kinds::decoded;
+use super::unbuffered::{Messages, detach};
 use super::{QUESTION, context, watch};
 use crate::frontends::backends::Backends;
 use crate::frontends::grpc_status::{grpc, invalid_argument};
@@ -22,7 +22,8 @@ use crate::services::network_view::NetworkViews;
 pub(super) fn router(backends: &Backends) -> Router {
     let (authorizer, views) = (backends.registry.authorizer.clone(), backends.network_views.clone());
     let handler = move |request: axum::extract::Request| async move {
-        let service = tower::service_fn(move |request| serve(authorizer.clone(), views.clone(), request));
+        let service =
+            tower::service_fn(move |request| serve(authorizer.clone(), views.clone(), request).map_ok(detach));
         let mut server = Grpc::new(BytesCodec).max_decoding_message_size(QUESTION);
         server.server_streaming(service, request).await.map(Body::new)
     };
@@ -33,7 +34,7 @@ async fn serve(
     authorizer: Authorizer,
     views: Arc<NetworkViews>,
     request: Request<Bytes>,
-) -> Result<Response<BoxStream<'static, Result<Bytes, Status>>>, Status> {
+) -> Result<Response<Messages>, Status> {
     let identity = context(request.extensions()).identity;
     let NetworkViewRequest { node, digest } = decoded(request.into_inner())?;
     if node.is_empty() {

@@ -7,17 +7,14 @@ use apiserver_core::model::resource::Resource;
 use apiserver_core::storage::cache::WatchItem;
 use bytes::Bytes;
 use futures::StreamExt;
-use futures::stream::BoxStream;
 use proto::raftsman_v1 as pb;
 use tonic::{Request, Response, Status};
 
 use super::kinds::{decoded, fields, labels};
+use super::unbuffered::Messages;
 use super::{context, messages, namespace, progress, warnings};
 use crate::frontends::grpc_status::grpc;
 use crate::registry::{Freshness, Registry, StatusError, WatchOptions, WatchStart};
-
-/// The encoded messages of a streaming call.
-pub(super) type Messages = BoxStream<'static, Result<Bytes, Status>>;
 
 /// Ends a stream when the server stops. It has no details, so Raftsman's client treats it as a lost connection and reconnects.
 pub(super) fn stopping() -> Status {
