@@ -121,7 +121,7 @@ impl<'a> Heartbeat<'a> {
             }
             let is_alive = result.all_at.is_some();
             let now = state.borrow().clone();
-            // A single node reads its status with each renewal. Thousands of needless reports would prolong an outage.
+            // A single node learns its status from each renewal. Thousands of needless reports would prolong an outage.
             let may_be_unknown = self.identity.names.len() > 1 && renewed.elapsed() >= OUTAGE;
             is_due |= result.doubted || may_be_unknown || reported.elapsed() >= REPORT_EVERY;
             if is_alive {
@@ -179,6 +179,7 @@ impl<'a> Heartbeat<'a> {
     async fn report(&mut self) -> bool {
         let within = REPORT_WITHIN + REPORT_WITHIN_EACH * u32::try_from(self.identity.names.len()).unwrap_or(u32::MAX);
         let server = self.client.server();
+        self.leases.expect_node_change();
         let error = match tokio::time::timeout(within, super::register(self.client, self.identity, Utc::now())).await {
             Ok(Ok(())) => return true,
             Ok(Err(error)) => error.to_string(),

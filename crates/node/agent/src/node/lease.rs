@@ -3,11 +3,15 @@
 //! A renewal is committed only while its Node exists, by uid: a Node that was deleted gives up its Pods as one that fell silent
 //! does, so its agent must not go on as if nothing had happened. It is also committed only if the Lease is still as it was just
 //! read, so that two agents never both hold a node; see [`super::holder`].
+//!
+//! A single node reads nothing after a successful renewal. Its next Commit requires that the Lease and the Node still have the
+//! resource versions that it knows, and it reads them only if that Commit fails.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
 use api::kind::Kind;
+use api::meta::Object;
 use api::time::{from_micro_time, to_micro_time};
 use chrono::{DateTime, Utc};
 use client::{Client, Error, Group, GroupResult, ListOptions, Precondition, Write};
@@ -24,6 +28,9 @@ const RENEW_WITHIN: Duration = Duration::from_secs(5);
 const RENEW_WITHIN_EACH: Duration = Duration::from_millis(10);
 /// The same after two timeouts in a row. The servers are then probably overloaded, and starting again would add to their load.
 const RENEW_WITHIN_OVERLOAD: Duration = Duration::from_secs(15);
+/// How long after a renewal the next one may do without reads. Until the Lease expires no other agent writes it, so its resource
+/// version is unambiguous even if the store has been rolled back and reuses revisions.
+const SKIP_READS_WITHIN: Duration = Duration::from_secs(DURATION.as_secs() / 2);
 
 /// Keeps the leases of some nodes.
 pub struct LeaseKeeper {
@@ -32,6 +39,15 @@ pub struct LeaseKeeper {
     nodes: Vec<Kept>,
     /// Since the last renewal that got its responses.
     timeouts: u32,
+    /// Only for a single node, and only if the last renewal succeeded.
+    confirmed: Option<Confirmed>,
+}
+
+/// What a successful renewal has shown to be stored.
+struct Confirmed {
+    node: Box<Node>,
+    /// When the renewal began, on the boot clock.
+    sent: u64,
 }
 
 #[derive(Default)]
@@ -63,7 +79,7 @@ pub struct Renewed {
     pub rolled_back: bool,
     /// Another agent holds a node, and this one has to exit.
     pub refused: Option<NameInUse>,
-    /// The Node as it was read, if there is only one.
+    /// The Node as it is stored, if there is only one.
     pub node: Option<Box<Node>>,
 }
 
@@ -79,7 +95,12 @@ enum Outcome {
 impl LeaseKeeper {
     pub fn new(client: Client, claimant: Claimant, names: &[String]) -> LeaseKeeper {
         let nodes = names.iter().map(|name| Kept { name: name.clone(), ..Kept::default() }).collect();
-        LeaseKeeper { client: client.for_lease_renewals(), claimant, nodes, timeouts: 0 }
+        LeaseKeeper { client: client.for_lease_renewals(), claimant, nodes, timeouts: 0, confirmed: None }
+    }
+
+    /// For a caller that writes the Node. The next renewal reads it, which saves a refused Commit.
+    pub fn expect_node_change(&mut self) {
+        self.confirmed = None;
     }
 
     /// When this data directory last took a node from another agent.
@@ -97,6 +118,8 @@ impl LeaseKeeper {
             Ok(Ok(())) => {
                 self.timeouts = 0;
                 renewed.all_at = renewed.error.is_none().then_some(sent);
+                let node = renewed.node.clone().filter(|_| renewed.error.is_none());
+                self.confirmed = node.map(|node| Confirmed { node, sent });
                 return renewed;
             }
             Ok(Err(error)) => renewed.error = Some(error.to_string()),
@@ -111,6 +134,9 @@ impl LeaseKeeper {
     }
 
     async fn renew_now(&mut self, renewed: &mut Renewed) -> Result<(), Error> {
+        if self.renew_without_reads(renewed).await? {
+            return Ok(());
+        }
         self.know_nodes(renewed).await?;
         let stored = self.read().await?;
         let (now, boot) = (Utc::now(), Duration::from_nanos(boot_ns()));
@@ -119,7 +145,8 @@ impl LeaseKeeper {
             let lease = stored.get(&node.name);
             let seen = Observation { lease, is_unreachable: node.is_unreachable, now, boot };
             if node.may_write(judge(&self.claimant, node.history, seen), seen, renewed) {
-                groups.push(node.renewal(&self.claimant, lease, now, self.client.now()));
+                let version = lease.map(|lease| lease.resource_version().to_owned());
+                groups.push(node.renewal(&self.claimant, version, now, self.client.now()));
                 node.sent_at = from_micro_time(&to_micro_time(now));
             }
         }
@@ -140,13 +167,32 @@ impl LeaseKeeper {
         Ok(())
     }
 
+    /// Returns whether the Lease was renewed. After any failure the reads follow, which also fail over to another server.
+    async fn renew_without_reads(&mut self, renewed: &mut Renewed) -> Result<bool, Error> {
+        let is_recent =
+            |last: &Confirmed| Duration::from_nanos(boot_ns().saturating_sub(last.sent)) < SKIP_READS_WITHIN;
+        let Some(Confirmed { node, .. }) = self.confirmed.take().filter(is_recent) else { return Ok(false) };
+        let [kept] = &mut self.nodes[..] else { return Ok(false) };
+        let History::Held { revision, .. } = kept.history else { return Ok(false) };
+        let now = Utc::now();
+        let mut group = kept.renewal(&self.claimant, Some(revision.to_string()), now, self.client.now());
+        group.preconditions = vec![Precondition::seen(Node::INFO, node.meta())];
+        kept.sent_at = from_micro_time(&to_micro_time(now));
+        let results = self.client.commit(vec![group]).await?;
+        let [GroupResult::Committed { revision }] = results[..] else { return Ok(false) };
+        kept.history = History::Held { renewed_at: kept.sent_at, revision };
+        renewed.doubted = is_doubted(&node);
+        renewed.node = Some(node);
+        Ok(true)
+    }
+
     /// Looks the Nodes up whose uid is not known. One that is alone is looked at each time, for what is thought of it.
     async fn know_nodes(&mut self, renewed: &mut Renewed) -> Result<(), Error> {
         let alone = self.nodes.len() == 1;
         for kept in self.nodes.iter_mut().filter(|kept| alone || kept.owner.is_none()) {
             let node = self.client.get::<Node>("", &kept.name).await;
             let node = node.inspect_err(|error| renewed.unregistered |= error.is_not_found())?;
-            renewed.doubted |= readiness(&node) != Some("True");
+            renewed.doubted |= is_doubted(&node);
             kept.is_unreachable = readiness(&node) == Some("Unknown");
             kept.owner = Some(owner(&node));
             renewed.node = alone.then(|| Box::new(node));
@@ -204,22 +250,21 @@ impl Kept {
         matches!(verdict, Verdict::Renew | Verdict::TakeOver)
     }
 
-    /// Replaces `stored`, or creates the Lease.
+    /// Replaces the Lease that has the resource version `stored`, or creates it.
     fn renewal(
         &self,
         claimant: &Claimant,
-        stored: Option<&Lease>,
+        stored: Option<String>,
         now: DateTime<Utc>,
         cluster_time: DateTime<Utc>,
     ) -> Group {
         let mut annotations = claimant.annotations();
         annotations.insert(api::clock::OFFSET_ANNOTATION.to_owned(), (now - cluster_time).num_seconds().to_string());
-        let read = stored.and_then(|lease| lease.metadata.as_ref());
         let lease = Lease {
             metadata: Some(ObjectMeta {
                 namespace: NAMESPACE.to_owned(),
                 name: self.name.clone(),
-                resource_version: read.map(|read| read.resource_version.clone()).unwrap_or_default(),
+                resource_version: stored.clone().unwrap_or_default(),
                 annotations,
                 owner_references: self.owner.iter().cloned().collect(),
                 ..ObjectMeta::default()
@@ -266,6 +311,10 @@ fn outcome(result: GroupResult) -> Outcome {
         }
         GroupResult::Refused { status, .. } => Outcome::Failed(status.message),
     }
+}
+
+fn is_doubted(node: &Node) -> bool {
+    readiness(node) != Some("True")
 }
 
 /// The status of the Node's condition Ready.
