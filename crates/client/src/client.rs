@@ -94,6 +94,12 @@ impl Client {
         self.servers.config().ca.unwrap_or_default()
     }
 
+    /// Whether it now uses the identity and the CA certificates of `config`.
+    pub fn has_credentials_of(&self, config: &Config) -> bool {
+        let own = self.servers.config();
+        own.identity == config.identity && own.ca == config.ca
+    }
+
     /// The cluster's API servers, according to one of them.
     pub async fn servers(&self) -> Result<Vec<ApiServer>, Error> {
         let path = PathAndQuery::from_static("/raftsman.v1.ClusterService/Servers");

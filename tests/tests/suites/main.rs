@@ -43,6 +43,7 @@ mod grpc;
 mod grpcurl;
 mod habits;
 mod health;
+mod idle_nodes;
 mod image_formats;
 mod images;
 mod input;

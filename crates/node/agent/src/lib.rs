@@ -46,7 +46,7 @@ mod worker;
 use std::future::Future;
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 pub use agent_network::{dns, firewall, network};
 use cdi::Devices;
@@ -119,6 +119,8 @@ pub struct Config {
     pub is_embedded: bool,
     /// Notified whenever the nodes cannot register or renew their Leases.
     pub lease_failed: Arc<Notify>,
+    /// Is given the agent's client, so that certificate checks need no connection of their own.
+    pub shared_client: Arc<OnceLock<Client>>,
     /// Where its metrics are kept.
     pub metrics: client::SharedRegistry,
     /// Told once the nodes are registered.
@@ -151,6 +153,7 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
     let lease_file = config.data_dir.join(directory::RENEWAL_FILE);
     let server_cache = (!config.is_embedded).then(|| config.data_dir.join(directory::SERVERS_FILE));
     let client = Client::connect(&client::Config { server_cache, ..config.client.clone() })?;
+    config.shared_client.get_or_init(|| client.clone());
     let machine = machine(&config);
     let metrics = Metrics::register(&mut config.metrics.lock(), &config.nodes);
     let spool = LogSpool::new(&config.data_dir, config.log_spool_bytes, &mut config.metrics.lock());

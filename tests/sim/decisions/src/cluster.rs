@@ -224,6 +224,7 @@ impl Cluster {
             // It then looks for no other servers.
             is_embedded: true,
             lease_failed: Default::default(),
+            shared_client: Default::default(),
             metrics: Default::default(),
             ready: None,
         };

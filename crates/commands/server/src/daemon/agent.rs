@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use agent::node::capacity::Capacity;
@@ -323,11 +323,13 @@ pub async fn run(mut args: AgentArgs, prepare: PrepareNode, components: &mut Com
     }
     let ready = remote::ready(args.kubeconfig.as_deref());
     let metrics = Metrics::listening(components, args.listen_metrics.as_deref()).await?;
+    let shared_client = Arc::new(OnceLock::new());
     let renewal = super::renewal::node::Config {
         kubeconfig: args.kubeconfig,
         servers: args.server.clone(),
         data_dir: args.data_dir.clone(),
         metrics: metrics.plane.clone(),
+        shared_client: shared_client.clone(),
     };
     let kubeconfig = super::renewal::node::start(components, renewal).await?;
     let node = Node {
@@ -339,6 +341,7 @@ pub async fn run(mut args: AgentArgs, prepare: PrepareNode, components: &mut Com
         args: args.node.or_evict(EVICTION_HARD),
         end_containers: false,
         lease_failed,
+        shared_client,
         prepare,
     };
     start(components, node).await?;
@@ -359,6 +362,8 @@ pub struct Node {
     pub end_containers: bool,
     /// Notified whenever the node cannot register or renew its Lease.
     pub lease_failed: Arc<Notify>,
+    /// Is given the agent's client.
+    pub shared_client: Arc<OnceLock<client::Client>>,
     pub metrics: client::SharedRegistry,
     pub prepare: PrepareNode,
 }
@@ -409,6 +414,7 @@ pub async fn start(components: &mut Components, node: Node) -> Result<(), Failur
         metrics: node.metrics,
         end_containers: node.end_containers,
         lease_failed: node.lease_failed,
+        shared_client: node.shared_client,
         is_embedded: node.inside.is_some(),
         version: git_version(),
         ready: None,

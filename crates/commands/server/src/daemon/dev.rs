@@ -158,6 +158,7 @@ pub async fn run(mut args: DevArgs, prepare: PrepareNode, components: &mut Compo
         // Nobody comes back for the containers of a cluster that was tried out.
         end_containers: true,
         lease_failed: Default::default(),
+        shared_client: Default::default(),
         metrics: metrics.plane,
         prepare,
     };

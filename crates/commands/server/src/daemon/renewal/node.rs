@@ -1,7 +1,11 @@
 //! Keeps an agent's kubeconfig current: its CA bundle, and its certificate, which the servers renew on request.
+//!
+//! Checks use the agent's connection, which saves the server a second one for each node. They have their own before the agent has
+//! started, until it has loaded new credentials, and after a failure.
 
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use chrono::Utc;
@@ -33,6 +37,8 @@ pub struct Config {
     pub servers: Vec<String>,
     pub data_dir: PathBuf,
     pub metrics: client::SharedRegistry,
+    /// The agent's client, once it has one.
+    pub shared_client: Arc<OnceLock<Client>>,
 }
 
 struct Renewer {
@@ -45,6 +51,9 @@ struct Renewer {
     monitor: Monitor,
     /// The connection, and the credentials that it was made with.
     client: Option<(Credentials, Client)>,
+    shared_client: Arc<OnceLock<Client>>,
+    /// Whether the last check got a response.
+    may_share: bool,
     /// What the servers said last.
     is_managed: Option<bool>,
     /// Whether the last check failed, too.
@@ -72,6 +81,8 @@ pub async fn start(components: &mut Components, config: Config) -> Result<Option
         data_dir: config.data_dir,
         monitor: Monitor::register(&mut config.metrics.lock()),
         client: None,
+        shared_client: config.shared_client,
+        may_share: true,
         is_managed: None,
         is_failing: false,
         interval: Duration::ZERO,
@@ -133,10 +144,12 @@ impl Renewer {
         let config = self.config()?;
         let old = Credentials::of(&config);
         let is_due = self.observe(&old);
-        let client = match self.client.take().filter(|(credentials, _)| *credentials == old) {
-            Some((_, client)) => client,
+        let previous = self.client.take().filter(|(credentials, _)| *credentials == old).map(|(_, client)| client);
+        let client = match self.shared_client(&config).filter(|_| self.may_share).or(previous) {
+            Some(client) => client,
             None => remote::connect(&config)?,
         };
+        self.may_share = false;
         self.client = Some((old.clone(), client.clone()));
         let response = match client.check_certificate(&old.certificate).await {
             Ok(response) => response,
@@ -151,6 +164,11 @@ impl Renewer {
             }
         };
         (self.is_managed, self.is_failing) = (Some(response.managed), false);
+        self.may_share = true;
+        if let Some(shared) = self.shared_client(&config) {
+            // Closes a separate connection now, because after an outage every node has one.
+            self.client = Some((old.clone(), shared));
+        }
         let paths = [self.path.clone()];
         if response.renew {
             let new = renew::exchange(&client, Method::Renew, &old, &paths).await.map_err(Failure::failed)?;
@@ -163,6 +181,11 @@ impl Renewer {
         }
         self.interval = Duration::from_secs(response.poll_seconds.clamp(1, 60) as u64);
         Ok(self.interval)
+    }
+
+    /// The agent's client, if a check through it would test the credentials of `config`.
+    fn shared_client(&self, config: &client::Config) -> Option<Client> {
+        self.shared_client.get().filter(|client| client.has_credentials_of(config)).cloned()
     }
 
     /// Reads the kubeconfig, which a join may have replaced, and adds the servers that the agent has learned of.
