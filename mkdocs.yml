@@ -40,6 +40,7 @@ extra:
       these they this to use using want was way we were what when where which who will with would you your
 
     # What users type, and what the manual calls it. A search also finds the phrases on the right. Inflections need no entry.
+    # Stop words are dropped here too.
     synonyms:
       # Running Jobs
       getting started, hello world, first steps, first job, beginner, introduction: quickstart, first script
@@ -131,7 +132,7 @@ extra:
       notification, notify, email, pagerduty: alert, webhook
       observability, health check: monitoring, health
       tls, ssl, https, x509, cert: certificate, tls
-      login, log in, authentication, auth: sign in, login, single sign on
+      login, authentication, auth: sign in, login, single sign on
       unauthorized, 401: unauthorized, troubleshooting
       sso, oidc, oauth, ldap, saml, active directory: single sign on, openid connect, oidc
       permission, authorization, forbidden, 403, access denied, permission denied, access control: rbac, permission

@@ -36,6 +36,14 @@ function saturate(count, relativeLength) {
   return count / (count + 1.2 * (0.6 + 0.4 * relativeLength));
 }
 
+/** Rewrites what would lose its meaning as separate words, or without its stop words. */
+function normalize(query) {
+  return query
+    .replace(/\bcan['’]?t\b/gi, 'cannot')
+    .replace(/\w+n['’]t\b/gi, 'not')
+    .replace(/\blog(ging)? in$/i, 'login');
+}
+
 function stem(word) {
   const lower = word.toLowerCase();
   return STEMS.get(lower) ?? lunr.stemmer(new lunr.Token(lower)).toString();
@@ -207,9 +215,11 @@ class Search {
     const counts = new Map();
     const bonuses = new Map();
     const pages = new Set();
+    const titled = new Set();
     for (const [start, { terms, weight }] of this.#occurrences(clause)) {
       const { section, kind, length } = this.#fields[start];
       pages.add(section.page);
+      if (kind === 'title') titled.add(section.page);
       const count = weight * (COUNT[kind] ?? 1);
       for (const unit of [section.page, section]) counts.set(unit, (counts.get(unit) ?? 0) + count);
       if (!BONUS[kind]) continue;
@@ -220,11 +230,18 @@ class Search {
     }
     const rarity = Math.min(MAX_RARITY, Math.log(0.9 + this.#pageLengths.size / (pages.size + 1)));
     const value = (unit, relativeLength) => saturate(counts.get(unit) ?? 0, relativeLength) + (bonuses.get(unit) ?? 0);
-    return { isPair: clause.isPair, importance: rarity * (clause.isPair ? WEIGHT.pair : 1), pages, counts, value };
+    return {
+      isPair: clause.isPair,
+      importance: rarity * (clause.isPair ? WEIGHT.pair : 1),
+      pages,
+      titled,
+      counts,
+      value,
+    };
   }
 
   find(query) {
-    const clauses = this.#clauses(query.replace(/\bcan['’]?t\b/gi, 'cannot').replace(/\w+n['’]t\b/gi, 'not'));
+    const clauses = this.#clauses(normalize(query));
     const matches = clauses.map((clause) => this.#match(clause)).filter((match) => match.pages.size);
     const sum = (value) => matches.reduce((total, match) => total + match.importance * value(match), 0);
     const coverage = (unit) => sum((match) => !match.isPair && match.counts.has(unit)) / sum((match) => !match.isPair);
@@ -237,7 +254,11 @@ class Search {
     }
     const ranked = [...best].map(([page, { section, sectionScore }]) => {
       const pageScore = score(page, (this.#pageLengths.get(page) * this.#pageLengths.size) / this.#fields.length);
-      return { section, total: (pageScore + sectionScore) * page.weight };
+      const isAboutPage = matches.every((match) => match.isPair || match.titled.has(page));
+      return {
+        section: isAboutPage ? { ...page.sections[0], page } : section,
+        total: (pageScore + sectionScore) * page.weight,
+      };
     });
     ranked.sort((first, second) => second.total - first.total);
 

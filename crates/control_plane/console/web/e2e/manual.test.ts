@@ -28,6 +28,7 @@ const SEARCHES = {
   uninstall: 'operations/install',
   logs: 'guides/logs',
   'environment variables': 'guides/commands',
+  'how to log in': 'operations/sso',
   'How do I cancel a job?': 'guides/commands',
   // Only a synonym, a completion and a correction find these.
   downgrade: 'operations/upgrade',
