@@ -65,8 +65,8 @@ pub struct NodeArgs {
     /// Mark the node as temporary, such as a spot instance: its Node is deleted after this long without a heartbeat, from 1m to 30d
     #[arg(long, value_name = "DURATION", env = "RAFTSMAN_TEMPORARY", num_args = 0..=1, default_missing_value = "15m", value_parser = expiry_seconds)]
     pub temporary: Option<i32>,
-    /// Use a directory as the root file system of an image instead of pulling it (repeatable). The name `*` matches all other
-    /// images, so `*=/` runs them on this machine's own files
+    /// Use a directory as an image; `*=/` is this machine's files. The directory is the root file system, and nothing is pulled
+    /// (repeatable). The name `*` matches all other images
     #[arg(long, value_name = "NAME=DIR", env = "RAFTSMAN_IMAGE_ROOT", value_parser = image_root)]
     pub image_root: Vec<(String, PathBuf)>,
     /// Resources reserved for the system and not offered to Pods, such as cpu=500m,memory=1Gi,ephemeral-storage=10Gi
@@ -259,7 +259,7 @@ pub struct AgentArgs {
     /// Directory for images, volumes, container state and logs
     #[arg(long, value_name = "DIR", env = "RAFTSMAN_DATA_DIR", default_value = "/var/lib/raftsman")]
     data_dir: PathBuf,
-    /// Address to serve Prometheus metrics on, at /metrics, without TLS or authentication [default: off]
+    /// Address for unauthenticated Prometheus metrics. They are served at /metrics, without TLS [default: off]
     // Not RAFTSMAN_LISTEN_METRICS: where a server and an agent share their environment, that is the server's port.
     #[arg(long, value_name = "HOST:PORT", env = "RAFTSMAN_AGENT_LISTEN_METRICS")]
     listen_metrics: Option<String>,

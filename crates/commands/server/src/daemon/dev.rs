@@ -34,7 +34,7 @@ pub struct DevArgs {
     /// Address to serve the store's etcd API on
     #[arg(long, value_name = "HOST:PORT", env = "RAFTSMAN_LISTEN_CLIENT", default_value = "127.0.0.1:2379")]
     listen_client: String,
-    /// Address to serve Prometheus metrics on, at /metrics, without TLS or authentication [default: off]
+    /// Address for unauthenticated Prometheus metrics. They are served at /metrics, without TLS [default: off]
     #[arg(long, value_name = "HOST:PORT", env = "RAFTSMAN_LISTEN_METRICS")]
     listen_metrics: Option<String>,
     /// Loopback address to serve the web console on, without TLS [default: 127.0.0.1:6480, or a free port]
