@@ -18,19 +18,19 @@ extra:
   search:
     # A page's score is multiplied by the weight of the longest prefix of its path.
     weights:
-      "": 0.55
-      CHANGELOG.md: 0.45
-      README.md: 0.75
-      SECURITY.md: 0.85
+      "": 0.4
+      CHANGELOG.md: 0.3
+      README.md: 0.65
+      SECURITY.md: 0.8
       docs/: 1
-      docs/benchmarks.md: 0.75
-      docs/internals/: 0.55
-      docs/operations/upgrade-notes.md: 0.65
-      docs/reference/: 0.8
-      docs/reference/cli.md: 0.72
-      docs/reference/fields.md: 0.65
-      docs/reference/grpc.md: 0.55
-      docs/reference/metrics.md: 0.7
+      docs/benchmarks.md: 0.65
+      docs/internals/: 0.4
+      docs/operations/upgrade-notes.md: 0.5
+      docs/reference/: 0.7
+      docs/reference/cli.md: 0.6
+      docs/reference/fields.md: 0.5
+      docs/reference/grpc.md: 0.4
+      docs/reference/metrics.md: 0.6
       docs/tutorials/: 0.95
 
     # Neither indexed nor searched.
@@ -43,20 +43,34 @@ extra:
     # Stop words are dropped here too.
     synonyms:
       # Running Jobs
-      getting started, hello world, first steps, first job, beginner, introduction: quickstart, first script
+      getting started, hello world, first steps, first job, beginner, introduction, local development, local cluster, locally, try out, demo: quickstart, first script
+      single node, one node, standalone: one machine, single machine
+      overview, design, internals: architecture, concepts
+      cheat sheet, cheatsheet, list commands, options, man page: command line reference, every command
       terminology, definition, vocabulary, glossary: concepts, terms
-      out of memory, oom, oomkilled, oom killed, memory exceeded: out of memory, oom, oomkilled
+      out of memory, cannot allocate memory, memoryerror, oom, oomkilled, oom killed, memory exceeded: out of memory, oom, oomkilled
       ram: memory
       increase, raise, bigger: more
-      insufficient: waits, pending
+      not enough, insufficient: insufficient
       run container, docker run: job run, run a command
-      cores, processor, vcpu: cpu
-      cuda, nvidia, graphics card, accelerator: gpu, nvidia
+      cores, number cores, threads, processor, vcpu: cpu, cpu cores
+      cuda, nvidia, tpu, fpga, amd, rocm, graphics card, accelerator: gpu, nvidia
       gpu not found, gpu not detected, no gpu: offers no gpus
-      exit status, return code, return value: exit code
+      exit status, non zero, nonzero, return code, return value: exit code
       stuck, pending, queued forever, job not starting, never starts, not running, unschedulable: pending, waits, does not run
       hung, frozen, freeze, stalled, stuck: hang, stall
       crash, died: fail
+      keeps failing, always fails: why job failed
+      bad, faulty, flaky: broken
+      error, failure: fail, error
+      remove, delete, destroy: delete, remove
+      edit, modify, update: change
+      allocate, assign, specify: request, set
+      create, generate: add, create
+      auto, automatic: automatic, scheduled
+      disappear, vanish, gone: disappeared, deleted
+      location, stored: where logs are, directory
+      job template, job spec, job definition, job file, job script: manifest, sbatch script
       segfault, sigsegv, core dump: segmentation fault
       job killed, task killed, process killed: oom kill, signal killed
       job status, progress, state of job: job list, job watch, job why
@@ -66,82 +80,126 @@ extra:
       rerun, resubmit, restart, try again, run again: retry, rerun
       kill job, stop job, abort, terminate: cancel
       stop cronjob, stop cron, disable cronjob, disable cron: pause
-      timeout, timed out, time limit, walltime, wall time, deadline, max runtime, activedeadlineseconds: timeout, time limit
+      timeout, timed out, time limit, max duration, max time, walltime, wall time, deadline, max runtime, activedeadlineseconds: timeout, time limit
       env, env var, envvar, environment variable: environment variable, env
-      password, api key, secret: secret, password
-      stdout, stderr, print, tail, job output, logging, view logs, check logs: logs
+      api key, api token, access token: token, secret
+      password, secret, store credentials, pass credentials: secret, password
+      stdout, stderr, print, tail, loki, elasticsearch, fluentd, job output, logging, view logs, check logs: logs
       log level, verbose, debug logging: RUST_LOG, log level
       share data, pass data, shared data: pass files, persistent volume
       working directory, workdir, cwd: working directory, workdir
       node selector, affinity, pin, choose node, run on node: node selector, placement
       cpu limit, memory limit, resource limits, resource requests, resources: cpu and memory limits, request cpus
-      artifact, output files, copy files, transfer: results, collect, download, upload
-      workflow, dag, pipeline: dag, pipeline, dependencies
-      job array, array job, parallel, fan out, many tasks, many jobs: array, sweep
-      hyperparameter, hyperparameter search, grid search, tuning: sweep, grid
+      artifact, fetch output, save output, retrieve, sync code, send code, source code, output files, copy files, transfer: results, collect, download, upload
+      failure hook, callback, error handler, exit handler: failure handler, webhook
+      yesterday, past runs, reprocess, historical: past dates, backfill
+      workflow, dag, pipeline, dbt, nextflow, snakemake, prefect, luigi: dag, pipeline, dependencies
+      job array, array job, parallel, bulk, thousands, many tasks, many jobs: array, sweep
+      monte carlo, wandb, mlflow, seeds, replicates, experiments, hyperparameter, hyperparameter search, grid search, tuning: sweep, grid
       distributed training, multi node: gang, several gpus
-      pytorch, torch, ddp, deep learning, machine learning: pytorch, torchrun, train
-      pip, conda, virtualenv, venv, requirements.txt, libraries: python packages, requirements
-      sdk: client library, python executor
+      pytorch, torch, llm, fine tuning, torchrun, horovod, tensorflow, jax, deepspeed, ddp, deep learning, machine learning: pytorch, torchrun, train
+      pip, conda, mamba, poetry, pipenv, virtualenv, venv, requirements.txt, libraries: python packages, requirements
+      sdk, golang, java, javascript, nodejs: client library, python executor
+      ray, celery, submitit, distributed python: parallel python, executor
+      k9s, lens, terraform, kustomize, gitops, argocd, jenkins, gitlab, github, integration: clients and tools, tested tools
+      autocomplete, tab completion, bash completion, zsh: shell completion
       terminal, bash, interactive, exec container: shell, interactive, job exec
       vscode, vs code, ide, pycharm: vs code, editor
-      port forward, tunnel, expose port, tensorboard: job forward
+      port forward, access port, tunnel, expose port, tensorboard: job forward
       timezone, tz, time zone: time zone, timezone
       missed, skipped: missed, catch up
       trigger, run now, run manually: cron run, manual run
       dst, summer time: daylight saving
-      cron, cron job, recurring, periodic, scheduled job: cronjob, cron
-      minutes, hourly, daily, weekly, interval: write a schedule
+      cron, cron job, recurring, periodic, scheduled job, scheduled task, timer: cronjob, cron
+      minutes, min, mins, holidays, twice day, monday, friday, saturday, hourly, daily, nightly, weekly, monthly, weekend, interval, cron expression, cron format: write a schedule
       suspend, pause: pause, suspend
       overlap: concurrent runs
       spot, preemptible: preemption
       fairshare, fair share: fair sharing, share the cluster
+      fifo, first come, jump queue, skip queue: order and preemption, strict
+      mpirun, openmpi, mpi4py: mpi, mpiexec
+      ipython, colab, jupyterlab, jupyterhub, rstudio: jupyter, notebook
+      branch, conditional, skip step: conditions, skipped
+      sequence, sequential, serial: job after another, one job time
+      continue error, ignore failure: continuing after error, finished
+      eta, remaining time, estimate: time left, expected start
+      starvation: starved
+      network drive, network share, nas, smb, cifs, gpfs, beegfs: shared file system, nfs
+      swagger: openapi
+      sla: late, alert
+      shm: shm, shared memory
+      hostname, service discovery: name pods, hostname
       partition, qos: queue
-      cost, billing, chargeback: accounting, usage
+      cost, budget, billing, chargeback, showback, utilization: accounting, usage
       docker image, container image, dockerfile: image
-      imagepullbackoff, errimagepull, pull error: imagepullbackoff, pull fails
+      harbor, ghcr, quay, acr, artifactory, nexus: private registry
+      imagepullbackoff, errimagepull, pull access denied, manifest unknown, pull error: imagepullbackoff, pull fails
       offline, airgap, air gapped, no internet: air gapped, without a registry, no network
       internet, internet access, outbound: egress, masquerade
       pvc, persistent storage, persistentvolumeclaim, mount: persistent volume, volume
-      postgres, mysql, db: postgresql, database
+      postgres, mysql, mongodb, db: postgresql, database
       ui, gui, dashboard, web ui, web interface: web console
       k8s: kubernetes
-      migrate, migration, switch: coming from, move
+      pbs, qsub, lsf, bsub, sge, htcondor, hpc: slurm
+      k3s, k0s, minikube, microk8s, nomad, vs, versus, comparison, alternative: coming from kubernetes, compares kubernetes
+      migrate, migration: coming from, move
       # Operating a cluster
-      setup: set up, install
+      setup, create cluster, new cluster, bootstrap, deploy cluster: set up cluster, install
+      autostart, startup, boot: boot, systemd
       faq, help, problem, not working, common errors: troubleshooting, debugging
       server not start, agent not start: daemon does not start
       arm, arm64, raspberry pi: aarch64
+      centos, rocky, alma, red hat, rpm, dnf, yum, distribution, distro, operating system: rhel, requirements
+      download binary, download raftsman, binary, homebrew, brew: install, executable
       remove raftsman, purge, reset cluster, delete cluster, delete everything: uninstall
       update, new version: upgrade
       downgrade, rollback, roll back: roll back, rollback
-      release notes, breaking changes: changelog, upgrade notes
-      hardware, system requirements, prerequisites: requirements, sizing
+      release notes, breaking changes, new features: changelog, upgrade notes
+      hardware, minimum ram, minimum memory, footprint, system requirements, prerequisites: requirements, sizing
       worker, machine, host: node, machine
       add node, add worker, add machine, new node, scale out, scale up: join a node, add machines, add a node
+      multi node cluster, production, bare metal, on premises: several machines, high availability, install
+      database size, etcd size: store size, store alarms
       master, control plane: server, control plane
       ha, failover, redundancy, fault tolerance: high availability, failover
       node down, node offline, notready, unreachable: not ready, outage
-      connection refused, cannot connect: cannot reach, does not start, troubleshooting
+      cannot connect, unable connect, cannot reach: cannot connect, cannot reach
       maintenance, cordon, decommission: drain, remove a node
-      backup, back up, disaster recovery: backup, back up, restore
-      mount directory, mount folder, bind mount, host directory, hostpath: mount volumes, hostpath
+      backup, back up, disaster recovery, export cluster, dump cluster: backup, back up, restore
+      mount directory, mount home, mount folder, mount local, local folder, local directory, bind mount, host directory, hostpath: mount volumes, hostpath
+      filesystem: file system
+      containerd, cri, container runtime: container engine
+      version skew, mixed versions: rolling upgrade
+      limitations, unsupported, not supported: limits, compatibility, missing
+      no leader: quorum
+      exclude node, blacklist: cordon, broken nodes
+      no route, handshake timeout, connection timed out, connection reset: cannot connect
+      invite, onboard, teammate, coworker, user account: add user, colleague
+      compliance, audit trail: audit log, security
+      subnet, cidr, ip range: address ranges, traffic between nodes
+      corrupt database, corruption: corrupt
+      forgot, forgotten: lost, locked out
+      gcp, gke, eks, azure, iam: cloud access, google cloud
+      invalid token, token invalid, bad token: unauthorized, join fails
+      too long, too large, too big, too many: maximum, limits
+      roadmap, project status: about raftsman, changelog
+      price, pricing, open source: license
       folder: directory
-      disk full, no space, no space left, out of disk, out of space, disk space: free space, full cluster, disk pressure
+      disk full, disk usage, no space, no space left, out of disk, out of space, disk space: free space, full cluster, disk pressure
       cleanup, clean up, garbage collection, ttl, purge: cleanup, retire, prune, retention
-      notification, notify, email, pagerduty: alert, webhook
-      observability, health check: monitoring, health
-      tls, ssl, https, x509, cert: certificate, tls
+      notification, notify, healthchecks, cronitor, email, pagerduty, discord, opsgenie: alert, webhook
+      observability, telemetry, health check, datadog, opentelemetry: monitoring, health
+      tls, ssl, https, lets encrypt, letsencrypt, x509, cert, self signed: certificate, tls
+      custom ca, own ca, corporate ca: private ca
       login, authentication, auth: sign in, login, single sign on
-      unauthorized, 401: unauthorized, troubleshooting
-      sso, oidc, oauth, ldap, saml, active directory: single sign on, openid connect, oidc
+      sso, oidc, oauth, mfa, 2fa, auth0, azure ad, ldap, saml, active directory: single sign on, openid connect, oidc
       permission, authorization, forbidden, 403, access denied, permission denied, access control: rbac, permission
       read only access, read only user: view role, default roles
       multi tenancy, multitenancy, tenant: tenant, team, namespace
       non root, without root, unprivileged, without sudo, no root: rootless
       config, settings: configuration, settings
-      object storage, minio, bucket: s3
+      object storage, minio, gcs, bucket: s3
       mac, osx: macos
       performance, throughput, speed, latency, scalability: benchmarks
-      slow: stragglers, benchmarks, usage and size
-      maximum, max: limit
+      slow, takes too long: slower, stragglers, benchmarks, usage and size
+      maximum, max: limit, maximum

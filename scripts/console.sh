@@ -2,7 +2,7 @@
 # Everything about the web console that needs Node. Building the executable does not.
 #   console.sh install        get Node if the system's is too old, and the locked npm packages
 #   console.sh build          rebuild crates/control_plane/console/dist
-#   console.sh verify         run the type checker and the linters, and check that dist equals a fresh build
+#   console.sh verify         run the type checker and the linters, also on the manual's scripts, and check that dist equals a fresh build
 #   console.sh unit           run the unit tests
 #   console.sh run FILE ...   run a file of e2e/, after install
 set -euo pipefail
@@ -40,9 +40,20 @@ install() {
   echo "$pins" >node_modules/.pins
 }
 
+# The scripts of the manual's website have their types in JSDoc comments, so that building the site needs no Node.
+verify_manual() {
+  local web=$PWD
+  local manual=../../../../scripts/manual
+  node_modules/.bin/tsc --project "$manual"
+  # ESLint ignores files outside its working directory.
+  (cd "$manual" && "$web/node_modules/.bin/eslint" --config "$web/eslint.config.js" --max-warnings 0 .)
+  node_modules/.bin/prettier --config .prettierrc --check "$manual/**/*.{js,ts,json}"
+}
+
 verify() {
   npm run --silent check
   npm run --silent lint
+  verify_manual
   fresh=$(mktemp -d)
   trap 'rm -rf "$fresh"' EXIT
   npm run --silent build -- --outDir "$fresh" --logLevel warn

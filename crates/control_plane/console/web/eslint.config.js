@@ -11,6 +11,12 @@ export default defineConfig(
   svelte.configs.recommended,
   { languageOptions: { globals: { ...globals.browser, ...globals.node } } },
   { files: ['**/*.svelte', '**/*.svelte.ts'], languageOptions: { parserOptions: { parser: ts.parser } } },
+  // The manual's scripts, which scripts/console.sh checks from their own directory.
+  {
+    files: ['theme/assets/*.js'],
+    languageOptions: { sourceType: 'script' },
+    rules: { 'svelte/no-inner-declarations': 'off' },
+  },
   {
     rules: {
       eqeqeq: 'error',

@@ -3,19 +3,40 @@
 'use strict';
 
 const BASE = document.documentElement.dataset.base;
-const form = document.querySelector('[role=search]');
-const input = form.querySelector('input');
-const results = form.querySelector('.results');
-const summary = results.querySelector('[role=status]');
-const list = results.querySelector('ol');
+const form = required('[role=search]', HTMLFormElement);
+const input = required('[role=search] input', HTMLInputElement);
+const results = required('[role=search] .results', HTMLElement);
+const summary = required('[role=search] [role=status]', HTMLElement);
+const list = required('[role=search] ol', HTMLOListElement);
+/** @type {Promise<Search | undefined> | undefined} */
 let loadedSearch;
 
+/**
+ * An element of main.html.
+ * @template {Element} T
+ * @param {string} selector
+ * @param {new () => T} type
+ * @returns {T}
+ */
+function required(selector, type) {
+  const found = document.querySelector(selector);
+  if (!(found instanceof type)) throw new Error(`the page has no ${selector}`);
+  return found;
+}
+
+/**
+ * @template {keyof HTMLElementTagNameMap} Tag
+ * @param {Tag} tag
+ * @param {Partial<HTMLElementTagNameMap[Tag]>} properties
+ * @param {(Node | string)[]} children
+ */
 function element(tag, properties, ...children) {
   const created = Object.assign(document.createElement(tag), properties);
   created.append(...children);
   return created;
 }
 
+/** @param {string} name */
 function loadScript(name) {
   return new Promise((onload, onerror) => {
     document.head.append(element('script', { src: `${BASE}assets/${name}`, onload, onerror }));
@@ -28,11 +49,13 @@ function loadSearch() {
     () => new Search(window.searchIndex),
     () => {
       loadedSearch = undefined;
+      return undefined;
     },
   );
   return loadedSearch;
 }
 
+/** @param {SearchResult} result */
 function resultItem(result) {
   const excerpt = result.excerpt.map((part) => (part.isMatch ? element('mark', {}, part.text) : part.text));
   const link = element(
@@ -72,13 +95,14 @@ form.addEventListener('keydown', (event) => {
   if (step) {
     event.preventDefault();
     const stops = [input, ...list.querySelectorAll('a')];
-    stops[stops.indexOf(document.activeElement) + step]?.focus();
+    stops[stops.findIndex((stop) => stop === document.activeElement) + step]?.focus();
   } else if (event.key === 'Escape') {
     results.hidden = true;
-    document.activeElement.blur();
+    if (document.activeElement instanceof HTMLElement) document.activeElement.blur();
   }
 });
 document.addEventListener('click', (event) => {
+  if (!(event.target instanceof Node)) return;
   if (!form.contains(event.target) || list.contains(event.target)) results.hidden = true;
 });
 document.addEventListener('keydown', (event) => {
@@ -89,11 +113,14 @@ document.addEventListener('keydown', (event) => {
   }
 });
 
-const menu = document.querySelector('.menu');
-menu.addEventListener('click', () => menu.setAttribute('aria-expanded', document.body.classList.toggle('menu-open')));
+const menu = required('.menu', HTMLButtonElement);
+menu.addEventListener('click', () => {
+  menu.setAttribute('aria-expanded', String(document.body.classList.toggle('menu-open')));
+});
 
-const pages = document.querySelector('.pages');
-pages.scrollTop = (pages.querySelector('[aria-current]')?.offsetTop ?? 0) - pages.clientHeight / 2;
+const pages = required('.pages', HTMLElement);
+const current = pages.querySelector('[aria-current]');
+if (current instanceof HTMLElement) pages.scrollTop = current.offsetTop - pages.clientHeight / 2;
 
 for (const heading of document.querySelectorAll('main :is(h2, h3, h4)')) {
   heading.append(
@@ -103,13 +130,14 @@ for (const heading of document.querySelectorAll('main :is(h2, h3, h4)')) {
 
 // Keyboard users can scroll only what has the focus.
 for (const block of document.querySelectorAll('pre, table')) {
-  if (block.scrollWidth > block.clientWidth) block.tabIndex = 0;
+  if (block.scrollWidth > block.clientWidth) block.setAttribute('tabindex', '0');
 }
 
 // Output and transcripts get no button, because they cannot be pasted into a shell.
 for (const code of document.querySelectorAll('pre code:not(.language-text, .language-console)')) {
   if (!navigator.clipboard) break;
-  const block = code.parentElement;
+  const block = code.closest('pre');
+  if (!block) continue;
   const button = element('button', {}, 'Copy');
   button.addEventListener('click', async () => {
     await navigator.clipboard.writeText(code.textContent);

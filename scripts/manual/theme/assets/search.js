@@ -7,6 +7,28 @@
 /* exported Search */
 'use strict';
 
+/**
+ * @typedef {'title' | 'description' | 'heading' | 'text' | 'code' | 'key'} FieldKind
+ * @typedef {SourceSection & { page: SourcePage, length: number }} Section
+ * @typedef {SourcePage | Section} Unit What gets a score.
+ * @typedef {{ section: Section, kind: FieldKind, length: number }} Field
+ * @typedef {{ term: string, parts: string[], form: string, isFlag: boolean }} Word
+ * @typedef {{ terms: string[], weight: number, forms?: Set<string> }} Phrase With `forms`, only those words match.
+ * @typedef {{ isPair: boolean, phrases: Phrase[] }} Clause
+ * @typedef {{ text: string, isMatch?: boolean }} Piece
+ * @typedef {{ url: string, group: string, title: string, excerpt: Piece[] }} SearchResult
+ */
+
+/**
+ * @typedef {object} Match
+ * @property {boolean} isPair
+ * @property {number} importance
+ * @property {Set<SourcePage>} pages
+ * @property {Set<SourcePage>} titled The pages whose title matches.
+ * @property {Map<Unit, number>} counts
+ * @property {(unit: Unit, relativeLength: number) => number} value
+ */
+
 const MAX_RESULTS = 12;
 const EXCERPT_LENGTH = 200;
 /** A flag, or a word. */
@@ -17,26 +39,42 @@ const BOUNDARY = /[-_]+|(?<=[a-z]{2})(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z]{2})/;
 const STEMS = new Map([
   ['added', 'add'],
   ['adding', 'add'],
+  ['https', 'https'],
   ['limitations', 'limitation'],
   ['ran', 'run'],
   ['terminal', 'terminal'],
   ['terminals', 'terminal'],
 ]);
 /** What a match is worth, relative to one of the typed word. */
-const WEIGHT = { inflection: 0.65, synonym: 0.75, guess: 0.7, pair: 0.6 };
-/** What a match outside the text adds. A match in the text adds less than 1 for the page, and as much for the section. */
-const BONUS = { title: 1.1, description: 0.7, heading: 0.6, key: 0.2 };
-/** What an occurrence counts, if not 1. Examples name much that they are not about, and a table's keys are also in its text. */
+const WEIGHT = { inflection: 0.65, synonym: 0.75, guess: 0.7, pair: 0.5 };
+/**
+ * What a match outside the text adds. A match in the text adds less than 1 for the page, and as much for the section.
+ * @type {Partial<Record<FieldKind, number>>}
+ */
+const BONUS = { title: 1.3, description: 0.7, heading: 0.6, key: 0.2 };
+/**
+ * What an occurrence counts, if not 1. Examples name much that they are not about, and a table's keys are also in its text.
+ * @type {Partial<Record<FieldKind, number>>}
+ */
 const COUNT = { code: 0.3, key: 0 };
 /** Without a limit, an incidental word such as `specific` would decide the result. */
-const MAX_RARITY = 2.3;
+const MAX_RARITY = 2;
+/** The importance of a word that is in no page's title or description. In `automatic backups`, only one word is the subject. */
+const INCIDENTAL = 0.65;
 
-/** BM25's term frequency, between 0 and 1. */
+/**
+ * BM25's term frequency, between 0 and 1.
+ * @param {number} count
+ * @param {number} relativeLength
+ */
 function saturate(count, relativeLength) {
-  return count / (count + 1.2 * (0.6 + 0.4 * relativeLength));
+  return count / (count + 1.8 * (0.6 + 0.4 * relativeLength));
 }
 
-/** Rewrites what would lose its meaning as separate words, or without its stop words. */
+/**
+ * Rewrites what would lose its meaning as separate words, or without its stop words.
+ * @param {string} query
+ */
 function normalize(query) {
   return query
     .replace(/\bcan['’]?t\b/gi, 'cannot')
@@ -44,17 +82,25 @@ function normalize(query) {
     .replace(/\blog(ging)? in$/i, 'login');
 }
 
+/** @param {string} word */
 function stem(word) {
   const lower = word.toLowerCase();
   return STEMS.get(lower) ?? lunr.stemmer(new lunr.Token(lower)).toString();
 }
 
-/** Unlike its stem, this tells `containers` from `contains`. */
+/**
+ * Unlike its stem, this tells `containers` from `contains`.
+ * @param {string} word
+ */
 function singular(word) {
   return word.toLowerCase().replace(/s$/, '');
 }
 
-/** Whether one inserted, deleted, replaced or swapped letter turns one word into the other. */
+/**
+ * Whether one inserted, deleted, replaced or swapped letter turns one word into the other.
+ * @param {string} typed
+ * @param {string} word
+ */
 function isTypo(typed, word) {
   if (Math.abs(typed.length - word.length) > 1) return false;
   let same = 0;
@@ -67,16 +113,28 @@ function isTypo(typed, word) {
 
 class Search {
   #stopWords;
+  /** @type {{ phrase: string[], meanings: string[][] }[]} */
   #synonyms = [];
+  /** @type {Section[]} */
   #sections = [];
+  /** @type {Map<SourcePage, number>} */
   #pageLengths = new Map();
-  /** Caches `#analyze`. Its keys are also the vocabulary for completions and typos. */
+  /**
+   * Caches `#analyze`. Its keys are also the vocabulary for completions and typos.
+   * @type {Map<string, Word>}
+   */
   #words = new Map();
-  /** All text is one sequence of terms. These are each term's positions, and the field and the word at each position. */
+  /**
+   * All text is one sequence of terms. These are each term's positions, and the field and the word at each position.
+   * @type {Map<string, Set<number>>}
+   */
   #positions = new Map();
+  /** @type {Field[]} */
   #fields = [];
+  /** @type {string[]} */
   #forms = [];
 
+  /** @param {SearchIndex} index */
   constructor({ pages, stopWords, synonyms }) {
     this.#stopWords = new Set(stopWords);
     for (const page of pages) {
@@ -98,31 +156,38 @@ class Search {
       }
       this.#pageLengths.set(page, this.#fields.length - start);
     }
+    /** @param {string} list */
     const phrases = (list) => list.split(',').map((phrase) => this.#terms(phrase));
     for (const [typed, meant] of Object.entries(synonyms)) {
       for (const phrase of phrases(typed)) this.#synonyms.push({ phrase, meanings: phrases(meant) });
     }
   }
 
-  /** A word's own term, and the terms of its parts. A stop word has no parts. */
+  /**
+   * A word's own term, and the terms of its parts. A stop word has no parts.
+   * @param {string} word
+   * @returns {Word}
+   */
   #analyze(word) {
-    if (!this.#words.has(word)) {
-      const parts = word.split(BOUNDARY).filter((part) => part && !this.#stopWords.has(part.toLowerCase()));
-      this.#words.set(word, {
-        term: stem(word),
-        parts: parts.map(stem),
-        form: singular(word),
-        isFlag: word.startsWith('--'),
-      });
-    }
-    return this.#words.get(word);
+    const cached = this.#words.get(word);
+    if (cached) return cached;
+    const parts = word.split(BOUNDARY).filter((part) => part && !this.#stopWords.has(part.toLowerCase()));
+    const analyzed = { term: stem(word), parts: parts.map(stem), form: singular(word), isFlag: word.startsWith('--') };
+    this.#words.set(word, analyzed);
+    return analyzed;
   }
 
+  /**
+   * @param {Section} section
+   * @param {FieldKind} kind
+   * @param {string} text
+   */
   #add(section, kind, text) {
     const field = { section, kind, length: 0 };
+    /** @param {string} term */
     const post = (term) => {
       if (!this.#positions.has(term)) this.#positions.set(term, new Set());
-      this.#positions.get(term).add(this.#fields.length);
+      this.#positions.get(term)?.add(this.#fields.length);
     };
     for (const word of text.match(WORD) ?? []) {
       const { term, parts, form, isFlag } = this.#analyze(word);
@@ -140,6 +205,7 @@ class Search {
     section.length += field.length;
   }
 
+  /** @param {string} text */
   #terms(text) {
     return (text.match(WORD) ?? []).flatMap((word) => {
       const { term, parts, isFlag } = this.#analyze(word);
@@ -148,11 +214,15 @@ class Search {
     });
   }
 
+  /** @param {string} term */
   #isKnown(term) {
     return this.#positions.has(term) || this.#synonyms.some(({ phrase }) => phrase.includes(term));
   }
 
-  /** The terms of the words that an unknown word begins, or else of those that it misspells. */
+  /**
+   * The terms of the words that an unknown word begins, or else of those that it misspells.
+   * @param {string} typed
+   */
   #guesses(typed) {
     const known = [...this.#words].filter(([, { term }]) => this.#positions.has(term));
     let close = known.filter(([word]) => word.toLowerCase().startsWith(typed));
@@ -160,11 +230,16 @@ class Search {
     return [...new Set(close.map(([, { term }]) => term))];
   }
 
-  /** A clause matches any of its phrases. */
+  /**
+   * A clause matches any of its phrases.
+   * @param {string} query
+   * @returns {Clause[]}
+   */
   #clauses(query) {
     const terms = this.#terms(query);
     const words = query.match(WORD) ?? [];
     const forms = new Set(words.map(singular));
+    /** @type {Clause[]} */
     const clauses = terms.map((term) => ({
       isPair: false,
       phrases: [
@@ -178,11 +253,12 @@ class Search {
       const guesses = this.#guesses(word.toLowerCase()).map((guess) => ({ terms: [guess], weight: WEIGHT.guess }));
       clauses[terms.indexOf(term)]?.phrases.push(...guesses);
     }
-    const pairs = terms.slice(1).map((second, index) => ({
+    const neighbours = terms.slice(1).map((_, index) => terms.slice(index, index + 2));
+    const pairs = neighbours.map((pair) => ({
       isPair: true,
       phrases: [
-        { terms: [terms[index], second], weight: 1 },
-        { terms: [second, terms[index]], weight: WEIGHT.guess },
+        { terms: pair, weight: 1 },
+        { terms: pair.toReversed(), weight: WEIGHT.guess },
       ],
     }));
     for (const start of terms.keys()) {
@@ -197,12 +273,16 @@ class Search {
     return [...clauses, ...pairs];
   }
 
-  /** The best of the clause's phrases at each position where one starts. */
+  /**
+   * The best of the clause's phrases at each position where one starts.
+   * @param {Clause} clause
+   */
   #occurrences(clause) {
+    /** @type {Map<number, Phrase>} */
     const found = new Map();
     for (const phrase of clause.phrases.toSorted((first, second) => first.weight - second.weight)) {
-      for (const start of this.#positions.get(phrase.terms[0]) ?? []) {
-        if (phrase.forms && !phrase.forms.has(this.#forms[start])) continue;
+      for (const start of this.#positions.get(phrase.terms[0] ?? '') ?? []) {
+        if (phrase.forms && !phrase.forms.has(this.#forms[start] ?? '')) continue;
         if (phrase.terms.every((term, offset) => this.#positions.get(term)?.has(start + offset)))
           found.set(start, phrase);
       }
@@ -210,29 +290,44 @@ class Search {
     return found;
   }
 
-  /** How well the clause matches each page and section. */
+  /**
+   * How well the clause matches each page and section.
+   * @param {Clause} clause
+   * @returns {Match}
+   */
   #match(clause) {
+    /** @type {Map<Unit, number>} */
     const counts = new Map();
+    /** @type {Map<Unit, number>} */
     const bonuses = new Map();
+    /** @type {Set<SourcePage>} */
     const pages = new Set();
+    /** @type {Set<SourcePage>} */
     const titled = new Set();
+    let isSubject = false;
     for (const [start, { terms, weight }] of this.#occurrences(clause)) {
-      const { section, kind, length } = this.#fields[start];
+      const field = this.#fields[start];
+      if (!field) continue;
+      const { section, kind, length } = field;
       pages.add(section.page);
       if (kind === 'title') titled.add(section.page);
+      const describesPage = kind === 'title' || kind === 'description';
+      isSubject ||= describesPage;
       const count = weight * (COUNT[kind] ?? 1);
       for (const unit of [section.page, section]) counts.set(unit, (counts.get(unit) ?? 0) + count);
       if (!BONUS[kind]) continue;
       // A title that says nothing else is the better match.
       const share = kind === 'description' ? 1 : 0.5 + (0.5 * terms.length) / Math.max(length, terms.length);
-      const unit = kind === 'title' || kind === 'description' ? section.page : section;
+      const unit = describesPage ? section.page : section;
       bonuses.set(unit, Math.max(bonuses.get(unit) ?? 0, BONUS[kind] * weight * share));
     }
-    const rarity = Math.min(MAX_RARITY, Math.log(0.9 + this.#pageLengths.size / (pages.size + 1)));
+    const rarity = Math.min(MAX_RARITY, Math.log(1.5 + this.#pageLengths.size / (pages.size + 1)));
+    const wordWeight = isSubject ? 1 : INCIDENTAL;
+    /** @type {Match['value']} */
     const value = (unit, relativeLength) => saturate(counts.get(unit) ?? 0, relativeLength) + (bonuses.get(unit) ?? 0);
     return {
       isPair: clause.isPair,
-      importance: rarity * (clause.isPair ? WEIGHT.pair : 1),
+      importance: rarity * (clause.isPair ? WEIGHT.pair : wordWeight),
       pages,
       titled,
       counts,
@@ -240,20 +335,34 @@ class Search {
     };
   }
 
+  /**
+   * @param {string} query
+   * @returns {SearchResult[]}
+   */
   find(query) {
     const clauses = this.#clauses(normalize(query));
     const matches = clauses.map((clause) => this.#match(clause)).filter((match) => match.pages.size);
+    /** @param {(match: Match) => number} value */
     const sum = (value) => matches.reduce((total, match) => total + match.importance * value(match), 0);
-    const coverage = (unit) => sum((match) => !match.isPair && match.counts.has(unit)) / sum((match) => !match.isPair);
-    const score = (unit, relativeLength) => sum((match) => match.value(unit, relativeLength)) * coverage(unit);
+    /**
+     * The share of the query that a section has. Pages get no such factor, because a long one has every word somewhere.
+     * @param {Section} section
+     */
+    const coverage = (section) =>
+      sum((match) => Number(!match.isPair && match.counts.has(section))) / sum((match) => Number(!match.isPair));
+    /** @type {Match['value']} */
+    const score = (unit, relativeLength) => sum((match) => match.value(unit, relativeLength));
 
+    /** @type {Map<SourcePage, { section: Section, sectionScore: number }>} */
     const best = new Map();
     for (const section of this.#sections) {
-      const sectionScore = score(section, (section.length * this.#sections.length) / this.#fields.length);
+      const relativeLength = (section.length * this.#sections.length) / this.#fields.length;
+      const sectionScore = score(section, relativeLength) * coverage(section);
       if (sectionScore > (best.get(section.page)?.sectionScore ?? 0)) best.set(section.page, { section, sectionScore });
     }
     const ranked = [...best].map(([page, { section, sectionScore }]) => {
-      const pageScore = score(page, (this.#pageLengths.get(page) * this.#pageLengths.size) / this.#fields.length);
+      const length = this.#pageLengths.get(page) ?? 0;
+      const pageScore = score(page, (length * this.#pageLengths.size) / this.#fields.length);
       const isAboutPage = matches.every((match) => match.isPair || match.titled.has(page));
       return {
         section: isAboutPage ? { ...page.sections[0], page } : section,
@@ -266,6 +375,11 @@ class Search {
     return ranked.slice(0, MAX_RESULTS).map(({ section }) => this.#result(section, terms));
   }
 
+  /**
+   * @param {SourceSection & { page: SourcePage }} section
+   * @param {Set<string>} terms
+   * @returns {SearchResult}
+   */
   #result(section, terms) {
     const { page } = section;
     const [{ heading, anchor }] = page.sections;
@@ -278,7 +392,12 @@ class Search {
     };
   }
 
-  /** The part of a section around the most matches, as pieces that match or do not. */
+  /**
+   * The part of a section around the most matches, as pieces that match or do not.
+   * @param {string[]} blocks
+   * @param {Set<string>} terms
+   * @returns {Piece[]}
+   */
   #excerpt(blocks, terms) {
     const candidates = blocks.map((text) => {
       const words = [...text.matchAll(WORD)].filter(([word]) => {
@@ -292,6 +411,7 @@ class Search {
     const start = text.lastIndexOf(' ', (words[0]?.index ?? 0) - EXCERPT_LENGTH / 3) + 1;
     const end = `${text} `.indexOf(' ', Math.min(start + EXCERPT_LENGTH, text.length));
 
+    /** @type {Piece[]} */
     const pieces = [{ text: start ? '… ' : '' }];
     let done = start;
     for (const word of words.filter(({ index }) => index < end)) {

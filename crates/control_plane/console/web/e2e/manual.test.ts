@@ -30,6 +30,12 @@ const SEARCHES = {
   'environment variables': 'guides/commands',
   'how to log in': 'operations/sso',
   'How do I cancel a job?': 'guides/commands',
+  Unauthorized: 'operations/troubleshooting',
+  'connection refused': 'operations/troubleshooting',
+  'Insufficient cpu': 'guides/debugging',
+  'every 5 minutes': 'guides/cronjobs',
+  autoscaling: 'guides/from-kubernetes',
+  'set up a cluster': 'tutorials/team-cluster',
   // Only a synonym, a completion and a correction find these.
   downgrade: 'operations/upgrade',
   troublesh: 'operations/troubleshooting',
