@@ -46,7 +46,7 @@ extra:
       getting started, hello world, first steps, first job, beginner, introduction, local development, local cluster, locally, try out, demo: quickstart, first script
       single node, one node, standalone: one machine, single machine
       overview, design, internals: architecture, concepts
-      cheat sheet, cheatsheet, list commands, options, man page: command line reference, every command
+      cheat sheet, cli help, cheatsheet, list commands, options, man page: command line reference, every command
       terminology, definition, vocabulary, glossary: concepts, terms
       out of memory, cannot allocate memory, memoryerror, oom, oomkilled, oom killed, memory exceeded: out of memory, oom, oomkilled
       ram: memory
@@ -57,10 +57,11 @@ extra:
       cuda, nvidia, tpu, fpga, amd, rocm, graphics card, accelerator: gpu, nvidia
       gpu not found, gpu not detected, no gpu: offers no gpus
       exit status, non zero, nonzero, return code, return value: exit code
-      stuck, pending, queued forever, job not starting, never starts, not running, unschedulable: pending, waits, does not run
+      stuck, pending, never scheduled, not scheduled, queued forever, job not starting, never starts, not running, unschedulable: pending, waits, does not run
       hung, frozen, freeze, stalled, stuck: hang, stall
       crash, died: fail
-      keeps failing, always fails: why job failed
+      keeps failing, always fails: why job failed, broken nodes
+      multi container: sidecar
       bad, faulty, flaky: broken
       error, failure: fail, error
       remove, delete, destroy: delete, remove
@@ -80,7 +81,7 @@ extra:
       rerun, resubmit, restart, try again, run again: retry, rerun
       kill job, stop job, abort, terminate: cancel
       stop cronjob, stop cron, disable cronjob, disable cron: pause
-      timeout, timed out, time limit, max duration, max time, walltime, wall time, deadline, max runtime, activedeadlineseconds: timeout, time limit
+      timeout, timed out, time limit, wall clock, kill after, stop after, max duration, max time, walltime, wall time, deadline, max runtime, activedeadlineseconds: timeout, time limit
       env, env var, envvar, environment variable: environment variable, env
       api key, api token, access token: token, secret
       password, secret, store credentials, pass credentials: secret, password
@@ -89,8 +90,8 @@ extra:
       share data, pass data, shared data: pass files, persistent volume
       working directory, workdir, cwd: working directory, workdir
       node selector, affinity, pin, choose node, run on node: node selector, placement
-      cpu limit, memory limit, resource limits, resource requests, resources: cpu and memory limits, request cpus
-      artifact, fetch output, save output, retrieve, sync code, send code, source code, output files, copy files, transfer: results, collect, download, upload
+      cpu limit, memory limit, specify resources, resource limits, resource requests, resources: cpu and memory limits, request cpus
+      artifact, output directory, output folder, keep files, fetch output, save output, retrieve, sync code, send code, source code, output files, copy files, transfer: results, collect, download, upload
       failure hook, callback, error handler, exit handler: failure handler, webhook
       yesterday, past runs, reprocess, historical: past dates, backfill
       workflow, dag, pipeline, dbt, nextflow, snakemake, prefect, luigi: dag, pipeline, dependencies
@@ -98,7 +99,7 @@ extra:
       monte carlo, wandb, mlflow, seeds, replicates, experiments, hyperparameter, hyperparameter search, grid search, tuning: sweep, grid
       distributed training, multi node: gang, several gpus
       pytorch, torch, llm, fine tuning, torchrun, horovod, tensorflow, jax, deepspeed, ddp, deep learning, machine learning: pytorch, torchrun, train
-      pip, conda, mamba, poetry, pipenv, virtualenv, venv, requirements.txt, libraries: python packages, requirements
+      pip, pandas, scipy, conda, mamba, poetry, pipenv, virtualenv, venv, requirements.txt, libraries: python packages, requirements
       sdk, golang, java, javascript, nodejs: client library, python executor
       ray, celery, submitit, distributed python: parallel python, executor
       k9s, lens, terraform, kustomize, gitops, argocd, jenkins, gitlab, github, integration: clients and tools, tested tools
@@ -111,7 +112,7 @@ extra:
       trigger, run now, run manually: cron run, manual run
       dst, summer time: daylight saving
       cron, cron job, recurring, periodic, scheduled job, scheduled task, timer: cronjob, cron
-      minutes, min, mins, holidays, twice day, monday, friday, saturday, hourly, daily, nightly, weekly, monthly, weekend, interval, cron expression, cron format: write a schedule
+      holidays, twice day, hourly, daily, nightly, weekly, monthly, weekend, interval, cron expression, cron format: write a schedule
       suspend, pause: pause, suspend
       overlap: concurrent runs
       spot, preemptible: preemption
@@ -136,7 +137,7 @@ extra:
       imagepullbackoff, errimagepull, pull access denied, manifest unknown, pull error: imagepullbackoff, pull fails
       offline, airgap, air gapped, no internet: air gapped, without a registry, no network
       internet, internet access, outbound: egress, masquerade
-      pvc, persistent storage, persistentvolumeclaim, mount: persistent volume, volume
+      pvc, attach disk, persistent storage, persistentvolumeclaim, mount: persistent volume, volume
       postgres, mysql, mongodb, db: postgresql, database
       ui, gui, dashboard, web ui, web interface: web console
       k8s: kubernetes
@@ -151,7 +152,7 @@ extra:
       arm, arm64, raspberry pi: aarch64
       centos, rocky, alma, red hat, rpm, dnf, yum, distribution, distro, operating system: rhel, requirements
       download binary, download raftsman, binary, homebrew, brew: install, executable
-      remove raftsman, purge, reset cluster, delete cluster, delete everything: uninstall
+      remove raftsman, remove everything, wipe, purge, reset cluster, delete cluster, delete everything: uninstall
       update, new version: upgrade
       downgrade, rollback, roll back: roll back, rollback
       release notes, breaking changes, new features: changelog, upgrade notes

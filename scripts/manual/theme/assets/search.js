@@ -35,6 +35,8 @@ const EXCERPT_LENGTH = 200;
 const WORD = /(?<![\w-])--[a-z][a-z\d-]*|[\p{L}\d_]+/giu;
 /** The boundaries in `--max-memory`, `JOB_NAME`, `backoffLimit` and `OOMKilled`, but not in `GPUs`. */
 const BOUNDARY = /[-_]+|(?<=[a-z]{2})(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z]{2})/;
+/** Such as `every 10 minutes` or `each Monday`. */
+const INTERVAL = /\b(every|each) (\w+ )?(sec(ond)?|min(ute)?|hour|\w*day|night|morning|week|month|year)s?\b/gi;
 /** Where the stemmer joins different words, or separates the forms of one. */
 const STEMS = new Map([
   ['added', 'add'],
@@ -79,6 +81,7 @@ function normalize(query) {
   return query
     .replace(/\bcan['’]?t\b/gi, 'cannot')
     .replace(/\w+n['’]t\b/gi, 'not')
+    .replace(INTERVAL, 'cron schedule')
     .replace(/\blog(ging)? in$/i, 'login');
 }
 
@@ -261,6 +264,13 @@ class Search {
         { terms: pair.toReversed(), weight: WEIGHT.guess },
       ],
     }));
+    for (const start of words.keys()) {
+      // The manual may write two words as one, as in `quickstart`.
+      const parts = words.slice(start, start + 2);
+      const joined = stem(parts.join(''));
+      if (parts.length < 2 || !this.#positions.has(joined)) continue;
+      for (const part of parts) clauses[terms.indexOf(stem(part))]?.phrases.push({ terms: [joined], weight: 1 });
+    }
     for (const start of terms.keys()) {
       for (const { phrase, meanings } of this.#synonyms) {
         if (!phrase.length || !phrase.every((term, offset) => terms[start + offset] === term)) continue;

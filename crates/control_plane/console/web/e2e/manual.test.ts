@@ -40,6 +40,9 @@ const SEARCHES = {
   downgrade: 'operations/upgrade',
   troublesh: 'operations/troubleshooting',
   chekpoint: 'guides/checkpoints',
+  // The manual has neither this interval nor these two words apart.
+  'every 10 minutes': 'guides/cronjobs',
+  'quick start': 'quickstart',
 };
 
 const problems: string[] = [];
