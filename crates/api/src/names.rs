@@ -119,10 +119,9 @@ pub fn dns_subdomain_underscore(text: &str) -> Vec<String> {
 pub fn label_key(text: &str) -> Vec<String> {
     let examples = ["MyName", "my.name", "123-abc"];
     let mut problems = Vec::new();
-    let parts: Vec<&str> = text.split('/').collect();
-    let name = match parts.as_slice() {
-        [name] => name,
-        [prefix, name] => {
+    let name = match text.split_once('/') {
+        None => text,
+        Some((prefix, name)) if !name.contains('/') => {
             if prefix.is_empty() {
                 problems.push("prefix part must be non-empty".to_string());
             } else {
@@ -130,7 +129,7 @@ pub fn label_key(text: &str) -> Vec<String> {
             }
             name
         }
-        _ => {
+        Some(_) => {
             let rule = format!("a valid label key {}", pattern(LABEL_KEY_RULE, LABEL_KEY, &examples));
             return vec![format!("{rule} with an optional DNS subdomain prefix and '/' (e.g. 'example.com/MyName')")];
         }
@@ -235,7 +234,7 @@ fn climbs(text: &str) -> Option<String> {
 pub fn mask_trailing_dash(prefix: &str) -> std::borrow::Cow<'_, str> {
     if prefix.len() > 1 && prefix.ends_with('-') {
         let cut = prefix.floor_char_boundary(prefix.len() - 2);
-        format!("{}a", &prefix[..cut]).into()
+        [&prefix[..cut], "a"].concat().into()
     } else {
         prefix.into()
     }

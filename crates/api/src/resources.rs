@@ -32,7 +32,10 @@ const POD_LEVEL: [&str; 2] = ["cpu", "memory"];
 
 /// The amounts of a resource list. Unreadable ones were rejected when the list was decoded.
 pub fn parse_amounts(list: &BTreeMap<String, resource::Quantity>) -> Amounts {
-    parsed(list).map(|(name, amount)| (name.clone(), amount)).collect()
+    // `collect` would first fill and sort a vector.
+    let mut amounts = Amounts::new();
+    amounts.extend(parsed(list).map(|(name, amount)| (name.clone(), amount)));
+    amounts
 }
 
 /// What a Pod or a Pod template requests, as the scheduler counts it: the Pod-level request, or else that of its containers,
@@ -40,7 +43,7 @@ pub fn parse_amounts(list: &BTreeMap<String, resource::Quantity>) -> Amounts {
 pub fn pod_requests(spec: &PodSpec) -> Amounts {
     let mut total = of_containers(spec, |resources| {
         let mut amounts = parse_amounts(&resources.limits);
-        amounts.extend(parse_amounts(&resources.requests));
+        amounts.extend(parsed(&resources.requests).map(|(name, amount)| (name.clone(), amount)));
         amounts
     });
     let stated = spec.resources.iter().flat_map(|whole| parse_amounts(&whole.requests));
@@ -89,10 +92,9 @@ pub fn requests_of_containers(spec: &PodSpec) -> Amounts {
 
 fn of_containers(spec: &PodSpec, read: impl Fn(&ResourceRequirements) -> Amounts) -> Amounts {
     let read = |container: &Container| container.resources.as_ref().map(&read).unwrap_or_default();
-    let mut together = Amounts::new();
-    for container in &spec.containers {
-        add_amounts(&mut together, &read(container));
-    }
+    let mut containers = spec.containers.iter().map(read);
+    let mut together = containers.next().unwrap_or_default();
+    containers.for_each(|amounts| add_amounts(&mut together, &amounts));
     let (mut sidecars, mut peak) = (Amounts::new(), Amounts::new());
     for container in &spec.init_containers {
         let amounts = read(container);
@@ -155,8 +157,9 @@ fn class_of<'a>(all: impl Iterator<Item = Option<&'a ResourceRequirements>>) -> 
     for requirements in all {
         let (limits, requests) =
             requirements.map_or_else(Default::default, |r| (amounts(&r.limits), amounts(&r.requests)));
-        stated |= !limits.is_empty() || !requests.is_empty();
-        guaranteed &= limits.len() == 2 && (requests.is_empty() || requests == limits);
+        let has_requests = requests.iter().any(Option::is_some);
+        stated |= has_requests || limits.iter().any(Option::is_some);
+        guaranteed &= limits.iter().all(Option::is_some) && (!has_requests || requests == limits);
     }
     match (stated, guaranteed) {
         (false, _) => QosClass::BestEffort,
@@ -166,10 +169,8 @@ fn class_of<'a>(all: impl Iterator<Item = Option<&'a ResourceRequirements>>) -> 
 }
 
 /// CPU and memory, where they are above zero.
-fn amounts(list: &BTreeMap<String, resource::Quantity>) -> BTreeMap<&str, Quantity> {
-    let counted = list.iter().filter(|(name, _)| matches!(name.as_str(), "cpu" | "memory"));
-    let read = counted.map(|(name, quantity)| (name.as_str(), Quantity::try_from(quantity).unwrap_or(Quantity::ZERO)));
-    read.filter(|(_, quantity)| quantity.signum() > 0).collect()
+fn amounts(list: &BTreeMap<String, resource::Quantity>) -> [Option<Quantity>; 2] {
+    ["cpu", "memory"].map(|name| Quantity::try_from(list.get(name)?).ok().filter(|amount| amount.signum() > 0))
 }
 
 /// Whether an init container runs on beside the main ones.

@@ -32,7 +32,8 @@ pub fn kind_of(name: &str) -> Option<&'static KindInfo> {
             .filter(is_counted)
             .find(|info| (info.resource, info.group) == (resource, group));
     }
-    let of_class = name.split_once(OF_CLASS).map(|(_, name)| name);
+    // Searching for a long pattern is slow, and most names have no slash.
+    let of_class = name.contains('/').then(|| name.split_once(OF_CLASS)).flatten().map(|(_, name)| name);
     if name == "requests.storage" || matches!(of_class, Some("requests.storage" | "persistentvolumeclaims")) {
         return Some(PersistentVolumeClaim::INFO);
     }
@@ -54,7 +55,7 @@ pub struct Usage {
 impl Usage {
     /// An object of a kind that is only counted.
     pub fn of_object(info: &KindInfo) -> Usage {
-        let mut amounts = Amounts::from([(format!("count/{}", info.group_resource()), ONE)]);
+        let mut amounts = Amounts::from([(["count/", &info.group_resource()].concat(), ONE)]);
         if info.group.is_empty() && COUNTS.contains(&info.resource) {
             amounts.insert(info.resource.to_owned(), ONE);
         }
@@ -68,16 +69,20 @@ impl Usage {
             amounts.remove(Pod::INFO.resource);
             return Usage { traits: Traits::of_pod(spec), amounts };
         }
+        let mut add = |name: String, amount: Quantity| {
+            if kind_of(&name).is_some_and(|info| info.kind == Pod::INFO.kind) {
+                amounts.insert(name, amount.min(AMOUNT_MAX));
+            }
+        };
         for (name, request) in pod_requests(spec) {
-            amounts.insert(format!("requests.{name}"), request.min(AMOUNT_MAX));
+            add(["requests.", &name].concat(), request);
             if is_standard_for_containers(&name) {
-                amounts.insert(name, request.min(AMOUNT_MAX));
+                add(name, request);
             }
         }
-        amounts.extend(
-            pod_limits(spec).into_iter().map(|(name, limit)| (format!("limits.{name}"), limit.min(AMOUNT_MAX))),
-        );
-        amounts.retain(|name, _| kind_of(name).is_some_and(|info| info.kind == Pod::INFO.kind));
+        for (name, limit) in pod_limits(spec) {
+            add(["limits.", &name].concat(), limit);
+        }
         Usage { traits: Traits::of_pod(spec), amounts }
     }
 

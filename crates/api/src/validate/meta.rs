@@ -124,7 +124,7 @@ pub(crate) fn annotations(annotations: &BTreeMap<String, String>, at: &Path<'_>,
 }
 
 fn owners(owners: &[OwnerReference], at: &Path<'_>, errors: &mut Errors) {
-    let mut controller: Option<String> = None;
+    let mut controller: Option<&OwnerReference> = None;
     for owner in owners {
         let version = owner.api_version.rsplit('/').next().unwrap_or_default();
         if version.is_empty() {
@@ -139,14 +139,14 @@ fn owners(owners: &[OwnerReference], at: &Path<'_>, errors: &mut Errors) {
             errors.push(Error::invalid(at, Omitted, "/v1, Kind=Event is disallowed from being an owner"));
         }
         if owner.controller == Some(true) {
-            let this = format!("{}/{}", owner.kind, owner.name);
-            if let Some(first) = &controller {
+            if let Some(first) = controller {
+                let [first, this] = [first, owner].map(|owner| format!("{}/{}", owner.kind, owner.name));
                 let detail = format!(
                     "Only one reference can have Controller set to true. Found \"true\" in references for {first} and {this}"
                 );
                 errors.push(Error::invalid(at, Omitted, &detail));
             } else {
-                controller = Some(this);
+                controller = Some(owner);
             }
         }
     }

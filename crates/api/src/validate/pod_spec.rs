@@ -24,12 +24,14 @@ pub(crate) enum Owner {
 
 /// A template: its labels, annotations and spec.
 pub(crate) fn template(template: &PodTemplateSpec, at: &Path<'_>, owner: Owner, errors: &mut Errors) {
-    let meta = template.metadata.clone().unwrap_or_default();
-    // Kubernetes leaves `metadata` out of these paths.
-    labels(&meta.labels, &at.child("labels"), errors);
-    annotations(&meta.annotations, &at.child("annotations"), errors);
-    let spec = template.spec.clone().unwrap_or_default();
-    pod_spec(&spec, &at.child("spec"), owner == Owner::Job, errors);
+    if let Some(meta) = &template.metadata {
+        // Kubernetes leaves `metadata` out of these paths.
+        labels(&meta.labels, &at.child("labels"), errors);
+        annotations(&meta.annotations, &at.child("annotations"), errors);
+    }
+    let empty = PodSpec::default();
+    let spec = template.spec.as_ref().unwrap_or(&empty);
+    pod_spec(spec, &at.child("spec"), owner == Owner::Job, errors);
     if !spec.ephemeral_containers.is_empty() {
         let detail = "ephemeral containers not allowed in pod template";
         errors.push(Error::forbidden(&at.child("spec.ephemeralContainers"), detail));

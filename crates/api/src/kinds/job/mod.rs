@@ -32,6 +32,12 @@ use crate::kind::{Kind, KindInfo, Subresource};
 use crate::meta::same_content;
 use crate::time::Instant;
 
+/// The Job's spec; an absent one is empty.
+fn spec_of(job: &Job) -> &JobSpec {
+    static EMPTY: std::sync::LazyLock<JobSpec> = std::sync::LazyLock::new(JobSpec::default);
+    job.spec.as_ref().unwrap_or(&EMPTY)
+}
+
 impl Kind for Job {
     const INFO: &'static KindInfo = &KindInfo {
         group: "batch",

@@ -217,7 +217,7 @@ fn finished(job: &Job, new: &JobStatus, old: &JobStatus, before: bool, errors: &
         errors.push(Error::invalid(&at.child("active"), new.active, "active>0 is invalid for finished job"));
     }
     let started = time::opt(&new.start_time);
-    let spec = job.spec.clone().unwrap_or_default();
+    let spec = super::spec_of(job);
     // Never started: suspended with nothing to do, or failed by a dependency before its first Pod.
     let may_lack_start =
         spec.suspend == Some(true) && spec.completions == Some(0) || !crate::dependency::of(job).is_empty();
@@ -245,7 +245,7 @@ fn more_ready_than_active(new: &JobStatus, old: &JobStatus, errors: &mut Errors)
 }
 
 fn indexes(job: &Job, new: &JobStatus, old: &JobStatus, errors: &mut Errors) {
-    let spec = job.spec.clone().unwrap_or_default();
+    let spec = super::spec_of(job);
     let status = Path::new("status");
     let (completed_at, failed_at) = (status.child("completedIndexes"), status.child("failedIndexes"));
     let completed_changed = new.completed_indexes != old.completed_indexes;
@@ -261,7 +261,7 @@ fn indexes(job: &Job, new: &JobStatus, old: &JobStatus, errors: &mut Errors) {
         let detail = format!("error parsing failedIndexes: {problem}");
         errors.push(Error::invalid(&failed_at, &new.failed_indexes, &detail));
     }
-    if completed_changed && !new.completed_indexes.is_empty() && !is_indexed(&spec) {
+    if completed_changed && !new.completed_indexes.is_empty() && !is_indexed(spec) {
         let detail = "cannot set non-empty completedIndexes when non-indexed completion mode";
         errors.push(Error::invalid(&completed_at, &new.completed_indexes, detail));
     }
@@ -297,9 +297,9 @@ fn never_back(job: &Job, new: &JobStatus, old: &JobStatus, errors: &mut Errors) 
     if new.failed < old.failed {
         errors.push(Error::invalid(&status.child("failed"), new.failed, "cannot decrease the failed counter"));
     }
-    let spec = job.spec.clone().unwrap_or_default();
-    let is_elastic = is_indexed(&spec) && spec.completions == spec.parallelism;
-    let may_shrink = is_elastic || super::gang::is_interrupted_whole(&spec);
+    let spec = super::spec_of(job);
+    let is_elastic = is_indexed(spec) && spec.completions == spec.parallelism;
+    let may_shrink = is_elastic || super::gang::is_interrupted_whole(spec);
     if new.succeeded < old.succeeded && !may_shrink {
         let detail = "cannot decrease the succeeded counter";
         errors.push(Error::invalid(&status.child("succeeded"), new.succeeded, detail));

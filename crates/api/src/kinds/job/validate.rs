@@ -24,10 +24,10 @@ const MANAGED_BY_MAX: usize = 63;
 
 /// A new Job with its defaults and its generated selector, or a new version of `old`.
 pub(super) fn job(job: &Job, old: Option<&Job>, errors: &mut Errors) {
-    let spec = job.spec.clone().unwrap_or_default();
-    generated_selector(job, &spec, errors);
-    spec_with_selector(&spec, &Path::new("spec"), errors);
-    if let (true, Some(completions @ 1..)) = (is_indexed(&spec), spec.completions) {
+    let spec = super::spec_of(job);
+    generated_selector(job, spec, errors);
+    spec_with_selector(spec, &Path::new("spec"), errors);
+    if let (true, Some(completions @ 1..)) = (is_indexed(spec), spec.completions) {
         let hostname = format!("{}-{}", job.name(), completions - 1);
         if !names::dns_label(&hostname).is_empty() {
             let detail = format!("will not able to create pod with invalid DNS label: {hostname}");
@@ -35,7 +35,7 @@ pub(super) fn job(job: &Job, old: Option<&Job>, errors: &mut Errors) {
         }
     }
     if let Some(old) = old {
-        unchanged(&spec, old, errors);
+        unchanged(spec, old, errors);
     }
     // Only a change of its dependencies is looked at, so that old Jobs stay writable.
     if old.is_none_or(|old| dependencies_of(old) != dependencies_of(job)) {
@@ -232,7 +232,7 @@ fn indexed(spec: &JobSpec, at: &Path<'_>, errors: &mut Errors) {
 }
 
 fn unchanged(new: &JobSpec, old_job: &Job, errors: &mut Errors) {
-    let old = &old_job.spec.clone().unwrap_or_default();
+    let old = super::spec_of(old_job);
     let spec = Path::new("spec");
     let completions = spec.child("completions");
     if !is_indexed(new) {

@@ -7,8 +7,9 @@ use crate::validate::{pod_spec, trimmed_images};
 
 /// A new Pod.
 pub(super) fn create(pod: &Pod, errors: &mut Errors) {
-    let (spec, at) = (pod.spec.clone().unwrap_or_default(), Path::new("spec"));
-    whole(&spec, errors);
+    let spec = super::spec(pod);
+    let at = Path::new("spec");
+    whole(spec, errors);
     crate::validate::ephemeral_claim_names(pod, errors);
     if !spec.ephemeral_containers.is_empty() {
         errors.push(Error::forbidden(&at.child("ephemeralContainers"), "cannot be set on create"));
@@ -28,7 +29,7 @@ fn whole(spec: &PodSpec, errors: &mut Errors) {
 
 /// A new version of `old`.
 pub(super) fn update(new: &Pod, old: &Pod, errors: &mut Errors) {
-    let spec = new.spec.clone().unwrap_or_default();
-    whole(&spec, errors);
-    super::update::spec(&spec, &old.spec.clone().unwrap_or_default(), errors);
+    let spec = super::spec(new);
+    whole(spec, errors);
+    super::update::spec(spec, super::spec(old), errors);
 }
