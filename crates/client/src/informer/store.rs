@@ -1,6 +1,6 @@
 //! What an informer knows: the objects by key, and its indices. No waiting, no network.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, btree_map};
 use std::sync::Arc;
 
 /// From a stored object to the values under which an index finds it.
@@ -68,12 +68,12 @@ impl<V> Store<V> {
     /// Adds or replaces.
     pub(super) fn put(&mut self, key: &str, object: V, revision: i64) -> Delta<V> {
         let new = Arc::new(object);
-        let (key, old) = match self.objects.get_key_value(key) {
-            Some((key, entry)) => (key.clone(), Some(entry.object.clone())),
-            None => (Arc::from(key), None),
+        let entry = Entry { object: new.clone(), revision };
+        let (key, old) = match self.objects.entry(Arc::from(key)) {
+            btree_map::Entry::Occupied(mut known) => (known.key().clone(), Some(known.insert(entry).object)),
+            btree_map::Entry::Vacant(free) => (free.insert_entry(entry).key().clone(), None),
         };
         self.reindex(&key, old.as_deref(), Some(&new));
-        self.objects.insert(key.clone(), Entry { object: new.clone(), revision });
         Delta { key, old, new: Some(new) }
     }
 

@@ -4,6 +4,7 @@
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
+use std::hash::Hash;
 
 /// A Pod, or a Job with its retries.
 #[derive(Clone, Copy, Debug)]
@@ -38,20 +39,47 @@ pub fn excess(all: &[Candidate<'_>], limit: Limit) -> Vec<usize> {
 fn ranked(all: &[Candidate<'_>]) -> Vec<usize> {
     let mut ranks: Vec<_> = all.iter().enumerate().map(|(at, one)| (false, 0, Reverse(one.revision), at)).collect();
     ranks.sort_unstable();
-    let mut groups = HashMap::new();
+    let mut groups = Counters::by(all, |candidate| (candidate.namespace, candidate.group, candidate.goes_last));
     for (is_expendable, rank, _, at) in &mut ranks {
-        let Candidate { namespace, group, goes_last, .. } = all[*at];
-        *rank = *groups.entry((namespace, group, goes_last)).and_modify(|count| *count += 1).or_insert(0_usize);
-        *is_expendable = !goes_last && *rank > 0;
+        *rank = groups.take(*at);
+        *is_expendable = !all[*at].goes_last && *rank > 0;
     }
     ranks.sort_unstable();
-    let mut namespaces = HashMap::new();
+    let mut namespaces = Counters::by(all, |candidate| candidate.namespace);
     for (is_expendable, rank, _, at) in &mut ranks {
-        *rank = *namespaces.entry(all[*at].namespace).and_modify(|count| *count += 1).or_insert(0);
+        *rank = namespaces.take(*at);
         *is_expendable = false;
     }
     ranks.sort_unstable();
     ranks.into_iter().map(|(.., at)| at).collect()
+}
+
+/// One counter for all candidates with the same key.
+struct Counters {
+    /// By position, the index of each candidate's counter.
+    indices: Vec<usize>,
+    counts: Vec<usize>,
+}
+
+impl Counters {
+    /// Candidates with the same key mostly follow each other, so few keys are hashed.
+    fn by<'a, K: Eq + Hash>(all: &[Candidate<'a>], key: impl Fn(&Candidate<'a>) -> K) -> Counters {
+        let mut by_key = HashMap::new();
+        let mut indices = Vec::with_capacity(all.len());
+        for run in all.chunk_by(|one, next| key(one) == key(next)) {
+            let unused = by_key.len();
+            let index = *by_key.entry(key(&run[0])).or_insert(unused);
+            indices.extend(std::iter::repeat_n(index, run.len()));
+        }
+        Counters { indices, counts: vec![0; by_key.len()] }
+    }
+
+    /// Counts the candidate at this position, and returns how many with its key were counted before.
+    fn take(&mut self, at: usize) -> usize {
+        let count = &mut self.counts[self.indices[at]];
+        *count += 1;
+        *count - 1
+    }
 }
 
 #[cfg(test)]

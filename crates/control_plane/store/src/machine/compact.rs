@@ -43,5 +43,8 @@ pub fn prune_step<D: Disk + ?Sized>(
     for key in keys {
         dropped.extend(index.prune(&key, to));
     }
+    drop(index);
+    // A memtable takes keys faster in their order.
+    dropped.sort_unstable();
     Ok((dropped, next))
 }
