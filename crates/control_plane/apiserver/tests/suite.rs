@@ -1,6 +1,7 @@
 //! The API server as its clients see it, on a real store.
 
 mod bad_input;
+mod commit;
 mod doors;
 mod events;
 mod face;

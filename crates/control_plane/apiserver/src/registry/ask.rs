@@ -83,6 +83,8 @@ pub struct GroupAsk<'a> {
     pub checks: Vec<Check<'a>>,
     /// The writer's leadership.
     pub fence: Option<Fence>,
+    /// The caller reads only the namespace, name, UID and resourceVersion of each [`Done::object`].
+    pub identities_only: bool,
 }
 
 /// What one write of a group did.

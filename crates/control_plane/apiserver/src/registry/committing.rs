@@ -266,6 +266,10 @@ impl Registry {
             self.require_readable(ask).map_err(refused)?;
             let mut prepared = self.prepare(ctx, ask).map_err(refused)?;
             self.require_supported(ask, &*prepared.object).map_err(refused)?;
+            prepared.may_be_charged = quota::may_be_charged(&self.caches, ask, prepared.effect);
+            if group.identities_only {
+                prepared.release_object();
+            }
             if group.writes.len() > 1 {
                 prepared.write_anyway(ask.target());
             }

@@ -97,10 +97,8 @@ impl Registry {
 
     /// The manual runs in the target's namespace. Only Jobs whose bytes contain the annotation are decoded.
     fn manual_runs(&self, target: Target<'_>) -> Vec<Job> {
-        let mark = cron_run::INSTANTIATE.as_bytes();
         let jobs = self.caches.kind(target.resource).view(target.namespace, 0).objects;
-        let marked =
-            jobs.iter().filter(|job| job.is_cron_run && job.raw().windows(mark.len()).any(|bytes| bytes == mark));
+        let marked = jobs.iter().filter(|job| job.is_cron_run && job.mentions(cron_run::INSTANTIATE));
         marked.filter_map(|job| job.decode().downcast::<Job>()).filter(cron_run::is_manual).collect()
     }
 

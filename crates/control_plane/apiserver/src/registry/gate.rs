@@ -28,18 +28,18 @@ impl Registry {
     /// Causes only repeat their messages, so a status is stored without them rather than rejected. Then schedulers and agents need
     /// not know the cluster version.
     pub(super) fn limit_causes(&self, object: &mut dyn Object) {
-        let bytes = || if version::current(&self.caches) >= cause::SINCE { cause::BYTES_MAX } else { 0 };
+        let version = version::current(&self.caches);
+        let bytes = if version >= cause::SINCE { cause::BYTES_MAX } else { 0 };
         if let Some(pod) = object.downcast_mut::<Pod>() {
-            pod.status.iter_mut().for_each(|status| cause::limit_in_pod(status, bytes()));
+            pod.status.iter_mut().for_each(|status| cause::limit_in_pod(status, bytes));
             // Agents report devices at any cluster version, too.
-            let devices =
-                if version::current(&self.caches) >= api::node_health::SINCE { api::devices::LISTED_MAX } else { 0 };
+            let devices = if version >= api::node_health::SINCE { api::devices::LISTED_MAX } else { 0 };
             pod.status.iter_mut().for_each(|status| status.devices.truncate(devices));
-            if version::current(&self.caches) < api::requeue::SINCE {
+            if version < api::requeue::SINCE {
                 pod.status.iter_mut().for_each(|status| status.observed_ping.clear());
             }
         } else if let Some(job) = object.downcast_mut::<Job>() {
-            job.status.iter_mut().for_each(|status| cause::limit_in_job(status, bytes()));
+            job.status.iter_mut().for_each(|status| cause::limit_in_job(status, bytes));
         }
     }
 

@@ -25,7 +25,8 @@ pub(super) fn for_create(object: &mut dyn Object, target: Target<'_>, now: Insta
     if generated {
         meta.name = api::meta::generate_name(&meta.generate_name, rand::random());
     }
-    meta.uid = uuid::Uuid::new_v4().to_string();
+    // `Uuid::new_v4` makes a system call.
+    meta.uid = uuid::Builder::from_random_bytes(rand::random()).into_uuid().to_string();
     meta.creation_timestamp = Some(to_time(now));
     meta.deletion_timestamp = None;
     meta.deletion_grace_period_seconds = None;

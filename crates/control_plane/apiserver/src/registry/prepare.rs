@@ -12,6 +12,7 @@ use apiserver_core::storage::cache::CachedObject;
 use apiserver_core::storage::commit::{Change, Condition};
 use apiserver_core::storage::job_record::write::Attachment;
 use bytes::Bytes;
+use proto::core_v1::Event;
 
 use super::admission::{Admission, Effects, Request};
 use super::ask::{Ask, Effect};
@@ -33,6 +34,8 @@ pub(super) struct Prepared {
     /// The decision hangs on other objects: it must be taken on a cache that is as new as the store.
     pub needs_fresh: bool,
     pub slots: Vec<super::guards::Slot>,
+    /// See [`super::quota::may_be_charged`].
+    pub may_be_charged: bool,
     /// The record of a Job that ends, and webhook events.
     pub attachment: Attachment,
 }
@@ -73,7 +76,16 @@ impl Prepared {
             retry: true,
             needs_fresh: effects.needs_fresh,
             slots: effects.slots,
+            may_be_charged: false,
             attachment: Attachment::default(),
+        }
+    }
+
+    /// Reduces the object to its identity, unless a quota or an Event's lease still needs it. The next write of a large Commit then
+    /// reuses its memory while that is in the CPU's cache.
+    pub(super) fn release_object(&mut self) {
+        if !self.may_be_charged && self.object.downcast_ref::<Event>().is_none() {
+            self.object.keep_identity();
         }
     }
 
@@ -269,7 +281,9 @@ impl Registry {
         let target = permit.target();
         let resource = target.resource;
         let current = self.current(ctx, permit)?;
-        let old = current.decode();
+        // A retired object is removed or left as it is, and a Pod that has ended has no grace period. So its spec is not needed.
+        let old =
+            if options.retire && current.finished().is_some() { current.decode_apart().0 } else { current.decode() };
         delete::require_mortal(target)?;
         delete::require(target, &*old, options)?;
         self.require_empty(target, &*old)?;

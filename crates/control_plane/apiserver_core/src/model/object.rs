@@ -37,6 +37,8 @@ pub trait Object: Any + Send + Sync + std::fmt::Debug {
     fn may_go(&self) -> bool;
     /// A deep copy.
     fn clone_box(&self) -> AnyObject;
+    /// Drops everything but its namespace, name, UID and resourceVersion.
+    fn keep_identity(&mut self);
     /// Whether both are of one kind and equal field by field.
     fn same(&self, other: &dyn Object) -> bool;
     #[doc(hidden)]
@@ -104,6 +106,12 @@ impl<K: Kind> Object for K {
 
     fn clone_box(&self) -> AnyObject {
         Box::new(self.clone())
+    }
+
+    fn keep_identity(&mut self) {
+        let ObjectMeta { namespace, name, uid, resource_version, .. } = std::mem::take(Object::metadata_mut(self));
+        *self = K::default();
+        *Object::metadata_mut(self) = ObjectMeta { namespace, name, uid, resource_version, ..ObjectMeta::default() };
     }
 
     fn same(&self, other: &dyn Object) -> bool {

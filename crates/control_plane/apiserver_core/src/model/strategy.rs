@@ -10,22 +10,26 @@ use api::time::Instant;
 use crate::model::object::{AnyObject, Object};
 use crate::model::resource::{Decoded, Propagation, Resource};
 
+/// Events have the most selectable fields.
+const FIELDS_MAX: usize = 11;
+
 /// The values of a kind's selectable fields, in the kind's order; what is not set is empty.
 #[derive(Clone)]
 pub struct Fields {
     /// All values, joined. An allocation for each would double their memory.
     text: Box<str>,
-    ends: Box<[u32]>,
+    ends: [u32; FIELDS_MAX],
 }
 
 impl Fields {
     fn of(values: impl Iterator<Item = String>) -> Fields {
         let mut text = String::with_capacity(256);
-        let append = |value: String| {
+        let mut ends = [0; FIELDS_MAX];
+        for (end, value) in ends.iter_mut().zip(values) {
             text.push_str(&value);
-            text.len() as u32
-        };
-        Fields { ends: values.map(append).collect(), text: text.as_str().into() }
+            *end = text.len() as u32;
+        }
+        Fields { ends, text: text.as_str().into() }
     }
 
     pub fn get(&self, index: usize) -> &str {
@@ -69,7 +73,10 @@ fn of_mut<K: Kind>(object: &mut dyn Object) -> &mut K {
 
 impl<K: Kind> Strategy for Erased<K> {
     fn decode(&self, raw: &[u8]) -> Result<AnyObject, prost::DecodeError> {
-        Ok(Box::new(K::decode(raw)?))
+        // In place, because a Pod has kilobytes.
+        let mut object = Box::<K>::default();
+        K::merge(&mut object, raw)?;
+        Ok(object)
     }
 
     fn decode_json(&self, body: &[u8]) -> Result<Decoded, proto::json::Error> {
@@ -83,6 +90,7 @@ impl<K: Kind> Strategy for Erased<K> {
     }
 
     fn fields(&self, object: &dyn Object) -> Fields {
+        const { assert!(K::INFO.fields.len() <= FIELDS_MAX) };
         let object = of::<K>(object);
         Fields::of(K::INFO.fields.iter().map(|name| object.field(name)))
     }

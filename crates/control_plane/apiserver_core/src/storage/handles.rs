@@ -43,9 +43,5 @@ impl Handles {
 
 /// The key in the cache: `namespace/name`, or `name`.
 pub fn cache_key(target: Target<'_>) -> String {
-    if target.resource.info.namespaced {
-        format!("{}/{}", target.namespace, target.name)
-    } else {
-        target.name.to_string()
-    }
+    if target.resource.info.namespaced { [target.namespace, target.name].join("/") } else { target.name.to_string() }
 }

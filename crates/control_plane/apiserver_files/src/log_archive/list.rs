@@ -89,6 +89,7 @@ impl LogArchive {
             "" => cache.view(job.namespace(), 0).objects,
             name => cache.get(&api::meta::key_of(job.namespace(), name)).into_iter().collect(),
         };
+        objects.retain(|pod| pod.mentions(job.uid()));
         objects.retain(|pod| selector.as_ref().is_none_or(|selector| selector.matches(&pod.labels())));
         let decoded = objects.iter().filter_map(|pod| pod.decode().downcast::<Pod>());
         decoded.filter(|pod| pod.controller().is_some_and(|owner| owner.uid == job.uid())).collect()

@@ -30,8 +30,7 @@ pub(super) fn by(caches: &Caches, job: &Job, cron_job: Option<&CronJob>) -> Bloc
 pub fn with_root(caches: &Caches, data: Details) -> Details {
     let Some(root) = data.root_cause.as_ref().filter(|root| !root.job.is_empty()) else { return data };
     let objects = cache_of::<Job>(caches).view(&data.namespace, 0).objects;
-    let mark = root.job.as_bytes();
-    let marked = objects.iter().filter(|job| job.raw().windows(mark.len()).any(|bytes| bytes == mark));
+    let marked = objects.iter().filter(|job| job.mentions(&root.job));
     let has_root = |job: &Job| verdict::root_cause(job).is_some_and(|it| it.job == root.job && it.uid == root.job_uid);
     let failed = marked.filter_map(|job| job.decode().downcast::<Job>()).filter(has_root).take(COUNTED_MAX);
     let mut jobs: Vec<String> = failed.map(|job| job.name().to_owned()).collect();

@@ -199,7 +199,7 @@ impl Group {
             checks.push(Check { permit, uid, resource_version });
         }
         let fence = self.fence.take().map(|fence| Fence { claim: fence.claim, epoch: fence.epoch });
-        Ok(GroupAsk { writes, checks, fence })
+        Ok(GroupAsk { writes, checks, fence, identities_only: true })
     }
 }
 

@@ -18,7 +18,7 @@ use apiserver_core::storage::cache::{CachedObject, Caches};
 use apiserver_core::storage::commit::{Change, Condition, PreparedGroup};
 pub(crate) use ledger::Ledger;
 use proto::core_v1::{LimitRange, Namespace, ResourceQuota};
-pub(super) use tally::{Charge, Tally};
+pub(super) use tally::{Charge, Tally, may_be_charged};
 
 use super::guards::GUARDS;
 use super::prepare::{Prepared, put};

@@ -65,6 +65,20 @@ fn guard_key(target: Target<'_>) -> String {
     format!("{GUARDS}{}/{}", target.namespace, target.resource.info.resource)
 }
 
+/// Whether a write can add to some usage in a namespace that has a quota. Call it after admission has read the Namespace's revision,
+/// which the write compares: a quota that this misses makes it conflict.
+pub(in crate::registry) fn may_be_charged(caches: &Caches, ask: &Ask<'_>, effect: Effect) -> bool {
+    let target = ask.target();
+    let may_add = match ask {
+        Ask::Create { .. } => target.resource.info.namespaced && !target.resource.expires,
+        Ask::Update { part, .. } => {
+            *part == Part::Main && effect == Effect::Stored && ledger::has_size(target.resource)
+        }
+        Ask::Delete { .. } => false,
+    };
+    may_add && caches.kind(&QUOTAS).any(target.namespace, |_| true)
+}
+
 fn deduct(amounts: &mut Amounts, less: &Amounts) {
     amounts.retain(|name, amount| {
         *amount = amount.minus(less.get(name).copied().unwrap_or(Quantity::ZERO));
@@ -149,19 +163,12 @@ impl<'a> Tally<'a> {
         Ok(())
     }
 
-    /// Returns the key of the write's account; `None` if its namespace has no quota, or it cannot add to any usage.
+    /// Returns the key of the write's account; `None` if no quota can apply.
     fn open_account(&mut self, ask: &Ask<'_>, write: &Prepared) -> Option<String> {
-        let (target, caches) = (ask.target(), self.caches);
-        let may_add = match ask {
-            Ask::Create { .. } => target.resource.info.namespaced && !target.resource.expires,
-            Ask::Update { part, .. } => {
-                *part == Part::Main && write.effect == Effect::Stored && ledger::has_size(target.resource)
-            }
-            Ask::Delete { .. } => false,
-        };
-        if !may_add || !caches.kind(&QUOTAS).any(target.namespace, |_| true) {
+        if !write.may_be_charged {
             return None;
         }
+        let (target, caches) = (ask.target(), self.caches);
         let guard = guard_key(target);
         if self.accounts.contains_key(&guard) {
             return Some(guard);

@@ -315,7 +315,7 @@ impl Registry {
         let checks = checks.collect::<Result<Vec<Check<'_>>, StatusError>>()?;
         let first_check = writes.len();
         writes.extend(cancellations);
-        let group = GroupAsk { writes, checks, fence: None };
+        let group = GroupAsk { writes, checks, ..GroupAsk::default() };
         let answer =
             self.commit(ctx, &mut [group], options.dry_run, Duration::ZERO).await?.pop().expect("one answer a group");
         let (revision, done) = match answer {

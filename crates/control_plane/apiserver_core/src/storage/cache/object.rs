@@ -171,6 +171,11 @@ impl CachedObject {
         &self.raw
     }
 
+    /// Whether `text` occurs anywhere in the stored message. A scan uses this to skip objects without decoding them.
+    pub fn mentions(&self, text: &str) -> bool {
+        memchr::memmem::find(&self.raw, text.as_bytes()).is_some()
+    }
+
     /// Bytes that this entry holds, about.
     pub fn weight(&self) -> usize {
         self.raw.len() + self.key.len() + 256
