@@ -2,7 +2,12 @@
 
 use bytes::{Buf, BufMut, Bytes};
 use tonic::Status;
-use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
+use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
+
+/// tonic's buffers start with 8 KiB. A decoded message shares its buffer, so each small write in the Raft log would hold that much.
+const INITIAL_BYTES: usize = 256;
+/// tonic's default: messages that are ready are sent together, until they have this many bytes.
+const BATCH_BYTES: usize = 32 << 10;
 
 /// A codec that leaves messages encoded, in both directions.
 #[derive(Clone, Copy, Debug, Default)]
@@ -31,6 +36,10 @@ impl Encoder for BytesCodec {
         buffer.put(message);
         Ok(())
     }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        BufferSettings::new(INITIAL_BYTES, BATCH_BYTES)
+    }
 }
 
 impl Decoder for BytesCodec {
@@ -39,5 +48,9 @@ impl Decoder for BytesCodec {
 
     fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
         Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
+    }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        BufferSettings::new(INITIAL_BYTES, BATCH_BYTES)
     }
 }

@@ -14,10 +14,16 @@ use bytes::{Buf, BufMut};
 use prost::encoding::{DecodeContext, WireType, decode_key};
 use prost::{DecodeError, Message};
 
-/// What the derive sees as the `prost` crate.
-pub(crate) mod derived {
-    pub(crate) use prost::{DecodeError, alloc, bytes, encoding};
+/// What the derive of any other Kubernetes message sees as the `prost` crate.
+pub(crate) mod nested {
+    pub(crate) use prost::{DecodeError, Message, alloc, bytes};
 
+    pub(crate) use crate::merge as encoding;
+}
+
+/// What the derive of a selected message sees as the `prost` crate.
+pub(crate) mod derived {
+    pub(crate) use super::nested::{DecodeError, alloc, bytes, encoding};
     use super::{Buf, BufMut, DecodeContext, WireType};
 
     /// The required methods of `prost::Message`.

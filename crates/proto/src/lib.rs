@@ -5,6 +5,7 @@ mod codec;
 pub mod etcd;
 pub mod json;
 pub mod member_fault;
+mod merge;
 pub mod quantity;
 pub mod schema;
 mod unary;

@@ -5,6 +5,8 @@
 //! ```
 //! The value is counted in billionths (nano); what is finer rounds away from zero, what is larger than 2^63-1 is capped.
 
+use std::borrow::Cow;
+
 /// Which family of suffixes a text is written in; canonical text keeps it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Format {
@@ -87,7 +89,8 @@ fn scale(suffix: &str) -> Result<(u32, i32, Format), QuantityError> {
 fn scaled(number: &str, base: u32, exponent: i32) -> i128 {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     let fraction = fraction.trim_end_matches('0');
-    let digits: String = [whole, fraction].concat().trim_start_matches('0').to_owned();
+    let joined = if fraction.is_empty() { Cow::Borrowed(whole) } else { Cow::Owned([whole, fraction].concat()) };
+    let digits = joined.trim_start_matches('0');
     if digits.is_empty() {
         return 0;
     }
