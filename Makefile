@@ -360,6 +360,7 @@ bench-age bench-nodes: bench-%: build
 	"$(TARGET)/release/raftsman" bench $* --agent-dir /dev/shm $(FLAGS)
 
 bench-release: build
+	@scripts/needs.sh programs python3 ip unshare containers
 	$(RELEASE) scripts/bench_release.sh "$(TARGET)/release/raftsman" $(or $(RELEASED),$(LAST_RELEASE)) $(FLAGS)
 
 bench-python: build

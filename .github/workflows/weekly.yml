@@ -84,6 +84,5 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - run: .github/prepare.sh
-      - run: scripts/needs.sh programs python3 ip unshare containers
       # docs/benchmarks.md explains the threshold. Five pairs make a false alarm rarer.
       - run: make bench-release FLAGS="--pairs=5 --fail-above=1.25 --summary=$GITHUB_STEP_SUMMARY"

@@ -162,7 +162,7 @@ const ADMIN: Layers = &[
 ];
 
 const BENCH: Layers = &[
-    &["flood", "memory", "objects"],
+    &["flood", "memory", "objects", "report"],
     &["rival", "simulation"],
     &["agents", "cluster", "tool", "workload"],
     &["failed_array", "growth", "node_history", "sync"],
