@@ -7,7 +7,7 @@ use apiserver_core::auth::Permit;
 use apiserver_core::model::context::{Identity, RequestContext};
 use apiserver_core::model::keys;
 use apiserver_core::model::object::AnyObject;
-use apiserver_core::model::resource::{Part, Resource, Target};
+use apiserver_core::model::resource::{Part, Resource, Target, pods};
 use apiserver_core::storage::cache::CachedObject;
 use apiserver_core::storage::commit::{Change, Condition};
 use apiserver_core::storage::job_record::write::Attachment;
@@ -281,9 +281,9 @@ impl Registry {
         let target = permit.target();
         let resource = target.resource;
         let current = self.current(ctx, permit)?;
-        // A retired object is removed or left as it is, and a Pod that has ended has no grace period. So its spec is not needed.
-        let old =
-            if options.retire && current.finished().is_some() { current.decode_apart().0 } else { current.decode() };
+        // A retired Pod is removed or left as it is, and one that has ended has no grace period. So its spec is not needed.
+        let is_retired_pod = options.retire && resource.index == pods().index && current.finished().is_some();
+        let old = if is_retired_pod { current.decode_apart().0 } else { current.decode() };
         delete::require_mortal(target)?;
         delete::require(target, &*old, options)?;
         self.require_empty(target, &*old)?;

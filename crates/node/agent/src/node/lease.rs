@@ -59,6 +59,8 @@ struct Kept {
     history: History,
     /// The time in the last renewal that was sent. It may be stored although its response was lost.
     sent_at: Option<DateTime<Utc>>,
+    /// The time in a renewal without reads whose outcome is unknown. The next one follows at once, so this one may still overtake it.
+    in_flight: Option<DateTime<Utc>>,
     /// When this data directory took the Lease from another agent. The Lease keeps it as `acquireTime` over restarts.
     took_over_at: Option<DateTime<Utc>>,
     transitions: i32,
@@ -157,6 +159,7 @@ impl LeaseKeeper {
             match outcome(result) {
                 Outcome::Renewed(revision) => {
                     node.history = History::Held { renewed_at: node.sent_at, revision };
+                    node.in_flight = None;
                 }
                 Outcome::Unregistered(error) => {
                     (node.owner, renewed.unregistered, renewed.error) = (None, true, Some(error));
@@ -179,7 +182,10 @@ impl LeaseKeeper {
         group.preconditions = vec![Precondition::seen(Node::INFO, node.meta())];
         kept.sent_at = from_micro_time(&to_micro_time(now));
         let results = self.client.commit(vec![group]).await?;
-        let [GroupResult::Committed { revision }] = results[..] else { return Ok(false) };
+        let [GroupResult::Committed { revision }] = results[..] else {
+            kept.in_flight = kept.sent_at.filter(|_| matches!(results[..], [GroupResult::Unknown { .. }]));
+            return Ok(false);
+        };
         kept.history = History::Held { renewed_at: kept.sent_at, revision };
         renewed.doubted = is_doubted(&node);
         renewed.node = Some(node);
@@ -214,12 +220,17 @@ impl LeaseKeeper {
 }
 
 impl Kept {
+    /// Whether `time` is that of a renewal whose response may have been lost.
+    fn may_have_stored(&self, time: Option<DateTime<Utc>>) -> bool {
+        time == self.sent_at || (time.is_some() && time == self.in_flight)
+    }
+
     /// Notes a verdict, and returns whether the Lease is to be written.
     fn may_write(&mut self, verdict: Verdict, seen: Observation, renewed: &mut Renewed) -> bool {
         let (stored, spec) = (seen.lease.and_then(renewed_at), seen.lease.and_then(|lease| lease.spec.as_ref()));
         let transitions = spec.and_then(|spec| spec.lease_transitions).unwrap_or(0);
         match (verdict, self.history) {
-            (Verdict::Renew, History::Held { revision, .. }) if stored == self.sent_at => {
+            (Verdict::Renew, History::Held { revision, .. }) if self.may_have_stored(stored) => {
                 self.history = History::Held { renewed_at: stored, revision };
             }
             (Verdict::Renew, History::Held { renewed_at, .. }) => renewed.rolled_back |= stored != renewed_at,
@@ -341,6 +352,23 @@ mod tests {
         assert!(matches!(refused(409, Some(0)), Outcome::Failed(_)));
         assert!(matches!(refused(503, None), Outcome::Failed(_)));
         assert!(matches!(outcome(GroupResult::Unknown { error: "lost".into() }), Outcome::Failed(_)));
+    }
+
+    #[test]
+    fn a_renewal_that_has_overtaken_the_next_one_is_no_rollback() {
+        let at = |second| DateTime::from_timestamp(second, 0);
+        let rolled_back = [10, 30].map(|stored| {
+            let history = History::Held { renewed_at: at(20), revision: 1 };
+            let mut node = Kept { history, in_flight: at(30), sent_at: at(31), ..Kept::default() };
+            let spec = Some(LeaseSpec { renew_time: at(stored).map(to_micro_time), ..LeaseSpec::default() });
+            let lease = Lease { spec, metadata: None };
+            let seen =
+                Observation { lease: Some(&lease), is_unreachable: false, now: Utc::now(), boot: Duration::ZERO };
+            let mut renewed = Renewed::default();
+            node.may_write(Verdict::Renew, seen, &mut renewed);
+            renewed.rolled_back
+        });
+        assert_eq!(rolled_back, [true, false]);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Keeps an agent's kubeconfig current: its CA bundle, and its certificate, which the servers renew on request.
 //!
 //! Checks use the agent's connection, which saves the server a second one for each node. They have their own before the agent has
-//! started, until it has loaded new credentials, and after a failure.
+//! started, until it has loaded new credentials, and after a check has found no server or was not authenticated.
 
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
