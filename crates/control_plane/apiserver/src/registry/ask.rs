@@ -2,8 +2,8 @@
 
 use apiserver_core::auth::Permit;
 use apiserver_core::model::object::AnyObject;
-use apiserver_core::model::resource::Part;
-use apiserver_core::model::resource::Target;
+use apiserver_core::model::resource::{Part, Resource, Target};
+use bytes::Bytes;
 
 use super::{DeleteOptions, StatusError};
 
@@ -15,6 +15,41 @@ pub type Modify<'a> = Box<dyn Fn(&AnyObject) -> Result<AnyObject, StatusError> +
 /// What makes the new object from the current one, or from none. See [`Modify`].
 pub type Merge<'a> = &'a (dyn Fn(Option<&AnyObject>) -> Result<AnyObject, StatusError> + Send + Sync);
 
+/// An object as its writer has sent it. Each attempt of the write takes a copy.
+pub enum Sent {
+    /// It has been checked.
+    Decoded(AnyObject),
+    /// Its invalid values are repaired when it is decoded.
+    Encoded {
+        /// Its kind.
+        resource: &'static Resource,
+        /// Its protobuf message.
+        message: Bytes,
+    },
+}
+
+impl Sent {
+    /// # Errors
+    /// 400 BadRequest for a malformed message.
+    pub(crate) fn copy(&self) -> Result<AnyObject, StatusError> {
+        match self {
+            Sent::Decoded(object) => Ok(object.clone_box()),
+            Sent::Encoded { resource, message } => {
+                let mut object = decode(resource, message)?;
+                apiserver_core::storage::cache::repair(&mut *object);
+                Ok(object)
+            }
+        }
+    }
+}
+
+/// # Errors
+/// 400 BadRequest for a malformed message.
+pub(crate) fn decode(resource: &Resource, message: &[u8]) -> Result<AnyObject, StatusError> {
+    let decoded = resource.strategy.decode(message);
+    decoded.map_err(|error| api::status::bad_request(format!("cannot decode the {}: {error}", resource.info.kind)))
+}
+
 /// One write.
 pub enum Ask<'a> {
     /// A new object.
@@ -22,7 +57,7 @@ pub enum Ask<'a> {
         /// Kind and namespace; the name is the object's own, or made of its generateName.
         permit: Permit<'a>,
         /// The object as sent.
-        object: AnyObject,
+        object: Sent,
         /// It goes on where another object has ended, so it keeps the status with which it is sent. Only the server itself asks for this.
         begun: bool,
     },

@@ -23,11 +23,11 @@ const CREATOR_MAX: usize = 256;
 
 impl Registry {
     /// Sets `status.createdBy` of a new Job or Pod. Without authentication there is no user to name.
-    pub(super) fn set_creator(&self, identity: &Identity, new: &mut AnyObject, sent: &AnyObject) {
+    pub(super) fn set_creator(&self, identity: &Identity, new: &mut AnyObject, proposed: &str) {
         let is_named = |since| version::current(&self.caches) >= since && *identity != Identity::internal();
         if let Some(pod) = new.downcast_mut::<Pod>().filter(|_| is_named(api::accounting::SINCE)) {
             // The Job controller passes on the creator of the Job.
-            let creator = if identity.in_group(CONTROL_PLANE) { pod_creator(sent) } else { &identity.name };
+            let creator = if identity.in_group(CONTROL_PLANE) { proposed } else { &identity.name };
             meta::cut(creator, CREATOR_MAX).clone_into(&mut pod.status.get_or_insert_default().created_by);
         }
         let Some(job) = new.downcast_mut::<Job>().filter(|_| is_named(SINCE)) else { return };
@@ -137,7 +137,7 @@ impl Registry {
     }
 }
 
-fn pod_creator(pod: &AnyObject) -> &str {
+pub(super) fn pod_creator(pod: &AnyObject) -> &str {
     pod.downcast_ref::<Pod>().and_then(|pod| pod.status.as_ref()).map_or("", |status| &status.created_by)
 }
 

@@ -2,11 +2,32 @@
 
 use api::status;
 use api::time::{Instant, to_time};
-use apiserver_core::model::object::Object;
+use apiserver_core::model::object::{AnyObject, Object};
 use apiserver_core::model::resource::Target;
 use proto::meta_v1::ObjectMeta;
 
 use super::StatusError;
+
+/// What the writer of a new object has set among the fields that the server replaces.
+pub(super) struct Proposed {
+    pub uid: String,
+    pub has_name: bool,
+    pub has_creation_time: bool,
+    /// `status.createdBy` of a Pod.
+    pub creator: String,
+}
+
+impl Proposed {
+    pub fn of(sent: &AnyObject) -> Proposed {
+        let meta = sent.metadata();
+        Proposed {
+            uid: meta.uid.clone(),
+            has_name: !meta.name.is_empty(),
+            has_creation_time: api::time::opt(&meta.creation_timestamp).is_some(),
+            creator: super::history::pod_creator(sent).to_owned(),
+        }
+    }
+}
 
 /// Gives a new object its identity. Answers whether its name was generated.
 ///

@@ -68,7 +68,8 @@ use apiserver_core::model::managed::{self, Writer};
 use apiserver_core::model::object::AnyObject;
 use apiserver_core::model::resource::{self, Part, Resource, Target};
 use apiserver_core::storage::handles::Handles;
-pub use ask::{Ask, Check, Done, Effect, Fence, GroupAnswer, GroupAsk, Merge, Modify, Refused};
+pub(crate) use ask::decode;
+pub use ask::{Ask, Check, Done, Effect, Fence, GroupAnswer, GroupAsk, Merge, Modify, Refused, Sent};
 pub(crate) use bind::binding_ask;
 pub(crate) use commit_limits::require_commit_size;
 pub(crate) use event_lease::EventLease;
@@ -154,7 +155,8 @@ impl Registry {
         let resource = permit.target().resource;
         let writer = Writer { manager: manager(ctx, options), applies: false, subresource: "", now: ctx.now };
         let object = managed::recorded(resource, Part::Main, None, object, &writer);
-        let done = self.one(ctx, Ask::Create { permit, object, begun: false }, options.dry_run).await?;
+        let done =
+            self.one(ctx, Ask::Create { permit, object: Sent::Decoded(object), begun: false }, options.dry_run).await?;
         // A generated name is known only now.
         apiserver_core::auth::audit::name(&done.object.metadata().name);
         Ok(done.into())
@@ -203,7 +205,7 @@ impl Registry {
                 updated => return Ok((updated?.into(), false)),
             }
             let permit = self.authorizer.permit_create(&ctx.identity, &permit)?;
-            let ask = Ask::Create { permit, object: merge(None)?, begun: false };
+            let ask = Ask::Create { permit, object: Sent::Decoded(merge(None)?), begun: false };
             match self.one(ctx, ask, options.dry_run).await {
                 // Somebody was faster.
                 Err(error) if error.is_already_exists() => {}

@@ -15,7 +15,8 @@ use bytes::Bytes;
 use proto::core_v1::Event;
 
 use super::admission::{Admission, Effects, Request};
-use super::ask::{Ask, Effect};
+use super::ask::{Ask, Effect, Sent};
+use super::metadata::Proposed;
 use super::{DeleteOptions, Registry, StatusError, delete, history, metadata, results};
 
 /// A write that is ready to be sent.
@@ -154,20 +155,20 @@ impl Registry {
         &self,
         ctx: &RequestContext,
         permit: &Permit<'_>,
-        sent: &AnyObject,
+        sent: &Sent,
         begun: bool,
     ) -> Result<Prepared, StatusError> {
         let target = permit.target();
         let resource = target.resource;
-        let mut object = sent.clone_box();
-        let proposed_uid = object.metadata().uid.clone();
+        let mut object = sent.copy()?;
+        let proposed = Proposed::of(&object);
         let generated = metadata::for_create(&mut *object, target, ctx.now)?;
         if !begun {
-            self.settle_generated_name(ctx, target, &mut object, sent.metadata())?;
+            self.settle_generated_name(ctx, target, &mut object, &proposed)?;
         }
         // A controller may name the object by its uid elsewhere in the same group.
-        if ctx.identity.in_group(apiserver_core::auth::CONTROL_PLANE) && uuid::Uuid::parse_str(&proposed_uid).is_ok() {
-            object.metadata_mut().uid = proposed_uid;
+        if ctx.identity.in_group(apiserver_core::auth::CONTROL_PLANE) && uuid::Uuid::parse_str(&proposed.uid).is_ok() {
+            object.metadata_mut().uid.clone_from(&proposed.uid);
         }
         let name = object.metadata().name.clone();
         let named = Target { name: &name, ..target };
@@ -179,7 +180,7 @@ impl Registry {
         let strategy = resource.strategy;
         strategy.prepare_create(&mut *object);
         if begun {
-            strategy.keep_status(&mut *object, &**sent);
+            strategy.keep_status(&mut *object, &*sent.copy()?);
         }
         admission.mutate(&mut *object)?;
         let errors = strategy.validate_create(&*object);
@@ -187,7 +188,7 @@ impl Registry {
             return Err(status::invalid(resource.info, &name, &errors));
         }
         strategy.complete_create(&mut *object);
-        self.set_creator(&ctx.identity, &mut object, sent);
+        self.set_creator(&ctx.identity, &mut object, &proposed.creator);
         results::set_id(&mut object);
         let mut effects = admission.validate(&*object)?;
         effects.warnings.extend(strategy.warnings(&*object, None));

@@ -11,9 +11,9 @@ use apiserver_core::model::resource::Target;
 use apiserver_core::storage::job_record::write::{Attachment, NotRetired};
 use proto::batch_v1::Job;
 use proto::core_v1::Pod;
-use proto::meta_v1::ObjectMeta;
 
 use super::ask::Effect;
+use super::metadata::Proposed;
 use super::prepare::Prepared;
 use super::{Registry, StatusError};
 
@@ -60,7 +60,7 @@ impl Registry {
         Ok(())
     }
 
-    /// Keeps a new Job's generated name from hiding a Job in the history. `sent` is the metadata in the request.
+    /// Keeps a new Job's generated name from hiding a Job in the history.
     ///
     /// # Errors
     /// 409 AlreadyExists.
@@ -69,14 +69,14 @@ impl Registry {
         ctx: &RequestContext,
         target: Target<'_>,
         new: &mut AnyObject,
-        sent: &ObjectMeta,
+        sent: &Proposed,
     ) -> Result<(), StatusError> {
         let Some(job) = new.downcast_mut::<Job>().filter(|job| retirement::has_generated_name(job)) else {
             return Ok(());
         };
         let (is_marked, meta) = (generated::is_marked(job), job.metadata.get_or_insert_default());
-        let was_stored = !sent.uid.is_empty() || time::opt(&sent.creation_timestamp).is_some();
-        if !sent.name.is_empty() && (was_stored || !is_marked) {
+        let was_stored = !sent.uid.is_empty() || sent.has_creation_time;
+        if sent.has_name && (was_stored || !is_marked) {
             // This is a saved copy of a Job. Whoever submits it may do so again when it is gone.
             meta.annotations.entry(KEEP.to_owned()).or_insert_with(|| "true".to_owned());
             return Ok(());
@@ -86,7 +86,7 @@ impl Registry {
             if self.history.entry(&namespace, &meta.name, "", ctx.now).is_none() {
                 return Ok(());
             }
-            if sent.name.is_empty() {
+            if !sent.has_name {
                 meta.name = api::meta::generate_name(&meta.generate_name, rand::random());
             }
         }

@@ -73,7 +73,8 @@ impl Registry {
         let (resource, begun) = (resource_of::<Job>(), job.status.is_some());
         let permit = self.permit(ctx, "create", Target { resource, namespace, name: "" }, "")?;
         let writer = Writer { manager: manager(ctx, options), applies: false, subresource: "", now: ctx.now };
-        Ok(Ask::Create { permit, object: managed::recorded(resource, Part::Main, None, Box::new(job), &writer), begun })
+        let object = managed::recorded(resource, Part::Main, None, Box::new(job), &writer);
+        Ok(Ask::Create { permit, object: super::Sent::Decoded(object), begun })
     }
 
     /// Checks that admission and quotas accept all of these writes together, however many they are. Stores nothing.
@@ -145,7 +146,8 @@ impl Registry {
             finalizers: vec![JOB_TRACKING.to_owned()],
             ..ObjectMeta::default()
         };
-        let object = Box::new(Pod { metadata: Some(metadata), spec: template.spec, status: None });
+        let object =
+            super::Sent::Decoded(Box::new(Pod { metadata: Some(metadata), spec: template.spec, status: None }));
         // As the controller does, because the caller need not be allowed to create Pods.
         let ctx = RequestContext::new(Arc::new(Identity::internal()), ctx.now);
         let target = Target { resource: resource_of::<Pod>(), namespace, name: "" };

@@ -15,13 +15,13 @@ impl Registry {
 
     /// Rejects a create or an update of an unreadable Secret. A patch would otherwise apply to its empty placeholder.
     pub(super) fn require_readable(&self, ask: &Ask<'_>) -> Result<(), StatusError> {
-        let target = match ask {
-            _ if !cache::is_secret(ask.target().resource) => return Ok(()),
-            Ask::Create { object, .. } => Target { name: &object.metadata().name, ..ask.target() },
-            Ask::Update { .. } => ask.target(),
-            Ask::Delete { .. } => return Ok(()),
+        let stored = match ask {
+            _ if !cache::is_secret(ask.target().resource) => None,
+            Ask::Create { object, .. } => self.cached(Target { name: &object.copy()?.metadata().name, ..ask.target() }),
+            Ask::Update { .. } => self.cached(ask.target()),
+            Ask::Delete { .. } => None,
         };
-        self.cached(target).map_or(Ok(()), |secret| secret.require_readable())
+        stored.map_or(Ok(()), |secret| secret.require_readable())
     }
 
     /// One warning for each Secret that a list omits.

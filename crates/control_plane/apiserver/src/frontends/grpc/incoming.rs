@@ -3,11 +3,13 @@
 use api::status::StatusError;
 use apiserver_core::model::context::Identity;
 use apiserver_core::model::object::AnyObject;
-use apiserver_core::model::resource::normalized;
+use apiserver_core::model::resource::{Resource, normalized};
+use bytes::Bytes;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
 
 use crate::frontends::grpc_status::invalid_argument;
+use crate::registry::{Sent, decode};
 
 /// Applies the rules of the JSON decoder to an object that `sender` sent over gRPC.
 ///
@@ -22,6 +24,17 @@ pub(super) fn checked(sender: &Identity, mut object: AnyObject) -> Result<AnyObj
     }
     apiserver_core::storage::cache::repair(&mut *object);
     Ok(object)
+}
+
+/// As [`checked`], for an encoded object. That of a controller or an agent is never rejected, so it is decoded only when it is needed.
+///
+/// # Errors
+/// 400 BadRequest.
+pub(super) fn sent(sender: &Identity, resource: &'static Resource, message: Bytes) -> Result<Sent, StatusError> {
+    if apiserver_core::auth::is_component(sender) {
+        return Ok(Sent::Encoded { resource, message });
+    }
+    checked(sender, decode(resource, &message)?).map(Sent::Decoded)
 }
 
 /// The schema version that a call states. Controllers and agents mean every omission, whatever their release.

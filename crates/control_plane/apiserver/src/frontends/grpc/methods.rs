@@ -7,7 +7,7 @@ use http::request::Parts;
 use crate::registry::{Registry, StatusError};
 
 const APPLY: &str = "/raftsman.v1.ManifestService/Apply";
-const COMMIT: &str = "/raftsman.v1.CommitService/Commit";
+pub(super) const COMMIT: &str = "/raftsman.v1.CommitService/Commit";
 
 /// Service, method, verb and resource of the RPCs that are authorized in [`OWN_GROUP`].
 const OWN: &[(&str, &str, &str, &str)] = &[

@@ -50,7 +50,6 @@ use http::Request;
 use proto::raftsman_v1::agent_service_server::AgentServiceServer;
 use proto::raftsman_v1::certificate_service_server::CertificateServiceServer;
 use proto::raftsman_v1::cluster_service_server::ClusterServiceServer;
-use proto::raftsman_v1::commit_service_server::CommitServiceServer;
 use proto::raftsman_v1::credential_service_server::CredentialServiceServer;
 use proto::raftsman_v1::election_service_server::ElectionServiceServer;
 use proto::raftsman_v1::encryption_service_server::EncryptionServiceServer;
@@ -110,7 +109,6 @@ pub(crate) fn router(backends: &Backends) -> Result<Router, tonic_reflection::se
     let routes = Routes::new(health.max_decoding_message_size(QUESTION))
         .add_service(reflection(registry).build_v1()?.max_decoding_message_size(QUESTION))
         .add_service(reflection(registry).build_v1alpha()?.max_decoding_message_size(QUESTION))
-        .add_service(CommitServiceServer::new(commit::Service(registry.clone())).max_decoding_message_size(MESSAGE_MAX))
         .add_service(ElectionServiceServer::new(election::Service::new(registry)))
         .add_service(WatchServiceServer::new(progress::Service(registry.clone())))
         .add_service(
@@ -128,6 +126,7 @@ pub(crate) fn router(backends: &Backends) -> Result<Router, tonic_reflection::se
         .into_axum_router()
         .reset_fallback()
         .merge(kinds::router(registry))
+        .merge(commit::router(registry))
         .merge(network_view::router(backends))
         .merge(log_archive::router(archive))
         .merge(files::router(&backends.files))

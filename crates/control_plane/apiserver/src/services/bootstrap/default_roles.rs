@@ -8,7 +8,7 @@ use apiserver_core::auth::rbac::defaults::{DEFAULTS, Reconciled, Repair, repair}
 use apiserver_core::model::context::RequestContext;
 use apiserver_core::model::resource::Part;
 
-use crate::registry::{Ask, DeleteOptions, GroupAsk, Registry, replacement, target_of};
+use crate::registry::{Ask, DeleteOptions, GroupAsk, Registry, Sent, replacement, target_of};
 
 /// Other servers reconcile at the same time, and replacing a binding takes two rounds.
 const ROUNDS_MAX: usize = 5;
@@ -44,7 +44,9 @@ fn writes<K: Reconciled>(
         let permit = |verb| registry.permit(ctx, verb, target, "");
         writes.push(match repair(default, stored) {
             None => continue,
-            Some(Repair::Create(new)) => Ask::Create { permit: permit("create")?, object: Box::new(new), begun: false },
+            Some(Repair::Create(new)) => {
+                Ask::Create { permit: permit("create")?, object: Sent::Decoded(Box::new(new)), begun: false }
+            }
             Some(Repair::Update(new)) => {
                 Ask::Update { permit: permit("update")?, part: Part::Main, modify: replacement(&new), whole: true }
             }

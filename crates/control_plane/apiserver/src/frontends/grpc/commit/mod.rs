@@ -1,5 +1,7 @@
 //! `CommitService/Commit`: the messages as the registry's asks, and its answers back.
 
+mod request;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,15 +13,19 @@ use apiserver_core::model::context::RequestContext;
 use apiserver_core::model::object::AnyObject;
 use apiserver_core::model::omissions::{Evidence, Omissions};
 use apiserver_core::model::resource::{Part, Resource, Target};
+use axum::Router;
+use axum::body::Body;
+use bytes::Bytes;
+use prost::Message;
+use proto::BytesCodec;
 use proto::meta_v1::MicroTime;
 use proto::raftsman_v1 as pb;
-use proto::raftsman_v1::commit_service_server::CommitService;
-use proto::raftsman_v1::object::Object as AnyKind;
-use proto::raftsman_v1::write::Op;
+use request::{CommitRequest, Op};
+use tonic::server::Grpc;
 use tonic::{Request, Response, Status};
 
-use super::incoming::{checked, schema_version};
-use super::{context, namespace, warnings};
+use super::incoming::{schema_version, sent};
+use super::{MESSAGE_MAX, context, namespace, warnings};
 use crate::frontends::grpc_status::grpc;
 use crate::registry::{
     Ask, Check, DeleteOptions, Fence, GroupAnswer, GroupAsk, Modify, Refused, Registry, binding_ask,
@@ -28,43 +34,48 @@ use crate::registry::{
 /// No Commit is held back for longer.
 const HOLD_MAX: Duration = Duration::from_secs(20);
 
-pub(super) struct Service(pub Arc<Registry>);
+pub(super) fn router(registry: &Arc<Registry>) -> Router {
+    let registry = registry.clone();
+    let handler = move |request: axum::extract::Request| async move {
+        let service = tower::service_fn(move |request| commit(registry.clone(), request));
+        Grpc::new(BytesCodec).max_decoding_message_size(MESSAGE_MAX).unary(service, request).await.map(Body::new)
+    };
+    Router::new().route(super::methods::COMMIT, axum::routing::post(handler))
+}
 
-#[tonic::async_trait]
-impl CommitService for Service {
-    async fn commit(&self, request: Request<pb::CommitRequest>) -> Result<Response<pb::CommitResponse>, Status> {
-        let mut ctx = context(request.extensions());
-        let version = schema_version(&ctx.identity, request.metadata())?;
-        let asked = request.into_inner();
-        let dry_run = super::dry_run(&asked.dry_run)?;
-        let hold = hold(&ctx, asked.not_before.as_ref()).map_err(grpc)?;
-        // What is written then is as old as it will be then.
-        ctx.now += hold;
-        // Before authorization, so that denied groups count too.
-        let operations = asked.groups.iter().map(|group| group.writes.len() + group.preconditions.len());
-        crate::registry::require_commit_size(operations).map_err(grpc)?;
-        let mut groups: Vec<Group> = asked.groups.into_iter().map(|group| Group::new(group, version)).collect();
-        let is_routine = is_component(&ctx.identity) && ctx.identity.impersonation.is_none();
-        for (_, verb, target, subresource) in groups.iter().filter(|_| !is_routine).flat_map(Group::described) {
-            apiserver_core::auth::audit::pending_item(verb, target, subresource);
-        }
-        let (mut asks, mut refusals) = (Vec::new(), Vec::new());
-        for (at, group) in groups.iter_mut().enumerate() {
-            match group.ask(&self.0, &ctx) {
-                Ok(ask) => asks.push(ask),
-                Err(refused) => refusals.push((at, refused)),
-            }
-        }
-        let mut answers = self.0.commit(&ctx, &mut asks, dry_run, hold).await.map_err(grpc)?;
-        for (at, refused) in refusals {
-            answers.insert(at, Err(refused));
-        }
-        drop(asks);
-        groups.iter().zip(&answers).for_each(|(group, answer)| group.audit(is_routine, answer));
-        // Controllers would get the same warnings for every Pod.
-        let warnings = if is_component(&ctx.identity) { Vec::new() } else { warnings_of(&groups, &answers) };
-        warnings::attach(Ok(response(answers)), &warnings)
+async fn commit(registry: Arc<Registry>, request: Request<Bytes>) -> Result<Response<Bytes>, Status> {
+    let mut ctx = context(request.extensions());
+    let version = schema_version(&ctx.identity, request.metadata())?;
+    // gRPC prescribes INTERNAL for a message that does not parse.
+    let asked = CommitRequest::decode(request.into_inner()).map_err(|error| Status::internal(error.to_string()))?;
+    let dry_run = super::dry_run(&asked.dry_run)?;
+    let hold = hold(&ctx, asked.not_before.as_ref()).map_err(grpc)?;
+    // What is written then is as old as it will be then.
+    ctx.now += hold;
+    // Before authorization, so that denied groups count too.
+    let operations = asked.groups.iter().map(|group| group.writes.len() + group.preconditions.len());
+    crate::registry::require_commit_size(operations).map_err(grpc)?;
+    let mut groups: Vec<Group> = asked.groups.into_iter().map(|group| Group::new(group, version)).collect();
+    let is_routine = is_component(&ctx.identity) && ctx.identity.impersonation.is_none();
+    for (_, verb, target, subresource) in groups.iter().filter(|_| !is_routine).flat_map(Group::described) {
+        apiserver_core::auth::audit::pending_item(verb, target, subresource);
     }
+    let (mut asks, mut refusals) = (Vec::new(), Vec::new());
+    for (at, group) in groups.iter_mut().enumerate() {
+        match group.ask(&registry, &ctx) {
+            Ok(ask) => asks.push(ask),
+            Err(refused) => refusals.push((at, refused)),
+        }
+    }
+    let mut answers = registry.commit(&ctx, &mut asks, dry_run, hold).await.map_err(grpc)?;
+    for (at, refused) in refusals {
+        answers.insert(at, Err(refused));
+    }
+    drop(asks);
+    groups.iter().zip(&answers).for_each(|(group, answer)| group.audit(is_routine, answer));
+    // Controllers would get the same warnings for every Pod.
+    let warnings = if is_component(&ctx.identity) { Vec::new() } else { warnings_of(&groups, &answers) };
+    warnings::attach(Ok(response(answers).encode_to_vec().into()), &warnings)
 }
 
 /// The warnings of all writes, each after the name of its object.
@@ -122,6 +133,13 @@ impl Address {
         Address { resource, asked: asked.to_string(), namespace: namespace.to_string(), name: name.to_string() }
     }
 
+    fn of(object: &request::Object) -> Self {
+        let Some(resource) = object.resource() else { return Address::named("", "", "") };
+        let request::Name { namespace, name } = object.name();
+        let namespace = namespace::of_object(resource, &namespace).to_owned();
+        Address { resource: Some(resource), asked: String::new(), namespace, name }
+    }
+
     fn target(&self) -> Result<Target<'_>, StatusError> {
         let unknown = || status::bad_request(format!("unknown resource {}", api::field::quote(&self.asked)));
         Ok(Target { resource: self.resource.ok_or_else(unknown)?, namespace: &self.namespace, name: &self.name })
@@ -129,11 +147,11 @@ impl Address {
 }
 
 impl Group {
-    fn new(group: pb::Group, schema_version: Option<u32>) -> Self {
-        let write = |write: pb::Write| {
+    fn new(group: request::Group, schema_version: Option<u32>) -> Self {
+        let write = |write: request::Write| {
             let address = match &write.op {
                 Some(Op::Create(object) | Op::Update(object) | Op::UpdateStatus(object) | Op::UpdateAll(object)) => {
-                    address(object)
+                    Address::of(object)
                 }
                 Some(Op::Bind(bind)) => Address::named("pods", &bind.namespace, &bind.name),
                 Some(Op::Delete(delete)) => Address::named(&delete.resource, &delete.namespace, &delete.name),
@@ -143,7 +161,7 @@ impl Group {
             (address, write.op)
         };
         let check = |check: pb::Precondition| (Address::named(&check.resource, &check.namespace, &check.name), check);
-        let verb = |write: &pb::Write| match write.op {
+        let verb = |write: &request::Write| match write.op {
             Some(Op::Create(_)) => ("create", ""),
             Some(Op::Update(_) | Op::Metadata(_)) | None => ("update", ""),
             Some(Op::UpdateStatus(_) | Op::UpdateAll(_)) => ("update", "status"),
@@ -221,17 +239,19 @@ fn write<'a>(
         Op::Delete(_) => ("delete", target, ""),
     };
     let permit = registry.permit(ctx, verb, target, subresource)?;
-    let replace = |object: pb::Object, part| -> Result<Ask<'a>, StatusError> {
-        let object = checked(&ctx.identity, any(object)?)?;
+    let replace = |object: request::Object, part| -> Result<Ask<'a>, StatusError> {
+        let object = sent(&ctx.identity, target.resource, object.message)?;
         let modify = move |current: &AnyObject| {
-            let mut new = object.clone_box();
+            let mut new = object.copy()?;
             new.metadata_mut().managed_fields = current.metadata().managed_fields.clone();
             omissions.restore(target.resource, part, current, new)
         };
         Ok(Ask::Update { permit, part, modify: Box::new(modify), whole: part == Part::Main })
     };
     Ok(match op {
-        Op::Create(object) => Ask::Create { permit, object: checked(&ctx.identity, any(object)?)?, begun: false },
+        Op::Create(object) => {
+            Ask::Create { permit, object: sent(&ctx.identity, target.resource, object.message)?, begun: false }
+        }
         Op::Update(object) => replace(object, Part::Main)?,
         Op::UpdateStatus(object) | Op::UpdateAll(object) => replace(object, Part::Status)?,
         Op::Bind(bind) if bind.node.is_empty() => {
@@ -315,29 +335,4 @@ fn response(answers: Vec<GroupAnswer>) -> pb::CommitResponse {
         })
         .collect();
     pb::CommitResponse { revision, groups }
-}
-
-macro_rules! members {
-    ($($module:ident::$kind:ident,)*) => {
-        fn any(object: pb::Object) -> Result<AnyObject, StatusError> {
-            match object.object {
-                $(Some(AnyKind::$kind(object)) => Ok(object),)*
-                None => Err(status::bad_request("a create or update must specify an object")),
-            }
-        }
-
-        fn address(object: &pb::Object) -> Address {
-            match &object.object {
-                $(Some(AnyKind::$kind(object)) => of_kind(&**object),)*
-                None => Address::named("", "", ""),
-            }
-        }
-    };
-}
-
-api::each_kind!(members);
-
-fn of_kind<K: api::kind::Kind>(object: &K) -> Address {
-    let (namespace, name) = object.metadata().map_or(("", ""), |meta| (meta.namespace.as_str(), meta.name.as_str()));
-    Address::named(&K::INFO.group_resource(), namespace, name)
 }
