@@ -14,11 +14,13 @@ use crate::plane::{self, Plane, create, meta, namespace, pod};
 
 const CONTROLLER: &str = "controller";
 
-/// Commits each write as a group of its own. A server without authentication ignores the token.
-async fn commit(channel: &Channel, writes: Vec<pb::Write>) -> Vec<pb::GroupResult> {
+/// Commits each write as a group of its own.
+async fn commit(channel: &Channel, token: Option<&str>, writes: Vec<pb::Write>) -> Vec<pb::GroupResult> {
     let groups = writes.into_iter().map(|write| pb::Group { writes: vec![write], ..Default::default() }).collect();
     let mut request = tonic::Request::new(pb::CommitRequest { groups, ..Default::default() });
-    request.metadata_mut().insert("authorization", format!("Bearer {CONTROLLER}").parse().expect("a header"));
+    if let Some(token) = token {
+        request.metadata_mut().insert("authorization", format!("Bearer {token}").parse().expect("a header"));
+    }
     CommitServiceClient::new(channel.clone()).commit(request).await.expect("a response").into_inner().groups
 }
 
@@ -49,10 +51,11 @@ async fn a_quota_sees_whole_pods_and_the_response_identifies_each() {
     let free = namespace(&plane, "free").await;
     let spec = ResourceQuotaSpec { hard: cpus("3"), ..Default::default() };
     let quota = ResourceQuota { metadata: Some(meta(&limited, "quota")), spec: Some(spec), status: None };
-    assert_eq!(codes(&commit(&plane.channel, vec![create(Object::ResourceQuota(Box::new(quota)))]).await), [200]);
+    assert_eq!(codes(&commit(&plane.channel, None, vec![create(Object::ResourceQuota(Box::new(quota)))]).await), [200]);
 
     let pods = [(&limited, "a"), (&free, "a"), (&free, "b"), (&limited, "b")];
-    let results = commit(&plane.channel, pods.map(|(namespace, name)| create_pod(namespace, name, "2")).into()).await;
+    let results =
+        commit(&plane.channel, None, pods.map(|(namespace, name)| create_pod(namespace, name, "2")).into()).await;
     assert_eq!(codes(&results), [200, 200, 200, 403]);
     for ((namespace, name), result) in pods.into_iter().zip(&results).take(3) {
         let stored = get(&plane, namespace, name).await.metadata.expect("metadata");
@@ -80,7 +83,7 @@ async fn a_pod_that_runs_or_has_a_finalizer_is_not_retired() {
         let object = Object::Pod(Box::new(pod));
         let report = pb::write::Op::UpdateStatus(pb::Object { object: Some(object.clone()) });
         for write in [create(object), pb::Write { op: Some(report) }] {
-            assert_eq!(codes(&commit(&controller, vec![write]).await), [200]);
+            assert_eq!(codes(&commit(&controller, Some(CONTROLLER), vec![write]).await), [200]);
         }
         let before = get(&plane, &namespace, name).await;
 
@@ -91,7 +94,8 @@ async fn a_pod_that_runs_or_has_a_finalizer_is_not_retired() {
             retire: true,
             ..Default::default()
         };
-        let results = commit(&controller, vec![pb::Write { op: Some(pb::write::Op::Delete(retire)) }]).await;
+        let results =
+            commit(&controller, Some(CONTROLLER), vec![pb::Write { op: Some(pb::write::Op::Delete(retire)) }]).await;
         let refusal = results[0].error.as_ref().expect("a refusal");
         assert!(refusal.message.contains("only finished ones without finalizers"), "{}", refusal.message);
         assert_eq!(get(&plane, &namespace, name).await, before);
