@@ -86,9 +86,29 @@ pub fn has_failed(run: &LogRun) -> bool {
     run.exit_code.is_some_and(|code| code != 0)
 }
 
-/// How many finished Pods the Job has counted at least. A retry starts with the successes of the Job that it continues.
+/// How many finished Pods the Job has counted at least, with those that it requeued after a node failure, whose logs are the most
+/// likely to be lost. A retry starts with the successes of the Job that it continues.
 pub fn counted_pods(job: &proto::batch_v1::Job) -> usize {
     let Some(status) = &job.status else { return 0 };
     let succeeded = if status.retry_of.is_empty() { status.succeeded } else { 0 };
-    usize::try_from(succeeded.saturating_add(status.failed)).unwrap_or(0)
+    let requeued = status.incidents.iter().filter(|incident| incident.reason == crate::requeue::NODE_FAILURE);
+    let counted =
+        requeued.map(|incident| incident.pods).fold(succeeded.saturating_add(status.failed), i32::saturating_add);
+    usize::try_from(counted).unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::batch_v1::{Job, JobFailure, JobStatus};
+
+    use super::*;
+
+    #[test]
+    fn a_pod_that_was_requeued_after_a_node_failure_should_have_a_log() {
+        let incident = |reason: &str, pods| JobFailure { reason: reason.into(), pods, ..Default::default() };
+        // A container that restarts after an OOM kill stays in its Pod.
+        let incidents = vec![incident("NodeFailure", 2), incident("OOMKilled", 5)];
+        let status = Some(JobStatus { succeeded: 1, failed: 1, incidents, ..Default::default() });
+        assert_eq!(counted_pods(&Job { status, ..Default::default() }), 4);
+    }
 }
