@@ -266,7 +266,6 @@ impl Registry {
             self.require_readable(ask).map_err(refused)?;
             let mut prepared = self.prepare(ctx, ask).map_err(refused)?;
             self.require_supported(ask, &*prepared.object).map_err(refused)?;
-            prepared.may_be_charged = quota::may_be_charged(&self.caches, ask, prepared.effect);
             if group.identities_only {
                 prepared.release_object();
             }

@@ -129,6 +129,7 @@ impl Registry {
             }
             Ask::Delete { permit, options } => self.prepare_delete(ctx, permit, options)?,
         };
+        prepared.may_be_charged = super::quota::may_be_charged(&self.caches, ask, prepared.effect);
         if prepared.effect != Effect::Unchanged {
             let stored = (prepared.effect == Effect::Stored).then_some(&*prepared.object);
             prepared.changes.extend(super::cluster_ip::guard_changes(&self.caches, ask.target(), stored));
