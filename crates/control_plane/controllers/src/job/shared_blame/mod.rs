@@ -62,6 +62,8 @@ struct Entry {
     scanned: Option<Instant>,
     /// The findings for which `rollout` was started.
     announced: Vec<Finding>,
+    /// Those that were announced before. They hold for the Jobs that a probe has not reached.
+    superseded: Vec<Finding>,
     rollout: Rollout,
 }
 
@@ -105,7 +107,9 @@ impl SharedBlame {
         // In a template, the request for a device does not yet default to its limit.
         let is_requested = |kind: &String| pod.is_some_and(|pod| resources::pod_limits(pod).contains_key(kind));
         let applies = |finding: &&Finding| finding.kinds.is_empty() || finding.kinds.iter().any(is_requested);
-        entry.findings.iter().filter(applies).map(|finding| finding.node.clone()).collect()
+        let is_withheld = entry.rollout.withholds(&key_of(job.namespace(), job.name()));
+        let findings = if is_withheld { &entry.superseded } else { &entry.findings };
+        findings.iter().filter(applies).map(|finding| finding.node.clone()).collect()
     }
 
     /// Ends periods, and queues the Jobs whose findings have changed.
@@ -174,7 +178,7 @@ impl SharedBlame {
         let key = |job: &Arc<JobView>| key_of(&job.namespace, &job.name);
         running.iter().for_each(|job| queue.add(key(job)));
         entry.rollout = Rollout::new(waiting.iter().map(key).collect(), is_probe);
-        entry.announced.clone_from(&entry.findings);
+        entry.superseded = std::mem::replace(&mut entry.announced, entry.findings.clone());
     }
 
     /// Oldest first, as the scheduler takes their Pods.

@@ -3,7 +3,7 @@
 //! When a period ends, the node has probably not recovered. So one waiting Job hears of it first, then two more, then four. If the
 //! first fails, the rest of the backlog is neither lost nor written.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use api::time::Instant;
 use chrono::TimeDelta;
@@ -14,6 +14,8 @@ const PAUSE: TimeDelta = TimeDelta::seconds(3);
 #[derive(Default)]
 pub(super) struct Rollout {
     keys: VecDeque<String>,
+    /// During a probe, the same keys.
+    withheld: BTreeSet<String>,
     batch: usize,
     last_batch: Option<Instant>,
 }
@@ -21,7 +23,8 @@ pub(super) struct Rollout {
 impl Rollout {
     /// `is_probe`: the only change is that a period has ended.
     pub(super) fn new(keys: VecDeque<String>, is_probe: bool) -> Rollout {
-        Rollout { keys, batch: if is_probe { 1 } else { BATCH_MAX }, last_batch: None }
+        let withheld = if is_probe { keys.iter().cloned().collect() } else { BTreeSet::new() };
+        Rollout { keys, withheld, batch: if is_probe { 1 } else { BATCH_MAX }, last_batch: None }
     }
 
     /// The keys of the Jobs that are due.
@@ -32,10 +35,36 @@ impl Rollout {
         let count = self.batch.min(self.keys.len());
         self.batch = (self.batch * 2).min(BATCH_MAX);
         self.last_batch = Some(now);
-        self.keys.drain(..count).collect()
+        let due = Vec::from_iter(self.keys.drain(..count));
+        for key in &due {
+            self.withheld.remove(key);
+        }
+        due
+    }
+
+    /// Whether this Job must not yet hear that a period has ended, even if it is reconciled for another reason.
+    pub(super) fn withholds(&self, key: &str) -> bool {
+        self.withheld.contains(key)
     }
 
     pub(super) fn is_done(&self) -> bool {
         self.keys.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_probe_withholds_the_change_from_the_jobs_that_it_has_not_reached() {
+        let keys = ["oldest", "next"];
+        let mut probe = Rollout::new(keys.map(String::from).into(), true);
+        let start = Instant::default();
+        assert_eq!(probe.take(start), ["oldest"]);
+        assert_eq!(keys.map(|key| probe.withholds(key)), [false, true]);
+        assert_eq!(probe.take(start + PAUSE), ["next"]);
+        assert!(!probe.withholds("next"));
+        assert!(!Rollout::new(keys.map(String::from).into(), false).withholds("next"));
     }
 }
