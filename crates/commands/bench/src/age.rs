@@ -163,7 +163,8 @@ impl Run<'_> {
         self.cluster.start_servers(&[0]).await?;
         let ready = killed.elapsed().as_secs_f64();
         workload::complete(&self.cluster.client()?, &workload::single(), 1).await?;
-        let (finished, resident) = (killed.elapsed().as_secs_f64(), self.cluster.usage(0)?.resident_mb());
+        let finished = killed.elapsed().as_secs_f64();
+        let resident = self.cluster.usage(0)?.resident_mb();
         self.args.report.text(&format!(
             "kill -9: ready after {ready:.1} s, first Job finished after {finished:.1} s, RSS {resident} MB"
         ));

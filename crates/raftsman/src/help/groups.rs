@@ -44,7 +44,8 @@ pub fn grouped(top: Command, root: &Command) -> String {
             .about(about(command))
             .visible_aliases(command.get_visible_aliases().map(str::to_owned))
     };
-    let (header, literal) = (*top.get_styles().get_header(), *top.get_styles().get_literal());
+    let header = *top.get_styles().get_header();
+    let literal = *top.get_styles().get_literal();
     let help = top.subcommands(listed(root).map(entry)).render_help().ansi().to_string();
     GROUPS.iter().fold(help, |help, (heading, names)| {
         let first = format!("\n  {literal}{}{literal:#} ", names[0]);

@@ -168,7 +168,8 @@ impl<'a> Tally<'a> {
         if !write.may_be_charged {
             return None;
         }
-        let (target, caches) = (ask.target(), self.caches);
+        let target = ask.target();
+        let caches = self.caches;
         let guard = guard_key(target);
         if self.accounts.contains_key(&guard) {
             return Some(guard);

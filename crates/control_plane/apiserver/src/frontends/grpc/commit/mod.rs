@@ -60,7 +60,8 @@ async fn commit(registry: Arc<Registry>, request: Request<Bytes>) -> Result<Resp
     for (_, verb, target, subresource) in groups.iter().filter(|_| !is_routine).flat_map(Group::described) {
         apiserver_core::auth::audit::pending_item(verb, target, subresource);
     }
-    let (mut asks, mut refusals) = (Vec::new(), Vec::new());
+    let mut asks = Vec::new();
+    let mut refusals = Vec::new();
     for (at, group) in groups.iter_mut().enumerate() {
         match group.ask(&registry, &ctx) {
             Ok(ask) => asks.push(ask),
