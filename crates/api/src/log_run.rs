@@ -97,6 +97,11 @@ pub fn counted_pods(job: &proto::batch_v1::Job) -> usize {
     usize::try_from(counted).unwrap_or(0)
 }
 
+/// Whether the Pod is too young to be among the [`counted_pods`] of its Job. Its log cannot stand in for one of theirs.
+pub fn is_uncounted(pod: &Pod) -> bool {
+    !crate::pod_phase::has_ended(pod) && !pod.is_deleting()
+}
+
 #[cfg(test)]
 mod tests {
     use proto::batch_v1::{Job, JobFailure, JobStatus};

@@ -67,7 +67,7 @@ impl LogArchive {
             }
         }
         let is_whole = filter == LogRunFilter::default() && request.after.is_empty();
-        let missing = log_run::counted_pods(job).saturating_sub(page.pods(&pods));
+        let missing = page.pods_without_logs(job, &pods);
         let mut response = page.finish(&pods);
         if is_whole && response.next_page.is_empty() && response.warnings.is_empty() {
             response.pods_without_logs = missing.try_into().unwrap_or(u32::MAX);
@@ -217,6 +217,12 @@ impl<'a> Page<'a> {
         listed.chain(live.iter().map(Object::uid)).collect::<BTreeSet<_>>().len()
     }
 
+    /// How many of the Pods that the Job has counted neither exist nor have a run.
+    fn pods_without_logs(&self, job: &Job, live: &[Pod]) -> usize {
+        let uncounted = live.iter().filter(|pod| log_run::is_uncounted(pod)).count();
+        (log_run::counted_pods(job) + uncounted).saturating_sub(self.pods(live))
+    }
+
     fn finish(mut self, live: &[Pod]) -> ListLogRunsResponse {
         let limit = self.request.limit as usize;
         if self.runs.len() > limit {
@@ -243,6 +249,19 @@ impl<'a> Page<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_running_pod_does_not_hide_a_lost_log() {
+        let pod = |phase: &str| Pod {
+            metadata: Some(proto::meta_v1::ObjectMeta { uid: phase.into(), ..Default::default() }),
+            status: Some(proto::core_v1::PodStatus { phase: phase.into(), ..Default::default() }),
+            ..Pod::default()
+        };
+        let status = Some(proto::batch_v1::JobStatus { failed: 1, active: 1, ..Default::default() });
+        let (job, request) = (Job { status, ..Job::default() }, PeerLogListRequest::default());
+        assert_eq!(Page::new(&request).pods_without_logs(&job, &[pod("Running")]), 1);
+        assert_eq!(Page::new(&request).pods_without_logs(&job, &[pod("Running"), pod("Failed")]), 0);
+    }
 
     #[test]
     fn pages_return_each_run_of_overlapping_sources_once() {

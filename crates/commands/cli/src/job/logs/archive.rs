@@ -83,7 +83,8 @@ pub async fn inventory(session: &Session, job: &Job, index: Option<u32>) -> Resu
         }
     }
     let rebuilt: Vec<Pod> = deleted.into_values().map(|runs| rebuild(job, &runs)).collect();
-    let is_whole = pods.len() + rebuilt.len() >= expected_pods(job) && rebuilt.iter().all(has_last_runs);
+    let uncounted = pods.iter().filter(|pod| log_run::is_uncounted(pod)).count();
+    let is_whole = pods.len() + rebuilt.len() >= expected_pods(job, uncounted) && rebuilt.iter().all(has_last_runs);
     pods.extend(rebuilt);
     pods.sort_by_cached_key(select::order);
     for warning in &warnings {
@@ -92,10 +93,10 @@ pub async fn inventory(session: &Session, job: &Job, index: Option<u32>) -> Resu
     Ok(Inventory { pods, first_runs, is_doubtful: !warnings.is_empty() && !is_whole })
 }
 
-/// How many Pods the Job has had at least.
-fn expected_pods(job: &Job) -> usize {
+/// How many Pods the Job has had at least, if `uncounted` of the existing ones have yet to end.
+fn expected_pods(job: &Job, uncounted: usize) -> usize {
     if !JobState::of(job).is_finished() {
-        return log_run::counted_pods(job);
+        return log_run::counted_pods(job) + uncounted;
     }
     // The record of a Job that was deleted while it ran counts its last Pods as active.
     let active = job.status.as_ref().map_or(0, |status| status.active);

@@ -319,6 +319,8 @@ async fn list_pods(session: &Session, job: &Job) -> Result<Vec<Pod>, client::Err
 struct Tally {
     /// Pods of the Job that were seen, whether wanted or not.
     pods: usize,
+    /// Those of `pods` that had not ended, so that the Job had not counted them.
+    uncounted: usize,
     complete: usize,
     incomplete: usize,
     /// Deleted Pods were listed for one index only, so `pods` may be too low.
@@ -329,7 +331,8 @@ struct Tally {
 impl Tally {
     fn new(args: &Options, known: &Inventory) -> Tally {
         let (is_one_index, is_doubtful) = (args.index.is_some(), known.is_doubtful);
-        Tally { pods: known.pods.len(), complete: 0, incomplete: 0, is_one_index, is_doubtful }
+        let uncounted = known.pods.iter().filter(|pod| api::log_run::is_uncounted(pod)).count();
+        Tally { pods: known.pods.len(), uncounted, complete: 0, incomplete: 0, is_one_index, is_doubtful }
     }
 
     fn add(&mut self, outcome: Outcome) {
@@ -340,8 +343,14 @@ impl Tally {
         }
     }
 
+    /// How many of the Pods that the Job has counted were not seen.
+    fn missing(&self, job: &Job) -> usize {
+        let uncounted = if JobState::of(job).is_finished() { 0 } else { self.uncounted };
+        (api::log_run::counted_pods(job) + uncounted).saturating_sub(self.pods)
+    }
+
     fn conclude(&self, job: &Job) -> Result<(), Failure> {
-        let (name, missing) = (job.name(), api::log_run::counted_pods(job).saturating_sub(self.pods));
+        let (name, missing) = (job.name(), self.missing(job));
         if missing > 0 && !self.is_one_index && !self.is_doubtful {
             eprintln!(
                 "raftsman: no logs were found for at least {missing} deleted Pod(s) of Job {name}: they never started, or their \
@@ -377,6 +386,19 @@ mod tests {
     use proto::meta_v1::ObjectMeta;
 
     use super::*;
+
+    #[test]
+    fn a_running_pod_does_not_hide_a_lost_log() {
+        let pod = |phase: &str| Pod {
+            status: Some(proto::core_v1::PodStatus { phase: phase.into(), ..Default::default() }),
+            ..Pod::default()
+        };
+        let status = Some(proto::batch_v1::JobStatus { failed: 1, active: 1, ..Default::default() });
+        let job = Job { status, ..Job::default() };
+        let missing = |pods| Tally::new(&Options::default(), &Inventory { pods, ..Inventory::default() }).missing(&job);
+        assert_eq!(missing(vec![pod("Running")]), 1);
+        assert_eq!(missing(vec![pod("Running"), pod("Failed")]), 0);
+    }
 
     #[test]
     fn who_misspells_a_container_hears_which_there_are() {
