@@ -279,9 +279,10 @@ pub(super) fn next_step(job: &Job, group: &JobFailure) -> String {
         reason::OOM_KILLED => {
             format!("Raise resources.limits.memory of container {}, or make it use less memory.", group.container)
         }
-        reason::START_ERROR => {
+        reason::START_ERROR if why.has_any(&[CauseType::CommandNotFound, CauseType::CommandNotExecutable]) => {
             "Correct the container's command: it must exist in the image and be executable.".to_owned()
         }
+        reason::START_ERROR => "Correct the cause that the message names.".to_owned(),
         reason::DEADLINE_EXCEEDED if is_at_queue_limit(job, group) => format!(
             "It reached its queue's run time limit. Set a longer limit of its own if the queue allows that, or see where it hung: {logs}."
         ),

@@ -35,6 +35,8 @@ const USER_NAMESPACE: &str = "raftsman.io/user-namespace";
 pub const RUN: &str = "run";
 /// Where libcontainer keeps what it knows of the container, in that part.
 pub const STATE: &str = "state";
+/// Begins the error message of [`create`] if the Pod or its image is at fault. Such a container fails, and does not wait for the node.
+pub const REFUSED: &str = "refused ";
 
 /// Creates the container from `dir/run/config.json`. Writes the PIDs of its first process and of any init process to `told`, or
 /// an error message.

@@ -26,7 +26,7 @@ use nix::sys::stat::{Mode, SFlag, fstat, mkdirat, mknodat};
 use nix::unistd::{AccessFlags, access};
 use shim::mount_points::{self, MARK, is_marked};
 
-use crate::create::{annotation, whole};
+use crate::create::{REFUSED, annotation, whole};
 use crate::groups;
 use crate::root::open;
 pub use dev::DevVolume;
@@ -34,6 +34,8 @@ use host::Root;
 
 /// The option of a mount with the path in its source that is mounted instead of all of it.
 const INSIDE: &str = "inside=";
+/// The option of a mount that the Pod asks for, as opposed to one of a device.
+const OF_POD: &str = "x-pod";
 const USE_ANOTHER: &str = "use a path that exists or is in a writable directory";
 const CLOSE_ON_EXEC: u32 = 1;
 /// Links lead to places in the root. Those of `/proc` that lead out of any root are not followed.
@@ -44,6 +46,21 @@ const TRIES: usize = 100;
 const LINKS_MAX: usize = 40;
 /// The annotation with the image's `VOLUME` paths, as a JSON array.
 const IMAGE_VOLUMES: &str = "raftsman.io/image-volumes";
+
+/// A path that cannot be used with this image and these volumes.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct BadPath(String);
+
+fn bad_path(why: &str) -> Box<dyn Error> {
+    Box::new(BadPath(why.to_owned()))
+}
+
+/// The answer of `create` for a failed step. As in Kubernetes, a bad path that the Pod has asked for fails its container.
+fn answer(step: &str, error: &(dyn Error + 'static), is_of_pod: bool) -> String {
+    let prefix = if is_of_pod && error.is::<BadPath>() { REFUSED } else { "" };
+    format!("{prefix}{step}: {}", whole(error))
+}
 
 pub struct Mounts {
     mounts: Vec<Mount>,
@@ -89,7 +106,7 @@ impl Mounts {
         // Through a link they would be mounted elsewhere. libcontainer would then hide and protect the wrong files of `/proc`, and make devices
         // among the node's files.
         if let Some(name) = ["dev", "proc", "sys"].iter().find(|name| root.join(name).is_symlink()) {
-            return Err(format!("/{name} in the image must not be a symbolic link"));
+            return Err(format!("{REFUSED}/{name} in the image must not be a symbolic link"));
         }
         let namespaces = Namespaces::try_from(Some(&self.shown)).map_err(|error| whole(&error))?;
         namespaces.apply_namespaces(|_| true).map_err(|error| whole(&error))?;
@@ -99,7 +116,8 @@ impl Mounts {
                 .map_err(|error| format!("cannot set up the image's VOLUME {}: {}", path.display(), whole(&*error)))?;
         }
         let failed = |mount: &Mount, error: Box<dyn Error>| {
-            format!("error mounting {:?} to rootfs at {:?}: {}", source(mount), mount.destination(), whole(&*error))
+            let step = format!("error mounting {:?} to rootfs at {:?}", source(mount), mount.destination());
+            answer(&step, &*error, mount.options().iter().flatten().any(|option| option == OF_POD))
         };
         for mount in self.mounts.iter().filter(|mount| !dev::is_volume(mount)) {
             self.mount_one(&mut root, mount).map_err(|error| failed(mount, error))?;
@@ -107,7 +125,7 @@ impl Mounts {
         root.seal().map_err(|error| format!("cannot make a tmpfs of mount points read-only: {}", whole(&*error)))?;
         // After the mounts, so that a read-only volume refuses it.
         place(&mut root, &self.working_dir, true).map_err(|error| {
-            format!("cannot create the working directory {}: {}", self.working_dir.display(), whole(&*error))
+            answer(&format!("cannot create the working directory {}", self.working_dir.display()), &*error, true)
         })?;
         let Some(mount) = self.mounts.iter().rfind(|mount| dev::is_volume(mount)) else { return Ok((None, root.held)) };
         let volume = detached(mount).and_then(|volume| DevVolume::new(volume, &root.file, &self.mounts));
@@ -157,7 +175,7 @@ impl Mounts {
             && is_folder
             && let Some(kept) = self.kept.iter().find(is_place)
         {
-            return Err(format!("the mount would hide {}", kept.display()).into());
+            return Err(bad_path(&format!("the mount would hide {}", kept.display())));
         }
         Ok(attach(&new, &place)?)
     }
@@ -216,6 +234,9 @@ fn make_place(
                 create(root, &target, wants_folder, links_left)?;
                 continue;
             }
+            Err(error @ (Errno::ENOTDIR | Errno::ELOOP | Errno::ENAMETOOLONG)) => {
+                return Err(bad_path(&error.desc().to_lowercase()));
+            }
             found => found?,
         };
         if is_marked(fstat(&found)?.st_mode) {
@@ -226,8 +247,8 @@ fn make_place(
             }
         }
         return match (wants_folder, is_folder(&found)?) {
-            (true, false) => Err("not a directory".into()),
-            (false, true) => Err("is a directory".into()),
+            (true, false) => Err(bad_path("not a directory")),
+            (false, true) => Err(bad_path("is a directory")),
             _ => Ok(found),
         };
     }
@@ -240,7 +261,7 @@ fn create(root: &mut Root, target: &Path, wants_folder: bool, links_left: &mut u
     let parent = make_place(root, parent_path, true, links_left)?;
     if let Ok(link) = readlinkat(&parent, name) {
         // A dangling link: its target is created, within the root.
-        *links_left = links_left.checked_sub(1).ok_or(Errno::ELOOP)?;
+        *links_left = links_left.checked_sub(1).ok_or_else(|| bad_path("too many symbolic links encountered"))?;
         return make_place(root, &parent_path.join(link), wants_folder, links_left).map(drop);
     }
     let mark = match root.host_path(&parent) {

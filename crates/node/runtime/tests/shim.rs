@@ -221,11 +221,27 @@ fn a_container_that_takes_too_long_is_given_up() {
 /// Nothing is on record then, so the agent may try again.
 #[test]
 fn a_container_that_cannot_be_made_never_began() {
-    let process = json!({ "args": ["/bin/true"], "cwd": "/etc/passwd/x" });
-    let mut container = Container::start_process("unmade", process, &[]);
+    let mounts = json!([{ "type": "bind", "source": "/no/such", "destination": "/mnt", "options": ["bind", "x-pod"] }]);
+    let mut container =
+        Container::start_config("unmade", json!({ "args": ["/bin/true"] }), json!({ "mounts": mounts }), &[]);
     assert_eq!(container.word(), "");
     assert!(!container.shim.wait().unwrap().success());
-    assert!(!container.dir.join("start").exists());
+    assert!(!container.dir.join("start").exists() && !container.dir.join("exit").exists());
+}
+
+#[test]
+fn a_bad_working_directory_is_a_start_error() {
+    let long = format!("/{}", "x".repeat(300));
+    for (name, cwd, why) in [
+        ("cwd-file", "/etc/passwd", "not a directory"),
+        ("cwd-below-file", "/etc/passwd/x", "not a directory"),
+        ("cwd-long", long.as_str(), "file name too long"),
+    ] {
+        let mut container = Container::start_process(name, json!({ "args": ["/bin/true"], "cwd": cwd }), &[]);
+        assert_eq!(container.word(), "exited");
+        let message = format!("unable to start container process: cannot create the working directory {cwd}: {why}");
+        assert_eq!(container.end(), ("128".to_owned(), "StartError".to_owned(), message));
+    }
 }
 
 /// Its first process waits for the terminal that it was promised.

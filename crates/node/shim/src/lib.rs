@@ -22,7 +22,7 @@
 //! Beside them `raftsman-runtime` keeps the container's root (`root`, `work`), and in `run` its own `state`.
 //!
 //! So with the lock free, no `start` means that nothing ever ran. `start` without `exit` means that the shim was killed, and the
-//! container with it.
+//! container with it. `exit` without `start` means that the container failed while it was made, for example on a bad mount path.
 //!
 //! All shims of a node read one more file: `lease`, see [`renewal`].
 

@@ -105,12 +105,14 @@ fn the_last_container_removes_a_mount_point_however_it_ends() {
     client.wait_for_pod("second", "Failed");
     assert_eq!(tree(base), "source");
 
-    let mut broken = mounting("broken", "true", base, &["a/b"]);
-    broken["spec"]["containers"][0]["workingDir"] = json!("/etc/passwd");
-    client.create(&broken);
-    wait_for_field(&client, "broken", "/status/containerStatuses/0/state/waiting/message");
-    client.kubectl(&["delete", "pod", "broken"]).ok();
-    assert_eq!(tree(base), "source");
+    for (state, working_dir) in [("waiting", "/proc/none"), ("terminated", "/etc/passwd")] {
+        let mut broken = mounting(state, "true", base, &["a/b"]);
+        broken["spec"]["containers"][0]["workingDir"] = json!(working_dir);
+        client.create(&broken);
+        wait_for_field(&client, state, &format!("/status/containerStatuses/0/state/{state}/message"));
+        client.kubectl(&["delete", "pod", state]).ok();
+        assert_eq!(tree(base), "source");
+    }
 }
 
 #[test]

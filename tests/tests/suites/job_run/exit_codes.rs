@@ -34,6 +34,8 @@ fn each_failure_has_its_code() {
         (script(client, "job run --after three", "true"), 123, "three"),
         (program("--image busybox --name missing -- no-such-program"), 127, "no-such-program"),
         (program("--image busybox -- /etc/passwd"), 126, "permission denied"),
+        (program("--image busybox -w /etc/passwd -- true"), 125, "working directory /etc/passwd: not a directory"),
+        (program("--image busybox -v /usr:/etc/passwd:ro -- true"), 125, r#"at "/etc/passwd": not a directory"#),
         (program("--image busybox --name no-command"), 125, "no command specified; the Job was deleted"),
         (program("--image busybox --start-timeout 2s"), 125, "StartDeadlineExceeded"),
     ];

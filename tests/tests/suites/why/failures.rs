@@ -50,6 +50,10 @@ fn cases() -> Vec<Case> {
             ["StartError", "no-such-program", "Correct the container's command"],
         ),
         (
+            Job::new("directory", "true").container(json!({"workingDir": "/etc/passwd"})),
+            ["StartError", "/etc/passwd: not a directory", "Correct the cause"],
+        ),
+        (
             Job::new("restarts", "echo again; exit 5").pod(json!({"restartPolicy": "OnFailure"})),
             ["Error", "exit 5, again", "job logs restarts"],
         ),

@@ -219,7 +219,8 @@ fn bind(mount: &Mount) -> Value {
         Access::ReadOnly => "ro",
         Access::ReadOnlyThroughout => "rro",
     };
-    let mut options = vec!["rbind".to_owned(), access.to_owned()];
+    // With `x-pod`, `raftsman-runtime` does not blame the node for a target that the image rules out.
+    let mut options = vec!["rbind".to_owned(), access.to_owned(), "x-pod".to_owned()];
     options.extend_from_slice(&mount.options);
     if !mount.inside.is_empty() {
         // `raftsman-runtime` looks for it, and the kernel keeps the way within the volume.

@@ -9,6 +9,13 @@ use agent::runtime::exec::Command;
 
 use super::*;
 
+/// The message of a container that was refused.
+fn start_error(run: Run) -> String {
+    let Run::Exited(exit) = run else { panic!("it has started: {run:?}") };
+    assert_eq!((exit.code, exit.reason.as_str()), (128, "StartError"));
+    exit.message
+}
+
 /// A shell of an image of its own that runs a script.
 fn in_image(scene: &Scene, script: &str) -> Launch {
     Launch { layers: shell_image(scene), ..on_the_node(&["/bin/sh", "-c", script]) }
@@ -34,6 +41,7 @@ async fn no_open_folder_is_a_working_directory() {
     for number in 3..20 {
         let cwd = format!("/proc/self/fd/{number}");
         match scene.launch(number, &Launch { cwd, ..in_image(&scene, script) }).await {
+            Ok(Run::Exited(exit)) if exit.reason == "StartError" => refused += 1,
             Ok(_) => {
                 ended(&scene.agent(), number).await;
                 assert!(!scene.lines(number).contains(&"of the node".to_owned()), "descriptor {number}");
@@ -130,7 +138,7 @@ async fn no_link_stands_in_the_place_of_the_kernels_own_folders() {
         let left: Vec<_> = fs::read_dir(&victim).unwrap().map(|entry| entry.unwrap().file_name()).collect();
         assert_eq!(left, ["ptmx"], "{run:?}");
         assert!(fs::symlink_metadata(victim.join("ptmx")).unwrap().is_file(), "{run:?}");
-        assert!(run.unwrap_err().to_string().contains(&format!("/{name} in the image must not be a symbolic link")));
+        assert!(start_error(run.unwrap()).contains(&format!("/{name} in the image must not be a symbolic link")));
         fs::remove_file(link).unwrap();
     }
 }
@@ -164,7 +172,7 @@ async fn no_volume_covers_the_root_or_where_devices_are_made() {
     for (number, (mounts, covered)) in (0..).zip(ways) {
         let run = scene.launch(number, &Launch { mounts, ..launch.clone() }).await;
         assert_eq!(fs::read_dir(&victim).unwrap().count(), 0, "{run:?}");
-        assert!(run.unwrap_err().to_string().ends_with(&format!("the mount would hide {covered}")));
+        assert!(start_error(run.unwrap()).ends_with(&format!("the mount would hide {covered}")));
     }
 }
 

@@ -39,8 +39,13 @@ pub fn input(dir: &Path) -> io::Result<Option<(File, File)>> {
 }
 
 /// Makes the container in `dir`; the error says why there is none. Who makes it may still be at it then: a hook of a device's vendor
-/// may hang, or a server for files.
-pub fn make(spec: &Spec, dir: &Path, stdin: Option<File>, namespaces: &[RawFd]) -> io::Result<Waiting> {
+/// may hang, or a server for files. The inner error is for a container whose own paths are wrong.
+pub fn make(
+    spec: &Spec,
+    dir: &Path,
+    stdin: Option<File>,
+    namespaces: &[RawFd],
+) -> io::Result<Result<Waiting, CannotRun>> {
     let (out_read, out_write) = pipe()?;
     let (err_read, err_write) = pipe()?;
     let (gate_read, gate_write) = pipe()?;
@@ -59,7 +64,10 @@ pub fn make(spec: &Spec, dir: &Path, stdin: Option<File>, namespaces: &[RawFd]) 
     if let Ok(pids) = answer.split(' ').map(str::parse).collect::<Result<Vec<i32>, _>>() {
         let (pid, init_pid) = (pids[0], pids.get(1).copied());
         let (gate, stdout, stderr) = (gate_write.into(), out_read.into(), err_read.into());
-        return Ok(Waiting { pid, init_pid, gate, told, stdout, stderr, within_ms });
+        return Ok(Ok(Waiting { pid, init_pid, gate, told, stdout, stderr, within_ms }));
+    }
+    if let Some(message) = answer.strip_prefix(create::REFUSED) {
+        return Ok(Err(CannotRun { code: 128, message: message.to_owned() }));
     }
     // A hook that has failed explains itself on stderr, and so does a runtime that could not respond.
     let (mut stderr, mut printed) = (File::from(err_read), [0; ANSWER_BYTES_MAX]);

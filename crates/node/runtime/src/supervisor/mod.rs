@@ -31,6 +31,7 @@ use shim::spec::Spec;
 use shim::{clock, control, mount_points, oom};
 
 use crate::create::RUN;
+use crate::program::CannotRun;
 use launch::Waiting;
 use meter::Meter;
 use oom_watch::OomWatch;
@@ -68,7 +69,16 @@ fn own(dir: &Path, namespaces: &[RawFd]) -> Result<(), String> {
 
     let (stdin, input) = launch::input(dir).map_err(during("stdin"))?.unzip();
     let stdin = spec.stdin_file.as_ref().map(File::open).transpose().map_err(during("stdin"))?.or(stdin);
-    let waiting = launch::make(&spec, dir, stdin, namespaces).map_err(|error| error.to_string())?;
+    let waiting = match launch::make(&spec, dir, stdin, namespaces).map_err(|error| error.to_string())? {
+        Ok(waiting) => waiting,
+        Err(why) => {
+            let exit = start_error(&why);
+            keep_exit(dir, &exit).map_err(during("exit"))?;
+            tell("exited");
+            // As an error, so that the processes that were making the container end too.
+            return Err(exit.message);
+        }
+    };
     let held: io::Result<Vec<_>> = mount_points::recorded(dir).iter().map(|path| mount_points::hold(path)).collect();
     let held = held.map_err(during("cannot lock a mount point on the host"))?;
     // Making the container took a while. Nothing is on record still.
@@ -157,12 +167,15 @@ fn open_gate(waiting: Waiting, deadline: &mut Option<Deadline>) -> io::Result<Re
         waiting.abandon();
         return Ok(Err(never_ran(137, FENCED, why)));
     }
-    let begun = waiting.release()?;
-    // As Kubernetes has it from containerd, whatever the reason.
-    Ok(begun.map_err(|why| Exit {
+    Ok(waiting.release()?.map_err(|why| start_error(&why)))
+}
+
+/// As Kubernetes has it from containerd, whatever the reason.
+fn start_error(why: &CannotRun) -> Exit {
+    Exit {
         start_code: Some(why.code),
         ..never_ran(128, "StartError", format!("unable to start container process: {}", why.message))
-    }))
+    }
 }
 
 fn never_ran(code: i32, reason: &str, message: String) -> Exit {
