@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # Functions for scripts that run a cluster of local processes. The daemon NAME has its data in $work/NAME, and beside that
 # NAME.pid, NAME.out and NAME.log.
-declare work
+declare -g work
 
 fail() { echo "${0##*/}: $*" >&2; exit 1; }
 
@@ -76,6 +76,8 @@ stop_daemons() { # SIGNAL NAME...
 
 # An agent leaves the volumes of unfinished Pods mounted.
 remove_work() {
+  # With an empty $work, every mount would match.
+  : "${work:?}"
   findmnt --list --noheadings --output TARGET | awk -v prefix="$work/" 'index($0, prefix) == 1' | sort -r | xargs -r -d '\n' umount --lazy
   # Overlayfs creates directories without any permission.
   [ "$(id -u)" = 0 ] || chmod -R u+rwX "$work"
