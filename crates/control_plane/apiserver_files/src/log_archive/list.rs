@@ -258,7 +258,8 @@ mod tests {
             ..Pod::default()
         };
         let status = Some(proto::batch_v1::JobStatus { failed: 1, active: 1, ..Default::default() });
-        let (job, request) = (Job { status, ..Job::default() }, PeerLogListRequest::default());
+        let job = Job { status, ..Job::default() };
+        let request = PeerLogListRequest::default();
         assert_eq!(Page::new(&request).pods_without_logs(&job, &[pod("Running")]), 1);
         assert_eq!(Page::new(&request).pods_without_logs(&job, &[pod("Running"), pod("Failed")]), 0);
     }

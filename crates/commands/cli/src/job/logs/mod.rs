@@ -350,7 +350,8 @@ impl Tally {
     }
 
     fn conclude(&self, job: &Job) -> Result<(), Failure> {
-        let (name, missing) = (job.name(), self.missing(job));
+        let name = job.name();
+        let missing = self.missing(job);
         if missing > 0 && !self.is_one_index && !self.is_doubtful {
             eprintln!(
                 "raftsman: no logs were found for at least {missing} deleted Pod(s) of Job {name}: they never started, or their \
