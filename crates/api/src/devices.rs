@@ -9,7 +9,7 @@ use crate::resources::Amounts;
 pub const LISTED_MAX: usize = 256;
 const NAME_BYTES_MAX: usize = 253;
 /// The cluster version from which [`NodeDevice::message`] is stored.
-pub const MESSAGE_SINCE: u32 = proto::CLUSTER_VERSION_0_5;
+pub const MESSAGE_SINCE: u32 = 5;
 
 /// The values of [`NodeDevice::state`].
 pub const ENABLED: &str = "Enabled";

@@ -1,6 +1,6 @@
 //! Agent features that a Pod can depend on. An agent lists its own in `status.declaredFeatures` of its Node.
 
-use proto::core_v1::{ContainerImage, PodSpec};
+use proto::core_v1::{ContainerImage, Node, PodSpec};
 
 /// Self-fencing sends SIGTERM before SIGKILL, and the Pod fails with the condition `DisruptionTarget`.
 pub const GRACEFUL_FENCING: &str = "GracefulFencing";
@@ -46,6 +46,9 @@ pub const LOG_RETENTION: &str = "LogRetention";
 
 /// The agent runs as a normal user. No Pod can require it.
 pub const ROOTLESS: &str = "Rootless";
+
+/// A feature that every agent from [`proto::BASELINE_RELEASE`] on declares, and no earlier one.
+const NEWEST_OF_BASELINE: &str = STALL_DEADLINE;
 
 /// The features of this release's agent, sorted.
 pub const DECLARED: &[&str] = &[
@@ -93,24 +96,17 @@ pub fn is_host_root(image: &ContainerImage) -> bool {
     image.names.iter().any(|name| name.ends_with("=/"))
 }
 
-/// The features that the Pod names itself.
-pub fn required(spec: &PodSpec) -> &[String] {
-    &spec.required_node_features
+/// Whether the node's agent is older than [`proto::BASELINE_RELEASE`]. It would ignore fields silently, so it gets no new
+/// Pods. Those that it has run on.
+pub fn is_outdated(node: &Node) -> bool {
+    let Some(status) = &node.status else { return false };
+    let has_agent = status.node_info.as_ref().is_some_and(|info| !info.kubelet_version.is_empty());
+    has_agent && !status.declared_features.iter().any(|feature| feature == NEWEST_OF_BASELINE)
 }
 
-/// The features that the Pod's agent must have. A Pod field that older agents would ignore adds its feature here.
-pub fn needed(spec: &PodSpec) -> Vec<String> {
-    let implied = [
-        crate::files::is_used(spec).then_some(FILES),
-        crate::checkpoint::of_pod(spec).map(|_| CHECKPOINTS),
-        crate::checkpoint::of_pod(spec).filter(|checkpoint| checkpoint.attempt != 0).map(|_| CHECKPOINT_SETS),
-        spec.run_deadline_seconds.map(|_| RUN_DEADLINE),
-        spec.stall_deadline_seconds.map(|_| STALL_DEADLINE),
-        spec.deadline_signal.as_ref().map(|_| DEADLINE_SIGNAL),
-        crate::parameters::upload(spec).map(|_| ENV_UPLOAD),
-        spec.volumes.iter().any(crate::files::is_node_cache).then_some(NODE_CACHE),
-    ];
-    required(spec).iter().cloned().chain(implied.into_iter().flatten().map(str::to_owned)).collect()
+/// The features that the Pod's agent must have. A Pod field that agents of the previous release would ignore adds its feature here.
+pub fn required(spec: &PodSpec) -> &[String] {
+    &spec.required_node_features
 }
 
 /// The first of the `required` features that a node has not `declared`.

@@ -47,49 +47,11 @@ pub const SCHEMA_HEADER: &str = "raftsman-schema-version";
 /// The gRPC metadata with which a node marks the calls of a Lease renewal, so that they do not queue behind others.
 pub const LEASE_RENEWAL_HEADER: &str = "raftsman-lease-renewal";
 
-/// The highest cluster version that this release supports. Release 0.1 supports version 1.
-///
-/// Version 2 adds writes that pass a store alarm, and the Pod field `requiredNodeFeatures`. Version 3 adds verdicts, and
-/// retries with changes. Version 4 adds typed causes.
-pub const CLUSTER_VERSION: u32 = CLUSTER_VERSION_0_5;
+/// The highest cluster version that this release supports. It gates everything that the previous release would misread.
+pub const CLUSTER_VERSION: u32 = 6;
 
-/// The cluster version of release 0.5. It gates everything that a server of release 0.4 would misread.
-pub const CLUSTER_VERSION_0_5: u32 = 5;
+/// The cluster version of the previous release. Nothing below it has a gate, so the API is served only from this version on.
+pub const BASELINE_CLUSTER_VERSION: u32 = 5;
 
-/// The cluster version of release 0.4. It gates everything that a server of release 0.3 would misread.
-pub const CLUSTER_VERSION_0_4: u32 = 4;
-
-/// Response header of the store's `MemberList` and `Status`: the cluster version in effect. Release 0.1 sends none.
-pub const CLUSTER_VERSION_HEADER: &str = "raftsman-cluster-version";
-
-/// Response header of the store's `Status`: the member's release. Release 0.1 sends none.
-pub const RELEASE_HEADER: &str = "raftsman-release";
-
-/// Request header of the store's `Txn` and `LeaseGrant`: apply the write even while an alarm is raised. etcd ignores it.
-pub const ESSENTIAL_HEADER: &str = "raftsman-essential";
-
-/// The alarm of a member whose disk is nearly full, as `Status` lists it among its errors. It is local to that member.
-pub const LOW_DISK_ALARM: &str = "LOWDISK";
-
-/// All of `proto/` as an encoded FileDescriptorSet, comments included; what server reflection serves.
-pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
-
-/// A kind with apiVersion, kind and metadata.
-pub trait Root: prost::Message + json::Json + Default + Clone + PartialEq + Send + Sync + 'static {
-    /// "batch"; empty for core.
-    const GROUP: &'static str;
-    const VERSION: &'static str;
-    const KIND: &'static str;
-    fn metadata(&self) -> Option<&meta_v1::ObjectMeta>;
-    /// The metadata; an absent one is made.
-    fn metadata_mut(&mut self) -> &mut meta_v1::ObjectMeta;
-}
-
-/// A list of objects of one kind.
-pub trait RootList: prost::Message + json::Json + Default + Clone + Send + Sync + 'static {
-    type Item;
-    fn new(metadata: meta_v1::ListMeta, items: Vec<Self::Item>) -> Self;
-    fn metadata(&self) -> Option<&meta_v1::ListMeta>;
-    fn items(&self) -> &[Self::Item];
-    fn into_items(self) -> Vec<Self::Item>;
-}
+/// The release whose cluster version is [`BASELINE_CLUSTER_VERSION`]. It is the oldest whose programs can run beside this one.
+pub const BASELINE_RELEASE: &str = "0.5.0";

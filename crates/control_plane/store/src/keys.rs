@@ -13,14 +13,15 @@ pub const FORMATS: std::ops::RangeInclusive<u32> = FORMAT..=format_at(proto::CLU
 
 /// The format that marks a data directory or snapshot of a cluster at this version. Format 4 has the layout of format 3,
 /// but its log may hold commands of cluster version 2, so releases that know only version 1 must refuse it. Formats 5
-/// to 7 have that layout too, and may hold fields that a release of the version before would drop.
+/// to 8 have that layout too, and may hold fields that a release of the version before would drop.
 pub const fn format_at(cluster_version: u32) -> u32 {
     match cluster_version {
         ..2 => FORMAT,
         2 => 4,
         3 => 5,
-        proto::CLUSTER_VERSION_0_4 => 6,
-        proto::CLUSTER_VERSION_0_5.. => 7,
+        4 => 6,
+        5 => 7,
+        6.. => 8,
     }
 }
 

@@ -14,7 +14,7 @@ use crate::connection::{Connection, Session};
 use crate::workload::delivery::{Draft, DryRun, job_spec, report};
 
 /// Older servers reject the node feature.
-const LAUNCHER_SINCE: u32 = proto::CLUSTER_VERSION_0_5;
+const LAUNCHER_SINCE: u32 = 5;
 
 const IMAGE_BYTES_MAX: usize = 512;
 
