@@ -32,7 +32,7 @@ use queueing::{REQUEUED, STUCK_AFTER_SECONDS, keeps_room_until, shrinks_from};
 use super::fate::Pods;
 use super::room::{self, Obstacle};
 use super::turn::{Turn, count, exactly};
-use super::{array, failures, interruptions, memory, shared, storing, unstarted, waiting};
+use super::{array, continuation, failures, interruptions, memory, shared, storing, unstarted, waiting};
 use crate::directives::Directive;
 
 /// Each retry of a parked Job takes a turn in its queue, so retries are rare.
@@ -313,6 +313,10 @@ pub(super) fn give_back(turn: &mut Turn<'_>, pods: &Pods<'_>, work: Work) {
     let waits = turn.admission().is_some_and(|admission| admission.pending > 0);
     update_hold(turn, waits);
     let gives_up = |turn: &mut Turn<'_>| waits && (is_held_back(turn) || has_waited_too_long(turn));
+    // The next reconcile needs the admission, to continue the Job or to fail it at its run time limit.
+    if continuation::awaits_failures(turn) {
+        return;
+    }
     if alive == 0 && (turn.admission().is_none() || !work.can_start() || gives_up(turn)) {
         release(turn, work);
     }

@@ -5,6 +5,8 @@
 //!  Pods that end are not counted    the others are deleted                        +-- none: fails
 //! ```
 //!
+//! A Pod that had failed before the signal counts as failed, even if storing its checkpoint lasts past the limit.
+//!
 //! In an array the limit is that of each Pod, which its node enforces, and each task continues by itself.
 
 use api::checkpoint::{self, CONTINUATIONS_DEFAULT, NOT_CONTINUED};
@@ -17,7 +19,7 @@ use api::{deadline_signal, job_demand};
 use super::fate::{Ended, Outcome, Pods};
 use super::turn::Turn;
 use super::verdict::REPORTS_WITHIN;
-use super::{admission, gang, gang_restart, interruptions, requeue, storing};
+use super::{admission, gang, gang_restart, interruptions, requeue, scale, storing};
 use crate::cache::pod_view::{Phase, PodView};
 
 /// Allows for rounded times, and for a node whose clock is slightly ahead.
@@ -57,7 +59,17 @@ impl Slice {
             return [DEADLINE_EXCEEDED, deadline_signal::SIGNALED].contains(&reason)
                 || times.is_some_and(|(created, at)| is_near(time::later(created, self.seconds), at));
         };
-        is_near(end, now)
+        is_near(end, now) && !self.has_failed_earlier(pod)
+    }
+
+    /// Whether the Pod's containers failed before the Job's limit or its signal was due. The Pod may still be storing its checkpoint.
+    fn has_failed_earlier(&self, pod: &PodView) -> bool {
+        let has_exited = pod.started.is_some() && !pod.holds_resources();
+        let has_failed = pod.failure.as_ref().is_some_and(|failure| !failure.is_past);
+        let asks_to_continue = pod.checkpoint.is_some_and(checkpoint::Outcome::asks_to_continue);
+        let was_stopped = pod.interrupted || pod.disruption.is_some();
+        let is_early = pod.finished.zip(self.end).is_some_and(|(at, end)| time::later(at, self.lead) < end);
+        has_exited && has_failed && is_early && !asks_to_continue && !was_stopped
     }
 
     fn is_below_limit(&self, turn: &Turn<'_>, pod: Option<&PodView>) -> bool {
@@ -91,6 +103,13 @@ pub(super) fn is_near_limit(turn: &Turn<'_>) -> bool {
 pub(super) fn awaits_successes(turn: &Turn<'_>) -> bool {
     Slice::of(turn).is_some_and(|slice| slice.end.is_some_and(|end| turn.snapshot.now >= end))
         && storing::have_all_succeeded(turn)
+}
+
+/// Whether the Job is near that limit, and has yet to count a failure from before it. That comes before a continuation, which would
+/// excuse the failure, and before any new Pod.
+pub(super) fn awaits_failures(turn: &Turn<'_>) -> bool {
+    let Some(slice) = Slice::of(turn).filter(|_| is_near_limit(turn)) else { return false };
+    turn.snapshot.pods.iter().any(|pod| pod.is_tracked() && slice.has_failed_earlier(pod))
 }
 
 fn has_saved(pod: &PodView) -> bool {
@@ -141,6 +160,14 @@ fn end_slice(turn: &mut Turn<'_>, pods: &mut Pods<'_>, slice: &Slice, is_over: b
         || turn.status.restarts.as_ref().is_some_and(|it| it.new_checkpoint);
     // A Pod that was deleted by force will not report its end.
     let is_stopping = unfinished().any(|pod| !pod.is_terminal() && (pod.in_grace || !pod.is_requeued));
+    if !is_stopping && awaits_failures(turn) {
+        // Counting may release the Pods that have saved.
+        if has_progress {
+            turn.status.restarts.get_or_insert_default().new_checkpoint = true;
+        }
+        turn.defers_limits |= is_over;
+        return pods.defer(|ended| ended.outcome != Outcome::Succeeded && !slice.has_failed_earlier(ended.pod));
+    }
     if !is_stopping && has_progress && slice.is_below_limit(turn, None) {
         let restarts = turn.status.restarts.get_or_insert_default();
         (restarts.continuations, restarts.new_checkpoint) = (restarts.continuations.saturating_add(1), false);
@@ -153,7 +180,7 @@ fn end_slice(turn: &mut Turn<'_>, pods: &mut Pods<'_>, slice: &Slice, is_over: b
     if is_over {
         turn.defers_limits = is_stopping;
         for pod in unfinished().filter(|pod| !pod.is_terminal() && pod.deletion.is_none()) {
-            if turn.room() > 0 && turn.may_write(pod) {
+            if turn.room() > 0 && turn.may_write(pod) && !slice.has_failed_earlier(pod) {
                 turn.write(
                     pod.delete(DeleteOptions::default()).because(RUN_TIME_LIMIT, job_demand::RUN_LIMIT_EXCEEDED),
                 );
@@ -175,6 +202,10 @@ pub(super) fn continues(turn: &Turn<'_>, ended: &Ended<'_>) -> bool {
 /// Records what a Pod that is being released means for continuing.
 pub(super) fn count(turn: &mut Turn<'_>, ended: &Ended<'_>) {
     let (Some(slice), pod, now) = (Slice::of(turn), ended.pod, turn.snapshot.now) else { return };
+    if ended.failure().is_some() && slice.has_failed_earlier(pod) && is_near_limit(turn) {
+        // No replacement takes over the count of its index.
+        turn.index_failures.save_count(pod, scale::failures_after(ended));
+    }
     if ended.outcome == Outcome::Void && slice.continues_task(turn, pod) {
         let restarts = turn.status.restarts.get_or_insert_default();
         requeue::increment(&mut restarts.task_continuations, pod, &turn.counted.settled());

@@ -24,8 +24,12 @@ impl IndexFailures {
     }
 
     pub(super) fn save(&mut self, pod: &PodView) {
-        if let Some(index) = pod.index.filter(|_| pod.index_failures != Failures::default()) {
-            self.0.entry(pod.index_failures).or_default().insert(index);
+        self.save_count(pod, pod.index_failures);
+    }
+
+    pub(super) fn save_count(&mut self, pod: &PodView, failures: Failures) {
+        if let Some(index) = pod.index.filter(|_| failures != Failures::default()) {
+            self.0.entry(failures).or_default().insert(index);
         }
     }
 

@@ -307,7 +307,8 @@ fn run(mut turn: Turn<'_>, mut pods: Pods<'_>, is_taken: &dyn Fn(&str) -> bool) 
         pods.fail_all(spec);
     }
     attempt::withhold_successes(&turn, &mut pods, end.is_some());
-    let predecessors = if end.is_none() { scale::hold_predecessors(&mut pods, &all) } else { Predecessors::new() };
+    let may_replace = end.is_none() && !continuation::awaits_failures(&turn);
+    let predecessors = if may_replace { scale::hold_predecessors(&mut pods, &all) } else { Predecessors::new() };
     scale::delete_strays(&mut turn, &pods);
     let (slots, mut unmade) = pod_changes::choose(&mut turn, state, &mut pods, &all, &gate, work);
     // Where both counting and creating have much to do, each gets half of the group.

@@ -167,7 +167,7 @@ fn create_due(
 }
 
 /// How often an index has failed once this Pod is counted.
-fn failures_after(ended: &Ended<'_>) -> Failures {
+pub(super) fn failures_after(ended: &Ended<'_>) -> Failures {
     let Failures { counted, ignored } = ended.pod.index_failures;
     match ended.failure().is_some_and(|failure| failure.ignored) {
         true => Failures { counted, ignored: ignored.saturating_add(1) },

@@ -89,7 +89,7 @@ pub(super) fn hold_back(turn: &Turn<'_>, slots: &mut Slots<'_>) {
     // only fill the disks of their nodes.
     let is_gang = job_gang::is_preempted_whole(turn.spec);
     let is_storing = all(turn).any(|pod| is_gang || (is_finishing(pod) && has_cause(pod, CauseType::FilesFull)));
-    if is_storing || continuation::awaits_successes(turn) {
+    if is_storing || continuation::awaits_successes(turn) || continuation::awaits_failures(turn) {
         slots.missing.clear();
     }
 }
