@@ -6,8 +6,6 @@ use serde_json::{Map, Value, json};
 
 use crate::time;
 
-/// The cluster version from which usage is recorded, and Pods have `status.createdBy`.
-pub const SINCE: u32 = 3;
 /// The number of days for which records are kept.
 pub const RETENTION_DAYS: i64 = 730;
 /// The maximum number of records in one write.

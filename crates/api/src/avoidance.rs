@@ -9,10 +9,6 @@ use crate::field::{Error, Errors, Path};
 use crate::time::{self, Instant};
 use crate::{job_demand, job_gang};
 
-/// The cluster version from which Jobs remember where their Pods failed.
-pub const SINCE: u32 = 4;
-/// The cluster version from which they share that, and record what their failed attempts have in common.
-pub const SHARED_SINCE: u32 = 5;
 /// After this many failures in a row, a node or device counts as broken.
 pub const STREAK: i32 = 3;
 /// Entries of a node's `attempts`.

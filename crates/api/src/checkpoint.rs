@@ -9,9 +9,6 @@ use proto::meta_v1::ObjectMeta;
 use crate::meta::Object;
 use crate::{condition, files};
 
-/// The cluster version from which collected files continue with a checkpoint, and a gang restarts from one attempt.
-pub const SETS_SINCE: u32 = 5;
-
 /// The Pod condition that says whether an attempt has stored a checkpoint. Its reasons follow.
 pub const CONDITION: &str = "raftsman.io/CheckpointStored";
 /// The next attempt starts with this Pod's directory.

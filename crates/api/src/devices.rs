@@ -8,8 +8,6 @@ use crate::resources::Amounts;
 /// The most entries of a list of devices in a Node or a Pod.
 pub const LISTED_MAX: usize = 256;
 const NAME_BYTES_MAX: usize = 253;
-/// The cluster version from which [`NodeDevice::message`] is stored.
-pub const MESSAGE_SINCE: u32 = 5;
 
 /// The values of [`NodeDevice::state`].
 pub const ENABLED: &str = "Enabled";

@@ -3,10 +3,6 @@
 use proto::batch_v1::{Job, JobSpec};
 use proto::core_v1::{FilesVolumeSource, PodSpec, PodStatus, Volume};
 
-/// The cluster version that files need.
-pub const SINCE: u32 = 3;
-/// The cluster version from which results can be released.
-pub const RELEASE_SINCE: u32 = 5;
 /// The results that one request may release.
 pub const RELEASED_MAX: usize = 10_000;
 /// The RBAC resource, in the group `raftsman.io`.

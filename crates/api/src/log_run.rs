@@ -13,8 +13,6 @@ pub(crate) const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-contai
 pub const EXCEEDS_ARCHIVE: &str = "LogExceedsArchive";
 /// The condition of a node whose logs have waited unusually long for the archive, or half fill its spool.
 pub const BACKLOG: &str = "LogBacklog";
-/// The cluster version from which a member hands its archived logs over before it is removed.
-pub const HANDOVER_SINCE: u32 = 5;
 /// The cause of a refused removal that should be repeated, because the member is still handing its logs over.
 pub const HANDOVER_IN_PROGRESS: &str = "LogHandoverInProgress";
 /// The advice after a member was removed without its logs.
@@ -43,8 +41,7 @@ pub fn has_backlog(node: &Node) -> bool {
 
 /// Whether the node's uploads are known to keep up, so that the logs of its finished Pods survive their deletion.
 pub fn keeps_logs(node: &Node) -> bool {
-    let mut features = node.status.iter().flat_map(|status| &status.declared_features);
-    features.any(|feature| feature == node_features::LOG_RETENTION) && !has_backlog(node)
+    !node_features::is_outdated(node) && !has_backlog(node)
 }
 
 /// How many of the Job's Pods have failed, including those that its podFailurePolicy ignored.

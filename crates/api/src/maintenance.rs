@@ -12,8 +12,6 @@ use crate::field::{Error, Errors, Path};
 use crate::time::{self, Instant};
 use crate::{condition, text};
 
-/// The cluster version that stores `spec.cordon` and `status.expireAfterSeconds`.
-pub const SINCE: u32 = 4;
 /// The condition of an unreachable node that keeps its Pods, and does not expire, because most nodes were lost with it.
 pub const EVICTION_PAUSED: &str = "EvictionPaused";
 /// Bytes of a cordon's reason.
@@ -115,7 +113,7 @@ mod tests {
         assert!(set_cordoned(&mut node, false) && cordon(&mut node, None, start) && set_cordoned(&mut node, false));
         assert_eq!(node.spec, Some(NodeSpec::default()));
         assert!(set_cordoned(&mut node, true));
-        assert_eq!(node.spec.unwrap().cordon, None, "a plain cordon works at any cluster version");
+        assert_eq!(node.spec.unwrap().cordon, None);
     }
 
     #[test]

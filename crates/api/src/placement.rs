@@ -1,6 +1,4 @@
 //! What the scheduler adds to Kubernetes' text in a Pod's `PodScheduled` message.
-//!
-//! The functions that read a message are for objects without typed causes. [`Diagnosed`] reads both.
 
 use std::fmt;
 
@@ -39,15 +37,15 @@ pub fn never_fits(message: &str) -> bool {
     read(message).has(CauseType::NeverFits)
 }
 
-/// [`lacks_usable_nodes`] for a message alone.
-pub fn awaits_usable_nodes(message: &str) -> bool {
-    lacks_usable_nodes(&read(message))
-}
-
-/// Whether a queued Job that fits no usable node waits for nodes that are cordoned, not ready or yet to join.
+/// Whether a queued Job that fits no usable node waits for nodes that are cordoned, not ready, outdated or yet to join.
 pub fn lacks_usable_nodes(why: &Diagnosis) -> bool {
     !why.has(CauseType::NeverFits)
-        && why.has_any(&[CauseType::Cordoned, CauseType::UntoleratedTaint, CauseType::NoNodes])
+        && why.has_any(&[
+            CauseType::Cordoned,
+            CauseType::UntoleratedTaint,
+            CauseType::AgentOutdated,
+            CauseType::NoNodes,
+        ])
 }
 
 /// The nodes that a waiting Pod or its gang has reserved. Displayed as the last sentence of its message.
@@ -86,17 +84,13 @@ impl From<Reservation> for Cause {
     }
 }
 
-/// The reservation that a `PodScheduled` message announces.
-pub fn reservation(message: &str) -> Option<Reservation> {
-    Reservation::of(&read(message))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn a_reservation_is_read_back_from_the_message() {
+        let reservation = |message: &str| Reservation::of(&read(message));
         let full = "0/2 nodes are available: 2 Insufficient cpu.";
         for (other_nodes, start) in [(0, None), (3, DateTime::from_timestamp(1_800_000_000, 0))] {
             let reserved = Reservation { node: "n1.example.com".into(), other_nodes, start };

@@ -13,8 +13,6 @@ use crate::meta::Object;
 
 /// The API group of the queue kinds.
 pub const GROUP: &str = "kueue.x-k8s.io";
-/// The cluster version from which queues exist.
-pub const SINCE: u32 = 2;
 
 /// The label of a Job or Pod that names its LocalQueue.
 pub const QUEUE_LABEL: &str = "kueue.x-k8s.io/queue-name";

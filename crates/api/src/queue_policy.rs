@@ -41,8 +41,6 @@ pub const REQUEUE_AFTER_SECONDS: i64 = 300;
 pub const HALF_LIFE_SECONDS: i64 = 600;
 /// The default of [`MIN_RUN_TIME`].
 pub const MIN_RUN_SECONDS: i64 = 600;
-/// The cluster version from which these settings, and the fields that record them, take effect.
-pub const SINCE: u32 = 3;
 
 /// The parsed annotations. Times are in seconds, and `None` if they are unset or invalid.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -15,8 +15,6 @@ use proto::meta_v1::ObjectMeta;
 use crate::cause::{CauseType, Diagnosis};
 use crate::condition;
 
-/// The cluster version from which Jobs move their Pods.
-pub const SINCE: u32 = 5;
 /// How often the Pod of one task moves.
 pub const MOVES_MAX: i32 = 10;
 /// The Pod annotation that asks the agent to give the Pod up. Its value is the Pod's UID, so a copy in a template has no effect.

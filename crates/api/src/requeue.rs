@@ -10,8 +10,6 @@ use crate::time::{self, Instant};
 use crate::why::{self, reason};
 use crate::{checkpoint, condition, relocation, text};
 
-/// The cluster version from which `spec.requeueLimit` and `status.restarts` are stored.
-pub const SINCE: u32 = 4;
 /// The limit of a queued Job that sets none.
 pub const LIMIT_DEFAULT: i32 = 10;
 /// The largest limit.

@@ -12,8 +12,6 @@ use crate::meta::Object;
 use crate::why::reason;
 use crate::{dependency, time};
 
-/// The cluster version from which all controllers know withdrawn attempts.
-pub const SINCE: u32 = 5;
 /// The annotation that identifies the rerun to which an attempt belongs.
 pub const ANNOTATION: &str = "raftsman.io/rerun";
 /// The annotation of an attempt that replaces one that was waiting: the time after which the first of them was created.

@@ -15,8 +15,6 @@ use crate::kinds::job::generated;
 use crate::meta::{self, Object};
 use crate::retry::LAST_APPLIED;
 
-/// The cluster version from which anything is retired. Older servers would delete without checking, and not mark the record.
-pub const SINCE: u32 = 4;
 /// The namespace that has the setting.
 pub const NAMESPACE: &str = "kube-system";
 /// Its annotation: [`OFF`], or [`Limits`] as text.

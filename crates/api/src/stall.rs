@@ -9,8 +9,6 @@ use proto::meta_v1::ObjectMeta;
 use crate::cause::{CauseType, Diagnosis};
 use crate::job_changes;
 
-/// The cluster version from which the field is stored.
-pub const SINCE: u32 = 5;
 /// The condition of a gang's Pod that has printed nothing for its `stallDeadlineSeconds`.
 pub const CONDITION: &str = "raftsman.io/Silent";
 /// A Pod annotation that tells its agent to stop it as stalled. The value is the Pod's UID, so a copy has no effect.

@@ -1,6 +1,6 @@
 //! Which processes of a container get its stop signal and its grace period.
 //!
-//! This is an annotation and not a field, so that older servers and agents still run the Pod, and stop it as Kubernetes does.
+//! This is an annotation and not a field, so Kubernetes also runs the Pod, and stops it in its own way.
 
 use proto::core_v1::Pod;
 

@@ -22,7 +22,7 @@ use crate::quantity::Quantity;
 pub use add_ons::add_ons;
 pub use kueue::{Carrier, kueue};
 pub use missing::{Defined, Found, Lookup, missing};
-pub use nodes::{AnyNode, unschedulable, without_pod_network, without_python_launcher, without_root};
+pub use nodes::{AnyNode, unschedulable, without_pod_network, without_root};
 
 const LINUX_ONLY: &str = "all nodes run Linux";
 const DEVICES: &str = "request devices in a container's limits, such as `nvidia.com/gpu: 1`";

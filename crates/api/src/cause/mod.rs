@@ -21,8 +21,6 @@ pub use types::CauseType;
 
 use crate::text;
 
-/// The cluster version from which causes are stored.
-pub const SINCE: u32 = 4;
 /// Encoded bytes of the causes of one message. Later ones are dropped.
 pub const BYTES_MAX: usize = 1024;
 /// Bytes of a cause's name.

@@ -67,20 +67,20 @@ impl StatusError {
     }
 }
 
-/// Applies [`bounded`] to the causes of every message. A cluster below version [`super::SINCE`] allows 0 bytes.
-pub fn limit_in_job(status: &mut JobStatus, bytes: usize) {
+/// Applies [`bounded`] to the causes of every message, with [`BYTES_MAX`].
+pub fn limit_in_job(status: &mut JobStatus) {
     let eviction = status.queue.iter_mut().flat_map(|queue| &mut queue.eviction);
     let all = (status.conditions.iter_mut().map(|it| &mut it.causes))
         .chain(status.failures.iter_mut().chain(&mut status.incidents).map(|it| &mut it.causes))
         .chain(status.waiting.iter_mut().map(|it| &mut it.causes))
         .chain(status.root_cause.iter_mut().map(|it| &mut it.causes))
         .chain(eviction.map(|it| &mut it.causes));
-    all.for_each(|causes| *causes = bounded(causes, bytes));
+    all.for_each(|causes| *causes = bounded(causes, BYTES_MAX));
 }
 
 /// Like [`limit_in_job`].
-pub fn limit_in_pod(status: &mut PodStatus, bytes: usize) {
-    let limit = |causes: &mut Vec<Cause>| *causes = bounded(causes, bytes);
+pub fn limit_in_pod(status: &mut PodStatus) {
+    let limit = |causes: &mut Vec<Cause>| *causes = bounded(causes, BYTES_MAX);
     limit(&mut status.causes);
     status.conditions.iter_mut().for_each(|condition| limit(&mut condition.causes));
     let PodStatus { init_container_statuses, container_statuses, ephemeral_container_statuses, .. } = status;

@@ -190,28 +190,34 @@ fn no_verdict_and_no_advice_depends_on_a_message() {
 }
 
 #[test]
-fn an_older_cluster_stores_no_cause() {
-    let schema = proto::schema::message("k8s.io.api.batch.v1.Job").unwrap();
-    for (job, _) in released("a") {
-        let mut job = reworded(job, "");
-        assert_eq!(crate::version::too_new(schema, &job.encode_to_vec(), SINCE - 1).unwrap().since, SINCE);
-        limit_in_job(job.status.as_mut().unwrap(), 0);
-        assert_eq!(crate::version::too_new(schema, &job.encode_to_vec(), SINCE - 1), None);
-    }
-    let typed = json!({"causes": [{"type": "Other"}]});
-    let container = json!([{"state": {"waiting": typed}, "lastState": {"terminated": typed}}]);
-    let mut status = json!({"conditions": [typed], "causes": typed["causes"]});
-    for list in ["initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses"] {
-        status[list] = container.clone();
-    }
-    let mut pod: proto::core_v1::Pod =
-        proto::json::decode(json!({"status": status}).to_string().as_bytes()).unwrap().value;
-    let before = pod.clone();
-    limit_in_pod(pod.status.as_mut().unwrap(), BYTES_MAX);
-    assert_eq!(pod, before);
-    limit_in_pod(pod.status.as_mut().unwrap(), 0);
-    let schema = proto::schema::message("k8s.io.api.core.v1.Pod").unwrap();
-    assert_eq!(crate::version::too_new(schema, &pod.encode_to_vec(), SINCE - 1), None);
+fn the_causes_of_every_message_are_limited() {
+    let many = vec![Cause::from(CauseType::Other); BYTES_MAX];
+    let kept = bounded(&many, BYTES_MAX).len();
+    assert!((1..many.len()).contains(&kept));
+    let typed = |count: usize| json!({"causes": vec![json!({"type": "Other"}); count]});
+    let job = |count| {
+        let typed = typed(count);
+        let status = json!({
+            "conditions": [typed], "failures": [typed], "incidents": [typed], "waiting": typed, "rootCause": typed,
+            "queue": {"eviction": typed},
+        });
+        proto::json::decode::<Job>(json!({"status": status}).to_string().as_bytes()).unwrap().value
+    };
+    let pod = |count| {
+        let typed = typed(count);
+        let container = json!([{"state": {"waiting": typed}, "lastState": {"terminated": typed}}]);
+        let mut status = json!({"conditions": [typed], "causes": typed["causes"]});
+        for list in ["initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses"] {
+            status[list] = container.clone();
+        }
+        proto::json::decode::<proto::core_v1::Pod>(json!({"status": status}).to_string().as_bytes()).unwrap().value
+    };
+    let mut limited_job = job(many.len());
+    limit_in_job(limited_job.status.as_mut().unwrap());
+    assert_eq!(limited_job, job(kept));
+    let mut limited_pod = pod(many.len());
+    limit_in_pod(limited_pod.status.as_mut().unwrap());
+    assert_eq!(limited_pod, pod(kept));
 }
 
 #[test]

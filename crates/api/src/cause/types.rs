@@ -37,6 +37,8 @@ types! {
     UntoleratedTaint { counts_nodes: true },
     NodeSelector { counts_nodes: true },
     NodeFeature { counts_nodes: true },
+    /// See [`crate::node_features::is_outdated`].
+    AgentOutdated { counts_nodes: true },
     NodeNotReported { counts_nodes: true },
     PortsInUse { counts_nodes: true },
     TooManyPods { counts_nodes: true },

@@ -22,8 +22,6 @@ use crate::job_state::{JobState, ended_at};
 use crate::meta::Object;
 use crate::{job_record, retry, time};
 
-/// The cluster version from which lineage is stored.
-pub const SINCE: u32 = 4;
 /// The version of a run that had no result, such as a missed one.
 const NO_RESULT: &str = "none";
 /// Bytes for the lineage of all records of a CronJob.
@@ -59,7 +57,7 @@ fn input(job: &Job, known: &JobDependencyStatus, on: JobDependency) -> Option<Jo
     let by_index = on.condition == INDEX_COMPLETE;
     // Without a version, a retry that resumed cannot be told from one that started over.
     let is_read = if by_index { !known.version.is_empty() } else { known.state == STATE_MET };
-    // Below cluster version 2 each run of a backfill waits for an earlier one, only to limit how many run at once.
+    // In a backfill that release 0.1 stored, each run waits for an earlier one, only to limit how many run at once.
     let is_sibling = on.name.rsplit_once('-').is_some_and(|(base, _)| Some(base) == job_record::cron_job(job));
     // A failure handler has nothing to renew once the failure is repaired.
     if !is_read || on.condition == FAILED || (on.condition == FINISHED && is_sibling) {

@@ -142,19 +142,21 @@ fn a_record_keeps_inputs_whose_outputs_do_not_fit() {
 
 #[test]
 fn the_records_of_cron_jobs_suffice() {
-    let cron_job = |name: &str, job: &Job, version| {
+    let cron_job = |name: &str, job: &Job| {
         let mut status = CronJobStatus::default();
-        cron_records::remember(&mut status.runs, job, version);
+        cron_records::remember(&mut status.runs, job);
         CronJob { metadata: ok(name, 0).metadata, spec: None, status: Some(status) }
     };
     let (first, second) = (ok("a-30000000", 1), ok("a-30000000", 2));
-    let recalled = cron_records::recall(&cron_job("a", &first, SINCE), first.name()).unwrap();
-    let b = cron_job("b", &after(ok("b-30000000", 2), COMPLETE, &recalled), SINCE);
+    let recalled = cron_records::recall(&cron_job("a", &first), first.name()).unwrap();
+    let b = cron_job("b", &after(ok("b-30000000", 2), COMPLETE, &recalled));
     let command = |a: &CronJob| Some(among_records("team", [a, &b]).outdated("b-30000000", "b")?.command);
-    assert_eq!(command(&cron_job("a", &first, SINCE)), None);
-    assert_eq!(command(&cron_job("a", &first, SINCE - 1)), None);
+    assert_eq!(command(&cron_job("a", &first)), None);
+    let mut without_lineage = cron_job("a", &first);
+    without_lineage.status.as_mut().unwrap().runs[0].lineage = None;
+    assert_eq!(command(&without_lineage), None);
     let backfill = "raftsman cron backfill b -n team --from 2027-01-15T08:00:00Z --to 2027-01-15T08:00:00Z --rerun";
-    assert_eq!(command(&cron_job("a", &second, SINCE)).unwrap(), backfill);
+    assert_eq!(command(&cron_job("a", &second)).unwrap(), backfill);
 
     let mut runs = vec![b.status.as_ref().unwrap().runs[0].clone(); 10_000];
     trim(&mut runs);

@@ -34,8 +34,6 @@ use crate::meta::Object;
 use crate::retry::{self, Current};
 use crate::{cron_run, dependency, job_record, time, verdict};
 
-/// The cluster version from which a retry can accept a Job, and repeat, skip or correct tasks, and from which backfills have names.
-pub const SINCE: u32 = 5;
 /// Further warnings are only counted.
 const WARNINGS_MAX: usize = 20;
 

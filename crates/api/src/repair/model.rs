@@ -147,7 +147,6 @@ impl Model {
             jobs: &self.jobs,
             attempts: &attempts,
             outdated: &outdated,
-            cluster_version: super::SINCE,
         };
         let plan = resume::plan(&namespace, request, self.now(), 1000).unwrap();
         let drafts = resume::drafts(&plan, &namespace);
@@ -159,7 +158,7 @@ impl Model {
 
     pub fn retry(&mut self, name: &str, rerun: bool, latest: bool) -> Result<(), retry::Error> {
         let renewed = if latest { self.cron_jobs.values().cloned().collect() } else { Vec::new() };
-        let scope = Scope { rerun, renewed, cluster_version: super::SINCE, ..Scope::default() };
+        let scope = Scope { rerun, renewed, ..Scope::default() };
         let start = retry::start(self.job(name), &self.jobs, rerun)?;
         let retries = retry::plan_in(start, &self.jobs, &scope).retries;
         let repeated = retry::repeated(start, &self.jobs, &[], &scope);

@@ -7,7 +7,7 @@ use proto::core_v1::{Node, PodSpec};
 use crate::field::{Path, quote};
 use crate::meta::Object;
 use crate::network;
-use crate::node_features::{self, NODE_CACHE, PYTHON_LAUNCHER, ROOTLESS};
+use crate::node_features::ROOTLESS;
 use crate::ports::DeclaredPorts;
 use crate::quantity::Quantity;
 use crate::why::rootless::RUN_AS_ROOT;
@@ -41,19 +41,6 @@ pub fn without_pod_network(spec: &PodSpec, at: &Path<'_>, is_parallel: bool, any
             "{at}: {problem}, because no node has the Pod network; start `raftsman server` or `raftsman dev` as root \
              with --pod-network"
         )
-    })
-}
-
-/// Whether the spec leaves out nodes that could run it with its own copy of the `--python` script. Clients look for the
-/// feature's name in this warning, because tenants cannot list nodes.
-pub fn without_python_launcher(spec: &PodSpec, at: &Path<'_>, any: AnyNode<'_>) -> Option<String> {
-    let has = |features: &[String], wanted: &str| features.iter().any(|feature| feature == wanted);
-    let is_older = |node: &Node| {
-        let declared = node.status.as_ref().map_or(&[][..], |status| &status.declared_features);
-        has(declared, NODE_CACHE) && !has(declared, PYTHON_LAUNCHER)
-    };
-    (has(node_features::required(spec), PYTHON_LAUNCHER) && any(&is_older)).then(|| {
-        format!("{at}: Pods cannot use the nodes that lack the feature {PYTHON_LAUNCHER}; upgrade their agents")
     })
 }
 

@@ -180,12 +180,6 @@ fn mark_decisive(job: &Job, evidence: &mut [Evidence]) {
     }
 }
 
-/// [`set_queue_diagnosis`] for a message without typed causes.
-pub fn set_queue_cause(explained: &mut JobExplanation, job: &Job, reason: &str, message: &str) {
-    let why = crate::condition::job("", false, reason, message, Instant::default()).diagnosis();
-    set_queue_diagnosis(explained, job, reason, &why);
-}
-
 /// Replaces the cause of a Job that waits for quota with a newer one than its condition has.
 pub fn set_queue_diagnosis(explained: &mut JobExplanation, job: &Job, reason: &str, why: &Diagnosis) {
     let Some(place) = crate::queue::of_job(job) else { return };

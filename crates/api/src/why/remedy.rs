@@ -114,7 +114,7 @@ fn volumes(job: &Job, why: &Diagnosis) -> Option<String> {
 }
 
 /// The scheduler reports each node's first objection. Those of the nodes that came closest to fitting are first here.
-fn node_steps(job: &Job, why: &Diagnosis) -> [Option<String>; 10] {
+fn node_steps(job: &Job, why: &Diagnosis) -> [Option<String>; 11] {
     let scarcest = why.all(Insufficient).max_by_key(|cause| cause.count);
     let troubled = TROUBLES.iter().filter_map(|trouble| why.count(trouble.cause)).fold(0, i64::saturating_add);
     let trouble = TROUBLES.iter().filter(|it| why.has(it.cause)).max_by_key(|trouble| why.count(trouble.cause));
@@ -123,7 +123,7 @@ fn node_steps(job: &Job, why: &Diagnosis) -> [Option<String>; 10] {
     // A queue stores no node conditions, but they are the only taints that it waits out.
     let is_down = has_match && super::refusal(job).is_some() && why.has(UntoleratedTaint) && !why.has(Cordoned);
     let trouble = trouble.map(|trouble| trouble.next_step).or(is_down.then_some(OUT_OF_SERVICE));
-    let is_closed = trouble.is_some() || why.has_any(&[Cordoned, AvoidedNode, ReservedForOthers]);
+    let is_closed = trouble.is_some() || why.has_any(&[Cordoned, AgentOutdated, AvoidedNode, ReservedForOthers]);
     let is_pinned = has_match && why.has(NodeSelector) && is_closed;
     // The other nodes may be full only because of the gang itself.
     let needs_repair = has_match && why.has(IncompleteGang);
@@ -151,6 +151,12 @@ fn node_steps(job: &Job, why: &Diagnosis) -> [Option<String>; 10] {
         why.has_any(&[TooManyPods, PortsInUse])
             .then(|| "It starts when other Pods finish. To start it sooner, add a node.".to_owned()),
         trouble.filter(|_| !needs_repair).map(str::to_owned),
+        why.has(AgentOutdated).then(|| {
+            format!(
+                "Upgrade the agents: those older than {} get no new Pods. `raftsman status` names their nodes.",
+                proto::BASELINE_RELEASE
+            )
+        }),
         (why.has(Cordoned) && (has_match || !why.has_any(&[NodeSelector, UntoleratedTaint]))).then(|| {
             "Find the nodes with a current or planned cordon with `raftsman node list`. Wait until their maintenance is \
              over, or uncordon one: see `raftsman node uncordon --help`."

@@ -302,6 +302,8 @@ fn a_pinned_job_is_told_why_its_node_is_out_of_service() {
         ("Cordoned", false, "uncordon"),
         ("Cordoned", true, "uncordon"),
         ("Cordoned UntoleratedTaint", false, "uncordon"),
+        ("AgentOutdated", false, "Upgrade the agents"),
+        ("AgentOutdated", true, "Upgrade the agents"),
         ("UntoleratedTaint NodeUnhealthy", false, "health check"),
         ("UntoleratedTaint NodeUnreachable", true, "Start the agents"),
         ("UntoleratedTaint", true, "out of service"),

@@ -13,8 +13,6 @@ use crate::meta::Object;
 use crate::time::{self, Instant};
 use crate::{cron_gaps, cron_records, cron_run, job_record, retry, text};
 
-/// The cluster version from which verdicts, root causes and gaps are stored.
-pub const SINCE: u32 = 3;
 /// Bytes of a message that is stored in a status.
 pub const MESSAGE_MAX: usize = 400;
 /// Encoded bytes of the causes of a stored verdict, or of a group of failures.
@@ -137,7 +135,7 @@ fn of_failure(failed: &JobCondition, root_cause: Option<&JobVerdict>) -> Verdict
         (job_state::REPLACED, _) => Verdict::Replaced,
         (_, Some(Verdict::Succeeded | Verdict::Skipped)) => Verdict::Skipped,
         (_, Some(_)) => Verdict::Blocked,
-        // Below cluster version 3 there is no root cause.
+        // Jobs that ended below cluster version 3 have no root cause.
         (reason::DEPENDENCY_FAILED, None) if failed.diagnosis().has(CauseType::DependencySucceeded) => Verdict::Skipped,
         (reason::DEPENDENCY_FAILED, None) if failed.diagnosis().has(CauseType::DependencyFailed) => Verdict::Blocked,
         _ => Verdict::Failed,

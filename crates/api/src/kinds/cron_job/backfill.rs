@@ -11,7 +11,7 @@ mod successes;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use chrono::{MappedLocalTime, NaiveDate, NaiveDateTime, TimeDelta};
-use proto::batch_v1::{CronJob, CronJobRun, Job, JobDependency};
+use proto::batch_v1::{CronJob, CronJobRun, Job};
 use proto::raftsman_v1::BackfillRequest;
 
 pub use self::executor::{Cluster, Executor, Outcome};
@@ -147,8 +147,7 @@ pub struct Step {
     pub runs: Vec<Run>,
 }
 
-/// The steps, upstream first. `jobs` are those of the CronJobs' namespace, and `version` is the cluster's.
-/// `total_max` limits the times of all steps together.
+/// The steps, upstream first. `jobs` are those of the CronJobs' namespace. `total_max` limits the times of all steps together.
 ///
 /// # Errors
 /// If the range is invalid or too long for any of the CronJobs.
@@ -157,16 +156,10 @@ pub fn plan(
     jobs: &[Job],
     request: &BackfillRequest,
     now: Instant,
-    version: u32,
     total_max: usize,
 ) -> Result<Vec<Step>, Error> {
-    let namespace = Namespace {
-        cron_jobs: &BTreeMap::new(),
-        jobs,
-        attempts: &Attempts::default(),
-        outdated: &HashSet::new(),
-        cluster_version: version,
-    };
+    let namespace =
+        Namespace { cron_jobs: &BTreeMap::new(), jobs, attempts: &Attempts::default(), outdated: &HashSet::new() };
     plan_with(&Planner::new(&namespace, ""), cron_jobs, request, now, total_max)
 }
 
@@ -210,9 +203,6 @@ fn plan_with(
         let again = runs.iter().filter(|run| matches!(run.action, Action::Create | Action::Retry));
         repeated.extend(again.map(|run| (retry::known_as(&run.job).to_owned(), None)));
         pin_dependencies(&mut runs, &cron_job, &steps);
-        if planner.namespace.cluster_version < slot::SINCE {
-            chain(&mut runs, parallelism);
-        }
         steps.push(Step { cron_job, range: (from, to), runs });
         if steps.iter().map(|step| step.runs.len()).sum::<usize>() > total_max {
             return Err(Error::Total(total_max));
@@ -300,22 +290,6 @@ fn new_jobs(
     Ok(times.iter().map(job).collect())
 }
 
-/// For controllers of release 0.1, which would start all at once: each Job waits for an earlier one. The last is created
-/// first, so that no Job can end and be deleted before the one that waits for it is there.
-fn chain(runs: &mut [Run], parallelism: usize) {
-    let mut jobs: Vec<&mut Job> =
-        runs.iter_mut().filter(|run| run.action != Action::Succeeded).map(|run| &mut run.job).collect();
-    for later in parallelism..jobs.len() {
-        let name = retry::known_as(jobs[later - parallelism]).to_owned();
-        let job = &mut *jobs[later];
-        let mut on = dependency::of(job);
-        on.push(JobDependency { name, condition: dependency::FINISHED.to_owned(), ..Default::default() });
-        job.spec.get_or_insert_default().depends_on = on;
-        job.metadata.get_or_insert_default().annotations.remove(dependency::ANNOTATION);
-    }
-    runs.reverse();
-}
-
 /// A time as a person writes it.
 ///
 /// # Errors
@@ -352,10 +326,10 @@ mod tests {
         decode(&json!({"metadata": {"name": name, "namespace": "etl"}, "spec": spec, "status": status}))
     }
 
-    fn steps(cron_jobs: Vec<CronJob>, jobs: &[Job], to: &str, version: u32) -> Result<Vec<Step>, Error> {
+    fn steps(cron_jobs: Vec<CronJob>, jobs: &[Job], to: &str) -> Result<Vec<Step>, Error> {
         let (from, to) = ("1970-01-02".to_owned(), to.to_owned());
         let request = BackfillRequest { from, to, parallelism: 2, skip_succeeded: true, ..Default::default() };
-        plan(cron_jobs, jobs, &request, time::parse_rfc3339("2026-12-01T00:00:00Z").unwrap(), version, 5_000)
+        plan(cron_jobs, jobs, &request, time::parse_rfc3339("2026-12-01T00:00:00Z").unwrap(), 5_000)
     }
 
     #[test]
@@ -381,7 +355,7 @@ mod tests {
             failed("extract-4320", "BackoffLimitExceeded", json!([])),
         ];
         let cron_jobs = vec![cron_job("load", "@daily", &["extract"]), cron_job("extract", "@daily", &[])];
-        let steps = steps(cron_jobs, &jobs, "1970-01-04", 3).unwrap();
+        let steps = steps(cron_jobs, &jobs, "1970-01-04").unwrap();
         let actions = |step: &Step| step.runs.iter().map(|run| run.action.word()).collect::<Vec<_>>().join(" ");
         assert_eq!(
             steps.iter().map(actions).collect::<Vec<_>>(),
@@ -395,7 +369,7 @@ mod tests {
         for hour in [3, 20] {
             let schedule = format!("0 {hour} * * *");
             let cron_jobs = vec![cron_job("extract", &schedule, &[]), cron_job("load", &schedule, &["extract"])];
-            let steps = steps(cron_jobs, &[], "1970-01-05", 3).unwrap();
+            let steps = steps(cron_jobs, &[], "1970-01-05").unwrap();
             assert_eq!(Vec::from_iter(steps[0].runs.iter().map(Run::state)), ["Created", "Succeeded", "Created"]);
             assert!(steps[0].runs[1].note().unwrap().contains("extract-2880 has succeeded for 1970-01-03T00:00:00Z"));
             assert_eq!(dependency::of(&steps[1].runs[1].job)[0].name, "extract-2880");
@@ -403,17 +377,9 @@ mod tests {
     }
 
     #[test]
-    fn in_a_chain_each_job_waits_for_one_before_it() {
-        let runs = steps(vec![cron_job("a", "@daily", &[])], &[], "1970-01-06", 1).unwrap().remove(0).runs;
-        let waits: Vec<usize> = runs.iter().map(|run| dependency::of(&run.job).len()).collect();
-        assert_eq!(waits, [1, 1, 1, 0, 0]);
-        assert_eq!(dependency::of(&runs[0].job)[0].name, runs[2].job.name());
-    }
-
-    #[test]
     fn one_step_over_the_limit_rejects_the_plan() {
         let cron_jobs = vec![cron_job("a", "@yearly", &[]), cron_job("b", "* * * * *", &["a"])];
-        let error = steps(cron_jobs, &[], "", 3).unwrap_err().to_string();
+        let error = steps(cron_jobs, &[], "").unwrap_err().to_string();
         assert!(error.contains("more than 1000 runs of CronJob b; end it before 1970-01-02T16:40"), "{error}");
     }
 }

@@ -18,8 +18,6 @@ pub const CONCURRENCY_LIMIT: &str = "ConcurrencyLimit";
 pub const REJECTED: &str = "Rejected";
 /// The reason of the times in `status.pauses`.
 pub const SUSPENDED: &str = "Suspended";
-/// The cluster version from which `status.pauses` is stored.
-pub const PAUSES_SINCE: u32 = 4;
 /// The reason and message of times that were still waiting when the schedule was edited.
 pub const SCHEDULE_CHANGED: (&str, &str) = ("ScheduleChanged", "the schedule was changed first");
 

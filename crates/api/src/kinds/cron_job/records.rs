@@ -26,37 +26,32 @@ const MESSAGES: usize = 20;
 /// The reason of a stand-in for a run of which nothing is known.
 pub const NOT_FOUND: &str = "NotFound";
 
-/// Records the result of a finished Job, unless a later result of that run is recorded. The cluster `version` decides
-/// whether its summary and its verdict are stored.
-pub fn remember(runs: &mut Vec<CronJobRun>, job: &Job, version: u32) {
+/// Records the result of a finished Job, unless a later result of that run is recorded.
+pub fn remember(runs: &mut Vec<CronJobRun>, job: &Job) {
     if retry::is_name_reused(job) {
         return;
     }
-    let (detailed, is_judged) = (version >= summary::SINCE, version >= verdict::SINCE);
     let (name, result) = (retry::known_as(job), JobState::of(job).word());
-    let finished = ended_at(job).filter(|_| detailed);
-    let has_verdict = is_judged && JobState::of(job) != JobState::Complete;
+    let finished = ended_at(job);
+    let has_verdict = JobState::of(job) != JobState::Complete;
     let record = || CronJobRun {
         verdict: has_verdict.then(|| {
             let verdict = verdict::of(job, finished.unwrap_or_default());
-            let causes = if version >= crate::cause::SINCE { verdict.causes } else { Vec::new() };
-            verdict::shortened(JobVerdict { cron_job: String::new(), scheduled_time: None, causes, ..verdict })
+            verdict::shortened(JobVerdict { cron_job: String::new(), scheduled_time: None, ..verdict })
         }),
-        root_cause: verdict::root_cause(job).filter(|_| is_judged).cloned(),
-        changed: is_judged && run::is_trial(job),
+        root_cause: verdict::root_cause(job).cloned(),
+        changed: run::is_trial(job),
         name: name.to_owned(),
         result: result.to_owned(),
         finish_time: finished.map(time::to_time),
-        manual_time: run::scheduled_time(job).filter(|_| detailed && run::is_manual(job)).map(time::to_micro_time),
+        manual_time: run::scheduled_time(job).filter(|_| run::is_manual(job)).map(time::to_micro_time),
         summary: finished.map(|_| summary::of(job)).filter(|summary| *summary != JobSummary::default()),
-        lineage: (version >= lineage::SINCE).then(|| lineage::of(job)),
+        lineage: Some(lineage::of(job)),
     };
     let Some(known) = runs.iter_mut().find(|known| known.name == name) else {
-        // Without finish times the order is that of recording. The latest run stays last, so a backfill does not push it out.
-        let is_older = !detailed && runs.last().is_some_and(|last| run::time_in(name) < run::time_in(&last.name));
-        return runs.insert(runs.len() - usize::from(is_older), record());
+        return runs.push(record());
     };
-    let other_attempt = known.lineage.as_ref().filter(|old| version >= lineage::SINCE && old.uid != job.uid());
+    let other_attempt = known.lineage.as_ref().filter(|old| old.uid != job.uid());
     let is_later = match (finished, time::opt(&known.finish_time)) {
         // The Job may have finished just before it was deleted.
         _ if known.verdict.as_ref().is_some_and(|known| known.uid == job.uid() && !known.uid.is_empty()) => {
@@ -84,12 +79,7 @@ pub fn remember(runs: &mut Vec<CronJobRun>, job: &Job, version: u32) {
     }
 }
 
-/// Records a run that is deleted at `now` before it has finished, as cluster version 3 does.
-pub fn remember_deleted(runs: &mut Vec<CronJobRun>, job: &Job, now: Instant) {
-    remember(runs, &ended_by_deletion(job.clone(), now), verdict::SINCE);
-}
-
-/// What to [`remember`] of a run that is deleted at `now` before it has finished. Needs cluster version 3.
+/// What to [`remember`] of a run that is deleted at `now` before it has finished.
 pub fn ended_by_deletion(mut job: Job, now: Instant) -> Job {
     let end = job_state::end_by_deletion(&job, now);
     job.status.get_or_insert_default().conditions.insert(0, end);
@@ -173,8 +163,8 @@ fn shrink(summary: &mut JobSummary) {
 }
 
 /// Whether the CronJob controller has seen this Job finished, so that deleting it loses no result.
-pub fn has_seen(cron_job: &CronJob, job: &Job, detailed: bool) -> bool {
-    let Some(status) = &cron_job.status else { return !detailed };
+pub fn has_seen(cron_job: &CronJob, job: &Job) -> bool {
+    let Some(status) = &cron_job.status else { return false };
     let (name, ended) = (retry::known_as(job), ended_at(job));
     // It records all finished Jobs at once, so a later record will do if this one was dropped.
     let proves = |run: &CronJobRun| {
@@ -182,7 +172,7 @@ pub fn has_seen(cron_job: &CronJob, job: &Job, detailed: bool) -> bool {
         finished > ended || (finished == ended && (run.name == name || status.runs.len() >= FEW))
     };
     let is_listed = status.active.iter().any(|active| active.name == job.name());
-    !is_listed && (!detailed || retry::is_name_reused(job) || status.runs.iter().any(proves))
+    !is_listed && (retry::is_name_reused(job) || status.runs.iter().any(proves))
 }
 
 /// A stand-in for the deleted Job of a run. It has failed if nothing is known of the run. `None`: the run is still to come,
@@ -290,10 +280,10 @@ mod tests {
     }
 
     /// A CronJob that is settled up to minute 5,000 and has recorded these Jobs.
-    fn extract(jobs: impl IntoIterator<Item = Job>, detailed: bool, is_awaited: bool) -> CronJob {
+    fn extract(jobs: impl IntoIterator<Item = Job>, is_awaited: bool) -> CronJob {
         let mut status = CronJobStatus { last_schedule_time: Some(time::to_time(at(300_000))), ..Default::default() };
         for job in jobs {
-            remember(&mut status.runs, &job, 1 + u32::from(detailed));
+            remember(&mut status.runs, &job);
             trim(&mut status.runs, is_awaited, time::Instant::MAX_UTC);
         }
         let metadata = ObjectMeta { name: "extract".into(), ..Default::default() };
@@ -310,12 +300,11 @@ mod tests {
     #[test]
     fn a_deleted_run_keeps_its_result_and_output() {
         let runs = || (0..30).map(|minute| ended(minute, if minute == 29 { "Failed" } else { "Complete" }, minute, 5));
-        let mut cron_job = extract(runs(), true, false);
+        let mut cron_job = extract(runs(), false);
         assert_eq!(recalled(&cron_job, 10).unwrap(), "Complete Deleted 1 0");
         assert_eq!(recalled(&cron_job, 29).unwrap(), "Failed Deleted 1 0");
         assert_eq!(recalled(&cron_job, 9).unwrap(), "Failed NotFound 0 0");
-        assert_eq!(recalled(&extract(runs(), true, true), 0).unwrap(), "Complete Deleted 1 0", "another CronJob waits");
-        assert_eq!(recalled(&extract(runs(), false, false), 10).unwrap(), "Complete Deleted 0 1", "cluster version 1");
+        assert_eq!(recalled(&extract(runs(), true), 0).unwrap(), "Complete Deleted 1 0", "another CronJob waits");
         let active = ObjectReference { name: "extract-30".into(), ..Default::default() };
         cron_job.status.get_or_insert_default().active.push(active);
         assert_eq!([recalled(&cron_job, 30), recalled(&cron_job, 5_001)], [None, None], "one runs, one is to come");
@@ -324,30 +313,36 @@ mod tests {
 
     #[test]
     fn a_backfill_does_not_push_out_scheduled_runs() {
-        for detailed in [true, false] {
-            let backfill = (0..100).map(|minute| backfilled(ended(minute, "Complete", 10 + minute, 0)));
-            let cron_job = extract([ended(5_000, "Complete", 1, 0)].into_iter().chain(backfill), detailed, false);
-            assert!(recalled(&cron_job, 5_000).unwrap().starts_with("Complete"));
-            assert_eq!(recalled(&cron_job, 0).unwrap().starts_with("Complete"), detailed);
-        }
+        let backfill = (0..100).map(|minute| backfilled(ended(minute, "Complete", 10 + minute, 0)));
+        let cron_job = extract([ended(5_000, "Complete", 1, 0)].into_iter().chain(backfill), false);
+        assert!(recalled(&cron_job, 5_000).unwrap().starts_with("Complete"));
+        assert!(recalled(&cron_job, 0).unwrap().starts_with("Complete"));
+    }
+
+    #[test]
+    fn a_stored_record_with_only_a_result_is_recalled_and_completed_from_its_job() {
+        let mut cron_job = extract([], false);
+        let bare = CronJobRun { name: "extract-10".into(), result: "Complete".into(), ..Default::default() };
+        cron_job.status.get_or_insert_default().runs.push(bare);
+        assert_eq!(recalled(&cron_job, 10).unwrap(), "Complete Deleted 0 1");
+        remember(&mut cron_job.status.get_or_insert_default().runs, &ended(10, "Complete", 10, 5));
+        assert_eq!(recalled(&cron_job, 10).unwrap(), "Complete Deleted 1 0");
     }
 
     #[test]
     fn the_latest_result_of_a_run_counts() {
-        let result = |tries: &[(&str, i64)], detailed| {
+        let result = |tries: &[(&str, i64)]| {
             let tries = tries.iter().map(|(result, finished)| ended(1, result, *finished, 0));
-            extract(tries, detailed, false).status.unwrap().runs.remove(0).result
+            extract(tries, false).status.unwrap().runs.remove(0).result
         };
-        for detailed in [true, false] {
-            assert_eq!(result(&[("Failed", 1), ("Complete", 2), ("Failed", 1)], detailed), "Complete");
-            assert_eq!(result(&[("Failed", 1), ("Complete", 1), ("Failed", 1)], detailed), "Complete");
-        }
-        assert_eq!(result(&[("Complete", 1), ("Failed", 2)], true), "Failed", "it was backfilled again");
+        assert_eq!(result(&[("Failed", 1), ("Complete", 2), ("Failed", 1)]), "Complete");
+        assert_eq!(result(&[("Failed", 1), ("Complete", 1), ("Failed", 1)]), "Complete");
+        assert_eq!(result(&[("Complete", 1), ("Failed", 2)]), "Failed", "it was backfilled again");
     }
 
     #[test]
     fn old_outputs_are_dropped_and_counted() {
-        let cron_job = extract((0..100).map(|minute| ended(minute, "Complete", minute, 4_000)), true, true);
+        let cron_job = extract((0..100).map(|minute| ended(minute, "Complete", minute, 4_000)), true);
         assert_eq!(recalled(&cron_job, 0).unwrap(), "Complete Deleted 0 1");
         assert_eq!(recalled(&cron_job, 40).unwrap(), "Complete Deleted 1 0");
         assert!(cron_job.encoded_len() < SUMMARY_BYTES + 10_000);
@@ -356,27 +351,27 @@ mod tests {
     #[test]
     fn reruns_of_earlier_times_leave_the_latest_run_its_outputs() {
         let reruns = (0..100).map(|minute| ended(minute, "Complete", 400_000 + minute, 4_000));
-        let cron_job = extract([ended(5_000, "Complete", 300_001, 4_000)].into_iter().chain(reruns), true, true);
+        let cron_job = extract([ended(5_000, "Complete", 300_001, 4_000)].into_iter().chain(reruns), true);
         assert_eq!(recalled(&cron_job, 5_000).unwrap(), "Complete Deleted 1 0");
     }
 
     #[test]
     fn a_success_outlasts_a_cancelled_rerun() {
-        let mut cron_job = extract([ended(1, "Complete", 10, 5)], true, false);
+        let mut cron_job = extract([ended(1, "Complete", 10, 5)], false);
         let rerun = ended_by_deletion(Job { status: None, ..ended(1, "", 0, 0) }, at(20));
-        remember(&mut cron_job.status.get_or_insert_default().runs, &rerun, lineage::SINCE);
+        remember(&mut cron_job.status.get_or_insert_default().runs, &rerun);
         assert_eq!(recalled(&cron_job, 1).unwrap(), "Complete Deleted 1 0");
-        assert!(has_seen(&cron_job, &rerun, true));
+        assert!(has_seen(&cron_job, &rerun));
     }
 
     #[test]
     fn a_job_is_seen_once_it_or_a_later_one_is_recorded() {
         let job = ended(1, "Complete", 10, 0);
-        let seen = |recorded: Job| has_seen(&extract([recorded], true, false), &job, true);
+        let seen = |recorded: Job| has_seen(&extract([recorded], false), &job);
         assert!(seen(job.clone()) && seen(ended(2, "Complete", 11, 0)));
-        let mut cron_job = extract([job.clone()], true, false);
+        let mut cron_job = extract([job.clone()], false);
         cron_job.status.get_or_insert_default().active.push(crate::meta::object_reference(&job));
-        assert!(!has_seen(&cron_job, &job, false), "it is still listed as active");
+        assert!(!has_seen(&cron_job, &job), "it is still listed as active");
         assert!(!seen(ended(2, "Complete", 10, 0)) && !seen(ended(1, "Failed", 9, 0)));
     }
 }

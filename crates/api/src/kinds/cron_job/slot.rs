@@ -21,8 +21,6 @@ pub const CONDITION: &str = "raftsman.io/SlotAvailable";
 pub const BACKFILL: &str = "raftsman.io/backfill";
 /// The annotation that says how many runs of that backfill run at once.
 pub const BACKFILL_PARALLELISM: &str = "raftsman.io/backfill-parallelism";
-/// The cluster version from which all controllers support these annotations.
-pub const SINCE: u32 = 2;
 
 /// How many Jobs of a CronJob may run at once; `None`: any number.
 pub fn limit(spec: &CronJobSpec) -> Option<usize> {

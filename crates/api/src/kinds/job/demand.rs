@@ -152,13 +152,9 @@ pub fn has_lost_workers(status: &JobStatus) -> bool {
     is_evicted(status) || condition::is_true(&status.conditions, WORKER_INTERRUPTED)
 }
 
-/// The part of a first grant that is stored at this cluster version.
-pub fn storable(grant: &JobAdmission, cluster_version: u32) -> JobAdmission {
-    let all = JobAdmission { min_count: 0, pending: 0, ..grant.clone() };
-    if cluster_version >= queue_policy::SINCE {
-        return all;
-    }
-    JobAdmission { granted: 0, run_seconds: None, requeue_after_seconds: None, max_grace_seconds: None, ..all }
+/// The part of a first grant that is stored.
+pub fn storable(grant: &JobAdmission) -> JobAdmission {
+    JobAdmission { min_count: 0, pending: 0, ..grant.clone() }
 }
 
 /// The seconds after which unstarted Pods return their quota; `None` if they never do.

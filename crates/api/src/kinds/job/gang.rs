@@ -31,9 +31,6 @@ pub fn is_preempted_whole(spec: &JobSpec) -> bool {
     min_count(spec).is_some() && mode.is_none_or(|mode| mode.single.is_none())
 }
 
-/// The cluster version from which such a gang restarts with its finished ranks.
-pub const FINISHED_RANKS_SINCE: u32 = 5;
-
 /// Whether all tasks of the Job are one gang, which an interruption restarts whole.
 pub fn is_interrupted_whole(spec: &JobSpec) -> bool {
     is_preempted_whole(spec) && spans_all_completions(spec)

@@ -12,8 +12,6 @@ use crate::field::{Error, Errors, Path};
 use crate::indexes::Indexes;
 use crate::quantity::Quantity;
 
-/// The cluster version from which `spec.memoryRetry` and `status.memorySizes` are stored.
-pub const SINCE: u32 = 5;
 /// The variable with the container's current memory limit.
 pub const VARIABLE: &str = "JOB_MEMORY_MIB";
 /// How often a task grows at most. The last step is the maximum itself.

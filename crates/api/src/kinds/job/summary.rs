@@ -7,9 +7,6 @@ use crate::condition;
 use crate::indexes::{INDEXED, is_indexed};
 use crate::time::Instant;
 
-/// The cluster version from which summaries are stored.
-pub const SINCE: u32 = 2;
-
 /// The summary of a finished Job.
 pub fn of(job: &Job) -> JobSummary {
     let Some(status) = &job.status else { return JobSummary::default() };

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::code::{Fix, Source};
 use super::model::{Model, decode, request, run_name};
-use super::{Draft, Facts, SINCE, accept, review, rows, tasks};
+use super::{Draft, Facts, accept, review, rows, tasks};
 use crate::cron_backfill::rerun::Plan;
 use crate::cron_backfill::{Action, progress, resume};
 use crate::dependency::{COMPLETE, FAILED};

@@ -138,7 +138,7 @@ fn a_repeated_task_passes_along_index_complete_and_restarts_other_dependents() {
         ),
         sweep("merge", '1', &json!([{"name": "each"}]), &ended("Complete", "0-2", &read("each"))),
     ];
-    let scope = Scope { indexes: Indexes::between(1, 2), cluster_version: SINCE, ..Scope::default() };
+    let scope = Scope { indexes: Indexes::between(1, 2), ..Scope::default() };
     let retries = retry::plan_in(&jobs[0], &jobs, &scope).retries;
     assert_eq!(Vec::from_iter(retries.iter().map(|job| tasks::completed(job).to_string())), ["0,2", "0,2", ""]);
     assert!(retries.iter().all(crate::rerun::can_withdraw));
@@ -208,7 +208,7 @@ fn a_job_is_accepted_only_if_no_dependent_needs_its_missing_files() {
 #[test]
 fn a_dependent_that_a_rerun_has_not_reached_follows_only_its_own_upstream() {
     let up = sweep("up", '1', &json!([]), &ended("Complete", "0-2", &json!([])));
-    let scope = Scope { rerun: true, cluster_version: SINCE, ..Scope::default() };
+    let scope = Scope { rerun: true, ..Scope::default() };
     let mut stopped = retry::plan_in(&up, std::slice::from_ref(&up), &scope).retries.remove(0);
     stopped.metadata.as_mut().unwrap().uid = "up-r1".to_owned();
     stopped.status.as_mut().unwrap().conditions = vec![decode(&json!({"type": "Failed", "status": "True"}))];
@@ -217,7 +217,7 @@ fn a_dependent_that_a_rerun_has_not_reached_follows_only_its_own_upstream() {
         sweep(name, '1', &json!([{"name": "up"}]), &ended("Complete", "0-2", &read))
     };
     let jobs = [stopped, up, reader("down", "up"), reader("older", "an earlier Job of that name")];
-    let retries = retry::plan(&jobs[0], &jobs, false).retries;
+    let retries = retry::plan_in(&jobs[0], &jobs, &Scope::default()).retries;
     assert_eq!(Vec::from_iter(retries.iter().map(Object::name)), ["up-r2", "down-r1"]);
     assert!(tasks::completed(&retries[1]).is_empty());
 }

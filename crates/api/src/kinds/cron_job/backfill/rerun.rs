@@ -9,47 +9,20 @@
 //! The dependents come from the templates, because neither Jobs nor records need to remain. The Job controller holds a new
 //! attempt while an earlier one runs.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 
 use chrono::TimeDelta;
 use proto::batch_v1::{CronJob, Job};
 use proto::raftsman_v1::BackfillRequest;
 
-use super::progress::Attempts;
-use super::resume::{Namespace, Planner, Renewed, is_waiting};
-use super::{Action, Run, Step, new_jobs, pin_dependencies, range, run, schedule_of, successes};
+use super::resume::{Planner, Renewed, is_waiting};
+use super::{Action, Error, Run, Step, new_jobs, pin_dependencies, range, run, schedule_of, successes};
 use crate::advice::Command;
 use crate::job_state::JobState;
 use crate::meta::Object;
 use crate::schedule::Schedule;
 use crate::time::Instant;
 use crate::{checkpoint, dependency, order, repair, retry};
-
-/// The cluster version from which all servers know `BackfillRequest.rerun`.
-pub const SINCE: u32 = 4;
-
-/// Why there is no plan.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum Error {
-    /// As for any backfill.
-    #[error(transparent)]
-    Range(#[from] super::Error),
-    /// A Job of the range, and the command that cancels it.
-    #[error("nothing was created, because Job {0} is still waiting to run; wait until it has finished, or run {1}")]
-    Waiting(String, String),
-    /// The cluster's version.
-    #[error(
-        "rerunning a range requires cluster version {SINCE}, but the cluster is at version {0}; upgrade every server"
-    )]
-    Version(u32),
-}
-
-/// # Errors
-/// While a server that would ignore `rerun` may be part of the cluster.
-pub fn require_version(version: u32) -> Result<(), Error> {
-    if version < SINCE { Err(Error::Version(version)) } else { Ok(()) }
-}
 
 /// What a rerun does.
 #[derive(Debug, Default)]
@@ -58,7 +31,7 @@ pub struct Plan {
     pub steps: Vec<Step>,
     /// What it does not stop or repeat.
     pub warnings: Vec<String>,
-    /// The name of the backfill. Empty below cluster version 5.
+    /// The name of the backfill.
     pub name: String,
     /// It continues an earlier request.
     pub is_resumed: bool,
@@ -82,28 +55,6 @@ impl Covered {
         let next = self.schedule.next_after(*self.times.last_key_value()?.0);
         Some((*self.times.first_key_value()?.0, next.map_or(now, |next| next - TimeDelta::seconds(1))))
     }
-}
-
-/// A rerun as cluster version 4 plans it; see [`super::resume::plan`]. `cron_jobs` and `jobs` are all those of the namespace.
-/// `total_max` limits the times of all steps together.
-///
-/// # Errors
-/// If the range is invalid or too long for any step, or a run in it has not started.
-pub fn plan(
-    cron_jobs: Vec<CronJob>,
-    jobs: &[Job],
-    request: &BackfillRequest,
-    now: Instant,
-    total_max: usize,
-) -> Result<Plan, Error> {
-    let namespace = Namespace {
-        cron_jobs: &BTreeMap::new(),
-        jobs,
-        attempts: &Attempts::default(),
-        outdated: &HashSet::new(),
-        cluster_version: SINCE,
-    };
-    plan_with(&Planner::new(&namespace, ""), cron_jobs, request, now, total_max)
 }
 
 pub(super) fn plan_with(
@@ -155,7 +106,7 @@ pub(super) fn plan_with(
                 }
             }
             times.insert(at, true);
-            let run = again(planner, job, &renewed)?;
+            let run = again(planner, job, &renewed);
             renewed.insert(name, (run.action == Action::Exists).then(|| run.job.uid().to_owned()));
             runs.push(run);
         }
@@ -168,7 +119,7 @@ pub(super) fn plan_with(
             steps.push(Step { cron_job, range: (from, to), runs });
         }
         if steps.iter().map(|step| step.runs.len()).sum::<usize>() > total_max {
-            return Err(super::Error::Total(total_max).into());
+            return Err(Error::Total(total_max));
         }
     }
     warnings.extend(planner.existing.values().filter_map(|job| warning(job, &renewed)));
@@ -176,18 +127,14 @@ pub(super) fn plan_with(
 }
 
 /// The run that gives a new result for the time of `new`.
-fn again(planner: &Planner<'_>, new: Job, renewed: &Renewed) -> Result<Run, Error> {
+fn again(planner: &Planner<'_>, new: Job, renewed: &Renewed) -> Run {
     match planner.existing.get(new.name()).copied() {
         Some(old) if planner.will_do(old, &new, renewed) => {
             let has_new_inputs = dependency::of(old).iter().any(|on| renewed.contains_key(&on.name));
             let standby = (has_new_inputs && is_waiting(old)).then(|| planner.attempt(new).job);
-            Ok(Run { standby, ..Run::new(old.clone(), Action::Exists) })
+            Run { standby, ..Run::new(old.clone(), Action::Exists) }
         }
-        Some(old) if is_waiting(old) && !planner.can_replace() => {
-            let cancel = Command::on("raftsman job cancel", old.name(), old.namespace());
-            Err(Error::Waiting(old.name().to_owned(), cancel.to_string()))
-        }
-        _ => Ok(planner.attempt(new)),
+        _ => planner.attempt(new),
     }
 }
 
@@ -219,8 +166,12 @@ fn warning(job: &Job, renewed: &Renewed) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::HashSet;
+
     use serde_json::{Value, json};
 
+    use super::super::progress::Attempts;
+    use super::super::resume::{self, Namespace};
     use super::super::tests::{cron_job, decode};
     use super::*;
 
@@ -229,19 +180,28 @@ mod tests {
     }
 
     /// Reruns `extract` for 2 and 3 January 1970, a Friday and a Saturday.
-    fn planned(jobs: &[Job], skip_succeeded: bool) -> Result<(String, Vec<String>), Error> {
-        let cron_jobs = vec![
+    fn planned(jobs: &[Job], skip_succeeded: bool) -> (String, Vec<String>) {
+        let cron_jobs = [
             cron_job("weekly", "30 0 * * 0", &["load"]),
             cron_job("load", "0 1 * * *", &["extract"]),
             cron_job("other", "@daily", &[]),
             cron_job("extract", "@daily", &[]),
         ];
         let (from, to) = ("1970-01-02".to_owned(), "1970-01-03".to_owned());
-        let request =
-            BackfillRequest { cron_jobs: vec!["extract".into()], from, to, skip_succeeded, ..Default::default() };
-        let plan = plan(cron_jobs, jobs, &request, Instant::from_timestamp(1 << 30, 0).unwrap(), 100)?;
+        let request = BackfillRequest {
+            cron_jobs: vec!["extract".into()],
+            from,
+            to,
+            skip_succeeded,
+            rerun: true,
+            ..Default::default()
+        };
+        let cron_jobs = BTreeMap::from(cron_jobs.map(|cron_job| (cron_job.name().to_owned(), cron_job)));
+        let namespace =
+            Namespace { cron_jobs: &cron_jobs, jobs, attempts: &Attempts::default(), outdated: &HashSet::new() };
+        let plan = resume::plan(&namespace, &request, Instant::from_timestamp(1 << 30, 0).unwrap(), 100).unwrap();
         let created = plan.steps.iter().flat_map(|step| &step.runs).filter(|run| run.action == Action::Create);
-        Ok((created.map(|run| run.job.name()).collect::<Vec<_>>().join(" "), plan.warnings))
+        (created.map(|run| run.job.name()).collect::<Vec<_>>().join(" "), plan.warnings)
     }
 
     #[test]
@@ -249,17 +209,17 @@ mod tests {
         let complete = json!({"conditions": [{"type": "Complete", "status": "True"}]});
         let mut jobs = ["extract-2880", "load-1500", "adhoc"].map(|name| job(name, &complete));
         jobs[2].spec = Some(decode(&json!({"dependsOn": [{"name": "load-2940"}]})));
-        let (created, warnings) = planned(&jobs, false).unwrap();
+        let (created, warnings) = planned(&jobs, false);
         assert_eq!(created, "extract-1440 extract-2880-r1 load-1500-r1 load-2940 weekly-4350");
         assert!(warnings[0].ends_with("`raftsman job retry adhoc -n etl --rerun`"), "{warnings:?}");
-        assert_eq!(planned(&jobs, true).unwrap(), ("extract-1440 load-1500-r1".to_owned(), Vec::new()));
+        assert_eq!(planned(&jobs, true), ("extract-1440 load-1500-r1".to_owned(), Vec::new()));
     }
 
     #[test]
-    fn a_running_job_gets_a_successor_and_a_waiting_one_rejects_the_rerun() {
-        let (created, warnings) =
-            planned(&[job("load-1500", &json!({"startTime": "1970-01-02T01:00:00Z"}))], false).unwrap();
+    fn a_running_job_gets_a_successor_and_a_waiting_one_is_replaced() {
+        let (created, warnings) = planned(&[job("load-1500", &json!({"startTime": "1970-01-02T01:00:00Z"}))], false);
         assert!(created.contains("load-1500-r1") && warnings[0].starts_with("load-1500 is not stopped"));
-        assert!(matches!(planned(&[job("load-1500", &json!({}))], false), Err(Error::Waiting(..))));
+        let (created, warnings) = planned(&[job("load-1500", &json!({}))], false);
+        assert!(created.contains("load-1500-r1") && warnings.is_empty(), "{created} {warnings:?}");
     }
 }

@@ -8,8 +8,8 @@ use proto::batch_v1::{CronJob, Job, JobDependencyStatus, JobStatus};
 use proto::raftsman_v1::BackfillRequest;
 
 use super::progress::{self, Attempt, Attempts, Chosen};
-use super::rerun::{self, Error, Plan};
-use super::{Action, Run, Step};
+use super::rerun::{self, Plan};
+use super::{Action, Error, Run, Step};
 use crate::job_state::JobState;
 use crate::meta::Object;
 use crate::repair::code::{self, Source};
@@ -27,25 +27,20 @@ pub struct Namespace<'a> {
     pub attempts: &'a Attempts,
     /// The runs of backfills whose success is outdated.
     pub outdated: &'a HashSet<String>,
-    pub cluster_version: u32,
 }
 
 /// `total_max` limits the times of all steps together.
 ///
 /// # Errors
-/// If the range is invalid or too long. Below cluster version 5, also if a run of a rerun has not started.
+/// If the range is invalid or too long.
 pub fn plan(
     namespace: &Namespace<'_>,
     request: &BackfillRequest,
     now: Instant,
     total_max: usize,
 ) -> Result<Plan, Error> {
-    let Chosen { mut name, is_resumed } = if namespace.cluster_version >= repair::SINCE {
-        let first_name = progress::first_name(request, namespace.cron_jobs.values());
-        progress::choose(request, first_name, namespace.attempts.backfills())
-    } else {
-        Chosen::default()
-    };
+    let first_name = progress::first_name(request, namespace.cron_jobs.values());
+    let Chosen { mut name, is_resumed } = progress::choose(request, first_name, namespace.attempts.backfills());
     let planner = Planner::new(namespace, &name);
     let cron_jobs = namespace.cron_jobs.values();
     let mut plan = if request.rerun {
@@ -57,20 +52,18 @@ pub fn plan(
             ..Plan::default()
         }
     };
-    if !name.is_empty() {
-        let mut new = in_order(&mut plan.steps, request);
-        for standby in new.iter_mut().filter_map(|run| run.standby.as_mut()) {
-            progress::add_to(standby, &name);
-            crate::rerun::mark(standby, &name);
-        }
-        new.retain(|run| run.action == Action::Create);
-        new.iter_mut().for_each(|run| planner.label(&mut run.job, request.rerun));
-        progress::mark_last(new.iter_mut().map(|run| &mut run.job), &name);
-        // Jobs that replace waiting ones stay in the backfill of those, if there is one.
-        let mut names = new.iter().map(|run| progress::name_of(&run.job));
-        if !is_resumed && !new.is_empty() && names.clone().all(|own| own != Some(&name)) {
-            name = names.find_map(|own| own).unwrap_or_default().to_owned();
-        }
+    let mut new = in_order(&mut plan.steps, request);
+    for standby in new.iter_mut().filter_map(|run| run.standby.as_mut()) {
+        progress::add_to(standby, &name);
+        crate::rerun::mark(standby, &name);
+    }
+    new.retain(|run| run.action == Action::Create);
+    new.iter_mut().for_each(|run| planner.label(&mut run.job, request.rerun));
+    progress::mark_last(new.iter_mut().map(|run| &mut run.job), &name);
+    // Jobs that replace waiting ones stay in the backfill of those, if there is one.
+    let mut names = new.iter().map(|run| progress::name_of(&run.job));
+    if !is_resumed && !new.is_empty() && names.clone().all(|own| own != Some(&name)) {
+        name = names.find_map(|own| own).unwrap_or_default().to_owned();
     }
     Ok(Plan { name, is_resumed, ..plan })
 }
@@ -110,7 +103,6 @@ pub(super) type Renewed = HashMap<String, Option<String>>;
 /// Decides single runs for the backfill of one name.
 pub(super) struct Planner<'a> {
     pub namespace: &'a Namespace<'a>,
-    /// Empty below cluster version 5.
     name: &'a str,
     pub existing: BTreeMap<&'a str, &'a Job>,
     names: Names<'a>,
@@ -119,11 +111,6 @@ pub(super) struct Planner<'a> {
 impl<'a> Planner<'a> {
     pub fn new(namespace: &'a Namespace<'a>, name: &'a str) -> Planner<'a> {
         Planner { namespace, name, existing: retry::by_name(namespace.jobs), names: Names::new(namespace.jobs) }
-    }
-
-    /// Whether it can replace a Job that has not started.
-    pub fn can_replace(&self) -> bool {
-        !self.name.is_empty()
     }
 
     fn label(&self, new: &mut Job, is_rerun: bool) {
@@ -141,7 +128,7 @@ impl<'a> Planner<'a> {
 
     /// The backfill's latest attempt of a run.
     pub fn own_attempt(&self, run: &str) -> Option<&'a Attempt> {
-        self.namespace.attempts.latest_in(run, self.name).filter(|_| !self.name.is_empty())
+        self.namespace.attempts.latest_in(run, self.name)
     }
 
     /// Whether the backfill has already done the work of `new`, and that result still stands.

@@ -10,22 +10,16 @@ use std::collections::BTreeSet;
 use prost::Message;
 use proto::batch_v1::{Job, JobFailure, JobMemoryRetry, JobSpec};
 use proto::core_v1::{Container, EnvVar, PodSpec, PodTemplateSpec};
-use proto::raftsman_v1::{JobChanges, JobRetryWithRequest};
+use proto::raftsman_v1::JobChanges;
 
 pub use arguments::is_shell;
 pub use code::{UPLOAD_EXCLUDES, UPLOAD_PATHS, short_digest, uploads};
 
 use crate::defaults::pull_policy;
-use crate::kind::Kind;
 use crate::log_run::DEFAULT_CONTAINER;
 use crate::quantity::Quantity;
-use crate::status::{self, StatusError};
 use crate::{job_memory, meta, names, parameters, resources};
 
-/// The cluster version from which changes and reruns are accepted.
-pub const SINCE: u32 = 3;
-/// The cluster version from which a retry can take new uploads, current templates or another checkpoint.
-pub const CODE_SINCE: u32 = 4;
 /// Less than this is a mistaken unit, such as Docker's `512m` or Slurm's `512`.
 pub const MEMORY_MIN: i64 = 1_000_000;
 /// The resource of a GPU, unless the container or the request names another.
@@ -79,47 +73,6 @@ pub enum Error {
 /// Whether they change nothing.
 pub fn is_empty(changes: &JobChanges) -> bool {
     *changes == JobChanges::default()
-}
-
-/// Whether they set a maximum of memory or a stall timeout, which need [`job_memory::SINCE`].
-pub fn adds_recovery(changes: &JobChanges) -> bool {
-    !changes.max_memory.is_empty() || changes.stall_timeout_seconds.is_some()
-}
-
-/// The cluster version that a retry needs. An older server would ignore a part of the request.
-pub fn version_for(request: &JobRetryWithRequest) -> u32 {
-    let changes = request.changes.as_ref().filter(|changes| !is_empty(changes));
-    let is_newer = |it: &JobChanges| !it.uploads.is_empty() || !it.avoid_nodes.is_empty() || !it.queue.is_empty();
-    let has_indexes = !request.indexes.is_empty() || !request.skip_indexes.is_empty();
-    if has_indexes || request.table.is_some() || !request.accept_reason.is_empty() || changes.is_some_and(adds_recovery)
-    {
-        crate::repair::SINCE
-    } else if request.latest || !request.from_checkpoint.is_empty() || changes.is_some_and(is_newer) {
-        CODE_SINCE
-    } else if request.rerun || changes.is_some() {
-        SINCE
-    } else {
-        1
-    }
-}
-
-/// Checks the `current` cluster version for a request about the Job `name`.
-///
-/// # Errors
-/// 403 if it is below `since`.
-pub fn require_version(since: u32, current: u32, name: &str) -> Result<(), StatusError> {
-    if current >= since {
-        return Ok(());
-    }
-    let what = match since {
-        SINCE => "changes and reruns",
-        crate::repair::SINCE => "--max-memory, --stall-timeout, --accept, --index, --skip-index and a corrected table",
-        _ => "--avoid-node, --queue, --latest, --upload and --from-checkpoint",
-    };
-    let cause = format!(
-        "{what} require cluster version {since}, but the cluster is at version {current}; upgrade every server"
-    );
-    Err(status::forbidden(Job::INFO, name, &cause))
 }
 
 /// Changes a Job that is about to be created. `failures`, of its previous attempt, select the default container.

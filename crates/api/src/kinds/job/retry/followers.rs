@@ -224,7 +224,7 @@ pub fn unstarted_followers<'a>(retries: &[Job], jobs: &'a [Job], rerun: bool) ->
         .collect()
 }
 
-/// Below cluster version 2 each run of a backfill waits for an earlier one, only to limit how many run at once.
+/// In a backfill that release 0.1 stored, each run waits for an earlier one, only to limit how many run at once.
 fn is_backfill_chain(job: &Job, cause: &Job) -> bool {
     let cron_job = |job: &Job| job.controller().filter(|owner| owner.kind == "CronJob").map(|owner| owner.uid.clone());
     cron_job(job).is_some() && cron_job(job) == cron_job(cause)

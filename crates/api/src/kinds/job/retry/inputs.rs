@@ -19,7 +19,6 @@ pub(super) struct Upstream<'a> {
     pub meant: &'a BTreeMap<&'a str, &'a Job>,
     /// Those that run again now.
     pub repeated: &'a BTreeMap<&'a str, &'a Job>,
-    pub has_lineage: bool,
 }
 
 impl Upstream<'_> {
@@ -81,7 +80,7 @@ impl Upstream<'_> {
             return Some(JobDependencyStatus { outputs: summary.outputs, ..status });
         }
         // The Job controller opens the indexes from the summary.
-        status.version = lineage::kept(parent).filter(|_| self.has_lineage)?.origin;
+        status.version = lineage::kept(parent)?.origin;
         Some(JobDependencyStatus { result: JobState::of(parent).word().to_owned(), summary: Some(summary), ..status })
     }
 

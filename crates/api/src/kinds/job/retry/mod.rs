@@ -232,19 +232,13 @@ pub fn is_idle(job: &Job) -> bool {
     !JobState::of(job).is_finished() && (!has_start_time || rerun::is_rejected(job))
 }
 
-/// Runs `start` again, with those of `jobs` that failed or ran because of it. In a `rerun`, all of them start over.
-pub fn plan(start: &Job, jobs: &[Job], rerun: bool) -> Plan {
-    plan_in(start, jobs, &Scope { rerun, ..Scope::default() })
-}
-
-/// [`plan`] with current templates, further root causes and upstream results from the history.
+/// Runs `start` again, with those of `jobs` that failed or ran because of it. In a rerun, all of them start over.
 pub fn plan_in(start: &Job, jobs: &[Job], scope: &Scope) -> Plan {
     let meant = by_name(jobs);
     let Affected { jobs: chosen, start_over, repeat_indexes } = affected(start, jobs, &[], scope);
     let names = Names::new(jobs);
     let repeated: BTreeMap<&str, &Job> = chosen.iter().map(|job| (known_as(job), *job)).collect();
-    let has_lineage = scope.cluster_version >= lineage::SINCE;
-    let upstream = Upstream { current: &scope.upstream, meant: &meant, repeated: &repeated, has_lineage };
+    let upstream = Upstream { current: &scope.upstream, meant: &meant, repeated: &repeated };
     let mut warnings: Vec<String> = meant.values().filter_map(|job| warning(job, &upstream)).collect();
     if is_name_reused(start) {
         warnings.push(name_taken_back(known_as(start)));
@@ -264,10 +258,8 @@ pub fn plan_in(start: &Job, jobs: &[Job], scope: &Scope) -> Plan {
             if scope.replaces_result() || progress::name_of(job) != progress::name_of(start) {
                 progress::remove_from(&mut next.metadata.get_or_insert_default().labels);
             }
-            if scope.cluster_version >= rerun::SINCE {
-                rerun::mark(&mut next, &format!("{}/{}", start.uid(), names.next(start)));
-                rerun::inherit_wait(&mut next, job);
-            }
+            rerun::mark(&mut next, &format!("{}/{}", start.uid(), names.next(start)));
+            rerun::inherit_wait(&mut next, job);
         }
         let keeps_checkpoint = scope.keeps_checkpoint && job.uid() == start.uid();
         warnings.extend(keep_work(job, &mut next, &upstream, keeps_checkpoint));
@@ -300,7 +292,7 @@ fn keep_work(job: &Job, next: &mut Job, upstream: &Upstream<'_>, keeps_checkpoin
         warnings.push(format!("{name} counts the other tasks as succeeded, because {} was accepted", job.name()));
     }
     if status.succeeded > 0 || status.checkpoints.is_some() {
-        status.lineage = lineage::kept(job).filter(|_| upstream.has_lineage);
+        status.lineage = lineage::kept(job);
         let rerun = Command::on("raftsman job retry", known_as(job), job.namespace()).words("--rerun");
         warnings.extend(replaced.map(|input| {
             format!("{name} keeps work that was computed from a replaced result of {input}; when it has finished, renew it with {rerun}")

@@ -26,8 +26,6 @@ pub struct Scope {
     pub others: Vec<Job>,
     /// Upstream Jobs. A name that is missing here means its latest live attempt.
     pub upstream: Current,
-    /// Status fields above this version are not set.
-    pub cluster_version: u32,
     /// The indexes of the named Job that run again even if they have succeeded.
     pub indexes: Indexes,
     /// What the request replaces in the named Job, and in the followers that have the same.

@@ -9,6 +9,10 @@ use crate::dependency::{FAILED, FINISHED, INDEX_COMPLETE};
 use crate::meta;
 use crate::time::to_time;
 
+fn plan(start: &Job, jobs: &[Job], rerun: bool) -> Plan {
+    plan_in(start, jobs, &Scope { rerun, ..Scope::default() })
+}
+
 fn at(seconds: i64) -> Instant {
     chrono::DateTime::from_timestamp(seconds, 0).expect("in range")
 }
