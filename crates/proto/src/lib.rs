@@ -55,3 +55,42 @@ pub const BASELINE_CLUSTER_VERSION: u32 = 5;
 
 /// The release whose cluster version is [`BASELINE_CLUSTER_VERSION`]. It is the oldest whose programs can run beside this one.
 pub const BASELINE_RELEASE: &str = "0.5.0";
+
+/// Response header of the store's `MemberList` and `Status`: the cluster version in effect.
+pub const CLUSTER_VERSION_HEADER: &str = "raftsman-cluster-version";
+
+/// Response header of the store's `MemberList` below [`BASELINE_CLUSTER_VERSION`], once for each member that holds the version
+/// back: its ID in decimal.
+pub const HELD_BACK_BY_HEADER: &str = "raftsman-held-back-by";
+
+/// Response header of the store's `Status`: the member's release.
+pub const RELEASE_HEADER: &str = "raftsman-release";
+
+/// Request header of the store's `Txn` and `LeaseGrant`: apply the write even while an alarm is raised. etcd ignores it.
+pub const ESSENTIAL_HEADER: &str = "raftsman-essential";
+
+/// The alarm of a member whose disk is nearly full, as `Status` lists it among its errors. It is local to that member.
+pub const LOW_DISK_ALARM: &str = "LOWDISK";
+
+/// All of `proto/` as an encoded FileDescriptorSet, comments included; what server reflection serves.
+pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+
+/// A kind with apiVersion, kind and metadata.
+pub trait Root: prost::Message + json::Json + Default + Clone + PartialEq + Send + Sync + 'static {
+    /// "batch"; empty for core.
+    const GROUP: &'static str;
+    const VERSION: &'static str;
+    const KIND: &'static str;
+    fn metadata(&self) -> Option<&meta_v1::ObjectMeta>;
+    /// The metadata; an absent one is made.
+    fn metadata_mut(&mut self) -> &mut meta_v1::ObjectMeta;
+}
+
+/// A list of objects of one kind.
+pub trait RootList: prost::Message + json::Json + Default + Clone + Send + Sync + 'static {
+    type Item;
+    fn new(metadata: meta_v1::ListMeta, items: Vec<Self::Item>) -> Self;
+    fn metadata(&self) -> Option<&meta_v1::ListMeta>;
+    fn items(&self) -> &[Self::Item];
+    fn into_items(self) -> Vec<Self::Item>;
+}
