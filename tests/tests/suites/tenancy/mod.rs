@@ -18,6 +18,9 @@ use tests::process::Ran;
 
 use victim::Victim;
 
+/// Routes or methods that are walked at a time. The server gives one caller eight seats for each core.
+const CONCURRENCY: usize = 8;
+
 /// A user who is bound to a ClusterRole in one namespace.
 struct Tenant {
     /// The admin's client for the tenant's namespace.

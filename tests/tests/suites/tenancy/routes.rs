@@ -8,12 +8,13 @@ use std::collections::BTreeSet;
 use axum::http::Request;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use futures::{StreamExt, stream};
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use serde_json::{Value, json};
 use tests::patience::seconds;
 
-use super::Tenant;
 use super::victim::{self, Address, NAME, Victim, anonymized};
+use super::{CONCURRENCY, Tenant};
 
 /// Methods with their queries. A watch that is wrongly allowed ends after a second.
 const REQUESTS: [(&str, &str); 7] = [
@@ -67,13 +68,7 @@ pub async fn walk(tenant: &Tenant, victim: &Victim, addresses: &[Address]) -> us
     let walk = Walk { client: config.try_into().unwrap(), own: tenant.namespace(), victim, sent: Cell::new(0) };
     let routes = walk.discover().await;
     walk.require_openapi_in(&routes).await;
-    for route in &routes {
-        if route.is_namespaced {
-            walk.other_namespace(route, addresses).await;
-            walk.send_in_own_namespace(route).await;
-        }
-        walk.cluster_scope(route).await;
-    }
+    stream::iter(&routes).for_each_concurrent(CONCURRENCY, |route| walk.route(route, addresses)).await;
     for path in ["/", "/version", "/healthz", "/livez", "/readyz?verbose", "/openapi/v2"] {
         walk.send("GET", path, &Value::Null).await;
     }
@@ -85,6 +80,14 @@ pub async fn walk(tenant: &Tenant, victim: &Victim, addresses: &[Address]) -> us
 }
 
 impl Walk<'_> {
+    async fn route(&self, route: &Route, addresses: &[Address]) {
+        if route.is_namespaced {
+            self.other_namespace(route, addresses).await;
+            self.send_in_own_namespace(route).await;
+        }
+        self.cluster_scope(route).await;
+    }
+
     /// Returns the status code and the body, which reveals nothing of the victim.
     async fn send(&self, method: &str, path: &str, body: &Value) -> (u16, String) {
         self.sent.set(self.sent.get() + 1);
@@ -99,6 +102,7 @@ impl Walk<'_> {
         let (code, bytes) = ended.unwrap_or_else(|_| panic!("{method} {path} does not end"));
         let text = String::from_utf8_lossy(&bytes).into_owned();
         self.victim.assert_not_in(&text, &format!("{method} {path}"));
+        assert_ne!(code, 429, "{method} {path} was throttled, so it tests nothing: {text}");
         (code, text)
     }
 

@@ -1,7 +1,9 @@
 //! Every RPC that server reflection lists. A method that [`requests`] does not know fails the test.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 
+use futures::{StreamExt, stream};
 use prost_reflect::bytes::{Buf, BufMut};
 use prost_reflect::prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, Kind, MessageDescriptor, MethodDescriptor};
@@ -13,8 +15,8 @@ use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::transport::{Certificate, Channel, ClientTlsConfig};
 use tonic::{Code, Status};
 
-use super::Tenant;
 use super::victim::{Address, NAME, Victim, anonymized};
+use super::{CONCURRENCY, Tenant};
 use crate::grpcurl::grpcurl;
 
 /// What a method must do for a tenant.
@@ -166,49 +168,45 @@ pub async fn walk(tenant: &Tenant, victim: &Victim, addresses: &[Address]) -> us
     let admin = &tenant.admin;
     let ca = Certificate::from_pem(std::fs::read(admin.data().join("pki/ca.crt")).unwrap());
     let endpoint = Channel::from_shared(admin.api()).unwrap().tls_config(ClientTlsConfig::new().ca_certificate(ca));
-    let mut caller = Caller { channel: endpoint.unwrap().connect().await.unwrap(), tenant, victim, calls: 0 };
-    for method in reflected(tenant) {
-        let mut denials = BTreeSet::new();
-        for address in addresses {
-            let mut responses = Vec::new();
-            match requests(&method, &address.0, address.1) {
-                Expected::Open(request) => drop(caller.call(&method, &request, 1).await),
-                Expected::Denied(requests) => {
-                    for request in requests {
-                        responses.push(anonymized(&caller.denied(&method, &request).await, address));
-                    }
+    let caller = Caller { channel: endpoint.unwrap().connect().await.unwrap(), tenant, victim, calls: Cell::new(0) };
+    let methods = reflected(tenant);
+    stream::iter(&methods).for_each_concurrent(CONCURRENCY, |method| check(&caller, method, addresses)).await;
+    caller.calls.get()
+}
+
+async fn check(caller: &Caller<'_>, method: &MethodDescriptor, addresses: &[Address]) {
+    let Caller { tenant, victim, .. } = caller;
+    let mut denials = BTreeSet::new();
+    for address in addresses {
+        let mut responses = Vec::new();
+        match requests(method, &address.0, address.1) {
+            Expected::Open(request) => drop(caller.call(method, &request, 1).await),
+            Expected::Denied(requests) => {
+                for request in requests {
+                    responses.push(anonymized(&caller.denied(method, &request).await, address));
                 }
             }
-            denials.insert(responses);
         }
-        assert_eq!(denials.len(), 1, "{} tells what exists: {denials:#?}", method.full_name());
-        let kind = method.parent_service().name().trim_end_matches("Service").to_owned();
-        if [
-            "Namespace",
-            "Node",
-            "ClusterRole",
-            "ClusterRoleBinding",
-            "PersistentVolume",
-            "StorageClass",
-            "PriorityClass",
-        ]
+        denials.insert(responses);
+    }
+    assert_eq!(denials.len(), 1, "{} tells what exists: {denials:#?}", method.full_name());
+    let kind = method.parent_service().name().trim_end_matches("Service").to_owned();
+    if ["Namespace", "Node", "ClusterRole", "ClusterRoleBinding", "PersistentVolume", "StorageClass", "PriorityClass"]
         .contains(&kind.as_str())
-        {
-            // The namespace of a request for a cluster-scoped kind must not be the one in which it is authorized.
-            let name = if kind == "Node" { &victim.node } else { &victim.client.namespace };
-            let Expected::Denied(requests) = requests(&method, tenant.namespace(), name) else {
-                panic!("{} must be denied to a tenant", method.full_name())
-            };
-            for request in requests {
-                caller.denied(&method, &request).await;
-            }
-        }
-        if method.full_name() == "raftsman.v1.SecretService.Get" {
-            let own = caller.call(&method, &json!({"namespace": tenant.namespace(), "name": NAME}), 1).await;
-            assert_eq!(own.1.code(), Code::NotFound, "the tenant's own namespace is open to it");
+    {
+        // The namespace of a request for a cluster-scoped kind must not be the one in which it is authorized.
+        let name = if kind == "Node" { &victim.node } else { &victim.client.namespace };
+        let Expected::Denied(requests) = requests(method, tenant.namespace(), name) else {
+            panic!("{} must be denied to a tenant", method.full_name())
+        };
+        for request in requests {
+            caller.denied(method, &request).await;
         }
     }
-    caller.calls
+    if method.full_name() == "raftsman.v1.SecretService.Get" {
+        let own = caller.call(method, &json!({"namespace": tenant.namespace(), "name": NAME}), 1).await;
+        assert_eq!(own.1.code(), Code::NotFound, "the tenant's own namespace is open to it");
+    }
 }
 
 fn reflected(tenant: &Tenant) -> Vec<MethodDescriptor> {
@@ -223,13 +221,13 @@ struct Caller<'a> {
     channel: Channel,
     tenant: &'a Tenant,
     victim: &'a Victim,
-    calls: usize,
+    calls: Cell<usize>,
 }
 
 impl Caller<'_> {
     /// Returns up to `limit` messages and the status. Neither reveals anything of the victim.
-    async fn call(&mut self, method: &MethodDescriptor, request: &Value, limit: usize) -> (Vec<Vec<u8>>, Status) {
-        self.calls += 1;
+    async fn call(&self, method: &MethodDescriptor, request: &Value, limit: usize) -> (Vec<Vec<u8>>, Status) {
+        self.calls.set(self.calls.get() + 1);
         let mut sent = tonic::Request::new(tokio_stream::once(message(&method.input(), request).encode_to_vec()));
         sent.metadata_mut().insert("authorization", format!("Bearer {}", self.tenant.token).parse().unwrap());
         let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
@@ -252,7 +250,7 @@ impl Caller<'_> {
     }
 
     /// Returns the reasons. A Commit has one for each group.
-    async fn denied(&mut self, method: &MethodDescriptor, request: &Value) -> String {
+    async fn denied(&self, method: &MethodDescriptor, request: &Value) -> String {
         let (messages, status) = self.call(method, request, 2).await;
         if method.name() == "Commit" && status.code() == Code::Ok {
             let groups = CommitResponse::decode(&messages[0][..]).unwrap().groups;
