@@ -1,6 +1,6 @@
 //! What a seed does to the cluster. The script depends on the seed alone.
 //!
-//! Each script has every kind of fault once. Faults of members follow each other, so that a quorum remains. The death of a
+//! A full script has every kind of fault once. Faults of members follow each other, so that a quorum remains. The death of a
 //! node overlaps them.
 
 use serde_json::{Value, json};
@@ -44,13 +44,23 @@ pub enum Step {
     AddMember(usize),
 }
 
-pub fn generate(seed: u64) -> Vec<Step> {
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Size {
+    /// Only a member and a node die.
+    Small,
+    Full,
+}
+
+pub fn generate(seed: u64, size: Size) -> Vec<Step> {
     let mut script =
         Script { dice: Dice::seeded(seed), steps: Vec::new(), jobs: Vec::new(), failing: Vec::new(), namespaces: 0 };
     script.new_namespace();
     (0..8).for_each(|_| script.submit_job());
     script.submit_cron_job();
-    let mut episodes = vec![script.dead_member(), script.full_disk(), script.restore()];
+    let mut episodes = vec![script.dead_member()];
+    if size == Size::Full {
+        episodes.extend([script.full_disk(), script.restore()]);
+    }
     let mut faults: Vec<Vec<Step>> = Vec::new();
     while !episodes.is_empty() {
         faults.extend(episodes.remove(script.below(episodes.len())));

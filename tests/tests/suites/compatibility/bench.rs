@@ -1,10 +1,16 @@
 //! `bench store` and `bench watch` run to their end and print the released table. No figure is judged.
 
+use tests::dice::rounds;
 use tests::peers::peer;
 use tests::process::Ran;
 use tests::turn::HEAVY;
 
 use super::raftsman;
+
+/// The requests of one client in each workload.
+fn requests() -> usize {
+    rounds("RAFTSMAN_BENCH_REQUESTS", 4)
+}
 
 fn bench(args: &[&str], workloads: &[&str]) {
     let _turn = HEAVY.take();
@@ -24,10 +30,13 @@ fn bench(args: &[&str], workloads: &[&str]) {
 
 #[test]
 fn the_store_is_compared_with_etcd() {
-    bench(&["store", "--single=20", "--many=100"], &["put, 1 client", "range serializable, 1000", "txn-put, 1 client"]);
+    let single = format!("--single={}", requests());
+    let many = format!("--many={}", 5 * requests());
+    bench(&["store", &single, &many], &["put, 1 client", "range serializable, 1000", "txn-put, 1 client"]);
 }
 
 #[test]
 fn watches_are_compared_with_etcd() {
-    bench(&["watch", "--rate=100", "--puts=20"], &["watch events, 100 watchers", "watch events, 1000 watchers"]);
+    let puts = format!("--puts={}", requests());
+    bench(&["watch", "--rate=100", &puts], &["watch events, 100 watchers", "watch events, 1000 watchers"]);
 }
