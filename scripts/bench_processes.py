@@ -24,6 +24,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Protocol
 
+from launcher import Daemon, DevCluster, wait_until
+
 TIMEOUT = 300
 IMAGE = "localhost/bash:1"
 # The first step of a chain sleeps for this many seconds, while the others are submitted.
@@ -42,18 +44,16 @@ class Setup:
 
     def start(self, name: str, command: list[str], env: dict[str, str]) -> Callable[[], str]:
         """Starts a daemon. The returned function reads its output, and fails if it has exited."""
-        log = self.directory / f"{name}.log"
-        with log.open("w") as output:
-            process = subprocess.Popen(command, env=env, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
-        self.stack.callback(process.wait)
-        self.stack.callback(process.terminate)
+        daemon = Daemon(name, command, self.directory / f"{name}.log", env)
+        self.stack.callback(daemon.stop)
+        return daemon.output
 
-        def read() -> str:
-            if process.poll() is not None:
-                sys.exit(f"{name} exited with code {process.returncode}:\n{log.read_text()[-2000:]}")
-            return log.read_text()
-
-        return read
+    def start_dev(self, raftsman: str, flags: list[str], env: dict[str, str]) -> Path:
+        """Starts a cluster, and returns its kubeconfig."""
+        flags = [*flags, "--eviction-hard=memory.available<100Mi"]
+        cluster = DevCluster(raftsman, self.directory / "data", *flags, log=self.directory / "raftsman.log", env=env)
+        self.stack.callback(cluster.process.stop)
+        return cluster.kubeconfig
 
 
 class System(Protocol):
@@ -74,14 +74,6 @@ def run(command: list[str], env: dict[str, str] | None = None) -> str:
     return result.stdout.strip()
 
 
-def wait_until(what: str, condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + TIMEOUT
-    while not condition():
-        if time.monotonic() > deadline:
-            sys.exit(f"timed out after {TIMEOUT} s waiting for {what}")
-        time.sleep(0.1)
-
-
 class Raftsman:
     """`raftsman dev` with Job manifests. Each task is a container on the host's root filesystem and network."""
 
@@ -90,13 +82,9 @@ class Raftsman:
         self.options = setup.options
         self.manifest = setup.directory / "job.json"
         self.jobs = 0
-        data = setup.directory / "data"
         self.env = {"PATH": os.environ["PATH"], "HOME": str(setup.directory)}
-        flags = ["--listen-api=127.0.0.1:0", "--listen-client=127.0.0.1:0", *node]
-        flags += [f"--data-dir={data}", f"--max-pods={self.options.parallel + 10}", "--eviction-hard=memory.available<100Mi"]
-        output = setup.start("raftsman", [daemon or self.options.raftsman, "dev", *flags], self.env)
-        wait_until("Raftsman", lambda: any(line.startswith("ready ") for line in output().splitlines()))
-        self.env["RAFTSMAN_KUBECONFIG"] = str(data / "admin.kubeconfig")
+        flags = [*node, f"--max-pods={self.options.parallel + 10}"]
+        self.env["RAFTSMAN_KUBECONFIG"] = str(setup.start_dev(daemon or self.options.raftsman, flags, self.env))
 
     def submit(self, script: str, **spec: object) -> str:
         self.jobs += 1
@@ -176,7 +164,7 @@ class Slurm:
             node()
             return run([f"{self.root}/bin/sinfo", "--noheader", "--format=%t"], self.env) == "idle"
 
-        wait_until("Slurm", is_idle)
+        wait_until("Slurm", is_idle, TIMEOUT)
 
     def config(self, setup: Setup, plugins: Path) -> str:
         state = setup.directory
@@ -226,7 +214,7 @@ class Slurm:
         self.submitted += len(scripts)
 
     def finish(self) -> None:
-        wait_until("Slurm's queue to empty", lambda: not run([f"{self.root}/bin/squeue", "--noheader"], self.env))
+        wait_until("Slurm's queue to empty", lambda: not run([f"{self.root}/bin/squeue", "--noheader"], self.env), TIMEOUT)
         completed = self.completions.read_text().count("JobState=COMPLETED")
         if completed != self.submitted:
             sys.exit(f"Slurm completed {completed} of {self.submitted} tasks")

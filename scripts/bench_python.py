@@ -22,7 +22,8 @@ from importlib import import_module
 from pathlib import Path
 from typing import Any, Protocol
 
-from bench_processes import TIMEOUT, Setup, positive, wait_until
+from bench_processes import TIMEOUT, Setup, positive
+from launcher import wait_until
 
 CORES = len(os.sched_getaffinity(0))
 SINGLE_CALLS = 50
@@ -96,7 +97,7 @@ class WarmWorkers(Standard):
 
     def __init__(self) -> None:
         super().__init__(executor(max_workers=CORES))
-        wait_until("all workers", self.uses_all_workers)
+        wait_until("all workers", self.uses_all_workers, TIMEOUT)
 
     def uses_all_workers(self) -> bool:
         calls: list[Any] = [self.pool.submit(time.sleep, 0.1) for _ in range(CORES)]
@@ -256,13 +257,10 @@ def measure(options: argparse.Namespace, name: str, mode: str) -> None:
 
 
 def start_raftsman(setup: Setup, env: dict[str, str]) -> dict[str, str]:
-    data, executable = setup.directory / "data", setup.options.raftsman
-    flags = [f"--data-dir={data}", "--listen-api=127.0.0.1:0", "--listen-client=127.0.0.1:0", "--pod-network=false"]
-    flags += ["--image-root=*=/", "--eviction-hard=memory.available<100Mi"]
-    output = setup.start("raftsman", [executable, "dev", *flags], env)
-    wait_until("Raftsman", lambda: any(line.startswith("ready ") for line in output().splitlines()))
+    executable = setup.options.raftsman
+    kubeconfig = setup.start_dev(executable, ["--pod-network=false", "--image-root=*=/"], env)
     source = Path(__file__).resolve().parents[1] / "python"
-    env = {**env, "KUBECONFIG": str(data / "admin.kubeconfig"), "RAFTSMAN_EXECUTABLE": executable, "PYTHONPATH": str(source)}
+    env = {**env, "KUBECONFIG": str(kubeconfig), "RAFTSMAN_EXECUTABLE": executable, "PYTHONPATH": str(source)}
     setup.stack.callback(subprocess.run, [executable, "job", "cancel", "--all"], env=env, capture_output=True, timeout=TIMEOUT)
     return env
 

@@ -17,6 +17,7 @@ from pathlib import Path
 from bench_processes import positive
 from comparison.figures import Pair, Row, Run, rows_of, table
 from comparison.parts import PARTS, SCRIPTS, RunFailed, missing_from
+from launcher import Failure
 
 
 @dataclass
@@ -131,7 +132,7 @@ def run_once(part: str, side: str, binary: str, options: argparse.Namespace) -> 
     try:
         run = PARTS[part](binary, options)
     # The functions of bench_processes.py exit when they fail.
-    except (RunFailed, SystemExit, OSError) as error:
+    except (RunFailed, Failure, SystemExit, OSError) as error:
         raise RunFailed(f"{side}: {error}") from error
     print(f"{part}: {side} took {time.monotonic() - start:.0f} s", file=sys.stderr)
     return run

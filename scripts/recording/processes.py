@@ -11,6 +11,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, TypeVar
 
+from launcher import Daemon, DevCluster
+
 T = TypeVar("T")
 
 CACHE = Path(os.environ.get("RAFTSMAN_CACHE", Path.home() / ".cache/raftsman"))
@@ -18,7 +20,7 @@ PEERS = Path(os.environ.get("RAFTSMAN_PEERS", CACHE / "peers"))
 PYTHON = CACHE / "python/bin/python"
 ENV = {name: value for name, value in os.environ.items() if not name.startswith("RAFTSMAN_")}
 ENV.update(RAFTSMAN_IMAGE_ROOT="*=/", RAFTSMAN_EVICTION_HARD="memory.available<10Mi")
-started: list[subprocess.Popen[str]] = []
+started: list[Daemon] = []
 
 
 def run(*args: object, check: bool = True, input: str | None = None) -> subprocess.CompletedProcess[str]:
@@ -42,17 +44,14 @@ def eventually(attempt: Callable[[], T]) -> T:
         time.sleep(0.2)
 
 
-def start(*args: object) -> subprocess.Popen[str]:
-    process = subprocess.Popen([str(arg) for arg in args], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True, env=ENV)
+def start(*args: object) -> Daemon:
+    process = Daemon(f"raftsman {args[1]}", args, env=ENV)
     started.append(process)
     return process
 
 
-def ready(process: subprocess.Popen[str]) -> dict[str, str]:
-    line = process.stdout.readline() if process.stdout else ""
-    if not line.startswith("ready"):
-        raise RuntimeError(f"{process.args!r} did not start")
-    return dict(field.split("=", 1) for field in line.split()[1:])
+def ready(process: Daemon) -> dict[str, str]:
+    return process.wait_until_ready()
 
 
 def search(pattern: str, text: str) -> re.Match[str]:
@@ -61,20 +60,20 @@ def search(pattern: str, text: str) -> re.Match[str]:
     raise RuntimeError(f"expected {pattern} in: {text}")
 
 
-def kill(*processes: subprocess.Popen[str]) -> None:
+def kill(*processes: Daemon) -> None:
     for process in processes:
         process.kill()
     for process in processes:
         process.wait()
 
 
-class Dev:
+class Dev(DevCluster):
     """A running `raftsman dev` and its clients."""
 
     def __init__(self, raftsman: Path, data: Path, *flags: str) -> None:
         self.raftsman, self.data, self.pki = raftsman, data, data / "pki"
-        self.process = start(raftsman, "dev", "--data-dir", data, "--listen-api=127.0.0.1:0", "--listen-client=127.0.0.1:0", *flags)
-        self.urls = ready(self.process)
+        super().__init__(raftsman, data, *flags, env=ENV)
+        started.append(self.process)
         self.token = (data / "admin.token").read_text().strip()
         self.store_files = [self.pki / name for name in ["store-ca.crt", "store-client.crt", "store-client.key"]]
         self.store_flags = [f"--{flag}={file}" for flag, file in zip(["cacert", "cert", "key"], self.store_files)]
@@ -90,7 +89,7 @@ class Dev:
         return str(opener.open(request, timeout=30).read(), "utf-8")
 
     def cli(self, *args: object) -> str:
-        return run("env", f"KUBECONFIG={self.data}/admin.kubeconfig", self.raftsman, *args).stdout
+        return run("env", f"KUBECONFIG={self.kubeconfig}", self.raftsman, *args).stdout
 
     def get(self, path: str) -> Any:
         return json.loads(self.request(path))

@@ -8,32 +8,21 @@ import re
 import signal
 import ssl
 import subprocess
-import time
+import sys
 import uuid
-from collections.abc import Callable
 from pathlib import Path
 
-TIMEOUT = 120
+sys.path.append(str(Path(__file__).resolve().parents[2] / "scripts"))
+from launcher import TIMEOUT, Daemon, Failure  # noqa: E402
+from launcher import wait_until as wait  # noqa: E402
+
 JOBS = "/apis/batch/v1/namespaces/default/jobs"
 CORE = "/api/v1/namespaces/default"
-
-
-class Failure(Exception):
-    """The test has failed."""
 
 
 def require(condition: object, problem: str) -> None:
     if not condition:
         raise Failure(problem)
-
-
-def wait(what: str, probe: Callable):
-    """Returns the first true result of `probe`."""
-    deadline = time.monotonic() + TIMEOUT
-    while not (result := probe()):
-        require(time.monotonic() < deadline, f"timed out waiting for {what}")
-        time.sleep(0.2)
-    return result
 
 
 class Cluster:
@@ -43,7 +32,7 @@ class Cluster:
         self.binary = binary
         self.directory = Path.cwd()
         self.data = self.directory / "server"
-        self.agents: dict[str, subprocess.Popen] = {}
+        self.agents: dict[str, Daemon] = {}
         os.environ["KUBECONFIG"] = str(self.data / "admin.kubeconfig")
         os.environ["XDG_STATE_HOME"] = str(self.directory / "xdg-state")
         os.environ["XDG_CACHE_HOME"] = str(self.directory / "xdg-cache")
@@ -155,18 +144,10 @@ class Cluster:
         command = [self.binary, "server", f"--data-dir={self.data}", "--name=server", "--advertise-address=127.0.0.1"]
         self.server = self._start("server", [*command, "--files-min-free=1Gi", *flags])
 
-    def _start(self, name: str, command: list) -> subprocess.Popen:
-        output = self.directory / f"{name}.out"
-        log = self.directory / f"{name}.log"
-        with output.open("w") as stdout, log.open("a") as stderr:
-            process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=stdout, stderr=stderr)
-
-        def is_ready():
-            require(process.poll() is None, f"{name} has exited: {log.read_text()[-2000:]}")
-            return re.search("^ready", output.read_text(), re.MULTILINE)
-
-        wait(f"{name} to start", is_ready)
-        return process
+    def _start(self, name: str, command: list) -> Daemon:
+        daemon = Daemon(name, command, self.directory / f"{name}.log")
+        daemon.wait_until_ready()
+        return daemon
 
     def _connect(self) -> http.client.HTTPSConnection:
         kubeconfig = Path(os.environ["KUBECONFIG"]).read_text()

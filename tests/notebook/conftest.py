@@ -4,13 +4,16 @@ import json
 import os
 import shutil
 import subprocess
+import sys
 import textwrap
-import time
 from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 from jupyter_client import KernelManager
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "scripts"))
+from launcher import DevCluster, wait_until  # noqa: E402
 
 # Of one wait, and of a cell's silence. A cell may wait for gigabytes.
 WAIT_SECONDS = 120
@@ -22,13 +25,6 @@ DOWNLOAD_VARIABLES = (
 )
 # The tasks' requirements files. They take their versions from the kernel's.
 REQUIREMENTS = {"search.txt": ["optuna", "scikit-learn"], "embed.txt": ["sentence-transformers"]}
-
-
-def wait_until(what, condition):
-    deadline = time.monotonic() + WAIT_SECONDS
-    while not condition():
-        assert time.monotonic() < deadline, f"timed out waiting until {what}"
-        time.sleep(0.2)
 
 
 @dataclass
@@ -49,7 +45,7 @@ class Cluster:
         return [job["metadata"]["name"] for job in jobs if not has_ended(job)]
 
     def wait_until_idle(self):
-        wait_until("no Job runs", lambda: not self.running_jobs())
+        wait_until("all Jobs to end", lambda: not self.running_jobs())
 
 
 class Cell:
@@ -125,24 +121,13 @@ class Kernel:
 @pytest.fixture(scope="session")
 def cluster(tmp_path_factory):
     directory = tmp_path_factory.mktemp("cluster")
-    cluster = Cluster(directory / "data/admin.kubeconfig")
-    flags = [f"--data-dir={directory}/data", "--listen-api=127.0.0.1:0", "--listen-client=127.0.0.1:0", "--listen-ui=127.0.0.1:0"]
-    flags += ["--pod-network=false", "--image-root=*=/"]
-    log = directory / "log"
-    with log.open("w") as file:
-        env = {**os.environ, "KUBECONFIG": str(cluster.kubeconfig)}
-        server = subprocess.Popen([os.environ["NOTEBOOK_SERVER"], "dev", *flags], env=env, stdout=file, stderr=file)
-
-    def is_ready():
-        assert server.poll() is None, log.read_text()
-        return any(line.startswith("ready ") for line in log.read_text().splitlines())
-
+    flags = ["--listen-ui=127.0.0.1:0", "--pod-network=false", "--image-root=*=/"]
+    env = {**os.environ, "KUBECONFIG": str(directory / "data/admin.kubeconfig")}
+    dev = DevCluster(os.environ["NOTEBOOK_SERVER"], directory / "data", *flags, log=directory / "log", env=env)
     try:
-        wait_until("the cluster is ready", is_ready)
-        yield cluster
+        yield Cluster(dev.kubeconfig)
     finally:
-        server.terminate()
-        server.wait(WAIT_SECONDS)
+        dev.process.stop()
 
 
 @pytest.fixture
