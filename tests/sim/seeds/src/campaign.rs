@@ -7,20 +7,23 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use std::{fmt, io, thread};
 
+use ::tests::process::binary;
+use ::tests::sim::{self, Summary};
 use clap::Args;
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike;
-use tests::process::binary;
-use tests::sim::{self, Summary};
 
 use crate::checkers::coverage::Coverage;
 use crate::checkers::queues;
-use crate::plan::{Family, Plan};
+use crate::plan::{FIRST_HALF_FAULT_SEED, FIRST_PIPELINE_SEED, FIRST_QUEUE_SEED, Family, Plan};
 use crate::record::Violation;
 use crate::run::{Counts, Report};
 use crate::shrink::{groups, shrink};
 
 const VIOLATIONS_SHOWN: usize = 10;
+/// The first seed of each range.
+const RANGES: [u64; 4] = [0, FIRST_QUEUE_SEED, FIRST_PIPELINE_SEED, FIRST_HALF_FAULT_SEED];
+const RANGE_LENGTH: u64 = FIRST_QUEUE_SEED;
 
 #[derive(Args)]
 pub struct Replay {
@@ -47,6 +50,9 @@ pub struct Campaign {
     /// The first seed. Those from 1000000 on stress queues
     #[arg(long, default_value_t = 1)]
     from: u64,
+    /// Take seeds from every range in turn, starting this far into each
+    #[arg(long, conflicts_with = "from")]
+    offset: Option<u64>,
     /// The number of seeds [default: unlimited]
     #[arg(long)]
     count: Option<u64>,
@@ -202,15 +208,22 @@ impl Replay {
 }
 
 impl Campaign {
+    /// The seed that starts in this place, counted from 0, unless the campaign has fewer.
+    fn seed(&self, index: u64) -> Option<u64> {
+        if let Some(beyond) = self.count.and_then(|count| index.checked_sub(count)) {
+            return self.also.get(beyond as usize).copied();
+        }
+        let Some(offset) = self.offset else { return Some(self.from.wrapping_add(index)) };
+        let ranges = RANGES.len() as u64;
+        Some(RANGES[(index % ranges) as usize] + offset.wrapping_add(index / ranges) % RANGE_LENGTH)
+    }
+
     /// Returns whether at least one seed ran, all passed, and no checker went without cases in a long campaign.
     pub fn run(&self) -> bool {
         let (next, has_failed, started) = (AtomicU64::new(0), AtomicBool::new(false), Instant::now());
         let run_next = || {
             let index = next.fetch_add(1, Ordering::SeqCst);
-            let seed = match self.count.and_then(|count| index.checked_sub(count)) {
-                Some(beyond) => *self.also.get(beyond as usize)?,
-                None => self.from.wrapping_add(index),
-            };
+            let seed = self.seed(index)?;
             let is_over = self.minutes.is_some_and(|minutes| started.elapsed().as_secs() / 60 >= minutes)
                 || (self.fail_fast && has_failed.load(Ordering::SeqCst));
             let plan = (!is_over).then(|| Plan::generate(seed))?;
@@ -254,5 +267,31 @@ fn summarize(outcomes: &[Outcome], coverage: &Coverage) {
     println!("failing seeds: {failed:?}");
     if let Some(seed) = failed.first() {
         print_replay_hint(*seed, "");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use crate::Command;
+
+    fn seeds(flags: &str) -> Result<Vec<u64>, clap::Error> {
+        let words = ["sim-seeds", "run"].into_iter().chain(flags.split(' '));
+        let Command::Run(campaign) = Command::try_parse_from(words)? else { panic!("`run` is a campaign") };
+        Ok((0..).map_while(|index| campaign.seed(index)).collect())
+    }
+
+    #[test]
+    fn an_offset_takes_from_every_range_in_turn_and_stays_inside_it() {
+        assert_eq!(seeds("--offset=70 --count=5").expect("valid flags"), [70, 1_000_070, 2_000_070, 3_000_070, 71]);
+        let last = seeds("--offset=999999 --count=6").expect("valid flags");
+        assert_eq!(last, [999_999, 1_999_999, 2_999_999, 3_999_999, 0, 1_000_000]);
+    }
+
+    #[test]
+    fn a_first_seed_gives_consecutive_ones_and_excludes_an_offset() {
+        assert_eq!(seeds("--from=5 --count=2 --also=9").expect("valid flags"), [5, 6, 9]);
+        assert!(seeds("--from=5 --offset=7 --count=1").is_err());
     }
 }

@@ -16,7 +16,7 @@ pub const FIRST_QUEUE_SEED: u64 = 1_000_000;
 /// The seeds from this one on repair a pipeline instead.
 pub const FIRST_PIPELINE_SEED: u64 = 2_000_000;
 /// The seeds from this one on are general ones again, each with a server that half works.
-const FIRST_HALF_FAULT_SEED: u64 = 3_000_000;
+pub const FIRST_HALF_FAULT_SEED: u64 = 3_000_000;
 /// The index of [`Victim::NodesServer`]. The first server starts as the leader, so this one is a follower.
 pub const NODES_SERVER: usize = 1;
 
