@@ -1,14 +1,16 @@
 # Try and build:
 #   make demo               run a Job on a temporary cluster
 #   make demo-cluster       kill the leader of three servers under a Job and a CronJob; KEEP=1 keeps them, DOCKER=0 avoids Docker
-#   make build              build the release executable
+#   make build              build the release executable, without link-time optimization
 #   make dist               build the tarball, the .deb and SHA256SUMS into dist/
 #   make site               build the manual as a website with search, into dist/site
 #   make images             build the image of deploy/docker-compose.yml
 #
 # Develop:
-#   make test               run all tests that this user can run; ONLY="WORDS" selects by name, RESUME=1 skips those that have passed
-#   make test-quick         run the unit and component tests that need no root, Go, Docker or browser
+#   make test               run the unit tests and the short end-to-end tests; RESUME=1 skips those that have passed
+#   make test-long          run the other end-to-end tests; takes RESUME
+#   make test ONLY="WORDS"  run the tests of both whose names contain one of the words
+#   make test SIZE=long     run the long forms in tests/sizes.txt, such as 30 minutes of random faults; takes ONLY
 #   make test-failover      run only the tests of leader changes, partitions and outages
 #   make verify             check formatting, lints, structure and the manual's links; changes nothing
 #   make fix                fix what the formatter and the linter can
@@ -16,23 +18,23 @@
 #   make docs               regenerate the CLI, metrics and gRPC references
 #   make console            rebuild the web console in crates/control_plane/console/dist; needs Node
 #   make screenshots        save every view of the console, with sample data, to dist/screenshots
-#   make durations          measure the suites' long tests again, which start first
+#   make durations          divide the tests between test and test-long by their last times
 #   make peers              install the real clients and servers that tests use
 #
 # Simulate:
-#   make sim                run seeds on an optimized build: MINUTES=10 FROM=1 TWICE=0
+#   make sim                run new seeds of every range and of the decision simulator: MINUTES=10 TWICE=0; FROM=n runs those from n on
 #   make sim SEED=n         replay one seed of the simulation, and shrink it if it fails
-#   make sim-decisions      run seeds of the decision simulator: MINUTES=10 FROM=1, or SEED=n
+#   make sim-decisions      run only new seeds of the decision simulator: MINUTES=10; takes FROM or SEED
 #   make sim-planted        check that the simulation finds the bugs in tests/planted
 #
 # Test on other systems and releases:
-#   make test-fresh         run make demo and make test in a minimal Debian: DEBIAN=13 or 12, ACCOUNT=root or user
+#   make test-fresh         run make demo, make test and make test-long in a minimal Debian: DEBIAN=13 or 12, ACCOUNT=root or user
 #   make test-cgroup2       run the tests that depend on cgroups in an emulated Debian with cgroup v2
 #   make test-compose       run the Compose cluster in an emulated Debian with cgroup v2
 #   make test-nfs           test NFS volumes in an emulated Debian
 #   make test-install       run a Job from the tarball, from the .deb in an emulated Debian, and from cargo install
 #   make test-clients       build the wheels, and run sweeps from installed clients; WHEEL=FILE tests that wheel
-#   make test-upgrade       run a rolling upgrade from the last release
+#   make test-upgrade       run a rolling upgrade from the last release, and an upgrade with a stop from an older one
 #
 # Test with other products:
 #   make test-ecosystem     test Spark, Airflow, Helm and other tools
@@ -44,17 +46,9 @@
 #   make test-rbac          compare RBAC with kube-apiserver on 5,000 random requests
 #   make test-pod-security  compare Pod Security with kube-apiserver on 5,000 random Pods
 #
-# Test for longer, or at a larger size:
-#   make test-chaos         inject random faults for 30 minutes
-#   make test-queues        run 100 queued Jobs through ten leader kills, and two gangs of 1,000
-#   make test-full          fill a cluster with 1 GiB of memory until it refuses Jobs, and recover; on a release build
-#   make test-files         on a release build, merge 100 results through kills, and store 200 results of 5 MB beside Raft
+# Test interruptions:
 #   make test-interruptions run every shape of work through every interruption; CELLS="gang/*" selects some; needs root
 #   make test-training      preempt a PyTorch training, crash its node and run it past its limit; needs root and micromamba
-#   make test-network       kill an agent at random under 1,000 Pods, and run 50 Pods on one port
-#   make test-dns-outage    test DNS and connections with the agent stopped for two minutes
-#   make test-certificates  run Jobs through five certificate renewals and a CA rotation
-#   make test-console       test the console in Chromium with 10,000 Jobs
 #
 # Measure:
 #   make bench              measure Jobs, CronJobs, the store against etcd, and containers against Docker
@@ -92,18 +86,20 @@ export TIMEFORMAT := took %0lR, and %0lU of user CPU time
 TARGET := $(CARGO_TARGET_DIR)
 # Unlike `cargo test`, it fails if a filter matches no test.
 CARGO_TEST := scripts/cargo_test.sh
-LAST_RELEASE := 589df17d
+LAST_RELEASE := 45838e60
+OLDER_RELEASE := 589df17d
 # Releases link our own build of RocksDB, which runs on older systems than conda-forge's.
 RELEASE := ROCKSDB_LIB_DIR="$(RAFTSMAN_CACHE)/rocksdb"
+WITH_LTO := $(TARGET)/dist/raftsman
 
-.PHONY: help site console screenshots test-console demo demo-cluster build dist test test-failover test-quick sim sim-decisions sim-planted durations python bench-python test-clients test-install test-upgrade test-interruptions test-training test-chaos test-queues test-files test-full test-network test-cgroup2 test-nfs test-dns-outage test-ecosystem test-interactive test-notebook test-keycloak test-rbac test-pod-security test-certificates test-s3 test-alerts docs verify verify-rust verify-others audit fix bench bench-failover bench-queues bench-week bench-age bench-nodes bench-release bench-kubernetes peers images rocksdb invalidate needs test-fresh test-compose
+.PHONY: help site console screenshots demo demo-cluster build build-lto dist test test-long test-failover sim sim-decisions sim-planted durations python bench-python test-clients test-install test-upgrade test-interruptions test-training test-cgroup2 test-nfs test-ecosystem test-interactive test-notebook test-keycloak test-rbac test-pod-security test-s3 test-alerts docs verify verify-rust verify-others audit fix bench bench-failover bench-queues bench-week bench-age bench-nodes bench-release bench-kubernetes peers images rocksdb invalidate needs test-fresh test-compose
 
 help:
 	@sed '/^$$/Q' Makefile | cut -c3-
 
 # One check for all goals, before anything is compiled. It is a target of its own because JEMALLOC_OVERRIDE is computed once for a recipe.
 needs:
-	@scripts/needs.sh build $(filter demo demo-cluster dist verify images test-quick,$(MAKECMDGOALS)) $(if $(filter test test-failover durations,$(MAKECMDGOALS)),runner)
+	@scripts/needs.sh build $(filter demo demo-cluster dist verify images,$(MAKECMDGOALS)) $(if $(filter test test-long test-failover,$(MAKECMDGOALS)),runner)
 
 # Checkouts share the default target directory, and Cargo compares only modification times. It would run another's build.
 invalidate: needs
@@ -116,19 +112,19 @@ rocksdb: invalidate
 python:
 	@scripts/needs.sh python
 
-build: invalidate
+build: CARGO_PROFILE = release
+build-lto: CARGO_PROFILE = dist
+build build-lto: invalidate
 	@$(RELEASE) scripts/rocksdb.sh
-	$(RELEASE) cargo build --release --locked --package raftsman
-	@scripts/strip.sh "$(TARGET)/release/raftsman"
-	@echo "built $(TARGET)/release/raftsman"
+	$(RELEASE) cargo build --profile $(CARGO_PROFILE) --locked --package raftsman
+	@scripts/strip.sh "$(TARGET)/$(CARGO_PROFILE)/raftsman"
+	@echo "built $(TARGET)/$(CARGO_PROFILE)/raftsman"
 
-# All other tests may have run on conda-forge's RocksDB. Those in peer:: need etcd.
 dist: needs
 	@scripts/dist.sh --check dist
 	@scripts/site.sh check
-	@$(MAKE) --no-print-directory build
-	$(RELEASE) CARGO_TARGET_DIR="$(TARGET)/dist" cargo test --locked --package store -- --skip peer::
-	scripts/dist.sh "$(TARGET)/release/raftsman" dist
+	@$(MAKE) --no-print-directory build-lto
+	scripts/dist.sh "$(WITH_LTO)" dist
 
 site:
 	@scripts/needs.sh site
@@ -145,41 +141,43 @@ demo-cluster: rocksdb
 	cargo build --locked --workspace --bin raftsman
 	@scripts/demo_cluster.sh "$(TARGET)/debug/raftsman"
 
-SELECTION = $(if $(RESUME:0=),--resume) $(addprefix --only=,$(ONLY))
-
-test: rocksdb
-	@scripts/run_tests.py all $(SELECTION)
-
-test-quick: rocksdb
-	@scripts/run_tests.py quick $(SELECTION)
+test test-long: rocksdb
+	@scripts/run_tests.py $@ $(if $(RESUME:0=),--resume) $(addprefix --only=,$(ONLY)) $(addprefix --size=,$(SIZE))
 
 test-fresh:
 	tests/fresh/run.sh $(or $(DEBIAN),13) $(or $(ACCOUNT),root)
 
 # A test is selected if its path contains one of these.
 FAILOVER_TESTS := failover fails_over cut_off outage control_plane:: partitions:: store_kills:: store::members:: \
-  a_new_leader leader_is_killed leader_change without_a_quorum files::servers:: old_and_new_members docker::containers
+  a_new_leader leader_is_killed leader_change without_a_quorum files::servers:: docker::containers
 
 test-failover: rocksdb
 	@scripts/run_tests.py end-to-end $(addprefix --only=,$(FAILOVER_TESTS))
 
+SIMULATORS = $(TARGET)/$(PROFILE:dev=debug)
+
 # A replay reuses the build of `make test`. Only many seeds repay the optimized build.
 sim: PROFILE = $(if $(SEED),dev,sim)
 sim: rocksdb
-	cargo build --locked --workspace --profile $(PROFILE) --bin raftsman --bin sim-kernel --bin sim-seeds
-	"$(TARGET)/$(PROFILE:dev=debug)/sim-seeds" \
-	  $(if $(SEED),replay $(SEED) $(if $(TWICE:0=),--twice),run --from $(or $(FROM),1) --minutes $(or $(MINUTES),10) --twice $(or $(TWICE),0)) $(FLAGS)
+	cargo build --locked --workspace --profile $(PROFILE) --bin raftsman --bin sim-kernel --bin sim-seeds $(if $(SEED)$(FROM),,--bin sim-decisions)
+ifdef SEED
+	"$(SIMULATORS)/sim-seeds" replay $(SEED) $(if $(TWICE:0=),--twice) $(FLAGS)
+else ifdef FROM
+	"$(SIMULATORS)/sim-seeds" run --from $(FROM) --minutes $(or $(MINUTES),10) --twice $(or $(TWICE),0) $(FLAGS)
+else
+	@scripts/new_seeds.sh "$(SIMULATORS)" $(or $(MINUTES),10) "$(OFFSET)" --twice $(or $(TWICE),0) $(FLAGS)
+endif
 
 sim-decisions: PROFILE = sim
 sim-decisions: rocksdb
 	cargo build --locked --workspace --profile $(PROFILE) --bin sim-decisions
-	"$(TARGET)/$(PROFILE:dev=debug)/sim-decisions" \
-	  $(if $(SEED),replay $(SEED),run --from $(or $(FROM),1) --minutes $(or $(MINUTES),10)) $(FLAGS)
+	"$(SIMULATORS)/sim-decisions" \
+	  $(if $(SEED),replay $(SEED),run --from $(or $(FROM),$$(shuf -n 1 -i 1000000-999999999)) --minutes $(or $(MINUTES),10)) $(FLAGS)
 
 sim-planted: rocksdb
 	tests/planted/run.sh
 
-durations: rocksdb
+durations:
 	@scripts/run_tests.py durations
 
 test-install: dist
@@ -203,9 +201,11 @@ test-training: rocksdb
 test-upgrade: rocksdb peers python
 	@scripts/needs.sh test
 	scripts/released.sh $(LAST_RELEASE)
+	scripts/released.sh $(OLDER_RELEASE)
 	cargo build --locked --workspace --bins
-	RAFTSMAN_RELEASED="$(RAFTSMAN_CACHE)/released/$(LAST_RELEASE)" \
-	  $(CARGO_TEST) --workspace --test suites -- --nocapture are_upgraded old_and_new_members cut_off::its without_a_checkpoint
+	RAFTSMAN_RELEASED="$(RAFTSMAN_CACHE)/released/$(LAST_RELEASE)" RAFTSMAN_OLDER="$(RAFTSMAN_CACHE)/released/$(OLDER_RELEASE)" \
+	  $(CARGO_TEST) --workspace --test suites -- --nocapture --include-ignored \
+	  are_upgraded old_and_new_members from_an_older_release cut_off::its without_a_checkpoint
 
 audit:
 	scripts/audit.sh
@@ -219,39 +219,6 @@ screenshots: rocksdb
 	cargo build --locked --workspace --bins
 	RAFTSMAN="$(abspath $(TARGET))/debug/raftsman" scripts/console.sh run screenshots.ts "$(CURDIR)/dist/screenshots"
 
-test-console: rocksdb
-	@scripts/needs.sh browser
-	@scripts/console.sh install
-	cargo build --locked --workspace --bins
-	RAFTSMAN_CONSOLE_JOBS=10000 $(CARGO_TEST) --workspace --test suites -- --nocapture console::browser
-
-test-queues: rocksdb peers
-	@scripts/needs.sh test
-	cargo build --locked --workspace --bins
-	RAFTSMAN_SIM_MINUTES=60 RAFTSMAN_LEADER_KILLS=10 RAFTSMAN_GANG_SIZE=1000 $(CARGO_TEST) --workspace --test scenarios -- --nocapture gangs::faults::a_new_leader queue_jobs::
-
-test-chaos: rocksdb peers
-	@scripts/needs.sh test
-	cargo build --locked --workspace --bins
-	for seed in 2 3; do RAFTSMAN_SEED=$$seed RAFTSMAN_CHAOS_MINUTES=0 $(CARGO_TEST) --workspace --test suites -- chaos::; done
-	RAFTSMAN_CHAOS_MINUTES=$${RAFTSMAN_CHAOS_MINUTES:-30} $(CARGO_TEST) --workspace --test suites -- --nocapture chaos::
-	RAFTSMAN_KILL_RUNS=4 $(CARGO_TEST) --workspace --test suites -- --nocapture kills::nothing_is_lost
-	RAFTSMAN_JOBS=160 $(CARGO_TEST) --workspace --test scenarios -- --nocapture job_kills::
-	RAFTSMAN_SHORT_TASKS=5000 $(CARGO_TEST) --workspace --test suites -- --nocapture containers::short_tasks
-
-test-files: build rocksdb
-	RAFTSMAN_BIN="$(abspath $(TARGET))/release" RAFTSMAN_FILES_FULL=1 \
-	  $(CARGO_TEST) --workspace --test suites -- --nocapture files::servers
-
-test-full: $(if $(RAFTSMAN_BIN),,build) rocksdb
-	RAFTSMAN_BIN="$${RAFTSMAN_BIN:-$(abspath $(TARGET))/release}" RAFTSMAN_FULL_MIB=$${RAFTSMAN_FULL_MIB:-1024} \
-	  $(CARGO_TEST) --workspace --test suites -- --nocapture full_cluster::
-
-test-network: rocksdb peers
-	@scripts/needs.sh test
-	cargo build --locked --workspace --bins
-	RAFTSMAN_POLICY_ROUNDS=50 RAFTSMAN_SIDECAR_PODS=50 RAFTSMAN_DRAIN_JOBS=100 RAFTSMAN_NETWORK_PODS=$${RAFTSMAN_NETWORK_PODS:-1000} $(CARGO_TEST) --workspace --test suites -- --nocapture sandbox::kills sandbox::drain pod_network::traffic firewall::policy
-
 test-cgroup2: rocksdb peers
 	cargo build --locked --workspace --bins
 	tests/vm/run.sh "$(TARGET)/debug" $(FILTER)
@@ -263,11 +230,6 @@ test-compose: rocksdb peers
 test-nfs: rocksdb peers
 	cargo build --locked --workspace --bins
 	tests/vm/nfs.sh "$(TARGET)/debug"
-
-test-dns-outage: rocksdb peers
-	scripts/needs.sh test
-	cargo build --locked --workspace --bins
-	RAFTSMAN_DNS_OUTAGE_SECONDS=120 $(CARGO_TEST) --workspace --test suites -- dns::lifecycle::no_query
 
 test-ecosystem: rocksdb peers
 	cargo build --locked --workspace --bins
@@ -310,11 +272,6 @@ test-s3: rocksdb peers
 	cargo build --locked --workspace --bins
 	RAFTSMAN_WEED="$$(scripts/seaweedfs.sh)" $(CARGO_TEST) --workspace --test suites -- logs::bucket
 
-test-certificates: rocksdb peers
-	@scripts/needs.sh test
-	cargo build --locked --workspace --bins
-	RAFTSMAN_CERTIFICATES_FULL=1 $(CARGO_TEST) --workspace --test suites -- --nocapture certificates::load
-
 docs: rocksdb peers
 	cargo build --locked --workspace --bins
 	RAFTSMAN_UPDATE_DOCS=1 $(CARGO_TEST) --workspace --test suites -- reference::
@@ -344,39 +301,39 @@ fix: rocksdb
 	cargo clippy --workspace --test suites --test scenarios --fix --allow-dirty --allow-staged
 	cargo fmt --all
 
-bench-queues: build
+bench-queues: build-lto
 	@scripts/needs.sh test
-	scripts/bench_queue.sh "$(TARGET)/release/raftsman"
-	scripts/bench_processes.sh "$(TARGET)/release/raftsman"
+	scripts/bench_queue.sh "$(WITH_LTO)"
+	scripts/bench_processes.sh "$(WITH_LTO)"
 
-bench-failover: build
+bench-failover: build-lto
 	@scripts/needs.sh failover
-	scripts/bench_failover.sh "$(TARGET)/release/raftsman"
+	scripts/bench_failover.sh "$(WITH_LTO)"
 
 bench-week: rocksdb
 	RAFTSMAN_WEEK_HOURS=168 $(CARGO_TEST) --release -p scheduler --lib -- --nocapture a_week_of_a_research_cluster
 
-bench-age bench-nodes: bench-%: build
-	"$(TARGET)/release/raftsman" bench $* --agent-dir /dev/shm $(FLAGS)
+bench-age bench-nodes: bench-%: build-lto
+	"$(WITH_LTO)" bench $* --agent-dir /dev/shm $(FLAGS)
 
-bench-release: build
+bench-release: build-lto
 	@scripts/needs.sh programs python3 ip unshare containers
-	$(RELEASE) scripts/bench_release.sh "$(TARGET)/release/raftsman" $(or $(RELEASED),$(LAST_RELEASE)) $(FLAGS)
+	$(RELEASE) scripts/bench_release.sh "$(WITH_LTO)" $(or $(RELEASED),$(LAST_RELEASE)) $(FLAGS)
 
-bench-python: build
-	scripts/bench_python.sh "$(TARGET)/release/raftsman" $(FLAGS)
+bench-python: build-lto
+	scripts/bench_python.sh "$(WITH_LTO)" $(FLAGS)
 
-bench-kubernetes: build
-	scripts/bench_kubernetes.sh "$(TARGET)/release/raftsman"
+bench-kubernetes: build-lto
+	scripts/bench_kubernetes.sh "$(WITH_LTO)"
 
-bench: build peers bench-failover bench-queues bench-week
-	scripts/bench.sh "$(TARGET)/release/raftsman"
-	SERVERS=3 scripts/bench.sh "$(TARGET)/release/raftsman"
-	scripts/bench_fairness.sh "$(TARGET)/release/raftsman"
-	scripts/bench_dns.sh "$(TARGET)/release/raftsman"
-	scripts/bench_files.sh "$(TARGET)/release/raftsman"
-	"$(TARGET)/release/raftsman" bench authorization
-	$(RELEASE) cargo bench --locked --workspace --bench store --bench containers --bench cron
+bench: build-lto peers bench-failover bench-queues bench-week
+	scripts/bench.sh "$(WITH_LTO)"
+	SERVERS=3 scripts/bench.sh "$(WITH_LTO)"
+	scripts/bench_fairness.sh "$(WITH_LTO)"
+	scripts/bench_dns.sh "$(WITH_LTO)"
+	scripts/bench_files.sh "$(WITH_LTO)"
+	"$(WITH_LTO)" bench authorization
+	$(RELEASE) cargo bench --locked --profile dist --workspace --bench store --bench containers --bench cron
 
 peers:
 	@scripts/peers.sh

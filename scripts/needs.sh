@@ -24,15 +24,19 @@ needs_of() { # TASK
         echo debootstrap
       fi
       ;;
-    test-quick) echo python3 ;;
     # Without these, `make test` cannot start, or would fail. Root's tests do not expect a host that runs no containers.
     runner) echo python3 && if is_root; then needs_of demo; fi ;;
     test)
-      needs_of browser
-      echo namespaces go promtool system-python perl-gmp tzdata netbase
-      echo git curl jq openssl ps kill script unshare setpriv ip strace busybox musl-gcc skopeo
+      echo venv namespaces go system-python perl-gmp tzdata netbase
+      echo git curl jq openssl ps kill script unshare setpriv ip busybox
+      if is_root; then echo nft iptables mkfs.ext4; fi
+      ;;
+    # tests/long.txt lists the tests that need more than those of `make test`.
+    test-long)
+      needs_of test && needs_of browser
+      echo promtool strace musl-gcc skopeo
       # These need root, or their packages would start a service if the user installed them.
-      if is_root; then needs_of images && echo dockerd compose docker-registry nft iptables mkfs.ext4 mpich postgres; fi
+      if is_root; then needs_of images && echo dockerd compose docker-registry mpich postgres; fi
       ;;
     browser) echo chromium venv ;;
     python) echo venv ;;
@@ -164,6 +168,8 @@ install_command() { # PACKAGE...
   fi
 }
 
+is_test() { [[ $1 == test || $1 == test-long ]]; } # TASKS
+
 mode=install
 case "${1:-}" in
   "") echo "usage: needs.sh [--missing|--advise] TASK... | programs NEED..." >&2 && exit 2 ;;
@@ -197,12 +203,12 @@ if [ "$mode" = missing ]; then
 fi
 
 # The tests go on without what cannot be installed. Every other task would fail, so it says so at once.
-if [ "$mode" = install ] && can_install && { [ ${#problems[@]} = 0 ] || [ "$*" = test ]; }; then
+if [ "$mode" = install ] && can_install && { [ ${#problems[@]} = 0 ] || is_test "$*"; }; then
   [ ${#packages[@]} = 0 ] || "$top/scripts/apt_install.sh" "${packages[@]}" >&2
   # A program earlier on the PATH may hide an installed one.
-  "$0" --advise "$@" || [ "$*" = test ]
+  "$0" --advise "$@" || is_test "$*"
   exit
 fi
 [ ${#problems[@]} = 0 ] || printf '%s\n' "${problems[@]}" >&2
 [ ${#packages[@]} = 0 ] || echo "needed: ${packages[*]}; install with: $(install_command "${packages[@]}")" >&2
-[ "$mode $*" = "install test" ]
+[ "$mode" = install ] && is_test "$*"

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds a released commit into the cache, unless it is there already.
 #   released.sh COMMIT              the debug binaries, into $RAFTSMAN_CACHE/released/COMMIT
-#   released.sh --release COMMIT    the executable of `make build`, whose path it prints; ROCKSDB_LIB_DIR selects its RocksDB
+#   released.sh --release COMMIT    the executable as `make dist` optimizes it, whose path it prints; ROCKSDB_LIB_DIR selects its RocksDB
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/env.sh
@@ -39,6 +39,7 @@ if [ "$profile" = debug ]; then
 else
   # Named by the hash, because a branch moves, and by the RocksDB, because its builds differ in speed.
   out="$RAFTSMAN_CACHE/released/$hash-release-$(basename "$ROCKSDB_LIB_DIR")"
-  [ -d "$out" ] || build --release --package raftsman
+  # This equals the profile `dist`, which not every commit has.
+  [ -d "$out" ] || CARGO_PROFILE_RELEASE_LTO=thin build --release --package raftsman
   echo "$out/raftsman"
 fi

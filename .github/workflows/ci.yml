@@ -17,7 +17,7 @@ defaults:
     shell: bash
 
 jobs:
-  quick:
+  verify:
     if: github.event_name != 'schedule'
     runs-on: ubuntu-24.04
     timeout-minutes: 90
@@ -35,17 +35,20 @@ jobs:
           path: |
             /cache
             /usr/local/cargo/registry
-          key: quick-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'scripts/rocksdb*.sh') }}
+          key: verify-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'scripts/rocksdb*.sh') }}
       - run: rustup component add rustfmt clippy
       - run: make verify
-      - run: make test-quick
       - name: Keep executables out of the cache, because a new checkout rebuilds them
         run: find /cache/target/debug -maxdepth 2 -type f -executable ! -name '*.so' -delete
 
   test:
     if: github.event_name != 'schedule'
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [test, test-long]
     runs-on: ubuntu-24.04
-    # About an hour on two fast cores, plus RocksDB and the Go peers. Two vCPUs of a hosted runner can take twice as long.
+    # Each also builds RocksDB and the Go peers, and two vCPUs of a hosted runner are slow.
     timeout-minutes: 240
     container:
       image: rust:1.95-bookworm
@@ -58,7 +61,7 @@ jobs:
         with:
           persist-credentials: false
       - run: .github/prepare.sh
-      - run: make test
+      - run: make ${{ matrix.target }}
 
   audit:
     runs-on: ubuntu-24.04

@@ -70,6 +70,12 @@ jobs:
         run: grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - run: .github/prepare.sh
       - run: make dist MAX_GLIBC=2.34
+      - name: Test the store on the RocksDB that the packages link
+        run: |
+          export ROCKSDB_LIB_DIR="$RAFTSMAN_CACHE/rocksdb"
+          . scripts/env.sh
+          # The tests in peer:: need etcd.
+          cargo test --locked --package store -- --skip peer::
       - name: Install the package and run a Job
         run: |
           apt-get install --yes ./dist/*.deb

@@ -1,5 +1,5 @@
-# The tests that take too long for each push: new seeds of the simulation, the upgrade from the last release and the
-# comparison with its speed, and other systems.
+# The tests that take too long for each push: new seeds of the simulation, the long forms, other systems, releases and products, and
+# the comparison with the last release's speed.
 name: Weekly
 
 on:
@@ -28,29 +28,39 @@ jobs:
         with:
           persist-credentials: false
       - run: .github/prepare.sh
-      # Each of 500 runs has its own 1,000 seeds, and a re-run repeats them.
-      - name: Run new seeds
-        run: make sim FROM=$((500000 + GITHUB_RUN_NUMBER % 500 * 1000)) MINUTES=60 TWICE=4 FLAGS=--count=1000
-      - name: Run new queue seeds
-        if: ${{ !cancelled() }}
-        run: make sim FROM=$((1100000 + GITHUB_RUN_NUMBER % 500 * 1000)) MINUTES=30 FLAGS=--count=1000
-      - name: Run new pipeline seeds
-        if: ${{ !cancelled() }}
-        run: make sim FROM=$((2500000 + GITHUB_RUN_NUMBER % 500 * 1000)) MINUTES=10 FLAGS=--count=1000
-      - name: Run new seeds with half faults
-        if: ${{ !cancelled() }}
-        run: make sim FROM=$((3500000 + GITHUB_RUN_NUMBER % 500 * 1000)) MINUTES=15 FLAGS=--count=1000
+      # It prints how to repeat its seeds.
+      - run: make sim MINUTES=140 TWICE=4
 
   long:
     strategy:
       fail-fast: false
       matrix:
         target:
-          - test-upgrade
+          # Between them, these select every test of tests/sizes.txt.
+          - 'test SIZE=long ONLY="chaos:: compatibility::bench::"'
+          - 'test SIZE=long ONLY="scenarios/"'
+          - 'test SIZE=long ONLY="store_kills:: kills::nothing_is_lost partitions:: short_tasks::"'
+          - 'test SIZE=long ONLY="firewall:: pod_network:: sandbox:: dns:: certificates:: console::"'
+          - 'test SIZE=long ONLY="files::servers:: full_cluster::"'
           - sim-planted
+          - test-alerts
           - test-cgroup2
+          - test-clients
+          - test-compose
+          - test-ecosystem
           - test-fresh DEBIAN=13 ACCOUNT=root
           - test-fresh DEBIAN=12 ACCOUNT=user
+          - test-install
+          - test-interactive
+          - test-interruptions
+          - test-keycloak
+          - test-nfs
+          - test-notebook
+          - test-pod-security
+          - test-rbac
+          - test-s3
+          - test-training
+          - test-upgrade
     runs-on: ubuntu-24.04
     timeout-minutes: 350
     container:
@@ -66,6 +76,10 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - run: .github/prepare.sh
+      - if: matrix.target == 'test-s3' || matrix.target == 'test-training'
+        uses: mamba-org/setup-micromamba@v2
+      - if: matrix.target == 'test-interactive'
+        run: scripts/apt_install.sh openssh-server
       - run: make ${{ matrix.target }}
 
   speed:

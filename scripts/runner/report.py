@@ -7,7 +7,7 @@ import subprocess
 import tempfile
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -20,8 +20,11 @@ BUILD = ["cargo", "build", "--locked", "--workspace", "--message-format=json-ren
 # kubectl spends a quarter of its short life collecting garbage.
 GO_RUNTIME = {"GOGC": "800"}
 SUITES = "tests/suites"
+SCENARIOS = "scenarios/scenarios"
 # Stands for the executable in the name of a check that is one command.
 STEP = "step"
+# These are `#[ignore]`d, and `make test-upgrade` runs them. Any other ignored test fails the run.
+UPGRADE_ONLY = "from_an_older_release"
 # The record that tests/src/prerequisites.rs prints.
 MISSING = re.compile(r"^RAFTSMAN_MISSING=(\S+)$", re.MULTILINE)
 
@@ -67,6 +70,8 @@ class Report:
     failures: list[tuple[str, str]] = field(default_factory=list)
     # The lines that tests/src/patience.rs logs.
     close_waits: list[str] = field(default_factory=list)
+    # The variables of a long form, which also prints what passing tests have measured. The caller's own take precedence.
+    sizes: Mapping[str, str] = field(default_factory=dict)
 
     def run(self, phase: str, command: Sequence[object], read: Callable[[str], None], **options: Any) -> int:
         """Runs one timed command, passes each line of its stdout to `read`, and returns its exit code."""
@@ -107,7 +112,7 @@ class Report:
             self.tests[STEP, phase] = time.monotonic() - began
 
     def list_tests(self, binary: Binary, filters: Sequence[str]) -> list[str]:
-        listed = subprocess.run([binary.path, "--list", *filters], capture_output=True, text=True, check=False)
+        listed = subprocess.run([binary.path, "--list", f"--skip={UPGRADE_ONLY}", *filters], capture_output=True, text=True, check=False)
         names = [line.removesuffix(": test") for line in listed.stdout.splitlines() if line.endswith(": test")]
         if listed.returncode != 0:
             self.failures.append((binary.name, f"cannot list its tests: {listed.stderr}"))
@@ -124,6 +129,7 @@ class Report:
         self.tests[binary, name] = event["exec_time"]
         if event["event"] == "ok":
             self.selection.record_pass(binary, name)
+            echo(output)
             return "ok"
         self.failures.append((f"{binary} {name}", output))
         echo(output)
@@ -164,11 +170,12 @@ class Report:
 
         with tempfile.NamedTemporaryFile("r") as turns, tempfile.NamedTemporaryFile("r") as waits:
             # libtest prints times only with this variable. Nothing is compiled with it.
-            env = {**GO_RUNTIME, **os.environ, "RUSTC_BOOTSTRAP": "1", "RAFTSMAN_TURN_LOG": turns.name}
+            env = {**GO_RUNTIME, **self.sizes, **os.environ, "RUSTC_BOOTSTRAP": "1", "RAFTSMAN_TURN_LOG": turns.name}
             # The scenarios wait in simulated time, which load does not change.
             if binary.name == SUITES:
                 env["RAFTSMAN_WAIT_LOG"] = waits.name
             flags = ["-Zunstable-options", "--format=json", "--report-time", f"--test-threads={threads}"]
+            flags += ["--show-output"] if self.sizes else []
             code = self.run(phase, [*prefix, binary.path, *flags, "--exact", *chosen], read, cwd=binary.directory, env=env)
             self.close_waits += waits.read().splitlines()
             held = seconds_in_turns(turns)

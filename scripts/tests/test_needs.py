@@ -83,7 +83,7 @@ class Demo(Machine):
         self.write("etc/os-release", "ID=fedora\n")
         self.assertIn("sudo dnf install gcc gcc-c++ clang clang-devel libseccomp-devel\n", self.output_of("make demo", 2))
         self.become_root()
-        advice = self.output_of("scripts/needs.sh test", 0)
+        advice = self.output_of("scripts/needs.sh test-long", 0)
         self.assertRegex(advice, "with: dnf install .* postgresql-server")
         self.assertNotIn("apt-get", advice)
 
@@ -111,7 +111,7 @@ class Installation(Machine):
         (wanted / "ssh.service").symlink_to("/lib/systemd/system/ssh.service")
         for code in [0, 100]:
             self.stub("apt-get", f"{INSTALLS_A_SERVICE}exit {code}")
-            self.assertIn("docker.service is not enabled", self.output_of("scripts/needs.sh test", code))
+            self.assertIn("docker.service is not enabled", self.output_of("scripts/needs.sh test-long", code))
             self.assertEqual([link.name for link in wanted.iterdir()], ["ssh.service"])
             self.assertEqual([link.name for link in (self.root / "etc/rc2.d").iterdir()], ["K01docker"])
             self.assertFalse((self.root / "started").exists())
@@ -141,7 +141,7 @@ class Installation(Machine):
     def test_ubuntu_gets_compose_2(self):
         self.become_root()
         self.write("etc/os-release", "ID=ubuntu\nVERSION_CODENAME=noble\n")
-        self.assertIn("set CHROMIUM", self.output_of("scripts/needs.sh test", 0))
+        self.assertIn("set CHROMIUM", self.output_of("scripts/needs.sh test-long", 0))
         self.assertIn(" docker-compose-v2 ", (self.root / "apt.log").read_text())
 
     def test_debian_13_has_the_docker_client_in_another_package(self):
@@ -149,8 +149,16 @@ class Installation(Machine):
         self.write("etc/os-release", "ID=debian\nVERSION_CODENAME=trixie\n")
         self.assertIn("needed: docker-cli docker.io;", self.output_of("scripts/needs.sh programs docker dockerd", 1))
 
+    def test_the_short_tier_installs_no_service_or_browser(self):
+        self.become_root()
+        self.stub("apt-get", 'echo "$*" >>"$HOME/apt.log"')
+        self.output_of("scripts/needs.sh test", 0)
+        installed = (self.root / "apt.log").read_text()
+        self.assertIn(" jq ", installed)
+        self.assertNotRegex(installed, "docker|postgres|chromium|mpich|skopeo")
+
     def test_an_ordinary_user_goes_on_and_is_advised_no_service(self):
-        advice = self.output_of("scripts/needs.sh test", 0)
+        advice = self.output_of("scripts/needs.sh test-long", 0)
         self.assertRegex(advice, "sudo apt-get install .* jq")
         self.assertNotRegex(advice, "docker|postgres")
 
@@ -161,6 +169,18 @@ class Filters(Machine):
         line = "scripts/cargo_test.sh --lib -- --nocapture chaos::"
         self.assertEqual(self.output_of(line, 0), "cargo test --locked --lib -- --nocapture chaos::\n")
         self.assertIn('no test matches "renamed"', self.output_of(f"{line} renamed", 1))
+
+
+class NewSeeds(Machine):
+    def test_both_simulators_run_whichever_fails_and_the_hint_repeats_the_run(self):
+        (self.root / "bin/shuf").symlink_to(shutil.which("shuf"))
+        self.stub("sim-seeds", 'echo "seeds $*"; exit 1')
+        self.stub("sim-decisions", 'echo "decisions $*"')
+        script = self.write("draw.sh", 'scripts/new_seeds.sh "$HOME/bin" 10 "" --twice 0')
+        drawn = self.output_of(f"bash {script}", 1)
+        self.assertRegex(drawn, r"OFFSET=(\d+) MINUTES=10\nseeds run --offset \1 --minutes 8 --twice 0\ndecisions run --from \d+ --minutes 2\n")
+        offset = drawn.partition("OFFSET=")[2].split()[0]
+        self.assertEqual(self.output_of(f"scripts/new_seeds.sh {self.root}/bin 10 {offset} --twice 0", 1), drawn)
 
 
 class Promtool(Machine):

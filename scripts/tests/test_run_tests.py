@@ -11,9 +11,11 @@ from pathlib import Path
 from unittest import mock
 
 sys.path.insert(0, str(Path(__file__).parent.parent))
+import run_tests  # noqa: E402
 from run_tests import check_demo_build, run_simulations, run_units  # noqa: E402
-from runner.report import Binary, Build, Report  # noqa: E402
-from runner.selection import Selection, parse_rules  # noqa: E402
+from runner import durations  # noqa: E402
+from runner.report import ROOT, SCENARIOS, SUITES, Binary, Build, Report  # noqa: E402
+from runner.selection import Selection, parse_groups  # noqa: E402
 
 
 def event(name, outcome, more=""):
@@ -103,16 +105,16 @@ class LeftOut(unittest.TestCase):
         self.assertEqual(len(run(Selection(missing={"jq"}), suite=script).failures), 1)
 
     def test_listed_needs_leave_tests_out_which_fails_in_ci(self):
-        rules = parse_rules("[jq root]\nsuite net::\n!suite net::pure\n[curl]\nsuite web::\nsuite renamed::")
+        rules = parse_groups("[jq root]\nsuite net::\n!suite net::pure\n[curl]\nsuite web::\nsuite renamed::")
         selection = Selection(rules, missing={"root", "jq"})
         self.assertEqual(selection.choose("suite", ["net::a", "net::pure", "web::a"]), ["net::pure", "web::a"])
         self.assertEqual(selection.left_out, {"suite net::a": "root"})
         self.assertEqual(selection.problems(is_ci=False), [])
         self.assertEqual(selection.problems(is_ci=True), ["with CI=true, no test may be left out"])
-        self.assertEqual(selection.unmatched_rules(), ['no test matches "suite renamed::"'])
+        self.assertEqual(selection.unmatched(rules), ['no test matches "suite renamed::"'])
 
     def test_each_filter_must_match_and_something_must_run(self):
-        selection = Selection(parse_rules("[root]\nsuite net"), filters=["net", "typo"], missing={"root"})
+        selection = Selection(parse_groups("[root]\nsuite net"), filters=["net", "typo"], missing={"root"})
         self.assertEqual(selection.choose("suite", ["net", "web"]), [])
         self.assertEqual(selection.problems(is_ci=False), ['no test matches "typo"', "every selected test was left out"])
 
@@ -127,3 +129,112 @@ class LeftOut(unittest.TestCase):
             run(start(resume=True), suite=event("a", "ok") + event("b", "failed") + event("c", "started"))
             self.assertEqual(start(resume=True).choose("suite", "abc"), ["b", "c"])
             self.assertEqual(start(resume=False).choose("suite", "abc"), ["a", "b", "c"])
+
+
+class Tiers(unittest.TestCase):
+    """Runs `main` on stub executables, which log their tests with the variable ROUNDS."""
+
+    def setUp(self):
+        directory = tempfile.TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        self.root = Path(directory.name)
+        (self.root / "tests").mkdir()
+        self.write("needs.txt", "")
+        self.write("long.txt", f"{SUITES} slow::\n!{SUITES} slow::lesson\n{durations.MARKER}{SCENARIOS} day\n")
+        self.write("sizes.txt", f"[ROUNDS=9]\n{SUITES} slow::kills\n[ROUNDS=7]\n{SUITES} quick\n")
+        self.built = Build([self.stub(SUITES, "docker::up quick slow::kills slow::lesson"), self.stub(SCENARIOS, "day hour")])
+        self.units = Build([self.stub("api/lib", "unit")])
+
+    def write(self, name, text):
+        (self.root / "tests" / name).write_text(text)
+
+    def stub(self, name, tests):
+        path = self.root / name.replace("/", "-")
+        path.write_text(f"""#!/bin/bash
+            if [ "$1" = --list ]; then
+              all=$(printf '%s: test\\n' {tests})
+              case "$3" in --skip=*) grep -v "${{3#*=}}" <<<"$all" ;; *) grep "$3" <<<"$all" ;; esac
+              exit 0
+            fi
+            for test; do
+              [[ $test != -* ]] || continue
+              echo "$test$ROUNDS" >>{self.root}/ran
+              echo '{{ "type": "test", "name": "'$test'", "event": "ok", "exec_time": 1 }}'
+            done
+            {summary(1, 0)}""")
+        path.chmod(0o755)
+        return Binary(name, path, self.root)
+
+    def ran(self, line, code=0):
+        log = self.root / "ran"
+        log.write_text("")
+        with (
+            mock.patch.multiple(run_tests, ROOT=self.root, LONG_TIER=self.root / "tests/long.txt", prepare=lambda _: self.built),
+            mock.patch.multiple(run_tests, check_demo_build=mock.DEFAULT, adjust_login_defaults=mock.DEFAULT),
+            mock.patch.multiple(Report, build=lambda *_, **__: self.units, check=mock.DEFAULT),
+            mock.patch.dict(os.environ, CARGO_TARGET_DIR=str(self.root), RAFTSMAN_CACHE=str(self.root)),
+            mock.patch.object(sys, "argv", ["run_tests.py", *line.split()]),
+            contextlib.redirect_stdout(io.StringIO()) as printed,
+        ):
+            try:
+                run_tests.main()
+                ended = 0
+            except SystemExit as exited:
+                ended = exited.code
+        self.printed = printed.getvalue()
+        self.assertEqual(bool(ended), bool(code), f"{ended}\n{self.printed}")
+        return sorted(log.read_text().split())
+
+    def test_each_test_is_in_exactly_one_tier(self):
+        self.assertEqual(self.ran("test"), ["docker::up", "hour", "quick", "slow::lesson", "unit"])
+        self.assertEqual(self.ran("test-long"), ["day", "slow::kills"])
+
+    def test_a_filter_searches_both_tiers(self):
+        for tier in ["test", "test-long"]:
+            self.assertEqual(self.ran(f"{tier} --only=slow --only=unit"), ["slow::kills", "slow::lesson", "unit"])
+
+    def test_a_line_that_matches_nothing_or_names_a_unit_test_fails(self):
+        for line in [f"{SUITES} renamed", f"!{SUITES} renamed", "api/lib unit"]:
+            self.write("long.txt", line)
+            self.ran("test", code=1)
+            self.ran("test-long", code=1)
+
+    def test_a_whole_run_forgets_only_the_passes_of_its_tier(self):
+        self.ran("test")
+        self.assertEqual(self.ran("test-long --resume"), ["day", "slow::kills"])
+        self.assertEqual(self.ran("test-long"), ["day", "slow::kills"])
+        self.assertEqual(self.ran("test --resume"), [])
+
+    def test_long_forms_get_their_own_variables_and_leave_no_record(self):
+        self.assertEqual(self.ran("test --size=long"), ["quick7", "slow::kills9"])
+        self.assertEqual(self.ran("test --size=long --only=slow"), ["slow::kills9"])
+        self.assertEqual(self.ran("test --size=long --only=hour", code=1), [])
+        self.assertEqual(list(self.root.glob("test-[pt]*.txt")), [])
+
+    def test_durations_needs_both_tiers_and_keeps_the_fixed_lines(self):
+        self.ran("test")
+        self.ran("durations", code=1)
+        self.ran("test-long")
+        times = self.root / "test-times.txt"
+        times.write_text(times.read_text().replace(f"1.00 {SUITES}", f"40.00 {SUITES}").replace(f"40.00 {SUITES} docker", f"1.00 {SUITES} docker"))
+        self.ran("durations")
+        self.assertEqual(self.ran("test-long"), ["quick", "slow::kills"])
+        self.assertEqual((self.root / "tests/durations.txt").read_text(), "40 quick\n40 slow::kills\n40 slow::lesson\n")
+
+
+class Lists(unittest.TestCase):
+    def test_what_needs_a_tool_of_the_long_tier_is_in_that_tier(self):
+        script = (ROOT / "scripts/needs.sh").read_text()
+        short = set(re.search(r"^    test\)\n(.*?);;", script, re.MULTILINE | re.DOTALL)[1].replace(";", " ").split())
+        long = run_tests.read_long_tier()
+        for group in parse_groups((ROOT / "tests/needs.txt").read_text()):
+            if not short.issuperset(set(group.heading) - {"root"}):
+                self.assertEqual([line for line in group.lines if not long.has(line)], [], group.heading)
+
+    def test_the_weekly_workflow_runs_every_long_form_and_every_other_test_target(self):
+        weekly = (ROOT / ".github/workflows/weekly.yml").read_text()
+        words = " ".join(re.findall(r'SIZE=long ONLY="(.*)"', weekly)).split()
+        lines = [line for form in run_tests.read_long_forms() for line in form.lines]
+        self.assertEqual([line for line in lines if not any(word in line for word in words)], [])
+        targets = set(re.findall(r"^(test-[\w-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE))
+        self.assertEqual(targets - set(re.findall(r"- (test-[\w-]+)", weekly)), {"test-failover"})

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs `make demo` and `make test` in a minimal Debian that has only git, make and Rust. Needs root on Debian.
+# Runs `make demo`, `make test` and `make test-long` in a minimal Debian that has only git, make and Rust. Needs root on Debian.
 #   run.sh 12|13 root|user [COMMAND...]     COMMAND runs there instead, such as `bash`
 # It tests the commit REVISION, by default HEAD. After a failure the system is kept, and the next run skips the tests that have passed.
 set -euo pipefail
@@ -73,13 +73,15 @@ fi
 strict=false
 [ "$account" != root ] || strict=true
 time make_as_advised demo || fail "make demo failed; the system is kept in $root"
-time make_as_advised test RESUME=1 CI=$strict || fail "make test failed; run this again to repeat only what failed"
+for tier in test test-long; do
+  time make_as_advised $tier RESUME=1 CI=$strict || fail "make $tier failed; run this again to repeat only what failed"
+done
 services | diff "$root/.services" - || fail "the enabled services have changed"
 journal=$root$(enter "$account" printenv HOME)/.cache/raftsman/target/test-passed.txt
 for test in scenarios/scenarios "step the simulation" "tests/suites store_kills::"; do
-  grep -q "^$test" "$journal" || fail "make test left out $test"
+  grep -q "^$test" "$journal" || fail "$test was left out"
 done
 # The next run tests everything again.
 rm "$journal"
 [ "${KEEP:-0}" != 0 ] || rm -rf --one-file-system "$root" "$root.log"
-echo "make demo and make test pass on Debian $release for $account"
+echo "make demo and all tests pass on Debian $release for $account"

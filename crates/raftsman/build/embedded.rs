@@ -23,13 +23,15 @@ pub fn build() {
     for input in INPUTS {
         println!("cargo::rerun-if-changed={input}");
     }
-    let (target, profile, directory) = (cargo_var("TARGET"), cargo_var("PROFILE"), target_directory());
+    let (target, profile, directory) = (cargo_var("TARGET"), profile(), target_directory());
     let mut flags = vec!["-Cstrip=symbols".to_owned()];
     flags.extend(cargo_var("CARGO_ENCODED_RUSTFLAGS").split_terminator('\x1f').map(str::to_owned));
 
     let mut cargo = Command::new(cargo_var("CARGO"));
     cargo.args(["build", "--locked", "--bins", "--package=runtime", "--target", &target]);
-    cargo.args((profile == "release").then_some("--release"));
+    if profile != "debug" {
+        cargo.args(["--profile", &profile]);
+    }
     // The outer Cargo holds the locks of its own directories.
     cargo.env("CARGO_TARGET_DIR", &directory).env("CARGO_BUILD_BUILD_DIR", &directory);
     // Under `cargo clippy` this names the linter.
@@ -50,6 +52,13 @@ pub fn build() {
     let status = cargo.stdout(std::io::stderr()).status().unwrap_or_else(|error| panic!("cannot run cargo: {error}"));
     assert!(status.success(), "cannot build the runtime; is libseccomp's development package installed?");
     println!("cargo::rustc-env=RAFTSMAN_HELPERS={}", directory.join(target).join(profile).display());
+}
+
+/// The directory of the runtime's profile. `PROFILE` says only `debug` or `release`, also for profiles that inherit from those.
+fn profile() -> String {
+    let out = PathBuf::from(cargo_var("OUT_DIR"));
+    let build = out.ancestors().find(|directory| directory.ends_with("build"));
+    if build.is_some_and(|build| build.ends_with("dist/build")) { "dist".to_owned() } else { cargo_var("PROFILE") }
 }
 
 /// `helpers` beside the profile's directory. `OUT_DIR` itself differs between `build`, `test` and `clippy`, each of

@@ -1,6 +1,6 @@
 //! A flood of named Jobs ends in a refusal, and the command that it names recovers the cluster.
 //!
-//! CI uses large Jobs and `--memory-limit`. `make test-full` sets `RAFTSMAN_FULL_MIB`, which runs the server in a memory cgroup
+//! CI uses large Jobs and `--memory-limit`. `make test SIZE=long` sets `RAFTSMAN_FULL_MIB`, which runs the server in a memory cgroup
 //! of that size, with Jobs that `RAFTSMAN_FULL_PADDING` can enlarge by a number of bytes.
 
 use std::fs;

@@ -1,6 +1,6 @@
 //! A cluster with short-lived certificates runs Jobs through renewals and a CA rotation, and none of them fails.
 //!
-//! `make test-certificates` runs the full form: three servers, a lifetime of a minute, and five renewals before the rotation.
+//! `make test SIZE=long` runs the full form: three servers, a lifetime of a minute, and five renewals before the rotation.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

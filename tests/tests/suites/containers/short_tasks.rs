@@ -1,4 +1,4 @@
-//! The agent, its fork server and its shims are killed at random under short tasks. `make test-chaos` runs 5,000 of them.
+//! The agent, its fork server and its shims are killed at random under short tasks. `make test SIZE=long` runs 5,000 of them.
 
 use std::fs;
 

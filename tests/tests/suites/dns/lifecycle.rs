@@ -12,7 +12,7 @@ use tests::process::{binary, copy_program};
 
 use super::fixtures::{apply, dns_processes, probe, service};
 
-/// How long the agent stays down. `make test-dns-outage` sets two minutes.
+/// How long the agent stays down. `make test SIZE=long` sets two minutes.
 fn outage() -> std::time::Duration {
     seconds(std::env::var("RAFTSMAN_DNS_OUTAGE_SECONDS").map_or(3, |text| text.parse().unwrap()))
 }

@@ -37,7 +37,7 @@ fn start() -> Team {
     team
 }
 
-/// `make test-files` runs these tests at full size.
+/// `make test SIZE=long` runs these tests at full size.
 fn is_full_size() -> bool {
     std::env::var_os("RAFTSMAN_FILES_FULL").is_some()
 }

@@ -1,4 +1,4 @@
-//! The agent is killed at random while Pods come and go. `make test-network` runs 1,000 Pods, 100 at a time.
+//! The agent is killed at random while Pods come and go. `make test SIZE=long` runs 1,000 Pods, 100 at a time.
 
 use std::collections::BTreeMap;
 use std::fs;
