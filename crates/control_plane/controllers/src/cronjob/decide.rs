@@ -10,7 +10,7 @@ use api::proto::batch_v1::{CronJob, CronJobCounts, CronJobSpec, CronJobStatus, J
 use api::proto::core_v1::ObjectReference;
 use api::proto::meta_v1::{DeleteOptions, ObjectMeta, Preconditions};
 use api::schedule::{self, Schedule, ScheduleError};
-use api::{cron_gaps, cron_records, cron_run, cron_slot, job_summary, time, verdict};
+use api::{cron_gaps, cron_records, cron_run, cron_slot, time};
 use chrono::{DateTime, TimeDelta, Utc};
 
 use super::clock_step::{self, Step};
@@ -39,8 +39,6 @@ pub struct Snapshot {
     pub rejected: Rejected,
     /// Another CronJob depends on its runs.
     pub is_awaited: bool,
-    /// Status fields above this version must not be set.
-    pub cluster_version: u32,
 }
 
 /// First notes which Jobs run, have ended or are gone, then deletes old ones, then starts the Job that is due. `exists` tells
@@ -75,8 +73,7 @@ impl<'s> Decision<'s> {
         for job in jobs {
             let listed = self.status.active.iter().position(|active| active.name == job.name());
             let state = JobState::of(job);
-            // Without finish times, an old Job that was recorded again would push out newer ones.
-            if state.is_finished() && (listed.is_some() || self.is_detailed()) {
+            if state.is_finished() {
                 self.remember(job);
             }
             match listed {
@@ -103,11 +100,11 @@ impl<'s> Decision<'s> {
             self.tell("MissingJob", format!("Active job went missing: {}", missing.name));
             // If it repeated a time, the earlier result stands.
             let is_new = self.status.runs.iter().all(|run| run.name != missing.name);
-            if self.has_verdicts() && is_new && cron_run::time_of(&self.snapshot.cron_job, &missing.name).is_some() {
+            if is_new && cron_run::time_of(&self.snapshot.cron_job, &missing.name).is_some() {
                 let metadata = ObjectMeta { name: missing.name, uid: missing.uid, ..ObjectMeta::default() };
                 let job = Job { metadata: Some(metadata), ..Job::default() };
                 let job = cron_records::ended_by_deletion(job, self.snapshot.now);
-                cron_records::remember(&mut self.status.runs, &job, self.snapshot.cluster_version);
+                self.remember(&job);
             }
         }
     }
@@ -116,13 +113,9 @@ impl<'s> Decision<'s> {
         time::opt(&self.status.settled_time).or(schedule::settled(&self.snapshot.cron_job))
     }
 
-    fn has_verdicts(&self) -> bool {
-        self.snapshot.cluster_version >= verdict::SINCE
-    }
-
     /// Records why the times from the last settled one up to `last` have no Job.
     fn note_gap(&mut self, schedule: &Schedule, last: DateTime<Utc>, cause: (&str, &str)) {
-        if let Some(settled) = self.settled().filter(|_| self.has_verdicts()) {
+        if let Some(settled) = self.settled() {
             cron_gaps::record(&mut self.status, schedule, (settled, last), cause);
         }
     }
@@ -132,12 +125,8 @@ impl<'s> Decision<'s> {
         self.note_gap(schedule, scheduled, (cron_gaps::REJECTED, &format!("the Job could not be created: {error}")));
     }
 
-    fn is_detailed(&self) -> bool {
-        self.snapshot.cluster_version >= job_summary::SINCE
-    }
-
     fn remember(&mut self, job: &Job) {
-        cron_records::remember(&mut self.status.runs, job, self.snapshot.cluster_version);
+        cron_records::remember(&mut self.status.runs, job);
     }
 
     fn clear_history(&mut self) {
@@ -218,13 +207,13 @@ impl<'s> Decision<'s> {
 
     /// Settles `count` times up to `last` without a Job. `is_skipped`: because other runs still ran.
     fn give_up(&mut self, schedule: &Schedule, count: usize, last: DateTime<Utc>, is_skipped: bool) {
-        let Snapshot { cron_job, jobs, cluster_version, .. } = self.snapshot;
+        let Snapshot { cron_job, jobs, .. } = self.snapshot;
         let holder = slots::holder(cron_job, jobs, last);
         let is_held = is_skipped || holder.is_some();
         let (reason, message) = cron_gaps::cause(cron_job, is_held);
         let message = holder.map_or(message.to_owned(), |name| format!("{message} ({name})"));
         self.note_gap(schedule, last, (reason, &message));
-        if let Some(settled) = self.settled().filter(|_| *cluster_version >= cron_gaps::PAUSES_SINCE) {
+        if let Some(settled) = self.settled() {
             cron_gaps::record_pause(&mut self.status, schedule, (settled, last));
         }
         self.status.settled_time = Some(time::to_time(last));
@@ -402,15 +391,13 @@ impl<'s> Decision<'s> {
         let message = format!("did not finish before the next run {next} replaced it (concurrencyPolicy: Replace)");
         let delete = self.plan.writes.pop().map(|delete| delete.because(job_state::REPLACED, &message));
         self.plan.writes.extend(delete);
-        if self.has_verdicts() {
-            let mut job = job.clone();
-            // A run that a user has deleted first stays cancelled.
-            if !job.is_deleting() {
-                job_state::mark_replaced(&mut job, &message, self.snapshot.now);
-            }
-            let job = cron_records::ended_by_deletion(job, self.snapshot.now);
-            cron_records::remember(&mut self.status.runs, &job, self.snapshot.cluster_version);
+        let mut job = job.clone();
+        // A run that a user has deleted first stays cancelled.
+        if !job.is_deleting() {
+            job_state::mark_replaced(&mut job, &message, self.snapshot.now);
         }
+        let job = cron_records::ended_by_deletion(job, self.snapshot.now);
+        self.remember(&job);
         true
     }
 

@@ -86,7 +86,6 @@ fn snapshot(cron_job: &CronJob, jobs: &[Job], now: i64) -> Snapshot {
         uid: "fresh".into(),
         rejected: Default::default(),
         is_awaited: false,
-        cluster_version: api::proto::CLUSTER_VERSION,
     }
 }
 

@@ -50,9 +50,6 @@ impl CronJobs {
     pub fn start(informers: &Arc<Informers>, queue: WorkQueue) -> Self {
         let wake = queue.clone();
         informers.cron_jobs.on_change(move |delta| wake.add(&*delta.key));
-        // Records get their finish times, for which the TTL controller waits.
-        let (cron_jobs, wake) = (informers.cron_jobs.clone(), queue.clone());
-        informers.cluster_version.on_rise(move || cron_jobs.keys().iter().for_each(|key| wake.add(&**key)));
         informers.jobs.on_change(move |delta| {
             let (old, new) = (delta.old.as_deref(), delta.new.as_deref());
             let (old, new) = (old.and_then(JobView::decoded), new.and_then(JobView::decoded));
@@ -78,14 +75,13 @@ impl Controller for CronJobs {
         jobs.retain(|job| job.namespace() == cron_job.namespace());
         let uid = uuid::Builder::from_random_bytes(rand::random()).into_uuid().to_string();
         let is_awaited = !self.informers.cron_jobs.by_index(AWAITING, key).is_empty();
-        let cluster_version = self.informers.cluster_version.get();
         let namespace = cron_job.namespace().to_owned();
         // A Job of its own that has appeared since `jobs` was read makes the create conflict, and is seen next time.
         let owner = cron_job.uid().to_owned();
         let is_foreign = |job: Arc<Job>| job.controller().is_none_or(|controller| controller.uid != owner);
         let exists =
             |name: &str| self.informers.jobs.get(&namespace, name).map(|job| job.read()).is_some_and(is_foreign);
-        ahead(Snapshot { cron_job, jobs, now, uid, rejected: rejected.clone(), is_awaited, cluster_version }, &exists)
+        ahead(Snapshot { cron_job, jobs, now, uid, rejected: rejected.clone(), is_awaited }, &exists)
     }
 
     fn footing(&self, key: &str) -> Option<Footing> {

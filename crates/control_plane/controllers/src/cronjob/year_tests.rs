@@ -60,7 +60,6 @@ impl World {
                     uid: "fresh".into(),
                     rejected: Default::default(),
                     is_awaited: false,
-                    cluster_version: api::proto::CLUSTER_VERSION,
                 },
                 &|_| false,
             );

@@ -24,8 +24,6 @@ use crate::runtime::plan::Plan;
 use crate::runtime::rejected::Rejected;
 use decide::Observed;
 
-/// The cluster version from which both kinds can be stored.
-const SINCE: u32 = 2;
 /// The first change to a Service's Pods is written at once, and later ones in batches at this interval.
 const BATCH_INTERVAL: Duration = Duration::from_millis(50);
 /// Added to the interval for each address, because each batch rewrites the whole Endpoints object.
@@ -43,8 +41,8 @@ impl EndpointsController {
         informers.endpoints.on_change(move |delta| {
             changed.add_paced(&*delta.key, batch_interval(delta.new.as_deref()));
         });
-        let (changed, endpoints) = (queue.clone(), informers.endpoints.clone());
-        let batch = move |key: String| changed.add_paced(&*key, batch_interval(endpoints.get_key(&key).as_deref()));
+        let endpoints = informers.endpoints.clone();
+        let batch = move |key: String| queue.add_paced(&*key, batch_interval(endpoints.get_key(&key).as_deref()));
         let batch_slices = batch.clone();
         informers.endpoint_slices.on_change(move |delta| {
             let slices = delta.old.iter().chain(&delta.new).filter(|slice| decide::is_managed(slice));
@@ -63,8 +61,6 @@ impl EndpointsController {
             });
             keys.into_iter().for_each(&batch);
         });
-        let services = informers.services.clone();
-        informers.cluster_version.on_rise(move || services.keys().iter().for_each(|key| queue.add(&**key)));
         Self { informers: informers.clone() }
     }
 
@@ -99,9 +95,6 @@ impl EndpointsController {
 
 impl Controller for EndpointsController {
     fn plan(&self, key: &str, _now: DateTime<Utc>, rejected: &Rejected) -> Plan {
-        if self.informers.cluster_version.get() < SINCE {
-            return Plan::nothing("the cluster version has no EndpointSlices");
-        }
         let is_taken = |name: &str| self.informers.endpoint_slices.get(split_key(key).0, name).is_some();
         decide::decide(&self.observe(key), &is_taken, rejected)
     }

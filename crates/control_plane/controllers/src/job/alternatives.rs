@@ -64,6 +64,8 @@ impl Alternatives {
                 why = why.with(CauseType::Cordoned.counted(1));
             } else if !tolerates(node, &spec) {
                 why = why.with(CauseType::UntoleratedTaint.counted(1));
+            } else if node_features::is_outdated(node) {
+                why = why.with(CauseType::AgentOutdated.counted(1));
             }
         }
         Some(why)
@@ -103,7 +105,8 @@ fn admits(node: &Node, pod: &PodSpec) -> bool {
         && !maintenance::is_cordoned(node)
         && tolerates(node, pod)
         && pod.node_selector.iter().all(|(key, value)| node.meta().labels.get(key) == Some(value))
-        && node_features::missing(&node_features::needed(pod), &status.declared_features).is_none()
+        && !node_features::is_outdated(node)
+        && node_features::missing(node_features::required(pod), &status.declared_features).is_none()
 }
 
 /// How many such Pods the node could hold if it were empty.

@@ -216,8 +216,7 @@ impl Controller for JobController {
         let namespace = job.namespace().to_owned();
         let is_taken = |name: &str| all_pods.get(&namespace, name).is_some();
         let (seed, rejected) = (rand::random(), rejected.clone());
-        let (has_slot, cluster_version) =
-            (observe::has_slot(&self.informers, &job), self.informers.cluster_version.get());
+        let has_slot = observe::has_slot(&self.informers, &job);
         let directive = api::queue::of_job(&job).and_then(|_| self.directives.get(job.uid(), job.resource_version()));
         let snapshot = Snapshot {
             now,
@@ -241,7 +240,6 @@ impl Controller for JobController {
             upstream,
             waited_for,
             has_slot,
-            cluster_version,
             rejected,
         };
         let decision = decide(&snapshot, &is_taken);

@@ -5,10 +5,9 @@ use std::sync::Arc;
 
 use api::condition;
 use api::meta::Object;
-use api::node_features::{CHECKPOINT_SETS, CHECKPOINTS};
 use api::proto::batch_v1::Job;
 use api::proto::coordination_v1::Lease;
-use api::proto::core_v1::{Node, NodeCondition, NodeStatus};
+use api::proto::core_v1::{Node, NodeCondition};
 use api::why::node::TroubledNodes;
 use api::why::reason;
 use client::{Informer, WorkQueue};
@@ -92,25 +91,7 @@ impl Nodes {
             troubled.retain(|name| self.informer.get_key(name).is_some_and(|node| api::why::node::selects(job, &node)));
         }
         let alternatives = self.alternatives.of(job, pods);
-        NodeProblems {
-            alternatives,
-            reasons,
-            heartbeats,
-            checked,
-            troubled,
-            has_old_agents: self.has_old_agents(job),
-            lack,
-        }
-    }
-
-    fn has_old_agents(&self, job: &Job) -> bool {
-        let is_meant = |spec| api::job_gang::is_interrupted_whole(spec) && api::checkpoint::of_job(spec).is_some();
-        let is_old = |status: &NodeStatus| {
-            let has_feature = |name| status.declared_features.iter().any(|feature| feature == name);
-            has_feature(CHECKPOINTS) && !has_feature(CHECKPOINT_SETS) && condition::is_true(&status.conditions, "Ready")
-        };
-        job.spec.as_ref().is_some_and(is_meant)
-            && self.informer.list().iter().any(|node| node.status.as_ref().is_some_and(is_old))
+        NodeProblems { alternatives, reasons, heartbeats, checked, troubled, lack }
     }
 }
 

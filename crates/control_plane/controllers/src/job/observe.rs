@@ -11,7 +11,7 @@ use api::kind::Kind;
 use api::meta::{self, Object};
 use api::proto::batch_v1::{Job, JobDependency};
 use api::proto::core_v1::Pod;
-use api::{cron_gaps, cron_records, cron_run, cron_slot, rerun, retry, verdict};
+use api::{cron_gaps, cron_records, cron_run, cron_slot, rerun, retry};
 use client::informer::Delta;
 use client::{Informer, WorkQueue};
 
@@ -96,15 +96,10 @@ fn parent(sources: Sources<'_>, dependent: &Job, on: &JobDependency) -> Option<A
 fn deleted_run(sources: Sources<'_>, dependent: &Job, on: &JobDependency) -> Option<Arc<Job>> {
     let (informers, namespace) = (sources.informers, dependent.namespace());
     let cron_job = informers.cron_jobs.get(namespace, &on.cron_job).filter(|_| needs_record(dependent, on))?.read();
-    let mut recalled = cron_records::recall(&cron_job, &on.name)?;
-    if informers.cluster_version.get() < verdict::SINCE {
-        // Without gaps, a missed time cannot be told from an unknown one, so both count as failed.
-        recalled.status.get_or_insert_default().root_cause = None;
-        return Some(Arc::new(recalled));
-    }
+    let recalled = cron_records::recall(&cron_job, &on.name)?;
     let retry = retry::latest(None, retries(&informers.jobs, &meta::key_of(namespace, &on.name)), None);
     let retry = retry.filter(|retry| !rerun::is_withdrawn(retry));
-    if let Some(unrecorded) = retry.filter(|retry| !cron_records::has_seen(&cron_job, retry, true)) {
+    if let Some(unrecorded) = retry.filter(|retry| !cron_records::has_seen(&cron_job, retry)) {
         return Some(unrecorded);
     }
     if cron_records::has_record(&cron_job, &on.name) || JobState::of(dependent).is_finished() {
@@ -164,13 +159,11 @@ fn retries(jobs: &Informer<JobView>, key: &str) -> Vec<Arc<Job>> {
 
 /// Whether some Job still has to record how this one ends.
 pub(super) fn is_waited_for(informers: &Informers, job: &Job) -> bool {
-    let (jobs, version) = (&informers.jobs, informers.cluster_version.get());
+    let jobs = &informers.jobs;
     let name = retry::known_as(job);
     let waits = |other: &Job| {
         let matters = !rerun::is_withdrawn(job) || rerun::withdraws(job, other);
-        matters
-            && awaits(other, name, job, version)
-            && meant(jobs, other, name).is_some_and(|meant| meant.uid() == job.uid())
+        matters && awaits(other, name, job) && meant(jobs, other, name).is_some_and(|meant| meant.uid() == job.uid())
     };
     jobs.by_index(JOBS_BY_PARENT, &known_key(job)).iter().filter_map(|other| other.decoded()).any(waits)
 }
@@ -221,11 +214,6 @@ pub(super) fn enqueue_changes(informers: &Informers, queue: &WorkQueue) {
     informers.jobs.on_change({
         let (jobs, queue) = (informers.jobs.clone(), queue.clone());
         move |delta| job_changed(&jobs, &queue, delta)
-    });
-    informers.cluster_version.on_rise({
-        // Running arrays begin to return their quota Pod by Pod, and stuck Jobs to store the cause that alerts need.
-        let (jobs, queue) = (informers.jobs.clone(), queue.clone());
-        move || jobs.list().iter().filter(|job| job.has_active_pods).for_each(|job| queue.add(key(job)))
     });
     informers.cron_jobs.on_change({
         let (jobs, queue) = (informers.jobs.clone(), queue.clone());

@@ -322,7 +322,7 @@ impl<'a> Leader<'a> {
     }
 }
 
-/// Below cluster version 3, only a condition shows that a Job has preempted.
+/// In a status that was stored below cluster version 3, only a condition shows that the Job has preempted.
 fn stored_hold(job: &Job) -> Option<JobHold> {
     let reserved = condition::find(&job.status.as_ref()?.conditions, condition::QUOTA_RESERVED)?;
     let preempting = reserved.reason == queueing::reason::WAITING_FOR_PREEMPTED;

@@ -93,7 +93,7 @@ impl Controller for Queues {
             Key::Pod(key) => {
                 let pod = informers.pods.get_key(key)?;
                 let directive = self.directives.get(pod.queue.as_ref()?.workload_uid(&pod.uid), &pod.resource_version);
-                let directed = directive.and_then(|it| pods::decide(&pod, &it, informers.cluster_version.get()));
+                let directed = directive.and_then(|it| pods::decide(&pod, &it));
                 let unstarted = || pods::end_unstarted(&pod, self.stalls.read(&pod), now);
                 directed.or_else(unstarted).or_else(|| pods::end_orphan(&pod, now))
             }

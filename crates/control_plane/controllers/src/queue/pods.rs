@@ -17,7 +17,7 @@ use crate::directives::Directive;
 use crate::runtime::plan::Plan;
 
 /// `None` if there is nothing to do.
-pub fn decide(pod: &PodView, directive: &Directive, cluster_version: u32) -> Option<Plan> {
+pub fn decide(pod: &PodView, directive: &Directive) -> Option<Plan> {
     let waiting = match pod.queue.as_deref()? {
         PodQueue::Bare(bare) => bare.waiting.as_deref(),
         PodQueue::Charged(_) => None,
@@ -26,7 +26,7 @@ pub fn decide(pod: &PodView, directive: &Directive, cluster_version: u32) -> Opt
         (Directive::Grant(admission), Some(waiting)) => {
             let message = format!("Admitted by ClusterQueue {}", admission.cluster_queue);
             (
-                Some(Write::update(admitted(waiting, &job_demand::storable(admission, cluster_version))?)),
+                Some(Write::update(admitted(waiting, &job_demand::storable(admission))?)),
                 EventDraft::normal(pod.reference(), "Admitted", message),
             )
         }

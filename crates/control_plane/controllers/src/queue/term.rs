@@ -127,8 +127,7 @@ impl Term {
     }
 
     fn publish(&self, key: Key<'_>, report: Option<QueueReport>, interval: Duration) {
-        let is_stored = self.context.informers.cluster_version.get() >= api::queue_policy::SINCE;
-        let new = report.map(|it| Arc::new(QueueReport { remembered: it.remembered.filter(|_| is_stored), ..it }));
+        let new = report.map(Arc::new);
         match (self.context.reports.set(key, new.clone()), new) {
             (_, None) => {}
             (Some(old), Some(new)) if old == new => {}

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use api::meta::key_of;
 use api::proto::raftsman_v1::ConfirmPodLogsRequest;
-use api::retirement::{Limits, NAMESPACE, PAUSED, SINCE};
+use api::retirement::{Limits, NAMESPACE, PAUSED};
 use client::{Client, Fence, Group, GroupResult, Write};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
@@ -70,7 +70,7 @@ impl Retirement {
 
     fn limits(&self) -> Option<Limits> {
         let namespace = self.informers.namespaces.get_key(NAMESPACE)?;
-        Limits::of(&namespace).filter(|_| self.informers.cluster_version.get() >= SINCE)
+        Limits::of(&namespace)
     }
 
     async fn lead(&self, fence: Fence) {

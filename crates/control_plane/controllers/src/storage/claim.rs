@@ -123,7 +123,10 @@ fn provision(
             format!("its Pod is on node {}, outside the allowedTopologies of storage class {class}", node.name())
         }
         None => {
-            format!("no ready, schedulable node can hold a volume of storage class {class}; see `kubectl get nodes`")
+            format!(
+                "no ready, schedulable node with an up-to-date agent can hold a volume of storage class {class}; \
+                 see `kubectl get nodes`"
+            )
         }
     };
     wait(warning(claim, "ProvisioningFailed", problem))

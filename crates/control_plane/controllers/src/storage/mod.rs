@@ -227,7 +227,9 @@ fn on_grant_change(informers: &Informers, changed: impl Fn(&str) + Send + Sync +
 /// Calls `changed` when a node comes or goes, or changes in a way that matters for volumes.
 fn on_node_change(informers: &Informers, changed: impl Fn() + Send + Sync + 'static) {
     informers.nodes.on_change(move |delta| {
-        let summary = |node: &Arc<Node>| (observe::can_serve(node), node.spec.clone(), node.meta().labels.clone());
+        let summary = |node: &Arc<Node>| {
+            (observe::is_ready(node), observe::can_serve(node), node.spec.clone(), node.meta().labels.clone())
+        };
         if delta.old.as_ref().map(summary) != delta.new.as_ref().map(summary) {
             changed();
         }

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use api::meta::Object;
-use api::node_features::PERSISTENT_VOLUMES;
 use api::proto::core_v1::{Node, PersistentVolume, PersistentVolumeClaim, ResourceQuota};
 use api::proto::storage_v1::StorageClass;
 use api::volumes;
+use api::{condition, node_features};
 
 use crate::cache::informers::{Informers, NAMESPACE};
 use crate::cache::pod_view::PodView;
@@ -48,12 +48,13 @@ pub fn is_user(pod: &PodView) -> bool {
     !pod.node.is_empty() && !pod.is_terminal() && (pod.deletion.is_none() || pod.in_grace)
 }
 
-/// Whether the node is ready, and its agent manages volumes.
+pub fn is_ready(node: &Node) -> bool {
+    node.status.as_ref().is_some_and(|status| condition::is_true(&status.conditions, "Ready"))
+}
+
+/// Whether the node can be given a volume to create or to delete.
 pub fn can_serve(node: &Node) -> bool {
-    node.status.as_ref().is_some_and(|status| {
-        status.conditions.iter().any(|condition| condition.r#type == "Ready" && condition.status == "True")
-            && status.declared_features.iter().any(|feature| feature == PERSISTENT_VOLUMES)
-    })
+    is_ready(node) && !node_features::is_outdated(node)
 }
 
 /// The world as the informers know it.

@@ -12,7 +12,7 @@ use api::proto::meta_v1::{DeleteOptions, Preconditions};
 use api::quota::{self, Totals, Usage};
 use api::volumes::{self, Backend};
 
-use super::observe::{World, can_serve};
+use super::observe::{World, is_ready};
 use crate::cache::pod_view::{Phase, PodView};
 use crate::runtime::plan::{EventDraft, Plan, Precondition, Write};
 
@@ -41,7 +41,7 @@ impl<'a> Leftover<'a> {
         // A Pod that has failed with its node may still run there, and another node would delete a shared volume under it.
         let may_run = pod.phase == Phase::Failed
             && matches!(volume.as_deref().map(volumes::backend), Some(Ok(Backend::Shared { .. })))
-            && world.node(&pod.node).is_some_and(|node| !can_serve(&node));
+            && world.node(&pod.node).is_some_and(|node| !is_ready(&node));
         (is_left && !may_run).then_some(Leftover { claim, pod, volume })
     }
 

@@ -44,6 +44,14 @@ fn released(class: &str) -> (Store, String) {
 }
 
 #[test]
+fn a_node_with_an_outdated_agent_deletes_no_shared_volume() {
+    let (mut store, name) = released(SHARED);
+    assert_eq!(volume(&mut store, &name), "Released by n2");
+    store.outdate_node("n2");
+    assert_eq!(volume(&mut store, &name), "Released by n1");
+}
+
+#[test]
 fn a_local_claim_waits_for_a_pod_and_is_provisioned_on_its_node() {
     let mut store = Store::new();
     store.add_claim("c", READ_WRITE_ONCE, 1, LOCAL);

@@ -119,9 +119,15 @@ impl Store {
     }
 
     pub fn add_node(&mut self, name: &str) {
-        let status = "{'conditions':[{'type':'Ready','status':'True'}],'declaredFeatures':['PersistentVolumes']}";
+        let status = "{'conditions':[{'type':'Ready','status':'True'}]}";
         self.nodes
             .insert(name.to_owned(), Arc::new(parse(&format!("{{'metadata':{{'name':'{name}'}},'status':{status}}}"))));
+    }
+
+    /// Gives the node an agent that declares no features.
+    pub fn outdate_node(&mut self, name: &str) {
+        let node = Arc::make_mut(self.nodes.get_mut(name).unwrap());
+        node.status.get_or_insert_default().node_info.get_or_insert_default().kubelet_version = "v1.36.0".into();
     }
 
     pub fn add_class(&mut self, fields: &str) {

@@ -173,7 +173,8 @@ fn delete_data(volume: &PersistentVolume, world: &impl World, now: Instant) -> T
                  the data on its disk",
                 Command::new("kubectl delete pv").arg(volume.name())
             ),
-            _ => "no ready node can reach the volume; its data will be deleted when one can".to_owned(),
+            _ => "no ready node with an up-to-date agent can reach the volume; its data will be deleted when one can"
+                .to_owned(),
         };
         return Target { deletion: Some(current).filter(|it| it.started), ..Target::failed(FAILED_DELETE, message) };
     };

@@ -6,7 +6,7 @@ use api::kind::Kind;
 use api::meta::{Object, key_of};
 use api::proto::batch_v1::Job;
 use api::proto::meta_v1::{DeleteOptions, Preconditions};
-use api::{cron_records, job_state, job_summary};
+use api::{cron_records, job_state};
 use chrono::{DateTime, TimeDelta, Utc};
 use client::WorkQueue;
 
@@ -48,9 +48,8 @@ impl Controller for Ttl {
         let cron_job = owner.and_then(|owner| {
             self.informers.cron_jobs.get(job.namespace(), &owner.name).filter(|cron_job| cron_job.view.uid == owner.uid)
         });
-        let detailed = self.informers.cluster_version.get() >= job_summary::SINCE;
         // If the Job went before that, nobody would know how that run has ended.
-        if cron_job.is_some_and(|cron_job| !cron_records::has_seen(&cron_job.read(), &job, detailed)) {
+        if cron_job.is_some_and(|cron_job| !cron_records::has_seen(&cron_job.read(), &job)) {
             return Plan::nothing("its CronJob has not recorded its result yet");
         }
         plan

@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::accounting::{BATCH_MAX, SINCE};
+use api::accounting::BATCH_MAX;
 use api::meta::Object;
 use api::proto::raftsman_v1::UsageAddRequest;
 use api::{job_record, time};
@@ -133,11 +133,9 @@ impl Accounting {
     async fn resume(&self, epoch: i64, node_grace: Duration) {
         self.informers.reached(epoch).await;
         let cursor = loop {
-            if self.informers.cluster_version.get() >= SINCE {
-                match self.client.usage_cursor().await {
-                    Ok(cursor) => break cursor,
-                    Err(error) => tracing::debug!(%error, "cannot read the usage cursor; retrying"),
-                }
+            match self.client.usage_cursor().await {
+                Ok(cursor) => break cursor,
+                Err(error) => tracing::debug!(%error, "cannot read the usage cursor; retrying"),
             }
             sleep(CONFIRM_EVERY / 8).await;
         };

@@ -1,7 +1,7 @@
 //! The lists of a Job's status that are too long for its record, such as the scattered successes of a large array.
 //!
 //! They are the status of a template that only this record uses, stored under `SPEC_HASH-STATUS_HASH`. So lists of records stay
-//! small, and older servers, which ignore a template's status, still count and prune it.
+//! small, and it is counted and pruned like any template.
 
 use prost::Message;
 use proto::batch_v1::{Job, JobStatus};

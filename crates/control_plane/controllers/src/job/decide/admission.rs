@@ -51,10 +51,10 @@ fn holds_quota(turn: &Turn<'_>) -> bool {
 /// `work` is cut to what its quota allows.
 pub(super) fn advance(turn: &mut Turn<'_>, state: JobState, pods: &mut Pods<'_>, work: &mut Work) -> JobState {
     unstarted::note_start(turn, *work);
-    let (snapshot, is_stored) = (turn.snapshot, turn.has_queue_policies());
+    let snapshot = turn.snapshot;
     if let Some(admission) = &mut queue(turn).admission {
         admission.pending = 0;
-        if let Some(Directive::Grant(grant)) = snapshot.directive.as_ref().filter(|_| is_stored) {
+        if let Some(Directive::Grant(grant)) = &snapshot.directive {
             admission.granted = grant.granted;
         }
     }
@@ -86,7 +86,7 @@ pub(super) fn advance(turn: &mut Turn<'_>, state: JobState, pods: &mut Pods<'_>,
 /// Stores what is kept for a Job that `waits` for quota. Without a directive it stays, so that a new leader finds it.
 fn update_hold(turn: &mut Turn<'_>, waits: bool) {
     let hold = match &turn.snapshot.directive {
-        _ if !waits || !turn.has_queue_policies() => None,
+        _ if !waits => None,
         Some(Directive::Wait(notice)) => notice.hold.clone(),
         Some(Directive::Grant(_)) if holds_quota(turn) => array::rest_of_promise(turn),
         _ => return,
@@ -167,7 +167,7 @@ fn accept(turn: &mut Turn<'_>, grant: &JobAdmission, work: Work) {
             format!("ResourceQuota {quota} is too small for all {} Pods at once, so they run in waves", work.runnable);
         turn.warning(FAILED_CREATE, &message);
     }
-    let grant = job_demand::storable(grant, turn.snapshot.cluster_version);
+    let grant = job_demand::storable(grant);
     admit(turn, JobAdmission { count: grant.count.min(work.runnable), ..grant });
 }
 
@@ -301,7 +301,7 @@ pub(super) fn give_back(turn: &mut Turn<'_>, pods: &Pods<'_>, work: Work) {
         return;
     }
     let uncharged = storing::uncharged(turn);
-    let charged = count(turn.snapshot.pods.iter().filter(|pod| storing::is_charged(turn, pod)).count());
+    let charged = count(turn.snapshot.pods.iter().filter(|pod| pod.holds_resources()).count());
     let existing = if uncharged > 0 { charged.saturating_add(turn.active_change.max(0)) } else { alive };
     let (needed, array) = (existing.max(work.runnable).max(work.together), turn.array);
     if let JobQueueStatus { admission: Some(admission), eviction: None, .. } = queue(turn) {
@@ -329,7 +329,7 @@ pub(super) fn shrink_if_stuck(turn: &mut Turn<'_>, is_ending: bool) {
         return;
     }
     let snapshot = turn.snapshot;
-    let remaining = Vec::from_iter(snapshot.pods.iter().filter(|pod| storing::is_charged(turn, pod)));
+    let remaining = Vec::from_iter(snapshot.pods.iter().filter(|pod| pod.holds_resources()));
     if remaining.is_empty() && storing::uncharged(turn) > 0 {
         return queue(turn).admission.iter_mut().for_each(|admission| admission.count = 0);
     }

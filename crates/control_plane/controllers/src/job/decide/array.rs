@@ -30,7 +30,7 @@ pub(super) struct Budget {
 
 /// Writes `minCount` of an admitted array, and returns its budget.
 pub(super) fn budget(turn: &mut Turn<'_>, pods: &Pods<'_>, work: Work) -> Option<Budget> {
-    let admission = turn.admission().filter(|_| turn.has_queue_policies())?;
+    let admission = turn.admission()?;
     // The run time limit means something else for an array, so an edit of the Job must not switch between the two.
     let minimum = match job_demand::array_minimum(&turn.snapshot.job) {
         minimum if admission.min_count > 0 => minimum.unwrap_or(admission.min_count),
@@ -40,8 +40,7 @@ pub(super) fn budget(turn: &mut Turn<'_>, pods: &Pods<'_>, work: Work) -> Option
     let uncharged = count(storing::uncharged(turn));
     let alive = (count(pods.alive()) - uncharged).max(0);
     // The room of a preempted Pod goes to its preemptor, so the minimum needs other room.
-    let preempted =
-        count(turn.snapshot.pods.iter().filter(|pod| pod.preempted && storing::is_charged(turn, pod)).count());
+    let preempted = count(turn.snapshot.pods.iter().filter(|pod| pod.preempted && pod.holds_resources()).count());
     let admission = turn.status.queue.as_mut()?.admission.as_mut()?;
     admission.min_count = minimum.min(work.runnable - uncharged).max(1);
     let floor = if admission.min_count > 1 { admission.min_count + preempted } else { 0 };

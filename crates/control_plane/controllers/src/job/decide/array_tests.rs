@@ -115,20 +115,6 @@ fn a_preempted_index_asks_again_when_its_pod_has_ended() {
 }
 
 #[test]
-fn an_array_keeps_its_count_until_the_cluster_is_upgraded() {
-    let mut world = array(4);
-    world.cluster_version = 2;
-    world.grant_with(JobAdmission { run_seconds: Some(5), min_count: 1, ..Default::default() });
-    world.report_all(Phase::Succeeded);
-    assert_eq!(quota(&mut world), (4, 0, 4));
-    let held = job_demand::held(&world.job).unwrap();
-    assert_eq!((held.min_count, held.granted, held.run_seconds), (0, 0, None));
-    world.cluster_version = 3;
-    world.report_all(Phase::Succeeded);
-    assert_eq!(quota(&mut world), (0, 4, 0));
-}
-
-#[test]
 fn an_array_without_pods_keeps_its_flavor_while_its_victims_stop() {
     let mut world = array(2);
     world.grant_with(JobAdmission { requeue_after_seconds: Some(60), ..Default::default() });

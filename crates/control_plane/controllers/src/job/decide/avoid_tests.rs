@@ -212,10 +212,9 @@ fn a_pod_avoids_no_more_than_validation_allows() {
 }
 
 #[test]
-fn nothing_is_avoided_after_opting_out_at_a_memory_limit_or_in_an_older_cluster() {
-    for case in ["opt-out", "memory", "version"] {
+fn nothing_is_avoided_after_opting_out_or_at_a_memory_limit() {
+    for case in ["opt-out", "memory"] {
         let world = &mut job(&json!({"avoidFailedNodes": case != "opt-out"}));
-        world.cluster_version = if case == "version" { 3 } else { 4 };
         let cause = &mut report(world, 0, "a", Phase::Failed).failure.as_mut().unwrap().cause;
         cause.causes.extend((case == "memory").then(|| CauseType::MemoryLimit.counted(1 << 20)));
         world.wait(10);

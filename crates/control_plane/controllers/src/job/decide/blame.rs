@@ -67,9 +67,7 @@ fn is_proven(turn: &mut Turn<'_>, pod: &PodView, at: Option<Instant>) -> bool {
 }
 
 fn record_failure(turn: &mut Turn<'_>, pod: &PodView, at: Instant) {
-    if turn.snapshot.cluster_version < avoidance::SHARED_SINCE {
-        add_failure(turn, pod, at, 1);
-    } else if job_gang::min_count(turn.spec).is_some() {
+    if job_gang::min_count(turn.spec).is_some() {
         record_gang(turn, pod, at);
     } else {
         record_task(turn, pod, at);
@@ -166,7 +164,7 @@ fn follows_peer(turn: &Turn<'_>, pod: &PodView, at: Instant) -> bool {
 
 /// Makes the node suspect, and adds `weight` to its streak. Returns the node if the failure is new.
 fn add_failure<'t>(turn: &'t mut Turn<'_>, pod: &PodView, at: Instant, weight: i32) -> Option<&'t mut JobNode> {
-    if pod.node.is_empty() || turn.snapshot.cluster_version < avoidance::SINCE {
+    if pod.node.is_empty() {
         return None;
     }
     let (nodes, at) = (&mut turn.status.avoidance.get_or_insert_default().nodes, at.trunc_subsecs(0));

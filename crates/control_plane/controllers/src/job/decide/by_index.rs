@@ -66,7 +66,7 @@ pub(super) fn judge(
     if let Some(live) = live.filter(|_| state != STATE_WAITING) {
         live.uid().clone_into(&mut status.uid);
         inputs::record(&mut status, on, live);
-        if is_over && turn.snapshot.cluster_version >= job_summary::SINCE {
+        if is_over {
             JobState::of(live).word().clone_into(&mut status.result);
             job_summary::drop_outputs(status.summary.insert(job_summary::of(live)));
         }

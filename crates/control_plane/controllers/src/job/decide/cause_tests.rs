@@ -151,21 +151,6 @@ fn the_back_off_of_an_index_names_the_failure() {
 }
 
 #[test]
-fn nothing_is_written_below_cluster_version_2() {
-    let mut world = started(2, JobSpec { active_deadline_seconds: Some(9), ..Default::default() });
-    world.cluster_version = 1;
-    let pods = world.created.clone();
-    world.exit(&pods[0], 1);
-    world.unschedulable(&pods[1], 1);
-    for seconds in [5, 5] {
-        pass(&mut world, seconds);
-        let status = status(&world);
-        assert_eq!((status.waiting, status.failures, status.usage), (None, Vec::new(), None));
-    }
-    assert_eq!(status(&world).failed, 2);
-}
-
-#[test]
 fn the_last_attempt_of_a_failed_index_leads_however_rare() {
     let spec =
         JobSpec { completion_mode: Some(INDEXED.to_owned()), backoff_limit_per_index: Some(1), ..Default::default() };
@@ -194,25 +179,22 @@ fn the_pod_that_exceeds_the_backoff_limit_leads_and_not_those_that_follow_it() {
 }
 
 #[test]
-fn a_suspension_keeps_the_run_time_and_the_incidents_from_cluster_version_3() {
-    for (version, seconds, is_recorded) in [(3, 22, true), (2, 2, false)] {
-        let mut world = started(1, JobSpec::default());
-        world.cluster_version = version;
-        let first = world.created[0].clone();
-        world.report(&first, Phase::Running);
-        let pod = world.pods.get_mut(&first).unwrap();
-        pod.incidents = Box::new([JobFailure { reason: "OOMKilled".into(), ..Default::default() }]);
-        pod.usage.incomplete = true;
-        for (suspend, after) in [(true, 20), (false, 100)] {
-            pass(&mut world, after);
-            world.job.spec.as_mut().unwrap().suspend = Some(suspend);
-            world.settle();
-            world.exit(&first, 143);
-        }
-        pass(&mut world, 2);
-        assert_eq!(api::job_state::run_time(&world.job, world.now), Some(TimeDelta::seconds(seconds)));
-        let status = status(&world);
-        assert_eq!(status.usage.is_some_and(|usage| usage.incomplete), is_recorded);
-        assert_eq!(status.incidents.len(), usize::from(is_recorded));
+fn a_suspension_keeps_the_run_time_and_the_incidents() {
+    let mut world = started(1, JobSpec::default());
+    let first = world.created[0].clone();
+    world.report(&first, Phase::Running);
+    let pod = world.pods.get_mut(&first).unwrap();
+    pod.incidents = Box::new([JobFailure { reason: "OOMKilled".into(), ..Default::default() }]);
+    pod.usage.incomplete = true;
+    for (suspend, after) in [(true, 20), (false, 100)] {
+        pass(&mut world, after);
+        world.job.spec.as_mut().unwrap().suspend = Some(suspend);
+        world.settle();
+        world.exit(&first, 143);
     }
+    pass(&mut world, 2);
+    assert_eq!(api::job_state::run_time(&world.job, world.now), Some(TimeDelta::seconds(22)));
+    let status = status(&world);
+    assert!(status.usage.is_some_and(|usage| usage.incomplete));
+    assert_eq!(status.incidents.len(), 1);
 }

@@ -14,7 +14,7 @@ use api::job_state::{JobState, ended_at, has_started, other_manager};
 use api::meta::Object;
 use api::proto::batch_v1::{Job, JobDependency, JobDependencyStatus, JobSpec};
 use api::why::reason::WAITING_FOR_DEPENDENCIES;
-use api::{condition, cron_records, cron_run, job_summary, lineage, rerun, retry, time};
+use api::{condition, cron_records, cron_run, lineage, rerun, retry, time};
 
 use super::gate::Gate;
 use super::turn::Turn;
@@ -67,9 +67,7 @@ pub(super) fn judge(turn: &mut Turn<'_>) -> Gate {
         if status.state == STATE_FAILED {
             gate.failed.get_or_insert_with(|| failure(parent, on, turn.snapshot.job.namespace()));
         }
-        if turn.snapshot.cluster_version >= lineage::SINCE {
-            lineage::record(&mut status, before, on, parent);
-        }
+        lineage::record(&mut status, before, on, parent);
         gate.waits |= status.state == STATE_WAITING;
         turn.status.dependencies.push(status);
     }
@@ -231,11 +229,11 @@ fn not_found(on: &JobDependency, namespace: &str) -> String {
 }
 
 /// Whether `job` still has to record how the Job `name` ended.
-pub fn awaits(job: &Job, name: &str, parent: &Job, cluster_version: u32) -> bool {
+pub fn awaits(job: &Job, name: &str, parent: &Job) -> bool {
     // IndexComplete can be Met before the other Job has finished. Its result is still needed if this Job is scaled up.
     let lacks_result = |known: &JobDependencyStatus| {
         let is_early = known.state == STATE_MET && !known.indexes.is_empty() && known.result.is_empty();
-        is_early && known.uid == parent.uid() && cluster_version >= job_summary::SINCE
+        is_early && known.uid == parent.uid()
     };
     let recorded =
         |known: &JobDependencyStatus| known.name == name && dependency::is_settled(known) && !lacks_result(known);

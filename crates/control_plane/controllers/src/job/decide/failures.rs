@@ -12,11 +12,6 @@ use super::fate::Ended;
 use super::turn::Turn;
 use crate::cache::pod_view::PodView;
 
-/// The cluster version from which Jobs store `status.waiting`, `status.failures` and `status.usage`.
-pub(super) const SINCE: u32 = 2;
-/// The cluster version from which they store `status.incidents`, `decisivePods` and the like.
-pub(super) const DETAILS_SINCE: u32 = 3;
-
 /// `failed_before`: `status.failed` before this Pod was counted.
 pub(super) fn count(turn: &mut Turn<'_>, ended: &Ended<'_>, failed_before: i32) {
     let (pod, now) = (ended.pod, turn.snapshot.now);
@@ -34,16 +29,14 @@ pub(super) fn count(turn: &mut Turn<'_>, ended: &Ended<'_>, failed_before: i32) 
     let cause = failure::attribute_to_oom_kill(&turn.snapshot.job, &turn.status, cause);
     let exited = time::opt(&cause.last_time).map(|at| at.min(now));
     let last_time = Some(to_time(pod.finished.filter(|_| pod.is_terminal()).or(exited).unwrap_or(now)));
-    let failure = of_pod(turn, pod, JobFailure { ignored: judged.ignored, last_time, ..cause }, is_decisive);
+    let failure = of_pod(pod, JobFailure { ignored: judged.ignored, last_time, ..cause }, is_decisive);
     failure::record(&mut turn.status.failures, failure);
 }
 
 /// For a Pod that is stopped without a result, as by a suspension.
 pub(super) fn release_uncounted(turn: &mut Turn<'_>, pod: &PodView) {
-    if turn.records_details() {
-        add_usage(turn, pod);
-        add_incidents(turn, pod, None, false);
-    }
+    add_usage(turn, pod);
+    add_incidents(turn, pod, None, false);
 }
 
 /// Adds what Pods have reported after their release. Repeating it changes nothing.
@@ -53,34 +46,28 @@ pub(super) fn add_stopped(turn: &mut Turn<'_>) {
         add_incidents(turn, pod, None, false);
     }
     let peak_memory_bytes = turn.snapshot.stopped_peak;
-    if peak_memory_bytes > 0 && turn.records_causes() {
-        let usage = JobUsage { peak_memory_bytes, cpu_milliseconds: 0, incomplete: turn.records_details() };
+    if peak_memory_bytes > 0 {
+        let usage = JobUsage { peak_memory_bytes, cpu_milliseconds: 0, incomplete: true };
         why::usage::add(turn.status.usage.get_or_insert_default(), &usage);
     }
 }
 
 /// The whole Job is preempted, which does not count as a failure.
 pub(super) fn add_preemption(turn: &mut Turn<'_>, message: &str) {
-    if turn.records_details() {
-        let (reason, message) = (reason::PREEMPTED.to_owned(), text::line(message, failure::MESSAGE_MAX));
-        let last_time = Some(to_time(turn.snapshot.now));
-        let preemption = JobFailure { reason, message, pods: 1, last_time, ..JobFailure::default() };
-        failure::record(&mut turn.status.incidents, preemption);
-    }
+    let (reason, message) = (reason::PREEMPTED.to_owned(), text::line(message, failure::MESSAGE_MAX));
+    let last_time = Some(to_time(turn.snapshot.now));
+    let preemption = JobFailure { reason, message, pods: 1, last_time, ..JobFailure::default() };
+    failure::record(&mut turn.status.incidents, preemption);
 }
 
 fn add_usage(turn: &mut Turn<'_>, pod: &PodView) {
-    let usage = JobUsage { incomplete: pod.usage.incomplete && turn.records_details(), ..pod.usage };
-    if usage != JobUsage::default() {
-        why::usage::add(turn.status.usage.get_or_insert_default(), &usage);
+    if pod.usage != JobUsage::default() {
+        why::usage::add(turn.status.usage.get_or_insert_default(), &pod.usage);
     }
 }
 
 /// `cause` is left out, because `status.failures` has it. `counts`: the Pod's failure counts towards that of the Job.
 fn add_incidents(turn: &mut Turn<'_>, pod: &PodView, cause: Option<&JobFailure>, counts: bool) {
-    if !turn.records_details() {
-        return;
-    }
     // The exit of a rank that continues with its gang is no fault, whether or not that rank has saved.
     let is_continued = turn.continues_gang && pod.checkpoint == Some(api::checkpoint::Outcome::NothingToContinue);
     let is_excused = is_continued || (pod.result_unknown && turn.is_paused_by_restore());
@@ -88,17 +75,17 @@ fn add_incidents(turn: &mut Turn<'_>, pod: &PodView, cause: Option<&JobFailure>,
     // A task that grows runs again, also if the exit code of its kill could not continue it.
     let is_accurate = |incident: &&JobFailure| !(pod.is_outgrown && incident.reason == api::checkpoint::NOT_CONTINUED);
     for incident in pod.incidents.iter().filter(is_news).filter(is_accurate) {
-        let incident = of_pod(turn, pod, incident.clone(), counts);
+        let incident = of_pod(pod, incident.clone(), counts);
         failure::record(&mut turn.status.incidents, incident);
     }
 }
 
-fn of_pod(turn: &Turn<'_>, pod: &PodView, cause: JobFailure, is_decisive: bool) -> JobFailure {
+fn of_pod(pod: &PodView, cause: JobFailure, is_decisive: bool) -> JobFailure {
     JobFailure {
         pods: 1,
-        decisive_pods: (is_decisive && turn.records_details()).into(),
+        decisive_pods: is_decisive.into(),
         last_pod: pod.name.to_string(),
-        last_index: pod.index.filter(|_| turn.records_details()),
+        last_index: pod.index,
         last_node: pod.node.clone(),
         ..cause
     }

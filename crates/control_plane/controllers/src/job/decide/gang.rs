@@ -13,14 +13,13 @@ use std::sync::Arc;
 use api::job_demand::Work;
 use api::job_state::JobState;
 use api::proto::batch_v1::JobWaiting;
-use api::why::reason::GANG_RESTARTED_IN_PART;
 use api::{checkpoint, job_gang};
 
 use super::fate::{self, Outcome, Pods};
 use super::room::{self, Obstacle};
 use super::slots::Slots;
 use super::turn::Turn;
-use super::{interruptions, requeue, waiting};
+use super::{interruptions, waiting};
 use crate::cache::pod_view::PodView;
 
 /// Whether a member that has not been told to stop has a node.
@@ -40,19 +39,6 @@ fn is_unstarted_replacement(turn: &Turn<'_>, pod: &PodView) -> bool {
     let is_earlier = |peer: &PodView| peer.started.is_some() && peer.started.max(peer.created) < pod.created;
     let has_gone_on = |peer: &Arc<PodView>| peer.is_tracked() && is_earlier(peer);
     fate::is_turned_away(pod) && turn.snapshot.pods.iter().any(has_gone_on)
-}
-
-/// Warns if an interrupted member runs again without peers that it may wait for, as it does until all servers are upgraded.
-pub(super) fn warn_of_finished_peers(turn: &mut Turn<'_>, pod: &PodView) {
-    let finished = turn.counted.succeeded();
-    let needs_all = job_gang::is_interrupted_whole(turn.spec);
-    if needs_all && finished > 0 && pod.has_run && is_displaced(turn, pod) && turn.records_details() {
-        let message = format!(
-            "it runs again without the {finished} rank(s) that had succeeded. If it waits for them, cancel the Job and \
-             submit it with --restart-all"
-        );
-        requeue::report(turn, pod, GANG_RESTARTED_IN_PART, &message);
-    }
 }
 
 /// An uncounted Pod whose preemption or disruption stops the whole gang.

@@ -4,7 +4,7 @@
 //! be continued together form one such attempt, so it is enough that one of them has saved.
 
 use api::checkpoint::{self, Outcome as Saved};
-use api::job_gang::{self, FINISHED_RANKS_SINCE};
+use api::job_gang;
 use chrono::TimeDelta;
 
 use super::fate::{Outcome, Pods};
@@ -20,7 +20,7 @@ const SAVE_WAIT: TimeDelta = TimeDelta::minutes(10);
 const ATTEMPT_MAX: u64 = 1 << 53;
 
 pub(super) fn applies(turn: &Turn<'_>) -> bool {
-    turn.snapshot.cluster_version >= FINISHED_RANKS_SINCE && job_gang::is_interrupted_whole(turn.spec)
+    job_gang::is_interrupted_whole(turn.spec)
 }
 
 fn is_evicted(turn: &Turn<'_>) -> bool {
@@ -92,11 +92,7 @@ pub(super) fn reopen_finished_ranks(turn: &mut Turn<'_>, pods: &mut Pods<'_>) {
 pub(super) fn begin_attempt(turn: &mut Turn<'_>) {
     let has_peers = turn.snapshot.pods.iter().any(|pod| pod.is_tracked() && pod.holds_resources());
     let is_new = !has_peers && turn.counted.succeeded() == 0;
-    let is_supported = applies(turn) && turn.snapshot.cluster_version >= checkpoint::SETS_SINCE;
-    let attempt = match is_supported && !turn.snapshot.nodes.has_old_agents {
-        true => (turn.snapshot.seed % ATTEMPT_MAX + 1).cast_signed(),
-        false => 0,
-    };
+    let attempt = if applies(turn) { (turn.snapshot.seed % ATTEMPT_MAX + 1).cast_signed() } else { 0 };
     if let Some(series) = turn.status.checkpoints.as_mut().filter(|_| is_new) {
         series.attempt = attempt;
     }

@@ -156,12 +156,3 @@ fn a_rank_whose_peers_run_on_continues_alone() {
     world.wait(10);
     assert_eq!((world.created.len(), counters(&mut world), world.attempt()), (3, (0, 0, 2), first));
 }
-
-#[test]
-fn an_old_agent_gets_no_attempt() {
-    let (mut world, _) = gang(2, |_| ());
-    world.nodes.has_old_agents = true;
-    world.change(|spec| spec.suspend = Some(true));
-    world.come_back();
-    assert_eq!((world.created.len(), world.attempt()), (4, 0));
-}

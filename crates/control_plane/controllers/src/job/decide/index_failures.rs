@@ -10,9 +10,6 @@ use api::proto::batch_v1::{JobIndexFailures, JobStatus};
 
 use crate::cache::pod_view::{Failures, PodView};
 
-/// The cluster version from which they are stored.
-pub(super) const SINCE: u32 = 2;
-
 pub(super) struct IndexFailures(BTreeMap<Failures, Indexes>);
 
 impl IndexFailures {

@@ -24,8 +24,7 @@ pub(super) fn of_pod(pod: &PodView) -> Option<JobInterruption> {
 }
 
 fn entries<'t>(turn: &'t mut Turn<'_>) -> Option<&'t mut Vec<JobInterruption>> {
-    let is_stored = turn.has_queue_policies();
-    turn.status.queue.as_mut().filter(|_| is_stored).map(|queue| &mut queue.interruptions)
+    turn.status.queue.as_mut().map(|queue| &mut queue.interruptions)
 }
 
 pub(super) fn begin(turn: &mut Turn<'_>, occasion: JobInterruption) {

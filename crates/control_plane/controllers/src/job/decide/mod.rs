@@ -186,8 +186,6 @@ pub struct Snapshot {
     pub has_slot: bool,
     /// The name of an earlier attempt of this Job that still runs.
     pub earlier_attempt: Option<String>,
-    /// Status fields above this version must not be set.
-    pub cluster_version: u32,
     /// A Pod whose write was rejected is not released, so it is not counted either, and the Job does not finish without it.
     pub rejected: Rejected,
     /// What the queue controller has decided about this version of the Job.
@@ -325,7 +323,7 @@ fn run(mut turn: Turn<'_>, mut pods: Pods<'_>, is_taken: &dyn Fn(&str) -> bool) 
         turn.needs.is_assembling = is_partial && !snapshot.limits.quotas.is_empty();
         interruptions::note_new_worker(&mut turn, &pods);
     }
-    if state == JobState::Running && turn.records_causes() {
+    if state == JobState::Running {
         waiting::update(&mut turn, &pods.active, unmade);
         relocation::announce(&mut turn, &pods.active);
     }

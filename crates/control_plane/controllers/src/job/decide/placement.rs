@@ -15,11 +15,8 @@ const LOCAL_QUEUE_LABEL: &str = "kueue.x-k8s.io/local-queue-name";
 
 /// `together`: how many Pods must start together.
 pub(super) fn stamp(turn: &Turn<'_>, pod: &mut Pod, together: i32) {
-    if turn.snapshot.cluster_version < queue::SINCE {
-        return;
-    }
     let job = &*turn.snapshot.job;
-    if turn.snapshot.cluster_version >= api::accounting::SINCE && !turn.status.created_by.is_empty() {
+    if !turn.status.created_by.is_empty() {
         pod.status.get_or_insert_default().created_by.clone_from(&turn.status.created_by);
     }
     let (meta, spec) = (pod.metadata.get_or_insert_default(), pod.spec.get_or_insert_default());

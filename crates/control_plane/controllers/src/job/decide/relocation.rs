@@ -72,7 +72,6 @@ fn may_move(turn: &Turn<'_>, pod: &PodView) -> bool {
     // Without avoidance, only the taint of a broken disk keeps the replacement off the node.
     pod.is_stuck_on_node()
         && (avoidance::is_enabled(turn.spec) || has_broken_disk(pod))
-        && turn.snapshot.cluster_version >= relocation::SINCE
         && turn.spec.suspend != Some(true)
         && requeue::is_below(counts, MOVES_MAX, turn.spec, pod)
 }

@@ -96,7 +96,6 @@ fn a_pod_stays_unless_a_move_can_help() {
     assert!(!moves(CauseType::ImageUnavailable, |_| {}));
     assert!(!moves(CauseType::SecretMissing, |_| {}));
     assert!(!moves(CauseType::NodeMount, |world| world.nodes.alternatives.clear()));
-    assert!(!moves(CauseType::NodeMount, |world| world.cluster_version = 4));
     assert!(!moves(CauseType::NodeMount, |world| world.pods.values_mut().for_each(|pod| pod.has_run = true)));
     let opt_out: fn(&mut World) = |world| world.change(|spec| spec.avoid_failed_nodes = Some(false));
     assert!(!moves(CauseType::NodeMount, opt_out));

@@ -61,8 +61,7 @@ pub(super) fn pod_deadline(turn: &Turn<'_>) -> Option<Instant> {
 
 /// The Job's limit, if it has one and can still run.
 pub(super) fn limit(snapshot: &Snapshot) -> Option<i32> {
-    let is_open = snapshot.cluster_version >= requeue::SINCE && super::decided_end(&snapshot.job).is_none();
-    requeue::limit(&snapshot.job).filter(|_| is_open)
+    requeue::limit(&snapshot.job).filter(|_| super::decided_end(&snapshot.job).is_none())
 }
 
 /// Whether the Pod's task has not used up `limit`.
@@ -177,7 +176,7 @@ pub(super) fn count(turn: &mut Turn<'_>, pod: &PodView) {
     if pod.disruption.as_ref().is_some_and(|it| it.reason == SIGNALED) {
         turn.warning(SIGNALED, &format!("Pod {}: {SIGNALED_EARLY}", pod.name));
     }
-    if pod.result_unknown && turn.is_paused_by_restore() && turn.records_details() {
+    if pod.result_unknown && turn.is_paused_by_restore() {
         report(
             turn,
             pod,
@@ -187,7 +186,7 @@ pub(super) fn count(turn: &mut Turn<'_>, pod: &PodView) {
     }
     // A queued Job lists this among its interruptions.
     let is_drained = pod.disruption.as_ref().is_some_and(|disruption| disruption.reason == api::drain::EVICTION);
-    if is_drained && turn.status.queue.is_none() && turn.records_details() && !pod.node.is_empty() {
+    if is_drained && turn.status.queue.is_none() && !pod.node.is_empty() {
         report(turn, pod, EVICTED, &format!("node {} was drained, which used no retry", pod.node));
     }
     let Some(cause) = pod.node_failure.as_ref().filter(|_| pod.is_requeued) else { return };

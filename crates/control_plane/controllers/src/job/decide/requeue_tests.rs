@@ -80,14 +80,12 @@ fn reboots_are_free_up_to_the_limit_and_never_a_success() {
 }
 
 #[test]
-fn other_jobs_and_older_clusters_count_a_reboot() {
-    let [mut old, mut plain] = both(1, json!({}));
-    (old.cluster_version, plain.job.spec.as_mut().unwrap().requeue_limit) = (3, None);
-    for mut world in [old, plain] {
-        let (_, pod) = start(&mut world);
-        reboot(&mut world, &pod, Phase::Failed);
-        assert_eq!((JobState::of(&world.job), world.status().restarts), (JobState::Failed, None));
-    }
+fn other_jobs_count_a_reboot() {
+    let [_, mut world] = both(1, json!({}));
+    world.job.spec.as_mut().unwrap().requeue_limit = None;
+    let (_, pod) = start(&mut world);
+    reboot(&mut world, &pod, Phase::Failed);
+    assert_eq!((JobState::of(&world.job), world.status().restarts), (JobState::Failed, None));
 }
 
 #[test]
@@ -510,19 +508,16 @@ fn an_unqueued_job_remembers_a_drain() {
 }
 
 #[test]
-fn finished_ranks_run_again_after_a_node_failure_or_are_reported_as_missing() {
-    for (restart, cluster_version, is_reported) in [("", 4, true), ("All", 4, false), ("", 5, false)] {
+fn finished_ranks_run_again_after_a_node_failure() {
+    for restart in ["", "All"] {
         for mut world in both(2, json!({"scheduling": {"schedulingPolicy": {"gang": {}}, "restart": restart}})) {
-            world.cluster_version = cluster_version;
             let (finished, lost) = start(&mut world);
             world.pods.get_mut(&lost).unwrap().has_run = true;
             world.report(&finished, Phase::Succeeded);
             world.settle();
             answer(&mut world, &lost);
             reboot(&mut world, &lost, Phase::Failed);
-            let notes = notes(&world);
-            assert_eq!(notes.contains("without the 1 rank(s) that had succeeded"), is_reported, "{notes}");
-            assert_eq!(world.status().succeeded, i32::from(is_reported));
+            assert_eq!(world.status().succeeded, 0);
         }
     }
 }

@@ -12,9 +12,6 @@ use super::gate::Gate;
 use super::ledger::Ledger;
 use super::turn::Turn;
 
-/// The cluster version from which a dependency keeps its root cause.
-const RECORDED_SINCE: u32 = 4;
-
 /// For a Job that now fails for `reason`. `None` if it fails by itself, which includes missing outputs.
 pub(super) fn find(turn: &Turn<'_>, reason: &str, gate: &Gate, all: &Ledger) -> Option<JobVerdict> {
     let is_inherited = match reason {
@@ -22,7 +19,7 @@ pub(super) fn find(turn: &Turn<'_>, reason: &str, gate: &Gate, all: &Ledger) -> 
         "FailedIndexes" | "MaxFailedIndexesExceeded" => all.lost().is_some_and(|lost| lost.common(&gate.lost) == *lost),
         _ => false,
     };
-    if !is_inherited || turn.snapshot.cluster_version < verdict::SINCE {
+    if !is_inherited {
         return None;
     }
     let dependencies = dependency::of(&turn.snapshot.job);
@@ -34,9 +31,6 @@ pub(super) fn find(turn: &Turn<'_>, reason: &str, gate: &Gate, all: &Ledger) -> 
 /// A Job that has lost only some indexes runs on, and may outlive the Job that it depends on. Only a cause that takes precedence
 /// over the recorded ones is added, which bounds their number.
 pub(super) fn record(turn: &mut Turn<'_>, dependencies: &[JobDependency]) {
-    if turn.snapshot.cluster_version < RECORDED_SINCE {
-        return;
-    }
     let mut best = turn.status.dependencies.iter().filter_map(|known| known.root_cause.as_ref()).map(precedence).min();
     for (at, on) in dependencies.iter().enumerate() {
         let known = &turn.status.dependencies[at];
@@ -67,9 +61,8 @@ fn passed_on(turn: &Turn<'_>, on: &JobDependency, known: &JobDependencyStatus) -
         let deleted = JobVerdict { verdict, uid, message: "it no longer exists".to_owned(), ..root };
         return Some(known.root_cause.clone().unwrap_or(deleted));
     }
-    let has_pauses = turn.snapshot.cluster_version >= api::cron_gaps::PAUSES_SINCE;
-    if on.condition == FAILED && has_pauses && verdict::is_paused_or_unknown(&root) {
-        // This makes the handler Skipped. Older servers would call it Blocked.
+    if on.condition == FAILED && verdict::is_paused_or_unknown(&root) {
+        // This makes the handler Skipped.
         Verdict::Skipped.word().clone_into(&mut root.verdict);
     }
     Some(root)
@@ -110,24 +103,21 @@ mod tests {
     use crate::cache::pod_view::Phase;
 
     #[test]
-    fn one_cause_is_recorded_and_an_older_cluster_still_names_a_deleted_job() {
-        for (version, recorded, uid) in [(4, 1, "uid-b"), (3, 0, "uid-a")] {
-            let on = ["a", "b"].map(|name| json!({"name": name, "condition": "IndexComplete"}));
-            let mut world = World::of(&json!({
-                "completionMode": "Indexed", "completions": 2, "parallelism": 2, "backoffLimitPerIndex": 0, "dependsOn": on,
-            }));
-            world.cluster_version = version;
-            for name in ["b", "a"] {
-                world.parent(name, "Failed", Some(("1", "0", 2)));
-                world.settle();
-            }
-            world.parents.clear();
-            world.report(&world.created[0].clone(), Phase::Succeeded);
+    fn one_cause_is_recorded_and_outlives_its_job() {
+        let on = ["a", "b"].map(|name| json!({"name": name, "condition": "IndexComplete"}));
+        let mut world = World::of(&json!({
+            "completionMode": "Indexed", "completions": 2, "parallelism": 2, "backoffLimitPerIndex": 0, "dependsOn": on,
+        }));
+        for name in ["b", "a"] {
+            world.parent(name, "Failed", Some(("1", "0", 2)));
             world.settle();
-            let status = world.status();
-            assert_eq!(status.dependencies.iter().filter(|known| known.root_cause.is_some()).count(), recorded);
-            let root = status.root_cause.unwrap();
-            assert_eq!((&*root.verdict, &*root.uid), ("Failed", uid));
         }
+        world.parents.clear();
+        world.report(&world.created[0].clone(), Phase::Succeeded);
+        world.settle();
+        let status = world.status();
+        assert_eq!(status.dependencies.iter().filter(|known| known.root_cause.is_some()).count(), 1);
+        let root = status.root_cause.unwrap();
+        assert_eq!((&*root.verdict, &*root.uid), ("Failed", "uid-b"));
     }
 }

@@ -2,7 +2,7 @@
 
 use api::indexes::Indexes;
 use api::job_state::has_started;
-use api::repair::{self, tasks};
+use api::repair::tasks;
 
 use super::gate::Gate;
 use super::turn::Turn;
@@ -16,7 +16,7 @@ pub(super) fn so_far(turn: &Turn<'_>) -> Indexes {
 /// Adds the Job's own skipped indexes to those of its dependencies, and keeps all from starting.
 pub(super) fn apply(turn: &mut Turn<'_>, gate: &mut Gate) {
     let skipped = gate.skipped.union(&tasks::given_up(&turn.snapshot.job)).union(&so_far(turn));
-    if turn.snapshot.cluster_version < repair::SINCE || (skipped.is_empty() && turn.status.skipped_indexes.is_empty()) {
+    if skipped.is_empty() && turn.status.skipped_indexes.is_empty() {
         return;
     }
     gate.skipped = skipped.common(&turn.counted.settled().missing(turn.spec.completions.unwrap_or_default()));

@@ -15,9 +15,6 @@ use super::turn::{Turn, count};
 use super::{continuation, gang_restart, waiting};
 use crate::cache::pod_view::{Phase, PodView};
 
-/// The cluster version from which `status.queue.admission.storing` is stored. Until then these Pods stay charged.
-const SINCE: u32 = 5;
-
 fn all<'a>(turn: &Turn<'a>) -> impl Iterator<Item = &'a PodView> + use<'a> {
     turn.snapshot.pods.iter().map(|pod| &**pod).filter(|pod| pod.only_stores())
 }
@@ -54,21 +51,16 @@ fn has_cause(pod: &PodView, cause: CauseType) -> bool {
     pod.wait.as_ref().is_some_and(|wait| wait.why.has(cause))
 }
 
-/// Whether the Job's quota covers the Pod.
-pub(super) fn is_charged(turn: &Turn<'_>, pod: &PodView) -> bool {
-    pod.holds_resources() || (pod.only_stores() && turn.snapshot.cluster_version < SINCE)
-}
-
 /// The Pods that have not ended, and are not charged.
 pub(super) fn uncharged(turn: &Turn<'_>) -> usize {
-    all(turn).filter(|pod| !is_charged(turn, pod)).count()
+    all(turn).count()
 }
 
 /// Takes the slots that need no quota out of the `work` of an admitted Job that is not an array, and returns their number.
 pub(super) fn idle_slots(turn: &Turn<'_>, work: &mut Work) -> i32 {
     let is_last = continuation::is_near_limit(turn);
     let is_idle = |pod: &&PodView| is_last || is_finishing(pod) || has_cause(pod, CauseType::TransferRetrying);
-    let mut idle = count(all(turn).filter(|pod| !is_charged(turn, pod)).filter(is_idle).count());
+    let mut idle = count(all(turn).filter(is_idle).count());
     if idle > 0 && job_gang::is_preempted_whole(turn.spec) {
         if !turn.snapshot.pods.iter().any(|pod| pod.holds_resources()) {
             idle = work.runnable;
@@ -100,7 +92,7 @@ pub(super) fn note_wait(turn: &mut Turn<'_>, pods: &Pods<'_>) {
     let is_stalled = |pod: &PodView| has_cause(pod, CauseType::TransferRetrying);
     let found = all(turn).filter(|pod| is_stalled(pod) || (is_blocked && pod.deletion.is_some()));
     let Some(pod) = found.max_by_key(|pod| is_stalled(pod)) else { return };
-    if let Some(wait) = pod.wait.as_deref().filter(|_| turn.status.waiting.is_none() && turn.records_causes()) {
+    if let Some(wait) = pod.wait.as_deref().filter(|_| turn.status.waiting.is_none()) {
         let failing_since =
             JobState::Failing.condition(&turn.status).and_then(|it| time::opt(&it.last_transition_time));
         let since = pod.waits_since.or(Some(turn.snapshot.now)).max(failing_since).map(to_time);

@@ -158,14 +158,6 @@ fn an_array_asks_for_its_next_task_unless_results_find_no_room() {
 }
 
 #[test]
-fn storing_pods_stay_charged_until_all_servers_are_upgraded() {
-    let (mut world, names) = job(1, 1, &json!({}));
-    world.cluster_version = 4;
-    world.store(&names[0], 0, true);
-    assert_eq!(world.charge(), (1, 0));
-}
-
-#[test]
 fn tasks_that_only_store_their_results_at_the_limit_are_kept_although_others_remain() {
     let (mut world, names) = job(2, 4, &gang(""));
     let admission = world.job.status.as_mut().unwrap().queue.as_mut().unwrap().admission.as_mut();

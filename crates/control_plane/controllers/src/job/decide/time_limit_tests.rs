@@ -45,8 +45,7 @@ fn time_out(world: &mut World) {
 #[test]
 fn a_job_that_does_not_start_parks_for_longer_each_time() {
     let gang = queued(&json!({"parallelism": 3, "completions": 3, "scheduling": {"schedulingPolicy": {"gang": {}}}}));
-    for (mut world, version) in [(single(), 2), (single(), 3), (gang, 3)] {
-        world.cluster_version = version;
+    for mut world in [single(), gang] {
         for delay in [10, 20, 40] {
             time_out(&mut world);
             world.wait(delay - 1);

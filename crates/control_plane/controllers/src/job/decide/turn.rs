@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::cause::{self, Diagnosis};
+use api::cause::Diagnosis;
 use api::checkpoint::CONTINUED_ANNOTATION;
 use api::job_state::JobState;
 use api::kind::Kind;
@@ -17,11 +17,11 @@ use api::{condition, cron_slot, dependency};
 
 use super::array::Budget;
 use super::fate::{Ended, Outcome, Pods};
-use super::index_failures::{self, IndexFailures};
+use super::index_failures::IndexFailures;
 use super::ledger::Ledger;
 use super::memory::Resized;
 use super::waiting_change::is_news;
-use super::{Decision, Needs, Snapshot, continuation, failures, gang, interruptions, requeue};
+use super::{Decision, Needs, Snapshot, continuation, failures, interruptions, requeue};
 use crate::cache::pod_view::{JOB_TRACKING, Phase, PodView};
 use crate::job::outputs;
 use crate::runtime::plan::{EventDraft, Plan, Write};
@@ -105,21 +105,6 @@ impl<'a> Turn<'a> {
         time::opt(&self.status.start_time).filter(|_| self.spec.suspend != Some(true) && !self.resumes())
     }
 
-    /// Whether the cluster stores `status.waiting`, `status.failures` and `status.usage`.
-    pub(super) fn records_causes(&self) -> bool {
-        self.snapshot.cluster_version >= failures::SINCE
-    }
-
-    /// Whether it also stores decisive failures, incidents, incomplete usage and the time before a suspension.
-    pub(super) fn records_details(&self) -> bool {
-        self.snapshot.cluster_version >= failures::DETAILS_SINCE
-    }
-
-    /// Whether it stores holds, interruptions, time limits and the quota of single Pods.
-    pub(super) fn has_queue_policies(&self) -> bool {
-        self.snapshot.cluster_version >= api::queue_policy::SINCE
-    }
-
     /// The admission under which the Job may create Pods.
     pub(super) fn admission(&self) -> Option<&JobAdmission> {
         self.status.queue.as_ref().filter(|queue| queue.eviction.is_none())?.admission.as_ref()
@@ -181,15 +166,12 @@ impl<'a> Turn<'a> {
         });
         let failed_before = self.counted.failed();
         self.counted.add(ended);
-        if self.records_causes() {
-            failures::count(self, ended, failed_before);
-        }
+        failures::count(self, ended, failed_before);
         self.keep_output(ended);
         self.report_interruption(ended);
         continuation::count(self, ended);
         if ended.outcome == Outcome::Void {
             requeue::count(self, ended.pod);
-            gang::warn_of_finished_peers(self, ended.pod);
             self.index_failures.save(ended.pod);
             interruptions::add(self, ended.pod);
         }
@@ -381,7 +363,7 @@ impl<'a> Turn<'a> {
         let completions = self.spec.completions.unwrap_or_default();
         // An index that scaling has removed runs again if it comes back.
         self.status.outputs.retain(|output| output.index.is_none_or(|index| index < completions));
-        if self.counted.lost().is_some() && self.snapshot.cluster_version >= index_failures::SINCE {
+        if self.counted.lost().is_some() {
             self.index_failures.write(&mut self.status, self.counted.settled().missing(completions));
         }
         if self.spec.completions != self.spec.parallelism {
@@ -452,14 +434,9 @@ impl<'a> Turn<'a> {
         let before = &*self.snapshot.job;
         let none = JobStatus::default();
         let old = before.status.as_ref().unwrap_or(&none);
-        if let Some(started) = time::opt(&old.start_time).filter(|_| self.status.start_time != old.start_time)
-            && self.records_details()
-        {
+        if let Some(started) = time::opt(&old.start_time).filter(|_| self.status.start_time != old.start_time) {
             let seconds = ((self.snapshot.now - started).num_milliseconds().max(0) + 500) / 1000;
             self.status.earlier_run_seconds = old.earlier_run_seconds.saturating_add(seconds);
-        }
-        if self.snapshot.cluster_version < cause::SINCE {
-            cause::limit_in_job(&mut self.status, 0);
         }
         let waiting = std::mem::replace(&mut self.status.waiting, old.waiting.clone());
         let must_write = *old != self.status || self.finalizers != before.meta().finalizers || self.has_writes();

@@ -51,7 +51,7 @@ pub(super) fn judge<'a>(turn: &mut Turn<'_>, pods: &mut Pods<'a>, work: Work) ->
     let wait = first.stall()?;
     blame::record_unstarted(turn, &overdue);
     let is_new = back_off(turn).is_none();
-    if is_new && turn.has_queue_policies() {
+    if is_new {
         turn.status.queue.iter_mut().for_each(|queue| queue.requeues = queue.requeues.saturating_add(1));
     }
     if is_whole && !is_placed && !is_repeated && has_lost_place(turn, first) {
@@ -121,9 +121,8 @@ fn has_lost_place(turn: &Turn<'_>, pod: &PodView) -> bool {
     had_place && !pod.is_nominated && !pod.has_claim_error && !awaits_claim
 }
 
-/// An older cluster stores only the number of all evictions.
 fn requeues(turn: &Turn<'_>) -> i32 {
-    turn.status.queue.as_ref().map_or(0, |it| if turn.has_queue_policies() { it.requeues } else { it.evictions })
+    turn.status.queue.as_ref().map_or(0, |queue| queue.requeues)
 }
 
 /// The back-off after the latest timeout.

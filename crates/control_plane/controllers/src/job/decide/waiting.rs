@@ -32,8 +32,6 @@ pub struct NodeProblems {
     pub troubled: TroubledNodes,
     /// Only while a Pod is stuck on its node: some other nodes, and how many of the Job's Pods each could hold.
     pub alternatives: BTreeMap<String, i64>,
-    /// Only for a gang with a checkpoint: a ready node's agent cannot store that as one set.
-    pub has_old_agents: bool,
     /// Set for an admitted array without Pods if no node could take one.
     pub lack: Option<Diagnosis>,
 }
@@ -95,7 +93,7 @@ pub(super) fn stop(turn: &mut Turn<'_>, active: &[&PodView], is_new_state: bool)
     }
     if failing.is_none_or(|failing| failing.reason != reason::DEADLINE_EXCEEDED) {
         turn.status.waiting = None;
-    } else if is_new_state && turn.records_causes() {
+    } else if is_new_state {
         freeze(turn, active);
     } else if api::why::files::late_wait(&turn.status).is_some() {
         turn.status.waiting = None;
@@ -107,7 +105,7 @@ pub(super) fn note_lost_pod(turn: &mut Turn<'_>, pods: &super::Pods<'_>) {
     let lost =
         pods.leaving.iter().filter_map(|pod| Some((&pod.node, *turn.snapshot.nodes.reasons.get(&pod.node)?))).min();
     let is_blocked = pods.active.is_empty() && turn.active_change <= 0 && turn.status.waiting.is_none();
-    if let Some((node, reason)) = lost.filter(|_| is_blocked && turn.records_causes()) {
+    if let Some((node, reason)) = lost.filter(|_| is_blocked) {
         let since = turn.snapshot.job.status.as_ref().and_then(|status| status.waiting.as_ref()?.since);
         let waiting = of(Pending::obstacle(reason, Diagnosis::new(node, CauseType::Node.named(node))));
         turn.status.waiting = Some(JobWaiting { since: since.or(Some(to_time(turn.snapshot.now))), ..waiting });

@@ -22,8 +22,8 @@ use std::time::Duration;
 use api::meta::{Object, key_of};
 use api::proto::batch_v1::{Job, JobSharedNode};
 use api::proto::core_v1::Node;
+use api::resources;
 use api::time::Instant;
-use api::{avoidance, resources};
 use chrono::TimeDelta;
 use client::informer::Delta;
 use client::{Client, WorkQueue};
@@ -147,7 +147,7 @@ impl SharedBlame {
     }
 
     fn review(&self, creator: &Creator, entry: &mut Entry, now: Instant) {
-        let Informers { pods, nodes, cluster_version, .. } = &*self.informers;
+        let Informers { pods, nodes, .. } = &*self.informers;
         if !entry.record.has_streak() {
             entry.scanned.take_if(|scanned| (now - *scanned).abs() >= SCAN_AFTER_FAILURE);
         } else if entry.is_scan_due(now) {
@@ -158,10 +158,7 @@ impl SharedBlame {
         }
         entry.is_stale = false;
         entry.findings = entry.record.findings(now);
-        entry.findings.retain(|finding| {
-            let has_alternative = nodes.count() > 1 || !finding.node.devices.is_empty();
-            has_alternative && cluster_version.get() >= avoidance::SHARED_SINCE
-        });
+        entry.findings.retain(|finding| nodes.count() > 1 || !finding.node.devices.is_empty());
     }
 
     fn announce(&self, creator: &Creator, entry: &mut Entry, queue: &WorkQueue) {
