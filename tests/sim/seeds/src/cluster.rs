@@ -101,7 +101,7 @@ impl Cluster {
     /// Keeps the daemons running until all hosts are retired.
     pub fn supervise(&self) {
         let mut env = vec![
-            ("RAFTSMAN_MAX_CLUSTER_VERSION", "1".to_owned()),
+            ("RAFTSMAN_MAX_CLUSTER_VERSION", proto::BASELINE_CLUSTER_VERSION.to_string()),
             ("RAFTSMAN_POD_NETWORK", "false".to_owned()),
             ("RAFTSMAN_NODE_GRACE", "20".to_owned()),
             ("RAFTSMAN_DEFAULT_UNREACHABLE_TOLERATION", "20".to_owned()),

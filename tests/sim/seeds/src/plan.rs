@@ -57,7 +57,7 @@ pub struct Settings {
     pub snapshot_count: u64,
     pub worker_threads: u64,
     pub certificate_lifetime: Option<Duration>,
-    /// Until then, the cluster version is held at 1.
+    /// Until then, the cluster version is held at the baseline.
     pub upgrade_at: Option<Duration>,
     pub queues: Option<QueueSeed>,
     /// Whether the hosts of nodes fail, with their containers.
@@ -243,11 +243,9 @@ impl Plan {
         };
         let Settings { duration, nodes, queues, has_node_faults, .. } = settings;
         let mut faults = if matches!(queues, None | Some(Faults)) { all_faults(rng, &settings) } else { Vec::new() };
-        // The registration of an old API server outlasts it by 15 s.
-        let upgraded = settings.upgrade_at.map_or(Duration::ZERO, |at| at + seconds(20));
         let mut actions = match queues {
             None if nodes == 0 => Vec::new(),
-            None => workload::generate(rng, duration, nodes, upgraded),
+            None => workload::generate(rng, duration, nodes),
             Some(Weights) => contention::weighted(rng, duration),
             Some(kind) => {
                 let mix = Mix {

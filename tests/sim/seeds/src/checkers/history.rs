@@ -7,7 +7,6 @@ use super::replay::{may_have_expired, replay};
 use crate::object::Object;
 use crate::record::{Findings, Record, Stored};
 
-const VERSION: &str = "/registry/raftsman.io/version";
 const HISTORY: &str = "/raftsman.io/history/";
 
 pub fn check(record: &Record, findings: &mut Findings) {
@@ -17,11 +16,6 @@ pub fn check(record: &Record, findings: &mut Findings) {
             for job in
                 step.writes("Job").filter(|job| job.finishes_job() || (job.new.is_null() && job.old.result().is_none()))
             {
-                // A server that has seen the Job's previous version has also seen what was written before that.
-                let is_enabled = step.raw(VERSION).is_some_and(|it| it.bytes != b"1" && it.revision < job.old_revision);
-                if findings.exempts(!is_enabled, "cluster version 1 or just rewritten") {
-                    continue;
-                }
                 if let Some(namespace) = namespaces().find(|it| it.name() == job.old.namespace()) {
                     let recorded =
                         step.raw(&format!("{HISTORY}{}/jobs/{}", namespace.uid(), job.old.uid())).map(result);
@@ -67,8 +61,7 @@ mod tests {
 
     #[test]
     fn a_finished_job_must_have_a_record() {
-        let version = (super::VERSION.to_owned(), Some(super::Stored::new(b"2")));
-        let writes = [version, object("Namespace", "", "", json!({})), job("j", "Admitted"), job("j", "Complete")];
+        let writes = [object("Namespace", "", "", json!({})), job("j", "Admitted"), job("j", "Complete")];
         assert_last_violates(super::check, writes, "recorded as None");
     }
 }

@@ -11,7 +11,6 @@ use crate::object::{Object, unix_time};
 use crate::record::{Findings, Record};
 
 pub const FAILURES: [&str; 3] = ["Failed", "Blocked", "Replaced"];
-const VERSION: &str = "/registry/raftsman.io/version";
 /// In seconds. Beyond this, the servers discard what they have dated in the future, and may repeat an alert.
 const SKEW_MAX: i64 = 300;
 
@@ -94,7 +93,7 @@ impl CronJob<'_> {
 pub struct Night<'a> {
     /// In the order of their creation.
     pub runs: Vec<Run<'a>>,
-    /// By UID. Those from before the cluster version allowed verdicts are left out.
+    /// By UID.
     pub cron_jobs: BTreeMap<&'a str, CronJob<'a>>,
     /// The most seconds by which two clocks have differed.
     pub skew: i64,
@@ -153,7 +152,7 @@ impl<'a> Night<'a> {
     }
 
     fn follow_cron_job(&mut self, step: &Step<'a>, Write { old, new, .. }: Write<'a>) {
-        if old.is_null() && step.raw(VERSION).is_some_and(|version| version.bytes != b"1") {
+        if old.is_null() {
             self.cron_jobs.insert(new.uid(), CronJob { object: new, exists: true, was_rescheduled: false });
         } else if let Some(known) = self.cron_jobs.get_mut(old.uid()) {
             known.exists = !new.is_null() && !new.is_deleting();
@@ -218,10 +217,6 @@ impl<'a> Night<'a> {
         // An index can also fail by itself, or because an upstream Job has succeeded without it.
         if roots.is_empty() || dependencies.iter().any(|on| on["condition"] == "IndexComplete") {
             verdicts.insert("Failed");
-        }
-        // Below cluster version 3, a Job does not know that its upstream Job was skipped.
-        if step.raw(VERSION).is_none_or(|version| version.bytes == b"1" || version.revision >= write.old_revision) {
-            verdicts.insert("Blocked");
         }
         (verdicts, roots)
     }
@@ -290,12 +285,11 @@ pub mod fixtures {
     pub struct Script(pub Record);
 
     impl Script {
-        /// A cluster at version 3 with the CronJob `cron`, and the webhook `all`, for which a start is late after 10 s.
+        /// A cluster with the CronJob `cron`, and the webhook `all`, for which a start is late after 10 s.
         pub fn new() -> Script {
             let mut script = Script(Record { branches: vec![Branch::default()], ..Record::default() });
             let events = ["failed", "recovered", "late", "missed", "stuck"];
             let webhook = json!({"name": "all", "settings": {"events": events, "startWithinSeconds": 10}});
-            script.raw(VERSION, &json!(3));
             script.raw("/registry/raftsman.io/webhooks/all", &webhook);
             script.write(object("CronJob", "cron", "", json!({"spec": {"schedule": "@every 30s"}})));
             script

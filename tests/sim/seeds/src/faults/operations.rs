@@ -55,7 +55,7 @@ pub fn replace(cluster: &Cluster, old: usize, rng: &mut Dice) -> Result<(), Stuc
     }
 }
 
-/// Restarts one server after the other without `--max-cluster-version`.
+/// Restarts one server after the other without `--max-cluster-version`, which raises the version from the baseline.
 pub fn upgrade(cluster: &Cluster) -> Result<(), Stuck> {
     let _operator = exclusive();
     cluster.holds_version.store(false, Ordering::SeqCst);

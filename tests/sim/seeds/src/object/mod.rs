@@ -105,8 +105,6 @@ pub trait Object {
     /// Whether the Job was not needed, or followed a paused or unknown run. `views` checks the root cause's verdict.
     fn is_excused(&self) -> bool {
         match self.text("status.rootCause.verdict") {
-            // Below cluster version 3, only the message tells.
-            "" => self.condition("Failed").is_some_and(|it| it.text("message").ends_with("requires it to fail")),
             "Missed" => {
                 self.has("status.rootCause.cronJob")
                     && matches!(self.text("status.rootCause.reason"), "Suspended" | "NotFound")

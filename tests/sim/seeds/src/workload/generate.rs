@@ -13,15 +13,9 @@ pub const TEAM: &str = "team";
 const QUEUES: [&str; 2] = ["red", "blue"];
 const PROPAGATIONS: [&str; 3] = ["Background", "Foreground", "Orphan"];
 
-/// Kinds that need cluster version 2 are created from `full_version_at` on.
-pub fn generate(
-    rng: &mut Dice,
-    duration: Duration,
-    nodes: usize,
-    full_version_at: Duration,
-) -> Vec<(Duration, Action)> {
+pub fn generate(rng: &mut Dice, duration: Duration, nodes: usize) -> Vec<(Duration, Action)> {
     let mut generator = Generator::new(rng, duration);
-    generator.policies(full_version_at);
+    generator.policies();
     let all: [fn(&mut _, Duration, &str); 4] =
         [Generator::burst, Generator::dag, Generator::cron_jobs, Generator::gangs];
     let subset = (1 + generator.rng.roll(15)) | generator.rng.roll(16);
@@ -34,7 +28,7 @@ pub fn generate(
     }
     generator.long_job(nodes);
     generator.maintenance(nodes);
-    generator.pipeline(full_version_at);
+    generator.pipeline();
     generator.finish()
 }
 
@@ -106,7 +100,8 @@ impl Generator<'_> {
         self.temporarily(at, [true, false].map(|suspend| Action::Patch(target.clone(), json!({"suspend": suspend}))));
     }
 
-    fn policies(&mut self, at: Duration) {
+    fn policies(&mut self) {
+        let at = Duration::ZERO;
         if self.chance(50) {
             let hard = json!({"pods": self.pick(["4", "5", "8"]), "requests.cpu": "120"});
             self.create(at, &manifest("ResourceQuota", TEAM, "quota", json!({"spec": {"hard": hard}})));
@@ -347,12 +342,16 @@ impl Generator<'_> {
 
     /// Three chained CronJobs and a handler, with two webhooks. The first step may take longer than a start may be late, or
     /// than its period. One webhook selects only the later steps.
-    fn pipeline(&mut self, at: Duration) {
+    fn pipeline(&mut self) {
         if !self.chance(60) {
             return;
         }
-        self.add_webhook(at, "alerts", "");
-        self.add_webhook(at, "later", "--selector stage=later --events failed,recovered,late,stuck,succeeded ");
+        self.add_webhook(Duration::ZERO, "alerts", "");
+        self.add_webhook(
+            Duration::ZERO,
+            "later",
+            "--selector stage=later --events failed,recovered,late,stuck,succeeded ",
+        );
         let period = (self.duration.as_secs() / 4).max(12);
         let first = self.pick([1, 8, 8, 8, period + 8]);
         let steps = [
@@ -371,12 +370,12 @@ impl Generator<'_> {
             self.maybe(if name == "extract" { 70 } else { 30 }, &mut spec, "concurrencyPolicy", ["Replace", "Replace", "Forbid"]);
             manifest("CronJob", "default", name, json!({"spec": spec}))
         });
-        self.actions.push((at, Action::Create(cron_jobs.to_vec())));
+        self.actions.push((Duration::ZERO, Action::Create(cron_jobs.to_vec())));
         for _ in 0..self.pick([1, 3, 5]) {
-            let at = at + Duration::from_secs(period) + self.moment().mul_f64(0.75);
+            let at = Duration::from_secs(period) + self.moment().mul_f64(0.75);
             self.interfere_with_pipeline(at, period);
         }
-        let at = at + self.moment() / 2;
+        let at = self.moment() / 2;
         self.never_starting(at);
     }
 

@@ -70,7 +70,6 @@ fn a_finding_outlives_its_jobs_and_the_leader() {
         let nodes = vec!["n1".to_owned(), "n2".to_owned()];
         let mut members = Members::start_with(Setup { nodes, ..Setup::of(Program::Server) });
         let _agents = ["n1", "n2"].map(|name| members.simulated_agent(name));
-        members.wait_for_cluster_version();
         let leader = members.leader_with(&["controllers", "scheduler"]);
         let lab = Fixture::new(members.admin((leader + 1) % 3, "default"));
         lab.start(job("works", "", 64));

@@ -31,7 +31,6 @@ impl Cluster {
         let mut members = simulated::prepare(3);
         (0..3).for_each(|index| members.launch(index));
         (0..3).for_each(|index| members.wait_ready(index));
-        members.wait_for_cluster_version();
         let leader = members.leader_with(&["controllers", "scheduler"]);
         let (directory, mut command) = (members.folder().join("node"), Command::new(binary("raftsman")));
         command.args(["agent", "--runtime", "simulated", "--node-name", "n", "--server", &members.api_url(leader)]);

@@ -30,7 +30,6 @@ fn usage_and_history_cover_every_run_across_a_failover() {
         let mut members = simulated::prepare(3);
         (0..3).for_each(|index| members.launch(index));
         (0..3).for_each(|index| members.wait_ready(index));
-        members.wait_for_cluster_version();
         let _node = simulated::add_node(&members, "node");
         let (leader, client) = (members.leader(), members.admin(members.follower(), "team"));
         client.create_namespace();

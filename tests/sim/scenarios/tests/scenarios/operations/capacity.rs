@@ -15,7 +15,6 @@ fn the_fullest_server_stops_new_jobs_on_all_until_there_is_room() {
         (0..2).for_each(|index| members.launch(index));
         members.launch_as(2, "new", &["--quota-backend-bytes", "16000000"], &[]);
         (0..3).for_each(|index| members.wait_ready(index));
-        members.wait_for_cluster_version();
         let _agent = members.simulated_agent("n1");
         let client = members.admin(0, "default");
         let hoarder = client.new_namespace("hoarder");

@@ -314,12 +314,13 @@ fn the_pods_of_a_node_stay_while_its_agent_is_old_or_behind_with_its_logs() {
         array["spec"]["template"]["spec"]["nodeName"] = json!("old");
         client.create(&array);
         client.wait_for_pods("array", SOON, |pods| pods.len() == 3);
+        set_status("nodes/old", json!({"nodeInfo": {"kubeletVersion": "v1.36.0+raftsman.0.4.0"}}));
         for pod in names(&client, "pod") {
             set_status(&format!("namespaces/{}/pods/{pod}", client.namespace), json!({"phase": "Succeeded"}));
         }
-        assert_held("Node old has an agent older than 0.4.0");
+        assert_held("Node old has an agent older than 0.5.0");
 
-        let upgraded = |backlog| json!({"declaredFeatures": ["LogRetention"], "conditions": [{"type": "LogBacklog", "status": backlog}]});
+        let upgraded = |backlog| json!({"declaredFeatures": client::api::node_features::DECLARED, "conditions": [{"type": "LogBacklog", "status": backlog}]});
         set_status("nodes/old", upgraded("True"));
         assert_held("Node old cannot upload its logs");
         set_status("nodes/old", upgraded("False"));

@@ -27,11 +27,7 @@ pub fn check(night: &Night, inbox: &Inbox, findings: &mut Findings) {
     for alert in inbox.all("recovered") {
         let problem = match alert.data().text("cronJobUid") {
             "" => retry_problem(night, inbox, alert),
-            uid if night.cron_jobs.contains_key(uid) => cron_job_problem(night, inbox, alert, uid),
-            _ => {
-                findings.exempt("cluster version 1");
-                continue;
-            }
+            uid => cron_job_problem(night, inbox, alert, uid),
         };
         inbox.require_true(findings, problem.is_none(), alert, problem.unwrap_or_default());
     }

@@ -40,7 +40,6 @@ fn a_new_leader_completes_a_gang_from_its_stored_reservation() {
         let mut members = Members::prepare(Setup::of(Program::Server));
         (0..3).for_each(|index| members.launch_as(index, "new", &[], &[DIE_BETWEEN_GROUPS]));
         (0..3).for_each(|index| members.wait_ready(index));
-        members.wait_for_cluster_version();
         // Only the binds matter here, so the nodes have no agents.
         let client = members.admin(members.leader_with(&["scheduler"]), "default");
         for name in ["n1", "n2"] {

@@ -2,7 +2,6 @@
 
 mod faults;
 mod scheduling;
-mod upgrade;
 
 use serde_json::{Value, json};
 use tests::cluster::Client;

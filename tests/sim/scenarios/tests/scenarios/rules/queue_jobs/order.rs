@@ -31,7 +31,6 @@ fn jobs_run_one_by_one_in_order_while_the_leader_is_killed() {
         let mut members = simulated::prepare(3);
         (0..3).for_each(|member| members.launch(member));
         (0..3).for_each(|member| members.wait_ready(member));
-        members.wait_for_cluster_version();
         // Its Pods are not given up if it misses heartbeats during an election.
         let mut node = simulated::launch_node(&members, "n0");
         node.wait_ready();

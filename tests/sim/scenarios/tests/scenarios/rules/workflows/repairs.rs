@@ -7,9 +7,7 @@ use proto::core_v1::Pod;
 use serde_json::{Value, json};
 use tests::cluster::Client;
 use tests::jobs::{ends, names};
-use tests::members::{Members, Program, Setup};
 use tests::process::{Ran, binary};
-use tests::sim::scenario;
 
 use super::stage::{Stage, index_of, job_spec, on_stage};
 use crate::rules::SOON;
@@ -183,28 +181,5 @@ fn nothing_starts_before_all_arguments_are_understood() {
         assert_eq!((&container["args"], &container["env"][0]["value"]), (&json!(["--dry-run"]), &json!("7")));
         assert_eq!(job["status"]["changes"], json!(["args=--dry-run", "env.DAYS"]));
         run(cli, "cron run -- purge").ok();
-    });
-}
-
-#[test]
-fn changes_and_reruns_need_cluster_version_3() {
-    scenario(|| {
-        let mut members = Members::prepare(Setup { count: 1, ..Setup::of(Program::Server) });
-        members.launch_as(0, "new", &["--max-cluster-version", "2"], &[]);
-        members.wait_ready(0);
-        members.wait_for_cluster_version();
-        let stage = Stage::new(members.admin(0, "default"));
-        step(&stage, "extract", json!({}));
-        stage.create_job("a", json!({"backoffLimit": 0}));
-        stage.finish(&stage.pod("a", None), false, "");
-        ends(&stage.cli, "a", "Failed");
-        for command in ["job retry a --memory 1Gi", "job retry a --rerun", "cron run extract -e A=1"] {
-            assert!(run(&stage.cli, command).fails(4).contains("require cluster version 3"), "{command}");
-        }
-        for command in ["job retry a --latest", "job retry a --upload .", "job retry a --from-checkpoint none"] {
-            assert!(run(&stage.cli, command).fails(4).contains("require cluster version 4"), "{command}");
-        }
-        assert_eq!(names(&stage.cli, "jobs"), ["a"]);
-        run(&stage.cli, "job retry a").ok();
     });
 }
