@@ -162,8 +162,7 @@ fn identity(user: &Entry) -> Result<Identity, KubeconfigError> {
         _ => return Err(user.invalid("client-certificate and client-key must be specified together")),
     }
     // As in kubectl, the inline token is the fallback for a file that is unreadable or empty.
-    let from_file =
-        user.file_content("tokenFile").map(|bytes| Some(String::from_utf8_lossy(&bytes?).trim().to_owned()));
+    let from_file = user.file_content("tokenFile", |text| Ok(text.strict()?.trim().to_owned()));
     match (from_file, user.text("token")?) {
         (Ok(Some(token)), _) if !token.is_empty() => Ok(Identity::Token(token)),
         (_, Some(token)) => Ok(Identity::Token(token.trim().to_owned())),
@@ -175,7 +174,9 @@ fn identity(user: &Entry) -> Result<Identity, KubeconfigError> {
 
 /// The base64 in `KEY-data`, or else the content of the file that `KEY` names.
 fn pem(entry: &Entry, key: &str) -> Result<Option<Vec<u8>>, KubeconfigError> {
-    let Some(data) = entry.text(&format!("{key}-data"))? else { return entry.file_content(key) };
+    let Some(data) = entry.text(&format!("{key}-data"))? else {
+        return Ok(entry.file_content(key, |text| text.pem())?.map(String::into_bytes));
+    };
     let compact: String = data.split_whitespace().collect();
     let decoded = BASE64_STANDARD.decode(compact);
     decoded.map(Some).map_err(|_| entry.invalid(format!("{key}-data is not valid base64")))

@@ -9,9 +9,9 @@ const BYTES_MAX: u64 = 64 << 10;
 
 /// A missing or unreadable file is an empty one, because the configured servers remain.
 pub fn read(path: &Path) -> Vec<String> {
-    let mut text = String::new();
-    match std::fs::File::open(path).and_then(|file| file.take(BYTES_MAX).read_to_string(&mut text)) {
-        Ok(_) => text.trim_start_matches('\u{feff}').split_whitespace().map(str::to_owned).collect(),
+    let mut bytes = Vec::new();
+    match std::fs::File::open(path).and_then(|file| file.take(BYTES_MAX).read_to_end(&mut bytes)) {
+        Ok(_) => text_file::decode(&bytes).strict().unwrap_or_default().split_whitespace().map(str::to_owned).collect(),
         Err(_) => Vec::new(),
     }
 }

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use source::{Source, functions};
 
 mod crates;
+mod decoding;
 mod imports;
 mod layers;
 mod reference;

@@ -156,11 +156,15 @@ impl Entry {
         }
     }
 
-    /// The content of the file that a setting names, relative to the kubeconfig that defines this entry.
-    pub fn file_content(&self, key: &str) -> Result<Option<Vec<u8>>, KubeconfigError> {
+    /// The text of the file that a setting names, relative to the kubeconfig that defines this entry. `check` suits its format.
+    pub fn file_content(
+        &self,
+        key: &str,
+        check: impl Fn(&text_file::Text<'_>) -> Result<String, text_file::Error>,
+    ) -> Result<Option<String>, KubeconfigError> {
         let Some(name) = self.text(key)? else { return Ok(None) };
         let path = self.file.parent().unwrap_or(Path::new(".")).join(name);
-        let content = read_file(&path);
+        let content = read_file(&path).and_then(|bytes| Ok(check(&text_file::decode(&bytes))?));
         content.map(Some).map_err(|error| self.invalid(format!("{key}: cannot read {}: {error}", path.display())))
     }
 

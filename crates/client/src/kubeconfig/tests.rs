@@ -53,6 +53,24 @@ fn follows_the_current_context() {
 }
 
 #[test]
+fn a_kubeconfig_and_its_files_may_come_from_any_editor() {
+    let directory = tempfile::tempdir().unwrap();
+    let paths = [directory.path().join("config")];
+    let text = TEXT.replace("token: secret", "tokenFile: token").replace("authority-data: LS0tCg==", "authority: ca");
+    let files = [("config", text.as_str()), ("token", "secret\n"), ("ca", "---")];
+    let forms = files.map(|(name, text)| (directory.path().join(name), text_file::samples::saved_forms(text)));
+    for index in 0..forms[0].1.len() {
+        forms.iter().for_each(|(path, forms)| std::fs::write(path, &forms[index]).unwrap());
+        let config = read(&paths, None).unwrap();
+        assert_eq!(config.ca.as_deref(), Some(b"---".as_slice()));
+        assert_eq!(token(config), "secret");
+    }
+    std::fs::write(directory.path().join("token"), b"caf\xe9").unwrap();
+    let error = read(&paths, None).unwrap_err().to_string();
+    assert!(error.contains("token: line 1, column 4: the text is not valid UTF-8"), "{error}");
+}
+
+#[test]
 fn the_first_definition_wins_whole_and_keeps_its_directory() {
     let empty = "clusters: null\ncontexts: null\ncurrent-context: \"\"\nusers: null";
     let first = "contexts: [{name: dev, context: {cluster: raftsman, user: admin}}]\n\

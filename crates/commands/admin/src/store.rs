@@ -99,7 +99,7 @@ impl StoreConnection {
         };
         let path = |named: &Option<PathBuf>, name: &str| named.clone().unwrap_or_else(|| folder.join(name));
         let read = |path: PathBuf| {
-            std::fs::read_to_string(&path).map_err(|error| {
+            text_file::read_pem(&path).map_err(|error| {
                 Failure::Failed(format!(
                     "cannot read {}: {error}; the store takes no kubeconfig, so run this on a server, specify a \
                      member's PKI directory with --pki-dir, or set --store-ca, --store-cert and --store-key",

@@ -57,7 +57,7 @@ impl Credentials {
     /// The text of a kubeconfig with the files that it names inline, so that it works in another directory.
     pub fn self_contained(path: &Path) -> Result<String, Error> {
         let own = Credentials::read(path)?;
-        Ok(edit(path, &files::read(path)?, &own.changes(&own))?.0)
+        Ok(edit(path, &read_kubeconfig(path)?, &own.changes(&own))?.0)
     }
 
     fn changes<'a>(&'a self, new: &'a Credentials) -> [Change<'a>; 3] {
@@ -78,7 +78,7 @@ impl Credentials {
         let mut found = vec![false; changes.len()];
         let mut edited = Vec::new();
         for path in paths {
-            let text = files::read(path)?;
+            let text = read_kubeconfig(path)?;
             let (new_text, here) = edit(path, &text, &changes)?;
             found.iter_mut().zip(here).for_each(|(found, here)| *found |= here);
             if new_text != text {
@@ -97,7 +97,7 @@ impl Credentials {
         let is_old = |url: &str| url.trim().trim_start_matches("https://") == old.trim_start_matches("https://");
         for path in paths {
             let parse = |text: &str| manifest::read_one(text.as_bytes()).ok().map(|document| document.value);
-            let text = files::read(path)?;
+            let text = read_kubeconfig(path)?;
             let mut document = parse(&text).ok_or_else(|| invalid(path, "it is not valid YAML"))?;
             let clusters = document.get_mut("clusters").and_then(Value::as_array_mut).into_iter().flatten();
             for cluster in clusters.filter_map(|entry| entry.get_mut("cluster")?.as_object_mut()) {
@@ -115,6 +115,15 @@ impl Credentials {
             }
         }
         Ok(())
+    }
+}
+
+/// The text to edit. It is written back as UTF-8.
+fn read_kubeconfig(path: &Path) -> Result<String, Error> {
+    let bytes = files::read_bytes(path)?;
+    match manifest::read_one_untyped(&bytes) {
+        Err(error) if matches!(error.problem, manifest::Problem::Encoding(_)) => Err(invalid(path, error)),
+        _ => Ok(text_file::decode(&bytes).lossy().to_owned()),
     }
 }
 
@@ -170,7 +179,7 @@ fn has_value(entry: &Map<String, Value>, field: &str, expected: &str, directory:
     let text = |field: &str| entry.get(field).and_then(Value::as_str).filter(|text| !text.is_empty());
     let value = match text(&format!("{field}-data")) {
         Some(data) => STANDARD.decode(data.split_whitespace().collect::<String>()).ok(),
-        None => text(field).and_then(|file| std::fs::read(directory.join(file)).ok()),
+        None => text(field).and_then(|file| text_file::read_pem(&directory.join(file)).ok().map(String::into_bytes)),
     };
     value.is_some_and(|value| String::from_utf8_lossy(&value) == expected)
 }
@@ -246,5 +255,23 @@ mod tests {
             std::fs::read_to_string(at("users")).unwrap().contains("12e4567"),
             "a name that looks like a float stays"
         );
+    }
+
+    #[test]
+    fn a_kubeconfig_from_any_editor_is_renewed() {
+        let directory = tempfile::tempdir().unwrap();
+        let paths = [directory.path().join("config")];
+        let text = format!(
+            "{CONTEXT}clusters: [{{name: a, cluster: {{server: 'https://a', certificate-authority: ca}}}}]\n\
+         users: [{{name: a, user: {{}}}}]\n"
+        );
+        std::fs::write(directory.path().join("ca"), "\u{feff}old").unwrap();
+        let mut forms = text_file::samples::saved_forms(&text);
+        forms.push([b"# caf\xe9\n", text.as_bytes()].concat());
+        for bytes in forms {
+            std::fs::write(&paths[0], bytes).unwrap();
+            Credentials::read(&paths[0]).unwrap().replace(&paths, &credentials("new", "", "")).unwrap();
+            assert_eq!(Credentials::read(&paths[0]).unwrap().ca, "new");
+        }
     }
 }

@@ -111,10 +111,19 @@ fn set_owner(file: &File, like: &fs::Metadata) -> io::Result<()> {
 
 /// Reads a text file; an absent one is told with what makes it.
 pub fn read(path: &Path) -> Result<String, Error> {
-    fs::read_to_string(path).map_err(|source| match source.kind() {
+    fs::read_to_string(path).map_err(|source| unreadable(path, source))
+}
+
+/// As [`read`], for a file that users edit, and that [`text_file::decode`] therefore turns into text.
+pub fn read_bytes(path: &Path) -> Result<Vec<u8>, Error> {
+    fs::read(path).map_err(|source| unreadable(path, source))
+}
+
+fn unreadable(path: &Path, source: io::Error) -> Error {
+    match source.kind() {
         io::ErrorKind::NotFound => Error::Missing { path: path.display().to_string() },
         _ => Error::File { verb: "read", path: path.display().to_string(), source },
-    })
+    }
 }
 
 /// Reads a private key that a user has named.
@@ -122,9 +131,12 @@ pub fn read_key(path: &Path) -> Result<String, Error> {
     let mut bytes = Vec::new();
     let read = File::open(path).and_then(|file| file.take(KEY_MAX + 1).read_to_end(&mut bytes));
     read.map_err(|source| Error::File { verb: "read", path: path.display().to_string(), source })?;
-    let text =
-        String::from_utf8(bytes).ok().filter(|text| text.len() as u64 <= KEY_MAX && text.contains("PRIVATE KEY"));
-    text.ok_or_else(|| Error::Certificate { path: path.display().to_string(), source: pki::Error::Key })
+    let not_a_key = || Error::Certificate { path: path.display().to_string(), source: pki::Error::Key };
+    if bytes.len() as u64 > KEY_MAX {
+        return Err(not_a_key());
+    }
+    let text = text_file::decode(&bytes).pem().map_err(|error| unreadable(path, error.into()))?;
+    if text.contains("PRIVATE KEY") { Ok(text) } else { Err(not_a_key()) }
 }
 
 /// Makes a folder, with its parents, that only its owner enters.
@@ -136,22 +148,51 @@ pub fn make_private_folder(path: &Path) -> Result<(), Error> {
     })
 }
 
-/// A UTF-8 file of at most 1 MiB that a flag names, without a byte order mark or surrounding whitespace.
+/// A text file of at most 1 MiB that a flag names, without surrounding whitespace.
 pub fn read_text(path: &Path) -> std::io::Result<String> {
-    const BYTES_MAX: usize = 1 << 20;
-    let text = std::io::read_to_string(fs::File::open(path)?.take(BYTES_MAX as u64 + 1))?;
-    if text.len() > BYTES_MAX {
-        return Err(std::io::Error::other("it is larger than 1 MiB"));
-    }
-    Ok(text.trim_start_matches('\u{feff}').trim().to_owned())
+    Ok(text_file::decode(&read_small(path)?).strict()?.trim().to_owned())
 }
 
-/// The certificates in such a file, in PEM. Keys and comments are left out, so the result can be handed to others.
+fn read_small(path: &Path) -> std::io::Result<Vec<u8>> {
+    const BYTES_MAX: u64 = 1 << 20;
+    let mut bytes = Vec::new();
+    if File::open(path)?.take(BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > BYTES_MAX {
+        return Err(std::io::Error::other("it is larger than 1 MiB"));
+    }
+    Ok(bytes)
+}
+
+/// The certificates in a PEM file of at most 1 MiB. Keys and comments are left out, so the result can be handed to others.
 pub fn read_certificates(path: &Path) -> std::io::Result<String> {
-    let text = read_text(path)?;
-    let certificates = pki::Info::all_from_pem(&text);
+    let text = text_file::decode(&read_small(path)?).pem()?;
+    let certificates = pki::Info::all_from_pem(text.trim());
     if certificates.is_empty() || certificates.len() != text.matches("BEGIN CERTIFICATE-").count() {
         return Err(std::io::Error::other("expected one or more whole certificates in PEM format"));
     }
     Ok(certificates.iter().map(pki::Info::to_pem).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_that_flags_name_may_come_from_any_editor() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let pem = rcgen::generate_simple_self_signed(["a.example".to_owned()]).unwrap().cert.pem();
+        let expected = pki::Info::from_pem(&pem).unwrap().to_pem();
+        let mut forms = text_file::samples::saved_forms(&pem);
+        forms.push([b"caf\xe9\n", pem.as_bytes()].concat());
+        for bytes in forms {
+            fs::write(&file, bytes).unwrap();
+            assert_eq!(read_certificates(file.path()).unwrap(), expected);
+        }
+        let error = read_text(file.path()).unwrap_err().to_string();
+        assert!(error.starts_with("line 1, column 4: the text is not valid UTF-8"), "{error}");
+        for bytes in text_file::samples::saved_forms("PRIVATE KEY\n") {
+            fs::write(&file, bytes).unwrap();
+            assert_eq!(read_text(file.path()).unwrap(), "PRIVATE KEY");
+            assert_eq!(read_key(file.path()).unwrap().trim_end(), "PRIVATE KEY");
+        }
+    }
 }

@@ -88,9 +88,14 @@ struct Contents {
 impl TokenFile {
     /// Reads the file; an absent one is an empty one.
     pub fn open(path: &Path) -> Result<TokenFile, Error> {
-        let contents = match files::read(path) {
-            Ok(text) => serde_json::from_str(&text)
-                .map_err(|source| Error::Tokens { path: path.display().to_string(), source })?,
+        let name = || path.display().to_string();
+        let contents = match files::read_bytes(path) {
+            Ok(bytes) => {
+                let text = text_file::decode(&bytes);
+                let text =
+                    text.strict().map_err(|error| Error::Invalid { path: name(), problem: error.to_string() })?;
+                serde_json::from_str(text).map_err(|source| Error::Tokens { path: name(), source })?
+            }
             Err(Error::Missing { .. }) => Contents::default(),
             Err(other) => return Err(other),
         };

@@ -38,7 +38,7 @@ impl Trust {
     }
 
     pub fn add_file(&mut self, path: &Path) -> Result<(), CaError> {
-        self.add(CertificateDer::pem_file_iter(path)?.collect::<Result<_, _>>()?)
+        self.add_pem(&text_file::read_pem(path).map_err(pem::Error::Io)?)
     }
 
     pub fn add_pem(&mut self, pem: &str) -> Result<(), CaError> {

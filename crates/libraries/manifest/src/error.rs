@@ -13,6 +13,12 @@ pub struct Error {
     pub problem: Problem,
 }
 
+impl From<text_file::Error> for Error {
+    fn from(error: text_file::Error) -> Error {
+        Problem::Encoding(error.problem).at(Position { line: error.line, column: error.column })
+    }
+}
+
 /// A place in the input. Both numbers count from 1, and columns count characters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
@@ -21,8 +27,6 @@ pub struct Position {
 }
 
 impl Position {
-    pub(crate) const START: Position = Position { line: 1, column: 1 };
-
     /// The position that follows `text`, if `text` starts here.
     pub(crate) fn after(self, text: &str) -> Position {
         match text.rsplit_once('\n') {
@@ -49,10 +53,8 @@ pub enum Problem {
     TooDeep,
     #[error("anchors and aliases copy more than {MAX_COPIED_VALUES} values or {} MiB", MAX_COPIED_BYTES >> 20)]
     ExcessiveAliasing,
-    #[error("the text is not valid {0}; save the file as UTF-8")]
-    Encoding(&'static str),
-    #[error("found a NUL byte: this is a binary file, or UTF-16 without a byte order mark; save it as UTF-8")]
-    Nul,
+    #[error(transparent)]
+    Encoding(text_file::Problem),
     #[error("{0}")]
     Syntax(String),
     #[error(

@@ -1,13 +1,12 @@
 //! Reads YAML and JSON manifests with the values that kubectl gives them, and writes YAML.
 //!
 //! ```text
-//! bytes --encoding--> text --stream--> sections --json | yaml--> tree --list--> documents
+//! bytes --text_file--> text --stream--> sections --json | yaml--> tree --list--> documents
 //! ```
 //!
 //! The crate knows no kinds. docs/guides/manifests.md lists the accepted forms and the limits.
 
 mod document;
-mod encoding;
 mod error;
 mod json;
 mod list;
@@ -66,14 +65,9 @@ fn only(parsed: Vec<tree::Parsed>) -> Result<Document, Error> {
     }
 }
 
-/// Decodes any text file as a manifest's is decoded: UTF-8, or UTF-16 with a byte order mark.
-pub fn decode_text(bytes: &[u8]) -> Result<String, Error> {
-    encoding::decode(bytes, |text| Ok(text.to_owned()))
-}
-
 fn parse(bytes: &[u8], scalars: Scalars) -> Result<Vec<tree::Parsed>, Error> {
     if bytes.len() > MAX_BYTES {
         return Err(Error { position: None, problem: Problem::TooLarge });
     }
-    encoding::decode(bytes, |text| stream::parse(text, scalars))
+    text_file::decode(bytes).parse(|text| stream::parse(text, scalars))?
 }

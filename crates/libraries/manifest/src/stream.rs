@@ -37,7 +37,7 @@ fn split(text: &str, mut visit: impl FnMut(&str, usize) -> Result<(), Error>) ->
     let (mut start, mut first_line, mut end) = (0, 1, 0);
     let (mut content, mut directives) = (false, false);
     for (whole, number) in text.split_inclusive('\n').zip(1..) {
-        let line = whole.trim_start_matches('\u{feff}');
+        let line = whole.trim_start_matches(text_file::BYTE_ORDER_MARK);
         let offset = end;
         end += whole.len();
         let opens = line.strip_prefix("---").filter(|rest| is_blank(rest) || rest.starts_with([' ', '\t']));

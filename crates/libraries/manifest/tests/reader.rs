@@ -44,6 +44,16 @@ fn errors_say_where_and_what() {
 }
 
 #[test]
+fn a_manifest_may_come_from_any_editor() {
+    for bytes in text_file::samples::saved_forms("a: é\u{fffd}\nb: |\n  x\n") {
+        assert_eq!(read_one(&bytes).unwrap().value, json!({"a": "é\u{fffd}", "b": "x\n"}));
+    }
+    assert_eq!(read_one(b"a: 1 # caf\xe9\n").unwrap().value, json!({"a": 1}));
+    let error = read_one(b"a: |\n  # caf\xe9\n").unwrap_err().to_string();
+    assert!(error.starts_with("line 2, column 8: the text is not valid UTF-8"), "{error}");
+}
+
+#[test]
 fn a_no_break_space_is_pointed_out() {
     let error = read("a:\u{a0}1\nb: 2".as_bytes()).unwrap_err().to_string();
     assert!(error.ends_with("line 1 contains a no-break space (U+00A0)"), "{error}");

@@ -55,6 +55,8 @@ pub enum ParseError {
     Checksum,
     #[error("it is larger than {MAX_FILE} bytes, so it is not a key file")]
     TooLarge,
+    #[error(transparent)]
+    Encoding(#[from] text_file::Error),
 }
 
 /// Why a key file cannot be read or written.
@@ -102,9 +104,9 @@ impl ClusterKey {
         format!("{PREFIX}{}", bytes.chunks(4).map(hex).collect::<Vec<_>>().join("-"))
     }
 
-    /// Parses the text form. Case, whitespace, line breaks, a byte order mark and `#` comment lines are ignored.
+    /// Parses the text form. Case, whitespace, line breaks and `#` comment lines are ignored.
     pub fn from_text(text: &str) -> Result<Self, ParseError> {
-        let lines = text.trim_start_matches('\u{feff}').split(['\n', '\r']);
+        let lines = text.split(['\n', '\r']);
         let lines = lines.filter(|line| !line.trim_start().starts_with('#'));
         let text = lines.flat_map(str::split_whitespace).collect::<String>().to_ascii_lowercase();
         if text.is_empty() {
@@ -130,13 +132,16 @@ impl ClusterKey {
         Ok(key)
     }
 
-    /// Reads the text form in UTF-8, or in UTF-16 with a byte order mark. `name` is used in errors.
+    /// Reads the text form from a file or a stream. `name` is used in errors.
     pub fn from_reader(reader: impl Read, name: &Path) -> Result<Self, FileError> {
         let mut bytes = Vec::new();
         let read = reader.take(MAX_FILE as u64 + 1).read_to_end(&mut bytes);
         read.map_err(|source| FileError::Read { path: name.to_owned(), source })?;
-        let parsed = if bytes.len() > MAX_FILE { Err(ParseError::TooLarge) } else { Self::from_text(&decode(&bytes)) };
-        parsed.map_err(|source| FileError::Invalid { path: name.to_owned(), source })
+        let invalid = |source: ParseError| FileError::Invalid { path: name.to_owned(), source };
+        if bytes.len() > MAX_FILE {
+            return Err(invalid(ParseError::TooLarge));
+        }
+        text_file::decode(&bytes).parse(Self::from_text).map_err(|error| invalid(error.into()))?.map_err(invalid)
     }
 
     /// Reads a `cluster.key` or a recovery key.
@@ -246,16 +251,6 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Windows PowerShell writes UTF-16 when it redirects output to a file.
-fn decode(bytes: &[u8]) -> String {
-    let unit: fn([u8; 2]) -> u16 = match bytes {
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
-        _ => return String::from_utf8_lossy(bytes).into_owned(),
-    };
-    String::from_utf16_lossy(&bytes.as_chunks::<2>().0.iter().copied().map(unit).collect::<Vec<_>>())
-}
-
 /// Writes a temporary file and gives it its name, which must be free.
 fn create(path: &Path, contents: &[u8]) -> io::Result<()> {
     let temporary = TempFile::unique(path, 0o600)?;
@@ -291,12 +286,15 @@ mod tests {
         let key = ClusterKey::generate();
         let (text, file) = (key.to_text(), key.file_contents());
         let wrapped = format!("{}\n  {}", &text[..40], &text[40..]);
-        let crlf = format!("\u{feff}{}", file.replace('\n', "\r\n"));
-        for form in [format!(" \t{text} \n\n"), text.to_uppercase(), wrapped, crlf.clone(), file.replace('\n', "\r")] {
+        for form in [format!(" \t{text} \n\n"), text.to_uppercase(), wrapped, file.replace('\n', "\r")] {
             assert_eq!(parse(form.as_bytes()), Ok(key.clone()));
         }
-        assert_eq!(parse(&crlf.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()), Ok(key.clone()));
-        assert_eq!(parse(&crlf.encode_utf16().flat_map(u16::to_be_bytes).collect::<Vec<_>>()), Ok(key));
+        for form in text_file::samples::saved_forms(&file) {
+            assert_eq!(parse(&form), Ok(key.clone()));
+        }
+        assert_eq!(parse(&[b"# caf\xe9\n", file.as_bytes()].concat()), Ok(key));
+        let error = parse(&[b"\n\xa0", text.as_bytes()].concat()).unwrap_err().to_string();
+        assert!(error.starts_with("line 2, column 1: the text is not valid UTF-8"), "{error}");
     }
 
     #[test]

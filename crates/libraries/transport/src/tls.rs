@@ -124,8 +124,13 @@ impl Files<'_> {
     }
 }
 
+/// The text of a PEM file.
+pub fn read_pem(path: &Path) -> Result<String, Error> {
+    text_file::read_pem(path).map_err(|error| Error::new(path, error))
+}
+
 fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, Error> {
-    PrivateKeyDer::from_pem_file(path).map_err(|error| Error::new(path, error))
+    PrivateKeyDer::from_pem_slice(read_pem(path)?.as_bytes()).map_err(|error| Error::new(path, error))
 }
 
 /// Fails if the key does not belong to the certificate.
@@ -140,9 +145,24 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
 
 /// The certificates of a PEM file, at least one.
 pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
-    let read = CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+    let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(read_pem(path)?.as_bytes()).collect();
     match read {
         Ok(found) if found.is_empty() => Err(Error::new(path, "no certificate found in the file")),
         read => read.map_err(|error| Error::new(path, error)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bundle_may_come_from_any_editor() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let block = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
+        for bytes in text_file::samples::saved_forms(block) {
+            std::fs::write(&file, bytes.repeat(2)).unwrap();
+            assert_eq!(certificates(file.path()).unwrap(), vec![CertificateDer::from(vec![0_u8; 3]); 2]);
+        }
     }
 }

@@ -86,8 +86,8 @@ pub(crate) enum ConfigError {
     Syntax(serde_json::Error),
     #[error("the value at line {} column {} has the wrong type for a Docker configuration", .0.line(), .0.column())]
     Shape(serde_json::Error),
-    #[error("the file is UTF-16; save it as UTF-8")]
-    Utf16,
+    #[error(transparent)]
+    Encoding(#[from] text_file::Error),
 }
 
 impl DockerConfig {
@@ -96,12 +96,11 @@ impl DockerConfig {
     }
 }
 
-/// Accepts a byte order mark and an empty file.
+/// Accepts an empty file.
 fn from_json<T: DeserializeOwned + Default>(bytes: &[u8]) -> Result<T, ConfigError> {
-    match bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes) {
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => Err(ConfigError::Utf16),
+    match text_file::decode(bytes).strict()? {
         text if text.trim_ascii().is_empty() => Ok(T::default()),
-        text => serde_json::from_slice(text)
+        text => serde_json::from_str(text)
             .map_err(|error| if error.is_data() { ConfigError::Shape(error) } else { ConfigError::Syntax(error) }),
     }
 }
@@ -251,9 +250,9 @@ mod tests {
     }
 
     #[test]
-    fn nulls_a_byte_order_mark_and_an_empty_file_are_accepted() {
+    fn nulls_and_an_empty_file_are_accepted() {
         let config = r#"{"auths": {"a.de": {"username": "u", "auth": null}, "b.de": null}, "credsStore": null}"#;
-        assert_eq!(users(&format!("\u{feff}{config}"), "a.de/x"), ["u"]);
+        assert_eq!(users(config, "a.de/x"), ["u"]);
         assert!(users("\n", "a.de/x").is_empty() && users(r#"{"auths": null}"#, "a.de/x").is_empty());
     }
 
@@ -264,5 +263,14 @@ mod tests {
         };
         assert_eq!(fingerprint(None), Digest::of(b"u\0p"), "as stored by earlier releases");
         assert_ne!(fingerprint(Some("a")), fingerprint(Some("b")));
+    }
+
+    #[test]
+    fn a_configuration_may_come_from_any_editor() {
+        for bytes in text_file::samples::saved_forms("{\"auths\":\n{\"a.de\": {\"username\": \"zoé\"}}}\n") {
+            assert_eq!(Keyring::parse(&bytes).unwrap().find("a.de/x")[0].user, "zoé");
+        }
+        let error = Keyring::parse(b"{\"auths\":\n{\"a.de\": {\"username\": \"zo\xe9\"}}}").unwrap_err();
+        assert!(error.starts_with("line 2, column 26: the text is not valid UTF-8"), "{error}");
     }
 }

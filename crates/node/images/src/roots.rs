@@ -64,9 +64,11 @@ fn load_config(path: &Path) -> Result<ImageConfig, String> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(ImageConfig::default()),
         Err(error) => return Err(format!("{}: {error}", path.display())),
     };
+    let text = text_file::decode(&bytes);
+    let text = text.strict().map_err(|error| format!("{}: {error}", path.display()))?;
     let wrong = |error| format!("{} is not a valid OCI image config: {error}", path.display());
-    let document: Document = serde_json::from_slice(&bytes).map_err(wrong)?;
-    document.config.map_or_else(|| serde_json::from_slice(&bytes).map_err(wrong), Ok)
+    let document: Document = serde_json::from_str(text).map_err(wrong)?;
+    document.config.map_or_else(|| serde_json::from_str(text).map_err(wrong), Ok)
 }
 
 #[cfg(test)]

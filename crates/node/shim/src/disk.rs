@@ -23,8 +23,13 @@ pub fn sync(path: &Path) -> io::Result<()> {
     OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open(path)?.sync_data()
 }
 
-/// Reads a file that a container may have made: a FIFO would let the reader wait for ever, a device give bytes without end.
+/// As [`read`], for a file that the kernel or Raftsman writes.
 pub fn read_text(path: &Path) -> io::Result<String> {
+    Ok(String::from_utf8_lossy(&read(path)?).into_owned())
+}
+
+/// Reads a file that a container may have made: a FIFO would let the reader wait for ever, a device give bytes without end.
+pub fn read(path: &Path) -> io::Result<Vec<u8>> {
     let file = OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open(path)?;
     if !file.metadata()?.is_file() {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "not a regular file"));
@@ -35,7 +40,7 @@ pub fn read_text(path: &Path) -> io::Result<String> {
     if bytes.len() as u64 > BYTES_MAX {
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, format!("the file is larger than {BYTES_MAX} bytes")));
     }
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    Ok(bytes)
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use toml::de::{DeTable, DeValue};
 const MAX_BYTES: usize = 1 << 20;
 
 /// One `key = value`.
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub struct Setting {
     /// `None` at the top of the file.
     pub section: Option<String>,
@@ -19,7 +19,7 @@ pub struct Setting {
     pub line: usize,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq)]
 pub struct File {
     /// The name and the line of each section, including empty ones.
     pub sections: Vec<(String, usize)>,
@@ -45,12 +45,13 @@ pub fn read(path: &Path) -> std::io::Result<Vec<u8>> {
 }
 
 pub fn parse(bytes: &[u8]) -> Result<File, Error> {
-    let newlines: Vec<usize> = (0..bytes.len()).filter(|offset| bytes[*offset] == b'\n').collect();
+    let parsed = text_file::decode(bytes).parse(parse_text);
+    parsed.map_err(|error| Error { line: error.line, message: error.problem.to_string() })?
+}
+
+fn parse_text(text: &str) -> Result<File, Error> {
+    let newlines: Vec<usize> = text.match_indices('\n').map(|(offset, _)| offset).collect();
     let line_at = |offset: usize| newlines.partition_point(|newline| *newline < offset) + 1;
-    let text = std::str::from_utf8(bytes).map_err(|error| Error {
-        line: line_at(error.valid_up_to()),
-        message: "the text is not valid UTF-8; save the file as UTF-8".to_owned(),
-    })?;
     let table = DeTable::parse(text).map_err(|error| Error {
         line: line_at(error.span().map_or(0, |span| span.start)),
         message: format!("{}; correct the file", error.message()),

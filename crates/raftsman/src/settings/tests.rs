@@ -25,6 +25,15 @@ fn the_file_lies_between_flag_and_default() {
 }
 
 #[test]
+fn the_file_may_come_from_any_editor() {
+    let mut forms = text_file::samples::saved_forms("[agent]\nmax-pods = 5\n");
+    forms.push(b"max-pods = 5 # caf\xe9\n".to_vec());
+    for bytes in forms {
+        assert_eq!(layered(bytes, &["agent"]).unwrap().0.get_one("max_pods"), Some(&5_u32));
+    }
+}
+
+#[test]
 fn keys_for_other_daemons_cause_warnings() {
     let (matches, warnings) = layered("pki-dir = \"p\"\n[agent]\nmax-pods = 5", &["dev"]).unwrap();
     assert_eq!(matches.get_one("max_pods"), Some(&110_u32));

@@ -156,9 +156,10 @@ fn parse_file(bytes: &[u8]) -> io::Result<Vec<Pattern>> {
     if bytes.contains(&0) {
         return Err(io::Error::other("it is UTF-16 or binary; save it as UTF-8"));
     }
+    // As in Git, patterns are bytes, and only a UTF-8 mark at the start of the file is skipped.
+    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
     let separator = if bytes.contains(&b'\n') { b'\n' } else { b'\r' };
     let lines = bytes.split(|byte| *byte == separator).map(|line| {
-        let line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line);
         let trimmed = line.trim_ascii_end();
         let escapes = trimmed.iter().rev().take_while(|byte| **byte == b'\\').count();
         line.get(..trimmed.len() + escapes % 2).unwrap_or(trimmed)
@@ -181,6 +182,7 @@ mod tests {
             ("#a\n\\#b\n\\!c\nd\\ \ne  ", "#b|!c|d |e", "#a|d|e "),
             ("[!a-c]?\n[[:digit:]]\n[]x]\n[open", "dz|7|]", "az|d|[open"),
             ("\u{feff}a\r\nb/\r\n\r\n", "a|b/", "c"),
+            ("a\n\u{feff}b", "a|\u{feff}b", "b"),
             ("a\rb\r", "a|b", "c"),
         ] {
             let patterns = parse_file(file.as_bytes()).unwrap();

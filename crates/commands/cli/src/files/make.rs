@@ -39,8 +39,8 @@ pub fn warning<'a>(entries: impl Iterator<Item = &'a Entry>, has_untracked: bool
     for makefile in makefiles.filter(|entry| entry.size <= MAKEFILE_BYTES_MAX).take(MAKEFILES_MAX) {
         let directory = makefile.name.parent().unwrap_or(Path::new(""));
         let times = files.iter().filter_map(|it| Some((it.name.strip_prefix(directory).ok()?.to_str()?, it.mtime())));
-        let text = std::fs::read(makefile.source()).unwrap_or_default();
-        let findings = examine(&String::from_utf8_lossy(&text), &times.collect());
+        let bytes = std::fs::read(makefile.source()).unwrap_or_default();
+        let findings = examine(text_file::decode(&bytes).lossy(), &times.collect());
         stale.extend(findings.stale.iter().map(|name| directory.join(name)));
         is_unsure |= findings.has_unknown_targets;
     }
@@ -57,7 +57,7 @@ pub fn warning<'a>(entries: impl Iterator<Item = &'a Entry>, has_untracked: bool
 }
 
 fn examine<'a>(makefile: &str, times: &Times<'a>) -> Findings<'a> {
-    let text = BUILT_IN_RULES.to_owned() + &makefile.replace(['\r', '\u{feff}'], "").replace("\\\n", " ");
+    let text = BUILT_IN_RULES.to_owned() + &makefile.replace('\r', "").replace("\\\n", " ");
     let (mut variables, mut findings, mut patterns) = (HashMap::<&str, String>::new(), Findings::default(), 0);
     let newest = times.values().max();
     for line in text.lines().filter(|line| !line.starts_with('\t')).filter_map(|line| line.split(['#', ';']).next()) {
@@ -128,11 +128,7 @@ mod tests {
             ("table: params\n\tcp a: b", "table params", "table"),
             ("table: params | notes", "params table notes", ""),
             (".PHONY: test\ntest: a.py\n%: Makefile", "a.py b.py Makefile", ""),
-            (
-                "\u{feff}OUT := out\r\n$(OUT)/%.csv: x \\\r\n in/%.txt",
-                "in/b.txt out/a.csv out/b.csv in/a.txt",
-                "out/a.csv",
-            ),
+            ("OUT := out\r\n$(OUT)/%.csv: x \\\r\n in/%.txt", "in/b.txt out/a.csv out/b.csv in/a.txt", "out/a.csv"),
             ("app: $(SOURCES:.c=.o)", "app x.c", "app"),
             ("$(ALL): %.pdf: %.tex", "a.pdf a.tex", "a.pdf"),
             ("", "a a.o a.c", "a a.o"),

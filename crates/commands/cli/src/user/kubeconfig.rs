@@ -105,11 +105,12 @@ impl Destination {
         fs::metadata(path).ok().filter(|found| found.len() > 0)?;
         let mut start = Vec::new();
         let is_read = fs::File::open(path).and_then(|file| file.take(HEADER_MAX).read_to_end(&mut start)).is_ok();
-        let start = String::from_utf8_lossy(&start);
-        let is_generated = is_read && start.trim_start_matches('\u{feff}').starts_with(header(user).trim_end());
+        let start = text_file::decode(&start);
+        let is_generated = is_read && start.lossy().starts_with(header(user).trim_end());
         let config = Config::from_kubeconfig(path).unwrap_or_default();
         let token = if let Identity::Token(token) = &config.identity { Some(token.clone()) } else { None };
-        let fixed_server = config.servers.first().filter(|_| is_generated && start.contains(FIXED_SERVER)).cloned();
+        let fixed_server =
+            config.servers.first().filter(|_| is_generated && start.lossy().contains(FIXED_SERVER)).cloned();
         Some(Existing { is_generated, token, fixed_server, config })
     }
 

@@ -93,11 +93,11 @@ impl SettingsArgs {
             start_within_seconds: self.start_within.map(seconds),
             finish_within_seconds: self.finish_within.map(seconds),
             console_url: self.console_url.clone(),
-            ca: read("--ca-file", self.ca_file.as_deref())?,
+            ca: self.ca_file.as_deref().map(read_certificates).transpose()?,
         };
         let mut headers = headers::from_flags(&self.header)?;
         for path in &self.header_file {
-            headers.extend(headers::from_file(&read_text("--header-file", path)?)?);
+            headers.extend(read_headers(path)?);
         }
         Ok(pb::UpdateWebhookRequest {
             name: self.name.clone(),
@@ -112,11 +112,23 @@ impl SettingsArgs {
 
 /// The text of a file, trimmed.
 fn read(flag: &str, path: Option<&Path>) -> Result<Option<String>, Failure> {
-    path.map(|path| Ok(read_text(flag, path)?.trim().to_owned())).transpose()
+    path.map(|path| read_file(flag, path, |text| Ok(text.strict()?.trim().to_owned()))).transpose()
+}
+
+fn read_certificates(path: &Path) -> Result<String, Failure> {
+    read_file("--ca-file", path, |text| Ok(text.pem()?.trim().to_owned()))
+}
+
+fn read_headers(path: &Path) -> Result<Vec<pb::WebhookHeader>, Failure> {
+    read_file("--header-file", path, |text| text.parse(headers::from_file))?
 }
 
 /// Errors name only the flag: a URL or secret may have been passed in place of the path.
-fn read_text(flag: &str, path: &Path) -> Result<String, Failure> {
+fn read_file<T>(
+    flag: &str,
+    path: &Path,
+    parse: impl Fn(&text_file::Text<'_>) -> Result<T, text_file::Error>,
+) -> Result<T, Failure> {
     let unusable =
         |problem: &dyn std::fmt::Display| Failure::Usage(format!("cannot use the file of {flag}: {problem}"));
     let reader: Box<dyn Read> = if path == Path::new("-") {
@@ -129,6 +141,31 @@ fn read_text(flag: &str, path: &Path) -> Result<String, Failure> {
     if bytes.len() > FILE_MAX {
         return Err(unusable(&format_args!("it is larger than {FILE_MAX} bytes")));
     }
-    let text = manifest::decode_text(&bytes).map_err(|error| unusable(&error))?;
-    if text.trim().is_empty() { Err(unusable(&"it is empty")) } else { Ok(text) }
+    let text = text_file::decode(&bytes);
+    if text.lossy().trim().is_empty() {
+        return Err(unusable(&"it is empty"));
+    }
+    parse(&text).map_err(|error| unusable(&error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_may_come_from_any_editor() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let secret = || read("--secret-file", Some(file.path()));
+        for bytes in text_file::samples::saved_forms("A: é\n") {
+            std::fs::write(&file, bytes).unwrap();
+            assert_eq!(secret().unwrap().as_deref(), Some("A: é"));
+            assert_eq!(read_headers(file.path()).unwrap()[0].value, "é");
+        }
+        std::fs::write(&file, b"# caf\xe9\nA: b\n").unwrap();
+        assert_eq!(read_headers(file.path()).unwrap()[0].value, "b");
+        std::fs::write(&file, b"A: caf\xe9\n").unwrap();
+        for error in [secret().unwrap_err(), read_headers(file.path()).unwrap_err()] {
+            assert!(error.to_string().contains("line 1, column 7: the text is not valid UTF-8"), "{error}");
+        }
+    }
 }

@@ -17,7 +17,7 @@ use super::delivery::report;
 /// Also the kernel's limit for one variable.
 const BYTES_MAX: usize = 128 << 10;
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct EnvFile {
     pub variables: Vec<(String, String)>,
     /// The first line with a `$NAME` that a shell would expand.
@@ -31,7 +31,7 @@ pub enum Error {
     #[error("the file is larger than {} KiB; pass large data with --upload", BYTES_MAX >> 10)]
     TooLarge,
     #[error(transparent)]
-    Encoding(#[from] manifest::Error),
+    Encoding(#[from] text_file::Error),
     #[error("line {0}: {1}")]
     Line(usize, Problem),
 }
@@ -46,8 +46,6 @@ pub enum Problem {
     Unclosed,
     #[error("unexpected text after the closing quote; quote the whole value")]
     AfterQuote,
-    #[error("a value cannot contain a NUL byte")]
-    Nul,
 }
 
 pub fn read(path: &str) -> Result<EnvFile, Error> {
@@ -70,7 +68,11 @@ fn parse(bytes: &[u8], lookup: impl Fn(&str) -> Option<String>) -> Result<EnvFil
     if bytes.len() > BYTES_MAX {
         return Err(Error::TooLarge);
     }
-    let text = manifest::decode_text(bytes)?.replace("\r\n", "\n").replace('\r', "\n");
+    text_file::decode(bytes).parse(|text| variables(text, &lookup))?
+}
+
+fn variables(text: &str, lookup: impl Fn(&str) -> Option<String>) -> Result<EnvFile, Error> {
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let (mut file, mut lines) = (EnvFile::default(), text.lines().zip(1..));
     while let Some((line, number)) = lines.next() {
         let line = line.trim_start();
@@ -88,9 +90,6 @@ fn parse(bytes: &[u8], lookup: impl Fn(&str) -> Option<String>) -> Result<EnvFil
             None => lookup(name).ok_or(Problem::Unset),
         };
         let value = value.map_err(|problem| Error::Line(number, problem))?;
-        if value.contains('\0') {
-            return Err(Error::Line(number, Problem::Nul));
-        }
         let is_reference = |after: &str| after.starts_with(|c: char| c == '{' || c.is_ascii_alphabetic());
         let is_literal = written.is_none_or(|written| written.trim_start().starts_with('\''));
         if !is_literal && value.split('$').skip(1).any(is_reference) {
@@ -166,5 +165,16 @@ mod tests {
         assert!(parsed("NAME=a\0b").is_err());
         assert!(parsed(&"#".repeat(BYTES_MAX)).is_ok());
         assert!(matches!(read("/dev/zero"), Err(Error::TooLarge)));
+    }
+
+    #[test]
+    fn a_file_may_come_from_any_editor() {
+        let mut forms = text_file::samples::saved_forms("A=é\n");
+        forms.push(b"# caf\xe9\nA=\xc3\xa9 # caf\xe9\n".to_vec());
+        for bytes in forms {
+            assert_eq!(parse(&bytes, |_| None).unwrap().variables, [("A".to_owned(), "é".to_owned())]);
+        }
+        let error = parse(b"# \xe9\nA=caf\xe9\n", |_| None).unwrap_err().to_string();
+        assert!(error.starts_with("line 2, column 6: the text is not valid UTF-8"), "{error}");
     }
 }

@@ -64,25 +64,26 @@ fn read(path: &Path, profile: &str) -> Result<Credentials, Error> {
     if bytes.len() as u64 > FILE_BYTES_MAX {
         return Err(unreadable(io::Error::other("the file is larger than 1 MiB")));
     }
-    if bytes.contains(&0) {
-        return Err(unreadable(io::Error::other("the file is not UTF-8 text")));
-    }
-    let text = String::from_utf8_lossy(&bytes);
+    let parsed = text_file::decode(&bytes).parse(|text| parse(text, path, profile));
+    parsed.map_err(|error| unreadable(error.into()))?
+}
+
+fn parse(text: &str, path: &Path, profile: &str) -> Result<Credentials, Error> {
     let required = |key| {
         let missing = || Error::NoKey { path: path.to_owned(), profile: profile.to_owned(), key };
-        find(&text, profile, key).ok_or_else(missing)
+        find(text, profile, key).ok_or_else(missing)
     };
     Ok(Credentials {
         key_id: required("aws_access_key_id")?,
         secret: required("aws_secret_access_key")?,
-        token: find(&text, profile, "aws_session_token"),
+        token: find(text, profile, "aws_session_token"),
     })
 }
 
 /// Lines before the first section belong to every profile, so that a file of environment variables works too.
 fn find(text: &str, profile: &str, key: &str) -> Option<String> {
     let (mut section, mut found) = (profile, None);
-    for line in text.trim_start_matches('\u{feff}').split(['\n', '\r']).map(str::trim) {
+    for line in text.split(['\n', '\r']).map(str::trim) {
         if let Some((name, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
             section = name.trim().trim_start_matches("profile ");
         } else if let Some((name, value)) = line.trim_start_matches("export ").split_once('=')
@@ -126,5 +127,20 @@ mod tests {
         assert!(error.contains("[default]") && !error.contains("hunter2"), "{error}");
         let error = loaded(Some("aws_access_key_id = a\u{7}\naws_secret_access_key = b"), &[]).unwrap_err();
         assert!(error.contains("not printable"), "{error}");
+    }
+
+    #[test]
+    fn a_file_may_come_from_any_editor() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let secret = |bytes: &[u8]| {
+            std::fs::write(&file, bytes).unwrap();
+            read(file.path(), DEFAULT_PROFILE).map(|found| found.secret).map_err(|error| error.to_string())
+        };
+        for bytes in text_file::samples::saved_forms("[default]\naws_access_key_id = a\naws_secret_access_key = b\n") {
+            assert_eq!(secret(&bytes).unwrap(), "b");
+        }
+        assert_eq!(secret(b"; caf\xe9\naws_access_key_id=a\naws_secret_access_key=b").unwrap(), "b");
+        let error = secret(b"aws_access_key_id=a\naws_secret_access_key=\xe9").unwrap_err();
+        assert!(error.contains("line 2, column 23: the text is not valid UTF-8"), "{error}");
     }
 }

@@ -35,6 +35,14 @@ pub enum TokenFileError {
         /// Why.
         source: std::io::Error,
     },
+    /// Not text.
+    #[error("cannot use the tokens file {path}: {source}")]
+    Encoding {
+        /// The file.
+        path: PathBuf,
+        /// Why.
+        source: text_file::Error,
+    },
     /// Not of its form.
     #[error("the tokens file {path} is corrupt: {source}; restore it, or remove it and run `raftsman token create`")]
     Parse {
@@ -193,8 +201,27 @@ fn read(path: &Path, is_optional: bool) -> Result<FileTokens, TokenFileError> {
         Err(error) if is_optional && error.kind() == std::io::ErrorKind::NotFound => return Ok(FileTokens::new()),
         bytes => bytes.map_err(|source| TokenFileError::Read { path: path.into(), source })?,
     };
+    let text = text_file::decode(&bytes);
+    let text = text.strict().map_err(|source| TokenFileError::Encoding { path: path.into(), source })?;
     let file: File =
-        serde_json::from_slice(&bytes).map_err(|source| TokenFileError::Parse { path: path.into(), source })?;
+        serde_json::from_str(text).map_err(|source| TokenFileError::Parse { path: path.into(), source })?;
     let revoked = file.revoked.into_iter().map(|entry| entry.keyed(true));
     Ok(file.tokens.into_iter().map(|entry| entry.keyed(false)).chain(revoked).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_file_may_come_from_any_editor() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for bytes in text_file::samples::saved_forms("{\"tokens\":\n[{\"sha256\": \"ab\", \"user\": \"zoé\"}]}\n") {
+            std::fs::write(&file, bytes).unwrap();
+            assert_eq!(read(file.path(), false).unwrap()["ab"].user, "zoé");
+        }
+        std::fs::write(&file, b"{\"tokens\":\n[{\"sha256\": \"ab\", \"user\": \"zo\xe9\"}]}").unwrap();
+        let error = read(file.path(), false).err();
+        assert!(matches!(error, Some(TokenFileError::Encoding { source, .. }) if source.line == 2));
+    }
 }

@@ -103,7 +103,7 @@ pub struct Hook {
     pub timeout: Option<i64>,
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, PartialEq)]
 #[serde(rename_all = "camelCase")]
 struct Description {
     kind: String,
@@ -113,7 +113,7 @@ struct Description {
     container_edits: Edits,
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, PartialEq)]
 #[serde(rename_all = "camelCase")]
 struct Described {
     name: String,
@@ -217,14 +217,15 @@ fn files(folder: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 fn parse(path: &Path) -> Result<Description, String> {
-    let text = fs::read_to_string(path).map_err(|error| error.to_string())?;
-    let description: Description = match path.extension().is_some_and(|kind| kind == "json") {
-        true => serde_json::from_str(&text).map_err(|error| error.to_string())?,
+    let bytes = fs::read(path).map_err(|error| error.to_string())?;
+    let deserialize = |text: &str| match path.extension().is_some_and(|kind| kind == "json") {
+        true => serde_json::from_str::<Description>(text).map_err(|error| error.to_string()),
         false => {
             let options = serde_saphyr::options! { legacy_octal_numbers: true, coerce_quoted_scalars: true, reject_tagged_field_names: false };
-            serde_saphyr::from_str_with_options(&text, options).map_err(|error| error.to_string())?
+            serde_saphyr::from_str_with_options(text, options).map_err(|error| error.to_string())
         }
     };
+    let description = text_file::decode(&bytes).parse(deserialize).map_err(|error| error.to_string())??;
     // It becomes the name of a resource, and Kubernetes' own are no devices.
     let kind = &description.kind;
     if !kind.contains('/') || kind.contains("kubernetes.io/") || !api::names::label_key(kind).is_empty() {
@@ -334,5 +335,21 @@ containerEdits:
         let (_, unreadable) = read(&[folder.path().join("a.json")]);
         assert!(unreadable[0].contains("a.json: Not a directory"), "{unreadable:?}");
         assert!(problems[1].ends_with(r#"invalid kind "cpu": expected VENDOR/CLASS, such as vendor.com/device"#));
+    }
+
+    #[test]
+    fn a_file_may_come_from_any_editor() {
+        let folder = tempfile::tempdir().unwrap();
+        let kind = |name: &str, bytes: &[u8]| {
+            fs::write(folder.path().join(name), bytes).unwrap();
+            parse(&folder.path().join(name)).map(|description| description.kind)
+        };
+        for bytes in text_file::samples::saved_forms("{\"kind\": \"x.com/y\",\n \"devices\": []}\n") {
+            assert_eq!(kind("a.json", &bytes).unwrap(), "x.com/y");
+            assert_eq!(kind("a.yaml", &bytes).unwrap(), "x.com/y");
+        }
+        assert_eq!(kind("a.yaml", b"# caf\xe9\nkind: x.com/y\ndevices: []").unwrap(), "x.com/y");
+        let error = kind("a.yaml", b"kind: x.com/y\ndevices: [{name: caf\xe9}]").unwrap_err();
+        assert!(error.starts_with("line 2, column 21: the text is not valid UTF-8"), "{error}");
     }
 }

@@ -165,8 +165,10 @@ fn filter(spec: &PodSpec, container: &Container, profiles: &Path) -> Result<Filt
         "Localhost" => {
             let path = profiles.join(asked.localhost_profile.as_deref().unwrap_or_default());
             let cannot = |problem: String| format!("cannot load seccomp profile {:?}: {problem}", path.display());
-            let text = std::fs::read(&path).map_err(|error| cannot(error.to_string()))?;
-            Ok(Filter::Own(serde_json::from_slice(&text).map_err(|error| cannot(error.to_string()))?))
+            let bytes = std::fs::read(&path).map_err(|error| cannot(error.to_string()))?;
+            let text = text_file::decode(&bytes);
+            let text = text.strict().map_err(|error| cannot(error.to_string()))?;
+            Ok(Filter::Own(serde_json::from_str(text).map_err(|error| cannot(error.to_string()))?))
         }
         _ => Ok(Filter::Default),
     }

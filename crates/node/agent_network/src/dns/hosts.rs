@@ -29,7 +29,7 @@ pub struct Entry {
 
 pub fn of_node() -> String {
     let bytes = std::fs::read(HOSTS).unwrap_or_else(|_| LOOPBACK.into());
-    String::from_utf8_lossy(&bytes).into_owned()
+    text_file::decode(&bytes).lossy().to_owned()
 }
 
 /// The addresses that a hosts file has for a name.
@@ -39,7 +39,7 @@ pub fn addresses(text: &str, name: &str) -> Vec<IpAddr> {
         let address = words.next()?;
         words.any(|word| word.eq_ignore_ascii_case(name)).then(|| address.parse().ok())?
     };
-    text.trim_start_matches('\u{feff}').split(['\n', '\r']).filter_map(address).collect()
+    text.split(['\n', '\r']).filter_map(address).collect()
 }
 
 /// The start of a Pod's file: its own names and its aliases. With `hostNetwork`, the node's entries come first.

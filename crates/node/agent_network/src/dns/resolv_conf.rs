@@ -1,5 +1,6 @@
 //! `resolv.conf`: the node's, and a Pod's as the kubelet forms it.
 
+use std::convert::Infallible;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
 use std::path::Path;
 use std::{fmt, io};
@@ -43,13 +44,13 @@ pub struct ResolvConf {
 impl ResolvConf {
     /// As in the C library, a file that cannot be read is empty.
     pub fn read(path: &Path) -> ResolvConf {
-        ResolvConf::parse(&shim::disk::read_text(path).unwrap_or_default())
+        ResolvConf::parse(text_file::decode(&shim::disk::read(path).unwrap_or_default()).lossy())
     }
 
     /// As in the C library, lines that make no sense are skipped.
     fn parse(text: &str) -> ResolvConf {
         let mut parsed = ResolvConf::default();
-        for line in text.trim_start_matches('\u{feff}').split(['\n', '\r']) {
+        for line in text.split(['\n', '\r']) {
             let mut words = line.split(['#', ';']).next().unwrap_or_default().split_whitespace();
             match words.next() {
                 Some("nameserver") => {
@@ -162,7 +163,9 @@ impl fmt::Display for ResolvConf {
 
 /// Checks a file that the operator has named. The C library's leniency would hide a wrong path or a typing error.
 pub fn check(path: &Path) -> io::Result<()> {
-    if ResolvConf::parse(&shim::disk::read_text(path)?).nameservers.is_empty() {
+    let bytes = shim::disk::read(path)?;
+    let Ok(parsed) = text_file::decode(&bytes).parse(|text| Ok::<_, Infallible>(ResolvConf::parse(text)))?;
+    if parsed.nameservers.is_empty() {
         return Err(io::Error::other("the file has no nameserver; add a line such as `nameserver 192.0.2.1`"));
     }
     Ok(())
@@ -191,7 +194,7 @@ mod tests {
 
     #[test]
     fn comments_line_endings_and_bad_lines_are_skipped() {
-        let text = "\u{feff}nameserver\t192.0.2.1 # first\r\n; nameserver 192.0.2.9\r\nnameserver bad\r\nnameserver\r\n\
+        let text = "nameserver\t192.0.2.1 # first\r\n; nameserver 192.0.2.9\r\nnameserver bad\r\nnameserver\r\n\
                     domain old\r\n  search . example.org.\r\noptions edns0 ndots:3\r\noptions ndots:1";
         assert_eq!(ResolvConf::parse(text).to_string(), NODE);
         assert_eq!(ResolvConf::parse("").servers(), ["127.0.0.1:53".parse().unwrap()]);
@@ -242,5 +245,20 @@ mod tests {
         };
         assert_eq!([policy("ClusterFirst", false), policy("ClusterFirst", true)], [Policy::Cluster, Policy::Node]);
         assert_eq!(policy("ClusterFirstWithHostNet", true), Policy::Cluster);
+    }
+
+    #[test]
+    fn a_file_may_come_from_any_editor() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let mut forms = text_file::samples::saved_forms(NODE);
+        forms.push([b"; caf\xe9\n", NODE.as_bytes()].concat());
+        for bytes in forms {
+            std::fs::write(&file, bytes).unwrap();
+            check(file.path()).unwrap();
+            assert_eq!(ResolvConf::read(file.path()).to_string(), NODE);
+        }
+        std::fs::write(&file, b"nameserver 192.0.2.1\nsearch caf\xe9").unwrap();
+        let error = check(file.path()).unwrap_err().to_string();
+        assert!(error.starts_with("line 2, column 11: the text is not valid UTF-8"), "{error}");
     }
 }

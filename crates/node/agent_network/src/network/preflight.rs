@@ -92,8 +92,8 @@ fn nameservers(resolv_conf: &Path, cluster_dns: Ipv4Addr) -> Vec<(Ipv4Addr, Path
     let per_link = RESOLVER_DIRECTORIES.iter().flat_map(fs::read_dir).flatten().flatten().map(|entry| entry.path());
     let mut found = Vec::new();
     for file in RESOLVER_FILES.iter().map(PathBuf::from).chain([resolv_conf.to_owned()]).chain(per_link) {
-        let text = shim::disk::read_text(&file).unwrap_or_default();
-        found.extend(parse_nameservers(&text).map(|address| (address, file.clone())));
+        let bytes = shim::disk::read(&file).unwrap_or_default();
+        found.extend(parse_nameservers(text_file::decode(&bytes).lossy()).map(|address| (address, file.clone())));
     }
     if found.iter().any(|(address, _)| *address != cluster_dns && !address.is_loopback()) {
         found.retain(|(address, _)| *address != cluster_dns);

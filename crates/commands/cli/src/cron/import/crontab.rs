@@ -6,8 +6,6 @@
 //! [-] @MACRO                     [USER] [-n] COMMAND[%INPUT]
 //! ```
 
-use std::borrow::Cow;
-
 use super::schedule;
 
 pub const FILE_BYTES_MAX: usize = 1 << 20;
@@ -54,14 +52,14 @@ pub enum FileError {
     TooManyEntries,
     #[error("the variables are larger than 64 KiB in total")]
     TooManyVariables,
-    #[error("the file starts with a UTF-16 byte order mark but is not valid UTF-16; save it as UTF-8")]
-    Utf16,
+    #[error(transparent)]
+    Encoding(#[from] text_file::Error),
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LineError {
-    #[error("the line is not UTF-8 text; convert the file with iconv")]
-    Encoding,
+    #[error(transparent)]
+    Encoding(text_file::Problem),
     #[error("the line is longer than 64 KiB")]
     TooLong,
     #[error("a quoted value must end with its closing quote; a comment cannot follow it")]
@@ -88,16 +86,20 @@ pub fn read(bytes: &[u8], has_users: bool) -> Result<Vec<Numbered>, FileError> {
     if bytes.len() > FILE_BYTES_MAX {
         return Err(FileError::TooLarge);
     }
-    let bytes = without_byte_order_mark(bytes)?;
-    let line_end = if bytes.contains(&b'\n') { b'\n' } else { b'\r' };
+    let decoded = text_file::decode(bytes);
+    let file = decoded.reject_nul()?;
+    let line_end = if file.contains('\n') { '\n' } else { '\r' };
     let (mut lines, mut entries, mut variable_bytes) = (Vec::new(), 0, 0);
-    for (number, text) in (1..).zip(bytes.split(|byte| *byte == line_end)) {
+    for (number, text) in (1..).zip(file.split(line_end)) {
         // A comment may be in any encoding.
         let text = text.trim_ascii_start();
-        if text.is_empty() || text.starts_with(b"#") {
+        if text.is_empty() || text.starts_with('#') {
             continue;
         }
-        let line = parse(text, has_users);
+        let line = match decoded.problem_in(text) {
+            Some(problem) => Err(LineError::Encoding(problem)),
+            None => parse(text, has_users),
+        };
         match line {
             Ok(Line::Variable { .. }) => variable_bytes += text.len(),
             _ => entries += 1,
@@ -113,22 +115,10 @@ pub fn read(bytes: &[u8], has_users: bool) -> Result<Vec<Numbered>, FileError> {
     Ok(lines)
 }
 
-fn without_byte_order_mark(bytes: &[u8]) -> Result<Cow<'_, [u8]>, FileError> {
-    let (unit, rest): (fn([u8; 2]) -> u16, _) = match bytes {
-        [0xff, 0xfe, rest @ ..] => (u16::from_le_bytes, rest),
-        [0xfe, 0xff, rest @ ..] => (u16::from_be_bytes, rest),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => return Ok(rest.into()),
-    };
-    let (pairs, []) = rest.as_chunks() else { return Err(FileError::Utf16) };
-    let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
-    Ok(String::from_utf16(&units).map_err(|_| FileError::Utf16)?.into_bytes().into())
-}
-
-fn parse(bytes: &[u8], has_users: bool) -> Result<Line, LineError> {
-    if bytes.len() > LINE_BYTES_MAX {
+fn parse(text: &str, has_users: bool) -> Result<Line, LineError> {
+    if text.len() > LINE_BYTES_MAX {
         return Err(LineError::TooLong);
     }
-    let text = str::from_utf8(bytes).ok().filter(|text| !text.contains('\0')).ok_or(LineError::Encoding)?;
     let text = text.trim_end_matches('\r');
     if let Some((name, value)) = text.split_once('=')
         && let Some(name) = variable_name(name)

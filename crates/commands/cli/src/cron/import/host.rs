@@ -26,8 +26,8 @@ fn zone_in(variable: Option<&str>, etc: &Path) -> Result<String, Error> {
         ("TZ", zone_of_file(Path::new(text)).unwrap_or_else(|| if text.is_empty() { "UTC" } else { text }.to_owned()))
     } else if let Some(zone) = zone_of_file(&localtime) {
         ("/etc/localtime", zone)
-    } else if let Ok(text) = std::fs::read_to_string(etc.join("timezone")) {
-        ("/etc/timezone", text.trim().to_owned())
+    } else if let Ok(bytes) = std::fs::read(etc.join("timezone")) {
+        ("/etc/timezone", text_file::decode(&bytes).lossy().trim().to_owned())
     } else if localtime.exists() {
         return Err(Error::Unnamed);
     } else {
@@ -97,8 +97,10 @@ pub fn has_program(name: &str) -> bool {
 
 /// The variables other than `PATH` that PAM sets for cron's commands.
 pub fn pam_variables() -> Vec<String> {
-    let text = std::fs::read_to_string("/etc/environment").unwrap_or_default();
-    let names = text.lines().filter_map(|line| Some(line.trim().trim_start_matches("export ").split_once('=')?.0));
+    let bytes = std::fs::read("/etc/environment").unwrap_or_default();
+    let text = text_file::decode(&bytes);
+    let names =
+        text.lossy().lines().filter_map(|line| Some(line.trim().trim_start_matches("export ").split_once('=')?.0));
     names.filter(|name| *name != "PATH" && !name.starts_with('#')).map(str::to_owned).collect()
 }
 

@@ -54,12 +54,22 @@ fn what_cron_rejects_is_rejected_with_a_reason() {
         (b"@daily /bin/x y", true, "not a user name"),
         (b"@every 1h x", false, "unknown macro"),
         (b"@daily -q x", false, "option -q"),
-        (b"@daily caf\xe9", false, "not UTF-8"),
-        (b"@daily a\0b", false, "not UTF-8"),
+        (b"@daily caf\xe9", false, "not valid UTF-8; save the file as UTF-8"),
     ] {
         let error = line(text, has_users).unwrap_err();
         assert!(error.contains(reason), "{}: {error}", text.escape_ascii());
     }
+}
+
+#[test]
+fn a_crontab_may_come_from_any_editor() {
+    let mut forms = text_file::samples::saved_forms("# c\n@daily é\n");
+    forms.push(b"# caf\xe9\n@daily \xc3\xa9\n".to_vec());
+    for bytes in forms {
+        assert_eq!(crontab::read(&bytes, false).unwrap(), [(2, Ok(Line::Entry(entry("é"))))]);
+    }
+    let error = crontab::read(b"#\n@daily a\0b", false).unwrap_err().to_string();
+    assert!(error.starts_with("line 2, column 9: found a NUL byte"), "{error}");
 }
 
 #[test]

@@ -173,7 +173,8 @@ impl<'a> Files<'a> {
     /// The contents of an uploaded file, or nothing if it is large or is not text.
     fn text(&self, path: &Path) -> String {
         let entry = self.uploaded.get(path).filter(|entry| entry.kind == Kind::File && entry.size <= READ_BYTES_MAX);
-        entry.and_then(|entry| std::fs::read_to_string(entry.source()).ok()).unwrap_or_default()
+        let bytes = entry.and_then(|entry| std::fs::read(entry.source()).ok()).unwrap_or_default();
+        text_file::decode(&bytes).reject_nul().unwrap_or_default().to_owned()
     }
 
     fn warn_of_skipped_locks(&self) {

@@ -87,7 +87,7 @@ fn read(path: &Path, roots: &[Root]) -> Option<String> {
     let mut sources = roots.iter().rev().filter(|root| path.starts_with(&root.name)).map(|root| root.source_of(path));
     let mut bytes = Vec::new();
     std::fs::File::open(sources.find(|it| it.is_file())?).ok()?.take(SCRIPT_BYTES_MAX).read_to_end(&mut bytes).ok()?;
-    (!bytes.contains(&0)).then(|| String::from_utf8_lossy(&bytes).into_owned())
+    text_file::decode(&bytes).reject_nul().ok().map(str::to_owned)
 }
 
 fn crlf(name: &str) -> String {

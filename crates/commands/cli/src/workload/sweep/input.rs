@@ -2,6 +2,8 @@
 
 use std::io::{IsTerminal, Read, stdin};
 
+use text_file::BYTE_ORDER_MARK;
+
 use super::problem::Problem;
 
 const BYTES_MAX: usize = 32 << 20;
@@ -24,11 +26,7 @@ pub fn read(path: &str) -> Result<String, Problem> {
     if bytes.starts_with(b"PK\x03\x04") || bytes.starts_with(b"\xd0\xcf\x11\xe0") {
         return Err(Problem::Workbook);
     }
-    // The position of an encoding error counts only LF. UTF-16, which has NUL bytes, cannot be edited bytewise.
-    if !bytes.contains(&b'\n') && !bytes.contains(&0) {
-        bytes.iter_mut().filter(|byte| **byte == b'\r').for_each(|byte| *byte = b'\n');
-    }
-    let text = manifest::decode_text(&bytes)?.replace("\r\n", "\n").replace('\r', "\n");
+    let text = text_file::decode(&bytes).strict()?.replace("\r\n", "\n").replace('\r', "\n");
     // Concatenated files have further byte order marks, and Windows' `copy` appends Ctrl-Z.
-    Ok(text.trim_matches(['\u{feff}', '\x1a']).replace("\n\u{feff}", "\n"))
+    Ok(text.trim_matches([BYTE_ORDER_MARK, '\x1a']).replace(&format!("\n{BYTE_ORDER_MARK}"), "\n"))
 }

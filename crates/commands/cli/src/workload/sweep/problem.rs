@@ -19,7 +19,7 @@ pub enum Problem {
     #[error("this is a workbook (.xlsx, .xls, .ods) or an archive, not text; save it as \"CSV UTF-8\"")]
     Workbook,
     #[error(transparent)]
-    Encoding(#[from] manifest::Error),
+    Encoding(#[from] text_file::Error),
     #[error("there are no values, so the Job would have no tasks")]
     Empty,
     #[error("the header has no rows below it, so the Job would have no tasks")]

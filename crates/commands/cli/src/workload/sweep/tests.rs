@@ -160,6 +160,16 @@ fn an_invalid_table_is_rejected_with_its_cause_and_line() {
 }
 
 #[test]
+fn a_file_may_come_from_any_editor() {
+    for bytes in text_file::samples::saved_forms("a\né\n") {
+        assert_eq!(read_file(Source::Table, &bytes).unwrap().0, "a=é");
+        assert_eq!(read_file(Source::Lines, &bytes).unwrap().0, "X=a|X=é");
+    }
+    assert_says(&read_file(Source::Lines, b"a\n#\xe9\n").unwrap_err(), "line 2, column 2: the text is not valid UTF-8");
+    assert_says(&read_file(Source::Lines, b"a\0\n\0").unwrap_err(), "UTF-16 without a byte order mark");
+}
+
+#[test]
 fn lines_are_not_interpreted() {
     let (rows, warnings) = read_file(Source::Lines, "\u{feff}a,\"b\r\n\r\n1..3\r\nc ").unwrap();
     assert_eq!(rows, "X=a,\"b|X=1..3|X=c ");

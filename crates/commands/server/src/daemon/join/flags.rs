@@ -115,13 +115,8 @@ fn read(path: &Path) -> Result<String, TokenError> {
     if read.map_err(|error| failed(error.kind(), error.to_string()))? as u64 > TOKEN_FILE_MAX {
         return Err(failed(ErrorKind::InvalidData, format!("it is larger than {TOKEN_FILE_MAX} bytes")));
     }
-    // Windows PowerShell writes UTF-16 when it redirects output to a file.
-    let unit: fn([u8; 2]) -> u16 = match bytes[..] {
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
-        _ => return Ok(String::from_utf8_lossy(&bytes).trim_start_matches('\u{feff}').to_owned()),
-    };
-    Ok(String::from_utf16_lossy(&bytes[2..].as_chunks::<2>().0.iter().copied().map(unit).collect::<Vec<_>>()))
+    let text = text_file::decode(&bytes);
+    text.strict().map(str::to_owned).map_err(|error| failed(ErrorKind::InvalidData, error.to_string()))
 }
 
 /// `https://HOST:PORT`. The scheme and the port may be omitted.
@@ -163,12 +158,13 @@ mod tests {
     #[test]
     fn a_token_file_may_come_from_any_editor() {
         let token = Token::new(Kind::Agent, [1; 4], [2; 16], [3; 32]);
-        let text = format!("\u{feff}{}\r\n", token.to_text());
         let file = tempfile::NamedTempFile::new().unwrap();
-        for bytes in [text.clone().into_bytes(), text.encode_utf16().flat_map(u16::to_le_bytes).collect()] {
+        for bytes in text_file::samples::saved_forms(&format!("{}\n", token.to_text())) {
             std::fs::write(file.path(), bytes).unwrap();
             assert_eq!(read(file.path()).unwrap().parse(), Ok(token.clone()));
         }
+        std::fs::write(file.path(), b"r\0a\0").unwrap();
+        assert!(read(file.path()).unwrap_err().to_string().contains("UTF-16 without a byte order mark"));
         assert!(read(Path::new("/dev/zero")).unwrap_err().to_string().contains("larger than 4096 bytes"));
     }
 }

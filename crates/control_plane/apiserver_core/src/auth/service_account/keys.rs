@@ -64,7 +64,7 @@ impl ServiceAccountKeys {
     /// # Errors
     /// [`KeyError`], which names the file.
     pub fn open(path: &Path) -> Result<Self, KeyError> {
-        let pem = std::fs::read_to_string(path).map_err(|source| KeyError::Read { path: path.into(), source })?;
+        let pem = text_file::read_pem(path).map_err(|source| KeyError::Read { path: path.into(), source })?;
         let keys = Self::default();
         keys.install(&[&pem]).map_err(|_| KeyError::Form { path: path.into() })?;
         Ok(keys)

@@ -239,7 +239,7 @@ fn channel(url: &str, tls: ClientTlsConfig) -> Result<Channel, ConnectError> {
 
 fn tls(config: &StoreEndpoint) -> Result<ClientTlsConfig, ConnectError> {
     let read = |flag, path: &PathBuf| {
-        std::fs::read(path).map_err(|source| ConnectError::File { flag, path: path.clone(), source })
+        text_file::read_pem(path).map_err(|source| ConnectError::File { flag, path: path.clone(), source })
     };
     let mut tls = ClientTlsConfig::new().timeout(HANDSHAKE_TIMEOUT);
     if let Some(ca) = &config.ca {

@@ -265,7 +265,7 @@ fn remove_abandoned(draft: &Path) {
 }
 
 fn read_marker(path: &Path) -> io::Result<Marker> {
-    Ok(serde_json::from_str(shim::disk::read_text(path)?.trim_start_matches('\u{feff}'))?)
+    Ok(serde_json::from_str(text_file::decode(&shim::disk::read(path)?).strict()?)?)
 }
 
 /// Atomic, durable, and safe when several nodes write at once.
