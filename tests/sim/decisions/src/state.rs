@@ -99,6 +99,7 @@ pub struct Pod {
     pub priority: i32,
     /// The end of its grace period, once it is being deleted.
     pub deadline: Option<Duration>,
+    pub is_running: bool,
     /// Whether it has succeeded; `None` until it has ended.
     pub success: Option<bool>,
     /// Set while its containers have exited, and its node stores its checkpoint.
@@ -245,6 +246,7 @@ impl Pod {
             memory: bytes(spec.containers.first()?.resources.as_ref()?.requests.get("memory")),
             priority: spec.priority.unwrap_or_default(),
             deadline: deletion.map(|time| Duration::from_secs(time.timestamp().unsigned_abs()) - host::EPOCH),
+            is_running: phase == "Running",
             success: ["Succeeded", "Failed"].contains(&phase).then_some(phase == "Succeeded"),
         })
     }

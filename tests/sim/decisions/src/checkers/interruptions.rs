@@ -39,8 +39,16 @@ pub fn whole(history: &History) -> Finding {
                     format!("gang {} restarts without {} finished ranks", job.name, job.succeeded),
                 ));
             }
-            if job.eviction.is_some() || state.live_pods_of(job).any(|pod| pod.deadline.is_some() && pod.node.is_some())
-            {
+            let was_admitted = before.jobs.get(&*job.uid).is_some_and(|earlier| earlier.eviction.is_none());
+            let is_stopped = match job.eviction.as_deref() {
+                // A replacement that does not start interrupts only the ranks that run.
+                Some("FailedCreate" | "Unschedulable" | "PodsReadyTimeout") => {
+                    was_admitted && state.live_pods_of(job).any(|pod| pod.is_running)
+                }
+                Some(_) => true,
+                None => state.live_pods_of(job).any(|pod| pod.deadline.is_some() && pod.node.is_some()),
+            };
+            if is_stopped {
                 stopped.insert(&job.uid);
             }
             None

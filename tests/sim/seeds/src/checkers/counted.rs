@@ -74,16 +74,38 @@ fn termination(pod: &Value) -> &Value {
     pod.at("status.containerStatuses")[0].at("state.terminated")
 }
 
-/// Whether the Job is a gang that may run again whole, and so discard successes. `attempts` checks those of `restart: All`.
-fn may_restart(step: &Step, job: Write, released: &[&Value]) -> bool {
-    let mut members = step
-        .all("Pod")
-        .filter(|pod| pod.owner() == job.new.uid() && pod.is_uncounted())
-        .chain(released.iter().copied());
-    job.new.is_gang() && (job.new.restarts_whole() || job.new.has("status.queue.eviction") || members.any(is_disrupted))
+/// The Job's Pods that were uncounted before this revision.
+fn members<'a>(step: &Step<'a>, job: Write, released: &[&'a Value]) -> Vec<&'a Value> {
+    let uncounted = step.all("Pod").filter(|pod| pod.owner() == job.new.uid() && pod.is_uncounted());
+    uncounted.chain(released.iter().copied()).collect()
 }
 
-fn check_counters(step: &Step, job: Write, pods: &[&Value], findings: &mut Findings) {
+/// Whether the Job is a gang that may run again whole, and so discard successes. `attempts` checks those of `restart: All`.
+fn may_restart<'a>(step: &Step<'a>, job: Write, released: &[&'a Value]) -> bool {
+    let has_disrupted_member = || members(step, job, released).into_iter().any(is_disrupted);
+    job.new.is_gang() && (job.new.restarts_whole() || job.new.has("status.queue.eviction") || has_disrupted_member())
+}
+
+/// Whether all tasks form one gang that is being stopped, so that the ranks that were counted as successes run again.
+fn is_stopped_whole<'a>(step: &Step<'a>, job: Write, released: &[&'a Value]) -> bool {
+    let min_count = job.new.at("spec.scheduling.schedulingPolicy.gang.minCount").as_i64();
+    let is_one_gang = job.new.is_gang()
+        && !job.new.has("spec.scheduling.disruptionMode.single")
+        && job.new.number("spec.completions") <= min_count.unwrap_or(job.new.number("spec.parallelism"));
+    let members = members(step, job, released);
+    let is_evicted = match job.new.text("status.queue.eviction.reason") {
+        "" => false,
+        // A replacement that does not start interrupts only the ranks that run.
+        "FailedCreate" | "Unschedulable" | "PodsReadyTimeout" => {
+            members.iter().any(|pod| pod.text("status.phase") == "Running")
+        }
+        _ => true,
+    };
+    let is_displaced = members.iter().any(|pod| is_disrupted(pod) || is_moved(pod));
+    is_one_gang && (is_evicted || is_displaced || job.new.is_suspended())
+}
+
+fn check_counters<'a>(step: &Step<'a>, job: Write, pods: &[&'a Value], findings: &mut Findings) {
     let bounds = |rule: fn(&Value, &Value) -> [bool; 2]| {
         [0, 1].map(|bound| pods.iter().copied().filter(|pod| rule(pod, job.new)[bound]).collect::<Vec<_>>())
     };
@@ -92,6 +114,8 @@ fn check_counters(step: &Step, job: Write, pods: &[&Value], findings: &mut Findi
     (successes[0].len()..successes[1].len()).for_each(|_| findings.exempt("success that need not count"));
     (failures[0].len()..failures[1].len()).for_each(|_| findings.exempt("failure that need not count"));
     successes[0].retain(|_| !findings.exempts(may_restart(step, job, pods), "success in a restarting gang"));
+    let has_lost_all = job.old.number("status.succeeded") > 0 && job.new.number("status.succeeded") == 0;
+    let starts_over = findings.exempts(has_lost_all && is_stopped_whole(step, job, pods), "finished ranks run again");
     let mut require = |holds: bool, field: &str| {
         // Most writes of a Job release no Pod and change no counter, and so are not cases.
         if holds && pods.is_empty() {
@@ -111,9 +135,10 @@ fn check_counters(step: &Step, job: Write, pods: &[&Value], findings: &mut Findi
         let [must, may]: [BTreeSet<i64>; 2] = successes
             .each_ref()
             .map(|pods| pods.iter().filter_map(|pod| pod.completion_index()).chain(old.clone()).collect());
-        require(must.range(..completions).all(|it| new.contains(it)) && new.is_subset(&may), "status.completedIndexes");
+        let is_kept = must.range(..completions).all(|it| new.contains(it)) && new.is_subset(&may);
+        require(if starts_over { new.is_empty() } else { is_kept }, "status.completedIndexes");
     } else {
-        require(is_within("status.succeeded", &successes), "status.succeeded");
+        require(starts_over || is_within("status.succeeded", &successes), "status.succeeded");
     }
     let [old, new] = [job.old, job.new].map(|job| job.list("status.outputs"));
     let is_of = |output: &Value, pod: &Value| output["index"].as_i64() == pod.completion_index();
@@ -146,9 +171,43 @@ fn check_needed(step: &Step, pod: Write, findings: &mut Findings) {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use serde_json::json;
 
     use crate::checkers::replay::fixtures::*;
+    use crate::record::{Branch, Findings, Record};
+
+    #[test]
+    fn only_a_gang_that_is_stopped_whole_takes_back_its_successes() {
+        let whole = json!({"schedulingPolicy": {"gang": {}}});
+        let waves = json!({"schedulingPolicy": {"gang": {"minCount": 2}}});
+        let single = json!({"schedulingPolicy": {"gang": {}}, "disruptionMode": {"single": {}}});
+        for (scheduling, reason, phase, violations) in [
+            (&whole, "Preempted", "Running", 0),
+            (&whole, "PodsReadyTimeout", "Running", 0),
+            (&whole, "PodsReadyTimeout", "Pending", 1),
+            (&whole, "FailedCreate", "Failed", 1),
+            (&whole, "", "Running", 1),
+            (&waves, "Preempted", "Running", 1),
+            (&single, "Preempted", "Running", 1),
+            (&json!({}), "Preempted", "Running", 1),
+        ] {
+            for mode in ["Indexed", "NonIndexed"] {
+                let spec =
+                    json!({"parallelism": 3, "completions": 3, "completionMode": mode, "scheduling": scheduling});
+                let job = |status| object("Job", "j", "", json!({"spec": spec, "status": status}));
+                let metadata = json!({"finalizers": ["batch.kubernetes.io/job-tracking"]});
+                let pod = object("Pod", "p", "j", json!({"metadata": metadata, "status": {"phase": phase}}));
+                let mut record = Record { branches: vec![Branch::default()], ..Record::default() };
+                record.branches[0].push(Duration::ZERO, [job(json!({"succeeded": 1, "completedIndexes": "0"})), pod]);
+                record.branches[0].push(Duration::ZERO, [job(json!({"queue": {"eviction": {"reason": reason}}}))]);
+                let mut findings = Findings::default();
+                super::check(&record, &mut findings);
+                assert_eq!(findings.violations.len(), violations, "{scheduling} {reason} {phase}: {findings:?}");
+            }
+        }
+    }
 
     #[test]
     fn only_a_crash_under_a_queued_job_is_free() {

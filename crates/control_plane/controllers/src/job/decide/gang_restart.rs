@@ -5,6 +5,7 @@
 
 use api::checkpoint::{self, Outcome as Saved};
 use api::job_gang;
+use api::why::reason::{FAILED_CREATE, PODS_READY_TIMEOUT, UNSCHEDULABLE};
 use chrono::TimeDelta;
 
 use super::fate::{Outcome, Pods};
@@ -25,6 +26,14 @@ pub(super) fn applies(turn: &Turn<'_>) -> bool {
 
 fn is_evicted(turn: &Turn<'_>) -> bool {
     turn.status.queue.as_ref().is_some_and(|queue| queue.eviction.is_some())
+}
+
+/// Whether its eviction interrupts the gang. One for a replacement that is rejected or does not start only returns the quota, unless
+/// it stops a running rank.
+fn is_interrupted_by_eviction(turn: &Turn<'_>, pods: &Pods<'_>) -> bool {
+    let Some(eviction) = turn.status.queue.as_ref().and_then(|queue| queue.eviction.as_ref()) else { return false };
+    let is_for_unstarted_pod = [FAILED_CREATE, UNSCHEDULABLE, PODS_READY_TIMEOUT].contains(&eviction.reason.as_str());
+    !is_for_unstarted_pod || pods.active.iter().any(|pod| pod.phase == Phase::Running)
 }
 
 /// Holds back the ranks that have exited with the checkpoint's code until their peers have, and then continues them together.
@@ -63,7 +72,7 @@ pub(super) fn continue_together(turn: &mut Turn<'_>, pods: &mut Pods<'_>) {
 pub(super) fn reopen_finished_ranks(turn: &mut Turn<'_>, pods: &mut Pods<'_>) {
     let has_lost_rank = || pods.ended.iter().any(|ended| ended.pod.result_unknown && ended.outcome == Outcome::Void);
     let is_suspended = turn.spec.suspend == Some(true) && (!turn.is_paused_by_restore() || has_lost_rank());
-    let is_stopped = is_suspended || is_evicted(turn) || gang::displaced(turn).is_some();
+    let is_stopped = is_suspended || is_interrupted_by_eviction(turn, pods) || gang::displaced(turn).is_some();
     if !applies(turn) || !is_stopped || super::decided_end(&turn.snapshot.job).is_some() {
         return;
     }

@@ -92,6 +92,51 @@ fn a_gang_that_is_evicted_between_pods_asks_for_all_its_ranks() {
 }
 
 #[test]
+fn a_replacement_that_does_not_start_leaves_finished_ranks_alone() {
+    type Obstruct = fn(&mut World, &str);
+    let obstacles: [(&str, Obstruct); 3] = [
+        ("FailedCreate", |world, pod| {
+            world.pods.remove(pod);
+            world.pod_quota(1, 1);
+        }),
+        ("Unschedulable", |world, pod| world.unschedulable(pod, 2)),
+        ("PodsReadyTimeout", |world, pod| world.stall(pod, "ImagePullBackOff")),
+    ];
+    for (reason, obstruct) in obstacles {
+        let (mut world, names) = gang(3, |_| ());
+        let first = world.attempt();
+        names[1..].iter().for_each(|name| world.report(name, Phase::Succeeded));
+        world.exit(&names[0], 1);
+        world.wait(60);
+        let replacement = world.alive()[0].name.clone();
+        obstruct(&mut world, &replacement);
+        world.wait(3600);
+        assert_eq!(world.status().queue.unwrap().eviction.unwrap().reason, reason);
+        world.report_all(Phase::Failed);
+        world.limits.quotas.clear();
+        world.settle();
+        world.wait(3600);
+        world.come_back();
+        assert_eq!((counters(&mut world), world.attempt()), ((2, 1, 1), first), "{reason}");
+        assert_eq!(world.status().completed_indexes, "1,2");
+    }
+}
+
+#[test]
+fn a_replacement_that_gets_a_running_rank_stopped_reopens_the_finished_ones() {
+    let (mut world, names) = gang(3, |_| ());
+    world.report(&names[2], Phase::Succeeded);
+    world.exit(&names[0], 1);
+    world.wait(60);
+    let replacement = world.created[3].clone();
+    world.stall(&replacement, "ImagePullBackOff");
+    world.wait(3600);
+    let status = world.status();
+    assert_eq!(status.queue.unwrap().eviction.unwrap().reason, "PodsReadyTimeout");
+    assert_eq!((status.succeeded, status.completed_indexes.as_str()), (0, ""));
+}
+
+#[test]
 fn a_failed_rank_and_the_mode_single_leave_finished_ranks_alone() {
     let (mut world, names) = gang(2, |_| ());
     let first = world.attempt();

@@ -287,6 +287,8 @@ fn run(mut turn: Turn<'_>, mut pods: Pods<'_>, is_taken: &dyn Fn(&str) -> bool) 
     let mut work = work(&turn, state, &all);
     if turn.status.queue.is_some() {
         state = admission::advance(&mut turn, state, &mut pods, &mut work);
+        // A new eviction releases the running ranks in this reconcile, so the next would not see them.
+        gang_restart::reopen_finished_ranks(&mut turn, &mut pods);
     }
     if gang::is_placed(&pods) {
         // Those that run may be waiting for a replacement.

@@ -52,6 +52,21 @@ fn only_a_failed_rank_may_be_replaced_beside_finished_ones() {
 }
 
 #[test]
+fn only_an_eviction_for_a_replacement_that_stops_no_rank_leaves_finished_ones() {
+    for (reason, is_running, fails) in
+        [("PodsReadyTimeout", false, false), ("PodsReadyTimeout", true, true), ("Preempted", false, true)]
+    {
+        let mut story = Story::new();
+        story.run("gang", Job { is_gang: true, parallelism: 2, completions: 2, succeeded: 1, ..job("red", 1) });
+        story.edit_pod("gang-1", |pod| pod.is_running = is_running);
+        story.edit("gang", |job| job.eviction = Some(reason.to_owned()));
+        story.edit_pod("gang-1", |pod| pod.success = Some(false));
+        story.start("gang");
+        assert_eq!(story.fails("whole"), fails, "{reason}");
+    }
+}
+
+#[test]
 fn a_continuation_needs_a_new_checkpoint() {
     for has_saved in [false, true] {
         let mut story = Story::new();
