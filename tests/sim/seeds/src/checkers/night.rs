@@ -112,7 +112,7 @@ impl<'a> Night<'a> {
         }
         let mut night = Night { skew: behind + ahead, ..Night::default() };
         replay(branch, |step| {
-            step.writes("CronJob").for_each(|write| night.follow_cron_job(step, write));
+            step.writes("CronJob").for_each(|write| night.follow_cron_job(write));
             // A Job's dependencies may end in its own revision.
             let ending: Vec<_> = step.writes("Job").filter_map(|write| night.follow_job(step, write)).collect();
             for (index, write) in ending.repeat(ending.len()) {
@@ -151,7 +151,7 @@ impl<'a> Night<'a> {
         Some(times.last_key_value().is_some_and(|(_, has_failed)| *has_failed))
     }
 
-    fn follow_cron_job(&mut self, step: &Step<'a>, Write { old, new, .. }: Write<'a>) {
+    fn follow_cron_job(&mut self, Write { old, new, .. }: Write<'a>) {
         if old.is_null() {
             self.cron_jobs.insert(new.uid(), CronJob { object: new, exists: true, was_rescheduled: false });
         } else if let Some(known) = self.cron_jobs.get_mut(old.uid()) {

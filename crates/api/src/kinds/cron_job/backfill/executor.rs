@@ -162,7 +162,7 @@ mod tests {
         let planned = |skip_succeeded| {
             let request = BackfillRequest { from: "1970-01-02".to_owned(), skip_succeeded, ..Default::default() };
             let now = time::parse_rfc3339("1970-01-03T12:00:00Z").unwrap();
-            let runs = super::super::plan(cron_jobs.clone(), &[], &request, now, 3, 10).unwrap().remove(0).runs;
+            let runs = super::super::plan(cron_jobs.clone(), &[], &request, now, 10).unwrap().remove(0).runs;
             runs.iter().map(|run| (run.action, run.note())).collect::<Vec<_>>()
         };
         let warning = "a-1440 repeats a run that has succeeded".to_owned();
