@@ -183,18 +183,6 @@ fn the_mpi_guide_runs() {
 }
 
 #[test]
-fn the_readme_shows_why_the_cluster_did_not_start() {
-    let taken = TcpListener::bind(ANY_PORT).unwrap();
-    let address = taken.local_addr().unwrap().to_string();
-    let mut readme = Page::read("README.md");
-    readme.blocks.retain(|block| block.section == "run");
-    // The harness reports the output of a block that fails.
-    readme.blocks[0].text.push_str("\nfalse\n");
-    let problems = run(&readme, &address).concat();
-    assert!(problems.contains(&address) && !problems.contains("No such process"), "{problems}");
-}
-
-#[test]
 fn the_quickstart_shows_why_the_cluster_did_not_start() {
     let taken = TcpListener::bind(ANY_PORT).unwrap();
     let address = taken.local_addr().unwrap().to_string();

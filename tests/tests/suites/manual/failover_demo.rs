@@ -12,6 +12,8 @@ use tests::prerequisites::require_program;
 use tests::process::{Ran, assert_has, binary, text, top};
 use tests::turn::HEAVY;
 
+use super::readme;
+
 const VERIFIED: [&str; 6] = [
     "The new leader is",
     "The watch was cut",
@@ -35,13 +37,14 @@ impl KeptDemo {
     /// `configure` selects the Docker engine.
     pub fn run(configure: impl FnOnce(&mut Command)) -> KeptDemo {
         let directory = tempfile::tempdir().unwrap();
-        let mut command = Command::new(top().join("scripts/demo_cluster.sh"));
+        let mut command = Command::new(top().join(readme::DEMO_CLUSTER_SCRIPT));
         command.arg(binary("raftsman")).env("KEEP", "1").env_remove("DOCKER").env_remove("DOCKER_CONTEXT");
         configure(command.env("TMPDIR", directory.path()).env("RAFTSMAN_HEARTBEAT_INTERVAL", "500ms"));
         let ran = Ran::run(&mut command);
         // A demo that failed keeps its cluster too, and dropping this removes it.
         let demo = KeptDemo { printed: ran.stdout.clone(), directory, home: tempfile::tempdir().unwrap() };
         assert_has(&ran.ok(), &VERIFIED);
+        readme::assert_shows_the_output_of_demo_cluster(&demo.printed);
         demo
     }
 

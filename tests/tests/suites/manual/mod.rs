@@ -8,6 +8,7 @@
 //!
 //! `RAFTSMAN_PAGE=logs cargo test --workspace --test suites manual::examples` runs the examples of one page.
 //! The pages that a newcomer reads first run together, in [`reading_order`].
+//! The README's `console` blocks are tested too: see [`readme`].
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
@@ -21,6 +22,7 @@ mod names;
 mod output;
 mod page;
 mod reading_order;
+mod readme;
 
 pub use examples::run_failover_tutorial;
 

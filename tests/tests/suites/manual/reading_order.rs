@@ -7,8 +7,8 @@ use tests::process::{Ran, binary};
 use super::assert_none;
 use super::examples::run_in_order;
 use super::page::Page;
+use super::readme::{self, README};
 
-const README: &str = "README.md";
 const QUICKSTART: &str = "docs/quickstart.md";
 const TUTORIAL: &str = "docs/tutorials/first-script.md";
 const GRPC_GUIDE: &str = "docs/guides/grpc.md";
@@ -45,6 +45,19 @@ pub fn help_examples() -> Page {
     script("job run --help", &lines.join("\n"))
 }
 
+/// The README's `raftsman dev`, as printed. The build is linked to where make leaves it.
+fn first_terminal() -> Page {
+    let text = format!(
+        r#"mkdir -p ~/.cache/raftsman/target
+ln -s "$(dirname "$(command -v raftsman)")" ~/.cache/raftsman/target/debug
+{dev} > ~/terminal 2>&1 &
+terminal=$!
+until grep -s ^ready ~/terminal; do kill -0 $terminal || {{ cat ~/terminal; false; }}; sleep 0.2; done"#,
+        dev = readme::DEV
+    );
+    script("the README's first terminal", &text)
+}
+
 /// The command that the page's text gives for stopping the cluster.
 fn stop(path: &str) -> Page {
     let page = Page::read(path);
@@ -66,16 +79,17 @@ fn quickstart_on_a_running_cluster() -> Page {
 fn the_first_pages_and_the_help_examples_run_in_order() {
     assert_none(&run_in_order(&[
         script("the reader's shell", READER),
-        section(README, "run"),
+        first_terminal(),
+        Page::read(README),
         quickstart_on_a_running_cluster(),
-        stop(QUICKSTART),
+        script("Ctrl-C in the README's first terminal", "kill -INT $terminal\nwait $terminal"),
         section(QUICKSTART, START),
         Page::read(TUTORIAL),
         script("installing the gRPC guide's tools", "unset -f grpcurl jq"),
         Page::read(GRPC_GUIDE),
         help_examples(),
         script("the detached example", "raftsman job watch --all --timeout 2m"),
-        stop(README),
+        stop(QUICKSTART),
     ]));
 }
 
