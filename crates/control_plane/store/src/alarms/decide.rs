@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use proto::etcdserverpb::AlarmType;
-
-use crate::peer_reports::Report;
+use proto::raftsman_store_v1::MemberHealth;
 
 /// How long the NOSPACE alarm stays of a member that is unreachable or has no quorum. Those that share its cause raise their own.
 const UNREACHABLE_HOLD: Duration = Duration::from_secs(5);
@@ -46,7 +45,7 @@ pub struct Observed {
     /// Everybody who ever was a member.
     pub published: BTreeSet<u64>,
     /// Of the peers that are reachable.
-    pub reports: BTreeMap<u64, Report>,
+    pub reports: BTreeMap<u64, MemberHealth>,
     pub over_quota: bool,
     pub low_disk: bool,
     /// This member lives on the space of its released ballast.
@@ -55,16 +54,12 @@ pub struct Observed {
 
 impl Observed {
     fn is_low(&self, id: u64) -> bool {
-        if id == self.own {
-            self.low_disk
-        } else {
-            self.reports.get(&id).copied().flatten().is_some_and(|peer| peer.low_disk)
-        }
+        if id == self.own { self.low_disk } else { self.reports.get(&id).is_some_and(|peer| peer.low_disk) }
     }
 
     /// Whether a peer responds and is part of the quorum.
     fn is_working(&self, id: u64) -> bool {
-        self.reports.get(&id).is_some_and(|report| report.is_none_or(|peer| !peer.lacks_quorum))
+        self.reports.get(&id).is_some_and(|peer| !peer.lacks_quorum)
     }
 
     /// Why the whole cluster must stop growing, if it must. One member's disk is no reason while a quorum has space.
@@ -97,19 +92,12 @@ impl Observed {
         if member == self.own {
             return self.no_space().is_none().then_some(if automatic { Duration::ZERO } else { MANUAL_HOLD });
         }
-        match self.reports.get(&member).filter(|_| self.is_working(member)) {
-            Some(Some(_)) => None,
-            // Release 0.1 raises the alarm for its own disk alone, and never clears it.
-            Some(None) => self.no_space().is_none().then_some(Duration::ZERO),
-            None => Some(UNREACHABLE_HOLD),
-        }
+        (!self.is_working(member)).then_some(UNREACHABLE_HOLD)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use proto::raftsman_store_v1::MemberHealth;
-
     use super::*;
 
     const NOSPACE: i32 = AlarmType::Nospace as i32;
@@ -117,7 +105,7 @@ mod tests {
 
     /// Member 1 of voters 1, 2, ..., with their disks low or not.
     fn cluster(low: &[bool]) -> Observed {
-        let health = |low_disk: &bool| Some(MemberHealth { low_disk: *low_disk, ..MemberHealth::default() });
+        let health = |low_disk: &bool| MemberHealth { low_disk: *low_disk, ..MemberHealth::default() };
         Observed {
             own: 1,
             members: (1..).zip(low).map(|(id, _)| (id, true)).collect(),
@@ -174,7 +162,7 @@ mod tests {
     fn a_member_without_a_quorum_counts_as_unreachable() {
         let mut seen = Observed { last_reserve: true, ..cluster(&[true, false, false]) };
         assert_eq!((seen.hold((2, NOSPACE), false), seen.no_space()), (None, None));
-        seen.reports.insert(2, Some(MemberHealth { lacks_quorum: true, ..MemberHealth::default() }));
+        seen.reports.insert(2, MemberHealth { lacks_quorum: true, ..MemberHealth::default() });
         assert_eq!(seen.hold((2, NOSPACE), false), Some(UNREACHABLE_HOLD));
         assert!(seen.no_space().is_some() && !seen.is_better_leader(2));
     }
@@ -182,14 +170,12 @@ mod tests {
     #[test]
     fn an_alarm_stays_as_long_as_its_cause() {
         let mut seen = cluster(&[false; 4]);
-        seen.reports.insert(3, None);
         seen.reports.remove(&4);
         let now = Some(Duration::ZERO);
         for (alarm, automatic, hold) in [
             ((1, NOSPACE), true, now),
             ((1, NOSPACE), false, Some(MANUAL_HOLD)),
             ((2, NOSPACE), false, None),
-            ((3, NOSPACE), false, now),
             ((4, NOSPACE), false, Some(UNREACHABLE_HOLD)),
             ((4, CORRUPT), false, None),
             ((9, CORRUPT), false, now),
@@ -199,6 +185,6 @@ mod tests {
             assert_eq!(seen.hold(alarm, automatic), hold, "{alarm:?}");
         }
         seen.over_quota = true;
-        assert_eq!([seen.hold((1, NOSPACE), true), seen.hold((3, NOSPACE), false)], [None, None]);
+        assert_eq!(seen.hold((1, NOSPACE), true), None);
     }
 }

@@ -6,6 +6,7 @@
 //! | no data, `new` | one has a group that knows its name under another id | is refused: its data is gone |
 //! | no data, `existing` | one has a group | asks that one for the id of its peer URL |
 //! | data | a majority answers and nobody objects | goes on |
+//! | anything | one is below the baseline | is refused, before it takes part in anything |
 //! | data | it was removed; or its directory is a copy, or an old one | is refused |
 //!
 //! A member waits for whom it must hear and cannot: a group is founded only with the word of every founder, so
@@ -15,6 +16,7 @@
 use std::collections::BTreeMap;
 
 use proto::raftsman_store_v1::{HelloResponse as Hello, Member};
+use proto::{BASELINE_CLUSTER_VERSION, BASELINE_RELEASE};
 
 use crate::peers::Join;
 use crate::raft::Membership;
@@ -69,7 +71,7 @@ pub enum Step {
 
 /// Decides on what was heard.
 pub fn decide(own: &Own, answers: &Answers) -> Step {
-    if let Some(reason) = twin(own, answers) {
+    if let Some(reason) = twin(own, answers).or_else(|| below_baseline(own, answers)) {
         return Step::Refuse(reason);
     }
     let step = match (own.data, own.join) {
@@ -92,6 +94,19 @@ fn twin(own: &Own, answers: &Answers) -> Option<String> {
         "member {} is already running at {url}; only one process may use a member's data: stop the other process, or \
          give this one its own name, peer URL and data directory",
         own.name
+    ))
+}
+
+/// A member that this release cannot run beside. The process at a removed member's URL no longer is one.
+fn below_baseline(own: &Own, answers: &Answers) -> Option<String> {
+    let is_member = |peer: &Hello| !own.data || own.voters.contains_key(&peer.member_id);
+    let is_old = |peer: &Hello| peer.health.unwrap_or_default().max_cluster_version < BASELINE_CLUSTER_VERSION;
+    let (url, peer) = heard(answers).find(|(_, peer)| is_member(peer) && is_old(peer))?;
+    Some(format!(
+        "member {} at {url} runs a release before {BASELINE_RELEASE}, or has --max-cluster-version below \
+         {BASELINE_CLUSTER_VERSION}; upgrade every server to {BASELINE_RELEASE} first, without that flag, or stop all \
+         servers and then start them with this release. This server's earlier release can still use its data",
+        peer.name
     ))
 }
 
@@ -359,8 +374,20 @@ mod tests {
         }
     }
 
+    fn supporting(max_cluster_version: u32) -> Option<proto::raftsman_store_v1::MemberHealth> {
+        Some(proto::raftsman_store_v1::MemberHealth { max_cluster_version, ..Default::default() })
+    }
+
     fn waiting(name: &str) -> Hello {
-        Hello { name: name.into(), member_id: id(name), session: id(name), initial: plan(), ..Default::default() }
+        let health = supporting(BASELINE_CLUSTER_VERSION);
+        Hello {
+            name: name.into(),
+            member_id: id(name),
+            session: id(name),
+            initial: plan(),
+            health,
+            ..Default::default()
+        }
     }
 
     fn member(name: &str) -> Hello {
@@ -372,6 +399,20 @@ mod tests {
         let silent = ["a", "b", "c"].map(|name| (url(name), Err("connection refused".to_owned())));
         let heard = heard.into_iter().map(|(at, hello)| (url(at), Ok(hello)));
         silent.into_iter().chain(heard).collect()
+    }
+
+    #[test]
+    fn nobody_starts_beside_a_member_below_the_baseline() {
+        for health in [None, supporting(BASELINE_CLUSTER_VERSION - 1)] {
+            let heard = answers(vec![("b", member("b")), ("c", Hello { health, ..member("c") })]);
+            for own in [old("a"), fresh("a", Join::New), fresh("a", Join::Existing)] {
+                let reason = refusal(decide(&own, &heard));
+                assert!(reason.starts_with("member c at https://c:2380 runs a release before"), "{reason}");
+            }
+            let mut without_c = old("a");
+            without_c.voters.remove(&id("c"));
+            assert_eq!(decide(&without_c, &heard), Step::Go);
+        }
     }
 
     fn refusal(step: Step) -> String {

@@ -7,10 +7,10 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use futures::future::join_all;
+use proto::raftsman_store_v1::MemberHealth;
 use tokio::time::Instant;
 use tonic::transport::Channel;
 
-use crate::peer_reports::Report;
 use crate::raft::Membership;
 use crate::services::Context;
 
@@ -47,7 +47,7 @@ pub async fn run(context: &Context) {
 }
 
 impl Prober {
-    async fn probe(&mut self, context: &Context, id: u64) -> Option<(u64, Report)> {
+    async fn probe(&mut self, context: &Context, id: u64) -> Option<(u64, MemberHealth)> {
         let (timing, cluster_id) = (context.node.timing(), context.node.identity().cluster());
         let begun = Instant::now();
         let request = context.introduction.ask_at(self.channel.clone(), context.node.id(), cluster_id);
@@ -67,6 +67,6 @@ impl Prober {
                 timing.heartbeat()
             );
         }
-        Some((id, response.health))
+        Some((id, response.health.unwrap_or_default()))
     }
 }

@@ -7,25 +7,27 @@
 //! ```
 //!
 //! The marks come first. Otherwise a member could be downgraded with the entry in its log, and skip it.
+//!
+//! The version never rises to less than the baseline, so a cluster that cannot reach that stays usable by its old release.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
 use futures::future::try_join_all;
+use proto::BASELINE_CLUSTER_VERSION;
 use proto::raftsman_store_v1::command::Action;
 use proto::raftsman_store_v1::group_client::GroupClient;
-use proto::raftsman_store_v1::{PrepareVersionRequest, RaiseVersion};
+use proto::raftsman_store_v1::{MemberHealth, PrepareVersionRequest, RaiseVersion};
 use tonic::Status;
 
 use crate::error::Error;
 use crate::keys::format_at;
 use crate::marker::Marker;
-use crate::peer_reports::Report;
 use crate::raft::Membership;
 use crate::services::{Context, status};
 
-/// The version of a new cluster, and the only one that release 0.1 supports.
+/// The version of a new cluster until its first raise.
 pub const FIRST: u32 = 1;
 
 const INTERVAL: Duration = Duration::from_millis(200);
@@ -73,7 +75,7 @@ pub async fn raise(context: &Context) -> Result<(), Status> {
     peers.retain(|peer| peer.id != own);
     let ids = peers.iter().map(|peer| peer.id);
     let version = supported_by_all(context.introduction.max_version, ids, &context.peers.get());
-    if version <= current(context) {
+    if version <= current(context) || version < BASELINE_CLUSTER_VERSION {
         return Ok(());
     }
     try_join_all(peers.iter().map(|peer| prepare_peer(context, peer, version))).await?;
@@ -84,10 +86,23 @@ pub async fn raise(context: &Context) -> Result<(), Status> {
     Ok(())
 }
 
+/// The other members that keep the version below the baseline, as far as this one knows.
+pub fn held_back_by(context: &Context) -> Vec<u64> {
+    if current(context) >= BASELINE_CLUSTER_VERSION {
+        return Vec::new();
+    }
+    let reports = context.peers.get();
+    let peers = context.node.members().into_iter().map(|member| member.id).filter(|id| *id != context.node.id());
+    peers.filter(|id| supported_by(*id, &reports) < BASELINE_CLUSTER_VERSION).collect()
+}
+
 /// A member that is unreachable, or was added and has not started, may run any release.
-fn supported_by_all(own: u32, peers: impl Iterator<Item = u64>, reports: &BTreeMap<u64, Report>) -> u32 {
-    let of = |id| reports.get(&id).copied().flatten().map_or(FIRST, |health| health.max_cluster_version);
-    peers.map(of).fold(own, u32::min)
+fn supported_by(peer: u64, reports: &BTreeMap<u64, MemberHealth>) -> u32 {
+    reports.get(&peer).map_or(FIRST, |health| health.max_cluster_version)
+}
+
+fn supported_by_all(own: u32, peers: impl Iterator<Item = u64>, reports: &BTreeMap<u64, MemberHealth>) -> u32 {
+    peers.map(|peer| supported_by(peer, reports)).fold(own, u32::min)
 }
 
 async fn prepare_peer(context: &Context, peer: &Membership, cluster_version: u32) -> Result<(), Status> {
@@ -119,7 +134,8 @@ pub async fn prepare(context: &Context, version: u32) -> Result<(), Status> {
 pub async fn admit(context: &Context, name: &str, max_version: u32) -> Result<(), Status> {
     // A new leader may not have applied its predecessor's last entries yet.
     context.node.read_barrier().await.map_err(status::unanswered)?;
-    let (supported, version) = (max_version.max(FIRST), current(context));
+    let supported = max_version.max(FIRST);
+    let version = current(context);
     if supported >= version {
         return Ok(());
     }
@@ -131,17 +147,14 @@ pub async fn admit(context: &Context, name: &str, max_version: u32) -> Result<()
 
 #[cfg(test)]
 mod tests {
-    use proto::raftsman_store_v1::MemberHealth;
-
     use super::*;
 
     #[test]
     fn the_oldest_member_decides_and_a_silent_one_counts_as_oldest() {
-        let new = |max_cluster_version| Some(MemberHealth { max_cluster_version, ..MemberHealth::default() });
-        let reports = BTreeMap::from([(1, new(3)), (2, new(2)), (3, None)]);
+        let new = |max_cluster_version| MemberHealth { max_cluster_version, ..MemberHealth::default() };
+        let reports = BTreeMap::from([(1, new(3)), (2, new(2))]);
         let of = |own, peers: &[u64]| supported_by_all(own, peers.iter().copied(), &reports);
         assert_eq!([of(3, &[]), of(3, &[1]), of(3, &[1, 2]), of(2, &[1])], [3, 3, 2, 2]);
-        assert_eq!(of(3, &[1, 3]), FIRST, "release 0.1");
         assert_eq!(of(3, &[1, 4]), FIRST, "unreachable");
     }
 }

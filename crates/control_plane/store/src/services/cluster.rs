@@ -14,7 +14,7 @@ use proto::raftsman_store_v1::{AddMember, MemberChange, MemberChanged, PromoteMe
 use tonic::{Request, Response, Status};
 
 use super::Context;
-use crate::members::change;
+use crate::members::{change, version};
 
 /// The cluster service.
 pub struct ClusterService(pub Arc<Context>);
@@ -38,6 +38,9 @@ impl Cluster for ClusterService {
         }
         let members = change::listed(&self.0, self.0.node.members());
         let mut answer = self.0.versioned(MemberListResponse { header: self.header(), members });
+        for id in version::held_back_by(&self.0) {
+            answer.metadata_mut().append(proto::HELD_BACK_BY_HEADER, id.into());
+        }
         // API servers compare the clocks of all members.
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         answer.metadata_mut().insert(proto::TIME_HEADER, (now.as_micros() as u64).into());

@@ -31,9 +31,9 @@ pub enum Probe {
 /// How a probe has ended.
 #[derive(Debug)]
 pub enum Outcome {
-    /// After this many rounds. Members of releases up to 0.4 respond without a report.
+    /// After this many rounds.
     Response {
-        report: Option<LinkReport>,
+        report: LinkReport,
         rounds: f64,
     },
     Failed,
@@ -124,7 +124,7 @@ impl Link {
             }
         }
         if let Outcome::Response { report, .. } = outcome {
-            self.report = report;
+            self.report = Some(report);
             self.silence = Some(0);
         }
     }

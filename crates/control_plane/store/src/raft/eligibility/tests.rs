@@ -62,7 +62,7 @@ impl Cluster {
             let outcome = match fate {
                 Fate::Takes(rounds) => {
                     let request = self.members[from].report_to(due.peer);
-                    let report = Some(self.members[due.peer as usize].respond(request));
+                    let report = self.members[due.peer as usize].respond(request);
                     Outcome::Response { report, rounds: rounds.into() }
                 }
                 Fate::Fails => Outcome::Failed,
@@ -218,17 +218,4 @@ fn a_leader_that_commits_nothing_resigns_unless_the_followers_are_at_fault() {
     cluster.observed[0].is_stalled_leader = true;
     cluster.observed[1].is_disk_hung = true;
     assert!(cluster.run(100, sound).is_empty());
-}
-
-#[test]
-fn members_of_older_releases_count_as_connected() {
-    let mut cluster = Cluster::new(3);
-    let member = &mut cluster.members[0];
-    for _ in 0..30 {
-        for due in member.round(cluster.observed[0].clone()) {
-            member.finish(due, Outcome::Response { report: None, rounds: 0.0 });
-        }
-        assert!(!member.withholds_campaigns() && !member.should_resign());
-        assert_eq!(member.report_to(1).connected, [1, 2]);
-    }
 }

@@ -18,7 +18,7 @@ use crate::raft::codec;
 use crate::raft::eligibility::Eligibility;
 use crate::raft::quorum::Detector;
 use crate::raft::state::{self, SnapshotDir, StateMachine};
-use crate::raft::types::{TypeConfig, Vote};
+use crate::raft::types::TypeConfig;
 
 /// The peer service. Whether a call is for this member was checked before.
 pub struct PeerService {
@@ -26,12 +26,6 @@ pub struct PeerService {
     pub snapshots: SnapshotDir,
     pub quorum: watch::Receiver<Detector>,
     pub eligibility: Arc<Mutex<Eligibility>>,
-}
-
-impl PeerService {
-    fn own_vote(&self) -> Vote {
-        self.raft.metrics().borrow_watched().vote
-    }
 }
 
 /// Waits while the disk hangs. Otherwise each retry of the leader would leave more data or another thread waiting for it.
@@ -76,13 +70,13 @@ impl Peer for PeerService {
     }
 
     async fn vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteResponse>, Status> {
-        let request = wire::read_vote_request(request.get_ref(), self.own_vote())?;
+        let request = wire::read_vote_request(request.get_ref())?;
         let response = self.raft.vote(request).await.map_err(stopped)?;
         Ok(Response::new(wire::vote_response(&response)))
     }
 
     async fn pre_vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteResponse>, Status> {
-        let request = wire::read_vote_request(request.get_ref(), self.own_vote())?;
+        let request = wire::read_vote_request(request.get_ref())?;
         let response = self.raft.pre_vote(request).await.map_err(stopped)?;
         Ok(Response::new(wire::vote_response(&response)))
     }
@@ -110,7 +104,7 @@ impl Peer for PeerService {
         let mut frames = request.into_inner();
         let first = frames.message().await?.ok_or_else(|| Status::invalid_argument("raftsman: empty snapshot"))?;
         let vote = wire::read_vote(first.vote.as_ref())?;
-        let known = self.own_vote();
+        let known = self.raft.metrics().borrow_watched().vote;
         if known > vote {
             // Of a leader that is none any more; it need not send all of it to learn that.
             return Ok(Response::new(pb::SnapshotResponse { vote: Some(codec::vote(&known)) }));

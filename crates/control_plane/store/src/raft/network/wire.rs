@@ -68,19 +68,14 @@ pub fn vote_request(request: &VoteRequest<TypeConfig>) -> pb::VoteRequest {
     pb::VoteRequest {
         vote: Some(codec::vote(&request.vote)),
         last: request.last_log_id.as_ref().map(codec::log_id),
-        leadership_transfer: request.leadership_transfer_from.is_some(),
         leadership_transfer_from: request.leadership_transfer_from.as_ref().map(codec::vote),
     }
 }
 
-/// A member before release 0.4 does not say which leader started a transfer. It is the leader of the previous term, so
-/// the receiver's `own` vote stands in if it is for that leader.
-pub fn read_vote_request(request: &pb::VoteRequest, own: Vote) -> Result<VoteRequest<TypeConfig>, Status> {
+pub fn read_vote_request(request: &pb::VoteRequest) -> Result<VoteRequest<TypeConfig>, Status> {
     let last = request.last.as_ref().map(codec::read_log_id);
     let mut read = VoteRequest::<TypeConfig>::new(read_vote(request.vote.as_ref())?, last);
-    let follows_previous = own.committed && read.vote.leader_id.term.checked_sub(1) == Some(own.leader_id.term);
-    let implied = (request.leadership_transfer && follows_previous).then_some(own);
-    read.leadership_transfer_from = request.leadership_transfer_from.as_ref().map(codec::read_vote).or(implied);
+    read.leadership_transfer_from = request.leadership_transfer_from.as_ref().map(codec::read_vote);
     Ok(read)
 }
 
@@ -118,28 +113,16 @@ mod tests {
     use crate::raft::types::LogId;
 
     const ELECTION: [u8; 12] = [0x0a, 4, 0x08, 5, 0x10, 7, 0x12, 4, 0x08, 4, 0x10, 9];
-    const TRANSFER_FLAG: [u8; 2] = [0x18, 1];
+    const TRANSFER_FROM: [u8; 8] = [0x22, 6, 0x08, 4, 0x10, 2, 0x18, 1];
 
-    fn read(bytes: &[u8], own: Vote) -> VoteRequest<TypeConfig> {
-        read_vote_request(&pb::VoteRequest::decode(bytes).unwrap(), own).unwrap()
-    }
-
-    /// Without the transfer flag in field 3, a member of release 0.3 refuses its vote until the leader's lease expires.
     #[test]
-    fn vote_requests_keep_the_fields_of_release_0_3() {
-        let transfer = [&ELECTION[..], &TRANSFER_FLAG, &[0x22, 6, 0x08, 4, 0x10, 2, 0x18, 1]].concat();
+    fn a_vote_request_names_the_leader_that_started_a_transfer() {
+        let transfer = [&ELECTION[..], &TRANSFER_FROM].concat();
         for (leadership_transfer_from, bytes) in [(None, &ELECTION[..]), (Some(Vote::new_committed(4, 2)), &transfer)] {
             let last_log_id = Some(LogId::new_term_index(4, 9));
             let request = VoteRequest { vote: Vote::new(5, 7), last_log_id, leadership_transfer_from };
             assert_eq!(vote_request(&request).encode_to_vec(), bytes);
-            assert_eq!(read(bytes, Vote::new_committed(4, 3)), request);
+            assert_eq!(read_vote_request(&pb::VoteRequest::decode(bytes).unwrap()).unwrap(), request);
         }
-    }
-
-    #[test]
-    fn a_transfer_of_release_0_3_overrides_only_the_lease_of_the_previous_term() {
-        let from = |own| read(&[&ELECTION[..], &TRANSFER_FLAG].concat(), own).leadership_transfer_from;
-        assert_eq!(from(Vote::new_committed(4, 2)), Some(Vote::new_committed(4, 2)));
-        assert_eq!([Vote::new(4, 2), Vote::new_committed(3, 2), Vote::new_committed(5, 2)].map(from), [None; 3]);
     }
 }

@@ -8,7 +8,7 @@ use proto::raftsman_store_v1::ProbeRequest;
 use proto::raftsman_store_v1::peer_client::PeerClient;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
-use tonic::{Code, Request};
+use tonic::Request;
 
 use super::Reach;
 use crate::raft::eligibility::{Due, Observed, Outcome, Probe, ROUND};
@@ -77,8 +77,7 @@ async fn probe(reach: Arc<Reach>, due: Due, peer: Peer) {
     let response = timeout(round * limit, PeerClient::new(channel).probe(request)).await;
     let rounds = begun.elapsed().div_duration_f64(round);
     let outcome = match response {
-        Ok(Ok(response)) => Outcome::Response { report: Some(response.into_inner()), rounds },
-        Ok(Err(status)) if status.code() == Code::Unimplemented => Outcome::Response { report: None, rounds },
+        Ok(Ok(response)) => Outcome::Response { report: response.into_inner(), rounds },
         Ok(Err(status)) if rounds < CHECK_ROUNDS.into() => {
             tracing::trace!("cannot probe member {:x}: {}", due.peer, connection_error::root(&status));
             Outcome::Failed
