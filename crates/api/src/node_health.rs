@@ -12,8 +12,6 @@ pub const UNHEALTHY: &str = "Unhealthy";
 pub const TAINT: &str = "raftsman.io/unhealthy";
 /// The reason of a Pod that an unhealthy node has rejected before any of its containers started.
 pub const OUT_OF_SERVICE: &str = crate::why::reason::OUT_OF_SERVICE;
-/// The cluster version from which the devices and recent Pods in a status are stored.
-pub const SINCE: u32 = 4;
 /// Bytes of a message.
 pub const MESSAGE_MAX: usize = 256;
 
@@ -46,6 +44,7 @@ pub fn summarize(node: &Node) -> NodeHealth {
         unschedulable: node.spec.as_ref().is_some_and(|spec| spec.unschedulable),
         conditions: others.into_iter().filter(|one| one.status == "True").map(|one| one.r#type).collect(),
         version: status.node_info.unwrap_or_default().kubelet_version,
+        agent_outdated: crate::node_features::is_outdated(node),
         pod_network: network::has_pod_network(node),
         network_problem: network::problem(node).map(|problem| problem.message.clone()).unwrap_or_default(),
         health_problem: problem(node).map(|it| text::line(&it.message, MESSAGE_MAX)).unwrap_or_default(),

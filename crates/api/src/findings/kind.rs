@@ -57,7 +57,9 @@ kinds! {
     ServerDiskReadOnly: Error,
     StoreUnavailable: Error,
     Unreadable: Error,
+    UpgradeBlocked: Error,
 
+    AgentOutdated: Warning,
     APIPortUnreachable: Warning,
     BackupFailing: Warning,
     BackupNotConfigured: Warning,
@@ -112,6 +114,7 @@ impl Kind {
                 | Kind::PublishedKeysUnknown
                 | Kind::RetiredKeyPublished
                 | Kind::TenantsNotSeparated
+                | Kind::UpgradeBlocked
         )
     }
 }

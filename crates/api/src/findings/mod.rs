@@ -6,7 +6,7 @@
 //!  node list <-- nodes::problems -----+                   +--> raftsman_health_findings --> deploy/alerts.yml
 //! ```
 //!
-//! The CLI evaluates the facts itself, so that it also works against an older server, the bare store, or nothing.
+//! The CLI evaluates the facts itself, so that it also works against the bare store, or nothing.
 
 pub mod api_ports;
 pub mod capacity;
@@ -114,6 +114,9 @@ pub struct Observed<'a> {
 pub fn evaluate(observed: Observed<'_>, now: Instant) -> Vec<Finding> {
     let mut findings = Vec::new();
     if let Some(cluster) = observed.cluster {
+        if !cluster.upgrade_blocked.is_empty() {
+            findings.push(Finding::new(Kind::UpgradeBlocked, &cluster.upgrade_blocked));
+        }
         findings.extend(members::findings(&cluster.members, cluster.quorum));
         findings.extend(api_ports::findings(observed.api_ports, &cluster.servers));
         findings.extend(disks::findings(&cluster.servers));

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use proto::BASELINE_RELEASE;
 use proto::raftsman_v1::{ClusterStatus, NodeHealth};
 
 use super::{Finding, Kind, NAMES_MAX, Subject, names};
@@ -32,6 +33,9 @@ pub fn problems(node: &NodeHealth) -> Vec<Problem> {
     }
     if node.eviction_paused {
         add(Kind::EvictionPaused, None, "");
+    }
+    if node.agent_outdated {
+        add(Kind::AgentOutdated, Some("AgentOutdated"), &node.version);
     }
     let has_no_network = node.conditions.iter().any(|condition| condition == network::UNAVAILABLE);
     for condition in &node.conditions {
@@ -102,6 +106,9 @@ pub(super) fn findings(nodes: &[NodeHealth]) -> Vec<Finding> {
 fn describe(kind: Kind, affected: Vec<Affected<'_>>) -> Vec<Finding> {
     let heading = match kind {
         Kind::NetworkUnavailable | Kind::NetworkDegraded => return describe_networks(kind, &affected),
+        Kind::AgentOutdated => {
+            &format!("nodes that get no new Pods until their agent is upgraded to {BASELINE_RELEASE} or later")
+        }
         Kind::NodeNotReady => "nodes that are not ready",
         Kind::EvictionPaused => {
             "Pods are not replaced, because most nodes were lost together; restore these nodes, or `kubectl delete node` \
@@ -180,6 +187,15 @@ mod tests {
             assert_eq!(status(&node), column);
             assert_eq!(kinds(&[node]), [kind]);
         }
+    }
+
+    #[test]
+    fn an_outdated_agent_is_named_with_its_release_and_the_way_out() {
+        let node = NodeHealth { agent_outdated: true, version: "v1.36.0+raftsman.0.4.0".into(), ..node("n", &[]) };
+        assert_eq!(status(&node), "Ready,AgentOutdated");
+        let message =
+            "nodes that get no new Pods until their agent is upgraded to 0.5.0 or later: n (v1.36.0+raftsman.0.4.0)";
+        assert_eq!(findings(&[node])[0].message, message);
     }
 
     #[test]

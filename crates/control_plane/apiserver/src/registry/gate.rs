@@ -15,7 +15,7 @@ impl Registry {
     /// Checks the object that `ask` would store.
     ///
     /// # Errors
-    /// 422 for a field and 403 for a kind above the cluster version; 403 for a Pod on a node that lacks a feature.
+    /// 422 for a field and 403 for a kind above the cluster version; 403 for a Pod on a node that is outdated or lacks a feature.
     pub(super) fn require_supported(&self, ask: &Ask<'_>, object: &dyn Object) -> Result<(), StatusError> {
         if matches!(ask, Ask::Delete { .. }) {
             return Ok(());
@@ -25,56 +25,37 @@ impl Registry {
         object.downcast_ref::<Pod>().filter(|_| assigns).map_or(Ok(()), |pod| self.require_node_features(pod))
     }
 
-    /// Causes only repeat their messages, so a status is stored without them rather than rejected. Then schedulers and agents need
-    /// not know the cluster version.
+    /// Causes only repeat their messages, so a status is stored with fewer of them rather than rejected.
     pub(super) fn limit_causes(&self, object: &mut dyn Object) {
-        let version = version::current(&self.caches);
-        let bytes = if version >= cause::SINCE { cause::BYTES_MAX } else { 0 };
         if let Some(pod) = object.downcast_mut::<Pod>() {
-            pod.status.iter_mut().for_each(|status| cause::limit_in_pod(status, bytes));
-            // Agents report devices at any cluster version, too.
-            let devices = if version >= api::node_health::SINCE { api::devices::LISTED_MAX } else { 0 };
-            pod.status.iter_mut().for_each(|status| status.devices.truncate(devices));
-            if version < api::requeue::SINCE {
-                pod.status.iter_mut().for_each(|status| status.observed_ping.clear());
+            if let Some(status) = &mut pod.status {
+                cause::limit_in_pod(status);
+                status.devices.truncate(api::devices::LISTED_MAX);
             }
         } else if let Some(job) = object.downcast_mut::<Job>() {
-            job.status.iter_mut().for_each(|status| cause::limit_in_job(status, bytes));
-        }
-    }
-
-    /// A new agent must be able to report during an upgrade. Its first report afterwards stores these fields.
-    pub(super) fn limit_node_status(&self, object: &mut dyn Object) {
-        let Some(status) = object.downcast_mut::<Node>().and_then(|node| node.status.as_mut()) else { return };
-        let version = version::current(&self.caches);
-        if version < api::devices::MESSAGE_SINCE {
-            status.devices.iter_mut().for_each(|device| device.message.clear());
-        }
-        if version < api::maintenance::SINCE {
-            status.expire_after_seconds = 0;
-            (status.devices, status.recent_pods) = (Vec::new(), None);
+            job.status.iter_mut().for_each(cause::limit_in_job);
         }
     }
 
     /// The scheduler checks the same, but `spec.nodeName` and other schedulers bypass it.
     fn require_node_features(&self, pod: &Pod) -> Result<(), StatusError> {
         let Some(spec) = pod.spec.as_ref().filter(|spec| !spec.node_name.is_empty()) else { return Ok(()) };
-        let required = node_features::needed(spec);
-        if required.is_empty() {
+        let name = &spec.node_name;
+        let node = self.cached(Target { resource: resource::resource_of::<Node>(), namespace: "", name });
+        let required = node_features::required(spec);
+        let problem = if node.as_ref().is_some_and(|node| node.is_outdated_node) {
+            format!("has an agent older than {}", proto::BASELINE_RELEASE)
+        } else if required.is_empty() {
             return Ok(());
-        }
-        let resource = resource::find("", "v1", "nodes").expect("Nodes are served");
-        let node = self.cached(Target { resource, namespace: "", name: &spec.node_name });
-        let declared =
-            node.and_then(|node| node.decode().downcast::<Node>()?.status).unwrap_or_default().declared_features;
-        let Some(feature) = node_features::missing(&required, &declared) else { return Ok(()) };
+        } else {
+            let status = node.and_then(|node| node.decode().downcast::<Node>()?.status).unwrap_or_default();
+            let Some(feature) = node_features::missing(required, &status.declared_features) else { return Ok(()) };
+            format!("does not declare the feature {feature}")
+        };
         let meta = Object::metadata(pod);
-        let name = if meta.generate_name.is_empty() { &meta.name } else { &meta.generate_name };
-        let cause = format!(
-            "node {} does not declare the feature {feature}; upgrade its agent or choose another node",
-            spec.node_name
-        );
-        Err(status::forbidden(apiserver_core::model::resource::pods().info, name, &cause))
+        let pod_name = if meta.generate_name.is_empty() { &meta.name } else { &meta.generate_name };
+        let cause = format!("node {name} {problem}; upgrade its agent or choose another node");
+        Err(status::forbidden(resource::pods().info, pod_name, &cause))
     }
 }
 
@@ -93,8 +74,8 @@ fn require_version(object: &dyn Object, version: u32) -> Result<(), StatusError>
     let schema = schema.ok_or_else(|| status::internal_error(format!("{root} has no schema")))?;
     let Some(found) = too_new(schema, &object.encode(), version) else { return Ok(()) };
     let cause = format!(
-        "requires cluster version {0}, but the cluster is at version {version}; upgrade every server (on etcd, then start \
-         one with --max-cluster-version {0})",
+        "requires cluster version {}, but the cluster is at version {version}; upgrade every server, without \
+         --max-cluster-version",
         found.since
     );
     if found.path.is_empty() {

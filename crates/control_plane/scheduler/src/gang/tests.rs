@@ -146,10 +146,7 @@ fn members_of_different_sizes_are_packed() {
 
 #[test]
 fn members_that_share_an_unbound_claim_bind_it_once_on_a_node_with_room_for_all() {
-    let mut nodes = [host("a1", 2), host("a2", 4)];
-    for node in &mut nodes {
-        node.status.as_mut().unwrap().declared_features = vec![api::node_features::PERSISTENT_VOLUMES.to_owned()];
-    }
+    let nodes = [host("a1", 2), host("a2", 4)];
     let mut pods = with("'volumes':[{'name':'v','persistentVolumeClaim':{'claimName':'data'}}]", gang("g", 3, 1, 0));
     // The small node has the better score.
     pods.push(on("a2", task("other", 1, 0)));

@@ -128,7 +128,7 @@ impl Class {
                 .map(|selector| selector.node_selector_terms),
             preferred_terms: node_affinity.preferred_during_scheduling_ignored_during_execution,
             tolerations: tolerations(spec),
-            node_features: node_features(spec),
+            node_features: api::node_features::required(spec).to_vec(),
             host_ports: host_ports(spec),
             avoided: spec.avoided_nodes.clone().map(Box::new),
             declared: DeclaredPorts::of(spec),
@@ -148,14 +148,6 @@ fn claims(pod: &Pod, spec: &PodSpec) -> Vec<ClaimUse> {
     claims.sort();
     claims.dedup_by(|a, b| a.key == b.key);
     claims
-}
-
-fn node_features(spec: &PodSpec) -> Vec<String> {
-    let mut features = api::node_features::needed(spec);
-    if spec.volumes.iter().any(volumes::is_persistent) {
-        features.push(api::node_features::PERSISTENT_VOLUMES.to_owned());
-    }
-    features
 }
 
 /// A Pod on the host's network does not need the Pod network to work.
@@ -209,7 +201,7 @@ pub fn needs(spec: &PodSpec) -> PodSpec {
         node_selector: spec.node_selector.clone(),
         affinity: node_affinity.map(|asked| Affinity { node_affinity: Some(asked), ..Default::default() }),
         tolerations: tolerations(spec),
-        required_node_features: node_features(spec),
+        required_node_features: api::node_features::required(spec).to_vec(),
         ..Default::default()
     }
 }

@@ -31,6 +31,8 @@ pub struct Offer {
     pub withdrawn_devices: Vec<String>,
     /// False until its agent has reported. Such a node has not declared its labels or features either.
     pub has_reported: bool,
+    /// Its agent is too old for new Pods.
+    pub is_outdated: bool,
     /// What its agent supports.
     pub features: Vec<String>,
     /// Each Pod has its own ports, unless it asks for the host's.
@@ -63,6 +65,7 @@ impl Offer {
             unusable_devices: api::devices::unusable(node).cloned().collect(),
             withdrawn_devices: withdrawn.map(|device| device.name.clone()).collect(),
             has_reported: amounts.is_some_and(|amounts| amounts.contains_key(resources::PODS)),
+            is_outdated: api::node_features::is_outdated(node),
             has_pod_network: features.iter().any(|feature| feature == api::network::POD_NETWORK),
             features,
         }

@@ -46,8 +46,7 @@ pub const PLANNED_CORDON: Reason =
 const UNTOLERATED: Reason = Reason::new(CauseType::UntoleratedTaint, "node(s) had untolerated taint(s)");
 const AFFINITY: Reason = Reason::new(CauseType::NodeSelector, "node(s) didn't match Pod's node affinity/selector");
 const FEATURES: Reason = Reason::new(CauseType::NodeFeature, "node(s) didn't match Pod's required features");
-const NO_STORAGE: Reason =
-    Reason::new(CauseType::VolumeUnavailable, "node(s) need an agent upgrade to mount persistent volumes");
+const OUTDATED: Reason = Reason::new(CauseType::NodeFeature, "node(s) need an agent upgrade to get new Pods");
 const PORTS: Reason = Reason::new(CauseType::PortsInUse, "node(s) didn't have free ports for the requested pod ports");
 const NO_CAPACITY: Reason = Reason::new(CauseType::NodeNotReported, "node(s) have not reported their capacity yet");
 const PODS: Reason = Reason::new(CauseType::TooManyPods, "Too many pods");
@@ -57,16 +56,16 @@ pub fn admits(class: &Class, name: &str, offer: &Offer) -> Result<(), Reason> {
     match repels(class, offer) {
         Some(reason) => Err(reason),
         None if !is_wanted(class, name, offer) => Err(AFFINITY),
-        None => match node_features::missing(&class.node_features, &offer.features) {
-            Some(feature) if feature == node_features::PERSISTENT_VOLUMES => Err(NO_STORAGE),
-            Some(_) => Err(FEATURES),
-            None => Ok(()),
-        },
+        None if node_features::missing(&class.node_features, &offer.features).is_some() => Err(FEATURES),
+        None => Ok(()),
     }
 }
 
 /// Why the node keeps the Pod away, if it does.
 pub fn repels(class: &Class, offer: &Offer) -> Option<Reason> {
+    if offer.is_outdated {
+        return Some(OUTDATED);
+    }
     if offer.unschedulable && !tolerates_cordon(class) {
         return Some(UNSCHEDULABLE);
     }
@@ -133,7 +132,7 @@ pub fn reasons(class: &Class, node: &NodeState, offer: &Offer) -> Vec<Reason> {
     short.map(|(name, ..)| reason(name)).collect()
 }
 
-/// Whether the node admits the Pod once cordons and the taints for node conditions are gone.
+/// Whether the node admits the Pod once cordons and the taints for node conditions are gone, and its agent is upgraded.
 pub fn admits_when_healthy(class: &Class, name: &str, offer: &Offer) -> bool {
     let mut lasting = offer
         .taints

@@ -44,7 +44,7 @@ struct Scene {
 impl Scene {
     /// Nodes `n1` and `n2`, and a WaitForFirstConsumer class for each provisioner.
     fn new(pods: Vec<Pod>) -> Scene {
-        let nodes = ["n1", "n2"].map(|name| node_with(name, api::node_features::PERSISTENT_VOLUMES));
+        let nodes = ["n1", "n2"].map(|name| node(name, ROOMY));
         let mut world = world(&nodes, pods);
         let provisioners = [
             ("local", volumes::LOCAL_PROVISIONER),
@@ -183,7 +183,7 @@ fn after_binding(claims: &[&str], node_spec: &str) -> Scene {
     scene.world.cluster.storage_mut().class_changed("local", Some(Arc::new(parse(class))));
     assert_eq!(scene.step(), ["a -> n1 +pvc-c", "b -> n2 +pvc-d"]);
     let spec = parse::<Node>(&format!("{{'spec':{{{node_spec}}}}}")).spec;
-    scene.world.cluster.node_changed(&Node { spec, ..node_with("n1", api::node_features::PERSISTENT_VOLUMES) });
+    scene.world.cluster.node_changed(&Node { spec, ..node("n1", ROOMY) });
     scene
 }
 
@@ -233,11 +233,20 @@ fn a_trial_shows_its_bindings_to_later_pods_until_it_is_rolled_back() {
 }
 
 #[test]
-fn an_older_agent_gets_no_pod_with_a_persistent_volume() {
-    let pod = pod_with("a", "'volumes':[{'name':'v','nfs':{'server':'s','path':'/'}}]");
-    let expected = "a: 0/1 nodes are available: 1 node(s) need an agent upgrade to mount persistent volumes. \
-                    It would not fit even if the nodes were empty.";
-    assert_eq!(decide(&[node("old", ROOMY)], vec![pod]), [expected]);
+fn an_outdated_agent_gets_no_pod_whatever_it_tolerates() {
+    let agent = |features: &[&str]| {
+        let mut node = node("n1", ROOMY);
+        let status = node.status.as_mut().unwrap();
+        status.node_info.get_or_insert_default().kubelet_version = "v1.36.0".into();
+        status.declared_features = features.iter().map(ToString::to_string).collect();
+        node
+    };
+    let pod = || pod_with("a", "'tolerations':[{'operator':'Exists'}]");
+    for features in [&[][..], &["Checkpoints", "Files", "RunDeadline"]] {
+        let lines = decide(&[agent(features)], vec![pod()]);
+        assert!(lines[0].contains("1 node(s) need an agent upgrade to get new Pods"), "{lines:?}");
+    }
+    assert_eq!(decide(&[agent(api::node_features::DECLARED)], vec![pod()]), ["a -> n1"]);
 }
 
 #[test]

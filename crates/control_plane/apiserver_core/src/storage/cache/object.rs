@@ -44,6 +44,8 @@ pub struct CachedObject {
     pub closes_nodes: bool,
     /// Whether this is a Pod that counts against the resources of a ResourceQuota.
     pub holds_resources: bool,
+    /// Whether this is a Node that gets no new Pods, because its agent is too old.
+    pub is_outdated_node: bool,
     finished: Option<Finished>,
     at_rest: Option<Arc<AtRest>>,
     /// The JSON while some watcher is sending it; gone when the last of them is done.
@@ -101,6 +103,7 @@ impl CachedObject {
                 .downcast_ref()
                 .is_some_and(|job| api::avoidance::closed_to_backlog(job).next().is_some()),
             holds_resources: object.downcast_ref().is_some_and(api::pod_phase::holds_resources),
+            is_outdated_node: object.downcast_ref().is_some_and(api::node_features::is_outdated),
             finished: Finished::of(&*object),
             at_rest: None,
             json: Mutex::default(),
@@ -135,6 +138,7 @@ impl CachedObject {
             is_cron_run: self.is_cron_run,
             closes_nodes: self.closes_nodes,
             holds_resources: self.holds_resources,
+            is_outdated_node: self.is_outdated_node,
             finished: self.finished.clone(),
             at_rest: self.at_rest.clone(),
             json: Mutex::default(),
