@@ -67,13 +67,7 @@ async fn adopt(args: AdoptArgs) -> Result<(), Failure> {
     let store_ca_key = files::read_key(&args.store_ca_key)?;
     let (client, deadline) = (args.connection.open()?.client, Instant::now() + args.timeout);
     let request = AdoptRequest { store_ca_key, lifetime_seconds: args.certificate_lifetime.as_secs() as i64 };
-    let started = client.adopt(request).await.map_err(|error| match error {
-        // Release 0.1 answers an unknown method as a plain HTTP request.
-        client::Error::Config(_) => {
-            Failure::failed(error).and("if it runs an earlier release, upgrade all servers first")
-        }
-        _ => error.into(),
-    })?;
+    let started = client.adopt(request).await?;
     if started.started {
         println!("The CA keys are in the store. The servers now restart one at a time; Pods keep running.");
     } else {

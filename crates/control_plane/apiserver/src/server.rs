@@ -17,7 +17,7 @@ use apiserver_core::storage::commit::Committer;
 use apiserver_core::storage::handles::Handles;
 use apiserver_core::storage::records::Records;
 use apiserver_core::storage::version::{Outdated, Registration};
-use apiserver_core::storage::{compactor, job_record};
+use apiserver_core::storage::{baseline, compactor, job_record};
 use apiserver_files::blobs;
 use apiserver_files::files::{self, Files};
 use apiserver_files::log_archive::{self, LogArchive};
@@ -240,7 +240,7 @@ pub async fn run(
     let outcome = tokio::select! {
         () = connection::serve(port, stop, DRAIN) => Ok(()),
         error = Box::pin(announce(&backends, config, ready)) => Err(error),
-        error = encryption::run(registry.clone()) => Err(error.into()),
+        error = from_baseline(registry.caches.clone(), encryption::run(registry.clone())) => Err(error.into()),
         error = panicked(&mut tasks) => Err(Error::Task(error)),
     };
     if outcome.is_ok() {
@@ -341,11 +341,13 @@ fn spawn_tasks(backends: &Backends, config: &Config) -> JoinSet<()> {
         Box::pin(clock::run(storage.clone())),
         Box::pin(cache::feed(registry.caches.clone(), storage.clone())),
         Box::pin(job_record::feed(registry.history.clone())),
-        Box::pin(history::prune(registry.clone())),
         Box::pin(compactor::relieve(storage.clone())),
+        Box::pin(async move { roles.follow().await }),
+    ];
+    let writers: Vec<BoxFuture<'static, ()>> = vec![
+        Box::pin(history::prune(registry.clone())),
         Box::pin(compactor::run(storage.clone(), move || job_records.store_quota())),
         Box::pin(event_limit::run(registry.handles.clone(), config.max_events)),
-        Box::pin(async move { roles.follow().await }),
         Box::pin(role_aggregation::run(registry.clone())),
         Box::pin(certificates::run(manager.clone())),
         Box::pin(keys::cluster::run(manager)),
@@ -359,10 +361,19 @@ fn spawn_tasks(backends: &Backends, config: &Config) -> JoinSet<()> {
         Box::pin(create_events(registry.clone(), backends.files.events())),
         Box::pin(apiserver_webhooks::run(registry.handles.clone(), metrics)),
     ];
+    for writer in writers {
+        tasks.push(Box::pin(from_baseline(registry.caches.clone(), writer)));
+    }
     if let Some(provider) = &backends.authenticator.provider {
         tasks.push(Box::pin(provider.clone().run()));
     }
     JoinSet::from_iter(tasks)
+}
+
+/// Holds a task back while an older release may still need the data as it is.
+async fn from_baseline<T>(caches: Arc<Caches>, task: impl Future<Output = T>) -> T {
+    baseline::reached(&caches).await;
+    task.await
 }
 
 /// Creates the Events of a subsystem. A burst that overflows the queue loses its oldest.
@@ -387,7 +398,7 @@ async fn panicked(tasks: &mut JoinSet<()>) -> JoinError {
     }
 }
 
-/// Publishes this server's version, makes the first objects, then tells that the server is ready. Returns only if the
+/// Publishes this server's version, waits for the baseline, makes the first objects, then tells that the server is ready. Returns only if the
 /// cluster is newer than this server, or its network flags are rejected.
 async fn announce(backends: &Backends, config: Config, ready: Ready) -> Error {
     let registry = &backends.registry;
@@ -403,6 +414,7 @@ async fn announce(backends: &Backends, config: Config, ready: Ready) -> Error {
     let advertiser =
         Advertiser::new(registry, backends.api_servers.clone(), config.advertise, &config.version, registration.id());
     let start = async {
+        baseline::reached_or_logged(&registry.caches, registry.committer.storage()).await;
         encryption::initialize(registry, config.encrypt_new_cluster).await;
         if let Err(error) = network::initialize(registry, config.network).await {
             return error.into();
@@ -425,7 +437,7 @@ async fn announce(backends: &Backends, config: Config, ready: Ready) -> Error {
     };
     tokio::select! {
         outdated = registration.run() => outdated.into(),
-        never = Box::pin(monitor.run(config.memory, &id)) => match never {},
+        never = Box::pin(from_baseline(registry.caches.clone(), monitor.run(config.memory, &id))) => match never {},
         error = start => error,
     }
 }

@@ -8,7 +8,7 @@ async fn without_its_store_it_lives_and_is_not_ready() {
     let mut plane = plane::start().await;
     let server = plane.address;
     let ready = get(server, "/readyz?verbose").await;
-    let text = "[+]ping ok\n[+]etcd ok\n[+]alarms ok\n[+]informer-sync ok\n[+]shutdown ok\nreadyz check passed\n";
+    let text = "[+]ping ok\n[+]etcd ok\n[+]alarms ok\n[+]informer-sync ok\n[+]cluster-version ok\n[+]shutdown ok\nreadyz check passed\n";
     assert_eq!((ready.code, ready.text()), (200, text.to_string()));
     assert_eq!(get(server, "/livez?verbose").await.text(), "[+]ping ok\nlivez check passed\n");
     assert_eq!(get(server, "/readyz").await.text(), "ok");
@@ -19,7 +19,7 @@ async fn without_its_store_it_lives_and_is_not_ready() {
         return;
     }
     let lost = get(server, "/readyz").await;
-    let text = "[+]ping ok\n[-]etcd failed: reason withheld\n[+]alarms ok\n[+]informer-sync ok\n[+]shutdown ok\nreadyz check failed\n";
+    let text = "[+]ping ok\n[-]etcd failed: reason withheld\n[+]alarms ok\n[+]informer-sync ok\n[+]cluster-version ok\n[+]shutdown ok\nreadyz check failed\n";
     assert_eq!((lost.code, lost.text()), (500, text.to_string()));
     let lost = get(server, "/readyz/etcd").await;
     assert_eq!((lost.code, lost.text()), (500, "internal server error: reason withheld\n".to_string()));

@@ -30,7 +30,7 @@ pub async fn run(client: &Client, location: &Location, s3: &S3Flags) -> Result<(
         Location::S3(url) => url.to_string(),
     };
     if let Err(error) = client.record_publication(KeyPublication { location, key_ids }).await {
-        eprintln!("Warning: cannot record this for `raftsman status`, which needs an admin and release 0.4.0: {error}");
+        eprintln!("Warning: cannot record this for `raftsman status`, which needs an admin: {error}");
     }
     match found.issuer.as_str() {
         ISSUER => {

@@ -34,7 +34,7 @@ pub struct ListArgs {
 #[derive(Debug, Default)]
 struct State {
     status: StatusResponse,
-    /// Both are absent in release 0.1 and in etcd.
+    /// Both are absent in etcd.
     release: Option<String>,
     cluster_version: Option<u32>,
     /// It served a linearizable read, so it has a leader with a quorum and has caught up.
@@ -181,12 +181,11 @@ impl Row {
     }
 
     fn release(&self) -> Option<String> {
-        let state = self.state.as_ref().ok()?;
-        Some(state.release.clone().unwrap_or_else(|| "0.1.0".to_owned()))
+        self.state.as_ref().ok()?.release.clone()
     }
 
     fn cluster_version(&self) -> Option<u32> {
-        Some(self.state.as_ref().ok()?.cluster_version.unwrap_or(1))
+        self.state.as_ref().ok()?.cluster_version
     }
 
     /// This member's alarms, as any member reports them: one that is down may still have one.
@@ -216,7 +215,7 @@ impl Row {
     }
 }
 
-/// New columns follow those of release 0.1, which scripts may pick by position.
+/// New columns go last, because scripts may pick them by position.
 fn table(rows: &[Row], wide: bool) -> String {
     let titles =
         ["NAME", "ID", "PART", "PEER", "CLIENT", "HEALTH", "REVISION", "RELEASE", "VERSION", "ALARMS", "ERROR"];

@@ -7,7 +7,7 @@ mod list;
 mod logs;
 mod target;
 
-use api::log_run::{HANDOVER_IN_PROGRESS, HANDOVER_SINCE, RECOVERY_ADVICE};
+use api::log_run::{HANDOVER_IN_PROGRESS, RECOVERY_ADVICE};
 use clap::{Args, Subcommand};
 use exit_code::Failure;
 use proto::etcdserverpb::alarm_request::AlarmAction;
@@ -19,7 +19,7 @@ use proto::etcdserverpb::{
 use proto::raftsman_v1::RemoveMemberRequest;
 use tonic::transport::Channel;
 
-use super::store::{StoreSession, best_status, refused};
+use super::store::{StoreSession, refused};
 use target::{AnyTarget, StoreTarget};
 
 #[derive(Debug, Subcommand)]
@@ -96,29 +96,8 @@ pub async fn run(command: MemberCommand) -> Result<(), Failure> {
     }
 }
 
-struct Removed {
-    member: Member,
-    /// The cluster version.
-    version: Option<u32>,
-}
-
 async fn remove(args: RemoveArgs) -> Result<(), Failure> {
-    let Removed { member, version } = if let Some(client) = args.target.api()? {
-        let members = best_status(&client).await.map(|received| received.status.members).unwrap_or_default();
-        let version = members.iter().map(|member| member.cluster_version).max();
-        let is_running = members
-            .iter()
-            .filter(|member| member.health != "unreachable")
-            .any(|member| member.name == args.member || u64::from_str_radix(&args.member, 16) == Ok(member.id));
-        // An older server would remove the member without a look at its logs.
-        if !args.force && is_running && version.is_some_and(|version| (2..HANDOVER_SINCE).contains(&version)) {
-            return Err(Failure::Failed(format!(
-                "cannot remove member {}: handing over its archived Job logs needs cluster version {HANDOVER_SINCE}; \
-                 upgrade every server. If the others are a majority, you can instead stop this one, and remove it \
-                 without its logs. If those are in S3, run this command on a server with --data-dir",
-                args.member
-            )));
-        }
+    let member = if let Some(client) = args.target.api()? {
         let request = RemoveMemberRequest { member: args.member, force: args.force };
         let removed = loop {
             match client.remove_member_with(request.clone()).await {
@@ -126,26 +105,19 @@ async fn remove(args: RemoveArgs) -> Result<(), Failure> {
                 removed => break removed?,
             }
         };
-        Removed { member: Member { id: removed.id, name: removed.name, ..Member::default() }, version }
+        Member { id: removed.id, name: removed.name, ..Member::default() }
     } else {
         remove_at_store(&args).await?
     };
     eprintln!("member {} was removed; its data directory can no longer be used", shown(&member));
-    if version.is_some_and(|version| version > 1 && (args.force || version < HANDOVER_SINCE)) {
+    if args.force {
         eprintln!("Any Job logs that it archived in its own directory are no longer available; {RECOVERY_ADVICE}.");
-    }
-    // The one cluster version that has files, but does not record their copies.
-    if version == Some(api::files::SINCE) {
-        eprintln!(
-            "Warning: at this cluster version, nothing has checked that other servers have its uploads and results. Keep \
-             its directory of files until raftsman_files_uncopied_bundles and raftsman_files_lost_bundles are 0 on them."
-        );
     }
     Ok(())
 }
 
 #[cfg(feature = "full")]
-async fn remove_at_store(args: &RemoveArgs) -> Result<Removed, Failure> {
+async fn remove_at_store(args: &RemoveArgs) -> Result<Member, Failure> {
     let (session, member) = find(&args.target.store, &args.member).await?;
     let mut warnings = Vec::new();
     if !args.force {
@@ -154,11 +126,10 @@ async fn remove_at_store(args: &RemoveArgs) -> Result<Removed, Failure> {
             require_no_loss(&session.channel, apiserver::log_handover::Leaving { name: &member.name, is_unreachable })
                 .await?;
     }
-    let version = files::copies(&session.channel).await.ok().map(|copies| copies.version);
     let request = proto::etcdserverpb::MemberRemoveRequest { id: member.id };
     ClusterClient::new(session.channel).member_remove(request).await.map_err(refused)?;
     warnings.iter().for_each(|warning| eprintln!("Warning: {warning}"));
-    Ok(Removed { member, version })
+    Ok(member)
 }
 
 /// Returns any warnings once the other servers have the member's files and, unless it is down, its logs.
@@ -182,7 +153,7 @@ async fn require_no_loss(
 }
 
 #[cfg(not(feature = "full"))]
-async fn remove_at_store(_: &RemoveArgs) -> Result<Removed, Failure> {
+async fn remove_at_store(_: &RemoveArgs) -> Result<Member, Failure> {
     Err(crate::linux_package::forward("removing a member without the API"))
 }
 

@@ -70,7 +70,7 @@ pub fn published(keys: &KeyState, sets: &KeySets) -> Vec<Finding> {
 /// The section that could not be checked, and why.
 pub fn unchecked(cluster: &ClusterStatus, sets: &KeySets) -> Option<(String, String)> {
     if cluster.keys.is_none() {
-        return Some(("keys".to_owned(), "this needs a ready API server of release 0.4.0 or later".to_owned()));
+        return Some(("keys".to_owned(), "this needs a ready API server".to_owned()));
     }
     let failed = Vec::from_iter(sets.iter().filter_map(|(url, set)| Some(format!("{url} ({})", set.as_ref().err()?))));
     (!failed.is_empty()).then(|| ("publishedKeys".to_owned(), format!("cannot fetch {}", names(failed))))

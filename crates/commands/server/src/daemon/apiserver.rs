@@ -181,7 +181,7 @@ impl Apiserver {
             certificates: self.certificates,
             issuer: self.requests.identity.issuer(),
             oidc: self.requests.identity.oidc()?,
-            encrypt_new_cluster: self.encrypt_new_cluster && self.max_cluster_version != Some(1),
+            encrypt_new_cluster: self.encrypt_new_cluster,
             network: self.network,
             audit: self.requests.audit,
             memory: super::memory::probe(self.requests.memory_limit, components.allocated),

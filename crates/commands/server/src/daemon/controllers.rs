@@ -52,6 +52,7 @@ pub async fn run(args: ControllersArgs, components: &mut Components) -> Result<R
         link: scheduler::Link::default(),
         ready: None,
     };
+    remote::require_baseline(&config.client).await?;
     let Config { client, holder, prefer, link, metrics, .. } = &config;
     let (client, holder, prefer, link, metrics) =
         (client.clone(), holder.clone(), prefer.clone(), link.clone(), metrics.clone());

@@ -2,15 +2,21 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use apiserver::Inside;
 use clap::Args;
 use client::{Client, Config, Identity};
 use exit_code::Failure;
+use proto::{BASELINE_CLUSTER_VERSION, BASELINE_RELEASE};
+use tokio::time::Instant;
 
 use super::components::Components;
 use super::metrics::Metrics;
 use super::ready::Ready;
+
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+const LOG_EVERY: Duration = Duration::from_secs(10);
 
 /// Flags of controllers and of a scheduler that run alone.
 #[derive(Clone, Debug, Args)]
@@ -68,6 +74,28 @@ pub fn connector(config: &Config, server: &apiserver::Ready) -> impl Fn() -> Res
     // A transform that panics must not stop every server's watch cache. Its informer then decodes the object itself.
     server.decoded.pass_to(move |object, bytes| drop(catch_unwind(AssertUnwindSafe(|| receiver.offer(object, bytes)))));
     move || Ok(connect(&within(&config, &inside)?)?.with_handoff(handoff.clone()))
+}
+
+/// Waits for an API server, and refuses one whose cluster is below the baseline: it would drop fields that this release writes.
+pub async fn require_baseline(client: &Client) -> Result<(), Failure> {
+    let mut logged: Option<Instant> = None;
+    loop {
+        match client.cluster_version().await {
+            Ok(BASELINE_CLUSTER_VERSION..) => return Ok(()),
+            Ok(version) => {
+                return Err(Failure::Failed(format!(
+                    "the cluster is at version {version}, but this release needs version {BASELINE_CLUSTER_VERSION}; upgrade \
+                     every server to {BASELINE_RELEASE} or later first, without --max-cluster-version"
+                )));
+            }
+            Err(error) if logged.is_none_or(|at| at.elapsed() >= LOG_EVERY) => {
+                tracing::warn!("waiting for an API server: {error}");
+                logged = Some(Instant::now());
+            }
+            Err(_) => {}
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
 }
 
 pub fn connect(config: &Config) -> Result<Client, Failure> {

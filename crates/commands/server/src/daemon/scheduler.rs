@@ -33,6 +33,7 @@ pub async fn run(args: SchedulerArgs, components: &mut Components) -> Result<Rea
         link: scheduler::Link::default(),
         ready: None,
     };
+    remote::require_baseline(&config.client).await?;
     start(components, config).await?;
     Ok(args.remote.ready())
 }

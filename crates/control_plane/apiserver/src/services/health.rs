@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use apiserver_core::storage::baseline;
 use apiserver_core::storage::client::health;
 
 use crate::registry::Registry;
@@ -16,12 +17,14 @@ pub(crate) enum Check {
     Etcd,
     Alarms,
     InformerSync,
+    ClusterVersion,
     Shutdown,
 }
 
 /// A server that is not alive is restarted. That would not bring back a lost store.
 pub(crate) const LIVE: &[Check] = &[Check::Ping];
-pub(crate) const READY: &[Check] = &[Check::Ping, Check::Etcd, Check::Alarms, Check::InformerSync, Check::Shutdown];
+pub(crate) const READY: &[Check] =
+    &[Check::Ping, Check::Etcd, Check::Alarms, Check::InformerSync, Check::ClusterVersion, Check::Shutdown];
 
 impl Check {
     pub(crate) fn name(self) -> &'static str {
@@ -30,6 +33,7 @@ impl Check {
             Check::Etcd => "etcd",
             Check::Alarms => "alarms",
             Check::InformerSync => "informer-sync",
+            Check::ClusterVersion => "cluster-version",
             Check::Shutdown => "shutdown",
         }
     }
@@ -54,8 +58,11 @@ impl Check {
                 if alarms.is_empty() { Ok(()) } else { Err(alarms.join(", ")) }
             }
             Check::InformerSync if !caches.ready() => Err("the watch caches have not synced yet".to_string()),
+            Check::ClusterVersion if !baseline::is_reached(caches) => {
+                Err(format!("the cluster version is below {}", proto::BASELINE_CLUSTER_VERSION))
+            }
             Check::Shutdown if caches.draining.is_cancelled() => Err("process is shutting down".to_string()),
-            Check::Ping | Check::InformerSync | Check::Shutdown => Ok(()),
+            Check::Ping | Check::InformerSync | Check::ClusterVersion | Check::Shutdown => Ok(()),
         }
     }
 }

@@ -22,7 +22,7 @@ use apiserver_core::model::resource;
 use apiserver_core::storage::cache::Caches;
 use apiserver_core::storage::client::{Storage, StoreEndpoint, StoreServer, members, unavailable};
 use apiserver_core::storage::encryption::{DATA_KEYS, DataKeys};
-use apiserver_core::storage::records;
+use apiserver_core::storage::{baseline, records};
 use bytes::Bytes;
 use proto::coordination_v1::Lease;
 use proto::core_v1::{Node, Pod};
@@ -45,6 +45,9 @@ const READ_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) async fn get(registry: &Registry) -> Result<ClusterStatus, StatusError> {
     let mut status = collect(registry.committer.storage(), None).await.map_err(|error| unavailable(&error))?;
     add_cached(&mut status, registry);
+    if registry.caches.ready() && !baseline::is_reached(&registry.caches) {
+        status.upgrade_blocked = baseline::obstacle(&registry.caches, registry.committer.storage()).await?.to_string();
+    }
     if let Ok(mut usage) = node_usage(registry).await {
         status.nodes.iter_mut().for_each(|node| node.usage = Some(usage.nodes.remove(&node.name).unwrap_or_default()));
     }

@@ -1,6 +1,7 @@
 //! Everything that knows the store: its client, Commit, the watch cache, and the records that are not Kubernetes objects.
 
 pub mod api_servers;
+pub mod baseline;
 pub mod cache;
 pub mod client;
 pub mod cluster_keys;

@@ -2,7 +2,7 @@
 //!
 //! Each API server registers the highest version that it supports under a store lease. Any of them raises the stored version
 //! to the lowest of these and of the store's own. Registering rewrites the version key and raising compares it, so the
-//! version is never raised past a server that is registering.
+//! version is never raised past a server that is registering. Nor is it raised to less than the [baseline](super::baseline).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,8 +16,8 @@ use crate::storage::cache::Caches;
 use crate::storage::client::{health, unavailable};
 use crate::storage::commit::{Change, Committer, Condition, Outcome, PreparedGroup};
 
-/// The version of a cluster that has none stored, and the only one that release 0.1 supports.
-const FIRST: u32 = 1;
+/// The version of a cluster that has none stored.
+pub(super) const FIRST: u32 = 1;
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Seconds for which a server that has stopped still holds the version back.
 pub const TTL: i64 = 15;
@@ -39,6 +39,11 @@ pub fn current(caches: &Caches) -> u32 {
     caches.side.get(keys::VERSION).map_or(FIRST, |side| parse(&side.value))
 }
 
+/// The lowest version among the registered API servers.
+pub(super) fn lowest_registered(caches: &Caches) -> Option<u32> {
+    caches.side.values(keys::SERVERS).iter().map(|value| parse(value)).min()
+}
+
 fn parse(value: &[u8]) -> u32 {
     str::from_utf8(value).ok().and_then(|text| text.parse().ok()).unwrap_or(FIRST)
 }
@@ -58,25 +63,13 @@ impl Limits {
     /// API servers of release 0.1 do not register. Raftsman's store reveals those that run in a member's process. On etcd
     /// nothing does, so the first raise there needs the operator's word.
     fn allow(self, current: u32) -> u32 {
-        match self.store {
+        let supported = match self.store {
             Some(store) => self.servers.min(store),
             None if current > FIRST || self.vouched => self.servers,
             None => FIRST,
-        }
+        };
+        if supported >= proto::BASELINE_CLUSTER_VERSION { supported } else { current }
     }
-}
-
-/// 412 below cluster version `needed`, read consistently. `what` is the subject of the message.
-pub async fn require(caches: &Caches, needed: u32, what: &str) -> Result<(), StatusError> {
-    caches.consistent().await?;
-    let version = current(caches);
-    if version < needed {
-        let message = format!(
-            "{what} needs cluster version {needed}, but the cluster is at version {version}; upgrade every server"
-        );
-        return Err(status::failure(412, "PreconditionFailed", message));
-    }
-    Ok(())
 }
 
 /// This API server's registration.
@@ -159,8 +152,7 @@ impl Registration {
         if version < self.supported {
             let store = health::cluster_version(&storage).await.map_err(|failure| unavailable(&failure))?;
             let allowed = |caches: &Caches| {
-                let registered = caches.side.values(keys::SERVERS);
-                let servers = registered.iter().map(|value| parse(value)).fold(self.supported, u32::min);
+                let servers = lowest_registered(caches).map_or(self.supported, |lowest| lowest.min(self.supported));
                 Limits { servers, store, vouched: self.vouched }.allow(version)
             };
             if allowed(&self.caches) > version {
@@ -206,8 +198,9 @@ mod tests {
     #[test]
     fn the_version_waits_for_the_store_and_for_every_server() {
         let allow = |servers, store, vouched, current| Limits { servers, store, vouched }.allow(current);
-        assert_eq!([allow(3, Some(2), true, 1), allow(2, Some(3), false, 1), allow(2, Some(1), true, 1)], [2, 2, 1]);
-        assert_eq!(allow(2, None, false, 1), 1, "a server of release 0.1 may still run on etcd");
-        assert_eq!([allow(2, None, true, 1), allow(3, None, false, 2)], [2, 3]);
+        assert_eq!([allow(6, Some(5), true, 1), allow(5, Some(6), false, 1), allow(6, Some(1), true, 1)], [5, 5, 1]);
+        assert_eq!(allow(6, None, false, 1), 1, "a server of release 0.1 may still run on etcd");
+        assert_eq!([allow(6, None, true, 1), allow(6, None, false, 2)], [6, 6]);
+        assert_eq!([allow(4, Some(6), true, 2), allow(6, Some(4), true, 2)], [2, 2], "below the baseline");
     }
 }

@@ -6,17 +6,12 @@ mod default_storage_class;
 
 use std::time::Duration;
 
-use api::kind::Kind;
 use api::retirement::{self, Limits, SETTING};
 use api::status::StatusError;
 use apiserver_core::model::resource::resource_of;
-use apiserver_core::reconciler::{Reconciler, cluster_version_reached};
-use apiserver_core::storage::version;
+use apiserver_core::reconciler::Reconciler;
 use proto::core_v1::Namespace;
 use proto::meta_v1::ObjectMeta;
-use proto::rbac_v1::ClusterRole;
-use proto::scheduling_v1::PriorityClass;
-use proto::storage_v1::StorageClass;
 
 use crate::registry::Registry;
 use crate::services::system_services;
@@ -33,37 +28,19 @@ pub(crate) async fn initialize(registry: &Registry, api_port: u16, is_fallback: 
         .await;
     // An existing cluster must be served even if it takes no writes now. `complete` and `system_services::run` keep trying.
     system_services::reconcile(registry, api_port).await.ok();
-    let is_served = |kind| version::current(&registry.caches) >= api::version::of_kind(kind);
-    if is_served(ClusterRole::INFO) {
-        default_roles::reconcile(registry).await.ok();
-    }
-    if is_served(StorageClass::INFO) {
-        default_storage_class::create_once(registry, is_fallback).await.ok();
-    }
-    if is_served(PriorityClass::INFO) {
-        create_priority_classes(registry).await.ok();
-    }
+    default_roles::reconcile(registry).await.ok();
+    default_storage_class::create_once(registry, is_fallback).await.ok();
+    create_priority_classes(registry).await.ok();
 }
 
-/// Creates what [`initialize`] could not, as soon as the cluster version allows it and the store accepts the writes.
+/// Creates what [`initialize`] could not, as soon as the store accepts the writes.
 pub(crate) async fn complete(registry: &Registry, is_fallback: bool) {
-    let when_served = |kind, action| async move {
-        cluster_version_reached(&registry.caches, api::version::of_kind(kind)).await;
-        Reconciler::new(action, RETRY)
-    };
-    let roles = async {
-        let reconciler = when_served(ClusterRole::INFO, "reconcile the default roles").await;
-        reconciler.until_done(|| default_roles::reconcile(registry)).await;
-    };
-    let storage_class = async {
-        let reconciler = when_served(StorageClass::INFO, "create the default storage class").await;
-        reconciler.until_done(|| default_storage_class::create_once(registry, is_fallback)).await;
-    };
-    let priority_classes = async {
-        let reconciler = when_served(PriorityClass::INFO, "create the system priority classes").await;
-        reconciler.until_done(|| create_priority_classes(registry)).await;
-    };
-    tokio::join!(roles, storage_class, priority_classes);
+    tokio::join!(
+        Reconciler::new("reconcile the default roles", RETRY).until_done(|| default_roles::reconcile(registry)),
+        Reconciler::new("create the default storage class", RETRY)
+            .until_done(|| default_storage_class::create_once(registry, is_fallback)),
+        Reconciler::new("create the system priority classes", RETRY).until_done(|| create_priority_classes(registry)),
+    );
 }
 
 async fn create_namespaces(registry: &Registry) -> Result<(), StatusError> {

@@ -45,16 +45,37 @@ pub async fn space(storage: &Storage) -> Option<(u64, u64)> {
     used.try_into().ok().zip(status.db_size_quota.try_into().ok())
 }
 
+/// What Raftsman's store says about its cluster version.
+#[derive(Debug)]
+pub struct StoreVersion {
+    pub version: u32,
+    /// The members that keep it below the baseline, by name, or by hexadecimal ID if they have never started.
+    pub held_back_by: Vec<String>,
+}
+
+impl StoreVersion {
+    fn read(response: &Response<pb::MemberListResponse>) -> Option<StoreVersion> {
+        let headers = response.metadata();
+        let version = headers.get(proto::CLUSTER_VERSION_HEADER)?.to_str().ok()?.parse().ok()?;
+        let ids = headers.get_all(proto::HELD_BACK_BY_HEADER).iter().filter_map(|id| id.to_str().ok()?.parse().ok());
+        let name = |id: u64| {
+            let named = response.get_ref().members.iter().find(|member| member.id == id && !member.name.is_empty());
+            named.map_or_else(|| format!("{id:x}"), |member| member.name.clone())
+        };
+        Some(StoreVersion { version, held_back_by: ids.map(name).collect() })
+    }
+}
+
 /// The store's cluster version; `None` if the store is etcd.
 pub async fn cluster_version(storage: &Storage) -> Result<Option<u32>, Status> {
+    Ok(store_version(storage).await?.map(|store| store.version))
+}
+
+/// `None` if the store is etcd.
+pub async fn store_version(storage: &Storage) -> Result<Option<StoreVersion>, Status> {
     let call = |line| async move {
         let version = match ClusterClient::new(line).member_list(pb::MemberListRequest { linearizable: false }).await {
-            Ok(response) => {
-                let headers = response.metadata();
-                let told = headers.get(proto::CLUSTER_VERSION_HEADER).and_then(|text| text.to_str().ok()?.parse().ok());
-                // Release 0.1 sends only the time.
-                told.or(headers.contains_key(proto::TIME_HEADER).then_some(1))
-            }
+            Ok(response) => StoreVersion::read(&response),
             Err(status) if is_away(&status) => return Err(status),
             // etcd may deny this call.
             Err(_) => None,
