@@ -1,12 +1,14 @@
 //! Version gating and rolling upgrades.
 //!
 //! `make test-upgrade` sets RAFTSMAN_RELEASED to the binaries of the last release. In `make test`, this build with
-//! `--max-cluster-version 1` takes their place.
+//! `--max-cluster-version 5` takes their place.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
+mod baseline;
 mod checkpoints;
 mod files;
+mod older_release;
 mod queues;
 
 use std::collections::{BTreeMap, HashSet};
@@ -16,24 +18,22 @@ use std::process::Command;
 
 use proto::etcdserverpb::RangeRequest;
 use serde_json::{Value, json};
-use tests::cluster::{Client, Cluster, Daemon, job};
+use tests::cluster::{Cluster, job};
 use tests::members::{Members, Program, Setup};
 use tests::patience::{eventually, seconds, until_ok};
 use tests::process::{Ran, binary, released};
 use tests::small_disk::SmallDisk;
 use tests::store_client::{block_on, limited};
 
-const HELD: [&str; 2] = ["--max-cluster-version", "1"];
-const CLUSTER_VERSIONS: [(&str, u32); 4] = [("0.1.0", 1), ("0.2.0", 2), ("0.3.0", 3), ("0.4.0", 4)];
-/// The store format at this build's cluster version.
-const FORMAT: u32 = 7;
+use checkpoints::Checkpoint;
 
-/// The release that the old members run, and the highest cluster version that they support.
-fn old_release() -> (String, u32) {
-    let Some(old) = released() else { return (env!("CARGO_PKG_VERSION").to_owned(), 1) };
-    let release = Ran::run(Command::new(old).arg("--version")).ok().split_whitespace().nth(1).unwrap().to_owned();
-    let (_, version) = CLUSTER_VERSIONS.iter().find(|(known, _)| *known == release).expect("the release is listed");
-    (release, *version)
+const HELD: [&str; 2] = ["--max-cluster-version", "5"];
+/// The store format at this build's cluster version.
+const FORMAT: u32 = 8;
+
+/// The executable of the old members, agents and clients.
+fn old_binary() -> PathBuf {
+    released().unwrap_or_else(|| binary("raftsman"))
 }
 
 fn launch_old(members: &mut Members, index: usize, state: &str) {
@@ -81,18 +81,11 @@ fn job_on(shared: &Path, name: &str, script: &str, spec: &str) -> Value {
     job
 }
 
-/// Creates a Job with a field of cluster version 2.
-fn create_new_job(client: &Client) -> Ran {
-    let mut job: Value = serde_json::from_str(&job("new", "true", "")).unwrap();
-    job["spec"]["template"]["spec"]["requiredNodeFeatures"] = json!(["GracefulFencing"]);
-    client.kubectl_with(&["create", "-f", "-"], &job.to_string())
-}
-
 /// Fills a member's disk to 96 %, and checks that the cluster takes writes then and afterwards.
 fn fill_for_a_while(members: &Members, disk: &SmallDisk, name: &str) {
     let client = members.admin(0, "default");
     disk.fill(4);
-    // The member sees it within a second. One of release 0.1.0 raises NOSPACE, which the upgraded ones clear.
+    // The member sees it within a second.
     std::thread::sleep(seconds(2));
     client.kubectl(&["create", "configmap", &format!("{name}-full")]).ok();
     disk.free();
@@ -106,7 +99,7 @@ fn three_servers_and_an_agent_are_upgraded_under_running_jobs() {
     let disks = [1, 2].map(|index| SmallDisk::mount(&members.data_dir(index), "size=400m"));
     (0..3).for_each(|index| launch_old(&mut members, index, "new"));
     (0..3).for_each(|index| members.wait_ready(index));
-    let mut agent = members.start_agent("n1", Command::new(released().unwrap_or_else(|| binary("raftsman"))));
+    let mut agent = members.start_agent("n1", Command::new(old_binary()));
     let (client, shared) = (members.admin(0, "default"), members.folder().join("shared"));
     fs::create_dir(&shared).unwrap();
     let long = "echo begun; echo long >> /mnt/ran; until [ -e /mnt/end ]; do sleep 0.2; done; echo ended";
@@ -119,8 +112,8 @@ fn three_servers_and_an_agent_are_upgraded_under_running_jobs() {
         r#""backoffLimit": 0, "completions": 40, "completionMode": "Indexed""#,
     ));
     client.wait_for("job", "long", seconds(60), |job| job["status"]["ready"] == 1);
-    let project = (old_release().1 >= 3).then(|| files::Project::before(&members));
-    let runs = (old_release().1 >= 4).then(|| checkpoints::Runs::before(&members));
+    let project = files::Project::before(&members);
+    let runs = checkpoints::Runs::before(&members, released());
 
     // Until the last server is upgraded, each one can go back.
     upgrade(&mut members, 0);
@@ -133,44 +126,23 @@ fn three_servers_and_an_agent_are_upgraded_under_running_jobs() {
     // A restart discards the peer's last report, which may still say that its disk is low.
     upgrade(&mut members, 1);
     fill_for_a_while(&members, &disks[0], "upgraded");
-    let (new, (old, old_version)) = (env!("CARGO_PKG_VERSION"), old_release());
+    let new = env!("CARGO_PKG_VERSION");
+    let old = if released().is_some() { proto::BASELINE_RELEASE } else { new };
     members.wait_listed(0, "release", &json!([new, new, old]));
-    members.wait_listed(0, "clusterVersion", &json!(vec![old_version; 3]));
-    if old_version < 2 {
-        let rejected = create_new_job(&client).fails(1);
-        let expected = "spec.template.spec.requiredNodeFeatures: Forbidden: requires cluster version 2";
-        assert!(rejected.contains(expected), "{rejected}");
-    }
-    let collecting =
-        crate::files::job_with_files("collect", &json!({"collect": ["out"]}), "touch /mnt/out").to_string();
-    let collect = || client.kubectl_with(&["create", "-f", "-"], &collecting);
-    if old_version < 3 {
-        assert!(collect().fails(1).contains("requires cluster version 3"));
-    }
-    project.iter().for_each(files::Project::while_mixed);
+    members.wait_listed(0, "clusterVersion", &json!(vec![proto::BASELINE_CLUSTER_VERSION; 3]));
+    project.while_mixed();
 
     upgrade(&mut members, 2);
     members.wait_listed(0, "clusterVersion", &json!(vec![proto::CLUSTER_VERSION; 3]));
-    until_ok(|| create_new_job(&client));
-    until_ok(collect);
-    if old_version >= 3 {
-        client.wait_for_job("collect", "Complete", seconds(60));
-    } else if released().is_some() {
-        client.wait_for("job", "collect", seconds(60), |job| job["status"].to_string().contains("required features"));
-    }
-    if old == "0.1.0" {
-        let pod = eventually(seconds(60), || client.list("pods", "job-name=new").pop().ok_or("no Pod".to_owned()));
-        client.wait_for_event(pod["metadata"]["name"].as_str().unwrap(), "didn't match Pod's required features");
-    }
-    runs.iter().for_each(checkpoints::Runs::with_the_old_agent);
+    runs.resume("early", Checkpoint::WithCollectedFiles);
     assert_eq!(agent.stop(), Some(0));
     let _agent = members.agent("n1");
-    client.wait_for_job("new", "Complete", seconds(60));
-    runs.iter().for_each(checkpoints::Runs::after);
-    project.iter().for_each(files::Project::after);
+    runs.resume("late", Checkpoint::WithCollectedFiles);
+    runs.retry_calls();
+    project.after();
 
     fs::write(shared.join("end"), "").unwrap();
-    for name in ["long", "steps", "collect"] {
+    for name in ["long", "steps"] {
         client.wait_for_job(name, "Complete", seconds(120));
     }
     let mut ran: Vec<String> = fs::read_to_string(shared.join("ran")).unwrap().lines().map(str::to_owned).collect();
@@ -180,14 +152,7 @@ fn three_servers_and_an_agent_are_upgraded_under_running_jobs() {
     assert_eq!(ran, expected, "everything ran exactly once");
     assert_eq!(client.kubectl(&["logs", "job/long"]).ok(), "begun\nended\n");
     println!("all members have the hash {:x}", members.agree());
-    if old_version < proto::CLUSTER_VERSION {
-        there_is_no_way_back(&mut members);
-    } else {
-        members.stop(2);
-        launch_old(&mut members, 2, "new");
-        members.wait_ready(2);
-        members.agree();
-    }
+    there_is_no_way_back(&mut members);
 }
 
 /// Writes `count` new keys through a member, and records those that it acknowledges. An election may cut the batch short.
@@ -316,7 +281,7 @@ fn there_is_no_way_back(members: &mut Members) {
     fs::remove_dir_all(&store).unwrap();
     launch_old(members, 2, "existing");
     let refused = refusal(members, 2);
-    assert!(refused.contains(&format!("member c supports only version {}", old_release().1)), "{refused}");
+    assert!(refused.contains("member c supports only version 5"), "{refused}");
     members.set_binary(2, None);
     members.launch_as(2, "existing", &[], &[]);
     members.wait_ready(2);
@@ -327,7 +292,6 @@ fn there_is_no_way_back(members: &mut Members) {
 fn a_pod_never_goes_to_a_node_that_lacks_a_feature() {
     let cluster = Cluster::start(&[]);
     let client = cluster.client();
-    // What an agent of release 0.1 registers: no declared features.
     let status = json!({"capacity": {"cpu": "4", "memory": "1Gi", "pods": "10"}, "conditions": [{"type": "Ready", "status": "True"}]});
     client.create(&json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "old", "labels": {"age": "old"}}, "status": status}));
     let pod = |name: &str, feature: &str, place: (&str, Value)| {
@@ -353,41 +317,6 @@ fn a_pod_never_goes_to_a_node_that_lacks_a_feature() {
     let upgraded = r#"{"status": {"declaredFeatures": ["GracefulFencing"]}}"#;
     client.kubectl(&["patch", "node", "old", "--subresource=status", "--type=merge", "-p", upgraded]).ok();
     client.wait_for("pod", "waits", seconds(60), |pod| pod["spec"]["nodeName"] == "old");
-}
-
-#[test]
-fn on_etcd_the_operator_raises_the_first_version_and_an_older_server_is_refused() {
-    let etcd = Members::start_with(Setup { count: 1, ..Setup::of(Program::Etcd) });
-    let command = |flags: &[&str]| {
-        let mut command = Command::new(binary("raftsman"));
-        command.args([
-            "apiserver",
-            "--store-endpoints",
-            &etcd.client_url(0),
-            "--listen-api",
-            &format!("{}:6443", etcd.host(0)),
-        ]);
-        command.arg("--pki-dir").arg(etcd.pki().join("a")).args(flags);
-        command
-    };
-    let start = |flags: &[&str]| {
-        let mut server = Daemon::launch(etcd.folder(), "apiserver", command(flags));
-        server.wait_ready();
-        server
-    };
-    let client = etcd.admin(0, "default");
-    start(&HELD).stop();
-    // Release 0.1 leaves neither key behind.
-    for key in ["/registry/raftsman.io/servers/", "/registry/raftsman.io/version"] {
-        etcd.etcdctl([0], &["del", "--prefix", key]).ok();
-    }
-    let mut server = start(&[]);
-    assert!(create_new_job(&client).fails(1).contains("--max-cluster-version 2"));
-    server.stop();
-    server = start(&["--max-cluster-version", "2"]);
-    create_new_job(&client).ok();
-    server.stop();
-    assert!(Ran::run(&mut command(&HELD)).fails(1).contains("the cluster is at version 2"));
 }
 
 #[test]

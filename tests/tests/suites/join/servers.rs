@@ -28,7 +28,8 @@ fn a_refused_server_changes_nothing_and_the_corrected_command_works() {
         (join(&url, &token, &["--name", "B_"]), 2, "invalid --name"),
         (join(&url, &token, &["--init"]), 2, "--init cannot be used with --join"),
         (join(&url, &token, &["--insecure"]), 2, "--insecure cannot be used"),
-        (join(&url, &token, &["--max-cluster-version", "1"]), 1, "supports only version 1"),
+        (join(&url, &token, &["--max-cluster-version", "5"]), 1, "supports only version 5"),
+        (join(&url, &token, &["--max-cluster-version", "4"]), 2, "needs cluster version 5 or higher"),
         (vec!["server"], 1, "has not finished joining"),
     ] {
         assert_has(&team.fails("b", &args, code), &[expected]);

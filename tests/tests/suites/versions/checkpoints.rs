@@ -1,4 +1,4 @@
-//! Checkpoints and executor results during an upgrade from cluster version 4 or later.
+//! Checkpoints and executor results during an upgrade.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use tests::cluster::Client;
 use tests::members::Members;
 use tests::patience::{seconds, until_ok};
 use tests::peers::python;
-use tests::process::{Ran, binary, released, top};
+use tests::process::{Ran, binary, top};
 
 /// Fails after its first step, and succeeds after its second.
 const TRAIN: &str =
@@ -24,18 +24,26 @@ with raftsman.Executor(image="any", env={"PATH": os.path.dirname(sys.executable)
     print([future.result() if future.exception() is None else "raised" for future in futures])
 "#;
 
+/// What the agent of the old release stores.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Checkpoint {
+    WithCollectedFiles,
+    /// The results must then say that they may be incomplete.
+    OnlyItsDirectory,
+}
+
 pub struct Runs {
     directory: PathBuf,
     client: Client,
 }
 
 impl Runs {
-    /// The old release and its Python package leave Jobs that have failed halfway.
-    pub fn before(members: &Members) -> Runs {
+    /// The old release and its Python package leave Jobs that have failed halfway. Without one, this build stands in.
+    pub fn before(members: &Members, release: Option<PathBuf>) -> Runs {
         let runs = Runs { directory: members.folder().join("runs"), client: members.admin(0, "default") };
         fs::create_dir(&runs.directory).unwrap();
         fs::write(runs.directory.join("train.sh"), TRAIN).unwrap();
-        let old = released().unwrap_or_else(|| binary("raftsman"));
+        let old = release.clone().unwrap_or_else(|| binary("raftsman"));
         for name in ["early", "late"] {
             let line = format!(
                 "job run -d --name {name} --image any --upload train.sh --checkpoint state/ --collect out/ -- sh train.sh"
@@ -43,35 +51,29 @@ impl Runs {
             until_ok(|| Ran::run(runs.command(&old).args(line.split(' '))));
             runs.client.wait_for_job(name, "Failed", seconds(90));
         }
-        assert_eq!(runs.python(&old, &runs.old_package(), &[]), "[(0, 'old'), 'raised']\n");
+        let package = release.map_or_else(|| top().join("python"), |release| runs.package_of(&release));
+        assert_eq!(runs.python(&old, &package, &[]), "[(0, 'old'), 'raised']\n");
         runs
     }
 
-    pub fn with_the_old_agent(&self) {
-        self.resume("early");
-    }
-
-    pub fn after(&self) {
-        self.resume("late");
+    pub fn retry_calls(&self) {
         self.raftsman("job retry calls --env FIXED=new").ok();
         let results = self.python(&binary("raftsman"), &top().join("python"), &["attach"]);
         assert_eq!(results, "[(0, 'old'), (1, 'new')]\n");
     }
 
-    /// An old checkpoint has no collected files, and the results must say so.
-    fn resume(&self, name: &str) {
+    pub fn resume(&self, name: &str, checkpoint: Checkpoint) {
         self.raftsman(&format!("job retry {name}")).ok();
         self.client.wait_for_job(&format!("{name}-r1"), "Complete", seconds(90));
         let download = self.raftsman(&format!("job download {name}"));
         let read = |file| fs::read_to_string(self.directory.join(name).join("out").join(file)).unwrap();
-        let is_old = released().is_some();
-        assert_eq!(["steps", "rows"].map(read), ["step\nstep\n", if is_old { "row\n" } else { "row\nrow\n" }]);
-        assert_eq!(download.stderr.contains("may be incomplete"), is_old, "{download}");
+        let is_incomplete = checkpoint == Checkpoint::OnlyItsDirectory;
+        assert_eq!(["steps", "rows"].map(read), ["step\nstep\n", if is_incomplete { "row\n" } else { "row\nrow\n" }]);
+        assert_eq!(download.stderr.contains("may be incomplete"), is_incomplete, "{download}");
     }
 
     /// The released binaries are in a directory that is named after their commit.
-    fn old_package(&self) -> PathBuf {
-        let Some(old) = released() else { return top().join("python") };
+    fn package_of(&self, old: &Path) -> PathBuf {
         let archive = self.directory.join("python.tar");
         let mut git = Command::new("git");
         git.current_dir(top()).args(["archive", "--output"]).arg(&archive);
@@ -86,7 +88,7 @@ impl Runs {
         Ran::run(command.args(["-c", CALLS]).args(args)).ok()
     }
 
-    fn raftsman(&self, line: &str) -> Ran {
+    pub fn raftsman(&self, line: &str) -> Ran {
         Ran::run(self.command(&binary("raftsman")).args(line.split(' ')))
     }
 

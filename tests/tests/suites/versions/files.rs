@@ -1,4 +1,4 @@
-//! Uploads and results during an upgrade from cluster version 3 or later.
+//! Uploads and results during an upgrade.
 
 use std::fs;
 use std::path::PathBuf;
@@ -7,9 +7,9 @@ use std::process::Command;
 use tests::cluster::Client;
 use tests::members::Members;
 use tests::patience::{seconds, until_ok};
-use tests::process::{Ran, assert_has, binary, released};
+use tests::process::{Ran, binary};
 
-use super::old_release;
+use super::old_binary;
 
 const WORKLOAD: &str = "--image any --upload task.sh --collect out -- sh task.sh";
 
@@ -27,7 +27,7 @@ impl Project {
         fs::create_dir(&project.directory).unwrap();
         fs::write(project.directory.join("task.sh"), "echo old > out; exit $JOB_COMPLETION_INDEX").unwrap();
         for line in ["job run -d --name sweep --array 2", "cron create yearly --schedule @yearly"] {
-            until_ok(|| project.run_with(released().unwrap(), 0, &format!("{line} {WORKLOAD}")));
+            until_ok(|| project.run_with(old_binary(), 0, &format!("{line} {WORKLOAD}")));
         }
         project.clients[0].wait_for_job("sweep", "Failed", seconds(90));
         project
@@ -36,17 +36,12 @@ impl Project {
     pub fn while_mixed(&self) {
         fs::write(self.directory.join("task.sh"), "echo new > out").unwrap();
         for server in 0..2 {
-            if old_release().1 < proto::CLUSTER_VERSION_0_4 {
-                self.assert_version_4_is_refused(server);
-            } else {
-                self.assert_version_4_works(server);
-            }
+            self.assert_checkpoints_work(server);
             self.run(server, &format!("job run --name mixed-{server} {WORKLOAD}")).ok();
         }
     }
 
     pub fn after(&self) {
-        // The version of the API rises only when the registration of the last old server has expired.
         until_ok(|| self.run(1, "job retry sweep --upload task.sh"));
         self.clients[0].wait_for_job("sweep-r1", "Complete", seconds(90));
         for job in ["sweep", "mixed-0", "mixed-1"] {
@@ -55,33 +50,17 @@ impl Project {
         let read = |task| fs::read_to_string(self.directory.join(task).join("out")).unwrap();
         assert_eq!(["sweep/0", "sweep/1", "mixed-0", "mixed-1"].map(read), ["old\n", "new\n", "new\n", "new\n"]);
         self.run(1, "job run --cache --each A=/cache --image any -- touch $(A)/file").ok();
-        if old_release().1 >= proto::CLUSTER_VERSION_0_4 {
-            self.assert_version_4_works(1);
-        }
+        self.assert_checkpoints_work(1);
         until_ok(|| self.run(0, "member list --check"));
     }
 
-    fn assert_version_4_is_refused(&self, server: usize) {
-        for line in [
-            &format!("job run -d --checkpoint state {WORKLOAD}"),
-            &format!("job run -d --each A=1,2 {WORKLOAD}"),
-            &format!("job run -d --cache {WORKLOAD}"),
-            "job retry sweep --upload task.sh",
-            "cron backfill yearly --from 2025-01-01 --to 2025-02-01 --rerun",
-        ] {
-            let ran = self.run(server, line);
-            assert_ne!(ran.code, Some(0), "{ran}");
-            assert_has(&ran.stderr, &["upgrade"]);
-        }
-    }
-
     /// With the old and the new client. The task succeeds only if it is continued from its checkpoint.
-    fn assert_version_4_works(&self, server: usize) {
+    fn assert_checkpoints_work(&self, server: usize) {
         let script = "[ -d /cache ] && cat state/saved && exit; echo $WORD > state/saved; exit 85";
         fs::write(self.directory.join("slice.sh"), script).unwrap();
         let line = "job run --each WORD=resumed --cache --checkpoint state --checkpoint-exit-code 85 --image any \
                     --upload slice.sh -- sh slice.sh";
-        for program in [released().unwrap(), binary("raftsman")] {
+        for program in [old_binary(), binary("raftsman")] {
             self.run_with(program, server, line).ok();
         }
     }

@@ -1,5 +1,4 @@
-//! A rolling upgrade under admitted, waiting, parked and preempting Jobs, from the last release's cluster version or else
-//! from version 2.
+//! A rolling upgrade under admitted, waiting, parked and preempting Jobs.
 
 use std::fs;
 use std::path::Path;
@@ -8,12 +7,11 @@ use std::process::Command;
 use serde_json::json;
 use tests::jobs::{create_class, names, pods, wait_complete, wait_until};
 use tests::members::{Members, Program, Setup};
-use tests::process::binary;
 use tests::queue_audit::{Audit, Limit};
 use tests::queue_fixture::{Fixture, Manifest, job};
 use tests::queues::wait_held;
 
-use super::{make_leader, old_release, released, upgrade};
+use super::{HELD, make_leader, old_binary, released, upgrade};
 
 /// With all that each queue can borrow.
 const LIMITS: [(&str, Limit); 5] = [
@@ -43,9 +41,7 @@ fn submit(lab: &Fixture, busy: &Fixture, shared: &Path) {
     lab.queue("create lender --cpu 10m --cohort lab");
     lab.queue("create parked --cpu 10m");
     lab.start(lasting(shared, "array", "sweep").indexed(5, 3));
-    // Release 0.2.0 preempts the newest Job, whereas later ones prefer a shorter grace period.
-    let spared_grace = if old_release().0 == "0.2.0" { 3 } else { 3600 };
-    lab.start(lasting(shared, "spared", "ranked").stops_after(spared_grace));
+    lab.start(lasting(shared, "spared", "ranked").stops_after(3600));
     lab.start(lasting(shared, "victim", "ranked").stops_after(3600));
     lab.submit(lasting(shared, "waiting", "ranked"));
     lab.submit(lasting(shared, "urgent", "ranked").class("high"));
@@ -68,14 +64,12 @@ fn assert_undisturbed(lab: &Fixture, busy: &Fixture) {
 #[test]
 fn queues_are_upgraded_without_restarting_a_job() {
     let mut members = Members::prepare(Setup { nodes: vec!["n1".into()], ..Setup::of(Program::Server) });
-    let version = old_release().1.max(2).to_string();
     for index in 0..3 {
         members.set_binary(index, released());
-        members.launch_as(index, "new", &["--max-cluster-version", &version], &[]);
+        members.launch_as(index, "new", &HELD, &[]);
     }
     (0..3).for_each(|index| members.wait_ready(index));
-    members.wait_for_cluster_version();
-    let mut agent = members.start_agent("n1", Command::new(released().unwrap_or_else(|| binary("raftsman"))));
+    let mut agent = members.start_agent("n1", Command::new(old_binary()));
     let lab = Fixture::new(members.admin(0, "default"));
     let (busy, audit) = (Fixture::new(lab.new_namespace("busy")), Audit::start(&members, &LIMITS));
     let shared = &members.folder().join("shared");
@@ -96,14 +90,12 @@ fn queues_are_upgraded_without_restarting_a_job() {
     let _agent = members.agent("n1");
     assert_undisturbed(&lab, &busy);
 
-    // The arrays now return their quota Pod by Pod.
     busy.submit(script("between", "steps", "true").class("high"));
     wait_complete(&busy, "between");
     wait_until(&lab, "array", |status| status["queue"]["admission"]["minCount"] == 1);
     lab.start(lasting(shared, "owner", "lender"));
     fs::remove_file(shared.join("victim")).unwrap();
     lab.runs(&["array", "array", "owner", "spared", "urgent"]);
-    // Before the parked Job runs, because release 0.2.0 has evicted it each time that it found no node.
     assert_eq!(lab.victims(), ["array", "victim"]);
     lab.patch("node", "n1", &json!({"metadata": {"labels": {"disk": "fast"}}}));
     lab.runs(&["array", "array", "owner", "parked", "spared", "urgent"]);
