@@ -15,23 +15,6 @@ mod unary;
 use prost::Message;
 use std::path::{Path, PathBuf};
 
-/// Messages that were `Eq` and `Hash` in a release, and must stay so.
-const HASHABLE: &[&str] = &[
-    ".k8s.io.api.batch.v1.JobCondition",
-    ".k8s.io.api.batch.v1.JobEviction",
-    ".k8s.io.api.batch.v1.JobFailure",
-    ".k8s.io.api.batch.v1.JobVerdict",
-    ".k8s.io.api.batch.v1.JobWaiting",
-    ".k8s.io.api.core.v1.ContainerState",
-    ".k8s.io.api.core.v1.ContainerStateTerminated",
-    ".k8s.io.api.core.v1.ContainerStateWaiting",
-    ".k8s.io.api.core.v1.PodCondition",
-    ".raftsman.v1.Delete",
-    ".raftsman.v1.FailureGroup",
-    ".raftsman.v1.JobProgress",
-    ".raftsman.v1.PipelineRun",
-];
-
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     // Asked at run time: checkouts that share a target folder may share this compiled script, too.
     let root = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR")?).join("../../proto");
@@ -77,10 +60,6 @@ fn prost_build_config() -> tonic_prost_build::Config {
     }
     // A Commit has hundreds of objects. Without this each write would have the size of the largest kind, 3 kB, and be moved with it.
     config.boxed(".raftsman.v1.Object");
-    // prost stops deriving these once a message has a list of messages, as these have since their `causes`.
-    for message in HASHABLE {
-        config.type_attribute(message, "#[derive(Eq, Hash)]");
-    }
     // Store traffic is handed on, not copied.
     config.bytes([".mvccpb", ".etcdserverpb", ".v3lockpb", ".v3electionpb", ".raftsman.store.v1"]);
     config
