@@ -29,11 +29,6 @@ const LINGER: Duration = Duration::from_millis(8);
 /// Other work waits for a final status, so it does not linger, unless Pods end so often that there is something to batch.
 const PROMPT: Rate = Rate { per_second: 10.0, burst: 20.0 };
 const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(3));
-/// After a server has refused fields that need a higher cluster version, they are left out for this long.
-const OMIT_FOR: Duration = Duration::from_secs(10);
-/// The fields of a container's status that need a cluster version, the lowest version first.
-const GATED: [(u32, &[&str]); 2] =
-    [(2, &["peakMemoryBytes", "cpuMilliseconds"]), (3, &["endedRuns", "failedCheck", "peakUncertain"])];
 
 /// The API's answer to a report.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -70,8 +65,6 @@ struct Pending {
 pub struct Reporter {
     pending: Mutex<HashMap<String, Pending>>,
     wake: Notify,
-    /// The lowest cluster version whose fields were refused, and when.
-    refused: Mutex<Option<(u32, Instant)>>,
 }
 
 impl Reporter {
@@ -150,9 +143,6 @@ impl Reporter {
                 _ => chunks.push(vec![report]),
             }
         }
-        let refused = self.refused.lock().filter(|(_, at)| at.elapsed() <= OMIT_FOR);
-        let omit_from = refused.map_or(u32::MAX, |(version, _)| version);
-        let write = |pending| write(pending, omit_from);
         let groups = chunks
             .iter()
             .map(|chunk| Group { writes: chunk.iter().map(write).collect(), ..Group::default() })
@@ -166,11 +156,6 @@ impl Reporter {
         for (chunk, result) in chunks.into_iter().zip(results) {
             match result {
                 GroupResult::Committed { .. } => answer(chunk, Answer::Stored),
-                // Asking for the version first would not do: each server learns of a new one at its own time.
-                GroupResult::Refused { status, .. } if refused_version(&status) < omit_from => {
-                    *self.refused.lock() = Some((refused_version(&status), Instant::now()));
-                    unknown += self.put_back(chunk);
-                }
                 GroupResult::Refused { .. } if chunk.len() > 1 => alone.extend(chunk),
                 GroupResult::Refused { status, .. } => match verdict(&status, is_gone(client, &chunk[0].pod)).await {
                     Some(verdict) => {
@@ -236,30 +221,7 @@ async fn is_gone(client: &Client, pod: &PodName) -> bool {
     }
 }
 
-/// The lowest cluster version that the refused fields need; `u32::MAX` for any other refusal.
-fn refused_version(status: &proto::meta_v1::Status) -> u32 {
-    let causes = || status.details.iter().filter(|_| status.code == 422).flat_map(|details| &details.causes);
-    let is_named = |fields: &[&str]| causes().flat_map(|cause| cause.field.split('.')).any(|it| fields.contains(&it));
-    GATED.iter().find(|(_, fields)| is_named(fields)).map_or(u32::MAX, |(version, _)| *version)
-}
-
-/// Clears the fields that need the cluster version `from` or a higher one.
-fn without_gated(mut status: PodStatus, from: u32) -> PodStatus {
-    let containers = status.container_statuses.iter_mut().chain(&mut status.init_container_statuses);
-    for container in containers.chain(&mut status.ephemeral_container_statuses).filter(|_| from <= 3) {
-        container.ended_runs = None;
-        let states = container.state.iter_mut().chain(&mut container.last_state);
-        for terminated in states.filter_map(|state| state.terminated.as_mut()) {
-            (terminated.failed_check, terminated.peak_uncertain) = (String::new(), false);
-            if from <= 2 {
-                (terminated.peak_memory_bytes, terminated.cpu_milliseconds) = (None, None);
-            }
-        }
-    }
-    status
-}
-
-fn write(pending: &Pending, omit_from: u32) -> Write {
+fn write(pending: &Pending) -> Write {
     let pod = &pending.pod;
     match &pending.report {
         Report::Status(status) => Write::update_status(Pod {
@@ -270,7 +232,7 @@ fn write(pending: &Pending, omit_from: u32) -> Write {
                 ..ObjectMeta::default()
             }),
             spec: None,
-            status: Some(without_gated((**status).clone(), omit_from)),
+            status: Some((**status).clone()),
         }),
         Report::Over => Write::delete(
             Pod::INFO,
@@ -323,16 +285,5 @@ mod tests {
             let status = proto::meta_v1::Status { code, ..Default::default() };
             assert_eq!(verdict(&status, async { is_gone }).await, expected, "{code}");
         }
-    }
-
-    #[test]
-    fn only_the_path_of_a_refused_field_names_a_version() {
-        let version = |path: &str, detail: &str| {
-            let error = api::field::Error::forbidden(&api::field::Path::new(path), detail);
-            refused_version(api::status::invalid(Pod::INFO, "p", &[error]).status())
-        };
-        assert_eq!(version("status.containerStatuses.state.terminated.peakMemoryBytes", ""), 2);
-        assert_eq!(version("status.initContainerStatuses.endedRuns", ""), 3);
-        assert_eq!(version("status.phase", "endedRuns"), u32::MAX);
     }
 }

@@ -236,8 +236,6 @@ impl Exit {
     pub fn text(&self) -> String {
         let Exit { code, signal, started_ns, finished_ns, reason, message, usage, start_code, has_lost_output } = self;
         let message = escaped(message);
-        // Agents before 0.2.0 take `code=0` for success, and may read this record after a rollback.
-        let code = if *code == 0 && reason == FENCED { "143\nfenced_code=0".to_owned() } else { code.to_string() };
         let line = |key: &str, value: Option<u64>| value.map(|value| format!("{key}={value}\n")).unwrap_or_default();
         let usage = line("peak_memory_bytes", usage.peak_memory_bytes)
             + &line("cpu_ms", usage.cpu_milliseconds)
@@ -253,6 +251,7 @@ impl Exit {
     pub fn read(dir: &Path) -> io::Result<Option<Exit>> {
         read(dir, "exit", |record| {
             Some(Exit {
+                // Shims up to 0.5.0 wrote a fenced exit with 0 as `code=143` and `fenced_code=0`.
                 code: record.number("fenced_code").or_else(|| record.number("code"))?,
                 signal: record.number("signal")?,
                 started_ns: record.number("started_ns")?,
@@ -361,12 +360,13 @@ mod tests {
     }
 
     #[test]
-    fn an_older_agent_does_not_read_a_fenced_exit_as_success() {
+    fn a_fenced_exit_keeps_its_code_also_in_the_record_of_an_older_shim() {
         let dir = folder("fenced");
         let fenced = Exit { code: 0, signal: 0, reason: FENCED.to_owned(), ..exit("") };
         fenced.write(&dir).unwrap();
+        assert_eq!(Exit::read(&dir).unwrap().as_ref(), Some(&fenced));
+        fs::write(dir.join("exit"), fenced.text().replacen("code=0", "code=143\nfenced_code=0", 1)).unwrap();
         assert_eq!(Exit::read(&dir).unwrap(), Some(fenced));
-        assert_eq!(Record(read_text(&dir.join("exit")).unwrap()).number("code"), Some(143));
         fs::remove_dir_all(&dir).unwrap();
     }
 

@@ -1,4 +1,4 @@
-//! What a node keeps of a finished run, its log and its usage, while the archive, the agent or the cluster version is not ready.
+//! What a node keeps of a finished run, its log and its usage, while the archive or the agent is not ready.
 
 use std::fs;
 use std::path::Path;
@@ -6,7 +6,6 @@ use std::path::Path;
 use serde_json::Value;
 use tests::cluster::job_with;
 use tests::exposition::scrape;
-use tests::members::{Members, Program, Setup};
 use tests::patience::{eventually, seconds};
 use tests::process::free_port;
 use tests::small_disk::SmallDisk;
@@ -125,18 +124,4 @@ fn usage_is_measured_while_no_agent_runs() {
     let pod = site.client.wait_for_pod("measured", "Succeeded");
     let ended = &pod["status"]["containerStatuses"][0]["state"]["terminated"];
     assert!((75 << 20..110 << 20).contains(&ended["peakMemoryBytes"].as_u64().unwrap()), "{ended}");
-}
-
-#[test]
-fn below_cluster_version_2_a_status_is_stored_without_usage() {
-    let flags = ["--max-cluster-version", "1"].map(str::to_owned).to_vec();
-    let members =
-        Members::start_with(Setup { count: 1, nodes: vec!["n1".to_owned()], flags, ..Setup::of(Program::Server) });
-    let site = Site { client: members.admin(0, "default"), members };
-    let agent = site.agent("n1", &[]);
-    site.submit("old", "true", r#""completions": 3, "parallelism": 3"#, "Never");
-    site.client.wait_for_job("old", "Complete", seconds(120));
-    let ended = &site.client.list("pods", "job-name=old")[0]["status"]["containerStatuses"][0]["state"]["terminated"];
-    assert_eq!((ended["exitCode"].as_i64(), &ended["peakMemoryBytes"]), (Some(0), &Value::Null));
-    assert!(!agent.log().contains("status update rejected"), "{}", agent.log());
 }

@@ -7,7 +7,6 @@ use std::process::Command;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tests::cluster::{Client, Daemon};
-use tests::members::{Members, Program, Setup};
 use tests::patience::{seconds, wait_until};
 use tests::peers::peer;
 use tests::prerequisites::require_root;
@@ -145,22 +144,4 @@ fn a_job_is_told_to_regenerate_the_spec_after_a_driver_update() {
     fs::write(node.path("/run/cdi/new"), regenerated).unwrap();
     fs::rename(node.path("/run/cdi/new"), node.path("/run/cdi/nvidia.yaml")).unwrap();
     node.client.wait_for_job("fits", "Complete", seconds(60));
-}
-
-#[test]
-fn below_cluster_version_5_only_the_event_names_the_missing_file() {
-    let flags = vec!["--max-cluster-version=4".to_owned()];
-    let members =
-        Members::start_with(Setup { count: 1, nodes: vec!["n1".to_owned()], flags, ..Setup::of(Program::Server) });
-    let specs = tempfile::tempdir().unwrap();
-    let device = json!({"name": "0", "containerEdits": {"mounts": [{"hostPath": LIBRARY, "containerPath": LIBRARY}]}});
-    let spec = json!({"cdiVersion": "0.5.0", "kind": "nvidia.com/gpu", "devices": [device]});
-    fs::write(specs.path().join("nvidia.json"), spec.to_string()).unwrap();
-    let mut command = Command::new(binary("raftsman"));
-    command.env("RAFTSMAN_CDI_SPEC_DIR", specs.path());
-    let _agent = members.start_agent("n1", command);
-    let client = members.admin(0, "default");
-    let missing = json!([{"name": "nvidia.com/gpu=0", "state": "Missing"}]);
-    client.wait_for("node", "n1", seconds(60), |node| node["status"]["devices"] == missing);
-    client.wait_for_events("reason=DeviceMissing", seconds(60), LIBRARY);
 }

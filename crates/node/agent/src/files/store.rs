@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use api::cause::CauseType;
-use api::checkpoint::{INCOMPLETE, SETS_SINCE};
+use api::checkpoint::INCOMPLETE;
 use parking_lot::Mutex;
 use proto::core_v1::Pod;
 use proto::raftsman_v1::{CheckpointOrigin, CollectedFiles, ResultSource};
@@ -137,7 +137,7 @@ impl Files {
         let has_collected = !collected::are_empty(&volume.join(ROOT), &link.paths);
         origin.collected = Some(collected::describe(pod, &link.paths));
         if has_collected {
-            self.hash_collected(&packer, &mut link, &mut origin).await?;
+            Self::hash_collected(&packer, &mut link, &mut origin).await?;
         }
         if let Some(gang) = &mut origin.gang {
             gang.progress = change == Change::Progress;
@@ -149,24 +149,14 @@ impl Files {
     }
 
     /// A fault of the collected files does not keep the checkpoint from being stored.
-    async fn hash_collected(
-        &self,
-        packer: &Packer,
-        link: &mut Link,
-        origin: &mut CheckpointOrigin,
-    ) -> Result<(), Error> {
-        // An older server would take the bundle for the checkpoint.
-        if self.client.cluster_version().await.map_err(transfer::Error::Api)? < SETS_SINCE {
-            link.omission = Some(format!("that needs cluster version {SETS_SINCE}"));
-        } else {
-            match packer.hash(Mode::Verbatim, &link.paths).await {
-                Ok(packed) => {
-                    link.collected = packed.archive;
-                    link.omission = packed.has_omitted.then_some(packed.warnings);
-                }
-                Err(error) if error.is_final() => link.omission = Some(error.to_string()),
-                Err(error) => return Err(error),
+    async fn hash_collected(packer: &Packer, link: &mut Link, origin: &mut CheckpointOrigin) -> Result<(), Error> {
+        match packer.hash(Mode::Verbatim, &link.paths).await {
+            Ok(packed) => {
+                link.collected = packed.archive;
+                link.omission = packed.has_omitted.then_some(packed.warnings);
             }
+            Err(error) if error.is_final() => link.omission = Some(error.to_string()),
+            Err(error) => return Err(error),
         }
         origin.incomplete |= link.omission.is_some();
         origin.collected = origin.collected.take().zip(link.collected.as_ref()).map(|(described, archive)| {

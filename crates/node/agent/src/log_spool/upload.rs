@@ -19,7 +19,6 @@ const BATCH_BYTES: usize = 1 << 20;
 /// After a batch that emptied the spool, so that a busy node sends a few large requests and not one per container.
 const PAUSE: Duration = Duration::from_millis(250);
 const RETRY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(15));
-const RETRY_OLD_SERVER: Duration = Duration::from_secs(60);
 const TRIM_EVERY: Duration = Duration::from_secs(1);
 /// How long a stop of the agent, or the reclaiming of disk space, waits for uploads.
 const FLUSH_WITHIN: Duration = Duration::from_secs(3);
@@ -34,8 +33,6 @@ enum Sent {
     More,
     /// No run was acknowledged, for this reason.
     Failed(String),
-    /// The servers are of a release without the archive.
-    Unsupported,
 }
 
 pub struct Uploader {
@@ -72,15 +69,6 @@ impl Uploader {
                         tracing::warn!(cause, "cannot upload container logs to the archive; keeping them and retrying");
                     }
                     tokio::time::sleep(backoff.fail_with_jitter(rand::random())).await;
-                }
-                Sent::Unsupported => {
-                    self.spool.set_failure(Some("the servers have no log archive; upgrade them"));
-                    if !std::mem::replace(&mut is_logged, true) {
-                        tracing::info!(
-                            "the servers have no log archive; keeping container logs until they are upgraded"
-                        );
-                    }
-                    tokio::time::sleep(RETRY_OLD_SERVER).await;
                 }
                 sent => {
                     backoff.reset();
@@ -120,7 +108,6 @@ impl Uploader {
         let is_all = packed.len() == waiting && waiting < UPLOAD_RUNS_MAX;
         let (results, mut sent) = match self.client.upload_logs(uploads).await {
             Ok(results) => (results, Sent::Failed("the server sent no result".to_owned())),
-            Err(error) if error.is_unimplemented() => return Sent::Unsupported,
             Err(error) => (Vec::new(), Sent::Failed(error.to_string())),
         };
         let count = packed.len();

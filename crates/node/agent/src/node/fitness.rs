@@ -7,7 +7,7 @@
 //!
 //! A fault of the disk sets the same condition, but its Pods wait until their Jobs move them.
 //!
-//! Older servers set no taint. Their Pods keep waiting, because the replacement of a rejected Pod would come back.
+//! Until the taint is set, Pods keep waiting, because the replacement of a rejected Pod would come back.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -283,6 +283,6 @@ mod tests {
         }
         assert!(matches!(fitness.objection(hour), Some(Objection::Reject(_))));
         fitness.observe(&Node::default());
-        assert!(matches!(fitness.objection(hour), Some(Objection::Wait(_))), "with older servers");
+        assert!(matches!(fitness.objection(hour), Some(Objection::Wait(_))), "without the taint");
     }
 }

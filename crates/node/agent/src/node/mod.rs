@@ -190,16 +190,6 @@ pub async fn register(client: &Client, identity: &Identity, now: DateTime<Utc>) 
 /// Makes the Node objects where they are missing, and leaves the others as they are.
 async fn create(client: &Client, identity: &Identity, now: DateTime<Utc>) -> Result<(), Error> {
     let nodes = identity.names.iter().map(|name| identity.node(name, now));
-    // Below cluster version 4, servers drop these from an update, but would reject the creation.
-    let nodes = nodes.map(|node| Node {
-        status: node.status.map(|status| NodeStatus {
-            devices: Vec::new(),
-            recent_pods: None,
-            expire_after_seconds: 0,
-            ..status
-        }),
-        ..node
-    });
     commit_each(client, nodes.map(Write::create).collect(), |status| status.reason == "AlreadyExists").await
 }
 

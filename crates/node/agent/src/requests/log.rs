@@ -37,7 +37,7 @@ pub async fn answer(
     client: &Client,
     outlet: &Outlet,
 ) -> Result<(), Status> {
-    let AgentOutputRequest { pod_uid, request, chunks, inline_warnings, .. } = request;
+    let AgentOutputRequest { pod_uid, request, inline_warnings, .. } = request;
     let asked = request.unwrap_or_default();
     let resume = resume(&asked).map_err(|why| bad_request(why.to_owned()))?;
     let number = match resume.map(|(number, _)| number).or(asked.run) {
@@ -63,29 +63,20 @@ pub async fn answer(
     let Some(mut reader) = reader else {
         let id = format!("{}://{}/{container}/{number}", runtime.name(), id.pod_uid);
         let message = format!("unable to retrieve container logs for {id}: they were reclaimed or lost by the node");
-        if !chunks {
-            // An older server turns an error into an empty log.
-            outlet.send(Answer::Output(format!("{message}\n").into_bytes())).await;
-        }
         return Err(failure(410, "Gone", message));
     };
     let encode = |data: Vec<u8>, losses: &[Loss], reader: &Reader| {
-        if !chunks {
-            return Answer::Output(data);
-        }
         let position = asked.resume.as_ref().map(|_| format!("{number}.{}", reader.bookmark())).unwrap_or_default();
         let stream = reader.stream().to_owned();
         Answer::Output(OutputChunk { data, warning: warning(&asked, losses), position, stream }.encode_to_vec())
     };
-    if chunks {
-        let losses = reader.take_known_losses();
-        outlet.send(encode(Vec::new(), &losses, &reader)).await;
-    }
+    let losses = reader.take_known_losses();
+    outlet.send(encode(Vec::new(), &losses, &reader)).await;
     loop {
-        let chunk = if chunks && !inline_warnings {
-            reader.next_chunk().await
-        } else {
+        let chunk = if inline_warnings {
             reader.next().await.map(|data| data.map(|data| Chunk { data, loss: None }))
+        } else {
+            reader.next_chunk().await
         };
         let Some(Chunk { data, loss }) = chunk.map_err(failed)? else { return Ok(()) };
         if !outlet.send(encode(data, loss.as_slice(), &reader)).await {

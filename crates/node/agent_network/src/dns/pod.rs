@@ -5,7 +5,7 @@
 //! | Pod network | the `kube-dns` Service | `kubernetes.default.svc` |
 //! | host network | a loopback address | the Pod's subdomain |
 //! | host network, port 53 unavailable | the node's | the Pod's subdomain, and all Services |
-//! | any, with an API server that has no network view | the node's | the Pod's subdomain |
+//! | host network, before the first network view | the node's | the Pod's subdomain |
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -140,8 +140,10 @@ impl PodDns {
             self.peers.change(&dns.client, attachment.pod).await;
         }
         if self.lists_services.is_none() {
-            let has_view = attachment.needs_loopback() && dns.view.reached(0).await.is_some();
-            self.lists_services = Some(has_view && !matches!(dns.serve(None).await, Ok(Some(_))));
+            if attachment.needs_loopback() {
+                dns.view.reached(0).await;
+            }
+            self.lists_services = Some(attachment.needs_loopback() && !matches!(dns.serve(None).await, Ok(Some(_))));
         }
         if !self.is_dynamic(attachment) {
             return std::future::pending().await;

@@ -21,8 +21,6 @@ pub enum Error {
     Links(String),
     #[error("waiting for the API server to send the Services and NetworkPolicies that apply to this Pod")]
     ViewBehind,
-    #[error("the API server does not support the Pod network; upgrade it, or start the agent with --pod-network=false")]
-    ViewUnsupported,
     #[error("waiting for the node's nftables table to load")]
     TableBehind,
     #[error("hostPort {0}/UDP carries the Pod network between nodes; choose another port")]

@@ -85,7 +85,6 @@ impl Firewall {
         let (state, local) = (&self.0, LocalPod::of(pod));
         let revision = pod.meta().resource_version.parse().unwrap_or(0);
         let view = timeout(WAIT_MAX, state.view.reached(revision)).await.map_err(|_| Error::ViewBehind)?;
-        let view = view.ok_or(Error::ViewUnsupported)?;
         host_ports::check(&local, view.settings.vxlan_port)?;
         let has_host_ports = local.host_ports().next().is_some();
 

@@ -16,8 +16,6 @@ pub enum Error {
     Prerequisite(String),
     #[error("the Pod network needs an IPv4 node address, not {0}; set --node-ip, {OR_OFF}")]
     NotIpv4(IpAddr),
-    #[error("the API server is too old for the Pod network; upgrade the servers, {OR_OFF}")]
-    OldServer,
     #[error("the {name} range {range} overlaps {other} on this node; restart a server with another {flag}, {OR_OFF}")]
     Overlap { name: &'static str, flag: &'static str, range: Ipv4Net, other: String },
     #[error(

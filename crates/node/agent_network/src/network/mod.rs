@@ -89,15 +89,11 @@ impl Network {
     /// Decides the mode, and keeps the node's links and routes as the view says. `warn` records an event on the Node.
     pub async fn run(self: Arc<Self>, view: ClusterView, warn: impl Fn(&'static str, &str)) -> Infallible {
         let mut views = view.subscribe();
-        view.reached(0).await;
         loop {
-            let current = view.current();
-            // A server that is too old to send a view must not turn the Pod network off.
-            let was_on = self.state.borrow().node.is_some() || !self.pods().is_empty();
-            let default = current.as_ref().map_or(was_on, |view| view.settings.pod_network);
-            let mode = Mode::of(self.options.enabled.unwrap_or(default));
+            let current = view.reached(0).await;
+            let mode = Mode::of(self.options.enabled.unwrap_or(current.settings.pod_network));
             // A restored view is for repairs only, and decides nothing for new Pods.
-            let is_restored = current.as_ref().is_some_and(|view| view.is_restored());
+            let is_restored = current.is_restored();
             if is_restored {
                 self.is_restored.store(true, Ordering::SeqCst);
             } else {
@@ -113,9 +109,9 @@ impl Network {
                 warn(reason, &message);
             }
             sleep(PACE).await;
-            let differs = |next: &Option<Arc<View>>| match (&current, next) {
-                (Some(current), Some(next)) => is_restored != next.is_restored() || !reconciler::is_same(current, next),
-                (current, next) => current.is_some() != next.is_some(),
+            let differs = |next: &Option<Arc<View>>| {
+                next.as_ref()
+                    .is_some_and(|next| is_restored != next.is_restored() || !reconciler::is_same(&current, next))
             };
             if timeout(TICK, views.wait_for(differs)).await.is_ok_and(|changed| changed.is_err()) {
                 sleep(TICK).await;

@@ -95,12 +95,12 @@ impl Reconciler {
         })
     }
 
-    /// `view` is `None` if the server has none. After an error, no Pod is attached until a later call succeeds.
-    pub fn step(&mut self, mode: Mode, view: Option<Arc<View>>) -> Result<(), Error> {
+    /// After an error, no Pod is attached until a later call succeeds.
+    pub fn step(&mut self, mode: Mode, view: Arc<View>) -> Result<(), Error> {
         if self.is_shut_down || (mode == Mode::Host && self.attachments.close_if_empty()) {
             return self.remove();
         }
-        let outcome = view.ok_or(Error::OldServer).and_then(|view| self.sync_if_due(view));
+        let outcome = self.sync_if_due(view);
         if outcome.is_err() {
             self.attachments.set_uplink(None);
             self.synced = None;

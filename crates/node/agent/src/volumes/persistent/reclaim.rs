@@ -28,7 +28,6 @@ use crate::volumes::driver::directory::Directory;
 use crate::volumes::driver::{self, Driver};
 use crate::volumes::subprocess::{self, Call, Request};
 
-/// A server without these kinds rejects the watch until it is upgraded.
 const WATCH_RETRY: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(5));
 const RETRY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
 /// Helpers per root. A root that hangs delays no other.
