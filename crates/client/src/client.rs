@@ -121,7 +121,7 @@ impl Client {
         }
     }
 
-    /// The cluster's time, as of the last response. Servers before 0.3.0 send it only to a leader.
+    /// The cluster's time, as of the last response.
     pub fn now(&self) -> Instant {
         self.servers.clock.now()
     }

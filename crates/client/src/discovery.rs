@@ -15,7 +15,7 @@ use tonic::{Code, Status};
 use crate::servers::{Server, Servers};
 
 const RETRY: Duration = Duration::from_secs(1);
-/// The pause after a server has refused the call, as those of release 0.1 do.
+/// The pause after a server has refused the call.
 const RETRY_REFUSED: Duration = Duration::from_secs(30);
 /// How often the stream checks that it is on the right connection. Most commands end sooner, and so need no second one.
 const MOVE_CHECK: Duration = Duration::from_secs(1);

@@ -73,11 +73,6 @@ impl Error {
         matches!(self.reason(), "Unauthorized" | "Forbidden")
     }
 
-    /// The server lacks the RPC. For a whole service that it lacks, release 0.1 returns a plain HTTP error.
-    pub fn is_unimplemented(&self) -> bool {
-        self.reason() == "MethodNotAllowed" || crate::foreign::is_recognized(self)
-    }
-
     /// No server could be reached, or it went away during the call.
     pub fn is_unreachable(&self) -> bool {
         matches!(self, Error::Transport { .. })
@@ -173,7 +168,13 @@ impl Error {
             return Error::Api { status: Box::new(status) };
         }
         if let Some(reason) = answered(status.code()) {
-            let status = Status { reason: reason.into(), message: status.message().to_owned(), ..Default::default() };
+            let message = match status.code() {
+                Code::Unimplemented => {
+                    format!("{server} does not have this RPC; upgrade it to the release of this client")
+                }
+                _ => status.message().to_owned(),
+            };
+            let status = Status { reason: reason.into(), message, ..Default::default() };
             return Error::Api { status: Box::new(status) };
         }
         Error::Transport { server: server.to_owned(), status: Box::new(status) }
@@ -247,12 +248,12 @@ mod tests {
     }
 
     #[test]
-    fn an_expired_token_is_known_by_its_cause_or_by_the_message_of_an_old_server() {
+    fn an_expired_token_is_known_by_its_cause() {
         let is_expired = |error: api::status::StatusError| {
             crate::reload::is_expired(&with_details(Code::Unauthenticated, error.status()))
         };
         assert!(is_expired(api::status::unauthorized().caused_by(api::status::TOKEN_EXPIRED)));
-        assert!(is_expired(api::status::failure(401, "Unauthorized", "the ID token has expired")));
+        assert!(!is_expired(api::status::failure(401, "Unauthorized", "the ID token has expired")));
         assert!(!is_expired(api::status::unauthorized()));
     }
 
@@ -269,6 +270,12 @@ mod tests {
         let error = Error::from_grpc("x", tonic::Status::failed_precondition("not yours"));
         assert!(error.is_conflict() && !error.is_unreachable());
         assert_eq!(error.to_string(), "not yours");
+    }
+
+    #[test]
+    fn a_missing_rpc_asks_for_an_upgrade() {
+        let error = Error::from_grpc("https://a:1", tonic::Status::unimplemented(""));
+        assert_eq!(error.to_string(), "https://a:1 does not have this RPC; upgrade it to the release of this client");
     }
 
     #[test]

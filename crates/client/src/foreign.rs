@@ -10,9 +10,6 @@ use transport::Line;
 
 use crate::error::Error;
 
-const ADVICE: &str = "if it runs release 0.1, upgrade it for this command; if it is a Kubernetes cluster, select another \
-                      cluster with --kubeconfig or --context";
-
 #[derive(Debug, thiserror::Error)]
 #[error("it returned HTTP {0} to a gRPC request")]
 struct NotGrpc(u16);
@@ -50,17 +47,14 @@ pub(crate) fn recognize(server: &str, status: &tonic::Status) -> Option<Error> {
     let response = connection_error::find::<NotGrpc>(status)?;
     if response.0 == 431 {
         return Some(Error::Limit(format!(
-            "{server} rejects the size of the request headers: servers before release 0.4 accept 16 KiB, and a proxy may \
-             accept less; upgrade the servers, or, {}",
+            "{server} rejects the size of the request headers; raise the limit of the proxy in front of it, or, {}",
             api::header_limit::REMEDY
         )));
     }
-    Some(Error::Config(format!("{server} is not a Raftsman API server: {response}; {ADVICE}")))
-}
-
-/// Whether [`recognize`] has made this error. [`Error`] is public and exhaustive, so it cannot get a variant for that.
-pub(crate) fn is_recognized(error: &Error) -> bool {
-    matches!(error, Error::Config(message) if message.ends_with(ADVICE))
+    Some(Error::Config(format!(
+        "{server} is not a Raftsman API server: {response}; if it is a Kubernetes cluster, select another cluster with \
+         --kubeconfig or --context"
+    )))
 }
 
 #[cfg(test)]
@@ -83,9 +77,9 @@ mod tests {
             let error = error_for(code, "application/json").await;
             let expected =
                 format!("http://a:1 is not a Raftsman API server: it returned HTTP {code} to a gRPC request;");
-            assert!(error.is_unimplemented() && error.to_string().starts_with(&expected), "{error}");
+            assert!(error.to_string().starts_with(&expected), "{error}");
         }
-        assert!(matches!(error_for(431, "text/plain").await, Error::Limit(text) if text.contains("16 KiB")));
+        assert!(matches!(error_for(431, "text/plain").await, Error::Limit(text) if text.contains("request headers")));
         assert!(error_for(502, "text/html").await.is_unreachable());
         assert!(error_for(200, "application/grpc+proto").await.is_unreachable());
     }

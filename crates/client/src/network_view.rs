@@ -12,7 +12,7 @@ pub struct NetworkViewStream {
 }
 
 impl Client {
-    /// For a server of release 0.1, [`Error::is_unimplemented`] is true.
+    /// The stream begins with a snapshot.
     pub async fn network_view(&self, node: &str) -> Result<NetworkViewStream, Error> {
         self.network_view_after(node, Vec::new()).await
     }

@@ -58,10 +58,7 @@ async fn rerun_plugin(servers: &Servers, rejected: &Server) {
 }
 
 pub(crate) fn is_expired(status: &tonic::Status) -> bool {
-    /// Servers of release 0.3 send no cause.
-    const OLD_MESSAGE: &str = "the ID token has expired";
-    status.code() == tonic::Code::Unauthenticated
-        && (has_cause(status, api::status::TOKEN_EXPIRED) || status.message() == OLD_MESSAGE)
+    status.code() == tonic::Code::Unauthenticated && has_cause(status, api::status::TOKEN_EXPIRED)
 }
 
 fn has_cause(status: &tonic::Status, reason: &str) -> bool {

@@ -14,10 +14,9 @@ use crate::connection::print_warning;
 pub struct Blocks(pub BTreeMap<String, UserBlock>);
 
 impl Blocks {
-    /// Release 0.3 has no blocks, and a role that was written for it does not allow listing them.
+    /// A role may allow listing users or credentials, but not blocks.
     pub async fn read(client: &Client) -> Result<Blocks, client::Error> {
         let blocks = match client.user_blocks().await {
-            Err(error) if error.is_unimplemented() => Vec::new(),
             Err(error) if error.reason() == "Forbidden" => {
                 print_warning(&format!("blocks are not shown: {error}"));
                 Vec::new()

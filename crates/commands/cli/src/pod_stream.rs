@@ -48,8 +48,6 @@ pub const ATTACH: &str = "attach";
 pub const PORT_FORWARD: &str = "portforward";
 
 const V5: &str = "v5.channel.k8s.io";
-/// Servers up to release 0.4 forward ports only with v4.
-const V5_OR_V4: &str = "v5.channel.k8s.io, v4.channel.k8s.io";
 
 /// The server sends a heartbeat every ten seconds.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -157,12 +155,11 @@ pub async fn open(
     let pairs = query.iter().map(|(name, value)| format!("{name}={}", utf8_percent_encode(value, NON_ALPHANUMERIC)));
     let query = pairs.collect::<Vec<_>>().join("&");
     let path = format!("/api/v1/namespaces/{}/pods/{}/{subresource}?{query}", pod.namespace(), pod.name());
-    let protocols = if subresource == PORT_FORWARD { V5_OR_V4 } else { V5 };
     let current = client.server();
-    let mut opened = upgrade(config, &current, &path, protocols).await;
+    let mut opened = upgrade(config, &current, &path).await;
     for other in client.each_server().iter().filter(|server| !server.is(&current)) {
         if opened.as_ref().is_err_and(|error| error.allows_failover(subresource)) {
-            match upgrade(config, other, &path, protocols).await {
+            match upgrade(config, other, &path).await {
                 // That this server is down says less than the earlier error.
                 Err(Error::Connect(..)) => {}
                 outcome => opened = outcome,
@@ -172,19 +169,18 @@ pub async fn open(
     opened
 }
 
-async fn upgrade(config: &Config, server: &Server, path: &str, protocols: &str) -> Result<(Input, Output), Error> {
+async fn upgrade(config: &Config, server: &Server, path: &str) -> Result<(Input, Output), Error> {
     let unsent = |cause| Error::Connect(server.url.to_string(), cause);
     let unanswered = |cause| Error::Unanswered(server.url.to_string(), cause);
-    let request = request(server, path, protocols).map_err(unsent)?;
+    let request = request(server, path).map_err(unsent)?;
     let mut sender = within(CONNECT_TIMEOUT, connect(config, server)).await.map_err(unsent)?;
     let exchange = async {
         let response = sender.send_request(request).await?;
         let code = response.status();
         if code == StatusCode::SWITCHING_PROTOCOLS {
-            let is_v5 = response.headers().get(header::SEC_WEBSOCKET_PROTOCOL).is_some_and(|chosen| chosen == V5);
             let connection = TokioIo::new(hyper::upgrade::on(response).await?);
             let (sink, messages) = WebSocketStream::from_raw_socket(connection, Role::Client, None).await.split();
-            return Ok(Ok((Input { sink, is_v5 }, Output { messages, timeout: TIMEOUT, stderr: Vec::new() })));
+            return Ok(Ok((Input { sink }, Output { messages, timeout: TIMEOUT, stderr: Vec::new() })));
         }
         let body = Limited::new(response.into_body(), MESSAGE_BYTES_MAX).collect().await?.to_bytes();
         let message = serde_json::from_slice::<Status>(&body).map(|status| status.message);
@@ -219,7 +215,7 @@ async fn connect(config: &Config, server: &Server) -> Result<SendRequest<String>
     Ok(sender)
 }
 
-fn request(server: &Server, path: &str, protocols: &str) -> Result<Request<String>, Cause> {
+fn request(server: &Server, path: &str) -> Result<Request<String>, Cause> {
     let url: Uri = server.url.parse()?;
     let mut request = Request::get(path)
         .header(header::HOST, url.authority().ok_or("the URL has no host")?.as_str())
@@ -227,7 +223,7 @@ fn request(server: &Server, path: &str, protocols: &str) -> Result<Request<Strin
         .header(header::UPGRADE, "websocket")
         .header(header::SEC_WEBSOCKET_VERSION, "13")
         .header(header::SEC_WEBSOCKET_KEY, BASE64_STANDARD.encode(rand::random::<[u8; 16]>()))
-        .header(header::SEC_WEBSOCKET_PROTOCOL, protocols);
+        .header(header::SEC_WEBSOCKET_PROTOCOL, V5);
     // The token in the kubeconfig may have expired while the Pod was pending.
     if let Some(token) = &server.authorization {
         request = request.header(header::AUTHORIZATION, token.as_bytes());
@@ -248,7 +244,6 @@ fn tls(config: &Config) -> Result<ClientConfig, Cause> {
 /// The command's stdin, or what is sent to a port. Its methods ignore a broken connection, because [`Output::next`] reports the cause.
 pub struct Input {
     sink: SplitSink<Socket, Message>,
-    is_v5: bool,
 }
 
 impl Input {
@@ -258,11 +253,6 @@ impl Input {
 
     pub async fn resize(&mut self, (columns, rows): (u16, u16)) {
         self.send(RESIZE, json!({"Width": columns, "Height": rows}).to_string().as_bytes()).await;
-    }
-
-    /// Whether the server knows [`Input::close`].
-    pub fn can_close(&self) -> bool {
-        self.is_v5
     }
 
     /// Ends the input. The output continues.

@@ -16,7 +16,7 @@ use crate::connection::Session;
 use crate::name;
 use crate::select::Target;
 
-/// Older servers order records by their end, and runs can overlap, so the first one need not be the latest run.
+/// More than one, because a time can have several attempts, and the record of a skipped run also has the result Failed.
 const SCHEDULED_RECORDS: u32 = 100;
 const PAGE: u32 = 1000;
 
@@ -27,23 +27,19 @@ pub async fn records(session: &Session, name: &str) -> Result<Vec<JobRecord>, cl
     Ok(session.client.job_history(request).await?.records)
 }
 
-/// `None` if there is no such record, no history, or no permission to read it.
+/// `None` if there is no such record, or no permission to read it.
 pub fn if_recorded<T>(result: Result<T, client::Error>) -> Result<Option<T>, client::Error> {
     match result {
-        Err(error) if error.is_not_found() || error.is_unimplemented() || error.is_unauthorized() => Ok(None),
+        Err(error) if error.is_not_found() || error.is_unauthorized() => Ok(None),
         result => result.map(Some),
     }
 }
 
 /// The existing retries that are known by this name.
 pub async fn retries(session: &Session, name: &str) -> Result<Vec<Job>, client::Error> {
-    let all = ListOptions::namespace(&session.namespace);
-    let selected = ListOptions { field_selector: format!("status.retryOf={name}"), ..all.clone() };
-    let mut jobs = match session.client.list::<Job>(selected).await {
-        // Release 0.1 cannot select by this field.
-        Err(error) if error.reason() == "BadRequest" => session.client.list::<Job>(all).await?.items,
-        listed => listed?.items,
-    };
+    let field_selector = format!("status.retryOf={name}");
+    let selected = ListOptions { field_selector, ..ListOptions::namespace(&session.namespace) };
+    let mut jobs = session.client.list::<Job>(selected).await?.items;
     jobs.retain(|job| job.name() != name && retry::known_as(job) == name);
     Ok(jobs)
 }
@@ -96,10 +92,7 @@ impl<'a> CronRuns<'a> {
             listed => listed?.items,
         };
         live.retain(|job| job_record::cron_job(job) == Some(name));
-        let recorded = match recorded_runs(session, name, only_failed).await {
-            Err(error) if error.is_unimplemented() => Vec::new(),
-            recorded => recorded?,
-        };
+        let recorded = recorded_runs(session, name, only_failed).await?;
         let mut jobs = runs::merge(live, recorded);
         jobs.retain(|job| !only_failed || has_failed(job));
         Ok(CronRuns { session, name, only_failed, runs: runs::group(jobs) })

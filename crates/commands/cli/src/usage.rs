@@ -41,14 +41,8 @@ pub async fn run(args: UsageArgs) -> Result<(), Failure> {
     let session = args.connection.open()?;
     let [from, to] = [args.from, args.to].map(|day| day.map(|day| day.to_string()).unwrap_or_default());
     let (namespace, all_namespaces) = (session.namespace.clone(), args.all_namespaces);
-    let report =
-        match session.client.usage(UsageReportRequest { namespace, all_namespaces, from, to, group_by: args.by }).await
-        {
-            Err(error) if error.is_unimplemented() => {
-                return Err(Failure::failed("the server records no usage; upgrade it"));
-            }
-            report => report?,
-        };
+    let request = UsageReportRequest { namespace, all_namespaces, from, to, group_by: args.by };
+    let report = session.client.usage(request).await?;
     let scope = if all_namespaces { String::new() } else { format!(" in namespace {}", session.namespace) };
     let range = format!("{scope} from {} to {} (UTC)", report.from, report.to);
     match args.output {

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use api::browser::{BUILD_HEADER, CODE_PATH, KEY_HEADER, RENEWAL_HEADER, SESSION_PATH};
+use api::browser::{CODE_PATH, KEY_HEADER, RENEWAL_HEADER, SESSION_PATH};
 use axum::body::Body;
 use bytes::Bytes;
 use client::servers::Server;
@@ -26,8 +26,6 @@ const CODE_RESPONSE_MAX: usize = 64 << 10;
 pub enum Error {
     #[error("cannot reach {server}: {cause}")]
     Unreachable { server: Arc<str>, cause: String },
-    #[error("{0} has no web console; upgrade the servers")]
-    Outdated(Arc<str>),
     #[error(transparent)]
     Config(#[from] client::Error),
 }
@@ -78,10 +76,7 @@ impl Upstream {
 
     async fn request_code(&self) -> Result<(Option<String>, Option<String>), Failure> {
         // This finds a running server, learns of the others, and explains a bad credential as every command does.
-        match self.client.servers().await {
-            Err(error) if !error.is_unimplemented() => return Err(error.into()),
-            _ => {}
-        }
+        self.client.servers().await?;
         let request = Request::post(CODE_PATH).body(()).expect("the path is valid").into_parts().0;
         let response = self.send(&request, Bytes::new(), true, |server| Ok(server.clone())).await;
         let (head, body) = response.map_err(Failure::failed)?.into_parts();
@@ -147,7 +142,6 @@ impl Upstream {
         loop {
             let server = self.client.server();
             let (error, may_repeat) = match exchange(connection(&server)?, request, body.clone()).await {
-                Ok(response) if is_outdated(&response) => (Error::Outdated(server.url.clone()), true),
                 Ok(response) if matches!(response.status().as_u16(), 503 | 504) => {
                     let cause = response.status().to_string();
                     let is_unprocessed = response.status() == StatusCode::SERVICE_UNAVAILABLE
@@ -199,11 +193,4 @@ async fn exchange(server: Server, head: &Parts, body: Bytes) -> Result<Response<
     let mut line = server.line;
     std::future::poll_fn(|context| line.poll_ready(context)).await?;
     Ok(line.call(request).await?.map(Body::new))
-}
-
-/// During a rolling upgrade, a server without a console rejects what the others accept.
-fn is_outdated(response: &Response<Body>) -> bool {
-    let is_rejected =
-        matches!(response.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN | StatusCode::NOT_FOUND);
-    is_rejected && !response.headers().contains_key(BUILD_HEADER)
 }

@@ -94,7 +94,14 @@ pub async fn send(client: &Client, namespace: &str, name: &str, request: UserReq
             let options = DeleteOptions { propagation_policy: Some("Background".to_owned()), ..Default::default() };
             client.delete::<Job>(namespace, name, options).await.map(drop)
         }
-        UserRequest::Retry => client.retry_job(namespace, name, false).await.map(drop),
+        UserRequest::Retry => {
+            let request = proto::raftsman_v1::JobRetryWithRequest {
+                namespace: namespace.to_owned(),
+                name: name.to_owned(),
+                ..Default::default()
+            };
+            client.retry_job_with(request).await.map(drop)
+        }
     }
 }
 

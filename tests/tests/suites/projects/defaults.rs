@@ -97,7 +97,7 @@ fn a_change_can_use_a_column_but_not_override_it() {
 }
 
 #[test]
-fn an_import_has_the_hash_of_release_0_3_and_so_keeps_later_edits() {
+fn an_import_has_the_hash_of_earlier_releases_and_so_keeps_later_edits() {
     let client = Cluster::shared("defaults-import");
     let words = "cron import - --apply --image busybox --cpu 1 --memory 1Gi --time-zone UTC --dialect debian -w / \
                  -e HOME=/ -e LOGNAME=a -e USER=a";
@@ -105,6 +105,27 @@ fn an_import_has_the_hash_of_release_0_3_and_so_keeps_later_edits() {
     let imported = &client.list("cronjobs", "")[0];
     assert!(imported["spec"].to_string().contains("OMP_NUM_THREADS"));
     assert_eq!(imported["metadata"]["annotations"]["raftsman.io/crontab-hash"], "9885af51b6005b3f");
+
+    // Release 0.5 wrote node features for these flags.
+    let words = format!("{words} --task-timeout 1h --stall-timeout 10m --signal USR1@60");
+    Ran::with_input(&mut raftsman(&client, &words), b"@yearly true\n").ok();
+    let imported = &client.list("cronjobs", "")[0];
+    assert!(!imported["spec"].to_string().contains("requiredNodeFeatures"));
+    assert_eq!(imported["metadata"]["annotations"]["raftsman.io/crontab-hash"], "398d27d168b2b5a1");
+}
+
+#[test]
+fn the_same_command_does_not_edit_a_template_that_names_node_features() {
+    let client = Cluster::shared("defaults-features");
+    let create = "cron create nightly --replace --schedule @yearly --image busybox --task-timeout 1m -- true";
+    let manifest = cli(&client, &create.replace("--replace", "--dry-run -o json")).ok();
+    let mut stored: Value = serde_json::from_str(&manifest).unwrap();
+    stored["spec"]["jobTemplate"]["spec"]["template"]["spec"]["requiredNodeFeatures"] = json!(["RunDeadline"]);
+    client.create(&stored);
+    let template = || client.list("cronjobs", "")[0]["spec"]["jobTemplate"].clone();
+    let before = template();
+    cli(&client, create).ok();
+    assert_eq!(template(), before);
 }
 
 #[test]

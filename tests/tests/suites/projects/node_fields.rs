@@ -6,7 +6,6 @@ use std::fs;
 use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster};
 use tests::jobs::{ends, pods};
-use tests::members::{Members, Program, Setup};
 use tests::patience::{until_ok, wait_for_text};
 use tests::process::{assert_has, text};
 
@@ -123,26 +122,6 @@ fn a_cache_is_shared_within_one_namespace_user_and_image() {
     client.kubectl(&["delete", "namespace", "node-cache-inner"]).ok();
     client.create_namespace();
     assert_eq!(visit(&client, "third", 1000, "any"), "");
-}
-
-#[test]
-fn both_need_cluster_version_4_and_their_node_feature() {
-    let mut members = Members::prepare(Setup { count: 1, ..Setup::of(Program::Server) });
-    members.launch_as(0, "new", &["--max-cluster-version", "3"], &[]);
-    members.wait_ready(0);
-    let client = members.admin(0, "default");
-    client.create(&json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "old"}, "status": {"declaredFeatures": ["Files"]}}));
-    let mut cached = pod("p", 1, "any", "");
-    cached["spec"]["nodeName"] = json!("old");
-    let mut swept = cached.clone();
-    swept["spec"]["volumes"] = json!([{"name": "cache", "emptyDir": {}}]);
-    swept["spec"]["containers"][0]["envUpload"] = json!(upload(&client, "0.jsonl", "{}"));
-    assert_has(&rejection(&client, &cached), &["nodeCache", "requires cluster version 4"]);
-    assert_has(&rejection(&client, &swept), &["envUpload", "requires cluster version 4"]);
-    members.stop(0);
-    members.restart(0);
-    wait_for_text(&["does not declare the feature NodeCache"], || rejection(&client, &cached));
-    assert_has(&rejection(&client, &swept), &["does not declare the feature EnvUpload"]);
 }
 
 #[test]

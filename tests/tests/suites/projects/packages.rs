@@ -345,5 +345,5 @@ fn missing_files_are_found_before_anything_is_sent() {
     }
     project.prints(&[("r job list; r files list", "")]);
     let manifest = project.sh("run --upload hidden.txt --requirements r.txt --dry-run -- a.py").ok();
-    assert_has(&manifest, &["astral/uv:0.14.0-python3.", "nodeCache: {}", "- NodeCache"]);
+    assert_has(&manifest, &["astral/uv:0.14.0-python3.", "nodeCache: {}"]);
 }

@@ -1,8 +1,6 @@
 //! Who supplies the script of `--python`, and which versions of uv it accepts.
 
-use serde_json::json;
 use tests::cluster::Cluster;
-use tests::members::{Members, Program, Setup};
 use tests::process::assert_has;
 
 use super::packages::Project;
@@ -11,44 +9,17 @@ use super::packages::Project;
 const SCRIPT: &str = "isolate_builds";
 
 #[test]
-fn a_job_carries_the_script_only_while_an_agent_lacks_it() {
+fn the_agent_supplies_the_script() {
     let cluster = Cluster::start(&[]);
     let project = Project::on(cluster.client());
     let stored = |object: &str| project.client.kubectl(&["get", object, "-o=json"]).ok();
-    // A tenant cannot list nodes.
     project.sh("r user add tenant --role edit --out $TOOLS/tenant; script alpha > a.py").ok();
-    let submit = |name: &str| {
-        format!(
-            "export RAFTSMAN_KUBECONFIG=$TOOLS/tenant; run --name {name} -- a.py
-            r cron create nightly --replace --schedule @yearly $FLAGS -- true >&2"
-        )
-    };
-    project.prints(&[(&submit("new"), "alpha 2.0")]);
+    let submit = "export RAFTSMAN_KUBECONFIG=$TOOLS/tenant; run --name new -- a.py
+        r cron create nightly --schedule @yearly $FLAGS -- true >&2";
+    project.prints(&[(submit, "alpha 2.0")]);
     for object in ["job/new", "cronjob/nightly", "pods"].map(stored) {
-        assert!(object.contains("PythonLauncher") && !object.contains(SCRIPT), "{object}");
+        assert!(object.contains("UV_PYTHON") && !object.contains(SCRIPT), "{object}");
     }
-
-    let status = json!({"declaredFeatures": ["Files", "NodeCache"]});
-    project.client.create(&json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "old"}, "status": status}));
-    project.prints(&[(&submit("mixed"), "alpha 2.0")]);
-    for object in ["job/mixed", "cronjob/nightly"].map(stored) {
-        assert!(!object.contains("PythonLauncher") && object.contains(SCRIPT), "{object}");
-    }
-
-    project.client.kubectl(&["delete", "node", "old"]).ok();
-    project.prints(&[(&submit("upgraded"), "alpha 2.0")]);
-    assert!(!stored("cronjob/nightly").contains(SCRIPT));
-}
-
-#[test]
-fn a_job_carries_the_script_below_cluster_version_5() {
-    let mut members = Members::prepare(Setup { count: 1, ..Setup::of(Program::Server) });
-    members.launch_as(0, "new", &["--max-cluster-version", "4"], &[]);
-    members.wait_ready(0);
-    let project = Project::on(members.admin(0, "default"));
-    project.sh("py --detach --name early -- true").ok();
-    let job = project.client.kubectl(&["get", "job/early", "-o=json"]).ok();
-    assert!(!job.contains("PythonLauncher") && job.contains(SCRIPT), "{job}");
 }
 
 #[test]

@@ -39,14 +39,14 @@ fn a_cron_job_keeps_its_table_and_one_row_is_an_array() {
 }
 
 #[test]
-fn a_sweep_is_an_array_that_an_old_server_rejects() {
+fn a_sweep_is_an_array_with_another_template() {
     for flags in ["--parallel 2 --queue q --retries 1 --after a=IndexComplete", "--gang --restart-all"] {
         let dry_run = |tasks| sh(None, &format!("run --name n --dry-run -o json {flags} {tasks}"));
         let ran = dry_run("--each A=x,y --each B=1..3");
         assert_has(&ran.stderr, &["6 tasks", "index 3: A=y B=1"]);
         let [mut sweep, mut array] = [ran, dry_run("--array 6")].map(|ran| ran.ok().parse::<Value>().unwrap());
         let [template, _] = [&mut sweep, &mut array].map(|job| job["spec"]["template"].take());
-        assert_has(&template["spec"]["requiredNodeFeatures"].to_string(), &["EnvUpload"]);
+        assert!(template["spec"]["containers"][0]["envUpload"].is_string(), "{template}");
         assert_eq!(sweep, array);
     }
 }

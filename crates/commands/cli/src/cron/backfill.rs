@@ -1,6 +1,6 @@
 //! `raftsman cron backfill`: the Jobs of times that have passed.
 //!
-//! The command creates the Jobs itself. So it works with servers of any release, and can fill a queue in several portions.
+//! The command creates the Jobs itself, so that it can fill a queue in several portions.
 //! A rerun, and a backfill that is resumed, are left to the server, because only it can create new attempts.
 
 use std::collections::BTreeMap;
@@ -131,9 +131,6 @@ async fn preview(
     request: &BackfillRequest,
     cron_jobs: &[CronJob],
 ) -> Result<BackfillResponse, Failure> {
-    if client.cluster_version().await? < api::repair::SINCE {
-        return Ok(BackfillResponse::default());
-    }
     match client.backfill(BackfillRequest { dry_run: vec!["All".to_owned()], ..request.clone() }).await {
         Ok(response) => Ok(response),
         Err(error) if matches!(error.reason(), "Forbidden" | "BadRequest" | "Invalid" | "TooManyRequests") => {
@@ -235,7 +232,7 @@ async fn plan(
     previews: &BTreeMap<String, BackfillResponse>,
 ) -> Result<Vec<Step>, Failure> {
     let mut steps = Vec::new();
-    let (version, now) = (client.cluster_version().await?, Utc::now());
+    let now = Utc::now();
     for (namespace, cron_jobs) in by_namespace(cron_jobs) {
         let jobs = match client.list::<Job>(ListOptions::namespace(&namespace)).await {
             // The creation of a Job also tells whether it exists.
@@ -244,7 +241,7 @@ async fn plan(
         };
         let mut request = args.request();
         request.skip_succeeded |= previews.get(&namespace).is_some_and(|preview| preview.resumed);
-        let planned = cron_backfill::plan(cron_jobs, &jobs, &request, now, version, usize::MAX);
+        let planned = cron_backfill::plan(cron_jobs, &jobs, &request, now, usize::MAX);
         steps.extend(planned.map_err(|error| match error {
             cron_backfill::Error::Schedule(..) => Failure::failed(error),
             _ => Failure::Usage(error.to_string()),
@@ -260,7 +257,7 @@ async fn plan(
     Ok(steps)
 }
 
-/// The cluster, through RPCs that older servers also have.
+/// The cluster, as the executor sees it from this command.
 struct Remote<'a> {
     client: &'a Client,
     args: &'a BackfillArgs,
@@ -291,7 +288,7 @@ impl Cluster for Remote<'_> {
         loop {
             let page = match self.client.job_history(request.clone()).await {
                 // The CronJob's own records still count.
-                Err(error) if error.is_unimplemented() || error.is_unauthorized() => return Ok(Vec::new()),
+                Err(error) if error.is_unauthorized() => return Ok(Vec::new()),
                 // Only a warning depends on the history.
                 Err(error) if !self.args.skip_succeeded => {
                     print_warning(&format!("cannot read the history of CronJob {}: {error}", cron_job.name()));

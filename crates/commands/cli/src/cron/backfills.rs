@@ -46,18 +46,10 @@ pub struct CancelArgs {
     connection: Connection,
 }
 
-fn failure(error: client::Error) -> Failure {
-    if error.is_unimplemented() {
-        Failure::failed("the server is too old to know backfills by name; upgrade it")
-    } else {
-        error.into()
-    }
-}
-
 pub async fn list(args: ListArgs) -> Result<(), Failure> {
     let session = args.connection.open()?;
     let name = args.name.as_deref().unwrap_or_default();
-    let all = session.client.backfills(&session.namespace, name).await.map_err(failure)?;
+    let all = session.client.backfills(&session.namespace, name).await?;
     if all.is_empty() && !name.is_empty() {
         return Err(Failure::Failed(format!("no backfill has the name {name:?}, or includes a CronJob of that name")));
     }
@@ -100,7 +92,7 @@ pub async fn cancel(args: CancelArgs) -> Result<(), Failure> {
     let session = args.connection.open()?;
     let dry_run = Vec::from_iter(args.dry_run.then(|| "All".to_owned()));
     let request = BackfillCancelRequest { namespace: session.namespace.clone(), name: args.name.clone(), dry_run };
-    let response = session.client.cancel_backfill(request).await.map_err(failure)?;
+    let response = session.client.cancel_backfill(request).await?;
     for job in &response.cancelled {
         println!("job.batch/{job} cancelled{}", if args.dry_run { " (dry run)" } else { "" });
     }

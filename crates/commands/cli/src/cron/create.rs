@@ -71,7 +71,7 @@ pub async fn run(args: CreateArgs) -> Result<(), Failure> {
     manifest["spec"]["jobTemplate"]["metadata"] = workload.job_metadata(sweep);
     let draft = Draft::<CronJob>::new(without_unset(manifest), connection)?;
     let spec = draft.object.spec.as_ref().and_then(|spec| spec.job_template.as_ref()?.spec.as_ref());
-    workload.check(sweep, spec, delivery.dry_run, connection).await?;
+    workload.check(sweep, spec)?;
     let draft = workload.python.adapt(draft, workload.template.image.is_some(), delivery.dry_run, connection).await?;
     let draft = args
         .files
@@ -81,6 +81,7 @@ pub async fn run(args: CreateArgs) -> Result<(), Failure> {
         return draft.dry_run(*delivery, connection).await;
     }
     let session = connection.open()?;
+    session.client.require_baseline_for(&draft.object).await?;
     let replaced = if args.replace { Some(replace(&session, &draft.object).await) } else { None };
     let (created, verb) = match replaced {
         Some(Ok(replaced)) => (replaced, "replaced"),

@@ -77,10 +77,7 @@ pub async fn run(args: HistoryArgs) -> Result<(), Failure> {
         limit: args.limit.unwrap_or(if args.from.is_some() { 1000 } else { 30 }),
         empty_columns: false,
     };
-    let pipeline = session.client.pipeline(request).await.map_err(|error| match error.is_unimplemented() {
-        true => Failure::failed("the server is too old for `cron history`; upgrade it, or use `job history --cron`"),
-        false => error.into(),
-    })?;
+    let pipeline = session.client.pipeline(request).await?;
     match args.output {
         GridFormat::Json => print::value(&json(&pipeline), Format::Json)?,
         GridFormat::Yaml => print::value(&json(&pipeline), Format::Yaml)?,

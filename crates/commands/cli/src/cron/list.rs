@@ -10,11 +10,10 @@ use api::time::{self, Instant};
 use api::verdict::{self, Verdict};
 use api::{cron_health, cron_run, duration, lineage, schedule};
 use chrono::Utc;
-use client::{Client, ListOptions};
+use client::ListOptions;
 use exit_code::Failure;
 use exit_code::output::advice;
 use proto::batch_v1::{CronJob, Job};
-use proto::core_v1::Event;
 
 use super::pause::NOTE;
 use crate::failures::Failures;
@@ -29,7 +28,8 @@ const OUTDATED: &str = "Outdated";
 pub async fn run(args: ListArgs<CronJob>) -> Result<(), Failure> {
     let (session, mut failures) = (args.filter.connection.open()?, Failures::default());
     let crons = args.filter.find(&session, &mut failures).await?;
-    let (mut all, mut jobs, mut rejections) = (Vec::new(), Vec::new(), Rejections::new());
+    let mut all = Vec::new();
+    let mut jobs = Vec::new();
     if args.is_table() && !crons.is_empty() {
         let namespace = args.filter.namespace(&session);
         jobs = session.client.list::<Job>(ListOptions::namespace(namespace)).await?.items;
@@ -39,34 +39,8 @@ pub async fn run(args: ListArgs<CronJob>) -> Result<(), Failure> {
                 page => page?.items,
             };
         }
-        if session.client.cluster_version().await? < verdict::SINCE {
-            rejections = latest_rejections(&session.client, namespace).await?;
-        }
     }
-    args.print(crons, failures, |crons, wide| table(crons, &all, &jobs, &rejections, wide))
-}
-
-/// When and why the API server last rejected the Job of a run, by the uid of the CronJob.
-type Rejections = HashMap<String, (Instant, String)>;
-
-/// Below cluster version 3, only events record a rejection. A user who may not list them sees none.
-async fn latest_rejections(client: &Client, namespace: &str) -> Result<Rejections, Failure> {
-    let field_selector = "involvedObject.kind=CronJob,reason=FailedCreate".to_owned();
-    let mut events =
-        match client.list::<Event>(ListOptions { field_selector, ..ListOptions::namespace(namespace) }).await {
-            Ok(page) => page.items,
-            Err(error) if error.is_unauthorized() => Vec::new(),
-            Err(error) => return Err(error.into()),
-        };
-    events.sort_by_key(|event| time::opt(&event.last_timestamp));
-    let entry = |event: Event| Some((event.involved_object?.uid, (time::opt(&event.last_timestamp)?, event.message)));
-    Ok(events.into_iter().filter_map(entry).collect())
-}
-
-/// Whether no run was created, or has finished, since this time.
-fn has_no_run_since(cron: &CronJob, run: Option<&Run>, since: Instant) -> bool {
-    let finished = cron.status.iter().flat_map(|status| &status.runs).map(|run| time::opt(&run.finish_time));
-    finished.chain([run.and_then(|run| run.created)]).flatten().all(|at| at < since)
+    args.print(crons, failures, |crons, wide| table(crons, &all, &jobs, wide))
 }
 
 /// The latest run that is still there; if it was run again, its latest retry.
@@ -115,7 +89,7 @@ fn last_result(cron: &CronJob, run: Option<&Run>) -> (String, String) {
         let exact = record.and_then(|record| time::from_micro_time(record.manual_time.as_ref()?));
         let order = if exact.is_some_and(|at| run.scheduled < at) { Ordering::Less } else { order };
         match Verdict::stored(health) {
-            // Below cluster version 3 a record has no cause, and calls every other end a failure.
+            // A record that was stored below cluster version 3 has no cause, and calls every other end a failure.
             failure if failure.is_failure() => order.is_eq() && (!run.verdict.is_final() || health.reason.is_empty()),
             // The record knows which attempt decides: the Job may be a cancelled rerun, or older than a deleted one.
             Verdict::Succeeded if order.is_eq() && exact.is_none_or(|at| at == run.scheduled) => {
@@ -169,7 +143,7 @@ fn outdated(all: &[CronJob]) -> HashMap<&str, (String, String)> {
     found
 }
 
-fn table(crons: &[CronJob], all: &[CronJob], jobs: &[Job], rejections: &Rejections, wide: bool) -> Table {
+fn table(crons: &[CronJob], all: &[CronJob], jobs: &[Job], wide: bool) -> Table {
     let now = Utc::now();
     let (runs, mut stuck, mut outdated) = (latest(jobs), stuck(crons, jobs, now), outdated(all));
     let mut header = vec![
@@ -193,9 +167,7 @@ fn table(crons: &[CronJob], all: &[CronJob], jobs: &[Job], rejections: &Rejectio
         let status = cron.status.clone().unwrap_or_default();
         let since = |at: Option<Instant>| at.map_or_else(|| NONE.to_owned(), |at| duration::human(now - at));
         let run = runs.get(cron.uid());
-        let rejection = rejections.get(cron.uid()).filter(|(at, _)| has_no_run_since(cron, run, *at));
-        let problem = rejection.map(|(_, why)| ("Rejected".into(), why.clone())).or(stuck.remove(cron.uid()));
-        let (result, why) = problem.unwrap_or_else(|| last_result(cron, run));
+        let (result, why) = stuck.remove(cron.uid()).unwrap_or_else(|| last_result(cron, run));
         let outdated = outdated.remove(cron.uid()).filter(|_| result == JobState::Complete.word());
         let (result, why) = outdated.unwrap_or((result, why));
         let started = run.filter(|run| !run.is_by_user);

@@ -12,7 +12,7 @@ use crate::job::{Attachment, attach};
 use crate::name;
 use crate::report::{ActionArgs, Report};
 use crate::select::Target;
-use crate::workload::changes::{self, ChangesArgs};
+use crate::workload::changes::ChangesArgs;
 use crate::workload::{delivery, python};
 
 #[derive(Debug, Args)]
@@ -64,7 +64,7 @@ pub async fn run(mut args: RunArgs) -> Result<(), Failure> {
     report.each(&targets, async |target, report| start(target, args.job.as_deref(), &changes, report).await).await
 }
 
-/// Returns the Job and the server's warnings. Without changes, this works with servers of any release.
+/// Returns the Job and the server's warnings.
 async fn create(
     target: &Target<CronJob>,
     name: Option<&str>,
@@ -86,7 +86,7 @@ async fn create(
         changes: Some(changes.clone()),
         job_name: name.unwrap_or_default().to_owned(),
     };
-    client.run_cron_job(request).await.map_err(changes::failure)
+    Ok(client.run_cron_job(request).await?)
 }
 
 async fn start(

@@ -19,16 +19,6 @@ use crate::print::Table;
 use crate::runs;
 use crate::workload::delivery::report;
 
-const SINCE: u32 = 4;
-
-/// An older server would ignore the request's fields, and list the results instead.
-pub async fn require_support(session: &Session) -> Result<(), Failure> {
-    if session.client.cluster_version().await? >= SINCE {
-        return Ok(());
-    }
-    Err(Failure::Failed(format!("attempts and checkpoints need cluster version {SINCE}; upgrade every server")))
-}
-
 pub fn item(result: &TaskResult, is_attempt: bool) -> Item {
     let kind = match result {
         TaskResult { checkpoint: Some(_), .. } => Kind::Checkpoint,
@@ -84,7 +74,6 @@ pub async fn list(
     request: ListResultsRequest,
     selected: &Indexes,
 ) -> Result<(), Failure> {
-    require_support(session).await?;
     let (mut rows, mut warnings) = (Vec::new(), HashSet::new());
     let mut add = |item: Item, note: Option<&str>, job: &str, size: String, time: &Option<Time>| {
         let age = api::time::opt(time).map(|time| api::duration::human(Utc::now() - time)).unwrap_or_default();

@@ -246,7 +246,6 @@ impl Download {
 
     /// `--attempt` and `--checkpoint`.
     async fn attempts(&self) -> Result<(), Failure> {
-        attempts::require_support(&self.session).await?;
         let listed = self.listed().await?;
         if self.needs_rescue(&listed.job).await {
             report("Warning", "a node could not store the files of an attempt; --rescue gets them while it keeps them");

@@ -91,7 +91,7 @@ impl FileArgs {
         if dry_run != DryRun::Client {
             let session = connection.open()?;
             let transfer = remote::connect(&session).await?;
-            self.check(&draft, may_exist, &session).await?;
+            Self::check(&draft, may_exist, &session).await?;
             super::rows::check_chain(&session, &mut draft.manifest, sweep).await?;
             remote = (dry_run == DryRun::None).then_some((transfer, session.namespace));
         }
@@ -196,20 +196,12 @@ impl FileArgs {
     }
 
     /// A name that is taken, or a missing permission, should not be found after a long upload.
-    async fn check<K: Kind>(&self, draft: &Draft<K>, may_exist: bool, session: &Session) -> Result<(), Failure> {
-        let accepted = match session.client.create_with_warnings(draft.in_namespace(&session.namespace), true).await {
-            Ok((accepted, _)) => accepted,
-            Err(error) if may_exist && error.is_already_exists() => return Ok(()),
+    async fn check<K: Kind>(draft: &Draft<K>, may_exist: bool, session: &Session) -> Result<(), Failure> {
+        match session.client.create_with_warnings(draft.in_namespace(&session.namespace), true).await {
+            Ok(_) => Ok(()),
+            Err(error) if may_exist && error.is_already_exists() => Ok(()),
             // This words the error. On success it would print the warnings, which the real request prints too.
-            Err(_) => draft.create(session, true).await?,
-        };
-        // An older server drops the fields that it does not know.
-        match files_source(&mut job_spec(&mut delivery::to_value(&accepted))["template"]["spec"]) {
-            None if self.has_volume() => Err(remote::unsupported()),
-            Some(files) if self.checkpoint.is_some() && files.get("checkpoint").is_none() => {
-                Err(Failure::failed("the server does not support --checkpoint; upgrade every server"))
-            }
-            _ => Ok(()),
+            Err(_) => draft.create(session, true).await.map(drop),
         }
     }
 }

@@ -21,10 +21,7 @@ const EXTRACTION: Options = Options { modes: Modes::Umask, overwrite: Overwrite:
 pub async fn list(session: &Session, job: &str, uid: &str) -> Result<PodDirectories, Failure> {
     let request =
         ListPodDirectoriesRequest { namespace: session.namespace.clone(), job: job.to_owned(), uid: uid.to_owned() };
-    session.client.list_pod_directories(request).await.map_err(|error| match error.is_unimplemented() {
-        true => Failure::Failed("this server cannot read files from nodes; upgrade it".to_owned()),
-        false => error.into(),
-    })
+    Ok(session.client.list_pod_directories(request).await?)
 }
 
 pub fn item(directory: &PodDirectory, paths: &[String], is_attempt: bool) -> Item {

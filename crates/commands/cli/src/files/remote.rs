@@ -12,23 +12,13 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Fails at once if no server is reachable, or if the cluster is too old.
 pub async fn connect(session: &Session) -> Result<Transfer, Failure> {
-    if session.client.cluster_version().await.map_err(failure)? < api::files::SINCE {
-        return Err(unsupported());
-    }
+    session.client.require_baseline().await?;
     Ok(Transfer::new(&session.client, STALL_TIMEOUT))
-}
-
-pub fn unsupported() -> Failure {
-    let since = api::files::SINCE;
-    Failure::Failed(format!(
-        "this cluster cannot store files, which needs cluster version {since}; upgrade every server"
-    ))
 }
 
 pub fn failure(error: impl Into<transfer::Error>) -> Failure {
     match error.into() {
         error if error.is_full() => Failure::failed(error),
-        transfer::Error::Api(error) if error.reason() == "MethodNotAllowed" => unsupported(),
         transfer::Error::Api(error) => error.into(),
         error @ transfer::Error::Stalled { .. } => {
             Failure::Unreachable(error.to_string()).and("run the command again to resume")

@@ -32,7 +32,7 @@ pub fn start(bar: &ProgressBar) {
     bar.enable_steady_tick(Duration::from_secs(1));
 }
 
-/// Shows the server's estimate of the time left until the bar is finished. An older server has none.
+/// Shows the server's estimate of the time left until the bar is finished.
 pub fn show_time_left(bar: &ProgressBar, client: &Client, job: &Job) {
     let bar = bar.clone();
     let client = client.clone();

@@ -93,12 +93,7 @@ async fn fail_and_delete(session: &Session, job: &Job) -> Result<(), client::Err
         if !job_state::cancel(&mut current, client.now()) {
             break;
         }
-        let cancelled = match client.cancel_job(&current).await {
-            // An older server has no `jobs/cancel`.
-            Err(error) if error.reason() == "MethodNotAllowed" => client.update_status(current).await,
-            cancelled => cancelled,
-        };
-        match cancelled {
+        match client.cancel_job(&current).await {
             Ok(cancelled) if api::rerun::is_withdrawn(&cancelled) => {
                 eprintln!("job.batch/{name} had not started, so the earlier result stands and no handler runs.")
             }

@@ -69,16 +69,9 @@ pub async fn run(args: HistoryArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The error of a call to the history service.
-pub fn failure(error: client::Error) -> Failure {
-    if error.is_unimplemented() {
-        return Failure::Failed("the server keeps no Job history; upgrade it".to_owned());
-    }
-    error.into()
-}
-
 /// The records up to the limit, and the number of further ones.
 async fn fetch(session: &Session, args: &HistoryArgs) -> Result<(Vec<JobRecord>, u64), Failure> {
+    session.client.require_baseline().await?;
     let zone = args.filter.zone(session, args.all_namespaces).await?;
     let mut request = HistoryListRequest {
         namespace: session.namespace.clone(),
@@ -88,12 +81,7 @@ async fn fetch(session: &Session, args: &HistoryArgs) -> Result<(Vec<JobRecord>,
     };
     let mut records = Vec::new();
     loop {
-        let page = session.client.job_history(request.clone()).await.map_err(failure)?;
-        if page.records.iter().any(|record| record.verdict.is_none())
-            && adapt_to_old_server(&mut request, args.filter.failed)?
-        {
-            continue;
-        }
+        let page = session.client.job_history(request.clone()).await?;
         request.limit = request.limit.saturating_sub(page.records.len() as u32);
         request.r#continue = page.r#continue;
         records.extend(page.records.into_iter().filter(|record| args.filter.keeps(record)));
@@ -126,35 +114,6 @@ async fn add_pod_specs(session: &Session, records: &mut [JobRecord]) -> Result<(
         }
     }
     Ok(())
-}
-
-/// A server of release 0.2 sets no verdicts, and ignores the filters that it does not know. Returns whether the request has
-/// been changed, and must be sent again.
-fn adapt_to_old_server(request: &mut HistoryListRequest, failed: bool) -> Result<bool, Failure> {
-    let is_changed = failed && !std::mem::take(&mut request.verdicts).is_empty();
-    if is_changed {
-        request.results = vec![job_record::FAILED.to_owned()];
-    }
-    let HistoryListRequest { namespace, name, cron_job, results, r#continue, .. } = request.clone();
-    let HistoryListRequest { all_namespaces, since_time, since_seconds, limit, .. } = *request;
-    let known = HistoryListRequest {
-        namespace,
-        all_namespaces,
-        name,
-        cron_job,
-        results,
-        since_time,
-        since_seconds,
-        limit,
-        r#continue,
-        ..HistoryListRequest::default()
-    };
-    if *request != known {
-        return Err(Failure::failed(
-            "the server is too old for these flags; upgrade it, or use only NAME, --cron, --failed and --since",
-        ));
-    }
-    Ok(is_changed)
 }
 
 type Cell = fn(&Row<'_>, Instant) -> Option<String>;
@@ -335,17 +294,6 @@ fn cause(job: &Job, now: api::time::Instant) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn an_old_server_gets_only_requests_that_it_understands() {
-        let plain = HistoryListRequest { name: "etl".into(), since_seconds: Some(1), ..Default::default() };
-        assert!(!adapt_to_old_server(&mut plain.clone(), false).unwrap());
-        let mut failed = HistoryListRequest { verdicts: vec!["Blocked".into()], ..plain.clone() };
-        assert!(adapt_to_old_server(&mut failed.clone(), false).is_err());
-        assert_eq!([(); 2].map(|()| adapt_to_old_server(&mut failed, true).unwrap()), [true, false]);
-        assert_eq!(failed.results, ["Failed"]);
-        assert!(adapt_to_old_server(&mut HistoryListRequest { label_selector: "a".into(), ..plain }, true).is_err());
-    }
 
     #[test]
     fn usage_is_shown_in_a_unit_that_fits() {

@@ -16,7 +16,6 @@ mod history;
 mod history_filter;
 mod interactive;
 pub mod list;
-mod log_cursor;
 pub mod logs;
 pub mod manifest;
 mod obstacles;

@@ -12,14 +12,14 @@ use exit_code::Failure;
 use proto::batch_v1::Job;
 use proto::raftsman_v1::{JobChanges, JobRetryWithRequest, RetryPlan};
 
-use super::{history, tries};
+use super::tries;
 use crate::connection::Session;
 use crate::failures::Failures;
 use crate::files::replace::ReplaceArgs;
 use crate::files::rows;
 use crate::report::{ActionArgs, Report};
-use crate::select::{self, Target};
-use crate::workload::changes::{self, ChangesArgs};
+use crate::select::Target;
+use crate::workload::changes::ChangesArgs;
 use crate::workload::sweep::CorrectionArgs;
 use crate::workload::{delivery, plan, python};
 
@@ -101,6 +101,9 @@ pub async fn run(args: RetryArgs) -> Result<(), Failure> {
         eprintln!("{}", if selected == 0 { "No Jobs found." } else { "None of the selected Jobs has failed." });
     }
     skip_reused_names(&mut targets);
+    if let Some(target) = targets.first() {
+        target.session.client.require_baseline().await?;
+    }
     let mut report = args.action.change.report(&args.action.selection).always_list();
     let changes =
         JobChanges { avoid_nodes: args.avoid_node, queue: args.queue.unwrap_or_default(), ..args.changes.changes() };
@@ -177,7 +180,7 @@ async fn retry_all(
                 rejected.push((identity, error));
                 continue;
             }
-            result => report.failures.check(result.map_err(changes::failure))?.unwrap_or_default(),
+            result => report.failures.check(result)?.unwrap_or_default(),
         };
         let is_uploaded = |job: &&Job| job_record::cron_job(job).is_none() && !job_changes::uploads(job).is_empty();
         if let Some(job) =
@@ -206,14 +209,10 @@ async fn retry_all(
     Ok(())
 }
 
-/// Only a dry run returns the planned runs, and only from cluster version 5.
-async fn send(session: &Session, mut request: JobRetryWithRequest) -> Result<RetryPlan, client::Error> {
+/// Only a dry run returns the planned runs.
+async fn send(session: &Session, request: JobRetryWithRequest) -> Result<RetryPlan, client::Error> {
     if !request.dry_run.is_empty() {
-        if session.client.cluster_version().await? >= api::repair::SINCE {
-            return session.client.plan_retry(request).await;
-        }
-        // A dry run has stored no files, and these servers accept only those that they have.
-        request.changes.iter_mut().for_each(|changes| changes.uploads.clear());
+        return session.client.plan_retry(request).await;
     }
     let (jobs, warnings) = session.client.retry_job_with(request).await?;
     Ok(RetryPlan { runs: Vec::new(), jobs, warnings })
@@ -252,17 +251,12 @@ async fn find(session: &Session, name: &str, uid: &str) -> Result<Job, Failure> 
         return Ok(job);
     }
     let record = match session.client.job_record(&session.namespace, name, uid).await {
-        Err(error) if error.is_unimplemented() && uid.is_empty() => return Err(select::not_found::<Job>(name)),
         Err(error) if error.is_not_found() && !uid.is_empty() => {
             let history = Command::on("raftsman job history", name, &session.namespace).words("-o wide");
             return Err(Failure::from(error).and(&format!("{history} lists its UIDs")));
         }
-        record => record.map_err(history::failure)?,
+        record => record?,
     };
-    // Newer servers say this themselves. Only they set the verdict.
-    if record.verdict.is_none() && job_record::loses_progress(&record) && record.result != job_record::COMPLETE {
-        eprintln!("Warning: the record of Job {name} was cut, so its retry repeats some work that had succeeded");
-    }
     Ok(record.job.unwrap_or_default())
 }
 
@@ -276,8 +270,6 @@ async fn with_uploads(
     if files.is_empty() {
         return Ok(request);
     }
-    job_changes::require_version(job_changes::CODE_SINCE, session.client.cluster_version().await?, found.name())
-        .map_err(|error| client::Error::Api { status: Box::new(error.into_status()) })?;
     // The preview has the spec of the latest attempt or template, and fails before a long upload.
     let preview = JobRetryWithRequest { dry_run: vec!["All".to_owned()], ..request.clone() };
     let job = match send(session, preview).await {

@@ -4,7 +4,6 @@ mod format;
 
 use std::io::{IsTerminal, stdout};
 
-use api::advice::Command;
 use api::indexes::Indexes;
 use api::meta::Object;
 use api::runs::Wanted;
@@ -88,7 +87,7 @@ pub async fn run(args: TasksArgs) -> Result<(), Failure> {
     let mut sheet = Sheet::new(args.attempts);
     let mut gaps = Gaps::default();
     loop {
-        let page = list(&session, &request).await?;
+        let page = session.client.list_tasks(request.clone()).await?;
         gaps.add(&page);
         request.job.clone_from(&page.job);
         request.uid.clone_from(&page.uid);
@@ -153,16 +152,6 @@ async fn first_request(session: &Session, args: &TasksArgs) -> Result<ListTasksR
         request.uid = job.uid().to_owned();
     }
     Ok(request)
-}
-
-async fn list(session: &Session, request: &ListTasksRequest) -> Result<ListTasksResponse, Failure> {
-    match session.client.list_tasks(request.clone()).await {
-        Err(error) if error.is_unimplemented() => {
-            let why = Command::on("raftsman job why", &request.job, &session.namespace);
-            Err(Failure::Failed(format!("this server is too old to list tasks; upgrade it, or see {why}")))
-        }
-        listed => Ok(listed?),
-    }
 }
 
 fn sort_column(args: &TasksArgs, sheet: &Sheet) -> Result<Column, UnknownColumn> {

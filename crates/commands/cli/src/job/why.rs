@@ -71,7 +71,6 @@ pub async fn run(args: WhyArgs) -> Result<(), Failure> {
         uid = job.uid().to_owned();
     }
     let mut explained = match session.client.explain_job(&session.namespace, &name, &uid).await {
-        Err(error) if error.is_unimplemented() => from_job_alone(&session, &name, &uid).await?,
         Err(error) if error.is_not_found() => return Err(not_found(&session, &name, &uid, error).await),
         explained => explained?,
     };
@@ -103,18 +102,6 @@ pub async fn run(args: WhyArgs) -> Result<(), Failure> {
             Ok(())
         }
     }
-}
-
-/// For a server that has no ExplainService.
-async fn from_job_alone(session: &Session, name: &str, uid: &str) -> Result<JobExplanation, Failure> {
-    let job: Job = session.client.get(&session.namespace, name).await?;
-    if !uid.is_empty() && uid != job.uid() {
-        return Err(Failure::Failed(format!("Job {name} has another UID, and this server keeps no deleted Jobs")));
-    }
-    let describe =
-        Command::new("kubectl describe pods").flag("-l", format!("job-name={name}")).flag("-n", &session.namespace);
-    let log_notice = format!("this server is too old to report on Pods and logs; see {describe}");
-    Ok(JobExplanation { log_notice, ..explanation::of(&job, Utc::now(), explanation::evidence(&job)) })
 }
 
 async fn not_found(session: &Session, name: &str, uid: &str, error: client::Error) -> Failure {

@@ -77,7 +77,5 @@ pub async fn sign_in(
 }
 
 fn is_revoked(error: &client::Error) -> bool {
-    let client::Error::Api { status } = error else { return false };
-    // Servers of release 0.3 send no cause.
-    has_cause(status, CREDENTIAL_REVOKED) || (status.code == 401 && status.message.ends_with(" was revoked"))
+    error.has_cause(CREDENTIAL_REVOKED)
 }

@@ -64,11 +64,9 @@ pub async fn uncordon(args: ActionArgs<Node>) -> Result<(), Failure> {
 impl CordonArgs {
     /// Returns the node and whether it changed.
     pub async fn apply(&self, target: &Target<Node>, dry_run: bool) -> Result<(Node, bool), client::Error> {
-        let (session, since) = (&target.session, maintenance::SINCE);
-        // An older server would drop the field and report success.
-        if (self.reason.is_some() || self.at.is_some()) && session.client.cluster_version().await? < since {
-            let message = format!("--reason and --at require cluster version {since}; upgrade every server");
-            return Err(client::Error::Api { status: api::status::bad_request(message).into_status().into() });
+        let session = &target.session;
+        if self.reason.is_some() || self.at.is_some() {
+            session.client.require_baseline().await?;
         }
         let cordon = |node: &mut Node| maintenance::cordon(node, self.reason.as_deref(), self.at);
         let result = session.change(&target.name, dry_run, cordon).await?;

@@ -63,7 +63,7 @@ fn resolve(node: &Node, given: &str) -> Result<String, Failure> {
     let all = api::text::line(&known.iter().copied().collect::<Vec<_>>().join(", "), 1024);
     let problem = match matching[..] {
         [device] => return Ok((*device).to_owned()),
-        [] if known.is_empty() => "lists no devices; if it has any, upgrade its agent and all servers".to_owned(),
+        [] if known.is_empty() => "lists no devices".to_owned(),
         [] => format!("has no device {given:?}; choose one of {all}"),
         _ => format!("has several devices named {given:?}; choose one of {all}"),
     };

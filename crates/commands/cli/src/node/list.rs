@@ -14,7 +14,7 @@ use crate::print::Table;
 pub async fn run(args: ListArgs<Node>) -> Result<(), Failure> {
     let (session, mut failures) = (args.filter.connection.open()?, Failures::default());
     let nodes = args.filter.find(&session, &mut failures).await?;
-    // Unknown with an older server, or without the permission.
+    // Unknown without the permission.
     let usage = if args.is_table() { session.client.node_usage().await.ok() } else { None };
     args.print(nodes, failures, |nodes, wide| table(nodes, usage.as_ref(), wide))
 }

@@ -11,7 +11,7 @@ use proto::core_v1::Namespace;
 use proto::kueue_v1beta2::{ClusterQueue, LocalQueue};
 
 use super::create;
-use super::errors::{failure, no_such_queue};
+use super::errors::no_such_queue;
 use super::settings::{self, Settings};
 use crate::connection::{Connection, Session};
 use crate::name;
@@ -84,7 +84,7 @@ struct Found {
 async fn get<K: Resource>(session: &Session, namespace: &str, name: &str) -> Result<Option<K>, Failure> {
     match session.client.get(namespace, name).await {
         Err(error) if error.is_not_found() => Ok(None),
-        found => found.map(Some).map_err(failure),
+        found => Ok(Some(found?)),
     }
 }
 
@@ -219,7 +219,7 @@ pub async fn delete(args: Target) -> Result<(), Failure> {
     let field_selector = format!("status.queue.name={}", local.name());
     let jobs = session.client.list::<Job>(ListOptions { field_selector, ..ListOptions::namespace(&session.namespace) });
     let jobs =
-        jobs.await.map_err(|error| failure(error).and("the queue is deleted, but Jobs may still wait for it"))?;
+        jobs.await.map_err(|error| Failure::from(error).and("the queue is deleted, but Jobs may still wait for it"))?;
     if let waiting @ 1.. = jobs.items.iter().filter_map(api::queue::job_waits_in).count() {
         warn(&[format!("Jobs that still wait for this queue: {waiting}; create it again, or cancel them")]);
     }
@@ -228,8 +228,7 @@ pub async fn delete(args: Target) -> Result<(), Failure> {
 
 pub async fn require(args: RequireArgs) -> Result<(), Failure> {
     let session = args.connection.with_data_dir(args.data_dir.as_deref()).open()?;
-    let queues =
-        session.client.list::<LocalQueue>(ListOptions::namespace(&session.namespace)).await.map_err(failure)?;
+    let queues = session.client.list::<LocalQueue>(ListOptions::namespace(&session.namespace)).await?;
     let set = |namespace: &mut Namespace| {
         let labels = &mut namespace.metadata.get_or_insert_default().labels;
         if args.off {

@@ -10,7 +10,6 @@ use proto::kueue_v1beta2::{ClusterQueue, ClusterQueueSpec, LocalQueue, LocalQueu
 use proto::meta_v1::{LabelSelector, ObjectMeta};
 use serde_json::Value;
 
-use super::errors::failure;
 use super::settings::{self, FLAVOR, Settings};
 use crate::connection::{Connection, Session};
 use crate::name;
@@ -56,9 +55,9 @@ pub async fn run(args: CreateArgs) -> Result<(), Failure> {
     if let Some(shared) = args.cluster_queue.as_ref().filter(|_| objects.cluster.is_none()) {
         session.client.get::<ClusterQueue>("", shared).await.map_err(|error| {
             if error.is_not_found() {
-                failure(error).and("give a quota, such as --jobs 1, to create it")
+                Failure::from(error).and("give a quota, such as --jobs 1, to create it")
             } else {
-                failure(error)
+                Failure::from(error)
             }
         })?;
     }
@@ -95,7 +94,7 @@ pub async fn has_flavor(session: &Session) -> Result<bool, Failure> {
             Ok(true)
         }
         Err(error) if error.is_not_found() => Ok(false),
-        Err(error) => Err(failure(error)),
+        Err(error) => Err(error.into()),
     }
 }
 
@@ -106,10 +105,10 @@ fn is_about_flavor(warning: &str) -> bool {
 
 fn rejection(error: client::Error) -> Failure {
     if error.is_already_exists() {
-        failure(error).and("change it with `raftsman queue update`, share it with --cluster-queue and no quota, or name a new one with \
+        Failure::from(error).and("change it with `raftsman queue update`, share it with --cluster-queue and no quota, or name a new one with \
              --cluster-queue")
     } else {
-        failure(error)
+        Failure::from(error)
     }
 }
 
@@ -183,7 +182,7 @@ impl Objects {
             let (flavor, cluster) = (self.flavor.clone().map(Write::create), self.cluster.clone().map(Write::create));
             let writes = flavor.into_iter().chain(cluster).chain([Write::create(self.local.clone())]).collect();
             let group = Group { writes, preconditions: Vec::new(), fence: None };
-            match session.client.commit(vec![group]).await.map_err(failure)?.pop() {
+            match session.client.commit(vec![group]).await?.pop() {
                 Some(GroupResult::Committed { .. }) => return Ok(()),
                 // Another command may have created the flavor meanwhile.
                 Some(refused) if refused.is_conflict() && self.flavor.is_some() && has_flavor(session).await? => {

@@ -2,14 +2,6 @@
 
 use exit_code::Failure;
 
-pub fn failure(error: client::Error) -> Failure {
-    if error.is_unimplemented() {
-        Failure::failed("this server is too old for queues; upgrade every server")
-    } else {
-        error.into()
-    }
-}
-
 pub fn no_such_queue(name: &str, namespace: &str) -> Failure {
     Failure::Failed(format!(
         "queue {name} not found in namespace {namespace}; `raftsman queue list -A` lists all queues"

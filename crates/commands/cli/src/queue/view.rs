@@ -10,7 +10,7 @@ use exit_code::Failure;
 use proto::kueue_v1beta2::{ClusterQueue, LocalQueue};
 use proto::raftsman_v1::{QueueDetails, QueueEntry, QueueQuota, QueueSummary};
 
-use super::errors::{failure, no_such_queue};
+use super::errors::no_such_queue;
 use super::settings::{FLAVOR, flag_of};
 use crate::connection::Connection;
 use crate::name;
@@ -50,7 +50,7 @@ pub struct ShowArgs {
 pub async fn list(args: ListArgs) -> Result<(), Failure> {
     let session = args.connection.with_data_dir(args.data_dir.as_deref()).open()?;
     let namespace = if args.all_namespaces { "" } else { &session.namespace };
-    let queues = session.client.list_queues(namespace).await.map_err(failure)?;
+    let queues = session.client.list_queues(namespace).await?;
     match args.output.output {
         Format::Name => queues.iter().for_each(|queue| println!("{}", name::reference::<ClusterQueue>(&queue.name))),
         Format::Table | Format::Wide if queues.is_empty() && args.all_namespaces => eprintln!("No queues found."),
@@ -120,7 +120,7 @@ fn unlisted(queue: &QueueSummary) -> impl Iterator<Item = String> {
 pub async fn show(args: ShowArgs) -> Result<(), Failure> {
     let session = args.connection.with_data_dir(args.data_dir.as_deref()).open()?;
     let details = session.client.queue_details(&session.namespace, &args.name, args.limit).await.map_err(|error| {
-        if error.is_not_found() { no_such_queue(&args.name, &session.namespace) } else { failure(error) }
+        if error.is_not_found() { no_such_queue(&args.name, &session.namespace) } else { Failure::from(error) }
     })?;
     let queue = details.queue.clone().unwrap_or_default();
     match args.output.output {

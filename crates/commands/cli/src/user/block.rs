@@ -1,6 +1,5 @@
 //! `raftsman user block` and `raftsman user unblock`.
 
-use api::advice::Command;
 use api::text::printable;
 use clap::builder::NonEmptyStringValueParser;
 use client::Client;
@@ -47,25 +46,12 @@ impl UserArgs {
         }
         Ok(self.cluster.connection().open()?.client)
     }
-
-    fn revoke(&self) -> Command {
-        Command::new("raftsman credential revoke").flag("--user", &self.name)
-    }
 }
 
 pub async fn block(BlockArgs { reason, unlisted, user }: BlockArgs) -> Result<(), Failure> {
     let client = user.client()?;
     let request = BlockUserRequest { user: user.name.clone(), reason: reason.unwrap_or_default(), unlisted };
-    let warnings = match client.block_user(request).await {
-        Err(error) if error.is_unimplemented() => {
-            return Err(Failure::Failed(format!(
-                "this server is too old to block users; upgrade every server. Until then, disable the account at the identity \
-                 provider, and run {}",
-                user.revoke()
-            )));
-        }
-        result => result?,
-    };
+    let warnings = client.block_user(request).await?;
     println!("Blocked {}. Open streams end within 10 seconds.", printable(&user.name));
     warnings.iter().for_each(|warning| print_warning(warning));
     if client.server().url.starts_with("http://") {
@@ -76,12 +62,7 @@ pub async fn block(BlockArgs { reason, unlisted, user }: BlockArgs) -> Result<()
 }
 
 pub async fn unblock(user: UserArgs) -> Result<(), Failure> {
-    let revived = match user.client()?.unblock_user(&user.name).await {
-        Err(error) if error.is_unimplemented() => {
-            return Err(Failure::Failed("this server is too old to block users, so nobody is blocked".to_owned()));
-        }
-        result => result?,
-    };
+    let revived = user.client()?.unblock_user(&user.name).await?;
     println!("Unblocked {}. Credentials that are neither expired nor revoked work again.", printable(&user.name));
     if !revived.is_empty() {
         print_warning(&format!(

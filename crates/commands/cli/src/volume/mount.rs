@@ -111,7 +111,6 @@ impl Mount<'_> {
                 "template": {"spec": {
                     "restartPolicy": "Never",
                     "automountServiceAccountToken": false,
-                    "requiredNodeFeatures": [api::node_features::FILES],
                     "containers": [{
                         "name": "main",
                         "image": TOOLS_IMAGE,

@@ -21,7 +21,7 @@ pub struct ListArgs {
 
 pub async fn run(args: ListArgs) -> Result<(), Failure> {
     let client = args.cluster.client()?;
-    let webhooks = client.webhooks().await.map_err(super::failure)?;
+    let webhooks = client.webhooks().await?;
     for webhook in webhooks.iter().filter(|webhook| webhook.status.as_ref().is_some_and(|status| status.stopped)) {
         eprintln!("Warning: webhook {} is stopped: {}", webhook.name, super::stopped(&webhook.name));
     }

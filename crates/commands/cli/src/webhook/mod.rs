@@ -13,9 +13,6 @@ use proto::raftsman_v1 as pb;
 use super::recovery_key::AdminConnection;
 use settings::SettingsArgs;
 
-/// The cluster version from which every server keeps custom headers.
-const HEADERS_SINCE: u32 = 3;
-
 const ADD_EXAMPLES: &str = "\
 Examples:
   raftsman webhook add pager --url https://alerts.example.com/raftsman > pager.secret
@@ -88,7 +85,7 @@ pub async fn run(command: WebhookCommand) -> Result<(), Failure> {
         WebhookCommand::Add(args) => add(args.webhook).await,
         WebhookCommand::List(args) => list::run(args).await,
         WebhookCommand::Test(NameArgs { name, cluster }) => {
-            let response = cluster.client()?.test_webhook(&name).await.map_err(failure)?;
+            let response = cluster.client()?.test_webhook(&name).await?;
             if !response.error.is_empty() {
                 return Err(Failure::Failed(format!(
                     "webhook {name} did not accept the test event: {}",
@@ -103,7 +100,7 @@ pub async fn run(command: WebhookCommand) -> Result<(), Failure> {
         }
         WebhookCommand::Update(args) => update(*args).await,
         WebhookCommand::Remove(NameArgs { name, cluster }) => {
-            match cluster.client()?.delete_webhook(&name).await.map_err(failure)?.discarded {
+            match cluster.client()?.delete_webhook(&name).await?.discarded {
                 0 => println!("removed webhook {name}"),
                 events => println!("removed webhook {name}; undelivered events discarded: {events}"),
             }
@@ -121,10 +118,10 @@ async fn add(args: SettingsArgs) -> Result<(), Failure> {
     let request =
         pb::CreateWebhookRequest { name: name.clone(), url, secret: secret.unwrap_or_default(), settings, headers };
     let client = args.cluster.client()?;
-    require_header_support(&client, !request.headers.is_empty()).await?;
+    client.require_baseline().await?;
     let response = client.create_webhook(request).await.map_err(|error| {
         let exists = error.is_already_exists();
-        let failure = failure(error);
+        let failure = Failure::from(error);
         if exists { failure.and("change it with `raftsman webhook update`") } else { failure }
     })?;
     eprintln!("added webhook {name}; check it with `raftsman webhook test {name}`");
@@ -152,22 +149,11 @@ async fn update(args: UpdateArgs) -> Result<(), Failure> {
         return Err(Failure::Usage("nothing to change; see `raftsman webhook update --help`".to_owned()));
     }
     let client = args.webhook.cluster.client()?;
-    require_header_support(&client, changes_headers).await?;
-    let response = client.update_webhook(request).await.map_err(failure)?;
+    client.require_baseline().await?;
+    let response = client.update_webhook(request).await?;
     eprintln!("updated webhook {}", args.webhook.name);
     print_secret(&response);
     warn_of_unknown_namespaces(&client, response).await;
-    Ok(())
-}
-
-/// An old server would ignore the headers, and report success.
-async fn require_header_support(client: &Client, has_headers: bool) -> Result<(), Failure> {
-    let version = if has_headers { client.cluster_version().await? } else { return Ok(()) };
-    if version < HEADERS_SINCE {
-        return Err(Failure::Failed(format!(
-            "custom headers require cluster version {HEADERS_SINCE}, but the cluster is at version {version}; upgrade every server"
-        )));
-    }
     Ok(())
 }
 
@@ -197,13 +183,5 @@ async fn warn_of_unknown_namespaces(client: &Client, response: pb::WebhookRespon
         if client.get::<Namespace>("", &name).await.is_err_and(|error| error.is_not_found()) {
             eprintln!("Warning: namespace {name} does not exist; the webhook gets its events once it does");
         }
-    }
-}
-
-fn failure(error: client::Error) -> Failure {
-    if error.is_unimplemented() {
-        Failure::failed("this server is too old for webhooks; upgrade every server")
-    } else {
-        error.into()
     }
 }

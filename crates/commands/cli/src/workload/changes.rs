@@ -1,8 +1,6 @@
 //! The flags with which `job retry` and `cron run` change a Job. They mean what they mean for `job run`.
 
-use api::job_changes;
 use clap::builder::NonEmptyStringValueParser;
-use exit_code::Failure;
 use proto::raftsman_v1::JobChanges;
 
 use super::values;
@@ -62,15 +60,4 @@ impl ChangesArgs {
             ..JobChanges::default()
         }
     }
-}
-
-/// The failure of a request with changes. An older server does not have its RPC.
-pub fn failure(error: client::Error) -> Failure {
-    if !error.is_unimplemented() {
-        return error.into();
-    }
-    Failure::Failed(format!(
-        "nothing was created: changes and reruns require cluster version {}; upgrade every server",
-        job_changes::SINCE
-    ))
 }

@@ -26,12 +26,11 @@ use serde_json::{Value, json};
 
 pub use after::BareName;
 use after::Dependency;
-use delivery::DryRun;
 use sweep::{Sweep, SweepArgs, TASKS};
 use template::{Process, TemplateArgs};
 use values::ARRAY_MAX;
 
-use super::connection::{Connection, Session};
+use super::connection::Session;
 
 /// Keeps a large array from filling the scheduler's queue.
 const DEFAULT_PARALLEL_MAX: i32 = 1_000;
@@ -121,7 +120,6 @@ impl WorkloadArgs {
         }
         if self.restart_all {
             spec["scheduling"]["restart"] = json!("All");
-            require_feature(&mut spec, api::node_features::DEADLINE_SIGNAL);
         } else if self.gang {
             // Its peers would wait for a failed index forever.
             spec["maxFailedIndexes"] = json!(0);
@@ -131,7 +129,6 @@ impl WorkloadArgs {
         spec["dependsOn"] = self.after.iter().map(|dependency| dependency.manifest(bare)).collect();
         if sweep.size().is_some() {
             spec["template"]["metadata"]["annotations"][api::parameters::ANNOTATION] = json!(sweep.columns().join(","));
-            require_feature(&mut spec, api::node_features::ENV_UPLOAD);
         }
         self.python.apply(&mut spec);
         template::without_unset(spec)
@@ -144,13 +141,7 @@ impl WorkloadArgs {
     }
 
     /// The checks and warnings that come before any upload.
-    pub async fn check(
-        &self,
-        sweep: &Sweep,
-        spec: Option<&JobSpec>,
-        dry_run: DryRun,
-        connection: &Connection,
-    ) -> Result<(), Failure> {
+    pub fn check(&self, sweep: &Sweep, spec: Option<&JobSpec>) -> Result<(), Failure> {
         let typed = self.template.job_spec(&Process::default());
         let variables = typed["template"]["spec"]["containers"][0]["env"].as_array();
         python::check_variables(spec, variables.into_iter().flatten().filter_map(|it| it["name"].as_str()))?;
@@ -162,26 +153,7 @@ impl WorkloadArgs {
         if self.max_memory.is_none() && self.command.iter().any(|word| word.contains(variable)) {
             delivery::warn(&[format!("the command uses {variable}, which is set only with --max-memory")]);
         }
-        if let Some((what, since)) = self.newest_feature(sweep)
-            && dry_run != DryRun::Client
-            && connection.open()?.client.cluster_version().await? < since
-        {
-            return Err(Failure::Failed(format!("{what} needs cluster version {since}; upgrade every server")));
-        }
         Ok(())
-    }
-
-    /// The flag that needs the highest cluster version, and that version. Older servers would drop some fields silently.
-    fn newest_feature(&self, sweep: &Sweep) -> Option<(&str, u32)> {
-        let features = [
-            self.max_memory.as_ref().map(|_| ("--max-memory", api::job_memory::SINCE)),
-            self.template.stall_timeout.map(|_| ("--stall-timeout", api::stall::SINCE)),
-            // These arrived together.
-            self.requeue.map(|_| ("--requeue", api::requeue::SINCE)),
-            sweep.size().map(|_| ("a sweep", api::requeue::SINCE)),
-            self.python.needs_node_cache().map(|flag| (flag, api::requeue::SINCE)),
-        ];
-        features.into_iter().flatten().next()
     }
 
     /// Warns of what is valid, but probably not meant. An attached command hears of missing host paths from the node.
@@ -198,13 +170,6 @@ impl WorkloadArgs {
             delivery::warn(dependency.missing(session, bare).await.as_slice());
         }
     }
-}
-
-/// A server that would drop a new field does not know its node feature either, and rejects the Job.
-pub fn require_feature(spec: &mut Value, feature: &str) {
-    let features = &mut spec["template"]["spec"]["requiredNodeFeatures"];
-    let others = features.as_array().into_iter().flatten().filter(|other| *other != feature);
-    *features = others.cloned().chain([json!(feature)]).collect();
 }
 
 /// `text` as a part of an object name: lowercase letters and digits joined by `-`, at most `max` bytes. May be empty.

@@ -8,14 +8,13 @@ mod cluster;
 use std::path::{Path, PathBuf};
 
 use api::job_changes::escape;
-use api::node_features::{NODE_CACHE, PYTHON_LAUNCHER};
 use exit_code::Failure;
 use proto::batch_v1::JobSpec;
 use python_launcher::{self as launcher, COMMAND as LAUNCHER, RESERVED, SETTINGS_NAME, UV_VERSION};
 use serde_json::{Value, json};
 
+use super::heading;
 use super::sweep::is_name;
-use super::{heading, require_feature};
 
 /// The repository of the default image.
 pub const IMAGE_PREFIX: &str = "astral/uv:";
@@ -87,17 +86,11 @@ impl PythonArgs {
         self.python.as_ref().map(|version| format!("{IMAGE_PREFIX}{UV_VERSION}-python{version}-trixie"))
     }
 
-    /// The flag that needs a `nodeCache` volume.
-    pub fn needs_node_cache(&self) -> Option<&'static str> {
-        self.python.as_ref().map(|_| "--python").or(self.cache.then_some("--cache"))
-    }
-
     /// Changes the `spec` of a Job. The user's variables take precedence.
     pub fn apply(&self, spec: &mut Value) {
-        if self.needs_node_cache().is_none() {
+        if self.python.is_none() && !self.cache {
             return;
         }
-        require_feature(spec, NODE_CACHE);
         let pod = &mut spec["template"]["spec"];
         mount(pod, json!({"name": "cache", "nodeCache": {}}), "/cache");
         // Not /work, which may be collected, and not /tmp, which tasks on the host's root share.
@@ -132,7 +125,6 @@ impl PythonArgs {
         mount(pod, config_map, launcher::CONFIG_MAP_PATH);
         let secret = json!({"name": "python-secret", "secret": {"secretName": SETTINGS_NAME, "optional": true}});
         mount(pod, secret, launcher::SECRET_PATH);
-        require_feature(spec, PYTHON_LAUNCHER);
     }
 }
 

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use api::job_changes::defaults::{self, COMPLETIONS, COMPLETIONS_ANNOTATION, SHM_PATH, SHM_VOLUME, THREADS};
 use api::job_changes::{DEFAULT_GPU, escape_except};
-use api::node_features::{DEADLINE_SIGNAL, RUN_DEADLINE, STALL_DEADLINE};
 use api::stop_scope;
 use proto::core_v1::PodSpec;
 use serde_json::{Value, json};
@@ -163,11 +162,6 @@ impl TemplateArgs {
             defaults::ANNOTATION: "true",
             COMPLETIONS_ANNOTATION: process.completions.map(|size| size.to_string()),
         });
-        let features = [
-            self.task_timeout.map(|_| RUN_DEADLINE),
-            self.stall_timeout.map(|_| STALL_DEADLINE),
-            self.signal.map(|_| DEADLINE_SIGNAL),
-        ];
         let mut spec = json!({
             "backoffLimit": self.retries,
             "activeDeadlineSeconds": self.timeout,
@@ -185,8 +179,6 @@ impl TemplateArgs {
                     "terminationGracePeriodSeconds": self.grace_period,
                     "runDeadlineSeconds": self.task_timeout,
                     "stallDeadlineSeconds": self.stall_timeout,
-                    // An older server then rejects the Job, instead of dropping the field.
-                    "requiredNodeFeatures": features.iter().flatten().collect::<Vec<_>>(),
                     // Otherwise the command is PID 1, which ignores every signal that it has no handler for.
                     "shareProcessNamespace": true,
                     "containers": [self.container(process)],

@@ -1,6 +1,7 @@
 //! `cron import --apply`: creates new CronJobs, updates changed ones, and finds those whose line is gone.
 
 use api::meta::Object;
+use api::node_features::{DEADLINE_SIGNAL, RUN_DEADLINE, STALL_DEADLINE};
 use client::ListOptions;
 use exit_code::Failure;
 use proto::Root;
@@ -46,6 +47,7 @@ pub struct Options<'a> {
 
 /// Checks all CronJobs against the cluster before it writes the first.
 pub async fn apply(session: &Session, drafts: &[Draft<CronJob>], options: &Options<'_>) -> Result<(), Failure> {
+    session.client.require_baseline().await?;
     let existing = session.client.list::<CronJob>(ListOptions::namespace(&session.namespace)).await?.items;
     let earlier: Vec<&CronJob> = existing.iter().filter(|it| it.label(SOURCE) == Some(options.source)).collect();
     let mut renamed = earlier.clone();
@@ -129,9 +131,25 @@ fn stamped(draft: &Draft<CronJob>, namespace: &str) -> CronJob {
         template.retain(|key, _| key != "metadata" || labels.is_some());
         template.extend(labels.map(|labels| ("metadata".to_owned(), serde_json::json!({"labels": labels}))));
     }
+    add_hashed_features(&mut spec["jobTemplate"]["spec"]);
     let mut cron_job = draft.in_namespace(namespace);
     cron_job.metadata_mut().annotations.insert(IMPORTED.to_owned(), digest(&spec.to_string()));
     cron_job
+}
+
+/// The stored hashes cover the node features that releases up to 0.5 wrote for the deadlines.
+fn add_hashed_features(job: &mut Value) {
+    let pod = &job["template"]["spec"];
+    let deadlines = [
+        (&pod["runDeadlineSeconds"], RUN_DEADLINE),
+        (&pod["stallDeadlineSeconds"], STALL_DEADLINE),
+        (&job["deadlineSignal"], DEADLINE_SIGNAL),
+    ];
+    let features: Vec<&str> =
+        deadlines.into_iter().filter(|(value, _)| !value.is_null()).map(|(_, feature)| feature).collect();
+    if !features.is_empty() {
+        job["template"]["spec"]["requiredNodeFeatures"] = serde_json::json!(features);
+    }
 }
 
 async fn plan(session: &Session, wanted: &CronJob, existing: Option<&CronJob>) -> Result<Action, Failure> {

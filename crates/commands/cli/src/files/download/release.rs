@@ -22,12 +22,7 @@ pub async fn release(session: &Session, downloaded: &ListResultsResponse) {
             ids: ids.to_vec(),
         };
         if let Err(error) = send(session, &request).await {
-            let cause = if error.is_unimplemented() {
-                "--release needs servers of release 0.5 or later".to_owned()
-            } else {
-                error.to_string()
-            };
-            report("Warning", &format!("the results were not released, and stay on the servers: {cause}"));
+            report("Warning", &format!("the results were not released, and stay on the servers: {error}"));
             return;
         }
     }
@@ -38,7 +33,7 @@ async fn send(session: &Session, request: &ReleaseResultsRequest) -> Result<(), 
     loop {
         let Err(error) = session.client.release_results(request.clone()).await else { return Ok(()) };
         match pauses.next() {
-            Some(pause) if client::files::is_temporary(&error) && !error.is_unimplemented() => {
+            Some(pause) if client::files::is_temporary(&error) => {
                 tokio::time::sleep(pause).await;
             }
             _ => return Err(error),

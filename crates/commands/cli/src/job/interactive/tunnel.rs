@@ -13,8 +13,6 @@ use super::task::{self, Opened, Task};
 use crate::pod_stream::{self, PORT_FORWARD};
 
 const PIECE_BYTES: usize = 64 << 10;
-/// Without v5, the end of the input also ends the output. So it is passed on only after this long without output.
-const QUIET_BEFORE_CLOSE: Duration = Duration::from_secs(5);
 /// How long a local client has to close its side. Closing ours with unread input would discard unsent output.
 const LINGER: Duration = Duration::from_secs(5);
 /// What a client may send after the task has closed, such as the `close_notify` of TLS or the reply to a WebSocket's close.
@@ -30,8 +28,6 @@ pub enum Error {
     Read(Failure),
     #[error(transparent)]
     Write(std::io::Error),
-    #[error("the output may be incomplete, because this server cannot end only the input; upgrade it")]
-    NoHalfClose,
     #[error("the task closed the connection before all input was sent")]
     Unsent,
 }
@@ -104,36 +100,21 @@ async fn carry(
     let Opened { mut input, mut output, .. } = task.open(PORT_FORWARD, &[("ports", &port.to_string())]).await?;
     output.skip_port_numbers().await?;
     let is_sending = Cell::new(false);
-    let is_writing = Cell::new(false);
-    let has_written = Cell::new(false);
-    let has_left = Cell::new(false);
     let send = async {
         while let Some(piece) = read().await.map_err(Error::Read)? {
             is_sending.set(true);
             input.write(&piece).await;
             is_sending.set(false);
         }
-        if input.can_close() {
-            input.close().await;
-        } else {
-            has_written.set(true);
-            while has_written.take() || is_writing.get() {
-                tokio::time::sleep(QUIET_BEFORE_CLOSE).await;
-            }
-            has_left.set(true);
-            input.leave().await;
-        }
+        input.close().await;
         std::future::pending().await
     };
     let receive = async {
         while let Some(bytes) = output.next_from_port().await? {
-            is_writing.set(true);
             writer.write_all(&bytes).await.map_err(Error::Write)?;
             writer.flush().await.map_err(Error::Write)?;
-            is_writing.set(false);
-            has_written.set(true);
         }
-        if has_left.get() { Err(Error::NoHalfClose) } else { Ok(()) }
+        Ok::<_, Error>(())
     };
     tokio::select! {
         ended = receive => ended?,

@@ -30,9 +30,7 @@ pub async fn find_job(target: &Target<Job>, is_exact: bool, uid: Option<&str>) -
         Err(error) => return Err(error),
     };
     match (recorded_job(&target.session, &target.name, is_exact, uid).await, not_found) {
-        (Err(error), Some(not_found)) if error.is_unimplemented() || (error.is_not_found() && uid.is_none()) => {
-            Err(not_found)
-        }
+        (Err(error), Some(not_found)) if error.is_not_found() && uid.is_none() => Err(not_found),
         (found, _) => found,
     }
 }
@@ -68,8 +66,8 @@ pub struct Inventory {
 pub async fn inventory(session: &Session, job: &Job, index: Option<u32>) -> Result<Inventory, client::Error> {
     let mut pods = super::list_pods(session, job).await?;
     let (runs, warnings) = match list_runs(session, job, index).await {
-        // An older server, a Job that has just been deleted without a record, or a role for single Pods.
-        Err(error) if error.is_unimplemented() || error.is_not_found() => Default::default(),
+        // A Job that has just been deleted without a record, or a role for single Pods.
+        Err(error) if error.is_not_found() => Default::default(),
         Err(error) if error.is_unauthorized() && !pods.is_empty() => Default::default(),
         listed => listed?,
     };

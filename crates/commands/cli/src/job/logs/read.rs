@@ -11,7 +11,6 @@ use proto::raftsman_v1::{LogRun, OutputChunk, OutputRequest};
 
 use super::console::Writer;
 use crate::connection::awaits_quorum;
-use crate::job::log_cursor::Cursor;
 use crate::workload::delivery::report;
 
 pub const RETRY_AFTER: Duration = Duration::from_millis(500);
@@ -58,9 +57,7 @@ pub fn precise(at: DateTime<Utc>) -> Time {
 struct Read<'a> {
     request: OutputRequest,
     writer: Writer<'a>,
-    /// Only while following merged streams. Whoever can separate them also sends positions.
-    cursor: Option<Cursor>,
-    /// The last position received. Empty: the server or the agent does not send any.
+    /// The last position received. Empty before the first chunk.
     position: String,
     has_printed: bool,
     has_gap: bool,
@@ -75,10 +72,7 @@ async fn open(client: &Client, request: OutputRequest, run: Option<&LogRun>) -> 
     }
     match client.read_output(request.clone()).await {
         // A node is denied access to a Pod that has just been deleted, and passes that on.
-        Err(gone) if gone.is_not_found() || gone.is_unauthorized() => {
-            let opened = client.read_log_run(run.clone(), request).await;
-            opened.map_err(|error| if error.is_unimplemented() { gone } else { error })
-        }
+        Err(gone) if gone.is_not_found() || gone.is_unauthorized() => client.read_log_run(run.clone(), request).await,
         opened => opened,
     }
 }
@@ -89,13 +83,11 @@ async fn open(client: &Client, request: OutputRequest, run: Option<&LogRun>) -> 
 /// Only what concerns all other logs too: no server, no permission, or no stdout.
 pub async fn read(
     client: &Client,
-    mut request: OutputRequest,
+    request: OutputRequest,
     run: Option<LogRun>,
     writer: Writer<'_>,
 ) -> Result<Outcome, Failure> {
-    let needs_cursor = request.follow && !request.separate_streams;
-    let cursor = needs_cursor.then(|| Cursor::new(std::mem::replace(&mut request.timestamps, true)));
-    let mut read = Read { request, writer, cursor, position: String::new(), has_printed: false, has_gap: false };
+    let mut read = Read { request, writer, position: String::new(), has_printed: false, has_gap: false };
     let (mut outage, mut first_opened, mut attempts) = (Outage::default(), None, 0);
     let error = loop {
         let now = Utc::now();
@@ -115,8 +107,10 @@ pub async fn read(
         attempts += 1;
         // Without --follow each server gets one attempt, until something has been printed.
         let can_retry = attempts < client.each_server().len() && !read.has_printed;
+        // Without a position, the next response would repeat what has been printed.
+        let can_resume = !read.has_printed || !read.position.is_empty();
         match error {
-            Some(error) if read.request.follow && outage.tolerates(&error) => {
+            Some(error) if read.request.follow && can_resume && outage.tolerates(&error) => {
                 tokio::time::sleep(RETRY_AFTER).await;
                 first_opened.into_iter().for_each(|at| read.drop_tail(at));
             }
@@ -127,12 +121,12 @@ pub async fn read(
     read.conclude(error)
 }
 
-/// An older server or agent ignores `separate_streams`.
+/// An outdated agent gets no new Pods, but still serves its logs, and may ignore `separate_streams`.
 fn require_stream(request: &OutputRequest, chunk: &OutputChunk) -> Result<(), Failure> {
     if request.separate_streams && chunk.stream.is_empty() && !chunk.data.is_empty() {
         let pod = &request.pod;
         return Err(Failure::Failed(format!(
-            "cannot separate stdout and stderr of pod {pod}; upgrade every server and the agent of its node"
+            "cannot separate stdout and stderr of pod {pod}; upgrade the agent of its node"
         )));
     }
     Ok(())
@@ -141,7 +135,6 @@ fn require_stream(request: &OutputRequest, chunk: &OutputChunk) -> Result<(), Fa
 impl Read<'_> {
     /// Prints one response, and returns the error that ended it.
     async fn print(&mut self, mut output: Output) -> Result<Option<client::Error>, Failure> {
-        let mut is_first = true;
         loop {
             let flush_at = self.writer.flush_at();
             let next = tokio::select! {
@@ -151,18 +144,11 @@ impl Read<'_> {
                     continue;
                 }
             };
-            let mut chunk = match next {
+            let chunk = match next {
                 Ok(Some(chunk)) => chunk,
                 end => return Ok(end.err()),
             };
             require_stream(&self.request, &chunk)?;
-            if let Some(cursor) = &mut self.cursor {
-                let is_resumed = !self.position.is_empty() && !chunk.position.is_empty();
-                if std::mem::take(&mut is_first) && !is_resumed {
-                    cursor.rewind();
-                }
-                chunk.data = cursor.feed(&chunk.data);
-            }
             self.position = chunk.position;
             self.has_printed |= !chunk.data.is_empty();
             self.writer.write(&chunk.data, chunk.stream == "stderr")?;
@@ -194,10 +180,6 @@ impl Read<'_> {
             }
             Some(error) => {
                 report("raftsman", &format!("{log} is incomplete: {error}"));
-                Ok(Outcome::Incomplete)
-            }
-            None if self.cursor.is_some_and(|cursor| cursor.has_gap()) => {
-                report("raftsman", &format!("{log} may be incomplete: it was rotated or restarted during a reconnect"));
                 Ok(Outcome::Incomplete)
             }
             None if self.has_gap => Ok(Outcome::Incomplete),

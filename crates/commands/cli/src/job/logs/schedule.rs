@@ -126,7 +126,7 @@ impl<'a> Schedule<'a> {
                         due.notes.push(format!("continuing with pod {}", pod.name()));
                     }
                     let run = container.run(progress.next_run);
-                    due.reads.push((key.clone(), progress.start(&container, latest, &mut due.notes), run));
+                    due.reads.push((key.clone(), progress.start(&container, &mut due.notes), run));
                     self.reading.insert(key, is_finished);
                     finished += usize::from(is_finished);
                     must_wait |= is_finished;
@@ -148,7 +148,7 @@ impl Progress {
         Some(format!("{container} is waiting to start: {reason}"))
     }
 
-    fn start(&mut self, container: &Selected, latest: u32, notes: &mut Vec<String>) -> OutputRequest {
+    fn start(&mut self, container: &Selected, notes: &mut Vec<String>) -> OutputRequest {
         let run = self.next_run;
         self.next_run += 1;
         notes.extend(container.note());
@@ -156,8 +156,7 @@ impl Progress {
             notes.push(format!("restart {run} of {container}"));
         }
         let tail_lines = self.tail.take().map(i64::from);
-        // Older servers know only `previous`.
-        OutputRequest { follow: true, run: Some(run), previous: run < latest, tail_lines, ..container.request() }
+        OutputRequest { follow: true, run: Some(run), tail_lines, ..container.request() }
     }
 }
 

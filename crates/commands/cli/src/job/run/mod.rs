@@ -113,7 +113,7 @@ pub async fn run(args: RunArgs) -> Result<(), Failure> {
         "spec": args.streams.apply(workload.job_spec(sweep, BareName::Job)),
     });
     let draft = Draft::<Job>::new(without_unset(manifest), connection)?;
-    workload.check(sweep, draft.object.spec.as_ref(), delivery.dry_run, connection).await?;
+    workload.check(sweep, draft.object.spec.as_ref())?;
     let draft = workload.python.adapt(draft, workload.template.image.is_some(), delivery.dry_run, connection).await?;
     let extra = Extra { with_stdin: args.streams.uploads_stdin(), may_exist: args.name.is_none() };
     let with_files = args.files.attach(draft, sweep, extra, delivery.dry_run, connection);
@@ -122,8 +122,9 @@ pub async fn run(args: RunArgs) -> Result<(), Failure> {
     }
     let session = connection.open()?;
     let listeners = Listeners::bind(&args.forward).await?;
-    args.streams.check(&session, args.detach).await?;
+    args.streams.check(args.detach)?;
     let draft = with_files.await?;
+    session.client.require_baseline_for(&draft.object).await?;
     let job = match args.name {
         Some(_) => draft.create(&session, false).await?,
         None => create_unnamed(&session, draft, generate).await?,

@@ -3,19 +3,14 @@
 use std::io::{IsTerminal, stdin};
 use std::os::fd::AsFd;
 
-use api::node_features::OUTPUT_STREAMS;
 use exit_code::Failure;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::stat::{SFlag, fstat};
 use serde_json::{Value, json};
 
-use crate::connection::Session;
 use crate::job::interactive::tty;
 use crate::workload::delivery::report;
-use crate::workload::{heading, require_feature};
-
-/// The cluster version with `separate_streams`, and with `replay` for attach.
-const SINCE: u32 = 3;
+use crate::workload::heading;
 
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub struct StreamArgs {
@@ -55,9 +50,6 @@ impl StreamArgs {
 
     /// Completes the `spec` of the Job.
     pub fn apply(self, mut spec: Value) -> Value {
-        if self.mode() != Streams::Merged {
-            require_feature(&mut spec, OUTPUT_STREAMS);
-        }
         if self.tty {
             // Without `stdinOnce`, so that the shell outlives a connection.
             for field in ["stdin", "tty"] {
@@ -68,17 +60,12 @@ impl StreamArgs {
     }
 
     /// Refuses what could only fail after the command has started.
-    pub async fn check(self, session: &Session, is_detached: bool) -> Result<(), Failure> {
+    pub fn check(self, is_detached: bool) -> Result<(), Failure> {
         if self.tty && !is_detached {
             tty::require()?;
         }
         if self.uploads_stdin() && stdin().is_terminal() {
             return Err(Failure::Usage("-i reads a pipe or a file; to type into the command, use -it".to_owned()));
-        }
-        if self.mode() != Streams::Merged && session.client.cluster_version().await? < SINCE {
-            return Err(Failure::Failed(format!(
-                "nothing was created: -i, -t and --separate-streams require cluster version {SINCE}; upgrade every server"
-            )));
         }
         Ok(())
     }

@@ -106,7 +106,7 @@ async fn observe(session: &Session, job: &Job) -> Result<Option<Wait>, client::E
         let has_run = job.status.as_ref().is_some_and(|status| status.succeeded + status.failed > 0);
         let waiting = job.status.as_ref().and_then(|status| status.waiting.clone());
         let waiting = waiting.filter(|it| it.reason == reason::FAILED_CREATE);
-        // The event comes first, and is all that a cluster below version 2 has.
+        // The event comes before the status.
         let event =
             || JobWaiting { reason: reason::FAILED_CREATE.to_owned(), message: cause.clone(), ..Default::default() };
         let is_hopeless = !has_run && waiting.unwrap_or_else(event).diagnosis().has(CauseType::PodSecurity);
@@ -176,7 +176,7 @@ fn diagnose(job: &Job, pending: &[Pod]) -> Option<Wait> {
     if why.state == JobState::Waiting && why.reason != reason::CONTAINER_CREATING {
         return Some(Wait::Reason(why.line));
     }
-    // Below cluster version 2, only the Pods say why they wait.
+    // The Pods say why they wait before the Job's status does.
     let mut conditions = pending.iter().flat_map(|pod| &pod.status).flat_map(|status| &status.conditions);
     if let Some(unscheduled) = conditions.find(|it| it.r#type == "PodScheduled" && it.status == "False") {
         return Some(Wait::Reason(format!("waits for a node: {}", unscheduled.message)));

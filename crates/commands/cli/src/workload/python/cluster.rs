@@ -1,20 +1,14 @@
-//! What a Job with `--python` takes from the cluster when it is submitted: the namespace's default image, and its own copy of
-//! the launcher while a server or an agent is too old to supply one.
+//! What a Job with `--python` takes from the cluster when it is submitted: the namespace's default image.
 
 use api::kind::Kind;
-use api::node_features::PYTHON_LAUNCHER;
 use exit_code::Failure;
-use proto::Root;
 use proto::core_v1::ConfigMap;
-use python_launcher::{SCRIPT_VARIABLE, SETTINGS_NAME};
-use serde_json::{Value, json};
+use python_launcher::SETTINGS_NAME;
+use serde_json::json;
 
-use super::{PythonArgs, set_defaults};
+use super::PythonArgs;
 use crate::connection::{Connection, Session};
 use crate::workload::delivery::{Draft, DryRun, job_spec, report};
-
-/// Older servers reject the node feature.
-const LAUNCHER_SINCE: u32 = 5;
 
 const IMAGE_BYTES_MAX: usize = 512;
 
@@ -27,18 +21,11 @@ impl PythonArgs {
         dry_run: DryRun,
         connection: &Connection,
     ) -> Result<Draft<K>, Failure> {
-        let Some(version) = self.python.as_ref().filter(|_| dry_run != DryRun::Client) else { return Ok(draft) };
-        let session = connection.open()?;
-        let image = async { if has_image { Ok(None) } else { default_image(&session, version).await } };
-        let (image, is_supplied) = tokio::try_join!(image, agents_supply_launcher(&session, &draft))?;
+        let needs_default = !has_image && dry_run != DryRun::Client;
+        let Some(version) = self.python.as_ref().filter(|_| needs_default) else { return Ok(draft) };
+        let Some(image) = default_image(&connection.open()?, version).await? else { return Ok(draft) };
         let mut manifest = draft.manifest;
-        let pod = &mut job_spec(&mut manifest)["template"]["spec"];
-        if let Some(image) = image {
-            pod["containers"][0]["image"] = json!(image);
-        }
-        if !is_supplied {
-            carry_launcher(pod);
-        }
+        job_spec(&mut manifest)["template"]["spec"]["containers"][0]["image"] = json!(image);
         Draft::new(manifest, connection)
     }
 }
@@ -71,27 +58,4 @@ async fn default_image(session: &Session, version: &str) -> Result<Option<String
         )));
     }
     Ok(Some(image))
-}
-
-/// Tenants cannot list nodes, so this relies on the warnings of a dry run.
-async fn agents_supply_launcher<K: Kind>(session: &Session, draft: &Draft<K>) -> Result<bool, Failure> {
-    if session.client.cluster_version().await? < LAUNCHER_SINCE {
-        return Ok(false);
-    }
-    let mut object = draft.in_namespace(&session.namespace);
-    let mut response = session.client.create_with_warnings(object.clone(), true).await;
-    if response.as_ref().is_err_and(client::Error::is_already_exists) {
-        // `cron create --replace` may go on.
-        Root::metadata_mut(&mut object).name = api::meta::generate_name("python-", rand::random());
-        response = session.client.create_with_warnings(object, true).await;
-    }
-    // The real request reports an error, and a Job with its own copy runs anywhere.
-    Ok(response.is_ok_and(|(_, warnings)| !warnings.iter().any(|warning| warning.contains(PYTHON_LAUNCHER))))
-}
-
-fn carry_launcher(pod: &mut Value) {
-    if let Some(features) = pod["requiredNodeFeatures"].as_array_mut() {
-        features.retain(|feature| feature != PYTHON_LAUNCHER);
-    }
-    set_defaults(&mut pod["containers"][0], &[(SCRIPT_VARIABLE, python_launcher::script())]);
 }
