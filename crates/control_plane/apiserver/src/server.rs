@@ -131,7 +131,7 @@ impl TlsFiles {
     }
 
     fn authority(&self) -> Result<String, tls::Error> {
-        std::fs::read_to_string(&self.ca).map_err(|error| tls::Error::new(&self.ca, error))
+        tls::read_pem(&self.ca)
     }
 }
 
