@@ -20,8 +20,6 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_stream::wrappers::WatchStream;
 use tracing::Instrument;
 
-use crate::storage::cache::Caches;
-
 /// The minimum time between two passes that changes have caused.
 const PACE: Duration = Duration::from_millis(50);
 /// The time between two warnings about the same error.
@@ -129,14 +127,6 @@ impl Reconciler {
             tracing::warn!(%error, "cannot {}; retrying", self.action);
             self.warned = Some((error, Instant::now()));
         }
-    }
-}
-
-/// Returns once the cluster version is at least `version`.
-pub async fn cluster_version_reached(caches: &Caches, version: u32) {
-    let mut changes = caches.side.subscribe();
-    while crate::storage::version::current(caches) < version {
-        changes.changed().await.expect("`caches` holds the sender");
     }
 }
 

@@ -8,7 +8,6 @@ use apiserver_core::model::context::RequestContext;
 use apiserver_core::storage::cluster_keys::shared_cluster_key;
 use apiserver_core::storage::handles::Handles;
 use apiserver_core::storage::records::{self, Update};
-use apiserver_core::storage::version;
 use proto::raftsman_v1 as pb;
 
 use super::credentials::{self, Credentials, key_of};
@@ -21,11 +20,6 @@ use crate::webhook_event::{CONFIG, Details, Event, EventType, Webhook};
 
 const RESOURCE: Subject<'static> = Subject { group: "raftsman.io", resource: "webhooks" };
 const WEBHOOKS_MAX: usize = 16;
-/// Older servers would end Jobs without writing their events.
-const SINCE_VERSION: u32 = 2;
-/// Older servers would drop custom headers, and cannot parse a webhook that has one of the new event types.
-const EXTENDED_SINCE_VERSION: u32 = 3;
-const NEW_EVENT_TYPES: [EventType; 2] = [EventType::Stuck, EventType::Succeeded];
 
 /// # Errors
 /// 403, 409, 422, and the store's.
@@ -42,12 +36,8 @@ pub async fn create(
         created_by: apiserver_core::auth::block::responsible(&ctx.identity).to_owned(),
         ..Webhook::default()
     };
-    // The cache may not yet have the version that the caller has seen.
+    // The limit and the choice of the key depend on the cache.
     handles.caches.consistent().await?;
-    let version = version::current(&handles.caches);
-    if version >= EXTENDED_SINCE_VERSION {
-        webhook.settings.events.push(EventType::Stuck);
-    }
     let (mut credentials, mut errors) = (Credentials::default(), Errors::new());
     settings::validate_url(&request.url, &mut errors);
     settings::validate_secret(&request.secret, &mut errors);
@@ -59,7 +49,6 @@ pub async fn create(
     credentials.url = request.url;
     credentials.set_secret(generated.as_ref().unwrap_or(&request.secret), webhook.created);
     credentials.store(&mut webhook, shared_cluster_key(&handles.caches).as_ref());
-    require_version(&webhook, version)?;
     let add = |old: Option<Webhook>| match old {
         Some(_) => Err(status::already_exists(RESOURCE, name)),
         None => require_room(handles, name).map(|()| (Update::Put(webhook.clone()), ())),
@@ -69,7 +58,7 @@ pub async fn create(
 }
 
 /// # Errors
-/// 403, 404, 412 if this server cannot unseal credentials that are to be kept, 422, and the store's.
+/// 404, 412 if this server cannot unseal credentials that are to be kept, 422, and the store's.
 pub async fn update(
     handles: &Handles,
     ctx: &RequestContext,
@@ -110,7 +99,6 @@ pub async fn update(
         }
         let cluster_key = if was_sealed { own_key } else { shared_cluster_key(&handles.caches) };
         credentials.store(&mut webhook, cluster_key.as_ref());
-        require_version(&webhook, version::current(&handles.caches))?;
         Ok((Update::Put(webhook.clone()), webhook))
     };
     let webhook = handles.records().update(&key, change).await?;
@@ -177,33 +165,13 @@ fn require_valid(name: &str, errors: &Errors) -> Result<(), StatusError> {
     if errors.is_empty() { Ok(()) } else { Err(status::invalid_kind(RESOURCE.group, "Webhook", name, errors)) }
 }
 
-fn require_version(webhook: &Webhook, version: u32) -> Result<(), StatusError> {
-    let new_type = NEW_EVENT_TYPES.into_iter().find(|new| webhook.settings.events.contains(new));
-    let feature = match new_type {
-        _ if version >= EXTENDED_SINCE_VERSION => return Ok(()),
-        Some(new) => format!("{} events", new.as_str()),
-        None if webhook.header_names.is_empty() => return Ok(()),
-        None => "custom headers".to_owned(),
-    };
-    let cause = format!(
-        "{feature} require cluster version {EXTENDED_SINCE_VERSION}, but the cluster is at version {version}; upgrade every server"
-    );
-    Err(status::forbidden(RESOURCE, &webhook.name, &cause))
-}
-
 fn require_room(handles: &Handles, name: &str) -> Result<(), StatusError> {
-    let version = version::current(&handles.caches);
-    let cause = if version < SINCE_VERSION {
-        format!(
-            "webhooks require cluster version {SINCE_VERSION}, but the cluster is at version {version}; upgrade every server"
-        )
-    } else if handles.caches.side.values(CONFIG).len() >= WEBHOOKS_MAX {
-        format!(
-            "the cluster has {WEBHOOKS_MAX} webhooks, which is the limit; remove one with `raftsman webhook remove`"
-        )
-    } else {
+    if handles.caches.side.values(CONFIG).len() < WEBHOOKS_MAX {
         return Ok(());
-    };
+    }
+    let cause = format!(
+        "the cluster has {WEBHOOKS_MAX} webhooks, which is the limit; remove one with `raftsman webhook remove`"
+    );
     Err(status::forbidden(RESOURCE, name, &cause))
 }
 

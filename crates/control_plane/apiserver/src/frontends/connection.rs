@@ -43,7 +43,7 @@ use transport::tls::ServerTls;
 use crate::frontends::describe::describe;
 use crate::frontends::fairness::{Activity, Fairness};
 use crate::frontends::grpc::progress::Connection;
-use crate::frontends::intake::refusal;
+use crate::frontends::intake::{self, refusal};
 use crate::frontends::lasting::{self, Standing};
 use crate::frontends::quorum_gate::{self, is_diagnostic};
 
@@ -227,12 +227,13 @@ impl Port {
     {
         let is_http = !is_rpc(request.uri());
         let span = tracing::debug_span!("request", method = %request.method(), path = request.uri().path());
-        let (encode, is_exempt) = (quorum_gate::encoder(&request), is_diagnostic(request.method(), request.uri()));
+        let is_grpc = intake::is_grpc(request.headers());
+        let is_exempt = is_diagnostic(request.method(), request.uri());
         let handler = std::pin::pin!(self.dispatch(request, visitor).instrument(span));
         let response = if is_exempt { Ok(handler.await) } else { quorum_gate::serve(self.quorum(), handler).await };
         let mut response = response.unwrap_or_else(|error| {
             visitor.refused.notify_one();
-            encode(error)
+            intake::encode_error(is_grpc, error)
         });
         if is_http {
             browser::add_security_headers(response.headers_mut());

@@ -171,7 +171,12 @@ impl From<StatusError> for Refused {
 
 /// An error in the form of the caller's protocol.
 pub(crate) fn refusal(request: &Parts, error: StatusError) -> http::Response<axum::body::Body> {
-    if is_grpc(&request.headers) {
+    encode_error(is_grpc(&request.headers), error)
+}
+
+/// As [`refusal`], where the request has been consumed.
+pub(crate) fn encode_error(is_grpc: bool, error: StatusError) -> http::Response<axum::body::Body> {
+    if is_grpc {
         crate::frontends::grpc_status::grpc(error).into_http()
     } else {
         crate::frontends::rest_status::error_response(&error)

@@ -8,12 +8,10 @@ use std::time::Duration;
 use api::status::{self, StatusError};
 use apiserver_core::storage::client::quorum::Quorum;
 use axum::body::Body;
-use http::{Method, Request, Response, Uri};
+use http::{Method, Response, Uri};
 
 use crate::frontends::describe::describe;
-use crate::frontends::grpc_status::grpc;
-use crate::frontends::rest_status::error_response;
-use crate::frontends::{intake, lasting};
+use crate::frontends::lasting;
 
 /// A request waits this long for the quorum to return. That also paces the clients' retries.
 const HOLD: Duration = Duration::from_millis(500);
@@ -28,18 +26,6 @@ pub(super) fn is_diagnostic(method: &Method, uri: &Uri) -> bool {
         "" => !path.starts_with("/ui/") && !NEED_QUORUM.contains(&path.trim_start_matches("/raftsman.v1.")),
         "clusterstatus" | "certificates" | "members" | "tenancy" => request.is_read(),
         _ => false,
-    }
-}
-
-/// How to send an error of [`serve`] to this request's client.
-pub(super) fn encoder<B>(request: &Request<B>) -> fn(StatusError) -> Response<Body> {
-    if !intake::is_grpc(request.headers()) {
-        |error| error_response(&error)
-    } else if request.uri().path().ends_with("/Watch") && !request.headers().contains_key(proto::SCHEMA_HEADER) {
-        // `job watch` of release 0.3 keeps waiting only after an error without details.
-        |error| tonic::Status::unavailable(error.message()).into_http()
-    } else {
-        |error| grpc(error).into_http()
     }
 }
 

@@ -4,14 +4,13 @@ use api::job_state::{self, JobState, ended_at};
 use api::meta::{self, Object as _};
 use api::schedule::{self, Schedule};
 use api::time::{self, Instant};
-use api::{cron_gaps, job_record, verdict};
+use api::{cron_gaps, job_record};
 use apiserver_core::auth::CONTROL_PLANE;
 use apiserver_core::model::context::Identity;
 use apiserver_core::model::object::AnyObject;
 use apiserver_core::storage::commit::PreparedGroup;
+use apiserver_core::storage::job_record::BATCH;
 use apiserver_core::storage::job_record::write::{Attachment, attach};
-use apiserver_core::storage::job_record::{BATCH, SINCE};
-use apiserver_core::storage::version;
 use apiserver_webhooks::webhook_event;
 use proto::batch_v1::{CronJob, Job, JobCheckpoints};
 use proto::core_v1::Pod;
@@ -24,13 +23,15 @@ const CREATOR_MAX: usize = 256;
 impl Registry {
     /// Sets `status.createdBy` of a new Job or Pod. Without authentication there is no user to name.
     pub(super) fn set_creator(&self, identity: &Identity, new: &mut AnyObject, proposed: &str) {
-        let is_named = |since| version::current(&self.caches) >= since && *identity != Identity::internal();
-        if let Some(pod) = new.downcast_mut::<Pod>().filter(|_| is_named(api::accounting::SINCE)) {
+        if *identity == Identity::internal() {
+            return;
+        }
+        if let Some(pod) = new.downcast_mut::<Pod>() {
             // The Job controller passes on the creator of the Job.
             let creator = if identity.in_group(CONTROL_PLANE) { proposed } else { &identity.name };
             meta::cut(creator, CREATOR_MAX).clone_into(&mut pod.status.get_or_insert_default().created_by);
         }
-        let Some(job) = new.downcast_mut::<Job>().filter(|_| is_named(SINCE)) else { return };
+        let Some(job) = new.downcast_mut::<Job>() else { return };
         let cron_job = job_record::scheduled_by(job).filter(|_| identity.in_group(CONTROL_PLANE));
         job.status.get_or_insert_default().created_by =
             cron_job.unwrap_or_else(|| meta::cut(&identity.name, CREATOR_MAX).to_owned());
@@ -59,12 +60,12 @@ impl Registry {
     }
 
     fn events<'a>(&'a self, namespace: &'a str, now: Instant) -> webhook_event::Source<'a> {
-        let recorded = move |name: &str, cron_job: Option<&str>| {
+        let recorded = move |name: &str| {
             let (uid, index) = (self.namespace_uid(namespace), self.history.index());
             let Some(namespace) = uid.and_then(|uid| index.namespace(&uid)) else { return Vec::new() };
-            let attempts = namespace.attempts(name).filter(|entry| cron_job.is_none_or(|it| *entry.cron_job == *it));
-            let attempts = attempts.filter(|entry| !entry.is_name_reused);
-            attempts
+            namespace
+                .attempts(name)
+                .filter(|entry| !entry.is_name_reused)
                 .map(|entry| webhook_event::Attempt {
                     revision: entry.revision,
                     uid: entry.uid.to_string(),
@@ -73,22 +74,18 @@ impl Registry {
                 })
                 .collect()
         };
-        let has_verdicts = version::current(&self.caches) >= verdict::SINCE;
-        webhook_event::Source { caches: &self.caches, recorded: Box::new(recorded), has_verdicts, now }
+        webhook_event::Source { caches: &self.caches, recorded: Box::new(recorded), now }
     }
 
     /// Records when a CronJob is resumed, so that the times of its suspension are neither late nor missed, and the times that an
     /// edit of its schedule gives up.
     pub(super) fn note_schedule_change(&self, new: &mut AnyObject, old: &AnyObject, now: Instant) {
         let (Some(new), Some(old)) = (new.downcast_mut::<CronJob>(), old.downcast_ref::<CronJob>()) else { return };
-        let has_gaps = version::current(&self.caches) >= verdict::SINCE;
         if webhook_event::is_suspended(old) {
-            // Webhooks exist only from cluster version 2 on, which the field needs too.
-            if !webhook_event::is_suspended(new) && (has_gaps || webhook_event::has_webhooks(&self.caches)) {
+            if !webhook_event::is_suspended(new) {
                 new.status.get_or_insert_default().resumed_time = Some(time::to_time(now));
             }
-        } else if has_gaps
-            && webhook_event::given_up(old, new) != (0, 0)
+        } else if webhook_event::given_up(old, new) != (0, 0)
             && let (Ok(schedule), Some(settled)) = (Schedule::of(old), schedule::settled(old))
         {
             let until =
@@ -101,8 +98,7 @@ impl Registry {
     /// The UID of a namespace, unless no records are written in it.
     fn recording_namespace(&self, name: &str) -> Option<String> {
         let namespace = self.caches.kind(apiserver_core::model::strategy::namespaces()).get(name)?;
-        (version::current(&self.caches) >= SINCE && namespace.field("status.phase") != "Terminating")
-            .then(|| namespace.uid())
+        (namespace.field("status.phase") != "Terminating").then(|| namespace.uid())
     }
 
     /// Whether a finished Job may have finished before the cluster kept a history. If the index lags, the same record is

@@ -239,7 +239,6 @@ impl Registry {
         }
         history::keep_origin(&mut new, old);
         self.limit_causes(&mut *new);
-        self.limit_node_status(&mut *new);
         if changed == Part::Main {
             self.note_schedule_change(&mut new, old, ctx.now);
         }

@@ -14,7 +14,6 @@ use apiserver_core::model::context::{Identity, RequestContext};
 use apiserver_core::model::managed::{self, Writer};
 use apiserver_core::model::resource::{Part, Target, resource_of};
 use apiserver_core::storage::cache::Caches;
-use apiserver_core::storage::version;
 use proto::batch_v1::{Job, JobFailure};
 use proto::core_v1::{LimitRange, Namespace, Node, Pod, ResourceQuota};
 use proto::kueue_v1beta2::{ClusterQueue, Cohort, LocalQueue, ResourceFlavor};
@@ -90,19 +89,6 @@ impl Registry {
             tally.accept(&charge);
         }
         Ok(())
-    }
-
-    /// # Errors
-    /// 403 while a server that knows no changes or reruns may be part of the cluster.
-    pub(crate) fn require_changes_supported(&self, target: Target<'_>) -> Result<(), StatusError> {
-        let (current, since) = (version::current(&self.caches), job_changes::SINCE);
-        if current >= since {
-            return Ok(());
-        }
-        let cause = format!(
-            "changes and reruns require cluster version {since}, but the cluster is at version {current}; upgrade every server"
-        );
-        Err(status::forbidden(target.resource.info, target.name, &cause))
     }
 
     /// Applies changes to a Job that the caller is about to create, and returns admission's warnings about the result. The cache

@@ -55,7 +55,7 @@ impl Registry {
         let audiences = if spec.audiences.is_empty() { vec![ISSUER.to_string()] } else { spec.audiences.clone() };
         let ends = ctx.now + TimeDelta::seconds(life);
         let claims = Claims {
-            iss: self.keys.issuer.current(&self.caches).to_owned(),
+            iss: self.keys.issuer.current().to_owned(),
             sub: service_account::user_name(namespace, name),
             aud: audiences.clone(),
             exp: ends.timestamp(),

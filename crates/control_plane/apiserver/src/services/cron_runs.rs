@@ -11,7 +11,6 @@ use api::verdict::Verdict;
 use api::{cron_run, job_changes, repair, status, time};
 use apiserver_core::model::context::RequestContext;
 use apiserver_core::model::resource::{Target, resource_of};
-use apiserver_core::storage::version;
 use proto::batch_v1::{CronJob, Job};
 use proto::raftsman_v1::{BackfillRequest, BackfillResponse, BackfillRun, BackfillStep, CronJobRunRequest};
 
@@ -50,7 +49,7 @@ async fn cron_jobs(
 /// Starts a manual run, and returns its Job and warnings. `options` count instead of the request's `dry_run`.
 ///
 /// # Errors
-/// 400 for invalid changes, 403 also if its Pods could not run with them or the cluster version is too low, 404, 409.
+/// 400 for invalid changes, 403 also if its Pods could not run with them, 404, 409.
 pub(crate) async fn run(
     registry: &Registry,
     ctx: &RequestContext,
@@ -65,7 +64,6 @@ pub(crate) async fn run(
     let mut job =
         if job_name.is_empty() { cron_run::unnamed(&cron_job) } else { cron_run::by_hand(&cron_job, job_name.clone()) };
     if let Some(changes) = request.changes.as_ref().filter(|changes| !job_changes::is_empty(changes)) {
-        registry.require_changes_supported(target::<CronJob>(namespace, name))?;
         registry.change_job(ctx, &mut job, changes, &[])?;
     }
     let done = registry.one(ctx, registry.job_creation(ctx, namespace, job, options)?, options.dry_run).await?;
@@ -157,19 +155,9 @@ async fn plan(registry: &Registry, ctx: &RequestContext, request: &BackfillReque
     let attempts = threads::in_place(|| history::attempts(registry, ctx, namespace, &jobs));
     let first_name = progress::first_name(request, cron_jobs.values());
     let outdated = threads::in_place(|| outdated_runs(registry, namespace, &attempts, &first_name));
-    let cluster_version = version::current(&registry.caches);
-    let state = resume::Namespace {
-        cron_jobs: &cron_jobs,
-        jobs: &jobs,
-        attempts: &attempts,
-        outdated: &outdated,
-        cluster_version,
-    };
-    let mut plan =
-        threads::in_place(|| resume::plan(&state, request, ctx.now, RUNS_MAX)).map_err(|error| match error {
-            rerun::Error::Waiting(..) => status::conflict(CronJob::INFO, first, &error.to_string()),
-            _ => status::bad_request(error.to_string()),
-        })?;
+    let state = resume::Namespace { cron_jobs: &cron_jobs, jobs: &jobs, attempts: &attempts, outdated: &outdated };
+    let mut plan = threads::in_place(|| resume::plan(&state, request, ctx.now, RUNS_MAX))
+        .map_err(|error| status::bad_request(error.to_string()))?;
     for run in plan.steps.iter_mut().flat_map(|step| &mut step.runs) {
         let is_attempt = run.action == Action::Create && api::retry::known_as(&run.job) != run.job.name();
         if is_attempt {
@@ -209,8 +197,6 @@ async fn read_cron_jobs(
     if request.rerun {
         registry.permit(ctx, "list", target::<CronJob>(namespace, ""), "")?;
         registry.permit(ctx, "create", target::<Job>(namespace, ""), "retry")?;
-        rerun::require_version(version::current(&registry.caches))
-            .map_err(|error| status::forbidden(CronJob::INFO, &request.cron_jobs[0], &error.to_string()))?;
         cron_jobs.extend(all::<CronJob>(&registry.caches, namespace).filter(|other| !names.contains(&other.name())));
     }
     Ok(cron_jobs.into_iter().map(|cron_job| (cron_job.name().to_owned(), cron_job)).collect())

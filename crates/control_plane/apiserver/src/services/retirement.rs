@@ -2,11 +2,10 @@
 
 use api::advice::Command;
 use api::meta::Object;
-use api::retirement::{Limits, NAMESPACE, SINCE};
+use api::retirement::{Limits, NAMESPACE};
 use api::time::Instant;
 use apiserver_core::model::resource::{pods, resource_of};
 use apiserver_core::storage::cache::Caches;
-use apiserver_core::storage::version;
 use apiserver_files::log_archive::missing::{self, MissingLog};
 use proto::core_v1::{Namespace, Node};
 use proto::raftsman_v1::RetirementState;
@@ -21,9 +20,6 @@ pub(crate) fn state(caches: &Caches, now: Instant) -> Option<RetirementState> {
 }
 
 fn problem(caches: &Caches, now: Instant) -> Option<String> {
-    if version::current(caches) < SINCE {
-        return Some(format!("the cluster version is below {SINCE}; finish the upgrade of the servers"));
-    }
     if apiserver_files::log_archive::since(caches).is_none() {
         return Some("the log archive is off, so their logs would be lost; set --log-archive on a server".to_owned());
     }
@@ -49,9 +45,9 @@ fn unsafe_nodes(caches: &Caches) -> Option<String> {
     let mut held = nodes.filter(|node| !api::log_run::keeps_logs(node));
     let (first, count) = (held.next()?, 1 + held.count());
     let remedy = if api::log_run::has_backlog(&first) {
-        "cannot upload its logs; its agent's log says why"
+        "cannot upload its logs; its agent's log says why".to_owned()
     } else {
-        "has an agent older than 0.4.0; upgrade it"
+        format!("has an agent older than {}; upgrade it", proto::BASELINE_RELEASE)
     };
     Some(format!("their logs could be lost on {count} of the nodes. Node {} {remedy}", first.name()))
 }

@@ -8,20 +8,20 @@ use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::time::Duration;
 
 use api::kind::Kind;
-use api::kinds::service::{HEADLESS, lacks_cluster_ip};
+use api::kinds::service::lacks_cluster_ip;
 use api::kinds::{endpoint_slice, endpoints};
 use api::network::Settings;
 use api::status::StatusError;
 use apiserver_core::model::keys;
 use apiserver_core::model::resource::services;
-use apiserver_core::reconciler::{Reconciler, cluster_version_reached};
-use apiserver_core::storage::{api_servers, version};
+use apiserver_core::reconciler::Reconciler;
+use apiserver_core::storage::api_servers;
 use proto::core_v1::{EndpointAddress, EndpointPort, EndpointSubset, Endpoints, Service, ServicePort, ServiceSpec};
 use proto::discovery_v1::{self, EndpointSlice};
 use proto::intstr::IntOrString;
 use proto::meta_v1::ObjectMeta;
 
-use crate::registry::{Registry, cluster_ip};
+use crate::registry::Registry;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// After a Service could not get an address, the next attempt waits for this long.
@@ -40,7 +40,6 @@ pub(crate) async fn run(registry: &Registry, listener: SocketAddr) {
         }
     };
     let allocate = async {
-        cluster_version_reached(&registry.caches, cluster_ip::SINCE).await;
         let mut reconciler = Reconciler::new("allocate a cluster IP", ALLOCATION_RETRY).resync(INTERVAL);
         loop {
             reconciler.pass(allocate_missing(registry)).await;
@@ -52,11 +51,6 @@ pub(crate) async fn run(registry: &Registry, listener: SocketAddr) {
 /// Creates or repairs the system Services.
 pub(crate) async fn reconcile(registry: &Registry, api_port: u16) -> Result<(), StatusError> {
     let wanted = definitions(&apiserver_core::storage::network::settings(&registry.caches), api_port);
-    if !has_addresses(registry) {
-        let [mut api, _] = wanted;
-        set_address(&mut api, HEADLESS);
-        return registry.ensure(api, |_, _| {}).await;
-    }
     for service in wanted {
         registry
             .ensure(service, |stored, wanted| {
@@ -71,9 +65,6 @@ pub(crate) async fn reconcile(registry: &Registry, api_port: u16) -> Result<(), 
 
 /// Lists the running API servers as the backends of `kubernetes`.
 async fn reconcile_backends(registry: &Registry, listener: SocketAddr) -> Result<(), StatusError> {
-    if !has_addresses(registry) {
-        return Ok(());
-    }
     let advertised = api_servers::list(&registry.caches);
     let mut servers: Vec<_> = advertised.iter().filter(|one| one.live).filter_map(|one| socket(&one.url)).collect();
     // `raftsman dev` advertises no address. Several such servers would overwrite each other's.
@@ -113,10 +104,6 @@ pub(crate) fn definitions(settings: &Settings, api_port: u16) -> [Service; 2] {
         service(api, settings.api_address(), vec![port("https", "TCP", 443, api_port)]),
         service(dns, settings.dns_address(), vec![port("dns", "UDP", 53, 53), port("dns-tcp", "TCP", 53, 53)]),
     ]
-}
-
-fn has_addresses(registry: &Registry) -> bool {
-    version::current(&registry.caches) >= cluster_ip::SINCE
 }
 
 fn set_address(service: &mut Service, address: &str) {

@@ -27,8 +27,6 @@ const ACCOUNT_NAME: &str = "kubernetes.io/service-account.name";
 const ACCOUNT_UID: &str = "kubernetes.io/service-account.uid";
 pub(super) const TOKEN: &str = "token";
 const CA: &str = "ca.crt";
-/// The first cluster version in which every server accepts these tokens.
-const SINCE: u32 = 2;
 /// How long a new Secret waits for its account, which may come later in the same manifest.
 const ACCOUNT_GRACE: TimeDelta = TimeDelta::seconds(5);
 /// The time between two passes while no Secret or account changes. It bounds how late a new CA bundle arrives.
@@ -61,7 +59,7 @@ fn core(registry: &Registry, plural: &str) -> &'static Resource {
 
 /// `rejected`: when the write of a Secret was rejected, by its key and revision.
 async fn reconcile_all(registry: &Registry, rejected: &mut HashMap<(String, i64), Instant>) -> Result<(), StatusError> {
-    if !registry.caches.ready() || apiserver_core::storage::version::current(&registry.caches) < SINCE {
+    if !registry.caches.ready() {
         return Ok(());
     }
     rejected.retain(|_, at| at.elapsed() < BACKOFF);

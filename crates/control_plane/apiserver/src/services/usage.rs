@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use api::accounting::{self, GROUPS, SINCE};
+use api::accounting::{self, GROUPS};
 use api::field::quote;
 use api::meta::cut;
 use api::status::{self, StatusError};
 use api::time;
 use apiserver_core::model::context::RequestContext;
-use apiserver_core::storage::{usage, version};
+use apiserver_core::storage::usage;
 use chrono::{Datelike, NaiveDate, TimeDelta};
 use prost::Message;
 use proto::raftsman_v1::{UsageAddRequest, UsageRecord, UsageReport, UsageReportRequest, UsageRow};
@@ -34,7 +34,6 @@ pub(crate) async fn report(
     if !request.all_namespaces {
         require_get(registry, ctx, namespace, "")?;
     }
-    require_version(registry)?;
     let ((from, to), group_by) = (days(request, ctx.now.date_naive())?, groups(&request.group_by)?);
     let (sees_all, mut uids) = (may_get(registry, &ctx.identity, "", ""), HashMap::new());
     let visible_uid =
@@ -67,17 +66,7 @@ pub(crate) async fn report(
 }
 
 pub(crate) async fn add(registry: &Registry, request: UsageAddRequest) -> Result<(), StatusError> {
-    require_version(registry)?;
     usage::add(&registry.committer, request).await
-}
-
-fn require_version(registry: &Registry) -> Result<(), StatusError> {
-    match version::current(&registry.caches) {
-        SINCE.. => Ok(()),
-        version => Err(status::bad_request(format!(
-            "accounting requires cluster version {SINCE}, but the cluster is at version {version}; upgrade every server"
-        ))),
-    }
 }
 
 fn group_of(record: &UsageRecord, row: &UsageRow, group_by: &[String]) -> UsageRow {

@@ -1,7 +1,6 @@
 //! Lists and reads the directories of Pods through their agents.
 
 use std::collections::HashMap;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use api::status::{self, StatusError};
@@ -37,7 +36,7 @@ impl Agents {
 
     async fn request_files(&self, node: &str, message: Message) -> Result<Answer, StatusError> {
         let agent = self.agent(node)?;
-        if !agent.pod_files.load(Ordering::Relaxed) {
+        if !agent.pod_files {
             return Err(status::service_unavailable(format!("the agent of node {node} cannot send files; upgrade it")));
         }
         Ok(Agents::ask_agent(agent, node, message).await?.answer)

@@ -34,10 +34,7 @@ pub fn validate(request: &OutputRequest) -> Result<(), StatusError> {
 pub(super) enum Source {
     /// The latest run that the node has started. The status may lag behind it.
     Latest,
-    Run {
-        number: u32,
-        is_latest: bool,
-    },
+    Run(u32),
     /// The run's program could not be started, so its log is empty and the node may have no record of it.
     Empty,
 }
@@ -74,7 +71,7 @@ pub(super) fn source(pod: &Pod, request: &OutputRequest) -> Result<Source, Statu
             let message = format!("unable to retrieve container logs for {run}: a node keeps only the last two runs");
             Err(status::failure(410, "Gone", message))
         }
-        Some(number) => Ok(Source::Run { number, is_latest: number == latest }),
+        Some(number) => Ok(Source::Run(number)),
     }
 }
 
@@ -149,19 +146,19 @@ mod tests {
 
     #[test]
     fn the_run_follows_the_status() {
-        let run = |number, is_latest| Ok(Source::Run { number, is_latest });
+        let run = |number| Ok(Source::Run(number));
         let restarted = pod(2, ended(2, "Completed"), ended(1, "Error"));
         let backing_off = pod(2, waiting("CrashLoopBackOff"), ended(2, "Error"));
         for (pod, previous, number, expected) in [
             (&restarted, false, None, Ok(Source::Latest)),
-            (&restarted, true, None, run(1, false)),
-            (&restarted, true, Some(2), run(2, true)),
+            (&restarted, true, None, run(1)),
+            (&restarted, true, Some(2), run(2)),
             (&restarted, false, Some(0), Err(410)),
             (&restarted, false, Some(u32::MAX), Err(400)),
-            (&backing_off, true, None, run(2, true)),
+            (&backing_off, true, None, run(2)),
             (&pod(0, ended(0, "Completed"), None), true, None, Err(400)),
             (&pod(1, ended(1, "StartError"), ended(0, "Error")), false, None, Ok(Source::Empty)),
-            (&pod(1, ended(1, "StartError"), ended(0, "Error")), true, None, run(0, false)),
+            (&pod(1, ended(1, "StartError"), ended(0, "Error")), true, None, run(0)),
             (&Pod::default(), false, None, Ok(Source::Latest)),
             (&Pod::default(), true, None, Err(400)),
         ] {

@@ -1,7 +1,6 @@
 //! Opens a container's log at its agent. The response to the client starts only once the agent has accepted the request, so that
 //! a refusal is an error with a status code.
 
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -15,10 +14,8 @@ use proto::core_v1::Pod;
 use proto::raftsman_v1::{AgentOutputRequest, LogRun, OutputChunk, OutputRequest, server_message};
 
 use super::log_request::{self, Source};
-use super::{Agents, BEGIN_MAX, Piece, WINDOW};
+use super::{Agents, BEGIN_MAX, WINDOW};
 
-/// An agent without `output_chunks` sends nothing while a followed container is silent. It has this long to refuse.
-const OLD_AGENT_REFUSES_WITHIN: Duration = Duration::from_secs(2);
 /// How often a request that waits for the archive checks whether the node's agent has connected.
 const AGENT_POLL: Duration = Duration::from_millis(250);
 
@@ -72,8 +69,7 @@ impl Agents {
         let is_resumed = request.resume.as_ref().is_some_and(|position| !position.is_empty());
         match log_request::source(pod, &request) {
             Ok(Source::Latest) => {}
-            // Older agents know only `previous`.
-            Ok(Source::Run { number, is_latest }) => (request.run, request.previous) = (Some(number), !is_latest),
+            Ok(Source::Run(number)) => request.run = Some(number),
             _ if is_resumed => {}
             Ok(Source::Empty) => return Ok(Logs { opening: OutputChunk::default(), chunks: stream::empty().boxed() }),
             Err(error) => return self.read_archived(pod, request, warnings, error).await,
@@ -132,52 +128,49 @@ impl Agents {
         warnings: LaterWarnings,
     ) -> Result<Logs, StatusError> {
         let agent = self.agent(node)?;
-        let chunks = agent.output_chunks.load(Ordering::Relaxed);
-        let may_be_silent = !chunks && request.follow;
+        if !agent.output_chunks {
+            return Err(status::service_unavailable(format!("the agent of node {node} cannot send logs; upgrade it")));
+        }
         let message = server_message::Message::ReadOutput(AgentOutputRequest {
             node: node.to_owned(),
             pod_uid: pod_uid.to_owned(),
             request: Some(request),
             window: WINDOW,
-            chunks,
+            chunks: true,
             inline_warnings: warnings == LaterWarnings::Inline,
         });
         let answer = Self::ask_agent(agent, node, message).await?.answer;
-        let mut rest = answer.map(move |piece| decode(piece?, chunks)).fuse();
-        let timeout = if may_be_silent { OLD_AGENT_REFUSES_WITHIN } else { BEGIN_MAX };
-        let mut first = match tokio::time::timeout(timeout, rest.next()).await {
-            Ok(first) => first.transpose()?,
-            Err(_) if may_be_silent => None,
-            Err(_) => return Err(status::timeout(format!("the agent of node {node} did not respond"), 0)),
+        let mut chunks = answer.map(|piece| OutputChunk::decode(piece?.data).map_err(status::internal_error)).fuse();
+        let Ok(first) = tokio::time::timeout(BEGIN_MAX, chunks.next()).await else {
+            return Err(status::timeout(format!("the agent of node {node} did not respond"), 0));
         };
-        let opening = first.take_if(|_| chunks).unwrap_or_default();
-        Ok(Logs { opening, chunks: stream::iter(first.map(Ok)).chain(rest).boxed() })
+        Ok(Logs { opening: first.transpose()?.unwrap_or_default(), chunks: chunks.boxed() })
     }
-}
-
-fn decode(piece: Piece, is_chunk: bool) -> Result<OutputChunk, StatusError> {
-    if is_chunk {
-        return OutputChunk::decode(piece.data).map_err(status::internal_error);
-    }
-    Ok(OutputChunk { data: piece.data.into(), ..OutputChunk::default() })
 }
 
 #[cfg(test)]
 mod tests {
-    use proto::raftsman_v1::{AgentMessage, End, agent_message};
+    use proto::raftsman_v1::{AgentMessage, End, Hello, agent_message};
     use tokio::sync::mpsc;
 
+    use super::super::tests::hello;
     use super::*;
 
-    /// Follows a log at an agent that has not announced `output_chunks`, sends `reply`, and then disconnects.
-    async fn from_old_agent(reply: agent_message::Message) -> Result<Vec<Result<Vec<u8>, u16>>, StatusError> {
+    fn output(data: &[u8]) -> agent_message::Message {
+        agent_message::Message::Output(OutputChunk { data: data.to_vec(), ..OutputChunk::default() }.encode_to_vec())
+    }
+
+    /// Follows a log at an agent that sends `replies`, and then disconnects.
+    async fn follow(replies: Vec<agent_message::Message>) -> Result<Vec<Result<Vec<u8>, u16>>, StatusError> {
         let (agents, pod) = (Agents::default(), Pod::default());
         let (to_agent, mut outbox) = mpsc::channel(4);
-        let agent = agents.connect(&["n".to_owned()], to_agent);
+        let agent = agents.connect(&hello(), to_agent);
         let request = OutputRequest { follow: true, ..OutputRequest::default() };
         let (logs, ()) = tokio::join!(agents.read_logs("n", &pod, request, LaterWarnings::Inline), async move {
             let id = outbox.recv().await.expect("a request").id;
-            agent.receive(AgentMessage { id, message: Some(reply) });
+            for reply in replies {
+                agent.receive(AgentMessage { id, message: Some(reply) });
+            }
         });
         Ok(logs?.chunks.map(|chunk| chunk.map(|chunk| chunk.data).map_err(|error| error.code())).collect().await)
     }
@@ -205,9 +198,11 @@ mod tests {
         let request = OutputRequest { container: "c".to_owned(), ..OutputRequest::default() };
         let returns = async {
             let (to_agent, mut outbox) = mpsc::channel(4);
-            let agent = agents.connect(&["n".to_owned()], to_agent);
+            let agent = agents.connect(&hello(), to_agent);
             let id = outbox.recv().await.expect("a request").id;
-            agent.receive(AgentMessage { id, message: Some(agent_message::Message::Output(b"line\n".to_vec())) });
+            for reply in [output(b""), output(b"line\n")] {
+                agent.receive(AgentMessage { id, message: Some(reply) });
+            }
             std::future::pending().await
         };
         let logs = tokio::select! {
@@ -219,11 +214,21 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_old_agent_sends_plain_text_and_its_refusal_is_an_error() {
-        let text = from_old_agent(agent_message::Message::Output(b"line\n".to_vec())).await;
+    async fn a_lost_agent_and_a_refusal_are_errors() {
+        let text = follow(vec![output(b""), output(b"line\n")]).await;
         assert_eq!(text.expect("accepted"), [Ok(b"line\n".to_vec()), Err(503)]);
         let end = End { status: Some(status::bad_request("no").into_status()) };
-        let refused = from_old_agent(agent_message::Message::End(end)).await.expect_err("refused");
+        let refused = follow(vec![agent_message::Message::End(end)]).await.expect_err("refused");
         assert_eq!(refused, log_request::not_started(&Pod::default(), &OutputRequest::default()));
+    }
+
+    #[tokio::test]
+    async fn an_agent_that_would_send_plain_text_is_not_asked() {
+        let agents = Agents::default();
+        let (to_agent, mut outbox) = mpsc::channel(4);
+        let _agent = agents.connect(&Hello { output_chunks: false, ..hello() }, to_agent);
+        let opened = agents.open_logs("n", "uid", OutputRequest::default(), LaterWarnings::Inline).await;
+        assert_eq!(opened.err().map(|error| error.code()), Some(503));
+        assert!(outbox.try_recv().is_err());
     }
 }

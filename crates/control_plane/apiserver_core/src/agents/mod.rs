@@ -19,7 +19,7 @@ mod pending;
 mod session;
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -27,7 +27,9 @@ use api::status::{self, StatusError};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message;
-use proto::raftsman_v1::{AgentMessage, Cancel, NodeUsage, ServerMessage, UsageRequest, agent_message, server_message};
+use proto::raftsman_v1::{
+    AgentMessage, Cancel, Hello, NodeUsage, ServerMessage, UsageRequest, agent_message, server_message,
+};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
@@ -60,11 +62,11 @@ pub struct Agent {
     asked: Mutex<HashMap<u64, Asked>>,
     next: AtomicU64,
     /// Whether it supports `AgentOutputRequest.chunks`.
-    output_chunks: AtomicBool,
+    output_chunks: bool,
     /// Whether it supports `ServerMessage.pending_logs`.
-    pending_logs: AtomicBool,
+    pending_logs: bool,
     /// Whether it supports `ServerMessage.list_files` and `read_files`.
-    pod_files: AtomicBool,
+    pod_files: bool,
 }
 
 /// A request that is not answered to its end.
@@ -81,9 +83,10 @@ impl Drop for Asked {
 }
 
 impl Agents {
-    /// A new stream that speaks for these nodes until the returned agent is dropped.
-    pub fn connect(&self, nodes: &[String], to_agent: mpsc::Sender<Box<ServerMessage>>) -> Arc<Agent> {
-        let (next, [output_chunks, pending_logs, pod_files]) = (AtomicU64::new(1), [false; 3].map(AtomicBool::new));
+    /// A new stream that speaks for the nodes in `hello` until the returned agent is dropped.
+    pub fn connect(&self, hello: &Hello, to_agent: mpsc::Sender<Box<ServerMessage>>) -> Arc<Agent> {
+        let &Hello { ref nodes, output_chunks, pending_logs, pod_files } = hello;
+        let next = AtomicU64::new(1);
         let agent = Arc::new(Agent { to_agent, asked: Mutex::default(), next, output_chunks, pending_logs, pod_files });
         let mut table = self.nodes.lock();
         // Only before the table grows, so that the reconnection of all nodes takes linear time.
@@ -191,12 +194,7 @@ impl Agent {
                     asked.reader.try_send(Err(StatusError::from_status(status))).ok();
                 }
             }
-            Some(agent_message::Message::Hello(hello)) => {
-                self.output_chunks.store(hello.output_chunks, Ordering::Relaxed);
-                self.pending_logs.store(hello.pending_logs, Ordering::Relaxed);
-                self.pod_files.store(hello.pod_files, Ordering::Relaxed);
-            }
-            None => {}
+            Some(agent_message::Message::Hello(_)) | None => {}
         }
     }
 
@@ -257,6 +255,10 @@ mod tests {
         AgentMessage { id, message: Some(agent_message::Message::Output(PIECE.to_vec())) }
     }
 
+    pub(super) fn hello() -> Hello {
+        Hello { nodes: vec!["n".to_owned()], output_chunks: true, ..Hello::default() }
+    }
+
     async fn read_output(agents: &Agents) -> Answer {
         let request = AgentOutputRequest { window: WINDOW, ..AgentOutputRequest::default() };
         agents.ask("n", server_message::Message::ReadOutput(request)).await.expect("connected").answer
@@ -272,7 +274,7 @@ mod tests {
     async fn a_reader_that_stands_still_holds_up_nobody_else() {
         let agents = Agents::default();
         let (to_agent, mut outbox) = mpsc::channel(64);
-        let agent = agents.connect(&["n".to_owned()], to_agent);
+        let agent = agents.connect(&hello(), to_agent);
         let _still = read_output(&agents).await;
         let mut other = read_output(&agents).await;
         let (first, server_message::Message::ReadOutput(request)) = asked(&mut outbox).await else { panic!() };
@@ -288,7 +290,7 @@ mod tests {
     async fn what_is_taken_is_credited_also_through_a_full_queue() {
         let agents = Agents::default();
         let (to_agent, mut outbox) = mpsc::channel(1);
-        let agent = agents.connect(&["n".to_owned()], to_agent);
+        let agent = agents.connect(&hello(), to_agent);
         // The request itself fills the queue.
         let mut output = read_output(&agents).await;
         for _ in 0..CREDIT_EACH {
@@ -306,7 +308,7 @@ mod tests {
     async fn an_answer_ends_that_is_more_than_there_is_room_for() {
         let agents = Agents::default();
         let (to_agent, mut outbox) = mpsc::channel(64);
-        let agent = agents.connect(&["n".to_owned()], to_agent);
+        let agent = agents.connect(&hello(), to_agent);
         let still = read_output(&agents).await;
         for _ in 0..100 {
             agent.receive(piece(1));
@@ -323,7 +325,7 @@ mod tests {
     async fn only_a_command_that_was_not_sent_gets_a_503() {
         let agents = Agents::default();
         let (to_agent, mut outbox) = mpsc::channel(64);
-        let agent = agents.connect(&["n".to_owned()], to_agent);
+        let agent = agents.connect(&hello(), to_agent);
         let begin = async || {
             let begun = agents.begin("n", server_message::Message::Exec(ExecRequest::default())).await;
             begun.err().map(|error| error.code())
@@ -340,7 +342,7 @@ mod tests {
     async fn a_session_begins_when_the_agent_says_so_and_takes_what_it_has_room_for() {
         let agents = Arc::new(Agents::default());
         let (to_agent, mut outbox) = mpsc::channel(64);
-        let agent = agents.connect(&["n".to_owned()], to_agent);
+        let agent = agents.connect(&hello(), to_agent);
         let begin = || {
             let agents = agents.clone();
             tokio::spawn(async move { agents.begin("n", server_message::Message::Exec(ExecRequest::default())).await })

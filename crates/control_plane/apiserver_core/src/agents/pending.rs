@@ -2,7 +2,6 @@
 
 use std::collections::HashSet;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::{StreamExt, future};
@@ -29,7 +28,7 @@ impl Agents {
             };
             wanted.into_iter().filter_map(|(name, agent)| Some((name.clone(), agent.upgrade()?))).collect()
         };
-        agents.retain(|(_, agent)| agent.pending_logs.load(Ordering::Relaxed));
+        agents.retain(|(_, agent)| agent.pending_logs);
         // An agent of many simulated nodes is asked once, under its first name.
         agents.sort_unstable_by(|a, b| a.0.cmp(&b.0));
         let mut seen = HashSet::new();

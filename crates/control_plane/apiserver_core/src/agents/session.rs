@@ -92,7 +92,7 @@ impl Input {
     }
 
     /// A future that completes when the agent has passed on all input and its end, or when the session has ended. Create it
-    /// before the first piece is sent, and await it after [`Input::end`]. Agents of version 0.1.0 never confirm the end.
+    /// before the first piece is sent, and await it after [`Input::end`].
     pub fn receipt(&self) -> impl Future<Output = ()> {
         let window = u32::try_from(self.room.available_permits()).unwrap_or(u32::MAX);
         async move { drop(self.room.acquire_many(window).await) }

@@ -72,7 +72,7 @@ pub struct Bundle {
     pub warning: String,
     #[serde(skip_serializing_if = "is_default")]
     pub checkpoint: Option<Checkpoint>,
-    /// A client has received the result of its task, and allows its eviction. Set from cluster version 5.
+    /// A client has received the result of its task, and allows its eviction.
     #[serde(skip_serializing_if = "is_default")]
     pub released: bool,
 }

@@ -2,15 +2,13 @@
 //! writes only its Pods' results.
 
 use api::meta::Object;
-use api::node_features::CHECKPOINT_SETS;
 use api::status::{self, StatusError};
-use api::{checkpoint, files, indexes, names};
+use api::{checkpoint, files, indexes, names, node_features};
 use apiserver_core::auth::{Attributes, Deed, OWN_GROUP, audit};
 use apiserver_core::job_lookup;
 use apiserver_core::model::context::RequestContext;
 use apiserver_core::model::resource::{Target, pods, resource_of};
 use apiserver_core::model::workload;
-use apiserver_core::storage::version;
 use proto::core_v1::{Node, Pod};
 use proto::raftsman_v1::ResultSource;
 
@@ -84,10 +82,6 @@ impl Files {
             self.handles.caches.consistent().await?;
             let pod = self.unfinished_pod(namespace, &source.pod, &source.pod_uid)?;
             let group = pod.spec.as_ref().and_then(checkpoint::of_pod).map(|it| it.id.as_str());
-            if source.collected {
-                version::require(&self.handles.caches, checkpoint::SETS_SINCE, "collected files in a checkpoint")
-                    .await?;
-            }
             let suffix = if source.collected { checkpoint::COLLECTED_SUFFIX } else { "" };
             return match group.filter(|id| checkpoint::is_id(id) && is_described(&pod, source)) {
                 Some(group) => Ok(files::result_bundle(group, source.index, &source.pod_uid) + suffix),
@@ -107,8 +101,8 @@ impl Files {
         }
     }
 
-    /// Whether these are the results of a Pod that an agent before 0.5.0 has started from a checkpoint, without the collected
-    /// files of earlier attempts. That agent does not warn of it.
+    /// Whether these are the results of a Pod that an outdated agent has started from a checkpoint. That agent neither restores
+    /// the collected files of earlier attempts nor warns of it.
     pub(super) fn has_resumed_without_files(&self, namespace: &str, source: &ResultSource) -> bool {
         let has_resumed = || {
             let spec = self.pod(namespace, &source.pod)?.spec?;
@@ -117,10 +111,9 @@ impl Files {
             checkpoint::collected_beside(&own.path, collected).first()?;
             let node =
                 self.handles.cached(Target { resource: resource_of::<Node>(), namespace: "", name: &source.node })?;
-            let features = node.decode().downcast::<Node>()?.status?.declared_features;
+            let is_outdated = node_features::is_outdated(&node.decode().downcast::<Node>()?);
             let task = files::result_bundle(&own.id, source.index, "");
-            let is_old = !features.iter().any(|feature| feature == CHECKPOINT_SETS);
-            Some(is_old && !self.records(&self.namespace(namespace).ok()?.uid, &task).is_empty())
+            Some(is_outdated && !self.records(&self.namespace(namespace).ok()?.uid, &task).is_empty())
         };
         source.checkpoint.is_none() && !source.partial && has_resumed() == Some(true)
     }

@@ -8,13 +8,12 @@ use std::time::Duration;
 
 use api::status::{self, StatusError};
 use apiserver_core::model::bundle::{PREFIX, Usages};
-use apiserver_core::model::keys::{FILE_STORES, VERSION};
+use apiserver_core::model::keys::FILE_STORES;
 use apiserver_core::storage::cache::Caches;
-use apiserver_core::storage::{records, version};
+use apiserver_core::storage::records;
 use tokio::time::Instant;
 
 use super::objects::Objects;
-use super::service::EXTENDED_SINCE;
 use crate::blobs::holders::Holder;
 
 const WANTED: usize = 2;
@@ -49,19 +48,16 @@ pub(super) fn with_copy(copies: &[String], stores: &BTreeSet<String>, own: &Stri
 /// Where the cluster's uploads and results are.
 #[derive(Default)]
 pub struct Copies {
-    /// The cluster version.
-    pub version: u32,
     holders: Vec<Holder>,
     usages: Usages,
 }
 
 impl Copies {
     /// The prefixes of the keys that [`Copies::visit`] needs.
-    pub const PREFIXES: [&str; 3] = [VERSION, FILE_STORES, PREFIX];
+    pub const PREFIXES: [&str; 2] = [FILE_STORES, PREFIX];
 
     pub fn cached(caches: &Caches) -> Copies {
         Copies {
-            version: version::current(caches),
             holders: records::list(caches, FILE_STORES).into_iter().map(|record| record.value).collect(),
             usages: caches.side.files.borrow().clone(),
         }
@@ -69,9 +65,7 @@ impl Copies {
 
     /// Adds a key of the store, for a caller without a cache.
     pub fn visit(&mut self, key: &str, value: &[u8]) {
-        if key == VERSION {
-            self.version = records::decode(key, value).unwrap_or_default();
-        } else if key.starts_with(FILE_STORES) {
+        if key.starts_with(FILE_STORES) {
             self.holders.extend(records::decode::<Holder>(key, value).ok());
         } else if key.starts_with(PREFIX) {
             self.usages.replace(key, None, Some(value));
@@ -83,10 +77,10 @@ impl Copies {
         self.usages.copies.values().sum()
     }
 
-    /// A removed member is advertised for a few seconds more. Older servers record no copies, so nothing is known with them.
+    /// A removed member is advertised for a few seconds more.
     fn holders(&self, members: &[String]) -> Vec<&Holder> {
         let is_current = |holder: &&Holder| !holder.member || members.contains(&holder.name);
-        self.holders.iter().filter(|_| self.version >= EXTENDED_SINCE).filter(is_current).collect()
+        self.holders.iter().filter(is_current).collect()
     }
 
     /// By server, the bundles that only its directory has, although there are other file stores.
@@ -152,9 +146,8 @@ mod tests {
     }
 
     /// The servers a, b and c with these stores, and one bundle.
-    fn cluster(version: &str, stores: &str, copies: &str) -> Copies {
+    fn cluster(stores: &str, copies: &str) -> Copies {
         let mut all = Copies::default();
-        all.visit(VERSION, version.as_bytes());
         for (name, location) in names("abc").iter().zip(names(stores)) {
             let holder = json!({"name": name, "url": "", "location": location, "member": true, "expires": 0});
             all.visit(FILE_STORES, holder.to_string().as_bytes());
@@ -165,18 +158,17 @@ mod tests {
 
     #[test]
     fn a_last_copy_is_found() {
-        for (case, version, stores, copies, members, lost, uncopied) in [
-            ("copied", "4", "ABC", "AB", "abc", 0, ""),
-            ("not copied", "4", "ABC", "A", "abc", 1, "a"),
-            ("only another has it", "4", "ABC", "B", "abc", 0, "b"),
-            ("the second copy was just removed", "4", "ABC", "AB", "ac", 1, "a"),
-            ("the second copy was wiped", "4", "AXC", "AB", "abc", 1, "a"),
-            ("a shared store", "4", "AAA", "A", "abc", 0, ""),
-            ("the others store no files", "4", "A", "A", "abc", 1, ""),
-            ("not checked since the upgrade", "4", "ABC", "", "abc", 1, ""),
-            ("older servers", "3", "ABC", "A", "abc", 0, ""),
+        for (case, stores, copies, members, lost, uncopied) in [
+            ("copied", "ABC", "AB", "abc", 0, ""),
+            ("not copied", "ABC", "A", "abc", 1, "a"),
+            ("only another has it", "ABC", "B", "abc", 0, "b"),
+            ("the second copy was just removed", "ABC", "AB", "ac", 1, "a"),
+            ("the second copy was wiped", "AXC", "AB", "abc", 1, "a"),
+            ("a shared store", "AAA", "A", "abc", 0, ""),
+            ("the others store no files", "A", "A", "abc", 1, ""),
+            ("not checked since the upgrade", "ABC", "", "abc", 1, ""),
         ] {
-            let (all, members) = (cluster(version, stores, copies), names(members));
+            let (all, members) = (cluster(stores, copies), names(members));
             assert_eq!(all.lost_without("a", &members), lost, "{case}");
             assert_eq!(String::from_iter(all.uncopied(&members).into_keys()), uncopied, "{case}");
         }

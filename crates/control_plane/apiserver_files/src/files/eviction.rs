@@ -41,7 +41,7 @@ struct Notice {
     bundles: u64,
     /// Of the latest eviction, in Unix milliseconds.
     time: i64,
-    /// The indexes of the released results, such as "1,3-5". Set from cluster version 5.
+    /// The indexes of the released results, such as "1,3-5".
     #[serde(default, skip_serializing_if = "String::is_empty")]
     released: String,
     /// The Job had not succeeded at an eviction, so a retry may need `released`.

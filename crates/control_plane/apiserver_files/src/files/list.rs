@@ -13,7 +13,6 @@ use apiserver_core::model::context::RequestContext;
 use apiserver_core::model::resource::resource_of;
 use apiserver_core::storage::handles::Handles;
 use apiserver_core::storage::records::{self, Record};
-use apiserver_core::storage::version;
 use proto::batch_v1::Job;
 use proto::meta_v1::Time;
 use proto::raftsman_v1::{
@@ -23,7 +22,7 @@ use proto::raftsman_v1::{
 use super::eviction::{evicted_indexes, eviction_notice};
 use super::gangs::{self, Unmatched};
 use super::retention::{Kind, groups, kept};
-use super::service::{EXTENDED_SINCE, Files, namespaces};
+use super::service::{Files, namespaces};
 use super::uses::Uses;
 
 const PAGE: usize = 2000;
@@ -127,9 +126,6 @@ impl Files {
         self.handles.caches.consistent().await?;
         self.require_reader(ctx, namespace, results_id, &request.pod)?;
         let lists_all = request.attempts || request.checkpoints;
-        if lists_all {
-            version::require(&self.handles.caches, EXTENDED_SINCE, "listing attempts or checkpoints").await?;
-        }
         if request.checkpoints {
             self.require_recovered().await?;
         }

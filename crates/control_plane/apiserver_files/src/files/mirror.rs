@@ -7,7 +7,6 @@ use api::status::StatusError;
 use apiserver_core::model::bundle::{Bundle, PREFIX, State, key};
 use apiserver_core::reconciler::Reconciler;
 use apiserver_core::storage::records::{self, Record};
-use apiserver_core::storage::version;
 use tokio::time::Instant;
 
 use super::copies;
@@ -53,14 +52,14 @@ pub(super) async fn run(files: &Files, objects: &Objects) {
     };
     files.started().await;
     let caches = &files.handles.caches;
-    let (mut side_changes, servers) = (caches.side.subscribe(), || (copies::stores(caches), version::current(caches)));
+    let mut side_changes = caches.side.subscribe();
     loop {
-        let known = servers();
+        let known = copies::stores(caches);
         if reconciler.attempt(mirror.pass()).await == Some(true) {
             // A pass decodes every record.
             let bundles = files.handles.caches.side.files.borrow().total.bundles;
             tokio::time::sleep(PAUSE + Duration::from_micros(bundles * 50)).await;
-            let changed = async { while servers() == known && side_changes.changed().await.is_ok() {} };
+            let changed = async { while copies::stores(caches) == known && side_changes.changed().await.is_ok() {} };
             tokio::select! {
                 () = reconciler.next_due() => {}
                 () = changed => {}

@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 
 use api::checkpoint;
-use api::files::{self, RELEASE_SINCE, RELEASED_MAX};
+use api::files::{self, RELEASED_MAX};
 use api::status::{self, StatusError};
 use apiserver_core::model::bundle::{Bundle, Id, State, key};
 use apiserver_core::model::context::RequestContext;
 use apiserver_core::storage::records::{self, Record};
-use apiserver_core::storage::version;
 use proto::raftsman_v1::ReleaseResultsRequest;
 
 use super::deletion::ATTEMPTS;
@@ -38,7 +37,7 @@ impl Files {
                 "ids[{position}] does not belong to results_id; take both from one response of ListResults"
             )));
         }
-        version::require(&self.handles.caches, RELEASE_SINCE, "releasing results").await?;
+        self.handles.caches.consistent().await?;
         let namespace = self.namespace(namespace)?;
         for _ in 0..ATTEMPTS {
             // By key, because a transaction may write each only once.

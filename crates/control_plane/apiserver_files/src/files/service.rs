@@ -22,8 +22,6 @@ use crate::blobs::Config;
 use crate::blobs::store::cluster_prefix;
 
 pub(super) const SUBJECT: Subject<'static> = Subject { group: OWN_GROUP, resource: api::files::RESOURCE };
-/// The cluster version from which all servers keep attempts and checkpoints, share chunks, and record copies.
-pub(super) const EXTENDED_SINCE: u32 = 4;
 const EVENTS_QUEUED: usize = 128;
 
 /// Stores, lists, reads and deletes uploads and results.

@@ -9,14 +9,13 @@ use std::sync::Arc;
 use api::status::StatusError;
 use apiserver_core::model::bundle::{Bundle, State, split_key};
 use apiserver_core::storage::records::Record;
-use apiserver_core::storage::version;
 use proto::raftsman_v1::BundleIndex;
 
 use super::ledger::{Chunk, SHARED_BYTES_MIN, Tally, shareable};
 use super::links::Links;
 use super::objects::{INDEX, Objects};
 use super::replica::object_name;
-use super::service::{EXTENDED_SINCE, Files};
+use super::service::Files;
 
 /// The bundles from which a new one in a bucket takes links. Each is a condition of its transaction.
 const SOURCES_MAX: usize = 32;
@@ -31,11 +30,6 @@ pub(super) struct Sharing {
 }
 
 impl Files {
-    /// Older servers count every bundle in full, and do not follow links.
-    fn counts_once(&self) -> bool {
-        version::current(&self.handles.caches) >= EXTENDED_SINCE
-    }
-
     /// `None` if the bundle is too small to share anything, or this server lacks its index.
     async fn chunks(&self, record: &Record<Bundle>) -> Result<Option<Arc<[Chunk]>>, StatusError> {
         let bundle = &record.value;
@@ -71,9 +65,6 @@ impl Files {
 
     pub(super) async fn sharing(&self, namespace_uid: &str, index: &BundleIndex) -> Result<Sharing, StatusError> {
         let (objects, mut sharing, mut present) = (self.own_objects()?, Sharing::default(), BTreeSet::new());
-        if !self.counts_once() {
-            return Ok(sharing);
-        }
         for (source, names) in self.sources(namespace_uid, index) {
             if !objects.is_bucket() {
                 present.extend(names);
@@ -113,9 +104,6 @@ impl Files {
         }
 
         let mut unfinished = Unfinished(self, Some(namespace_uid));
-        if !self.counts_once() {
-            return Ok(());
-        }
         let mut records = self.records(namespace_uid, "");
         self.ledger.retain(namespace_uid, &records);
         records.sort_by_key(|record| (record.value.state == State::Open, record.value.created));
@@ -141,7 +129,7 @@ impl Files {
         new: &BundleIndex,
     ) -> Result<Vec<u64>, StatusError> {
         let mut freed = Vec::from_iter(victims.iter().map(|victim| victim.value.charged()));
-        if victims.is_empty() || !self.counts_once() {
+        if victims.is_empty() {
             return Ok(freed);
         }
         let keys = BTreeSet::from_iter(victims.iter().map(|victim| &victim.key));

@@ -4,13 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api::checkpoint::INCOMPLETE;
-use api::files::{self, SINCE};
+use api::files;
 use api::status::{self, StatusError};
 use apiserver_core::model::bundle::{Bundle, Checkpoint, Id, NO_STORE, State, key, split_key};
 use apiserver_core::model::context::RequestContext;
 use apiserver_core::model::keys::FILE_STORES;
 use apiserver_core::storage::records::{Record, Transaction, Update};
-use apiserver_core::storage::version;
 use bundle::chunk;
 use prost::Message;
 use proto::raftsman_v1::{BeginBundleRequest, BundleIndex, BundleProgress, BundleRef, CheckpointOrigin};
@@ -144,13 +143,6 @@ impl Files {
 
     /// This server's store, if it can accept bundles. The cache must be current.
     async fn writable(&self) -> Result<&Objects, StatusError> {
-        let version = version::current(&self.handles.caches);
-        if version < SINCE {
-            let cause = format!(
-                "files require cluster version {SINCE}, but the cluster is at version {version}; upgrade every server"
-            );
-            return Err(status::forbidden(SUBJECT, "", &cause));
-        }
         if self.objects.is_none() && self.other_locations().await.is_empty() {
             return Err(status::forbidden(SUBJECT, "", NO_STORE));
         }

@@ -46,7 +46,7 @@ impl LogArchive {
         let mut found = Found::default();
         let mut read = 0;
         loop {
-            // An older server lists every index, so the cursor skips the gaps.
+            // Skipping the gaps spares the stores a scan of their names.
             if let Some(indexes) = indexes {
                 let reached = name::index_in(&request.after).unwrap_or(0);
                 let Some(next) = indexes.iter().map(i32::cast_unsigned).find(|index| *index >= reached) else { break };
@@ -55,7 +55,7 @@ impl LogArchive {
             let mut end: Option<String> = None;
             for page in self.list_stored(&request).await {
                 read += page.runs.len();
-                found.runs.extend(page.runs.into_iter().filter(|run| is_selected(run, indexes)));
+                found.runs.extend(page.runs);
                 found.warnings.extend(page.warnings);
                 end = end.into_iter().chain(Some(page.last).filter(|last| !last.is_empty())).min();
             }

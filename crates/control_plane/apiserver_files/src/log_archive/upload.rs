@@ -23,7 +23,7 @@ use super::sources::LogArchive;
 use super::store::{self, Store};
 
 const WRITES_AT_ONCE: usize = 16;
-/// No write starts later, so that the response comes before the timeout of older agents.
+/// No write starts later, so that the response comes before an agent's timeout.
 const BATCH_TIME_MAX: Duration = Duration::from_secs(15);
 
 enum Refusal {

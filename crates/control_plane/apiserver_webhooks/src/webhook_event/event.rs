@@ -34,8 +34,9 @@ pub enum EventType {
 }
 
 impl EventType {
-    /// The default types of a webhook below cluster version 3.
-    pub const ALERTS: [EventType; 4] = [EventType::Failed, EventType::Recovered, EventType::Late, EventType::Missed];
+    /// The default types of a webhook.
+    pub const ALERTS: [EventType; 5] =
+        [EventType::Failed, EventType::Recovered, EventType::Late, EventType::Missed, EventType::Stuck];
 
     pub fn as_str(self) -> &'static str {
         match self {

@@ -101,7 +101,7 @@ fn recovery_text(verdict: Verdict, failed: &str, is_retry: bool) -> (String, Str
 mod tests {
     use proto::batch_v1::JobVerdict;
 
-    use super::super::fixtures::{at, finished};
+    use super::super::fixtures::{at, cron_job, finished};
     use super::*;
 
     #[test]
@@ -125,6 +125,20 @@ mod tests {
             let runs = [(10, failure_end, Verdict::Failed), (40, 41, Verdict::Succeeded), (50, 51, Verdict::Succeeded)];
             let runs: Vec<CronJobRun> = runs.iter().map(run).collect();
             assert_eq!(follows_backfill(&runs, &runs[2]), expected, "{failure_end}");
+        }
+    }
+
+    #[test]
+    fn a_failure_that_was_recorded_without_a_verdict_is_recovered_from() {
+        let failure = CronJobRun { name: "c-28799880".into(), result: "Failed".into(), ..CronJobRun::default() };
+        let old = [failure];
+        for name in ["c-28799880", "c-28799940"] {
+            let mut new = old.to_vec();
+            cron_records::remember(&mut new, &finished(name, "Complete", "", 100));
+            let recovery = api::cron_health::recovery(&old, &new).expect(name);
+            let event = run_recovered(&cron_job("0 * * * *"), &recovery, None, at(101));
+            assert_eq!((event.r#type, recovery.failure), (EventType::Recovered, &old[0]), "{name}");
+            assert!(api::cron_health::recovery(&new, &new).is_none(), "{name}");
         }
     }
 

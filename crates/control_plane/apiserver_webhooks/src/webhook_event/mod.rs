@@ -18,7 +18,7 @@ use api::job_state::JobState;
 use api::kind::Kind;
 use api::meta::{self, Object};
 use api::time::{self, Instant};
-use api::verdict::{self, Verdict};
+use api::verdict::Verdict;
 use api::{cron_health, cron_records, cron_run, retry};
 use apiserver_core::job_lookup;
 use apiserver_core::storage::cache::{Caches, KindCache};
@@ -27,10 +27,7 @@ pub use blocked::with_root as blocked_with;
 pub use config::{CONFIG, Format, Settings, Webhook};
 pub use event::{Blocked, Details, Entry, Event, EventType, OUTBOX, Root, id};
 pub use missed::given_up;
-use proto::batch_v1::{CronJob, CronJobRun, Job, JobVerdict};
-
-/// Below cluster version 3, so many of a CronJob's latest records are checked for cancelled runs.
-const UNJUDGED_MAX: usize = 20;
+use proto::batch_v1::{CronJob, CronJobRun, Job};
 
 /// An attempt of a Job that has ended.
 pub struct Attempt {
@@ -41,15 +38,13 @@ pub struct Attempt {
     pub verdict: Verdict,
 }
 
-/// Returns the attempts in the history for the name of a Job, and of its CronJob if it has one.
-type Recorded<'a> = Box<dyn Fn(&str, Option<&str>) -> Vec<Attempt> + 'a>;
+/// Returns the attempts in the history for the name of a Job.
+type Recorded<'a> = Box<dyn Fn(&str) -> Vec<Attempt> + 'a>;
 
 /// What the events of a write are made from, beside the object.
 pub struct Source<'a> {
     pub caches: &'a Caches,
     pub recorded: Recorded<'a>,
-    /// Whether the cluster version lets CronJobs store verdicts.
-    pub has_verdicts: bool,
     pub now: Instant,
 }
 
@@ -59,7 +54,7 @@ impl Source<'_> {
         let webhooks = webhooks(self.caches);
         let verdict = Verdict::of(job, self.now);
         let reports_success = webhooks.iter().any(|it| it.settings.events.contains(&EventType::Succeeded));
-        let may_recover = finished::is_retry(job) || (!self.has_verdicts && job.controller().is_some());
+        let may_recover = finished::is_retry(job);
         if webhooks.is_empty() || !(verdict.is_failure() || reports_success || may_recover) {
             return Vec::new();
         }
@@ -74,12 +69,9 @@ impl Source<'_> {
         } else if verdict == Verdict::Succeeded && reports_success && is_current() {
             events.push(finished::succeeded(job, cron_job.as_ref(), self.now));
         }
-        if verdict.is_success() && may_recover && !retry::is_name_reused(job) {
-            events.extend(match &cron_job {
-                Some(_) if self.has_verdicts => None,
-                Some(cron_job) => self.recovery_without_verdicts(cron_job, job),
-                None => finished::retry_recovered(job, self.earlier_attempts(job), self.now),
-            });
+        // The recovery of a CronJob's run is reported by the write that records it.
+        if verdict.is_success() && may_recover && cron_job.is_none() && !retry::is_name_reused(job) {
+            events.extend(finished::retry_recovered(job, self.earlier_attempts(job), self.now));
         }
         let labels = job_labels(job, cron_job.as_ref());
         events.iter().filter_map(|event| enqueue(&webhooks, event, job.uid(), &labels)).collect()
@@ -91,7 +83,7 @@ impl Source<'_> {
         if !has_webhooks(self.caches) {
             return Vec::new();
         }
-        let recovery = self.has_verdicts.then(|| cron_health::recovery(runs(old), runs(new))).flatten();
+        let recovery = cron_health::recovery(runs(old), runs(new));
         if recovery.is_none() && given_up(old, new) == (0, 0) {
             return Vec::new();
         }
@@ -119,25 +111,11 @@ impl Source<'_> {
         missed.into_iter().chain(recovered).collect()
     }
 
-    /// Servers of earlier releases report a recovery when the Job ends. While they may be running, this one must too.
-    fn recovery_without_verdicts(&self, cron_job: &CronJob, job: &Job) -> Option<Event> {
-        let mut old = runs(cron_job).to_vec();
-        for run in old.iter_mut().rev().take(UNJUDGED_MAX).filter(|run| cron_records::kind(run).is_failure()) {
-            let latest = (self.recorded)(&run.name, Some(cron_job.name())).into_iter().max_by_key(|it| it.revision);
-            let verdict = latest.map(|attempt| attempt.verdict).filter(|verdict| !verdict.is_failure());
-            run.verdict = verdict.map(|verdict| JobVerdict { verdict: verdict.to_string(), ..JobVerdict::default() });
-        }
-        let mut new = old.clone();
-        cron_records::remember(&mut new, job, verdict::SINCE);
-        cron_records::trim(&mut new, true, self.now);
-        Some(finished::run_recovered(cron_job, &cron_health::recovery(&old, &new)?, Some(job), self.now))
-    }
-
     fn earlier_attempts(&self, job: &Job) -> Vec<Attempt> {
         let name = retry::known_as(job);
         let (first, retries) = attempts(self.caches, job.namespace(), name);
         let retries = retries.into_iter().filter(|job| !retry::is_name_reused(job));
-        let recorded = (self.recorded)(name, None);
+        let recorded = (self.recorded)(name);
         // A record has the exact revision. A Job may have been written again since its end.
         let unrecorded = first.into_iter().chain(retries).filter(|job| recorded.iter().all(|it| it.uid != job.uid()));
         let ended = |job: Job| {
@@ -177,7 +155,7 @@ pub(crate) fn resumed_at(cron_job: &CronJob) -> Option<Instant> {
     time::opt(&cron_job.status.as_ref()?.resumed_time)
 }
 
-pub fn has_webhooks(caches: &Caches) -> bool {
+pub(crate) fn has_webhooks(caches: &Caches) -> bool {
     !caches.side.values(CONFIG).is_empty()
 }
 

@@ -111,15 +111,13 @@ struct OidcRedirect {
     url: String,
     state: String,
     verifier: String,
-    /// Absent at first, because servers of release 0.3 reject it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(test, ts(optional, type = "object"))]
-    attempt: Option<Attempt>,
+    #[cfg_attr(test, ts(type = "object"))]
+    attempt: Attempt,
 }
 
 impl OidcRedirect {
-    fn new(client: &Provider, redirect: &str, attempt: Option<Attempt>) -> Result<Self, StatusError> {
-        let begun = client.begin(redirect, attempt.unwrap_or_default()).map_err(provider::failed)?;
+    fn new(client: &Provider, redirect: &str, attempt: Attempt) -> Result<Self, StatusError> {
+        let begun = client.begin(redirect, attempt).map_err(provider::failed)?;
         Ok(OidcRedirect { url: begun.url, state: begun.state, verifier: begun.verifier, attempt })
     }
 }
@@ -233,15 +231,14 @@ impl SignIn {
     async fn begin_oidc(&self, body: Body) -> Result<Response, StatusError> {
         let client = self.authenticator.require_provider()?.client()?;
         let redirect = parse(&read_body(BODY_MAX, body).await?)?.redirect;
-        Ok(Json(OidcRedirect::new(&client, &redirect, None)?).into_response())
+        Ok(Json(OidcRedirect::new(&client, &redirect, Attempt::default())?).into_response())
     }
 
     /// If another attempt may do better, the response has it as `retry`, whether that is a session or an error.
     async fn complete_oidc(&self, request: &Parts, new: NewSession) -> Result<Response, StatusError> {
         let NewSession { code, verifier, redirect, attempt, refusal } = new;
         let (client, attempt) = (self.authenticator.require_provider()?.client()?, attempt.unwrap_or_default());
-        let retry =
-            |setback: Setback<'_>| OidcRedirect::new(&client, &redirect, Some(client.retry(attempt, setback)?)).ok();
+        let retry = |setback: Setback<'_>| OidcRedirect::new(&client, &redirect, client.retry(attempt, setback)?).ok();
         let tokens = match refusal {
             Some((error, description)) => Err(oidc::Error::response(&error, &description)),
             None => client.complete(code.unwrap_or_default(), verifier.unwrap_or_default(), &redirect, attempt).await,

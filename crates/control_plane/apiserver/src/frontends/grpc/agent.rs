@@ -46,8 +46,7 @@ impl AgentService for Service {
                 tracing::warn!(user = identity.name, node, "rejected an agent that is not authorized for this node");
                 return;
             }
-            let agent = agents.connect(&hello.nodes, to_agent);
-            agent.receive(AgentMessage { id: 0, message: Some(agent_message::Message::Hello(hello)) });
+            let agent = agents.connect(&hello, to_agent);
             while let Some(Ok(Some(message))) = draining.run_until_cancelled(messages.message()).await {
                 agent.receive(message);
             }

@@ -13,8 +13,8 @@ use crate::registry::{Sent, decode};
 
 /// Applies the rules of the JSON decoder to an object that `sender` sent over gRPC.
 ///
-/// Controllers and agents copy values from stored objects, which an older server hands out unrepaired. Their writes are
-/// repaired instead of rejected, because they would retry for ever.
+/// Controllers and agents copy values from stored objects, and an outdated agent may still hold unrepaired ones. Their writes
+/// are repaired instead of rejected, because they would retry for ever.
 ///
 /// # Errors
 /// 400 BadRequest, as for the same object in JSON.

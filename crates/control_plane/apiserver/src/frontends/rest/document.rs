@@ -50,11 +50,9 @@ pub fn serve(call: &Call, route: &Route) -> Result<Response, StatusError> {
     let found = match route {
         Route::Root => Some(root()),
         Route::Version => Some(version(&call.face.version)),
-        Route::IssuerConfiguration => Some(answer::bytes(
-            200,
-            "application/json",
-            registry.keys.issuer.configuration(&registry.caches).to_string(),
-        )),
+        Route::IssuerConfiguration => {
+            Some(answer::bytes(200, "application/json", registry.keys.issuer.configuration().to_string()))
+        }
         Route::IssuerKeys => Some(answer::bytes(200, "application/jwk-set+json", registry.keys.key_set().to_string())),
         Route::Metrics => {
             let text = metrics::text(&call.face.metrics);

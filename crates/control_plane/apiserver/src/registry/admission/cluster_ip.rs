@@ -2,8 +2,6 @@
 //!
 //! An address is in use while a Service has it, so there is no bitmap to repair. Two servers that choose the same address
 //! both compare and write that address's guard key in the Service's own Txn: one of them loses, and chooses again.
-//!
-//! Below cluster version 2 nothing is allocated or checked, because older servers store any address.
 
 use std::collections::HashSet;
 use std::net::Ipv4Addr;
@@ -23,9 +21,6 @@ use proto::core_v1::{Service, ServiceSpec};
 
 use super::{Effects, Plugin, Request};
 use crate::registry::StatusError;
-
-/// The cluster version from which Services have cluster IPs.
-pub(crate) const SINCE: u32 = 2;
 
 /// Services in a namespace, so that one tenant cannot take the whole range. It is Kubernetes' scalability threshold.
 const NAMESPACE_SERVICES_MAX: usize = 5000;
@@ -47,7 +42,9 @@ impl Plugin for ClusterIp {
     }
 
     fn mutate(&self, request: &Request<'_>, object: &mut dyn Object, _: &mut Effects) -> Result<(), StatusError> {
-        let Some(service) = object.downcast_mut::<Service>().filter(|_| applies(request)) else { return Ok(()) };
+        let Some(service) = object.downcast_mut::<Service>().filter(|_| request.part == Part::Main) else {
+            return Ok(());
+        };
         let Some(spec) = service.spec.as_mut().filter(|spec| lacks_cluster_ip(spec)) else { return Ok(()) };
         let (caches, target) = (&request.registry.caches, request.target);
         let settings = apiserver_core::storage::network::settings(caches);
@@ -72,7 +69,7 @@ impl Plugin for ClusterIp {
     }
 
     fn validate(&self, request: &Request<'_>, object: &dyn Object, effects: &mut Effects) -> Result<(), StatusError> {
-        let service = object.downcast_ref::<Service>().filter(|_| applies(request));
+        let service = object.downcast_ref::<Service>().filter(|_| request.part == Part::Main);
         let Some(spec) = service.and_then(|service| service.spec.as_ref()) else { return Ok(()) };
         let (caches, target) = (&request.registry.caches, request.target);
         let (settings, key) =
@@ -116,7 +113,7 @@ pub(in crate::registry) fn guard_changes(
     target: Target<'_>,
     stored: Option<&dyn Object>,
 ) -> Vec<Change> {
-    if target.resource.info.kind != Service::INFO.kind || apiserver_core::storage::version::current(caches) < SINCE {
+    if target.resource.info.kind != Service::INFO.kind {
         return Vec::new();
     }
     let key = key_of(target.namespace, stored.map_or(target.name, |stored| stored.metadata().name.as_str()));
@@ -151,10 +148,6 @@ pub(crate) fn misplaced(settings: &Settings, key: &str, address: Ipv4Addr) -> Op
             .contains(&address)
             .then(|| "provided IP is already allocated".into())
     }
-}
-
-fn applies(request: &Request<'_>) -> bool {
-    request.part == Part::Main && apiserver_core::storage::version::current(&request.registry.caches) >= SINCE
 }
 
 fn old_spec<'a>(request: &Request<'a>) -> Option<&'a ServiceSpec> {

@@ -1,7 +1,6 @@
-//! Rejects an ephemeral container that the Pod's agent would ignore, and warns about one that comes too late to run.
+//! Rejects an ephemeral container on a node whose agent is outdated, and warns about one that comes too late to run.
 
-use api::node_features::EPHEMERAL_CONTAINERS;
-use api::status;
+use api::{node_features, status};
 use apiserver_core::model::object::Object;
 use apiserver_core::model::resource::{self, Part, Target};
 use proto::core_v1::{Node, Pod};
@@ -23,12 +22,13 @@ impl Plugin for EphemeralContainers {
         let resource = resource::find("", "v1", "nodes").expect("Nodes are served");
         let node = request.registry.cached(Target { resource, namespace: "", name: &spec.node_name });
         let Some(node) = node.and_then(|node| node.decode().downcast::<Node>()) else { return Ok(()) };
-        if node.status.iter().flat_map(|status| &status.declared_features).any(|name| name == EPHEMERAL_CONTAINERS) {
+        if !node_features::is_outdated(&node) {
             return Ok(());
         }
         let cause = format!(
-            "node {} does not declare the feature {EPHEMERAL_CONTAINERS}; upgrade its agent, or use kubectl debug --copy-to",
-            spec.node_name
+            "node {} has an agent older than {}; upgrade it, or use kubectl debug --copy-to",
+            spec.node_name,
+            proto::BASELINE_RELEASE
         );
         Err(status::forbidden(request.target.resource.info, request.target.name, &cause))
     }

@@ -15,7 +15,7 @@ use apiserver_core::model::object::Object;
 use apiserver_core::model::resource::Part;
 use apiserver_core::model::workload::Workload;
 use apiserver_core::storage::commit::Condition;
-use apiserver_core::storage::{records, version};
+use apiserver_core::storage::records;
 use proto::core_v1::Pod;
 
 use super::{Effects, Plugin, Request};
@@ -53,11 +53,6 @@ impl Plugin for Files {
         let Some(Workload { spec, .. }) = Workload::of(object).filter(|new| files::is_used(new.spec)) else {
             return Ok(());
         };
-        // The version gate rejects it, with a better message.
-        if version::current(&registry.caches) < files::SINCE {
-            effects.needs_fresh = true;
-            return Ok(());
-        }
         let reject = |cause: &str| Err(status::forbidden(target.resource.info, target.name, cause));
         if request.old.is_none() && files::stored(spec).is_some() {
             if object.kind().kind == "Pod" && controller_of(object.metadata()).is_none_or(|owner| owner.kind != "Job") {

@@ -138,11 +138,5 @@ fn of_nodes(request: &Request<'_>, workload: &Workload<'_>) -> Vec<String> {
     // These need no permission, because any Pod can see whether it has a network or a user namespace of its own.
     found.extend(warnings::without_pod_network(workload.spec, &at, workload.is_parallel, &any));
     found.extend(warnings::without_root(workload.spec, &at, &any));
-    // The Pod's events would tell the same. In a larger cluster, the first nodes stand for all.
-    let any_known = |wanted: &dyn Fn(&Node) -> bool| {
-        let nodes = request.registry.caches.kind(resource).view("", 0);
-        nodes.objects.iter().take(NODES_MAX).any(|node| node.decode().downcast_ref().is_some_and(wanted))
-    };
-    found.extend(warnings::without_python_launcher(workload.spec, &at, &any_known));
     found
 }

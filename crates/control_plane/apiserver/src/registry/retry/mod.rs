@@ -16,12 +16,11 @@ use api::job_state::{self, JobState};
 use api::meta::Object;
 use api::retry::{self, Scope, template};
 use api::time::Instant;
-use api::{clock, job_changes, status};
+use api::{clock, status};
 use apiserver_core::auth::Permit;
 use apiserver_core::model::context::RequestContext;
 use apiserver_core::model::object::AnyObject;
 use apiserver_core::model::resource::{Part, Target, resource_of};
-use apiserver_core::storage::version;
 use proto::batch_v1::{Job, JobList};
 use proto::meta_v1::{ListMeta, ObjectMeta};
 use proto::raftsman_v1::{JobRetryWithRequest, PlannedRun};
@@ -93,8 +92,8 @@ impl Registry {
     /// of the request's namespace, name and `dry_run`.
     ///
     /// # Errors
-    /// 400 for invalid changes, 403 if its Pods could not run with them or the cluster version is too low, 404, 409 if the Job
-    /// has not failed or somebody else runs it again, 413 if more depends on it than a group takes.
+    /// 400 for invalid changes, 403 if its Pods could not run with them, 404, 409 if the Job has not failed or somebody else
+    /// runs it again, 413 if more depends on it than a group takes.
     pub async fn retry_as(
         &self,
         ctx: &RequestContext,
@@ -135,11 +134,6 @@ impl Registry {
         tasks::validate(request)?;
         for _ in 0..ATTEMPTS_MAX {
             self.caches.consistent().await?;
-            job_changes::require_version(
-                job_changes::version_for(request),
-                version::current(&self.caches),
-                target.name,
-            )?;
             let Observed { start, jobs, scope, mut warnings } = self.observe_retry(ctx, permit, request).await?;
             let (repeated, mut plan) = threads::in_place(|| {
                 (retry::repeated(&start, &jobs, &[], &scope), retry::plan_in(&start, &jobs, &scope))
@@ -204,7 +198,6 @@ impl Registry {
             } else {
                 Vec::new()
             },
-            cluster_version: version::current(&self.caches),
             indexes: tasks::parse(&request.indexes)?,
             ..Scope::default()
         };

@@ -36,9 +36,6 @@ pub(crate) async fn start(manager: &Manager, request: AdoptRequest) -> Result<bo
     let directory = manager.state.local.directory.as_deref();
     let directory =
         directory.ok_or_else(|| refused("a cluster that runs with --insecure has no certificates to adopt"))?;
-    if !records::may_write(&manager.registry) {
-        return Err(refused("adoption requires cluster version 2; upgrade all servers first"));
-    }
     let keys = directory.plain_keys(request.store_ca_key).map_err(refused)?;
     let lifetime = settings::lifetime(request.lifetime_seconds).unwrap_or(Settings::default().lifetime);
     let keyring = Keyring::import(&keys, &Settings { lifetime, names: Vec::new() }, manager.registry.now());

@@ -75,7 +75,7 @@ async fn report(manager: &Manager) -> Result<(), StatusError> {
     let key = format!("{}{}", records::SERVERS, manager.state.local.name);
     let stored =
         apiserver_core::storage::records::get::<records::ServerRecord>(&manager.registry.caches, &key).ok().flatten();
-    if stored.is_some_and(|stored| stored.value == installed) || !records::may_write(&manager.registry) {
+    if stored.is_some_and(|stored| stored.value == installed) {
         return Ok(());
     }
     manager.registry.records().commit(Transaction::default().put(&key, &installed)).await.map(drop)

@@ -4,8 +4,6 @@ pub use pki::readmission::{READMISSION_FILE, Readmission};
 use pki::{Info, Validity};
 use serde::{Deserialize, Serialize};
 
-use crate::registry::Registry;
-
 /// The format of every record here.
 pub const FORMAT: u32 = 1;
 /// The prefix of [`ServerRecord`], followed by the server's name.
@@ -16,11 +14,6 @@ pub const NODES: &str = "/registry/raftsman.io/pki/nodes/";
 pub const READMISSION: &str = "/registry/raftsman.io/pki/readmission";
 /// The key of [`Handover`].
 pub const HANDOVER: &str = "/registry/raftsman.io/pki/handover";
-
-/// Whether every server runs a release that knows these records.
-pub(super) fn may_write(registry: &Registry) -> bool {
-    apiserver_core::storage::version::current(&registry.caches) >= 2
-}
 
 /// A certificate that is in use.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

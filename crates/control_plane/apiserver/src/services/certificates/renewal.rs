@@ -161,7 +161,7 @@ fn own_certificate(caller: &Identity, certificate: &str) -> Result<Info, StatusE
 
 async fn record(manager: &Manager, node: &CachedObject, info: &Info) -> Result<(), StatusError> {
     let (old, held) = (overview::node_record(manager, node), Held::new("node", info));
-    if old.as_ref().is_some_and(|old| old.certificate == held) || !records::may_write(&manager.registry) {
+    if old.as_ref().is_some_and(|old| old.certificate == held) {
         return Ok(());
     }
     let is_genuine = match manager.state.keyring() {

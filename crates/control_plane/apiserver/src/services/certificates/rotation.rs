@@ -5,7 +5,6 @@
 //! ```
 
 use api::status::{self, StatusError};
-use apiserver_core::storage::version;
 use chrono::DateTime;
 use pki::{Keyring, Phase, Rotation};
 use proto::raftsman_v1::{RotateCaRequest, RotateCaResponse};
@@ -34,8 +33,7 @@ struct Behind {
 /// # Errors
 /// 412 if the cluster is not managed, or if Pods depend on the cross-signed certificate that a rotation would replace.
 pub(crate) async fn start(manager: &Manager, request: RotateCaRequest) -> Result<RotateCaResponse, StatusError> {
-    // Older servers would renew all the same.
-    let admin_restricted = !request.admin_csr.is_empty() && version::current(&manager.registry.caches) >= 3;
+    let admin_restricted = !request.admin_csr.is_empty();
     let admin_key = admin_restricted.then(|| pki::csr_key_hash(&request.admin_csr)).transpose();
     let admin_key = admin_key.map_err(|error| status::bad_request(error.to_string()))?;
     keyring::change(manager, |keyring| {

@@ -9,13 +9,10 @@ use apiserver_core::auth::revocation::{JOIN, REVOKED, Revocation};
 use apiserver_core::auth::{UserToken, audit, authenticated, is_component, service_account};
 use apiserver_core::model::context::Identity;
 use apiserver_core::storage::records::{self, Transaction};
-use apiserver_core::storage::version;
 use proto::raftsman_v1::{BlockUserRequest, Credential, UserBlock};
 
 use super::{Credentials, left_behind};
 
-/// Older servers would ignore a block.
-const SINCE: u32 = 4;
 /// Bytes of a name or a reason.
 const TEXT_MAX: usize = 1024;
 const BLOCKS_MAX: usize = 10_000;
@@ -27,7 +24,6 @@ impl Credentials {
         let (BlockUserRequest { user, reason, unlisted }, caches) = (&request, &self.registry.caches);
         audit::name(user);
         validate(&request, caller)?;
-        self.require_blocks(user).await?;
         let listed: Vec<Credential> = self.current().await?.into_iter().map(|entry| entry.credential).collect();
         let own = || listed.iter().filter(|it| it.user == *user);
         let with_groups = |groups| authenticated(user.clone(), String::new(), groups);
@@ -93,20 +89,6 @@ impl Credentials {
             UserBlock { user: key[BLOCKED.len()..].to_owned(), reason, created: time, created_by: by }
         });
         Ok(blocks.collect())
-    }
-
-    async fn require_blocks(&self, user: &str) -> Result<(), StatusError> {
-        match version::require(&self.registry.caches, SINCE, "blocking a user").await {
-            Err(error) if error.code() == 412 => {
-                let message = format!(
-                    "{}. Until then, disable the account at the identity provider, and run {}",
-                    error.message(),
-                    revoke(user)
-                );
-                Err(status::failure(412, "PreconditionFailed", message))
-            }
-            result => result,
-        }
     }
 
     /// Who has or had a credential. A role binding does not count, because it may have the same mistake as the request.

@@ -7,11 +7,11 @@ use api::status::{self, StatusError};
 use apiserver_core::auth::uses::Use;
 use apiserver_core::auth::{AUTHENTICATED, StoredCertificate, is_component};
 use apiserver_core::model::context::Proof;
-use apiserver_core::reconciler::{Reconciler, cluster_version_reached};
+use apiserver_core::reconciler::Reconciler;
 use apiserver_core::storage::records::{self, Transaction};
 use serde::{Deserialize, Serialize};
 
-use super::{BATCH, Credentials, SINCE};
+use super::{BATCH, Credentials};
 
 /// The prefix of a [`Used`] record's key, which continues with the listed ID.
 pub(super) const USED: &str = "/registry/raftsman.io/credentials/used/";
@@ -39,7 +39,6 @@ pub(super) struct Used {
 impl Credentials {
     /// Runs until it is dropped.
     pub(crate) async fn run(self) {
-        cluster_version_reached(&self.registry.caches, SINCE).await;
         let mut reconciler = Reconciler::periodic("record the use of credentials", INTERVAL).quiet();
         reconciler.next_due().await;
         loop {

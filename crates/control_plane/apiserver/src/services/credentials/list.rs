@@ -10,13 +10,12 @@ use apiserver_core::auth::{UserToken, service_account};
 use apiserver_core::model::context::Proof;
 use apiserver_core::model::resource::resource_of;
 use apiserver_core::storage::records::{self, Record};
-use apiserver_core::storage::version;
 use bytes::Bytes;
 use proto::core_v1::Secret;
 use proto::raftsman_v1::{Credential, ListCredentialsRequest};
 
+use super::Credentials;
 use super::last_use::{USED, Used};
-use super::{Credentials, SINCE};
 use crate::services::join::record::{self as join, JoinToken};
 use crate::services::token_controller;
 
@@ -50,7 +49,7 @@ impl Credentials {
 
     /// As [`Credentials::valid`], read consistently and with the latest uses on this server.
     pub(super) async fn current(&self) -> Result<Vec<Entry>, StatusError> {
-        version::require(&self.registry.caches, SINCE, "managing credentials").await?;
+        self.registry.caches.consistent().await?;
         // A failure must not prevent a revocation.
         self.flush().await.ok();
         Ok(self.valid())

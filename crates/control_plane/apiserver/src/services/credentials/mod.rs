@@ -13,8 +13,6 @@ pub use list::Revived;
 
 use crate::registry::Registry;
 
-/// Older servers would ignore a revocation.
-const SINCE: u32 = 3;
 /// Keys per Txn. etcd allows 128 operations.
 const BATCH: usize = 50;
 

@@ -19,8 +19,6 @@ use super::refused;
 use super::rewrite::{PROGRESS, Progress};
 use crate::registry::Registry;
 
-/// Release 0.1 would skip encrypted Secrets.
-const MIN_CLUSTER_VERSION: u32 = 2;
 /// By then, the registration of a server that was restarted has expired.
 const REGISTRATION_EXPIRY: Duration = Duration::from_secs(version::TTL as u64 + 3);
 const UNREADABLE_NAMES_MAX: usize = 100;
@@ -90,13 +88,6 @@ fn cluster_key(caches: &Caches) -> Result<ClusterKey, StatusError> {
 /// Checks that every server could read encrypted Secrets.
 async fn require_ready(registry: &Registry) -> Result<(), StatusError> {
     let caches = &registry.caches;
-    let current = version::current(caches);
-    if current < MIN_CLUSTER_VERSION {
-        return Err(refused(format!(
-            "encryption needs cluster version {MIN_CLUSTER_VERSION}, but the cluster is at version {current}; upgrade \
-             every server, and do not hold the version back with --max-cluster-version"
-        )));
-    }
     let fingerprint = cluster_key(caches)?.fingerprint();
     let members = members::probe(registry.committer.storage()).await.map_err(|error| unavailable(&error))?;
     if let Some(down) = members.iter().find(|member| member.server.is_none() && !member.health.name.is_empty()) {

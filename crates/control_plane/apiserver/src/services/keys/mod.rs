@@ -8,15 +8,11 @@ pub(crate) mod state;
 use api::status::StatusError;
 use apiserver_core::auth::ServiceAccountKeys;
 use apiserver_core::storage::client::members;
-use apiserver_core::storage::version;
 use pki::seal::ClusterKey;
 use pki::{KEYRING_KEY, Keyring, Succession};
 use proto::raftsman_v1::{KeyList, KeyStatus};
 
 use crate::services::certificates::{Manager, keyring, overview};
-
-/// Older servers drop the keyring's fields for rotations.
-const SINCE: u32 = 3;
 
 /// The keyring in the cache.
 struct Stored {
@@ -39,7 +35,7 @@ impl Stored {
 /// Brings this server's view up to date, and returns the store's members. 412 if the cluster cannot rotate keys.
 async fn prepare(manager: &Manager) -> Result<Vec<String>, StatusError> {
     keyring::require(manager)?;
-    version::require(&manager.registry.caches, SINCE, "key rotation").await?;
+    manager.registry.caches.consistent().await?;
     let members = overview::read_members(manager).await?;
     // It goes on serving for a moment, and must neither create nor obtain a key.
     if members::is_embedded(manager.registry.committer.storage()) && !members.contains(&manager.state.local.name) {

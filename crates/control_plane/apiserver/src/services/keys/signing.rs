@@ -50,11 +50,11 @@ fn old_pods(manager: &Manager, keyring: &Keyring, force: bool, now: i64) -> Opti
 }
 
 pub(crate) fn issuer(registry: &Registry) -> TokenIssuer {
-    let (keys, caches) = (&registry.keys, &registry.caches);
+    let keys = &registry.keys;
     TokenIssuer {
-        issuer: keys.issuer.current(caches).to_owned(),
+        issuer: keys.issuer.current().to_owned(),
         key_id: keys.signer_id(),
-        configuration: keys.issuer.configuration(caches).to_string(),
+        configuration: keys.issuer.configuration().to_string(),
         key_set: keys.key_set().to_string(),
     }
 }

@@ -36,7 +36,7 @@ pub(crate) fn get(registry: &Registry) -> KeyState {
     let mut own = vec![ISSUER.to_owned(), format!("{ISSUER}.cluster.local")];
     own.extend(api_servers::list(caches).into_iter().map(|server| server.url));
     let is_external = |url: &String| !own.iter().any(|own| url.starts_with(&format!("{own}/")));
-    let mut urls = registry.keys.issuer.key_set_urls(caches).into_iter();
+    let mut urls = registry.keys.issuer.key_set_urls().into_iter();
     let publication = records::get::<Publication>(caches, PUBLICATION).ok().flatten().map(|record| record.value);
     KeyState {
         signing_keys: match &keyring {

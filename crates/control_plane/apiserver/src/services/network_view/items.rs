@@ -16,7 +16,7 @@ pub(super) fn node(node: &Node) -> Option<NetworkViewNode> {
     let mut addresses = node.status.as_ref()?.addresses.iter().filter(|address| address.r#type == "InternalIP");
     let address = addresses.find_map(|address| address.address.parse::<Ipv4Addr>().ok())?;
     let conditions = &node.status.as_ref()?.conditions;
-    // Agents that do not probe, such as those of release 0.2.0, lack this condition.
+    // An agent has this condition only while it probes, or has a problem.
     let probed = condition::find(conditions, api::network::DEGRADED);
     let is_up = condition::is_true(conditions, "Ready") && condition::is_false(conditions, api::network::UNAVAILABLE);
     let isolated = probed.is_some_and(|probed| probed.reason == api::network::ISOLATED);
@@ -107,7 +107,7 @@ mod tests {
             node(&proto::json::decode::<Node>(object.as_bytes()).unwrap().value).unwrap().answers_probes
         };
         assert!(answers(&["True", "False", "False"]) && answers(&["True", "False", "True"]));
-        assert!(!answers(&["True", "False"]), "release 0.2.0");
+        assert!(!answers(&["True", "False"]), "not probing");
         assert!(!answers(&["True"]), "simulated");
         assert!(!answers(&["Unknown", "False", "False"]) && !answers(&["True", "True", "True"]));
     }

@@ -8,7 +8,5 @@ pub(crate) use shared_file::share_tokens_file;
 pub(crate) use tenancy::tenancy_warnings;
 pub(crate) use tokens::{create_token, list_tokens, revoke_tokens};
 
-/// The cluster version from which all servers read tokens from the store.
-const SINCE_VERSION: u32 = 2;
 /// Keys per Txn. etcd allows 128 operations.
 const BATCH: usize = 50;

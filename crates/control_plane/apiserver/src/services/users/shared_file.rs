@@ -10,10 +10,10 @@ use std::time::Duration;
 use api::status::StatusError;
 use api::time::Instant;
 use apiserver_core::auth::{Authenticator, FileTokens, UserToken};
-use apiserver_core::reconciler::{Reconciler, cluster_version_reached};
+use apiserver_core::reconciler::Reconciler;
 use apiserver_core::storage::records::{Record, Transaction};
 
-use super::{BATCH, SINCE_VERSION};
+use super::BATCH;
 use crate::registry::Registry;
 
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -24,7 +24,6 @@ const FILES_MAX: usize = 32;
 pub(crate) async fn share_tokens_file(registry: Arc<Registry>, authenticator: Arc<Authenticator>) {
     let mut shared: Option<Arc<FileTokens>> = None;
     let mut reconciler = Reconciler::periodic("copy the tokens file to the store", INTERVAL).quiet();
-    cluster_version_reached(&registry.caches, SINCE_VERSION).await;
     loop {
         let is_new = |file: Arc<FileTokens>| shared.as_ref().is_none_or(|shared| !Arc::ptr_eq(shared, &file));
         if authenticator.tokens.read().is_some_and(is_new) {

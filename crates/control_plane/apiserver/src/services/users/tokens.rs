@@ -10,7 +10,7 @@ use apiserver_core::storage::records::{Record, Transaction};
 use proto::raftsman_v1 as pb;
 use rand::RngExt;
 
-use super::{BATCH, SINCE_VERSION};
+use super::BATCH;
 use crate::registry::Registry;
 
 const RESOURCE: Subject<'static> = Subject { group: "raftsman.io", resource: "usertokens" };
@@ -48,13 +48,6 @@ pub(crate) async fn create_token(
     apiserver_core::auth::audit::name(&request.user);
     require_impersonation(registry, ctx, &request)?;
     let stored = registry.records().list::<UserToken>(UserToken::PREFIX).await?;
-    let version = apiserver_core::storage::version::current(&registry.caches);
-    if version < SINCE_VERSION {
-        let cause = format!(
-            "user tokens require cluster version {SINCE_VERSION}, but the cluster is at version {version}; upgrade every server"
-        );
-        return Err(status::forbidden(RESOURCE, &request.user, &cause));
-    }
     if stored.iter().filter(|record| record.value.is_valid(ctx.now)).count() >= TOKENS_MAX {
         let cause =
             format!("the cluster has {TOKENS_MAX} tokens, which is the limit; revoke some with `raftsman user revoke`");

@@ -4,11 +4,6 @@ use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use serde_json::{Value, json};
 
 use super::claims::ISSUER;
-use crate::storage::cache::Caches;
-use crate::storage::version;
-
-/// Servers below this cluster version reject any issuer but [`ISSUER`].
-const SINCE: u32 = 3;
 
 /// `--service-account-issuer` and `--service-account-jwks-uri`.
 #[derive(Clone, Debug, Default)]
@@ -25,8 +20,8 @@ impl Issuer {
     /// The path of the public keys.
     pub const KEY_SET_PATH: &str = "openid/v1/jwks";
 
-    pub fn current(&self, caches: &Caches) -> &str {
-        self.urls.first().filter(|_| version::current(caches) >= SINCE).map_or(ISSUER, String::as_str)
+    pub fn current(&self) -> &str {
+        self.urls.first().map_or(ISSUER, String::as_str)
     }
 
     /// The audiences that stand for the API server.
@@ -42,16 +37,16 @@ impl Issuer {
     }
 
     /// Where verifiers fetch the keys: for the current issuer, then for earlier ones.
-    pub fn key_set_urls(&self, caches: &Caches) -> Vec<String> {
+    pub fn key_set_urls(&self) -> Vec<String> {
         let below = |issuer: &str| format!("{}/{}", issuer.trim_end_matches('/'), Issuer::KEY_SET_PATH);
-        let current = self.jwks_uri.clone().unwrap_or_else(|| below(self.current(caches)));
+        let current = self.jwks_uri.clone().unwrap_or_else(|| below(self.current()));
         std::iter::once(current).chain(self.urls.iter().skip(1).map(|issuer| below(issuer))).collect()
     }
 
-    pub fn configuration(&self, caches: &Caches) -> Value {
+    pub fn configuration(&self) -> Value {
         json!({
-            "issuer": self.current(caches),
-            "jwks_uri": self.key_set_urls(caches)[0],
+            "issuer": self.current(),
+            "jwks_uri": self.key_set_urls()[0],
             "response_types_supported": ["id_token"],
             "subject_types_supported": ["public"],
             "id_token_signing_alg_values_supported": ["ES256"],

@@ -36,8 +36,6 @@ use retention::Limits;
 
 use crate::storage::client::{self, Storage};
 
-/// The cluster version from which records are written. Older servers would never prune them.
-pub const SINCE: u32 = 2;
 /// Operations in one Txn. etcd allows 128.
 pub const BATCH: usize = 120;
 /// How long a read waits for the index, which a server that has just started must load first.

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use api::log_run::{HANDOVER_IN_PROGRESS, HANDOVER_SINCE, RECOVERY_ADVICE};
+use api::log_run::{HANDOVER_IN_PROGRESS, RECOVERY_ADVICE};
 use api::status::{self, StatusError};
 use apiserver_core::model::keys::{LOG_ARCHIVES, LOG_HANDOVERS, VERSION};
 use apiserver_core::storage::cache::Caches;
 use apiserver_core::storage::records::{self, Record, Records, Transaction};
+use proto::BASELINE_CLUSTER_VERSION;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep};
 
@@ -71,9 +72,9 @@ enum Refusal {
     #[error("its archived Job logs cannot be handed over: {0}; correct that or add a server, and try again")]
     Failed(String),
     #[error(
-        "it may have archived Job logs, and handing them over needs cluster version {HANDOVER_SINCE}; upgrade every server"
+        "it may have archived Job logs, and no server hands them over below cluster version {BASELINE_CLUSTER_VERSION}; upgrade every server"
     )]
-    OldVersion,
+    BelowBaseline,
 }
 
 impl Refusal {
@@ -143,13 +144,20 @@ pub async fn require_done(
     }
     let mut warnings = Vec::new();
     for location in leaving.difference(&staying) {
-        if get::<u32>(store, VERSION).await?.value >= HANDOVER_SINCE {
+        // A member that holds the version below the baseline has no record that says whether it has logs.
+        if get::<u32>(store, VERSION).await?.value >= BASELINE_CLUSTER_VERSION {
             warnings.extend(wait(store, member, location, &staying).await?);
-        } else if !member.is_unreachable {
-            return Err(Refusal::OldVersion.status(member.name));
+        } else if member.is_unreachable {
+            warnings.push(abandoned(member.name));
+        } else {
+            return Err(Refusal::BelowBaseline.status(member.name));
         }
     }
     Ok(warnings)
+}
+
+fn abandoned(member: &str) -> String {
+    format!("member {member} is down, so its archived Job logs are no longer available; {RECOVERY_ADVICE}")
 }
 
 async fn wait(
@@ -172,11 +180,7 @@ async fn wait(
         let with = |state| Handover { state, has_logs: value.has_logs };
         match decide(leaving, &value, staying, previous.is_none(), changed.elapsed()) {
             Step::Wait => {}
-            Step::Abandon => {
-                return Ok(Some(format!(
-                    "member {member} is down, so its archived Job logs are no longer available; {RECOVERY_ADVICE}"
-                )));
-            }
+            Step::Abandon => return Ok(Some(abandoned(member))),
             Step::Request => _ = store.swap(&key, revision, &with(State::Requested)).await?,
             Step::Proceed(receipt) => {
                 let damaged = receipt.damaged;
@@ -256,15 +260,15 @@ mod tests {
         assert_eq!(step(State::Copying { logs: 1 }), Step::Refuse(Refusal::Silent));
     }
 
-    /// A cluster at version 4 whose servers a and b have these locations.
-    struct Released([&'static str; 2]);
+    /// A cluster below the baseline, whose servers a and b have these locations.
+    struct BelowBaseline([&'static str; 2]);
 
-    impl RecordStore for Released {
+    impl RecordStore for BelowBaseline {
         async fn list(&self, prefix: &str) -> Result<Vec<Entry>, StatusError> {
             let holder =
                 |(name, location)| json!({"name": name, "url": "", "location": location, "member": true, "expires": 0});
             let values = if prefix == VERSION {
-                vec![json!(4)]
+                vec![json!(BASELINE_CLUSTER_VERSION - 1)]
             } else {
                 ["a", "b"].into_iter().zip(self.0).map(holder).collect()
             };
@@ -275,16 +279,16 @@ mod tests {
         }
 
         async fn swap(&self, _: &str, _: i64, _: &Handover) -> Result<bool, StatusError> {
-            unreachable!("older servers would ignore the request")
+            unreachable!("no server would act on the request")
         }
     }
 
     #[tokio::test]
-    async fn an_older_server_is_removed_only_if_it_is_down_or_its_archive_is_shared() {
+    async fn below_the_baseline_a_server_is_removed_only_if_it_is_down_or_its_archive_is_shared() {
         let members = ["a", "b"].map(String::from);
-        require_done(&Released(["bucket", "bucket"]), RUNNING, &members).await.unwrap();
-        require_done(&Released(["A", "B"]), DOWN, &members).await.unwrap();
-        let refusal = require_done(&Released(["A", "B"]), RUNNING, &members).await.unwrap_err();
+        require_done(&BelowBaseline(["bucket", "bucket"]), RUNNING, &members).await.unwrap();
+        assert_eq!(require_done(&BelowBaseline(["A", "B"]), DOWN, &members).await.unwrap(), [abandoned("a")]);
+        let refusal = require_done(&BelowBaseline(["A", "B"]), RUNNING, &members).await.unwrap_err();
         assert!(refusal.message().ends_with("upgrade every server, or use --force to lose the logs"));
     }
 }

@@ -89,7 +89,7 @@ export type BackfillResult = {
   repeated: Array<string>,
   warnings: Array<string>,
   /**
-   * Absent below cluster version 5.
+   * Absent if its Jobs only replace waiting ones that belong to no backfill.
    */
   name?: string,
   /**
@@ -757,10 +757,7 @@ export type OidcRedirect = {
   url: string,
   state: string,
   verifier: string,
-  /**
-   * Absent at first, because servers of release 0.3 reject it.
-   */
-  attempt?: object,
+  attempt: object,
 };
 
 /**

@@ -107,8 +107,7 @@ class Session {
     if (!this.#grant) return {};
     let outcome;
     try {
-      // Servers of release 0.3 send no warnings.
-      const { retry, warnings = [], ...whoami } = await this.#create(this.#grant);
+      const { retry, warnings, ...whoami } = await this.#create(this.#grant);
       outcome = { whoami, retry, warning: warnings.join('; ') };
     } catch (thrown) {
       const error = ApiError.from(thrown);

@@ -40,7 +40,6 @@ fn invalid_body(error: impl std::fmt::Display) -> StatusError {
     status::bad_request(format!("invalid request body: {error}"))
 }
 
-/// The options are in the body, where an older server rejects them. It would ignore a query parameter, and carry out a dry run.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct RetryBody {
@@ -148,7 +147,7 @@ responses!(
         /// The first 200 Jobs that are new attempts of existing ones.
         repeated: Vec<String>,
         warnings: Vec<String>,
-        /// Absent below cluster version 5.
+        /// Absent if its Jobs only replace waiting ones that belong to no backfill.
         name: Option<String>,
         /// It continues an earlier backfill of that name.
         resumed: bool,

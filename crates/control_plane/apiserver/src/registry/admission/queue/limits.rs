@@ -5,10 +5,9 @@ use api::job_state::JobState;
 use api::meta::{Object as _, key_of};
 use api::own_limit::OwnLimit;
 use api::queue::{self, MAX_EXEC_TIME_LABEL};
-use api::queue_policy::{self, MAX_RUN_TIME, QueuePolicy};
+use api::queue_policy::{MAX_RUN_TIME, QueuePolicy};
 use apiserver_core::model::object::Object;
 use apiserver_core::model::resource::Part;
-use apiserver_core::storage::version;
 use proto::batch_v1::{CronJob, Job};
 use proto::core_v1::{Pod, PodSpec};
 use proto::kueue_v1beta2::{ClusterQueue, LocalQueue};
@@ -69,7 +68,7 @@ impl<'a> Subject<'a> {
     }
 
     fn policy(&self, request: &Request<'_>, effects: &mut Effects) -> Option<QueuePolicy> {
-        let name = self.queue.as_ref().filter(|_| version::current(&request.registry.caches) >= queue_policy::SINCE)?;
+        let name = self.queue.as_ref()?;
         effects.needs_fresh = true;
         let local = cache::<LocalQueue>(request).get(&key_of(request.target.namespace, name))?;
         Some(QueuePolicy::of(cache::<ClusterQueue>(request).get(local.field("spec.clusterQueue"))?.decode().metadata()))

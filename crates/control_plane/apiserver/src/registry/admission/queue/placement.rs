@@ -1,12 +1,11 @@
 //! Which queue a workload goes to, and its place there.
 
 use api::meta::key_of;
-use api::queue::{self, DEFAULT_QUEUE, PRIORITY_LABEL, QUEUE_LABEL, REQUIRE_QUEUE};
+use api::queue::{DEFAULT_QUEUE, PRIORITY_LABEL, QUEUE_LABEL, REQUIRE_QUEUE};
 use api::status;
 use apiserver_core::model::keys;
 use apiserver_core::model::resource::resource_of;
 use apiserver_core::storage::commit::Condition;
-use apiserver_core::storage::version;
 use proto::batch_v1::{Job, JobQueueStatus};
 use proto::core_v1::{Namespace, Pod, PodSpec};
 use proto::kueue_v1beta2::{ClusterQueue, LocalQueue, WorkloadPriorityClass};
@@ -24,15 +23,10 @@ fn has_local_queue(request: &Request<'_>, name: &str) -> bool {
     cache::<LocalQueue>(request).get(&key_of(request.target.namespace, name)).is_some()
 }
 
-fn is_supported(request: &Request<'_>) -> bool {
-    version::current(&request.registry.caches) >= queue::SINCE
-}
-
 /// Whether the request's namespace rejects workloads without a queue.
 pub(super) fn is_required(request: &Request<'_>) -> bool {
     let namespace = cache::<Namespace>(request).get(request.target.namespace);
     namespace.is_some_and(|namespace| namespace.labels().get(REQUIRE_QUEUE).is_some_and(|value| value == "true"))
-        && is_supported(request)
 }
 
 /// The 403 of a namespace that requires a queue.
@@ -68,11 +62,9 @@ fn default_queue(request: &Request<'_>, effects: &mut Effects) -> Option<String>
         effects.needs_fresh = true;
         return Some(DEFAULT_QUEUE.to_owned());
     }
-    if is_supported(request) {
-        // The store confirms the absence in the same Txn, which spares unqueued workloads a consistent read.
-        let key = keys::object(resource_of::<LocalQueue>(), request.target.namespace, DEFAULT_QUEUE);
-        effects.conditions.push(Condition { key, revision: 0 });
-    }
+    // The store confirms the absence in the same Txn, which spares unqueued workloads a consistent read.
+    let key = keys::object(resource_of::<LocalQueue>(), request.target.namespace, DEFAULT_QUEUE);
+    effects.conditions.push(Condition { key, revision: 0 });
     None
 }
 

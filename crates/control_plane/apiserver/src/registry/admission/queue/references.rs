@@ -4,10 +4,8 @@ use std::collections::BTreeSet;
 
 use api::field::{Error, Path};
 use api::queue::{JOBS, PODS, QUEUE_LABEL, REQUIRE_QUEUE};
-use api::queue_policy::{self, QueuePolicy};
 use apiserver_core::model::object::Object;
 use apiserver_core::model::resource::Part;
-use apiserver_core::storage::version;
 use proto::batch_v1::{CronJob, Job, JobSpec};
 use proto::core_v1::{Namespace, Node};
 use proto::kueue_v1beta2::{ClusterQueue, ClusterQueueSpec, Cohort, LocalQueue, ResourceFlavor, ResourceGroup};
@@ -27,15 +25,6 @@ pub(super) fn check(request: &Request<'_>, object: &dyn Object, effects: &mut Ef
         effects.warnings.extend(end_of_sharing(request, &object.metadata().name, spec));
         let rejected = limits::rejected_cron_jobs(request, object.metadata(), effects);
         effects.warnings.extend(rejected);
-        let since = queue_policy::SINCE;
-        if version::current(&request.registry.caches) < since
-            && QueuePolicy::of(object.metadata()) != QueuePolicy::default()
-        {
-            warn(
-                format!("metadata.annotations: time limits and fair-share settings need cluster version {since}"),
-                effects,
-            );
-        }
     } else if let Some(spec) = object.downcast_ref::<Cohort>().and_then(|cohort| cohort.spec.as_ref()) {
         warn_of_flavors(request, &spec.resource_groups, "its quota cannot be used", effects);
         effects.warnings.extend(unknown_resource(request, &spec.resource_groups));
