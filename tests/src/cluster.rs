@@ -12,13 +12,17 @@ use tempfile::TempDir;
 
 use crate::patience::eventually;
 use crate::peers::peer;
-use crate::process::{Ran, binary};
+use crate::process::{Ran, binary, top};
 use crate::turn::{LIGHT, Turn};
 
 /// How long a daemon may take to say `ready`, on a machine that is busy with other tests.
 const READY_WITHIN: Duration = Duration::from_secs(60);
 /// How long one may take to stop.
 const STOP_WITHIN: Duration = Duration::from_secs(40);
+/// The flag for the node in the recorded data directories.
+pub const RECORDED_NODE: &str = "--node-name=n1";
+/// The directory of release 0.1.0 in `tests/fixtures/releases`.
+pub const RELEASE_0_1: &str = "d2052af";
 
 /// A running daemon.
 pub struct Daemon {
@@ -177,6 +181,17 @@ impl Cluster {
         let turn = Some(LIGHT.take());
         let folder = tempfile::tempdir().expect("a folder can be made");
         Cluster { daemon: Cluster::launch(&folder, flags), folder, turn }
+    }
+
+    /// Starts one on the data directory that a release has left in `tests/fixtures/releases`.
+    pub fn start_from(release: &str) -> Cluster {
+        let turn = Some(LIGHT.take());
+        let folder = tempfile::tempdir().expect("a folder can be made");
+        let data = folder.path().join("data");
+        std::fs::create_dir(&data).expect("a folder can be made");
+        let archive = top().join("tests/fixtures/releases").join(release).join("dev.tar.gz");
+        Ran::run(Command::new("tar").args(["--no-same-owner", "-xzf"]).arg(archive).arg("-C").arg(data)).ok();
+        Cluster { daemon: Cluster::launch(&folder, &[RECORDED_NODE]), folder, turn }
     }
 
     fn launch(folder: &TempDir, flags: &[&str]) -> Daemon {

@@ -4,6 +4,8 @@
 use std::path::Path;
 use std::time::Duration;
 
+use client::api::kind::Kind;
+use client::api::storage;
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::lease_client::LeaseClient;
@@ -92,6 +94,16 @@ impl StoreClient {
         let put = PutRequest { key: key.to_owned().into(), value: value.to_owned().into(), ..Default::default() };
         let mut kv = self.kv();
         limited(kv.put(put)).await
+    }
+
+    /// Stores an object without defaults, validation or admission, so that it can have the shape of an earlier release.
+    pub async fn put_object<K: Kind>(&self, object: &serde_json::Value) -> Result<PutResponse, Status> {
+        let field = |name: &str| object["metadata"][name].as_str().unwrap_or_default();
+        let key = storage::key(storage::DEFAULT_PREFIX, K::INFO, field("namespace"), field("name"));
+        let decoded = proto::json::decode::<K>(object.to_string().as_bytes()).expect("the object is of this kind");
+        let value = storage::wrap(&K::INFO.api_version(), K::INFO.kind, &decoded.value.encode_to_vec());
+        let mut kv = self.kv();
+        limited(kv.put(PutRequest { key: key.into(), value: value.into(), ..Default::default() })).await
     }
 
     /// A linearizable read of one key.

@@ -191,6 +191,7 @@ fn an_ephemeral_container_survives_its_agent_and_needs_one_that_can_run_it() {
     let mut on_old = spec("true");
     on_old["nodeName"] = json!("old");
     client.create(&pod("on-old", &on_old));
+    client.patch("node", "old/status", &json!({"status": {"nodeInfo": {"kubeletVersion": "v1.36.0+raftsman.0.4.0"}}}));
     let rejected = debug(&client, "on-old", "a", &[], "true").fails(1);
-    assert!(rejected.contains("node old does not declare the feature EphemeralContainers"), "{rejected}");
+    assert!(rejected.contains("node old has an agent older than 0.5.0; upgrade it"), "{rejected}");
 }

@@ -14,7 +14,7 @@ use proto::etcdserverpb::PutRequest;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use serde_json::{Value, json};
 use tests::cluster::{Client, Cluster};
-use tests::members::{Members, Program, Setup};
+use tests::members::{Members, Program};
 use tests::patience::{eventually, seconds};
 use tests::process::{Ran, binary};
 use tests::store_client::{Identity, StoreClient, block_on};
@@ -220,19 +220,6 @@ fn start_without_the_key(group: &mut Members) {
     fs::write(&file, key.to_text()).unwrap();
     group.launch(2);
     group.wait_ready(2);
-}
-
-#[test]
-fn encryption_needs_cluster_version_2() {
-    let flags = vec!["--max-cluster-version".to_owned(), "1".to_owned()];
-    let mut group = Members::prepare(Setup { count: 1, flags, ..Setup::of(Program::Server) });
-    raftsman(&["encryption", "create-key", "--pki-dir", text(&group.pki().join("a"))]).ok();
-    group.launch(0);
-    group.wait_ready(0);
-    let client = group.admin(0, "default");
-    assert!(client.raftsman(&["encryption", "enable"]).fails(1).contains("the cluster is at version 1"));
-    apply(&client, "db", "readable by release 0.1");
-    assert!(stored(|| group.store(0), "/registry/secrets/default/db").unwrap().starts_with(b"k8s\0"));
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use tests::cluster::Client;
 use tests::patience::{until_ok, wait_for_text};
-use tests::team::{Setup, Team};
+use tests::team::Team;
 
 use super::{assert_contains, client_certificate, copy_of, is_admin, raftsman, run, text, wait_until};
 
@@ -89,14 +89,4 @@ fn a_copy_that_keeps_renewing_does_not_outlive_its_ca() {
     });
     assert_contains(&rotated.ok(), "no longer trusted");
     assert!(is_admin(&mine) && !is_admin(&lost));
-}
-
-#[test]
-fn nothing_that_an_older_server_would_ignore_works_below_cluster_version_3() {
-    let mut team = Team::prepare(Setup::default());
-    team.init("a", &["--max-cluster-version", "2", "--service-account-issuer", "https://issuer.example.test"]);
-    for line in ["credential revoke --user admin", "key rotate cluster", "key rotate service-account"] {
-        assert_contains(&run(&team.admin(), line).fails(1), "needs cluster version 3");
-    }
-    assert_contains(&team.admin().get_raw("/.well-known/openid-configuration").unwrap(), "kubernetes.default.svc");
 }

@@ -83,18 +83,11 @@ fn a_released_task_frees_its_checkpoint_too() {
 
 #[test]
 fn a_download_succeeds_although_it_cannot_release() {
-    let is_kept = |user: &User, cause: &str| {
-        let download = user.run("job download map --release");
-        assert_has(&download.stderr, &["not released", cause]);
-        download.ok();
-        assert_eq!(results(user, "map").unwrap()["releasedBytes"], 0);
-    };
-    let mut team = Team::start_with(Setup { server_flags: vec!["--max-cluster-version=4".into()], ..Setup::default() });
+    let mut team = Team::start_with(Setup::default());
     team.join_agent("n1", &[]);
     let client = Client::at(&team.data_dir("a"), "team");
     let user = User::add(&client);
     user.run("job run --name map --collect out -- touch out").ok();
-    is_kept(&user, "cluster version 5");
 
     let mut binding = client.list("rolebindings", "").remove(0);
     client.delete("rolebinding", binding["metadata"]["name"].as_str().unwrap());
@@ -106,7 +99,10 @@ fn a_download_succeeds_although_it_cannot_release() {
     binding["metadata"] = metadata;
     binding["roleRef"] = json!({"apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": "reader"});
     client.create(&binding);
-    is_kept(&user, "cannot delete");
+    let download = user.run("job download map --release");
+    assert_has(&download.stderr, &["not released", "cannot delete"]);
+    download.ok();
+    assert_eq!(results(&user, "map").unwrap()["releasedBytes"], 0);
 }
 
 #[test]

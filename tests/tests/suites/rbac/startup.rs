@@ -1,12 +1,11 @@
-//! What happens to roles when a server starts, and when the cluster version rises.
+//! What happens to roles when a server starts.
 
 use client::{Config, Group, GroupResult, ListOptions, Write};
 use proto::core_v1::ConfigMap;
 use proto::meta_v1::ObjectMeta;
 use proto::rbac_v1::{RoleBinding, RoleRef, Subject};
 use serde_json::json;
-use tests::cluster::{Client, Daemon};
-use tests::members::{Members, Program, Setup};
+use tests::cluster::{Client, Cluster, Daemon, RECORDED_NODE, RELEASE_0_1};
 use tests::patience::seconds;
 use tests::process::free_port;
 
@@ -23,21 +22,15 @@ fn connect(client: &Client) -> client::Client {
 }
 
 #[test]
-fn default_roles_appear_at_version_2_and_are_repaired_at_each_start() {
-    let mut members = Members::prepare(Setup { count: 1, ..Setup::of(Program::Server) });
-    members.launch_as(0, "new", &["--max-cluster-version", "1"], &[]);
-    members.wait_ready(0);
-    let admin = members.admin(0, "default");
-    std::os::unix::fs::symlink(members.pki().join("a"), admin.data().join("pki")).unwrap();
-    assert_eq!(sh(&admin, "k get clusterroles -o name").ok(), "");
-    refused(&admin, "k create role r --verb get --resource pods", "requires cluster version 2");
+fn the_data_of_release_0_1_gets_the_default_roles_and_each_start_repairs_them() {
+    let mut cluster = Cluster::start_from(RELEASE_0_1);
+    let admin = cluster.client();
+    admin.wait_for("clusterrole", "edit", seconds(60), |_| true);
     let user = User::new(&admin, "user");
     assert_has(&sh(&user, "k api-resources; k auth whoami").ok(), "system:serviceaccount:default:user");
     refused(&user, "k get pods", "Forbidden");
+    sh(&User::bound_to(&admin, "viewer", "view"), "k get pods").ok();
 
-    members.kill(0);
-    members.restart(0);
-    admin.wait_for("clusterrole", "edit", seconds(60), |_| true);
     let custom = json!({"verbs": ["get"], "nonResourceURLs": ["/custom"]});
     let kept = json!({"metadata": {"annotations": {"rbac.authorization.kubernetes.io/autoupdate": "false"}}, "subjects": null});
     let damage = format!(
@@ -48,8 +41,7 @@ fn default_roles_appear_at_version_2_and_are_repaired_at_each_start() {
     );
     sh(&admin, &damage).ok();
 
-    members.kill(0);
-    members.restart(0);
+    cluster.kill_and_restart(&[RECORDED_NODE]);
     let rules = admin.get("clusterrole", "system:monitoring")["rules"].clone();
     assert!(rules[0] == custom && rules.to_string().contains("/metrics"), "{rules}");
     assert_has(&admin.get("clusterrole", "view")["rules"].to_string(), "pods/log");

@@ -1,11 +1,13 @@
 //! The allocation of cluster IPs, and the system Services.
 
-use serde_json::json;
-use tests::cluster::Cluster;
+use proto::core_v1::Service;
+use serde_json::{Value, json};
+use tests::cluster::{Client, Cluster, RELEASE_0_1};
 use tests::members::{Members, Program, Setup};
 use tests::patience::seconds;
+use tests::store_client::block_on;
 
-use super::{apply, cluster_ip, list, service, wait_for_api_endpoint, wait_for_api_service};
+use super::{apply, cluster_ip, service, wait_for_api_endpoint, wait_for_api_service};
 
 #[test]
 fn a_cluster_ip_is_unique_immutable_and_released() {
@@ -49,21 +51,30 @@ fn a_cluster_ip_is_unique_immutable_and_released() {
 }
 
 #[test]
-fn services_of_cluster_version_1_get_addresses_after_the_upgrade() {
-    let mut members = Members::prepare(Setup { count: 1, ..Setup::of(Program::Server) });
-    let released = tests::process::released();
-    members.set_binary(0, released);
-    members.launch_as(0, "new", &["--max-cluster-version", "1"], &[]);
-    members.wait_ready(0);
-    let client = members.admin(0, "default");
-    let foreign = service("foreign", json!({"clusterIP": "192.0.2.1"}));
-    let requested = service("requested", json!({"clusterIP": "10.47.0.50"}));
-    apply(&client, &list([service("web", json!({"selector": {"a": "b"}})), foreign, requested])).ok();
-    assert_eq!([cluster_ip(&client, "web"), cluster_ip(&client, "kubernetes")], ["", "None"]);
+fn the_data_of_release_0_1_gets_the_system_services() {
+    let cluster = Cluster::start_from(RELEASE_0_1);
+    let client = cluster.client();
+    wait_for_api_service(&client, "10.47.0.1");
+    assert_eq!(client.get("service", "kubernetes")["spec"]["ipFamilyPolicy"], "SingleStack");
+    let system = Client::at(&cluster.data(), "kube-system");
+    system.wait_for("service", "kube-dns", seconds(90), |dns| dns["spec"]["clusterIP"] == "10.47.0.10");
+    assert_eq!(cluster_ip(&Client::at(&cluster.data(), "team"), "workers"), "None");
+}
 
-    members.stop(0);
-    members.set_binary(0, None);
-    members.restart(0);
+#[test]
+fn services_that_release_0_1_stored_get_or_keep_addresses() {
+    let members = Members::start_with(Setup { count: 1, ..Setup::of(Program::Server) });
+    let client = members.admin(0, "default");
+    // That release neither allocated nor checked an address, and wrote no guard keys.
+    for (name, address) in [("foreign", Some("192.0.2.1")), ("requested", Some("10.47.0.50")), ("web", None)] {
+        let manifest = service(name, json!({"selector": {"a": "b"}})).to_string();
+        let defaulted = client.kubectl_with(&["create", "--dry-run=server", "-o=json", "-f", "-"], &manifest).ok();
+        let mut stored: Value = serde_json::from_str(&defaulted).unwrap();
+        stored["spec"]["clusterIP"] = json!(address.unwrap_or_default());
+        stored["spec"]["clusterIPs"] = json!(address.as_slice());
+        block_on(async { members.store(0).put_object::<Service>(&stored).await }).unwrap();
+    }
+
     client.wait_for("service", "web", seconds(90), |web| {
         web["spec"]["clusterIP"].as_str().is_some_and(|ip| ip.starts_with("10.47."))
     });

@@ -168,7 +168,7 @@ fn a_block_rejects_mistakes_and_lists_what_is_left_behind() {
 #[test]
 fn a_revocation_says_what_it_leaves_open_and_spares_the_next_certificate() {
     let mut team = Team::prepare(Setup::default());
-    team.init("a", &["--max-cluster-version", "3"]);
+    team.init("a", &[]);
     for _ in 0..3 {
         let ann = certificate(&team, "ann");
         run_as(&ann, "job list").ok();
@@ -179,5 +179,4 @@ fn a_revocation_says_what_it_leaves_open_and_spares_the_next_certificate() {
     let expected = ["certificate X509SHA256=", "system:masters", "ServiceAccount", "raftsman user block ann"];
     assert_has(&warnings(run(&team, "user revoke ann")), &expected);
     assert_has(&run(&team, "user revoke ann").fails(1), &expected);
-    assert_has(&run(&team, "user block ann").fails(1), &["needs cluster version 4", "credential revoke --user ann"]);
 }

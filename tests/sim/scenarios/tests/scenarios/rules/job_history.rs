@@ -1,16 +1,17 @@
-//! The limits of the Job history by size and age, across servers, an upgrade and a restore.
+//! The limits of the Job history by size and age, across servers and a restore.
 
 use std::process::Command;
 use std::time::Instant;
 
-use serde_json::json;
-use tests::job_history::{
-    create_and_delete, fail, history, idle_job, idle_jobs, metric, owner, results, wait_for_keys,
-};
+use proto::batch_v1::Job;
+use serde_json::{Value, json};
+use tests::connection::Request;
+use tests::job_history::{create_and_delete, history, idle_job, idle_jobs, metric, owner, results, wait_for_keys};
 use tests::members::{Members, Program, Setup};
 use tests::patience::{eventually, seconds};
 use tests::process::{Ran, binary};
 use tests::sim::scenario;
+use tests::store_client::block_on;
 
 use crate::rules::assert_elapsed;
 
@@ -55,7 +56,7 @@ fn a_flood_displaces_only_its_own_records() {
 }
 
 #[test]
-fn a_job_from_before_the_upgrade_is_recorded_at_its_deletion_restored_and_expired() {
+fn a_job_that_release_0_1_finished_is_recorded_at_its_deletion_restored_and_expired() {
     scenario(|| {
         let mut members = Members::prepare(Setup { count: 1, ..Setup::of(Program::Server) });
         let start = |members: &mut Members, flags: &[&str]| {
@@ -63,12 +64,16 @@ fn a_job_from_before_the_upgrade_is_recorded_at_its_deletion_restored_and_expire
             members.launch_as(0, "new", flags, &[]);
             members.wait_ready(0);
         };
-        start(&mut members, &["--max-cluster-version", "1"]);
+        start(&mut members, &[]);
         let client = members.admin(0, "default");
-        client.create(&idle_job("old"));
-        fail(&client, "old", json!({}));
+        let dry_run = Request::write("POST", "/apis/batch/v1/namespaces/default/jobs?dryRun=All", &idle_job("old"));
+        let mut old: Value = serde_json::from_str(&dry_run.call(client.kubeconfig().as_ref()).unwrap()).unwrap();
+        // That release wrote no record, and no `createdBy`.
+        let condition = |kind| json!({"type": kind, "status": "True", "reason": "BackoffLimitExceeded"});
+        let conditions = ["FailureTarget", "Failed"].map(condition);
+        old["status"] = json!({"conditions": conditions, "startTime": "2026-01-01T00:00:00Z"});
+        block_on(async { members.store(0).put_object::<Job>(&old).await }).unwrap();
         start(&mut members, &["--quota-backend-bytes", "67108864"]);
-        members.wait_for_cluster_version();
         assert_eq!(results(&client, &[]), [""; 0]);
         client.delete("job", "old");
         let recorded = Instant::now();

@@ -6,11 +6,10 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::time::Instant;
 
 use proto::etcdserverpb::MoveLeaderRequest;
-use proto::raftsman_v1::{UpdateWebhookRequest, WebhookHeader};
 use serde_json::json;
 use tests::cluster::{Client, Cluster};
 use tests::job_history::metric;
-use tests::members::{Members, Program, Setup};
+use tests::members::{Members, Program};
 use tests::patience::{eventually, seconds};
 use tests::sim::{Direction, Firewall, Rule, scenario};
 use tests::simulated;
@@ -188,41 +187,13 @@ fn headers_reach_another_origin_only_if_they_are_given_again() {
 }
 
 #[test]
-fn headers_and_new_event_types_need_cluster_version_3_and_existing_webhooks_opt_in() {
-    scenario(|| {
-        let mut members = Members::prepare(Setup { count: 1, ..Setup::of(Program::Server) });
-        members.launch_as(0, "new", &["--max-cluster-version", "2"], &[]);
-        members.wait_ready(0);
-        members.wait_for_cluster_version();
-        let (client, url) = (members.admin(0, "default"), "http://127.0.0.1:1/");
-        add(&client, "old", url, &[]);
-        for command in [["add", "new"], ["update", "old"]] {
-            for flag in [["--header", "X-Key: 1"], ["--events", "stuck"], ["--events", "failed,succeeded"]] {
-                // The CLI itself refuses headers, which an old server would drop. The server forbids the events.
-                let code = if flag[0] == "--header" { 1 } else { 4 };
-                let error = webhook(&client, &[command, ["--url", url], flag].concat(), "").fails(code);
-                assert!(error.contains("require cluster version 3"), "{error}");
-            }
-        }
-        // A program may skip the CLI's check.
-        let headers = vec![WebhookHeader { name: "X-Key".into(), value: "1".into() }];
-        let request = UpdateWebhookRequest { name: "old".into(), headers, ..Default::default() };
-        let config = client::Config::from_kubeconfigs(&[client.kubeconfig().into()], None).unwrap();
-        let error = block_on(async { client::Client::connect(&config).unwrap().update_webhook(request).await });
-        assert!(error.unwrap_err().to_string().contains("custom headers require cluster version 3"));
-
-        assert_eq!(members.stop(0), Some(0));
-        members.restart(0);
-        eventually(seconds(60), || match webhook(&client, &["update", "old", "--header", "X-Key: 1"], "") {
-            ran if ran.code == Some(0) => Ok(()),
-            ran => Err(ran.to_string()),
-        });
-        add(&client, "new", url, &[]);
-        let events = |name| wait_for_status(&client, name, |_| true)["events"].clone();
-        assert_eq!(events("old"), json!(["failed", "recovered", "late", "missed"]));
-        assert_eq!(events("new"), json!(["failed", "recovered", "late", "missed", "stuck"]));
-        webhook(&client, &["update", "old", "--events", "succeeded,stuck"], "").ok();
-        assert_eq!(events("old"), json!(["stuck", "succeeded"]));
+fn a_webhook_gets_all_alerts_unless_it_names_its_events() {
+    in_cluster(|client| {
+        add(&client, "pager", "http://127.0.0.1:1/", &[]);
+        let events = || wait_for_status(&client, "pager", |_| true)["events"].clone();
+        assert_eq!(events(), json!(["failed", "recovered", "late", "missed", "stuck"]));
+        webhook(&client, &["update", "pager", "--events", "succeeded,stuck"], "").ok();
+        assert_eq!(events(), json!(["stuck", "succeeded"]));
     });
 }
 
