@@ -19,6 +19,7 @@ use api::{browser, header_limit};
 use apiserver_core::auth::request_info::is_rpc;
 use apiserver_core::auth::{Authenticator, Certificate, Credential, audit, session};
 use apiserver_core::model::context::Identity;
+use apiserver_core::storage::baseline;
 use apiserver_core::storage::client::quorum::Quorum;
 use axum::Router;
 use axum::body::Body;
@@ -289,6 +290,13 @@ impl Port {
             Err(error) => return record.observe(async { refusal(&head, error) }).await,
         };
         visitor.known.fetch_or(credential.is_shown(), Ordering::Relaxed);
+        let Authenticator { caches, storage, .. } = &*self.listen.authenticator;
+        if !baseline::is_reached(caches) && !is_served_below_baseline(&head) {
+            let is_authenticated = credential.is_shown() || self.listen.everybody;
+            if let Err(error) = Box::pin(baseline::require(caches, storage, is_authenticated)).await {
+                return record.observe(async { refusal(&head, error) }).await;
+            }
+        }
         head.extensions.insert(identity.clone());
         head.extensions.insert(visitor.connection.clone());
         if matches!(head.uri.path(), browser::CODE_PATH | browser::SESSION_PATH) {
@@ -312,6 +320,11 @@ impl Port {
             false => response,
         }
     }
+}
+
+/// What an operator needs to find the member that holds the cluster version back, and to remove it.
+fn is_served_below_baseline(head: &Parts) -> bool {
+    is_diagnostic(&head.method, &head.uri) || head.uri.path() == "/raftsman.v1.MemberService/Remove"
 }
 
 /// What authenticates a request. A session does not count for RPCs, some of which issue credentials. Nor does it count for signing
