@@ -41,7 +41,7 @@ pub const NODE_CACHE: &str = "NodeCache";
 /// The agent gives the script of `--python` to a container whose command runs it.
 pub const PYTHON_LAUNCHER: &str = "PythonLauncher";
 
-/// The agent reports when deleting a finished Pod could lose its log; see [`crate::log_run::keeps_logs`]. No Pod can require it.
+/// The agent reports when deleting a finished Pod could lose its log. No Pod can require it.
 pub const LOG_RETENTION: &str = "LogRetention";
 
 /// The agent runs as a normal user. No Pod can require it.

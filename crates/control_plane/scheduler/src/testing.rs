@@ -100,7 +100,7 @@ pub fn decide(nodes: &[Node], pods: Vec<Pod>) -> Vec<String> {
     placed.chain(refused).collect()
 }
 
-/// The message, after checking that its typed causes are those that an older cluster would read from it.
+/// The message, after checking that its typed causes are those that would be read from it if it were stored without them.
 pub fn checked_message(refusal: &crate::pass::Refusal) -> &str {
     use api::cause::{CauseType, Diagnosed, Diagnosis};
     let (reason, message) = ("Unschedulable".into(), refusal.message.to_string());
@@ -108,7 +108,8 @@ pub fn checked_message(refusal: &crate::pass::Refusal) -> &str {
     // The text does not tell these apart.
     let alike = [CauseType::VolumeUnavailable, CauseType::ClaimUnusable];
     let types = |why: &Diagnosis| {
-        let all = CauseType::ALL.iter().filter(|it| **it != CauseType::IncompleteGang && !alike.contains(it));
+        let unread = [CauseType::IncompleteGang, CauseType::AgentOutdated];
+        let all = CauseType::ALL.iter().filter(|it| !unread.contains(it) && !alike.contains(it));
         (Vec::from_iter(all.filter(|it| why.has(**it))), why.has_any(&alike))
     };
     assert_eq!(types(&refusal.message), types(&read), "{read}");
