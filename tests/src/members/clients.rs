@@ -4,7 +4,6 @@ use std::process::Command;
 
 use super::{LEADER_WITHIN, Members};
 use crate::cluster::Client;
-use crate::connection::Request;
 use crate::patience::{eventually, seconds};
 use crate::peers::peer;
 use crate::process::{Ran, binary};
@@ -29,16 +28,6 @@ impl Members {
             let values: serde_json::Value = members.iter().map(|member| member[field].clone()).collect();
             if values == *expected { Ok(()) } else { Err(format!("{field} is {values}, not {expected}")) }
         });
-    }
-
-    /// A new cluster of several members raises its version only after all have started. Until then it rejects newer kinds.
-    pub fn wait_for_cluster_version(&self) {
-        let quota = serde_json::json!({"metadata": {"name": "probe"}});
-        let request = Request::write("POST", "/api/v1/namespaces/default/resourcequotas?dryRun=All", &quota);
-        for index in 0..self.count() {
-            let kubeconfig = self.admin(index, "default").kubeconfig();
-            eventually(LEADER_WITHIN, || Ok(request.clone().call(kubeconfig.as_ref())?));
-        }
     }
 
     /// Waits until the store's leader also holds these Leases, and returns it. The leader may change meanwhile.

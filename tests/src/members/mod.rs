@@ -118,10 +118,6 @@ impl Members {
         (0..members.count()).for_each(|index| members.launch(index));
         (0..members.count()).for_each(|index| members.wait_ready(index));
         members.leader();
-        let is_held = members.setup.flags.iter().any(|flag| flag.starts_with("--max-cluster-version"));
-        if members.setup.program == Program::Server && members.count() > 1 && !is_held {
-            members.wait_for_cluster_version();
-        }
         members
     }
 

@@ -24,7 +24,6 @@ fn streaming(mut command: Command) -> Child {
 #[test]
 fn its_node_moves_and_its_user_is_refused() {
     let members = Members::start_with(Setup { nodes: vec!["n".into()], network: true, ..Setup::of(Program::Server) });
-    members.wait_for_cluster_version();
     let _agent = members.start_agent("n", Command::new(released().unwrap_or_else(|| binary("raftsman"))));
     let (cut_off, healthy) = (members.admin(0, "default"), members.admin(1, "default"));
     let (kubeconfig, server) = (members.folder().join("alice.kubeconfig"), members.api_url(0));

@@ -26,7 +26,6 @@ fn one_members_full_disk_affects_that_member_only() {
     let disk = SmallDisk::mount(&members.data_dir(2), DISK);
     (0..3).for_each(|index| members.launch(index));
     (0..3).for_each(|index| members.wait_ready(index));
-    members.wait_for_cluster_version();
     let (healthy, affected) = (members.admin(0, "default"), members.admin(2, "default"));
     eventually(seconds(60), || match members.member(&[0], &["transfer", "c"]) {
         ran if ran.code == Some(0) => Ok(()),

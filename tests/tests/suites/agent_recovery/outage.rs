@@ -31,7 +31,6 @@ fn wait_for_exit(site: &Site, pod: &Value, container: &str) {
 #[test]
 fn an_agent_that_starts_during_an_outage_supervises_its_pods() {
     let mut site = Site::start();
-    site.members.wait_for_cluster_version();
     let mut agent = site.agent("n1", &[]);
     site.run("work", json!({"initContainers": [sidecar(&site, "proxy")]}));
     site.create("held", json!({"initContainers": [site.container("init")], "tolerations": [{"operator": "Exists"}]}));
@@ -73,7 +72,6 @@ fn an_agent_that_starts_during_an_outage_supervises_its_pods() {
 #[test]
 fn sidecars_without_a_checkpoint_are_stopped_during_an_outage() {
     let mut site = Site::start();
-    site.members.wait_for_cluster_version();
     let mut agent = site.launch_binary(&released().unwrap_or_else(|| binary("raftsman")), "n1", &[]);
     agent.wait_ready();
     let cases = [("good", 0, "Succeeded"), ("bad", 3, "Failed")];

@@ -30,7 +30,6 @@ fn create_gang(site: &Site, name: &str, step: &str) {
 #[test]
 fn only_output_counts_as_progress() {
     let site = Site::start();
-    site.members.wait_for_cluster_version();
     let mut agent = site.agent("n1", &[]);
     // These start first, so they have been running for longer than the deadline when the others have failed.
     site.run("bar", repeating(&site, "bar", r"printf '\r' >&2; sleep 0.2"));

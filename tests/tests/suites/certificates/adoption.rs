@@ -33,7 +33,6 @@ fn a_running_cluster_is_adopted_and_rotated_without_losing_a_pod() {
     limit_path_length(&pki);
     (0..3).for_each(|index| members.launch(index));
     (0..3).for_each(|index| members.wait_ready(index));
-    members.wait_for_cluster_version();
     let (admin, _agent) = (members.admin(0, "default"), members.agent("n1"));
     let pod = OldPod::start(&admin, "survivor", members.folder());
     let list = wait_listed(&admin, |list| of_kind(list, "Server").len() == 15 && of_kind(list, "Node").len() == 1);

@@ -54,7 +54,6 @@ impl Cluster {
             self.members.launch(member);
         }
         (0..MEMBERS).for_each(|member| self.members.wait_ready(member));
-        self.members.wait_for_cluster_version();
         self.nodes = (0..NODES).map(|node| Some(simulated::add_node(&self.members, &format!("n{node}")))).collect();
         let admin = self.members.admin(0, "default");
         admin.kubectl(&["create", "priorityclass", URGENT, "--value=100"]).ok();

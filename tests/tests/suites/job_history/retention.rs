@@ -14,7 +14,6 @@ fn on_etcd_records_fit_its_limits_and_do_not_block_deletions_under_an_alarm() {
     let args = ["apiserver", "--pki-dir", &pki, "--listen-api", &api, "--store-endpoints", &etcd.client_url(0)];
     let _server = Daemon::start(etcd.folder(), "apiserver", &args);
     let client = etcd.admin(0, "default");
-    etcd.wait_for_cluster_version();
     create_and_delete(&client, &idle_jobs("together", 99), 99);
     create_and_delete(&client, &idle_jobs("apart", 100), 1);
     assert_eq!(history(&client, &["--limit", "0"]).len(), 199);

@@ -21,7 +21,6 @@ fn a_flood_displaces_only_its_own_records() {
         let flags = ["--history-max-size", "100Ki"].map(str::to_owned).to_vec();
         let mut members = Members::start_with(Setup { count: 2, flags, ..Setup::of(Program::Server) });
         let (first, second) = (members.admin(0, "default"), members.admin(1, "default"));
-        members.wait_for_cluster_version();
         let quiet = members.admin(0, "quiet");
         quiet.create_namespace();
         create_and_delete(&quiet, &idle_jobs("once", 3), 1);

@@ -37,7 +37,6 @@ fn is_delivering(log: &str) -> bool {
 fn a_server_that_cannot_open_connections_leaves_the_delivery_to_another() {
     scenario(|| {
         let members = Members::start(Program::Server);
-        members.wait_for_cluster_version();
         let receiver = Receiver::accepting();
         add(&members.admin(0, "default"), "pager", &receiver.url, &[]);
         let faulty = eventually(seconds(10), || {
