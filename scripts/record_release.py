@@ -7,16 +7,18 @@
 BIN_DIR holds the release's binaries. The Python package is that of COMMIT, or of the working tree for `interface`.
 `record` needs root and openssl; both need `make peers` and scripts/python.sh. The files are:
 
-    interface.txt   commands, flags, variables, config keys, RPCs, message fields, REST resources, metrics and Python names
+    interface.txt   commands, flags, variables, config keys, RPCs, message fields, REST resources, metrics and Python names.
+                    Only the latest release keeps this file
     dev.tar.gz      the directory of a killed `raftsman dev`: store, PKI, tokens, logs of finished Pods, uploads and results,
-                    a webhook, a sweep, a checkpoint, a retired Job, a `--python` CronJob and an executor's outcomes
+                    a webhook, a sweep, a checkpoint, a retired Job, a `--python` CronJob and an executor's outcomes,
+                    and the retries, reruns and backfills of recording/runs.py
     dev.snapshot    a snapshot of it
     dev.json        its objects as the release served them, its hash, the webhook's secret, and a valid and a revoked token
     cluster.tar.gz  three killed store members: a purged log, kept snapshots, a replaced member, unapplied entries
     cluster.json    etcdctl commands, and what the release returned for them
 
-Only the certificates differ from what the release wrote: they are signed again for 100 years. The keys and tokens in the
-fixtures protect nothing.
+Two things differ from what the release wrote: the certificates are signed again for 100 years, and the node's cache lacks the
+Python executor's uploads. The keys and tokens in the fixtures protect nothing.
 """
 
 import sys
@@ -45,9 +47,12 @@ def main() -> None:
                 case ["interface", binaries]:
                     print(interface(Path(binaries) / "raftsman", TOP / "python", Path(work)), end="")
                 case ["record", binaries, commit]:
-                    raftsman, out = Path(binaries) / "raftsman", RELEASES / commit
+                    raftsman = Path(binaries).resolve() / "raftsman"
+                    out = RELEASES / commit
                     python_path = export_python(commit, Path(work))
                     out.mkdir(parents=True)
+                    for earlier in RELEASES.glob("*/interface.txt"):
+                        earlier.unlink()
                     (out / "interface.txt").write_text(interface(raftsman, python_path, Path(work)))
                     record_dev(raftsman, python_path, Path(work), out)
                     record_cluster(raftsman, Path(work), out)

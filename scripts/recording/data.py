@@ -5,13 +5,15 @@ import hashlib
 import json
 import re
 import shutil
-import subprocess
 import time
 import urllib.request
 from pathlib import Path
 
+from launcher import Daemon
+
 from .processes import PEERS, Dev, eventually, job_spec, kill, ready, run, start
 from .projects import store_projects, store_webhook
+from .runs import run_paths, store_runs
 
 # Peer URLs are part of the stored data. No other test uses this loopback network.
 HOSTS = {"a": "127.255.0.1", "b": "127.255.0.2", "c": "127.255.0.3"}
@@ -51,6 +53,13 @@ def pack(directory: Path, archive: Path) -> None:
     run("tar", "--sparse", "--exclude=ballast", "--exclude=LOG", "-czf", archive, "-C", directory, ".")
 
 
+def evict_python_workers(data: Path) -> None:
+    """The node caches a copy of the executor's worker for each Job, which would triple the archive."""
+    for entry in (data / "agent/files/cache").iterdir():
+        if any(entry.glob("**/raftsman-task.zip")):
+            shutil.rmtree(entry)
+
+
 def store_files(dev: Dev, work: Path) -> None:
     """Runs a queued Job with an upload, a result and a time limit."""
     script = work / "answer.sh"
@@ -77,6 +86,7 @@ def record_dev(raftsman: Path, python_path: Path, work: Path, out: Path) -> None
     retention = [f"--{data}-retention=3650d" for data in ["files", "history", "log-archive"]]
     dev = Dev(raftsman, work / "dev", "--node-name=n1", "--files-min-free=0", *retention)
     project_paths = store_projects(dev, python_path, work)
+    runs = store_runs(dev)
     webhook = store_webhook(dev)
     core, batch = "/api/v1/namespaces/team", "/apis/batch/v1/namespaces/team"
 
@@ -108,7 +118,7 @@ def record_dev(raftsman: Path, python_path: Path, work: Path, out: Path) -> None
     eventually(lambda: "team" in dev.cli("usage", "-A", "--by=namespace", "-o=csv"))
     time.sleep(3)
     paths += [f"{core}/pods/{pod['metadata']['name']}" for pod in dev.get(f"{core}/pods")["items"]]
-    objects = {path: dev.get(path) for path in paths + project_paths}
+    objects = {path: dev.get(path) for path in paths + project_paths + run_paths(dev)}
     run(raftsman, "snapshot", "save", out / "dev.snapshot", "--pki-dir", dev.pki, "--store-endpoints", dev.urls["client"])
     (out / "dev.snapshot").chmod(0o644)
     # The snapshot flushed the state, so this object is in the log only.
@@ -118,8 +128,10 @@ def record_dev(raftsman: Path, python_path: Path, work: Path, out: Path) -> None
     expected = {"objects": objects, "last": {last: dev.get(last)}, "revision": hashed["header"]["revision"], "hash": hashed["hash"]}
     expected["tokens"] = tokens
     expected["webhook"] = webhook
+    expected["runs"] = runs
     kill(dev.process)
     extend_certificates(dev.data, work)
+    evict_python_workers(dev.data)
     (out / "dev.json").write_text(json.dumps(expected, indent=1) + "\n")
     pack(dev.data, out / "dev.tar.gz")
 
@@ -131,7 +143,7 @@ def record_cluster(raftsman: Path, work: Path, out: Path) -> None:
     def etcdctl(*args: object) -> str:
         return run(PEERS / "etcdctl", f"--endpoints=http://{HOSTS['a']}:2379", *args).stdout
 
-    def launch(name: str, state: str) -> subprocess.Popen[str]:
+    def launch(name: str, state: str) -> Daemon:
         ports = [f"--listen-client={HOSTS[name]}:2379", f"--listen-peer={HOSTS[name]}:2380"]
         flags = [f"--name={name}", f"--initial-cluster={cluster}", f"--initial-cluster-state={state}", "--snapshot-count=200"]
         return start(raftsman, "store", "--insecure", "--data-dir", work / "cluster" / name, *ports, *flags)

@@ -21,11 +21,47 @@ import operator, raftsman
 with raftsman.Executor(namespace="project", image="python", progress=False) as pool:
     pool.submit_many(operator.floordiv, [12] * 4, [1, 2, 0, 3], chunksize=2, name="calls")
 """
+# `Tag` has no methods, and so no bytecode: any version of Python can load a copy of it.
+CLASSES = """\
+import dataclasses, raftsman
+
+@dataclasses.dataclass
+class Point:
+    x: int
+    y: int
+
+    def swapped(self):
+        return Point(self.y, self.x)
+
+class OnDiagonal(Exception):
+    pass
+
+class Tag:
+    pass
+
+def convert(value):
+    if isinstance(value, str):
+        tag = Tag()
+        tag.text = value
+        return tag
+    if value.x == value.y:
+        raise OnDiagonal(value)
+    return value.swapped()
+
+with raftsman.Executor(namespace="project", image="python", progress=False) as pool:
+    pool.submit_many(convert, [Point(1, 2), Point(3, 4), Point(5, 5), Point(6, 7)], chunksize=2, name="points")
+    pool.submit_many(convert, ["red"], name="tags")
+"""
 
 
 def run_job(dev: Dev, name: str, script: str, flags: list[str], condition: str) -> None:
     dev.cli("job", "run", "--namespace=project", "--detach", f"--name={name}", "--image=busybox", *flags, "--", "sh", "-c", script)
     dev.wait(f"{BATCH}/jobs/{name}", condition)
+
+
+def run_python(dev: Dev, python_path: Path, work: Path, *args: str) -> None:
+    variables = [f"PYTHONPATH={python_path}", f"RAFTSMAN_EXECUTABLE={dev.raftsman}", f"KUBECONFIG={dev.kubeconfig}"]
+    run("env", f"--chdir={work}", *variables, PYTHON, *args)
 
 
 def store_retired_job(dev: Dev) -> None:
@@ -35,6 +71,15 @@ def store_retired_job(dev: Dev) -> None:
     dev.cli("retirement", "enable", "--jobs=1", "--pods=1", "--min-age=1s")
     eventually(lambda: all(job["metadata"]["name"] != "retired" for job in dev.get(f"{BATCH}/jobs")["items"]))
     dev.cli("retirement", "enable", "--jobs=1000", "--pods=1000")
+
+
+def store_script_classes(dev: Dev, python_path: Path, work: Path) -> None:
+    """The arguments, results and an exception are instances of classes in `__main__`."""
+    script = work / "classes.py"
+    script.write_text(CLASSES)
+    run_python(dev, python_path, work, script.name)
+    dev.wait(f"{BATCH}/jobs/points", "Failed")
+    dev.wait(f"{BATCH}/jobs/tags", "Complete")
 
 
 def store_projects(dev: Dev, python_path: Path, work: Path) -> list[str]:
@@ -50,10 +95,10 @@ def store_projects(dev: Dev, python_path: Path, work: Path) -> list[str]:
     flags = ["--schedule=@yearly", "--suspend", "--python=3.13", f"--upload={script}"]
     dev.cli("cron", "create", "report", "--namespace=project", *flags, "--", script.name)
 
-    variables = [f"PYTHONPATH={python_path}", f"RAFTSMAN_EXECUTABLE={dev.raftsman}", f"KUBECONFIG={dev.data}/admin.kubeconfig"]
-    run("env", *variables, PYTHON, "-c", CALLS)
+    run_python(dev, python_path, work, "-c", CALLS)
     dev.wait(f"{BATCH}/jobs/calls", "Failed")
-    names = ["jobs/sweep", "jobs/train", "jobs/calls", "cronjobs/report"]
+    store_script_classes(dev, python_path, work)
+    names = ["jobs/sweep", "jobs/train", "jobs/calls", "jobs/points", "jobs/tags", "cronjobs/report"]
     return ["/api/v1/namespaces/kube-system", *(f"{BATCH}/{name}" for name in names)]
 
 

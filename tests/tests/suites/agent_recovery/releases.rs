@@ -69,6 +69,11 @@ fn the_directory_of_589df17d_opens_with_its_logs() {
 }
 
 #[test]
+fn the_directory_of_45838e60_opens_with_its_logs() {
+    opens_the_directory_of("45838e60");
+}
+
+#[test]
 fn the_directory_of_a_newer_release_is_refused_and_left_untouched() {
     let site = Site::start();
     fs::create_dir_all(site.path("n1/agent")).unwrap();

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use serde_json::Value;
 use tests::cluster::{Client, Daemon};
+use tests::fields::each;
 use tests::patience::{eventually, seconds};
 use tests::process::{Ran, assert_has};
 use tests::turn::{HEAVY, LIGHT};
@@ -166,6 +167,20 @@ fn without_header(output: &str) -> Value {
     }
 }
 
+/// The version rises by itself once all three members run, however old their data is.
+fn wait_for_current_version(url: &str, release: &str) {
+    eventually(seconds(60), || {
+        let ran = Ran::run(&mut raftsman(&["member", "list", "--store-endpoints", url, "-o=json"]));
+        let list: Value = serde_json::from_str(&ran.stdout).map_err(|_| ran.to_string())?;
+        let versions = each(&list["members"], "/clusterVersion");
+        if versions == Value::from(vec![proto::CLUSTER_VERSION; 3]) {
+            Ok(())
+        } else {
+            Err(format!("{release}: {list}"))
+        }
+    });
+}
+
 #[test]
 fn three_stopped_members_come_up_with_equal_hashes() {
     let _turn = HEAVY.take();
@@ -200,7 +215,9 @@ fn three_stopped_members_come_up_with_equal_hashes() {
                 "{release}, {name}"
             );
         }
-        etcdctl(&format!("http://{}:2379", hosts[2].1), &["put", "new", "x"]).ok();
+        let url = format!("http://{}:2379", hosts[2].1);
+        wait_for_current_version(&url, release);
+        etcdctl(&url, &["put", "new", "x"]).ok();
         members.iter_mut().for_each(Daemon::kill);
     }
 }

@@ -1,4 +1,4 @@
-//! Commands, flags, variables, config keys, RPCs, fields, REST resources, metrics and Python names of the releases.
+//! Commands, flags, variables, config keys, RPCs, fields, REST resources, metrics and Python names of the previous release.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -10,19 +10,16 @@ use tests::turn::LIGHT;
 use super::{RELEASES, etcdctl, fixture, text};
 
 #[test]
-fn nothing_that_a_release_offered_is_gone() {
+fn nothing_that_the_previous_release_offered_is_gone() {
     let _turn = LIGHT.take();
     let mut script = Command::new(top().join("scripts/record_release.py"));
     let today = Ran::run(script.arg("interface").arg(binary("raftsman").parent().unwrap())).ok();
     let today: BTreeSet<&str> = today.lines().collect();
-    let mut gone = Vec::new();
-    for release in RELEASES {
-        let released = std::fs::read_to_string(fixture(release, "interface.txt")).unwrap();
-        for kind in ["command ", "flag ", "env ", "config ", "rpc api ", "rpc store ", "field ", "rest ", "metric "] {
-            assert!(released.lines().any(|line| line.starts_with(kind)), "{release} has no {kind}");
-        }
-        gone.extend(released.lines().filter(|line| !today.contains(line)).map(|line| format!("{release}: {line}")));
+    let released = std::fs::read_to_string(fixture(RELEASES.last().unwrap(), "interface.txt")).unwrap();
+    for kind in ["command", "flag", "env", "config", "rpc api", "rpc store", "field", "rest", "metric", "python"] {
+        assert!(released.lines().any(|line| line.starts_with(&format!("{kind} "))), "the list has no {kind}");
     }
+    let gone: Vec<&str> = released.lines().filter(|line| !today.contains(line)).collect();
     assert!(gone.is_empty(), "released, and gone or changed:\n{}", gone.join("\n"));
 }
 

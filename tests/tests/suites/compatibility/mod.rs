@@ -1,5 +1,5 @@
-//! What each release stored still opens, and what it offered still exists. `scripts/record_release.py` records the
-//! fixtures with the binaries of a release.
+//! What each release stored still opens, and what the previous release offered still exists. `scripts/record_release.py`
+//! records the fixtures with the binaries of a release.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
@@ -8,6 +8,7 @@ mod data;
 mod interface;
 mod migration;
 mod projects;
+mod runs;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -19,7 +20,7 @@ use tests::process::{Ran, binary, top};
 
 /// The release with store format 1.
 const FIRST: &str = "e33d259";
-const RELEASES: [&str; 5] = [FIRST, "d2052af", "5b3836f", "5b7a147", "589df17d"];
+const RELEASES: [&str; 6] = [FIRST, "d2052af", "5b3836f", "5b7a147", "589df17d", "45838e60"];
 
 fn fixture(release: &str, name: &str) -> PathBuf {
     top().join("tests/fixtures/releases").join(release).join(name)
