@@ -97,7 +97,7 @@ fn a_replacement_that_does_not_start_leaves_finished_ranks_alone() {
     let obstacles: [(&str, Obstruct); 3] = [
         ("FailedCreate", |world, pod| {
             world.pods.remove(pod);
-            world.pod_quota(1, 1);
+            world.limits.violation = Some("a LimitRange rejects the Pod".to_owned());
         }),
         ("Unschedulable", |world, pod| world.unschedulable(pod, 2)),
         ("PodsReadyTimeout", |world, pod| world.stall(pod, "ImagePullBackOff")),
@@ -111,9 +111,10 @@ fn a_replacement_that_does_not_start_leaves_finished_ranks_alone() {
         let replacement = world.alive()[0].name.clone();
         obstruct(&mut world, &replacement);
         world.wait(3600);
-        assert_eq!(world.status().queue.unwrap().eviction.unwrap().reason, reason);
+        let eviction = world.status().queue.unwrap().eviction;
+        assert_eq!(eviction.map(|eviction| eviction.reason).as_deref(), Some(reason));
         world.report_all(Phase::Failed);
-        world.limits.quotas.clear();
+        world.limits.violation = None;
         world.settle();
         world.wait(3600);
         world.come_back();
