@@ -19,9 +19,13 @@ fn all<'a>(turn: &Turn<'a>) -> impl Iterator<Item = &'a PodView> + use<'a> {
     turn.snapshot.pods.iter().map(|pod| &**pod).filter(|pod| pod.only_stores())
 }
 
-/// Whether the Pod succeeds once its files are stored.
+/// Whether the Pod succeeds once its files are stored. A sidecar's exit code does not matter.
 pub(super) fn is_finishing(pod: &PodView) -> bool {
-    pod.only_stores() && !pod.interrupted && pod.exits.is_empty() && pod.failure.is_none()
+    let has_failed = match &pod.failure {
+        Some(failure) => !failure.is_past,
+        None => !pod.exits.is_empty(),
+    };
+    pod.only_stores() && !pod.interrupted && !has_failed
 }
 
 /// Whether the Job has uncounted Pods, and each has succeeded or does so once its files are stored.

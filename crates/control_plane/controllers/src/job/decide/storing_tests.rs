@@ -6,7 +6,7 @@ use api::cause::{CauseType, Diagnosis};
 use api::files::STORING;
 use api::job_state::JobState;
 use api::proto::batch_v1::JobAdmission;
-use api::why::pod::Pending;
+use api::why::pod::{Failure, Pending};
 use queueing::Workload;
 use serde_json::{Value, json};
 
@@ -91,6 +91,24 @@ fn a_job_that_has_run_to_its_end_stores_its_results_past_the_run_limit_and_a_sus
             unfinished.wait(600);
             assert!(unfinished.pods.get(&names[1]).is_none_or(|pod| pod.deletion.is_some()), "{scheduling}");
         }
+    }
+}
+
+#[test]
+fn a_stopped_sidecar_does_not_cost_a_finished_task_its_results() {
+    for (is_sidecar, suspends) in [(true, false), (true, true), (false, true)] {
+        let (mut world, names) = job(1, 1, &json!({}));
+        let admission = world.job.status.as_mut().unwrap().queue.as_mut().unwrap().admission.as_mut();
+        admission.unwrap().run_seconds = Some(60);
+        world.store(&names[0], 0, true);
+        let pod = world.pods.get_mut(&names[0]).unwrap();
+        pod.finished = Some(world.now);
+        pod.exits = vec![("proxy".to_owned(), 143)];
+        pod.failure = Some(Box::new(Failure { cause: Default::default(), is_past: is_sidecar }));
+        world.change(|spec| spec.suspend = Some(suspends));
+        world.wait(600);
+        let is_spared = world.pods.get(&names[0]).is_some_and(|pod| pod.deletion.is_none());
+        assert_eq!(is_spared, is_sidecar, "suspends: {suspends}");
     }
 }
 
