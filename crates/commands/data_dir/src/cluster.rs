@@ -133,7 +133,7 @@ pub fn ensure_dev(data: &Path, now: DateTime<Utc>) -> Result<MemberFiles, Error>
 
 /// The CAs of `dev`. Earlier releases discarded the store CA's key. That CA is replaced, which affects no other machine.
 pub fn dev_keyring(files: &MemberFiles, settings: &Settings, now: DateTime<Utc>) -> Result<Keyring, Error> {
-    let mut keys = files.plain_keys(files::read(&files.path(STORE_CA_KEY)).unwrap_or_default())?;
+    let mut keys = files.plain_keys(files::read_pem(&files.path(STORE_CA_KEY)).unwrap_or_default())?;
     if Authority::open(&keys.store_ca, &keys.store_ca_key).is_err() {
         let store = Authority::create("raftsman-store-ca", now)?;
         (keys.store_ca, keys.store_ca_key) = (store.certificate().to_owned(), store.key().to_owned());

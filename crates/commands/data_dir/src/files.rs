@@ -119,6 +119,11 @@ pub fn read_bytes(path: &Path) -> Result<Vec<u8>, Error> {
     fs::read(path).map_err(|source| unreadable(path, source))
 }
 
+/// As [`read`], for certificates or a key in a PKI directory, which users may supply.
+pub fn read_pem(path: &Path) -> Result<String, Error> {
+    text_file::read_pem(path).map_err(|source| unreadable(path, source))
+}
+
 fn unreadable(path: &Path, source: io::Error) -> Error {
     match source.kind() {
         io::ErrorKind::NotFound => Error::Missing { path: path.display().to_string() },
@@ -186,6 +191,8 @@ mod tests {
         for bytes in forms {
             fs::write(&file, bytes).unwrap();
             assert_eq!(read_certificates(file.path()).unwrap(), expected);
+            let (directory, name) = (file.path().parent().unwrap(), file.path().file_name().unwrap().to_str().unwrap());
+            assert_eq!(crate::member::MemberFiles::at(directory).certificate(name).unwrap().to_pem(), expected);
         }
         let error = read_text(file.path()).unwrap_err().to_string();
         assert!(error.starts_with("line 1, column 4: the text is not valid UTF-8"), "{error}");

@@ -13,7 +13,7 @@ pub const AUTHORITIES: [&str; 2] = ["ca", "store-ca"];
 pub fn member(files: &MemberFiles) -> Vec<(&'static str, Info)> {
     let mut found = Vec::new();
     for name in AUTHORITIES {
-        let bundle = files::read(&files.path(&format!("{name}.crt"))).unwrap_or_default();
+        let bundle = files::read_pem(&files.path(&format!("{name}.crt"))).unwrap_or_default();
         found.extend(Info::all_from_pem(&bundle).into_iter().map(|info| (name, info)));
     }
     for name in CERTIFICATES {

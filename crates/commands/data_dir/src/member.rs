@@ -52,7 +52,7 @@ impl MemberFiles {
 
     /// The CA keys of a directory from `pki create` or `dev`, which has all of them but the store's.
     pub fn plain_keys(&self, store_ca_key: String) -> Result<PlainKeys, Error> {
-        let read = |name| files::read(&self.path(name));
+        let read = |name| files::read_pem(&self.path(name));
         Ok(PlainKeys {
             ca: read("ca.crt")?,
             ca_key: read("ca.key")?,
@@ -66,7 +66,7 @@ impl MemberFiles {
     pub fn certificate(&self, name: &str) -> Result<Info, Error> {
         let path = self.path(name);
         let invalid = |source| Error::Certificate { path: path.display().to_string(), source };
-        Info::from_pem(&files::read(&path)?).map_err(invalid)
+        Info::from_pem(&files::read_pem(&path)?).map_err(invalid)
     }
 
     /// Refuses a folder that lacks one of the named files.
@@ -136,7 +136,7 @@ impl Installer<'_> {
                 Subject { common_name: &common_name, group: None, uid: None, hosts: &hosts, usage, renews: None };
             let (path, key_path) = (files.path(&format!("{file}.crt")), files.path(&format!("{file}.key")));
             let (certificate, key) =
-                (files::read(&path).unwrap_or_default(), files::read(&key_path).unwrap_or_default());
+                (files::read_pem(&path).unwrap_or_default(), files::read_pem(&key_path).unwrap_or_default());
             if !certificate.ends_with(&chain) || !self.fits(&certificate, &key, authority, &subject) {
                 let issued = authority.issue(&subject, keyring.settings().lifetime, self.now)?;
                 // A crash between the two leaves a mismatch, which the next start repairs.

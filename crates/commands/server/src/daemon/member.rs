@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use apiserver::{Advertisement, Inside, StoreEndpoint};
-use data_dir::files::read;
+use data_dir::files::read_pem;
 use data_dir::member::MemberFiles;
 use exit_code::Failure;
 use tokio::sync::{oneshot, watch};
@@ -115,7 +115,7 @@ impl Member {
             holder: holder.clone(),
             prefer: prefer.clone(),
             node_grace: self.node_grace,
-            root_ca: files.as_ref().map(|files| read(&files.path("ca.crt"))).transpose()?.unwrap_or_default(),
+            root_ca: files.as_ref().map(|files| read_pem(&files.path("ca.crt"))).transpose()?.unwrap_or_default(),
             metrics: metrics.plane.clone(),
             ready: None,
         };

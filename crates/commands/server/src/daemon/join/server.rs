@@ -242,7 +242,8 @@ impl Managed {
     async fn refuse_other_cluster(&self) -> Result<(), Failure> {
         let Ok(token) = self.flags.join.token(Kind::Server) else { return Ok(()) };
         if managed::is_managed(&self.files)
-            && pinned::is_other_cluster(&self.flags.join.urls, &token, &files::read(&self.files.path("ca.crt"))?).await
+            && pinned::is_other_cluster(&self.flags.join.urls, &token, &files::read_pem(&self.files.path("ca.crt"))?)
+                .await
         {
             return Err(Failure::Failed(format!(
                 "{} already belongs to another cluster; start it without --join, or use an empty --data-dir",
