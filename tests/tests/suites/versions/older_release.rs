@@ -139,6 +139,7 @@ fn a_rolling_upgrade_from_an_older_release_is_refused_and_leaves_the_data_usable
     }
     launch(&mut members, 0, Some(older()));
     members.wait_ready(0);
+    assert_has(&client.raftsman(&["member", "remove", "c"]).fails(1), &["upgrade every server first"]);
 
     // Two new servers wait for the third, and then go back.
     (0..3).for_each(|index| assert_eq!(members.stop(index), Some(0)));

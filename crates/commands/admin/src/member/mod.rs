@@ -16,10 +16,10 @@ use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::{
     AlarmRequest, Member, MemberAddRequest, MemberListRequest, MemberPromoteRequest, MoveLeaderRequest, StatusRequest,
 };
-use proto::raftsman_v1::RemoveMemberRequest;
+use proto::raftsman_v1::{ClusterStatus, RemoveMemberRequest};
 use tonic::transport::Channel;
 
-use super::store::{StoreSession, refused};
+use super::store::{StoreSession, best_status, refused};
 use target::{AnyTarget, StoreTarget};
 
 #[derive(Debug, Subcommand)]
@@ -96,8 +96,22 @@ pub async fn run(command: MemberCommand) -> Result<(), Failure> {
     }
 }
 
+/// Below the baseline, a server of this release says that the upgrade is blocked.
+fn is_from_older_server(status: &ClusterStatus) -> bool {
+    let version = status.members.iter().map(|member| member.cluster_version).max().unwrap_or(0);
+    (1..proto::BASELINE_CLUSTER_VERSION).contains(&version) && status.upgrade_blocked.is_empty()
+}
+
 async fn remove(args: RemoveArgs) -> Result<(), Failure> {
     let member = if let Some(client) = args.target.api()? {
+        if !args.force && best_status(&client).await.is_ok_and(|received| is_from_older_server(&received.status)) {
+            return Err(Failure::Failed(format!(
+                "cannot remove member {}: a server before {} would not check that its logs and files are elsewhere; upgrade \
+                 every server first, or use --force",
+                args.member,
+                proto::BASELINE_RELEASE
+            )));
+        }
         let request = RemoveMemberRequest { member: args.member, force: args.force };
         let removed = loop {
             match client.remove_member_with(request.clone()).await {
@@ -277,6 +291,18 @@ mod tests {
         assert_eq!(choose(&members, "c").map(|member| member.id), Some(0xc));
         assert_eq!(choose(&members, "ab").map(|member| member.id), Some(0xab));
         assert_eq!(choose(&members, "x"), None);
+    }
+
+    #[test]
+    fn only_a_server_that_serves_below_the_baseline_is_too_old_to_remove_a_member() {
+        let is_old = |versions: &[u32], blocked: &str| {
+            let health =
+                |version: &u32| proto::raftsman_v1::MemberHealth { cluster_version: *version, ..Default::default() };
+            let members = versions.iter().map(health).collect();
+            is_from_older_server(&ClusterStatus { members, upgrade_blocked: blocked.into(), ..Default::default() })
+        };
+        assert!(is_old(&[4, 4, 0], ""));
+        assert!(!is_old(&[4, 4, 0], "held back by member c") && !is_old(&[5, 4, 0], "") && !is_old(&[0], ""));
     }
 
     #[test]

@@ -176,6 +176,8 @@ impl Files {
         let Some(archive) = link.collected else { return Ok(()) };
         let hashed = Mutex::new(Some(archive));
         let pack = || async {
+            // A server below the baseline would take the bundle for the checkpoint, and replace that.
+            self.client.require_baseline().await.map_err(transfer::Error::Api)?;
             let mut archive = hashed.lock().take();
             if archive.is_none() {
                 let packer = Packer::open(&self.program, volume, collection).await?;
