@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::process::Command;
 
 use serde_json::{Value, json};
+use tests::patience::seconds;
 use tests::process::{Ran, binary, top};
 
 use super::{Site, expect_refused};
@@ -18,19 +19,23 @@ fn opens_the_directory_of(release: &str) {
 
     // The API as that release's agent left it. Only the Pod's uid cannot be chosen.
     let (pod, node) = (stored("pod.json"), stored("node.json"));
-    site.client
-        .create(&json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}, "status": node["status"]}));
+    site.client.create(&json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}}));
     let lease = json!({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": "n1"},
         "spec": stored("lease.json")["spec"]});
     site.members.admin(0, "kube-node-lease").create(&lease);
     site.create("done", json!({"restartPolicy": "OnFailure", "containers": pod["spec"]["containers"]}));
     site.client.patch("pod", "done/status", &json!({"status": pod["status"]}));
+    // After the Pod, because a node with an outdated agent gets no new ones.
+    site.client.patch("node", "n1/status", &json!({"status": node["status"]}));
     let directory = |pod: &Value| site.path("n1/agent/pods").join(pod["metadata"]["uid"].as_str().unwrap());
     let before = site.client.get("pod", "done");
     fs::rename(directory(&pod), directory(&before)).unwrap();
 
     let agent = site.agent("n1", &[]);
     assert!(!agent.log().contains("another agent"), "{}", agent.log());
+    site.client.wait_for("node", "n1", seconds(60), |node| {
+        node["status"]["declaredFeatures"] == json!(client::api::node_features::DECLARED)
+    });
     site.release("next");
     site.create("next", json!({}));
     site.client.wait_for_pod("next", "Succeeded");
@@ -38,7 +43,6 @@ fn opens_the_directory_of(release: &str) {
     assert_eq!(site.client.kubectl(&["logs", "--previous", "done"]).ok(), "first run\n");
     assert_eq!(site.client.get("pod", "done")["status"], before["status"]);
     let status = &site.client.get("node", "n1")["status"];
-    assert_eq!(status["declaredFeatures"], json!(client::api::node_features::DECLARED));
     let version = status["nodeInfo"]["kubeletVersion"].as_str().unwrap();
     assert!(version.contains(env!("CARGO_PKG_VERSION")), "{version}");
 }

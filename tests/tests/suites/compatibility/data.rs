@@ -181,12 +181,15 @@ fn wait_for_current_version(url: &str, release: &str) {
     });
 }
 
+/// The members' addresses are part of the data, so the tests of that fixture take turns.
+pub(super) fn claim_addresses() -> TcpListener {
+    eventually(seconds(600), || TcpListener::bind("127.255.0.250:2381").map_err(|error| error.to_string()))
+}
+
 #[test]
 fn three_stopped_members_come_up_with_equal_hashes() {
     let _turn = HEAVY.take();
-    // The members' addresses are part of the data, so two runs of this test take turns.
-    let _addresses =
-        eventually(seconds(300), || TcpListener::bind("127.255.0.250:2381").map_err(|error| error.to_string()));
+    let _addresses = claim_addresses();
     for release in RELEASES {
         let (dir, expected) = (tempfile::tempdir().unwrap(), expected(release, "cluster.json"));
         unpack(release, "cluster.tar.gz", dir.path());

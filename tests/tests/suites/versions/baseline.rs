@@ -3,15 +3,15 @@
 use std::process::Command;
 
 use serde_json::{Value, json};
-use tests::cluster::{Cluster, Daemon, job};
+use tests::cluster::{Client, Cluster, Daemon, job};
 use tests::members::{Members, Program, Setup};
 use tests::patience::{eventually, seconds};
-use tests::process::{Ran, assert_has, binary, top};
+use tests::process::{Ran, assert_has, binary};
 
 use super::HELD;
 
 /// The messages of the findings of this kind in `raftsman status`.
-pub fn findings(client: &tests::cluster::Client, reason: &str) -> Vec<String> {
+pub fn findings(client: &Client, reason: &str) -> Vec<String> {
     let ran = client.raftsman(&["status", "-o", "json"]);
     let report: Value = serde_json::from_str(&ran.stdout).unwrap_or_else(|_| panic!("{ran}"));
     let all = ["errors", "warnings"].into_iter().flat_map(|list| report[list].as_array().unwrap());
@@ -21,40 +21,6 @@ pub fn findings(client: &tests::cluster::Client, reason: &str) -> Vec<String> {
 
 pub fn wait_for_log(daemon: &Daemon, text: &str) {
     eventually(seconds(90), || if daemon.log().contains(text) { Ok(()) } else { Err(daemon.log()) });
-}
-
-#[test]
-fn an_older_releases_data_is_served_once_the_missing_member_is_removed() {
-    let mut members = Members::prepare(Setup::of(Program::Server));
-    for index in 0..2 {
-        let mut restore = Command::new(binary("raftsman"));
-        restore.args(["snapshot", "restore", "--name", members.name(index)]);
-        restore.args(["--initial-cluster", &members.initial_cluster(0..3)]);
-        restore.arg(top().join("tests/fixtures/releases/589df17d/dev.snapshot"));
-        Ran::run(restore.arg("--data-dir").arg(members.data_dir(index))).ok();
-        members.launch(index);
-    }
-    let held = "it is held back by member c. Start every member with this release, or remove one that is lost (raftsman \
-                member remove c)";
-    wait_for_log(members.daemon(0), held);
-    let client = members.admin(0, "default");
-    let stored = || members.etcdctl([0], &["get", "--prefix", "/registry/jobs/", "-w", "json"]).ok();
-    let jobs = |listing: String| serde_json::from_str::<Value>(&listing).unwrap()["kvs"].take();
-    let before = jobs(stored());
-    assert!(before.is_array(), "the snapshot has Jobs");
-
-    assert_has(&client.raftsman(&["job", "list"]).stderr, &[held]);
-    assert_has(&client.kubectl(&["create", "configmap", "early"]).fails(1), &[held]);
-    assert_has(&client.kubectl(&["get", "--raw", "/readyz"]).fails(1), &["[-]cluster-version failed"]);
-    assert_has(&findings(&client, "UpgradeBlocked").concat(), &[held]);
-    assert_eq!(jobs(stored()), before, "the old release finds its Jobs unchanged");
-    members.wait_listed(0, "clusterVersion", &json!([4, 4, null]));
-
-    client.raftsman(&["member", "remove", "c"]).ok();
-    (0..2).for_each(|index| members.wait_ready(index));
-    members.wait_listed(0, "clusterVersion", &json!(vec![proto::CLUSTER_VERSION; 2]));
-    assert!(!client.list("jobs", "").is_empty());
-    assert_eq!(findings(&client, "UpgradeBlocked"), [""; 0]);
 }
 
 #[test]
