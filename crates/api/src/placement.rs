@@ -3,11 +3,9 @@
 use std::fmt;
 
 use chrono::{DateTime, Utc};
-use proto::batch_v1::JobWaiting;
 
-use crate::cause::{Cause, CauseType, Diagnosed, Diagnosis};
+use crate::cause::{Cause, CauseType, Diagnosis};
 use crate::time;
-use crate::why::reason::UNSCHEDULABLE;
 
 /// Ends the message of a Pod or gang that waiting cannot help. Cordons and `node.kubernetes.io/` taints are temporary, so
 /// they never cause it. Neither does a cluster without nodes.
@@ -27,15 +25,6 @@ pub const FULL_OF_VOLUMES: &str = "is short of disk space and holds the volumes 
 
 const RESERVED: &str = "Reserved node ";
 const START_KNOWN: &str = "expected to start by ";
-
-fn read(message: &str) -> Diagnosis {
-    JobWaiting { reason: UNSCHEDULABLE.to_owned(), message: message.to_owned(), ..JobWaiting::default() }.diagnosis()
-}
-
-/// Whether a `PodScheduled` message ends with [`NEVER_FITS`].
-pub fn never_fits(message: &str) -> bool {
-    read(message).has(CauseType::NeverFits)
-}
 
 /// Whether a queued Job that fits no usable node waits for nodes that are cordoned, not ready, outdated or yet to join.
 pub fn lacks_usable_nodes(why: &Diagnosis) -> bool {
@@ -86,10 +75,19 @@ impl From<Reservation> for Cause {
 
 #[cfg(test)]
 mod tests {
+    use proto::batch_v1::JobWaiting;
+
     use super::*;
+    use crate::cause::Diagnosed;
+    use crate::why::reason::UNSCHEDULABLE;
 
     #[test]
     fn a_reservation_is_read_back_from_the_message() {
+        let read = |message: &str| {
+            JobWaiting { reason: UNSCHEDULABLE.to_owned(), message: message.to_owned(), ..JobWaiting::default() }
+                .diagnosis()
+        };
+        let never_fits = |message: &str| read(message).has(CauseType::NeverFits);
         let reservation = |message: &str| Reservation::of(&read(message));
         let full = "0/2 nodes are available: 2 Insufficient cpu.";
         for (other_nodes, start) in [(0, None), (3, DateTime::from_timestamp(1_800_000_000, 0))] {

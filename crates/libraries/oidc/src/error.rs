@@ -77,7 +77,6 @@ pub enum Rejection {
     Algorithm,
     #[error("the ID token is not signed by a key of the identity provider; sign in again")]
     Signature,
-    /// Clients of release 0.3 recognize this text, and wait for their next token.
     #[error("the ID token has expired")]
     Expired,
     #[error("the ID token is not valid yet; synchronize the clocks of the servers and the identity provider")]

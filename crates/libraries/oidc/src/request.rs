@@ -47,7 +47,7 @@ pub struct Registration {
     pub extra_scopes: Vec<String>,
     /// An empty value removes a default parameter.
     pub auth_params: BTreeMap<String, String>,
-    /// Empty if the cluster reads no groups. Release 0.3 does not tell.
+    /// Empty if the cluster reads no groups. Absent in a sign-in that was saved with a server of release 0.3.
     pub groups_claim: Option<String>,
 }
 

@@ -34,7 +34,6 @@ const LOGS_MAX: usize = 100;
 const PODS_MAX: usize = 1000;
 /// Running Pods whose usage one request asks for.
 const MEASURED_PODS_MAX: usize = 200;
-/// An older agent measures for a second.
 const USAGE_TIMEOUT: Duration = Duration::from_secs(3);
 const READS_AT_ONCE: usize = 16;
 /// The end of a log that is searched for an error.

@@ -46,8 +46,7 @@ impl fmt::Display for Obstacle {
             }
             Obstacle::OlderApiServer => write!(
                 formatter,
-                "it is held back by an API server of an older release. Stop that if it still runs; it counts for {} more \
-                 seconds",
+                "it is held back by an API server of an older release, which counts until {} seconds after it has stopped",
                 version::TTL
             ),
             Obstacle::Unconfirmed => write!(

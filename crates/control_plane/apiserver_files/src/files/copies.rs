@@ -126,8 +126,8 @@ pub async fn require_other_copies<F: Future<Output = Result<Copies, StatusError>
         if Instant::now() >= deadline {
             let message = format!(
                 "cannot remove member {member}: no other server has {lost} of the uploads and results; keep it running \
-                 until another server with --files and enough free disk has copied them (see `raftsman status`), or use \
-                 --force to lose them"
+                 with this release until another server with --files and enough free disk has copied them (see `raftsman \
+                 status`), or use --force to lose them"
             );
             return Err(status::failure(409, "Conflict", message));
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use api::kind::Kind;
 use api::meta::Object;
-use api::placement::never_fits;
+use api::placement::NEVER_FITS;
 use api::proto::core_v1::{ContainerPort, PersistentVolumeClaim, Pod};
 use client::commit::GROUP_OPS_ETCD;
 
@@ -72,7 +72,7 @@ fn pods_say_that_members_are_missing_or_that_the_gang_exceeds_the_cluster() {
     assert_eq!(lab.message("g-0"), "Waiting for the other Pods of the gang: only 3 of 4 exist.");
     lab.create_all(last);
     lab.tick(75);
-    assert!(never_fits(lab.message("g-0")), "{}", lab.message("g-0"));
+    assert!(lab.message("g-0").ends_with(NEVER_FITS), "{}", lab.message("g-0"));
     assert!(lab.store.binds.is_empty() && lab.pods("g").all(|pod| nomination(pod).is_empty()));
 }
 

@@ -25,8 +25,6 @@ use crate::daemon::remote;
 /// The copy of a kubeconfig that cannot be replaced, in the data directory.
 const COPY: &str = "renewed.kubeconfig";
 const RETRY: Duration = Duration::from_secs(3);
-/// For servers of an earlier release, which do not know the request.
-const UNSUPPORTED: Duration = Duration::from_secs(30);
 /// A server that hangs must not use up the rest of a short lifetime.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -160,7 +158,7 @@ impl Renewer {
             }
             Err(error) => {
                 tracing::debug!(%error, "cannot check the node's certificate");
-                return Ok(if matches!(error, client::Error::Config(_)) { UNSUPPORTED } else { RETRY });
+                return Ok(RETRY);
             }
         };
         (self.is_managed, self.is_failing) = (Some(response.managed), false);

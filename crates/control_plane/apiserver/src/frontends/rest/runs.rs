@@ -1,6 +1,4 @@
 //! The subresources that create Jobs: `jobs/retry`, `jobs/retrywith`, `cronjobs/run` and `cronjobs/backfill`.
-//!
-//! Servers of release 0.2 ignore the body and unknown parameters of `jobs/retry`, so changes have a route that those lack.
 
 use std::collections::BTreeMap;
 

@@ -19,7 +19,6 @@ use crate::registry::Registry;
 
 /// Running Pods whose usage one request asks for.
 pub(super) const MEASURED_MAX: usize = 200;
-/// An older agent measures for a second.
 const USAGE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The names of a Job's Pods and retries begin with at least this many bytes of its own name.
 const NAME_STEM: usize = 36;
