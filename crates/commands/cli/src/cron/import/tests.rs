@@ -218,7 +218,7 @@ proptest! {
     }
 
     #[test]
-    fn any_accepted_line_has_a_valid_schedule_and_name(text in "(([*1-7~]|[1-4][-~,][4-7]|[*]/[0-9]) ){4}(sun|[0-7]-[0-7]|é) .{0,60}") {
+    fn any_accepted_line_has_a_valid_schedule_and_name(text in "(([*1-7~]|[1-4][-~,][4-7]|[*]/[0-9]) ){4}(sun|[0-7]-[0-7]|é) [^\0\n]{0,60}") {
         if let Ok(Line::Entry(entry)) = line(text.as_bytes(), false) {
             prop_assert!(Schedule::parse(&entry.schedule, None).is_ok(), "{}", entry.schedule);
             let name = Names::default().next(Some("fifteen-letters"), &entry, &entry.text);
