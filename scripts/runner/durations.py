@@ -9,7 +9,7 @@ from .selection import Group, content_lines
 Times = dict[tuple[str, str], float]
 
 # From so many seconds on, a test is in `make test-long`.
-LONG_TIER_SECONDS = {SUITES: 10, SCENARIOS: 15}
+LONG_TIER_SECONDS = {SUITES: 5, SCENARIOS: 5}
 # From so many seconds on, a test of the suites starts before the others.
 EARLY_START_SECONDS = 30
 MARKER = "# `make durations` rewrites the rest of this file.\n"

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use tests::cluster::Daemon;
 use tests::patience::{eventually, seconds};
 use tests::process::{Ran, assert_has};
@@ -37,8 +37,14 @@ fn nothing_is_served_or_changed_until_the_missing_member_is_removed() {
         command.arg("--data-dir").arg(dir.path().join(name));
         Daemon::launch(dir.path(), name, command)
     });
-    let server = format!("--server=http://{}:6443", host("a"));
-    let run = |args: &[&str]| Ran::run(raftsman(args).arg(&server).env("KUBECONFIG", dir.path().join("none")));
+    let kubeconfig = dir.path().join("kubeconfig");
+    let config = json!({
+        "clusters": [{"name": "a", "cluster": {"server": format!("http://{}:6443", host("a"))}}],
+        "contexts": [{"name": "a", "context": {"cluster": "a"}}],
+        "current-context": "a",
+    });
+    fs::write(&kubeconfig, config.to_string()).unwrap();
+    let run = |args: &[&str]| Ran::run(raftsman(args).arg("--kubeconfig").arg(&kubeconfig));
     let store = format!("http://{}:2379", host("a"));
 
     eventually(seconds(90), || if servers[0].log().contains(HELD_BACK) { Ok(()) } else { Err(servers[0].log()) });
