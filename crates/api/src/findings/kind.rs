@@ -114,7 +114,6 @@ impl Kind {
                 | Kind::PublishedKeysUnknown
                 | Kind::RetiredKeyPublished
                 | Kind::TenantsNotSeparated
-                | Kind::UpgradeBlocked
         )
     }
 }

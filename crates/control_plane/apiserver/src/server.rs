@@ -398,6 +398,17 @@ async fn panicked(tasks: &mut JoinSet<()>) -> JoinError {
     }
 }
 
+/// Meanwhile the findings are evaluated, so that an upgrade that stays blocked raises an alert.
+async fn wait_for_baseline(backends: &Backends) {
+    let registry = &backends.registry;
+    let certificates = certificates::Manager { registry: registry.clone(), state: backends.certificates.clone() };
+    tokio::select! {
+        biased;
+        () = baseline::reached_or_logged(&registry.caches, registry.committer.storage()) => {}
+        () = backends.findings.run(certificates) => {}
+    }
+}
+
 /// Publishes this server's version, waits for the baseline, makes the first objects, then tells that the server is ready. Returns only if the
 /// cluster is newer than this server, or its network flags are rejected.
 async fn announce(backends: &Backends, config: Config, ready: Ready) -> Error {
@@ -414,7 +425,7 @@ async fn announce(backends: &Backends, config: Config, ready: Ready) -> Error {
     let advertiser =
         Advertiser::new(registry, backends.api_servers.clone(), config.advertise, &config.version, registration.id());
     let start = async {
-        baseline::reached_or_logged(&registry.caches, registry.committer.storage()).await;
+        wait_for_baseline(backends).await;
         encryption::initialize(registry, config.encrypt_new_cluster).await;
         if let Err(error) = network::initialize(registry, config.network).await {
             return error.into();

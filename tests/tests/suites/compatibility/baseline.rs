@@ -1,6 +1,7 @@
 //! The data of a release before the previous one is served only when no member holds its cluster version back.
 
 use std::fs;
+use std::process::Command;
 
 use serde_json::{Value, json};
 use tests::cluster::Daemon;
@@ -50,6 +51,11 @@ fn nothing_is_served_or_changed_until_the_missing_member_is_removed() {
     eventually(seconds(90), || if servers[0].log().contains(HELD_BACK) { Ok(()) } else { Err(servers[0].log()) });
     assert_has(&run(&["job", "list"]).stderr, &[HELD_BACK]);
     assert_has(&run(&["status", "-o=json"]).stdout, &["UpgradeBlocked", HELD_BACK]);
+    eventually(seconds(60), || {
+        let metrics = Ran::run(Command::new("curl").args(["-s", &format!("http://{}:6443/metrics", host("a"))])).ok();
+        let is_raised = |line: &str| line.contains(r#"kind="UpgradeBlocked""#) && line.ends_with(" 1");
+        if metrics.lines().any(is_raised) { Ok(()) } else { Err("no metric has the finding".to_owned()) }
+    });
     let keys = etcdctl(&store, &["get", "--prefix", "/registry/", "--keys-only"]).ok();
     let is_registration = |key: &str| key.starts_with("/registry/raftsman.io/");
     assert!(keys.split_whitespace().all(is_registration), "no object is written: {keys}");

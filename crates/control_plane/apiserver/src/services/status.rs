@@ -45,13 +45,20 @@ const READ_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) async fn get(registry: &Registry) -> Result<ClusterStatus, StatusError> {
     let mut status = collect(registry.committer.storage(), None).await.map_err(|error| unavailable(&error))?;
     add_cached(&mut status, registry);
-    if registry.caches.ready() && !baseline::is_reached(&registry.caches) {
-        status.upgrade_blocked = baseline::obstacle(&registry.caches, registry.committer.storage()).await?.to_string();
-    }
+    status.upgrade_blocked = upgrade_blocked(registry).await;
     if let Ok(mut usage) = node_usage(registry).await {
         status.nodes.iter_mut().for_each(|node| node.usage = Some(usage.nodes.remove(&node.name).unwrap_or_default()));
     }
     Ok(status)
+}
+
+/// Empty from the baseline on, and if the store does not respond, which other findings report.
+async fn upgrade_blocked(registry: &Registry) -> String {
+    if !registry.caches.ready() || baseline::is_reached(&registry.caches) {
+        return String::new();
+    }
+    let obstacle = baseline::obstacle(&registry.caches, registry.committer.storage()).await;
+    obstacle.map(|obstacle| obstacle.to_string()).unwrap_or_default()
 }
 
 /// Adds the sections that only an API server knows.

@@ -60,6 +60,9 @@ impl Findings {
 async fn evaluate(manager: &Manager) -> Evaluation {
     let registry = &manager.registry;
     let mut cluster = super::collect(registry.committer.storage(), Some(&registry.caches)).await;
+    if let Ok(status) = &mut cluster {
+        status.upgrade_blocked = super::upgrade_blocked(registry).await;
+    }
     let servers = api_servers::list(&registry.caches);
     let mut probes = cluster.as_ref().map(|status| api_ports::plan(&servers, &status.members)).unwrap_or_default();
     // Its own fault is reported, and must not be blamed on the others.
