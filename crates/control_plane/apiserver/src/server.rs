@@ -402,10 +402,14 @@ async fn panicked(tasks: &mut JoinSet<()>) -> JoinError {
 async fn wait_for_baseline(backends: &Backends) {
     let registry = &backends.registry;
     let certificates = certificates::Manager { registry: registry.clone(), state: backends.certificates.clone() };
+    let findings = async {
+        tokio::time::sleep(baseline::QUIET).await;
+        backends.findings.run(certificates).await;
+    };
     tokio::select! {
         biased;
         () = baseline::reached_or_logged(&registry.caches, registry.committer.storage()) => {}
-        () = backends.findings.run(certificates) => {}
+        () = findings => {}
     }
 }
 

@@ -1,10 +1,10 @@
 //! The data of a release before the previous one is served only when no member holds its cluster version back.
 
 use std::fs;
-use std::process::Command;
 
 use serde_json::{Value, json};
 use tests::cluster::Daemon;
+use tests::exposition::scrape;
 use tests::patience::{eventually, seconds};
 use tests::process::{Ran, assert_has};
 use tests::turn::HEAVY;
@@ -52,9 +52,9 @@ fn nothing_is_served_or_changed_until_the_missing_member_is_removed() {
     assert_has(&run(&["job", "list"]).stderr, &[HELD_BACK]);
     assert_has(&run(&["status", "-o=json"]).stdout, &["UpgradeBlocked", HELD_BACK]);
     eventually(seconds(60), || {
-        let metrics = Ran::run(Command::new("curl").args(["-s", &format!("http://{}:6443/metrics", host("a"))])).ok();
-        let is_raised = |line: &str| line.contains(r#"kind="UpgradeBlocked""#) && line.ends_with(" 1");
-        if metrics.lines().any(is_raised) { Ok(()) } else { Err("no metric has the finding".to_owned()) }
+        let finding =
+            scrape(&format!("{}:6443", host("a")))?.value("raftsman_health_findings", r#"kind="UpgradeBlocked""#);
+        if finding == Some(1.0) { Ok(()) } else { Err(format!("the finding's metric is {finding:?}")) }
     });
     let keys = etcdctl(&store, &["get", "--prefix", "/registry/", "--keys-only"]).ok();
     let is_registration = |key: &str| key.starts_with("/registry/raftsman.io/");

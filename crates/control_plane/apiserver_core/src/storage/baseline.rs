@@ -15,7 +15,7 @@ use crate::storage::client::{Storage, unavailable};
 use crate::storage::version;
 
 /// A new cluster reaches the baseline within moments, so nothing is said for this long.
-const QUIET: Duration = Duration::from_secs(3);
+pub const QUIET: Duration = Duration::from_secs(3);
 const LOG_EVERY: Duration = Duration::from_secs(10);
 
 /// What keeps the cluster version below the baseline.
