@@ -115,7 +115,9 @@ pub fn evaluate(observed: Observed<'_>, now: Instant) -> Vec<Finding> {
     let mut findings = Vec::new();
     if let Some(cluster) = observed.cluster {
         if !cluster.upgrade_blocked.is_empty() {
-            findings.push(Finding::new(Kind::UpgradeBlocked, &cluster.upgrade_blocked));
+            let meanwhile =
+                "Meanwhile nodes cannot report, and by default they stop their Pods after about four minutes";
+            findings.push(Finding::new(Kind::UpgradeBlocked, format!("{}. {meanwhile}", cluster.upgrade_blocked)));
         }
         findings.extend(members::findings(&cluster.members, cluster.quorum));
         findings.extend(api_ports::findings(observed.api_ports, &cluster.servers));
