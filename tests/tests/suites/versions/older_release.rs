@@ -101,7 +101,7 @@ fn upgrade_under_work(is_one_dead: bool) {
     runs.retry_calls();
 
     // The logs are in the archive, because they outlive the node.
-    let expected = [("long", "begun\nended\n"), ("unsent", "unsent\n"), ("slice", "kept\n")];
+    let expected = [("long", "begun\nended"), ("unsent", "unsent"), ("slice", "kept")];
     agent.stop();
     for (name, log) in expected {
         let ran = until_ok(|| runs.raftsman(&format!("job logs {name}")));
