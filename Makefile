@@ -204,7 +204,7 @@ test-upgrade: rocksdb peers python
 	scripts/released.sh $(OLDER_RELEASE)
 	cargo build --locked --workspace --bins
 	RAFTSMAN_RELEASED="$(RAFTSMAN_CACHE)/released/$(LAST_RELEASE)" RAFTSMAN_OLDER="$(RAFTSMAN_CACHE)/released/$(OLDER_RELEASE)" \
-	  $(CARGO_TEST) --workspace --test suites -- --nocapture --include-ignored \
+	  $(CARGO_TEST) --workspace --features tests/real-tools --test suites -- --nocapture \
 	  are_upgraded old_and_new_members from_an_older_release cut_off::its without_a_checkpoint
 
 audit:

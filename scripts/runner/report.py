@@ -23,8 +23,6 @@ SUITES = "tests/suites"
 SCENARIOS = "scenarios/scenarios"
 # Stands for the executable in the name of a check that is one command.
 STEP = "step"
-# These are `#[ignore]`d, and `make test-upgrade` runs them. Any other ignored test fails the run.
-UPGRADE_ONLY = "from_an_older_release"
 # The record that tests/src/prerequisites.rs prints.
 MISSING = re.compile(r"^RAFTSMAN_MISSING=(\S+)$", re.MULTILINE)
 
@@ -112,7 +110,7 @@ class Report:
             self.tests[STEP, phase] = time.monotonic() - began
 
     def list_tests(self, binary: Binary, filters: Sequence[str]) -> list[str]:
-        listed = subprocess.run([binary.path, "--list", f"--skip={UPGRADE_ONLY}", *filters], capture_output=True, text=True, check=False)
+        listed = subprocess.run([binary.path, "--list", *filters], capture_output=True, text=True, check=False)
         names = [line.removesuffix(": test") for line in listed.stdout.splitlines() if line.endswith(": test")]
         if listed.returncode != 0:
             self.failures.append((binary.name, f"cannot list its tests: {listed.stderr}"))

@@ -8,6 +8,7 @@
 mod baseline;
 mod checkpoints;
 mod files;
+#[cfg(feature = "real-tools")]
 mod older_release;
 mod queues;
 

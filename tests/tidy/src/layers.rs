@@ -69,6 +69,7 @@ const STORAGE: Layers = &[
     &["api_servers", "handles", "network"],
     &["cluster_keys"],
     &["version"],
+    &["baseline"],
 ];
 
 const SERVICES: Layers = &[

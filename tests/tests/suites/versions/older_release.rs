@@ -110,19 +110,16 @@ fn upgrade_under_work(is_one_dead: bool) {
 }
 
 #[test]
-#[ignore = "needs the binaries of an older release: make test-upgrade"]
 fn three_servers_and_a_busy_node_come_from_an_older_release() {
     upgrade_under_work(false);
 }
 
 #[test]
-#[ignore = "needs the binaries of an older release: make test-upgrade"]
 fn two_of_three_servers_and_a_busy_node_come_from_an_older_release() {
     upgrade_under_work(true);
 }
 
 #[test]
-#[ignore = "needs the binaries of an older release: make test-upgrade"]
 fn a_rolling_upgrade_from_an_older_release_is_refused_and_leaves_the_data_usable() {
     let mut members = start_older();
     let client = members.admin(0, "default");
