@@ -1,6 +1,7 @@
 //! Random objects get the same verdict, causes and warnings over REST (JSON and protobuf), gRPC and Commit.
 
 use std::collections::BTreeMap;
+use std::time::UNIX_EPOCH;
 
 use api::kind::KindInfo;
 use prost::{Message, encoding};
@@ -36,8 +37,9 @@ impl Verdict {
     fn new(error: Option<Status>, warnings: Vec<String>) -> Verdict {
         let error = error.unwrap_or_default();
         let causes = error.details.unwrap_or_default().causes.into_iter();
-        let causes = causes.map(|cause| [cause.field, cause.reason, without_uids(&cause.message)]).collect();
-        Verdict { code: error.code, message: without_uids(&error.message), causes, warnings }
+        let causes = causes.map(|cause| [cause.field, cause.reason, comparable(&cause.message)]).collect();
+        let warnings = warnings.iter().map(|warning| without_minute(warning)).collect();
+        Verdict { code: error.code, message: comparable(&error.message), causes, warnings }
     }
 
     /// REST sends the Status as Kubernetes does, without Raftsman's typed causes.
@@ -46,6 +48,16 @@ impl Verdict {
         verdict.causes.retain(|[_, reason, _]| !reason.starts_with("raftsman.io/"));
         verdict
     }
+}
+
+fn comparable(text: &str) -> String {
+    without_minute(&without_uids(text))
+}
+
+/// A dependency on a CronJob is named after the minute of the request, which can end between two frontends.
+fn without_minute(text: &str) -> String {
+    let minute = UNIX_EPOCH.elapsed().expect("it is after 1970").as_secs() / 60;
+    text.replace(&format!("-{minute}"), "-MINUTE").replace(&format!("-{}", minute - 1), "-MINUTE")
 }
 
 /// Each dry run invents another uid, which some errors quote.
