@@ -191,7 +191,8 @@ mod tests {
         for bytes in forms {
             fs::write(&file, bytes).unwrap();
             assert_eq!(read_certificates(file.path()).unwrap(), expected);
-            let (directory, name) = (file.path().parent().unwrap(), file.path().file_name().unwrap().to_str().unwrap());
+            let directory = file.path().parent().unwrap();
+            let name = file.path().file_name().unwrap().to_str().unwrap();
             assert_eq!(crate::member::MemberFiles::at(directory).certificate(name).unwrap().to_pem(), expected);
         }
         let error = read_text(file.path()).unwrap_err().to_string();
