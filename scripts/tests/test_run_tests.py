@@ -153,7 +153,7 @@ class Tiers(unittest.TestCase):
         path.write_text(f"""#!/bin/bash
             if [ "$1" = --list ]; then
               all=$(printf '%s: test\\n' {tests})
-              case "$3" in --skip=*) grep -v "${{3#*=}}" <<<"$all" ;; *) grep "$3" <<<"$all" ;; esac
+              case "$2" in --skip=*) grep -v "${{2#*=}}" <<<"$all" ;; *) grep "$2" <<<"$all" ;; esac
               exit 0
             fi
             for test; do
