@@ -110,7 +110,7 @@ impl Error {
     }
 
     /// No connection could be made, and not because of a certificate: the server is down or out of reach.
-    pub(crate) fn is_absence(&self) -> bool {
+    pub fn is_absence(&self) -> bool {
         self.is_unsent() && matches!(self, Error::Transport { status, .. } if Cause::of(&**status).defect().is_none())
     }
 

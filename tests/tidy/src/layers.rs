@@ -189,6 +189,7 @@ const DAEMON: Layers = &[
     &["data_lock", "dev_console", "known_members", "listen", "snapshots"],
     &["address_change", "metrics", "requests"],
     &["bound_store", "remote"],
+    &["peers"],
     &["blobs", "shared_settings"],
     &["scheduler"],
     &["controllers", "group", "job_files", "log_archive", "renewal"],

@@ -1,24 +1,17 @@
-//! What the log archive and the files of Jobs share: the syntax of their flags, and access to S3 and to other servers.
+//! What the log archive and the files of Jobs share: the syntax of their flags, and access to S3.
 
-use std::collections::HashMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use apiserver::blobs::{Backend, Config, PeerError, Peers};
-use client::Client;
+use apiserver::blobs::{Backend, Config};
 use data_dir::member::MemberFiles;
 use exit_code::Failure;
-use futures::future::BoxFuture;
 use object_store::ObjectStore;
 use pacing::duration;
-use proto::raftsman_v1::{
-    PeerFileFetchRequest, PeerLogCheckRequest, PeerLogCopyRequest, PeerLogCopyResponse, PeerLogFetchRequest,
-    PeerLogListRequest, PeerLogListResponse, PeerReplicateRequest,
-};
 use sha2::{Digest, Sha256};
 
-use super::remote;
+use super::peers::Servers;
 use crate::backup::location::Location;
 use crate::backup::s3::{self, Bucket, S3Flags, S3Url};
 
@@ -86,11 +79,7 @@ pub fn config(
         }),
     };
     let kubeconfig = files.map(|files| files.path("control-plane.kubeconfig"));
-    Ok(Config {
-        backend,
-        peers: Some(Arc::new(Servers { kubeconfig, clients: Mutex::default() })),
-        ..Config::default()
-    })
+    Ok(Config { backend, peers: Some(Arc::new(Servers::new(kubeconfig))), ..Config::default() })
 }
 
 #[derive(Debug)]
@@ -111,84 +100,5 @@ impl apiserver::blobs::Bucket for Prefix {
 
     fn describe(&self, error: &object_store::Error) -> String {
         format!("{}: {}", self.url, s3::reason(error))
-    }
-}
-
-/// The other servers, called with this one's control-plane credentials.
-struct Servers {
-    /// `None`: plaintext.
-    kubeconfig: Option<PathBuf>,
-    /// By URL.
-    clients: Mutex<HashMap<String, Client>>,
-}
-
-impl std::fmt::Debug for Servers {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Servers").field("kubeconfig", &self.kubeconfig).finish_non_exhaustive()
-    }
-}
-
-impl Servers {
-    fn client(&self, url: &str) -> Result<Client, PeerError> {
-        let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(client) = clients.get(url) {
-            return Ok(client.clone());
-        }
-        let config =
-            remote::config(self.kubeconfig.as_deref(), vec![url.to_owned()]).map_err(|error| error.to_string())?;
-        // Without discovery, because another server cannot respond for this one.
-        let client = Client::connect(&client::Config { server_cache: None, ..config })?;
-        Ok(clients.entry(url.to_owned()).or_insert(client).clone())
-    }
-}
-
-/// Keeps the Status of a server that has responded.
-fn peer_error(error: client::Error) -> PeerError {
-    match error {
-        client::Error::Api { status } => api::status::StatusError::from_status(*status).into(),
-        error => error.into(),
-    }
-}
-
-impl Peers for Servers {
-    fn copy(&self, url: &str, request: PeerLogCopyRequest) -> BoxFuture<'_, Result<PeerLogCopyResponse, PeerError>> {
-        let client = self.client(url);
-        Box::pin(async move { client?.copy_peer_logs(request).await.map_err(peer_error) })
-    }
-
-    fn list(&self, url: &str, request: PeerLogListRequest) -> BoxFuture<'_, Result<PeerLogListResponse, PeerError>> {
-        let client = self.client(url);
-        Box::pin(async move { client?.list_peer_logs(request).await.map_err(peer_error) })
-    }
-
-    fn check(&self, url: &str, request: PeerLogCheckRequest) -> BoxFuture<'_, Result<Vec<u32>, PeerError>> {
-        let client = self.client(url);
-        Box::pin(async move { Ok(client?.check_peer_logs(request).await?.stored) })
-    }
-
-    fn fetch(&self, url: &str, request: PeerLogFetchRequest) -> BoxFuture<'_, Result<Option<Vec<u8>>, PeerError>> {
-        let client = self.client(url);
-        Box::pin(async move {
-            let client = client?;
-            let mut chunks = match client.fetch_peer_log(request).await {
-                Err(error) if error.is_not_found() => return Ok(None),
-                opened => opened.map_err(peer_error)?,
-            };
-            let mut object = Vec::new();
-            while let Some(chunk) = chunks.next().await? {
-                object.extend(chunk.data);
-            }
-            Ok(Some(object))
-        })
-    }
-
-    fn fetch_file(&self, url: &str, request: PeerFileFetchRequest) -> BoxFuture<'_, Result<Vec<u8>, PeerError>> {
-        let client = self.client(url);
-        Box::pin(async move { Ok(client?.fetch_peer_file(request).await.map_err(peer_error)?.data) })
-    }
-
-    fn replicate(&self, url: &str, request: PeerReplicateRequest) -> BoxFuture<'_, Result<bool, PeerError>> {
-        let client = self.client(url);
-        Box::pin(async move { Ok(client?.replicate_bundle(request).await.map_err(peer_error)?.sealed) })
     }
 }

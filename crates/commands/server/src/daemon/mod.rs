@@ -35,6 +35,7 @@ mod memory;
 mod metrics;
 pub mod needs;
 mod network;
+mod peers;
 mod pod_defaults;
 mod process;
 pub mod ready;
