@@ -2,7 +2,7 @@
 # Boots Debian 13 with systemd in QEMU, which mounts a copy of DIR at /mnt and runs its guest.sh. That script passes by printing
 # "guest: passed".
 #   boot.sh DIR
-# Needs root on Debian 12 or 13 for x86-64. Without KVM the CPU is emulated. The guest has no network card. Its third disk is empty, for swap.
+# Needs root on Debian 12 or 13 for x86-64. Without a working KVM the CPU is emulated. The guest has no network card. Its third disk is empty, for swap.
 set -euo pipefail
 files=$(realpath "${1:?the directory with guest.sh}")
 cd "$(dirname "$0")/../.."
@@ -23,7 +23,9 @@ trap 'rm -rf "$work"' EXIT
 mkfs.ext4 -q -d "$files" "$work/files.ext4" 4G >/dev/null
 truncate -s 1G "$work/swap"
 
-if qemu-system-x86_64 -accel kvm -cpu host -nodefaults -display none -S -monitor stdio <<<quit >/dev/null 2>&1; then
+# Nested KVM may create a guest that it cannot run, and QEMU then pauses for ever. This kernel has no root, so it panics and exits.
+if timeout 30 qemu-system-x86_64 -accel kvm -cpu host -m 512M -nodefaults -display none -no-reboot \
+  -kernel "$image/vmlinuz" -append panic=-1 </dev/null >/dev/null 2>&1; then
   cpu=(-accel kvm -cpu host -smp 2)
 else
   # The guest's clock counts one nanosecond per instruction, so leases and timeouts hold however slow or busy the host is.
