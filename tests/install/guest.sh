@@ -12,6 +12,8 @@ make_image /srv/image
 systemctl set-environment 'RAFTSMAN_IMAGE_ROOT=*=/srv/image'
 # The image has this library only for another test.
 rm /usr/lib/*/libstdc++.so*
+# Unlike a stock Debian, it leaves out the documentation of packages.
+echo 'path-include=/usr/share/doc/*' >/etc/dpkg/dpkg.cfg.d/zz-documentation
 
 SECONDS=0
 dpkg --install /mnt/raftsman_*.deb
@@ -23,6 +25,8 @@ expect "its output" "$(grep -x hello output || true)" hello
 expect "the services" "$(state)" "active active"
 expect "the server's user" "$(stat --format %U "/proc/$(systemctl show --property MainPID --value raftsman-server)")" raftsman
 ls /usr/share/man/man1/raftsman{,-server,-agent,-job-run}.1.gz /usr/share/bash-completion/completions/raftsman
+grep -q Raftsman /usr/share/doc/raftsman/html/index.html
+grep -q 'Read the manual offline' /usr/share/doc/raftsman/docs/operations/install.md
 expect "join tokens in the journal" "$(journalctl --no-pager | grep -cF -f <(cat /var/lib/raftsman/*.token | grep .) || true)" 0
 raftsman doctor | tee report
 grep -q /var/lib/raftsman-agent report
