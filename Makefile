@@ -8,7 +8,7 @@
 #
 # Develop:
 #   make test               run the unit tests and the short end-to-end tests; RESUME=1 skips those that have passed
-#   make test-long          run the other end-to-end tests; takes RESUME
+#   make test-long          run the other end-to-end tests, on an optimized build; takes RESUME
 #   make test ONLY="WORDS"  run the tests of both whose names contain one of the words
 #   make test SIZE=long     run the long forms in tests/sizes.txt, such as 30 minutes of random faults; takes ONLY
 #   make test-failover      run only the tests of leader changes, partitions and outages

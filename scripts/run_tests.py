@@ -41,6 +41,9 @@ LONG_TIER_TOOLS = {
 }
 # In a heading of tests/sizes.txt, this selects the executable of `make build`.
 RELEASE = "release"
+# What a whole `make test-long` optimizes. The build takes half the CPU time that it saves.
+OPTIMIZED_PROFILE = "sim"
+OPTIMIZED = ["raftsman", "sim-kernel", "sim-decisions"]
 # The first seed runs twice, to compare its traces. In seed 7, the nodes' server stays cut
 # off from its peers. Two stress queues, and the last repairs a pipeline.
 SEEDS = ["run", "--from=1", "--count=2", "--twice=1", "--also=7,1000003,1000076,2000001"]
@@ -115,11 +118,11 @@ def run_suites(report: Report, suites: Binary) -> None:
     report.test(suites, 2000, ["--skip=docker::"], "the suites")
 
 
-def run_simulations(report: Report, scenarios: Binary) -> None:
+def run_simulations(report: Report, scenarios: Binary, optimized: Path | None = None) -> None:
     # A simulation keeps exactly one CPU busy.
     report.test(scenarios, len(os.sched_getaffinity(0)), phase="the scenarios", prefix=IN_BACKGROUND)
     report.check("the simulation's fixed seeds", [*IN_BACKGROUND, scenarios.path.parent.with_name("sim-seeds"), *SEEDS])
-    decisions = scenarios.path.parent.with_name("sim-decisions")
+    decisions = (optimized or scenarios.path.parents[1]) / "sim-decisions"
     for seeds in DECISION_SEEDS:
         report.check(f"the decision simulator's fixed seeds {seeds[1]}", [*IN_BACKGROUND, decisions, *seeds])
 
@@ -161,12 +164,25 @@ def run_with_units(report: Report) -> None:
         check_list(report, "tests/needs.txt", report.selection.needs)
 
 
+def build_optimized(report: Report) -> Path | None:
+    """Returns the directory of the executables; None if the run is too short to repay them, has its own, or the build fails."""
+    if report.selection.tier is not Tier.LONG or "RAFTSMAN_BIN" in os.environ:
+        return None
+    targets = [f"--profile={OPTIMIZED_PROFILE}", *(f"--bin={name}" for name in OPTIMIZED)]
+    built = report.build("build the optimized executables", *targets, niceness=19)
+    return target_directory() / OPTIMIZED_PROFILE if built else None
+
+
 def run_without_units(report: Report) -> None:
     if not (built := prepare(report)):
         return
     with ThreadPoolExecutor(1) as background:
-        simulated = background.submit(run_simulations, report, built.binary(SCENARIOS))
+        compiled = background.submit(build_optimized, report)
+        # It mostly waits, so it runs beside the compiler, on the unoptimized executable.
         run_docker_suite(report, built.binary(SUITES))
+        if optimized := compiled.result():
+            os.environ["RAFTSMAN_BIN"] = str(optimized)
+        simulated = background.submit(run_simulations, report, built.binary(SCENARIOS), optimized)
         run_suites(report, built.binary(SUITES))
         run_other_languages(report)
         simulated.result()
@@ -213,8 +229,9 @@ def record_durations() -> None:
     long = read_long_tier()
     if {long.has(f"{binary} {test}") for binary, test in times} != {False, True}:
         sys.exit("no times are recorded; run `make test` and `make test-long` first")
-    LONG_TIER.write_text(durations.long_tier(LONG_TIER.read_text(), times))
-    (ROOT / "tests/durations.txt").write_text(durations.early_starts(times))
+    comparable = durations.unoptimized(long, times)
+    LONG_TIER.write_text(durations.long_tier(LONG_TIER.read_text(), comparable))
+    (ROOT / "tests/durations.txt").write_text(durations.early_starts(comparable))
     echo(durations.totals(read_long_tier(), times))
 
 

@@ -12,6 +12,8 @@ Times = dict[tuple[str, str], float]
 LONG_TIER_SECONDS = {SUITES: 5, SCENARIOS: 5}
 # From so many seconds on, a test of the suites starts before the others.
 EARLY_START_SECONDS = 30
+# The optimized executable of `make test-long` makes a test about so many times faster.
+SPEEDUP = 2.5
 MARKER = "# `make durations` rewrites the rest of this file.\n"
 
 
@@ -22,6 +24,11 @@ def read_times(path: Path) -> Times:
 
 def write_times(path: Path, times: Times) -> None:
     path.write_text("".join(f"{seconds:.2f} {binary} {test}\n" for (binary, test), seconds in sorted(times.items())))
+
+
+def unoptimized(long: Group, times: Times) -> Times:
+    """Estimates each test's time in `make test`. Otherwise a test near the limit would change its tier after every run."""
+    return {(binary, test): seconds * (SPEEDUP if long.has(f"{binary} {test}") else 1) for (binary, test), seconds in times.items()}
 
 
 def early_starts(times: Times) -> str:

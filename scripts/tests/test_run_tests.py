@@ -159,20 +159,23 @@ class Tiers(unittest.TestCase):
             for test; do
               [[ $test != -* ]] || continue
               echo "$test$ROUNDS" >>{self.root}/ran
+              echo "$test ${{RAFTSMAN_BIN:-unoptimized}}" >>{self.root}/executables
               echo '{{ "type": "test", "name": "'$test'", "event": "ok", "exec_time": 1 }}'
             done
             {summary(1, 0)}""")
         path.chmod(0o755)
         return Binary(name, path, self.root)
 
-    def ran(self, line, code=0):
+    def ran(self, line, code=0, **env):
         log = self.root / "ran"
         log.write_text("")
+        (self.root / "executables").write_text("")
+        env |= {"PATH": os.environ["PATH"], "CARGO_TARGET_DIR": str(self.root), "RAFTSMAN_CACHE": str(self.root)}
         with (
             mock.patch.multiple(run_tests, ROOT=self.root, LONG_TIER=self.root / "tests/long.txt", prepare=lambda _: self.built),
             mock.patch.multiple(run_tests, check_demo_build=mock.DEFAULT, adjust_login_defaults=mock.DEFAULT),
             mock.patch.multiple(Report, build=lambda *_, **__: self.units, check=mock.DEFAULT),
-            mock.patch.dict(os.environ, CARGO_TARGET_DIR=str(self.root), RAFTSMAN_CACHE=str(self.root)),
+            mock.patch.dict(os.environ, env, clear=True),
             mock.patch.object(sys, "argv", ["run_tests.py", *line.split()]),
             contextlib.redirect_stdout(io.StringIO()) as printed,
         ):
@@ -188,6 +191,18 @@ class Tiers(unittest.TestCase):
     def test_each_test_is_in_exactly_one_tier(self):
         self.assertEqual(self.ran("test"), ["docker::up", "hour", "quick", "slow::lesson", "unit"])
         self.assertEqual(self.ran("test-long"), ["day", "slow::kills"])
+
+    def executables(self, line, **env):
+        self.ran(line, **env)
+        return dict(row.split() for row in (self.root / "executables").read_text().splitlines())
+
+    def test_only_a_whole_long_tier_runs_the_optimized_executable(self):
+        self.write("long.txt", f"{SUITES} docker::\n{SUITES} slow::kills\n{SCENARIOS} day\n")
+        optimized = str(self.root / "sim")
+        self.assertEqual(self.executables("test-long"), {"docker::up": "unoptimized", "slow::kills": optimized, "day": optimized})
+        self.assertEqual(set(self.executables("test-long", RAFTSMAN_BIN="own").values()), {"own"})
+        for line in ["test", "test-long --only=slow", "end-to-end --only=slow"]:
+            self.assertEqual(set(self.executables(line).values()), {"unoptimized"}, line)
 
     def test_a_filter_searches_both_tiers(self):
         for tier in ["test", "test-long"]:
@@ -219,7 +234,12 @@ class Tiers(unittest.TestCase):
         times.write_text(times.read_text().replace(f"1.00 {SUITES}", f"40.00 {SUITES}").replace(f"40.00 {SUITES} docker", f"1.00 {SUITES} docker"))
         self.ran("durations")
         self.assertEqual(self.ran("test-long"), ["quick", "slow::kills"])
-        self.assertEqual((self.root / "tests/durations.txt").read_text(), "40 quick\n40 slow::kills\n40 slow::lesson\n")
+        self.assertEqual((self.root / "tests/durations.txt").read_text(), "40 quick\n100 slow::kills\n40 slow::lesson\n")
+
+    def test_a_test_that_is_short_only_when_optimized_stays_in_the_long_tier(self):
+        durations.write_times(self.root / "test-times.txt", {(SCENARIOS, "day"): 4, (SCENARIOS, "hour"): 4})
+        self.ran("durations")
+        self.assertEqual(self.ran("test-long"), ["day", "slow::kills"])
 
 
 class Lists(unittest.TestCase):
