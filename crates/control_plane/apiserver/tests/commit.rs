@@ -7,6 +7,7 @@ use proto::raftsman_v1 as pb;
 use proto::raftsman_v1::commit_service_client::CommitServiceClient;
 use proto::raftsman_v1::object::Object;
 use proto::raftsman_v1::pod_service_client::PodServiceClient;
+use proto::raftsman_v1::resource_quota_service_client::ResourceQuotaServiceClient;
 use proto::resource::Quantity;
 use tonic::transport::Channel;
 
@@ -52,6 +53,9 @@ async fn a_quota_sees_whole_pods_and_the_response_identifies_each() {
     let spec = ResourceQuotaSpec { hard: cpus("3"), ..Default::default() };
     let quota = ResourceQuota { metadata: Some(meta(&limited, "quota")), spec: Some(spec), status: None };
     assert_eq!(codes(&commit(&plane.channel, None, vec![create(Object::ResourceQuota(Box::new(quota)))]).await), [200]);
+    // If the cache got the quota in the middle of the next Commit, the last group would get the room. A read waits for it.
+    let read = pb::GetRequest { namespace: limited.clone(), name: "quota".into(), ..Default::default() };
+    ResourceQuotaServiceClient::new(plane.channel.clone()).get(read).await.expect("the quota");
 
     let pods = [(&limited, "a"), (&free, "a"), (&free, "b"), (&limited, "b")];
     let results =

@@ -68,6 +68,8 @@ fn order_and_length_are_exact_across_servers() {
 }
 
 async fn fill_concurrently(servers: &[client::Client; 2]) {
+    // Groups get the places in order only if the server's cache does not change under them. A read brings it up to date.
+    servers[0].get::<LocalQueue>("default", "right").await.unwrap();
     let groups =
         vec![group(names("three", 3), "left"), group(names("many", 23), "right"), group(names("two", 2), "right")];
     assert_eq!(outcomes(servers[0].commit(groups).await.unwrap()), [200, 403, 200]);

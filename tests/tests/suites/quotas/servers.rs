@@ -67,6 +67,8 @@ fn quotas_are_exact_in_commits_and_across_servers() {
 
 /// Leaves 20 Pods.
 async fn groups_are_charged_together(server: &Client) {
+    // Groups are charged in order only if the server's cache does not change under them. A read brings it up to date.
+    server.get::<ResourceQuota>("default", "q").await.unwrap();
     assert_eq!(
         codes(server, vec![pods("a", 10), pods("b", 41), pods("c", 5), pods("d", 36)]).await,
         [200, 403, 200, 403]
