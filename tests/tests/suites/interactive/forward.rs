@@ -119,6 +119,8 @@ fn another_job_of_the_same_name_is_not_followed() {
     tenant.run(&format!("kill -STOP {}", forward.child.id())).ok();
     tenant.run("raftsman job cancel web").ok();
     admin.wait_until_gone("job", "web", seconds(60));
+    // The Pod outlives its Job, and has the port.
+    admin.wait_for_pods("web", seconds(60), <[_]>::is_empty);
     tenant.run(&format!("{create} && raftsman job exec web -- true && kill -CONT {}", forward.child.id())).ok();
     forward.assert_exit(122, "Job web was deleted");
     tenant.run("raftsman job cancel web").ok();
