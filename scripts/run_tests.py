@@ -41,7 +41,7 @@ LONG_TIER_TOOLS = {
 }
 # In a heading of tests/sizes.txt, this selects the executable of `make build`.
 RELEASE = "release"
-# What a whole `make test-long` optimizes. The build takes half the CPU time that it saves.
+# What `make test-long` optimizes. Only a whole run repays that build.
 OPTIMIZED_PROFILE = "sim"
 OPTIMIZED = ["raftsman", "sim-kernel", "sim-decisions"]
 # The first seed runs twice, to compare its traces. In seed 7, the nodes' server stays cut
