@@ -12,7 +12,7 @@ Times = dict[tuple[str, str], float]
 LONG_TIER_SECONDS = {SUITES: 5, SCENARIOS: 5}
 # From so many seconds on, a test of the suites starts before the others.
 EARLY_START_SECONDS = 30
-# The optimized executable of `make test-long` makes a test about so many times faster.
+# An estimate of how much faster the optimized executable makes a test that is limited by CPU.
 SPEEDUP = 2.5
 MARKER = "# `make durations` rewrites the rest of this file.\n"
 
