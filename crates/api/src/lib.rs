@@ -43,6 +43,7 @@ pub mod own_limit;
 pub mod parameters;
 pub mod pipeline;
 pub mod placement;
+pub mod pod_end;
 pub mod pod_phase;
 pub mod pod_security;
 pub mod ports;

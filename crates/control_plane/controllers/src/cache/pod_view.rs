@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use api::job_state::INTERRUPTED;
 use api::kind::Kind;
+use api::pod_end::EndReason;
 use api::proto::batch_v1::{JobAdmission, JobFailure, JobUsage};
 use api::proto::core_v1::{Pod, PodCondition, PodSpec, PodStatus, Toleration};
 use api::proto::meta_v1::OwnerReference;
@@ -95,10 +96,8 @@ pub struct PodView {
     pub disruption: Option<Box<PodCondition>>,
     /// How its node has cut its work short. Only until its Job has counted it.
     pub node_failure: Option<Box<PodCondition>>,
-    /// Its Job excuses that failure. Set only in the Job controller's copy.
-    pub is_requeued: bool,
-    /// It was OOM-killed, and its task runs again with more memory. Set only in the Job controller's copy.
-    pub is_outgrown: bool,
+    /// A reason for its end that only its Job and the nodes' state show. Set only in the Job controller's copy.
+    pub attributed: Option<EndReason>,
     /// It has the annotation [`api::stall::STOP_REQUEST`].
     pub is_stopped_as_stalled: bool,
     /// It has the annotation [`api::relocation::REQUEST`].
@@ -204,8 +203,7 @@ impl PodView {
             checkpoint: checkpoint::Outcome::of(&status),
             is_continued: checkpoint::is_continued(&meta, &status),
             node_failure: is_tracked.then(|| requeue::node_failure(&spec, &status)).flatten().map(Box::new),
-            is_requeued: false,
-            is_outgrown: false,
+            attributed: None,
             is_stopped_as_stalled: api::stall::is_stop_requested(&meta),
             is_asked_to_move: api::relocation::is_requested(&meta),
             has_run: containers()
@@ -305,6 +303,16 @@ impl PodView {
     /// Its agent attributes a failure to an unhealthy node.
     pub fn has_unhealthy_node(&self) -> bool {
         self.incidents.iter().any(|incident| incident.reason == api::relocation::NODE_UNHEALTHY)
+    }
+
+    /// It has failed with its node, and its task has a requeue left.
+    pub fn is_requeued(&self) -> bool {
+        self.attributed == Some(EndReason::NodeFailure)
+    }
+
+    /// It was OOM-killed, and its task runs again with more memory.
+    pub fn is_outgrown(&self) -> bool {
+        self.attributed == Some(EndReason::Outgrown)
     }
 
     /// Not counted by its Job yet.

@@ -18,7 +18,7 @@ use api::why::reason;
 use api::{job_gang, requeue};
 use chrono::SubsecRound;
 
-use super::fate::{Outcome, Pods};
+use super::fate::Pods;
 use super::gang_blame;
 use super::turn::{Turn, count};
 use crate::cache::pod_view::{Phase, PodView};
@@ -39,7 +39,7 @@ pub(super) fn record(turn: &mut Turn<'_>, pods: &Pods<'_>) {
         }
     }
     let Some(mut memory) = turn.status.avoidance.take() else { return };
-    let succeeded = pods.ended.iter().filter(|ended| ended.outcome == Outcome::Succeeded).map(|ended| ended.pod);
+    let succeeded = pods.ended.iter().filter(|ended| ended.is_success()).map(|ended| ended.pod);
     for pod in pods.active.iter().copied().filter(|pod| is_sound(pod)).chain(succeeded) {
         for node in memory.nodes.iter_mut().filter(|node| !node.attempts.is_empty() && !node.worked_elsewhere) {
             node.worked_elsewhere = is_proven(turn, pod, contrasts_at(node, pod));

@@ -10,13 +10,14 @@
 //! In an array the limit is that of each Pod, which its node enforces, and each task continues by itself.
 
 use api::checkpoint::{self, CONTINUATIONS_DEFAULT, NOT_CONTINUED};
+use api::pod_end::EndReason;
 use api::proto::meta_v1::DeleteOptions;
 use api::requeue::RUN_TIME_LIMIT;
 use api::time::{self, Instant, to_time};
 use api::why::reason::DEADLINE_EXCEEDED;
 use api::{deadline_signal, job_demand};
 
-use super::fate::{Ended, Outcome, Pods};
+use super::fate::{Ended, Pods};
 use super::turn::Turn;
 use super::verdict::REPORTS_WITHIN;
 use super::{admission, gang, gang_restart, interruptions, requeue, scale, storing};
@@ -135,13 +136,10 @@ pub(super) fn advance(turn: &mut Turn<'_>, pods: &mut Pods<'_>) {
         end_slice(turn, pods, &slice, overdue.is_some() && !awaits_reports);
     }
     let eviction = turn.status.queue.as_ref().and_then(|queue| queue.eviction.as_ref());
-    for ended in pods.ended.iter_mut().filter(|it| it.failure().is_some()) {
-        if (slice.end.is_some() && eviction.is_some_and(|it| it.reason == RUN_TIME_LIMIT))
-            || slice.continues_task(turn, ended.pod)
-        {
-            ended.outcome = Outcome::Void;
-        }
-    }
+    let continues_job = slice.end.is_some() && eviction.is_some_and(|it| it.reason == RUN_TIME_LIMIT);
+    pods.excuse(EndReason::Continued, |ended| {
+        ended.failure().is_some() && (continues_job || slice.continues_task(turn, ended.pod))
+    });
 }
 
 fn end_slice(turn: &mut Turn<'_>, pods: &mut Pods<'_>, slice: &Slice, is_over: bool) {
@@ -156,17 +154,17 @@ fn end_slice(turn: &mut Turn<'_>, pods: &mut Pods<'_>, slice: &Slice, is_over: b
     let is_gang = gang_restart::applies(turn);
     let attempt = tracked().filter(|pod| is_gang || pod.phase != Phase::Succeeded || pod.interrupted);
     let has_progress = checkpoint::made_progress(attempt.filter_map(|pod| pod.checkpoint), is_gang)
-        || unfinished().any(|pod| pod.is_requeued)
+        || unfinished().any(|pod| pod.is_requeued())
         || turn.status.restarts.as_ref().is_some_and(|it| it.new_checkpoint);
     // A Pod that was deleted by force will not report its end.
-    let is_stopping = unfinished().any(|pod| !pod.is_terminal() && (pod.in_grace || !pod.is_requeued));
+    let is_stopping = unfinished().any(|pod| !pod.is_terminal() && (pod.in_grace || !pod.is_requeued()));
     if !is_stopping && awaits_failures(turn) {
         // Counting may release the Pods that have saved.
         if has_progress {
             turn.status.restarts.get_or_insert_default().new_checkpoint = true;
         }
         turn.defers_limits |= is_over;
-        return pods.defer(|ended| ended.outcome != Outcome::Succeeded && !slice.has_failed_earlier(ended.pod));
+        return pods.defer(|ended| !ended.is_success() && !slice.has_failed_earlier(ended.pod));
     }
     if !is_stopping && has_progress && slice.is_below_limit(turn, None) {
         let restarts = turn.status.restarts.get_or_insert_default();
@@ -175,7 +173,7 @@ fn end_slice(turn: &mut Turn<'_>, pods: &mut Pods<'_>, slice: &Slice, is_over: b
     }
     // Also when it fails at the limit, so that the verdict names the limit and not the backoffLimit.
     if is_stopping || is_over {
-        pods.defer(|ended| ended.outcome != Outcome::Succeeded);
+        pods.defer(|ended| !ended.is_success());
     }
     if is_over {
         turn.defers_limits = is_stopping;
@@ -196,7 +194,7 @@ pub(super) fn continues(turn: &Turn<'_>, ended: &Ended<'_>) -> bool {
         eviction.is_some_and(|it| it.reason == RUN_TIME_LIMIT)
             || Slice::of(turn).is_some_and(|slice| slice.continues_task(turn, ended.pod))
     };
-    ended.outcome == Outcome::Void && ended.pod.phase == Phase::Failed && (turn.continues_gang || is_at_limit())
+    ended.excuse().is_some() && ended.pod.phase == Phase::Failed && (turn.continues_gang || is_at_limit())
 }
 
 /// Records what a Pod that is being released means for continuing.
@@ -206,7 +204,7 @@ pub(super) fn count(turn: &mut Turn<'_>, ended: &Ended<'_>) {
         // No replacement takes over the count of its index.
         turn.index_failures.save_count(pod, scale::failures_after(ended));
     }
-    if ended.outcome == Outcome::Void && slice.continues_task(turn, pod) {
+    if ended.excuse().is_some() && slice.continues_task(turn, pod) {
         let restarts = turn.status.restarts.get_or_insert_default();
         requeue::increment(&mut restarts.task_continuations, pod, &turn.counted.settled());
         restarts.continuations = restarts.continuations.saturating_add(1);

@@ -73,7 +73,8 @@ fn add_incidents(turn: &mut Turn<'_>, pod: &PodView, cause: Option<&JobFailure>,
     let is_excused = is_continued || (pod.result_unknown && turn.is_paused_by_restore());
     let is_news = |incident: &&JobFailure| !is_excused && cause.is_none_or(|cause| !failure::is_same(incident, cause));
     // A task that grows runs again, also if the exit code of its kill could not continue it.
-    let is_accurate = |incident: &&JobFailure| !(pod.is_outgrown && incident.reason == api::checkpoint::NOT_CONTINUED);
+    let is_accurate =
+        |incident: &&JobFailure| !(pod.is_outgrown() && incident.reason == api::checkpoint::NOT_CONTINUED);
     for incident in pod.incidents.iter().filter(is_news).filter(is_accurate) {
         let incident = of_pod(pod, incident.clone(), counts);
         failure::record(&mut turn.status.incidents, incident);

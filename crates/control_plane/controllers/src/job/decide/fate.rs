@@ -1,4 +1,5 @@
-//! What each Pod means for its Job. A Pod is judged here once; all else works with the judgement.
+//! What each Pod means for its Job. A Pod's own end is classified here once. What stops the whole Job or gang can still
+//! [excuse](Pods::excuse) it.
 //!
 //! ```text
 //!                  held for its Job (not counted yet)                      released
@@ -12,11 +13,12 @@ use std::sync::Arc;
 
 use api::cause::Diagnosis;
 use api::indexes::is_indexed;
+use api::pod_end::{Cost, EndReason, Terms, cost};
 use api::proto::batch_v1::JobSpec;
 use api::time::Instant;
 use api::{checkpoint, clock, job_gang};
 
-use super::policy;
+use super::{end_reason, policy};
 use crate::cache::pod_view::{Phase, PodView};
 
 /// The Pods of a Job, each in exactly one of the lists.
@@ -35,13 +37,13 @@ pub(super) struct Pods<'a> {
     pub overdue: Vec<&'a PodView>,
     /// They belong to a failed attempt of a gang that restarts whole.
     pub is_broken: bool,
-    is_queued: bool,
+    terms: Terms,
 }
 
 /// A Pod that is to be counted.
 pub(super) struct Ended<'a> {
     pub pod: &'a PodView,
-    pub outcome: Outcome,
+    outcome: Outcome,
     /// `None` if it is unknown, or comes from a wrong clock.
     pub finished: Option<Instant>,
 }
@@ -50,8 +52,8 @@ pub(super) struct Ended<'a> {
 pub(super) enum Outcome {
     Succeeded,
     Failed(Failure),
-    /// The Job has no such index (any more), the Pod's result was lost in a restore, or it was stopped and runs again for free.
-    Void,
+    /// It costs no retry.
+    Excused(EndReason),
 }
 
 /// What follows from the failure of a Pod.
@@ -66,8 +68,15 @@ pub(super) struct Failure {
 }
 
 impl<'a> Pods<'a> {
-    pub(super) fn of(pods: &'a [Arc<PodView>], spec: &JobSpec, is_queued: bool, now: Instant) -> Pods<'a> {
-        let mut sorted = Pods { is_queued, ..Pods::default() };
+    /// `is_paused`: a restore has paused the Job.
+    pub(super) fn of(
+        pods: &'a [Arc<PodView>],
+        spec: &JobSpec,
+        terms: Terms,
+        is_paused: bool,
+        now: Instant,
+    ) -> Pods<'a> {
+        let mut sorted = Pods { terms, ..Pods::default() };
         // A rank that has saved its state before a time limit must not get the others stopped while they save theirs.
         let has_peers = job_gang::min_count(spec).is_some()
             && pods.iter().any(|pod| pod.is_tracked() && pod.phase == Phase::Running && pod.deletion.is_none());
@@ -78,12 +87,12 @@ impl<'a> Pods<'a> {
             let leaves = pod.deletion.is_some() && !pod.is_terminal();
             match (pod.is_tracked(), pod.is_terminal()) {
                 (true, true) if awaits_peers(pod) => sorted.active.push(pod),
-                (true, true) => sorted.ended.push(Ended::of(pod, spec, is_queued)),
+                (true, true) => sorted.ended.push(Ended::of(pod, spec, terms, is_paused)),
                 // The time limits start again when it is counted, so it must have ended by then.
-                (true, false) if pod.is_requeued && pod.in_grace => sorted.leaving.push(pod),
-                (true, false) if pod.is_requeued || (leaves && !only_replace_failed(spec)) => {
+                (true, false) if pod.is_requeued() && pod.in_grace => sorted.leaving.push(pod),
+                (true, false) if pod.is_requeued() || (leaves && !only_replace_failed(spec)) => {
                     sorted.deleted.push(pod);
-                    sorted.ended.push(Ended::of(pod, spec, is_queued));
+                    sorted.ended.push(Ended::of(pod, spec, terms, is_paused));
                 }
                 (true, false) if !leaves => sorted.active.push(pod),
                 (false, true) => {}
@@ -99,14 +108,16 @@ impl<'a> Pods<'a> {
             });
         }
         // At the same moment the failure came first: a success ends the back-off.
-        sorted.ended.sort_by_key(|ended| (ended.at(), ended.outcome == Outcome::Succeeded));
+        sorted.ended.sort_by_key(|ended| (ended.at(), ended.is_success()));
         sorted
     }
 
-    /// After a restore, a Pod whose result is unknown may have succeeded. It must not fail its Job, or the Job's dependents.
-    pub(super) fn void_unknown_results(&mut self) {
-        for ended in self.ended.iter_mut().filter(|ended| ended.pod.result_unknown && ended.failure().is_some()) {
-            ended.outcome = Outcome::Void;
+    /// Keeps these ended Pods from counting, because of what has happened to their Job or gang. One that is excused already keeps
+    /// its reason.
+    pub(super) fn excuse(&mut self, reason: EndReason, is_meant: impl Fn(&Ended<'a>) -> bool) {
+        debug_assert_ne!(cost(reason, self.terms), Cost::Retry);
+        for ended in self.ended.iter_mut().filter(|ended| ended.excuse().is_none() && is_meant(ended)) {
+            ended.outcome = Outcome::Excused(reason);
         }
     }
 
@@ -118,7 +129,7 @@ impl<'a> Pods<'a> {
 
     /// Leaves drained and preempted Pods uncounted until they have ended, as `podReplacementPolicy: Failed` does.
     pub(super) fn defer_disrupted(&mut self) {
-        let is_stopping = |it: &mut Ended<'a>| it.outcome == Outcome::Void && is_being_disrupted(it.pod);
+        let is_stopping = |it: &mut Ended<'a>| it.excuse().is_some() && is_being_disrupted(it.pod);
         self.leaving.extend(self.ended.extract_if(.., is_stopping).map(|ended| ended.pod));
         self.deleted = self.ended.iter().map(|ended| ended.pod).filter(|pod| !pod.is_terminal()).collect();
     }
@@ -129,19 +140,18 @@ impl<'a> Pods<'a> {
         self.deleted.extend(&held);
         self.leaving = released;
         for pod in self.active.drain(..).chain(held) {
-            let mut ended = Ended::of(pod, spec, self.is_queued);
-            if self.is_broken {
-                ended.outcome = Outcome::Void;
-            } else if let Outcome::Failed(failure) = &mut ended.outcome {
-                failure.loses_index = false;
-            }
-            self.ended.push(ended);
+            let outcome = match classify(pod, spec, self.terms, false) {
+                _ if self.is_broken => Outcome::Excused(EndReason::PeerStopped),
+                Outcome::Failed(failure) => Outcome::Failed(Failure { loses_index: false, ..failure }),
+                outcome => outcome,
+            };
+            self.ended.push(Ended { pod, outcome, finished: pod.finished });
         }
     }
 
     /// The stopping Pods that are replaced only when they have ended.
     pub(super) fn keeping_slots(&self, spec: &JobSpec) -> Vec<&'a PodView> {
-        if !self.is_queued && !only_replace_failed(spec) && !outlives_disruptions(spec) {
+        if !self.terms.is_queued && !only_replace_failed(spec) && !self.terms.resumes {
             return Vec::new();
         }
         self.leaving.iter().chain(&self.strays).chain(&self.deleted).copied().collect()
@@ -169,33 +179,24 @@ pub(super) fn is_being_disrupted(pod: &PodView) -> bool {
 }
 
 impl<'a> Ended<'a> {
-    fn of(pod: &'a PodView, spec: &JobSpec, is_queued: bool) -> Ended<'a> {
-        let exists = |index: i32| spec.completions.is_none_or(|completions| index < completions);
-        let is_continued = pod.failure.as_ref().is_some_and(|it| it.cause.reason == checkpoint::CONTINUED);
-        let is_excused = is_continued
-            || is_turned_away(pod)
-            || (is_displaced(pod, spec, is_queued) && failure(pod, spec).fails_job.is_none());
-        // A Pod that always restarts ends only because it was stopped, so its exit code means nothing.
-        let exit_code_decides = || {
-            let template = spec.template.as_ref().and_then(|template| template.spec.as_ref());
-            let is_kubernetes = !is_queued && !outlives_disruptions(spec) && !policy::covers_disruption(spec, pod);
-            // A program may answer that signal by saving its state and exiting with 0.
-            let is_signaled =
-                spec.deadline_signal.is_some() || template.is_some_and(|pod| pod.deadline_signal.is_some());
-            is_kubernetes
-                && !is_signaled
-                && only_replace_failed(spec)
-                && template.is_none_or(|pod| pod.restart_policy != "Always")
-        };
-        let outcome = if is_excused || (is_indexed(spec) && !pod.index.is_some_and(exists)) {
-            Outcome::Void
-        } else if pod.phase == Phase::Succeeded && !pod.preempted && (!pod.interrupted || exit_code_decides()) {
-            // Otherwise a deleted Pod counts as failed at once, and it must not matter whether its exit is seen first.
-            Outcome::Succeeded
-        } else {
-            Outcome::Failed(failure(pod, spec))
-        };
-        Ended { pod, outcome, finished: pod.finished }
+    fn of(pod: &'a PodView, spec: &JobSpec, terms: Terms, is_paused: bool) -> Ended<'a> {
+        Ended { pod, outcome: classify(pod, spec, terms, is_paused), finished: pod.finished }
+    }
+
+    pub(super) fn outcome(&self) -> &Outcome {
+        &self.outcome
+    }
+
+    pub(super) fn is_success(&self) -> bool {
+        self.outcome == Outcome::Succeeded
+    }
+
+    /// Why it counts as neither a success nor a failure.
+    pub(super) fn excuse(&self) -> Option<EndReason> {
+        match self.outcome {
+            Outcome::Excused(reason) => Some(reason),
+            _ => None,
+        }
     }
 
     /// When it ended, as far as that is known.
@@ -211,25 +212,40 @@ impl<'a> Ended<'a> {
     }
 }
 
-/// Whether the Pod was stopped in a way that costs no retry.
-pub(super) fn is_displaced(pod: &PodView, spec: &JobSpec, is_queued: bool) -> bool {
-    // A Pod that its node rejects would be replaced in a loop, without a back-off.
-    let resumes = outlives_disruptions(spec) && (pod.started.is_some() || pod.deletion.is_some());
-    pod.is_requeued
-        || pod.is_outgrown
-        || is_turned_away(pod)
-        || (pod.disruption.is_some() && (is_queued || resumes))
-        || (pod.preempted && (resumes || job_gang::min_count(spec).is_some()))
+/// What the Pod's own end means. `is_paused`: a restore has paused the Job.
+fn classify(pod: &PodView, spec: &JobSpec, terms: Terms, is_paused: bool) -> Outcome {
+    let displacement = end_reason::displacement(pod, terms);
+    let is_overruled = |reason: &EndReason| *reason != EndReason::TurnedAway && failure(pod, spec).fails_job.is_some();
+    if let Some(reason) = displacement.filter(|reason| !is_overruled(reason)) {
+        return Outcome::Excused(reason);
+    }
+    if end_reason::is_continued(pod) {
+        return Outcome::Excused(EndReason::Continued);
+    }
+    let exists = |index: i32| spec.completions.is_none_or(|completions| index < completions);
+    if is_indexed(spec) && !pod.index.is_some_and(exists) {
+        return Outcome::Excused(EndReason::IndexRemoved);
+    }
+    // Otherwise a deleted Pod counts as failed at once, and it must not matter whether its exit is seen first.
+    if pod.phase == Phase::Succeeded && !pod.preempted && (!pod.interrupted || exit_code_decides(pod, spec, terms)) {
+        return Outcome::Succeeded;
+    }
+    // It may have succeeded, so it must not fail its Job, or the Job's dependents.
+    if is_paused && pod.result_unknown {
+        return Outcome::Excused(EndReason::ResultUnknown);
+    }
+    Outcome::Failed(failure(pod, spec))
 }
 
-/// Whether its node gave the Pod up before it started. That node is tainted or avoided, so the next Pod goes elsewhere.
-pub(super) fn is_turned_away(pod: &PodView) -> bool {
-    pod.failure.as_ref().is_some_and(|failure| failure.cause.reason == api::node_health::OUT_OF_SERVICE)
-}
-
-/// Whether a disruption uses no retry even outside a queue.
-fn outlives_disruptions(spec: &JobSpec) -> bool {
-    spec.requeue_limit.is_some() || has_checkpoint(spec)
+/// Whether a Pod that was told to stop succeeds by exiting with 0, as on Kubernetes.
+fn exit_code_decides(pod: &PodView, spec: &JobSpec, terms: Terms) -> bool {
+    let template = spec.template.as_ref().and_then(|template| template.spec.as_ref());
+    let is_kubernetes = !terms.is_queued && !terms.resumes && !policy::covers_disruption(spec, pod);
+    // A program may answer that signal by saving its state and exiting with 0.
+    let is_signaled = spec.deadline_signal.is_some() || template.is_some_and(|pod| pod.deadline_signal.is_some());
+    // A Pod that always restarts ends only because it was stopped, so its exit code means nothing.
+    let ends_by_itself = template.is_none_or(|pod| pod.restart_policy != "Always");
+    is_kubernetes && !is_signaled && only_replace_failed(spec) && ends_by_itself
 }
 
 /// A node reports the end of such a Pod only after it has stored the checkpoint, which the replacement needs.

@@ -12,14 +12,15 @@ use std::sync::Arc;
 
 use api::job_demand::Work;
 use api::job_state::JobState;
+use api::pod_end::EndReason;
 use api::proto::batch_v1::JobWaiting;
 use api::{checkpoint, job_gang};
 
-use super::fate::{self, Outcome, Pods};
+use super::fate::Pods;
 use super::room::{self, Obstacle};
 use super::slots::Slots;
 use super::turn::Turn;
-use super::{interruptions, waiting};
+use super::{end_reason, interruptions, waiting};
 use crate::cache::pod_view::PodView;
 
 /// Whether a member that has not been told to stop has a node.
@@ -29,8 +30,7 @@ pub(super) fn is_placed(pods: &Pods<'_>) -> bool {
 
 fn is_displaced(turn: &Turn<'_>, pod: &PodView) -> bool {
     let is_continued = turn.continues_gang && pod.checkpoint.is_some_and(checkpoint::Outcome::asks_to_continue);
-    is_continued
-        || (fate::is_displaced(pod, turn.spec, turn.status.queue.is_some()) && !is_unstarted_replacement(turn, pod))
+    is_continued || (end_reason::displacement(pod, turn.terms).is_some() && !is_unstarted_replacement(turn, pod))
 }
 
 /// Its peers have gone on without its predecessor, so it is replaced alone too when its node gives it up.
@@ -38,7 +38,7 @@ fn is_unstarted_replacement(turn: &Turn<'_>, pod: &PodView) -> bool {
     // The creation of a large gang takes seconds, so the peer must also have started earlier, by its node's clock.
     let is_earlier = |peer: &PodView| peer.started.is_some() && peer.started.max(peer.created) < pod.created;
     let has_gone_on = |peer: &Arc<PodView>| peer.is_tracked() && is_earlier(peer);
-    fate::is_turned_away(pod) && turn.snapshot.pods.iter().any(has_gone_on)
+    end_reason::is_turned_away(pod) && turn.snapshot.pods.iter().any(has_gone_on)
 }
 
 /// An uncounted Pod whose preemption or disruption stops the whole gang.
@@ -57,12 +57,10 @@ pub(super) fn excuse_peers(turn: &mut Turn<'_>, pods: &mut Pods<'_>) {
         return;
     }
     let evicted_at = eviction.and_then(|eviction| api::time::opt(&eviction.time));
-    for ended in &mut pods.ended {
+    pods.excuse(end_reason::of_stop(turn).unwrap_or(EndReason::PeerStopped), |ended| {
         let was_done = ended.pod.is_storing && ended.at() < evicted_at;
-        if ended.failure().map_or(!was_done, |failure| failure.fails_job.is_none()) {
-            ended.outcome = Outcome::Void;
-        }
-    }
+        ended.failure().map_or(!was_done, |failure| failure.fails_job.is_none())
+    });
 }
 
 /// Adapts the slots of a running gang. Returns why its missing Pods are not created.

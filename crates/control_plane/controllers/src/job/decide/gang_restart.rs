@@ -5,10 +5,11 @@
 
 use api::checkpoint::{self, Outcome as Saved};
 use api::job_gang;
+use api::pod_end::EndReason;
 use api::why::reason::{FAILED_CREATE, PODS_READY_TIMEOUT, UNSCHEDULABLE};
 use chrono::TimeDelta;
 
-use super::fate::{Outcome, Pods};
+use super::fate::{Ended, Pods};
 use super::gang;
 use super::turn::{Turn, count};
 use crate::cache::pod_view::{Phase, PodView};
@@ -70,13 +71,13 @@ pub(super) fn continue_together(turn: &mut Turn<'_>, pods: &mut Pods<'_>) {
 
 /// Takes back the successes of a gang that is being stopped, because its other ranks will wait for these.
 pub(super) fn reopen_finished_ranks(turn: &mut Turn<'_>, pods: &mut Pods<'_>) {
-    let has_lost_rank = || pods.ended.iter().any(|ended| ended.pod.result_unknown && ended.outcome == Outcome::Void);
+    let has_lost_rank = || pods.ended.iter().any(|ended| ended.pod.result_unknown && ended.excuse().is_some());
     let is_suspended = turn.spec.suspend == Some(true) && (!turn.is_paused_by_restore() || has_lost_rank());
     let is_stopped = is_suspended || is_interrupted_by_eviction(turn, pods) || gang::displaced(turn).is_some();
     if !applies(turn) || !is_stopped || super::decided_end(&turn.snapshot.job).is_some() {
         return;
     }
-    let successes = pods.ended.iter().filter(|ended| ended.outcome == Outcome::Succeeded).count();
+    let successes = pods.ended.iter().filter(|ended| ended.is_success()).count();
     let finished = turn.counted.succeeded().saturating_add(count(successes));
     let mut all = turn.counted.clone();
     pods.ended.iter().for_each(|ended| all.add(ended));
@@ -87,9 +88,7 @@ pub(super) fn reopen_finished_ranks(turn: &mut Turn<'_>, pods: &mut Pods<'_>) {
         let message = format!("The gang restarts whole, with the {finished} rank(s) that had succeeded");
         turn.normal("GangRestarted", &message);
     }
-    for ended in pods.ended.iter_mut().filter(|ended| ended.outcome == Outcome::Succeeded) {
-        ended.outcome = Outcome::Void;
-    }
+    pods.excuse(EndReason::PeerStopped, Ended::is_success);
     turn.counted.forget_successes();
     // A Job that waits in its queue does not write its ledger.
     turn.counted.write(&mut turn.status);

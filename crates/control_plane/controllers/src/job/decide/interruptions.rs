@@ -64,7 +64,7 @@ pub(super) fn note_lost_worker(turn: &mut Turn<'_>) {
     let requeues = api::requeue::limit(&turn.snapshot.job).is_some();
     let stops_early = api::job_gang::is_preempted_whole(turn.spec) || super::memory::has_other_containers(turn.spec);
     let is_replaced =
-        |pod: &PodView| (requeues && is_lost(pod)) || (pod.is_outgrown && (pod.is_terminal() || stops_early));
+        |pod: &PodView| (requeues && is_lost(pod)) || (pod.is_outgrown() && (pod.is_terminal() || stops_early));
     if turn.spec.completions.is_none() && turn.snapshot.pods.iter().any(|pod| pod.is_tracked() && is_replaced(pod)) {
         turn.set_condition(WORKER_INTERRUPTED, true, "PodInterrupted", "A worker was stopped, and must run again");
     }

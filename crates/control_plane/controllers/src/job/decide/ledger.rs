@@ -44,8 +44,8 @@ impl Ledger {
     }
 
     pub(super) fn add(&mut self, ended: &Ended<'_>) {
-        match &ended.outcome {
-            Outcome::Void => {}
+        match ended.outcome() {
+            Outcome::Excused(_) => {}
             Outcome::Succeeded => {
                 self.back_off = BackOff::default();
                 match (&mut self.successes, ended.pod.index) {

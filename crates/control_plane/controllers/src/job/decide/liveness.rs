@@ -23,7 +23,7 @@ use api::why::reason::NODE_NOT_FOUND;
 use api::{job_demand, job_gang};
 use chrono::TimeDelta;
 
-use super::fate::{Ended, Outcome, Pods, is_being_disrupted};
+use super::fate::{Ended, Pods, is_being_disrupted};
 use super::turn::Turn;
 use super::{gang, requeue, verdict};
 use crate::cache::pod_view::{Phase, PodView};
@@ -88,7 +88,7 @@ pub(super) fn await_nodes(turn: &mut Turn<'_>, pods: &mut Pods<'_>) {
     if let Some(end) = deadline.map(|at| at + requeue::LOSS_WITHIN).filter(|end| *end > snapshot.now) {
         turn.look_at(end);
     }
-    turn.defers_limits = snapshot.pods.iter().any(|pod| pod.is_requeued);
+    turn.defers_limits = snapshot.pods.iter().any(|pod| pod.is_requeued());
     let lacks_quota = turn.status.queue.is_some() && turn.admission().is_none();
     if lacks_quota || spec.suspend == Some(true) {
         return;
@@ -108,7 +108,7 @@ pub(super) fn await_nodes(turn: &mut Turn<'_>, pods: &mut Pods<'_>) {
     }
     // A gang that restarts whole withholds its successes anyway.
     let is_suspect = |it: &Ended<'_>| {
-        let counts = it.failure().is_some() || (it.outcome == Outcome::Succeeded && !job_gang::restarts_whole(spec));
+        let counts = it.failure().is_some() || (it.is_success() && !job_gang::restarts_whole(spec));
         is_gang && counts && it.pod.is_terminal() && !it.pod.interrupted
     };
     let symptoms = Symptoms {
@@ -180,6 +180,6 @@ fn unproven<'a>(turn: &Turn<'_>, pods: &Pods<'a>, symptoms: &Symptoms, awaits_ch
     let matters = |pod: &&PodView| {
         since.is_some() || (pod.created < symptoms.deadline && requeue::is_covered(turn.snapshot, turn.spec, pod))
     };
-    let stopping = pods.leaving.iter().filter(|pod| is_being_disrupted(pod) && !pod.is_requeued);
+    let stopping = pods.leaving.iter().filter(|pod| is_being_disrupted(pod) && !pod.is_requeued());
     pods.active.iter().chain(stopping).copied().filter(is_unproven).filter(matters).collect()
 }

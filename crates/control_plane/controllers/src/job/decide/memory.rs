@@ -15,6 +15,7 @@ use std::sync::Arc;
 use api::cause::{CauseType, Diagnosed};
 use api::indexes::{Indexes, is_indexed};
 use api::job_memory::{self, Group, Policy};
+use api::pod_end::EndReason;
 use api::proto::batch_v1::{JobAdmission, JobSpec};
 use api::proto::core_v1::PodSpec;
 use api::quantity::Quantity;
@@ -61,7 +62,7 @@ pub(super) fn attribute<'a>(snapshot: &'a Snapshot, spec: &JobSpec) -> Cow<'a, S
     for (position, pod) in snapshot.pods.iter().enumerate() {
         let was_stopped = pod.interrupted || pod.disruption.is_some();
         if pod.is_tracked() && !was_stopped && next_size(policy, pod).is_some() && !policy::covers(spec, pod) {
-            Arc::make_mut(&mut marked.to_mut().pods[position]).is_outgrown = true;
+            Arc::make_mut(&mut marked.to_mut().pods[position]).attributed = Some(EndReason::Outgrown);
         }
     }
     marked
@@ -71,7 +72,7 @@ pub(super) fn attribute<'a>(snapshot: &'a Snapshot, spec: &JobSpec) -> Cow<'a, S
 pub(super) fn record(turn: &mut Turn<'_>) {
     let Some(policy) = Policy::of(turn.spec) else { return };
     let mut killed: BTreeMap<Quantity, Indexes> = BTreeMap::new();
-    for pod in turn.snapshot.pods.iter().filter(|pod| pod.is_outgrown) {
+    for pod in turn.snapshot.pods.iter().filter(|pod| pod.is_outgrown()) {
         if let Some(memory) = next_size(policy, pod) {
             killed.entry(memory).or_default().insert(pod.index.unwrap_or_default());
         }
@@ -95,7 +96,7 @@ pub(super) fn has_other_containers(spec: &JobSpec) -> bool {
 /// The Pods that must be stopped, so that their tasks can grow.
 pub(super) fn to_stop<'a>(spec: &JobSpec, pods: &Pods<'a>) -> Vec<&'a PodView> {
     let must_stop =
-        |pod: &&PodView| pod.is_outgrown && !pod.is_terminal() && !pod.is_storing && has_other_containers(spec);
+        |pod: &&PodView| pod.is_outgrown() && !pod.is_terminal() && !pod.is_storing && has_other_containers(spec);
     pods.active.iter().copied().filter(must_stop).collect()
 }
 

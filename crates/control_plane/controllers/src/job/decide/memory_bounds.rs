@@ -57,7 +57,8 @@ fn end_wait(turn: &mut Turn<'_>) {
 
 /// The tasks that need a Pod, and have none on a node. A killed Pod is counted first.
 fn unplaced(turn: &Turn<'_>, all: &Ledger) -> Indexes {
-    let is_placed = |pod: &PodView| pod.is_tracked() && !pod.node.is_empty() && (!pod.is_terminal() || pod.is_outgrown);
+    let is_placed =
+        |pod: &PodView| pod.is_tracked() && !pod.node.is_empty() && (!pod.is_terminal() || pod.is_outgrown());
     let placed = turn.snapshot.pods.iter().filter(|pod| is_placed(pod));
     let placed = Indexes::from_iter(placed.map(|pod| pod.index.filter(|_| is_indexed(turn.spec)).unwrap_or_default()));
     match turn.spec.completions.filter(|_| is_indexed(turn.spec)) {

@@ -45,6 +45,7 @@ mod blame;
 mod by_index;
 mod continuation;
 pub(super) mod dependencies;
+mod end_reason;
 mod failures;
 mod fate;
 mod gang;
@@ -225,10 +226,7 @@ pub fn decide(snapshot: &Snapshot, is_taken: &dyn Fn(&str) -> bool) -> Decision 
     if !knows_mode(spec) {
         return Decision { plan: unknown_mode(job), needs: Needs::default() };
     }
-    let mut pods = Pods::of(&snapshot.pods, spec, turn.status.queue.is_some(), snapshot.now);
-    if api::restore::is_paused(api::meta::Object::meta(&*snapshot.job), spec.suspend) {
-        pods.void_unknown_results();
-    }
+    let mut pods = Pods::of(&snapshot.pods, spec, turn.terms, turn.is_paused_by_restore(), snapshot.now);
     if JobState::of(job).is_finished() {
         turn.dependents_finalizer(false);
         return clean_up(turn, &pods);

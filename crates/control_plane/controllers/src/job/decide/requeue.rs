@@ -6,6 +6,7 @@ use std::sync::Arc;
 use api::deadline_signal::SIGNALED;
 use api::indexes::{Indexes, is_indexed};
 use api::meta::Object;
+use api::pod_end::EndReason;
 use api::proto::batch_v1::{JobFailure, JobSpec, JobTaskCount};
 use api::proto::core_v1::PodCondition;
 use api::relocation::NODE_UNHEALTHY;
@@ -37,7 +38,7 @@ const LIMIT_RESTARTED: &str = "A node failure has restarted the time limit. Pods
 /// Whether the Job has Pods running on nodes that are not known to have failed.
 pub(super) fn runs_elsewhere(snapshot: &Snapshot) -> bool {
     let mut running = snapshot.pods.iter().filter(|pod| pod.is_tracked() && pod.phase == Phase::Running);
-    running.any(|pod| !pod.is_requeued && !snapshot.nodes.reasons.contains_key(&pod.node))
+    running.any(|pod| !pod.is_requeued() && !snapshot.nodes.reasons.contains_key(&pod.node))
 }
 
 /// The latest time from which the time limits of a Job may count while its other Pods run on. An array that loses a different
@@ -144,6 +145,7 @@ pub(super) fn attribute<'a>(snapshot: &'a Snapshot, spec: &JobSpec) -> Cow<'a, S
             if let Some(signal) = early_signal(snapshot, spec, pod) {
                 let pod = Arc::make_mut(&mut marked.to_mut().pods[at]);
                 (pod.disruption, pod.failure, pod.exits) = (Some(Box::new(signal)), None, Vec::new());
+                pod.attributed = Some(EndReason::SignaledEarly);
             }
             continue;
         };
@@ -154,7 +156,8 @@ pub(super) fn attribute<'a>(snapshot: &'a Snapshot, spec: &JobSpec) -> Cow<'a, S
         if is_covered(snapshot, spec, pod) {
             cause.last_transition_time = Some(to_time(snapshot.now));
             pod.disruption.get_or_insert_with(|| Box::new(cause.clone()));
-            (pod.is_requeued, pod.node_failure) = (true, Some(Box::new(cause)));
+            pod.attributed = Some(EndReason::NodeFailure);
+            pod.node_failure = Some(Box::new(cause));
             pod.exits.clear();
         } else if !pod.preempted && pod.disruption.as_ref().is_none_or(|it| it.reason != api::drain::EVICTION) {
             let message = format!("{}, and the task has no requeue left (requeueLimit {limit})", cause.message);
@@ -164,7 +167,7 @@ pub(super) fn attribute<'a>(snapshot: &'a Snapshot, spec: &JobSpec) -> Cow<'a, S
         }
     }
     // The exit codes of ranks that have lost a peer must not match a FailJob rule.
-    if job_gang::is_preempted_whole(spec) && marked.pods.iter().any(|pod| pod.is_requeued) {
+    if job_gang::is_preempted_whole(spec) && marked.pods.iter().any(|pod| pod.is_requeued()) {
         let failed = marked.to_mut().pods.iter_mut().filter(|pod| !pod.exits.is_empty());
         failed.for_each(|pod| Arc::make_mut(pod).exits.clear());
     }
@@ -173,7 +176,7 @@ pub(super) fn attribute<'a>(snapshot: &'a Snapshot, spec: &JobSpec) -> Cow<'a, S
 
 /// Records a Pod that is released to run again, and restarts the Job's time limits.
 pub(super) fn count(turn: &mut Turn<'_>, pod: &PodView) {
-    if pod.disruption.as_ref().is_some_and(|it| it.reason == SIGNALED) {
+    if pod.attributed == Some(EndReason::SignaledEarly) {
         turn.warning(SIGNALED, &format!("Pod {}: {SIGNALED_EARLY}", pod.name));
     }
     if pod.result_unknown && turn.is_paused_by_restore() {
@@ -189,7 +192,7 @@ pub(super) fn count(turn: &mut Turn<'_>, pod: &PodView) {
     if is_drained && turn.status.queue.is_none() && !pod.node.is_empty() {
         report(turn, pod, EVICTED, &format!("node {} was drained, which used no retry", pod.node));
     }
-    let Some(cause) = pod.node_failure.as_ref().filter(|_| pod.is_requeued) else { return };
+    let Some(cause) = pod.node_failure.as_ref().filter(|_| pod.is_requeued()) else { return };
     increment(&mut turn.status.restarts.get_or_insert_default().node_failures, pod, &turn.counted.settled());
     restart_limits(turn);
     report(turn, pod, NODE_FAILURE, &format!("{}, which used no retry", cause.message));

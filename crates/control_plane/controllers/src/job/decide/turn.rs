@@ -7,6 +7,7 @@ use api::checkpoint::CONTINUED_ANNOTATION;
 use api::job_state::JobState;
 use api::kind::Kind;
 use api::meta::{self, Object};
+use api::pod_end::Terms;
 use api::proto::batch_v1::JobCondition;
 use api::proto::batch_v1::{Job, JobAdmission, JobInterruption, JobSpec, JobStatus, UncountedTerminatedPods};
 use api::proto::core_v1::Pod;
@@ -29,6 +30,7 @@ use crate::runtime::plan::{EventDraft, Plan, Write};
 pub(super) struct Turn<'a> {
     pub snapshot: &'a Snapshot,
     pub spec: &'a JobSpec,
+    pub terms: Terms,
     /// The status that will be written; its counters are in `counted`.
     pub status: JobStatus,
     pub counted: Ledger,
@@ -64,6 +66,7 @@ impl<'a> Turn<'a> {
         let status = snapshot.job.status.clone().unwrap_or_default();
         Turn {
             spec,
+            terms: Terms::of(&snapshot.job),
             counted: Ledger::of(&status, spec),
             index_failures: IndexFailures::of(&status),
             status,
@@ -170,7 +173,7 @@ impl<'a> Turn<'a> {
         self.keep_output(ended);
         self.report_interruption(ended);
         continuation::count(self, ended);
-        if ended.outcome == Outcome::Void {
+        if ended.excuse().is_some() {
             requeue::count(self, ended.pod);
             self.index_failures.save(ended.pod);
             interruptions::add(self, ended.pod);
@@ -183,7 +186,7 @@ impl<'a> Turn<'a> {
 
     /// The ID of the Pod's files, if counting it makes them the result of its index. The first success of an index decides.
     fn result_bundle(&self, ended: &Ended<'_>) -> Option<String> {
-        if self.status.results_id.is_empty() || ended.outcome != Outcome::Succeeded {
+        if self.status.results_id.is_empty() || !ended.is_success() {
             return None;
         }
         let index = ended.pod.index.filter(|_| self.counted.done().is_some());
@@ -195,7 +198,7 @@ impl<'a> Turn<'a> {
     /// Keeps what a Pod that succeeded has left for others, or counts it as left out.
     fn keep_output(&mut self, ended: &Ended<'_>) {
         let pod = ended.pod;
-        if ended.outcome != Outcome::Succeeded || (pod.output.is_none() && !pod.output_damaged) {
+        if !ended.is_success() || (pod.output.is_none() && !pod.output_damaged) {
             return;
         }
         let why = match pod.output.as_deref() {
@@ -215,11 +218,11 @@ impl<'a> Turn<'a> {
 
     /// Explains how a Pod counts that exited with code 0 after it was asked to terminate.
     fn report_interruption(&mut self, ended: &Ended<'_>) {
-        let how = match ended.outcome {
+        let how = match ended.outcome() {
             _ if !ended.pod.interrupted || ended.pod.phase != Phase::Succeeded => return,
             Outcome::Succeeded => "as succeeded because podReplacementPolicy is Failed, but its work may be incomplete",
             Outcome::Failed(_) => "as failed",
-            Outcome::Void => return,
+            Outcome::Excused(_) => return,
         };
         let name = &ended.pod.name;
         self.warning(

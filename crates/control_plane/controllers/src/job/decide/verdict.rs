@@ -11,7 +11,7 @@ use api::time::Instant;
 use api::why::reason;
 use chrono::TimeDelta;
 
-use super::fate::{Outcome, Pods};
+use super::fate::Pods;
 use super::gate::Gate;
 use super::ledger::Ledger;
 use super::policy;
@@ -142,7 +142,7 @@ fn past_run_limit(facts: &Facts<'_>) -> Option<End> {
 fn has_missed(facts: &Facts<'_>, deadline: Instant) -> bool {
     let Some(overdue) = (facts.now - deadline).to_std().ok().filter(|_| !facts.defers_limits) else { return false };
     let Pods { ended, active, .. } = facts.pods;
-    if !ended.iter().all(|it| it.outcome == Outcome::Succeeded && it.finished.is_some_and(|at| at < deadline)) {
+    if !ended.iter().all(|it| it.is_success() && it.finished.is_some_and(|at| at < deadline)) {
         return true;
     }
     let has_finished = !ended.is_empty() && success_policy(facts).or_else(|| completions_reached(facts)).is_some();

@@ -1,0 +1,68 @@
+//! Finds the reason for which a Pod has ended. `api::pod_end` says what that costs.
+
+use api::pod_end::{Cost, EndReason, Terms, cost};
+use api::why::reason::{PREEMPTED, RUN_TIME_LIMIT};
+
+use super::turn::Turn;
+use crate::cache::pod_view::PodView;
+
+/// What has stopped the Pod from outside, or is stopping it.
+pub(super) fn interruption(pod: &PodView) -> Option<EndReason> {
+    if is_turned_away(pod) {
+        return Some(EndReason::TurnedAway);
+    }
+    if pod.attributed.is_some() {
+        return pod.attributed;
+    }
+    let Some(disruption) = &pod.disruption else {
+        return pod.preempted.then_some(EndReason::PreemptedAfterFailure);
+    };
+    Some(if pod.started.is_none() && pod.deletion.is_none() {
+        if found_no_room(pod) { EndReason::NoRoom } else { EndReason::LostBeforeStart }
+    } else if pod.preempted {
+        EndReason::Preempted
+    } else if disruption.reason == api::drain::EVICTION {
+        EndReason::Drained
+    } else if pod.node_failure.is_some() {
+        EndReason::NodeLost
+    } else {
+        EndReason::Disrupted
+    })
+}
+
+/// The Pod's [`interruption`], if that costs no retry.
+pub(super) fn displacement(pod: &PodView, terms: Terms) -> Option<EndReason> {
+    interruption(pod).filter(|reason| cost(*reason, terms) != Cost::Retry)
+}
+
+/// Why all Pods of the Job are being stopped, if they are to run again.
+pub(super) fn of_stop(turn: &Turn<'_>) -> Option<EndReason> {
+    let eviction = turn.status.queue.as_ref().and_then(|queue| queue.eviction.as_ref());
+    match eviction.map(|eviction| eviction.reason.as_str()) {
+        _ if turn.continues_gang => Some(EndReason::Continued),
+        Some(PREEMPTED) => Some(EndReason::Preempted),
+        Some(RUN_TIME_LIMIT) => Some(EndReason::Continued),
+        _ if turn.spec.suspend == Some(true) => Some(EndReason::Suspended),
+        Some(_) => Some(EndReason::ReturnedToQueue),
+        None => None,
+    }
+}
+
+/// Whether its node gave the Pod up before it started. That node is tainted or avoided, so the next Pod goes elsewhere.
+pub(super) fn is_turned_away(pod: &PodView) -> bool {
+    has_failed_with(pod, api::node_health::OUT_OF_SERVICE)
+}
+
+/// Whether its node has stored its checkpoint, and found a continuation left.
+pub(super) fn is_continued(pod: &PodView) -> bool {
+    has_failed_with(pod, api::checkpoint::CONTINUED)
+}
+
+fn has_failed_with(pod: &PodView, reason: &str) -> bool {
+    pod.failure.as_ref().is_some_and(|failure| failure.cause.reason == reason)
+}
+
+/// The kubelet's reason is `OutOf` and the name of the resource.
+fn found_no_room(pod: &PodView) -> bool {
+    pod.failure.as_ref().is_some_and(|failure| failure.cause.reason.starts_with("OutOf"))
+}
