@@ -21,6 +21,7 @@ pub mod devices;
 pub mod drain;
 pub mod duration;
 pub mod ephemeral_containers;
+pub mod failure_policy;
 pub mod field;
 pub mod fields;
 pub mod files;

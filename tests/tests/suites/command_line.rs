@@ -82,6 +82,17 @@ fn a_drained_node_has_no_pods_and_its_jobs_go_on_when_it_is_back() {
     assert_eq!(client.list("pods", Selector::Fields("spec.nodeName=n1,status.phase=Running")).first(), None);
     client.kubectl_anywhere(&["uncordon", "n1"]).ok();
     assert_ne!(running(), first);
+
+    client
+        .raftsman(&["job", "run", "-d", "--name=plain", "--image=busybox", "--grace-period=1s", "--", "sleep", "3600"])
+        .ok();
+    client.wait_for("job", "plain", seconds(60), |job| job["status"]["ready"] == 1);
+    let refusal = client.raftsman(&["node", "drain", "n1", "--timeout=1s", "--ignore-daemonsets"]).fails(1);
+    tests::process::assert_has(&refusal, &["Job default/plain has too few retries left", "--force"]);
+    assert!(!refusal.contains("default/long"), "{refusal}");
+    assert_eq!(client.list("pods", "job-name=plain")[0]["metadata"]["deletionTimestamp"], json!(null));
+    client.raftsman(&["node", "drain", "n1", "--force"]).ok();
+    client.wait_for_job("plain", "Failed", seconds(60));
     client.raftsman(&["node", "drain", "nowhere"]).fails(1);
     let version = client.raftsman(&["version"]).ok();
     let server = format!("at {}\n", cluster.daemon.ready.field("api"));

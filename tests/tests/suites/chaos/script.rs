@@ -141,7 +141,7 @@ impl Script {
                 let job = if self.failing.is_empty() { job } else { self.pick(&self.failing.clone()) };
                 Step::Raftsman(format!("job retry j{job} -n {}", self.jobs[job]))
             }
-            18 => Step::Raftsman(format!("node drain n{node} --timeout 1")),
+            18 => Step::Raftsman(format!("node drain n{node} --force --timeout 1")),
             19 => Step::Kubectl(format!("uncordon n{node}")),
             20 => Step::Kubectl(format!(r#"patch job {target} -p {{"spec":{{"activeDeadlineSeconds":2}}}}"#)),
             21 => {

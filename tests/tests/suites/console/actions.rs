@@ -105,7 +105,13 @@ fn a_node_shows_only_the_callers_pods_and_is_drained() {
     viewer.act(&format!("drain?name={name}"), 403);
     assert_eq!(admin.get("/ui/rows/nodes?")["counts"], json!({"ready": 1}), "a denied drain does not cordon");
 
-    let message = admin.act(&format!("drain?name={name}"), 200)["message"].to_string();
+    let drain = format!("drain?name={name}");
+    let awaited = ["default/in-default", "kube-system/in-kube-system"];
+    let awaited = json!(awaited.map(|pod| format!("Pod {pod} has no controller that would replace it")));
+    assert_eq!(admin.act_with(&drain, &json!({"dryRun": true}), 200)["warnings"], awaited);
+    assert_eq!(admin.get("/ui/rows/nodes?")["counts"], json!({"ready": 1}), "a dry run does not cordon");
+    assert_eq!(admin.act(&drain, 200)["warnings"], awaited);
+    let message = admin.act_with(&drain, &json!({"force": true}), 200)["message"].to_string();
     assert!(message.contains("2 Pods are being evicted"), "{message}");
     admin.until("/ui/rows/nodes?state=cordoned", |window| window["rows"][0]["podCount"] == 0);
     viewer.act(&format!("uncordon?name={name}"), 200);
@@ -115,7 +121,7 @@ fn a_node_shows_only_the_callers_pods_and_is_drained() {
         let log = std::fs::read_to_string(client.data().join("audit/audit.log")).unwrap();
         let count =
             |text: &str| log.lines().filter(|line| line.contains("/ui/api/actions/") && line.contains(text)).count();
-        if (count("\"subresource\":\"eviction\""), count("\"resource\":\"nodes\"")) == (2, 3) {
+        if (count("\"subresource\":\"eviction\""), count("\"resource\":\"nodes\"")) == (2, 6) {
             Ok(())
         } else {
             Err(log)

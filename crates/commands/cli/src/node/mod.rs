@@ -28,9 +28,10 @@ pub enum NodeCommand {
     /// Mark nodes as schedulable again, or cancel their planned cordons
     #[command(after_help = "Example:\n  raftsman node uncordon worker-3")]
     Uncordon(ActionArgs<Node>),
-    /// Cordon nodes and evict their Pods; Jobs create replacement Pods elsewhere
-    #[command(after_help = "All selected nodes are cordoned first, then drained one at a time. Every Pod is evicted, \
-        so kubectl's --force, --ignore-daemonsets and --delete-emptydir-data are accepted but not needed. The nodes \
+    /// Cordon nodes, evict the Pods that can run again elsewhere, and wait for the others to finish
+    #[command(after_help = "All selected nodes are cordoned first, then drained one at a time. The command names \
+        the Jobs that an eviction would fail, such as those without a retry, and waits for them unless you add --force. \
+        kubectl's --ignore-daemonsets and --delete-emptydir-data are accepted but not needed. The nodes \
         stay unschedulable until `raftsman node uncordon`. With --at, the command waits until then before it evicts.\n\nExample:\n  raftsman node drain worker-3 --timeout 30m")]
     Drain(drain::DrainArgs),
     /// Stop giving one GPU or other device to new containers; a container that has it keeps running

@@ -20,7 +20,8 @@ import type { Workload } from './kubernetes.ts';
  * `indexes`, `skipIndexes` and `acceptReason`. `cancelBackfill` takes the name of a backfill.
  * `cancel` makes the Job fail as cancelled, and does not delete it. `retry` also works on a deleted Job.
  * `cordon` takes an optional body with the string `reason`.
- * `drain` cordons the node and evicts its Pods, without waiting for them.
+ * `drain` cordons the node and evicts the Pods that can run again, without waiting for them. Its `warnings` name the work that
+ * it leaves running. It takes an optional body with the booleans `force` and `dryRun`.
  */
 export type Action = "retry" | "rerun" | "cancel" | "suspend" | "resume" | "run" | "pause" | "unpause" | "cordon" | "uncordon" | "drain" | "hold" | "release";
 

@@ -63,7 +63,7 @@ export const ACTIONS: Record<Action, Description> = {
     label: 'Drain',
     noun: 'node',
     danger: true,
-    effect: 'Cordons the node and evicts its Pods. Their Jobs create replacements elsewhere.',
+    effect: 'Cordons the node, and evicts the Pods that their Jobs can run again elsewhere.',
   },
   hold: { label: 'Hold', noun: 'queue', effect: 'Admits no more Jobs until you resume it. Admitted Jobs go on.' },
   release: { label: 'Resume', noun: 'queue', effect: 'Admits waiting Jobs again, in order.' },
@@ -78,11 +78,13 @@ interface Options extends Repair {
   latest?: boolean;
   /** Of a cordon. */
   reason?: string;
+  /** Of a drain. */
+  force?: boolean;
 }
 
 /** The `raftsman` and `kubectl` commands that have the same effect, where they exist. */
 export function commands(action: Action, target: Target, changes: Changes = {}, options: Options = {}): string[] {
-  const { latest, reason } = options;
+  const { latest, reason, force } = options;
   const name = shellWord(target.name);
   const object = target.ns ? `${name} -n ${shellWord(target.ns)}` : name;
   const url = `/apis/batch/v1/namespaces/${target.ns}/jobs/${target.name}/${action}`;
@@ -113,7 +115,8 @@ export function commands(action: Action, target: Target, changes: Changes = {}, 
       if (reason) return [`raftsman node cordon ${name} --reason=${shellWord(reason)}`];
       return [`raftsman node ${action} ${name}`, `kubectl ${action} ${name}`];
     case 'drain':
-      return [`raftsman node drain ${name}`, `kubectl drain ${name} --force --delete-emptydir-data`];
+      if (!force) return [`raftsman node drain ${name}`];
+      return [`raftsman node drain ${name} --force`, `kubectl drain ${name} --force --delete-emptydir-data`];
     case 'hold':
       return [`raftsman queue hold ${name}`, stop('Hold')];
     case 'release':

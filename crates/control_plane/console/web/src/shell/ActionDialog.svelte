@@ -18,6 +18,7 @@
   import { router } from '../state/router.svelte.ts';
   import Advice from '../views/job/Advice.svelte';
   import ChangeFields from './ChangeFields.svelte';
+  import DrainFields from './DrainFields.svelte';
   import { latestFor, previewRetry, type Preview } from './retryPreview.ts';
   import TaskFields from './TaskFields.svelte';
 
@@ -45,6 +46,7 @@
   let skipTasks = $state('');
   let acceptReason = $state('');
   let reason = $state('');
+  let force = $state(false);
   let preview = $state.raw<Preview>();
   let running = $state(false);
   let done = $state(0);
@@ -62,7 +64,7 @@
   const targets = $derived(single ? [single] : proposed);
   const lines = $derived(
     single
-      ? commands(action, single, changes, { ...shownRepair, latest, reason })
+      ? commands(action, single, changes, { ...shownRepair, latest, reason, force })
       : [bulkCommand(action, proposed, latest)],
   );
 
@@ -115,7 +117,7 @@
     }
     // The dialog may be closed meanwhile, which ends a bulk action after its current request.
     const all = targets;
-    const body = reason ? { reason } : { ...changes, ...repair };
+    const body = action === 'drain' ? { force } : reason ? { reason } : { ...changes, ...repair };
     const path = `/ui/api/actions/${actionFor(action, repair)}`;
     // A retry includes dependents, which may be in the list too.
     const [retried, warnings]: [string[], string[]] = [[], []];
@@ -255,6 +257,7 @@
   {#if action === 'cordon'}
     <label class="stack">Reason (optional)<input class="field" maxlength="256" bind:value={reason} /></label>
   {/if}
+  {#if single && action === 'drain'}<DrainFields target={single} disabled={running} bind:force />{/if}
   {#if affected?.length}<NameList label="Affected Pods" names={affected} />{/if}
   {#if single && takesChanges}<ChangeFields target={single} isCron={action === 'run'} {latest} bind:fields />{/if}
   {#if single?.cron && hasChanges(changes)}

@@ -21,7 +21,7 @@ use proto::meta_v1::DeleteOptions;
 use proto::policy_v1::Eviction;
 use serde::{Deserialize, Serialize};
 
-use super::call::{Call, options, target};
+use super::call::{Call, decode, options, target};
 use super::contract::{responses, words};
 use super::params::Params;
 use super::plan::PlanRow;
@@ -37,7 +37,8 @@ words!(
     /// `indexes`, `skipIndexes` and `acceptReason`. `cancelBackfill` takes the name of a backfill.
     /// `cancel` makes the Job fail as cancelled, and does not delete it. `retry` also works on a deleted Job.
     /// `cordon` takes an optional body with the string `reason`.
-    /// `drain` cordons the node and evicts its Pods, without waiting for them.
+    /// `drain` cordons the node and evicts the Pods that can run again, without waiting for them. Its `warnings` name the work that
+    /// it leaves running. It takes an optional body with the booleans `force` and `dryRun`.
     #[derive(Deserialize)]
     pub(super) enum Action {
         Retry,
@@ -121,7 +122,7 @@ async fn dispatch(call: &Call, action: Action, body: Body) -> Result<ActionResul
         Action::Unpause => said("CronJob", "resumed", pause(call, false).await?),
         Action::Cordon => said("Node", "cordoned", cordon_with_reason(call, body).await?),
         Action::Uncordon => said("Node", "uncordoned", cordon(call, false).await?),
-        Action::Drain => drain(call).await?,
+        Action::Drain => drain(call, body).await?,
         Action::Hold => said("Queue", "held", stop(call, StopPolicy::Hold).await?),
         Action::Release => said("Queue", "resumed", stop(call, StopPolicy::None).await?),
     })
@@ -209,50 +210,83 @@ async fn stop(call: &Call, policy: StopPolicy) -> Result<bool, StatusError> {
     patch(call, change).await
 }
 
-async fn drain(call: &Call) -> Result<ActionResult, StatusError> {
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+struct DrainBody {
+    force: bool,
+    dry_run: bool,
+}
+
+async fn drain(call: &Call, body: Body) -> Result<ActionResult, StatusError> {
     let name = &call.params.name;
     // All permissions are checked first, so that a missing one does not leave the node half drained.
     call.permit::<Node>("patch", "")?;
     call.require::<Pod>("list", "", "", "")?;
     call.require::<Pod>("create", "eviction", "", "")?;
-    let round = Drain::begin(LocalNode(call), None).await?.round().await?;
+    let DrainBody { force, dry_run } = runs::read(body).await?;
+    let options = drain::Options { force, ..drain::Options::default() };
+    let round = Drain::begin(LocalNode { call, is_dry_run: dry_run }, options).await?.round().await?;
     round.check(name, Then::Stop)?;
     let evicted = match round.evicted.len() {
-        0 => "It has no Pods".to_owned(),
+        0 if round.pods.is_empty() => "It has no Pods".to_owned(),
+        0 => "No Pod is being evicted".to_owned(),
         1 => "1 Pod is being evicted".to_owned(),
         count => format!("{count} Pods are being evicted"),
     };
-    Ok(message(format!("Node {name} was cordoned. {evicted}.")))
+    let awaited: Vec<String> = round.awaited.iter().map(ToString::to_string).collect();
+    let message = if dry_run {
+        format!("Draining node {name} would evict {} of its {} Pod(s).", round.evicted.len(), round.pods.len())
+    } else if awaited.is_empty() {
+        format!("Node {name} was cordoned. {evicted}.")
+    } else {
+        format!("Node {name} was cordoned. {evicted}. The node is not drained until its other Pods have finished.")
+    };
+    Ok(ActionResult { message, warnings: (!awaited.is_empty()).then_some(awaited), ..ActionResult::default() })
 }
 
 /// The node of the request, in this server's registry.
-struct LocalNode<'a>(&'a Call);
+struct LocalNode<'a> {
+    call: &'a Call,
+    is_dry_run: bool,
+}
 
 impl NodeClient for LocalNode<'_> {
     type Error = StatusError;
 
     async fn cordon(&mut self) -> Result<(), StatusError> {
-        cordon(self.0, true).await?;
-        audit::batch_item("patch", target::<Node>("", &self.0.params.name), "", None);
+        if self.is_dry_run {
+            return Ok(());
+        }
+        cordon(self.call, true).await?;
+        audit::batch_item("patch", target::<Node>("", &self.call.params.name), "", None);
         Ok(())
     }
 
-    async fn pods(&self) -> Result<Vec<PodRef>, StatusError> {
-        self.0.registry().caches.consistent().await?;
-        let all = self.0.cache::<Pod>().view("", 0).objects;
-        let pods = all.iter().filter(|pod| nodes::occupied_by(pod) == self.0.params.name);
-        Ok(pods
-            .map(|pod| PodRef { namespace: pod.namespace().into(), name: pod.name().into(), uid: pod.uid() })
-            .collect())
+    async fn pods(&self) -> Result<Vec<Pod>, StatusError> {
+        self.call.registry().caches.consistent().await?;
+        let all = self.call.cache::<Pod>().view("", 0).objects;
+        let pods = all.iter().filter(|pod| nodes::occupied_by(pod) == self.call.params.name);
+        Ok(pods.map(|pod| decode(pod)).collect())
+    }
+
+    async fn jobs(&self, names: &[(&str, &str)]) -> Vec<Result<Job, StatusError>> {
+        let read = |&(namespace, name): &(&str, &str)| {
+            self.call.require::<Job>("get", "", namespace, name)?;
+            self.call.live_job(namespace, name, "").ok_or_else(|| status::not_found(Job::INFO, name))
+        };
+        names.iter().map(read).collect()
     }
 
     async fn evict(
         &self,
         evictions: Vec<(&PodRef, DeleteOptions)>,
     ) -> Result<Vec<Result<(), StatusError>>, StatusError> {
+        if self.is_dry_run {
+            return Ok(evictions.iter().map(|_| Ok(())).collect());
+        }
         let mut results = Vec::new();
         for batch in evictions.chunks(EVICTIONS_AT_ONCE) {
-            let batch: Vec<_> = batch.iter().map(|(pod, delete)| evict(self.0, pod, delete.clone())).collect();
+            let batch: Vec<_> = batch.iter().map(|(pod, delete)| evict(self.call, pod, delete.clone())).collect();
             results.extend(futures::future::join_all(batch).await);
         }
         Ok(results)
