@@ -9,6 +9,20 @@ pub const PREFER_NO_SCHEDULE: &str = "PreferNoSchedule";
 /// The taint that `kubectl cordon` implies: a Pod that tolerates it may run on an unschedulable node.
 pub const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
 pub const DISK_PRESSURE: &str = "node.kubernetes.io/disk-pressure";
+/// The taint of a node that is short of memory.
+pub const MEMORY_PRESSURE: &str = "node.kubernetes.io/memory-pressure";
+/// The taint of a node that is short of process IDs.
+pub const PID_PRESSURE: &str = "node.kubernetes.io/pid-pressure";
+
+/// The taint for a Node's condition of this type.
+pub fn of_pressure(condition: &str) -> Option<&'static str> {
+    match condition {
+        "DiskPressure" => Some(DISK_PRESSURE),
+        "MemoryPressure" => Some(MEMORY_PRESSURE),
+        "PIDPressure" => Some(PID_PRESSURE),
+        _ => None,
+    }
+}
 
 /// A toleration permits a taint when effect, key and value agree; an empty effect agrees with each effect, an empty
 /// key with operator `Exists` with each key, and `Exists` with each value.

@@ -382,6 +382,22 @@ fn a_node_short_of_disk_says_so_and_turns_out_who_uses_most() {
     for reason in ["Evicted", "EvictionThresholdMet", "NodeHasDiskPressure"] {
         client.wait_for_events("", seconds(30), reason);
     }
+    a_task_that_was_bound_before_the_taint_keeps_its_retry(&client, name.as_str().unwrap());
+}
+
+fn a_task_that_was_bound_before_the_taint_keeps_its_retry(client: &Client, node: &str) {
+    client.create_from(&tests::cluster::job("unlucky", "true", r#""backoffLimit": 0"#));
+    let pods = client.wait_for_pods("unlucky", seconds(30), |pods| pods.len() == 1);
+    let pod = pods[0]["metadata"]["name"].as_str().unwrap();
+    let binding = json!({"apiVersion": "v1", "kind": "Binding", "metadata": {"name": pod}, "target": {"name": node}});
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, binding.to_string()).unwrap();
+    let path = format!("/api/v1/namespaces/{}/pods/{pod}/binding", client.namespace);
+    client.kubectl(&["create", "--raw", &path, "-f", file.path().to_str().unwrap()]).ok();
+    client.wait_for_pods("unlucky", seconds(30), |pods| pods.len() == 2);
+    assert_eq!(client.get("job", "unlucky")["status"]["failed"], Value::Null);
+    let why = client.raftsman(&["job", "why", "unlucky"]).stdout;
+    tests::process::assert_has(&why, &["OutOfService", "used no retry", "DiskPressure"]);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use api::kind::Kind;
 use api::meta::Object;
 use client::{Client, Group, ListOptions, Resource, Write};
 use proto::batch_v1::Job;
-use proto::core_v1::{Node, Pod};
+use proto::core_v1::{Node, Pod, PodCondition, Taint};
 use proto::meta_v1::DeleteOptions;
 use tokio::time::sleep;
 
@@ -157,6 +157,14 @@ async fn break_node(
             sleep(duration).await;
             connection.change(|conditions| conditions.is_cut = false);
         }
+        NodeFault::Refusal => {
+            // A simulated node is never short of anything, so its agent is cut off and its refusals are written for it.
+            let connection = cluster.borrow().agents[index].connection.clone();
+            connection.change(|conditions| conditions.is_cut = true);
+            let refused = refuse_new_pods(&client, &name, duration).await;
+            connection.change(|conditions| conditions.is_cut = false);
+            refused?;
+        }
         NodeFault::AgentRestart => {
             cluster.borrow().stop_agent(index);
             sleep(duration).await;
@@ -171,6 +179,46 @@ async fn break_node(
         }
     }
     Ok(())
+}
+
+/// The node is tainted for the second half of the time.
+async fn refuse_new_pods(client: &Client, node: &str, duration: Duration) -> Result<(), client::Error> {
+    const ROUNDS: u32 = 16;
+    let options = ListOptions { field_selector: api::drain::pod_selector(node), ..Default::default() };
+    let earlier = client.list::<Pod>(options.clone()).await?.items;
+    let taint = Taint { key: "full".to_owned(), effect: api::taint::NO_SCHEDULE.to_owned(), ..Taint::default() };
+    for round in 0..ROUNDS {
+        sleep(duration / ROUNDS).await;
+        if round == ROUNDS / 2 {
+            edit(client, "", node, |node: &mut Node| node.spec.get_or_insert_default().taints.push(taint.clone()))
+                .await?;
+        }
+        let mut pods = client.list::<Pod>(options.clone()).await?.items;
+        pods.retain(|pod| earlier.iter().all(|known| known.uid() != pod.uid()));
+        for pod in pods {
+            let reason = if round % 4 == 3 { "OutOfcpu" } else { api::node_health::OUT_OF_SERVICE };
+            match client.update_status(refused(pod, reason)).await {
+                Err(error) if !error.is_conflict() && !error.is_not_found() => return Err(error),
+                _ => {}
+            }
+        }
+    }
+    edit(client, "", node, |node: &mut Node| node.spec.get_or_insert_default().taints.retain(|known| *known != taint))
+        .await
+}
+
+fn refused(mut pod: Pod, reason: &str) -> Pod {
+    let status = pod.status.get_or_insert_default();
+    "Failed".clone_into(&mut status.phase);
+    reason.clone_into(&mut status.reason);
+    status.conditions.retain(|condition| condition.r#type != "DisruptionTarget");
+    status.conditions.push(PodCondition {
+        r#type: "DisruptionTarget".to_owned(),
+        status: "True".to_owned(),
+        reason: "TerminationByKubelet".to_owned(),
+        ..PodCondition::default()
+    });
+    pod
 }
 
 async fn evict_all(client: &Client, node: &str) -> Result<(), client::Error> {

@@ -26,9 +26,10 @@ pub enum Disturbance {
     Partition,
     AgentRestart,
     NodeReplacement,
+    Refusal,
 }
 
-const DISTURBANCES: [Disturbance; 13] = [
+const DISTURBANCES: [Disturbance; 14] = [
     Disturbance::Preemption,
     Disturbance::Suspension,
     Disturbance::Cancellation,
@@ -42,6 +43,7 @@ const DISTURBANCES: [Disturbance; 13] = [
     Disturbance::Partition,
     Disturbance::AgentRestart,
     Disturbance::NodeReplacement,
+    Disturbance::Refusal,
 ];
 
 pub type Pair = (Feature, Disturbance);
@@ -63,11 +65,12 @@ fn disturbance(step: &Step, state: &State, job: &Job) -> Option<Disturbance> {
         Action::Fault { fault: Fault::LeaderCrash, .. } => Some(Disturbance::LeaderCrash),
         Action::Fault { fault: Fault::Node { index, kind }, .. } => {
             let is_on_node = state.live_pods_of(job).any(|pod| pod.node == Some(node_name(*index)));
-            is_on_node.then_some(match kind {
+            (is_on_node || *kind == NodeFault::Refusal).then_some(match kind {
                 NodeFault::Drain => Disturbance::Drain,
                 NodeFault::Partition => Disturbance::Partition,
                 NodeFault::AgentRestart => Disturbance::AgentRestart,
                 NodeFault::Replacement => Disturbance::NodeReplacement,
+                NodeFault::Refusal => Disturbance::Refusal,
             })
         }
     }

@@ -220,6 +220,7 @@ impl Generator {
                         (NodeFault::Partition, 120_000),
                         (NodeFault::AgentRestart, 3_000),
                         (NodeFault::Replacement, 90_000),
+                        (NodeFault::Refusal, 8_000),
                     ]);
                     (Fault::Node { index, kind }, duration_ms)
                 }

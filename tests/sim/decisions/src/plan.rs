@@ -190,6 +190,8 @@ pub enum NodeFault {
     AgentRestart,
     /// The machine is gone. Its Node is deleted, and a new one takes its name.
     Replacement,
+    /// It refuses new Pods, as with a full disk, and gets its taint late.
+    Refusal,
 }
 
 impl Plan {

@@ -28,9 +28,9 @@ const VOUCHED: [&str; 4] = ["Ready", "MemoryPressure", "DiskPressure", "PIDPress
 const PRESSURES: [(&str, &str); 5] = [
     (api::node_health::UNHEALTHY, api::node_health::TAINT),
     (api::network::UNAVAILABLE, api::network::UNAVAILABLE_TAINT),
-    ("MemoryPressure", "node.kubernetes.io/memory-pressure"),
-    ("DiskPressure", "node.kubernetes.io/disk-pressure"),
-    ("PIDPressure", "node.kubernetes.io/pid-pressure"),
+    ("MemoryPressure", api::taint::MEMORY_PRESSURE),
+    ("DiskPressure", api::taint::DISK_PRESSURE),
+    ("PIDPressure", api::taint::PID_PRESSURE),
 ];
 
 /// All durations are measured by a clock that nobody sets (see [`super::clocks`]).

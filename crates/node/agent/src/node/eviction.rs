@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use api::quantity::Quantity;
 use api::resources::{QosClass, qos_class, requests_of_containers};
-use api::taint::{NO_SCHEDULE, tolerates};
+use api::taint::{MEMORY_PRESSURE, NO_SCHEDULE, tolerates};
 use proto::core_v1::Pod;
 
 use super::shortage::Shortage;
@@ -16,8 +16,6 @@ use crate::types::spec;
 
 /// Pods as important as this keep the node itself alive, and stay.
 const CRITICAL: i32 = 2_000_000_000;
-
-const MEMORY_PRESSURE: &str = "node.kubernetes.io/memory-pressure";
 
 /// A Pod that runs here, and what it uses of what is short.
 pub struct Candidate {
@@ -91,6 +89,18 @@ pub fn refusal(pod: &Pod, pressures: &[Pressure]) -> Option<String> {
         || spec(pod).priority.unwrap_or_default() >= CRITICAL
         || (short == ["MemoryPressure"] && has_place());
     (!may_come).then(|| format!("Pod was rejected: The node had condition: [{}]. ", short.join(" ")))
+}
+
+/// Whether the taints for these conditions keep the scheduler from sending another such Pod.
+pub fn heeds_taints(pod: &Pod, pressures: &[Pressure]) -> bool {
+    let mut short = pressures.iter().filter(|pressure| pressure.holds).map(|pressure| pressure.condition);
+    short.any(|condition| {
+        let taint = api::taint::of_pressure(condition);
+        let is_promised = taint == Some(MEMORY_PRESSURE) && qos_class(pod) != QosClass::BestEffort;
+        let is_tolerated =
+            |key| spec(pod).tolerations.iter().any(|toleration| tolerates(toleration, key, "", NO_SCHEDULE));
+        !is_promised && taint.is_some_and(|key| !is_tolerated(key))
+    })
 }
 
 /// Why the Pod goes, in a kubelet's words.
@@ -202,6 +212,16 @@ mod tests {
         assert_eq!(comes(candidate("p", 0, "0", 0), &["MemoryPressure"]), refused("MemoryPressure"));
         let both = ["MemoryPressure", "DiskPressure"];
         assert_eq!(comes(candidate("p", 0, "1Gi", 0), &both), refused("MemoryPressure DiskPressure"));
+
+        let mut pod = Pod::clone(&candidate("p", 0, "1Gi", 0).pod);
+        assert!(heeds_taints(&pod, &pressures(&both)) && heeds_taints(&pod, &pressures(&["PIDPressure"])));
+        let tolerant = proto::core_v1::Toleration {
+            key: api::taint::DISK_PRESSURE.into(),
+            operator: "Exists".into(),
+            ..Default::default()
+        };
+        pod.spec.as_mut().unwrap().tolerations.push(tolerant);
+        assert!(!heeds_taints(&pod, &pressures(&both)), "its replacement would be sent here again");
     }
 
     #[test]

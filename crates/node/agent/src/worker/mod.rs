@@ -396,7 +396,7 @@ impl Worker {
         let is_new = !self.has_ended() && self.seat.is_some();
         let refusal = is_new.then(|| eviction::refusal(&self.pod, &self.shared.node.borrow().pressures)).flatten();
         if let Some(why) = refusal {
-            self.evict(why.into());
+            self.turn_away(why);
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::Finding;
 use crate::history::History;
-use crate::plan::{Action, Fault, Feature};
+use crate::plan::{Action, Fault, Feature, NodeFault};
 use crate::state::{Job, Outcome};
 
 /// These may fail a Job.
@@ -26,10 +26,10 @@ pub fn finished(history: &History) -> Finding {
     Some((history.end, format!("{} has not finished, or still has Pods: {job:?}", job.name)))
 }
 
-/// Whether nothing in the plan can fail the Job. Preemption, continuations and OOM kills below the maximum must not.
+/// Whether nothing in the plan can fail the Job. Preemption, refusals, continuations and OOM kills below the maximum must not.
 fn is_safe(history: &History, job: &Job) -> bool {
     let plan = &history.plan;
-    let breaks_node = |action: &Action| matches!(action, Action::Fault { fault: Fault::Node { .. }, .. });
+    let breaks_node = |action: &Action| matches!(action, Action::Fault { fault: Fault::Node { kind, .. }, .. } if *kind != NodeFault::Refusal);
     let Some(planned) = plan.job(&job.name) else { return false };
     job.queue.as_ref().is_some_and(|name| !plan.queue(name).limits_run_time)
         && !RISKS.iter().any(|feature| planned.has(*feature))
