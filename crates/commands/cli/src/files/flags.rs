@@ -157,6 +157,12 @@ impl FileArgs {
         if !self.has_volume() {
             return Ok(());
         }
+        let has_terminal = spec["template"]["spec"]["containers"][0]["tty"] == true;
+        // The Python executor has an option of its own.
+        let resumes = self.checkpoint.as_deref().is_some_and(|path| !api::checkpoint::is_executor(path));
+        if resumes && !has_terminal && spec["requeueLimit"].is_null() {
+            spec["requeueLimit"] = json!(api::requeue::LIMIT_DEFAULT);
+        }
         let pod = &mut spec["template"]["spec"];
         push(&mut pod["volumes"], json!({"name": VOLUME, "files": self.source()}));
         let is_timed = pod.get("runDeadlineSeconds").is_some();

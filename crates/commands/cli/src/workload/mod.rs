@@ -59,7 +59,8 @@ pub struct WorkloadArgs {
     #[arg(long, requires = "gang", help_heading = heading::ARRAYS)]
     restart_all: bool,
     /// Run a task again if its node crashes, reboots or is lost, without using a retry or its time limit, up to N times (10
-    /// without =N, at most 1000). Drains and preemptions then use no retry either. Queued Jobs do this by default
+    /// without =N, at most 1000). Drains and preemptions then use no retry either. Queued Jobs and --checkpoint do
+    /// this by default, which --requeue=0 turns off
     #[arg(long, value_name = "N", num_args = 0..=1, require_equals = true, default_missing_value = "10")]
     #[arg(value_parser = clap::value_parser!(i32).range(0..=i64::from(api::requeue::LIMIT_MAX)))]
     #[arg(help_heading = heading::LIMITS)]
