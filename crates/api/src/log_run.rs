@@ -5,6 +5,7 @@ use proto::raftsman_v1::LogRun;
 
 use crate::indexes::INDEX;
 use crate::meta::Object;
+use crate::pod_end::EndReason;
 use crate::{condition, node_features};
 
 pub(crate) const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
@@ -74,6 +75,7 @@ pub fn of(pod: &Pod, container: &str, run: u32) -> Option<LogRun> {
         pod_created_at: pod.created_at().map(crate::time::to_time),
         cpu_request_millicores: Some(size.cpu_request_millicores).filter(|amount| *amount > 0),
         memory_request_bytes: Some(size.memory_request_bytes).filter(|amount| *amount > 0),
+        end_reason: EndReason::of_pod(pod).map(EndReason::word).unwrap_or_default().to_owned(),
         ..LogRun::default()
     })
 }

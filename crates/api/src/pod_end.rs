@@ -3,8 +3,14 @@
 //! The Job controller, a drain and the views all use this table. A `podFailurePolicy` applies on top of it.
 
 use proto::batch_v1::Job;
+use proto::core_v1::Pod;
 
-use crate::{checkpoint, job_gang};
+use crate::job_state::INTERRUPTED;
+use crate::meta::Object;
+use crate::{checkpoint, condition, job_gang, pod_phase, requeue};
+
+/// The annotation with which a Job releases a Pod that costs no retry. Its value is an [`EndReason`].
+pub const ANNOTATION: &str = "raftsman.io/end-reason";
 
 macro_rules! end_reasons {
     ($($(#[$doc:meta])* $name:ident,)*) => {
@@ -59,7 +65,7 @@ end_reasons! {
     Outgrown,
     /// Its node gave it up before it started, and takes no such Pod for now.
     TurnedAway,
-    /// The scheduler bound it to a node that had no room for it.
+    /// The scheduler bound it to a node that had no room for it. Its Job backs off, because that could happen again.
     NoRoom,
     /// A restore has lost its outcome.
     ResultUnknown,
@@ -67,6 +73,61 @@ end_reasons! {
     IndexRemoved,
     /// Its Job has ended, runs fewer Pods, or has replaced it before it started.
     NotNeeded,
+}
+
+impl EndReason {
+    /// `None` for a reason of a later release.
+    pub fn parse(word: &str) -> Option<EndReason> {
+        EndReason::ALL.iter().copied().find(|reason| reason.word() == word)
+    }
+
+    /// The reason that the Pod's Job has recorded.
+    pub fn recorded(pod: &Pod) -> Option<EndReason> {
+        EndReason::parse(pod.annotation(ANNOTATION)?)
+    }
+
+    /// Why the Pod has ended or is ending, unless it does so by itself. A deleted Pod goes when its Job releases it, so until
+    /// then this relies on its status.
+    pub fn of_pod(pod: &Pod) -> Option<EndReason> {
+        if let Some(reason) = EndReason::recorded(pod) {
+            return Some(reason);
+        }
+        let was_interrupted = pod.is_deleting() && pod.annotation(INTERRUPTED).is_some();
+        if !was_interrupted && !pod_phase::has_ended(pod) {
+            return None;
+        }
+        let status = pod.status.as_ref()?;
+        let disruption = condition::find(&status.conditions, "DisruptionTarget").filter(|_| was_interrupted);
+        match disruption.map(|disruption| disruption.reason.as_str()) {
+            Some(crate::drain::EVICTION) => Some(EndReason::Drained),
+            Some(job_gang::PREEMPTED) => Some(EndReason::Preempted),
+            _ if checkpoint::is_continued(pod.meta(), status) => Some(EndReason::Continued),
+            _ if status.phase == "Succeeded" => None,
+            _ => requeue::outage(pod.spec.as_ref()?, status).map(|_| EndReason::NodeFailure),
+        }
+    }
+
+    /// In a few words, for the cause of an attempt.
+    pub fn describe(self) -> &'static str {
+        match self {
+            EndReason::Failed => "failed",
+            EndReason::Drained => "evicted by a drain",
+            EndReason::Disrupted => "evicted from its node",
+            EndReason::Preempted | EndReason::PreemptedAfterFailure => "preempted",
+            EndReason::NodeFailure | EndReason::NodeLost | EndReason::LostBeforeStart => "node failure",
+            EndReason::Continued => "continued from its checkpoint",
+            EndReason::SignaledEarly => "signaled before its time limit, which a node failure had extended",
+            EndReason::Suspended => "suspended",
+            EndReason::ReturnedToQueue => "returned to its queue",
+            EndReason::PeerStopped => "stopped with its gang",
+            EndReason::Outgrown => "out of memory (OOMKilled), so it gets more",
+            EndReason::TurnedAway => "turned away by its node",
+            EndReason::NoRoom => "its node had no room",
+            EndReason::ResultUnknown => "its outcome was lost in a restore",
+            EndReason::IndexRemoved => "its index was removed",
+            EndReason::NotNeeded => "no longer needed",
+        }
+    }
 }
 
 /// What the end of a Pod uses up.
@@ -109,7 +170,7 @@ pub fn cost(reason: EndReason, job: Terms) -> Cost {
         EndReason::Drained | EndReason::Disrupted | EndReason::NodeLost => free_if(job.is_queued || job.resumes),
         EndReason::Preempted => free_if(job.is_queued || job.resumes || job.is_gang),
         EndReason::PreemptedAfterFailure => free_if(job.resumes || job.is_gang),
-        EndReason::LostBeforeStart | EndReason::NoRoom => free_if(job.is_queued),
+        EndReason::LostBeforeStart => free_if(job.is_queued),
         EndReason::NodeFailure => Cost::Requeue,
         EndReason::Continued => Cost::Continuation,
         EndReason::SignaledEarly
@@ -118,6 +179,7 @@ pub fn cost(reason: EndReason, job: Terms) -> Cost {
         | EndReason::PeerStopped
         | EndReason::Outgrown
         | EndReason::TurnedAway
+        | EndReason::NoRoom
         | EndReason::ResultUnknown
         | EndReason::IndexRemoved
         | EndReason::NotNeeded => Cost::Nothing,
@@ -126,7 +188,28 @@ pub fn cost(reason: EndReason, job: Terms) -> Cost {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+
+    #[test]
+    fn a_pod_tells_why_it_was_stopped_before_its_job_has_recorded_that() {
+        let of = |metadata: serde_json::Value, status: &serde_json::Value| {
+            let pod = json!({"metadata": metadata, "spec": {}, "status": status});
+            EndReason::of_pod(&proto::json::decode(pod.to_string().as_bytes()).unwrap().value)
+        };
+        let deleted = "2030-01-01T00:00:00Z";
+        let evicted = json!({"type": "DisruptionTarget", "status": "True", "reason": crate::drain::EVICTION});
+        let running = json!({"phase": "Running", "conditions": [evicted]});
+        let interrupted = json!({"deletionTimestamp": deleted, "annotations": {INTERRUPTED: "true"}});
+        assert_eq!(of(interrupted, &running), Some(EndReason::Drained));
+        let failed = json!({"phase": "Failed", "conditions": [evicted]});
+        assert_eq!(of(json!({"deletionTimestamp": deleted}), &failed), None, "it had failed before its eviction");
+        assert_eq!(of(json!({"annotations": {ANNOTATION: "Suspended"}}), &running), Some(EndReason::Suspended));
+        assert_eq!(of(json!({"annotations": {ANNOTATION: "OfALaterRelease"}}), &failed), None);
+        let lost = json!({"phase": "Failed", "reason": "NodeLost"});
+        assert_eq!(of(json!({}), &lost), Some(EndReason::NodeFailure));
+    }
 
     #[test]
     fn an_interruption_costs_a_retry_only_in_a_job_that_does_not_expect_it() {

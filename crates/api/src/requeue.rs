@@ -91,11 +91,18 @@ pub fn outage(spec: &PodSpec, status: &PodStatus) -> Option<PodCondition> {
 fn ended_by_node(state: &ContainerState) -> Option<&'static str> {
     let exit = state.terminated.as_ref()?;
     match exit.reason.as_str() {
+        // A container that is deleted before it starts has this reason too.
+        "ContainerStatusUnknown" => time::opt(&exit.started_at).map(|_| "lost the container"),
+        reason => node_event(reason),
+    }
+}
+
+/// What happened to the node of a container that has ended for this reason.
+pub fn node_event(reason: &str) -> Option<&'static str> {
+    match reason {
         "Unknown" => Some("rebooted"),
         "NodeShutdown" => Some("shut down"),
         NODE_UNREACHABLE => Some("became unreachable"),
-        // A container that is deleted before it starts has this reason too.
-        "ContainerStatusUnknown" => time::opt(&exit.started_at).map(|_| "lost the container"),
         _ => None,
     }
 }

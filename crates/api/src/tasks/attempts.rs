@@ -9,6 +9,7 @@ use proto::raftsman_v1::{ContainerUsage, LogRun, Task, TaskAttempt};
 use super::states::{self, State, States};
 use crate::indexes::{Indexes, is_indexed};
 use crate::meta::Object;
+use crate::pod_end::EndReason;
 use crate::time::{self, Instant};
 use crate::why::{self, reason};
 
@@ -37,6 +38,9 @@ impl PodRuns {
                 return;
             }
             if known.run == run.run {
+                if run.end_reason.is_empty() {
+                    run.end_reason.clone_from(&known.end_reason);
+                }
                 run.peak_memory_bytes = run.peak_memory_bytes.or(known.peak_memory_bytes);
                 run.cpu_milliseconds = run.cpu_milliseconds.or(known.cpu_milliseconds);
                 run.cpu_request_millicores = run.cpu_request_millicores.or(known.cpu_request_millicores);
@@ -79,6 +83,15 @@ impl PodRuns {
         time::opt(&self.runs.values().next()?.pod_created_at)
     }
 
+    /// Why the Pod has ended, if not by itself.
+    fn end_reason(&self) -> Option<EndReason> {
+        let runs = self.deciding();
+        // The Pod of a failed node may be gone before the node has heard why.
+        let has_lost_node = runs.iter().any(|run| crate::requeue::node_event(&run.reason).is_some());
+        let recorded = self.runs.values().find_map(|run| EndReason::parse(&run.end_reason));
+        recorded.or(has_lost_node.then_some(EndReason::NodeFailure)).filter(|_| !self.is_active)
+    }
+
     /// `None` if no container has started. Only the Job knows whether a clean exit counts, which [`task`] corrects.
     pub fn attempt(&self, now: Instant) -> Option<TaskAttempt> {
         let runs = self.deciding();
@@ -97,8 +110,10 @@ impl PodRuns {
         let culprit = unclean.min_by_key(|run| {
             (!crate::log_run::has_failed(run), run.reason != reason::OOM_KILLED, time::opt(&run.finished_at))
         });
+        let end_reason = self.end_reason().filter(|_| culprit.is_some() || first.init);
         let state = match culprit {
             _ if self.is_active => State::Running,
+            _ if end_reason.is_some() => State::Unfinished,
             Some(run) if crate::log_run::has_failed(run) || run.reason == reason::STALLED => State::Failed,
             None if !first.init => State::Succeeded,
             _ => State::Unfinished,
@@ -109,7 +124,10 @@ impl PodRuns {
             pod: first.pod.clone(),
             node: first.node.clone(),
             state: state.word().to_owned(),
-            cause: culprit.filter(|_| !self.is_active).map(cause).unwrap_or_default(),
+            cause: match end_reason {
+                Some(reason) => reason.describe().to_owned(),
+                None => culprit.filter(|_| !self.is_active).map(cause).unwrap_or_default(),
+            },
             exit_code: culprit.unwrap_or(first).exit_code.filter(|_| !self.is_active),
             restarts: runs.iter().map(|run| run.run).fold(0, u32::saturating_add),
             started_at: started.map(time::to_time),
@@ -172,7 +190,7 @@ pub fn task(jobs: &[Job], index: u32, state: State, pods: &[&PodRuns], wait: Opt
         (position(attempt), *created, time::opt(&attempt.started_at), tie)
     });
     let mut attempts: Vec<TaskAttempt> = dated.into_iter().map(|(_, attempt)| attempt).collect();
-    mark_uncounted(jobs, index, state, &mut attempts);
+    mark_uncounted(jobs, index, state, pods, &mut attempts);
     let recorded = jobs.last().and_then(|job| states::recorded_failure(job, index));
     let cause = match state {
         State::Failed | State::Unfinished | State::Waiting => {
@@ -194,7 +212,7 @@ fn last_cause(attempts: &[TaskAttempt], recorded: Option<&JobFailure>) -> Option
 }
 
 /// A program that exits with 0 on SIGTERM looks like a success. Each Job counts one Pod of an index at most: its last.
-fn mark_uncounted(jobs: &[Job], index: u32, state: State, attempts: &mut [TaskAttempt]) {
+fn mark_uncounted(jobs: &[Job], index: u32, state: State, pods: &[&PodRuns], attempts: &mut [TaskAttempt]) {
     let Some((latest, earlier)) = jobs.split_last() else { return };
     // The one task of another Job that is not Indexed has several successes.
     if !latest.spec.as_ref().is_some_and(|spec| is_indexed(spec) || spec.completions == Some(1)) {
@@ -208,7 +226,11 @@ fn mark_uncounted(jobs: &[Job], index: u32, state: State, attempts: &mut [TaskAt
             let state = job.map_or(state, |job| States::of(job, &Indexes::default()).get(index));
             if position + 1 < count || ![State::Succeeded, State::Running, State::Unknown].contains(&state) {
                 attempt.state = State::Unfinished.word().to_owned();
-                attempt.cause = "exit 0, but not counted as a success".to_owned();
+                let pod = pods.iter().find(|pod| pod.runs.values().any(|run| run.pod == attempt.pod));
+                let reason = pod.and_then(|pod| pod.end_reason());
+                reason
+                    .map_or("exit 0, but not counted as a success", EndReason::describe)
+                    .clone_into(&mut attempt.cause);
             }
         }
     }

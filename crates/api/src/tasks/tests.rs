@@ -56,6 +56,31 @@ fn each_index_has_one_state() {
 }
 
 #[test]
+fn an_attempt_that_was_interrupted_has_not_failed() {
+    let ended = |reason: &str, run: LogRun| LogRun { end_reason: reason.into(), ..run };
+    let runs = [
+        ended("Continued", run("a", 0, 85, "Error")),
+        ended("Preempted", run("b", 10, 143, "Error")),
+        ended("Drained", run("c", 20, 0, "Completed")),
+        run("d", 30, 255, "Unknown"),
+        run("e", 40, 1, "Error"),
+        // With podReplacementPolicy Failed, its exit code decides.
+        ended("Drained", run("f", 50, 0, "Completed")),
+    ];
+    let attempts = task(State::Succeeded, &runs).attempts;
+    let rows: Vec<String> = attempts.iter().map(|attempt| format!("{}: {}", attempt.state, attempt.cause)).collect();
+    let expected = [
+        "unfinished: continued from its checkpoint",
+        "unfinished: preempted",
+        "unfinished: evicted by a drain",
+        "unfinished: node failure",
+        "failed: exit 1",
+        "succeeded: ",
+    ];
+    assert_eq!(rows, expected);
+}
+
+#[test]
 fn a_released_archive_has_no_figures_instead_of_zeros() {
     let task = task(State::Succeeded, &[run("a", 0, 0, "Completed")]);
     let attempt = attempts::current(&task).unwrap();

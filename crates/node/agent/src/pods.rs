@@ -146,6 +146,9 @@ impl Pods {
                 }
                 Event::Added(pod) | Event::Modified(pod) => self.changed(*pod),
                 Event::Deleted(pod) => {
+                    if self.entries.contains_key(&uid(&pod)) {
+                        self.note_end(&pod);
+                    }
                     self.finish_unselected(&pod);
                     self.gone(&uid(&pod));
                 }
@@ -179,6 +182,7 @@ impl Pods {
             metadata.managed_fields = Vec::new();
         }
         self.shared.containers.sandboxes.observe(&pod);
+        self.note_end(&pod);
         if has_ended(&pod) || api::meta::Object::is_deleting(&pod) {
             self.shared.allocation.leave(&uid);
         }
@@ -200,6 +204,15 @@ impl Pods {
                 self.entries.insert(uid, Entry::Finished);
             }
             Some(Entry::Finished) | None => self.spawn(uid, node, Origin::Event(Box::new(pod))),
+        }
+    }
+
+    /// The archive outlives the Pod, so it needs the reason too.
+    fn note_end(&self, pod: &Pod) {
+        if !self.shared.containers.runtime.is_simulated()
+            && let Some(reason) = api::pod_end::EndReason::of_pod(pod)
+        {
+            self.shared.logs.spool.note_end(&uid(pod), reason);
         }
     }
 

@@ -118,6 +118,25 @@ fn a_job_continues_past_its_run_time_behind_those_that_wait(admin: &Client, user
 }
 
 #[test]
+fn attempts_are_named_by_why_they_ended_also_when_their_pods_are_gone() {
+    let admin = Cluster::shared("checkpoint-attempts");
+    let user = User::add(&admin);
+    let script = format!("{COUNT}; echo attempt $n; case $n in 1) exit 85;; 2) exec sleep 600;; esac");
+    let flags = "--checkpoint state/ --checkpoint-exit-code 85 --grace-period 1s";
+    user.run(&format!("job run -d --name job {flags} -- {script}")).ok();
+    assert_eq!(admin.get("job", "job")["spec"]["requeueLimit"], 10);
+    wait_for_text(&["attempt 2"], || user.run("job logs job").stdout);
+    user.run("job suspend job").ok();
+    tests::jobs::wait_until(&admin, "job", |status| status["startTime"].is_null() && status["active"].is_null());
+    user.run("job resume job").ok();
+    ends(&admin, "job", "Complete");
+    admin.kubectl(&["delete", "pods", "--all"]).ok();
+    let attempts = || user.run("job tasks job --attempts").stdout;
+    wait_for_text(&["continued from its checkpoint", "suspended", "succeeded"], attempts);
+    assert!(!attempts().contains("failed"), "{}", attempts());
+}
+
+#[test]
 fn a_retry_starts_from_the_chosen_checkpoint() {
     let admin = Cluster::shared("checkpoint-choice");
     let user = User::add(&admin);

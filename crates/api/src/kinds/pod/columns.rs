@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use crate::columns::{self, AGE, Column, NAME, column, wide};
 use crate::meta::Object;
+use crate::pod_end::EndReason;
 use crate::pod_phase::Phase;
 use crate::resources::is_sidecar;
 use crate::time::{self, Instant};
@@ -88,6 +89,11 @@ fn view(pod: &Pod, status: &PodStatus) -> View {
         view.reason.clone_from(&status.reason);
     }
     let finished = Phase::of(&status.phase).has_ended();
+    // For these two, the Pod's own reason says more.
+    let is_news = |reason: &EndReason| ![EndReason::Outgrown, EndReason::TurnedAway].contains(reason);
+    if let Some(reason) = EndReason::recorded(pod).filter(|reason| finished && is_news(reason)) {
+        reason.word().clone_into(&mut view.reason);
+    }
     if finished && crate::checkpoint::is_continued(pod.meta(), status) {
         crate::checkpoint::CONTINUED.clone_into(&mut view.reason);
     }

@@ -187,12 +187,15 @@ impl<'a> Page<'a> {
     /// A later source replaces an earlier one's description of a run, unless it knows less.
     fn add(&mut self, runs: impl IntoIterator<Item = LogRun>) {
         let filter = self.request.filter.clone().unwrap_or_default();
-        for run in runs {
+        for mut run in runs {
             let is_selected = (filter.pod.is_empty() || filter.pod == run.pod)
                 && (filter.container.is_empty() || filter.container == run.container)
                 && (filter.index.is_none() || filter.index == run.index)
                 && (!filter.failed || has_failed(&run));
             let key = name::key(&run);
+            if let Some(known) = self.runs.get(&key).filter(|_| run.end_reason.is_empty()) {
+                run.end_reason.clone_from(&known.end_reason);
+            }
             if is_selected && key > self.request.after && (run.exit_code.is_some() || !self.runs.contains_key(&key)) {
                 self.runs.insert(key, run);
             }

@@ -17,6 +17,7 @@ const FAILED: &str = "failed";
 const OK: &str = "ok";
 const HASH_BYTES: usize = 12;
 const REASON_BYTES_MAX: usize = 128;
+const END_REASON_BYTES_MAX: usize = 32;
 
 /// Identifies a run within its Job, whether it has ended or not.
 pub fn key(run: &LogRun) -> String {
@@ -87,6 +88,11 @@ pub fn validate(run: &LogRun) -> Result<(), Invalid> {
         ("node", is_name(&run.node)),
         ("container", names::dns_label(&run.container).is_empty()),
         ("reason", run.reason.len() <= REASON_BYTES_MAX && !run.reason.contains(char::is_control)),
+        (
+            "end_reason",
+            run.end_reason.len() <= END_REASON_BYTES_MAX
+                && run.end_reason.bytes().all(|byte| byte.is_ascii_alphabetic()),
+        ),
     ];
     checks.into_iter().find(|(_, is_valid)| !is_valid).map_or(Ok(()), |(field, _)| Err(Invalid(field)))
 }
@@ -116,6 +122,7 @@ mod tests {
             finished_at: time,
             exit_code: Some(-1),
             reason: "a".repeat(REASON_BYTES_MAX),
+            end_reason: "a".repeat(END_REASON_BYTES_MAX),
             pod_exists: true,
             archived: true,
             job: name,

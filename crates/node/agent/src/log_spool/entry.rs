@@ -168,7 +168,22 @@ pub fn describe(dir: &Path, run: &LogRun) -> io::Result<()> {
 
 /// `None`: it is missing, or was not on disk when the node lost power.
 pub fn description(dir: &Path) -> Option<LogRun> {
-    LogRun::decode(&*fs::read(dir.join(LOG_RUN)).ok()?).ok().filter(|run| !run.pod_uid.is_empty())
+    read_description(&dir.join(LOG_RUN))
+}
+
+/// The same, also for a run that has been uploaded.
+pub fn last_description(run_dir: &Path) -> Option<LogRun> {
+    description(run_dir).or_else(|| read_description(&run_dir.join(LOG_RUN_DONE)))
+}
+
+fn read_description(file: &Path) -> Option<LogRun> {
+    LogRun::decode(&*fs::read(file).ok()?).ok().filter(|run| !run.pod_uid.is_empty())
+}
+
+/// Undoes [`mark_done`] for a run that still has its log. Returns whether it did.
+pub fn reopen(run_dir: &Path) -> bool {
+    output::numbers(run_dir).is_ok_and(|files| !files.is_empty())
+        && fs::rename(run_dir.join(LOG_RUN_DONE), run_dir.join(LOG_RUN)).is_ok()
 }
 
 /// Whether the run in a Pod's directory has been uploaded or dropped, or has no log any more.

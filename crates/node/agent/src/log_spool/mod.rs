@@ -10,6 +10,7 @@
 
 mod entry;
 mod metrics;
+mod restate;
 mod spool;
 #[cfg(test)]
 mod tests;

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 
+use api::pod_end::EndReason;
 use chrono::{DateTime, TimeDelta, Utc};
 use images::tree::Size;
 use pacing::Throttle;
@@ -32,7 +33,7 @@ pub struct LogSpool {
     pods: PathBuf,
     bytes_max: u64,
     /// Held while one entry's files change, and only on blocking threads.
-    files: Mutex<()>,
+    pub(super) files: Mutex<()>,
     state: Mutex<State>,
     pub(super) added: Notify,
     pub(super) metrics: Metrics,
@@ -45,6 +46,8 @@ struct State {
     entries: HashMap<StartId, Entry>,
     /// The exits that were reported for runs whose own were lost. A later upload with the same exit replaces the first.
     reported_exits: HashMap<StartId, Exit>,
+    /// By the UID of the Pod. Each entry has that of its Pod.
+    end_reasons: HashMap<String, EndReason>,
     weight: u64,
     /// The entries that an earlier agent left have been read.
     is_loaded: bool,
@@ -67,11 +70,11 @@ impl LogSpool {
         threads::blocking(move || work(&spool)).await.expect("handling the spool's files does not panic")
     }
 
-    fn run_dir(&self, id: &StartId) -> PathBuf {
+    pub(super) fn run_dir(&self, id: &StartId) -> PathBuf {
         self.pods.join(&id.pod_uid).join(&id.container).join(id.number.to_string())
     }
 
-    fn entry_dir(&self, id: &StartId) -> PathBuf {
+    pub(super) fn entry_dir(&self, id: &StartId) -> PathBuf {
         self.dir.join(format!("{}.{}.{}", id.pod_uid, id.container, id.number))
     }
 
@@ -97,7 +100,7 @@ impl LogSpool {
     }
 
     /// On a full disk, the description in memory serves until the agent restarts.
-    fn describe(&self, id: &StartId, run: &LogRun) {
+    pub(super) fn describe(&self, id: &StartId, run: &LogRun) {
         if entry::describe(&self.run_dir(id), run).is_err() {
             tracing::debug!(pod = run.pod, "cannot write the description of a container's log");
         }
@@ -138,6 +141,7 @@ impl LogSpool {
 
     /// The last step before a deleted Pod's directory is removed. Blocking.
     pub fn release_pod(&self, pod_uid: &str) {
+        self.restate(pod_uid);
         for id in self.runs_of(pod_uid) {
             self.collect(&id);
             // Now, because a rename after the upload could disturb the removal.
@@ -147,6 +151,28 @@ impl LogSpool {
         let mut state = self.state.lock();
         state.running.retain(|id, _| id.pod_uid != pod_uid);
         state.reported_exits.retain(|id, _| id.pod_uid != pod_uid);
+        state.end_reasons.remove(pod_uid);
+    }
+
+    pub(super) fn end_reason(&self, pod_uid: &str) -> Option<EndReason> {
+        self.state.lock().end_reasons.get(pod_uid).copied()
+    }
+
+    /// Changes only what is in memory. Returns whether the reason is new.
+    pub(super) fn set_end_reason(&self, pod_uid: &str, reason: EndReason) -> bool {
+        let mut state = self.state.lock();
+        if state.end_reasons.insert(pod_uid.to_owned(), reason) == Some(reason) {
+            return false;
+        }
+        let runs = state.entries.values_mut().map(|entry| &mut entry.run);
+        runs.filter(|run| run.pod_uid == pod_uid).for_each(|run| reason.word().clone_into(&mut run.end_reason));
+        true
+    }
+
+    /// Gives up a run that is not among the entries. The caller holds `files`.
+    pub(super) fn discard(&self, id: &StartId) {
+        entry::mark_done(&self.run_dir(id));
+        self.remove_files(&self.entry_dir(id));
     }
 
     /// Whether the run waits for upload and is known to fit into the archive. This needs no disk.
@@ -181,7 +207,7 @@ impl LogSpool {
         self.state.lock().failure = cause.map(|cause| api::text::line(cause, FAILURE_BYTES_MAX));
     }
 
-    fn runs_of(&self, pod_uid: &str) -> Vec<StartId> {
+    pub(super) fn runs_of(&self, pod_uid: &str) -> Vec<StartId> {
         let (pod, mut runs) = (self.pods.join(pod_uid), Vec::new());
         for container in names(&pod).unwrap_or_default() {
             let numbers = names(&pod.join(&container)).unwrap_or_default();
@@ -253,8 +279,11 @@ impl LogSpool {
     }
 
     /// Moves the run from `running` to `entries` in one step, so that [`LogSpool::pending`] never misses it.
-    fn insert(&self, entry: Entry) {
+    pub(super) fn insert(&self, mut entry: Entry) {
         let mut state = self.state.lock();
+        if let Some(reason) = state.end_reasons.get(&entry.run.pod_uid) {
+            reason.word().clone_into(&mut entry.run.end_reason);
+        }
         state.running.remove(&entry.id());
         state.weight += entry.weight();
         self.metrics.bytes.inc_by(entry.size.bytes.cast_signed());
@@ -277,16 +306,18 @@ impl LogSpool {
         // Without an exit record the disk may be frozen, and a write or the lock would hold up all further uploads.
         let _files = entry.has_exit_record.then(|| self.files.lock());
         let mut state = self.state.lock();
-        // If the disk has recovered meanwhile, the whole log still needs its upload.
-        if state.entries.get(&id).is_none_or(|current| current.has_exit_record != entry.has_exit_record) {
+        // If the disk has recovered meanwhile, the whole log still needs its upload. So does a run with a new reason.
+        let has_changed = |current: &Entry| {
+            current.has_exit_record != entry.has_exit_record || current.run.end_reason != entry.run.end_reason
+        };
+        if state.entries.get(&id).is_none_or(has_changed) {
             return false;
         }
         let removed = state.entries.remove(&id).expect("it was just found");
         self.subtract(&mut state, &removed);
         drop(state);
         if entry.has_exit_record {
-            entry::mark_done(&self.run_dir(&id));
-            self.remove_files(&self.entry_dir(&id));
+            self.discard(&id);
         }
         true
     }

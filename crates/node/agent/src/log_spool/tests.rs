@@ -2,6 +2,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use api::pod_end::EndReason;
 use images::tree::Size;
 use prometheus_client::registry::Registry;
 use proto::raftsman_v1::LogRun;
@@ -103,6 +104,34 @@ fn an_uploaded_run_is_not_spooled_again_and_a_damaged_entry_is() {
     assert!(waiting(&second).is_empty());
     ["uploaded", "damaged"].iter().for_each(|pod| second.track(run(pod)));
     assert_eq!(waiting(&second), ["damaged"]);
+}
+
+#[test]
+fn a_run_is_uploaded_again_once_if_its_end_reason_comes_late() {
+    let node = Node::new();
+    let spool = node.agent(10);
+    let note = |spool: &LogSpool, pod: &str| {
+        spool.set_end_reason(pod, EndReason::Continued);
+        spool.restate(pod);
+    };
+    for pod in ["uploaded", "in-flight", "reclaimed"] {
+        node.start(&spool, pod);
+        node.end(pod, 85, 1);
+        spool.collect_pod(pod);
+    }
+    assert!(spool.remove(&entry(&spool, "uploaded")) && spool.remove(&entry(&spool, "reclaimed")));
+    fs::remove_file(node.dir("reclaimed").join("output.0")).unwrap();
+    let sent = entry(&spool, "in-flight");
+    ["uploaded", "in-flight", "reclaimed"].iter().for_each(|pod| note(&spool, pod));
+    assert!(!spool.remove(&sent), "the acknowledged upload had no reason");
+
+    let next_agent = node.agent(10);
+    for pod in ["uploaded", "in-flight"] {
+        assert_eq!(entry(&next_agent, pod).run.end_reason, "Continued");
+        assert!(next_agent.remove(&entry(&next_agent, pod)));
+        note(&next_agent, pod);
+    }
+    assert_eq!(waiting(&next_agent), [""; 0], "an empty log must not replace the archived one");
 }
 
 #[test]

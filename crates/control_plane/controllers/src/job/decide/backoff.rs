@@ -32,6 +32,12 @@ impl BackOff {
         self.until = earlier.max(at.and_then(|at| end(self.failures, at)));
     }
 
+    /// Waits as after a first failure at this moment, however often that is repeated.
+    pub(super) fn pause(&mut self, at: Option<Instant>) {
+        self.failures = self.failures.max(1);
+        self.until = self.until.max(at.and_then(|at| end(1, at)));
+    }
+
     pub(super) fn write(&self, status: &mut JobStatus) {
         let until = self.until.map(time::to_micro_time);
         status.back_off = (self.failures > 0).then_some(JobBackOff { failures: self.failures, until });

@@ -3,6 +3,7 @@
 use api::pod_end::{Cost, EndReason, Terms, cost};
 use api::why::reason::{PREEMPTED, RUN_TIME_LIMIT};
 
+use super::requeue;
 use super::turn::Turn;
 use crate::cache::pod_view::PodView;
 
@@ -45,6 +46,23 @@ pub(super) fn of_stop(turn: &Turn<'_>) -> Option<EndReason> {
         _ if turn.spec.suspend == Some(true) => Some(EndReason::Suspended),
         Some(_) => Some(EndReason::ReturnedToQueue),
         None => None,
+    }
+}
+
+/// Why the Job stops a Pod that has not ended.
+pub(super) fn of_release(turn: &Turn<'_>, pod: &PodView, is_gang_stopped: bool) -> EndReason {
+    let otherwise = if is_gang_stopped { EndReason::PeerStopped } else { EndReason::NotNeeded };
+    interruption(pod).or_else(|| of_stop(turn)).unwrap_or(otherwise)
+}
+
+/// Tells the Job's users of a Pod that its node has refused. It has no log, so nothing else would.
+pub(super) fn report(turn: &mut Turn<'_>, pod: &PodView, reason: EndReason) {
+    // A move was reported when the Job asked for it.
+    let is_refused = matches!(reason, EndReason::TurnedAway | EndReason::NoRoom) && !pod.is_asked_to_move;
+    if let Some(failure) = pod.failure.as_ref().filter(|_| is_refused) {
+        let why = failure.cause.message.trim_end_matches(['.', ' ']);
+        let message = format!("it could not start on node {}, which used no retry: {why}", pod.node);
+        requeue::report(turn, pod, &failure.cause.reason, &message);
     }
 }
 

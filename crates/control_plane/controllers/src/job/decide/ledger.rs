@@ -6,6 +6,7 @@
 //! ```
 
 use api::indexes::{Indexes, is_indexed};
+use api::pod_end::EndReason;
 use api::proto::batch_v1::{JobSpec, JobStatus};
 
 use super::backoff::BackOff;
@@ -45,6 +46,7 @@ impl Ledger {
 
     pub(super) fn add(&mut self, ended: &Ended<'_>) {
         match ended.outcome() {
+            Outcome::Excused(EndReason::NoRoom) => self.back_off.pause(ended.at()),
             Outcome::Excused(_) => {}
             Outcome::Succeeded => {
                 self.back_off = BackOff::default();

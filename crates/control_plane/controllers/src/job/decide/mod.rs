@@ -89,6 +89,8 @@ mod cause_tests;
 #[cfg(test)]
 mod continuation_tests;
 #[cfg(test)]
+mod end_reason_tests;
+#[cfg(test)]
 mod gang_restart_tests;
 #[cfg(test)]
 mod gang_tests;
@@ -313,7 +315,8 @@ fn run(mut turn: Turn<'_>, mut pods: Pods<'_>, is_taken: &dyn Fn(&str) -> bool) 
     let new = slots.missing.len().min(turn.array.map_or(usize::MAX, |budget| budget.allowed));
     let reserved = (slots.surplus.len() + new).min(turn.room() / 2);
     scale::count(&mut turn, &mut pods, reserved);
-    scale::end_uncounted(&mut turn, &slots.surplus);
+    let is_gang_stopped = pods.is_broken || gang::displaced(&turn).is_some();
+    scale::end_uncounted(&mut turn, &slots.surplus, is_gang_stopped);
     if state == JobState::Succeeding {
         scale::release_leaving(&mut turn, &pods);
     }

@@ -11,8 +11,8 @@ use api::{dependency, meta};
 
 use super::fate::{Ended, Pods};
 use super::ledger::Ledger;
-use super::turn::Turn;
-use super::{avoid, backoff, failures, gang_restart, interruptions, memory, placement, room, waiting};
+use super::turn::{Turn, release_for};
+use super::{avoid, backoff, end_reason, failures, gang_restart, interruptions, memory, placement, room, waiting};
 use crate::cache::pod_view::{Failures, PodView};
 use crate::job::{inputs, outputs, template};
 use crate::runtime::plan::Write;
@@ -201,7 +201,7 @@ fn next_random(state: u64) -> u64 {
 }
 
 /// Releases Pods without counting them. Then they are strays, to be deleted by the next look.
-pub(super) fn end_uncounted(turn: &mut Turn<'_>, surplus: &[&PodView]) {
+pub(super) fn end_uncounted(turn: &mut Turn<'_>, surplus: &[&PodView], is_gang_stopped: bool) {
     let surplus = writable(turn, surplus.iter().copied());
     for (released, pod) in surplus.iter().enumerate() {
         if turn.room() == 0 {
@@ -212,7 +212,7 @@ pub(super) fn end_uncounted(turn: &mut Turn<'_>, surplus: &[&PodView]) {
             // A broken node always has room. The annotation keeps the Pod from being bound before it is deleted.
             turn.write(Write::release(Pod::INFO, &pod.seen(), JOB_TRACKING).annotated(INTERRUPTED, "true"));
         } else {
-            turn.release(pod);
+            turn.write(release_for(pod, Some(end_reason::of_release(turn, pod, is_gang_stopped))));
         }
         failures::release_uncounted(turn, pod);
         turn.index_failures.save(pod);

@@ -7,7 +7,7 @@ use api::checkpoint::CONTINUED_ANNOTATION;
 use api::job_state::JobState;
 use api::kind::Kind;
 use api::meta::{self, Object};
-use api::pod_end::Terms;
+use api::pod_end::{self, EndReason, Terms};
 use api::proto::batch_v1::JobCondition;
 use api::proto::batch_v1::{Job, JobAdmission, JobInterruption, JobSpec, JobStatus, UncountedTerminatedPods};
 use api::proto::core_v1::Pod;
@@ -22,7 +22,7 @@ use super::index_failures::IndexFailures;
 use super::ledger::Ledger;
 use super::memory::Resized;
 use super::waiting_change::is_news;
-use super::{Decision, Needs, Snapshot, continuation, failures, interruptions, requeue};
+use super::{Decision, Needs, Snapshot, continuation, end_reason, failures, interruptions, requeue};
 use crate::cache::pod_view::{JOB_TRACKING, Phase, PodView};
 use crate::job::outputs;
 use crate::runtime::plan::{EventDraft, Plan, Write};
@@ -161,7 +161,7 @@ impl<'a> Turn<'a> {
 
     /// Counts a Pod: it is released in the same group in which it enters the ledger.
     pub(super) fn count(&mut self, ended: &Ended<'_>) {
-        let release = Write::release(Pod::INFO, &ended.pod.seen(), JOB_TRACKING);
+        let release = release_for(ended.pod, ended.excuse());
         self.write(match self.result_bundle(ended) {
             Some(id) => release.annotated(api::files::RESULT_ANNOTATION, &id),
             None if continuation::continues(self, ended) => release.annotated(CONTINUED_ANNOTATION, "true"),
@@ -173,7 +173,8 @@ impl<'a> Turn<'a> {
         self.keep_output(ended);
         self.report_interruption(ended);
         continuation::count(self, ended);
-        if ended.excuse().is_some() {
+        if let Some(reason) = ended.excuse() {
+            end_reason::report(self, ended.pod, reason);
             requeue::count(self, ended.pod);
             self.index_failures.save(ended.pod);
             interruptions::add(self, ended.pod);
@@ -453,6 +454,15 @@ impl<'a> Turn<'a> {
             self.plan.writes.insert(0, Write::update_status(job));
         }
         Decision { plan: self.plan, needs: self.needs }
+    }
+}
+
+/// Removes the Job's finalizer from a Pod, and records why that costs no retry. Its node passes the reason on to the log archive.
+pub(super) fn release_for(pod: &PodView, reason: Option<EndReason>) -> Write {
+    let release = Write::release(Pod::INFO, &pod.seen(), JOB_TRACKING);
+    match reason.filter(|_| !pod.node.is_empty()) {
+        Some(reason) => release.annotated(pod_end::ANNOTATION, reason.word()),
+        None => release,
     }
 }
 
