@@ -92,6 +92,9 @@ def parse(options: Options) -> Flags:
             raise ValueError(f"flags cannot contain {name}; pass it as a keyword")
         if name == "--" or name.startswith(RESERVED):
             raise ValueError(f"flags cannot contain {name}, because the executor defines the Job's tasks")
+    if "--gang" in other and "--no-restart-all" not in other:
+        # Each task's result is delivered by itself.
+        other = [*other, "--no-restart-all"]
     uploads = given["upload"] = texts("upload", given.get("upload"))
     for file in map(Path, texts("requirements", given.get("requirements"))):
         if is_package(file, uploads):

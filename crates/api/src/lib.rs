@@ -55,6 +55,7 @@ pub mod queue_policy;
 pub mod quota;
 pub mod release;
 pub mod relocation;
+pub mod rendezvous;
 pub mod repair;
 pub mod requeue;
 pub mod rerun;

@@ -41,6 +41,9 @@ pub const NODE_CACHE: &str = "NodeCache";
 /// The agent gives the script of `--python` to a container whose command runs it.
 pub const PYTHON_LAUNCHER: &str = "PythonLauncher";
 
+/// The agent holds the ranks of a gang until they have the address of rank 0, and sets the variables of [`crate::rendezvous`].
+pub const RENDEZVOUS: &str = "Rendezvous";
+
 /// The agent reports when deleting a finished Pod could lose its log. No Pod can require it.
 pub const LOG_RETENTION: &str = "LogRetention";
 
@@ -64,6 +67,7 @@ pub const DECLARED: &[&str] = &[
     OUTPUT_STREAMS,
     PERSISTENT_VOLUMES,
     PYTHON_LAUNCHER,
+    RENDEZVOUS,
     RUN_DEADLINE,
     STALL_DEADLINE,
 ];
@@ -82,6 +86,7 @@ pub const KNOWN: &[&str] = &[
     PERSISTENT_VOLUMES,
     crate::network::POD_NETWORK,
     PYTHON_LAUNCHER,
+    RENDEZVOUS,
     RUN_DEADLINE,
     STALL_DEADLINE,
 ];

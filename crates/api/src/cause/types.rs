@@ -159,6 +159,8 @@ types! {
     SimulatedNode { counts_nodes: false },
 
     // Of the Job controller.
+    /// Beside another wait: counts the ranks that wait for the address of rank 0.
+    Rank0Awaited { counts_nodes: false },
     /// Counts the seconds of `activeDeadlineSeconds`, in a verdict.
     JobDeadline { counts_nodes: false },
     /// Counts the position of the podFailurePolicy rule that has failed the Job.

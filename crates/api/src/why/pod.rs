@@ -143,6 +143,7 @@ fn obstacle(spec: &PodSpec, container: &ContainerStatus) -> Option<Pending> {
                 failure::describe(&of_container(spec, container, previous(container)?)),
             )
         }
+        reason::WAITING_FOR_RANK_0 => Pending::step(reason::WAITING_FOR_RANK_0, waiting.diagnosis()),
         reason => Pending::obstacle(reason, waiting.diagnosis()),
     })
 }

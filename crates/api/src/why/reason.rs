@@ -52,6 +52,8 @@ reasons! {
     NODE_UNREACHABLE = "NodeUnreachable" { passes: true, node: true, turn: false },
     /// Other Pods on its node are still stopping, or the node's health check has yet to pass.
     WAITING_FOR_RESOURCES = "WaitingForResources" { passes: true, node: false, turn: false },
+    /// A rank of a gang is prepared, and lacks only the address of rank 0.
+    WAITING_FOR_RANK_0 = "WaitingForRank0" { passes: true, node: false, turn: false },
     CONTAINER_CREATING = "ContainerCreating" { passes: true, node: true, turn: false },
     POD_INITIALIZING = "PodInitializing" { passes: true, node: true, turn: false },
     FAILED_MOUNT = "FailedMount" { passes: false, node: true, turn: false },

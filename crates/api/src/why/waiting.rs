@@ -205,7 +205,11 @@ fn read_logs(job: &Job) -> String {
 pub(super) fn reported(job: &Job, waiting: &JobWaiting, lead: Option<Finding>) -> Finding {
     let why = waiting.diagnosis();
     if waiting.reason != reason::BACK_OFF {
-        return obstructed(job, &waiting.reason, &why);
+        let mut found = obstructed(job, &waiting.reason, &why);
+        if let Some(ranks) = why.count(CauseType::Rank0Awaited) {
+            found.line += &format!("; {ranks} other rank(s) wait for the address of rank 0");
+        }
+        return found;
     }
     let latest = why.has(CauseType::IndexBackOff).then(|| Finding::new("", &why.message, read_logs(job)));
     back_off(job, time::opt(&waiting.until), latest.or(lead))
@@ -254,6 +258,10 @@ fn obstructed(job: &Job, reason: &str, why: &Diagnosis) -> Finding {
         reason::WAITING_FOR_RESOURCES if !relocation::is_node_specific(why) => (
             format!("waits for room on its node: {message}"),
             "It starts when other Pods on that node have stopped, and any health check of the node passes.".to_owned(),
+        ),
+        reason::WAITING_FOR_RANK_0 => (
+            "waits for the address of rank 0".to_owned(),
+            format!("The ranks start when rank 0 has its node, its image and its files.{}", commands::see_events(job)),
         ),
         reason::CRASH_LOOP => (format!("waits to restart (CrashLoopBackOff) after {message}"), read_logs(job)),
         unsent_data::DRAINING => (

@@ -3,6 +3,7 @@
 mod exit_codes;
 pub mod flags;
 mod manifests;
+mod ranks;
 mod rootless;
 mod skipped;
 mod stopping;

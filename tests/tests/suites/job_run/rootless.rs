@@ -29,7 +29,12 @@ const FLAGS: [(&str, &str, i32, &str); 14] = [
     ("--name first --collect out/", "mkdir out/d; echo kept > out/d/f; chmod 0 out/d/f out/d", 0, "job download"),
     ("--after first", "cat /inputs/first/out/d/f", 0, "kept"),
     ("--checkpoint c --checkpoint-exit-code 3", "cat c/f || { echo saved > c/f; chmod 0 c/f; exit 3; }", 0, "saved"),
-    ("--array 2 --gang --separate-streams", "echo task $JOB_COMPLETION_INDEX > /dev/stderr", 0, "task 1"),
+    (
+        "--array 2 --gang --separate-streams",
+        "echo task $PET_NODE_RANK ${MASTER_ADDR:+met} > /dev/stderr",
+        0,
+        "task 1 met",
+    ),
     ("--task-timeout 1s", "sleep 600", 124, "timed out"),
 ];
 

@@ -15,6 +15,7 @@ fn pods_have_their_own_network_on_two_nodes() {
     let mut cluster = PodCluster::start(&["n1", "n2"]);
     pods_on_one_port_each_reach_their_own_sidecar(&cluster);
     indexed_pods_exchange_100_mb_by_name(&cluster);
+    the_ranks_of_a_gang_reach_rank_0(&cluster);
     cluster.apply(&pod("left", "n1", SERVE));
     cluster.apply(&pod("right", "n2", SERVE));
     outbound_traffic_has_the_address_of_the_node(&cluster);
@@ -23,6 +24,14 @@ fn pods_have_their_own_network_on_two_nodes() {
     let status = cluster.team.raftsman(&["status"]).ok();
     assert!(status.contains("on by default, used by 2 of 2 nodes; Pods 10.48.0.0/12"), "{status}");
     a_node_is_a_peer_until_its_last_attached_pod_ends(&mut cluster);
+}
+
+fn the_ranks_of_a_gang_reach_rank_0(cluster: &PodCluster) {
+    let script = "[ $PET_NODE_RANK = 0 ] && exec busybox nc -l -p $MASTER_PORT -e /bin/hostname
+        until busybox nc -w 2 $MASTER_ADDR $MASTER_PORT </dev/null | grep -x ranks-0; do sleep 1; done";
+    let flags = "job run --rm --name ranks --image busybox --array 2 --gang --timeout 2m -- sh -c";
+    let arguments: Vec<&str> = flags.split(' ').chain([script]).collect();
+    assert!(cluster.team.raftsman(&arguments).ok().contains("ranks-0"));
 }
 
 fn a_node_is_a_peer_until_its_last_attached_pod_ends(cluster: &mut PodCluster) {

@@ -52,6 +52,9 @@ pub struct RetryArgs {
     /// The history shows your name and REASON
     #[arg(long, value_name = "REASON", value_parser = reason)]
     accept: Option<String>,
+    /// Retry even if a Service selects the Job by its name, and so will not reach the Pods of the retry
+    #[arg(long)]
+    force: bool,
     /// Run these tasks again even if they have succeeded, such as 3 or 0-9,20, and what follows them
     #[arg(long, value_name = "INDEXES", value_delimiter = ',', value_parser = indexes, help_heading = "Single tasks")]
     index: Vec<Indexes>,
@@ -117,6 +120,7 @@ pub async fn run(args: RetryArgs) -> Result<(), Failure> {
         indexes: listed(&args.index),
         skip_indexes: listed(&args.skip_index),
         accept_reason: args.accept.unwrap_or_default(),
+        force: args.force,
         ..JobRetryWithRequest::default()
     };
     if let Some(Target { session, name, .. }) = targets.first().filter(|_| !args.rows.is_empty()) {

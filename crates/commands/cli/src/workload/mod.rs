@@ -52,12 +52,17 @@ pub struct WorkloadArgs {
     #[arg(long, value_name = "N", requires = TASKS, value_parser = clap::value_parser!(i32).range(1..=ARRAY_MAX))]
     #[arg(help_heading = heading::ARRAYS)]
     parallel: Option<i32>,
-    /// Start the indexes that run at once all together, or none of them. An index that fails for good stops the others
+    /// Start the indexes that run at once all together, or none of them. An index that fails for good stops the others.
+    /// If all run at once, they get MASTER_ADDR, MASTER_PORT and the variables that torchrun needs
     #[arg(long, requires = TASKS, help_heading = heading::ARRAYS)]
     gang: bool,
-    /// When one index of the gang fails, stop all and start them again together. Each restart uses one of the --retries
+    /// When one index of the gang fails, stop all and start them again together. Each restart uses one of the --retries.
+    /// This is the default if all indexes run at once
     #[arg(long, requires = "gang", help_heading = heading::ARRAYS)]
     restart_all: bool,
+    /// Replace a failed index of the gang alone. The others keep running, and do not learn the address of a new index 0
+    #[arg(long, requires = "gang", conflicts_with = "restart_all", help_heading = heading::ARRAYS)]
+    no_restart_all: bool,
     /// Run a task again if its node crashes, reboots or is lost, without using a retry or its time limit, up to N times (10
     /// without =N, at most 1000). Drains and preemptions then use no retry either. Queued Jobs and --checkpoint do
     /// this by default, which --requeue=0 turns off
@@ -93,6 +98,11 @@ impl WorkloadArgs {
         self.array.or(sweep.size().map(|size| i32::try_from(size).expect("a sweep has at most 100,000 tasks")))
     }
 
+    /// Whether this is a gang whose tasks all run at once.
+    fn has_rendezvous(&self, sweep: &Sweep) -> bool {
+        self.gang && self.parallel.is_none_or(|parallel| Some(parallel) >= self.array_size(sweep))
+    }
+
     /// The `spec` of the Job.
     pub fn job_spec(&self, sweep: &Sweep, bare: BareName) -> Value {
         let process = Process {
@@ -109,9 +119,17 @@ impl WorkloadArgs {
             spec["completionMode"] = json!(INDEXED);
             spec["completions"] = json!(size);
             let default = if self.gang { size } else { size.min(DEFAULT_PARALLEL_MAX) };
-            spec["parallelism"] = json!(self.parallel.unwrap_or(default));
+            let parallelism = self.parallel.unwrap_or(default);
+            // A gang that restarts whole must have one Pod for each task.
+            spec["parallelism"] = json!(if self.gang { parallelism.min(size) } else { parallelism });
         }
-        if process.completions.is_some() && !self.restart_all {
+        let has_rendezvous = self.has_rendezvous(sweep);
+        if has_rendezvous {
+            spec["template"]["metadata"]["annotations"][api::rendezvous::ANNOTATION] = json!("true");
+        }
+        // A new rank 0 has a new address.
+        let restarts_all = self.restart_all || (has_rendezvous && !self.no_restart_all);
+        if process.completions.is_some() && !restarts_all {
             // A failed index must not stop the others.
             spec["backoffLimitPerIndex"] = spec["backoffLimit"].take();
         }
@@ -119,7 +137,7 @@ impl WorkloadArgs {
             // Without minCount, the gang follows later changes of parallelism.
             spec["scheduling"] = json!({"schedulingPolicy": {"gang": {}}});
         }
-        if self.restart_all {
+        if restarts_all {
             spec["scheduling"]["restart"] = json!("All");
         } else if self.gang {
             // Its peers would wait for a failed index forever.
@@ -160,6 +178,11 @@ impl WorkloadArgs {
     /// Warns of what is valid, but probably not meant. An attached command hears of missing host paths from the node.
     pub async fn warn_of_mistakes(&self, session: &Session, is_attached: bool) {
         delivery::warn(&mistakes::missing_claims(&self.template, session).await);
+        if self.gang && session.client.cluster_version().await.is_ok_and(|version| version < api::rendezvous::SINCE) {
+            let warning =
+                "until every server is upgraded, the ranks get no MASTER_ADDR, and torchrun needs its own flags";
+            delivery::report("Warning", warning);
+        }
         if !is_attached {
             delivery::warn(&mistakes::missing_host_paths(&self.template));
         }

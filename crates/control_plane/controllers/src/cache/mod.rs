@@ -9,6 +9,7 @@ pub mod packed;
 pub mod pod_address;
 pub mod pod_claims;
 pub mod pod_queue;
+pub mod pod_rank;
 mod pod_status;
 pub mod pod_usage;
 pub mod pod_view;

@@ -16,7 +16,7 @@ use api::proto::meta_v1::OwnerReference;
 use api::quota::Usage;
 use api::time::{self, Instant};
 use api::why::pod::{Failure, Pending};
-use api::why::reason::{CONTAINER_CREATING, CRASH_LOOP};
+use api::why::reason::{CONTAINER_CREATING, CRASH_LOOP, WAITING_FOR_RANK_0};
 use api::{checkpoint, condition, files, indexes, job_gang, meta, requeue, why};
 use parking_lot::Mutex;
 
@@ -24,6 +24,7 @@ use crate::cache::object_view::{ObjectView, View};
 use crate::cache::pod_address::PodAddress;
 use crate::cache::pod_claims::{self, PodClaim};
 use crate::cache::pod_queue::PodQueue;
+use crate::cache::pod_rank::PodRank;
 use crate::cache::pod_status::{
     disruption, exits, has_lost_files, has_unknown_result, incidents, is_damaged, is_disrupted, last_exit, message,
     started_at,
@@ -56,6 +57,8 @@ pub struct PodView {
     pub index_failures: Failures,
     /// Set while it can be a backend of a Service.
     pub address: Option<Box<PodAddress>>,
+    /// Set if it takes part in the rendezvous of a gang.
+    pub rank: Option<Box<PodRank>>,
     pub phase: Phase,
     pub ready: bool,
     /// Since when it is ready, or not ready.
@@ -225,6 +228,7 @@ impl PodView {
             usage: why::usage::of_pod(&status),
             claims: pod_claims::of(&meta.name, &spec),
             address: PodAddress::of(&meta.labels, &spec, &status),
+            rank: PodRank::of(&meta, &status),
             created: time::opt(&meta.creation_timestamp),
             in_grace: meta.deletion_grace_period_seconds.is_some_and(|seconds| seconds > 0),
             node: spec.node_name,
@@ -280,9 +284,11 @@ impl PodView {
     }
 
     /// What keeps it from starting. Pulling an image, fetching files and running init containers are progress.
+    /// A wait for rank 0 is a stall only of that rank.
     pub fn stall(&self) -> Option<&Pending> {
         let wait = self.wait.as_deref().filter(|_| self.phase == Phase::Pending)?;
-        (![CONTAINER_CREATING, files::FETCHING, CRASH_LOOP].contains(&wait.reason.as_str())).then_some(wait)
+        (![CONTAINER_CREATING, files::FETCHING, CRASH_LOOP, WAITING_FOR_RANK_0].contains(&wait.reason.as_str()))
+            .then_some(wait)
     }
 
     /// Whether nothing of it has started, for a reason that another node may not have.

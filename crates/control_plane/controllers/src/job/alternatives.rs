@@ -71,6 +71,21 @@ impl Alternatives {
         Some(why)
     }
 
+    /// A node in service that lacks `feature` and suits the Job. Taints do not count, because a queue may add tolerations.
+    pub(super) fn node_without(&self, feature: &str, job: &Job) -> Option<String> {
+        let spec = unpinned_spec(job)?;
+        let is_in_the_way = |node: &Arc<Node>| {
+            let Some(status) = &node.status else { return false };
+            !status.declared_features.iter().any(|declared| declared == feature)
+                && condition::is_true(&status.conditions, "Ready")
+                && !maintenance::is_cordoned(node)
+                && !node_features::is_outdated(node)
+                && api::why::node::selects(job, node)
+                && capacity(node, &spec) > 0
+        };
+        self.nodes.list().into_iter().find(is_in_the_way).map(|node| node.name().to_owned())
+    }
+
     /// A replacement gets ephemeral volumes of its own.
     fn bound_volumes(&self, pod: &PodView) -> Vec<Arc<PersistentVolume>> {
         let lasting = pod.claims.iter().filter(|claim| claim.template.is_none());

@@ -228,6 +228,7 @@ impl Controller for JobController {
             directive,
             stalls: pods.iter().filter_map(|pod| self.stalls.read(pod).map(|time| (pod.uid.clone(), time))).collect(),
             nodes: self.nodes.problems(&job, &pods),
+            outdated: self.nodes.outdated(&job, &pods, self.informers.cluster_version.get()),
             unhealthy_nodes: self.nodes.unhealthy(&pods),
             shared: self.shared_blame.of(&job, now),
             job,

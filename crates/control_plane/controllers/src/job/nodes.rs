@@ -14,6 +14,7 @@ use client::{Informer, WorkQueue};
 use parking_lot::Mutex;
 
 use super::alternatives::Alternatives;
+use super::decide::rendezvous::{self, Outdated};
 use super::decide::{Heartbeat, NodeProblems};
 use super::renewals::Renewals;
 use crate::cache::informers::{Informers, NODE, NODE_LEASES};
@@ -92,6 +93,17 @@ impl Nodes {
         }
         let alternatives = self.alternatives.of(job, pods);
         NodeProblems { alternatives, reasons, heartbeats, checked, troubled, lack }
+    }
+
+    /// What keeps the next attempt of a gang from having a rendezvous.
+    pub(super) fn outdated(&self, job: &Job, pods: &[Arc<PodView>], cluster_version: u32) -> Option<Outdated> {
+        if !job.spec.as_ref().is_some_and(api::rendezvous::is_requested) || rendezvous::peer(pods).is_some() {
+            return None;
+        }
+        if cluster_version < api::rendezvous::SINCE {
+            return Some(Outdated::Servers);
+        }
+        self.alternatives.node_without(api::node_features::RENDEZVOUS, job).map(Outdated::Agent)
     }
 }
 

@@ -270,7 +270,7 @@ fn pod_changed(jobs: &Informer<JobView>, queue: &WorkQueue, delta: &Delta<PodVie
         let scheduling = (pod.preempted, pod.disruption.is_some(), pod.is_nominated);
         let node = (pod.observed_ping, pod.node_failure.is_some(), pod.in_grace, pod.is_storing);
         let recovery = (pod.is_silent(), pod.failure.is_some());
-        (life, scheduling, node, recovery, pod.labels.clone(), pods_by_job(pod), unowned(pod))
+        (life, scheduling, node, recovery, pod.rank.clone(), pod.labels.clone(), pods_by_job(pod), unowned(pod))
     };
     if old.map(matters) == new.map(matters) {
         if let Some(pod) = new.filter(|new| old.is_some_and(|old| old.wait != new.wait)) {

@@ -68,6 +68,10 @@ pub fn variables(container: &Container, sources: &Sources, facts: &Facts) -> Res
     if container.command == python_launcher::COMMAND {
         variables.set(python_launcher::SCRIPT_VARIABLE, python_launcher::script().to_owned())?;
     }
+    let of_rank = api::rendezvous::variables(facts.pod, container);
+    for (name, value) in &of_rank {
+        variables.set(name, value.clone())?;
+    }
     for source in &container.env_from {
         if let Some(from) = &source.config_map_ref {
             let name = reference(from.local_object_reference.as_ref());
@@ -101,7 +105,25 @@ pub fn variables(container: &Container, sources: &Sources, facts: &Facts) -> Res
             variables.set(&variable.name, value)?;
         }
     }
+    align_synonyms(&mut variables, &of_rank)?;
     Ok(variables)
+}
+
+/// A user who sets one name of a pair means both: `torchrun` would override `MASTER_PORT` with our `PET_MASTER_PORT`.
+fn align_synonyms(variables: &mut Variables, defaults: &[(&str, String)]) -> Result<(), String> {
+    if defaults.is_empty() {
+        return Ok(());
+    }
+    for [first, second] in api::rendezvous::SYNONYMS {
+        let default = defaults.iter().find(|(name, _)| *name == first).map(|(_, value)| value.as_str());
+        let own = |name: &str| variables.get(name).filter(|value| Some(*value) != default).map(str::to_owned);
+        match (own(first), own(second)) {
+            (Some(value), None) => variables.set(second, value)?,
+            (None, Some(value)) => variables.set(first, value)?,
+            _ => {}
+        }
+    }
+    Ok(())
 }
 
 /// `None`: the source is optional and not there.

@@ -139,3 +139,22 @@ fn the_pod_tells_its_fields_and_resources() {
     let wrong = resolve(&with(vec![from("A", field("spec.nope"))]));
     assert_eq!(wrong, Err("unsupported fieldPath: spec.nope".to_owned()));
 }
+
+#[test]
+fn the_users_values_override_those_of_a_rendezvous() {
+    let annotations = [(api::rendezvous::PORT, "20001"), (api::rendezvous::ADDRESS, "10.0.0.7")];
+    let annotations = annotations.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+    let metadata = Some(ObjectMeta { annotations, ..ObjectMeta::default() });
+    let pod = Pod { metadata, spec: Some(proto::core_v1::PodSpec::default()), status: None };
+    let data = [("PET_NPROC_PER_NODE".to_owned(), b"4".to_vec())].into();
+    let secret = Some(Arc::new(Secret { data, ..Secret::default() }));
+    let sources = Sources { secrets: [("x".to_owned(), secret)].into(), ..Sources::default() };
+    let secret_ref = Some(proto::core_v1::SecretEnvSource { local_object_reference: named("x"), optional: None });
+    let container = Container {
+        env_from: vec![EnvFromSource { secret_ref, ..EnvFromSource::default() }],
+        ..with(vec![literal("MASTER_PORT", "1234"), literal("URL", "tcp://$(MASTER_ADDR)")])
+    };
+    let all = variables(&container, &sources, &Facts { pod: &pod, node: &NodeFacts::default() }).unwrap();
+    let names = ["PET_NPROC_PER_NODE", "MASTER_PORT", "PET_MASTER_PORT", "PET_MASTER_ADDR", "URL"];
+    assert_eq!(names.map(|name| all.get(name)), ["4", "1234", "1234", "10.0.0.7", "tcp://10.0.0.7"].map(Some));
+}

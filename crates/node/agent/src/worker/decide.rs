@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use api::meta::Object;
 use api::silence::NODE_LOST;
-use api::why::reason::{RUN_DEADLINE_EXCEEDED, STALLED};
+use api::why::reason::{RUN_DEADLINE_EXCEEDED, STALLED, WAITING_FOR_RANK_0};
 use chrono::{DateTime, TimeDelta, Utc};
 use proto::core_v1::Pod;
 
@@ -205,7 +205,9 @@ pub fn finished_in_time(pod: &Pod, lives: &[Life], circumstances: Circumstances)
 
 fn deadlines(pod: &Pod, lives: &[Life], since: DateTime<Utc>) -> impl Iterator<Item = (DateTime<Utc>, Overdue)> {
     let has_begun = members(spec(pod)).any(|member| member.role != Role::Ephemeral && lives[member.index].starts > 0);
-    let to_start = spec(pod).start_deadline_seconds.filter(|_| !has_begun);
+    // Rank 0 has the same deadline, and only its failure names the cause and the node at fault.
+    let awaits_rank_0 = lives.iter().flat_map(|life| &life.blocked).any(|blocked| blocked.reason == WAITING_FOR_RANK_0);
+    let to_start = spec(pod).start_deadline_seconds.filter(|_| !has_begun && !awaits_rank_0);
     let limits = [(spec(pod).active_deadline_seconds, Overdue::End), (to_start, Overdue::Start)];
     let after = move |seconds: i64| since.checked_add_signed(TimeDelta::try_seconds(seconds)?);
     let to_run = run_deadline(pod, lives, since).map(|at| (at, Overdue::Run));

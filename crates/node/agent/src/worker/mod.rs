@@ -28,6 +28,7 @@ mod provisional;
 mod quick_end;
 mod recovery;
 mod relocation;
+mod rendezvous;
 mod stall;
 mod start;
 pub mod status;

@@ -58,6 +58,7 @@ impl Worker {
                 if checked.elapsed() > SANDBOX_FRESH_FOR {
                     files = self.set_up_sandbox().await?;
                 }
+                self.await_rank_0(index)?;
                 self.run_container(index, &image, files, tenure).await;
             }
         }

@@ -59,6 +59,7 @@ impl Worker {
         let was_stopping =
             self.is_ending() && (self.is_provisional || self.lives.iter().any(|life| life.stop_by.is_some()));
         self.pod = pod;
+        self.note_rank_0();
         if was_stopping && !self.is_ending() && !self.has_ended() {
             // Its containers have had their stop signal, so an exit code of 0 no longer means that the work is done.
             let why = "The Pod was terminating when a restore undid its deletion".to_owned();

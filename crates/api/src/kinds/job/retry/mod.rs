@@ -15,6 +15,7 @@ mod inputs;
 mod names;
 pub mod roots;
 mod scope;
+pub mod services;
 pub mod template;
 
 use std::collections::BTreeMap;

@@ -113,8 +113,8 @@ impl Selected<'_> {
     /// What keeps it from starting, unless that is routine.
     pub fn obstacle(&self) -> Option<&str> {
         let reason = self.state()?.waiting.as_ref()?.reason.as_str();
-        (!["ContainerCreating", "PodInitializing", "CrashLoopBackOff", api::files::FETCHING].contains(&reason))
-            .then_some(reason)
+        let routine = ["ContainerCreating", "PodInitializing", "CrashLoopBackOff", api::files::FETCHING];
+        (!routine.contains(&reason) && reason != api::why::reason::WAITING_FOR_RANK_0).then_some(reason)
     }
 
     pub fn request(&self) -> OutputRequest {

@@ -21,7 +21,8 @@ use crate::services::cron_runs;
 /// Bytes of a body: the largest changes, and their JSON syntax.
 pub(crate) const BODY_MAX: usize = 256 << 10;
 /// What a caller who means `jobs/retrywith` may send to `jobs/retry`.
-const CHANGE_KEYS: [&str; 15] = [
+const CHANGE_KEYS: [&str; 16] = [
+    "force",
     "indexes",
     "skipIndexes",
     "acceptReason",
@@ -124,6 +125,7 @@ struct RetryBody {
     indexes: String,
     skip_indexes: String,
     accept_reason: String,
+    force: bool,
 }
 
 #[derive(Default, Deserialize)]
@@ -180,7 +182,7 @@ pub(super) async fn serve(mut call: Call, target: Target<'_>, subresource: &str)
         return Ok(answer::with_warnings(answer::json(201, &backfill_json(&response)), &response.warnings));
     }
     let permit = call.permit(target, "retry")?;
-    let RetryBody { changes, rerun, latest, from_checkpoint, also_change, indexes, skip_indexes, accept_reason } =
+    let RetryBody { changes, rerun, latest, from_checkpoint, also_change, indexes, skip_indexes, accept_reason, force } =
         if subresource == "retry" { unchanged(&mut call).await? } else { sent(&mut call).await? };
     let changes = Some(changes.into());
     let request = JobRetryWithRequest {
@@ -193,6 +195,7 @@ pub(super) async fn serve(mut call: Call, target: Target<'_>, subresource: &str)
         indexes,
         skip_indexes,
         accept_reason,
+        force,
         ..Default::default()
     };
     let retried = call.face.registry.retry_as(&call.ctx, permit, &request, &options).await?;

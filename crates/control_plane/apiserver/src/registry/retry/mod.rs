@@ -4,6 +4,7 @@ mod code;
 mod deleted;
 mod related;
 mod review;
+mod services;
 mod tasks;
 mod upstream;
 
@@ -155,6 +156,7 @@ impl Registry {
             if accepted > 0 {
                 self.accept(ctx, &request.accept_reason, &mut plan.retries, &waiting)?;
             }
+            warnings.extend(self.check_services(&repeated[accepted..], &plan.retries[accepted..], request.force)?);
             let reviewed = self.review_retries(ctx, request, &repeated, &plan.retries, &jobs, &scope).await?;
             api::repair::tasks::require_repeated(&reviewed.runs[0], &scope.indexes)
                 .map_err(|error| tasks::invalid(&start, &error))?;

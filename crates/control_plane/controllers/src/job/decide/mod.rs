@@ -62,6 +62,7 @@ mod placement;
 mod pod_changes;
 mod policy;
 mod relocation;
+pub(super) mod rendezvous;
 mod requeue;
 mod room;
 mod root_cause;
@@ -108,6 +109,8 @@ mod property_tests;
 mod queue_tests;
 #[cfg(test)]
 mod relocation_tests;
+#[cfg(test)]
+mod rendezvous_tests;
 #[cfg(test)]
 mod repair_tests;
 #[cfg(test)]
@@ -172,6 +175,8 @@ pub struct Snapshot {
     /// The latest of those Pods that could not store its checkpoint.
     pub stopped_with_incident: Option<Arc<PodView>>,
     pub nodes: NodeProblems,
+    /// Only for a gang that asks for a rendezvous, and has no attempt under way.
+    pub outdated: Option<rendezvous::Outdated>,
     /// If one of its Pods has a failure: the condition of each unhealthy node that its Pods are on.
     pub unhealthy_nodes: BTreeMap<String, NodeCondition>,
     /// Where its creator's Jobs keep failing, as far as that applies to this one.
@@ -247,6 +252,7 @@ pub fn decide(snapshot: &Snapshot, is_taken: &dyn Fn(&str) -> bool) -> Decision 
         continuation::advance,
         gang_restart::continue_together,
         relocation::request,
+        rendezvous::deliver_address,
     ] {
         step(&mut turn, &mut pods);
         if turn.has_writes() {

@@ -12,7 +12,7 @@ use api::{dependency, meta};
 use super::fate::{Ended, Pods};
 use super::ledger::Ledger;
 use super::turn::{Turn, release_for};
-use super::{avoid, backoff, end_reason, failures, gang_restart, interruptions, memory, placement, room, waiting};
+use super::{avoid, backoff, end_reason, failures, gang_restart, interruptions, memory, placement, rendezvous, room, waiting};
 use crate::cache::pod_view::{Failures, PodView};
 use crate::job::{inputs, outputs, template};
 use crate::runtime::plan::Write;
@@ -130,9 +130,11 @@ fn create_due(
     mut predecessors: Predecessors<'_>,
     is_taken: &dyn Fn(&str) -> bool,
 ) {
-    if !due.is_empty() {
-        gang_restart::begin_attempt(turn);
+    if due.is_empty() {
+        return;
     }
+    gang_restart::begin_attempt(turn);
+    let meeting = rendezvous::arrange(turn);
     let dependencies = dependency::of(&turn.snapshot.job);
     let (mut random, mut bytes, mut names) = (turn.snapshot.seed, 0, HashSet::new());
     for (created, index) in due.iter().enumerate() {
@@ -153,6 +155,7 @@ fn create_due(
         api::checkpoint::stamp(pod.spec.get_or_insert_default(), turn.status.checkpoints.as_ref());
         api::checkpoint::stamp_ranks(pod.spec.get_or_insert_default(), turn.spec.completions.unwrap_or(1));
         placement::stamp(turn, &mut pod, together);
+        rendezvous::stamp(meeting, &mut pod, turn.spec.completions.unwrap_or(1));
         avoid::stamp(turn, pod.spec.get_or_insert_default(), failures.is_some_and(|it| it.all() > 0));
         let write = Write::create(pod);
         bytes += write.encoded_len();

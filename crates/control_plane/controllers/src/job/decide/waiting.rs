@@ -171,9 +171,14 @@ fn of_pods(turn: &mut Turn<'_>, active: &[&PodView], head_start: TimeDelta) -> O
     if let Some(left) = next_due.and_then(|left| left.to_std().ok()) {
         turn.look_again(left);
     }
+    // What holds up rank 0 says more than the ranks that wait for it, however many they are.
+    let held_ranks = if reasons.len() > 1 { reasons.remove(reason::WAITING_FOR_RANK_0) } else { None };
     let (_, seen) = reasons.into_values().max_by_key(|(pods, _)| *pods)?;
     let why = seen.why.cloned().unwrap_or_else(|| Diagnosis::new(seen.node, CauseType::Node.named(seen.node)));
-    let why = nodes.troubled.explain(why);
+    let mut why = nodes.troubled.explain(why);
+    if let Some((ranks, _)) = held_ranks {
+        why = why.with(CauseType::Rank0Awaited.counted(i64::from(ranks)));
+    }
     let since = if seen.reason == reason::NODE_UNREACHABLE { now } else { seen.since };
     let waiting = of(Pending { reason: seen.reason.to_owned(), why, grace: seen.grace });
     Some(JobWaiting { pods: all, since: Some(to_time(since)), ..waiting })

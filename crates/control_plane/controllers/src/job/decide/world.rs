@@ -36,6 +36,7 @@ pub(super) struct World {
     pub waited_for: bool,
     pub rejected: Rejected,
     pub nodes: NodeProblems,
+    pub outdated: Option<super::rendezvous::Outdated>,
     pub unhealthy_nodes: BTreeMap<String, NodeCondition>,
     pub shared: Vec<JobSharedNode>,
     pub directive: Option<Directive>,
@@ -79,6 +80,7 @@ impl World {
             waited_for: false,
             rejected: Rejected::default(),
             nodes: NodeProblems::default(),
+            outdated: None,
             unhealthy_nodes: BTreeMap::new(),
             shared: Vec::new(),
             directive: None,
@@ -166,6 +168,7 @@ impl World {
             stopped_peak: 0,
             stopped_with_incident: None,
             nodes: self.nodes.clone(),
+            outdated: self.outdated.clone(),
             unhealthy_nodes: self.unhealthy_nodes.clone(),
             shared: self.shared.clone(),
             rejected: self.rejected.clone(),
@@ -272,6 +275,9 @@ impl World {
                 pod.object.owners.extend(write.add_owners);
                 pod.is_asked_to_move |= write.annotations.contains_key(api::relocation::REQUEST);
                 pod.is_stopped_as_stalled |= write.annotations.contains_key(api::stall::STOP_REQUEST);
+                if let Some((rank, address)) = pod.rank.as_mut().zip(write.annotations.get(api::rendezvous::ADDRESS)) {
+                    rank.given_address = Some(address.clone());
+                }
                 pod.ping = write.annotations.get(api::requeue::PING).map_or(pod.ping, |ping| ping.parse().unwrap());
                 pod.object.resource_version = version;
                 self.sweep(&write.name);

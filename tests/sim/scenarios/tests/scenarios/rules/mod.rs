@@ -15,6 +15,7 @@ mod queue_nodes;
 mod queue_sharing;
 mod quotas;
 mod rejected_writes;
+mod rendezvous;
 mod reservations;
 mod retirement;
 mod webhooks;
