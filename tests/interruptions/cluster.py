@@ -9,6 +9,7 @@ import signal
 import ssl
 import subprocess
 import sys
+import tempfile
 import uuid
 from pathlib import Path
 
@@ -18,6 +19,12 @@ from launcher import wait_until as wait  # noqa: E402
 
 JOBS = "/apis/batch/v1/namespaces/default/jobs"
 CORE = "/api/v1/namespaces/default"
+API_PORT = 6443
+# With these, a node that is cut off freezes its tasks after 20 seconds, and the server gives them up after 100.
+SHORT_TOLERATION = ("--default-unreachable-toleration=20s", "--node-grace=20")
+LOST_TIMEOUT = 300
+# Each agent has its own group, by which a firewall rule can select its packets.
+FIRST_NODE_GID = 61000
 
 
 def require(condition: object, problem: str) -> None:
@@ -28,8 +35,12 @@ def require(condition: object, problem: str) -> None:
 class Cluster:
     """Lives in the current directory. Use it only under `isolation.run`, which also ends its processes."""
 
-    def __init__(self, binary: Path, nodes: int):
+    def __init__(self, binary: Path, nodes: int, has_pod_network: bool = False, server_flags: tuple[str, ...] = ()):
+        require(nodes == 1 or not has_pod_network, "the nodes share a network namespace, so only one can have the Pod network")
         self.binary = binary
+        self.server_flags = server_flags
+        self.gids: dict[str, int] = {}
+        self.network_flag = f"--pod-network={str(has_pod_network).lower()}"
         self.directory = Path.cwd()
         self.data = self.directory / "server"
         self.agents: dict[str, Daemon] = {}
@@ -37,7 +48,11 @@ class Cluster:
         os.environ["XDG_STATE_HOME"] = str(self.directory / "xdg-state")
         os.environ["XDG_CACHE_HOME"] = str(self.directory / "xdg-cache")
         subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-        self._start_server("--init", "--pod-network=false")
+        if has_pod_network:
+            # The Pod network needs an interface with a default route. This one leads nowhere.
+            for words in ("link add name eth0 type bridge", "address add 10.0.0.1/24 dev eth0", "link set eth0 up", "route add default via 10.0.0.254"):
+                subprocess.run(["ip", *words.split()], check=True)
+        self._start_server("--init", self.network_flag)
         self.connection = self._connect()
         for index in range(nodes):
             self.boot(f"node-{index}")
@@ -96,11 +111,13 @@ class Cluster:
         (devices / "gpu.json").write_text(json.dumps({"cdiVersion": "0.6.0", "kind": "nvidia.com/gpu", "devices": [gpu]}))
         boot_id = self.directory / f"{node}.boot-id"
         boot_id.write_text(f"{uuid.uuid4()}\n")
+        gid = self.gids.setdefault(node, FIRST_NODE_GID + len(self.gids))
         self.agents[node] = self._start(node, [
+            "setpriv", f"--regid={gid}", "--keep-groups",
             "unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc",
             "sh", "-c", 'mount --bind "$0" /proc/sys/kernel/random/boot_id || exit; "$@" & wait', boot_id,
             self.binary, "agent", f"--kubeconfig={os.environ['KUBECONFIG']}", f"--data-dir={self.directory / node}",
-            f"--node-name={node}", "--image-root=*=/", f"--cdi-spec-dir={devices}", "--loopback-dns=false", "--pod-network=false",
+            f"--node-name={node}", "--image-root=*=/", f"--cdi-spec-dir={devices}", "--loopback-dns=false", self.network_flag,
             "--eviction-hard=nodefs.available<1Gi",
         ])
 
@@ -110,6 +127,35 @@ class Cluster:
         init = int(Path(f"/proc/{unshare.pid}/task/{unshare.pid}/children").read_text())
         os.kill(init, signal.SIGKILL)
         unshare.wait(TIMEOUT)
+
+    def lose_unsynced_data(self, node: str, inode: int) -> None:
+        """Truncates the files of a directory on a crashed node, as a loss of power can. The kill alone keeps them."""
+        directories = [path for path in (self.directory / node).rglob("*") if path.is_dir() and path.stat().st_ino == inode]
+        require(directories, f"{node} has no directory with the inode {inode}")
+        for file in directories[0].iterdir():
+            os.truncate(file, 0)
+
+    def cut_off(self, node: str) -> None:
+        """Drops the node's packets to the server."""
+        rule = f"meta skgid {self.gids[node]} tcp dport {API_PORT} drop"
+        rules = f"table inet partition {{\n chain output {{\n type filter hook output priority 0\n {rule}\n }}\n}}\n"
+        subprocess.run(["nft", "--file", "-"], input=rules, text=True, check=True)
+
+    def heal(self) -> None:
+        subprocess.run(["nft", "delete", "table", "inet", "partition"], check=True)
+
+    def crash_server(self) -> None:
+        self.server.kill()
+        self.server.wait(TIMEOUT)
+
+    def boot_server(self) -> None:
+        self._start_server()
+
+    def stored_files(self, job: str, name: str) -> list[Path]:
+        """Downloads the checkpoints from which the Job would resume, and returns the files with this name."""
+        directory = Path(tempfile.mkdtemp(prefix="checkpoint-", dir=self.directory))
+        has_downloaded = self.attempt("job", "download", job, directory / "files", "--checkpoint").returncode == 0
+        return sorted(directory.rglob(name)) if has_downloaded else []
 
     def save_snapshot(self) -> None:
         self.cli("snapshot", "save", "snapshot", f"--pki-dir={self.data / 'pki'}")
@@ -142,7 +188,7 @@ class Cluster:
 
     def _start_server(self, *flags: str) -> None:
         command = [self.binary, "server", f"--data-dir={self.data}", "--name=server", "--advertise-address=127.0.0.1"]
-        self.server = self._start("server", [*command, "--files-min-free=1Gi", *flags])
+        self.server = self._start("server", [*command, "--files-min-free=1Gi", *self.server_flags, *flags])
 
     def _start(self, name: str, command: list) -> Daemon:
         daemon = Daemon(name, command, self.directory / f"{name}.log")
@@ -160,7 +206,7 @@ class Cluster:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.load_verify_locations(cadata=pem("certificate-authority"))
         context.load_cert_chain(identity)
-        return http.client.HTTPSConnection("127.0.0.1", 6443, context=context, timeout=TIMEOUT)
+        return http.client.HTTPSConnection("127.0.0.1", API_PORT, context=context, timeout=TIMEOUT)
 
     def _request(self, path: str, method: str, body: object) -> dict:
         self.connection.request(method, path, None if body is None else json.dumps(body), {"Content-Type": "application/json"})

@@ -1,4 +1,8 @@
-"""A small deterministic training with DistributedDataParallel. Only rank 0 saves, on SIGUSR1. `ddp.py EPOCHS [GATE...]`."""
+"""A small deterministic training with DistributedDataParallel. `torchrun ddp.py EPOCHS [GATE...]`.
+
+Only rank 0 saves. By default it does so on SIGUSR1, and sends what it has loaded to its peer. With SAVE_EVERY, it saves periodically,
+no rank handles a signal, and each rank loads the file itself.
+"""
 
 import os
 import signal
@@ -8,7 +12,7 @@ from pathlib import Path
 import torch
 import torch.distributed as distributed
 from torch.nn.parallel import DistributedDataParallel
-from volume import MOUNT, Attempt
+from volume import FAIL, MOUNT, Attempt
 
 CHECKPOINT = Path("state/checkpoint.pt")
 RESULTS = Path("results")
@@ -38,18 +42,21 @@ def write_weights(network: torch.nn.Module, path: Path) -> None:
 
 def main(epochs: int, *gates: int) -> None:
     signals = []
-    signal.signal(signal.SIGUSR1, lambda number, _frame: signals.append(number))
-    rank = int(os.environ["JOB_COMPLETION_INDEX"])
+    save_every = int(os.environ.get("SAVE_EVERY", "0"))
+    if not save_every:
+        signal.signal(signal.SIGUSR1, lambda number, _frame: signals.append(number))
+    rank = int(os.environ["RANK"])
     attempt = Attempt(Path(MOUNT), rank)
     torch.set_num_threads(1)
     torch.use_deterministic_algorithms(True)
-    distributed.init_process_group("gloo", rank=rank, world_size=int(os.environ["JOB_COMPLETIONS"]))
+    distributed.init_process_group("gloo")
 
     torch.manual_seed(0)
     network = torch.nn.Sequential(torch.nn.Linear(8, 32), torch.nn.Tanh(), torch.nn.Dropout(0.1), torch.nn.Linear(32, 1))
     optimizer = torch.optim.Adam(network.parameters(), lr=0.01)
-    saved = [torch.load(CHECKPOINT) if rank == 0 and CHECKPOINT.exists() else None]
-    distributed.broadcast_object_list(saved)
+    saved = [torch.load(CHECKPOINT) if CHECKPOINT.exists() else None]
+    if not save_every:
+        distributed.broadcast_object_list(saved)
     done = 0
     if checkpoint := saved[0]:
         network.load_state_dict(checkpoint["model"])
@@ -58,18 +65,29 @@ def main(epochs: int, *gates: int) -> None:
     attempt.log("start", done)
     model = DistributedDataParallel(network)
 
+    def save(epoch: int) -> None:
+        if rank == 0:
+            new = CHECKPOINT.with_suffix(".new")
+            torch.save({"model": network.state_dict(), "optimizer": optimizer.state_dict(), "epoch": epoch}, new)
+            new.replace(CHECKPOINT)
+            (CHECKPOINT.parent / "epoch").write_text(str(epoch))
+            attempt.log("save", epoch)
+
     for epoch in range(done + 1, epochs + 1):
         loss = train_epoch(model, optimizer, seed=epoch * 100 + rank)
         with (RESULTS / "metrics.csv").open("a") as metrics:
             metrics.write(f"{epoch},{loss!r}\n")
         attempt.log("step", epoch)
-        if epoch in gates and attempt.wait_at_gate(epoch, lambda: bool(signals)) is None:
+        if save_every and epoch % save_every == 0:
+            save(epoch)
+        if epoch not in gates:
+            continue
+        order = attempt.wait_at_gate(epoch, lambda: bool(signals))
+        if order == FAIL:
+            raise RuntimeError("the planned failure")
+        if order is None:
             attempt.log("signal", epoch)
-            if rank == 0:
-                new = CHECKPOINT.with_suffix(".new")
-                torch.save({"model": network.state_dict(), "optimizer": optimizer.state_dict(), "epoch": epoch}, new)
-                new.replace(CHECKPOINT)
-                attempt.log("save", epoch)
+            save(epoch)
             # The other rank may be gone, so the process group cannot be shut down in order.
             os._exit(0)
     write_weights(network, RESULTS / "weights.txt")

@@ -1,13 +1,14 @@
 """The interruptions. Each submits the work, interrupts it at a gate, and lets it continue."""
 
+import json
 import re
 from collections.abc import Callable
 from functools import partial
 
-from cluster import CORE, JOBS, Cluster, Failure, require, wait
-from program import EXIT, EXIT_CODE, PERIODIC, STEPS, USR1
+from cluster import CORE, JOBS, LOST_TIMEOUT, TIMEOUT, Cluster, Failure, require, wait
+from program import EXIT, EXIT_CODE, INTERVALS, STEPS, USR1
 from shapes import JOB, Task
-from volume import CHECKPOINT_EXIT, EXHAUST_MEMORY, FAIL, PROCEED, Entry, Volume
+from volume import CHECKPOINT_EXIT, DIE_WHILE_SAVING, EXHAUST_MEMORY, FAIL, PROCEED, Entry, Volume
 
 # The time limits leave a Pod several seconds to start, and a slow save several seconds to finish.
 LIMIT = "14s"
@@ -24,35 +25,37 @@ class Run:
         self.way = way
         # For each task, the steps that may run twice.
         self.may_repeat: dict[int, range] = {}
+        self.must_restart = True
 
-    def submit(self, gates: list[int], *flags: str, has_limit: bool = False, has_exit_code: bool = False) -> None:
+    def submit(
+        self, gates: list[int], *flags: str, has_limit: bool = False, has_exit_code: bool = False, has_checkpoint: bool = True
+    ) -> None:
         all_flags = list(flags)
         if self.way in (USR1, EXIT):
             all_flags += [f"--signal=USR1@{SIGNAL_BEFORE_LIMIT}"] if has_limit else ["--signal=USR1@1m", "--task-timeout=1h"]
         if self.way == EXIT or has_exit_code:
             all_flags.append(f"--checkpoint-exit-code={EXIT_CODE}")
         self.work = self.shape(self.cluster, self.volume, self.way, gates)
+        if not has_checkpoint:
+            self.work.checkpoint_flags = []
         self.work.submit(all_flags)
 
-    def retry_flags(self) -> list[str]:
-        return ["--retries=1", "--restart-all"] if self.shape.gang else ["--retries=1"]
-
-    def wait(self, what: str, probe: Callable):
+    def wait(self, what: str, probe: Callable, timeout: float = TIMEOUT):
         """Gives up as soon as the Job cannot end well."""
 
         def checked_probe():
             require(not self.volume.entries("mismatch"), "the ranks started from different steps")
             return probe() or self.cluster.require_not_failed(self.work.job)
 
-        return wait(what, checked_probe)
+        return wait(what, checked_probe, timeout)
 
-    def reach(self, step: int) -> list[Entry]:
+    def reach(self, step: int, timeout: float = TIMEOUT) -> list[Entry]:
         def arrived():
             is_complete = self.cluster.condition(self.work.job, "Complete")
             require(not is_complete, f"the Job completed before step {step}")
             return self.volume.at_gate(step, self.shape.tasks)
 
-        return self.wait(f"all tasks to reach step {step}", arrived)
+        return self.wait(f"all tasks to reach step {step}", arrived, timeout)
 
     def wait_until_stopped(self, held: list[Entry]) -> None:
         wait(f"the attempts at step {held[0].step} to be stopped", lambda: self.volume.have_ended(held))
@@ -78,12 +81,27 @@ class Run:
         self.cluster.cli("job", "resume", JOB)
 
     def store_checkpoint(self, step: int) -> None:
-        """Ends the attempts at this gate in an orderly way, because nothing is stored while they run."""
+        """Ends the attempts at this gate in an orderly way, which stores a checkpoint in every way to save."""
         held = self.reach(step)
         if self.way == EXIT:
             self.volume.order(held, CHECKPOINT_EXIT)
         else:
             self.suspend_and_resume(held)
+
+    def pass_when_stored(self, step: int) -> None:
+        """Holds the attempts at this gate until their nodes have stored its checkpoint. They keep running."""
+        held = self.reach(step)
+        savers = 1 if self.shape.only_rank_0_saves else self.shape.tasks
+
+        def is_stored() -> bool:
+            steps = [json.loads(file.read_text())[0] for file in self.cluster.stored_files(JOB, "state.json")]
+            return steps.count(step) >= savers
+
+        self.wait(f"the checkpoint of step {step} to be stored", is_stored, LOST_TIMEOUT)
+        self.volume.order(held, PROCEED)
+
+    def wait_until_frozen(self, held: list[Entry]) -> None:
+        wait(f"the attempts at step {held[0].step} to be frozen", lambda: self.volume.are_frozen(held))
 
     def drain(self, node: str, affected: list[Entry]) -> None:
         self.cluster.cli("node", "drain", node)
@@ -136,7 +154,7 @@ def queue_limit(run: Run) -> None:
 
 def task_timeout(run: Run) -> None:
     # A checkpoint exit after the signal uses no retry.
-    run.submit([4], f"--task-timeout={LIMIT}", *([] if run.way == EXIT else run.retry_flags()), has_limit=True)
+    run.submit([4], f"--task-timeout={LIMIT}", *([] if run.way == EXIT else ["--retries=1"]), has_limit=True)
     run.wait_until_stopped(run.reach(4))
 
 
@@ -176,13 +194,82 @@ def crash(run: Run, task: int) -> None:
     affected = run.affected(held, task)
     run.cluster.crash(held[task].node)
     require(run.volume.have_ended([held[task]]), "the task survived the crash of its node")
+    run.cluster.lose_unsynced_data(held[task].node, run.volume.live_inode(held[task]))
     run.cluster.boot(held[task].node)
     run.allow_repeats(affected, stored_step=4)
     run.release_others(held, affected)
 
 
+def lost_node(run: Run) -> None:
+    run.submit([4, 8, 10])
+    run.pass_when_stored(4)
+    held = run.reach(8)
+    affected = run.affected(held, 0)
+    run.cluster.crash(held[0].node)
+    run.cluster.boot("node-spare")
+    run.allow_repeats(affected, stored_step=4)
+    run.release_others(held, affected)
+    run.volume.order(run.reach(10, LOST_TIMEOUT), PROCEED)
+
+
+def outage(run: Run) -> None:
+    run.submit([4])
+    held = run.reach(4)
+    run.cluster.crash_server()
+    try:
+        run.wait_until_frozen(held)
+    finally:
+        run.cluster.boot_server()
+    run.volume.order(held, PROCEED)
+    run.must_restart = False
+
+
+def partition(run: Run) -> None:
+    run.submit([4, 8, 10])
+    run.pass_when_stored(4)
+    held = run.reach(8)
+    cut = held[:1]
+    affected = run.affected(held, 0)
+    run.cluster.cut_off(cut[0].node)
+    run.cluster.boot("node-spare")
+    run.wait_until_frozen(cut)
+    ticks = run.volume.last_ticks(cut)
+    run.allow_repeats(affected, stored_step=4)
+    run.release_others(held, affected)
+    replacements = run.reach(10, LOST_TIMEOUT)
+    run.cluster.heal()
+    run.wait_until_stopped(cut)
+    require(run.volume.last_ticks(cut) == ticks, "the frozen attempt ran again after it was replaced")
+    run.volume.order(replacements, PROCEED)
+
+
+def killed_while_saving(run: Run) -> None:
+    # The kill uses the retry. The attempt that then fails on the torn file must use none.
+    run.submit([4, 8], "--retries=1")
+    run.pass_when_stored(4)
+    held = run.reach(8)
+    affected = run.affected(held, 0)
+    run.volume.order(held[:1], DIE_WHILE_SAVING)
+    run.wait_until_stopped(affected)
+    run.allow_repeats(affected, stored_step=4)
+    run.release_others(held, affected)
+
+
+def drain_without_retry(run: Run) -> None:
+    run.submit([4], has_checkpoint=False)
+    held = run.reach(4)
+    node = held[-1].node
+    drained = run.cluster.attempt("node", "drain", node, "--timeout=3s")
+    require(drained.returncode == 1 and JOB in drained.stdout, f"the drain exited with {drained.returncode}: {drained.stdout}")
+    require(not any(run.volume.have_ended([entry]) for entry in held), "the drain stopped a task that cannot run again")
+    run.volume.order(held, PROCEED)
+    run.cluster.cli("node", "drain", node)
+    run.cluster.cli("node", "uncordon", node)
+    run.must_restart = False
+
+
 def failure(run: Run) -> None:
-    run.submit([4, 8], *run.retry_flags())
+    run.submit([4, 8], "--retries=1")
     run.store_checkpoint(4)
     held = run.reach(8)
     run.volume.order([held[-1]], FAIL)
@@ -195,7 +282,7 @@ def failure(run: Run) -> None:
 
 def stall(run: Run) -> None:
     # A program prints nothing while it waits at a gate.
-    run.submit([4], f"--stall-timeout={LIMIT}", *run.retry_flags())
+    run.submit([4], f"--stall-timeout={LIMIT}", "--retries=1")
     run.wait_until_stopped(run.reach(4))
 
 
@@ -206,7 +293,7 @@ def out_of_memory(run: Run) -> None:
     affected = run.affected(held, -1)
     run.volume.order([held[-1]], EXHAUST_MEMORY)
     run.wait_until_stopped(affected)
-    if run.way != PERIODIC:
+    if run.way not in INTERVALS:
         # The killed attempt has saved nothing.
         run.allow_repeats(affected, stored_step=4)
     run.release_others(held, affected)
@@ -262,6 +349,7 @@ INTERRUPTIONS = {
     "preemption": preemption,
     "drain": drain,
     "drain-finished-rank": drain_after_a_rank_finished,
+    "drain-without-retry": drain_without_retry,
     "suspension": suspension,
     "queue-limit": queue_limit,
     "task-timeout": task_timeout,
@@ -269,6 +357,10 @@ INTERRUPTIONS = {
     "checkpoint-exit": checkpoint_exit,
     "crash": partial(crash, task=0),
     "crash-of-rank-1": partial(crash, task=1),
+    "lost-node": lost_node,
+    "outage": outage,
+    "partition": partition,
+    "killed-while-saving": killed_while_saving,
     "failure": failure,
     "stall": stall,
     "out-of-memory": out_of_memory,
@@ -276,3 +368,5 @@ INTERRUPTIONS = {
     "restore": restore,
     "restore-after-success": restore_after_success,
 }
+# These wait for a node's toleration to end.
+NEED_SHORT_TOLERATION = ("lost-node", "outage", "partition")

@@ -13,7 +13,7 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from volume import CHECKPOINT_EXIT, EXHAUST_MEMORY, FAIL, MOUNT, Attempt, write_atomically
+from volume import CHECKPOINT_EXIT, DIE_WHILE_SAVING, EXHAUST_MEMORY, FAIL, MOUNT, Attempt, write_atomically
 
 STEPS = 12
 BEST_STEP = 1
@@ -26,6 +26,10 @@ PERIODIC = "periodic"  # Every other step. It handles no signal.
 SIGTERM = "sigterm"  # On SIGTERM, and exits with 0.
 USR1 = "usr1"  # Slowly, on SIGUSR1. SIGTERM kills it.
 EXIT = "exit"  # Before it exits with EXIT_CODE, which it does on an order or on SIGUSR1.
+IN_PLACE = "in-place"  # Like PERIODIC, but it overwrites its file instead of renaming a new one.
+EVERY_STEP = "every-step"  # It handles no signal.
+# The steps between the saves of the ways that need no signal.
+INTERVALS = {PERIODIC: SAVE_INTERVAL, IN_PLACE: SAVE_INTERVAL, EVERY_STEP: 1}
 
 
 @dataclass(frozen=True)
@@ -71,9 +75,11 @@ class Training:
         self.state = state / "state.json"
         self.results = results
         self.is_signalled = False
-        if settings.way != PERIODIC:
+        if settings.way not in INTERVALS:
             signal.signal(signal.SIGTERM if settings.way == SIGTERM else signal.SIGUSR1, self.note_signal)
         self.attempt = Attempt(Path(settings.volume), task)
+        state.mkdir(exist_ok=True)
+        self.attempt.note_live_directory(state)
         self.step, self.checksum = json.loads(self.state.read_text()) if self.state.exists() else [0, ""]
         self.attempt.log("start", self.step)
         results.mkdir(parents=True, exist_ok=True)
@@ -92,7 +98,7 @@ class Training:
             self.step, self.checksum = states[0]
         while self.step < STEPS:
             self.advance()
-            if self.settings.way == PERIODIC and self.step % SAVE_INTERVAL == 0:
+            if self.settings.way in INTERVALS and self.step % INTERVALS[self.settings.way] == 0:
                 self.save()
             if self.step in self.settings.gates and (code := self.pass_gate()) is not None:
                 return code
@@ -120,8 +126,12 @@ class Training:
         if order == EXHAUST_MEMORY:
             ballast = b"x" * (int(os.environ["JOB_MEMORY_MIB"]) << 21)
             raise RuntimeError(f"{len(ballast)} bytes are within the limit")
+        if order == DIE_WHILE_SAVING:
+            self.attempt.log("torn", self.step)
+            self.state.write_text(f"[{self.step}, ")
+            os.kill(os.getpid(), signal.SIGKILL)
         if order == CHECKPOINT_EXIT:
-            if self.settings.way != PERIODIC:
+            if self.settings.way not in INTERVALS:
                 self.save()
             return EXIT_CODE
         if order is not None:
@@ -135,8 +145,8 @@ class Training:
 
     def save(self) -> None:
         if self.task == 0 or not self.settings.only_rank_0_saves:
-            self.state.parent.mkdir(exist_ok=True)
-            write_atomically(self.state, json.dumps([self.step, self.checksum]))
+            write = Path.write_text if self.settings.way == IN_PLACE else write_atomically
+            write(self.state, json.dumps([self.step, self.checksum]))
             self.attempt.log("save", self.step)
 
 

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Collection
+from itertools import groupby
 from pathlib import Path
 
 from cluster import Cluster, require
@@ -45,3 +46,9 @@ def wrong_steps(volume: Volume, task: int, steps: int, may_repeat: Collection[in
     repeated = [step for step, count in sorted(runs.items()) if count > (2 if step in may_repeat else 1)]
     problems = [f"task {task} never ran the steps {skipped}"] if skipped else []
     return problems + ([f"task {task} repeated the steps {repeated}"] if repeated else [])
+
+
+def overlaps(volume: Volume, task: int) -> list[str]:
+    """No attempt may write to the journal after a later one has."""
+    attempts = [attempt for attempt, _ in groupby(entry.attempt for entry in volume.entries() if entry.task == task)]
+    return [f"the attempts of task {task} overlapped: {attempts}"] if len(attempts) != len(set(attempts)) else []

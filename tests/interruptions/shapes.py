@@ -34,13 +34,14 @@ class Task:
         self.settings = Settings(way, gates, self.gang, self.only_rank_0_saves)
         self.common_flags = ["--gpus=1", f"--volume={volume.directory}:{MOUNT}"]
         self.retry_suffix = ""
+        self.checkpoint_flags = ["--checkpoint=state/"]
 
     @property
     def job(self) -> str:
         return JOB + self.retry_suffix
 
     def submit(self, flags: list[str]) -> None:
-        own_flags = [*self.common_flags, *self.flags, "--checkpoint=state/", "--collect=results/"]
+        own_flags = [*self.common_flags, *self.flags, *self.checkpoint_flags, "--collect=results/"]
         own_flags += [f"--upload={upload}" for upload in UPLOADS]
         self.cluster.submit(JOB, own_flags + flags, [PYTHON, "-B", "program.py", json.dumps(asdict(self.settings))])
 

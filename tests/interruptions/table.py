@@ -2,7 +2,7 @@
 """Tests that an interrupted Job ends like an undisturbed one, for every shape of work and every interruption. Needs root.
 
 Each cell starts its own cluster with real containers. It compares the downloaded bytes with those of an undisturbed run, and the steps
-that ran twice with those that the interruption may cost. The cells of the executor need cloudpickle.
+that ran twice with those that the interruption may cost. The cells of the executor need cloudpickle, and partitions nft.
 """
 
 import argparse
@@ -19,8 +19,8 @@ from pathlib import Path
 
 import isolation
 import results
-from cluster import Cluster, Failure, require
-from interruptions import INTERRUPTIONS, Run, refused_checkpoint_exit
+from cluster import SHORT_TOLERATION, Cluster, Failure, require
+from interruptions import INTERRUPTIONS, NEED_SHORT_TOLERATION, Run, refused_checkpoint_exit
 from program import STEPS
 from shapes import SHAPES
 from volume import Volume
@@ -28,23 +28,28 @@ from volume import Volume
 # A cell names the way in which the program saves (see program.py), or says that the product refuses the pair.
 # Each row has every way that can save the work. A dash leaves out a variant that does not apply to the shape.
 TABLE = """
-                       task      sweep     gang      gang-rank0  map       pipeline
-preemption             usr1      exit      sigterm   usr1        sigterm   periodic
-drain                  sigterm   periodic  usr1      exit        usr1      sigterm
-drain-finished-rank    -         -         periodic  sigterm     -         -
-suspension             exit      usr1      periodic  sigterm     periodic  usr1
-queue-limit            periodic  sigterm   exit      usr1        sigterm   usr1
-task-timeout           exit      usr1      sigterm   exit        periodic  sigterm
-timeout                sigterm   periodic  usr1      periodic    usr1      exit
-checkpoint-exit        exit      periodic  periodic  exit        refused   exit
-crash                  periodic  exit      sigterm   exit        sigterm   usr1
-crash-of-rank-1        -         -         exit      periodic    -         -
-failure                exit      periodic  periodic  periodic    periodic  exit
-stall                  sigterm   periodic  sigterm   periodic    periodic  sigterm
-out-of-memory          exit      periodic  sigterm   periodic    periodic  periodic
-full-quota             sigterm   usr1      exit      sigterm     periodic  periodic
-restore                exit      sigterm   exit      periodic    sigterm   usr1
-restore-after-success  -         -         -         -           -         exit
+                       task        sweep       gang        gang-rank0  map         pipeline
+preemption             usr1        exit        sigterm     usr1        sigterm     periodic
+drain                  sigterm     periodic    usr1        exit        usr1        sigterm
+drain-finished-rank    -           -           periodic    sigterm     -           -
+drain-without-retry    periodic    sigterm     every-step  -           -           periodic
+suspension             exit        usr1        periodic    sigterm     periodic    usr1
+queue-limit            periodic    sigterm     exit        usr1        sigterm     usr1
+task-timeout           exit        usr1        sigterm     exit        periodic    sigterm
+timeout                sigterm     periodic    usr1        periodic    usr1        exit
+checkpoint-exit        exit        periodic    periodic    exit        refused     exit
+crash                  periodic    exit        sigterm     exit        sigterm     usr1
+crash-of-rank-1        -           -           exit        periodic    -           -
+lost-node              every-step  in-place    periodic    every-step  periodic    in-place
+outage                 sigterm     every-step  in-place    usr1        periodic    periodic
+partition              periodic    every-step  every-step  in-place    -           periodic
+killed-while-saving    in-place    in-place    in-place    in-place    -           in-place
+failure                exit        periodic    periodic    periodic    periodic    exit
+stall                  sigterm     periodic    sigterm     periodic    periodic    sigterm
+out-of-memory          exit        periodic    sigterm     periodic    periodic    periodic
+full-quota             sigterm     usr1        exit        sigterm     periodic    periodic
+restore                exit        sigterm     exit        periodic    sigterm     usr1
+restore-after-success  -           -           -           -           -           exit
 """
 CELL_TIMEOUT = 600
 
@@ -78,14 +83,17 @@ def check(cell: Cell, cluster: Cluster, volume: Volume) -> None:
     problems = run.work.problems(run.work.undisturbed_results())
     for task in range(run.shape.tasks):
         problems += results.wrong_steps(volume, task, STEPS, run.may_repeat.get(task, ()))
-    if len(volume.entries("start")) <= run.shape.tasks:
-        problems.append("no task started again")
+        problems += results.overlaps(volume, task)
+    has_restarted = len(volume.entries("start")) > run.shape.tasks
+    if has_restarted != run.must_restart:
+        problems.append("a task started again" if has_restarted else "no task started again")
     require(not problems, "; ".join(problems))
 
 
 def run_inside(cell: Cell, binary: Path) -> int:
     volume = Volume(Path.cwd() / "volume")
-    cluster = Cluster(binary, SHAPES[cell.shape].tasks)
+    server_flags = SHORT_TOLERATION if cell.interruption in NEED_SHORT_TOLERATION else ()
+    cluster = Cluster(binary, SHAPES[cell.shape].tasks, server_flags=server_flags)
     try:
         check(cell, cluster, volume)
     except Exception as error:

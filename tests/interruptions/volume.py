@@ -20,6 +20,10 @@ PROCEED = "proceed"
 FAIL = "fail"
 EXHAUST_MEMORY = "exhaust-memory"
 CHECKPOINT_EXIT = "checkpoint-exit"
+DIE_WHILE_SAVING = "die-while-saving"
+
+# A program at a gate ticks 20 times a second.
+FROZEN_AFTER_SECONDS = 5
 
 
 @dataclass(frozen=True)
@@ -53,15 +57,22 @@ class Attempt:
         with (self.directory / "log").open("a") as log:
             log.write(json.dumps(asdict(entry)) + "\n")
 
+    def note_live_directory(self, directory: Path) -> None:
+        """Lets the test tell this directory from the copies on its node."""
+        (self.directory / f"inode-{self.id}").write_text(str(directory.stat().st_ino))
+
     def wait_at_gate(self, step: int, is_signalled: Callable[[], bool]) -> str | None:
         """Returns the order, or None after a signal."""
         try:
             (self.directory / f"reached-{step}-{self.task}").touch(exist_ok=False)
         except FileExistsError:
             return PROCEED
+        tick = self.directory / f"tick-{self.id}"
+        tick.touch()
         self.log("gate", step)
         order = self.directory / f"order-{step}-{self.task}"
         while not is_signalled():
+            tick.touch()
             if order.exists():
                 return order.read_text()
             time.sleep(0.05)
@@ -98,6 +109,17 @@ class Volume:
                 except BlockingIOError:
                     return False
         return True
+
+    def last_ticks(self, held: list[Entry]) -> list[float]:
+        return [(self.directory / f"tick-{entry.attempt}").stat().st_mtime for entry in held]
+
+    def are_frozen(self, held: list[Entry]) -> bool:
+        """Whether these attempts are alive at their gates, and do not run."""
+        is_still = max(self.last_ticks(held)) < time.time() - FROZEN_AFTER_SECONDS
+        return is_still and not any(self.have_ended([entry]) for entry in held)
+
+    def live_inode(self, entry: Entry) -> int:
+        return int((self.directory / f"inode-{entry.attempt}").read_text())
 
     def runs_of_steps(self, task: int) -> Counter:
         return Counter(entry.step for entry in self.entries("step") if entry.task == task)

@@ -77,7 +77,10 @@ fn a_rank_that_is_replaced_alone_resumes_from_its_own_checkpoint() {
     let script = format!(
         "[ $JOB_COMPLETION_INDEX = 1 ] || exec sleep 600; {COUNT}; echo $n > state/n; echo attempt $n; [ $n = 2 ]"
     );
-    user.run(&format!("job run -d --name job --array 2 --gang --retries 1 --checkpoint state/ -- {script}")).ok();
+    user.run(&format!(
+        "job run -d --name job --array 2 --gang --no-restart-all --retries 1 --checkpoint state/ -- {script}"
+    ))
+    .ok();
     wait_for_text(&["attempt 2"], || user.run("job logs job --index 1").stdout);
     user.run("job cancel job").ok();
 }
