@@ -229,6 +229,7 @@ fn open_runtime(config: &Config, machine: &Machine) -> Result<(Arc<dyn Runtime>,
         RuntimeKind::Simulated | RuntimeKind::SimulatedWithTraffic => {
             let mut runtime = SimulatedRuntime::open(&config.data_dir)?;
             runtime.simulates_traffic = config.runtime == RuntimeKind::SimulatedWithTraffic;
+            runtime.freeze_timeout = config.containers.freeze_timeout;
             (Arc::new(runtime), Capacity::simulated(config.max_pods))
         }
     })

@@ -156,7 +156,7 @@ impl Pods {
                     if initial_end && let Some(listed) = self.listed.take() {
                         self.drop_unlisted(&listed).await;
                         self.shared.allocation.set_listed(true);
-                        self.shared.renewals.listed(self.standing.tenure());
+                        self.shared.renewals.listed(&self.standing);
                         self.ports.listed();
                         self.shared.containers.sandboxes.all_observed();
                     }

@@ -10,7 +10,7 @@
 //! While one renewal closely follows another, the control plane can't have given up a Pod of this node. After a longer pause it
 //! may have, so the agent starts no container before it has listed its Pods anew.
 //!
-//! A shim ends its container without the agent's help. It reads the last renewal from a file, which `node::renewal_file` writes.
+//! A shim freezes or stops its container without the agent's help. It reads the last renewal from a file, which `node::renewal_file` writes.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -39,6 +39,10 @@ pub struct Standing {
     last: Option<Renewal>,
     /// The tenure in which the node's Pods were last listed.
     listed: u64,
+    /// When the last renewal before that list was sent.
+    listed_after_ns: u64,
+    /// When a container was last frozen; 0: never. It needs a list that follows a later renewal.
+    frozen_ns: u64,
     /// How often the stored Lease was not the one last written.
     rollbacks: u64,
 }
@@ -51,7 +55,17 @@ impl Standing {
 
     /// Whether a watch can no longer be trusted whose list was requested at `earlier`.
     pub fn needs_list(&self, earlier: &Standing) -> bool {
-        self.tenure() != earlier.tenure() || self.rollbacks != earlier.rollbacks
+        let predates_freeze = self.frozen_ns > 0 && (earlier.sent_ns()..self.sent_ns()).contains(&self.frozen_ns);
+        self.tenure() != earlier.tenure() || self.rollbacks != earlier.rollbacks || predates_freeze
+    }
+
+    fn sent_ns(&self) -> u64 {
+        self.last.map_or(0, |last| last.sent_ns)
+    }
+
+    /// Containers that were frozen before this time of the boot clock may be thawed, if their Pods are unfinished and undeleted.
+    pub fn thaws_before(&self, now_ns: u64) -> Duration {
+        Duration::from_nanos(if self.is_exclusive(now_ns) { self.listed_after_ns } else { 0 })
     }
 
     /// The renewal that was sent at `sent_ns` and is known as committed since `answered_ns`.
@@ -119,9 +133,21 @@ impl Renewals {
         self.standing.send_modify(|standing| standing.last = Some(renewal));
     }
 
-    /// All Pods are known as they were after the renewal that began `tenure`.
-    pub fn listed(&self, tenure: u64) {
-        self.standing.send_modify(|standing| standing.listed = tenure);
+    /// All Pods are known from a list that was requested at `requested`.
+    pub fn listed(&self, requested: &Standing) {
+        self.standing.send_modify(|standing| {
+            standing.listed = requested.tenure();
+            standing.listed_after_ns = requested.sent_ns();
+        });
+    }
+
+    /// Has the Pods listed again once a renewal is committed that was sent after `frozen_at`.
+    pub fn request_list_after(&self, frozen_at: Duration) {
+        self.standing.send_if_modified(|standing| {
+            let is_later = nanos(frozen_at) > standing.frozen_ns;
+            standing.frozen_ns = standing.frozen_ns.max(nanos(frozen_at));
+            is_later
+        });
     }
 
     /// Records that the store may have lost writes.
@@ -258,6 +284,30 @@ mod tests {
         assert_eq!(renewals.renew_every(), RENEW_OFTEN);
         drop(short);
         assert_eq!(renewals.renew_every(), RENEW_EVERY);
+    }
+
+    #[test]
+    fn a_thaw_needs_a_renewal_after_the_freeze_and_a_list_after_that_renewal() {
+        let frozen_at = Duration::from_secs(120);
+        let renewals = Renewals::default();
+        let renew = |sent_ns| renewals.renewed(renewals.standing().next(sent_ns, sent_ns));
+        let may_thaw = |now_ns| frozen_at < renewals.standing().thaws_before(now_ns);
+        renew(100 * S);
+        let first = renewals.standing();
+        renewals.listed(&first);
+        renewals.request_list_after(frozen_at);
+        assert!(!renewals.standing().needs_list(&first), "a list before the renewal would be in vain");
+        renew(125 * S);
+        assert_eq!(renewals.standing().tenure(), first.tenure(), "the Lease has not lapsed");
+        assert!(renewals.standing().needs_list(&first));
+        renewals.listed(&first);
+        assert!(!may_thaw(126 * S), "that list was requested before the renewal");
+        let second = renewals.standing();
+        renewals.listed(&second);
+        assert!(may_thaw(126 * S) && !renewals.standing().needs_list(&second));
+        assert!(!may_thaw(155 * S), "the node is cut off again");
+        renew(200 * S);
+        assert!(!may_thaw(201 * S), "the Pod may have been given up since that list");
     }
 
     #[test]

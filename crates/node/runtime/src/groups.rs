@@ -21,6 +21,8 @@ use crate::user;
 const TREES: &str = "/sys/fs/cgroup";
 /// Those of the older trees that have limits, or tell what a container uses.
 const OLD: [&str; 5] = ["cpu", "cpuacct", "devices", "memory", "pids"];
+/// The cgroup v1 hierarchy with which the shim freezes the container.
+const FREEZER: &str = "freezer";
 /// The controllers of cgroup v2 that have limits.
 const UNIFIED: [&str; 3] = ["cpu", "memory", "pids"];
 
@@ -157,6 +159,10 @@ fn join_old(group: &Path, resources: &LinuxResources) -> io::Result<()> {
         let (tree, file, _) = same_file[0];
         let values: Vec<&str> = same_file.iter().map(|(_, _, value)| value.as_str()).collect();
         write(folder(tree).join(format!("{tree}.{file}")), &values)?;
+    }
+    // A container that is not in it is stopped with signals instead.
+    if Path::new(TREES).join(FREEZER).join("tasks").exists() {
+        let _ = fs::create_dir_all(folder(FREEZER)).and_then(|()| write(folder(FREEZER).join("tasks"), &["0"]));
     }
     // Writing 0 to `tasks` moves this thread, our only one. `cgroup.procs` would block every fork on the node meanwhile.
     OLD.iter().try_for_each(|tree| write(folder(tree).join("tasks"), &["0"]))

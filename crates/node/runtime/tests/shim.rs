@@ -15,6 +15,8 @@ use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
 use shim::fork_server::{ERRORS, ForkServer, Shim};
+use shim::freezer::{self, Freezer};
+use shim::freezes::Freezes;
 
 static SERVER: LazyLock<ForkServer> = LazyLock::new(|| {
     // As under sudo, the agent has a supplementary group.
@@ -366,7 +368,10 @@ fn a_container_whose_node_is_cut_off_ends() {
 fn a_renewal_after_the_stop_signal_does_not_save_a_fenced_container() {
     let lease = std::env::temp_dir().join(format!("raftsman-shim-term-{}", std::process::id()));
     let lease_field = format!("lease={}", lease.display());
-    let fields = [lease_field.as_str(), "fence_after_ms=6000", "fence_grace_ms=2000"];
+    // As on a rootless node, the container has no cgroup to freeze.
+    let freezer = "freezer=/sys/fs/cgroup/raftsman/none/cgroup.freeze";
+    let fields =
+        [lease_field.as_str(), "fence_after_ms=6000", "fence_grace_ms=2000", freezer, "freeze_timeout_ms=60000"];
     fs::write(&lease, format!("{}\n", boot_ns())).unwrap();
     let script = |on_term: &str| format!("trap 'echo TERM; {on_term}' TERM; while :; do sleep 0.1; done");
     let mut polite = Container::start("term-polite", &script("exit 0"), &fields);
@@ -384,6 +389,114 @@ fn a_renewal_after_the_stop_signal_does_not_save_a_fenced_container() {
         assert_eq!((exit.code, exit.reason.as_str()), (code, "NodeUnreachable"));
     }
     fs::remove_file(&lease).unwrap();
+}
+
+/// A container in a cgroup, whose Lease expires after a second. Its child appends to the file `beat` without a pause.
+struct Freezable {
+    container: Container,
+    freezer: PathBuf,
+}
+
+impl Freezable {
+    /// Returns when it is frozen.
+    fn start(name: &str, timeout_ms: u64) -> Freezable {
+        let group = format!("/raftsman/test-{}-{name}", std::process::id());
+        let freezer = match Path::new("/sys/fs/cgroup/cgroup.controllers").exists() {
+            true => format!("/sys/fs/cgroup{group}/{}", freezer::V2),
+            false => format!("/sys/fs/cgroup/freezer{group}/{}", freezer::V1),
+        };
+        let dir = std::env::temp_dir().join(format!("raftsman-shim-{}-{name}", std::process::id()));
+        fs::create_dir_all(&dir).unwrap();
+        fs::write(dir.join("lease"), format!("{} boot 7\n", boot_ns() + HOUR_NS)).unwrap();
+        let fields = [
+            format!("lease={}/lease", dir.display()),
+            format!("freezer={freezer}"),
+            format!("freeze_timeout_ms={timeout_ms}"),
+            "fence_after_ms=1000".to_owned(),
+            "fence_grace_ms=500".to_owned(),
+        ];
+        let script = format!("trap 'echo TERM' TERM; while :; do echo >>{}/beat; done & wait", dir.display());
+        let namespaces = ["mount", "pid"].map(|kind| json!({ "type": kind }));
+        let parts = json!({ "linux": { "namespaces": namespaces, "cgroupsPath": group, "resources": {} } });
+        let process = json!({ "args": ["/bin/sh", "-c", script] });
+        let mut container = Container::start_config(name, process, parts, &fields.each_ref().map(String::as_str));
+        assert_eq!(container.word(), "started");
+        let freezable = Freezable { container, freezer: freezer.into() };
+        eventually("it runs", || freezable.beats() > 0);
+        freezable.expire();
+        freezable
+    }
+
+    fn expire(&self) {
+        self.renew(0, 7);
+        // Any order makes the shim read the renewal.
+        shim::control::send_end_of_input(&self.container.dir).unwrap();
+        eventually("it is frozen", || self.freezes().frozen_at.is_some() && self.freezes().is_confirmed);
+    }
+
+    fn renew(&self, sent_ns: u64, tenure: u64) {
+        fs::write(self.container.dir.join("lease"), format!("{sent_ns} boot {tenure}\n")).unwrap();
+    }
+
+    fn beats(&self) -> u64 {
+        fs::metadata(self.container.dir.join("beat")).map_or(0, |beat| beat.len())
+    }
+
+    fn freezes(&self) -> Freezes {
+        Freezes::read(&self.container.dir.join("run")).unwrap().unwrap_or_default()
+    }
+
+    fn thaw(&self, frozen_at: Duration, tenure: u64) {
+        shim::control::send_thaw(&self.container.dir, frozen_at, tenure).unwrap();
+    }
+
+    #[track_caller]
+    fn expect_killed(&mut self, beats: u64, why: &str) {
+        let (code, reason, message) = self.container.end();
+        assert_eq!((code.as_str(), reason.as_str()), ("137", "NodeUnreachable"));
+        assert!(message.ends_with(why), "{message}");
+        assert_eq!((self.beats(), self.container.output()), (beats, Vec::new()), "it has run again");
+    }
+}
+
+impl Drop for Freezable {
+    fn drop(&mut self) {
+        Freezer(&self.freezer).kill();
+    }
+}
+
+const HOUR_NS: u64 = 3_600_000_000_000;
+
+#[test]
+fn a_frozen_container_runs_again_only_on_a_current_order() {
+    let mut frozen = Freezable::start("thaw", 600_000);
+    let first = frozen.freezes().frozen_at.unwrap();
+    let beats = frozen.beats();
+    frozen.renew(boot_ns() + HOUR_NS, 8);
+    frozen.thaw(first, 8);
+    eventually("it runs again", || frozen.beats() > beats && frozen.freezes().thawed_at.is_some());
+
+    frozen.expire();
+    let second = frozen.freezes().frozen_at.unwrap();
+    let beats = frozen.beats();
+    frozen.thaw(second, 7);
+    frozen.renew(boot_ns() + HOUR_NS, 9);
+    frozen.thaw(second, 8);
+    frozen.thaw(first, 9);
+    // Time in which a container that was wrongly thawed would show it.
+    std::thread::sleep(Duration::from_millis(200));
+    frozen.container.stop(30_000);
+    frozen.expect_killed(beats, "it had to stop before it could be thawed");
+}
+
+#[test]
+fn a_frozen_container_is_killed_at_its_timeout_and_at_a_shutdown() {
+    let mut expired = Freezable::start("freeze-timeout", 2000);
+    expired.expect_killed(expired.beats(), "it had been frozen for 2 s");
+    let mut shut_down = Freezable::start("freeze-shutdown", 600_000);
+    let beats = shut_down.beats();
+    kill(Pid::from_raw(shut_down.container.shim.pid), Signal::SIGTERM).unwrap();
+    shut_down.expect_killed(beats, "it had to stop before it could be thawed");
 }
 
 #[test]

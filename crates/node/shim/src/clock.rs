@@ -1,11 +1,16 @@
 //! The two clocks of the records.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// Nanoseconds since 1970, by the clock on the wall.
 pub fn wall_ns() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_nanos()).unwrap_or(i64::MAX)
+}
+
+/// [`boot_ns`] as a duration.
+pub fn boot() -> Duration {
+    Duration::from_nanos(boot_ns())
 }
 
 /// Nanoseconds since the machine booted, suspended time included: the only clock that a deadline

@@ -1,4 +1,4 @@
-//! The FIFO `control`, over which the agent tells a shim what to do: lines `stop MILLISECONDS` and `end-input`.
+//! The FIFO `control`, over which the agent tells a shim what to do: lines `stop MILLISECONDS`, `thaw FROZEN_NS TENURE` and `end-input`.
 
 use std::ffi::CString;
 use std::fs::{File, OpenOptions};
@@ -18,6 +18,8 @@ const PENDING_BYTES_MAX: usize = 4096;
 pub enum Order {
     /// To end the container, and how long it may take, in milliseconds.
     Stop(u64),
+    /// To end the freeze that began at this time of the boot clock, unless the Lease has lapsed since the agent decided in `tenure`.
+    Thaw { frozen_at: Duration, tenure: u64 },
     /// To end the container's stdin.
     EndInput,
 }
@@ -47,6 +49,8 @@ pub fn read_orders(control: &mut File, pending: &mut Vec<u8>, mut take: impl FnM
         pending.drain(..=end);
         if let Some(grace_ms) = line.strip_prefix("stop ").and_then(|ms| ms.trim().parse().ok()) {
             take(Order::Stop(grace_ms));
+        } else if let Some(thaw) = parse_thaw(&line) {
+            take(thaw);
         } else if line == "end-input" {
             take(Order::EndInput);
         }
@@ -54,6 +58,16 @@ pub fn read_orders(control: &mut File, pending: &mut Vec<u8>, mut take: impl FnM
     if pending.len() > PENDING_BYTES_MAX {
         pending.clear();
     }
+}
+
+fn parse_thaw(line: &str) -> Option<Order> {
+    let (frozen_ns, tenure) = line.strip_prefix("thaw ")?.split_once(' ')?;
+    Some(Order::Thaw { frozen_at: Duration::from_nanos(frozen_ns.parse().ok()?), tenure: tenure.parse().ok()? })
+}
+
+/// Sends [`Order::Thaw`].
+pub fn send_thaw(dir: &Path, frozen_at: Duration, tenure: u64) -> io::Result<()> {
+    send(dir, &format!("thaw {} {tenure}\n", frozen_at.as_nanos()))
 }
 
 /// Tells the shim to stop its container.

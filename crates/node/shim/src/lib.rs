@@ -8,12 +8,13 @@
 //! | `lock` | agent | locked before the shim exists; the shim inherits the lock and holds it while it lives |
 //! | `run/spec` | agent | before the shim is started; what the shim holds its container to |
 //! | `run` | agent | before the shim is started; a link into memory, to `config.json`: what the container is, as an OCI runtime reads it |
-//! | `control` | shim | a FIFO, before `start`; takes lines `stop MILLISECONDS` and `end-input` |
+//! | `control` | shim | a FIFO, before `start`; takes the agent's orders, see [`control`] |
 //! | `stdin` | agent | a FIFO, where the container has a stdin: who attaches writes to it |
 //! | `mount-points` | runtime | before it creates or uses a temporary mount point on the host, see [`mount_points`] |
 //! | `start` | shim | durable before the container's program runs |
 //! | `output.N` | shim | what the container prints; N grows by one when a file is full |
 //! | `run/usage` | shim | after each sample that differs: the memory and CPU time so far |
+//! | `run/freezes` | shim | when it freezes or thaws the container, see [`freezes`] |
 //! | `termination-log` | container | its last words; like its output, they are durable before `exit` |
 //! | `interruption` | agent | durable before the agent stops the container on its own initiative |
 //! | `exit` | shim | durable, last of all, when no process of the container is left and its persistent volumes are synced |
@@ -31,6 +32,8 @@ pub mod control;
 pub mod disk;
 pub mod exit_codes;
 pub mod fork_server;
+pub mod freezer;
+pub mod freezes;
 pub mod mount_points;
 pub mod oom;
 pub mod output;

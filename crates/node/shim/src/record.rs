@@ -51,6 +51,24 @@ pub struct Exit {
     pub start_code: Option<i32>,
     /// Some output could not be stored.
     pub has_lost_output: bool,
+    /// `None`: it was never frozen.
+    pub pause: Option<Pause>,
+}
+
+/// How long a container that has ended was frozen.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Pause {
+    /// Of all its freezes.
+    pub total: Duration,
+    /// From the end of the last one to the exit. Zero: it ended while frozen.
+    pub since_thaw: Duration,
+}
+
+impl Pause {
+    /// Whether the container never ran again.
+    pub fn is_final(&self) -> bool {
+        self.since_thaw.is_zero()
+    }
 }
 
 /// What a container used. `None`: it was not measured, for example by a shim before 0.2.0.
@@ -234,13 +252,17 @@ impl Exit {
 
     /// The content of the file `exit`.
     pub fn text(&self) -> String {
-        let Exit { code, signal, started_ns, finished_ns, reason, message, usage, start_code, has_lost_output } = self;
+        let Exit { code, signal, started_ns, finished_ns, reason, message, usage, start_code, has_lost_output, pause } =
+            self;
         let message = escaped(message);
         let line = |key: &str, value: Option<u64>| value.map(|value| format!("{key}={value}\n")).unwrap_or_default();
+        let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
         let usage = line("peak_memory_bytes", usage.peak_memory_bytes)
             + &line("cpu_ms", usage.cpu_milliseconds)
             + &line("peak_uncertain", usage.is_peak_uncertain.then_some(1))
             + &line("start_code", start_code.map(|code| code.unsigned_abs().into()))
+            + &line("frozen_ns", pause.map(|pause| nanos(pause.total)))
+            + &line("since_thaw_ns", pause.map(|pause| nanos(pause.since_thaw)))
             + &line("lost_output", Some(u64::from(*has_lost_output)));
         format!(
             "code={code}\nsignal={signal}\nstarted_ns={started_ns}\nfinished_ns={finished_ns}\nreason={reason}\nmessage={message}\n{usage}"
@@ -250,6 +272,7 @@ impl Exit {
     /// `None`: it has not ended, or its shim was killed.
     pub fn read(dir: &Path) -> io::Result<Option<Exit>> {
         read(dir, "exit", |record| {
+            let time = |key: &str| record.number(key).map(Duration::from_nanos);
             Some(Exit {
                 // Shims up to 0.5.0 wrote a fenced exit with 0 as `code=143` and `fenced_code=0`.
                 code: record.number("fenced_code").or_else(|| record.number("code"))?,
@@ -259,6 +282,9 @@ impl Exit {
                 reason: record.text("reason")?,
                 message: record.text("message")?,
                 start_code: record.number("start_code"),
+                pause: time("frozen_ns")
+                    .zip(time("since_thaw_ns"))
+                    .map(|(total, since_thaw)| Pause { total, since_thaw }),
                 // Shims up to 0.3.0 say it only in the message.
                 has_lost_output: match record.value("lost_output") {
                     Some(flag) => flag == "1",
@@ -275,14 +301,14 @@ impl Exit {
 }
 
 /// The text of a record.
-struct Record(String);
+pub(crate) struct Record(String);
 
 impl Record {
     fn value(&self, key: &str) -> Option<&str> {
         self.0.split('\n').find_map(|line| line.strip_prefix(key)?.strip_prefix('='))
     }
 
-    fn number<N: FromStr>(&self, key: &str) -> Option<N> {
+    pub(crate) fn number<N: FromStr>(&self, key: &str) -> Option<N> {
         self.value(key)?.parse().ok()
     }
 
@@ -303,7 +329,7 @@ impl Record {
 }
 
 /// `None`: there is no such record.
-fn read<T>(dir: &Path, name: &str, parse: impl Fn(&Record) -> Option<T>) -> io::Result<Option<T>> {
+pub(crate) fn read<T>(dir: &Path, name: &str, parse: impl Fn(&Record) -> Option<T>) -> io::Result<Option<T>> {
     match read_text(&dir.join(name)) {
         Ok(text) => match parse(&Record(text)) {
             None => Err(io::Error::new(io::ErrorKind::InvalidData, format!("the record {name} is damaged"))),
@@ -340,6 +366,7 @@ mod tests {
             usage,
             start_code: Some(127),
             has_lost_output: true,
+            pause: Some(Pause { total: Duration::from_secs(3), since_thaw: Duration::from_nanos(1) }),
         }
     }
 

@@ -36,7 +36,7 @@ pub struct Spec {
     pub stdin_file: Option<PathBuf>,
 }
 
-/// How long the node may hear nothing from the control plane before the container must be over.
+/// How long the node may hear nothing from the control plane before the container must stop running.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Silence {
     /// The file with the last renewal of the node's Lease, see [`crate::renewal`].
@@ -47,6 +47,17 @@ pub struct Silence {
     pub grace_ms: u64,
     /// The row of renewals in which the agent decided on this start: it begins in no other. None: in any.
     pub tenure: Option<u64>,
+    /// If it is set and the container has that freezer, the container is frozen at the deadline, and gets no stop signal.
+    pub freezing: Option<Freezing>,
+}
+
+/// How a container is frozen.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Freezing {
+    /// The control file of its cgroup, see [`crate::freezer`].
+    pub freezer: PathBuf,
+    /// How long one freeze may last before the container is killed.
+    pub timeout_ms: u64,
 }
 
 impl Default for Spec {
@@ -86,11 +97,13 @@ impl Spec {
             }
         };
         let silence = self.silence.as_ref();
+        let freezing = silence.and_then(|silence| silence.freezing.as_ref());
         let paths = [
             ("memory_events", self.memory_events.as_ref()),
             ("cpu_usage", self.cpu_usage.as_ref()),
             ("stdin_file", self.stdin_file.as_ref()),
             ("lease", silence.map(|silence| &silence.lease)),
+            ("freezer", freezing.map(|freezing| &freezing.freezer)),
         ];
         for (key, path) in paths.into_iter().chain(self.sync.iter().map(|path| ("sync", Some(path)))) {
             if let Some(path) = path {
@@ -108,6 +121,7 @@ impl Spec {
             ("fence_after_ms", silence.map(|silence| silence.after_ms)),
             ("fence_grace_ms", silence.map(|silence| silence.grace_ms)),
             ("tenure", silence.and_then(|silence| silence.tenure)),
+            ("freeze_timeout_ms", freezing.map(|freezing| freezing.timeout_ms)),
         ];
         for (key, number) in numbers {
             if let Some(number) = number {
@@ -125,6 +139,8 @@ impl Spec {
         // An agent that does not send it would count an exit code of 0 after the stop signal as success.
         let mut grace_ms = 0;
         let mut tenure = None;
+        let mut freezer = None;
+        let mut freeze_timeout_ms = None;
         for field in bytes.split(|byte| *byte == 0).filter(|field| !field.is_empty()) {
             let equals = field
                 .iter()
@@ -149,12 +165,16 @@ impl Spec {
                 b"fence_after_ms" => after_ms = Some(number("fence_after_ms", value)?),
                 b"fence_grace_ms" => grace_ms = number("fence_grace_ms", value)?,
                 b"tenure" => tenure = Some(number("tenure", value)?),
+                b"freezer" => freezer = Some(path(value)),
+                b"freeze_timeout_ms" => freeze_timeout_ms = Some(number("freeze_timeout_ms", value)?),
                 _ => {
                     return Err(format!("spec: unknown field {:?}", String::from_utf8_lossy(key)));
                 }
             }
         }
-        spec.silence = lease.zip(after_ms).map(|(lease, after_ms)| Silence { lease, after_ms, grace_ms, tenure });
+        let freezing = freezer.zip(freeze_timeout_ms).map(|(freezer, timeout_ms)| Freezing { freezer, timeout_ms });
+        spec.silence =
+            lease.zip(after_ms).map(|(lease, after_ms)| Silence { lease, after_ms, grace_ms, tenure, freezing });
         Ok(spec)
     }
 }
@@ -175,7 +195,8 @@ mod tests {
     #[test]
     fn what_is_written_is_read() {
         let plain = Spec::default();
-        let silence = Silence { lease: path(b"/l\xff\n="), after_ms: u64::MAX, grace_ms: 5, tenure: Some(7) };
+        let freezing = Some(Freezing { freezer: "/f".into(), timeout_ms: 6 });
+        let silence = Silence { lease: path(b"/l\xff\n="), after_ms: u64::MAX, grace_ms: 5, tenure: Some(7), freezing };
         let full = Spec {
             output_bytes_max: 1,
             output_files_max: 2,

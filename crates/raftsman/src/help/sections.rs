@@ -28,7 +28,7 @@ const DAEMONS: Sections = &[
         "pod-network pod-cidr service-cidr node-prefix-length vxlan-port pod-mtu resolv-conf loopback-dns",
     ),
     ("Scheduling", "scoring-strategy reserve-after reservation-timeout"),
-    ("Unreachable nodes", "node-grace default-unreachable-toleration"),
+    ("Unreachable nodes", "node-grace default-unreachable-toleration freeze-timeout"),
     ("Limits", "memory-limit max-watches-per-user container-open-files single-process-oom-kill"),
     ("Single sign-on (OIDC)", "oidc-*"),
     ("Service account tokens", "service-account-*"),

@@ -159,7 +159,9 @@ impl Cluster {
                 format!("agent --runtime simulated --node-name {name} --node-ip {ip} --reserve {reserve}")
             }
             Role::Node => {
-                format!("agent --runtime simulated --node-name {name} --node-ip {ip}")
+                // One node stops its Pods instead of freezing them, as a rootless one does.
+                let timeout = if name == "n2" { "0" } else { "12h" };
+                format!("agent --runtime simulated --node-name {name} --node-ip {ip} --freeze-timeout {timeout}")
             }
             _ if self.settings.nodes > 0 => {
                 format!("server --name {name} --advertise-address {ip}")

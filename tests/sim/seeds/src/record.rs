@@ -177,6 +177,16 @@ pub struct ContainerRun {
     pub started: Duration,
     /// `None`: it was running at the end.
     pub ended: Option<Duration>,
+    /// When each freeze began, and when it was thawed, if it was.
+    pub freezes: BTreeMap<Duration, Option<Duration>>,
+}
+
+impl ContainerRun {
+    /// Whether it made no progress from `from` until `until`, because it had ended or was frozen.
+    pub fn stands_still(&self, from: Duration, until: Duration) -> bool {
+        let is_frozen = |(_, thawed): (_, &Option<Duration>)| thawed.is_none_or(|thawed| thawed >= until);
+        self.ended.is_some_and(|ended| ended <= from) || self.freezes.range(..=from).next_back().is_some_and(is_frozen)
+    }
 }
 
 /// A write that a leader has sent with its fencing token, and that the store has applied.

@@ -80,7 +80,7 @@ pub fn run(plan: &Plan) -> (Report, Record) {
     (report, record)
 }
 
-fn node_outages(record: &Record) -> [(&'static str, usize); 2] {
+fn node_outages(record: &Record) -> [(&'static str, usize); 4] {
     let changes = || record.branches.iter().flat_map(|branch| branch.changes()).map(|(_, change)| change);
     let is_fenced = |pod: Option<&core_v1::Pod>| {
         pod.iter().flat_map(|pod| &pod.status).any(|status| status.reason == "NodeUnreachable")
@@ -88,7 +88,13 @@ fn node_outages(record: &Record) -> [(&'static str, usize); 2] {
     let fenced = changes().filter(|change| is_fenced(change.after()) && !is_fenced(change.before()));
     let lost =
         changes().filter_map(|change| change.after::<core_v1::Event>()).filter(|event| event.reason == "NodeLost");
-    [("Pod self-fenced", fenced.count()), ("Pod lost with its node", lost.count())]
+    let thaws = || record.runs.iter().flat_map(|run| run.freezes.values());
+    [
+        ("Pod self-fenced", fenced.count()),
+        ("Pod lost with its node", lost.count()),
+        ("container thawed", thaws().flatten().count()),
+        ("container frozen for good", thaws().filter(|thawed| thawed.is_none()).count()),
+    ]
 }
 
 fn exercise(plan: &Plan, cluster: &Cluster) -> Record {

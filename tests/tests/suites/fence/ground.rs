@@ -160,10 +160,9 @@ impl Life {
         processes.any(|process| identity(&process.path().join("fd/3")) == Some(own))
     }
 
-    /// Waits for its end; when that was seen.
     #[track_caller]
-    pub fn wait_for_end(&self, limit: Duration) -> f64 {
-        eventually(limit, || if self.is_running() { Err(format!("{self:?} lives")) } else { Ok(now()) })
+    pub fn wait_for_end(&self, limit: Duration) {
+        eventually(limit, || if self.is_running() { Err(format!("{self:?} lives")) } else { Ok(()) });
     }
 }
 

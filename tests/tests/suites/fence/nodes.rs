@@ -8,22 +8,21 @@ use super::ground::{Diary, Ground, Life, clock, now, tolerates};
 /// Grace + toleration + margin are 100 s here; the rest is for a busy machine.
 const GIVEN_UP_WITHIN: u64 = 220;
 
-/// The old Pod's process has ended before its replacement's began; tells when.
+/// The old Pod's process has not run since its replacement's began; tells when.
 #[track_caller]
-fn expect_one_after_the_other(what: &str, cut_at: f64, ended: f64, old: &Life, new: &Life) {
+fn expect_one_after_the_other(what: &str, cut_at: f64, old: &Life, new: &Life) {
     println!(
-        "{what}: cut off at {}, last sign of life of {} at {}, its process found ended at {} ({:.1} s after the cut), {} began at {} ({:.1} s after the cut)",
+        "{what}: cut off at {}, last sign of life of {} at {} ({:.1} s after the cut), {} began at {} ({:.1} s after the cut)",
         clock(cut_at),
         old.pod,
         clock(old.seen),
-        clock(ended),
-        ended - cut_at,
+        old.seen - cut_at,
         new.pod,
         clock(new.begun),
         new.begun - cut_at,
     );
     assert_ne!(old.pod, new.pod);
-    assert!(ended < new.begun && old.seen < new.begun, "two lives at once: {old:?} {new:?}");
+    assert!(old.seen < new.begun, "two lives at once: {old:?} {new:?}");
 }
 
 fn pod_named(ground: &Ground, job: &str, name: &str) -> Value {
@@ -73,20 +72,21 @@ fn a_node_that_is_cut_off_has_ended_its_pods_before_they_are_replaced() {
     let cut_at = now();
     ground.cut_off();
     killed.kill();
-    let ended = std::thread::scope(|scope| {
-        let waits = [&cut, &orphan].map(|life| scope.spawn(|| life.wait_for_end(seconds(100))));
-        waits.map(|wait| wait.join().unwrap())
-    });
     let cut_successor = cut_diary.wait_for(1, seconds(GIVEN_UP_WITHIN));
     let orphan_successor = killed_diary.wait_for(1, seconds(GIVEN_UP_WITHIN));
-    let last = |diary: &Diary| diary.lives()[0].clone();
-    expect_one_after_the_other("cut off", cut_at, ended[0], &last(&cut_diary), &cut_successor);
-    expect_one_after_the_other("only the shim left", cut_at, ended[1], &last(&killed_diary), &orphan_successor);
+    assert!(cut.is_running() && orphan.is_running(), "they are frozen, not killed");
     expect_given_up(&pod_named(&ground, "cut", &cut.pod));
     assert_eq!(ground.ready("n1"), "Unknown with 2 taints");
 
-    // The node comes back: what it has to say of the Pod is not taken, and it is used again.
+    // The nodes come back and kill them. What n1 has to say of its Pod is not taken, and it is used again.
     ground.members.network().heal();
+    let _restarted = ground.members.agent("n3");
+    for life in [&cut, &orphan] {
+        life.wait_for_end(seconds(60));
+    }
+    let last = |diary: &Diary| diary.lives()[0].clone();
+    expect_one_after_the_other("cut off", cut_at, &last(&cut_diary), &cut_successor);
+    expect_one_after_the_other("only the shim left", cut_at, &last(&killed_diary), &orphan_successor);
     ground.wait_ready("n1");
     let later = ground.create("later", "cut", serde_json::json!({"nodeName": "n1"}));
     later.end();

@@ -1,16 +1,22 @@
-//! How a node stops its Pods when its Lease expires, and what their Jobs make of it.
+//! How a node that does not freeze stops its Pods when its Lease expires, and what their Jobs make of it.
 
 use std::fs;
+use std::process::Command;
 
 use serde_json::{Value, json};
 use tests::patience::{eventually, seconds};
+use tests::process::binary;
 
 use super::ground::{Ground, tolerates};
 
 #[test]
 fn fenced_pods_get_sigterm_and_fail_whatever_their_exit_code() {
     let mut ground = Ground::start(&["n1", "n2"], &[]);
-    let (agent, mut killed) = (ground.members.agent("n1"), ground.members.agent("n2"));
+    let [agent, mut killed] = ["n1", "n2"].map(|node| {
+        let mut command = Command::new(binary("raftsman"));
+        command.env("RAFTSMAN_FREEZE_TIMEOUT", "0");
+        ground.members.start_agent(node, command)
+    });
     let folder = ground.members.folder().to_owned();
     // Exits with 0 on SIGTERM, and at once in any later run.
     let container = |name: &str| {

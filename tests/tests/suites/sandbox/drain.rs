@@ -235,7 +235,9 @@ fn fence_two_senders(restarts_agent: bool) {
     let brief = json!([{
         "key": "node.kubernetes.io/unreachable", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 20,
     }]);
-    cluster.run(&with(sender("running", &host, "; sleep 1000"), "tolerations", brief.clone()));
+    // A frozen Pod would keep its connections.
+    let running = with(sender("running", &host, "; sleep 1000"), "requiredNodeFeatures", json!(["GracefulFencing"]));
+    cluster.run(&with(running, "tolerations", brief.clone()));
     client.create(&with(sender("exited", &host, ""), "tolerations", brief));
     wait_until_draining(&client, &["exited"]);
     cluster.team.network().cut(cluster.team.place("n1"), cluster.team.place("a"));

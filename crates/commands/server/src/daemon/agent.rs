@@ -124,6 +124,10 @@ pub struct ContainerArgs {
     /// Size up to which the logs of deleted Pods are kept while they wait for the log archive, from 1Ki to 1Ti
     #[arg(long, value_name = "QUANTITY", env = "RAFTSMAN_LOG_SPOOL_SIZE", default_value = "1Gi", value_parser = log_size)]
     log_spool_size: u64,
+    /// How long containers stay frozen while the node cannot reach the control plane, before they are killed; at most 30d. With 0
+    /// they are not frozen, but stopped with SIGTERM and SIGKILL
+    #[arg(long, value_name = "DURATION", env = "RAFTSMAN_FREEZE_TIMEOUT", default_value = "12h", value_parser = freeze_timeout)]
+    freeze_timeout: Duration,
 }
 
 impl ContainerArgs {
@@ -133,8 +137,16 @@ impl ContainerArgs {
             open_files: self.container_open_files,
             log_max_bytes: self.container_log_max_size,
             log_max_files: self.container_log_max_files,
+            freeze_timeout: self.freeze_timeout,
         }
     }
+}
+
+fn freeze_timeout(text: &str) -> Result<Duration, &'static str> {
+    let timeout = pacing::duration::parse(text).ok().filter(|timeout| timeout.subsec_nanos() == 0);
+    timeout
+        .filter(|timeout| timeout.as_secs() <= 30 * 86_400)
+        .ok_or("expected whole seconds up to 30d, such as 90m or 12h, or 0 to stop containers instead of freezing them")
 }
 
 fn expiry_seconds(text: &str) -> Result<i32, &'static str> {

@@ -196,7 +196,7 @@ impl Apiserver {
             allow_simulated_nodes: self.allow_simulated_nodes,
             insecure_admin: files.is_none(),
             fallback_storage_class: self.pod_defaults.fallback_storage_class,
-            unreachable_toleration: Some(self.pod_defaults.default_unreachable_toleration),
+            unreachable_toleration: self.pod_defaults.default_unreachable_toleration,
             max_cluster_version: self.max_cluster_version,
             version: git_version(),
             metrics: self.metrics,

@@ -12,9 +12,10 @@ const TOLERATION_MAX: Duration = Duration::from_secs(87_600 * 3600);
 #[derive(Clone, Copy, Debug, Args)]
 pub struct PodDefaults {
     /// How long a new Pod keeps running while its node cannot reach the control plane, such as 30m, 12h or `forever`. A
-    /// bare number is seconds; nodes wait at least 20 seconds. A Pod's own toleration of node.kubernetes.io/unreachable overrides it
-    #[arg(long, value_name = "DURATION", env = "RAFTSMAN_DEFAULT_UNREACHABLE_TOLERATION", default_value = "300s", value_parser = toleration)]
-    pub default_unreachable_toleration: Stay,
+    /// bare number is seconds; nodes wait at least 20 seconds. A Pod's own toleration of node.kubernetes.io/unreachable overrides it.
+    /// Without this flag it is 300s, or 60s in a gang with a checkpoint
+    #[arg(long, value_name = "DURATION", env = "RAFTSMAN_DEFAULT_UNREACHABLE_TOLERATION", value_parser = toleration)]
+    pub default_unreachable_toleration: Option<Stay>,
     /// Claims of an unknown storage class get a local volume. Only `dev` sets it.
     #[arg(skip)]
     pub fallback_storage_class: bool,

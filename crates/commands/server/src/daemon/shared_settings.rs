@@ -14,13 +14,15 @@ use pacing::duration;
 pub type SharedSettings = BTreeMap<String, String>;
 
 pub fn of_apiserver(config: &apiserver::Config) -> SharedSettings {
-    let toleration = config.unreachable_toleration.map(|stay| match stay {
-        Stay::For(time) => duration::format(time),
-        Stay::ForEver => "forever".to_owned(),
-    });
+    let toleration = match config.unreachable_toleration {
+        Some(Stay::For(time)) => duration::format(time),
+        Some(Stay::ForEver) => "forever".to_owned(),
+        // As servers of 0.5.0 report the default.
+        None => "5m0s".to_owned(),
+    };
     let mut all = BTreeMap::from([
         ("--allow-simulated-nodes", config.allow_simulated_nodes.to_string()),
-        ("--default-unreachable-toleration", toleration.unwrap_or_default()),
+        ("--default-unreachable-toleration", toleration),
         ("--history-max-size", config.history.max_size.to_string()),
         ("--history-retention", duration::format(config.history.retention)),
         ("--oidc-issuer-url", String::new()),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use proto::core_v1::{Container, LifecycleHandler, Pod, Probe, ProbeHandler};
+use shim::freezes::Freezes;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 
@@ -30,6 +31,7 @@ pub struct Check {
 
 /// A postStart hook may take as long as it likes.
 const NO_LIMIT: Duration = Duration::from_secs(365 * 24 * 3600);
+const THAW_POLL: Duration = Duration::from_secs(1);
 
 impl Check {
     /// Goes on until it is dropped or the container has to end. `known` is what a former agent has found out.
@@ -42,6 +44,9 @@ impl Check {
     }
 
     async fn attend(&self, health: &mut Health, is_known: bool, listener: &Listener) -> Condemned {
+        while self.freezes().frozen_at.is_some() {
+            tokio::time::sleep(THAW_POLL).await;
+        }
         let post_start = self.container.lifecycle.as_ref().and_then(|lifecycle| lifecycle.post_start.as_ref());
         if let (Some(hook), false) = (post_start, is_known)
             && let Err(error) = self.run_hook(hook, NO_LIMIT).await
@@ -80,9 +85,16 @@ impl Check {
         }
     }
 
+    fn freezes(&self) -> Freezes {
+        self.shared.containers.runtime.freezes(&self.id)
+    }
+
+    fn age(&self) -> Duration {
+        (Utc::now() - self.started_at).to_std().unwrap_or_default()
+    }
+
     fn course<'a>(&self, name: &'static str, probe: &'a Probe) -> Course<'a> {
-        let age = (Utc::now() - self.started_at).to_std().unwrap_or_default();
-        let first = Instant::now() + seconds(probe.initial_delay_seconds).saturating_sub(age);
+        let first = Instant::now() + seconds(probe.initial_delay_seconds).saturating_sub(self.age());
         let mut turns = tokio::time::interval_at(first, seconds(probe.period_seconds.max(1)));
         turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Course { name, probe, tally: Tally::default(), turns }
@@ -137,7 +149,17 @@ impl Course<'_> {
         let unhealthy = |message: String| check.shared.teller.unhealthy(&check.pod, &check.container, message);
         loop {
             self.turns.tick().await;
+            // A frozen container cannot respond, and its initial delay stands still.
+            let freezes = check.freezes();
+            let is_early = freezes.thawed_at.is_some()
+                && check.age().saturating_sub(freezes.total) < seconds(self.probe.initial_delay_seconds);
+            if freezes.frozen_at.is_some() || is_early {
+                continue;
+            }
             let answer = check.asked().ask(&how, seconds(self.probe.timeout_seconds.max(1))).await;
+            if check.freezes() != freezes {
+                continue;
+            }
             let is_good = answer == Answer::Good;
             match answer {
                 Answer::Good => {}

@@ -3,6 +3,7 @@
 //! The Pods are listed again if:
 //! - the server ends the watch with an error, such as 410 after a restart or a restore;
 //! - the Lease has lapsed, because the control plane may have failed Pods meanwhile;
+//! - a container was frozen, and the Lease has been renewed since;
 //! - the Lease is not as this agent wrote it, because a store that was rolled back without a restore reuses revisions.
 
 use std::collections::HashSet;
@@ -61,6 +62,7 @@ impl Pods {
         let client = self.client.clone();
         let mut watch = client.watch::<Pod>(options).await?;
         position.outage = None;
+        let listed_at = self.standing;
         let mut needs_sweep = self.ignores_finished();
         let mut sweep = std::pin::pin!(finished_and_deleted(&client, self.node_selector()));
         loop {
@@ -76,7 +78,7 @@ impl Pods {
                     needs_sweep = false;
                     pods?.iter().for_each(|pod| self.finish_unselected(pod));
                 }
-                () = renewals.list_needed(&standing) => return Ok(()),
+                () = renewals.list_needed(&listed_at) => return Ok(()),
             }
         }
     }

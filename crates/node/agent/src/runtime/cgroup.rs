@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use shim::freezer::{self, Freezer};
 
 use crate::types::StartId;
 
@@ -40,6 +41,14 @@ pub fn cpu_usage(id: &StartId) -> PathBuf {
     match is_unified() {
         true => PathBuf::from(format!("{TREES}{}/cpu.stat", path(id))),
         false => PathBuf::from(format!("{TREES}/cpuacct{}/cpuacct.usage", path(id))),
+    }
+}
+
+/// The file that freezes this group.
+pub fn freezer(id: &StartId) -> PathBuf {
+    match is_unified() {
+        true => PathBuf::from(format!("{TREES}{}/{}", path(id), freezer::V2)),
+        false => PathBuf::from(format!("{TREES}/freezer{}/{}", path(id), freezer::V1)),
     }
 }
 
@@ -104,6 +113,10 @@ pub fn remove(id: &StartId) -> io::Result<()> {
     for group in &left {
         // What was left behind may make no more processes: it could do so faster than we end them. Only one tree has this file.
         let _ = fs::write(group.join("pids.max"), "0");
+    }
+    if !left.is_empty() {
+        // Its shim may have been killed while it was frozen.
+        Freezer(&freezer(id)).kill();
     }
     left.iter().try_for_each(|group| remove_group(group))
 }

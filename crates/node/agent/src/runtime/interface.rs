@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use proto::core_v1::Pod;
+use shim::freezes::Freezes;
 use shim::record::{Interruption, OutputActivity};
 
 use super::cgroup::Usage;
@@ -14,13 +15,15 @@ use super::exec;
 use crate::launch::Launch;
 use crate::types::{Exit, Run, StartId};
 
-/// When a container ends by itself, because its node hears nothing from the control plane; `api::silence` has the rule.
+/// When a container is frozen or stopped, because its node hears nothing from the control plane; `api::silence` has the rule.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Deadline {
-    /// How long the container may live without a renewal of the node's lease.
+    /// How long the container may run without a renewal of the node's lease.
     pub after: Duration,
-    /// How long before that it gets its stop signal.
+    /// How long before that it gets its stop signal, unless it is frozen.
     pub grace: Duration,
+    /// It is frozen if the node can do that.
+    pub may_freeze: bool,
     /// The row of renewals in which its start was decided: it begins in no other.
     pub tenure: u64,
 }
@@ -86,8 +89,18 @@ pub trait Runtime: Send + Sync + 'static {
     /// Kills what is left of a container whose exit cannot be recorded, so that no later record contradicts its loss.
     async fn abandon(&self, _id: &StartId) {}
 
-    /// Asks a start to end: SIGTERM, and SIGKILL after the grace. Returns at once; a start that has ended stays as it is.
+    /// Asks a start to end: SIGTERM, and SIGKILL after the grace. A frozen one is killed. Returns at once; a start that has
+    /// ended stays as it is.
     async fn stop(&self, id: &StartId, grace: Duration);
+
+    /// Whether a running start is frozen, and for how long it has been.
+    fn freezes(&self, id: &StartId) -> Freezes;
+
+    /// Waits until a running start is frozen. Cancel-safe.
+    async fn frozen(&self, id: &StartId);
+
+    /// Asks to end the freeze that began at `frozen_at`. Nothing happens if the Lease has expired, or has lapsed since `tenure`.
+    fn thaw(&self, id: &StartId, frozen_at: Duration, tenure: u64);
 
     /// Sends a signal to the first process of a start.
     fn signal(&self, _id: &StartId, _signal: i32) -> nix::Result<()> {

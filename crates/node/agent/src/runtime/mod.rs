@@ -10,6 +10,7 @@ pub mod enforcement;
 mod error;
 pub mod exec;
 mod exits;
+mod fencing;
 mod folder;
 mod interface;
 mod known;

@@ -17,7 +17,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use pacing::Complaint;
 use proto::core_v1::Pod;
-use shim::spec::{Silence, Spec};
+use shim::freezes::Freezes;
+use shim::spec::Spec;
 use shim::{control, record};
 use tokio::sync::Semaphore;
 
@@ -31,7 +32,9 @@ use super::listing::{is_plain, names};
 use super::mount_points::MountPoints;
 use super::namespaces::{HOLDER, Joined, may_have_init};
 use super::programs::Programs;
-use super::{Deadline, Runtime, RuntimeError, Settings, Start, Usage, cgroup, checkpoint, exec, exits, own_files};
+use super::{
+    Deadline, Runtime, RuntimeError, Settings, Start, Usage, cgroup, checkpoint, exec, exits, fencing, own_files,
+};
 use crate::cdi::Devices;
 use crate::folders;
 use crate::launch::Launch;
@@ -183,15 +186,8 @@ impl ProcessRuntime {
     async fn make(&self, id: &StartId, mut launch: Launch, deadline: Option<Deadline>) -> Result<Run, RuntimeError> {
         self.mount_points.lay_below(&mut launch);
         let dir = self.start_dir(id)?;
-        let silence = deadline.map(|deadline| Silence {
-            lease: self.lease.clone(),
-            // Who tolerates more milliseconds than the field holds is not ended by it either way.
-            after_ms: u64::try_from(deadline.after.as_millis()).unwrap_or(u64::MAX),
-            grace_ms: u64::try_from(deadline.grace.as_millis()).unwrap_or(u64::MAX),
-            tenure: Some(deadline.tenure),
-        });
         let spec = Spec {
-            silence,
+            silence: deadline.map(|deadline| fencing::rule(id, deadline, &self.lease, self.settings)),
             memory_events: Some(cgroup::memory_events(id)),
             cpu_usage: Some(cgroup::cpu_usage(id)),
             oom_group: Some(!self.settings.single_process_oom_kill),
@@ -331,6 +327,21 @@ impl Runtime for ProcessRuntime {
             && let Ok(None) = record::Exit::read(&dir)
         {
             started.kill_abandoned();
+            fencing::kill_if_frozen(&self.memory, id);
+        }
+    }
+
+    fn freezes(&self, id: &StartId) -> Freezes {
+        fencing::freezes(&self.memory, id)
+    }
+
+    async fn frozen(&self, id: &StartId) {
+        fencing::frozen(&self.memory, id).await;
+    }
+
+    fn thaw(&self, id: &StartId, frozen_at: Duration, tenure: u64) {
+        if let Ok(Err(error)) = self.start_dir(id).map(|dir| control::send_thaw(&dir, frozen_at, tenure)) {
+            tracing::debug!(pod = id.pod_uid, container = id.container, %error, "cannot thaw a container; retrying");
         }
     }
 
@@ -458,7 +469,7 @@ impl Runtime for ProcessRuntime {
 
     async fn exec(&self, pod_uid: &str, container: &str, command: &exec::Command) -> io::Result<Option<exec::Process>> {
         let dir = self.running(pod_uid, container);
-        dir.map(|dir| exec::Process::start(&self.programs.runtime(), &dir, command)).transpose()
+        dir.map(|dir| fencing::exec(&self.programs.runtime(), &dir, command)).transpose()
     }
 
     fn processes(&self, pod_uid: &str) -> Vec<i32> {

@@ -1,5 +1,7 @@
 //! The node's settings that apply to every container.
 
+use std::time::Duration;
+
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Settings {
     /// An OOM kill ends only the process that the kernel chose, and the exit code decides whether the container has failed.
@@ -10,6 +12,8 @@ pub struct Settings {
     pub log_max_bytes: u64,
     /// The log files kept for each run of a container, including the current one.
     pub log_max_files: u64,
+    /// How long a container may stay frozen before it is killed. Zero: self-fencing stops containers with signals.
+    pub freeze_timeout: Duration,
 }
 
 impl Settings {
@@ -19,5 +23,6 @@ impl Settings {
         open_files: 65_536,
         log_max_bytes: 10 << 20,
         log_max_files: 5,
+        freeze_timeout: Duration::from_secs(12 * 3600),
     };
 }

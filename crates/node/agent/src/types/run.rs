@@ -8,7 +8,7 @@ use api::silence::NODE_UNREACHABLE;
 use api::why::reason::STALLED;
 use chrono::{DateTime, Utc};
 use proto::core_v1::ContainerStateTerminated;
-use shim::record::{SHUTDOWN, Usage};
+use shim::record::{Pause, SHUTDOWN, Usage};
 
 /// The reason of a container that exited with 0 after it was stopped for a failed probe or postStart hook.
 pub const UNHEALTHY: &str = "Unhealthy";
@@ -46,6 +46,8 @@ pub struct Exit {
     pub usage: Usage,
     /// The probe or hook whose failure made the node stop it, if any.
     pub failed_check: String,
+    /// `None`: it was never frozen, or only the API knows of it.
+    pub pause: Option<Pause>,
 }
 
 impl Exit {
@@ -64,6 +66,7 @@ impl Exit {
                 is_peak_uncertain: terminated.peak_uncertain,
             },
             failed_check: terminated.failed_check.clone(),
+            pause: None,
         }
     }
 
@@ -80,7 +83,7 @@ impl Exit {
         }
     }
 
-    /// The node stopped it because its Lease expired. That is a failure of the whole Pod, whatever the exit code.
+    /// The node stopped it because its Lease expired, or it failed soon after a thaw. That is a failure of the whole Pod, whatever the exit code.
     pub fn is_fenced(&self) -> bool {
         self.reason == NODE_UNREACHABLE
     }
@@ -126,6 +129,7 @@ impl From<shim::record::Exit> for Exit {
             finished_at: DateTime::from_timestamp_nanos(exit.finished_ns),
             usage: exit.usage,
             failed_check: String::new(),
+            pause: exit.pause,
         }
     }
 }

@@ -5,7 +5,7 @@
 //!     │ code ≠ 0: again after its back-off (restartPolicy Never: the Pod has failed)
 //!
 //!  deleted, fenced, stalled, past its deadline, or made terminal by the control plane: nothing starts any more; main containers
-//!  are stopped, then sidecars one by one in reverse order, then it is over.
+//!  are stopped, then sidecars one by one in reverse order, then it is over. Otherwise a frozen Pod only waits for its thaw.
 //! ```
 
 use std::time::Duration;
@@ -15,6 +15,7 @@ use api::silence::NODE_LOST;
 use api::why::reason::{RUN_DEADLINE_EXCEEDED, STALLED, WAITING_FOR_RANK_0};
 use chrono::{DateTime, TimeDelta, Utc};
 use proto::core_v1::Pod;
+use shim::freezer::CONFIRM_WITHIN;
 
 use super::backoff;
 use super::life::Life;
@@ -26,6 +27,7 @@ use crate::types::{EVICTED, LAST_GRACE, Member, Role, Run, is_terminal, members,
 pub enum Step {
     Start { index: usize },
     Warn { index: usize },
+    Thaw { index: usize },
     Stop { index: usize, grace: TimeDelta },
 }
 
@@ -59,14 +61,16 @@ pub struct Circumstances {
 pub struct Silence {
     /// Containers may begin.
     pub may_begin: bool,
-    /// When the shims have ended all that runs, and a moment more: whatever still runs is stopped here. `None`: never.
+    /// When the shims have frozen or ended all that runs, and a moment more: whatever still runs is stopped here. `None`: never.
     pub ends_at: Option<DateTime<Utc>>,
+    /// The Pod is known to be newer than freezes that began before this time of the boot clock.
+    pub thaws_before: Duration,
 }
 
 impl Silence {
     /// Of a Pod that stays for ever.
     #[cfg(test)]
-    pub const TOLERATED: Silence = Silence { may_begin: true, ends_at: None };
+    pub const TOLERATED: Silence = Silence { may_begin: true, ends_at: None, thaws_before: Duration::ZERO };
 }
 
 /// Kubernetes' default for spec.terminationGracePeriodSeconds.
@@ -76,9 +80,16 @@ const EVICTION_GRACE: TimeDelta = TimeDelta::seconds(1);
 const EPHEMERAL_GRACE: TimeDelta = TimeDelta::seconds(shim::control::EPHEMERAL_GRACE.as_secs().cast_signed());
 /// After the end of a container's grace, before the agent does itself what the shim has not done.
 const AFTER_GRACE: Duration = Duration::from_secs(5);
+/// After a deadline of the shims, before the agent enforces it too.
+pub const AFTER_SHIMS: Duration = Duration::from_secs(2);
+/// How often a frozen Pod is checked.
+const FROZEN_POLL: TimeDelta = TimeDelta::seconds(1);
 
 pub fn decide(pod: &Pod, lives: &[Life], circumstances: Circumstances) -> Plan {
     let mut plan = without_deadline(pod, lives, circumstances);
+    if lives.iter().any(|life| life.frozen_at().is_some()) {
+        plan.wake_before(circumstances.now + FROZEN_POLL);
+    }
     if let Some(at) = circumstances.silence.ends_at {
         hold_deadline(pod, lives, at, circumstances, &mut plan);
     }
@@ -93,6 +104,13 @@ fn without_deadline(pod: &Pod, lives: &[Life], circumstances: Circumstances) -> 
         return plan;
     }
     deadlines(pod, lives, circumstances.since).for_each(|(at, _)| plan.wake_before(at));
+    if let Some(frozen_at) = lives.iter().filter_map(Life::frozen_at).max() {
+        if frozen_at < circumstances.silence.thaws_before {
+            let frozen = lives.iter().enumerate().filter(|(_, life)| life.frozen_at().is_some());
+            plan.steps.extend(frozen.map(|(index, _)| Step::Thaw { index }));
+        }
+        return plan;
+    }
     warn(pod, lives, circumstances, &mut plan);
     let mut ready = true;
     for member in members(spec(pod)) {
@@ -135,7 +153,12 @@ fn without_deadline(pod: &Pod, lives: &[Life], circumstances: Circumstances) -> 
 
 /// The shims' deadline held a second time, for one that does not run just now.
 fn hold_deadline(pod: &Pod, lives: &[Life], at: DateTime<Utc>, circumstances: Circumstances, plan: &mut Plan) {
-    let mut running = members(spec(pod)).filter(|member| lives[member.index].is_running()).peekable();
+    let is_held = |life: &Life| {
+        let is_in_time = |frozen_at: Duration| circumstances.boot < frozen_at + CONFIRM_WITHIN + AFTER_SHIMS;
+        life.frozen_at().is_some_and(|frozen_at| life.freezes.is_confirmed || is_in_time(frozen_at))
+    };
+    let may_run = |member: &Member| lives[member.index].is_running() && !is_held(&lives[member.index]);
+    let mut running = members(spec(pod)).filter(may_run).peekable();
     if circumstances.now < at {
         if running.peek().is_some() {
             plan.wake_before(at);
@@ -302,6 +325,8 @@ fn stop_sidecars(running: &[Member], lives: &[Life], grace: TimeDelta, circumsta
 /// some time after its grace is asked without one, again and again: that stop a runtime carries out itself.
 fn stop(member: Member, life: &Life, grace: TimeDelta, circumstances: Circumstances, plan: &mut Plan) {
     let boot = circumstances.boot;
+    // A frozen container could run neither its hook nor its signal handler.
+    let grace = if life.frozen_at().is_some() { TimeDelta::zero() } else { grace };
     let by = boot.saturating_add(grace.to_std().unwrap_or_default());
     let look_at = match life.stop_by {
         Some(before) if boot >= before + AFTER_GRACE => {

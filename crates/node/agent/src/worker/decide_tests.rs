@@ -1,5 +1,6 @@
 use proto::core_v1::{Container, ContainerRestartRule, ContainerRestartRuleOnExitCodes, PodSpec, PodStatus};
 use proto::meta_v1::ObjectMeta;
+use shim::freezes::Freezes;
 
 use super::super::life::Blocked;
 use super::*;
@@ -39,6 +40,7 @@ const NEW: Life = Life {
     health: Health { is_started: false, is_ready: false, condemned: None },
     stop_by: None,
     is_warned: false,
+    freezes: Freezes::NONE,
 };
 
 fn running() -> Life {
@@ -242,7 +244,7 @@ fn silence_also_ends_what_is_in_its_grace() {
     let mut pod = pod("Always", &[], &["a"]);
     pod.metadata.as_mut().unwrap().deletion_timestamp = Some(proto::meta_v1::Time::default());
     pod.metadata.as_mut().unwrap().deletion_grace_period_seconds = Some(600);
-    let silence = Silence { may_begin: false, ends_at: Some(at(20)) };
+    let silence = Silence { may_begin: false, ends_at: Some(at(20)), ..Silence::TOLERATED };
     assert!(stops(&decide(&pod, &[told(600)], circumstances(19, silence))).is_empty());
     assert_eq!(stops(&decide(&pod, &[told(600)], circumstances(20, silence))), [(0, 0)]);
 }
@@ -285,7 +287,7 @@ fn an_evicted_pod_has_a_second_and_starts_nothing() {
 
 #[test]
 fn nothing_begins_while_the_node_is_silent() {
-    let closed = circumstances(9, Silence { may_begin: false, ends_at: Some(at(5)) });
+    let closed = circumstances(9, Silence { may_begin: false, ends_at: Some(at(5)), ..Silence::TOLERATED });
     let held = Plan { held: true, ..Plan::default() };
     assert_eq!(decide(&pod("Never", &[], &["a"]), &[NEW], closed), held);
     assert_eq!(decide(&pod("OnFailure", &[], &["a"]), &[exited(137)], closed), held, "nor does it restart in place");
@@ -297,11 +299,48 @@ fn nothing_begins_while_the_node_is_silent() {
 fn what_outlives_the_silence_is_stopped_at_once() {
     let pod = pod("Always", &["sidecar-s"], &["a"]);
     let plan = |now| {
-        let silence = Silence { may_begin: now < 20, ends_at: Some(at(20)) };
+        let silence = Silence { may_begin: now < 20, ends_at: Some(at(20)), ..Silence::TOLERATED };
         decide(&pod, &[running(), running()], circumstances(now, silence))
     };
     assert_eq!(plan(19), Plan { wake_at: Some(at(20)), ..Plan::default() });
     assert_eq!(stops(&plan(20)), [(0, 0), (1, 0)]);
+}
+
+fn frozen(since: i64, is_confirmed: bool) -> Life {
+    Life { freezes: Freezes { frozen_at: Some(boot(since)), is_confirmed, ..Freezes::NONE }, ..running() }
+}
+
+#[test]
+fn the_agent_kills_a_frozen_container_only_if_the_freeze_is_never_confirmed() {
+    let pod = pod("Never", &[], &["a"]);
+    let silence = Silence { may_begin: false, ends_at: Some(at(22)), ..Silence::TOLERATED };
+    let plan = |life: Life, now| decide(&pod, &[life], circumstances(now, silence));
+    assert_eq!(plan(frozen(20, true), 900), Plan { wake_at: Some(at(901)), ..Plan::default() });
+    assert!(plan(frozen(20, false), 31).steps.is_empty());
+    assert_eq!(stops(&plan(frozen(20, false), 32)), [(0, 0)]);
+}
+
+#[test]
+fn a_frozen_pod_is_thawed_as_a_whole_unless_it_has_to_end() {
+    let steps = |pod: &Pod, main: Life, listed_after| {
+        let silence = Silence { thaws_before: boot(listed_after), ..Silence::TOLERATED };
+        decide(pod, &[frozen(20, true), main], circumstances(60, silence)).steps
+    };
+    let live = pod("Never", &["sidecar-s"], &["a"]);
+    assert_eq!(steps(&live, frozen(22, true), 21), []);
+    assert_eq!(steps(&live, frozen(22, true), 23), [Step::Thaw { index: 0 }, Step::Thaw { index: 1 }]);
+    assert_eq!(steps(&live, exited(0), 0), [], "killing the sidecar would fail a Pod that has done its work");
+    let changes: [fn(&mut Pod); 4] = [
+        |pod| pod.metadata.as_mut().unwrap().deletion_timestamp = Some(proto::meta_v1::Time::default()),
+        |pod| pod.status = Some(PodStatus { phase: "Failed".into(), ..PodStatus::default() }),
+        |pod| pod.status = Some(PodStatus { reason: EVICTED.into(), ..PodStatus::default() }),
+        |pod| pod.spec.as_mut().unwrap().active_deadline_seconds = Some(50),
+    ];
+    for change in changes {
+        let mut ending = live.clone();
+        change(&mut ending);
+        assert_eq!(steps(&ending, frozen(22, true), 23), [Step::Stop { index: 1, grace: TimeDelta::zero() }]);
+    }
 }
 
 #[test]

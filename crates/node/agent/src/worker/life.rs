@@ -6,6 +6,7 @@ use api::cause::Diagnosis;
 use api::why::{reason, unsent_data};
 use chrono::{DateTime, Utc};
 use proto::core_v1::{ContainerRuns, Pod, PodCondition, PodStatus};
+use shim::freezes::Freezes;
 
 use super::backoff;
 use crate::types::{CANNOT_RUN, Exit, Health, Run, UNHEALTHY, container_statuses, is_terminal, members, spec};
@@ -46,11 +47,18 @@ pub struct Life {
     pub stop_by: Option<Duration>,
     /// The latest start has had its deadline signal.
     pub is_warned: bool,
+    /// Of the latest start, as last observed while it ran.
+    pub freezes: Freezes,
 }
 
 impl Life {
     pub fn is_running(&self) -> bool {
         matches!(self.current, Some(Run::Running { .. }))
+    }
+
+    /// Since when it is frozen, on the boot clock.
+    pub fn frozen_at(&self) -> Option<Duration> {
+        self.freezes.frozen_at.filter(|_| self.is_running())
     }
 
     pub fn is_ready(&self) -> bool {
@@ -111,6 +119,7 @@ impl Life {
         self.health = Health::default();
         self.stop_by = None;
         self.is_warned = false;
+        self.freezes = Freezes::NONE;
     }
 }
 
@@ -167,7 +176,8 @@ pub const TURNED_OUT: &str = "TerminationByKubelet";
 pub const DISRUPTION: &str = "DisruptionTarget";
 
 /// The conditions that a node answers for.
-const OWN_CONDITIONS: [&str; 9] = [
+const OWN_CONDITIONS: [&str; 10] = [
+    super::freezing::FROZEN,
     api::stall::CONDITION,
     api::relocation::NODE_UNHEALTHY,
     "PodReadyToStartContainers",

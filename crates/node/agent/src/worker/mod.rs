@@ -20,6 +20,7 @@ mod drain;
 mod ephemeral;
 mod files;
 mod fitness;
+mod freezing;
 pub mod life;
 mod lost_exit;
 pub mod mailbox;
@@ -47,7 +48,7 @@ use api::cause::{CauseType, Diagnosis};
 use api::meta::Object;
 use api::silence::{ends_after, fence_grace};
 use chrono::{DateTime, TimeDelta, Utc};
-use decide::{Circumstances, Plan, Silence, Step, decide, grace_of};
+use decide::{AFTER_SHIMS, Circumstances, Plan, Silence, Step, decide, grace_of};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use life::{DISRUPTION, Life, TURNED_OUT};
@@ -66,9 +67,6 @@ use crate::sandbox::{Sandbox, Upkeep};
 use crate::shared::Shared;
 use crate::silence::{Short, Standing, start_window};
 use crate::types::{EVICTED, Exit, Health, Member, NodeFacts, Role, Run, StartId, is_terminal, members, spec};
-
-/// After the deadline by which the shims end what runs on a silent node, before the agent does so too.
-const AFTER_SHIMS: Duration = Duration::from_secs(2);
 
 /// The grace period of a Pod that was removed while no agent watched it.
 pub const ORPHAN_GRACE: Duration = Duration::from_secs(10);
@@ -200,6 +198,7 @@ impl Worker {
             let standing = self.catch_up().await;
             self.leave_if_asked(false).await;
             self.node_check.begin(&self.pod, &self.shared.fitness, self.awaits_verdict());
+            self.observe_freezes();
             let next_check = self.check_output();
             let mut plan = decide(&self.pod, &self.lives, self.circumstances(standing));
             next_check.into_iter().for_each(|at| plan.wake_before(at));
@@ -255,6 +254,7 @@ impl Worker {
         let silence = Silence {
             may_begin: standing.may_begin(self.start_window(), boot_ns),
             ends_at: left.and_then(|left| now.checked_add_signed(TimeDelta::from_std(left).ok()?)),
+            thaws_before: if self.is_provisional { Duration::ZERO } else { standing.thaws_before(boot_ns) },
         };
         Circumstances { now, boot, since: self.since, stopping_since: self.stopping_since, silence }
     }
@@ -302,6 +302,7 @@ impl Worker {
     fn ended(&mut self, index: usize, mut exit: Exit) {
         tracing::debug!(index, code = exit.code, reason = exit.reason, "a container has exited");
         let life = &self.lives[index];
+        self.blame_freeze(index, &self.start_id(index, life.starts.saturating_sub(1)), &mut exit);
         if let Some(condemned) = life.health.condemned.filter(|_| life.stop_by.is_some()) {
             condemned.cause.word().clone_into(&mut exit.failed_check);
         }
@@ -334,12 +335,14 @@ impl Worker {
         };
         let window = self.start_window();
         let may_await_device = self.may_await_device();
+        let unfrozen = self.unfrozen_starts();
         let facts = Facts { pod: &self.pod, node: &self.node };
         let is_evicted = self.pod.status.as_ref().is_some_and(|status| status.reason == EVICTED);
         tokio::select! {
             news = self.mailbox.take() => self.hear(news),
             Some((index, exit)) = self.ends.next(), if !self.ends.is_empty() => self.ended(index, exit),
             () = alarm => {}
+            () = freezing::any_frozen(&*self.shared.containers.runtime, &unfrozen) => {}
             finding = self.node_check.result() => self.set_node_health(finding),
             () = self.shared.fitness.devices.freed.notified(), if may_await_device => self.end_hold(),
             (id, health) = self.checks.next() => self.found_out(&id, health),
@@ -407,6 +410,7 @@ impl Worker {
         match step {
             Step::Start { index } => return self.start(*index, plan, tenure).await,
             Step::Warn { index } => Box::pin(self.warn(*index)).await,
+            Step::Thaw { index } => self.thaw(*index, tenure),
             Step::Stop { index, grace } => self.stop(*index, grace.to_std().unwrap_or_default()).await,
         }
         true

@@ -113,6 +113,7 @@ impl Worker {
             };
             if let Run::Exited(exit) = &mut run {
                 last_words::add(exit, &*self.shared.containers.runtime, &id, self.member(index).container).await;
+                self.blame_freeze(index, &id, exit);
             }
             let life = &mut self.lives[index];
             life.starts = id.number;

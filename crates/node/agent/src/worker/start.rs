@@ -4,6 +4,7 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use std::time::{Duration, Instant};
 
 use api::cause::{CauseType, Diagnosis};
+use api::node_features::GRACEFUL_FENCING;
 use api::why::reason::{IMAGE_INSPECT_ERROR, RUN_CONTAINER_ERROR};
 use chrono::{TimeDelta, Utc};
 use images::{Image, Refused};
@@ -154,11 +155,12 @@ impl Worker {
         // Before the start, so that no container ever runs without a checkpoint.
         let is_first = !std::mem::replace(&mut self.keeps_checkpoint, true);
         self.save_checkpoint();
+        let may_freeze = !spec(&self.pod).required_node_features.iter().any(|feature| feature == GRACEFUL_FENCING);
         let start = Start {
             id: &id,
             pod: &self.pod,
             launch: &launch,
-            deadline: self.ends_after.map(|after| Deadline { after, grace: self.fence_grace, tenure }),
+            deadline: self.ends_after.map(|after| Deadline { after, grace: self.fence_grace, may_freeze, tenure }),
         };
         match self.shared.containers.runtime.start(start).await {
             Ok(run) => {

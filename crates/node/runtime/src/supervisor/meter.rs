@@ -62,6 +62,8 @@ pub struct Meter<'a> {
     /// The time of the last output, or of the start, on the boot clock.
     silent_since_ns: u64,
     has_printed: bool,
+    /// Since when the container is frozen, on the boot clock. That time does not count as silence.
+    frozen_since_ns: Option<u64>,
     /// The time of the next sample, on the boot clock.
     pub due_ns: u64,
 }
@@ -79,13 +81,22 @@ impl<'a> Meter<'a> {
             interval_ns: FIRST_INTERVAL_NS,
             silent_since_ns: now_ns,
             has_printed: false,
+            frozen_since_ns: None,
             due_ns: now_ns + FIRST_INTERVAL_NS,
         }
     }
 
     pub fn note_output(&mut self, now_ns: u64) {
-        self.silent_since_ns = now_ns;
+        self.silent_since_ns = self.frozen_since_ns.unwrap_or(now_ns);
         self.has_printed = true;
+    }
+
+    pub fn set_frozen(&mut self, is_frozen: bool, now_ns: u64) {
+        if is_frozen {
+            self.frozen_since_ns.get_or_insert(now_ns);
+        } else if let Some(since_ns) = self.frozen_since_ns.take() {
+            self.silent_since_ns += now_ns.saturating_sub(since_ns);
+        }
     }
 
     /// Takes a sample if one is due. The first process must not have been reaped.
@@ -100,12 +111,13 @@ impl<'a> Meter<'a> {
         };
         self.due_ns = now_ns + self.interval_ns;
         let cpu_ns = self.spec.cpu_usage.as_deref().and_then(cgroup_cpu_ns).unwrap_or(self.sampled_cpu_ns);
+        let silent_ns = self.frozen_since_ns.unwrap_or(now_ns).saturating_sub(self.silent_since_ns);
         let progress = Progress {
             memory_bytes: sample.used,
             peak_memory_bytes: self.peak.bytes(0).unwrap_or(0),
             cpu_milliseconds: cpu_ns.div_ceil(1_000_000),
             output: Some(OutputActivity {
-                silent_for: Duration::from_secs(now_ns.saturating_sub(self.silent_since_ns) / 1_000_000_000),
+                silent_for: Duration::from_secs(silent_ns / 1_000_000_000),
                 has_printed: self.has_printed,
             }),
         };

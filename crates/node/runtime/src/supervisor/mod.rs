@@ -1,5 +1,5 @@
 //! raftsman-shim owns one container: it starts it, keeps its output and its exit code on disk, and
-//! ends it when it is told to or when the node has been cut off for too long. It needs no agent
+//! stops it when it is told to. It freezes or stops it when the node has been cut off for too long. It needs no agent
 //! while it runs, so an agent may be killed or upgraded and loses nothing.
 //!
 //! The fork server starts it. DIR is the folder of one container start; the library says which files are in it. An agent hands over the
@@ -9,6 +9,7 @@
 //! Everything that the agent knows of a container it reads from these files, never from memory.
 
 mod debuggers;
+mod freeze;
 mod launch;
 mod meter;
 mod oom_watch;
@@ -32,6 +33,7 @@ use shim::{clock, control, mount_points, oom};
 
 use crate::create::RUN;
 use crate::program::CannotRun;
+use freeze::Freeze;
 use launch::Waiting;
 use meter::Meter;
 use oom_watch::OomWatch;
@@ -89,6 +91,7 @@ fn own(dir: &Path, namespaces: &[RawFd]) -> Result<(), String> {
     let (first_pid, init_pid) = (waiting.pid, waiting.init_pid);
     let start = Start::now(first_pid).map_err(during("start"))?;
     start.write(dir).map_err(during("start"))?;
+    let freeze = Freeze::open(dir, &spec, first_pid);
     let exit = match open_gate(waiting, &mut deadline).map_err(during("start"))? {
         Err(never) => Exit { started_ns: start.started_ns, ..never },
         Ok((stdout, stderr)) => {
@@ -96,7 +99,7 @@ fn own(dir: &Path, namespaces: &[RawFd]) -> Result<(), String> {
             shutdown::handle(&signals, &control, spec.grace_ms).map_err(during("signals"))?;
             let stop_signal = spec.stop_signal.unwrap_or(libc::SIGTERM);
             let oom = OomWatch::start(&spec);
-            let rules = Rules { first_pid, stop_signal, stops_session: spec.stops_session, deadline, oom };
+            let rules = Rules { first_pid, stop_signal, stops_session: spec.stops_session, deadline, freeze, oom };
             let orders = control.try_clone().map_err(during("control"))?;
             let sources = Sources { stdout, stderr, input, control, signals };
             let mut meter = Meter::new(dir, &spec, first_pid);
@@ -186,8 +189,11 @@ fn never_ran(code: i32, reason: &str, message: String) -> Exit {
 fn exit_of(outcome: &supervise::Outcome, started_ns: i64, spec: &Spec, lost: u64) -> Exit {
     let mut message = String::new();
     if let (true, Some(silence)) = (outcome.by_silence, &spec.silence) {
-        let seconds = silence.after_ms.saturating_sub(silence.grace_ms) / 1000;
-        message = format!("the node's lease was not renewed for {seconds} s, so the container was stopped");
+        let (after_ms, how) = match &outcome.killed_frozen {
+            Some(why) => (silence.after_ms, format!("frozen; it was killed because {why}")),
+            None => (silence.after_ms.saturating_sub(silence.grace_ms), "stopped".to_owned()),
+        };
+        message = format!("the node's lease was not renewed for {} s, so the container was {how}", after_ms / 1000);
     }
     if lost > 0 {
         let separator = if message.is_empty() { "" } else { "; " };
@@ -208,6 +214,7 @@ fn exit_of(outcome: &supervise::Outcome, started_ns: i64, spec: &Spec, lost: u64
         reason: reason.to_owned(),
         message,
         has_lost_output: lost > 0,
+        pause: outcome.pause,
         ..Exit::default()
     };
     if is_oom && spec.oom_group == Some(true) {

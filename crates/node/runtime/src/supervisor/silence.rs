@@ -1,4 +1,4 @@
-//! Ends the container when its node has heard nothing from the control plane for too long; `api::silence` says why. The shim
+//! When the container must stop running because its node has heard nothing from the control plane for too long; `api::silence` says why. The shim
 //! learns of the agent's renewals from a file, so it needs no agent for this.
 
 use shim::renewal::Renewal;
@@ -17,7 +17,7 @@ impl<'a> Deadline<'a> {
         Deadline { silence, renewal: Renewal::default() }
     }
 
-    /// When the container must be over, on the boot clock. A file that can't be read changes nothing: it can neither prolong a
+    /// When the container must be frozen or over, on the boot clock. A file that can't be read changes nothing: it can neither prolong a
     /// life nor cut it short.
     pub fn at(&mut self) -> u64 {
         if let Some(renewal) = Renewal::read(&self.silence.lease) {
@@ -29,6 +29,11 @@ impl<'a> Deadline<'a> {
     /// How long before [`Deadline::at`] the container gets its stop signal.
     pub fn grace_ns(&self) -> u64 {
         self.silence.grace_ms.saturating_mul(NS_PER_MS)
+    }
+
+    /// Whether the Lease is valid, and has not lapsed since the agent decided in `tenure`. An order may be read late.
+    pub fn permits_thaw(&mut self, tenure: u64, now_ns: u64) -> bool {
+        now_ns < self.at() && self.renewal.tenure == tenure
     }
 
     /// Whether the container may begin now; the error says why not.
@@ -58,7 +63,7 @@ mod tests {
     fn silence(name: &str, text: &str) -> Silence {
         let lease = std::env::temp_dir().join(format!("raftsman-shim-silence-{}-{name}", std::process::id()));
         fs::write(&lease, text).unwrap();
-        Silence { lease, after_ms: 20_000, grace_ms: 0, tenure: Some(7) }
+        Silence { lease, after_ms: 20_000, grace_ms: 0, tenure: Some(7), freezing: None }
     }
 
     #[test]
@@ -76,7 +81,8 @@ mod tests {
 
     #[test]
     fn what_was_never_renewed_never_begins() {
-        let silence = Silence { lease: "/no/such/lease".into(), after_ms: 20_000, grace_ms: 0, tenure: None };
+        let silence =
+            Silence { lease: "/no/such/lease".into(), after_ms: 20_000, grace_ms: 0, tenure: None, freezing: None };
         assert!(Deadline::new(&silence).permits_start(20 * S).is_err());
     }
 

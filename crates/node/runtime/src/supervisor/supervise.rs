@@ -7,6 +7,8 @@
 //!     │                                                     │
 //!     └── first process ended (from any state) ─────────────┘──▶ streams drained ──▶ exit
 //! ```
+//!
+//! A container with a [`Freeze`] is frozen when the Lease expires, unless it is stopping already.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -16,7 +18,9 @@ use std::time::Duration;
 use shim::clock;
 use shim::control::{self, Order};
 use shim::output::{Files, Stream, Timestamps};
+use shim::record::Pause;
 
+use super::freeze::Freeze;
 use super::meter::Meter;
 use super::oom_watch::OomWatch;
 use super::reaper::{self, Ended};
@@ -54,6 +58,7 @@ pub struct Rules<'a> {
     pub stops_session: bool,
     /// As it was when the container began.
     pub deadline: Option<Deadline<'a>>,
+    pub freeze: Option<Freeze<'a>>,
     pub oom: Option<OomWatch<'a>>,
 }
 
@@ -63,6 +68,9 @@ pub struct Outcome {
     pub finished_ns: i64,
     /// It was ended because its node heard nothing for too long.
     pub by_silence: bool,
+    /// Why it was killed while it was frozen.
+    pub killed_frozen: Option<String>,
+    pub pause: Option<Pause>,
     /// The end of its grace period on the boot clock, if it was told to stop.
     pub kill_at: Option<u64>,
 }
@@ -99,6 +107,7 @@ struct Loop<'a> {
     kill_at: Option<u64>,
     killing: bool,
     by_silence: bool,
+    killed_frozen: Option<String>,
     /// Since when only the streams are waited for.
     drained_by: Option<u64>,
 }
@@ -122,6 +131,7 @@ pub fn supervise(sources: Sources, rules: Rules, files: &mut Files, meter: &mut 
         kill_at: None,
         killing: false,
         by_silence: false,
+        killed_frozen: None,
         drained_by: None,
     };
     let mut commands = Vec::new();
@@ -134,10 +144,12 @@ pub fn supervise(sources: Sources, rules: Rules, files: &mut Files, meter: &mut 
         drain_signals(&signals);
         control::read_orders(&mut control, &mut commands, |order| match order {
             Order::Stop(grace_ms) => state.stop(grace_ms),
+            Order::Thaw { frozen_at, tenure } => state.thaw(frozen_at, tenure),
             Order::EndInput => input = None,
         });
         // Before reaping: a container that exits because its sidecar was just fenced counts as fenced too.
         state.pass_time(clock::boot_ns());
+        meter.set_frozen(state.is_frozen(), clock::boot_ns());
         state.reap();
         if let Some(outcome) = state.outcome() {
             return Ok(outcome);
@@ -205,7 +217,28 @@ impl Loop<'_> {
         self.stop_by(now_ns.saturating_add(grace_ms.saturating_mul(1_000_000)), now_ns);
     }
 
+    fn is_frozen(&self) -> bool {
+        self.rules.freeze.as_ref().is_some_and(|freeze| freeze.freezes().frozen_at.is_some())
+    }
+
+    fn thaw(&mut self, frozen_at: Duration, tenure: u64) {
+        let (Some(deadline), Some(freeze)) = (&mut self.rules.deadline, &mut self.rules.freeze) else { return };
+        if self.kill_at.is_none() && deadline.permits_thaw(tenure, clock::boot_ns()) {
+            freeze.thaw(frozen_at, clock::boot());
+        }
+    }
+
+    /// A frozen container gets no grace period, because its replacement may be running.
+    fn kill_frozen(&mut self, why: String, now_ns: u64) {
+        self.by_silence = true;
+        self.killed_frozen.get_or_insert(why);
+        self.kill_at.get_or_insert(now_ns);
+    }
+
     fn stop_by(&mut self, at: u64, now_ns: u64) {
+        if self.is_frozen() && self.reaped.is_none() {
+            return self.kill_frozen("it had to stop before it could be thawed".to_owned(), now_ns);
+        }
         if self.kill_at.is_none() && !self.killing && at > now_ns {
             if self.rules.stops_session && self.reaped.is_none() {
                 self.session = Some(Session::stop(self.rules.first_pid, self.rules.stop_signal));
@@ -229,18 +262,31 @@ impl Loop<'_> {
         let Some(ended) = self.reaped.filter(|_| self.ended.is_none()) else { return };
         self.session.take_if(|session| session.has_ended(self.killing, clock::boot_ns()));
         if self.session.is_none() {
+            // It may have exited just before the freeze, which still holds the processes that it has left.
+            self.rules.freeze.iter().for_each(Freeze::kill);
             self.ended = Some((ended, clock::wall_ns()));
             self.drained_by = Some(clock::boot_ns() + DRAIN.as_nanos() as u64);
         }
     }
 
-    /// Stops the container when the node's Lease is about to expire. A renewal after the stop signal changes nothing, because
+    /// Freezes the container when the node's Lease expires, or stops it just before. A renewal after the stop signal changes nothing, because
     /// the program has already begun to abandon its work.
     fn fence(&mut self, now_ns: u64) {
         self.silence_at = None;
         let is_open = !self.by_silence && self.ended.is_none();
         let Some(deadline) = self.rules.deadline.as_mut().filter(|_| is_open) else { return };
         let kill_at = deadline.at();
+        if let Some(freeze) = self.rules.freeze.as_mut().filter(|_| self.kill_at.is_none()) {
+            if now_ns < kill_at && freeze.freezes().frozen_at.is_none() {
+                self.silence_at = Some(kill_at);
+                return;
+            }
+            match freeze.hold(Duration::from_nanos(now_ns)) {
+                Ok(at) => self.silence_at = u64::try_from(at.as_nanos()).ok(),
+                Err(why) => self.kill_frozen(why, now_ns),
+            }
+            return;
+        }
         // A container that is already stopping has had its signal, and may finish until the deadline.
         let due = if self.kill_at.is_some() { kill_at } else { kill_at.saturating_sub(deadline.grace_ns()) };
         if now_ns < due {
@@ -259,6 +305,7 @@ impl Loop<'_> {
         if !self.killing && self.kill_at.is_some_and(|at| now_ns >= at) {
             self.killing = true;
             self.signal(libc::SIGKILL);
+            self.rules.freeze.iter().for_each(Freeze::kill);
             self.session.iter_mut().for_each(|session| session.due_ns = now_ns);
         }
     }
@@ -276,7 +323,9 @@ impl Loop<'_> {
             pipe.stream.finish(&mut self.times, &mut lines);
         }
         self.files.append(&lines);
-        Some(Outcome { ended, finished_ns, by_silence: self.by_silence, kill_at: self.kill_at })
+        let pause = self.rules.freeze.as_ref().and_then(|freeze| freeze.freezes().at_exit(clock::boot()));
+        let killed_frozen = self.killed_frozen.take();
+        Some(Outcome { ended, finished_ns, by_silence: self.by_silence, killed_frozen, pause, kill_at: self.kill_at })
     }
 
     /// Sleeps until a source has something or the next moment that matters.

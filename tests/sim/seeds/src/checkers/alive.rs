@@ -1,5 +1,5 @@
 //! No Pod is alive twice. It runs on one node, each start of a container happens once, and nothing of it runs after the API has
-//! shown it as finished or removed, which is what allows a replacement.
+//! shown it as finished or removed, which is what allows a replacement. A container that is frozen by then must never be thawed.
 //!
 //! Of the two documented fencing gaps only the paused host can occur, because simulated containers have no shim to kill.
 
@@ -39,7 +39,9 @@ pub fn check(record: &Record, findings: &mut Findings) {
                 });
             }
             for run in runs.iter().filter(|run| run.started < branch.ended) {
-                let has_ended = run.ended.is_some_and(|ended| ended <= revision.at);
+                // A restore may bring the Pod back, and remove its replacement.
+                let is_restored = record.branches.last().is_some_and(|last| last.started > branch.started);
+                let has_ended = run.stands_still(revision.at, if is_restored { branch.ended } else { Duration::MAX });
                 let was_paused = !has_ended && record.journal.iter().any(|entry| ends_on_resume(run, entry));
                 if findings.exempts(was_paused, "paused host") {
                     continue;
@@ -105,6 +107,25 @@ mod tests {
             let (node, ended) = (node.to_owned(), Some(at(ended)));
             record.runs = vec![first.clone(), ContainerRun { node, number, started: at(2), ended, ..first }];
             assert_eq!(violations(check, &record), expected);
+        }
+    }
+
+    #[test]
+    fn a_container_outlives_its_pod_only_while_it_stays_frozen() {
+        let at = Duration::from_secs;
+        for (freezes, expected) in [
+            (vec![(4, None)], 0),
+            (vec![(1, Some(2)), (4, None)], 0),
+            (vec![(6, None)], 1),
+            (vec![(1, Some(2))], 1),
+            (vec![(4, Some(7)), (8, None)], 1),
+        ] {
+            let mut record = history("", &[]);
+            record.branches[0].push(at(0), [("pod".to_owned(), Some(Stored::of(Pod::default())))]);
+            record.branches[0].push(at(5), [("pod".to_owned(), None)]);
+            let freezes = freezes.into_iter().map(|(frozen, thawed)| (at(frozen), thawed.map(at))).collect();
+            record.runs = vec![ContainerRun { ended: Some(at(9)), freezes, ..ContainerRun::default() }];
+            assert_eq!(violations(check, &record), expected, "{:?}", record.runs);
         }
     }
 }

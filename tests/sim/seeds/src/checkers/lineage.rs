@@ -109,9 +109,10 @@ pub fn check_exclusive(record: &Record, findings: &mut Findings) {
     for (job, run) in record.runs.iter().filter_map(|run| Some((*truth.jobs.get(&*run.pod_uid)?, run))) {
         let earlier = started.entry(job.original_name()).or_default();
         let others = earlier.iter().filter(|(other, _)| other.uid() != job.uid());
-        if let Some((end, other)) = others.map(|(other, run)| (run.ended.unwrap_or(Duration::MAX), other.name())).max()
-        {
-            findings.require(end <= run.started, run.started, job.name(), || {
+        let is_alive = |other: &ContainerRun| !other.stands_still(run.started, Duration::MAX);
+        let ends = others.map(|(other, run)| (is_alive(run), run.ended.unwrap_or(Duration::MAX), other.name()));
+        if let Some((is_alive, end, other)) = ends.max() {
+            findings.require(!is_alive, run.started, job.name(), || {
                 format!("starts a container while another attempt, {other}, runs one until {end:?}")
             });
         }

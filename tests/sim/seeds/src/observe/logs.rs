@@ -84,21 +84,29 @@ fn scheduler_decision(line: &str) -> Decision {
 }
 
 pub fn runs(nodes: &[Node], journal: &[Entry]) -> Vec<ContainerRun> {
-    let mut runs = BTreeMap::new();
+    let mut runs = BTreeMap::<_, ContainerRun>::new();
     for node in nodes {
         // No agent is left to log the ends.
         let loss = Event::NodeFault { node: node.name.clone(), fault: NodeFault::Vanish };
         let vanished = journal.iter().find(|entry| entry.event == loss).map(|entry| entry.at);
         for line in read(&node.log).lines().filter(|line| line.contains("simulated run")) {
-            let run = ContainerRun {
+            let mut run = ContainerRun {
                 node: node.name.clone(),
                 pod_uid: required(line, " pod_uid="),
                 container: required(line, " container="),
                 number: required(line, " number="),
                 started: Duration::from_nanos(required(line, " started_ns=")),
                 ended: field(line, " ended_ns=").map(Duration::from_nanos).or(vanished),
+                freezes: BTreeMap::new(),
             };
-            runs.insert((run.started, &node.name, run.pod_uid.clone(), run.container.clone()), run);
+            let key = (run.started, &node.name, run.pod_uid.clone(), run.container.clone());
+            // A line has only the latest freeze.
+            run.freezes = runs.remove(&key).map(|earlier| earlier.freezes).unwrap_or_default();
+            if let Some(frozen) = field(line, " frozen_ns=").map(Duration::from_nanos) {
+                let thawed = run.freezes.entry(frozen).or_default();
+                *thawed = thawed.or(field(line, " thawed_ns=").map(Duration::from_nanos));
+            }
+            runs.insert(key, run);
         }
     }
     runs.into_values().collect()

@@ -1,5 +1,7 @@
 //! The cluster's default for how long a Pod tolerates an unreachable node.
 
+use std::time::Duration;
+
 use api::silence::Stay;
 use apiserver_core::model::object::Object;
 use proto::core_v1::Pod;
@@ -7,13 +9,17 @@ use proto::core_v1::Pod;
 use super::{Effects, Plugin, Request};
 use crate::registry::StatusError;
 
+/// A dead node holds up a whole gang, and one with a checkpoint loses little by a restart.
+const GANG_WITH_CHECKPOINT: Stay = Stay::For(Duration::from_secs(60));
+
 /// Gives a new Pod the configured toleration, unless it has its own. It runs before the kind's default of 300 seconds.
 pub(super) struct DefaultToleration;
 
 impl Plugin for DefaultToleration {
     fn admit(&self, request: &Request<'_>, object: &mut dyn Object, _: &mut Effects) -> Result<(), StatusError> {
-        if let (Some(stay), None) = (request.registry.unreachable_toleration, request.old)
+        if request.old.is_none()
             && let Some(pod) = object.downcast_mut::<Pod>()
+            && let Some(stay) = request.registry.unreachable_toleration.or_else(|| built_in(pod))
         {
             let seconds = match stay {
                 Stay::For(duration) => Some(i64::try_from(duration.as_secs()).unwrap_or(i64::MAX)),
@@ -23,4 +29,9 @@ impl Plugin for DefaultToleration {
         }
         Ok(())
     }
+}
+
+fn built_in(pod: &Pod) -> Option<Stay> {
+    let spec = pod.spec.as_ref()?;
+    (spec.gang.is_some() && api::checkpoint::of_pod(spec).is_some()).then_some(GANG_WITH_CHECKPOINT)
 }

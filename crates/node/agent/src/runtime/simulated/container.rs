@@ -1,5 +1,5 @@
 //! One run of a simulated container. Its end follows from the clock and the node's renewals, as if a shim supervised it, so it
-//! also ends while the agent is down or paused.
+//! also freezes and ends while the agent is down or paused.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
@@ -8,6 +8,7 @@ use api::silence::NODE_UNREACHABLE;
 use chrono::{DateTime, TimeDelta, Utc};
 use proto::core_v1::Pod;
 use serde::{Deserialize, Serialize};
+use shim::freezes::Freezes;
 use shim::record::{SHUTDOWN, Usage};
 
 use super::annotation::Simulation;
@@ -30,6 +31,22 @@ pub struct Container {
     fence: Option<(Duration, Duration)>,
     /// The latest renewal that it has seen. A power loss can roll the renewal file back.
     renewed: Option<Duration>,
+    /// Zero: fencing stops it instead of freezing it.
+    #[serde(default)]
+    freeze_timeout: Duration,
+    /// Its latest freeze.
+    #[serde(default)]
+    pub freeze: Option<Freeze>,
+}
+
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct Freeze {
+    pub at: Duration,
+    pub thawed_at: Option<Duration>,
+    /// The length of the freezes before it.
+    earlier: Duration,
+    /// How long the container still had to run.
+    left: Duration,
 }
 
 impl Container {
@@ -47,12 +64,62 @@ impl Container {
             hash,
             fence: deadline.map(|deadline| (deadline.after.saturating_sub(deadline.grace), deadline.grace)),
             renewed: None,
+            freeze_timeout: Duration::ZERO,
+            freeze: None,
             simulation,
         }
     }
 
+    /// Makes fencing freeze it for up to `timeout`, with no stop signal before that.
+    pub fn allow_freezing(&mut self, timeout: Duration) {
+        if !timeout.is_zero() {
+            self.freeze_timeout = timeout;
+            self.fence = self.fence.map(|(after, grace)| (after.saturating_add(grace), Duration::ZERO));
+        }
+    }
+
+    pub fn freezes(&self) -> Freezes {
+        let Some(Freeze { at, thawed_at, earlier, .. }) = self.freeze else { return Freezes::NONE };
+        let frozen = Freezes { frozen_at: Some(at), is_confirmed: true, thawed_at: None, total: earlier };
+        thawed_at.map_or(frozen, |thawed_at| frozen.thawed(thawed_at))
+    }
+
+    pub fn is_frozen(&self) -> bool {
+        self.freezes().frozen_at.is_some()
+    }
+
+    /// Whether its Lease has expired by the last renewal that it has seen.
+    pub fn may_have_expired(&self, now: Duration) -> bool {
+        self.fence.is_some_and(|(after, _)| self.renewed.unwrap_or(self.started).saturating_add(after) <= now)
+    }
+
+    fn freeze(&mut self, at: Duration) {
+        self.freeze = Some(Freeze { at, thawed_at: None, earlier: self.freezes().total, left: self.ends - at });
+        self.end_at(at.saturating_add(self.freeze_timeout));
+    }
+
+    /// As a shim, it obeys only while the Lease is valid. `renewed` is the last renewal.
+    pub fn thaw(&mut self, frozen_at: Duration, now: Duration, renewed: Duration) {
+        let is_valid = self.fence.is_some_and(|(after, _)| now < renewed.saturating_add(after));
+        let is_meant = self.freezes().frozen_at == Some(frozen_at) && now < self.ends;
+        let Some(freeze) = self.freeze.filter(|_| is_valid && is_meant) else { return };
+        self.freeze = Some(Freeze { thawed_at: Some(now), ..freeze });
+        self.renewed = self.renewed.max(Some(renewed));
+        self.end_at(now.saturating_add(freeze.left));
+    }
+
+    fn end_at(&mut self, at: Duration) {
+        self.ends = at;
+        self.simulation.run = at.saturating_sub(self.started);
+    }
+
     /// Sends SIGTERM at `at`, and SIGKILL after `grace`.
     pub fn stop(&mut self, at: Duration, grace: Duration) {
+        if self.is_frozen() {
+            return self.end_at(at.min(self.ends));
+        }
+        // One that is stopping is killed at the deadline.
+        self.freeze_timeout = Duration::ZERO;
         let ends = at.saturating_add(self.simulation.stop.min(grace));
         if ends < self.ends {
             self.simulation.run = self.simulation.run.saturating_sub(self.ends - ends);
@@ -72,6 +139,10 @@ impl Container {
     pub fn apply_outage(&mut self, faults: &Faults, now: Duration, renewed: impl FnOnce() -> Option<Duration>) {
         let Some(&Outage { at, is_clean }) = faults.outages.iter().find(|it| it.at >= self.started) else { return };
         self.advance(at, renewed);
+        if !self.has_ended && is_clean && self.is_frozen() {
+            self.stop(at, Duration::ZERO);
+            self.advance(at, || None);
+        }
         if !self.has_ended {
             let it = &mut self.simulation;
             if is_clean {
@@ -88,15 +159,23 @@ impl Container {
     /// Applies what has happened until `now`, and returns when the next thing is due.
     pub fn advance(&mut self, now: Duration, renewed: impl FnOnce() -> Option<Duration>) -> Duration {
         let mut next = Duration::MAX;
-        if let Some((after, grace)) = self.fence.filter(|_| !self.has_ended && self.started < self.ends) {
+        if let Some((after, grace)) =
+            self.fence.filter(|_| !self.has_ended && self.started < self.ends && !self.is_frozen())
+        {
             self.renewed = self.renewed.max(renewed());
             let signal = self.renewed.unwrap_or(self.started).saturating_add(after).max(self.started);
             if signal > now {
                 next = signal;
+            } else if signal < self.ends && !self.freeze_timeout.is_zero() {
+                self.freeze(signal);
             } else if signal < self.ends {
                 self.stop(signal, grace);
                 (self.simulation.reason, self.fence) = (Some(NODE_UNREACHABLE.to_owned()), None);
             }
+        }
+        if !self.has_ended && self.is_frozen() && now >= self.ends {
+            self.simulation.exit = 137;
+            self.simulation.reason = Some(NODE_UNREACHABLE.to_owned());
         }
         // A start in the future is from before a reboot.
         self.has_ended |= !(self.started..self.ends).contains(&now);
@@ -117,6 +196,7 @@ impl Container {
         let cpu_milliseconds = Some(length.num_milliseconds().unsigned_abs().saturating_mul(30 + spread) / 100 + 1);
         let usage =
             Usage { peak_memory_bytes: memory.or(Some((16 + spread) << 20)), cpu_milliseconds, ..Usage::default() };
-        Run::Exited(Exit { code, reason, message, started_at, finished_at, usage, ..Exit::default() })
+        let pause = self.freezes().at_exit(self.ends);
+        Run::Exited(Exit { code, reason, message, started_at, finished_at, usage, pause, ..Exit::default() })
     }
 }

@@ -23,6 +23,7 @@ use container::Container;
 use faults::Faults;
 use parking_lot::Mutex;
 use proto::core_v1::Pod;
+use shim::freezes::Freezes;
 use shim::record::OutputActivity;
 use shim::renewal::Renewal;
 use tokio::sync::Notify;
@@ -37,7 +38,8 @@ struct Supervisor {
     id: StartId,
     container: Mutex<Container>,
     record: Option<PathBuf>,
-    stopped: Notify,
+    /// It was stopped, frozen or thawed.
+    changed: Notify,
 }
 
 impl Supervisor {
@@ -50,7 +52,9 @@ impl Supervisor {
     fn trace(&self, container: &Container) {
         let (StartId { pod_uid, container: name, number }, started_ns) = (&self.id, container.started.as_nanos());
         let ended_ns = container.has_ended.then_some(container.ends.as_nanos());
-        tracing::debug!(%pod_uid, container = %name, number, started_ns, ended_ns, "simulated run");
+        let frozen_ns = container.freeze.map(|freeze| freeze.at.as_nanos());
+        let thawed_ns = container.freeze.and_then(|freeze| freeze.thawed_at).map(|at| at.as_nanos());
+        tracing::debug!(%pod_uid, container = %name, number, started_ns, ended_ns, frozen_ns, thawed_ns, "simulated run");
     }
 
     /// Brings the container up to date, and stops it if there is a `grace`. Returns its state, and when to call again.
@@ -61,7 +65,7 @@ impl Supervisor {
         let mut poll = Duration::MAX;
         if let Some(faults) = Faults::read() {
             container.apply_outage(&faults, now(), renewed);
-            if faults.failed_pods.contains(&self.id.pod_uid) && now() < container.ends {
+            if faults.failed_pods.contains(&self.id.pod_uid) && now() < container.ends && !container.is_frozen() {
                 container.fail(now());
             }
             poll = now() + faults::POLL_INTERVAL;
@@ -69,25 +73,39 @@ impl Supervisor {
         let next = container.advance(now(), renewed).min(poll);
         if let Some(grace) = grace {
             container.stop(now(), grace);
-            self.stopped.notify_waiters();
         }
-        if *container != before {
-            self.trace(&container);
-            if let Err(error) = self.save(&container) {
-                tracing::warn!(pod = self.id.pod_uid, %error, "cannot record a simulated container");
-            }
-        }
+        self.publish(&before, &container);
         (container.run(), next)
+    }
+
+    fn thaw(&self, frozen_at: Duration, renewal: Renewal) {
+        let mut container = self.container.lock();
+        let before = container.clone();
+        container.thaw(frozen_at, now(), Duration::from_nanos(renewal.sent_ns));
+        self.publish(&before, &container);
+    }
+
+    fn publish(&self, before: &Container, container: &Container) {
+        if container == before {
+            return;
+        }
+        if container.ends != before.ends || container.freeze != before.freeze {
+            self.changed.notify_waiters();
+        }
+        self.trace(container);
+        if let Err(error) = self.save(container) {
+            tracing::warn!(pod = self.id.pod_uid, %error, "cannot record a simulated container");
+        }
     }
 
     async fn wait(&self, lease: &Path) -> Exit {
         loop {
-            let stopped = self.stopped.notified();
+            let changed = self.changed.notified();
             let next = match self.advance(lease, None) {
                 (Run::Exited(exit), _) => return exit,
                 (Run::Running { .. }, next) => next,
             };
-            let _ = tokio::time::timeout(next.saturating_sub(now()), stopped).await;
+            let _ = tokio::time::timeout(next.saturating_sub(now()), changed).await;
         }
     }
 }
@@ -99,6 +117,8 @@ fn now() -> Duration {
 #[derive(Default)]
 pub struct SimulatedRuntime {
     pub simulates_traffic: bool,
+    /// As [`super::Settings::freeze_timeout`].
+    pub freeze_timeout: Duration,
     records: PathBuf,
     lease: PathBuf,
     checksum: Checksum,
@@ -137,7 +157,7 @@ impl SimulatedRuntime {
     fn add(&self, id: StartId, container: Container) -> io::Result<Arc<Supervisor>> {
         let is_recorded = container.simulation.record && is_plain(&id.pod_uid) && is_plain(&id.container);
         let record = is_recorded.then(|| self.records.join(format!("{}/{}.{}", id.pod_uid, id.container, id.number)));
-        let supervisor = Arc::new(Supervisor { id, container: Mutex::new(container), record, stopped: Notify::new() });
+        let supervisor = Arc::new(Supervisor { id, container: Mutex::new(container), record, changed: Notify::new() });
         if let Some(path) = supervisor.record.as_ref().filter(|path| !path.exists()) {
             fs::create_dir_all(parent(path))?;
             sync_dir(&self.records)?;
@@ -217,6 +237,9 @@ impl Runtime for SimulatedRuntime {
     async fn start(&self, start: Start<'_>) -> Result<Run, RuntimeError> {
         let started_at = Utc::now();
         let mut container = Container::new(start.id, start.pod, start.deadline, now(), started_at);
+        if start.deadline.is_some_and(|deadline| deadline.may_freeze) {
+            container.allow_freezing(self.freeze_timeout);
+        }
         if let Some(faults) = Faults::read() {
             if faults.fails_starts {
                 return Err(RuntimeError::at(&self.records)(io::Error::other("simulated fault of the node")));
@@ -243,11 +266,38 @@ impl Runtime for SimulatedRuntime {
         }
     }
 
+    fn freezes(&self, id: &StartId) -> Freezes {
+        let Some(supervisor) = self.find(id) else { return Freezes::NONE };
+        // A shim would have acted while the agent was paused.
+        if supervisor.container.lock().may_have_expired(now()) {
+            supervisor.advance(&self.lease, None);
+        }
+        supervisor.container.lock().freezes()
+    }
+
+    async fn frozen(&self, id: &StartId) {
+        let Some(supervisor) = self.find(id) else { return std::future::pending().await };
+        loop {
+            let changed = supervisor.changed.notified();
+            if supervisor.container.lock().is_frozen() {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    fn thaw(&self, id: &StartId, frozen_at: Duration, tenure: u64) {
+        let renewal = Renewal::read(&self.lease).filter(|renewal| renewal.tenure == tenure);
+        if let Some((supervisor, renewal)) = self.find(id).zip(renewal) {
+            supervisor.thaw(frozen_at, renewal);
+        }
+    }
+
     fn output_activity(&self, id: &StartId) -> Option<OutputActivity> {
         let supervisor = self.find(id)?;
         let container = supervisor.container.lock();
-        let silent_for =
-            if container.simulation.hang { now().saturating_sub(container.started) } else { Duration::ZERO };
+        let ran_for = now().saturating_sub(container.started + container.freezes().thawed(now()).total);
+        let silent_for = if container.simulation.hang { ran_for } else { Duration::ZERO };
         Some(OutputActivity { silent_for, has_printed: true })
     }
 

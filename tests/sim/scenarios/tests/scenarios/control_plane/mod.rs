@@ -3,6 +3,7 @@
 mod cron_kills;
 mod cron_once;
 mod cut_off;
+mod freezing;
 mod frozen_leader;
 mod job_kills;
 mod leadership;

@@ -1,13 +1,15 @@
-//! Self-fencing and the replacement of Pods, at the times that docs/operations/nodes.md gives.
+//! Self-fencing on a node that does not freeze, and the replacement of Pods, at the times that docs/reference/nodes.md gives.
 
+use std::process::Command;
 use std::thread::sleep;
 
 use client::api::time::parse_rfc3339;
 use serde_json::{Value, json};
 use tests::certificates::now;
-use tests::cluster::Client;
+use tests::cluster::{Client, Daemon};
 use tests::members::{Members, Program, Setup};
 use tests::patience::seconds;
+use tests::process::binary;
 use tests::sim::{Machine, heal_network, scenario};
 use tests::simulated::job;
 
@@ -16,6 +18,12 @@ fn start(flags: &[&str]) -> (Members, Client) {
     let members = Members::start_with(Setup { count: 1, nodes, flags, ..Setup::of(Program::Server) });
     let client = members.admin(0, "default");
     (members, client)
+}
+
+fn agent_without_freezing(members: &Members) -> Daemon {
+    let mut command = Command::new(binary("raftsman"));
+    command.envs([("RAFTSMAN_RUNTIME", "simulated"), ("RAFTSMAN_FREEZE_TIMEOUT", "0")]);
+    members.start_agent("n1", command)
 }
 
 /// Starts a Job that runs for two minutes, and returns the name of its Pod.
@@ -67,7 +75,7 @@ fn wait_healthy(client: &Client) -> Value {
 fn a_node_that_comes_back_continues_its_pods_or_has_them_ended() {
     scenario(|| {
         let (members, client) = start(&["--node-grace", "20"]);
-        let _agent = members.simulated_agent("n1");
+        let _agent = agent_without_freezing(&members);
         run(&client, "patient", Some(300), "Never");
         let fenced = [run(&client, "hasty", Some(0), "Never"), run(&client, "again", Some(20), "OnFailure")];
         let _other = members.simulated_agent("n2");
@@ -95,7 +103,7 @@ fn a_node_that_comes_back_continues_its_pods_or_has_them_ended() {
 fn an_outage_of_the_control_plane_touches_nothing_that_tolerates_it() {
     scenario(|| {
         let (members, client) = start(&[]);
-        let _agent = members.simulated_agent("n1");
+        let _agent = agent_without_freezing(&members);
         run(&client, "long", Some(300), "Never");
         run(&client, "default", None, "Never");
         let short = run(&client, "short", Some(20), "Never");

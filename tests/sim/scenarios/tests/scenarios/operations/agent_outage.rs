@@ -25,7 +25,7 @@ fn time(pod: &Value, state: &str, field: &str) -> i64 {
 }
 
 fn supervises(mut team: Team, begin_outage: fn(&mut Team), end_outage: fn(&mut Team)) {
-    team.join_agent("n1", &["--runtime", "simulated"]);
+    team.join_agent("n1", &["--runtime", "simulated", "--freeze-timeout", "10s"]);
     let admin = team.admin();
     let tolerations = |seconds: Option<u32>| json!([{"key": "node.kubernetes.io/unreachable", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": seconds}]);
     run(&admin, "in-time", "run=15s", json!({"activeDeadlineSeconds": 20}));
@@ -48,7 +48,7 @@ fn supervises(mut team: Team, begin_outage: fn(&mut Team), end_outage: fn(&mut T
     for (name, reason, expected) in [
         ("active", "DeadlineExceeded", 19..=21),
         ("run", "RunDeadlineExceeded", 44..=46),
-        ("fenced", "NodeUnreachable", 27..=40),
+        ("fenced", "NodeUnreachable", 39..=50),
     ] {
         let pod = admin.wait_for_pod(name, "Failed");
         let ran = time(&pod, "terminated", "finishedAt") - time(&pod, "terminated", "startedAt");
