@@ -24,6 +24,14 @@ pub const BEHIND: &str = "Behind";
 /// The directory could not be stored.
 pub const FAILED: &str = crate::why::reason::CHECKPOINT_FAILED;
 
+/// The attempt has failed right after it resumed, and the next one starts from an older checkpoint.
+pub const BAD: &str = "BadCheckpoint";
+
+/// The cluster version from which checkpoints are stored while their task runs, and may exceed 5 GiB.
+pub const COPIES_SINCE: u32 = 6;
+/// If a Pod has this annotation with the value `true` and is a rank, it also starts with the files of rank 0 that it lacks.
+pub const SHARED_ANNOTATION: &str = "raftsman.io/checkpoint-of-rank-0";
+
 /// The annotation of a Pod that its Job has continued with its gang, or past its queue's run time limit.
 pub const CONTINUED_ANNOTATION: &str = "raftsman.io/continued";
 
@@ -47,6 +55,9 @@ const EXECUTOR: &str = ".raftsman-results";
 pub const EXECUTOR_PROGRESS: &str = ".raftsman-results/progress";
 /// The executor passes collected files on by its own rules, unless its only call has saved files here.
 pub const EXECUTOR_SINGLE_CALL: &str = ".raftsman-results/progress/single";
+
+/// The executor takes this file for the sign of a SIGKILL. Copies omit it, because a lost node is not the fault of a call.
+pub const EXECUTOR_PASS: &str = ".raftsman-results/progress/pass";
 
 /// Whether a checkpoint's path is that of the Python executor.
 pub fn is_executor(path: &str) -> bool {
@@ -76,10 +87,12 @@ pub enum Outcome {
     Behind,
     /// [`FAILED`].
     Failed,
+    /// [`BAD`].
+    Bad,
 }
 
 impl Outcome {
-    const ALL: [Outcome; 7] = [
+    const ALL: [Outcome; 8] = [
         Outcome::Stored,
         Outcome::Continued,
         Outcome::BeyondLimit,
@@ -87,6 +100,7 @@ impl Outcome {
         Outcome::NothingToContinue,
         Outcome::Behind,
         Outcome::Failed,
+        Outcome::Bad,
     ];
 
     /// `None` until the node has reported it.
@@ -105,6 +119,7 @@ impl Outcome {
             Outcome::NothingNew => NOTHING_NEW,
             Outcome::Behind => BEHIND,
             Outcome::Failed => FAILED,
+            Outcome::Bad => BAD,
         }
     }
 

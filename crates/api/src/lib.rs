@@ -10,6 +10,7 @@ pub mod browser;
 pub mod capacity;
 pub mod cause;
 pub mod checkpoint;
+pub mod checkpoint_set;
 pub mod clock;
 pub mod cluster_dns;
 pub mod columns;

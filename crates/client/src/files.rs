@@ -10,7 +10,7 @@ use prost::Message;
 use proto::raftsman_v1::{
     BeginBundleRequest, BundleIndex, BundleProgress, BundleRef, ChunkData, DeleteFilesRequest, DeleteFilesResponse,
     ListFilesRequest, ListFilesResponse, ListResultsRequest, ListResultsResponse, PutChunkRequest, PutChunkResponse,
-    ReadChunkRequest, ReleaseResultsRequest, ReleaseResultsResponse,
+    ReadChunkRequest, ReleaseResultsRequest, ReleaseResultsResponse, SkipCheckpointRequest, SkipCheckpointResponse,
 };
 use tokio::time::timeout;
 
@@ -47,6 +47,11 @@ impl Client {
     /// Lets the servers evict results that the caller has received. It is idempotent, so it is tried on every server.
     pub async fn release_results(&self, request: ReleaseResultsRequest) -> Result<ReleaseResultsResponse, Error> {
         self.read(PathAndQuery::from_static("/raftsman.v1.FileService/Release"), request).await
+    }
+
+    /// Makes the next attempt of a task start from an older checkpoint.
+    pub async fn skip_checkpoint(&self, request: SkipCheckpointRequest) -> Result<SkipCheckpointResponse, Error> {
+        self.read(PathAndQuery::from_static("/raftsman.v1.FileService/SkipCheckpoint"), request).await
     }
 
     /// One page of a namespace's uploads and results.

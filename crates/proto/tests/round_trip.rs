@@ -127,6 +127,7 @@ const NEWER: &[&str] = &[
     "JobStatus.lastRankExitTime",
     "PodSpec.stallDeadlineSeconds",
     "PodStatus.observedPing",
+    "PodStatus.checkpointCopy",
     "JobSpec.scheduling",
     "JobSpec.deadlineSignal",
     "PodSpec.deadlineSignal",

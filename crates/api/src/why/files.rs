@@ -56,7 +56,8 @@ pub(super) fn storing_line(message: &str) -> String {
 pub fn checkpoint_incident(status: &PodStatus) -> Option<JobFailure> {
     let PodCondition { reason, message, causes, .. } =
         condition::find(&status.conditions, checkpoint::CONDITION)?.clone();
-    let is_notable = [checkpoint::CONTINUED, checkpoint::NOT_CONTINUED, checkpoint::FAILED].contains(&reason.as_str());
+    let is_notable = [checkpoint::CONTINUED, checkpoint::NOT_CONTINUED, checkpoint::FAILED, checkpoint::BAD]
+        .contains(&reason.as_str());
     is_notable.then(|| JobFailure {
         reason,
         message: text::line(&message, MESSAGE_MAX),

@@ -11,6 +11,7 @@
 mod avoidance;
 #[cfg(test)]
 mod cause_tests;
+pub mod checkpoint_copies;
 pub mod commands;
 pub mod explanation;
 mod explanation_json;

@@ -7,8 +7,10 @@ use ring::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 pub const CHUNK_BYTES_MAX: usize = 2 << 20;
 /// The chunks of one bundle.
 pub const CHUNKS_MAX: usize = 16_384;
-/// The bytes of one bundle's tar archive.
+/// The bytes of the tar archive of an upload or of results.
 pub const BYTES_MAX: u64 = 5 << 30;
+/// The same for a checkpoint, which is cut only into full chunks.
+pub const CHECKPOINT_BYTES_MAX: u64 = 30 << 30;
 
 /// Fast enough for a gigabit link.
 const LEVEL: i32 = 1;
@@ -20,8 +22,8 @@ pub enum Error {
     Count,
     #[error("chunk {0} must have a SHA-256 of 32 bytes, and a size from 1 to {CHUNK_BYTES_MAX} bytes")]
     Entry(usize),
-    #[error("the bundle has {0} bytes, and the limit is {limit} GiB", limit = BYTES_MAX >> 30)]
-    TooLarge(u64),
+    #[error("the bundle has {bytes} bytes, and the limit is {} GiB", .limit >> 30)]
+    TooLarge { bytes: u64, limit: u64 },
     #[error("the data of a chunk does not match its size and SHA-256")]
     Mismatch,
 }
@@ -63,7 +65,7 @@ pub fn digest(index: &BundleIndex) -> String {
 }
 
 /// Checks the limits of an index.
-pub fn validate(index: &BundleIndex) -> Result<(), Error> {
+pub fn validate(index: &BundleIndex, limit: u64) -> Result<(), Error> {
     if !(1..=CHUNKS_MAX).contains(&index.chunks.len()) {
         return Err(Error::Count);
     }
@@ -74,8 +76,8 @@ pub fn validate(index: &BundleIndex) -> Result<(), Error> {
         return Err(Error::Entry(position));
     }
     match bytes(index) {
-        ..=BYTES_MAX => Ok(()),
-        total => Err(Error::TooLarge(total)),
+        bytes if bytes > limit => Err(Error::TooLarge { bytes, limit }),
+        _ => Ok(()),
     }
 }
 
@@ -97,8 +99,10 @@ mod tests {
     #[test]
     fn an_index_is_accepted_up_to_its_limits() {
         let index = |count, size| BundleIndex { chunks: vec![BundleChunk { size, ..describe(b"x") }; count] };
+        assert_eq!(validate(&index(15_360, 2 << 20), CHECKPOINT_BYTES_MAX), Ok(()));
+        let validate = |index: &BundleIndex| validate(index, BYTES_MAX);
         assert_eq!(validate(&index(2560, 2 << 20)), Ok(()));
-        assert_eq!(validate(&index(2561, 2 << 20)), Err(Error::TooLarge(2561 << 21)));
+        assert_eq!(validate(&index(2561, 2 << 20)), Err(Error::TooLarge { bytes: 2561 << 21, limit: BYTES_MAX }));
         assert_eq!(validate(&index(CHUNKS_MAX, 1)), Ok(()));
         assert_eq!(validate(&index(CHUNKS_MAX + 1, 1)), Err(Error::Count));
         assert_eq!(validate(&index(0, 1)), Err(Error::Count));

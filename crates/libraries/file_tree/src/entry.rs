@@ -65,6 +65,7 @@ pub struct Entry {
     root: Arc<Root>,
     mode: u32,
     mtime: Duration,
+    ctime: Duration,
     keeps_mtime: bool,
     version: u64,
 }
@@ -90,6 +91,7 @@ impl Entry {
             root: root.clone(),
             mode: metadata.mode() & 0o777,
             mtime,
+            ctime: Duration::new(metadata.ctime().try_into().unwrap_or(0), metadata.ctime_nsec() as u32),
             keeps_mtime: false,
             version: version(metadata),
         })
@@ -103,6 +105,16 @@ impl Entry {
     /// Since the Unix epoch.
     pub fn mtime(&self) -> Duration {
         self.mtime
+    }
+
+    /// When it was last written, renamed or linked, since the Unix epoch. No program can set that time.
+    pub fn ctime(&self) -> Duration {
+        self.ctime
+    }
+
+    /// A hash of its size and times.
+    pub fn version(&self) -> u64 {
+        self.version
     }
 
     /// The entry for the open file as it is now; `None` unless that is a regular file.
@@ -166,7 +178,7 @@ impl Entry {
     }
 
     /// Neither follows a symlink nor waits for a FIFO that has replaced the file.
-    pub(crate) fn open(&self) -> Result<File, Error> {
+    pub fn open(&self) -> Result<File, Error> {
         let path = self.source();
         match File::options().read(true).custom_flags((OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK).bits()).open(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Err(Error::Changed(path)),

@@ -16,6 +16,7 @@ pub struct Limits {
 
 impl Limits {
     pub const BUNDLE: Limits = Limits { entries: ENTRIES_MAX, bytes: 5 << 30 };
+    pub const CHECKPOINT: Limits = Limits { entries: ENTRIES_MAX, bytes: 30 << 30 };
     pub const NONE: Limits = Limits { entries: u64::MAX, bytes: u64::MAX };
 
     pub fn check(self, entries: u64, bytes: u64) -> Result<(), Error> {

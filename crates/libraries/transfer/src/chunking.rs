@@ -65,6 +65,8 @@ mod tests {
     #[test]
     fn the_largest_bundles_fit_the_index() {
         assert_eq!(file_tree::Limits::BUNDLE.bytes, bundle::chunk::BYTES_MAX);
+        assert_eq!(file_tree::Limits::CHECKPOINT.bytes, bundle::chunk::CHECKPOINT_BYTES_MAX);
+        assert!(cut([(&b""[..], bundle::chunk::CHECKPOINT_BYTES_MAX)]).len() <= bundle::chunk::CHUNKS_MAX);
         for size in [TARGET / 2, TARGET - 512, TARGET, MAX + 512, 4 << 30] {
             let pairs = bundle::chunk::BYTES_MAX / (size + 512);
             let files: Vec<_> = (0..pairs).flat_map(|n| [(format!("{n}"), 512), (format!("{n}/a"), size)]).collect();

@@ -23,7 +23,7 @@ impl Transfer {
         Box::pin(async move {
             let session = self.start();
             let index = session.retry(|| self.files.index(bundle.clone())).await?;
-            if chunk::validate(&index).is_err() || chunk::digest(&index) != digest {
+            if chunk::validate(&index, chunk::CHECKPOINT_BYTES_MAX).is_err() || chunk::digest(&index) != digest {
                 return Err(Error::Corrupt(bundle.id));
             }
             session.set_remaining(chunk::bytes(&index));

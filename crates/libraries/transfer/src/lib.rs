@@ -12,6 +12,7 @@ mod source;
 mod stream;
 mod upload;
 
+pub use bundle::chunk::CHECKPOINT_BYTES_MAX;
 pub use bundle::lines::Lines;
 pub use chunk_cache::ChunkCache;
 pub use download::Download;

@@ -64,9 +64,18 @@ impl Source {
     }
 
     pub async fn from_open_tar(file: File) -> Result<Source, Error> {
+        Source::from_tar_within(file, chunk::BYTES_MAX).await
+    }
+
+    /// The same with the limit of a checkpoint.
+    pub async fn from_checkpoint(file: File) -> Result<Source, Error> {
+        Source::from_tar_within(file, chunk::CHECKPOINT_BYTES_MAX).await
+    }
+
+    async fn from_tar_within(file: File, limit: u64) -> Result<Source, Error> {
         let bytes = file.metadata().map_err(file_tree::Error::Archive)?.len();
-        if bytes > chunk::BYTES_MAX {
-            return Err(chunk::Error::TooLarge(bytes).into());
+        if bytes > limit {
+            return Err(chunk::Error::TooLarge { bytes, limit }.into());
         }
         // An agent hashes the results of many Pods at once, so each gets one thread and one buffer.
         Source::hash(Content::Tar(file), cut([(&b""[..], bytes)]), 1, &|_| {}).await
@@ -88,7 +97,7 @@ impl Source {
         reopen: impl Fn() -> io::Result<Reader> + Send + Sync + 'static,
     ) -> Result<Option<Source>, Error> {
         let (mut index, mut ranges, mut end) = (BundleIndex::default(), Vec::new(), 0);
-        while end <= chunk::BYTES_MAX {
+        while end <= chunk::CHECKPOINT_BYTES_MAX {
             let mut data = Vec::with_capacity(chunk::CHUNK_BYTES_MAX);
             let read = (&mut reader).take(chunk::CHUNK_BYTES_MAX as u64).read_to_end(&mut data).await;
             let size = read.map_err(file_tree::Error::Archive)? as u64;
@@ -106,7 +115,7 @@ impl Source {
         if end == 0 {
             return Ok(None);
         }
-        chunk::validate(&index)?;
+        chunk::validate(&index, chunk::CHECKPOINT_BYTES_MAX)?;
         let origin = Origin::Stream(Arc::new(Box::new(reopen)));
         Ok(Some(Source { origin, ranges: ranges.into(), index: Arc::new(index) }))
     }
@@ -130,7 +139,7 @@ impl Source {
             on_read(chunk.size.into());
             index.chunks.push(chunk);
         }
-        chunk::validate(&index)?;
+        chunk::validate(&index, chunk::CHECKPOINT_BYTES_MAX)?;
         Ok(Source { origin: Origin::Seekable(content.clone()), ranges: ranges.into(), index: Arc::new(index) })
     }
 

@@ -68,6 +68,7 @@ fn requests(method: &MethodDescriptor, namespace: &str, name: &str) -> Expected 
             Denied(vec![json!({"namespace": namespace}), json!({"namespace": namespace, "result": {"node": name}})])
         }
         ("FileService", "List" | "Release") => Denied(vec![json!({"namespace": namespace})]),
+        ("FileService", "SkipCheckpoint") => Denied(vec![json!({"namespace": namespace, "source": {"node": name}})]),
         ("FileService", "ListResults") => Denied(vec![json!({"namespace": namespace, "job": name, "pod": name})]),
         ("FileService", "Seal" | "GetIndex" | "Delete") => Denied(bundles.into()),
         ("FileService", "Put" | "Read") => Denied(bundles.map(|bundle| json!({"bundle": bundle})).into()),

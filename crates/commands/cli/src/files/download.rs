@@ -252,8 +252,10 @@ impl Download {
         }
         let mut choice = attempts::Choice::new(self.args.attempt.as_deref());
         let is_offered = |result: &&TaskResult| self.args.attempt.is_some() || !result.unmatched;
-        let wanted: Vec<_> =
+        let mut wanted: Vec<_> =
             listed.results.iter().filter(is_offered).filter(|it| choice.takes(&it.job, &it.pod, it.index)).collect();
+        // Of a Pod's copies, the newest is listed first.
+        wanted.dedup_by_key(|result| result.pod.clone());
         if wanted.is_empty() {
             return Err(self.nothing(if self.args.checkpoint { "checkpoint" } else { "stored files" }));
         }

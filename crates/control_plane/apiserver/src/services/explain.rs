@@ -103,6 +103,7 @@ impl Explainer {
         if !explained.deleted && JobState::of(&job) != JobState::Complete {
             let pods = self.active_pods(&job);
             explanation::add_running_pods(&mut explained, &job, &pods);
+            explained.notes.extend(api::why::checkpoint_copies::notes(&pods, ctx.now));
             api::why::node::add_network_problem(&mut explained, self.nodes_of(&job, &pods));
             explanation::add_node_faults(&mut explained, &pods, self.nodes_of(&job, &pods));
             self.add_maintenance(&mut explained, &job, &pods);

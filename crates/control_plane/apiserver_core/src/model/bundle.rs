@@ -4,12 +4,13 @@
 //!  /registry/raftsman.io/files/NAMESPACE_UID/sha256:HEX                   an upload
 //!  /registry/raftsman.io/files/NAMESPACE_UID/RESULTS_ID/INDEX/POD_UID     the results of a Pod
 //!  /registry/raftsman.io/files/NAMESPACE_UID/CHECKPOINTS_ID/INDEX/POD_UID its checkpoint, and with `.collected` the files that continue with it
+//!  /registry/raftsman.io/files/NAMESPACE_UID/CHECKPOINTS_ID/INDEX/POD_UID.N  the same for a copy that was taken while it ran
 //! ```
 
 use std::collections::BTreeMap;
 
 use api::checkpoint::COLLECTED_SUFFIX;
-use proto::raftsman_v1::{CheckpointOrigin, CollectedFiles, GangAttempt};
+use proto::raftsman_v1::{CheckpointOrigin, CollectedFiles, GangAttempt, TerminationMessage};
 use serde::{Deserialize, Serialize};
 
 pub const PREFIX: &str = "/registry/raftsman.io/files/";
@@ -75,6 +76,26 @@ pub struct Bundle {
     /// A client has received the result of its task, and allows its eviction.
     #[serde(skip_serializing_if = "is_default")]
     pub released: bool,
+    /// Attempts have failed right after resuming from this checkpoint.
+    #[serde(skip_serializing_if = "is_default")]
+    pub fallback: Option<Fallback>,
+}
+
+/// The stored form of a `CheckpointFallback`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Fallback {
+    pub job_uid: String,
+    pub failures: u32,
+}
+
+/// The stored form of a `TerminationMessage`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Message {
+    pub container: String,
+    /// One character for each byte, because it need not be UTF-8.
+    pub text: String,
 }
 
 /// The stored form of a `CheckpointOrigin`.
@@ -95,6 +116,14 @@ pub struct Checkpoint {
     /// This bundle is not the checkpoint, but its collected files.
     #[serde(skip_serializing_if = "is_default")]
     pub is_collected: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub copy: u32,
+    #[serde(skip_serializing_if = "is_default")]
+    pub unsettled: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub settled: String,
+    #[serde(skip_serializing_if = "is_default")]
+    pub termination_message: Option<Message>,
 }
 
 /// The stored form of `CollectedFiles`.
@@ -120,7 +149,7 @@ pub struct Gang {
 
 impl From<CheckpointOrigin> for Checkpoint {
     fn from(origin: CheckpointOrigin) -> Checkpoint {
-        let CheckpointOrigin { sequence, parent, rewinds, continuations, job_uid, collected, incomplete, gang } =
+        let CheckpointOrigin { sequence, parent, rewinds, continuations, job_uid, collected, incomplete, gang, .. } =
             origin;
         let collected = collected.map(|CollectedFiles { digest, bytes, paths, uploads }| Collected {
             digest,
@@ -145,6 +174,13 @@ impl From<CheckpointOrigin> for Checkpoint {
             incomplete,
             gang,
             is_collected: false,
+            copy: origin.copy,
+            unsettled: origin.unsettled,
+            settled: origin.settled,
+            termination_message: origin.termination_message.map(|TerminationMessage { container, text }| Message {
+                container,
+                text: text.iter().copied().map(char::from).collect(),
+            }),
         }
     }
 }
@@ -165,7 +201,25 @@ impl From<Checkpoint> for CheckpointOrigin {
             progress,
             empty,
         });
-        CheckpointOrigin { sequence, parent, rewinds, continuations, job_uid, collected, incomplete, gang }
+        let termination_message = stored.termination_message.map(|Message { container, text }| TerminationMessage {
+            container,
+            text: text.chars().filter_map(|character| u8::try_from(character).ok()).collect(),
+        });
+        let Checkpoint { copy, unsettled, settled, .. } = stored;
+        CheckpointOrigin {
+            sequence,
+            parent,
+            rewinds,
+            continuations,
+            job_uid,
+            collected,
+            incomplete,
+            gang,
+            copy,
+            unsettled,
+            settled,
+            termination_message,
+        }
     }
 }
 
@@ -182,6 +236,16 @@ impl Bundle {
     /// Whether it has the collected files that continue with a checkpoint.
     pub fn is_collected(&self) -> bool {
         self.checkpoint.as_ref().is_some_and(|checkpoint| checkpoint.is_collected)
+    }
+
+    /// Whether it is a checkpoint, or the collected files of one, that was copied while its task ran.
+    pub fn is_copy(&self) -> bool {
+        self.checkpoint.as_ref().is_some_and(|checkpoint| checkpoint.copy > 0)
+    }
+
+    /// Whether it is a checkpoint that may be torn.
+    pub fn is_unsettled(&self) -> bool {
+        self.checkpoint.as_ref().is_some_and(|checkpoint| checkpoint.unsettled)
     }
 
     /// Whether it has been sealed, and is not known to be lost.
@@ -207,6 +271,8 @@ pub struct Id<'a> {
     pub index: Option<u32>,
     /// `None` for an upload.
     pub pod_uid: Option<&'a str>,
+    /// The number of a checkpoint's copy, or 0.
+    pub copy: u32,
 }
 
 impl<'a> Id<'a> {
@@ -214,11 +280,20 @@ impl<'a> Id<'a> {
         let mut parts = id.splitn(3, '/');
         let group = parts.next().unwrap_or_default();
         let index = parts.next().and_then(|index| index.parse().ok());
-        Id { group, index, pod_uid: parts.next().map(|last| last.strip_suffix(COLLECTED_SUFFIX).unwrap_or(last)) }
+        let last = parts.next().map(|last| last.strip_suffix(COLLECTED_SUFFIX).unwrap_or(last));
+        match last.and_then(|last| last.split_once('.')) {
+            Some((pod_uid, copy)) => Id { group, index, pod_uid: Some(pod_uid), copy: copy.parse().unwrap_or(0) },
+            None => Id { group, index, pod_uid: last, copy: 0 },
+        }
     }
 
     pub fn of_key(key: &'a str) -> Self {
         Id::parse(split_key(key).1)
+    }
+
+    /// Whether both belong to the same index of the same results or checkpoints.
+    pub fn is_of_task(&self, other: &Id<'_>) -> bool {
+        self.group == other.group && self.index == other.index
     }
 
     pub fn is_upload(&self) -> bool {

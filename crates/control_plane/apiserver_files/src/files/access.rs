@@ -9,6 +9,7 @@ use apiserver_core::job_lookup;
 use apiserver_core::model::context::RequestContext;
 use apiserver_core::model::resource::{Target, pods, resource_of};
 use apiserver_core::model::workload;
+use apiserver_core::storage::version;
 use proto::core_v1::{Node, Pod};
 use proto::raftsman_v1::ResultSource;
 
@@ -78,13 +79,18 @@ impl Files {
         if !has_uids || !names::dns_subdomain(&source.pod).is_empty() {
             return Err(status::bad_request("a result needs a valid Pod name, Pod UID and Job UID"));
         }
-        if source.checkpoint.is_some() {
+        if let Some(origin) = &source.checkpoint {
             self.handles.caches.consistent().await?;
+            let copy = if origin.copy == 0 {
+                String::new()
+            } else {
+                self.require_copies().map(|()| format!(".{}", origin.copy))?
+            };
             let pod = self.unfinished_pod(namespace, &source.pod, &source.pod_uid)?;
             let group = pod.spec.as_ref().and_then(checkpoint::of_pod).map(|it| it.id.as_str());
             let suffix = if source.collected { checkpoint::COLLECTED_SUFFIX } else { "" };
             return match group.filter(|id| checkpoint::is_id(id) && is_described(&pod, source)) {
-                Some(group) => Ok(files::result_bundle(group, source.index, &source.pod_uid) + suffix),
+                Some(group) => Ok(files::result_bundle(group, source.index, &source.pod_uid) + &copy + suffix),
                 None => Err(status::forbidden(SUBJECT, "", "the Pod has no checkpoint, or another node, Job or index")),
             };
         }
@@ -116,6 +122,17 @@ impl Files {
             Some(is_outdated && !self.records(&self.namespace(namespace).ok()?.uid, &task).is_empty())
         };
         source.checkpoint.is_none() && !source.partial && has_resumed() == Some(true)
+    }
+
+    /// A server of 0.5.0 would delete copies that are needed, and reject their size.
+    pub(super) fn require_copies(&self) -> Result<(), StatusError> {
+        if version::current(&self.handles.caches) >= checkpoint::COPIES_SINCE {
+            return Ok(());
+        }
+        Err(status::bad_request(format!(
+            "copies of a running task's checkpoint need cluster version {}; upgrade every server",
+            checkpoint::COPIES_SINCE
+        )))
     }
 
     /// Fences a lost node: once its Pod has ended, the next attempt may have started from the previous checkpoint.

@@ -161,8 +161,18 @@ impl Files {
         let task = self.records(split_key(key).0, &api::files::result_bundle(id.group, id.index, ""));
         let kept = retention::kept(&task);
         let is_surplus =
-            |it: &&Record<Bundle>| it.value.state != State::Open && retention::position(it, &kept).is_none();
+            |it: &&Record<Bundle>| !retention::is_unfinished(it, &kept) && retention::position(it, &kept).is_none();
         self.erase(&Vec::from_iter(task.iter().filter(is_surplus).cloned())).await
+    }
+
+    /// Frees the room of the checkpoints that a task began before `id` and never finished.
+    pub(super) async fn erase_abandoned(&self, namespace: &Namespace, id: &str) -> Result<(), StatusError> {
+        let id = Id::parse(id);
+        let task = self.records(&namespace.uid, &api::files::result_bundle(id.group, id.index, ""));
+        let kept = retention::kept(&task);
+        let abandoned =
+            task.iter().filter(|record| retention::is_unfinished(record, &kept) && Id::of_key(&record.key) != id);
+        self.delete_records(namespace, abandoned.cloned().collect(), Cause::Unused).await
     }
 
     /// Deletes the records of deleted namespaces and, if `is_expiry_due`, those that have expired.

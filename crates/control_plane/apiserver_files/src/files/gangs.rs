@@ -7,6 +7,8 @@
 //!  rank 0   A0 <-- B0      B is unmatched, and both ranks restart from A
 //!  rank 1   A1     (lost)
 //! ```
+//!
+//! A set of copies that the ranks have stored while they ran is treated like an attempt, but needs the part of every rank.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,6 +21,7 @@ struct Attempt {
     stored: BTreeSet<u32>,
     has_progress: bool,
     has_empty_rank: bool,
+    is_set: bool,
     rewinds: u32,
 }
 
@@ -52,7 +55,9 @@ impl Unmatched {
             attempt.ranks = gang.ranks;
             attempt.stored.insert(rank);
             attempt.has_progress |= gang.progress;
-            attempt.has_empty_rank |= gang.empty;
+            attempt.is_set = record.value.is_copy();
+            // A rank that is empty while it runs may save later.
+            attempt.has_empty_rank |= gang.empty && !attempt.is_set;
             attempt.rewinds = record.value.checkpoint.as_ref().map_or(0, |checkpoint| checkpoint.rewinds);
             resumed.insert((gang.resumed, attempt.rewinds));
         }
@@ -61,7 +66,7 @@ impl Unmatched {
         let saves_on_some_ranks = attempts.values().any(|attempt| attempt.has_progress && attempt.has_empty_rank);
         let is_whole = |attempt: &Attempt| {
             attempt.stored.len() >= attempt.ranks as usize
-                || (saves_on_some_ranks && attempt.stored.is_superset(&with_files))
+                || (saves_on_some_ranks && !attempt.is_set && attempt.stored.is_superset(&with_files))
         };
         // Once a rank has resumed from an attempt, it counts although older checkpoints are deleted.
         let counts = |id: i64, attempt: &Attempt| {
@@ -74,8 +79,11 @@ impl Unmatched {
 
     /// How many links the gang skips at the start of a rank's chain.
     pub fn ahead(&self, chain: &[&Record<Bundle>]) -> usize {
-        let is_unmatched = |record| attempt_of(record).is_some_and(|gang| self.attempts.contains(&gang.id));
-        chain.iter().take_while(|record| is_unmatched(record)).count()
+        chain.iter().take_while(|record| self.contains(record)).count()
+    }
+
+    pub fn contains(&self, record: &Record<Bundle>) -> bool {
+        attempt_of(record).is_some_and(|gang| self.attempts.contains(&gang.id))
     }
 
     /// The rewinds that have been applied if `record` is the newest link of its chain.
@@ -122,6 +130,13 @@ mod tests {
         ] {
             assert_eq!(Vec::from_iter(Unmatched::among(&records(attempts)).attempts), unmatched, "{attempts:?}");
         }
+    }
+
+    #[test]
+    fn a_set_of_copies_needs_every_rank() {
+        let mut records = records(&["se", "s-", "se"]);
+        records.iter_mut().for_each(|record| record.value.checkpoint.as_mut().unwrap().copy = 1);
+        assert_eq!(Vec::from_iter(Unmatched::among(&records).attempts), [2]);
     }
 
     #[test]

@@ -8,7 +8,7 @@ use api::repair::tasks;
 use api::status::{self, StatusError};
 use api::{checkpoint, files, job_record, retry, runs, time};
 use apiserver_core::job_lookup;
-use apiserver_core::model::bundle::{self, Bundle, Checkpoint, Id, State, split_key};
+use apiserver_core::model::bundle::{self, Bundle, Checkpoint, Fallback, Id, State, split_key};
 use apiserver_core::model::context::RequestContext;
 use apiserver_core::model::resource::resource_of;
 use apiserver_core::storage::handles::Handles;
@@ -16,7 +16,8 @@ use apiserver_core::storage::records::{self, Record};
 use proto::batch_v1::Job;
 use proto::meta_v1::Time;
 use proto::raftsman_v1::{
-    ListFilesRequest, ListFilesResponse, ListResultsRequest, ListResultsResponse, StoredFiles, TaskResult,
+    CheckpointFallback, ListFilesRequest, ListFilesResponse, ListResultsRequest, ListResultsResponse, StoredFiles,
+    TaskResult,
 };
 
 use super::eviction::{evicted_indexes, eviction_notice};
@@ -49,6 +50,7 @@ fn task_result(record: &Record<Bundle>, other_attempts: usize, unmatched: bool, 
         time: time_of(value),
         checkpoint: value.checkpoint.clone().map(|stored| Checkpoint { rewinds, ..stored }.into()),
         unmatched,
+        fallback: value.fallback.clone().map(|Fallback { job_uid, failures }| CheckpointFallback { job_uid, failures }),
         warning: value.warning.clone(),
         job: value.name.clone(),
         other_attempts: other_attempts as u32,
@@ -177,7 +179,10 @@ impl Files {
                 None => &none,
             };
             let ahead = unmatched.ahead(listed);
-            let describe = |(at, record)| task_result(record, others, at < ahead, unmatched.applied_rewinds(record));
+            let describe = |(at, record): (usize, &Record<Bundle>)| {
+                let is_unmatched = at < ahead || (record.value.is_copy() && unmatched.contains(record));
+                task_result(record, others, is_unmatched, unmatched.applied_rewinds(record))
+            };
             Some(Vec::from_iter(listed.iter().copied().enumerate().map(describe)))
         });
         let size = if lists_all { ATTEMPTS_PAGE } else { PAGE };

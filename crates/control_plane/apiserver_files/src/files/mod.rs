@@ -11,6 +11,7 @@ mod copies;
 mod deletion;
 mod dependents;
 mod eviction;
+mod fallback;
 mod gangs;
 mod ledger;
 mod links;

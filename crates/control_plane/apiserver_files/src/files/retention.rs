@@ -106,11 +106,7 @@ pub(super) fn kept(task: &[Stored]) -> Vec<&Stored> {
     });
     let Some(&best) = sealed.first() else { return sealed };
     if best.value.checkpoint.is_some() {
-        let parent = |child: &&Stored| {
-            let id = &child.value.checkpoint.as_ref()?.parent;
-            sealed.iter().copied().find(|record| split_key(&record.key).1 == id)
-        };
-        return std::iter::successors(Some(best), parent).take(CHECKPOINTS_KEPT).collect();
+        return kept_checkpoints(best, &sealed);
     }
     // A series of early failures must not push out the attempt that got furthest.
     let largest = (0..sealed.len())
@@ -119,6 +115,36 @@ pub(super) fn kept(task: &[Stored]) -> Vec<&Stored> {
         .max_by_key(|at| sealed[*at].value.bytes);
     let count = ATTEMPTS_KEPT + usize::from(best.value.state == State::Counted);
     (0..sealed.len()).filter(|at| *at < count || Some(*at) == largest).map(|at| sealed[at]).collect()
+}
+
+/// The newest checkpoint and its parent. The third is the newest settled one if both may be torn, and otherwise the next ancestor.
+fn kept_checkpoints<'a>(newest: &'a Stored, sealed: &[&'a Stored]) -> Vec<&'a Stored> {
+    let find = |id: &str| sealed.iter().copied().find(|record| split_key(&record.key).1 == id);
+    let parent = |child: &&Stored| find(&child.value.checkpoint.as_ref()?.parent);
+    let mut chain: Vec<&Stored> = std::iter::successors(Some(newest), parent).take(CHECKPOINTS_KEPT).collect();
+    // The chains of a gang's ranks must stay aligned.
+    if attempt_of(newest).is_none()
+        && chain.iter().all(|link| link.value.is_unsettled())
+        && let Some(settled) = newest.value.checkpoint.as_ref().and_then(|checkpoint| find(&checkpoint.settled))
+    {
+        chain.truncate(CHECKPOINTS_KEPT - 1);
+        chain.push(settled);
+    }
+    chain
+}
+
+/// Whether a bundle is not sealed yet, or has the collected files of a copy that is not. A copy's are stored before it.
+pub(super) fn is_unfinished(record: &Stored, kept: &[&Stored]) -> bool {
+    let sequence = |record: &Stored| record.value.checkpoint.as_ref().map(|checkpoint| checkpoint.sequence);
+    let is_ahead = kept.first().is_none_or(|newest| sequence(record) > sequence(newest));
+    record.value.state == State::Open || (record.value.is_collected() && record.value.is_copy() && is_ahead)
+}
+
+/// Whether the task could not do without the checkpoint at `at`, given that its next attempt starts at `start`.
+fn is_needed_instead(kept: &[&Stored], start: usize, at: usize) -> bool {
+    let Some(current) = kept.get(start) else { return false };
+    let settled = (start..kept.len()).find(|at| !kept[*at].value.is_unsettled());
+    current.value.fallback.is_some() || settled == Some(at)
 }
 
 /// The place of a record in [`kept`]. Collected files have that of their checkpoint.
@@ -146,7 +172,7 @@ pub(super) fn expire<'a>(records: &'a [Stored], uses: &Uses, retention: i64, now
                 let action = match record.value.state {
                     State::Open => (now - record.value.time > OPEN_TIME).then_some(Action::Delete),
                     _ if id.is_upload() => of_upload(&record.value, is_used, retention.min(UNUSED_TIME), now),
-                    _ if may_be_counted(record, uses) => None,
+                    _ if may_be_counted(record, uses) || (!is_expired && is_unfinished(record, &kept)) => None,
                     _ => (is_expired || position(record, &kept).is_none()).then_some(Action::Delete),
                 };
                 actions.extend(action.map(|action| (record, action)));
@@ -178,6 +204,7 @@ pub(super) fn expendable<'a>(records: &'a [Stored], uses: &Uses, now: i64) -> Ve
             let rank_of = |record| match rank(record, &kept, start, uses, now) {
                 Some(Rank::Surplus) => Some(Rank::Surplus),
                 _ if gives_way(record, task, &kept, is_input, uses) => Some(Rank::Released),
+                _ if is_left_over(record, uses) => Some(Rank::Superseded),
                 Some(Rank::Collected) if has_succeeded(record, records) => Some(Rank::Superseded),
                 rank => rank,
             };
@@ -185,6 +212,13 @@ pub(super) fn expendable<'a>(records: &'a [Stored], uses: &Uses, now: i64) -> Ve
         }
     }
     found
+}
+
+/// Whether it is a copy that no attempt will resume from. Every task that runs for long enough leaves some when it succeeds.
+fn is_left_over(record: &Stored, uses: &Uses) -> bool {
+    let id = Id::of_key(&record.key);
+    let has_succeeded = attempt_of(record).is_none() && uses.has_succeeded(id.group, id.index);
+    record.value.is_copy() && (has_succeeded || !uses.users.contains_key(id.group))
 }
 
 /// Whether a bundle is released, and nothing needs it. Its own Job does not, because a retry only inherits the success.
@@ -234,7 +268,11 @@ fn rank(record: &Stored, kept: &[&Stored], start: usize, uses: &Uses, now: i64) 
             None if now - time > FRESH_TIME => Some(Rank::Unused),
             _ => Some(Rank::Fresh),
         },
+        (_, None) if is_unfinished(record, kept) => Some(Rank::Collected),
         (_, None) => Some(Rank::Surplus),
+        (Kind::Checkpoints, Some(at)) if at > start && need.is_some() && is_needed_instead(kept, start, at) => {
+            record.value.is_collected().then_some(Rank::Collected)
+        }
         (Kind::Checkpoints, Some(at)) => match at.saturating_sub(start) {
             0 if !record.value.is_collected() => None,
             0 if need.is_some() => Some(Rank::Collected),
@@ -249,10 +287,10 @@ fn rank(record: &Stored, kept: &[&Stored], start: usize, uses: &Uses, now: i64) 
 
 #[cfg(test)]
 mod tests {
-    use apiserver_core::model::bundle::{Checkpoint, Gang};
+    use apiserver_core::model::bundle::{Checkpoint, Fallback, Gang};
 
     use super::*;
-    use crate::files::uses::User;
+    use crate::files::uses::{Succeeded, User};
 
     const NOW: i64 = 100 * DAY;
 
@@ -377,6 +415,59 @@ mod tests {
         alone.iter_mut().for_each(|record| record.value.checkpoint.as_mut().unwrap().gang = None);
         assert_eq!(ranks(&alone), [Rank::Ancestor, Rank::Ancestor, Rank::Collected]);
         assert_eq!(due(&alone[1..]), [("needed/0/a.collected", Action::Delete)]);
+    }
+
+    /// One letter for each copy of a running task: it is `s`ettled or `u`nsettled.
+    fn copies(letters: &str) -> Vec<Stored> {
+        let id = |copy: u32| format!("needed/0/pod.{copy}");
+        let mut settled = String::new();
+        let record = |(copy, letter): (u32, char)| {
+            let mut record = stored(&id(copy), State::Sealed, 0, None);
+            let unsettled = letter == 'u';
+            let origin = Checkpoint { sequence: copy, copy, parent: id(copy - 1), unsettled, ..Checkpoint::default() };
+            record.value.checkpoint = Some(Checkpoint { settled: settled.clone(), ..origin });
+            if !unsettled {
+                settled = id(copy);
+            }
+            record
+        };
+        (1..).zip(letters.chars()).map(record).collect()
+    }
+
+    fn numbers<'a>(records: impl IntoIterator<Item = &'a Stored>) -> String {
+        records.into_iter().map(|record| Id::of_key(&record.key).copy.to_string()).collect()
+    }
+
+    fn evictable(records: &[Stored], uses: &Uses) -> String {
+        numbers(expendable(records, uses, NOW).into_iter().map(|(_, record)| record))
+    }
+
+    #[test]
+    fn a_copy_that_may_be_torn_never_displaces_the_newest_settled_one() {
+        for (letters, expected_kept, expected_evictable) in
+            [("ssss", "432", "123"), ("sssu", "432", "12"), ("ssuuu", "542", "134"), ("uuuu", "432", "123")]
+        {
+            let task = copies(letters);
+            assert_eq!([numbers(kept(&task)), evictable(&task, &uses())], [expected_kept, expected_evictable]);
+        }
+    }
+
+    #[test]
+    fn copies_stay_during_a_fallback_and_give_way_after_a_success() {
+        let mut task = copies("sss");
+        task[2].value.fallback = Some(Fallback::default());
+        assert_eq!(evictable(&task, &uses()), "");
+        assert_eq!(evictable(&task, &Uses::default()), "123");
+        let done = Succeeded { indexes: [0].into_iter().collect(), is_running: true };
+        assert_eq!(evictable(&task, &Uses { succeeded: [("needed".to_owned(), done)].into(), ..uses() }), "123");
+    }
+
+    #[test]
+    fn the_collected_files_of_a_copy_wait_for_it() {
+        let mut task = copies("ss");
+        task[1].value.checkpoint.as_mut().unwrap().is_collected = true;
+        assert!(is_unfinished(&task[1], &kept(&task)));
+        assert_eq!(due(&task), []);
     }
 
     #[test]

@@ -26,6 +26,8 @@ const NAMESPACE_BUNDLES: u64 = 200_000;
 const RECORD_BYTES: u64 = 768;
 /// How often a request evicts, because a victim may have changed or come into use.
 const EVICTION_ROUNDS: usize = 3;
+/// The copies of running tasks leave a fifth of each limit to results, uploads and the checkpoints of tasks that stop.
+const SPARED_PART: u64 = 5;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Amount {
@@ -71,11 +73,15 @@ fn necessary(victims: &[Candidate], freed: &[u64], needed: Amount) -> Vec<Candid
     remaining
 }
 
-/// A checkpoint cannot wait, so it evicts the most. One partial result is worth no more than another.
+/// A checkpoint at a task's exit cannot wait, so it evicts the most. One partial result is worth no more than another.
 fn may_evict(Incoming { id, bundle: new, .. }: &Incoming<'_>, rank: Rank, victim: &Record<Bundle>) -> bool {
     let (id, victim) = (Id::parse(id), Id::of_key(&victim.key));
     let is_own_result = !new.partial && (id.group, id.index) == (results_id_of(victim.group), victim.index);
     match rank {
+        // A copy is repeated within minutes, so it takes nothing that another task could still use.
+        Rank::Ancestor if new.is_copy() => id.is_of_task(&victim),
+        Rank::Collected if new.is_copy() => id == victim,
+        Rank::Fresh | Rank::Earlier | Rank::Partial if new.is_copy() => false,
         // They must keep out neither a checkpoint nor the results that replace them.
         Rank::Collected => is_own_result || (new.checkpoint.is_some() && !new.is_collected()),
         _ if new.checkpoint.is_some() => true,
@@ -97,7 +103,7 @@ pub(super) struct Incoming<'a> {
 
 type Candidate = (Rank, Record<Bundle>);
 
-fn full(scope: Scope, namespace: &str, (used, limit): (Usage, Amount), added: Amount) -> StatusError {
+fn full(scope: Scope, namespace: &str, (used, limit): (Usage, Amount), added: Amount, spared: u64) -> StatusError {
     let size = |bytes: u64| match bytes >> 20 {
         0 => format!("{bytes} bytes"),
         _ => format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20)),
@@ -108,9 +114,10 @@ fn full(scope: Scope, namespace: &str, (used, limit): (Usage, Amount), added: Am
     };
     let [list, delete] = ["raftsman files list", "raftsman files delete"].map(|it| Command::within(it, namespace));
     let remedy = format!("free some with {list} and {delete}");
-    let message = if used.bytes + added.bytes > limit.bytes {
+    let message = if used.bytes + added.bytes + spared > limit.bytes {
         let (added, used, limit) = (size(added.bytes), size(used.bytes), size(limit.bytes));
-        format!("no room for {added} of files: {owner} uses {used} of {limit}; {remedy}, or raise {setting}")
+        let rule = if spared > 0 { ", and the checkpoints of running tasks leave a fifth free" } else { "" };
+        format!("no room for {added} of files: {owner} uses {used} of {limit}{rule}; {remedy}, or raise {setting}")
     } else {
         format!("no room for files: {owner} has reached its limit of {} uploads and results; {remedy}", limit.bundles)
     };
@@ -163,8 +170,10 @@ impl Files {
         let bytes = new.bundle.bytes.saturating_sub(sharing.bytes + new.old.map_or(0, Bundle::charged));
         let added = Amount { bytes, bundles: new.old.is_none().into() };
         [Scope::Namespace, Scope::Cluster].into_iter().find_map(|scope| {
-            let state = self.usage_and_limit(scope, new.namespace);
-            Some((scope, excess(state, added)?, full(scope, &new.namespace.name, state, added)))
+            let (used, limit) = self.usage_and_limit(scope, new.namespace);
+            let spared = if new.bundle.is_copy() { limit.bytes / SPARED_PART } else { 0 };
+            let needed = excess((used, limit), Amount { bytes: added.bytes + spared, ..added })?;
+            Some((scope, needed, full(scope, &new.namespace.name, (used, limit), added, spared)))
         })
     }
 
@@ -201,7 +210,8 @@ impl Files {
         }
         candidates.retain(|(_, record)| new.old.is_none_or(|old| old.directory != record.value.directory));
         candidates.sort_by_key(|(rank, record)| (*rank, record.value.time));
-        candidates.retain(|(rank, record)| *rank != Rank::Collected || may_evict(new, *rank, record));
+        let may_wait = |rank: Rank| rank != Rank::Collected && !new.bundle.is_copy();
+        candidates.retain(|(rank, record)| may_wait(*rank) || may_evict(new, *rank, record));
         // Nothing that cost compute goes if uploads are enough, even if the caller has to wait until they are old enough.
         let Some(count) = enough(&self.freed_by(&candidates, new).await?, needed) else { return Ok(false) };
         let needs_results = candidates[count - 1].0 > Rank::Fresh;
@@ -240,6 +250,26 @@ fn by_namespace(candidates: &[Candidate]) -> BTreeMap<&str, Vec<Record<Bundle>>>
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_copy_takes_nothing_that_another_task_could_use() {
+        let checkpoint = apiserver_core::model::bundle::Checkpoint { copy: 2, ..Default::default() };
+        let bundle = Bundle { checkpoint: Some(checkpoint), ..Bundle::default() };
+        let namespace = Namespace { name: "lab".into(), uid: "ns".into() };
+        let index = BundleIndex::default();
+        let new = Incoming { namespace: &namespace, id: "job/0/pod.2", bundle: &bundle, index: &index, old: None };
+        for (rank, id, expected) in [
+            (Rank::Ancestor, "job/0/pod.1", true),
+            (Rank::Ancestor, "job/1/pod.1", false),
+            (Rank::Collected, "job/0/pod.1.collected", false),
+            (Rank::Superseded, "job/1/pod.1", true),
+            (Rank::Fresh, "sha256:1", false),
+            (Rank::Partial, "other/0/pod", false),
+        ] {
+            let key = apiserver_core::model::bundle::key("ns", id);
+            assert_eq!(may_evict(&new, rank, &Record { key, value: Bundle::default(), revision: 1 }), expected, "{id}");
+        }
+    }
 
     #[test]
     fn victims_go_only_if_that_makes_enough_room() {

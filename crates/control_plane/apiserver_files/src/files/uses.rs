@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use api::indexes::Indexes;
 use api::job_record::COMPLETE;
 use api::job_state::JOB_TRACKING;
 use api::status::StatusError;
@@ -47,7 +48,16 @@ pub(super) struct Uses {
     pub uncounted: BTreeSet<String>,
     /// By ID of checkpoints, how often retries have chosen an earlier one.
     pub rewinds: BTreeMap<String, u32>,
+    /// By ID of checkpoints, the tasks that will not resume from them.
+    pub succeeded: BTreeMap<String, Succeeded>,
     pub dependents: Dependents,
+}
+
+#[derive(Debug)]
+pub(super) struct Succeeded {
+    pub indexes: Indexes,
+    /// They are those of an unfinished Job. Otherwise all finished attempts agree on them.
+    pub is_running: bool,
 }
 
 fn need_of(entry: &Entry) -> Need {
@@ -56,6 +66,11 @@ fn need_of(entry: &Entry) -> Need {
 }
 
 impl Uses {
+    pub fn has_succeeded(&self, checkpoints_id: &str, index: Option<u32>) -> bool {
+        let succeeded = self.succeeded.get(checkpoints_id).zip(index);
+        succeeded.is_some_and(|(succeeded, index)| succeeded.indexes.contains(index.cast_signed()))
+    }
+
     /// Covers everything that the cache has at the call.
     pub async fn find(handles: &Handles, namespace: &Namespace) -> Result<Uses, StatusError> {
         let mut uses = Uses::default();
@@ -145,7 +160,20 @@ impl Uses {
         if let Some(series) = job.status.as_ref().and_then(|status| status.checkpoints.as_ref()) {
             let known = self.rewinds.entry(series.id.clone()).or_default();
             *known = series.rewinds.cast_unsigned().max(*known);
+            self.add_successes(&series.id, job);
         }
+    }
+
+    /// A retry can repeat a task that had succeeded.
+    fn add_successes(&mut self, checkpoints_id: &str, job: &Job) {
+        let mut indexes = Indexes::known(job.status.as_ref().map_or("", |status| &status.completed_indexes), i32::MAX);
+        let is_running = !workload::is_finished(job);
+        match self.succeeded.get(checkpoints_id) {
+            Some(known) if known.is_running == is_running => indexes = indexes.common(&known.indexes),
+            Some(known) if known.is_running => return,
+            _ => {}
+        }
+        self.succeeded.insert(checkpoints_id.to_owned(), Succeeded { indexes, is_running });
     }
 
     fn add_needed(&mut self, object: &dyn Object, user: &User) {

@@ -25,6 +25,7 @@ const NAME_BYTES_MAX: usize = 128;
 const CREATOR_BYTES_MAX: usize = 256;
 const WARNING_BYTES_MAX: usize = 256;
 const ID_BYTES_MAX: usize = 160;
+const MESSAGE_BYTES_MAX: usize = 4096;
 
 fn begin_again() -> StatusError {
     status::failure(
@@ -40,7 +41,12 @@ fn invalid(error: chunk::Error) -> StatusError {
 
 fn checkpoint(origin: CheckpointOrigin, id: &str, is_collected: bool) -> Result<Checkpoint, StatusError> {
     let digest = origin.collected.as_ref().map_or("", |collected| &collected.digest);
-    let longest = origin.parent.len().max(origin.job_uid.len()).max(digest.len());
+    let longest = origin.parent.len().max(origin.job_uid.len()).max(digest.len()).max(origin.settled.len());
+    let message = origin.termination_message.as_ref();
+    if message.is_some_and(|message| message.text.len() > MESSAGE_BYTES_MAX || message.container.len() > NAME_BYTES_MAX)
+    {
+        return Err(status::bad_request(format!("a termination message must have at most {MESSAGE_BYTES_MAX} bytes")));
+    }
     if Id::parse(&origin.parent) == Id::parse(id) || longest > ID_BYTES_MAX {
         return Err(status::bad_request(format!(
             "a checkpoint cannot be its own parent, and its IDs must have at most {ID_BYTES_MAX} bytes"
@@ -130,9 +136,14 @@ impl Files {
             let bases = bases.into_iter().map(|base| base.value.directory).collect();
             (new.digest.clone(), Bundle { bases, ..new })
         };
-        chunk::validate(&index).map_err(invalid)?;
+        let may_be_large = new.checkpoint.is_some() && !new.is_collected() && self.require_copies().is_ok();
+        let limit = if may_be_large { chunk::CHECKPOINT_BYTES_MAX } else { chunk::BYTES_MAX };
+        chunk::validate(&index, limit).map_err(invalid)?;
         let objects = self.writable().await?;
         let namespace = self.namespace(&namespace)?;
+        if new.checkpoint.is_some() {
+            Box::pin(self.erase_abandoned(&namespace, &id)).await?;
+        }
         let bundle = Box::pin(self.reserve(&namespace, &id, new, &index)).await?;
         if objects.get(&bundle.directory, INDEX).await?.is_none() {
             self.or_elsewhere(objects.put(&bundle.directory, INDEX, index.encode_to_vec()).await).await?;

@@ -19,7 +19,7 @@ const RESUMABLE_BYTES: u64 = 16 << 20;
 /// Up to this size, round trips matter more than memory.
 const SMALL_BYTES: u64 = 2 << 20;
 /// On a file system that ignores case, two files of a result may have one name.
-const EXTRACTION: Options = Options { modes: Modes::Umask, overwrite: Overwrite::Never, limits: Limits::BUNDLE };
+const EXTRACTION: Options = Options { modes: Modes::Umask, overwrite: Overwrite::Never, limits: Limits::CHECKPOINT };
 
 /// Extracts each result to its path, and returns the IDs of those that are lost.
 pub async fn stage_all(

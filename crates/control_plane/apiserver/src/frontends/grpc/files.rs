@@ -12,7 +12,7 @@ use proto::raftsman_v1::{
     BeginBundleRequest, BundleIndex, BundleProgress, BundleRef, ChunkData, DeleteFilesRequest, DeleteFilesResponse,
     ListFilesRequest, ListFilesResponse, ListResultsRequest, ListResultsResponse, PeerFileFetchRequest,
     PeerReplicateRequest, PutChunkRequest, PutChunkResponse, ReadChunkRequest, ReleaseResultsRequest,
-    ReleaseResultsResponse,
+    ReleaseResultsResponse, SkipCheckpointRequest, SkipCheckpointResponse,
 };
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
@@ -81,6 +81,11 @@ impl FileService for Service {
     async fn release(&self, request: Request<ReleaseResultsRequest>) -> Reply<ReleaseResultsResponse> {
         let (ctx, request) = split(request, |request| &mut request.namespace);
         reply(self.0.release(&ctx, &request).await.map(|()| ReleaseResultsResponse {}))
+    }
+
+    async fn skip_checkpoint(&self, request: Request<SkipCheckpointRequest>) -> Reply<SkipCheckpointResponse> {
+        let (ctx, request) = split(request, |request| &mut request.namespace);
+        reply(self.0.skip_checkpoint(&ctx, request).await.map(|()| SkipCheckpointResponse {}))
     }
 
     async fn list(&self, request: Request<ListFilesRequest>) -> Reply<ListFilesResponse> {
