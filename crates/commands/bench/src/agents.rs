@@ -97,6 +97,7 @@ fn config(args: &AgentsArgs, number: u16, ready: oneshot::Sender<()>) -> Result<
         descriptions: Vec::new(),
         health_check: None,
         runtime_program: PathBuf::new(),
+        checkpoint_interval: Duration::from_secs(60),
         version: api::release::git_version(),
         end_containers: false,
         is_embedded: false,

@@ -111,6 +111,8 @@ pub struct Config {
     pub images: images::Settings,
     /// `raftsman-runtime`.
     pub runtime_program: PathBuf,
+    /// The least time between two uploads of a running task's checkpoint.
+    pub checkpoint_interval: std::time::Duration,
     /// The Kubernetes version to report.
     pub version: String,
     /// Whether containers end with this process, as they do in `raftsman dev`.
@@ -241,6 +243,8 @@ fn sandboxes(
     runtime: Arc<dyn Runtime>,
     client: &Client,
 ) -> std::io::Result<Sandboxes> {
+    let thresholds = config.thresholds.clone();
+    let floor = Box::new(move |disk_bytes| node::shortage::disk_floor(&thresholds, disk_bytes));
     let config = sandbox::Config {
         data_dir: &config.data_dir,
         node_name: config.nodes.first().cloned().unwrap_or_default(),
@@ -249,6 +253,7 @@ fn sandboxes(
         network: config.network,
         dns: config.dns.clone(),
         runtime_program: config.runtime_program.clone(),
+        copies: files::CopySettings { interval: config.checkpoint_interval, floor },
     };
     Sandboxes::open(config, runtime, client)
 }

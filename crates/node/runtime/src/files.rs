@@ -2,10 +2,11 @@
 
 use std::fs::File;
 use std::io::{self, BufWriter, ErrorKind, Read};
+use std::ops::RangeInclusive;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 
-use file_tree::{Attributes, Collector, Kind, Limits, Modes, Options, Overwrite, PathError, Warnings, Writer};
+use file_tree::{Attributes, Collector, Entry, Kind, Limits, Modes, Options, Overwrite, PathError, Warnings, Writer};
 use nix::unistd::{Gid, Uid, setgid, setuid};
 use shim::exit_codes;
 
@@ -24,6 +25,8 @@ pub enum Error {
     Tree(#[from] file_tree::Error),
     #[error(transparent)]
     Path(PathError),
+    #[error("its files never stop changing for long enough to be copied; save less often, or write logs elsewhere")]
+    Changing,
 }
 
 /// What [`pack`] is for.
@@ -31,6 +34,8 @@ pub enum Error {
 pub enum Mode {
     /// Results. A missing path or an exceeded limit is an error.
     Complete,
+    /// The same with the limits of a checkpoint.
+    Checkpoint,
     /// The same without mtimes, to tell whether anything has changed.
     Content,
     /// The results of a failed Pod. They omit what is missing or too large.
@@ -47,6 +52,7 @@ impl Mode {
     pub fn named(word: &str) -> Option<Mode> {
         Some(match word {
             "complete" => Mode::Complete,
+            "checkpoint" => Mode::Checkpoint,
             "content" => Mode::Content,
             "partial" => Mode::Partial,
             "verbatim" => Mode::Verbatim,
@@ -56,7 +62,15 @@ impl Mode {
         })
     }
 
-    fn may_omit(self) -> bool {
+    pub fn limits(self) -> Limits {
+        match self {
+            Mode::Snapshot | Mode::Selection => Limits::NONE,
+            Mode::Checkpoint | Mode::Content => Limits::CHECKPOINT,
+            Mode::Complete | Mode::Partial | Mode::Verbatim => Limits::BUNDLE,
+        }
+    }
+
+    pub fn may_omit(self) -> bool {
         matches!(self, Mode::Partial | Mode::Verbatim)
     }
 }
@@ -81,6 +95,28 @@ impl Error {
     }
 }
 
+/// The files that a rank has got from rank 0 and not touched since. They are not its own, so it does not store them.
+pub struct Borrowed {
+    directory: PathBuf,
+    /// In nanoseconds since the Unix epoch.
+    ctimes: RangeInclusive<u128>,
+}
+
+impl Borrowed {
+    /// The variable has the first and the last ctime, and the directory.
+    pub fn from_environment() -> Option<Borrowed> {
+        let text = std::env::var("RAFTSMAN_BORROWED").ok()?;
+        let mut words = text.splitn(3, ' ');
+        let ctimes = words.next()?.parse().ok()?..=words.next()?.parse().ok()?;
+        Some(Borrowed { directory: file_tree::relative_name(Path::new(words.next()?)).ok()?, ctimes })
+    }
+
+    pub fn contains(&self, entry: &Entry) -> bool {
+        entry.name.parent().is_some_and(|parent| parent.starts_with(&self.directory))
+            && self.ctimes.contains(&entry.ctime().as_nanos())
+    }
+}
+
 /// Prints the error, if there is one, and returns the exit code.
 pub fn report(result: Result<(), Error>) -> u8 {
     let Err(error) = result else { return 0 };
@@ -94,10 +130,10 @@ pub fn report(result: Result<(), Error>) -> u8 {
 }
 
 /// Extracts the archive on stdin over what `directory` has. The files belong to the given user, and everybody can write them.
-pub fn extract(directory: &Path, uid: u32, gid: u32, overwrite: Overwrite) -> Result<(), Error> {
+pub fn extract(directory: &Path, uid: u32, gid: u32, overwrite: Overwrite, limits: Limits) -> Result<(), Error> {
     enter(directory)?;
     setgid(Gid::from_raw(gid)).and_then(|()| setuid(Uid::from_raw(uid))).map_err(io::Error::from)?;
-    let options = Options { modes: Modes::Shared, overwrite, limits: Limits::BUNDLE };
+    let options = Options { modes: Modes::Shared, overwrite, limits };
     file_tree::extract(DiskGuard(io::stdin()), Path::new("/"), options)?;
     Ok(())
 }
@@ -119,11 +155,14 @@ fn write_archive(directory: &Path, paths: &[&str], mode: Mode, warnings: &mut Wa
     let is_live = matches!(mode, Mode::Snapshot | Mode::Selection);
     let collector = collector(paths, mode, warnings)?;
     let out = BufWriter::with_capacity(BUFFER_BYTES, raw_stdout()?);
-    let limits = if is_live { Limits::NONE } else { Limits::BUNDLE };
-    let mut writer = Writer::new(out, Attributes::Normalized, limits);
+    let mut writer = Writer::new(out, Attributes::Normalized, mode.limits());
+    let borrowed = Borrowed::from_environment().filter(|_| !is_live);
     // The directories before the first file are held back.
     let (mut has_started, mut held) = (!matches!(mode, Mode::Partial | Mode::Content), Vec::new());
     collector.walk(warnings, |entry, warnings| {
+        if borrowed.as_ref().is_some_and(|borrowed| borrowed.contains(&entry)) {
+            return Ok(());
+        }
         has_started |= entry.kind != Kind::Directory || held.len() == HELD_MAX;
         held.push(if mode == Mode::Content { entry } else { entry.with_mtime() });
         for entry in held.drain(..if has_started { held.len() } else { 0 }) {
@@ -145,14 +184,15 @@ fn write_archive(directory: &Path, paths: &[&str], mode: Mode, warnings: &mut Wa
     Ok(())
 }
 
-fn collector(paths: &[&str], mode: Mode, warnings: &mut Warnings) -> Result<Collector, Error> {
+pub fn collector(paths: &[&str], mode: Mode, warnings: &mut Warnings) -> Result<Collector, Error> {
     let mounts = std::env::var("RAFTSMAN_MOUNT_PATHS").unwrap_or_else(|_| "/work".to_owned());
     let mounts = mounts.lines().map(PathBuf::from).collect();
     let paths = Vec::from_iter(paths.iter().map(Path::new));
     if mode == Mode::Verbatim {
         return Ok(Collector::verbatim(Path::new("/"), mounts, &paths)?);
     }
-    let mut collector = Collector::new(Path::new("/"), mounts, !matches!(mode, Mode::Complete | Mode::Content));
+    let mut collector =
+        Collector::new(Path::new("/"), mounts, !matches!(mode, Mode::Complete | Mode::Checkpoint | Mode::Content));
     for path in paths {
         match collector.add(path) {
             Ok(()) => {}
@@ -171,7 +211,7 @@ pub fn raw_stdout() -> io::Result<File> {
     Ok(io::stdout().as_fd().try_clone_to_owned()?.into())
 }
 
-fn enter(directory: &Path) -> io::Result<()> {
+pub fn enter(directory: &Path) -> io::Result<()> {
     user::become_root().map_err(io::Error::other)?;
     confine(directory)
 }

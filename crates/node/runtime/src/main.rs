@@ -8,6 +8,7 @@
 #![allow(clippy::disallowed_methods, reason = "`threads` would link tokio into this small executable")]
 
 mod bpf;
+mod copy;
 mod create;
 mod enosys;
 mod exec;
@@ -34,7 +35,7 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
 
-use file_tree::Overwrite;
+use file_tree::{Limits, Overwrite};
 
 const USAGE: &str = "usage: raftsman-runtime fork-server PADDING (run by the agent)
        raftsman-runtime exec DIRECTORY LINE pipes|input|terminal COMMAND... (run by the agent)
@@ -43,8 +44,10 @@ const USAGE: &str = "usage: raftsman-runtime fork-server PADDING (run by the age
        raftsman-runtime check-devices (run by the agent)
        raftsman-runtime filter < PROFILE (run by the agent)
        raftsman-runtime unpack DIRECTORY < LAYER (run by the agent)
-       raftsman-runtime extract|extract-missing DIRECTORY UID GID < TAR (run by the agent)
-       raftsman-runtime pack DIRECTORY complete|content|partial|verbatim|snapshot|selection PATH... > TAR (run by the agent)
+       raftsman-runtime extract|extract-missing DIRECTORY UID GID [checkpoint] < TAR (run by the agent)
+       raftsman-runtime pack DIRECTORY complete|checkpoint|content|partial|verbatim|snapshot|selection PATH... > TAR (run by the agent)
+       raftsman-runtime scan DIRECTORY times|writers PATH (run by the agent)
+       raftsman-runtime copy DIRECTORY checkpoint|verbatim BYTES PATH... > FILE (run by the agent)
        raftsman-runtime hold (run by raftsman volume cp)
        raftsman-runtime tar-create PATH > TAR (run by raftsman volume cp)
        raftsman-runtime tar-extract DIRECTORY [--force] < TAR (run by raftsman volume cp)";
@@ -74,15 +77,20 @@ fn main() -> ExitCode {
             println!("{digest}");
             0
         }),
-        [verb @ ("extract" | "extract-missing"), dir, uid, gid] => match (uid.parse(), gid.parse()) {
+        [verb @ ("extract" | "extract-missing"), dir, uid, gid, ref kind @ ..] => match (uid.parse(), gid.parse()) {
             (Ok(uid), Ok(gid)) => {
                 let overwrite = if verb == "extract" { Overwrite::All } else { Overwrite::Skip };
-                Ok(files::report(files::extract(Path::new(dir), uid, gid, overwrite)))
+                let limits = if kind == ["checkpoint"] { Limits::CHECKPOINT } else { Limits::BUNDLE };
+                Ok(files::report(files::extract(Path::new(dir), uid, gid, overwrite, limits)))
             }
             _ => Err(USAGE.to_owned()),
         },
         ["pack", dir, mode, ref paths @ ..] => files::Mode::named(mode)
             .map(|mode| files::pack(Path::new(dir), paths, mode))
+            .ok_or_else(|| USAGE.to_owned()),
+        ["scan", dir, depth, path] => Ok(files::report(copy::scan(Path::new(dir), path, depth == "writers"))),
+        ["copy", dir, mode, bytes, ref paths @ ..] => (files::Mode::named(mode).zip(bytes.parse().ok()))
+            .map(|(mode, bytes)| copy::copy(Path::new(dir), paths, mode, bytes))
             .ok_or_else(|| USAGE.to_owned()),
         ["hold"] => Ok(files::report(tools::hold())),
         ["tar-create", path] => Ok(files::report(tools::create(Path::new(path)))),

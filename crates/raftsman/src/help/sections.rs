@@ -17,7 +17,10 @@ const DAEMONS: Sections = &[
     ("Connection to the API server", "server kubeconfig"),
     ("Addresses", "advertise-address listen-api advertise-api listen-ui listen-metrics"),
     ("Images", "image-root registry-*"),
-    ("Node", "node-name node-ip max-pods reserve temporary eviction-hard cdi-spec-dir health-check*"),
+    (
+        "Node",
+        "node-name node-ip max-pods reserve temporary eviction-hard checkpoint-interval cdi-spec-dir health-check*",
+    ),
     ("TLS and certificates", "tls-san certificate-lifetime tls-sni-cert-key pki-dir insecure"),
     ("Backups", "snapshot-schedule snapshot-destination snapshot-retention"),
     ("Uploads and results", "files*"),

@@ -219,6 +219,7 @@ impl Cluster {
             descriptions: Vec::new(),
             health_check: None,
             runtime_program: PathBuf::new(),
+            checkpoint_interval: Duration::from_secs(60),
             version: api::release::git_version(),
             end_containers: false,
             // It then looks for no other servers.

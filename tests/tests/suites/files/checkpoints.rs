@@ -141,7 +141,7 @@ fn a_retry_starts_from_the_chosen_checkpoint() {
     let admin = Cluster::shared("checkpoint-choice");
     let user = User::add(&admin);
     let script = "echo saw $(ls state).; [ ! -e state/a ] || [ $(stat -c %Y state/a) = 1700000000 ] || echo touched; rm -f state/*
-                  case $SAVE in nothing) ;; gone) rmdir state;; huge) truncate -s 6G state/huge;; *) touch -d @1700000000 state/$SAVE;; esac; exit 1";
+                  case $SAVE in nothing) ;; gone) rmdir state;; huge) truncate -s 31G state/huge;; *) touch -d @1700000000 state/$SAVE;; esac; exit 1";
     user.run(&format!("job run --name job --checkpoint state/ --env SAVE=a -- {script}")).fails(1);
     let retries = [
         ("torn", "a"),
@@ -160,7 +160,7 @@ fn a_retry_starts_from_the_chosen_checkpoint() {
         if flags == "huge" {
             assert_has(
                 &user.run(&format!("job why {name}")).stdout,
-                &["CheckpointFailed", "limit of 5368709120 bytes", "--rescue"],
+                &["CheckpointFailed", "limit of 32212254720 bytes", "--rescue"],
             );
         }
     }
@@ -172,7 +172,7 @@ fn every_stop_stores_the_checkpoint_before_the_next_attempt() {
     let user = User::add(&admin);
     let reaches =
         |name: &str, attempt: &str| wait_for_text(&[attempt], || user.run(&format!("job logs {name}")).stdout);
-    let script = format!("{COUNT}; [ $n != 4 ] || truncate -s 6G state/huge; echo attempt $n; exec sleep 600");
+    let script = format!("{COUNT}; [ $n != 4 ] || truncate -s 31G state/huge; echo attempt $n; exec sleep 600");
     user.run(&format!("job run -d --name job --checkpoint state/ -- {script}")).ok();
     reaches("job", "attempt 1");
     // The quota holds the first Pod in its transfer.

@@ -7,6 +7,7 @@ mod node;
 mod release;
 mod rescue;
 mod retry;
+mod running_checkpoints;
 mod servers;
 mod space;
 mod store;

@@ -37,7 +37,7 @@ pub struct FileArgs {
     /// Repeatable
     #[arg(long, value_name = "PATH", value_parser = paths::collected, help_heading = heading::FILES)]
     collect: Vec<String>,
-    /// Store this directory under /work when an attempt ends without success, and start the task's next attempt with it,
+    /// Store this directory under /work while the task runs and when it stops, and start the task's next attempt with it,
     /// also in `job retry`. A preemption then uses no retry
     #[arg(long, value_name = "DIR", value_parser = paths::collected, help_heading = heading::FILES)]
     checkpoint: Option<String>,
@@ -162,6 +162,9 @@ impl FileArgs {
         let resumes = self.checkpoint.as_deref().is_some_and(|path| !api::checkpoint::is_executor(path));
         if resumes && !has_terminal && spec["requeueLimit"].is_null() {
             spec["requeueLimit"] = json!(api::requeue::LIMIT_DEFAULT);
+        }
+        if self.checkpoint.is_some() && !spec["scheduling"].is_null() {
+            spec["template"]["metadata"]["annotations"][api::checkpoint::SHARED_ANNOTATION] = json!("true");
         }
         let pod = &mut spec["template"]["spec"];
         push(&mut pod["volumes"], json!({"name": VOLUME, "files": self.source()}));

@@ -77,6 +77,10 @@ pub struct NodeArgs {
     /// memory.available<100Mi, nodefs.available<1Gi, imagefs.available<1Gi]
     #[arg(long, value_name = "SIGNAL<AMOUNT", env = "RAFTSMAN_EVICTION_HARD", value_delimiter = ',')]
     pub eviction_hard: Vec<Threshold>,
+    /// Least time between two uploads of a running task's checkpoint, from 1s to 24h. A directory is copied when it has not
+    /// changed for a sixth of this time
+    #[arg(long, value_name = "DURATION", env = "RAFTSMAN_CHECKPOINT_INTERVAL", default_value = "1m", value_parser = check_duration)]
+    checkpoint_interval: Duration,
     /// Comma-separated directories with Container Device Interface (CDI) specs; for each device kind, the last directory wins
     #[arg(
         long,
@@ -423,6 +427,7 @@ pub async fn start(components: &mut Components, node: Node) -> Result<(), Failur
             timeout: node.args.health_check_timeout,
         }),
         runtime_program,
+        checkpoint_interval: node.args.checkpoint_interval,
         metrics: node.metrics,
         end_containers: node.end_containers,
         lease_failed: node.lease_failed,

@@ -119,6 +119,8 @@ pub struct PodView {
     pub is_storing: bool,
     /// What became of its checkpoint.
     pub checkpoint: Option<checkpoint::Outcome>,
+    /// What it can add to its gang's next set of checkpoints.
+    pub checkpoint_offer: Option<api::checkpoint_set::Ready>,
     /// See [`checkpoint::is_continued`].
     pub is_continued: bool,
     /// Of an admitted bare Pod. `max_grace_seconds` is set only if it is below the Pod's own grace period.
@@ -204,6 +206,10 @@ impl PodView {
             job_deadline: time::opt(&spec.job_deadline),
             is_storing,
             checkpoint: checkpoint::Outcome::of(&status),
+            checkpoint_offer: status
+                .checkpoint_copy
+                .as_ref()
+                .and_then(|copy| api::checkpoint_set::Ready::of(&meta, copy)),
             is_continued: checkpoint::is_continued(&meta, &status),
             node_failure: is_tracked.then(|| requeue::node_failure(&spec, &status)).flatten().map(Box::new),
             attributed: None,

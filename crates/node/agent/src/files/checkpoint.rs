@@ -21,6 +21,8 @@ use proto::raftsman_v1::{CheckpointOrigin, CollectedFiles, GangAttempt, TaskResu
 
 use super::confined::{Mode, Packer};
 use super::error::Error;
+use super::fallback;
+use super::ledger::{Blame, Ledger};
 use super::scratch::ROOT;
 use super::volume::is_direct;
 
@@ -83,12 +85,14 @@ impl Change {
     }
 }
 
-/// The checkpoint to start with, and the origin of the next. Its `gang.progress` is still that of the former.
-pub fn choose<'a>(
-    chain: &'a [TaskResult],
-    own: &FilesCheckpoint,
-    job_uid: String,
-) -> Result<(Option<&'a TaskResult>, CheckpointOrigin), Error> {
+pub struct Choice<'a> {
+    pub start: Option<&'a TaskResult>,
+    /// That of the next checkpoint. Its `gang.progress` and `termination_message` are still those of `start`.
+    pub origin: CheckpointOrigin,
+    pub blame: Option<Blame>,
+}
+
+pub fn choose<'a>(chain: &'a [TaskResult], own: &FilesCheckpoint, job_uid: String) -> Result<Choice<'a>, Error> {
     let origin_of = |link: Option<&TaskResult>| link.and_then(|link| link.checkpoint.clone()).unwrap_or_default();
     let newest = origin_of(chain.first());
     let is_whole = origin_of(chain.last()).parent.is_empty();
@@ -97,17 +101,30 @@ pub fn choose<'a>(
     let is_usable = |link: &TaskResult| !link.unmatched || origin_of(Some(link)).gang.is_some_and(is_own_progress);
     let current = chain.iter().position(is_usable).unwrap_or(if is_whole { chain.len() } else { 0 });
     let rewinds = own.rewinds.cast_unsigned();
-    let start = chain.get(current + rewinds.saturating_sub(newest.rewinds) as usize);
-    if start.is_none() && !is_whole {
+    // The other ranks may not have an incomplete set in their chains.
+    let links = chain[current..].iter().filter(|link| !link.unmatched || origin_of(Some(link)).copy == 0);
+    let links: Vec<&TaskResult> = links.skip(rewinds.saturating_sub(newest.rewinds) as usize).collect();
+    if links.is_empty() && !is_whole {
         return Err(Error::NoCheckpoint);
     }
+    // A rank cannot go back alone, and the executor fails whenever a call raises.
+    let (start, blame) = if own.attempt != 0 || is_executor(&own.path) {
+        (links.first().copied(), None)
+    } else {
+        fallback::choose(&links, &job_uid)
+    };
     let parent = origin_of(start);
     let resumed = parent.gang.map_or(0, |gang| if gang.id == own.attempt { gang.resumed } else { gang.id });
     let progress = start.is_some() && parent.gang.is_none_or(|gang| gang.progress);
     let gang = GangAttempt { id: own.attempt, ranks: own.ranks.cast_unsigned(), resumed, progress, empty: false };
+    let start_id = start.map(|start| start.id.clone()).unwrap_or_default();
     let origin = CheckpointOrigin {
         sequence: newest.sequence.saturating_add(1),
-        parent: start.map(|start| start.id.clone()).unwrap_or_default(),
+        settled: if parent.unsettled { parent.settled } else { start_id.clone() },
+        parent: start_id,
+        copy: 0,
+        unsettled: false,
+        termination_message: parent.termination_message,
         rewinds,
         continuations: if newest.job_uid == job_uid { newest.continuations } else { 0 },
         job_uid,
@@ -115,16 +132,23 @@ pub fn choose<'a>(
         incomplete: parent.incomplete,
         gang: (own.attempt != 0).then_some(gang),
     };
-    Ok((start, origin))
+    Ok(Choice { start, origin, blame })
 }
 
 /// Remembers what the attempt starts with.
-pub async fn record_start(packer: &Packer, volume: &Path, path: &str, origin: &CheckpointOrigin) -> Result<(), Error> {
+pub async fn record_start(packer: &Packer, volume: &Path, path: &str, choice: Choice<'_>) -> Result<(), Error> {
+    let Choice { origin, blame, .. } = choice;
     fs::write(volume.join(CONTENT), content(packer, volume, path).await?)?;
+    let version = if started_with_files(volume) { Some(packer.scan(path, false).await?.version) } else { None };
+    Ledger { version, blame, ..Ledger::default() }.create(volume)?;
     if is_executor(path) {
         fs::write(volume.join(PROGRESS), content(packer, volume, EXECUTOR_PROGRESS).await?)?;
     }
     Ok(fs::write(volume.join(ORIGIN), origin.encode_to_vec())?)
+}
+
+pub fn started_with_files(volume: &Path) -> bool {
+    fs::metadata(volume.join(CONTENT)).is_ok_and(|digest| digest.len() > 0)
 }
 
 /// The origin of the checkpoint that the volume's Pod may store. `has_collected`: some collected paths continue with it.
@@ -191,7 +215,7 @@ mod tests {
 
     fn parent(chain: &[TaskResult], rewinds: i32, attempt: i64) -> Option<String> {
         let own = FilesCheckpoint { rewinds, attempt, ..FilesCheckpoint::default() };
-        choose(chain, &own, "job".into()).ok().map(|(_, origin)| origin.parent)
+        choose(chain, &own, "job".into()).ok().map(|choice| choice.origin.parent)
     }
 
     #[test]
@@ -225,7 +249,7 @@ mod tests {
     #[test]
     fn a_retry_continues_the_sequence_with_new_continuations() {
         for (job, continuations) in [("job", 3), ("retry", 0)] {
-            let origin = choose(&chain(&[("a", "")], 0), &FilesCheckpoint::default(), job.into()).unwrap().1;
+            let origin = choose(&chain(&[("a", "")], 0), &FilesCheckpoint::default(), job.into()).unwrap().origin;
             assert_eq!((origin.sequence, origin.continuations), (8, continuations));
         }
     }

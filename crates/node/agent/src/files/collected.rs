@@ -1,15 +1,30 @@
 //! The collected files that continue with a checkpoint. They are a bundle of their own, so they have their own size limit.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use api::checkpoint::{self, EXECUTOR_SINGLE_CALL};
 use proto::core_v1::Pod;
-use proto::raftsman_v1::CollectedFiles;
+use proto::raftsman_v1::{CollectedFiles, TerminationMessage};
 use ring::digest::{SHA256, digest};
 
 use super::results::Collection;
 use super::volume::{has_files, is_direct};
+use crate::runtime::last_words::written_bytes;
 use crate::types::spec;
+
+/// Each main container's name, and the file with its termination message.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MessageFiles(pub Vec<(String, PathBuf)>);
+
+impl MessageFiles {
+    /// The first message, which would be the task's output. The executor passes nothing on but its journal.
+    pub(super) fn read(&self, checkpoint_path: &str) -> Option<TerminationMessage> {
+        let files = self.0.iter().filter(|_| !checkpoint::is_executor(checkpoint_path));
+        let mut messages = files
+            .map(|(container, file)| TerminationMessage { container: container.clone(), text: written_bytes(file) });
+        messages.find(|message| !message.text.trim_ascii().is_empty())
+    }
+}
 
 /// The collected paths that continue with the checkpoint that `root` has now.
 pub fn paths(root: &Path, collection: &Collection) -> Vec<String> {

@@ -1,10 +1,13 @@
 //! Runs `raftsman-runtime extract` and `pack`, which can reach nothing outside their directory.
 
+use std::fs::{self, File};
 use std::io;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::time::Duration;
 
+use api::checkpoint::EXECUTOR_PASS;
 use shim::exit_codes::{BAD_PATH, DISK_FULL, OMITTED, REJECTED};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};
@@ -16,6 +19,8 @@ use super::scratch::{ROOT, unblock};
 use super::volume::{self, Owner};
 
 const PIPE_BYTES: i32 = 1 << 20;
+/// In a volume: the value of `RAFTSMAN_BORROWED`, which selects the files that its archives omit.
+pub const BORROWED: &str = "checkpoint-borrowed";
 
 /// `advance` gets the size of each chunk.
 pub async fn extract(
@@ -25,7 +30,7 @@ pub async fn extract(
     owner: Owner,
     advance: impl Fn(u64),
 ) -> Result<(), Error> {
-    extract_with(command(program, "extract", directory), download, owner, advance).await
+    extract_with(extraction(program, "extract", directory, owner), download, advance).await
 }
 
 /// Like [`extract`], but keeps the files that the directory already has.
@@ -36,17 +41,28 @@ pub async fn extract_missing(
     owner: Owner,
     advance: impl Fn(u64),
 ) -> Result<(), Error> {
-    extract_with(command(program, "extract-missing", directory), download, owner, advance).await
+    extract_with(extraction(program, "extract-missing", directory, owner), download, advance).await
 }
 
-async fn extract_with(
-    mut command: Command,
-    mut download: Download,
-    owner: Owner,
-    advance: impl Fn(u64),
-) -> Result<(), Error> {
-    let ids = [owner.uid, owner.gid].map(|id| id.to_string());
-    let mut child = command.args(ids).stdin(Stdio::piped()).spawn()?;
+/// The command that extracts a checkpoint. It keeps the files that the directory already has.
+pub fn checkpoint_extraction(program: &Path, directory: &Path, owner: Owner) -> Command {
+    let mut command = extraction(program, "extract-missing", directory, owner);
+    command.arg("checkpoint");
+    command
+}
+
+fn extraction(program: &Path, verb: &str, directory: &Path, owner: Owner) -> Command {
+    let mut command = command(program, verb, directory);
+    command.args([owner.uid, owner.gid].map(|id| id.to_string()));
+    command
+}
+
+pub async fn extract_file(mut command: Command, archive: File) -> Result<(), Error> {
+    finish(command.stdin(archive).spawn()?).await.map(drop)
+}
+
+pub async fn extract_with(mut command: Command, mut download: Download, advance: impl Fn(u64)) -> Result<(), Error> {
+    let mut child = command.stdin(Stdio::piped()).spawn()?;
     let mut stdin = child.stdin.take().expect("it is piped");
     // The default size works too, with more context switches.
     let _ = nix::fcntl::fcntl(&stdin, nix::fcntl::FcntlArg::F_SETPIPE_SZ(PIPE_BYTES));
@@ -64,6 +80,8 @@ async fn extract_with(
 #[derive(Clone, Copy)]
 pub enum Mode {
     Complete,
+    /// The same with the limits of a checkpoint.
+    Checkpoint,
     /// Omits what is missing or too large.
     Partial,
     /// The same with symlinks as they are, for the next attempt.
@@ -72,12 +90,39 @@ pub enum Mode {
     Content,
 }
 
+impl Mode {
+    fn word(self) -> &'static str {
+        match self {
+            Mode::Complete => "complete",
+            Mode::Checkpoint => "checkpoint",
+            Mode::Partial => "partial",
+            Mode::Verbatim => "verbatim",
+            Mode::Content => "content",
+        }
+    }
+}
+
+/// The state of a directory that may be in use.
+#[derive(Clone, Copy, Debug)]
+pub struct Scan {
+    /// A hash of its names, sizes and times.
+    pub version: u64,
+    pub has_files: bool,
+    /// As an archive.
+    pub bytes: u64,
+    /// Since its last change.
+    pub age: Duration,
+    /// A file is open for writing. It is false unless that was asked for.
+    pub has_writer: bool,
+}
+
 /// Streams archives of a volume. Nothing is written to disk: an upload packs once to hash, and again to send.
 #[derive(Clone)]
 pub struct Packer {
     program: PathBuf,
     root: PathBuf,
     mount_paths: String,
+    borrowed: Option<String>,
 }
 
 pub struct Packed<T> {
@@ -96,26 +141,38 @@ impl Packer {
 
     /// For a volume that has just been created.
     pub fn new(program: &Path, volume: &Path, collection: &Collection) -> Packer {
-        Packer { program: program.to_owned(), root: volume.join(ROOT), mount_paths: collection.mount_paths.join("\n") }
+        Packer {
+            program: program.to_owned(),
+            root: volume.join(ROOT),
+            mount_paths: collection.mount_paths.join("\n"),
+            borrowed: fs::read_to_string(volume.join(BORROWED)).ok(),
+        }
     }
 
     /// Lacks the mode and the paths.
     pub fn command(&self) -> Command {
-        let mut command = command(&self.program, "pack", &self.root);
+        self.command_for("pack")
+    }
+
+    fn command_for(&self, verb: &str) -> Command {
+        let mut command = command(&self.program, verb, &self.root);
+        command.envs(self.borrowed.as_ref().map(|borrowed| ("RAFTSMAN_BORROWED", borrowed)));
+        // Only `scan` and `copy` read it.
+        command.env("RAFTSMAN_EXCLUDED", EXECUTOR_PASS);
         command.envs((!self.mount_paths.is_empty()).then_some(("RAFTSMAN_MOUNT_PATHS", &self.mount_paths)));
         command
     }
 
     fn spawn(&self, mode: Mode, paths: &[String], stderr: Stdio) -> io::Result<(Child, Reader)> {
-        let mode = match mode {
-            Mode::Complete => "complete",
-            Mode::Partial => "partial",
-            Mode::Verbatim => "verbatim",
-            Mode::Content => "content",
-        };
         // It exits when its reader is dropped.
-        let mut child =
-            self.command().arg(mode).args(paths).stdout(Stdio::piped()).stderr(stderr).kill_on_drop(false).spawn()?;
+        let mut child = self
+            .command()
+            .arg(mode.word())
+            .args(paths)
+            .stdout(Stdio::piped())
+            .stderr(stderr)
+            .kill_on_drop(false)
+            .spawn()?;
         let stdout = child.stdout.take().expect("it is piped");
         let _ = nix::fcntl::fcntl(&stdout, nix::fcntl::FcntlArg::F_SETPIPE_SZ(PIPE_BYTES));
         Ok((child, Box::new(stdout)))
@@ -132,6 +189,35 @@ impl Packer {
         Ok(Packed { archive, warnings, has_omitted })
     }
 
+    pub async fn scan(&self, path: &str, finds_writers: bool) -> Result<Scan, Error> {
+        let depth = if finds_writers { "writers" } else { "times" };
+        let mut child = self.command_for("scan").args([depth, path]).stdout(Stdio::piped()).spawn()?;
+        let mut stdout = child.stdout.take().expect("it is piped");
+        let mut text = String::new();
+        let (read, exit) = tokio::join!(stdout.read_to_string(&mut text), finish(child));
+        exit?;
+        read?;
+        let numbers: Vec<u64> = text.split_whitespace().filter_map(|word| word.parse().ok()).collect();
+        let [version, files, bytes, age, writers] = numbers[..] else {
+            return Err(io::Error::other(format!("raftsman-runtime scan printed {text:?}")).into());
+        };
+        Ok(Scan { version, has_files: files > 0, bytes, age: Duration::from_millis(age), has_writer: writers > 0 })
+    }
+
+    /// Archives files that may be in use into a new file, which is not synced.
+    pub async fn copy(&self, mode: Mode, paths: &[String], bytes_max: u64, target: &Path) -> Result<Packed<()>, Error> {
+        let mut command = self.command_for("copy");
+        command.args([mode.word(), &bytes_max.to_string()]).args(paths);
+        write_file(command, target).await
+    }
+
+    /// The same for files that are not in use, with the bytes that [`Packer::hash`] would read.
+    pub async fn write(&self, mode: Mode, paths: &[String], target: &Path) -> Result<Packed<()>, Error> {
+        let mut command = self.command();
+        command.arg(mode.word()).args(paths);
+        write_file(command, target).await
+    }
+
     /// Partial results in memory, unless they have `bytes_max` or more.
     pub async fn small(&self, paths: &[String], bytes_max: usize) -> Result<Option<Packed<Vec<u8>>>, Error> {
         let ((child, stdout), mut archive) = (self.spawn(Mode::Partial, paths, Stdio::piped())?, Vec::new());
@@ -142,6 +228,11 @@ impl Packer {
         }
         exit.map(|(warnings, has_omitted)| Some(Packed { archive, warnings, has_omitted }))
     }
+}
+
+async fn write_file(mut command: Command, target: &Path) -> Result<Packed<()>, Error> {
+    let (warnings, has_omitted) = finish(command.stdout(File::create_new(target)?).spawn()?).await?;
+    Ok(Packed { archive: (), warnings, has_omitted })
 }
 
 fn command(program: &Path, verb: &str, directory: &Path) -> Command {

@@ -30,6 +30,8 @@ pub enum Error {
     Lost,
     #[error("the checkpoint that the task should start with is lost, or is no longer kept")]
     NoCheckpoint,
+    #[error("its files may be torn, because the node could not sync them")]
+    Unsynced,
     #[error("nothing could be stored for {0}: {1}")]
     Stalled(&'static str, Box<Error>),
     #[error("volume {name:?}: {source}")]
@@ -55,7 +57,7 @@ impl Error {
             Error::Transfer(error) if error.source().and_then(|it| it.downcast_ref()).is_some_and(is_full) => {
                 CauseType::NodeDiskFull
             }
-            Error::Io(_) | Error::Transfer(_) | Error::Rejected(_) => return self.to_string().into(),
+            Error::Io(_) | Error::Transfer(_) | Error::Rejected(_) | Error::Unsynced => return self.to_string().into(),
         };
         Diagnosis::new(self.to_string(), cause)
     }

@@ -4,6 +4,7 @@
 //!  DATA/files/cache/KEY/      unpacked bundles, shared by Pods                      (cache.rs, fetch.rs)
 //!             node-caches/    `nodeCache` volumes, which Pods write                 (node_cache.rs)
 //!             pods/UID/NAME/  one volume: an overlay, a copy or a link              (volume.rs)
+//!             copies/UID/     the latest copy of a Pod's checkpoint                 (copies.rs, copier.rs)
 //!             spool/UID/      the directory of a Pod that ended without success     (spool.rs)
 //!             drafts/, trash/ what is being written, and what is being removed      (scratch.rs)
 //! ```
@@ -15,9 +16,13 @@ mod cache;
 mod checkpoint;
 mod collected;
 mod confined;
+mod copier;
+mod copies;
 mod directory;
 mod error;
+mod fallback;
 mod fetch;
+mod ledger;
 mod marker;
 mod node;
 mod node_cache;
@@ -31,10 +36,13 @@ mod store;
 mod volume;
 
 pub use checkpoint::Ending;
+pub use collected::MessageFiles;
+pub use copier::CopyInput;
+pub use copies::CopySettings;
 pub use directory::Directory;
 pub use error::Error;
 pub use node::Files;
 pub use spool::SENDING_GRACE;
 pub use status::Status;
-pub use store::Saved;
+pub use store::{AttemptEnd, Saved};
 pub use volume::Owner;

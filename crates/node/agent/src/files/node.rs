@@ -3,6 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use api::cause::CauseType;
@@ -19,6 +20,7 @@ use transfer::Transfer;
 
 use super::cache::Bound;
 use super::confined::Packer;
+use super::copies::{Copies, CopySettings};
 use super::directory::{self, Directory};
 use super::error::Error;
 use super::fetch::Fetcher;
@@ -53,6 +55,9 @@ pub struct Files {
     pub(super) program: PathBuf,
     /// Has its own connection, so Lease renewals never queue behind chunks.
     pub(super) transfer: Transfer,
+    pub(super) copies: Arc<Copies>,
+    /// The cluster version allows copies of running tasks.
+    pub(super) has_copies: AtomicBool,
     scratch: Arc<Scratch>,
     fetcher: Fetcher,
     spool: Spool,
@@ -64,12 +69,14 @@ pub struct Files {
 
 impl Files {
     /// `program` is `raftsman-runtime`.
-    pub fn open(data: &Path, program: PathBuf, client: &Client) -> Files {
+    pub fn open(data: &Path, program: PathBuf, client: &Client, copies: CopySettings) -> Files {
         let directory = data.join("files");
         let (scratch, transfer) = (Scratch::open(&directory), Transfer::new(client, ATTEMPT_TIMEOUT));
         Files {
             node_caches: NodeCaches::new(&directory, scratch.clone()),
             client: client.clone(),
+            copies: Arc::new(Copies::new(&directory, scratch.clone(), copies)),
+            has_copies: AtomicBool::new(false),
             pods: directory.join("pods"),
             fetcher: Fetcher::new(&directory, scratch.clone(), transfer.clone(), program.clone()),
             spool: Spool::new(&directory, scratch.clone(), program.clone()),
@@ -127,7 +134,11 @@ impl Files {
                 result => return result,
             };
             status.failed(&error);
-            if !(error.diagnosis().has(CauseType::NodeDiskFull) && self.node_caches.remove_oldest().await) {
+            let is_full = error.diagnosis().has(CauseType::NodeDiskFull);
+            if is_full {
+                self.clean(Bound::NOTHING, true).await;
+            }
+            if !(is_full && self.node_caches.remove_oldest().await) {
                 tokio::time::sleep(backoff.fail()).await;
             }
         }
@@ -182,6 +193,7 @@ impl Files {
                 checkpoint,
                 pod,
                 fetcher: &self.fetcher,
+                copies: &self.copies,
                 status,
             };
             restore.run().await?;
@@ -280,20 +292,22 @@ impl Files {
         unblock(move || tree::size(&directory, u64::MAX)).await
     }
 
-    /// For a node under disk pressure: removes all unused entries of the cache, and this much of the spool. Returns the
+    /// For a node under disk pressure: removes all unused entries of the cache, the copies of checkpoints, and this much of the spool. Returns the
     /// Pods whose files are lost by that.
     pub async fn reclaim(&self, spooled_bytes: u64) -> Vec<String> {
         let dropped = self.spool.shed(spooled_bytes);
-        self.clean(Bound::NOTHING).await;
+        self.clean(Bound::NOTHING, true).await;
         dropped
     }
 
-    async fn clean(&self, bound: Bound) {
+    async fn clean(&self, bound: Bound, is_short: bool) {
+        let copies = self.copies.clone();
         let (scratch, cache) = (self.scratch.clone(), self.fetcher.cache.clone());
         let work = move || {
+            let cleaned = copies.clean(is_short);
             // Discarded volumes still pin their entries.
             scratch.empty_trash();
-            cache.trim(bound).map(|()| scratch.empty_trash())
+            cache.trim(bound).map(|()| scratch.empty_trash()).and(cleaned)
         };
         if let Err(error) = unblock(work).await {
             tracing::warn!(%error, "cannot remove unused files from the cache");
@@ -313,7 +327,7 @@ impl Files {
     pub async fn run(&self) {
         let clean = async {
             loop {
-                self.clean(UNUSED_CACHE).await;
+                self.clean(UNUSED_CACHE, false).await;
                 let _ = tokio::time::timeout(TRIM_INTERVAL, self.scratch.discarded.notified()).await;
             }
         };

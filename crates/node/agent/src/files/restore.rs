@@ -3,14 +3,17 @@
 use std::fs;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, SystemTime};
 
-use api::checkpoint::COLLECTED_SUFFIX;
+use api::checkpoint::{COLLECTED_SUFFIX, SHARED_ANNOTATION};
+use api::meta::Object;
 use images::tree;
 use proto::core_v1::{FilesCheckpoint, Pod};
 use proto::raftsman_v1::{CollectedFiles, ListResultsRequest, TaskResult};
 use transfer::{Progress, Transfer};
 
-use super::confined::{self, Packer};
+use super::confined::{self, BORROWED, Packer};
+use super::copies::Copies;
 use super::error::Error;
 use super::fetch::{Fetcher, reference};
 use super::results::Collection;
@@ -18,6 +21,34 @@ use super::scratch::{ROOT, unblock};
 use super::status::Status;
 use super::volume::{Owner, is_direct};
 use super::{checkpoint, collected};
+
+/// Longer than a tick of the clock from which files get their times.
+const CLOCK_TICK: Duration = Duration::from_millis(20);
+
+/// The checkpoints of one index, from the newest. `id`: that of the Job's checkpoints.
+pub async fn chain(
+    transfer: &Transfer,
+    collection: &Collection,
+    id: &str,
+    index: Option<u32>,
+) -> Result<Vec<TaskResult>, Error> {
+    let request = ListResultsRequest {
+        namespace: collection.namespace.clone(),
+        results_id: id.to_owned(),
+        pod: collection.source().pod,
+        indexes: index.map(|index| index.to_string()).unwrap_or_default(),
+        checkpoints: true,
+        ..Default::default()
+    };
+    Ok(transfer.results(request).await?.results)
+}
+
+/// The Unix time in nanoseconds, after the ctime of every earlier change and before that of every later one.
+async fn ctime_boundary() -> u128 {
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    tokio::time::sleep(CLOCK_TICK).await;
+    now.as_nanos() + 1
+}
 
 /// A volume in which no container has run yet.
 pub struct Restore<'a> {
@@ -28,6 +59,7 @@ pub struct Restore<'a> {
     pub checkpoint: &'a FilesCheckpoint,
     pub pod: &'a Pod,
     pub fetcher: &'a Fetcher,
+    pub copies: &'a Copies,
     pub status: &'a Status,
 }
 
@@ -38,34 +70,60 @@ impl Restore<'_> {
         }
         let transfer = self.fetcher.observed(self.status);
         let source = self.collection.source();
-        let request = ListResultsRequest {
-            namespace: self.collection.namespace.clone(),
-            results_id: self.checkpoint.id.clone(),
-            pod: source.pod,
-            indexes: source.index.map(|index| index.to_string()).unwrap_or_default(),
-            checkpoints: true,
-            ..Default::default()
-        };
-        let chain = transfer.results(request).await?.results;
-        let (start, mut origin) = checkpoint::choose(&chain, self.checkpoint, source.job_uid)?;
-        if let Some(start) = start {
+        let chain = chain(&transfer, self.collection, &self.checkpoint.id, source.index).await?;
+        let mut choice = checkpoint::choose(&chain, self.checkpoint, source.job_uid)?;
+        if let Some(start) = choice.start {
+            self.remove_seed().await?;
             self.restore_directory(&transfer, start).await?;
-            origin.incomplete |= !self.restore_collected(&transfer, start).await?;
+            choice.origin.incomplete |= !self.restore_collected(&transfer, start).await?;
+        }
+        let is_shared = self.checkpoint.attempt != 0 && self.pod.annotation(SHARED_ANNOTATION) == Some("true");
+        if is_shared && source.index.is_some_and(|index| index > 0) {
+            self.borrow_from_rank_0(&transfer, choice.start.is_some()).await?;
         }
         let packer = Packer::new(self.program, self.volume, self.collection);
-        checkpoint::record_start(&packer, self.volume, &self.checkpoint.path, &origin).await
+        checkpoint::record_start(&packer, self.volume, &self.checkpoint.path, choice).await
+    }
+
+    /// Often only rank 0 saves, but all ranks load. The files are not this rank's own while they keep their ctime. Otherwise it
+    /// would store them, and they would hide the newer ones of rank 0 from its next attempt. The same holds for uploaded files.
+    async fn borrow_from_rank_0(&self, transfer: &Transfer, has_own: bool) -> Result<(), Error> {
+        let chain = chain(transfer, self.collection, &self.checkpoint.id, Some(0)).await?;
+        let start = checkpoint::choose(&chain, self.checkpoint, self.collection.source().job_uid)?.start;
+        let first = if has_own { ctime_boundary().await } else { 0 };
+        if let Some(start) = start {
+            if !has_own {
+                self.remove_seed().await?;
+            }
+            self.restore_directory(transfer, start).await?;
+        }
+        let last = ctime_boundary().await;
+        Ok(fs::write(self.volume.join(BORROWED), format!("{first} {last} {}", self.checkpoint.path))?)
+    }
+
+    fn path(&self) -> &Path {
+        Path::new(&self.checkpoint.path).components().as_path()
+    }
+
+    /// Uploaded files only seed the first attempt. `volume::create` has checked that no symlink leads there.
+    async fn remove_seed(&self) -> Result<(), Error> {
+        let seed = self.volume.join(ROOT).join(self.path());
+        unblock(move || tree::remove(&seed)).await?;
+        Ok(())
     }
 
     async fn restore_directory(&self, transfer: &Transfer, start: &TaskResult) -> Result<(), Error> {
         self.fetcher.check_room(self.volume, start.bytes)?;
         let root = self.volume.join(ROOT);
-        let path = Path::new(&self.checkpoint.path).components().as_path();
-        // Uploaded files only seed the first attempt. `volume::create` has checked that no symlink leads there.
-        let seed = root.join(path);
-        unblock(move || tree::remove(&seed)).await?;
+        let path = self.path();
         let extract = async {
+            // Also if the node has the archive, because only the server can authorize the Pod.
             let download = transfer.download(reference(self.pod, &start.id), &start.digest).await?;
-            confined::extract(self.program, download, &root, self.owner, self.meter(start.bytes)).await
+            let command = confined::checkpoint_extraction(self.program, &root, self.owner);
+            match self.copies.find(&self.collection.namespace, &start.digest, self.pod.uid()).await {
+                Some(archive) => confined::extract_file(command, archive).await,
+                None => confined::extract_with(command, download, self.meter(start.bytes)).await,
+            }
         };
         extract.await.map_err(|error| match error {
             Error::Transfer(error) if error.is_not_found() => Error::NoCheckpoint,

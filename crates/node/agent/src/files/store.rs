@@ -7,14 +7,19 @@ use std::time::{Duration, Instant};
 
 use api::cause::CauseType;
 use api::checkpoint::INCOMPLETE;
+use api::meta::Object;
 use parking_lot::Mutex;
 use proto::core_v1::Pod;
-use proto::raftsman_v1::{CheckpointOrigin, CollectedFiles, ResultSource};
-use transfer::{Progress, Source};
+use proto::raftsman_v1::{CheckpointOrigin, CollectedFiles, ResultSource, TerminationMessage};
+use transfer::{Progress, Source, Transfer};
 
 use super::checkpoint::{self, Change, Ending};
-use super::confined::{Mode, Packer};
+use super::collected::MessageFiles;
+use super::confined::{Mode, Packed, Packer};
+use super::copier::Attempt;
+use super::copies::CHECKPOINT;
 use super::error::Error;
+use super::ledger::Ledger;
 use super::node::{Files, RETRY, collection};
 use super::results::{Collection, RECORD};
 use super::scratch::ROOT;
@@ -35,6 +40,19 @@ const CHECKPOINT_TIMEOUT: Timeout = Timeout { duration: Duration::from_secs(600)
 /// For collected files that do not fit the quota. The next attempt can do without them.
 const NO_ROOM_TIMEOUT: Timeout = Timeout { duration: Duration::from_secs(30), in_words: "30 seconds" };
 
+/// A smaller checkpoint is downloaded again as fast as it is found.
+const KEPT_BYTES_MIN: u64 = 1 << 20;
+
+/// How the main containers of an attempt have ended.
+pub struct AttemptEnd {
+    pub ending: Ending,
+    /// They may have been writing.
+    pub is_killed: bool,
+    /// They have failed by themselves, soon after their start.
+    pub has_failed_early: bool,
+    pub messages: MessageFiles,
+}
+
 /// What an attempt has left for the next.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Saved {
@@ -42,6 +60,8 @@ pub struct Saved {
     pub is_progress: bool,
     /// It is a rank that has stored no part of its gang's attempt.
     pub is_behind: bool,
+    /// It has failed right after resuming, and the next attempt starts from an older checkpoint.
+    pub falls_back: bool,
     /// How often the task had asked to be continued before.
     pub continuations: u32,
     /// Why not all of its collected files continue.
@@ -83,19 +103,20 @@ impl Files {
 
     /// Seals the checkpoint of a Pod whose containers have exited, and then its collected files, so that these cannot take the
     /// checkpoint's room. Cancel-safe and repeatable.
-    pub async fn store_checkpoint(&self, pod: &Pod, ending: Ending, status: &Status) -> Result<Saved, Error> {
+    pub async fn store_checkpoint(&self, pod: &Pod, end: &AttemptEnd, status: &Status) -> Result<Saved, Error> {
+        let ending = end.ending;
         let collection = collection(pod)?;
         let volume = self.pods.join(uid(pod)).join(&collection.volume);
         let hashed = Mutex::new(None);
         let pack = || async {
-            let Some((archive, mut source, link)) = self.pack_checkpoint(pod, ending, &volume, &collection).await?
-            else {
+            let Some((archive, mut source, link)) = self.pack_checkpoint(pod, end, &volume, &collection).await? else {
                 return Ok(None);
             };
             let origin = source.checkpoint.get_or_insert_default();
             let saved = Saved {
                 is_progress: link.change == Change::Progress,
                 is_behind: false,
+                falls_back: false,
                 continuations: origin.continuations,
                 omission: link.omission.clone(),
             };
@@ -107,7 +128,8 @@ impl Files {
         let sealed = self.seal(&collection, |_| CHECKPOINT_TIMEOUT, status, pack).await?;
         let Some((sealed, (link, mut saved))) = sealed.zip(hashed.into_inner()) else {
             let is_behind = checkpoint::origin(&volume, false)?.gang.is_some();
-            return Ok(Saved { is_behind, ..Saved::default() });
+            let falls_back = end.has_failed_early && self.falls_back(pod, &volume, &collection).await;
+            return Ok(Saved { is_behind, falls_back, ..Saved::default() });
         };
         if let Err(error) = self.store_collected(&volume, &collection, sealed, link, status).await {
             saved.omission = Some(error.to_string());
@@ -115,11 +137,66 @@ impl Files {
         Ok(saved)
     }
 
+    /// For an attempt that has failed early and stored nothing. One that has emptied its directory has got past loading it.
+    async fn falls_back(&self, pod: &Pod, volume: &Path, collection: &Collection) -> bool {
+        let Ok(Ledger { blame: Some(blame), taken: 0, .. }) = Ledger::read(volume) else { return false };
+        let path = collection.checkpoint.as_deref().unwrap_or_default();
+        let is_emptied =
+            checkpoint::started_with_files(volume) && !volume::has_files(&volume.join(ROOT), Path::new(path));
+        !is_emptied && self.blame_checkpoint(pod, blame).await
+    }
+
+    /// After a reboot, stores the node's synced copy instead of the directory, which may be torn. Cancel-safe and repeatable.
+    pub async fn store_synced_copy(&self, pod: &Pod, status: &Status) -> Result<Saved, Error> {
+        // A rank's copy counts only in a set.
+        let open = || Attempt::open(self, pod).ok().filter(|attempt| !attempt.is_rank()).ok_or(Error::Unsynced);
+        let upload = |transfer: Transfer| async move {
+            let mut attempt = open()?;
+            attempt.upload(&transfer, None).await.map(drop)
+        };
+        let uploaded = self.persist(|_| CHECKPOINT_TIMEOUT, status, upload).await;
+        match open()?.ledger.stored {
+            Some(_) => Ok(Saved { is_progress: true, ..Saved::default() }),
+            None => Err(uploaded.err().unwrap_or(Error::Unsynced)),
+        }
+    }
+
+    /// The termination message with which the Pod's checkpoint was stored.
+    pub fn restored_message(&self, pod: &Pod) -> Option<TerminationMessage> {
+        let volume = self.pods.join(uid(pod)).join(Collection::of(pod)?.volume);
+        checkpoint::origin(&volume, false).ok()?.termination_message
+    }
+
+    /// Hashes the directory of an exited Pod. If the node has room it keeps the archive, for the task's next attempt.
+    async fn archive_checkpoint(
+        &self,
+        pod: &Pod,
+        packer: &Packer,
+        directory: &[String],
+        bytes: u64,
+    ) -> Result<Packed<Option<Source>>, Error> {
+        let keep = async {
+            let draft = self.copies.draft()?;
+            let Packed { warnings, has_omitted, .. } =
+                packer.write(Mode::Checkpoint, directory, &draft.path.join(CHECKPOINT)).await?;
+            self.copies.install(&draft, uid(pod))?;
+            let archive = self.copies.hash(uid(pod), pod.namespace()).await?;
+            Ok::<_, Error>(Packed { archive: Some(archive), warnings, has_omitted })
+        };
+        self.discard_copy(uid(pod));
+        if (KEPT_BYTES_MIN..=self.copies.room().unwrap_or(0)).contains(&bytes)
+            && let Ok(packed) = keep.await
+        {
+            return Ok(packed);
+        }
+        packer.hash(Mode::Checkpoint, directory).await
+    }
+
     /// `None`: the previous checkpoint stays current.
     async fn pack_checkpoint(
         &self,
         pod: &Pod,
-        ending: Ending,
+        end: &AttemptEnd,
         volume: &Path,
         collection: &Collection,
     ) -> Result<Option<(Source, ResultSource, Link)>, Error> {
@@ -128,11 +205,23 @@ impl Files {
         let paths = collected::paths(&volume.join(ROOT), collection);
         let mut origin = checkpoint::origin(volume, !paths.is_empty())?;
         let change = checkpoint::change(&packer, volume, path).await?;
-        if !change.is_stored(ending, origin.gang, !paths.is_empty()) {
+        if !change.is_stored(end.ending, origin.gang, !paths.is_empty()) {
             return Ok(None);
         }
         let directory = Vec::from_iter((!checkpoint::is_missing(volume, path)).then(|| path.clone()));
-        let packed = packer.hash(Mode::Complete, &directory).await?;
+        let scan = packer.scan(path, false).await?;
+        let packed = self.archive_checkpoint(pod, &packer, &directory, scan.bytes).await?;
+        let attempt = Attempt::open(self, pod)?;
+        origin.sequence = origin.sequence.saturating_add(attempt.ledger.taken);
+        // A rank that has not touched its files is as torn as they were.
+        origin.unsettled =
+            if change == Change::Unchanged { origin.settled != origin.parent } else { end.is_killed && scan.has_files };
+        origin.termination_message = end.messages.read(path);
+        if !attempt.is_rank() {
+            attempt.ledger.end_chain(&mut origin, scan.version);
+        } else if attempt.ledger.taken > 0 {
+            attempt.follow_last_set(&mut origin).await?;
+        }
         let mut link = Link { change, paths, collected: None, omission: None };
         let has_collected = !collected::are_empty(&volume.join(ROOT), &link.paths);
         origin.collected = Some(collected::describe(pod, &link.paths));
@@ -192,7 +281,7 @@ impl Files {
         self.seal(collection, timeout, status, pack).await.map(drop)
     }
 
-    /// Uploads what `pack` returns, and retries until that succeeds, never can, or makes no progress for the last error's `timeout`.
+    /// Uploads what `pack` returns.
     async fn seal<F: Future<Output = Result<Option<(Source, ResultSource)>, Error>>>(
         &self,
         collection: &Collection,
@@ -200,6 +289,36 @@ impl Files {
         status: &Status,
         pack: impl Fn() -> F,
     ) -> Result<Option<ResultSource>, Error> {
+        let (packed, pack) = (&Mutex::new(None), &pack);
+        let upload = |transfer: Transfer| async move {
+            let known = packed.lock().take();
+            let Some((archive, source)) = (if known.is_some() { known } else { pack().await? }) else {
+                return Ok(None);
+            };
+            let uploaded = transfer.upload(&archive, collection.request(source.clone())).await;
+            // Otherwise the second pass did not repeat the first.
+            if !matches!(uploaded, Err(transfer::Error::Modified | transfer::Error::Tree(_))) {
+                *packed.lock() = Some((archive, source.clone()));
+            }
+            uploaded?;
+            Ok(Some(source))
+        };
+        self.persist(timeout, status, upload).await
+    }
+
+    /// Whether no server responds.
+    pub(super) async fn is_outage(&self) -> bool {
+        self.client.cluster_version().await.is_err_and(|error| client::files::is_temporary(&error))
+    }
+
+    /// Repeats `upload` until it succeeds, never can, or makes no progress for the last error's `timeout`. An outage does not count,
+    /// because nothing that waits for the Pod could go on without the servers either.
+    async fn persist<T, F: Future<Output = Result<T, Error>>>(
+        &self,
+        timeout: impl Fn(&Error) -> Timeout,
+        status: &Status,
+        upload: impl Fn(Transfer) -> F,
+    ) -> Result<T, Error> {
         let failing_since = Arc::new(Mutex::new(None::<Instant>));
         let (observer, since) = (status.clone(), failing_since.clone());
         let transfer = self.transfer.with_progress(Arc::new(move |progress: Progress| {
@@ -210,17 +329,12 @@ impl Files {
                 observer.progress(progress);
             }
         }));
-        let (mut packed, mut backoff) = (None, RETRY);
+        let mut backoff = RETRY;
         status.set("packing the files");
         loop {
             let attempt = async {
                 let _permit = self.storing.acquire().await.expect("the semaphore is never closed");
-                if packed.is_none() {
-                    packed = pack().await?;
-                }
-                let Some((archive, source)) = &packed else { return Ok(None) };
-                transfer.upload(archive, collection.request(source.clone())).await?;
-                Ok::<_, Error>(Some(source.clone()))
+                upload(transfer.clone()).await
             };
             let error = match attempt.await {
                 Ok(sealed) => return Ok(sealed),
@@ -228,11 +342,12 @@ impl Files {
                 Err(error) => error,
             };
             let Timeout { duration, in_words } = timeout(&error);
+            if matches!(error, Error::Transfer(_)) && self.is_outage().await {
+                *failing_since.lock() = Some(Instant::now());
+            }
             if failing_since.lock().get_or_insert_with(Instant::now).elapsed() >= duration {
                 return Err(Error::Stalled(in_words, Box::new(error)));
             }
-            // The second pass did not repeat the first.
-            packed.take_if(|_| matches!(error, Error::Transfer(transfer::Error::Modified | transfer::Error::Tree(_))));
             status.failed(&error);
             tokio::time::sleep(backoff.fail()).await;
         }

@@ -56,6 +56,8 @@ pub struct Launch {
     pub image_volumes: Vec<String>,
     /// Where it may leave a word about its end.
     pub termination_message_path: String,
+    /// What that file starts with.
+    pub termination_message: Vec<u8>,
     pub security: Security,
     pub sharing: Sharing,
     /// The container whose PID namespace it joins, instead of the pause container's.
@@ -172,6 +174,7 @@ pub fn launch(container: &Container, sources: &Sources, image: &Image, facts: &F
         sync: Vec::new(),
         image_volumes: image.config.volumes.clone(),
         termination_message_path: container.termination_message_path.clone(),
+        termination_message: Vec::new(),
         security,
         sharing,
         pid_target,

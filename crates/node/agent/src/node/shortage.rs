@@ -98,6 +98,13 @@ impl Threshold {
     }
 }
 
+/// The free bytes below which a disk of this size is under pressure. Images and Pods usually share one.
+pub fn disk_floor(thresholds: &[Threshold], disk_bytes: u64) -> u64 {
+    let of_disk = thresholds.iter().filter(|threshold| matches!(threshold.signal, Signal::Disk | Signal::ImageDisk));
+    let floor = of_disk.map(|threshold| threshold.of(disk_bytes.try_into().unwrap_or(i64::MAX)).value()).max();
+    floor.unwrap_or(0).cast_unsigned()
+}
+
 /// How much there is of something.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Amount {

@@ -46,7 +46,9 @@ pub fn fill(
     launch.mounts.extend(files);
     if !launch.termination_message_path.is_empty() {
         let source = dir.join(LAST_WORDS);
-        File::create(&source)?.set_permissions(fs::Permissions::from_mode(0o666))?;
+        let mut file = File::create(&source)?;
+        file.set_permissions(fs::Permissions::from_mode(0o666))?;
+        io::Write::write_all(&mut file, &launch.termination_message)?;
         launch.mounts.push(Mount::read_write(source, &launch.termination_message_path));
     }
     for (name, wanted) in [("stdin", launch.stdin), ("size", launch.terminal)] {

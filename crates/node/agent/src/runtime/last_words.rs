@@ -53,8 +53,12 @@ pub fn shorten(folder: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Nobody is waited for who has leased the file, see `own_files.rs`.
 fn written(path: &Path) -> String {
+    String::from_utf8_lossy(&written_bytes(path)).into_owned()
+}
+
+/// Nobody is waited for who has leased the file, see `own_files.rs`.
+pub fn written_bytes(path: &Path) -> Vec<u8> {
     let mut bytes = Vec::new();
     let opened = File::options().read(true).custom_flags(libc::O_NONBLOCK).open(path);
     let read = opened.and_then(|mut file| {
@@ -63,7 +67,7 @@ fn written(path: &Path) -> String {
         file.take(FILE_BYTES.unsigned_abs()).read_to_end(&mut bytes)
     });
     // A container without a word is none with an error.
-    read.map(|_| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default()
+    read.map(|_| bytes).unwrap_or_default()
 }
 
 async fn printed(folder: &Path, lines: usize, bytes_max: usize) -> String {

@@ -20,7 +20,7 @@ use tokio::sync::watch;
 use super::error::Error;
 use super::ipc::IpcNamespaces;
 use super::namespace;
-use crate::files::Files;
+use crate::files::{CopySettings, Files};
 use crate::runtime::Runtime;
 use crate::types::{spec, uid};
 use crate::volumes::Volumes;
@@ -34,6 +34,7 @@ pub struct Config<'a> {
     pub dns: dns::Settings,
     /// `raftsman-runtime`.
     pub runtime_program: PathBuf,
+    pub copies: CopySettings,
 }
 
 /// What the sandboxes of one node are made from.
@@ -56,7 +57,8 @@ pub struct Sandboxes {
 impl Sandboxes {
     /// Reads what an earlier agent has left. It changes nothing outside the data directory.
     pub fn open(config: Config<'_>, runtime: Arc<dyn Runtime>, client: &Client) -> io::Result<Sandboxes> {
-        let Config { data_dir, node_name, node_ip, max_pods, network: mut options, dns, runtime_program } = config;
+        let Config { data_dir, node_name, node_ip, max_pods, network: mut options, dns, runtime_program, copies } =
+            config;
         if runtime.is_simulated() {
             options.enabled = Some(false);
         }
@@ -83,7 +85,7 @@ impl Sandboxes {
             node_name,
             runtime,
             volumes: Volumes::open(data_dir, client.clone())?,
-            files: Arc::new(Files::open(data_dir, runtime_program, client)),
+            files: Arc::new(Files::open(data_dir, runtime_program, client, copies)),
             ipc: IpcNamespaces::new(data_dir),
             network,
             firewall: Firewall::new(view.clone()),

@@ -13,6 +13,7 @@
 mod admit;
 mod archive;
 pub mod backoff;
+mod checkpoint_copies;
 pub mod conditions;
 pub mod decide;
 mod disk;
@@ -92,6 +93,7 @@ struct Worker {
     lives: Vec<Life>,
     sandbox: Sandbox,
     fetch: transfers::Fetch,
+    copying: checkpoint_copies::Copying,
     checks: Checks,
     node_check: ping::NodeCheck,
     /// A container has failed and will restart in place, and the node has not been checked since.
@@ -167,6 +169,7 @@ pub async fn run(
         node_check: ping::NodeCheck::default(),
         has_unchecked_failure: false,
         fetch: transfers::Fetch::NotStarted,
+        copying: checkpoint_copies::Copying::default(),
         ends: FuturesUnordered::new(),
         since: started.unwrap_or_else(Utc::now),
         stopping_since: None,
@@ -216,6 +219,7 @@ impl Worker {
             }
             if plan.over {
                 self.shared.allocation.release(&self.name.uid);
+                self.copying.stop().await;
                 if self.exited_at.is_none() && !self.shared.containers.runtime.is_simulated() {
                     self.release_files().await;
                     Box::pin(self.drain()).await;
@@ -234,6 +238,7 @@ impl Worker {
                 }
                 continue;
             }
+            self.keep_copying();
             let mut node_ip = self.node.ip.subscribe();
             self.report(false);
             if has_exits {
@@ -343,6 +348,7 @@ impl Worker {
             Some((index, exit)) = self.ends.next(), if !self.ends.is_empty() => self.ended(index, exit),
             () = alarm => {}
             () = freezing::any_frozen(&*self.shared.containers.runtime, &unfrozen) => {}
+            copy = self.copying.report() => self.pod.status.get_or_insert_default().checkpoint_copy = Some(copy),
             finding = self.node_check.result() => self.set_node_health(finding),
             () = self.shared.fitness.devices.freed.notified(), if may_await_device => self.end_hold(),
             (id, health) = self.checks.next() => self.found_out(&id, health),

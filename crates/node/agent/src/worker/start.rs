@@ -142,7 +142,7 @@ impl Worker {
         let container = self.member(index).container;
         let launch = self.shared.containers.launch(&facts, container, image, &self.sandbox).await;
         let launch = match launch {
-            Ok(launch) => Launch { files, ..launch },
+            Ok(launch) => Launch { files, termination_message: self.restored_message(&container.name), ..launch },
             // As with an engine, which finds this out when it runs the container.
             Err(cannot) if cannot.reason == CANNOT_RUN => {
                 let exit = Exit::never_began(cannot.why.message, Utc::now());

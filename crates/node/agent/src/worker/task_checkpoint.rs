@@ -4,27 +4,35 @@ use api::cause::{CauseType, Diagnosis};
 use api::checkpoint::{self, CONDITION, CONTINUATIONS_DEFAULT, Outcome};
 use api::condition;
 use api::files::{STORED_CONDITION, STORING};
-use chrono::Utc;
+use api::why::reason;
+use chrono::{TimeDelta, Utc};
 use futures::FutureExt;
 use proto::core_v1::{FilesCheckpoint, PodCondition};
 use shim::record::SYNC_FAILED;
 
 use super::life::Life;
 use super::transfers::{MESSAGE_MAX, TICK, Throttled, shortened};
-use super::{Worker, status};
-use crate::files::{Ending, Error, Saved};
+use super::{Worker, decide, status};
+use crate::files::{AttemptEnd, Ending, Error, Saved};
 use crate::runtime::simulated::storing;
 use crate::types::{Exit, Role, members, spec};
+
+/// A resumed attempt that fails within this time may have been unable to load its checkpoint.
+const EARLY_FAILURE: TimeDelta = TimeDelta::minutes(10);
+const KILLED: i32 = 128 + libc::SIGKILL;
 
 impl Worker {
     pub(super) async fn store_task_checkpoint(&mut self) {
         let Some(checkpoint) = checkpoint::of_pod(spec(&self.pod)).filter(|_| self.needs_task_checkpoint()).cloned()
         else {
+            if api::checkpoint::of_pod(spec(&self.pod)).is_some() && !self.has_concluded(CONDITION) {
+                self.shared.containers.sandboxes.files.discard_copy(&self.name.uid);
+            }
             return;
         };
         let main = members(spec(&self.pod)).filter(|member| member.role == Role::Main);
         let ending = Ending::of(main.filter_map(|member| Some(self.lives[member.index].exit()?.code)), &checkpoint);
-        let (outcome, why) = match self.await_task_checkpoint(ending).await {
+        let (outcome, why) = match self.await_task_checkpoint(self.attempt_end(ending, &checkpoint)).await {
             Ok(saved) => {
                 if let Some(omission) = &saved.omission {
                     let message = format!("not all collected files continue with the checkpoint: {omission}");
@@ -40,11 +48,34 @@ impl Worker {
         };
         // The Job decides about a rank without anything new, because another rank may have saved.
         let is_excusable = outcome == Outcome::NothingToContinue && checkpoint.attempt != 0;
-        if [checkpoint::FAILED, checkpoint::NOT_CONTINUED].contains(&outcome.reason()) && !is_excusable {
+        if [checkpoint::FAILED, checkpoint::NOT_CONTINUED, checkpoint::BAD].contains(&outcome.reason()) && !is_excusable
+        {
             self.shared.teller.of_pod(&self.pod, outcome.reason(), &why.message);
         }
         let causes = if outcome == Outcome::Failed { why.stored() } else { Vec::new() };
         self.set_checkpoint_condition(outcome.has_saved(), outcome.reason(), Diagnosis { causes, ..why });
+    }
+
+    fn attempt_end(&self, ending: Ending, checkpoint: &FilesCheckpoint) -> AttemptEnd {
+        let main = members(spec(&self.pod)).filter(|member| member.role == Role::Main);
+        let exits = main.filter_map(|member| self.lives[member.index].exit());
+        let failures: Vec<&Exit> =
+            exits.filter(|exit| exit.code != 0 && Some(exit.code) != checkpoint.exit_code).collect();
+        let has_reason = self.pod.status.as_ref().is_some_and(|status| !status.reason.is_empty());
+        let circumstances = self.circumstances(self.shared.renewals.standing());
+        let is_overdue = decide::overdue(&self.pod, &self.lives, circumstances).is_some();
+        let is_warned = self.lives.iter().any(|life| life.is_warned);
+        let was_stopped = self.is_ending() || has_reason || is_overdue || is_warned;
+        let is_early = |exit: &&Exit| {
+            exit.reason == reason::ERROR && exit.code != KILLED && exit.finished_at - exit.started_at < EARLY_FAILURE
+        };
+        AttemptEnd {
+            ending,
+            // A launcher such as torchrun exits with 1 when it has killed its workers.
+            is_killed: failures.iter().any(|exit| was_stopped || exit.code > 128),
+            has_failed_early: ending == Ending::Crashed && !was_stopped && failures.iter().all(is_early),
+            messages: self.message_files(),
+        }
     }
 
     fn set_checkpoint_condition(&mut self, is_true: bool, reason: &str, why: Diagnosis) {
@@ -79,15 +110,18 @@ impl Worker {
         has_run && !is_released && !is_done && !self.has_concluded(CONDITION)
     }
 
-    async fn await_task_checkpoint(&mut self, ending: Ending) -> Result<Saved, Error> {
+    async fn await_task_checkpoint(&mut self, end: AttemptEnd) -> Result<Saved, Error> {
         let mut exits = self.lives.iter().filter_map(Life::exit);
         let is_unrecorded = |exit: &Exit| exit.causes.iter().any(|cause| cause.r#type == CauseType::NodeDisk.word());
         // `Unknown` follows a reboot.
-        if exits.any(|exit| ["Unknown", SYNC_FAILED].contains(&exit.reason.as_str()) || is_unrecorded(exit)) {
-            return Err(Error::Rejected("its files may be torn, because the node could not sync them".to_owned()));
+        let may_be_torn =
+            exits.any(|exit| ["Unknown", SYNC_FAILED].contains(&exit.reason.as_str()) || is_unrecorded(exit));
+        if may_be_torn && (self.shared.containers.runtime.is_simulated() || self.shared.fitness.disk.fault().is_some())
+        {
+            return Err(Error::Unsynced);
         }
         // In a gang, often only one rank saves.
-        if let Some(path) = self.mistyped_path().filter(|_| spec(&self.pod).gang.is_none()) {
+        if let Some(path) = self.mistyped_path().filter(|_| !may_be_torn && spec(&self.pod).gang.is_none()) {
             return Err(Error::Rejected(format!("{path} has no files; check that the program saves there")));
         }
         let (shared, pod, mut progress) = (self.shared.clone(), self.pod.clone(), Throttled::default());
@@ -95,8 +129,10 @@ impl Worker {
         let mut storing = if shared.containers.runtime.is_simulated() {
             let saved = |is_progress| Ok(Saved { is_progress, ..Saved::default() });
             storing::store_checkpoint(&pod, |why| status.set(why)).map(saved).boxed()
+        } else if may_be_torn {
+            shared.containers.sandboxes.files.store_synced_copy(&pod, &status).boxed()
         } else {
-            shared.containers.sandboxes.files.store_checkpoint(&pod, ending, &status).boxed()
+            shared.containers.sandboxes.files.store_checkpoint(&pod, &end, &status).boxed()
         };
         let has_results = self.has_concluded(STORED_CONDITION);
         while !self.gone {
@@ -122,7 +158,9 @@ impl Worker {
 /// The outcome, and the message of the Pod's condition.
 fn outcome(checkpoint: &FilesCheckpoint, saved: &Saved, asks_to_continue: bool) -> (Outcome, Diagnosis) {
     let limit = checkpoint.max_continuations.unwrap_or(CONTINUATIONS_DEFAULT).cast_unsigned();
-    if saved.is_behind {
+    if saved.falls_back {
+        (Outcome::Bad, format!("it failed right after resuming, without saving anything in {}", checkpoint.path).into())
+    } else if saved.is_behind {
         let path = &checkpoint.path;
         (
             Outcome::Behind,

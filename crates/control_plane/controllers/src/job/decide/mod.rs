@@ -43,6 +43,7 @@ mod backoff;
 mod belong;
 mod blame;
 mod by_index;
+mod checkpoint_sets;
 mod continuation;
 pub(super) mod dependencies;
 mod end_reason;
@@ -253,6 +254,7 @@ pub fn decide(snapshot: &Snapshot, is_taken: &dyn Fn(&str) -> bool) -> Decision 
         gang_restart::continue_together,
         relocation::request,
         rendezvous::deliver_address,
+        checkpoint_sets::request,
     ] {
         step(&mut turn, &mut pods);
         if turn.has_writes() {

@@ -1,0 +1,486 @@
+//! Stores the checkpoint of a running Pod, without pausing it.
+//!
+//! ```text
+//!  change ---> quiet, and no file open for writing ---> settled copy ---+--> upload ---> pause
+//!         '--> no such moment for too long -----------> unsettled copy -'
+//! ```
+//!
+//! A rank of a gang offers its copy instead, and uploads it when the Job controller asks for a set (`api::checkpoint_set`).
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use api::checkpoint::{COPIES_SINCE, EXECUTOR_PROGRESS, is_executor};
+use api::checkpoint_set::{Offer, Request};
+use chrono::{DateTime, Utc};
+use prost::Message;
+use proto::core_v1::{Pod, PodCheckpointCopy};
+use proto::raftsman_v1::{CheckpointOrigin, CollectedFiles, ResultSource};
+use tokio::sync::watch;
+use tokio::time::Instant;
+use transfer::{CHECKPOINT_BYTES_MAX, Source, Transfer};
+
+use super::checkpoint::{self, Change};
+use super::collected::{self, MessageFiles};
+use super::confined::{Mode, Packer, Scan};
+use super::copies::{CHECKPOINT, COLLECTED, SOURCE};
+use super::error::Error;
+use super::ledger::{Ledger, Stored, Taken};
+use super::node::{Files, collection};
+use super::restore::chain;
+use super::results::Collection;
+use super::scratch::{ROOT, children, unblock};
+use crate::types::uid;
+
+/// A directory is quiet after this part of the interval.
+const QUIET_PART: u32 = 6;
+/// A pause lasts at least this many times as long as the work before it.
+const PAUSE_FACTOR: u32 = 3;
+const OBSTACLE_MAX: usize = 1024;
+
+/// What a Pod's worker knows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CopyInput {
+    pub request: Option<Request>,
+    pub messages: MessageFiles,
+}
+
+/// The copies of one Pod.
+pub(super) struct Attempt<'a> {
+    files: &'a Files,
+    pod: &'a Pod,
+    collection: Collection,
+    pub volume: PathBuf,
+    pub ledger: Ledger,
+    /// The origin of a checkpoint that directly follows the attempt's start.
+    start: CheckpointOrigin,
+}
+
+impl<'a> Attempt<'a> {
+    pub fn open(files: &'a Files, pod: &'a Pod) -> Result<Attempt<'a>, Error> {
+        let collection = collection(pod)?;
+        let volume = files.pods.join(uid(pod)).join(&collection.volume);
+        let start = checkpoint::origin(&volume, false)?;
+        Ok(Attempt { files, pod, ledger: Ledger::read(&volume)?, collection, volume, start })
+    }
+
+    pub fn is_rank(&self) -> bool {
+        self.start.gang.is_some()
+    }
+
+    fn path(&self) -> &str {
+        self.collection.checkpoint.as_deref().unwrap_or_default()
+    }
+
+    fn packer(&self) -> Packer {
+        Packer::new(&self.files.program, &self.volume, &self.collection)
+    }
+
+    fn collected_paths(&self) -> Vec<String> {
+        collected::paths(&self.volume.join(ROOT), &self.collection)
+    }
+
+    /// The executor's bookkeeping must not pass on collected files that are ahead of its call's own state.
+    async fn scan(&self, finds_writers: bool) -> Result<Scan, Error> {
+        let is_single_call = is_executor(self.path()) && !self.collected_paths().is_empty();
+        self.packer().scan(if is_single_call { EXECUTOR_PROGRESS } else { self.path() }, finds_writers).await
+    }
+
+    /// Copies the checkpoint, and then the collected files, which may be ahead of it but never behind. Without `may_be_unsettled`,
+    /// a directory that changes meanwhile is not copied.
+    async fn take(&mut self, before: Scan, may_be_unsettled: bool, messages: &MessageFiles) -> Result<(), Error> {
+        let copies = &self.files.copies;
+        if before.bytes > CHECKPOINT_BYTES_MAX {
+            let limit = CHECKPOINT_BYTES_MAX >> 30;
+            return Err(Error::Rejected(format!(
+                "{} exceeds the limit of {limit} GiB; keep fewer saves in it",
+                self.path()
+            )));
+        }
+        let _permit = copies.taking.acquire().await.expect("the semaphore is never closed");
+        if self.ledger.unsent.is_none() {
+            copies.discard(uid(self.pod))?;
+        }
+        let shared = copies.clone();
+        let room = unblock(move || shared.require_room(before.bytes)).await?;
+        let draft = copies.draft()?;
+        let time = Utc::now().timestamp();
+        let packer = self.packer();
+        let packed =
+            packer.copy(Mode::Checkpoint, &[self.path().to_owned()], room, &draft.path.join(CHECKPOINT)).await?;
+        let is_quiet = before.age >= copies.settings.interval / QUIET_PART && !before.has_writer;
+        let is_unchanged = self.scan(false).await?.version == before.version;
+        let is_unsettled = before.has_files && !(is_quiet && is_unchanged);
+        if !is_unchanged && !may_be_unsettled {
+            return Ok(());
+        }
+        let number = self.ledger.taken + 1;
+        let paths = self.collected_paths();
+        let mut origin = CheckpointOrigin {
+            sequence: self.start.sequence.saturating_add(self.ledger.taken),
+            copy: number,
+            unsettled: is_unsettled,
+            collected: Some(collected::describe(self.pod, &paths)),
+            termination_message: messages.read(self.path()),
+            ..checkpoint::origin(&self.volume, !paths.is_empty())?
+        };
+        let has_collected = !collected::are_empty(&self.volume.join(ROOT), &paths);
+        if has_collected {
+            let packed = packer.copy(Mode::Verbatim, &paths, copies.room()?, &draft.path.join(COLLECTED)).await?;
+            origin.incomplete |= packed.has_omitted;
+        }
+        let is_progress = self.ledger.version != Some(before.version) && before.has_files;
+        if let Some(gang) = &mut origin.gang {
+            gang.progress = is_progress;
+            gang.empty = !before.has_files && !has_collected;
+        }
+        let warning = if before.has_files { packed.warnings } else { String::new() };
+        let source = ResultSource { checkpoint: Some(origin), warning, ..self.collection.source() };
+        fs::write(draft.path.join(SOURCE), source.encode_to_vec())?;
+        let directory = draft.path.clone();
+        unblock(move || sync(&directory)).await?;
+        copies.install(&draft, uid(self.pod))?;
+        self.ledger.taken = number;
+        self.ledger.version = Some(before.version);
+        self.ledger.has_saved |= is_progress;
+        self.ledger.unsent = Some(Taken { number, version: before.version, is_unsettled, time });
+        let installed = copies.of(uid(self.pod));
+        unblock(move || atomic_file::sync_dir(atomic_file::parent(&installed))).await?;
+        Ok(self.ledger.write(&self.volume).await?)
+    }
+
+    /// The description of the node's unsent copy. It is missing after disk pressure, and ahead of the ledger after a crash.
+    fn unsent_source(&self) -> Option<(Taken, ResultSource)> {
+        let copy = self.ledger.unsent?;
+        let source = ResultSource::decode(&*fs::read(self.files.copies.of(uid(self.pod)).join(SOURCE)).ok()?).ok()?;
+        (source.checkpoint.as_ref()?.copy == copy.number).then_some((copy, source))
+    }
+
+    /// Makes the next scan copy the directory again.
+    fn forget_unsent(&mut self) {
+        if self.ledger.unsent.take().is_some() && self.ledger.has_saved {
+            self.ledger.version = None;
+        }
+    }
+
+    /// Stores the unsent copy, if there is one. Its collected files go first, so that it never lacks them after a crash. Returns
+    /// why they are incomplete.
+    pub async fn upload(&mut self, transfer: &Transfer, set: Option<i64>) -> Result<Option<String>, Error> {
+        let Some((copy, mut source)) = self.unsent_source() else {
+            self.forget_unsent();
+            return Ok(None);
+        };
+        let mut origin = source.checkpoint.take().unwrap_or_default();
+        if let Some(gang) = &mut origin.gang {
+            gang.id = set.unwrap_or_default();
+            self.follow_last_set(&mut origin).await?;
+        } else {
+            self.ledger.continue_chain(&mut origin);
+        }
+        let copies = &self.files.copies;
+        let archive = copies.hash(uid(self.pod), &self.collection.namespace).await?;
+        let mut omission = None;
+        let collected = copies.of(uid(self.pod)).join(COLLECTED);
+        if collected.exists() {
+            let collected = Source::from_tar(&collected).await?;
+            let described = origin.collected.take().unwrap_or_default();
+            origin.collected =
+                Some(CollectedFiles { digest: collected.digest(), bytes: collected.bytes(), ..described });
+            let source = ResultSource {
+                checkpoint: Some(origin.clone()),
+                collected: true,
+                warning: String::new(),
+                ..source.clone()
+            };
+            match transfer.upload(&collected, self.collection.request(source)).await {
+                // A restore notices that they are missing.
+                Err(error) if error.is_full() => {
+                    omission = Some(format!("its collected files are not stored: {error}"))
+                }
+                uploaded => drop(uploaded?),
+            }
+        }
+        let (parent, settled) = (origin.parent.clone(), origin.settled.clone());
+        source.checkpoint = Some(origin);
+        let id = transfer.upload(&archive, self.collection.request(source)).await?.id;
+        self.ledger.unsent = None;
+        self.ledger.stored = Some(Stored { copy, id, parent, settled });
+        self.ledger.write(&self.volume).await?;
+        Ok(omission)
+    }
+
+    /// A rank's checkpoint descends from its part of the last whole set, so that incomplete sets never push that out.
+    pub async fn follow_last_set(&self, origin: &mut CheckpointOrigin) -> Result<(), Error> {
+        let id = api::checkpoint::of_pod(crate::types::spec(self.pod)).map_or("", |own| &own.id);
+        let source = self.collection.source();
+        let chain = chain(&self.files.transfer, &self.collection, id, source.index).await?;
+        let mut own = chain.into_iter().filter(|link| link.pod == source.pod && !link.unmatched);
+        let is_earlier = |link: &CheckpointOrigin| link.copy > 0 && link.copy != origin.copy;
+        if let Some(link) = own.find(|link| link.checkpoint.as_ref().is_some_and(is_earlier)) {
+            origin.parent = link.id;
+        }
+        Ok(())
+    }
+}
+
+/// Blocking.
+fn sync(directory: &Path) -> io::Result<()> {
+    children(directory).iter().try_for_each(|file| File::open(file)?.sync_data())?;
+    atomic_file::sync_dir(directory)
+}
+
+/// When a directory that has changed is copied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Due {
+    Settled,
+    /// Whatever the program is doing.
+    Overdue,
+    After(Duration),
+}
+
+/// `waited`: since the change was noticed. An attempt that has stored nothing has the most to lose, so it waits half as long.
+fn due(scan: &Scan, waited: Duration, interval: Duration, is_first: bool) -> Due {
+    let quiet = interval / QUIET_PART;
+    if waited >= interval * if is_first { 1 } else { 2 } {
+        Due::Overdue
+    } else if scan.age >= quiet && !scan.has_writer {
+        Due::Settled
+    } else {
+        Due::After(quiet.checked_sub(scan.age).filter(|left| !left.is_zero()).unwrap_or(quiet / 2))
+    }
+}
+
+struct Copier<'a> {
+    attempt: Attempt<'a>,
+    interval: Duration,
+    /// When a change was noticed that no copy has.
+    changed_at: Option<Instant>,
+    paused_until: Instant,
+    obstacle: String,
+}
+
+impl Copier<'_> {
+    fn poll(&self) -> Duration {
+        self.interval / QUIET_PART / 2
+    }
+
+    fn is_paused(&self) -> bool {
+        Instant::now() < self.paused_until
+    }
+
+    fn is_changed(&self, scan: &Scan) -> bool {
+        scan.has_files && self.attempt.ledger.version != Some(scan.version)
+    }
+
+    fn is_idle(&self) -> bool {
+        self.attempt.start.gang.is_some_and(|before| !before.progress) && !self.attempt.ledger.has_saved
+    }
+
+    /// Returns the time until the next step.
+    async fn step(&mut self, input: &CopyInput) -> Result<Duration, Error> {
+        if let Some(request) = input.request.filter(|request| request.set != self.attempt.ledger.answered_set) {
+            let answer = self.answer(request, &input.messages).await;
+            self.attempt.ledger.answered_set = request.set;
+            self.attempt.ledger.write(&self.attempt.volume).await?;
+            answer?;
+        }
+        let copied = self.copy_if_due(&input.messages).await;
+        // An older copy is better than none.
+        if !self.attempt.is_rank() && self.attempt.ledger.unsent.is_some() && (copied.is_err() || !self.is_paused()) {
+            self.upload(None).await?;
+        }
+        copied
+    }
+
+    async fn copy_if_due(&mut self, messages: &MessageFiles) -> Result<Duration, Error> {
+        let mut scan = match self.attempt.scan(false).await {
+            Err(_) if self.is_paused() => return Ok(self.poll()),
+            scan => scan?,
+        };
+        if !self.is_changed(&scan) {
+            self.changed_at = None;
+            return Ok(self.poll());
+        }
+        let waited = self.changed_at.get_or_insert_with(Instant::now).elapsed();
+        if self.is_paused() {
+            return Ok(self.poll());
+        }
+        if scan.age >= self.interval / QUIET_PART {
+            scan = self.attempt.scan(true).await?;
+        }
+        let due = due(&scan, waited, self.interval, self.attempt.ledger.taken == 0);
+        if let Due::After(wait) = due {
+            return Ok(wait.min(self.poll()));
+        }
+        let began = Instant::now();
+        if self.has_only_touched_files().await {
+            self.attempt.ledger.version = Some(scan.version);
+        } else {
+            self.attempt.take(scan, due == Due::Overdue, messages).await?;
+        }
+        if !self.is_changed(&scan) {
+            self.changed_at = None;
+        }
+        // Otherwise the upload follows at once, and sets the pause.
+        if self.attempt.is_rank() || self.attempt.ledger.unsent.is_none() {
+            self.paused_until = Instant::now() + began.elapsed() * PAUSE_FACTOR;
+        }
+        Ok(self.poll())
+    }
+
+    /// Whether the directory still has the content that it started with. A copy of that would push out older checkpoints.
+    async fn has_only_touched_files(&self) -> bool {
+        let Attempt { volume, ledger, .. } = &self.attempt;
+        !ledger.has_saved
+            && checkpoint::started_with_files(volume)
+            && matches!(
+                checkpoint::change(&self.attempt.packer(), volume, self.attempt.path()).await,
+                Ok(Change::Unchanged)
+            )
+    }
+
+    async fn upload(&mut self, set: Option<i64>) -> Result<(), Error> {
+        let files = self.attempt.files;
+        let _permit = files.copies.uploading.acquire().await.expect("the semaphore is never closed");
+        let began = Instant::now();
+        self.obstacle = self.attempt.upload(&files.transfer, set).await?.unwrap_or_default();
+        self.paused_until = Instant::now() + self.interval.max(began.elapsed() * PAUSE_FACTOR);
+        Ok(())
+    }
+
+    /// Stores the rank's part of a set, unless its directory has changed since its offer.
+    async fn answer(&mut self, request: Request, messages: &MessageFiles) -> Result<(), Error> {
+        if self.is_idle() {
+            if self.attempt.ledger.stored.is_none() {
+                // It may only be slower than its peers at its first save.
+                tokio::time::sleep(self.interval).await;
+            }
+            let scan = self.attempt.scan(false).await?;
+            if self.is_changed(&scan) {
+                return Ok(());
+            }
+            self.attempt.ledger.unsent = None;
+            self.attempt.take(scan, false, messages).await?;
+        } else if let Some(number) = request.copy {
+            let version = self.attempt.scan(false).await?.version;
+            let is_current = |copy: Taken| copy.number.cast_signed() == number && copy.version == version;
+            if !self.attempt.ledger.unsent.is_some_and(is_current) {
+                return Ok(());
+            }
+        }
+        let uploaded = self.upload(Some(request.set)).await;
+        // The servers may have sealed it for this set, so another set needs another copy.
+        self.attempt.forget_unsent();
+        uploaded
+    }
+
+    fn offer(&self) -> Option<(Offer, u32)> {
+        if self.is_idle() {
+            return self.changed_at.is_none().then_some((Offer::Idle, 0));
+        }
+        let copy = self.attempt.ledger.unsent.filter(|_| self.attempt.is_rank())?;
+        let is_settled = !copy.is_unsettled && self.changed_at.is_none();
+        Some((if is_settled { Offer::Settled } else { Offer::Unsettled }, copy.number))
+    }
+
+    fn report(&self) -> PodCheckpointCopy {
+        let ledger = &self.attempt.ledger;
+        let stored = ledger.stored.as_ref().map(|stored| stored.copy);
+        let offer = self.offer();
+        PodCheckpointCopy {
+            time: stored.and_then(|copy| DateTime::from_timestamp(copy.time, 0)).map(api::time::to_time),
+            unsettled: stored.is_some_and(|copy| copy.is_unsettled),
+            obstacle: api::text::line(&self.obstacle, OBSTACLE_MAX),
+            offer: offer.map_or("", |(offer, _)| offer.word()).to_owned(),
+            offered_copy: offer.map_or(0, |(_, number)| number.cast_signed()),
+            answered_set: ledger.answered_set,
+        }
+    }
+}
+
+impl Files {
+    /// Whether every server knows copies. During an outage, that is what they said last.
+    pub(super) async fn supports_copies(&self) -> bool {
+        if !self.has_copies.load(Relaxed)
+            && self.client.cluster_version().await.is_ok_and(|version| version >= COPIES_SINCE)
+        {
+            self.has_copies.store(true, Relaxed);
+        }
+        self.has_copies.load(Relaxed)
+    }
+
+    /// Runs until it is cancelled. No failure affects the Pod; each becomes the `obstacle` of its report.
+    pub async fn keep_copying(
+        &self,
+        pod: &Pod,
+        mut inputs: watch::Receiver<CopyInput>,
+        reports: watch::Sender<PodCheckpointCopy>,
+    ) {
+        let interval = self.copies.settings.interval;
+        // Most tasks have ended by then, or have nothing to copy yet.
+        tokio::time::sleep(interval / QUIET_PART / 2).await;
+        while !self.supports_copies().await {
+            tokio::time::sleep(interval).await;
+        }
+        let attempt = loop {
+            match Attempt::open(self, pod) {
+                Ok(attempt) => break attempt,
+                Err(error) => {
+                    reports.send_modify(|report| report.obstacle = api::text::line(&error.to_string(), OBSTACLE_MAX))
+                }
+            }
+            tokio::time::sleep(interval).await;
+        };
+        let mut copier =
+            Copier { attempt, interval, changed_at: None, paused_until: Instant::now(), obstacle: String::new() };
+        let mut is_first = true;
+        loop {
+            let input = inputs.borrow_and_update().clone();
+            let began = Instant::now();
+            let wait = copier.step(&input).await.unwrap_or_else(|error| {
+                tracing::debug!(%error, "cannot store the checkpoint of a running Pod");
+                copier.obstacle = error.to_string();
+                copier.paused_until = Instant::now() + interval.max(began.elapsed());
+                copier.poll()
+            });
+            let report = copier.report();
+            let is_news = std::mem::take(&mut is_first) || *reports.borrow() != report;
+            if is_news {
+                reports.send_replace(report);
+            }
+            if matches!(tokio::time::timeout(wait, inputs.changed()).await, Ok(Err(_))) {
+                return;
+            }
+        }
+    }
+
+    /// Frees the copy of a Pod from which no attempt will resume.
+    pub fn discard_copy(&self, pod_uid: &str) {
+        if let Err(error) = self.copies.discard(pod_uid) {
+            tracing::warn!(pod = pod_uid, %error, "cannot remove the copy of a checkpoint");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_waits_for_a_quiet_moment_but_not_forever() {
+        let seconds = Duration::from_secs;
+        for (age, has_writer, waited, is_first, expected) in [
+            (10, false, 10, false, Due::Settled),
+            (7, false, 10, false, Due::After(seconds(3))),
+            (30, true, 119, false, Due::After(seconds(5))),
+            (0, true, 120, false, Due::Overdue),
+            (0, false, 60, true, Due::Overdue),
+        ] {
+            let scan = Scan { version: 0, has_files: true, bytes: 0, age: seconds(age), has_writer };
+            assert_eq!(due(&scan, seconds(waited), seconds(60), is_first), expected, "{age} {waited}");
+        }
+    }
+}
