@@ -53,6 +53,8 @@ end_reasons! {
     LostBeforeStart,
     /// It saved a checkpoint, and asked to be continued or reached its queue's run time limit.
     Continued,
+    /// It failed right after resuming, and its task tries an older checkpoint. Its node grants that once for each.
+    BadCheckpoint,
     /// It got the signal for a time limit that a node failure has extended since.
     SignaledEarly,
     /// Its Job was suspended.
@@ -117,6 +119,7 @@ impl EndReason {
             EndReason::NodeFailure | EndReason::NodeLost | EndReason::LostBeforeStart => "node failure",
             EndReason::Continued => "continued from its checkpoint",
             EndReason::SignaledEarly => "signaled before its time limit, which a node failure had extended",
+            EndReason::BadCheckpoint => "exited with an error right after resuming, so it tries an older checkpoint",
             EndReason::Suspended => "suspended",
             EndReason::ReturnedToQueue => "returned to its queue",
             EndReason::PeerStopped => "stopped with its gang",
@@ -173,7 +176,8 @@ pub fn cost(reason: EndReason, job: Terms) -> Cost {
         EndReason::LostBeforeStart => free_if(job.is_queued),
         EndReason::NodeFailure => Cost::Requeue,
         EndReason::Continued => Cost::Continuation,
-        EndReason::SignaledEarly
+        EndReason::BadCheckpoint
+        | EndReason::SignaledEarly
         | EndReason::Suspended
         | EndReason::ReturnedToQueue
         | EndReason::PeerStopped

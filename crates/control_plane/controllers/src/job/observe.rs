@@ -269,7 +269,7 @@ fn pod_changed(jobs: &Informer<JobView>, queue: &WorkQueue, delta: &Delta<PodVie
         let life = (pod.phase, pod.ready, pod.deletion, pod.is_tracked(), pod.restarts, pod.failed_restarts);
         let scheduling = (pod.preempted, pod.disruption.is_some(), pod.is_nominated);
         let node = (pod.observed_ping, pod.node_failure.is_some(), pod.in_grace, pod.is_storing);
-        let recovery = (pod.is_silent(), pod.failure.is_some());
+        let recovery = (pod.is_silent(), pod.failure.is_some(), pod.checkpoint_offer);
         (life, scheduling, node, recovery, pod.rank.clone(), pod.labels.clone(), pods_by_job(pod), unowned(pod))
     };
     if old.map(matters) == new.map(matters) {

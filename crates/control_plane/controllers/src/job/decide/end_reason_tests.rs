@@ -95,3 +95,18 @@ fn a_pod_that_its_node_refuses_costs_nothing_and_is_reported() {
         assert_eq!(world.alive().len(), 5, "{reason}");
     }
 }
+
+#[test]
+fn a_bad_checkpoint_costs_nothing_unless_a_rule_matches() {
+    let rule = json!({"action": "Count", "onExitCodes": {"operator": "In", "values": [3]}});
+    for (code, reasons, failed) in [(1, vec!["BadCheckpoint"], 0), (3, vec![], 1)] {
+        let world = &mut running(&json!({"podFailurePolicy": {"rules": [rule]}}));
+        let name = world.alive()[0].name.clone();
+        world.exit(&name, code);
+        let pod = world.pods.get_mut(&name).unwrap();
+        pod.exits = vec![("main".to_owned(), code)];
+        pod.checkpoint = Some(api::checkpoint::Outcome::Bad);
+        assert_eq!(recorded(world), reasons);
+        assert_eq!(world.status().failed, failed);
+    }
+}

@@ -222,6 +222,9 @@ fn classify(pod: &PodView, spec: &JobSpec, terms: Terms, is_paused: bool) -> Out
     if end_reason::is_continued(pod) {
         return Outcome::Excused(EndReason::Continued);
     }
+    if pod.checkpoint == Some(checkpoint::Outcome::Bad) && !policy::covers(spec, pod) {
+        return Outcome::Excused(EndReason::BadCheckpoint);
+    }
     let exists = |index: i32| spec.completions.is_none_or(|completions| index < completions);
     if is_indexed(spec) && !pod.index.is_some_and(exists) {
         return Outcome::Excused(EndReason::IndexRemoved);

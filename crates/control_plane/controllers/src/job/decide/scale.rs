@@ -12,7 +12,9 @@ use api::{dependency, meta};
 use super::fate::{Ended, Pods};
 use super::ledger::Ledger;
 use super::turn::{Turn, release_for};
-use super::{avoid, backoff, end_reason, failures, gang_restart, interruptions, memory, placement, rendezvous, room, waiting};
+use super::{
+    avoid, backoff, end_reason, failures, gang_restart, interruptions, memory, placement, rendezvous, room, waiting,
+};
 use crate::cache::pod_view::{Failures, PodView};
 use crate::job::{inputs, outputs, template};
 use crate::runtime::plan::Write;
