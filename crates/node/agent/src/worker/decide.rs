@@ -82,6 +82,8 @@ const EPHEMERAL_GRACE: TimeDelta = TimeDelta::seconds(shim::control::EPHEMERAL_G
 const AFTER_GRACE: Duration = Duration::from_secs(5);
 /// After a deadline of the shims, before the agent enforces it too.
 pub const AFTER_SHIMS: Duration = Duration::from_secs(2);
+/// A shim refuses to thaw while a disk fault hides the renewals from it. The node is reachable then, so its Pod would not be replaced.
+const THAW_WITHIN: Duration = Duration::from_secs(60);
 /// How often a frozen Pod is checked.
 const FROZEN_POLL: TimeDelta = TimeDelta::seconds(1);
 
@@ -105,7 +107,12 @@ fn without_deadline(pod: &Pod, lives: &[Life], circumstances: Circumstances) -> 
     }
     deadlines(pod, lives, circumstances.since).for_each(|(at, _)| plan.wake_before(at));
     if let Some(frozen_at) = lives.iter().filter_map(Life::frozen_at).max() {
-        if frozen_at < circumstances.silence.thaws_before {
+        let is_stuck = |life: &Life| {
+            life.frozen_at().and(life.thawable_since).is_some_and(|since| circumstances.boot >= since + THAW_WITHIN)
+        };
+        if lives.iter().any(is_stuck) {
+            end(pod, lives, TimeDelta::zero(), circumstances, &mut plan);
+        } else if frozen_at < circumstances.silence.thaws_before {
             let frozen = lives.iter().enumerate().filter(|(_, life)| life.frozen_at().is_some());
             plan.steps.extend(frozen.map(|(index, _)| Step::Thaw { index }));
         }

@@ -41,6 +41,7 @@ const NEW: Life = Life {
     stop_by: None,
     is_warned: false,
     freezes: Freezes::NONE,
+    thawable_since: None,
 };
 
 fn running() -> Life {
@@ -330,6 +331,9 @@ fn a_frozen_pod_is_thawed_as_a_whole_unless_it_has_to_end() {
     assert_eq!(steps(&live, frozen(22, true), 21), []);
     assert_eq!(steps(&live, frozen(22, true), 23), [Step::Thaw { index: 0 }, Step::Thaw { index: 1 }]);
     assert_eq!(steps(&live, exited(0), 0), [], "killing the sidecar would fail a Pod that has done its work");
+    let refused = |since| Life { thawable_since: Some(boot(since)), ..frozen(22, true) };
+    assert_eq!(steps(&live, refused(1), 23), [Step::Thaw { index: 0 }, Step::Thaw { index: 1 }]);
+    assert_eq!(steps(&live, refused(0), 23), [Step::Stop { index: 1, grace: TimeDelta::zero() }]);
     let changes: [fn(&mut Pod); 4] = [
         |pod| pod.metadata.as_mut().unwrap().deletion_timestamp = Some(proto::meta_v1::Time::default()),
         |pod| pod.status = Some(PodStatus { phase: "Failed".into(), ..PodStatus::default() }),

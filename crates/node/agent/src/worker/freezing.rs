@@ -14,10 +14,12 @@ use api::why::reason::{ERROR, STALLED};
 use chrono::Utc;
 use futures::future::select_all;
 use proto::core_v1::PodCondition;
+use shim::clock;
 
 use super::Worker;
 use super::life::Life;
 use crate::runtime::Runtime;
+use crate::silence::Standing;
 use crate::types::{Exit, Member, Role, StartId, UNHEALTHY, spec};
 
 /// The condition of a Pod that is or was frozen.
@@ -27,10 +29,14 @@ const BLAMELESS_FOR: Duration = Duration::from_secs(15 * 60);
 
 impl Worker {
     /// Reads what the shims have frozen and thawed.
-    pub(super) fn observe_freezes(&mut self) {
+    pub(super) fn observe_freezes(&mut self, standing: Standing) {
         let was_frozen = self.is_frozen();
+        let thaws_before = standing.thaws_before(clock::boot_ns());
         for (index, id) in self.running_starts() {
-            self.lives[index].freezes = self.shared.containers.runtime.freezes(&id);
+            let life = &mut self.lives[index];
+            life.freezes = self.shared.containers.runtime.freezes(&id);
+            let may_thaw = life.frozen_at().is_some_and(|frozen_at| frozen_at < thaws_before);
+            life.thawable_since = may_thaw.then(|| life.thawable_since.unwrap_or_else(clock::boot));
         }
         if let Some(frozen_at) = self.lives.iter().filter_map(Life::frozen_at).max() {
             self.shared.renewals.request_list_after(frozen_at);

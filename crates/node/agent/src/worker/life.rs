@@ -49,6 +49,8 @@ pub struct Life {
     pub is_warned: bool,
     /// Of the latest start, as last observed while it ran.
     pub freezes: Freezes,
+    /// Since when it has been frozen although it may be thawed, on the boot clock.
+    pub thawable_since: Option<Duration>,
 }
 
 impl Life {

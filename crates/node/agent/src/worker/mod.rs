@@ -201,7 +201,7 @@ impl Worker {
             let standing = self.catch_up().await;
             self.leave_if_asked(false).await;
             self.node_check.begin(&self.pod, &self.shared.fitness, self.awaits_verdict());
-            self.observe_freezes();
+            self.observe_freezes(standing);
             let next_check = self.check_output();
             let mut plan = decide(&self.pod, &self.lives, self.circumstances(standing));
             next_check.into_iter().for_each(|at| plan.wake_before(at));
