@@ -2,7 +2,7 @@
 
 use proto::core_v1::{ContainerImage, Node, PodSpec};
 
-/// Self-fencing sends SIGTERM before SIGKILL, and the Pod fails with the condition `DisruptionTarget`.
+/// Self-fencing does not freeze a Pod that requires it, but sends SIGTERM before SIGKILL. The Pod fails with the condition `DisruptionTarget`.
 pub const GRACEFUL_FENCING: &str = "GracefulFencing";
 
 /// The agent runs `spec.ephemeralContainers`.

@@ -1,18 +1,19 @@
 //! What becomes of the Pods on a node that is cut off from the control plane.
 //!
 //! The danger is a Pod that lives twice: the control plane replaces it while it still runs on the node that nobody can reach. So
-//! the node ends the Pod's containers first, and the control plane replaces the Pod later. Neither can ask the other; each counts
+//! the node freezes the Pod's containers first, and the control plane replaces the Pod later. Neither can ask the other; each counts
 //! from the last renewal of the node's Lease, by its own clock:
 //!
 //! ```text
-//!  agent          sends the renewal ──── ends_after ────▶ the containers are ended
+//!  agent          sends the renewal ──── ends_after ────▶ the containers are frozen
 //!  control plane     sees the renewal ─────────────── lost_after ───────────────▶ the Pod is Failed and may be replaced
 //! ```
 //!
 //! How long both wait is up to the Pod: its toleration of the taint [`UNREACHABLE`]. The control plane always waits longer, by more
 //! than two clocks run apart; a test below proves it.
 //!
-//! The node sends SIGTERM [`fence_grace`] before that deadline and SIGKILL at it. From the SIGTERM on, the Pod has failed.
+//! The agent thaws them only if a list that follows a later renewal shows the Pod as unfinished. A node that does not freeze sends
+//! SIGTERM [`fence_grace`] before that deadline and SIGKILL at it. From the SIGTERM on, the Pod has failed.
 //!
 //! One gap remains. A machine that is paused as a whole, such as a virtual machine that is moved, ends nothing in the meantime.
 //! When it wakes after the Pod was replaced, the old containers run on until their shims get their turn, a moment later.
@@ -70,7 +71,7 @@ pub fn is_shortened(new: &[Toleration], old: &[Toleration]) -> bool {
     stay(new, UNREACHABLE, "") < stay(old, UNREACHABLE, "")
 }
 
-/// How long after the agent sent the last renewal the node ends the Pod's containers; `None`: it lets them run.
+/// How long after the agent sent the last renewal the node freezes or ends the Pod's containers; `None`: it lets them run.
 pub fn ends_after(tolerations: &[Toleration]) -> Option<Duration> {
     match stay(tolerations, UNREACHABLE, "") {
         Stay::For(stay) => Some(stay.max(ENDS_AFTER_MIN)),
