@@ -31,6 +31,8 @@ pub const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 pub const NODE_LOST: &str = crate::why::reason::NODE_LOST;
 /// The reason of a container, and of its Pod, that its node has ended because the node's Lease was not renewed.
 pub const NODE_UNREACHABLE: &str = crate::why::reason::NODE_UNREACHABLE;
+/// The condition of a Pod that is or was frozen.
+pub const FROZEN: &str = "raftsman.io/Frozen";
 
 /// No container is ended sooner after a renewal, whatever its Pod tolerates: renewals come every ten seconds, five where a Pod
 /// tolerates little, and one that takes long must not end the Pods of a healthy node.

@@ -141,6 +141,20 @@ pub fn add_running_pods(explained: &mut JobExplanation, job: &Job, pods: &[Pod])
             explained.notes.push(note);
         }
     }
+    explained.notes.extend(freeze_note(pods));
+}
+
+/// An outage freezes many Pods at once, so one stands for all.
+fn freeze_note(pods: &[Pod]) -> Option<String> {
+    let mut frozen = pods.iter().filter_map(|pod| {
+        Some((pod.name(), crate::condition::find(&pod.status.as_ref()?.conditions, crate::silence::FROZEN)?))
+    });
+    let (name, condition) = frozen.next()?;
+    let others = match frozen.count() {
+        0 => String::new(),
+        count => format!(" and {count} more"),
+    };
+    Some(text::line(&format!("Pod {name}{others}: {}", condition.message), TEXT_MAX))
 }
 
 /// Adds the failing health checks and missing devices under Pods that still run.

@@ -16,7 +16,6 @@ use super::{Worker, status};
 use crate::cdi;
 use crate::launch::limits;
 use crate::node::allocation::{WAITING, is_scheduled};
-use crate::node::eviction;
 use crate::node::fitness::{Finding, Objection};
 use crate::types::{DEADLINE_EXCEEDED, Role, members, spec};
 
@@ -48,20 +47,6 @@ impl Worker {
         self.lives.iter_mut().for_each(|life| life.blocked = None);
         self.disrupt(&why.message);
         self.fail(OUT_OF_SERVICE, why);
-    }
-
-    /// Refuses a new Pod because the node is short of memory, disk or PIDs.
-    pub(super) fn turn_away(&mut self, why: String) {
-        let is_kept_away =
-            is_scheduled(&self.pod) && eviction::heeds_taints(&self.pod, &self.shared.node.borrow().pressures);
-        if self.belongs_to_job() && is_kept_away {
-            return self.reject(why.into());
-        }
-        // Its replacement would come back at once, so only a retry's back-off and limit prevent a loop.
-        if self.belongs_to_job() {
-            self.disrupt(&why);
-        }
-        self.evict(why.into());
     }
 
     /// Whether its Job could run it elsewhere if the node turns out to be unhealthy.

@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use api::silence::NODE_UNREACHABLE;
+use api::silence::{FROZEN, NODE_UNREACHABLE};
 use api::why::reason::{ERROR, STALLED};
 use chrono::Utc;
 use futures::future::select_all;
@@ -22,8 +22,6 @@ use crate::runtime::Runtime;
 use crate::silence::Standing;
 use crate::types::{Exit, Member, Role, StartId, UNHEALTHY, spec};
 
-/// The condition of a Pod that is or was frozen.
-pub const FROZEN: &str = "raftsman.io/Frozen";
 /// For this long after a thaw, a failure counts as the node's: timeouts have expired, and peers have closed connections.
 const BLAMELESS_FOR: Duration = Duration::from_secs(15 * 60);
 

@@ -179,7 +179,7 @@ pub const DISRUPTION: &str = "DisruptionTarget";
 
 /// The conditions that a node answers for.
 const OWN_CONDITIONS: [&str; 10] = [
-    super::freezing::FROZEN,
+    api::silence::FROZEN,
     api::stall::CONDITION,
     api::relocation::NODE_UNHEALTHY,
     "PodReadyToStartContainers",

@@ -19,6 +19,7 @@ pub mod decide;
 mod disk;
 mod drain;
 mod ephemeral;
+mod eviction;
 mod files;
 mod fitness;
 mod freezing;
@@ -52,15 +53,14 @@ use chrono::{DateTime, TimeDelta, Utc};
 use decide::{AFTER_SHIMS, Circumstances, Plan, Silence, Step, decide, grace_of};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use life::{DISRUPTION, Life, TURNED_OUT};
+use life::Life;
 use mailbox::{Mailbox, News};
-use proto::core_v1::{Pod, PodCondition};
+use proto::core_v1::Pod;
 use shim::clock::boot_ns;
 
 use crate::health::{self, Check, Checks};
 use crate::launch::downward::Facts;
 use crate::metrics::{EMPTY_DIR_LIMIT, PodMetrics};
-use crate::node::eviction;
 use crate::node::residents::{Notice, Seat};
 use crate::report::PodName;
 use crate::runtime::last_words;
@@ -366,47 +366,6 @@ impl Worker {
                 }
             },
             notice = notice(&mut self.seat), if !is_evicted => self.leave(notice),
-        }
-    }
-
-    /// The Pod has to go. Its status says so from now on, so that another agent goes on with it.
-    fn evict(&mut self, why: Diagnosis) {
-        self.shared.teller.evicted(&self.pod, &why.message);
-        let status = self.pod.status.get_or_insert_default();
-        (status.reason, status.causes, status.message) = (EVICTED.to_owned(), why.stored(), why.message);
-    }
-
-    fn leave(&mut self, Notice { why, for_the_node }: Notice) {
-        if for_the_node {
-            self.disrupt(&why);
-        }
-        // Only its own storage limits evict a Pod that the node has room for.
-        self.evict(Diagnosis::new(why, if for_the_node { CauseType::Other } else { CauseType::StorageLimit }));
-    }
-
-    /// Sets the condition by which a Job's podFailurePolicy tells this end from a fault of the program.
-    fn disrupt(&mut self, why: &str) {
-        let status = self.pod.status.get_or_insert_default();
-        status.conditions.retain(|condition| condition.r#type != DISRUPTION);
-        status.conditions.push(PodCondition {
-            r#type: DISRUPTION.to_owned(),
-            status: "True".to_owned(),
-            reason: TURNED_OUT.to_owned(),
-            message: why.to_owned(),
-            last_transition_time: Some(api::time::to_time(Utc::now())),
-            ..PodCondition::default()
-        });
-    }
-
-    /// A node that is short of something takes no Pod that is new to it. The scheduler may not have known.
-    fn check_in(&mut self) {
-        if self.lives.iter().any(|life| life.starts > 0) {
-            return self.shared.allocation.adopt(&self.name.uid);
-        }
-        let is_new = !self.has_ended() && self.seat.is_some();
-        let refusal = is_new.then(|| eviction::refusal(&self.pod, &self.shared.node.borrow().pressures)).flatten();
-        if let Some(why) = refusal {
-            self.turn_away(why);
         }
     }
 

@@ -73,6 +73,9 @@ fn a_job_with_the_defaults_survives_six_minutes_without_its_server() {
         sleep(seconds(360));
         team.restart("a");
 
+        admin.wait_for("pod", &pod, seconds(60), |pod| frozen_condition(pod)["reason"] == "Thawed");
+        let why = admin.raftsman(&["job", "why", "week"]).stdout;
+        assert!(why.contains("was frozen for 1m"), "{why}");
         let pod = wait_for_end(&admin, &pod);
         admin.wait_for_job("week", "Complete", seconds(5));
         assert!((390..=420).contains(&lifetime(&pod)), "it stood still from 300 s on: {pod}");
