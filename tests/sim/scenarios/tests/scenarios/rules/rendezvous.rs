@@ -67,7 +67,7 @@ fn a_gang_can_use_a_node_whose_agent_is_not_upgraded() {
     in_cluster(|client| {
         add_node(&client, "old", &["StallDeadline"]);
         run(&client, "job run -d --name train --image x --array 1 --gang --gpus 1").ok();
-        client.wait_for_event("train", "upgrade the agent on old");
+        client.wait_for_event_of("Job", "train", "upgrade the agent on old");
         eventually(seconds(30), || {
             let pods = client.list("pods", "job-name=train");
             pods.iter().any(|pod| pod["spec"]["nodeName"] == "old").then_some(()).ok_or(format!("{pods:?}"))
