@@ -118,7 +118,7 @@ class Cluster:
             "sh", "-c", 'mount --bind "$0" /proc/sys/kernel/random/boot_id || exit; "$@" & wait', boot_id,
             self.binary, "agent", f"--kubeconfig={os.environ['KUBECONFIG']}", f"--data-dir={self.directory / node}",
             f"--node-name={node}", "--image-root=*=/", f"--cdi-spec-dir={devices}", "--loopback-dns=false", self.network_flag,
-            "--eviction-hard=nodefs.available<1Gi",
+            "--eviction-hard=nodefs.available<1Gi", "--checkpoint-interval=6s",
         ])
 
     def crash(self, node: str) -> None:
