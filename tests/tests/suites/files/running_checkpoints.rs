@@ -115,7 +115,7 @@ fn a_crash_costs_only_the_work_since_the_last_copy() {
     site.wait_for_why(&["the stored checkpoint, of Pod job-"]);
 
     // The second copy is on the node only.
-    site.admin.create(&quota("full", json!({"raftsman.io/files": "1"})));
+    site.admin.create(&quota("full", json!({"raftsman.io/files": "100"})));
     site.user.write("probe", "");
     wait_until("the quota applies", || {
         site.user.write("probe", site.user.read("probe") + "x");

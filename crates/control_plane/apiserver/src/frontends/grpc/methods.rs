@@ -37,7 +37,7 @@ const OWN: &[(&str, &str, &str, &str)] = &[
     ("File", "Read", "get", "files"),
     ("File", "Release", "delete", "files"),
     ("File", "Seal", "create", "files"),
-    ("File", "SkipCheckpoint", "update", "files"),
+    ("File", "SkipCheckpoint", "create", "files"),
     ("FilePeer", "Fetch", "get", "filestores"),
     ("FilePeer", "Replicate", "update", "filestores"),
     ("JoinToken", "Create", "create", "jointokens"),
