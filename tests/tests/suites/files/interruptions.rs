@@ -5,7 +5,7 @@ use std::process::Command;
 use serde_json::json;
 use tests::cluster::Cluster;
 use tests::jobs::{ends, pods};
-use tests::patience::{until_ok, wait_for_text};
+use tests::patience::wait_for_text;
 use tests::peers::python;
 use tests::prerequisites::require_root;
 use tests::process::{Ran, assert_has, binary, top};
@@ -112,7 +112,9 @@ fn a_stop_sends_the_chosen_signal_first_and_the_stop_signal_last() {
         user.run(&format!("job suspend {name}")).ok();
     }
     for (name, saved) in [("signal", "USR1\n"), ("unhandled", "TERM\n"), ("term", "USR1\nTERM\n")] {
-        until_ok(|| user.run(&format!("job download {name} --checkpoint")));
+        // A copy may be stored during the grace period.
+        tests::patience::wait_until("its Pod has gone", || pods(&admin, name).is_empty());
+        user.run(&format!("job download {name} --checkpoint")).ok();
         assert_eq!(user.read(&format!("{name}/checkpoint/state/saved")), saved);
     }
 }
