@@ -36,11 +36,11 @@ pub fn scan(directory: &Path, path: &str, finds_writers: bool) -> Result<(), Err
 }
 
 /// Writes an archive of at most `bytes_max` to stdout, which must be an empty file. Returns the exit code.
-pub fn copy(directory: &Path, paths: &[&str], mode: Mode, bytes_max: u64) -> u8 {
+pub fn copy(directory: &Path, paths: &[&str], mode: Mode, needs_files: bool, bytes_max: u64) -> u8 {
     let mut warnings = Warnings::default();
     let limits = Limits { bytes: bytes_max.min(mode.limits().bytes), ..mode.limits() };
     let copied = enter(directory).and_then(|()| raw_stdout()).map_err(Error::from).and_then(|file| {
-        let archive = Archive { file: &file, limits, may_omit: mode.may_omit(), written: Vec::new() };
+        let archive = Archive { file: &file, limits, may_omit: mode.may_omit(), needs_files, written: Vec::new() };
         archive.converge(&mut warnings, TIMEOUT, |warnings| list(paths, mode, warnings))
     });
     if copied.is_err() {
@@ -109,6 +109,8 @@ struct Archive<'a> {
     limits: Limits,
     /// Collected files may be incomplete, and need not be from one instant.
     may_omit: bool,
+    /// A program may empty its directory before it saves again. A copy of that would restart the task from nothing.
+    needs_files: bool,
     written: Vec<Written>,
 }
 
@@ -124,6 +126,9 @@ impl Archive<'_> {
         for pass in 0.. {
             let mut found = Warnings::default();
             let entries = list(&mut found)?;
+            if self.needs_files && entries.iter().all(|entry| entry.kind == Kind::Directory) {
+                return Err(Error::Changing);
+            }
             let current = Some(version(&entries));
             if current == copied && (self.may_omit || !warnings.has_omissions) {
                 break;
@@ -206,7 +211,13 @@ mod tests {
             change(passes.next().unwrap(), &state);
             Ok(listed)
         };
-        let archive = Archive { file: &file, limits: Limits::CHECKPOINT, may_omit: false, written: Vec::new() };
+        let archive = Archive {
+            file: &file,
+            limits: Limits::CHECKPOINT,
+            may_omit: false,
+            needs_files: true,
+            written: Vec::new(),
+        };
         archive.converge(&mut Warnings::default(), Duration::ZERO, list)?;
         file.rewind().unwrap();
         let describe = |entry: io::Result<tar::Entry<'_, File>>| {
@@ -233,6 +244,12 @@ mod tests {
     fn a_directory_that_never_stops_changing_is_not_copied() {
         let result = copied(|pass, state| fs::write(state.join("a"), "x".repeat(pass + 2)).unwrap());
         assert!(matches!(result, Err(Error::Changing)));
+    }
+
+    #[test]
+    fn a_directory_that_is_emptied_meanwhile_is_not_copied() {
+        let empty = |_, state: &Path| ["a", "b", "c"].iter().for_each(|name| drop(fs::remove_file(state.join(name))));
+        assert!(matches!(copied(empty), Err(Error::Changing)));
     }
 
     #[test]

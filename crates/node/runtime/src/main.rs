@@ -47,7 +47,7 @@ const USAGE: &str = "usage: raftsman-runtime fork-server PADDING (run by the age
        raftsman-runtime extract|extract-missing DIRECTORY UID GID [checkpoint] < TAR (run by the agent)
        raftsman-runtime pack DIRECTORY complete|checkpoint|content|partial|verbatim|snapshot|selection PATH... > TAR (run by the agent)
        raftsman-runtime scan DIRECTORY times|writers PATH (run by the agent)
-       raftsman-runtime copy DIRECTORY checkpoint|verbatim BYTES PATH... > FILE (run by the agent)
+       raftsman-runtime copy DIRECTORY checkpoint|verbatim files|any BYTES PATH... > FILE (run by the agent)
        raftsman-runtime hold (run by raftsman volume cp)
        raftsman-runtime tar-create PATH > TAR (run by raftsman volume cp)
        raftsman-runtime tar-extract DIRECTORY [--force] < TAR (run by raftsman volume cp)";
@@ -89,8 +89,8 @@ fn main() -> ExitCode {
             .map(|mode| files::pack(Path::new(dir), paths, mode))
             .ok_or_else(|| USAGE.to_owned()),
         ["scan", dir, depth, path] => Ok(files::report(copy::scan(Path::new(dir), path, depth == "writers"))),
-        ["copy", dir, mode, bytes, ref paths @ ..] => (files::Mode::named(mode).zip(bytes.parse().ok()))
-            .map(|(mode, bytes)| copy::copy(Path::new(dir), paths, mode, bytes))
+        ["copy", dir, mode, content, bytes, ref paths @ ..] => (files::Mode::named(mode).zip(bytes.parse().ok()))
+            .map(|(mode, bytes)| copy::copy(Path::new(dir), paths, mode, content == "files", bytes))
             .ok_or_else(|| USAGE.to_owned()),
         ["hold"] => Ok(files::report(tools::hold())),
         ["tar-create", path] => Ok(files::report(tools::create(Path::new(path)))),

@@ -74,6 +74,8 @@ pub(super) enum Rank {
     Partial,
     /// The collected files of the current checkpoint.
     Collected,
+    /// One of the checkpoints that a task tries after an early failure. It gives way only when that task has saved again.
+    Candidate,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -140,11 +142,13 @@ pub(super) fn is_unfinished(record: &Stored, kept: &[&Stored]) -> bool {
     record.value.state == State::Open || (record.value.is_collected() && record.value.is_copy() && is_ahead)
 }
 
-/// Whether the task could not do without the checkpoint at `at`, given that its next attempt starts at `start`.
-fn is_needed_instead(kept: &[&Stored], start: usize, at: usize) -> bool {
-    let Some(current) = kept.get(start) else { return false };
-    let settled = (start..kept.len()).find(|at| !kept[*at].value.is_unsettled());
-    current.value.fallback.is_some() || settled == Some(at)
+/// Whether an attempt has failed right after resuming from the task's current checkpoint, which is at `start`.
+fn is_falling_back(kept: &[&Stored], start: usize) -> bool {
+    kept.get(start).is_some_and(|current| current.value.fallback.is_some())
+}
+
+fn is_newest_settled(kept: &[&Stored], start: usize, at: usize) -> bool {
+    (start..kept.len()).find(|at| !kept[*at].value.is_unsettled()) == Some(at)
 }
 
 /// The place of a record in [`kept`]. Collected files have that of their checkpoint.
@@ -270,7 +274,10 @@ fn rank(record: &Stored, kept: &[&Stored], start: usize, uses: &Uses, now: i64) 
         },
         (_, None) if is_unfinished(record, kept) => Some(Rank::Collected),
         (_, None) => Some(Rank::Surplus),
-        (Kind::Checkpoints, Some(at)) if at > start && need.is_some() && is_needed_instead(kept, start, at) => {
+        (Kind::Checkpoints, Some(_)) if need.is_some() && is_falling_back(kept, start) => {
+            Some(if record.value.is_collected() { Rank::Collected } else { Rank::Candidate })
+        }
+        (Kind::Checkpoints, Some(at)) if at > start && need.is_some() && is_newest_settled(kept, start, at) => {
             record.value.is_collected().then_some(Rank::Collected)
         }
         (Kind::Checkpoints, Some(at)) => match at.saturating_sub(start) {
@@ -456,7 +463,7 @@ mod tests {
     fn copies_stay_during_a_fallback_and_give_way_after_a_success() {
         let mut task = copies("sss");
         task[2].value.fallback = Some(Fallback::default());
-        assert_eq!(evictable(&task, &uses()), "");
+        assert!(expendable(&task, &uses(), NOW).iter().map(|(rank, _)| *rank).eq([Rank::Candidate; 3]));
         assert_eq!(evictable(&task, &Uses::default()), "123");
         let done = Succeeded { indexes: [0].into_iter().collect(), is_running: true };
         assert_eq!(evictable(&task, &Uses { succeeded: [("needed".to_owned(), done)].into(), ..uses() }), "123");

@@ -76,8 +76,10 @@ fn necessary(victims: &[Candidate], freed: &[u64], needed: Amount) -> Vec<Candid
 /// A checkpoint at a task's exit cannot wait, so it evicts the most. One partial result is worth no more than another.
 fn may_evict(Incoming { id, bundle: new, .. }: &Incoming<'_>, rank: Rank, victim: &Record<Bundle>) -> bool {
     let (id, victim) = (Id::parse(id), Id::of_key(&victim.key));
+    let is_parent = new.checkpoint.as_ref().map(|origin| Id::parse(&origin.parent) == victim);
     let is_own_result = !new.partial && (id.group, id.index) == (results_id_of(victim.group), victim.index);
     match rank {
+        Rank::Candidate => id.is_of_task(&victim) && is_parent == Some(false) && !new.is_collected(),
         // A copy is repeated within minutes, so it takes nothing that another task could still use.
         Rank::Ancestor if new.is_copy() => id.is_of_task(&victim),
         Rank::Collected if new.is_copy() => id == victim,
@@ -210,7 +212,7 @@ impl Files {
         }
         candidates.retain(|(_, record)| new.old.is_none_or(|old| old.directory != record.value.directory));
         candidates.sort_by_key(|(rank, record)| (*rank, record.value.time));
-        let may_wait = |rank: Rank| rank != Rank::Collected && !new.bundle.is_copy();
+        let may_wait = |rank: Rank| !matches!(rank, Rank::Collected | Rank::Candidate) && !new.bundle.is_copy();
         candidates.retain(|(rank, record)| may_wait(*rank) || may_evict(new, *rank, record));
         // Nothing that cost compute goes if uploads are enough, even if the caller has to wait until they are old enough.
         let Some(count) = enough(&self.freed_by(&candidates, new).await?, needed) else { return Ok(false) };
@@ -253,7 +255,8 @@ mod tests {
 
     #[test]
     fn a_copy_takes_nothing_that_another_task_could_use() {
-        let checkpoint = apiserver_core::model::bundle::Checkpoint { copy: 2, ..Default::default() };
+        let checkpoint =
+            apiserver_core::model::bundle::Checkpoint { copy: 2, parent: "job/0/pod.1".into(), ..Default::default() };
         let bundle = Bundle { checkpoint: Some(checkpoint), ..Bundle::default() };
         let namespace = Namespace { name: "lab".into(), uid: "ns".into() };
         let index = BundleIndex::default();
@@ -263,6 +266,9 @@ mod tests {
             (Rank::Ancestor, "job/1/pod.1", false),
             (Rank::Collected, "job/0/pod.1.collected", false),
             (Rank::Superseded, "job/1/pod.1", true),
+            (Rank::Candidate, "job/0/torn", true),
+            (Rank::Candidate, "job/0/pod.1", false),
+            (Rank::Candidate, "job/1/torn", false),
             (Rank::Fresh, "sha256:1", false),
             (Rank::Partial, "other/0/pod", false),
         ] {

@@ -205,9 +205,17 @@ impl Packer {
     }
 
     /// Archives files that may be in use into a new file, which is not synced.
-    pub async fn copy(&self, mode: Mode, paths: &[String], bytes_max: u64, target: &Path) -> Result<Packed<()>, Error> {
+    /// With `needs_files`, it fails instead of copying a directory that has been emptied meanwhile.
+    pub async fn copy(
+        &self,
+        mode: Mode,
+        paths: &[String],
+        needs_files: bool,
+        bytes_max: u64,
+        target: &Path,
+    ) -> Result<Packed<()>, Error> {
         let mut command = self.command_for("copy");
-        command.args([mode.word(), &bytes_max.to_string()]).args(paths);
+        command.args([mode.word(), if needs_files { "files" } else { "any" }, &bytes_max.to_string()]).args(paths);
         write_file(command, target).await
     }
 

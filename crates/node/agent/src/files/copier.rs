@@ -109,8 +109,9 @@ impl<'a> Attempt<'a> {
         let draft = copies.draft()?;
         let time = Utc::now().timestamp();
         let packer = self.packer();
-        let packed =
-            packer.copy(Mode::Checkpoint, &[self.path().to_owned()], room, &draft.path.join(CHECKPOINT)).await?;
+        let packed = packer
+            .copy(Mode::Checkpoint, &[self.path().to_owned()], before.has_files, room, &draft.path.join(CHECKPOINT))
+            .await?;
         let is_quiet = before.age >= copies.settings.interval / QUIET_PART && !before.has_writer;
         let is_unchanged = self.scan(false).await?.version == before.version;
         let is_unsettled = before.has_files && !(is_quiet && is_unchanged);
@@ -129,7 +130,8 @@ impl<'a> Attempt<'a> {
         };
         let has_collected = !collected::are_empty(&self.volume.join(ROOT), &paths);
         if has_collected {
-            let packed = packer.copy(Mode::Verbatim, &paths, copies.room()?, &draft.path.join(COLLECTED)).await?;
+            let packed =
+                packer.copy(Mode::Verbatim, &paths, false, copies.room()?, &draft.path.join(COLLECTED)).await?;
             origin.incomplete |= packed.has_omitted;
         }
         let is_progress = self.ledger.version != Some(before.version) && before.has_files;
@@ -300,6 +302,9 @@ impl Copier<'_> {
             Err(_) if self.is_paused() => return Ok(self.poll()),
             scan => scan?,
         };
+        if self.has_settled_since_copy(&scan).await? {
+            self.attempt.forget_unsent();
+        }
         if !self.is_changed(&scan) {
             self.changed_at = None;
             return Ok(self.poll());
@@ -329,6 +334,14 @@ impl Copier<'_> {
             self.paused_until = Instant::now() + began.elapsed() * PAUSE_FACTOR;
         }
         Ok(self.poll())
+    }
+
+    /// Whether a rank's unsettled copy could be taken again as a settled one, which a set of several savers needs.
+    async fn has_settled_since_copy(&self, scan: &Scan) -> Result<bool, Error> {
+        let is_current = |copy: Taken| copy.is_unsettled && copy.version == scan.version;
+        let is_candidate =
+            self.attempt.is_rank() && !self.is_paused() && self.attempt.ledger.unsent.is_some_and(is_current);
+        Ok(is_candidate && scan.age >= self.interval / QUIET_PART && !self.attempt.scan(true).await?.has_writer)
     }
 
     /// Whether the directory still has the content that it started with. A copy of that would push out older checkpoints.

@@ -75,6 +75,11 @@ impl Ledger {
         unblock(move || atomic_file::write_atomic(&path, text, 0o600, Durability::Synced)).await
     }
 
+    /// Whether the program has saved in this attempt, and this version of its directory is stored.
+    pub fn has_stored(&self, version: u64) -> bool {
+        self.has_saved && self.stored.as_ref().is_some_and(|stored| stored.copy.version == version)
+    }
+
     /// Makes `origin`, which descends from the attempt's start, descend from its newest stored copy.
     pub fn continue_chain(&self, origin: &mut CheckpointOrigin) {
         let Some(stored) = &self.stored else { return };

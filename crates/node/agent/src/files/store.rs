@@ -48,7 +48,9 @@ pub struct AttemptEnd {
     pub ending: Ending,
     /// They may have been writing.
     pub is_killed: bool,
-    /// They have failed by themselves, soon after their start.
+    /// They have failed by themselves.
+    pub has_crashed: bool,
+    /// The same, soon after their start.
     pub has_failed_early: bool,
     pub messages: MessageFiles,
 }
@@ -210,12 +212,18 @@ impl Files {
         }
         let directory = Vec::from_iter((!checkpoint::is_missing(volume, path)).then(|| path.clone()));
         let scan = packer.scan(path, false).await?;
-        let packed = self.archive_checkpoint(pod, &packer, &directory, scan.bytes).await?;
         let attempt = Attempt::open(self, pod)?;
+        // Its peers may save a later step when they are stopped, which would not match this directory.
+        if attempt.is_rank() && end.has_crashed && attempt.ledger.has_stored(scan.version) {
+            return Ok(None);
+        }
+        let packed = self.archive_checkpoint(pod, &packer, &directory, scan.bytes).await?;
         origin.sequence = origin.sequence.saturating_add(attempt.ledger.taken);
         // A rank that has not touched its files is as torn as they were.
         origin.unsettled =
             if change == Change::Unchanged { origin.settled != origin.parent } else { end.is_killed && scan.has_files };
+        // An attempt that fails early may only have added a log to the torn state that it started with.
+        origin.unsettled |= end.has_failed_early && origin.settled != origin.parent;
         origin.termination_message = end.messages.read(path);
         if !attempt.is_rank() {
             attempt.ledger.end_chain(&mut origin, scan.version);

@@ -69,11 +69,13 @@ impl Worker {
         let is_early = |exit: &&Exit| {
             exit.reason == reason::ERROR && exit.code != KILLED && exit.finished_at - exit.started_at < EARLY_FAILURE
         };
+        let has_crashed = ending == Ending::Crashed && !was_stopped;
         AttemptEnd {
             ending,
+            has_crashed,
             // A launcher such as torchrun exits with 1 when it has killed its workers.
             is_killed: failures.iter().any(|exit| was_stopped || exit.code > 128),
-            has_failed_early: ending == Ending::Crashed && !was_stopped && failures.iter().all(is_early),
+            has_failed_early: has_crashed && failures.iter().all(is_early),
             messages: self.message_files(),
         }
     }
