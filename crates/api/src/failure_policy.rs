@@ -52,6 +52,13 @@ pub fn first_match<'a>(
     })
 }
 
+/// Whether a rule on the condition `DisruptionTarget` matches a Pod with these conditions.
+pub fn covers_disruption(spec: &JobSpec, conditions: &[(String, String)]) -> bool {
+    let rules = spec.pod_failure_policy.iter().flat_map(|policy| &policy.rules);
+    let mut patterns = rules.flat_map(|rule| &rule.on_pod_conditions).filter(|it| it.r#type == "DisruptionTarget");
+    patterns.any(|it| conditions.iter().any(|(kind, status)| (kind, status) == (&it.r#type, &it.status)))
+}
+
 fn evidence<'a>(
     rule: &PodFailurePolicyRule,
     exits: &'a [(String, i32)],

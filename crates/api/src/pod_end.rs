@@ -2,12 +2,12 @@
 //!
 //! The Job controller, a drain and the views all use this table. A `podFailurePolicy` applies on top of it.
 
-use proto::batch_v1::Job;
+use proto::batch_v1::{Job, JobSpec};
 use proto::core_v1::Pod;
 
 use crate::job_state::INTERRUPTED;
 use crate::meta::Object;
-use crate::{checkpoint, condition, job_gang, pod_phase, requeue};
+use crate::{checkpoint, condition, failure_policy, job_gang, pod_phase, requeue};
 
 /// The annotation with which a Job releases a Pod that costs no retry. Its value is an [`EndReason`].
 pub const ANNOTATION: &str = "raftsman.io/end-reason";
@@ -188,6 +188,24 @@ pub fn cost(reason: EndReason, job: Terms) -> Cost {
         | EndReason::IndexRemoved
         | EndReason::NotNeeded => Cost::Nothing,
     }
+}
+
+/// Whether a Pod with these conditions that was told to stop succeeds by exiting with 0, as on Kubernetes.
+pub fn exit_code_decides(spec: &JobSpec, terms: Terms, conditions: &[(String, String)]) -> bool {
+    let template = spec.template.as_ref().and_then(|template| template.spec.as_ref());
+    let is_kubernetes = !terms.is_queued && !terms.resumes && !failure_policy::covers_disruption(spec, conditions);
+    // A program may answer that signal by saving its state and exiting with 0.
+    let is_signaled = spec.deadline_signal.is_some() || template.is_some_and(|pod| pod.deadline_signal.is_some());
+    // A Pod that always restarts ends only because it was stopped, so its exit code means nothing.
+    let ends_by_itself = template.is_none_or(|pod| pod.restart_policy != "Always");
+    is_kubernetes && !is_signaled && only_replace_failed(spec) && ends_by_itself
+}
+
+/// Whether a Pod that is being deleted is counted and replaced only when it has ended. A gang that restarts whole stops at once.
+pub fn only_replace_failed(spec: &JobSpec) -> bool {
+    let is_requested = spec.pod_failure_policy.is_some() || spec.pod_replacement_policy.as_deref() == Some("Failed");
+    // A node reports the end of a Pod only after it has stored the checkpoint, which the replacement needs.
+    (is_requested || checkpoint::of_job(spec).is_some()) && !job_gang::restarts_whole(spec)
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use proto::meta_v1::OwnerReference;
 use crate::failure_policy::{self, Action};
 use crate::job_state::{JOB_TRACKING, JobState};
 use crate::meta::{self, Object};
-use crate::pod_end::{Cost, EndReason, Terms, cost};
+use crate::pod_end::{Cost, EndReason, Terms, cost, exit_code_decides};
 use crate::status::StatusError;
 use crate::{indexes, job_gang, requeue};
 
@@ -27,6 +27,8 @@ pub enum Hazard {
     NoRetry,
     #[error("has a podFailurePolicy that would fail it")]
     FailurePolicy,
+    #[error("would count an evicted Pod as succeeded if it exits with 0")]
+    FalseSuccess,
     #[error("names this node, so it cannot move")]
     NamesNode,
     #[error("is a work queue that starts no more Pods")]
@@ -67,15 +69,22 @@ pub(super) fn of_job_pod(pod: &Pod, job: &Result<Job, StatusError>, on_node: &[P
     if spec.completions.is_none() && status.succeeded > 0 && requeue::limit(job).is_none() {
         return Some(Hazard::WorkQueue);
     }
-    let is_free = cost(EndReason::Drained, Terms::of(job)) == Cost::Nothing;
+    let terms = Terms::of(job);
+    let is_free = cost(EndReason::Drained, terms) == Cost::Nothing;
     let siblings = on_node.iter().filter(|pod| belongs(pod)).count();
-    EXIT_CODES.into_iter().find_map(|code| match action(spec, pod, code) {
+    let failure = EXIT_CODES.into_iter().find_map(|code| match action(spec, pod, code) {
         Action::FailJob => Some(Hazard::FailurePolicy),
         _ if is_free => None,
         Action::FailIndex => Some(Hazard::FailurePolicy),
         Action::Ignore => None,
         Action::Count => (!has_retries(spec, status, pod, siblings)).then_some(Hazard::NoRetry),
-    })
+    });
+    failure.or_else(|| exit_code_decides(spec, terms, &evicted()).then_some(Hazard::FalseSuccess))
+}
+
+/// The conditions that an eviction sets.
+fn evicted() -> [(String, String); 1] {
+    [("DisruptionTarget".to_owned(), "True".to_owned())]
 }
 
 fn is_tracked(pod: &Pod) -> bool {
@@ -86,8 +95,7 @@ fn is_tracked(pod: &Pod) -> bool {
 fn action(spec: &JobSpec, pod: &Pod, code: i32) -> Action {
     let containers = pod.spec.iter().flat_map(|spec| spec.containers.iter().chain(&spec.init_containers));
     let exits: Vec<_> = containers.map(|container| (container.name.clone(), code)).collect();
-    let conditions = [("DisruptionTarget".to_owned(), "True".to_owned())];
-    failure_policy::first_match(spec, &exits, &conditions).map_or(Action::Count, |found| found.action)
+    failure_policy::first_match(spec, &exits, &evicted()).map_or(Action::Count, |found| found.action)
 }
 
 /// Whether the Job can afford the failure of all its `siblings` on the node. Evicting only some would not free the node.
@@ -193,6 +201,9 @@ pub(super) mod tests {
     fn work_that_nothing_would_repeat_elsewhere_is_awaited() {
         let pinned = json!({"backoffLimit": 6, "template": {"spec": {"nodeName": "a"}}});
         assert_eq!(judge(&pinned, &json!({}), 1), Some(Hazard::NamesNode));
+        let by_exit_code = json!({"backoffLimit": 6, "podReplacementPolicy": "Failed"});
+        assert_eq!(judge(&by_exit_code, &json!({}), 1), Some(Hazard::FalseSuccess));
+        assert_eq!(judge(&by_exit_code, &json!({"queue": {}}), 1), None);
         let work_queue = json!({"backoffLimit": 6, "completions": null});
         assert_eq!(judge(&work_queue, &json!({}), 1), None);
         assert_eq!(judge(&work_queue, &json!({"succeeded": 1}), 1), Some(Hazard::WorkQueue));

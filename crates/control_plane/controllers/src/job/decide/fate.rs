@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use api::cause::Diagnosis;
 use api::indexes::is_indexed;
-use api::pod_end::{Cost, EndReason, Terms, cost};
+use api::pod_end::{Cost, EndReason, Terms, cost, exit_code_decides, only_replace_failed};
 use api::proto::batch_v1::JobSpec;
 use api::time::Instant;
 use api::{checkpoint, clock, job_gang};
@@ -230,7 +230,10 @@ fn classify(pod: &PodView, spec: &JobSpec, terms: Terms, is_paused: bool) -> Out
         return Outcome::Excused(EndReason::IndexRemoved);
     }
     // Otherwise a deleted Pod counts as failed at once, and it must not matter whether its exit is seen first.
-    if pod.phase == Phase::Succeeded && !pod.preempted && (!pod.interrupted || exit_code_decides(pod, spec, terms)) {
+    if pod.phase == Phase::Succeeded
+        && !pod.preempted
+        && (!pod.interrupted || exit_code_decides(spec, terms, &pod.conditions))
+    {
         return Outcome::Succeeded;
     }
     // It may have succeeded, so it must not fail its Job, or the Job's dependents.
@@ -240,30 +243,8 @@ fn classify(pod: &PodView, spec: &JobSpec, terms: Terms, is_paused: bool) -> Out
     Outcome::Failed(failure(pod, spec))
 }
 
-/// Whether a Pod that was told to stop succeeds by exiting with 0, as on Kubernetes.
-fn exit_code_decides(pod: &PodView, spec: &JobSpec, terms: Terms) -> bool {
-    let template = spec.template.as_ref().and_then(|template| template.spec.as_ref());
-    let is_kubernetes = !terms.is_queued && !terms.resumes && !policy::covers_disruption(spec, pod);
-    // A program may answer that signal by saving its state and exiting with 0.
-    let is_signaled = spec.deadline_signal.is_some() || template.is_some_and(|pod| pod.deadline_signal.is_some());
-    // A Pod that always restarts ends only because it was stopped, so its exit code means nothing.
-    let ends_by_itself = template.is_none_or(|pod| pod.restart_policy != "Always");
-    is_kubernetes && !is_signaled && only_replace_failed(spec) && ends_by_itself
-}
-
-/// A node reports the end of such a Pod only after it has stored the checkpoint, which the replacement needs.
-fn has_checkpoint(spec: &JobSpec) -> bool {
-    checkpoint::of_job(spec).is_some()
-}
-
 fn failure(pod: &PodView, spec: &JobSpec) -> Failure {
     let failure = policy::failure(spec, pod);
     let is_last = spec.backoff_limit_per_index.is_some_and(|limit| pod.index_failures.counted >= limit);
     Failure { loses_index: failure.loses_index || (is_last && !failure.ignored), ..failure }
-}
-
-/// A Pod that is being deleted is counted and replaced only when it has ended. A gang that restarts whole stops at once.
-fn only_replace_failed(spec: &JobSpec) -> bool {
-    let is_requested = spec.pod_failure_policy.is_some() || spec.pod_replacement_policy.as_deref() == Some("Failed");
-    (is_requested || has_checkpoint(spec)) && !job_gang::restarts_whole(spec)
 }

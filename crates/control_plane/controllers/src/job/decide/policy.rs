@@ -23,13 +23,6 @@ pub(super) fn covers(spec: &JobSpec, pod: &PodView) -> bool {
     failure_policy::first_match(spec, &pod.exits, &pod.conditions).is_some()
 }
 
-/// Whether a rule on the condition `DisruptionTarget` matches the Pod.
-pub(super) fn covers_disruption(spec: &JobSpec, pod: &PodView) -> bool {
-    let rules = spec.pod_failure_policy.iter().flat_map(|policy| &policy.rules);
-    let mut patterns = rules.flat_map(|rule| &rule.on_pod_conditions).filter(|it| it.r#type == "DisruptionTarget");
-    patterns.any(|it| pod.conditions.iter().any(|(kind, status)| (kind, status) == (&it.r#type, &it.status)))
-}
-
 fn why_job_fails(Match { position, evidence, .. }: Match<'_>, pod: &PodView) -> Diagnosis {
     let (namespace, name) = (&pod.namespace, &pod.name);
     let why = match evidence {
