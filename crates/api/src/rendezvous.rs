@@ -3,7 +3,7 @@
 //! ```text
 //!  Job controller   creates each rank with the attempt's PORT
 //!  agents           prepare their Pods, start no container, and report WaitingForRank0
-//!  Job controller   once rank 0 reports that, copies its `status.podIP` to the ADDRESS of every rank
+//!  Job controller   once all report that, copies the `status.podIP` of rank 0 to the ADDRESS of every rank
 //!  agents           start the containers, with the variables
 //! ```
 //!

@@ -207,7 +207,7 @@ pub(super) fn reported(job: &Job, waiting: &JobWaiting, lead: Option<Finding>) -
     if waiting.reason != reason::BACK_OFF {
         let mut found = obstructed(job, &waiting.reason, &why);
         if let Some(ranks) = why.count(CauseType::Rank0Awaited) {
-            found.line += &format!("; {ranks} other rank(s) wait for the address of rank 0");
+            found.line += &format!("; {ranks} other rank(s) are prepared, and wait to start together");
         }
         return found;
     }
@@ -261,7 +261,7 @@ fn obstructed(job: &Job, reason: &str, why: &Diagnosis) -> Finding {
         ),
         reason::WAITING_FOR_RANK_0 => (
             "waits for the address of rank 0".to_owned(),
-            format!("The ranks start when rank 0 has its node, its image and its files.{}", commands::see_events(job)),
+            format!("The ranks start when each has its node, its image and its files.{}", commands::see_events(job)),
         ),
         reason::CRASH_LOOP => (format!("waits to restart (CrashLoopBackOff) after {message}"), read_logs(job)),
         unsent_data::DRAINING => (

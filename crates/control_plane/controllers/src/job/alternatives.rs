@@ -71,19 +71,24 @@ impl Alternatives {
         Some(why)
     }
 
-    /// A node in service that lacks `feature` and suits the Job. Taints do not count, because a queue may add tolerations.
+    /// A node in service that lacks `feature` and suits the gang, unless those with it could hold all ranks. Taints do not count, because a queue may add tolerations.
     pub(super) fn node_without(&self, feature: &str, job: &Job) -> Option<String> {
         let spec = unpinned_spec(job)?;
-        let is_in_the_way = |node: &Arc<Node>| {
-            let Some(status) = &node.status else { return false };
-            !status.declared_features.iter().any(|declared| declared == feature)
-                && condition::is_true(&status.conditions, "Ready")
+        let is_suitable = |node: &Arc<Node>| {
+            node.status.as_ref().is_some_and(|status| condition::is_true(&status.conditions, "Ready"))
                 && !maintenance::is_cordoned(node)
                 && !node_features::is_outdated(node)
                 && api::why::node::selects(job, node)
                 && capacity(node, &spec) > 0
         };
-        self.nodes.list().into_iter().find(is_in_the_way).map(|node| node.name().to_owned())
+        let has_feature = |node: &Arc<Node>| {
+            node.status.iter().flat_map(|status| &status.declared_features).any(|declared| declared == feature)
+        };
+        let nodes = self.nodes.list();
+        let lacking = nodes.iter().find(|node| !has_feature(node) && is_suitable(node))?;
+        let upgraded = nodes.iter().filter(|node| has_feature(node) && is_suitable(node));
+        let room = upgraded.map(|node| capacity(node, &spec)).fold(0, i64::saturating_add);
+        (room < job.spec.as_ref()?.completions.unwrap_or(1).into()).then(|| lacking.name().to_owned())
     }
 
     /// A replacement gets ephemeral volumes of its own.

@@ -106,8 +106,12 @@ pub(super) fn deliver_address(turn: &mut Turn<'_>, pods: &mut Pods<'_>) {
     }
 }
 
-/// `None` while rank 0 is being prepared or replaced.
+/// `None` while rank 0 is being replaced, or any rank is being prepared. Its peers would time out while it fetches a large checkpoint.
 fn address<'a>(turn: &Turn<'_>, pods: &Pods<'a>) -> Option<&'a str> {
+    let mut ranks = pods.active.iter().filter_map(|pod| pod.rank.as_deref());
+    if ranks.any(|rank| rank.given_address.is_none() && rank.offered_address.is_none()) {
+        return None;
+    }
     let Some(first) = pods.active.iter().copied().find(|pod| pod.index == Some(0)) else {
         return turn.counted.settled().contains(0).then_some(NO_ADDRESS);
     };

@@ -44,6 +44,15 @@ fn prepare(world: &mut World, index: i32, address: &str) {
     world.settle();
 }
 
+/// The same for every rank but `late`.
+fn prepare_others(world: &mut World, late: i32) {
+    for pod in world.alive().iter().filter(|pod| pod.index != Some(late)) {
+        world.stall(&pod.name, WAITING_FOR_RANK_0);
+        world.pods.get_mut(&pod.name).unwrap().rank.as_mut().unwrap().offered_address = Some("10.0.0.3".into());
+    }
+    world.settle();
+}
+
 fn given(pod: &PodView) -> String {
     pod.rank.as_ref().unwrap().given_address.clone().unwrap_or_default()
 }
@@ -61,7 +70,7 @@ fn each_attempt_has_its_own_port_and_address() {
     for size in [2, 300] {
         let mut world = started(World::of(&spec(size, true)));
         assert_eq!(world.last_spec.required_node_features, ["Rendezvous"]);
-        prepare(&mut world, 1, "10.0.0.2");
+        prepare_others(&mut world, 0);
         let (first_port, address) = meeting(&world);
         assert!(PORTS.contains(&first_port) && address.is_empty());
         prepare(&mut world, 0, "10.0.0.1");
@@ -72,9 +81,10 @@ fn each_attempt_has_its_own_port_and_address() {
         world.settle();
         world.report_all(Phase::Failed);
         world.wait(60);
+        prepare_others(&mut world, 1);
         let (port, address) = meeting(&world);
-        assert!(port != first_port && address.is_empty());
-        prepare(&mut world, 0, "10.0.0.3");
+        assert!(port != first_port && address.is_empty(), "no rank starts before the slowest");
+        prepare(&mut world, 1, "10.0.0.2");
         assert_eq!(meeting(&world), (port, "10.0.0.3".into()));
     }
 }
@@ -83,15 +93,18 @@ fn each_attempt_has_its_own_port_and_address() {
 fn a_rank_that_is_replaced_alone_joins_its_peers_and_never_waits_for_a_finished_one() {
     let mut world = started(World::of(&spec(2, false)));
     prepare(&mut world, 0, "10.0.0.1");
+    prepare(&mut world, 1, "10.0.0.2");
     let before = meeting(&world);
     world.report_all(Phase::Running);
     world.exit(&rank(&world, 1), 1);
     world.wait(60);
+    prepare(&mut world, 1, "10.0.0.2");
     assert_eq!((world.created.len(), meeting(&world)), (3, before));
 
     world.report(&rank(&world, 0), Phase::Succeeded);
     world.exit(&rank(&world, 1), 1);
     world.wait(60);
+    prepare(&mut world, 1, "10.0.0.2");
     assert_eq!((world.created.len(), meeting(&world).1.as_str()), (4, NO_ADDRESS));
 }
 

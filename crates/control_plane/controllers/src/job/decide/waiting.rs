@@ -171,7 +171,7 @@ fn of_pods(turn: &mut Turn<'_>, active: &[&PodView], head_start: TimeDelta) -> O
     if let Some(left) = next_due.and_then(|left| left.to_std().ok()) {
         turn.look_again(left);
     }
-    // What holds up rank 0 says more than the ranks that wait for it, however many they are.
+    // What holds up one rank says more than the ranks that wait for it, however many they are.
     let held_ranks = if reasons.len() > 1 { reasons.remove(reason::WAITING_FOR_RANK_0) } else { None };
     let (_, seen) = reasons.into_values().max_by_key(|(pods, _)| *pods)?;
     let why = seen.why.cloned().unwrap_or_else(|| Diagnosis::new(seen.node, CauseType::Node.named(seen.node)));

@@ -66,6 +66,8 @@ fn a_gang_runs_without_a_rendezvous_until_the_servers_are_upgraded() {
 fn a_gang_can_use_a_node_whose_agent_is_not_upgraded() {
     in_cluster(|client| {
         add_node(&client, "old", &["StallDeadline"]);
+        run(&client, "job run -d --name small --image x --array 1 --gang").ok();
+        assert!(finished_pods(&client, "small")[0]["metadata"]["annotations"][ADDRESS].is_string());
         run(&client, "job run -d --name train --image x --array 1 --gang --gpus 1").ok();
         client.wait_for_event_of("Job", "train", "upgrade the agent on old");
         eventually(seconds(30), || {
