@@ -35,7 +35,8 @@ impl LogSpool {
         if !entry::is_done(&dir) {
             return self.describe(id, &run);
         }
-        if !entry::reopen(&dir) {
+        // The entry of a released Pod has the reason already, and linking it again could lose its files.
+        if self.holds(id) || !entry::reopen(&dir) {
             return;
         }
         self.describe(id, &run);

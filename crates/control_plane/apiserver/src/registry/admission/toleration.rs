@@ -33,5 +33,7 @@ impl Plugin for DefaultToleration {
 
 fn built_in(pod: &Pod) -> Option<Stay> {
     let spec = pod.spec.as_ref()?;
-    (spec.gang.is_some() && api::checkpoint::of_pod(spec).is_some()).then_some(GANG_WITH_CHECKPOINT)
+    // A topology constraint alone sets `gang` too.
+    let is_rank = spec.gang.as_ref().is_some_and(|gang| gang.min_count > 1 || gang.preempt_together);
+    (is_rank && api::checkpoint::of_pod(spec).is_some()).then_some(GANG_WITH_CHECKPOINT)
 }
