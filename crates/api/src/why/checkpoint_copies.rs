@@ -84,7 +84,7 @@ mod tests {
             json!({"time": "2026-03-02T00:00:00Z", "obstacle": "no room"}),
         ];
         let expected = [
-            "the oldest stored checkpoint, of Pod p1, is 5m old",
+            "the oldest stored checkpoint, of Pod p1, is 5m0s old",
             "the checkpoint of Pod p1 is not up to date: no room",
             "the gang's next checkpoint waits for Pod p1 to save and close its files; ranks must save together",
         ];
