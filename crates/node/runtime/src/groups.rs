@@ -119,7 +119,10 @@ pub fn enter(spec: &Spec) -> io::Result<()> {
     let entered = if Path::new(TREES).join("cgroup.controllers").exists() {
         fs::write(Path::new(TREES).join(group).join("cgroup.procs"), "0")
     } else {
-        OLD.iter().try_for_each(|tree| fs::write(Path::new(TREES).join(tree).join(group).join("tasks"), "0"))
+        let enter = |tree: &str| fs::write(Path::new(TREES).join(tree).join(group).join("tasks"), "0");
+        // The node may have no freezer.
+        let _ = enter(FREEZER);
+        OLD.into_iter().try_for_each(enter)
     };
     entered.or_else(|error| if user::is_in_user_namespace() { Ok(()) } else { Err(error) })
 }
