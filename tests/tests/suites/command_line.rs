@@ -83,9 +83,7 @@ fn a_drained_node_has_no_pods_and_its_jobs_go_on_when_it_is_back() {
     client.kubectl_anywhere(&["uncordon", "n1"]).ok();
     assert_ne!(running(), first);
 
-    client
-        .raftsman(&["job", "run", "-d", "--name=plain", "--image=busybox", "--grace-period=1s", "--", "sleep", "3600"])
-        .ok();
+    client.create_from(&job("plain", "sleep 3600", r#""backoffLimit": 0"#));
     client.wait_for("job", "plain", seconds(60), |job| job["status"]["ready"] == 1);
     let refusal = client.raftsman(&["node", "drain", "n1", "--timeout=1s", "--ignore-daemonsets"]).fails(1);
     tests::process::assert_has(&refusal, &["Job default/plain has too few retries left", "--force"]);

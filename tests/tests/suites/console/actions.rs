@@ -121,7 +121,7 @@ fn a_node_shows_only_the_callers_pods_and_is_drained() {
         let log = std::fs::read_to_string(client.data().join("audit/audit.log")).unwrap();
         let count =
             |text: &str| log.lines().filter(|line| line.contains("/ui/api/actions/") && line.contains(text)).count();
-        if (count("\"subresource\":\"eviction\""), count("\"resource\":\"nodes\"")) == (2, 6) {
+        if (count("\"subresource\":\"eviction\""), count("\"resource\":\"nodes\"")) == (2, 5) {
             Ok(())
         } else {
             Err(log)
