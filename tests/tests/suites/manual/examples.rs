@@ -91,7 +91,7 @@ fn run_with(pages: &[&Page], listen_api: &str, configure: impl FnOnce(&mut Comma
 
     let mut command = shell(home, listen_api, is_isolated);
     configure(&mut command);
-    let starts_cluster = pages.iter().any(|page| page.path == FAILOVER_TUTORIAL || page.runs("raftsman dev"));
+    let starts_cluster = pages.iter().any(|page| page.path == FAILOVER_TUTORIAL || page.starts_cluster());
     let cluster = (!starts_cluster && !is_isolated).then(|| Cluster::start(&[]));
     if let Some(cluster) = &cluster {
         fs::create_dir_all(home.join(".local/state")).unwrap();

@@ -88,6 +88,12 @@ impl Page {
         self.scripts().flat_map(|block| block.text.lines()).any(|line| line.starts_with(command))
     }
 
+    /// Whether the page starts a cluster before it runs a Job. Otherwise it begins on the reader's own cluster.
+    pub fn starts_cluster(&self) -> bool {
+        let lines = self.scripts().flat_map(|block| block.text.lines());
+        lines.take_while(|line| !line.starts_with("raftsman job run")).any(|line| line.starts_with("raftsman dev"))
+    }
+
     /// Names a heading as GitHub does.
     fn add_anchor(&mut self, heading: &str) {
         let mut slug = heading.to_lowercase().replace(' ', "-");
