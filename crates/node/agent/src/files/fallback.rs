@@ -3,11 +3,9 @@
 //! The servers count those failures in the record of the current checkpoint. If every candidate fails, no checkpoint was at fault,
 //! and further attempts start from the current one again. So does a retry of the Job.
 
-use proto::core_v1::Pod;
-use proto::raftsman_v1::{SkipCheckpointRequest, TaskResult};
+use proto::raftsman_v1::TaskResult;
 
 use super::ledger::Blame;
-use super::node::{Files, RETRY, collection};
 
 /// The checkpoint to start with, and what a failure would mean. `chain` begins with the current checkpoint.
 pub fn choose<'a>(chain: &[&'a TaskResult], job_uid: &str) -> (Option<&'a TaskResult>, Option<Blame>) {
@@ -29,33 +27,6 @@ pub fn choose<'a>(chain: &[&'a TaskResult], job_uid: &str) -> (Option<&'a TaskRe
             (*start, Some(Blame { id: current.id.clone(), failures: failures + 1, has_older }))
         }
         _ => (Some(current), None),
-    }
-}
-
-impl Files {
-    /// Returns whether the next attempt starts from an older checkpoint. It waits out an outage, as the Pod's report would.
-    pub(super) async fn blame_checkpoint(&self, pod: &Pod, blame: Blame) -> bool {
-        let Ok(collection) = collection(pod) else { return false };
-        let Blame { id, failures, has_older } = blame;
-        let request =
-            SkipCheckpointRequest { source: Some(collection.source()), namespace: collection.namespace, id, failures };
-        let mut backoff = RETRY;
-        while !self.supports_copies().await {
-            if !self.is_outage().await {
-                return false;
-            }
-            tokio::time::sleep(backoff.fail()).await;
-        }
-        loop {
-            match self.client.skip_checkpoint(request.clone()).await {
-                Ok(_) => return has_older,
-                Err(error) if client::files::is_temporary(&error) => tokio::time::sleep(backoff.fail()).await,
-                Err(error) => {
-                    tracing::warn!(%error, "cannot make a task go back to an older checkpoint");
-                    return false;
-                }
-            }
-        }
     }
 }
 

@@ -12,6 +12,7 @@
 //! Directories move between these by `rename`, so a crash leaves nothing half-written outside the last two. `marker.rs` covers
 //! power failures.
 
+mod blame;
 mod cache;
 mod checkpoint;
 mod collected;

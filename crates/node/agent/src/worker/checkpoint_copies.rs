@@ -9,37 +9,9 @@ use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::Worker;
+use super::copying::Running;
 use crate::files::{CopyInput, MessageFiles};
 use crate::types::{Role, members, spec};
-
-#[derive(Default)]
-pub(super) struct Copying(Option<Box<Running>>);
-
-struct Running {
-    task: AbortOnDropHandle<()>,
-    input: watch::Sender<CopyInput>,
-    report: watch::Receiver<PodCheckpointCopy>,
-}
-
-impl Copying {
-    /// The next change of the report. Cancel-safe.
-    pub(super) async fn report(&mut self) -> PodCheckpointCopy {
-        if let Some(running) = &mut self.0
-            && running.report.changed().await.is_ok()
-        {
-            return running.report.borrow_and_update().clone();
-        }
-        std::future::pending().await
-    }
-
-    /// No copy is begun after this, so none can overtake the checkpoint of the exit.
-    pub(super) async fn stop(&mut self) {
-        if let Some(running) = self.0.take() {
-            running.task.abort();
-            let _ = running.task.await;
-        }
-    }
-}
 
 impl Worker {
     /// Starts the task once a main container runs, and tells it what has changed.

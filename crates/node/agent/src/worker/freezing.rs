@@ -18,7 +18,6 @@ use shim::clock;
 
 use super::Worker;
 use super::life::Life;
-use crate::runtime::Runtime;
 use crate::silence::Standing;
 use crate::types::{Exit, Member, Role, StartId, UNHEALTHY, spec};
 
@@ -58,10 +57,18 @@ impl Worker {
         running.map(|(index, life)| (index, self.start_id(index, life.starts - 1))).collect()
     }
 
-    /// The starts whose freeze would be news.
-    pub(super) fn unfrozen_starts(&self) -> Vec<StartId> {
-        let starts = self.running_starts().into_iter();
-        starts.filter(|(index, _)| self.lives[*index].frozen_at().is_none()).map(|(_, id)| id).collect()
+    /// Waits until a container is frozen that is not known to be. Cancel-safe.
+    pub(super) fn next_freeze(&self) -> impl Future<Output = ()> + use<> {
+        let mut starts = self.running_starts();
+        starts.retain(|(index, _)| self.lives[*index].frozen_at().is_none());
+        let shared = self.shared.clone();
+        async move {
+            if starts.is_empty() {
+                return std::future::pending().await;
+            }
+            let waits: Vec<_> = starts.iter().map(|(_, id)| shared.containers.runtime.frozen(id)).collect();
+            select_all(waits).await;
+        }
     }
 
     pub(super) fn thaw(&self, index: usize, tenure: u64) {
@@ -94,15 +101,6 @@ impl Worker {
         );
         NODE_UNREACHABLE.clone_into(&mut exit.reason);
     }
-}
-
-/// Waits until one of these starts is frozen. Cancel-safe.
-pub async fn any_frozen(runtime: &dyn Runtime, ids: &[StartId]) {
-    if ids.is_empty() {
-        return std::future::pending().await;
-    }
-    let waits: Vec<_> = ids.iter().map(|id| runtime.frozen(id)).collect();
-    select_all(waits).await;
 }
 
 /// What besides its exit decides whose fault a container's failure is.

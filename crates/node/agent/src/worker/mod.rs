@@ -15,6 +15,7 @@ mod archive;
 pub mod backoff;
 mod checkpoint_copies;
 pub mod conditions;
+mod copying;
 pub mod decide;
 mod disk;
 mod drain;
@@ -93,7 +94,7 @@ struct Worker {
     lives: Vec<Life>,
     sandbox: Sandbox,
     fetch: transfers::Fetch,
-    copying: checkpoint_copies::Copying,
+    copying: copying::Copying,
     checks: Checks,
     node_check: ping::NodeCheck,
     /// A container has failed and will restart in place, and the node has not been checked since.
@@ -169,7 +170,7 @@ pub async fn run(
         node_check: ping::NodeCheck::default(),
         has_unchecked_failure: false,
         fetch: transfers::Fetch::NotStarted,
-        copying: checkpoint_copies::Copying::default(),
+        copying: copying::Copying::default(),
         ends: FuturesUnordered::new(),
         since: started.unwrap_or_else(Utc::now),
         stopping_since: None,
@@ -340,14 +341,14 @@ impl Worker {
         };
         let window = self.start_window();
         let may_await_device = self.may_await_device();
-        let unfrozen = self.unfrozen_starts();
+        let freeze = self.next_freeze();
         let facts = Facts { pod: &self.pod, node: &self.node };
         let is_evicted = self.pod.status.as_ref().is_some_and(|status| status.reason == EVICTED);
         tokio::select! {
             news = self.mailbox.take() => self.hear(news),
             Some((index, exit)) = self.ends.next(), if !self.ends.is_empty() => self.ended(index, exit),
             () = alarm => {}
-            () = freezing::any_frozen(&*self.shared.containers.runtime, &unfrozen) => {}
+            () = freeze => {}
             copy = self.copying.report() => self.pod.status.get_or_insert_default().checkpoint_copy = Some(copy),
             finding = self.node_check.result() => self.set_node_health(finding),
             () = self.shared.fitness.devices.freed.notified(), if may_await_device => self.end_hold(),
