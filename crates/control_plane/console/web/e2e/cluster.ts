@@ -128,7 +128,12 @@ export class Cluster {
           else reject(new Error(`${method} ${path}: ${text}`));
         });
       });
-      sent.on('error', reject).end(body && JSON.stringify(body));
+      sent.on('error', (error: NodeJS.ErrnoException) => {
+        // The server has closed an idle connection just as it was reused, and has not read the request.
+        if (sent.reusedSocket && error.code === 'ECONNRESET') resolve(this.api<T>(method, path, body));
+        else reject(error);
+      });
+      sent.end(body && JSON.stringify(body));
     });
   }
 
