@@ -296,7 +296,7 @@ mod tests {
         let first = renewals.standing();
         renewals.listed(&first);
         renewals.request_list_after(frozen_at);
-        assert!(!renewals.standing().needs_list(&first), "a list before the renewal would be in vain");
+        assert!(!renewals.standing().needs_list(&first), "no list is needed before the renewal");
         renew(125 * S);
         assert_eq!(renewals.standing().tenure(), first.tenure(), "the Lease has not lapsed");
         assert!(renewals.standing().needs_list(&first));

@@ -205,7 +205,8 @@ impl<'a> Attempt<'a> {
                 uploaded => drop(uploaded?),
             }
         }
-        let (parent, settled) = (origin.parent.clone(), origin.settled.clone());
+        let parent = origin.parent.clone();
+        let settled = origin.settled.clone();
         source.checkpoint = Some(origin);
         let id = transfer.upload(&archive, self.collection.request(source)).await?.id;
         self.ledger.unsent = None;

@@ -297,7 +297,8 @@ impl Files {
         status: &Status,
         pack: impl Fn() -> F,
     ) -> Result<Option<ResultSource>, Error> {
-        let (packed, pack) = (&Mutex::new(None), &pack);
+        let packed = &Mutex::new(None);
+        let pack = &pack;
         let upload = |transfer: Transfer| async move {
             let known = packed.lock().take();
             let Some((archive, source)) = (if known.is_some() { known } else { pack().await? }) else {
