@@ -104,7 +104,8 @@ needs:
 # Checkouts share the default target directory, and Cargo compares only modification times. It would run another's build.
 invalidate: needs
 	@if [ "$(TARGET)" = "$(RAFTSMAN_CACHE)/target" ] && ! grep -qsxF "$(CURDIR)" "$(TARGET).checkout"; then \
-	  find crates tests -name '*.rs' -exec touch {} +; mkdir -p "$(RAFTSMAN_CACHE)"; echo "$(CURDIR)" >"$(TARGET).checkout"; fi
+	  if [ -f "$(TARGET)/checkout-times.json" ]; then scripts/checkout_times.py "$(TARGET)"; else find crates tests -name '*.rs' -exec touch {} +; fi; \
+	  mkdir -p "$(RAFTSMAN_CACHE)"; echo "$(CURDIR)" >"$(TARGET).checkout"; fi
 
 rocksdb: invalidate
 	@scripts/rocksdb.sh --prebuilt

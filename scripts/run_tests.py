@@ -21,6 +21,7 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import checkout_times
 from runner import durations
 from runner.report import ROOT, SCENARIOS, STEP, SUITES, Binary, Build, Report, echo
 from runner.selection import Group, Selection, Tier, content_lines, parse_groups
@@ -294,6 +295,7 @@ def main() -> None:
 
     if not arguments.size:
         keep_times(report, target / "test-times.txt")
+    checkout_times.record(ROOT, target)
     listing = target / "test-left-out.txt"
     listing.write_text("".join(f"{need} {test}\n" for test, need in sorted(selection.left_out.items())))
     remedy = f"{listing} lists them.\n{ask_needs('--advise', task_of(selection)).stderr}" if selection.left_out else ""
