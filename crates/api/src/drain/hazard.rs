@@ -8,13 +8,17 @@ use crate::failure_policy::{self, Action};
 use crate::job_state::{JOB_TRACKING, JobState};
 use crate::meta::{self, Object};
 use crate::pod_end::{Cost, EndReason, Terms, cost, exit_code_decides};
+use crate::pod_phase::Phase;
 use crate::status::StatusError;
-use crate::{indexes, job_gang, requeue};
+use crate::time::{self, Instant};
+use crate::{checkpoint, indexes, job_demand, job_gang, requeue};
 
 /// How programs commonly exit when they are stopped: with a general error, by SIGKILL, or by SIGTERM.
 const EXIT_CODES: [i32; 3] = [1, 137, 143];
 /// Kubernetes' default.
 const BACKOFF_LIMIT: i32 = 6;
+/// Starting over may cost a Job one part in so many of the time that it has left.
+const TIME_PARTS: i32 = 10;
 
 /// Why a drain waits for a Pod instead of evicting it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
@@ -33,6 +37,8 @@ pub enum Hazard {
     NamesNode,
     #[error("is a work queue that starts no more Pods")]
     WorkQueue,
+    #[error("may have too little time left to start over")]
+    TimeLimit,
 }
 
 /// The Job that controls the Pod.
@@ -46,7 +52,7 @@ pub(super) fn of_other_pod(pod: &Pod) -> Option<Hazard> {
 }
 
 /// `job` was read by the name of the Pod's [`owner`], after `on_node`, which includes the Pod.
-pub(super) fn of_job_pod(pod: &Pod, job: &Result<Job, StatusError>, on_node: &[Pod]) -> Option<Hazard> {
+pub(super) fn of_job_pod(pod: &Pod, job: &Result<Job, StatusError>, on_node: &[Pod], now: Instant) -> Option<Hazard> {
     if pod.is_deleting() {
         return None;
     }
@@ -79,7 +85,19 @@ pub(super) fn of_job_pod(pod: &Pod, job: &Result<Job, StatusError>, on_node: &[P
         Action::Ignore => None,
         Action::Count => (!has_retries(spec, status, pod, siblings)).then_some(Hazard::NoRetry),
     });
-    failure.or_else(|| exit_code_decides(spec, terms, &evicted()).then_some(Hazard::FalseSuccess))
+    // The time limits of a queued Job start again with its next admission.
+    let starts_over = !terms.is_queued && checkpoint::of_job(spec).is_none();
+    failure
+        .or_else(|| exit_code_decides(spec, terms, &evicted()).then_some(Hazard::FalseSuccess))
+        .or_else(|| (starts_over && lacks_time(job, pod, now)).then_some(Hazard::TimeLimit))
+}
+
+fn lacks_time(job: &Job, pod: &Pod, now: Instant) -> bool {
+    let running = pod.status.as_ref().filter(|status| Phase::of(&status.phase) == Phase::Running);
+    let started = running.and_then(|status| time::opt(&status.start_time));
+    started
+        .zip(job_demand::deadline(job))
+        .is_some_and(|(started, deadline)| now - started > (deadline - now) / TIME_PARTS)
 }
 
 /// The conditions that an eviction sets.
@@ -120,6 +138,7 @@ fn has_retries(spec: &JobSpec, status: &JobStatus, pod: &Pod, siblings: usize) -
 
 #[cfg(test)]
 pub(super) mod tests {
+    use proto::core_v1::PodStatus;
     use serde_json::{Value, json};
 
     use super::*;
@@ -138,6 +157,10 @@ pub(super) mod tests {
         all.as_object_mut().unwrap().extend(spec.as_object().unwrap().clone());
         let job = json!({"metadata": {"name": "j", "uid": "u"}, "spec": all, "status": status});
         proto::json::decode(job.to_string().as_bytes()).unwrap().value
+    }
+
+    fn of_job_pod(pod: &Pod, job: &Result<Job, StatusError>, on_node: &[Pod]) -> Option<Hazard> {
+        super::of_job_pod(pod, job, on_node, Instant::UNIX_EPOCH)
     }
 
     fn judge(spec: &Value, status: &Value, pods: usize) -> Option<Hazard> {
@@ -211,6 +234,26 @@ pub(super) mod tests {
         let read = |code, reason| of_job_pod(&pod("p", &json!({})), &Err(status::failure(code, reason, "no")), &[]);
         assert_eq!(read(403, "Forbidden"), Some(Hazard::UnreadableJob));
         assert_eq!(read(404, "NotFound"), None);
+    }
+
+    #[test]
+    fn a_task_is_awaited_if_starting_over_could_exceed_its_jobs_time_limit() {
+        let mut running = pod("p", &json!({}));
+        let start_time = Some(time::to_time(Instant::UNIX_EPOCH));
+        running.status = Some(PodStatus { phase: "Running".to_owned(), start_time, ..PodStatus::default() });
+        let checkpoint = json!({"spec": {"volumes": [{"name": "w", "files": {"checkpoint": {"path": "s"}}}]}});
+        for (seconds, limit, template, queue, expected) in [
+            (10, json!(110), json!({}), json!(null), None),
+            (11, json!(110), json!({}), json!(null), Some(Hazard::TimeLimit)),
+            (99, json!(null), json!({}), json!(null), None),
+            (99, json!(110), checkpoint, json!(null), None),
+            (99, json!(110), json!({}), json!({}), None),
+        ] {
+            let spec = json!({"requeueLimit": 1, "activeDeadlineSeconds": limit, "template": template});
+            let job = Ok(job(&spec, &json!({"startTime": "1970-01-01T00:00:00Z", "queue": queue})));
+            let now = time::later(Instant::UNIX_EPOCH, seconds);
+            assert_eq!(super::of_job_pod(&running, &job, &[], now), expected, "{seconds} {spec}");
+        }
     }
 
     #[test]

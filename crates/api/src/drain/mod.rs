@@ -21,6 +21,7 @@ use proto::meta_v1::{DeleteOptions, Preconditions};
 use crate::meta::Object;
 use crate::pod_phase::Phase;
 use crate::status::{self, StatusError};
+use crate::time::Instant;
 
 /// The reason of the `DisruptionTarget` condition of an evicted Pod.
 pub const EVICTION: &str = "EvictionByEvictionAPI";
@@ -133,14 +134,14 @@ impl<C: NodeClient> Drain<C> {
     }
 
     /// Pods that are already terminating are evicted too, so that a shorter grace period applies to them.
-    pub async fn round(&mut self) -> Result<Round, C::Error> {
+    pub async fn round(&mut self, now: Instant) -> Result<Round, C::Error> {
         let pods = self.client.pods().await?;
         let open: Vec<&Pod> = pods.iter().filter(|pod| !self.done.contains(pod.uid())).collect();
         let mut awaited = BTreeSet::new();
         let mut due = Vec::new();
         let jobs = self.read_jobs(if self.options.force { &[] } else { &open }).await;
         for pod in open {
-            match self.obstacle(pod, &jobs, &pods) {
+            match self.obstacle(pod, &jobs, &pods, now) {
                 Some(obstacle) => drop(awaited.insert(obstacle)),
                 None => due.push(PodRef::of(pod)),
             }
@@ -168,14 +169,14 @@ impl<C: NodeClient> Drain<C> {
         names.into_iter().zip(jobs).collect()
     }
 
-    fn obstacle<'a>(&self, pod: &'a Pod, jobs: &Jobs<'a>, on_node: &[Pod]) -> Option<Awaited> {
+    fn obstacle<'a>(&self, pod: &'a Pod, jobs: &Jobs<'a>, on_node: &[Pod], now: Instant) -> Option<Awaited> {
         if self.options.force {
             return None;
         }
         let namespace = pod.namespace().to_owned();
         Some(match job_name(pod) {
             Some(key) => {
-                let hazard = hazard::of_job_pod(pod, &jobs[&key], on_node)?;
+                let hazard = hazard::of_job_pod(pod, &jobs[&key], on_node, now)?;
                 Awaited { kind: "Job", namespace, name: key.1.to_owned(), hazard }
             }
             None => Awaited { kind: "Pod", namespace, name: pod.name().to_owned(), hazard: hazard::of_other_pod(pod)? },
@@ -243,6 +244,8 @@ mod tests {
 
     use super::*;
 
+    const NOW: Instant = Instant::UNIX_EPOCH;
+
     /// A node whose Pods never end. Each is named after the reason with which its eviction fails, or `ok`.
     #[derive(Default)]
     struct Fake {
@@ -307,17 +310,17 @@ mod tests {
     }
 
     fn first_round(pods: &[&'static str]) -> Round {
-        ready(ready(Drain::begin(&fake(pods), grace(None))).round())
+        ready(ready(Drain::begin(&fake(pods), grace(None))).round(NOW))
     }
 
     #[test]
     fn the_node_is_cordoned_first_and_each_pod_is_evicted_once() {
         let node = fake(&["ok"]);
         let mut drain = ready(Drain::begin(&node, grace(Some(-1))));
-        assert_eq!(ready(drain.round()).evicted.len(), 1);
+        assert_eq!(ready(drain.round(NOW)).evicted.len(), 1);
         // It was bound just before the cordon.
         node.pods.borrow_mut().push("ok");
-        let round = ready(drain.round());
+        let round = ready(drain.round(NOW));
         assert_eq!((round.pods.len(), round.evicted.len()), (2, 1));
         assert_eq!(node.requests.take(), ["cordon", "n/ok 0 None", "n/ok 1 None"]);
     }
@@ -326,7 +329,7 @@ mod tests {
     fn another_drain_applies_its_grace_period_to_pods_that_are_terminating() {
         let node = fake(&["ok"]);
         for seconds in [None, Some(0)] {
-            ready(ready(Drain::begin(&node, grace(seconds))).round());
+            ready(ready(Drain::begin(&node, grace(seconds))).round(NOW));
         }
         assert_eq!(node.requests.take(), ["cordon", "n/ok 0 None", "cordon", "n/ok 0 Some(0)"]);
     }
@@ -353,8 +356,8 @@ mod tests {
     fn throttled_and_unconfirmed_evictions_are_repeated_or_else_reported() {
         let node = fake(&["TooManyRequests", "Timeout"]);
         let mut drain = ready(Drain::begin(&node, grace(None)));
-        assert!(ready(drain.round()).check("a", Then::Repeat).is_ok());
-        assert_eq!(ready(drain.round()).check("a", Then::Stop).unwrap_err().code(), 429);
+        assert!(ready(drain.round(NOW)).check("a", Then::Repeat).is_ok());
+        assert_eq!(ready(drain.round(NOW)).check("a", Then::Stop).unwrap_err().code(), 429);
         assert_eq!(node.requests.take().len(), 5);
     }
 
@@ -362,11 +365,11 @@ mod tests {
     fn a_job_without_retries_is_named_once_and_evicted_only_by_force() {
         let node = fake(&["ok", "ok"]);
         node.retries.set(0);
-        let round = ready(ready(Drain::begin(&node, Options::default())).round());
+        let round = ready(ready(Drain::begin(&node, Options::default())).round(NOW));
         assert_eq!(node.requests.take(), ["cordon"]);
         let awaited: Vec<_> = round.awaited.iter().map(Awaited::to_string).collect();
         assert_eq!(awaited, ["Job n/j has too few retries left"]);
-        let round = ready(ready(Drain::begin(&node, Options { force: true, ..Options::default() })).round());
+        let round = ready(ready(Drain::begin(&node, Options { force: true, ..Options::default() })).round(NOW));
         assert_eq!((round.evicted.len(), round.awaited.len()), (2, 0));
     }
 

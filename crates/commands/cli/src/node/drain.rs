@@ -117,7 +117,7 @@ async fn evict_and_wait(
     let (deadline, suffix) = (Instant::now() + timeout, if report.is_dry_run { " (dry run)" } else { "" });
     let mut named = BTreeSet::new();
     loop {
-        let round = drain.round().await?;
+        let round = drain.round(chrono::Utc::now()).await?;
         round.evicted.iter().for_each(|pod| report.message(&format!("pod/{pod} evicted{suffix}")));
         for awaited in &round.awaited {
             if named.insert(awaited.clone()) {

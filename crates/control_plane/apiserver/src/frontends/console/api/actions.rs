@@ -225,7 +225,7 @@ async fn drain(call: &Call, body: Body) -> Result<ActionResult, StatusError> {
     call.require::<Pod>("create", "eviction", "", "")?;
     let DrainBody { force, dry_run } = runs::read(body).await?;
     let options = drain::Options { force, ..drain::Options::default() };
-    let round = Drain::begin(LocalNode { call, is_dry_run: dry_run }, options).await?.round().await?;
+    let round = Drain::begin(LocalNode { call, is_dry_run: dry_run }, options).await?.round(chrono::Utc::now()).await?;
     round.check(name, Then::Stop)?;
     let evicted = match round.evicted.len() {
         0 if round.pods.is_empty() => "It has no Pods".to_owned(),
