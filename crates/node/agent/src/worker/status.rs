@@ -98,12 +98,22 @@ fn own_reason(
         Some(Overdue::Run) => (RUN_DEADLINE_EXCEEDED, "A container exceeded runDeadlineSeconds".into()),
         Some(Overdue::Start) => (START_DEADLINE_EXCEEDED, never_started(lives)),
         None if !is_open => return None,
-        None if is_fenced => (NODE_UNREACHABLE, CUT_OFF.into()),
+        None if is_fenced => (NODE_UNREACHABLE, cut_off(lives).into()),
         None if lives.iter().filter_map(Life::exit).any(|it| it.reason == SIGNALED) => {
             (SIGNALED, "A container exited with 0 after its deadline signal, so it may not have finished".into())
         }
         None => (SYNC_FAILED, unsynced(pod, lives)?.message.clone().into()),
     })
+}
+
+/// A failure soon after a thaw counts as the node's, but may be the program's, so its exit code is named.
+fn cut_off(lives: &[Life]) -> String {
+    let was_thawed =
+        |exit: &&Exit| exit.reason == NODE_UNREACHABLE && exit.pause.is_some_and(|pause| !pause.is_final());
+    match lives.iter().filter_map(Life::exit).find(was_thawed) {
+        Some(exit) => format!("{CUT_OFF}, and a container exited with code {} after the thaw", exit.code),
+        None => CUT_OFF.to_owned(),
+    }
 }
 
 /// For a Pod of which nothing runs or will run. It can still fail for a deadline, or for its results.

@@ -110,6 +110,7 @@ fn only_time_limits_count_a_freeze_and_a_failure_after_it_is_the_nodes() {
         let failing = wait_for_end(&admin, &failing);
         assert!(failing["status"]["reason"] == "NodeUnreachable" && exit(&failing)["exitCode"] == 1, "{failing}");
         assert!(failing["status"]["conditions"].to_string().contains("DisruptionTarget"), "{failing}");
+        assert!(failing["status"]["message"].to_string().contains("exited with code 1 after the thaw"), "{failing}");
         let silent = wait_for_end(&admin, &silent);
         assert!(silent["status"]["reason"] == "Stalled" && lifetime(&silent) >= 120, "{silent}");
     });
