@@ -128,4 +128,18 @@ mod tests {
             assert_eq!(violations(check, &record), expected, "{:?}", record.runs);
         }
     }
+
+    #[test]
+    fn a_removed_pod_may_be_thawed_only_after_a_restore() {
+        let at = Duration::from_secs;
+        for (thawed, expected) in [(99, 1), (101, 0)] {
+            let mut record = history("", &[]);
+            record.branches[0].push(at(0), [("pod".to_owned(), Some(Stored::of(Pod::default())))]);
+            record.branches[0].push(at(5), [("pod".to_owned(), None)]);
+            record.branches.push(Branch { started: at(100), ended: at(200), ..Branch::default() });
+            let freezes = [(at(4), Some(at(thawed)))].into();
+            record.runs = vec![ContainerRun { ended: Some(at(150)), freezes, ..ContainerRun::default() }];
+            assert_eq!(violations(check, &record), expected, "{thawed}");
+        }
+    }
 }

@@ -197,4 +197,20 @@ mod tests {
             script.expect(check_exclusive, expected);
         }
     }
+
+    #[test]
+    fn an_earlier_attempt_may_remain_only_if_it_is_frozen_in_time_and_for_good() {
+        let at = Duration::from_secs;
+        for (frozen, thawed, expected) in
+            [(1, None, &[][..]), (3, None, &["another attempt"]), (1, Some(4), &["another attempt"])]
+        {
+            let mut script = night(true, "");
+            let freezes = [(at(frozen), thawed.map(at))].into();
+            let first =
+                ContainerRun { pod_uid: "a1".to_owned(), ended: Some(at(9)), freezes, ..ContainerRun::default() };
+            script.0.runs =
+                vec![first, ContainerRun { pod_uid: "a2".to_owned(), started: at(2), ..ContainerRun::default() }];
+            script.expect(check_exclusive, expected);
+        }
+    }
 }
