@@ -24,7 +24,7 @@ pub const BEHIND: &str = "Behind";
 /// The directory could not be stored.
 pub const FAILED: &str = crate::why::reason::CHECKPOINT_FAILED;
 
-/// The attempt has failed right after it resumed, and the next one starts from an older checkpoint.
+/// The attempt has failed right after it resumed, and its task has an older checkpoint left to try.
 pub const BAD: &str = "BadCheckpoint";
 
 /// The cluster version from which checkpoints are stored while their task runs, and may exceed 5 GiB.
@@ -138,7 +138,7 @@ impl Outcome {
 /// one cannot store its part.
 pub fn made_progress(outcomes: impl IntoIterator<Item = Outcome>, is_gang: bool) -> bool {
     let outcomes = Vec::from_iter(outcomes);
-    let lacks_part = outcomes.iter().any(|outcome| matches!(outcome, Outcome::Behind | Outcome::Failed));
+    let lacks_part = outcomes.iter().any(|outcome| matches!(outcome, Outcome::Behind | Outcome::Failed | Outcome::Bad));
     outcomes.iter().any(|outcome| outcome.has_saved()) && !(is_gang && lacks_part)
 }
 

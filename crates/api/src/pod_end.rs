@@ -53,7 +53,7 @@ end_reasons! {
     LostBeforeStart,
     /// It saved a checkpoint, and asked to be continued or reached its queue's run time limit.
     Continued,
-    /// It failed right after resuming, and its task tries an older checkpoint. Its node grants that once for each.
+    /// It failed right after resuming, and its task has an older checkpoint left to try. Its node bounds how often.
     BadCheckpoint,
     /// It got the signal for a time limit that a node failure has extended since.
     SignaledEarly,
@@ -119,7 +119,7 @@ impl EndReason {
             EndReason::NodeFailure | EndReason::NodeLost | EndReason::LostBeforeStart => "node failure",
             EndReason::Continued => "continued from its checkpoint",
             EndReason::SignaledEarly => "signaled before its time limit, which a node failure had extended",
-            EndReason::BadCheckpoint => "exited with an error right after resuming, so it tries an older checkpoint",
+            EndReason::BadCheckpoint => "exited with an error right after resuming, so its checkpoint may be bad",
             EndReason::Suspended => "suspended",
             EndReason::ReturnedToQueue => "returned to its queue",
             EndReason::PeerStopped => "stopped with its gang",

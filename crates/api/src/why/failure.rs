@@ -169,7 +169,7 @@ fn without_container(failure: &JobFailure) -> String {
         COLLECT_FAILED => (format!("could not store its results ({COLLECT_FAILED})"), ": "),
         checkpoint::CONTINUED => return "stored a checkpoint to be continued".to_owned(),
         reason::PAUSED_BY_RESTORE => return failure.message.clone(),
-        checkpoint::BAD => ("went back to an older checkpoint".to_owned(), ": "),
+        checkpoint::BAD => ("may have had a bad checkpoint".to_owned(), ": "),
         checkpoint::NOT_CONTINUED => ("was not continued".to_owned(), ": "),
         checkpoint::FAILED => (format!("could not store its checkpoint ({})", checkpoint::FAILED), ": "),
         other => (other.to_owned(), ": "),

@@ -183,7 +183,13 @@ fn table_of_tasks_and_calls() {
 
 #[test]
 fn table_of_gangs() {
-    table(&["gang/crash", "gang/drain-finished-rank", "gang-rank0/checkpoint-exit", "gang/out-of-memory"]);
+    table(&[
+        "gang/crash",
+        "gang/drain-finished-rank",
+        "gang-rank0/checkpoint-exit",
+        "gang/out-of-memory",
+        "gang-rank0/killed-while-saving",
+    ]);
 }
 
 #[test]

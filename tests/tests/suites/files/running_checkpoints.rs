@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 use std::fs;
+use std::path::PathBuf;
 use std::process::Command;
 
 use serde_json::{Value, json};
@@ -76,6 +77,12 @@ impl Site {
         fs::write(self.members.folder().join(name), "").unwrap();
     }
 
+    /// Finds a file in the volume of the node's only Pod.
+    fn volume_file(&self, name: &str) -> PathBuf {
+        let files = walkdir::WalkDir::new(self.members.folder().join("n1/agent/files/pods")).into_iter().flatten();
+        files.map(walkdir::DirEntry::into_path).find(|path| path.ends_with(name)).unwrap()
+    }
+
     fn journal(&self) -> String {
         fs::read_to_string(self.members.folder().join("journal")).unwrap_or_default()
     }
@@ -125,9 +132,7 @@ fn a_crash_costs_only_the_work_since_the_last_copy() {
     site.wait_for_why(&["is not up to date", "leave a fifth free"]);
     site.wait_until_stored("state/step", "one");
     site.crash();
-    let volume = fs::read_dir(site.members.folder().join("n1/agent/files/pods")).unwrap().next().unwrap().unwrap();
-    let live = walkdir::WalkDir::new(volume.path()).into_iter().flatten().find(|file| file.file_name() == "step");
-    fs::write(live.unwrap().path(), "torn").unwrap();
+    fs::write(site.volume_file("step"), "torn").unwrap();
     site.admin.delete("resourcequota", "full");
     site.boot();
 
@@ -136,6 +141,41 @@ fn a_crash_costs_only_the_work_since_the_last_copy() {
     let download = site.user.run("job download job results");
     assert_eq!((download.stderr.as_str(), site.user.read("results/out/log").as_str()), ("", "row\n"));
     assert_has(&site.user.run("job tasks job").stdout, &["best"]);
+}
+
+#[test]
+fn what_a_task_writes_after_a_save_continues_with_it() {
+    let mut site = Site::start();
+    let script = "[ -e state/step ] && exit
+        exec 3> out/best; echo head >&3; echo one > state/step
+        await evaluate; echo tail >&3
+        await report; echo best > /dev/termination-log; sleep 600";
+    site.submit("--requeue --collect out/", script);
+    site.wait_until_stored("state/step", "one");
+    let ledger = site.volume_file("checkpoint-copies");
+    let stored_version = || serde_json::from_slice::<Value>(&fs::read(&ledger).unwrap()).unwrap()["output"].take();
+    for step in ["evaluate", "report"] {
+        let before = stored_version();
+        site.release(step);
+        wait_until("the output is stored", || stored_version() != before);
+    }
+    site.crash();
+    site.boot();
+    ends(&site.admin, "job", "Complete");
+    let download = site.user.run("job download job results");
+    assert_eq!((download.stderr.as_str(), site.user.read("results/out/best").as_str()), ("", "head\ntail\n"));
+    assert_has(&site.user.run("job tasks job").stdout, &["best"]);
+}
+
+#[test]
+fn a_slice_that_always_fails_is_repeated_only_once() {
+    let site = Site::start();
+    let script = "step=$(cat state/step || echo 0); echo $step >> $SITE/journal
+        [ $step != 2 ] || exit 1
+        echo $((step + 1)) > state/step; exit 85";
+    site.submit("--checkpoint-exit-code 85", script);
+    ends(&site.admin, "job", "Failed");
+    assert_eq!(site.journal(), "0\n1\n2\n1\n2\n");
 }
 
 #[test]
@@ -166,7 +206,7 @@ fn a_task_that_cannot_load_a_copy_goes_back_without_a_retry() {
     ends(&site.admin, "job", "Complete");
     assert_eq!(site.journal(), "torn\ngood\n");
     assert!(site.admin.get("job", "job")["status"]["failed"].is_null());
-    site.wait_for_why(&["went back to an older checkpoint"]);
+    site.wait_for_why(&["may have had a bad checkpoint", "tries the one before it"]);
 }
 
 #[test]

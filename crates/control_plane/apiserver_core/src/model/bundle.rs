@@ -87,6 +87,7 @@ pub struct Bundle {
 pub struct Fallback {
     pub job_uid: String,
     pub failures: u32,
+    pub attempt: i64,
 }
 
 /// The stored form of a `TerminationMessage`.
@@ -122,6 +123,10 @@ pub struct Checkpoint {
     pub unsettled: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub settled: String,
+    #[serde(skip_serializing_if = "is_default")]
+    pub skipped: String,
+    #[serde(skip_serializing_if = "is_default")]
+    pub amends: String,
     #[serde(skip_serializing_if = "is_default")]
     pub termination_message: Option<Message>,
 }
@@ -177,6 +182,8 @@ impl From<CheckpointOrigin> for Checkpoint {
             copy: origin.copy,
             unsettled: origin.unsettled,
             settled: origin.settled,
+            skipped: origin.skipped,
+            amends: origin.amends,
             termination_message: origin.termination_message.map(|TerminationMessage { container, text }| Message {
                 container,
                 text: text.iter().copied().map(char::from).collect(),
@@ -205,7 +212,7 @@ impl From<Checkpoint> for CheckpointOrigin {
             container,
             text: text.chars().filter_map(|character| u8::try_from(character).ok()).collect(),
         });
-        let Checkpoint { copy, unsettled, settled, .. } = stored;
+        let Checkpoint { copy, unsettled, settled, skipped, amends, .. } = stored;
         CheckpointOrigin {
             sequence,
             parent,
@@ -218,6 +225,8 @@ impl From<Checkpoint> for CheckpointOrigin {
             copy,
             unsettled,
             settled,
+            skipped,
+            amends,
             termination_message,
         }
     }
@@ -241,6 +250,11 @@ impl Bundle {
     /// Whether it is a checkpoint, or the collected files of one, that was copied while its task ran.
     pub fn is_copy(&self) -> bool {
         self.checkpoint.as_ref().is_some_and(|checkpoint| checkpoint.copy > 0)
+    }
+
+    /// The ID of the copy whose later collected files it has.
+    pub fn amends(&self) -> Option<&str> {
+        self.checkpoint.as_ref().map(|checkpoint| checkpoint.amends.as_str()).filter(|id| !id.is_empty())
     }
 
     /// Whether it is a checkpoint that may be torn.

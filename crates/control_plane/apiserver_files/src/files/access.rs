@@ -148,7 +148,7 @@ impl Files {
         known.or((source.pod_created > 0).then(|| source.pod_created.min(self.handles.now().timestamp())))
     }
 
-    fn pod(&self, namespace: &str, name: &str) -> Option<Pod> {
+    pub(super) fn pod(&self, namespace: &str, name: &str) -> Option<Pod> {
         self.handles.cached(Target { resource: pods(), namespace, name })?.decode().downcast()
     }
 }

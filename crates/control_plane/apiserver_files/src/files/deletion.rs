@@ -18,6 +18,8 @@ use apiserver_core::storage::records::{Record, Transaction};
 use proto::raftsman_v1::{BundleIndex, DeleteFilesRequest};
 use tokio::time::Instant;
 
+use super::gangs::{Unmatched, attempt_of};
+use super::kept::{is_surplus, is_unfinished, kept};
 use super::retention::{self, Action};
 use super::service::{Files, Namespace, SUBJECT, namespaces};
 use super::uses::{Need, User, Uses};
@@ -155,23 +157,27 @@ impl Files {
         Ok(())
     }
 
+    /// The records of the task that `id` belongs to, and what counts for its gang.
+    fn task_records(&self, namespace_uid: &str, id: &Id<'_>) -> (Vec<Record<Bundle>>, Unmatched) {
+        let task = self.records(namespace_uid, &api::files::result_bundle(id.group, id.index, ""));
+        let is_rank = task.iter().any(|record| attempt_of(record).is_some());
+        let of_gang = is_rank.then(|| Unmatched::among(&self.records(namespace_uid, &format!("{}/", id.group))));
+        (task, of_gang.unwrap_or_default())
+    }
+
     /// Deletes the checkpoints that the task of the record at `key` does not keep.
     pub(super) async fn erase_surplus(&self, key: &str) -> Result<(), StatusError> {
-        let id = Id::of_key(key);
-        let task = self.records(split_key(key).0, &api::files::result_bundle(id.group, id.index, ""));
-        let kept = retention::kept(&task);
-        let is_surplus =
-            |it: &&Record<Bundle>| !retention::is_unfinished(it, &kept) && retention::position(it, &kept).is_none();
-        self.erase(&Vec::from_iter(task.iter().filter(is_surplus).cloned())).await
+        let (task, unmatched) = self.task_records(split_key(key).0, &Id::of_key(key));
+        let kept = kept(&task, &unmatched);
+        self.erase(&Vec::from_iter(task.iter().filter(|record| is_surplus(record, &task, &kept)).cloned())).await
     }
 
     /// Frees the room of the checkpoints that a task began before `id` and never finished.
     pub(super) async fn erase_abandoned(&self, namespace: &Namespace, id: &str) -> Result<(), StatusError> {
         let id = Id::parse(id);
-        let task = self.records(&namespace.uid, &api::files::result_bundle(id.group, id.index, ""));
-        let kept = retention::kept(&task);
-        let abandoned =
-            task.iter().filter(|record| retention::is_unfinished(record, &kept) && Id::of_key(&record.key) != id);
+        let (task, unmatched) = self.task_records(&namespace.uid, &id);
+        let kept = kept(&task, &unmatched);
+        let abandoned = task.iter().filter(|record| is_unfinished(record, &kept) && Id::of_key(&record.key) != id);
         self.delete_records(namespace, abandoned.cloned().collect(), Cause::Unused).await
     }
 

@@ -9,10 +9,12 @@
 //! ```
 //!
 //! A set of copies that the ranks have stored while they ran is treated like an attempt, but needs the part of every rank.
+//!
+//! A gang that has fallen back from B to A stores links that descend from A. Until those count, B stays current.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use apiserver_core::model::bundle::{Bundle, Gang, Id, State};
+use apiserver_core::model::bundle::{Bundle, Gang, Id, State, split_key};
 use apiserver_core::storage::records::Record;
 
 #[derive(Default)]
@@ -31,6 +33,8 @@ pub(super) struct Unmatched {
     attempts: BTreeSet<i64>,
     /// The rewinds that any rank has applied. They hold for all, also for one that has stored nothing since.
     rewinds: u32,
+    /// The attempt of the newest settled ancestor of rank 0's current checkpoint.
+    settled: Option<i64>,
 }
 
 pub(super) fn attempt_of(record: &Record<Bundle>) -> Option<Gang> {
@@ -38,19 +42,25 @@ pub(super) fn attempt_of(record: &Record<Bundle>) -> Option<Gang> {
 }
 
 impl Unmatched {
-    /// `group`: all checkpoints of one Job.
+    /// `group`: all checkpoints of one Job, in key order.
     pub fn among(group: &[Record<Bundle>]) -> Unmatched {
         let mut attempts = BTreeMap::<i64, Attempt>::new();
         let mut resumed = BTreeSet::new();
         // If any rank saves, the first does.
         let mut with_files = BTreeSet::from([0]);
-        for record in group.iter().filter(|record| record.value.state != State::Open && !record.value.is_collected()) {
-            let rank = Id::of_key(&record.key).index.unwrap_or_default();
+        let links = || group.iter().filter(|record| record.value.state != State::Open && !record.value.is_collected());
+        let rank_of = |record: &Record<Bundle>| Id::of_key(&record.key).index.unwrap_or_default();
+        let attempt_with = |id: &str| {
+            let at = group.binary_search_by_key(&id, |record| split_key(&record.key).1).ok()?;
+            Some(attempt_of(&group[at])?.id)
+        };
+        for record in links() {
+            let rank = rank_of(record);
             let gang = attempt_of(record);
             if gang.is_none_or(|gang| !gang.empty) {
                 with_files.insert(rank);
             }
-            let Some(gang) = gang else { continue };
+            let Some((gang, checkpoint)) = gang.zip(record.value.checkpoint.as_ref()) else { continue };
             let attempt = attempts.entry(gang.id).or_default();
             attempt.ranks = gang.ranks;
             attempt.stored.insert(rank);
@@ -58,8 +68,9 @@ impl Unmatched {
             attempt.is_set = record.value.is_copy();
             // A rank that is empty while it runs may save later.
             attempt.has_empty_rank |= gang.empty && !attempt.is_set;
-            attempt.rewinds = record.value.checkpoint.as_ref().map_or(0, |checkpoint| checkpoint.rewinds);
+            attempt.rewinds = checkpoint.rewinds;
             resumed.insert((gang.resumed, attempt.rewinds));
+            resumed.extend(attempt_with(&checkpoint.skipped).map(|skipped| (skipped, attempt.rewinds)));
         }
         let rewinds = attempts.values().map(|attempt| attempt.rewinds).max().unwrap_or_default();
         // Such a program has nothing to lose on a rank that has never had any files.
@@ -74,7 +85,22 @@ impl Unmatched {
                 || (attempt.rewinds == rewinds && attempt.has_progress && is_whole(attempt))
         };
         attempts.retain(|id, attempt| !counts(*id, attempt));
-        Unmatched { attempts: attempts.into_keys().collect(), rewinds }
+        let counts = |record: &&Record<Bundle>| attempt_of(record).is_some_and(|gang| !attempts.contains_key(&gang.id));
+        let of_rank_0 = links().take_while(|record| rank_of(record) == 0).filter(counts);
+        let current = of_rank_0.filter_map(|record| record.value.checkpoint.as_ref()).max_by_key(|it| it.sequence);
+        let settled = current.and_then(|current| attempt_with(&current.settled));
+        Unmatched { attempts: attempts.into_keys().collect(), rewinds, settled }
+    }
+
+    /// The ID of the checkpoint that stays current, if `record` is from a fallback and does not count.
+    pub fn skipped_by<'a>(&self, record: &'a Record<Bundle>) -> Option<&'a str> {
+        let checkpoint = record.value.checkpoint.as_ref()?;
+        (self.contains(record) && checkpoint.rewinds == self.rewinds).then_some(&checkpoint.skipped)
+    }
+
+    /// Whether it is a rank's part of the last attempt to which the gang can fall back.
+    pub fn is_settled_ancestor(&self, record: &Record<Bundle>) -> bool {
+        attempt_of(record).is_some_and(|gang| Some(gang.id) == self.settled)
     }
 
     /// How many links the gang skips at the start of a rank's chain.

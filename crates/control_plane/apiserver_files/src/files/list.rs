@@ -16,13 +16,14 @@ use apiserver_core::storage::records::{self, Record};
 use proto::batch_v1::Job;
 use proto::meta_v1::Time;
 use proto::raftsman_v1::{
-    CheckpointFallback, ListFilesRequest, ListFilesResponse, ListResultsRequest, ListResultsResponse, StoredFiles,
-    TaskResult,
+    CheckpointAmendment, CheckpointFallback, ListFilesRequest, ListFilesResponse, ListResultsRequest,
+    ListResultsResponse, StoredFiles, TaskResult,
 };
 
 use super::eviction::{evicted_indexes, eviction_notice};
 use super::gangs::{self, Unmatched};
-use super::retention::{Kind, groups, kept};
+use super::kept::{amendment, kept};
+use super::retention::{Kind, groups};
 use super::service::{Files, namespaces};
 use super::uses::Uses;
 
@@ -50,7 +51,12 @@ fn task_result(record: &Record<Bundle>, other_attempts: usize, unmatched: bool, 
         time: time_of(value),
         checkpoint: value.checkpoint.clone().map(|stored| Checkpoint { rewinds, ..stored }.into()),
         unmatched,
-        fallback: value.fallback.clone().map(|Fallback { job_uid, failures }| CheckpointFallback { job_uid, failures }),
+        fallback: value.fallback.clone().map(|Fallback { job_uid, failures, attempt }| CheckpointFallback {
+            job_uid,
+            failures,
+            attempt,
+        }),
+        amendment: None,
         warning: value.warning.clone(),
         job: value.name.clone(),
         other_attempts: other_attempts as u32,
@@ -171,17 +177,21 @@ impl Files {
         let results = tasks.filter(|task| is_wanted(Id::of_key(&task[0].0).index)).filter_map(|task| {
             let records = task.iter().filter_map(|(key, _)| records::get(&self.handles.caches, key).ok()?);
             let records = Vec::from_iter(records.filter(|record| !is_replaced(record)));
-            let kept = kept(&records);
-            let others = kept.len().checked_sub(1)?;
-            let listed = if lists_all { &kept[..] } else { &kept[..1] };
-            let unmatched = match listed.iter().find_map(|record| gangs::attempt_of(record)) {
+            let unmatched = match records.iter().find_map(gangs::attempt_of) {
                 Some(_) => of_gang.get_or_init(|| Unmatched::among(&self.records(&namespace_uid, &group))),
                 None => &none,
             };
+            let kept = kept(&records, unmatched);
+            let others = kept.len().checked_sub(1)?;
+            let listed = if lists_all { &kept[..] } else { &kept[..1] };
             let ahead = unmatched.ahead(listed);
             let describe = |(at, record): (usize, &Record<Bundle>)| {
                 let is_unmatched = at < ahead || (record.value.is_copy() && unmatched.contains(record));
-                task_result(record, others, is_unmatched, unmatched.applied_rewinds(record))
+                let amendment = amendment(&records, split_key(&record.key).1).map(|later| CheckpointAmendment {
+                    id: split_key(&later.key).1.to_owned(),
+                    origin: later.value.checkpoint.clone().map(Into::into),
+                });
+                TaskResult { amendment, ..task_result(record, others, is_unmatched, unmatched.applied_rewinds(record)) }
             };
             Some(Vec::from_iter(listed.iter().copied().enumerate().map(describe)))
         });

@@ -13,6 +13,7 @@ mod dependents;
 mod eviction;
 mod fallback;
 mod gangs;
+mod kept;
 mod ledger;
 mod links;
 mod list;

@@ -81,7 +81,7 @@ fn may_evict(Incoming { id, bundle: new, .. }: &Incoming<'_>, rank: Rank, victim
     match rank {
         Rank::Candidate => id.is_of_task(&victim) && is_parent == Some(false) && !new.is_collected(),
         // A copy is repeated within minutes, so it takes nothing that another task could still use.
-        Rank::Ancestor if new.is_copy() => id.is_of_task(&victim),
+        Rank::Ancestor if new.is_copy() => id.is_of_task(&victim) && new.amends().is_none(),
         Rank::Collected if new.is_copy() => id == victim,
         Rank::Fresh | Rank::Earlier | Rank::Partial if new.is_copy() => false,
         // They must keep out neither a checkpoint nor the results that replace them.

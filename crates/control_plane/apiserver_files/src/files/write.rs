@@ -41,16 +41,20 @@ fn invalid(error: chunk::Error) -> StatusError {
 
 fn checkpoint(origin: CheckpointOrigin, id: &str, is_collected: bool) -> Result<Checkpoint, StatusError> {
     let digest = origin.collected.as_ref().map_or("", |collected| &collected.digest);
-    let longest = origin.parent.len().max(origin.job_uid.len()).max(digest.len()).max(origin.settled.len());
+    let ids: [&str; 6] = [&origin.parent, &origin.job_uid, digest, &origin.settled, &origin.skipped, &origin.amends];
     let message = origin.termination_message.as_ref();
     if message.is_some_and(|message| message.text.len() > MESSAGE_BYTES_MAX || message.container.len() > NAME_BYTES_MAX)
     {
         return Err(status::bad_request(format!("a termination message must have at most {MESSAGE_BYTES_MAX} bytes")));
     }
-    if Id::parse(&origin.parent) == Id::parse(id) || longest > ID_BYTES_MAX {
+    if Id::parse(&origin.parent) == Id::parse(id) || ids.iter().any(|id| id.len() > ID_BYTES_MAX) {
         return Err(status::bad_request(format!(
             "a checkpoint cannot be its own parent, and its IDs must have at most {ID_BYTES_MAX} bytes"
         )));
+    }
+    let may_amend = is_collected && Id::parse(&origin.amends).is_of_task(&Id::parse(id));
+    if !origin.amends.is_empty() && !may_amend {
+        return Err(status::bad_request("only collected files can amend a checkpoint, and only one of their own task"));
     }
     Ok(Checkpoint { is_collected, ..origin.into() })
 }

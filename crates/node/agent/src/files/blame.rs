@@ -7,7 +7,7 @@ use super::ledger::Blame;
 use super::node::{Files, RETRY, collection};
 
 impl Files {
-    /// Returns whether the next attempt starts from an older checkpoint. It waits out an outage, as the Pod's report would.
+    /// Returns whether an older checkpoint is left to try. It waits out an outage, as the Pod's report would.
     pub(super) async fn blame_checkpoint(&self, pod: &Pod, blame: Blame) -> bool {
         let Ok(collection) = collection(pod) else { return false };
         let Blame { id, failures, has_older } = blame;

@@ -14,7 +14,7 @@
 use std::path::Path;
 use std::{fs, io};
 
-use api::checkpoint::{EXECUTOR_PROGRESS, is_executor};
+use api::checkpoint::{COLLECTED_SUFFIX, EXECUTOR_PROGRESS, is_executor};
 use prost::Message;
 use proto::core_v1::FilesCheckpoint;
 use proto::raftsman_v1::{CheckpointOrigin, CollectedFiles, GangAttempt, TaskResult};
@@ -92,28 +92,102 @@ pub struct Choice<'a> {
     pub blame: Option<Blame>,
 }
 
-pub fn choose<'a>(chain: &'a [TaskResult], own: &FilesCheckpoint, job_uid: String) -> Result<Choice<'a>, Error> {
-    let origin_of = |link: Option<&TaskResult>| link.and_then(|link| link.checkpoint.clone()).unwrap_or_default();
-    let newest = origin_of(chain.first());
+/// What the servers have listed for a Pod, from the newest link.
+#[derive(Clone, Copy)]
+pub struct Chains<'a> {
+    pub own: &'a [TaskResult],
+    /// For the other ranks of a gang. They start from the same attempt as rank 0.
+    pub of_rank_0: Option<&'a [TaskResult]>,
+    /// Every rank is on a node that follows a fallback.
+    pub gang_falls_back: bool,
+}
+
+/// What one chain says by itself.
+struct Reading<'a> {
+    current: Option<&'a TaskResult>,
+    /// An older link during a fallback.
+    start: Option<&'a TaskResult>,
+    blame: Option<Blame>,
+}
+
+fn origin_of(link: Option<&TaskResult>) -> CheckpointOrigin {
+    link.and_then(|link| link.checkpoint.clone()).unwrap_or_default()
+}
+
+/// The ID of the collected files that continue with a link, and the origin that describes them.
+pub fn output_of(link: &TaskResult) -> Option<(String, &CheckpointOrigin)> {
+    match &link.amendment {
+        Some(amendment) => Some((amendment.id.clone(), amendment.origin.as_ref()?)),
+        None => Some((format!("{}{COLLECTED_SUFFIX}", link.id), link.checkpoint.as_ref()?)),
+    }
+}
+
+fn attempt_of(link: &TaskResult) -> Option<GangAttempt> {
+    link.checkpoint.as_ref()?.gang
+}
+
+fn read<'a>(
+    chain: &'a [TaskResult],
+    own: &FilesCheckpoint,
+    job_uid: &str,
+    falls_back: bool,
+) -> Result<Reading<'a>, Error> {
     let is_whole = origin_of(chain.last()).parent.is_empty();
     // A rank that is replaced alone joins the attempt that its peers are still running.
     let is_own_progress = |gang: GangAttempt| gang.id == own.attempt && gang.progress;
-    let is_usable = |link: &TaskResult| !link.unmatched || origin_of(Some(link)).gang.is_some_and(is_own_progress);
+    let is_usable = |link: &TaskResult| !link.unmatched || attempt_of(link).is_some_and(is_own_progress);
     let current = chain.iter().position(is_usable).unwrap_or(if is_whole { chain.len() } else { 0 });
-    let rewinds = own.rewinds.cast_unsigned();
+    let rewinds = own.rewinds.cast_unsigned().saturating_sub(origin_of(chain.first()).rewinds);
     // The other ranks may not have an incomplete set in their chains.
     let links = chain[current..].iter().filter(|link| !link.unmatched || origin_of(Some(link)).copy == 0);
-    let links: Vec<&TaskResult> = links.skip(rewinds.saturating_sub(newest.rewinds) as usize).collect();
+    let links: Vec<&TaskResult> = links.skip(rewinds as usize).collect();
     if links.is_empty() && !is_whole {
         return Err(Error::NoCheckpoint);
     }
-    // A rank cannot go back alone, and the executor fails whenever a call raises.
-    let (start, blame) = if own.attempt != 0 || is_executor(&own.path) {
-        (links.first().copied(), None)
-    } else {
-        fallback::choose(&links, &job_uid)
+    let current = links.first().copied();
+    let (start, blame) = if falls_back { fallback::choose(&links, job_uid, own.attempt != 0) } else { (current, None) };
+    Ok(Reading { current, start, blame })
+}
+
+/// Gives a rank its parts of the attempts that rank 0 has chosen. `alone`: what its own chain says.
+fn follow<'a>(
+    chain: &'a [TaskResult],
+    alone: Result<Reading<'a>, Error>,
+    rank_0: Reading<'_>,
+    attempt: i64,
+) -> Result<Reading<'a>, Error> {
+    let is_earlier = |link: &TaskResult| attempt_of(link).is_some_and(|gang| gang.id != attempt);
+    let own_current = alone.as_ref().ok().map(|alone| alone.current);
+    if !rank_0.current.is_some_and(is_earlier) || own_current.flatten().is_some_and(|link| !is_earlier(link)) {
+        return alone;
+    }
+    let part_of = |link: Option<&TaskResult>| {
+        let wanted = attempt_of(link?)?.id;
+        chain.iter().find(|own| attempt_of(own).is_some_and(|gang| gang.id == wanted))
     };
+    // An attempt counts without a rank that has never had files.
+    let is_empty = |link: Option<&TaskResult>| link.and_then(attempt_of).is_none_or(|gang| gang.empty);
+    let start = match part_of(rank_0.start) {
+        None if rank_0.start.is_some() => own_current.filter(|own| is_empty(*own)).ok_or(Error::NoCheckpoint)?,
+        start => start,
+    };
+    Ok(Reading { current: part_of(rank_0.current).or(start), start, blame: rank_0.blame })
+}
+
+pub fn choose<'a>(chains: Chains<'a>, own: &FilesCheckpoint, job_uid: String) -> Result<Choice<'a>, Error> {
+    // The executor fails whenever a call raises.
+    let falls_back = !is_executor(&own.path) && (own.attempt == 0 || chains.gang_falls_back);
+    let Reading { current, start, blame } = match chains.of_rank_0 {
+        None => read(chains.own, own, &job_uid, falls_back)?,
+        Some(of_rank_0) => {
+            let rank_0 = read(of_rank_0, own, &job_uid, falls_back)?;
+            follow(chains.own, read(chains.own, own, &job_uid, false), rank_0, own.attempt)?
+        }
+    };
+    let newest = origin_of(chains.own.first());
+    let skipped = current.filter(|current| Some(*current) != start);
     let parent = origin_of(start);
+    let output = start.and_then(output_of).map(|(_, output)| output.clone()).unwrap_or_default();
     let resumed = parent.gang.map_or(0, |gang| if gang.id == own.attempt { gang.resumed } else { gang.id });
     let progress = start.is_some() && parent.gang.is_none_or(|gang| gang.progress);
     let gang = GangAttempt { id: own.attempt, ranks: own.ranks.cast_unsigned(), resumed, progress, empty: false };
@@ -122,14 +196,16 @@ pub fn choose<'a>(chain: &'a [TaskResult], own: &FilesCheckpoint, job_uid: Strin
         sequence: newest.sequence.saturating_add(1),
         settled: if parent.unsettled { parent.settled } else { start_id.clone() },
         parent: start_id,
+        skipped: skipped.map(|skipped| skipped.id.clone()).unwrap_or_default(),
+        amends: String::new(),
         copy: 0,
         unsettled: false,
-        termination_message: parent.termination_message,
-        rewinds,
+        termination_message: output.termination_message,
+        rewinds: own.rewinds.cast_unsigned(),
         continuations: if newest.job_uid == job_uid { newest.continuations } else { 0 },
         job_uid,
         collected: Some(CollectedFiles::default()),
-        incomplete: parent.incomplete,
+        incomplete: output.incomplete,
         gang: (own.attempt != 0).then_some(gang),
     };
     Ok(Choice { start, origin, blame })
@@ -195,6 +271,8 @@ async fn content(packer: &Packer, volume: &Path, path: &str) -> Result<String, E
 
 #[cfg(test)]
 mod tests {
+    use proto::raftsman_v1::CheckpointFallback;
+
     use super::*;
 
     /// Each link is an ID and its parent's.
@@ -213,9 +291,13 @@ mod tests {
         links.iter().map(link).collect()
     }
 
+    fn alone(own: &[TaskResult]) -> Chains<'_> {
+        Chains { own, of_rank_0: None, gang_falls_back: false }
+    }
+
     fn parent(chain: &[TaskResult], rewinds: i32, attempt: i64) -> Option<String> {
         let own = FilesCheckpoint { rewinds, attempt, ..FilesCheckpoint::default() };
-        choose(chain, &own, "job".into()).ok().map(|choice| choice.origin.parent)
+        choose(alone(chain), &own, "job".into()).ok().map(|choice| choice.origin.parent)
     }
 
     #[test]
@@ -249,7 +331,8 @@ mod tests {
     #[test]
     fn a_retry_continues_the_sequence_with_new_continuations() {
         for (job, continuations) in [("job", 3), ("retry", 0)] {
-            let origin = choose(&chain(&[("a", "")], 0), &FilesCheckpoint::default(), job.into()).unwrap().origin;
+            let origin =
+                choose(alone(&chain(&[("a", "")], 0)), &FilesCheckpoint::default(), job.into()).unwrap().origin;
             assert_eq!((origin.sequence, origin.continuations), (8, continuations));
         }
     }
@@ -263,6 +346,38 @@ mod tests {
             chain[0].unmatched = true;
             chain[0].checkpoint.as_mut().unwrap().gang = Some(GangAttempt { id: 5, progress, ..Default::default() });
             assert_eq!(parent(&chain, rewinds, attempt).as_deref(), Some(expected));
+        }
+    }
+
+    /// A link for each of these attempts, whose number is its ID. The last has no parent.
+    fn of_rank(attempts: &[i64], empty: bool) -> Vec<TaskResult> {
+        let link = |(at, &id): (usize, &i64)| {
+            let parent = attempts.get(at + 1).map(i64::to_string).unwrap_or_default();
+            let gang = Some(GangAttempt { id, empty, ..GangAttempt::default() });
+            let checkpoint = Some(CheckpointOrigin { parent, gang, copy: 1, ..CheckpointOrigin::default() });
+            TaskResult { id: id.to_string(), checkpoint, ..TaskResult::default() }
+        };
+        attempts.iter().enumerate().map(link).collect()
+    }
+
+    #[test]
+    fn a_rank_starts_from_the_attempt_of_rank_0_or_not_at_all() {
+        for (first, failures, own, is_empty, expected) in [
+            (&[3, 2][..], 1, &[3, 2][..], false, Some(("3", ""))),
+            (&[3, 2], 2, &[3, 2], false, Some(("2", "3"))),
+            (&[3, 2], 3, &[3, 2], false, Some(("3", ""))),
+            (&[3], 2, &[3], false, Some(("", "3"))),
+            (&[2], 0, &[3, 2], false, Some(("2", ""))),
+            (&[3, 2], 2, &[3, 1], false, None),
+            (&[3, 2], 0, &[2], false, None),
+            (&[3, 2], 0, &[2], true, Some(("2", ""))),
+        ] {
+            let (mut of_rank_0, own) = (of_rank(first, false), of_rank(own, is_empty));
+            of_rank_0[0].fallback = Some(CheckpointFallback { job_uid: "job".into(), failures, attempt: 8 });
+            let chains = Chains { own: &own, of_rank_0: Some(&of_rank_0), gang_falls_back: true };
+            let choice = choose(chains, &FilesCheckpoint { attempt: 9, ..FilesCheckpoint::default() }, "job".into());
+            let origin = choice.ok().map(|choice| choice.origin);
+            assert_eq!(origin.as_ref().map(|it| (&*it.parent, &*it.skipped)), expected, "{first:?} {failures}");
         }
     }
 }

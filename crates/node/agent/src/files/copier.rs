@@ -7,38 +7,26 @@
 //!
 //! A rank of a gang offers its copy instead, and uploads it when the Job controller asks for a set (`api::checkpoint_set`).
 
-use std::fs::{self, File};
-use std::io;
-use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use api::checkpoint::{COPIES_SINCE, EXECUTOR_PROGRESS, is_executor};
+use api::checkpoint::COPIES_SINCE;
 use api::checkpoint_set::{Offer, Request};
-use chrono::{DateTime, Utc};
-use prost::Message;
+use chrono::DateTime;
 use proto::core_v1::{Pod, PodCheckpointCopy};
-use proto::raftsman_v1::{CheckpointOrigin, CollectedFiles, ResultSource};
 use tokio::sync::watch;
 use tokio::time::Instant;
-use transfer::{CHECKPOINT_BYTES_MAX, Source, Transfer};
 
+use super::amender::Amender;
+use super::attempt::Attempt;
 use super::checkpoint::{self, Change};
-use super::collected::{self, MessageFiles};
-use super::confined::{Mode, Packer, Scan};
-use super::copies::{CHECKPOINT, COLLECTED, SOURCE};
+use super::collected::MessageFiles;
+use super::confined::Scan;
+use super::copies::{PAUSE_FACTOR, QUIET_PART};
 use super::error::Error;
-use super::ledger::{Ledger, Stored, Taken};
-use super::node::{Files, collection};
-use super::restore::chain;
-use super::results::Collection;
-use super::scratch::{ROOT, children, unblock};
-use crate::types::uid;
+use super::ledger::{Ledger, Taken};
+use super::node::Files;
 
-/// A directory is quiet after this part of the interval.
-const QUIET_PART: u32 = 6;
-/// A pause lasts at least this many times as long as the work before it.
-const PAUSE_FACTOR: u32 = 3;
 const OBSTACLE_MAX: usize = 1024;
 
 /// What a Pod's worker knows.
@@ -46,193 +34,6 @@ const OBSTACLE_MAX: usize = 1024;
 pub struct CopyInput {
     pub request: Option<Request>,
     pub messages: MessageFiles,
-}
-
-/// The copies of one Pod.
-pub(super) struct Attempt<'a> {
-    files: &'a Files,
-    pod: &'a Pod,
-    collection: Collection,
-    pub volume: PathBuf,
-    pub ledger: Ledger,
-    /// The origin of a checkpoint that directly follows the attempt's start.
-    start: CheckpointOrigin,
-}
-
-impl<'a> Attempt<'a> {
-    pub fn open(files: &'a Files, pod: &'a Pod) -> Result<Attempt<'a>, Error> {
-        let collection = collection(pod)?;
-        let volume = files.pods.join(uid(pod)).join(&collection.volume);
-        let start = checkpoint::origin(&volume, false)?;
-        Ok(Attempt { files, pod, ledger: Ledger::read(&volume)?, collection, volume, start })
-    }
-
-    pub fn is_rank(&self) -> bool {
-        self.start.gang.is_some()
-    }
-
-    fn path(&self) -> &str {
-        self.collection.checkpoint.as_deref().unwrap_or_default()
-    }
-
-    fn packer(&self) -> Packer {
-        Packer::new(&self.files.program, &self.volume, &self.collection)
-    }
-
-    fn collected_paths(&self) -> Vec<String> {
-        collected::paths(&self.volume.join(ROOT), &self.collection)
-    }
-
-    /// The executor's bookkeeping must not pass on collected files that are ahead of its call's own state.
-    async fn scan(&self, finds_writers: bool) -> Result<Scan, Error> {
-        let is_single_call = is_executor(self.path()) && !self.collected_paths().is_empty();
-        self.packer().scan(if is_single_call { EXECUTOR_PROGRESS } else { self.path() }, finds_writers).await
-    }
-
-    /// Copies the checkpoint, and then the collected files, which may be ahead of it but never behind. Without `may_be_unsettled`,
-    /// a directory that changes meanwhile is not copied.
-    async fn take(&mut self, before: Scan, may_be_unsettled: bool, messages: &MessageFiles) -> Result<(), Error> {
-        let copies = &self.files.copies;
-        if before.bytes > CHECKPOINT_BYTES_MAX {
-            let limit = CHECKPOINT_BYTES_MAX >> 30;
-            return Err(Error::Rejected(format!(
-                "{} exceeds the limit of {limit} GiB; keep fewer saves in it",
-                self.path()
-            )));
-        }
-        let _permit = copies.taking.acquire().await.expect("the semaphore is never closed");
-        if self.ledger.unsent.is_none() {
-            copies.discard(uid(self.pod))?;
-        }
-        let shared = copies.clone();
-        let room = unblock(move || shared.require_room(before.bytes)).await?;
-        let draft = copies.draft()?;
-        let time = Utc::now().timestamp();
-        let packer = self.packer();
-        let packed = packer
-            .copy(Mode::Checkpoint, &[self.path().to_owned()], before.has_files, room, &draft.path.join(CHECKPOINT))
-            .await?;
-        let is_quiet = before.age >= copies.settings.interval / QUIET_PART && !before.has_writer;
-        let is_unchanged = self.scan(false).await?.version == before.version;
-        let is_unsettled = before.has_files && !(is_quiet && is_unchanged);
-        if !is_unchanged && !may_be_unsettled {
-            return Ok(());
-        }
-        let number = self.ledger.taken + 1;
-        let paths = self.collected_paths();
-        let mut origin = CheckpointOrigin {
-            sequence: self.start.sequence.saturating_add(self.ledger.taken),
-            copy: number,
-            unsettled: is_unsettled,
-            collected: Some(collected::describe(self.pod, &paths)),
-            termination_message: messages.read(self.path()),
-            ..checkpoint::origin(&self.volume, !paths.is_empty())?
-        };
-        let has_collected = !collected::are_empty(&self.volume.join(ROOT), &paths);
-        if has_collected {
-            let packed =
-                packer.copy(Mode::Verbatim, &paths, false, copies.room()?, &draft.path.join(COLLECTED)).await?;
-            origin.incomplete |= packed.has_omitted;
-        }
-        let is_progress = self.ledger.version != Some(before.version) && before.has_files;
-        if let Some(gang) = &mut origin.gang {
-            gang.progress = is_progress;
-            gang.empty = !before.has_files && !has_collected;
-        }
-        let warning = if before.has_files { packed.warnings } else { String::new() };
-        let source = ResultSource { checkpoint: Some(origin), warning, ..self.collection.source() };
-        fs::write(draft.path.join(SOURCE), source.encode_to_vec())?;
-        let directory = draft.path.clone();
-        unblock(move || sync(&directory)).await?;
-        copies.install(&draft, uid(self.pod))?;
-        self.ledger.taken = number;
-        self.ledger.version = Some(before.version);
-        self.ledger.has_saved |= is_progress;
-        self.ledger.unsent = Some(Taken { number, version: before.version, is_unsettled, time });
-        let installed = copies.of(uid(self.pod));
-        unblock(move || atomic_file::sync_dir(atomic_file::parent(&installed))).await?;
-        Ok(self.ledger.write(&self.volume).await?)
-    }
-
-    /// The description of the node's unsent copy. It is missing after disk pressure, and ahead of the ledger after a crash.
-    fn unsent_source(&self) -> Option<(Taken, ResultSource)> {
-        let copy = self.ledger.unsent?;
-        let source = ResultSource::decode(&*fs::read(self.files.copies.of(uid(self.pod)).join(SOURCE)).ok()?).ok()?;
-        (source.checkpoint.as_ref()?.copy == copy.number).then_some((copy, source))
-    }
-
-    /// Makes the next scan copy the directory again.
-    fn forget_unsent(&mut self) {
-        if self.ledger.unsent.take().is_some() && self.ledger.has_saved {
-            self.ledger.version = None;
-        }
-    }
-
-    /// Stores the unsent copy, if there is one. Its collected files go first, so that it never lacks them after a crash. Returns
-    /// why they are incomplete.
-    pub async fn upload(&mut self, transfer: &Transfer, set: Option<i64>) -> Result<Option<String>, Error> {
-        let Some((copy, mut source)) = self.unsent_source() else {
-            self.forget_unsent();
-            return Ok(None);
-        };
-        let mut origin = source.checkpoint.take().unwrap_or_default();
-        if let Some(gang) = &mut origin.gang {
-            gang.id = set.unwrap_or_default();
-            self.follow_last_set(&mut origin).await?;
-        } else {
-            self.ledger.continue_chain(&mut origin);
-        }
-        let copies = &self.files.copies;
-        let archive = copies.hash(uid(self.pod), &self.collection.namespace).await?;
-        let mut omission = None;
-        let collected = copies.of(uid(self.pod)).join(COLLECTED);
-        if collected.exists() {
-            let collected = Source::from_tar(&collected).await?;
-            let described = origin.collected.take().unwrap_or_default();
-            origin.collected =
-                Some(CollectedFiles { digest: collected.digest(), bytes: collected.bytes(), ..described });
-            let source = ResultSource {
-                checkpoint: Some(origin.clone()),
-                collected: true,
-                warning: String::new(),
-                ..source.clone()
-            };
-            match transfer.upload(&collected, self.collection.request(source)).await {
-                // A restore notices that they are missing.
-                Err(error) if error.is_full() => {
-                    omission = Some(format!("its collected files are not stored: {error}"))
-                }
-                uploaded => drop(uploaded?),
-            }
-        }
-        let parent = origin.parent.clone();
-        let settled = origin.settled.clone();
-        source.checkpoint = Some(origin);
-        let id = transfer.upload(&archive, self.collection.request(source)).await?.id;
-        self.ledger.unsent = None;
-        self.ledger.stored = Some(Stored { copy, id, parent, settled });
-        self.ledger.write(&self.volume).await?;
-        Ok(omission)
-    }
-
-    /// A rank's checkpoint descends from its part of the last whole set, so that incomplete sets never push that out.
-    pub async fn follow_last_set(&self, origin: &mut CheckpointOrigin) -> Result<(), Error> {
-        let id = api::checkpoint::of_pod(crate::types::spec(self.pod)).map_or("", |own| &own.id);
-        let source = self.collection.source();
-        let chain = chain(&self.files.transfer, &self.collection, id, source.index).await?;
-        let mut own = chain.into_iter().filter(|link| link.pod == source.pod && !link.unmatched);
-        let is_earlier = |link: &CheckpointOrigin| link.copy > 0 && link.copy != origin.copy;
-        if let Some(link) = own.find(|link| link.checkpoint.as_ref().is_some_and(is_earlier)) {
-            origin.parent = link.id;
-        }
-        Ok(())
-    }
-}
-
-/// Blocking.
-fn sync(directory: &Path) -> io::Result<()> {
-    children(directory).iter().try_for_each(|file| File::open(file)?.sync_data())?;
-    atomic_file::sync_dir(directory)
 }
 
 /// When a directory that has changed is copied.
@@ -263,6 +64,7 @@ struct Copier<'a> {
     changed_at: Option<Instant>,
     paused_until: Instant,
     obstacle: String,
+    amender: Amender,
 }
 
 impl Copier<'_> {
@@ -308,8 +110,13 @@ impl Copier<'_> {
         }
         if !self.is_changed(&scan) {
             self.changed_at = None;
+            let Ledger { unsent, stored, .. } = &self.attempt.ledger;
+            if unsent.is_none() && stored.as_ref().is_some_and(|stored| stored.copy.version == scan.version) {
+                self.amender.step(&mut self.attempt, messages).await;
+            }
             return Ok(self.poll());
         }
+        self.amender.reset();
         let waited = self.changed_at.get_or_insert_with(Instant::now).elapsed();
         if self.is_paused() {
             return Ok(self.poll());
@@ -404,10 +211,11 @@ impl Copier<'_> {
         let ledger = &self.attempt.ledger;
         let stored = ledger.stored.as_ref().map(|stored| stored.copy);
         let offer = self.offer();
+        let obstacle = if self.obstacle.is_empty() { &self.amender.obstacle } else { &self.obstacle };
         PodCheckpointCopy {
             time: stored.and_then(|copy| DateTime::from_timestamp(copy.time, 0)).map(api::time::to_time),
             unsettled: stored.is_some_and(|copy| copy.is_unsettled),
-            obstacle: api::text::line(&self.obstacle, OBSTACLE_MAX),
+            obstacle: api::text::line(obstacle, OBSTACLE_MAX),
             offer: offer.map_or("", |(offer, _)| offer.word()).to_owned(),
             offered_copy: offer.map_or(0, |(_, number)| number.cast_signed()),
             answered_set: ledger.answered_set,
@@ -448,8 +256,14 @@ impl Files {
             }
             tokio::time::sleep(interval).await;
         };
-        let mut copier =
-            Copier { attempt, interval, changed_at: None, paused_until: Instant::now(), obstacle: String::new() };
+        let mut copier = Copier {
+            attempt,
+            interval,
+            changed_at: None,
+            paused_until: Instant::now(),
+            obstacle: String::new(),
+            amender: Amender::new(interval),
+        };
         let mut is_first = true;
         loop {
             let input = inputs.borrow_and_update().clone();

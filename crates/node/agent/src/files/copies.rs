@@ -23,6 +23,10 @@ pub const COLLECTED: &str = "collected.tar";
 pub const SOURCE: &str = "source.pb";
 /// For those whose Pod has gone.
 const LEFT_OVER: Bound = Bound { bytes: 64 << 30, count: 256, seconds: 3600 };
+/// A directory is quiet after this part of the interval.
+pub const QUIET_PART: u32 = 6;
+/// A pause lasts at least this many times as long as the work before it.
+pub const PAUSE_FACTOR: u32 = 3;
 /// The copies that are taken at once, and those that are uploaded at once.
 const CONCURRENCY: usize = 2;
 

@@ -18,6 +18,8 @@ pub struct Ledger {
     pub taken: u32,
     /// The version of the directory that needs no further copy.
     pub version: Option<u64>,
+    /// The version of the collected files and the termination message in the latest copy or amendment.
+    pub output: Option<u64>,
     /// The program has saved something in this attempt.
     pub has_saved: bool,
     /// The node's copy, until it is stored.
@@ -44,14 +46,15 @@ pub struct Stored {
     /// As in its origin.
     pub parent: String,
     pub settled: String,
+    pub skipped: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Blame {
-    /// The ID of the task's current checkpoint.
+    /// The ID of the task's current checkpoint. For a gang, that of rank 0.
     pub id: String,
     pub failures: u32,
-    /// The next attempt would try an older one, instead of giving the current one another chance.
+    /// An older one is left to try.
     pub has_older: bool,
 }
 
@@ -84,6 +87,7 @@ impl Ledger {
     pub fn continue_chain(&self, origin: &mut CheckpointOrigin) {
         let Some(stored) = &self.stored else { return };
         origin.parent.clone_from(&stored.id);
+        origin.skipped.clear();
         origin.settled.clone_from(if stored.copy.is_unsettled { &stored.settled } else { &stored.id });
     }
 
@@ -93,6 +97,7 @@ impl Ledger {
             Some(stored) if stored.copy.version == version => {
                 origin.parent.clone_from(&stored.parent);
                 origin.settled.clone_from(&stored.settled);
+                origin.skipped.clone_from(&stored.skipped);
                 origin.unsettled &= stored.copy.is_unsettled;
             }
             _ => self.continue_chain(origin),
@@ -110,7 +115,8 @@ mod tests {
             [(false, 8, ("copy", "copy", true)), (true, 8, ("copy", "old", true)), (false, 7, ("parent", "old", false))]
         {
             let copy = Taken { version: 7, is_unsettled, ..Taken::default() };
-            let stored = Stored { copy, id: "copy".into(), parent: "parent".into(), settled: "old".into() };
+            let stored =
+                Stored { copy, id: "copy".into(), parent: "parent".into(), settled: "old".into(), ..Stored::default() };
             let mut origin = CheckpointOrigin { unsettled: true, ..CheckpointOrigin::default() };
             Ledger { stored: Some(stored), ..Ledger::default() }.end_chain(&mut origin, version);
             assert_eq!((&*origin.parent, &*origin.settled, origin.unsettled), expected);

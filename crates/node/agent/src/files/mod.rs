@@ -12,6 +12,8 @@
 //! Directories move between these by `rename`, so a crash leaves nothing half-written outside the last two. `marker.rs` covers
 //! power failures.
 
+mod amender;
+mod attempt;
 mod blame;
 mod cache;
 mod checkpoint;

@@ -5,13 +5,14 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
-use api::checkpoint::{COLLECTED_SUFFIX, SHARED_ANNOTATION};
+use api::checkpoint::SHARED_ANNOTATION;
 use api::meta::Object;
 use images::tree;
 use proto::core_v1::{FilesCheckpoint, Pod};
-use proto::raftsman_v1::{CollectedFiles, ListResultsRequest, TaskResult};
+use proto::raftsman_v1::{CheckpointOrigin, CollectedFiles, ListResultsRequest, TaskResult};
 use transfer::{Progress, Transfer};
 
+use super::checkpoint::Chains;
 use super::confined::{self, BORROWED, Packer};
 use super::copies::Copies;
 use super::error::Error;
@@ -70,16 +71,23 @@ impl Restore<'_> {
         }
         let transfer = self.fetcher.observed(self.status);
         let source = self.collection.source();
-        let chain = chain(&transfer, self.collection, &self.checkpoint.id, source.index).await?;
-        let mut choice = checkpoint::choose(&chain, self.checkpoint, source.job_uid)?;
+        let list = |index| chain(&transfer, self.collection, &self.checkpoint.id, index);
+        let own = list(source.index).await?;
+        let follows = self.checkpoint.attempt != 0 && source.index.is_some_and(|index| index > 0);
+        let of_rank_0 = if follows { Some(list(Some(0)).await?) } else { None };
+        // An agent of 0.5.0 would start its rank from the current checkpoint, but gets no Pod with a rendezvous.
+        let gang_falls_back = api::rendezvous::port(self.pod.meta()).is_some();
+        let chains = Chains { own: &own, of_rank_0: of_rank_0.as_deref(), gang_falls_back };
+        let mut choice = checkpoint::choose(chains, self.checkpoint, source.job_uid.clone())?;
         if let Some(start) = choice.start {
             self.remove_seed().await?;
             self.restore_directory(&transfer, start).await?;
             choice.origin.incomplete |= !self.restore_collected(&transfer, start).await?;
         }
-        let is_shared = self.checkpoint.attempt != 0 && self.pod.annotation(SHARED_ANNOTATION) == Some("true");
-        if is_shared && source.index.is_some_and(|index| index > 0) {
-            self.borrow_from_rank_0(&transfer, choice.start.is_some()).await?;
+        if let Some(own) = chains.of_rank_0.filter(|_| self.pod.annotation(SHARED_ANNOTATION) == Some("true")) {
+            let of_rank_0 =
+                checkpoint::choose(Chains { own, of_rank_0: None, ..chains }, self.checkpoint, source.job_uid)?;
+            self.borrow_from_rank_0(&transfer, of_rank_0.start, choice.start.is_some()).await?;
         }
         let packer = Packer::new(self.program, self.volume, self.collection);
         checkpoint::record_start(&packer, self.volume, &self.checkpoint.path, choice).await
@@ -87,9 +95,12 @@ impl Restore<'_> {
 
     /// Often only rank 0 saves, but all ranks load. The files are not this rank's own while they keep their ctime. Otherwise it
     /// would store them, and they would hide the newer ones of rank 0 from its next attempt. The same holds for uploaded files.
-    async fn borrow_from_rank_0(&self, transfer: &Transfer, has_own: bool) -> Result<(), Error> {
-        let chain = chain(transfer, self.collection, &self.checkpoint.id, Some(0)).await?;
-        let start = checkpoint::choose(&chain, self.checkpoint, self.collection.source().job_uid)?.start;
+    async fn borrow_from_rank_0(
+        &self,
+        transfer: &Transfer,
+        start: Option<&TaskResult>,
+        has_own: bool,
+    ) -> Result<(), Error> {
         let first = if has_own { ctime_boundary().await } else { 0 };
         if let Some(start) = start {
             if !has_own {
@@ -142,12 +153,12 @@ impl Restore<'_> {
         if paths.is_empty() {
             return Ok(true);
         }
-        let Some(stored) = start.checkpoint.as_ref().and_then(|origin| origin.collected.as_ref()) else {
+        let Some((id, CheckpointOrigin { collected: Some(stored), .. })) = checkpoint::output_of(start) else {
             return Ok(false);
         };
         let own = collected::describe(self.pod, &paths);
         if !stored.digest.is_empty() {
-            match self.extract_collected(transfer, start, stored, stored.uploads != own.uploads).await {
+            match self.extract_collected(transfer, &id, stored, stored.uploads != own.uploads).await {
                 Ok(()) => {}
                 // The checkpoint is worth more than a failed Pod.
                 Err(error) if error.is_final() => {
@@ -164,13 +175,12 @@ impl Restore<'_> {
     async fn extract_collected(
         &self,
         transfer: &Transfer,
-        start: &TaskResult,
+        id: &str,
         stored: &CollectedFiles,
         has_new_uploads: bool,
     ) -> Result<(), Error> {
         self.fetcher.check_room(self.volume, stored.bytes)?;
-        let id = format!("{}{COLLECTED_SUFFIX}", start.id);
-        let download = transfer.download(reference(self.pod, &id), &stored.digest).await?;
+        let download = transfer.download(reference(self.pod, id), &stored.digest).await?;
         let root = self.volume.join(ROOT);
         if has_new_uploads {
             confined::extract_missing(self.program, download, &root, self.owner, self.meter(stored.bytes)).await

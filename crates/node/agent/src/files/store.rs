@@ -13,10 +13,10 @@ use proto::core_v1::Pod;
 use proto::raftsman_v1::{CheckpointOrigin, CollectedFiles, ResultSource, TerminationMessage};
 use transfer::{Progress, Source, Transfer};
 
+use super::attempt::Attempt;
 use super::checkpoint::{self, Change, Ending};
 use super::collected::MessageFiles;
 use super::confined::{Mode, Packed, Packer};
-use super::copier::Attempt;
 use super::copies::CHECKPOINT;
 use super::error::Error;
 use super::ledger::Ledger;
@@ -62,7 +62,7 @@ pub struct Saved {
     pub is_progress: bool,
     /// It is a rank that has stored no part of its gang's attempt.
     pub is_behind: bool,
-    /// It has failed right after resuming, and the next attempt starts from an older checkpoint.
+    /// It has failed right after resuming, and its task has another checkpoint to try.
     pub falls_back: bool,
     /// How often the task had asked to be continued before.
     pub continuations: u32,
@@ -128,18 +128,19 @@ impl Files {
             Ok(Some((archive, source)))
         };
         let sealed = self.seal(&collection, |_| CHECKPOINT_TIMEOUT, status, pack).await?;
-        let Some((sealed, (link, mut saved))) = sealed.zip(hashed.into_inner()) else {
-            let is_behind = checkpoint::origin(&volume, false)?.gang.is_some();
-            let falls_back = end.has_failed_early && self.falls_back(pod, &volume, &collection).await;
-            return Ok(Saved { is_behind, falls_back, ..Saved::default() });
+        let mut saved = match sealed.zip(hashed.into_inner()) {
+            Some((sealed, (link, saved))) => {
+                let stored = self.store_collected(&volume, &collection, sealed, link, status).await;
+                Saved { omission: stored.err().map(|error| error.to_string()).or(saved.omission), ..saved }
+            }
+            None => Saved { is_behind: checkpoint::origin(&volume, false)?.gang.is_some(), ..Saved::default() },
         };
-        if let Err(error) = self.store_collected(&volume, &collection, sealed, link, status).await {
-            saved.omission = Some(error.to_string());
-        }
+        saved.falls_back =
+            end.has_failed_early && !saved.is_progress && self.falls_back(pod, &volume, &collection).await;
         Ok(saved)
     }
 
-    /// For an attempt that has failed early and stored nothing. One that has emptied its directory has got past loading it.
+    /// For an attempt that has failed early and saved nothing. One that has emptied its directory has got past loading it.
     async fn falls_back(&self, pod: &Pod, volume: &Path, collection: &Collection) -> bool {
         let Ok(Ledger { blame: Some(blame), taken: 0, .. }) = Ledger::read(volume) else { return false };
         let path = collection.checkpoint.as_deref().unwrap_or_default();

@@ -129,7 +129,9 @@ impl Worker {
         let (shared, pod, mut progress) = (self.shared.clone(), self.pod.clone(), Throttled::default());
         let status = progress.status.clone();
         let mut storing = if shared.containers.runtime.is_simulated() {
-            let saved = |is_progress| Ok(Saved { is_progress, ..Saved::default() });
+            let falls_back = end.has_failed_early && storing::is_torn(&pod);
+            let saved =
+                move |has_saved| Ok(Saved { is_progress: has_saved && !falls_back, falls_back, ..Saved::default() });
             storing::store_checkpoint(&pod, |why| status.set(why)).map(saved).boxed()
         } else if may_be_torn {
             shared.containers.sandboxes.files.store_synced_copy(&pod, &status).boxed()
@@ -161,7 +163,11 @@ impl Worker {
 fn outcome(checkpoint: &FilesCheckpoint, saved: &Saved, asks_to_continue: bool) -> (Outcome, Diagnosis) {
     let limit = checkpoint.max_continuations.unwrap_or(CONTINUATIONS_DEFAULT).cast_unsigned();
     if saved.falls_back {
-        (Outcome::Bad, format!("it failed right after resuming, without saving anything in {}", checkpoint.path).into())
+        let path = &checkpoint.path;
+        let next = if checkpoint.attempt == 0 { "its task tries" } else { "after two such attempts its gang tries" };
+        let message =
+            format!("it failed right after resuming, without saving anything in {path}; {next} the one before it");
+        (Outcome::Bad, message.into())
     } else if saved.is_behind {
         let path = &checkpoint.path;
         (

@@ -45,6 +45,9 @@ pub struct Simulation {
     /// The share of Pods that save nothing new.
     #[serde(default)]
     pub unsaved: u64,
+    /// A Pod that fails by itself has had a bad checkpoint.
+    #[serde(default)]
+    pub torn: bool,
     /// It prints nothing, and runs until it is stopped.
     #[serde(default)]
     pub hang: bool,
@@ -87,6 +90,7 @@ impl Simulation {
                 ("stop", value) => simulation.stop = parse_with_unit(value, "s").ok()?,
                 ("store", value) => simulation.store = Some(parse_with_unit(value, "s").ok()?),
                 ("stall", value) => simulation.stall = value.parse().ok()?,
+                ("torn", value) => simulation.torn = value.parse().ok()?,
                 ("hang", value) => simulation.hang = value.parse().ok()?,
                 ("unsaved", value) => simulation.unsaved = value.parse().ok().filter(|share| *share <= 100)?,
                 ("trap", value) => simulation.trap = Some(value.parse().ok()?),

@@ -14,6 +14,11 @@ pub fn is_simulated(pod: &Pod) -> bool {
     Simulation::of(pod, "", 0).store.is_some()
 }
 
+/// Whether an early failure of the Pod is due to its checkpoint.
+pub fn is_torn(pod: &Pod) -> bool {
+    Simulation::of(pod, "", 0).torn
+}
+
 /// Reports how the transfer goes, and returns whether the program has saved something new.
 pub async fn store_checkpoint(pod: &Pod, report: impl Fn(Diagnosis)) -> bool {
     let simulation = Simulation::of(pod, "", 0);
