@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::node_name;
-use crate::generate::{FEATURES, RECOVERY_FEATURES};
+use crate::generate::{FEATURES, RECOVERY_FEATURES, TORN_FEATURE};
 use crate::history::History;
 use crate::plan::{Action, Fault, Feature, NodeFault, Step, UserRequest};
 use crate::state::{Job, State};
@@ -99,6 +99,7 @@ pub fn never_met(met: &BTreeSet<Pair>) -> Vec<Pair> {
     let all = FEATURES
         .iter()
         .chain(&RECOVERY_FEATURES)
+        .chain([&TORN_FEATURE])
         .flat_map(|(feature, _)| DISTURBANCES.map(|disturbance| (*feature, disturbance)));
     all.filter(|pair| !met.contains(pair)).collect()
 }

@@ -39,6 +39,9 @@ pub const FEATURES: [(Feature, u32); 19] = [
 const STORING_FEATURES: [(Feature, u32); 3] =
     [(Feature::FullFileQuota, 35), (Feature::Slices, 50), (Feature::Unsaved, 25)];
 
+/// It is drawn after everything else, so that it changes no other choice of a seed.
+pub const TORN_FEATURE: (Feature, u32) = (Feature::Torn, 40);
+
 /// The same in the plans whose tasks recover by themselves.
 pub const RECOVERY_FEATURES: [(Feature, u32); 2] = [(Feature::Stalls, 20), (Feature::Growth, 40)];
 
@@ -81,6 +84,7 @@ pub fn plan(seed: u64) -> Plan {
     if generator.chance(50) {
         generator.recoveries();
     }
+    generator.torn_checkpoints();
     generator.plan.steps.sort_by_key(|step| step.at_ms);
     generator.plan
 }
@@ -275,6 +279,17 @@ impl Generator {
             }
         }
         self.plan.steps = steps;
+    }
+
+    fn torn_checkpoints(&mut self) {
+        for step in &mut self.plan.steps {
+            if let Action::Submit(job) = &mut step.action
+                && job.has(Feature::Storing)
+                && self.rng.random_ratio(TORN_FEATURE.1, 100)
+            {
+                job.features.insert(TORN_FEATURE.0);
+            }
+        }
     }
 
     /// Lets some Jobs hang, or run out of memory.

@@ -103,7 +103,8 @@ fn storing(job: &plan::Job) -> String {
         return String::new();
     }
     let store = if job.has(Feature::FullFileQuota) { "30s,stall=true" } else { "2500ms" };
-    format!(",store={store},unsaved={}", if job.has(Feature::Unsaved) { 50 } else { 0 })
+    let unsaved = if job.has(Feature::Unsaved) { 50 } else { 0 };
+    format!(",store={store},unsaved={unsaved},torn={}", job.has(Feature::Torn))
 }
 
 /// The settings of simulated containers that hang or run out of memory. They affect the same Pods as `exit`.
@@ -121,6 +122,8 @@ pub fn job(job: &plan::Job) -> Job {
     let stop_seconds = if job.has(Feature::SlowStop) { GRACE_SECONDS - 2 } else { 1 };
     let exit = match job.has(Feature::Slices) {
         true => "85,percent=50",
+        // Such failures are free, so a gang must get through an attempt without any.
+        false if job.has(Feature::Torn) && job.has(Feature::Storing) => "1,percent=15",
         false if job.has(Feature::Failures) => "1,percent=40",
         false => "0",
     };
@@ -179,7 +182,7 @@ pub fn job(job: &plan::Job) -> Job {
             Feature::PodPriority => pod["priorityClassName"] = json!(priority),
             Feature::MinParallelism | Feature::RestartAll | Feature::Dependency => {}
             Feature::Failures | Feature::SlowStop | Feature::ResourceQuota => {}
-            Feature::Storing | Feature::FullFileQuota | Feature::Slices | Feature::Unsaved => {}
+            Feature::Storing | Feature::FullFileQuota | Feature::Slices | Feature::Unsaved | Feature::Torn => {}
         }
     }
     spec["template"] = json!({"metadata": {"annotations": {"raftsman.io/simulate": behaviour}}, "spec": pod});

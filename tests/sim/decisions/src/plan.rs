@@ -108,6 +108,8 @@ pub enum Feature {
     Stalls,
     /// It has `memoryRetry`, and some of its tasks need two more steps.
     Growth,
+    /// Some of its Pods exit with 1 because of a bad checkpoint. It refines `Storing`.
+    Torn,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

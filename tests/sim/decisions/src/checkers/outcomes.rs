@@ -26,7 +26,7 @@ pub fn finished(history: &History) -> Finding {
     Some((history.end, format!("{} has not finished, or still has Pods: {job:?}", job.name)))
 }
 
-/// Whether nothing in the plan can fail the Job. Preemption, refusals, continuations and OOM kills below the maximum must not.
+/// Whether nothing in the plan can fail the Job. Preemption, refusals, continuations, bad checkpoints and OOM kills below the maximum must not.
 fn is_safe(history: &History, job: &Job) -> bool {
     let plan = &history.plan;
     let breaks_node = |action: &Action| matches!(action, Action::Fault { fault: Fault::Node { kind, .. }, .. } if *kind != NodeFault::Refusal);
