@@ -178,6 +178,9 @@ pub fn failure(spec: &PodSpec, status: &PodStatus, interrupted: bool) -> Option<
         if disruption.reason == crate::requeue::RUN_TIME_LIMIT {
             return of_pod(reason::DEADLINE_EXCEEDED, "", vec![CauseType::JobDeadline.into()]);
         }
+        if disruption.reason == crate::drain::EVICTION {
+            return of_pod(reason::EVICTED, "its node was drained", Vec::new());
+        }
         // The scheduler has the same reason for stopping an incomplete gang.
         let (message, causes) = (disruption.message.clone(), disruption.causes.clone());
         let evicted = JobFailure { reason: reason::EVICTED.to_owned(), message, causes, ..JobFailure::default() };
