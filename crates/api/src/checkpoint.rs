@@ -138,7 +138,7 @@ impl Outcome {
 /// one cannot store its part.
 pub fn made_progress(outcomes: impl IntoIterator<Item = Outcome>, is_gang: bool) -> bool {
     let outcomes = Vec::from_iter(outcomes);
-    let lacks_part = outcomes.iter().any(|outcome| matches!(outcome, Outcome::Behind | Outcome::Failed | Outcome::Bad));
+    let lacks_part = outcomes.iter().any(|outcome| matches!(outcome, Outcome::Behind | Outcome::Failed));
     outcomes.iter().any(|outcome| outcome.has_saved()) && !(is_gang && lacks_part)
 }
 

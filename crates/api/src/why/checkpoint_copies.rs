@@ -37,14 +37,22 @@ pub fn notes(pods: &[Pod], now: Instant) -> Vec<String> {
 
 /// Of the task that has the most to lose. An idle rank's part counts, because its gang's set is not whole without it.
 fn age(tasks: &[Task<'_>], now: Instant) -> Option<String> {
-    let oldest = tasks.iter().min_by_key(|task| time::opt(&task.copy.time))?;
-    let Some(taken) = time::opt(&oldest.copy.time) else {
+    let taken = |task: &Task<'_>| time::opt(&task.copy.time).or(time::opt(&task.copy.resumed_time));
+    let oldest = tasks.iter().min_by_key(|task| taken(task))?;
+    let Some(taken) = taken(oldest) else {
         return Some(format!("Pod {} has stored no checkpoint yet", oldest.pod));
     };
     let age = std::time::Duration::from_secs((now - taken).num_seconds().max(0).cast_unsigned());
+    let age = pacing::duration::format(age);
+    if oldest.copy.time.is_none() {
+        return Some(format!(
+            "Pod {} has resumed from a checkpoint that is {age} old, and stored no newer one",
+            oldest.pod
+        ));
+    }
     let which = if tasks.len() > 1 { "oldest stored" } else { "stored" };
     let torn = if oldest.copy.unsettled { ", and was copied while the program may have been writing" } else { "" };
-    Some(format!("the {which} checkpoint, of Pod {}, is {} old{torn}", oldest.pod, pacing::duration::format(age)))
+    Some(format!("the {which} checkpoint, of Pod {}, is {age} old{torn}", oldest.pod))
 }
 
 /// The rank for which the new copy of another one waits.
@@ -79,6 +87,8 @@ mod tests {
     #[test]
     fn the_oldest_copy_and_each_obstacle_are_named() {
         assert_eq!(notes_of(&[json!({"offer": "Idle"})]), ["Pod p0 has stored no checkpoint yet"]);
+        let resumed = notes_of(&[json!({"resumedTime": "2026-03-02T00:04:00Z"})]);
+        assert_eq!(resumed, ["Pod p0 has resumed from a checkpoint that is 1m0s old, and stored no newer one"]);
         let copies = [
             json!({"time": "2026-03-02T00:04:00Z", "offer": "Settled"}),
             json!({"time": "2026-03-02T00:00:00Z", "obstacle": "no room"}),

@@ -10,7 +10,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, Seek, SeekFrom};
 use std::os::fd::AsRawFd;
 use std::path::Path;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use file_tree::{Attributes, END_BYTES, Entry, Kind, Limits, Warnings, Writer};
 use shim::exit_codes;
@@ -21,17 +21,16 @@ use crate::files::{Borrowed, Error, Mode, collector, enter, raw_stdout, report};
 const PASSES: usize = 5;
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Prints a hash of the directory's names, sizes and times, its number of files, its size as an archive, the milliseconds since its
-/// last change, and whether a file is open for writing. The last is only examined with `finds_writers`.
+/// Prints a hash of the directory's names, sizes and times, its number of files, its size as an archive, the Unix time of its
+/// last change in nanoseconds, and whether a file is open for writing. The last is only examined with `finds_writers`.
 pub fn scan(directory: &Path, path: &str, finds_writers: bool) -> Result<(), Error> {
     enter(directory)?;
     let entries = list(&[path], Mode::Checkpoint, &mut Warnings::default())?;
     let files = entries.iter().filter(|entry| entry.kind != Kind::Directory).count();
     let bytes = entries.iter().map(Entry::archived_bytes).fold(END_BYTES, u64::saturating_add);
-    let changed = SystemTime::UNIX_EPOCH + entries.iter().map(Entry::ctime).max().unwrap_or_default();
-    let age = changed.elapsed().unwrap_or_default().as_millis();
+    let changed = entries.iter().map(Entry::ctime).max().unwrap_or_default().as_nanos();
     let is_open = finds_writers && entries.iter().any(has_writer);
-    println!("{} {files} {bytes} {age} {}", version(&entries), u8::from(is_open));
+    println!("{} {files} {bytes} {changed} {}", version(&entries), u8::from(is_open));
     Ok(())
 }
 

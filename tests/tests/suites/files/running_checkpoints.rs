@@ -168,6 +168,45 @@ fn what_a_task_writes_after_a_save_continues_with_it() {
 }
 
 #[test]
+fn only_a_message_from_before_the_save_survives_a_failure() {
+    let site = Site::start();
+    let script = "step=$(cat state/step || echo 0); echo $step:$(cat /dev/termination-log) >> $SITE/journal
+        [ $step != 2 ] || exit 0
+        [ $step = 1 ] || { echo best > /dev/termination-log; sleep 0.1; }
+        echo $((step + 1)) > state/step
+        [ $step = 0 ] || echo error > /dev/termination-log; exit 1";
+    site.submit("--retries 2", script);
+    ends(&site.admin, "job", "Complete");
+    assert_eq!(site.journal(), "0:\n1:best\n2:best\n");
+}
+
+#[test]
+fn a_copy_gives_way_to_its_tasks_exit() {
+    let site = Site::start();
+    site.admin.create(&quota("small", json!({"raftsman.io/files": "2Mi"})));
+    let script = "save() { head -c $1 /dev/urandom > state/model; echo $2 > state/step; }
+        if [ ! -e state/step ]; then save 1200k one; await exit; save 1200k two; exit 85; fi
+        cat state/step >> $SITE/journal";
+    site.submit("--checkpoint-exit-code 85", script);
+    site.wait_until_stored("state/step", "one");
+    site.release("exit");
+    ends(&site.admin, "job", "Complete");
+    assert_eq!(site.journal(), "two\n");
+}
+
+#[test]
+fn a_copy_gives_way_to_its_tasks_results() {
+    let site = Site::start();
+    site.admin.create(&quota("small", json!({"raftsman.io/files": "2Mi"})));
+    let script = "head -c 1200k /dev/urandom > state/model; echo one > state/step
+        await end; head -c 1200k /dev/urandom > model";
+    site.submit("--collect model", script);
+    site.wait_until_stored("state/step", "one");
+    site.release("end");
+    ends(&site.admin, "job", "Complete");
+}
+
+#[test]
 fn a_slice_that_always_fails_is_repeated_only_once() {
     let site = Site::start();
     let script = "step=$(cat state/step || echo 0); echo $step >> $SITE/journal

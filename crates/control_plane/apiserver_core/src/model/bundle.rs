@@ -128,6 +128,8 @@ pub struct Checkpoint {
     #[serde(skip_serializing_if = "is_default")]
     pub amends: String,
     #[serde(skip_serializing_if = "is_default")]
+    pub orderly: bool,
+    #[serde(skip_serializing_if = "is_default")]
     pub termination_message: Option<Message>,
 }
 
@@ -184,6 +186,7 @@ impl From<CheckpointOrigin> for Checkpoint {
             settled: origin.settled,
             skipped: origin.skipped,
             amends: origin.amends,
+            orderly: origin.orderly,
             termination_message: origin.termination_message.map(|TerminationMessage { container, text }| Message {
                 container,
                 text: text.iter().copied().map(char::from).collect(),
@@ -212,7 +215,7 @@ impl From<Checkpoint> for CheckpointOrigin {
             container,
             text: text.chars().filter_map(|character| u8::try_from(character).ok()).collect(),
         });
-        let Checkpoint { copy, unsettled, settled, skipped, amends, .. } = stored;
+        let Checkpoint { copy, unsettled, settled, skipped, amends, orderly, .. } = stored;
         CheckpointOrigin {
             sequence,
             parent,
@@ -227,6 +230,7 @@ impl From<Checkpoint> for CheckpointOrigin {
             settled,
             skipped,
             amends,
+            orderly,
             termination_message,
         }
     }

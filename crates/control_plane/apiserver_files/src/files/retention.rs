@@ -74,6 +74,8 @@ pub(super) enum Rank {
     Collected,
     /// One of the checkpoints that a task tries after an early failure. It gives way only when that task has saved again.
     Candidate,
+    /// A copy from which its task would resume. It must not keep out what that task leaves when it exits.
+    Current,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -161,6 +163,7 @@ pub(super) fn expendable<'a>(records: &'a [Stored], uses: &Uses, now: i64) -> Ve
                 _ if gives_way(record, task, &kept, is_input, uses) => Some(Rank::Released),
                 _ if is_left_over(record, uses) => Some(Rank::Superseded),
                 Some(Rank::Collected) if has_succeeded(record, records) => Some(Rank::Superseded),
+                None if record.value.is_copy() && record.value.state != State::Open => Some(Rank::Current),
                 rank => rank,
             };
             found.extend(task.iter().filter_map(|record| Some((rank_of(record)?, record))));

@@ -157,7 +157,9 @@ fn numbers<'a>(records: impl IntoIterator<Item = &'a Stored>) -> String {
 }
 
 fn evictable(records: &[Stored], uses: &Uses) -> String {
-    numbers(expendable(records, uses, NOW).into_iter().map(|(_, record)| record))
+    numbers(
+        expendable(records, uses, NOW).into_iter().filter(|(rank, _)| *rank != Rank::Current).map(|(_, record)| record),
+    )
 }
 
 #[test]

@@ -6,7 +6,7 @@ use api::advice::Command;
 use api::checkpoint::results_id_of;
 use api::status::{self, StatusError};
 use api::{files, quantity};
-use apiserver_core::model::bundle::{Bundle, Id, Usage, split_key};
+use apiserver_core::model::bundle::{Bundle, Checkpoint, Id, Usage, split_key};
 use apiserver_core::model::resource::resource_of;
 use apiserver_core::storage::handles::Handles;
 use apiserver_core::storage::records::Record;
@@ -79,6 +79,12 @@ fn may_evict(Incoming { id, bundle: new, .. }: &Incoming<'_>, rank: Rank, victim
     let is_parent = new.checkpoint.as_ref().map(|origin| Id::parse(&origin.parent) == victim);
     let is_own_result = !new.partial && (id.group, id.index) == (results_id_of(victim.group), victim.index);
     match rank {
+        Rank::Candidate | Rank::Current if is_own_result && new.checkpoint.is_none() => true,
+        // The exit of a rank may not count, and its gang then needs the copy.
+        Rank::Current => {
+            let is_successor = |origin: &Checkpoint| origin.orderly && origin.gang.is_none() && !origin.is_collected;
+            id.is_of_task(&victim) && new.checkpoint.as_ref().is_some_and(is_successor)
+        }
         Rank::Candidate => id.is_of_task(&victim) && is_parent == Some(false) && !new.is_collected(),
         // A copy is repeated within minutes, so it takes nothing that another task could still use.
         Rank::Ancestor if new.is_copy() => id.is_of_task(&victim) && new.amends().is_none(),
@@ -212,7 +218,8 @@ impl Files {
         }
         candidates.retain(|(_, record)| new.old.is_none_or(|old| old.directory != record.value.directory));
         candidates.sort_by_key(|(rank, record)| (*rank, record.value.time));
-        let may_wait = |rank: Rank| !matches!(rank, Rank::Collected | Rank::Candidate) && !new.bundle.is_copy();
+        let may_wait =
+            |rank: Rank| !matches!(rank, Rank::Collected | Rank::Candidate | Rank::Current) && !new.bundle.is_copy();
         candidates.retain(|(rank, record)| may_wait(*rank) || may_evict(new, *rank, record));
         // Nothing that cost compute goes if uploads are enough, even if the caller has to wait until they are old enough.
         let Some(count) = enough(&self.freed_by(&candidates, new).await?, needed) else { return Ok(false) };
@@ -255,8 +262,7 @@ mod tests {
 
     #[test]
     fn a_copy_takes_nothing_that_another_task_could_use() {
-        let checkpoint =
-            apiserver_core::model::bundle::Checkpoint { copy: 2, parent: "job/0/pod.1".into(), ..Default::default() };
+        let checkpoint = Checkpoint { copy: 2, parent: "job/0/pod.1".into(), ..Default::default() };
         let bundle = Bundle { checkpoint: Some(checkpoint), ..Bundle::default() };
         let namespace = Namespace { name: "lab".into(), uid: "ns".into() };
         let index = BundleIndex::default();
@@ -269,11 +275,34 @@ mod tests {
             (Rank::Candidate, "job/0/torn", true),
             (Rank::Candidate, "job/0/pod.1", false),
             (Rank::Candidate, "job/1/torn", false),
+            (Rank::Current, "job/0/pod.1", false),
             (Rank::Fresh, "sha256:1", false),
             (Rank::Partial, "other/0/pod", false),
         ] {
             let key = apiserver_core::model::bundle::key("ns", id);
             assert_eq!(may_evict(&new, rank, &Record { key, value: Bundle::default(), revision: 1 }), expected, "{id}");
+        }
+    }
+
+    #[test]
+    fn the_current_copy_gives_way_only_to_its_tasks_results_or_orderly_exit() {
+        let exit = |orderly, gang| Some(Checkpoint { orderly, gang, ..Checkpoint::default() });
+        let namespace = Namespace { name: "lab".into(), uid: "ns".into() };
+        let key = apiserver_core::model::bundle::key("ns", "job-checkpoint/0/pod.1");
+        let copy = Record { key, value: Bundle::default(), revision: 1 };
+        for (id, partial, checkpoint, expected) in [
+            ("job/0/pod", false, None, true),
+            ("job/0/pod", true, None, false),
+            ("job/1/other", false, None, false),
+            ("job-checkpoint/0/pod", false, exit(true, None), true),
+            ("job-checkpoint/0/pod", false, exit(false, None), false),
+            ("job-checkpoint/0/pod", false, exit(true, Some(Default::default())), false),
+            ("job-checkpoint/1/other", false, exit(true, None), false),
+        ] {
+            let bundle = Bundle { partial, checkpoint, ..Bundle::default() };
+            let new =
+                Incoming { namespace: &namespace, id, bundle: &bundle, index: &BundleIndex::default(), old: None };
+            assert_eq!(may_evict(&new, Rank::Current, &copy), expected, "{id} {bundle:?}");
         }
     }
 

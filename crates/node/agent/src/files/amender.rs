@@ -40,8 +40,12 @@ impl Amender {
             return;
         }
         let has_worked = self.amend_if_due(attempt, messages).await;
-        let pause = if matches!(has_worked, Ok(false)) { self.interval / QUIET_PART } else { self.interval };
-        self.next_check = Instant::now() + pause.max(began.elapsed() * PAUSE_FACTOR);
+        let pause = match has_worked {
+            Ok(false) => (self.interval / QUIET_PART).max(began.elapsed() * PAUSE_FACTOR),
+            // It may have waited for the servers.
+            _ => self.interval.max(began.elapsed()),
+        };
+        self.next_check = Instant::now() + pause;
         if let Err(error) = has_worked {
             self.obstacle = format!("its latest collected files are not stored: {error}");
         }

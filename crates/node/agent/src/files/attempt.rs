@@ -138,7 +138,7 @@ impl<'a> Attempt<'a> {
         copies.install(&draft, uid(self.pod))?;
         self.ledger.taken = number;
         self.ledger.version = Some(before.version);
-        self.ledger.output = output;
+        self.ledger.set_output(output, source.checkpoint.and_then(|origin| origin.termination_message));
         self.ledger.has_saved |= is_progress;
         self.ledger.unsent = Some(Taken { number, version: before.version, is_unsettled, time });
         let installed = copies.of(uid(self.pod));
@@ -234,7 +234,7 @@ impl<'a> Attempt<'a> {
         self.ledger.taken = origin.copy;
         self.ledger.write(&self.volume).await?;
         self.upload_collected(&self.files.transfer, &Source::from_tar(&archive).await?, &mut origin).await?;
-        self.ledger.output = Some(output);
+        self.ledger.set_output(Some(output), origin.termination_message);
         Ok(self.ledger.write(&self.volume).await?)
     }
 

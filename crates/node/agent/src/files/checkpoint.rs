@@ -158,7 +158,7 @@ fn follow<'a>(
 ) -> Result<Reading<'a>, Error> {
     let is_earlier = |link: &TaskResult| attempt_of(link).is_some_and(|gang| gang.id != attempt);
     let own_current = alone.as_ref().ok().map(|alone| alone.current);
-    if !rank_0.current.is_some_and(is_earlier) || own_current.flatten().is_some_and(|link| !is_earlier(link)) {
+    if [rank_0.current, own_current.flatten()].into_iter().flatten().any(|link| !is_earlier(link)) {
         return alone;
     }
     let part_of = |link: Option<&TaskResult>| {
@@ -198,6 +198,7 @@ pub fn choose<'a>(chains: Chains<'a>, own: &FilesCheckpoint, job_uid: String) ->
         parent: start_id,
         skipped: skipped.map(|skipped| skipped.id.clone()).unwrap_or_default(),
         amends: String::new(),
+        orderly: false,
         copy: 0,
         unsettled: false,
         termination_message: output.termination_message,
@@ -213,10 +214,11 @@ pub fn choose<'a>(chains: Chains<'a>, own: &FilesCheckpoint, job_uid: String) ->
 
 /// Remembers what the attempt starts with.
 pub async fn record_start(packer: &Packer, volume: &Path, path: &str, choice: Choice<'_>) -> Result<(), Error> {
-    let Choice { origin, blame, .. } = choice;
+    let Choice { start, origin, blame } = choice;
+    let resumed = start.and_then(|start| start.time?.seconds);
     fs::write(volume.join(CONTENT), content(packer, volume, path).await?)?;
     let version = if started_with_files(volume) { Some(packer.scan(path, false).await?.version) } else { None };
-    Ledger { version, blame, ..Ledger::default() }.create(volume)?;
+    Ledger { version, resumed, blame, ..Ledger::default() }.create(volume)?;
     if is_executor(path) {
         fs::write(volume.join(PROGRESS), content(packer, volume, EXECUTOR_PROGRESS).await?)?;
     }
@@ -368,12 +370,15 @@ mod tests {
             (&[3, 2], 3, &[3, 2], false, Some(("3", ""))),
             (&[3], 2, &[3], false, Some(("", "3"))),
             (&[2], 0, &[3, 2], false, Some(("2", ""))),
+            (&[], 0, &[3, 2], false, Some(("", ""))),
             (&[3, 2], 2, &[3, 1], false, None),
             (&[3, 2], 0, &[2], false, None),
             (&[3, 2], 0, &[2], true, Some(("2", ""))),
         ] {
             let (mut of_rank_0, own) = (of_rank(first, false), of_rank(own, is_empty));
-            of_rank_0[0].fallback = Some(CheckpointFallback { job_uid: "job".into(), failures, attempt: 8 });
+            if let Some(current) = of_rank_0.first_mut() {
+                current.fallback = Some(CheckpointFallback { job_uid: "job".into(), failures, attempt: 8 });
+            }
             let chains = Chains { own: &own, of_rank_0: Some(&of_rank_0), gang_falls_back: true };
             let choice = choose(chains, &FilesCheckpoint { attempt: 9, ..FilesCheckpoint::default() }, "job".into());
             let origin = choice.ok().map(|choice| choice.origin);

@@ -1,6 +1,8 @@
 //! The collected files that continue with a checkpoint. They are a bundle of their own, so they have their own size limit.
 
+use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use api::checkpoint::{self, EXECUTOR_SINGLE_CALL};
 use proto::core_v1::Pod;
@@ -23,6 +25,12 @@ impl MessageFiles {
         let mut messages = files
             .map(|(container, file)| TerminationMessage { container: container.clone(), text: written_bytes(file) });
         messages.find(|message| !message.text.trim_ascii().is_empty())
+    }
+
+    /// Whether every message was written before this time.
+    pub(super) fn precede(&self, time: SystemTime) -> bool {
+        let mut written = self.0.iter().filter_map(|(_, file)| fs::metadata(file).ok()).filter(|about| about.len() > 0);
+        written.all(|about| about.modified().is_ok_and(|modified| modified < time))
     }
 }
 

@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use api::checkpoint::EXECUTOR_PASS;
 use shim::exit_codes::{BAD_PATH, DISK_FULL, OMITTED, REJECTED};
@@ -110,6 +110,7 @@ pub struct Scan {
     pub has_files: bool,
     /// As an archive.
     pub bytes: u64,
+    pub changed: SystemTime,
     /// Since its last change.
     pub age: Duration,
     /// A file is open for writing. It is false unless that was asked for.
@@ -198,10 +199,12 @@ impl Packer {
         exit?;
         read?;
         let numbers: Vec<u64> = text.split_whitespace().filter_map(|word| word.parse().ok()).collect();
-        let [version, files, bytes, age, writers] = numbers[..] else {
+        let [version, files, bytes, changed, writers] = numbers[..] else {
             return Err(io::Error::other(format!("raftsman-runtime scan printed {text:?}")).into());
         };
-        Ok(Scan { version, has_files: files > 0, bytes, age: Duration::from_millis(age), has_writer: writers > 0 })
+        let changed = SystemTime::UNIX_EPOCH + Duration::from_nanos(changed);
+        let age = changed.elapsed().unwrap_or_default();
+        Ok(Scan { version, has_files: files > 0, bytes, changed, age, has_writer: writers > 0 })
     }
 
     /// Archives files that may be in use into a new file, which is not synced.

@@ -7,15 +7,18 @@
 //!
 //! A rank of a gang offers its copy instead, and uploads it when the Job controller asks for a set (`api::checkpoint_set`).
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use api::checkpoint::COPIES_SINCE;
 use api::checkpoint_set::{Offer, Request};
 use chrono::DateTime;
+use parking_lot::Mutex;
 use proto::core_v1::{Pod, PodCheckpointCopy};
 use tokio::sync::watch;
 use tokio::time::Instant;
+use transfer::Progress;
 
 use super::amender::Amender;
 use super::attempt::Attempt;
@@ -166,9 +169,16 @@ impl Copier<'_> {
     async fn upload(&mut self, set: Option<i64>) -> Result<(), Error> {
         let files = self.attempt.files;
         let _permit = files.copies.uploading.acquire().await.expect("the semaphore is never closed");
-        let began = Instant::now();
-        self.obstacle = self.attempt.upload(&files.transfer, set).await?.unwrap_or_default();
-        self.paused_until = Instant::now() + self.interval.max(began.elapsed() * PAUSE_FACTOR);
+        // Waiting for the servers has cost no bandwidth.
+        let began = Arc::new(Mutex::new(Instant::now()));
+        let restarted = began.clone();
+        let transfer = files.transfer.with_progress(Arc::new(move |progress: Progress| {
+            if progress.retrying.is_some() {
+                *restarted.lock() = Instant::now();
+            }
+        }));
+        self.obstacle = self.attempt.upload(&transfer, set).await?.unwrap_or_default();
+        self.paused_until = Instant::now() + self.interval.max(began.lock().elapsed() * PAUSE_FACTOR);
         Ok(())
     }
 
@@ -211,9 +221,11 @@ impl Copier<'_> {
         let ledger = &self.attempt.ledger;
         let stored = ledger.stored.as_ref().map(|stored| stored.copy);
         let offer = self.offer();
+        let to_time = |seconds| DateTime::from_timestamp(seconds, 0).map(api::time::to_time);
         let obstacle = if self.obstacle.is_empty() { &self.amender.obstacle } else { &self.obstacle };
         PodCheckpointCopy {
-            time: stored.and_then(|copy| DateTime::from_timestamp(copy.time, 0)).map(api::time::to_time),
+            time: stored.and_then(|copy| to_time(copy.time)),
+            resumed_time: ledger.resumed.and_then(to_time),
             unsettled: stored.is_some_and(|copy| copy.is_unsettled),
             obstacle: api::text::line(obstacle, OBSTACLE_MAX),
             offer: offer.map_or("", |(offer, _)| offer.word()).to_owned(),
@@ -307,7 +319,14 @@ mod tests {
             (0, true, 120, false, Due::Overdue),
             (0, false, 60, true, Due::Overdue),
         ] {
-            let scan = Scan { version: 0, has_files: true, bytes: 0, age: seconds(age), has_writer };
+            let scan = Scan {
+                version: 0,
+                has_files: true,
+                bytes: 0,
+                changed: std::time::UNIX_EPOCH,
+                age: seconds(age),
+                has_writer,
+            };
             assert_eq!(due(&scan, seconds(waited), seconds(60), is_first), expected, "{age} {waited}");
         }
     }

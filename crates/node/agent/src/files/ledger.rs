@@ -4,7 +4,7 @@ use std::path::Path;
 use std::{fs, io};
 
 use atomic_file::Durability;
-use proto::raftsman_v1::CheckpointOrigin;
+use proto::raftsman_v1::{CheckpointOrigin, TerminationMessage};
 use serde::{Deserialize, Serialize};
 
 use super::scratch::unblock;
@@ -20,6 +20,10 @@ pub struct Ledger {
     pub version: Option<u64>,
     /// The version of the collected files and the termination message in the latest copy or amendment.
     pub output: Option<u64>,
+    /// That termination message, as a container and its text.
+    pub message: Option<(String, Vec<u8>)>,
+    /// When the checkpoint from which the attempt started was stored, in Unix seconds.
+    pub resumed: Option<i64>,
     /// The program has saved something in this attempt.
     pub has_saved: bool,
     /// The node's copy, until it is stored.
@@ -76,6 +80,15 @@ impl Ledger {
         let path = volume.join(FILE);
         let text = serde_json::to_vec(self)?;
         unblock(move || atomic_file::write_atomic(&path, text, 0o600, Durability::Synced)).await
+    }
+
+    pub fn set_output(&mut self, version: Option<u64>, message: Option<TerminationMessage>) {
+        self.output = version;
+        self.message = message.map(|message| (message.container, message.text));
+    }
+
+    pub fn message(&self) -> Option<TerminationMessage> {
+        self.message.clone().map(|(container, text)| TerminationMessage { container, text })
     }
 
     /// Whether the program has saved in this attempt, and this version of its directory is stored.

@@ -225,7 +225,13 @@ impl Files {
             if change == Change::Unchanged { origin.settled != origin.parent } else { end.is_killed && scan.has_files };
         // An attempt that fails early may only have added a log to the torn state that it started with.
         origin.unsettled |= end.has_failed_early && origin.settled != origin.parent;
-        origin.termination_message = end.messages.read(path);
+        origin.orderly = end.ending != Ending::Crashed && !origin.unsettled;
+        // What a failing program has written since its last save is an error report, and must not become the task's output.
+        origin.termination_message = if end.has_crashed && !end.messages.precede(scan.changed) {
+            attempt.ledger.message().or(origin.termination_message)
+        } else {
+            end.messages.read(path)
+        };
         if !attempt.is_rank() {
             attempt.ledger.end_chain(&mut origin, scan.version);
         } else if attempt.ledger.taken > 0 {
