@@ -120,9 +120,10 @@ def run_suites(report: Report, suites: Binary) -> None:
 
 
 def run_simulations(report: Report, scenarios: Binary, optimized: Path | None = None) -> None:
+    prefix = [*IN_BACKGROUND, f"RAFTSMAN_BIN={optimized}"] if optimized else IN_BACKGROUND
     # A simulation keeps exactly one CPU busy.
-    report.test(scenarios, len(os.sched_getaffinity(0)), phase="the scenarios", prefix=IN_BACKGROUND)
-    report.check("the simulation's fixed seeds", [*IN_BACKGROUND, scenarios.path.parent.with_name("sim-seeds"), *SEEDS])
+    report.test(scenarios, len(os.sched_getaffinity(0)), phase="the scenarios", prefix=prefix)
+    report.check("the simulation's fixed seeds", [*prefix, scenarios.path.parent.with_name("sim-seeds"), *SEEDS])
     decisions = (optimized or scenarios.path.parents[1]) / "sim-decisions"
     for seeds in DECISION_SEEDS:
         report.check(f"the decision simulator's fixed seeds {seeds[1]}", [*IN_BACKGROUND, decisions, *seeds])
@@ -179,11 +180,11 @@ def run_without_units(report: Report) -> None:
         return
     with ThreadPoolExecutor(1) as background:
         compiled = background.submit(build_optimized, report)
-        # It mostly waits, so it runs beside the compiler, on the unoptimized executable.
+        simulated = background.submit(lambda: run_simulations(report, built.binary(SCENARIOS), compiled.result()))
+        # It mostly waits, so it runs beside those two, on the unoptimized executable.
         run_docker_suite(report, built.binary(SUITES))
         if optimized := compiled.result():
             os.environ["RAFTSMAN_BIN"] = str(optimized)
-        simulated = background.submit(run_simulations, report, built.binary(SCENARIOS), optimized)
         run_suites(report, built.binary(SUITES))
         run_other_languages(report)
         simulated.result()
