@@ -25,7 +25,9 @@ fn released_results_give_way_to_a_waiting_task_and_the_others_stay() {
     user.run(&format!("job run --name collected --collect out -- {MIB_OF_NOISE}")).ok();
     user.run("job download collected").ok();
     user.run(&format!("job run --name input --collect out -- {MIB_OF_NOISE}")).ok();
-    user.run("job download input --release").ok();
+    for _ in 0..2 {
+        assert_eq!(user.run("job download input --release").stderr, "");
+    }
     // It also waits for a Job that does not exist yet.
     user.run("job run --detach --name reader --after input --after gate -- test -s /inputs/input/out").ok();
 
@@ -33,9 +35,7 @@ fn released_results_give_way_to_a_waiting_task_and_the_others_stay() {
     let script = format!("test $JOB_COMPLETION_INDEX != ${{BAD:-3}}; {MIB_OF_NOISE}");
     user.run(&format!("job run --detach --name map --array 4 --parallel 1 --collect out -- {script}")).ok();
     wait_for_text(&["no room"], || user.run("job why map").stdout);
-    for _ in 0..2 {
-        assert_eq!(user.run("job download map --index 0 --release").stderr, "");
-    }
+    assert_eq!(user.run("job download map --index 0 --release").stderr, "");
     until_ok(|| user.run("job download map --index 2 --release"));
 
     let notice = "the results of 1 task(s) of Job map (index 0) were delivered and then evicted";
