@@ -93,7 +93,7 @@ fn each_failure_has_its_cause_and_next_step() {
     client.kubectl(&["create", "--raw", &path, "-f", "/dev/null"]).ok();
     client.delete("job", "deleted");
 
-    explained(&client, "drained", "Failed", ["Evicted", "evicted: Eviction API", "kubectl describe node"]);
+    explained(&client, "drained", "Failed", ["Evicted", "evicted: its node was drained", "kubectl describe node"]);
     explained(&client, "cancelled", "Failed", ["Cancelled", "was cancelled", "job retry cancelled"]);
     explained(&client, "deleted", "Cancelled", ["Cancelled", "deleted before it finished", "job retry deleted"]);
     for (job, expected) in &cases {
