@@ -18,7 +18,8 @@ use std::path::{Path, PathBuf};
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     // Asked at run time: checkouts that share a target folder may share this compiled script, too.
     let root = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR")?).join("../../proto");
-    println!("cargo:rerun-if-changed={}", root.display());
+    // An absolute path would make every other checkout run this script, and compile all that depends on it.
+    println!("cargo:rerun-if-changed=../../proto");
     println!("cargo:rerun-if-changed=build");
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
 
