@@ -84,6 +84,41 @@ async fn what_failed_is_made_anew_in_one_revision() {
     assert_eq!((code, reason.as_str(), message.as_str()), (409, "Conflict", told));
 }
 
+async fn is_held(plane: &Plane, jobs: &str, name: &str) -> bool {
+    let job = get(plane.address, &format!("{jobs}/{name}")).await.json();
+    job["metadata"]["finalizers"] == json!([api::dependency::FINALIZER])
+}
+
+/// `job cancel` simply deletes a Job that is not held, and its dependents would then start on an earlier attempt.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retry_is_held_as_soon_as_a_job_waits_for_it() {
+    let plane = plane::start().await;
+    let jobs = jobs(&plane).await;
+    let extract = create(&plane, &jobs, "extract", &[]).await;
+    create(&plane, &jobs, "load", &["extract"]).await;
+    fail(&plane, &jobs, "extract", None).await;
+    fail(&plane, &jobs, "load", Some(("extract", &extract))).await;
+    assert_eq!(retry(&plane, &jobs, "extract", "").await.code, 201);
+    assert!(is_held(&plane, &jobs, "extract-r1").await, "its dependent was created with it");
+    assert!(!is_held(&plane, &jobs, "load-r1").await);
+
+    create(&plane, &jobs, "report", &["load"]).await;
+    assert!(is_held(&plane, &jobs, "load-r1").await, "a later dependent knows it by the first attempt's name");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retry_holds_the_retry_of_its_dependency() {
+    let plane = plane::start().await;
+    let jobs = jobs(&plane).await;
+    for (name, on) in [("extract", &[][..]), ("load", &["extract"])] {
+        create(&plane, &jobs, name, on).await;
+        fail(&plane, &jobs, name, None).await;
+    }
+    assert_eq!(names(&retry(&plane, &jobs, "extract", "").await.json()), ["extract-r1"]);
+    assert_eq!(names(&retry(&plane, &jobs, "load", "").await.json()), ["load-r1"]);
+    assert!(is_held(&plane, &jobs, "extract-r1").await);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn only_what_has_failed_is_run_again() {
     let plane = plane::start().await;

@@ -288,6 +288,11 @@ impl Registry {
             }
             ready.writes.push(prepared);
         }
+        for hold in ready.writes.iter_mut().flat_map(|prepared| prepared.holds.drain(..)) {
+            if ready.group.changes.iter().all(|change| change.key() != hold.key()) {
+                ready.group.changes.push(hold);
+            }
+        }
         let mut written = HashSet::new();
         if let Some(twice) = ready.group.changes.iter().find(|change| !written.insert(change.key())) {
             // The store would refuse the whole Txn, and with it the groups of others.

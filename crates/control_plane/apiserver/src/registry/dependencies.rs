@@ -3,11 +3,13 @@
 //! ```text
 //!  create b (dependsOn a)      conditions: guard(ns) == seen      writes: b, guard(ns), a + finalizer raftsman.io/dependents
 //!  create a (b waits for it)   conditions: guard(ns) == seen      writes: a, with that finalizer if the cache knows b
+//!  retry a and b               conditions: guard(ns) == seen      writes: a-r1 with that finalizer, b-r1, guard(ns)
 //! ```
 //!
 //! Two API servers that each see half of a cycle both write the guard: one of them loses, looks again, and sees the whole.
 
 use std::cell::LazyCell;
+use std::collections::HashSet;
 
 use api::field::{Error, Path};
 use api::job_state::{JobState, other_manager};
@@ -68,7 +70,12 @@ impl Registry {
         }
         prepared.changes.push(Change::Put { key: guard, value: Bytes::new(), lease: 0 });
         for name in new.into_iter().take(HELD_AT_ONCE) {
-            self.hold_parent(Target { name, ..target }, prepared);
+            let first = Target { name, ..target };
+            let retries = self.caches.kind(target.resource).retries(&cache_key(first));
+            let unfinished = retries.iter().filter(|retry| retry.finished().is_none()).map(|retry| retry.name());
+            for name in std::iter::once(name).chain(unfinished).take(HELD_AT_ONCE - prepared.holds.len()) {
+                self.hold_parent(Target { name, ..target }, prepared);
+            }
         }
         Ok(())
     }
@@ -144,7 +151,15 @@ impl Registry {
         object.metadata_mut().resource_version.clear();
         let key = keys::object(parent.resource, parent.namespace, parent.name);
         prepared.conditions.push(Condition { key, revision: current.revision() });
-        prepared.changes.push(put(parent.resource, parent.namespace, parent.name, &object));
+        prepared.holds.push(put(parent.resource, parent.namespace, parent.name, &object));
+    }
+}
+
+/// Puts the finalizer on those of the new `jobs` that others of them wait for.
+pub(super) fn hold_parents_among(jobs: &mut [Job]) {
+    let awaited: HashSet<String> = jobs.iter().flat_map(dependency::awaited).collect();
+    for job in jobs.iter_mut().filter(|job| is_ours(job) && awaited.contains(retry::known_as(job))) {
+        api::meta::add_finalizer(job.metadata.get_or_insert_default(), dependency::FINALIZER);
     }
 }
 

@@ -24,6 +24,8 @@ pub(super) struct Prepared {
     /// First the object's own, then those of `extra` keys.
     pub conditions: Vec<Condition>,
     pub changes: Vec<Change>,
+    /// These put a finalizer on the Jobs that it waits for. One is dropped if its group writes that Job anyway.
+    pub holds: Vec<Change>,
     /// The object afterwards, without resourceVersion where it is to be stored.
     pub object: AnyObject,
     pub effect: Effect,
@@ -70,6 +72,7 @@ impl Prepared {
         Prepared {
             conditions: std::iter::once(own).chain(effects.conditions).collect(),
             changes: Vec::new(),
+            holds: Vec::new(),
             object,
             effect: Effect::Stored,
             unchanged: None,

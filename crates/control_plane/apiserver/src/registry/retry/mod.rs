@@ -299,11 +299,12 @@ impl Registry {
         &self,
         ctx: &RequestContext,
         target: Target<'_>,
-        retries: Vec<Job>,
+        mut retries: Vec<Job>,
         cancellations: Vec<Ask<'_>>,
         waiting: &[&Job],
         options: &WriteOptions,
     ) -> Result<Option<JobList>, StatusError> {
+        super::dependencies::hold_parents_among(&mut retries);
         let create = |job: Job| self.job_creation(ctx, target.namespace, job, options);
         let mut writes = retries.into_iter().map(create).collect::<Result<Vec<Ask<'_>>, StatusError>>()?;
         let checks = waiting.iter().take(CHECKS_MAX).map(|job| self.unchanged(ctx, target, job.meta()));
