@@ -28,6 +28,8 @@ pub const ANNOTATION: &str = "raftsman.io/rendezvous";
 pub const PORT: &str = "raftsman.io/rendezvous-port";
 /// The annotation of a Pod with the address of rank 0, or [`NO_ADDRESS`].
 pub const ADDRESS: &str = "raftsman.io/rendezvous-address";
+/// The annotation of a Pod with a port, if its failure restarts every rank. The value is `true`.
+pub const RESTARTS_ALL: &str = "raftsman.io/restarts-all";
 /// Rank 0 will offer no address, because it has finished. The Pod starts without one.
 pub const NO_ADDRESS: &str = "none";
 /// Below Linux's ephemeral ports and Kubernetes' node ports.
@@ -54,6 +56,12 @@ pub fn is_requested(spec: &JobSpec) -> bool {
     template.and_then(|template| template.annotations.get(ANNOTATION)).is_some_and(|value| value == "true")
         && indexes::is_indexed(spec)
         && job_gang::spans_all_completions(spec)
+}
+
+/// Whether the ranks of the Pod's gang fall back to an older checkpoint. One that is replaced alone must join its peers, and an
+/// agent of 0.5.0 would start its rank from the current checkpoint, but gets no Pod with a rendezvous.
+pub fn falls_back_together(pod: &ObjectMeta) -> bool {
+    pod.annotations.contains_key(RESTARTS_ALL)
 }
 
 /// The port of a Pod that takes part in a rendezvous.

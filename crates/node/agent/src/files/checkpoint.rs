@@ -98,7 +98,7 @@ pub struct Chains<'a> {
     pub own: &'a [TaskResult],
     /// For the other ranks of a gang. They start from the same attempt as rank 0.
     pub of_rank_0: Option<&'a [TaskResult]>,
-    /// Every rank is on a node that follows a fallback.
+    /// See [`api::rendezvous::falls_back_together`].
     pub gang_falls_back: bool,
 }
 

@@ -75,8 +75,7 @@ impl Restore<'_> {
         let own = list(source.index).await?;
         let follows = self.checkpoint.attempt != 0 && source.index.is_some_and(|index| index > 0);
         let of_rank_0 = if follows { Some(list(Some(0)).await?) } else { None };
-        // An agent of 0.5.0 would start its rank from the current checkpoint, but gets no Pod with a rendezvous.
-        let gang_falls_back = api::rendezvous::port(self.pod.meta()).is_some();
+        let gang_falls_back = api::rendezvous::falls_back_together(self.pod.meta());
         let chains = Chains { own: &own, of_rank_0: of_rank_0.as_deref(), gang_falls_back };
         let mut choice = checkpoint::choose(chains, self.checkpoint, source.job_uid.clone())?;
         if let Some(start) = choice.start {

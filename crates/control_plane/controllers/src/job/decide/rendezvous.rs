@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use api::job_changes::defaults::COMPLETIONS_ANNOTATION;
 use api::kind::Kind;
+use api::proto::batch_v1::JobSpec;
 use api::proto::core_v1::Pod;
-use api::rendezvous::{self, ADDRESS, NO_ADDRESS, PORT, PORTS};
-use api::{indexes, node_features};
+use api::rendezvous::{self, ADDRESS, NO_ADDRESS, PORT, PORTS, RESTARTS_ALL};
+use api::{indexes, job_gang, node_features};
 
 use super::fate::Pods;
 use super::turn::Turn;
@@ -58,13 +59,14 @@ pub(super) fn arrange(turn: &mut Turn<'_>) -> Meeting {
     Meeting::Unavailable
 }
 
-/// Makes a new Pod one of `size` ranks.
-pub(super) fn stamp(meeting: Meeting, pod: &mut Pod, size: i32) {
+/// Makes a new Pod one of the Job's ranks.
+pub(super) fn stamp(meeting: Meeting, pod: &mut Pod, job: &JobSpec) {
     let annotations = &mut pod.metadata.get_or_insert_default().annotations;
     let spec = pod.spec.get_or_insert_default();
     // The template may be a copy of another gang's Pod.
     annotations.remove(PORT);
     annotations.remove(ADDRESS);
+    annotations.remove(RESTARTS_ALL);
     match meeting {
         Meeting::NotRequested => return,
         // Without these, each rank's `torchrun` would train alone, and succeed.
@@ -77,12 +79,15 @@ pub(super) fn stamp(meeting: Meeting, pod: &mut Pod, size: i32) {
         }
         Meeting::Port(port) => {
             annotations.insert(PORT.to_owned(), port.to_string());
+            if job_gang::restarts_whole(job) {
+                annotations.insert(RESTARTS_ALL.to_owned(), "true".to_owned());
+            }
             if !spec.required_node_features.iter().any(|feature| feature == node_features::RENDEZVOUS) {
                 spec.required_node_features.push(node_features::RENDEZVOUS.to_owned());
             }
         }
     }
-    annotations.insert(COMPLETIONS_ANNOTATION.to_owned(), size.to_string());
+    annotations.insert(COMPLETIONS_ANNOTATION.to_owned(), job.completions.unwrap_or(1).to_string());
 }
 
 /// Copies the address of rank 0 to the ranks that have not started with one. If this writes Pods, the reconcile must end.

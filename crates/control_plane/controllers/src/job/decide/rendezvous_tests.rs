@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 
 use api::cause::{CauseType, Diagnosed};
-use api::rendezvous::{ANNOTATION, NO_ADDRESS, PORTS};
+use api::meta::Object;
+use api::proto::core_v1::Pod;
+use api::rendezvous::{ANNOTATION, NO_ADDRESS, PORTS, falls_back_together};
 use api::why::reason::{IMAGE_PULL, WAITING_FOR_RANK_0};
 use serde_json::{Value, json};
 
 use super::queue_tests::queued;
-use super::rendezvous::Outdated;
+use super::rendezvous::{Meeting, Outdated, stamp};
 use super::world::World;
 use crate::cache::pod_view::{Phase, PodView};
 
@@ -106,6 +108,19 @@ fn a_rank_that_is_replaced_alone_joins_its_peers_and_never_waits_for_a_finished_
     world.wait(60);
     prepare(&mut world, 1, "10.0.0.2");
     assert_eq!((world.created.len(), meeting(&world).1.as_str()), (4, NO_ADDRESS));
+}
+
+#[test]
+fn only_a_gang_that_meets_and_restarts_whole_falls_back() {
+    // Each Pod is a copy of the one before it.
+    let mut pod = Pod::default();
+    for (meeting, restarts_all, expected) in
+        [(Meeting::Port(1), true, true), (Meeting::Port(1), false, false), (Meeting::Unavailable, true, false)]
+    {
+        let job = World::of(&spec(2, restarts_all)).job;
+        stamp(meeting, &mut pod, job.spec.as_ref().unwrap());
+        assert_eq!(falls_back_together(pod.meta()), expected, "{restarts_all}");
+    }
 }
 
 #[test]

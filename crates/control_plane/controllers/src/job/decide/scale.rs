@@ -157,7 +157,7 @@ fn create_due(
         api::checkpoint::stamp(pod.spec.get_or_insert_default(), turn.status.checkpoints.as_ref());
         api::checkpoint::stamp_ranks(pod.spec.get_or_insert_default(), turn.spec.completions.unwrap_or(1));
         placement::stamp(turn, &mut pod, together);
-        rendezvous::stamp(meeting, &mut pod, turn.spec.completions.unwrap_or(1));
+        rendezvous::stamp(meeting, &mut pod, turn.spec);
         avoid::stamp(turn, pod.spec.get_or_insert_default(), failures.is_some_and(|it| it.all() > 0));
         let write = Write::create(pod);
         bytes += write.encoded_len();
