@@ -85,19 +85,23 @@ pub(super) fn of_job_pod(pod: &Pod, job: &Result<Job, StatusError>, on_node: &[P
         Action::Ignore => None,
         Action::Count => (!has_retries(spec, status, pod, siblings)).then_some(Hazard::NoRetry),
     });
-    // The time limits of a queued Job start again with its next admission.
-    let starts_over = !terms.is_queued && checkpoint::of_job(spec).is_none();
+    let deadline = lasting_deadline(job, spec, status).filter(|_| checkpoint::of_job(spec).is_none());
     failure
         .or_else(|| exit_code_decides(spec, terms, &evicted()).then_some(Hazard::FalseSuccess))
-        .or_else(|| (starts_over && lacks_time(job, pod, now)).then_some(Hazard::TimeLimit))
+        .or_else(|| lacks_time(pod, deadline?, now).then_some(Hazard::TimeLimit))
 }
 
-fn lacks_time(job: &Job, pod: &Pod, now: Instant) -> bool {
+/// The time limit that still holds after an eviction. A Job that loses all its Pods goes back to its queue, and its next
+/// admission starts the limits again, except that on its total execution time.
+fn lasting_deadline(job: &Job, spec: &JobSpec, status: &JobStatus) -> Option<Instant> {
+    let is_admitted_again = status.queue.is_some() && (status.active <= 1 || job_gang::is_preempted_whole(spec));
+    if is_admitted_again { job_demand::execution_deadline(job, status) } else { job_demand::deadline(job) }
+}
+
+fn lacks_time(pod: &Pod, deadline: Instant, now: Instant) -> bool {
     let running = pod.status.as_ref().filter(|status| Phase::of(&status.phase) == Phase::Running);
     let started = running.and_then(|status| time::opt(&status.start_time));
-    started
-        .zip(job_demand::deadline(job))
-        .is_some_and(|(started, deadline)| now - started > (deadline - now) / TIME_PARTS)
+    started.is_some_and(|started| now - started > (deadline - now) / TIME_PARTS)
 }
 
 /// The conditions that an eviction sets.
@@ -253,6 +257,27 @@ pub(super) mod tests {
             let job = Ok(job(&spec, &json!({"startTime": "1970-01-01T00:00:00Z", "queue": queue})));
             let now = time::later(Instant::UNIX_EPOCH, seconds);
             assert_eq!(super::of_job_pod(&running, &job, &[], now), expected, "{seconds} {spec}");
+        }
+    }
+
+    #[test]
+    fn a_queue_restarts_the_time_limit_only_of_a_job_that_loses_all_its_pods() {
+        let gang = json!({"schedulingPolicy": {"gang": {}}});
+        let start = "1970-01-01T00:00:00Z";
+        let at = |seconds| Some(time::later(Instant::UNIX_EPOCH, seconds));
+        for (active, scheduling, total, expected) in [
+            (1, json!(null), None, None),
+            (2, json!(null), None, at(100)),
+            (2, gang, None, None),
+            (1, json!(null), Some("500"), at(500)),
+        ] {
+            let spec = json!({"activeDeadlineSeconds": 100, "scheduling": scheduling});
+            let mut job =
+                job(&spec, &json!({"active": active, "startTime": start, "queue": {"admission": {"time": start}}}));
+            let label = total.map(|seconds| (crate::queue::MAX_EXEC_TIME_LABEL.to_owned(), seconds.to_owned()));
+            job.metadata.get_or_insert_default().labels.extend(label);
+            let deadline = lasting_deadline(&job, job.spec.as_ref().unwrap(), job.status.as_ref().unwrap());
+            assert_eq!(deadline, expected, "{active} {spec}");
         }
     }
 
