@@ -251,6 +251,12 @@ pub fn lacks_figures(task: &Task) -> bool {
     [State::Succeeded, State::Failed].map(State::word).contains(&task.state.as_str()) && current(task).is_none()
 }
 
+/// Whether more attempts look failed than their Jobs have counted. A log can be archived before its node learns why the Pod ended.
+pub fn lack_reasons(tasks: &[Task], jobs: &[Job]) -> bool {
+    let failed = tasks.iter().flat_map(|task| &task.attempts).filter(|attempt| attempt.state == State::Failed.word());
+    failed.count() > jobs.iter().map(crate::log_run::failed_pods).sum()
+}
+
 /// The warning about that many tasks for which [`lacks_figures`] holds.
 pub fn missing_figures_warning(tasks: u64) -> Option<String> {
     (tasks > 0).then(|| {

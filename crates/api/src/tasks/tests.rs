@@ -56,6 +56,15 @@ fn each_index_has_one_state() {
 }
 
 #[test]
+fn a_failure_that_the_job_has_not_counted_lacks_its_reason() {
+    let tasks = [task(State::Running, &[run("a", 0, 1, "Error")])];
+    assert_eq!(
+        [0, 1].map(|failed| attempts::lack_reasons(&tasks, &[job(1, json!({"failed": failed}))])),
+        [true, false]
+    );
+}
+
+#[test]
 fn an_attempt_that_was_interrupted_has_not_failed() {
     let ended = |reason: &str, run: LogRun| LogRun { end_reason: reason.into(), ..run };
     let runs = [

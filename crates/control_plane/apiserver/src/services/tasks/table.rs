@@ -257,10 +257,11 @@ impl Table {
             known.add(found.runs);
             problems.extend(found.warnings);
         }
-        // Asking every node is costly, so it needs a sign that a run is missing.
+        // Asking every node is costly, so it needs a sign that a run is missing or outdated.
         let tasks = self.assemble(indexes, known);
-        let lacks_runs =
-            tasks.iter().any(attempts::lacks_figures) || self.unlisted_pods(&tasks, known).next().is_some();
+        let lacks_runs = tasks.iter().any(attempts::lacks_figures)
+            || self.unlisted_pods(&tasks, known).next().is_some()
+            || attempts::lack_reasons(&tasks, &self.jobs);
         if !problems.is_empty() || !lacks_runs {
             return Ok(problems);
         }
