@@ -225,14 +225,16 @@ impl<'a> Attempt<'a> {
         };
         let draft = copies.draft()?;
         let archive = draft.path.join(COLLECTED);
-        let _permit = copies.taking.acquire().await.expect("the semaphore is never closed");
+        let taking = copies.taking.acquire().await.expect("the semaphore is never closed");
         let packed = self.packer().copy(Mode::Verbatim, &paths, false, copies.room()?, &archive).await?;
+        drop(taking);
         if self.scan(false).await?.version != stored.copy.version {
             return Ok(());
         }
         origin.incomplete |= packed.has_omitted;
         self.ledger.taken = origin.copy;
         self.ledger.write(&self.volume).await?;
+        let _permit = copies.uploading.acquire().await.expect("the semaphore is never closed");
         self.upload_collected(&self.files.transfer, &Source::from_tar(&archive).await?, &mut origin).await?;
         self.ledger.set_output(Some(output), origin.termination_message);
         Ok(self.ledger.write(&self.volume).await?)
